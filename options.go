@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"net"
 
-	"github.com/quirelog/quire/internal/node"
+	"github.com/quirelog/quire/internal/broker/node"
 )
 
 type config struct {

@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/coordinator"
-	"github.com/quirelog/quire/internal/front/native"
-	"github.com/quirelog/quire/internal/node"
+	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/server/native"
 )
 
 // Broker is an embedded broker. It is safe for concurrent use.

@@ -16,8 +16,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/daemon"
-	"github.com/quirelog/quire/internal/node"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/server/daemon"
 	"github.com/quirelog/quire/record"
 )
 

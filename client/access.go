@@ -5,9 +5,9 @@ import (
 	"crypto/tls"
 	"time"
 
-	"github.com/quirelog/quire/internal/transport"
-	"github.com/quirelog/quire/internal/wire"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/status"
 )
 
@@ -59,7 +59,7 @@ func (c *Client) Grant(ctx context.Context, a Access, life time.Duration) (url s
 	if err != nil || a.Role || a.External {
 		return "", m.GetAsked(), err
 	}
-	return transport.URL(m.Login, transport.AddressList(c.cfg.addrs, c.link.known()), m.Pin), m.Asked, nil
+	return tlsconf.URL(m.Login, tlsconf.AddressList(c.cfg.addrs, c.link.known()), m.Pin), m.Asked, nil
 }
 
 // Revoke revokes the token with the given ID. If token is empty, it deletes the identity or role and all its
@@ -116,7 +116,7 @@ func (c *Client) Authority(ctx context.Context) ([]byte, error) {
 		return nil, status.New(status.NotSupported, "this broker is reached without TLS, and shows no certificate")
 	}
 	chain := secure.ConnectionState().PeerCertificates
-	return transport.PEM(chain[len(chain)-1]), nil
+	return tlsconf.PEM(chain[len(chain)-1]), nil
 }
 
 func (c *Client) access(ctx context.Context, req *quirev1.AccessRequest, doing string) (*quirev1.AccessResponse, error) {

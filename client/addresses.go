@@ -4,8 +4,8 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"github.com/quirelog/quire/internal/wire"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
 // addresses is the list of broker addresses to dial. The seed addresses passed to Dial are kept permanently.

@@ -5,9 +5,9 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/quirelog/quire/internal/access"
-	"github.com/quirelog/quire/internal/wire"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
 
@@ -107,7 +107,7 @@ func (c *Client) BackupAccess(ctx context.Context, after string) (page []byte, n
 // derived from secret. The secret must have at least 32 bytes, and a restore needs it again. SetBackupKey replaces any
 // earlier key and returns the public ID of the new one. It needs the admin role.
 func (c *Client) SetBackupKey(ctx context.Context, secret string) (id string, err error) {
-	key, err := access.DeriveBackupKey(secret)
+	key, err := acl.DeriveBackupKey(secret)
 	if err != nil {
 		return "", err
 	}

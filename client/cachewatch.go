@@ -4,9 +4,9 @@ import (
 	"context"
 	"iter"
 
-	"github.com/quirelog/quire/internal/batch"
-	"github.com/quirelog/quire/internal/ident"
-	"github.com/quirelog/quire/internal/reading/keytable"
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
 
@@ -70,7 +70,7 @@ func (k *Cache) Watch(ctx context.Context, w WatchConfig) iter.Seq2[Change, erro
 		}
 		defer sub.Close()
 		ctx = withLongRunning(ctx, 0) // the initial read waits through outages, like the watch
-		seen := map[string]keytable.Version{}
+		seen := map[string]keyindex.Version{}
 		if w.Retained && !k.retained(ctx, &w, seen, yield) {
 			return
 		}
@@ -98,12 +98,12 @@ func (k *Cache) Watch(ctx context.Context, w WatchConfig) iter.Seq2[Change, erro
 }
 
 // retained yields the current values and records their versions. It reports whether the watch should continue.
-func (k *Cache) retained(ctx context.Context, w *WatchConfig, seen map[string]keytable.Version, yield func(Change, error) bool) bool {
+func (k *Cache) retained(ctx context.Context, w *WatchConfig, seen map[string]keyindex.Version, yield func(Change, error) bool) bool {
 	if !yield(Change{Kind: ResyncBegin}, nil) {
 		return false
 	}
 	tell := func(item Item) bool {
-		version, err := keytable.ParseVersion(item.Version)
+		version, err := keyindex.ParseVersion(item.Version)
 		if err != nil {
 			return yield(Change{}, status.New(status.ProtocolViolation, "a version of the broker's: %w", err))
 		}
@@ -132,7 +132,7 @@ func (k *Cache) retained(ctx context.Context, w *WatchConfig, seen map[string]ke
 }
 
 // current returns the version and kind of the record most recently returned by next.
-func (w *walker) current() (keytable.Version, batch.RecordKind) {
+func (w *walker) current() (keyindex.Version, batch.RecordKind) {
 	v := w.reader.Record()
-	return keytable.VersionOf(w.reader.Header(), v), v.Kind
+	return keyindex.VersionOf(w.reader.Header(), v), v.Kind
 }

@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/quirelog/quire/internal/wire"
+	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/status"
 )
 

@@ -3,7 +3,7 @@ package client
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/tasks"
+	"github.com/quirelog/quire/internal/base/tasks"
 )
 
 // Client is a client for a broker or a cluster. Create one with [Dial] and close it when done. It is safe for

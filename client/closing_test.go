@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quirelog/quire/internal/wire"
+	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/status"
 )
 

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/quirelog/quire/internal/transport"
-	"github.com/quirelog/quire/internal/wire"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/status"
 )
 
@@ -141,7 +141,7 @@ func (cn *conn) end(cause error) {
 	}
 	cn.cause = cause
 	close(cn.ended)
-	_ = transport.Abort(cn.nc)
+	_ = eventloop.Abort(cn.nc)
 }
 
 // start sends a request and registers h for its responses. It blocks while too many requests are in flight or

@@ -5,8 +5,8 @@ import (
 	"iter"
 	"time"
 
-	"github.com/quirelog/quire/internal/ident"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
 // Counter is a handle to a topic of type "counter", which keeps a running sum for each key. It is safe for

@@ -4,8 +4,8 @@ import (
 	"context"
 	"iter"
 
-	"github.com/quirelog/quire/internal/ident"
-	"github.com/quirelog/quire/internal/reading/keytable"
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
 
@@ -51,10 +51,10 @@ func (k *Counter) Watch(ctx context.Context, w WatchConfig) iter.Seq2[Sum, error
 }
 
 // seenVersions maps each key to the version of the sum that a watch last yielded.
-type seenVersions map[string]keytable.Version
+type seenVersions map[string]keyindex.Version
 
 // has reports whether the given change is included in a sum that was already yielded.
-func (t seenVersions) has(key []byte, version keytable.Version) bool {
+func (t seenVersions) has(key []byte, version keyindex.Version) bool {
 	old, ok := t[string(key)]
 	return ok && version.Compare(old) <= 0
 }
@@ -63,7 +63,7 @@ func (t seenVersions) note(key []byte, version string) error {
 	if len(t) == maxSeenVersions {
 		clear(t)
 	}
-	v, err := keytable.ParseVersion(version)
+	v, err := keyindex.ParseVersion(version)
 	if err != nil {
 		return status.New(status.ProtocolViolation, "a version of the broker's: %w", err)
 	}

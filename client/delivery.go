@@ -3,9 +3,9 @@ package client
 import (
 	"fmt"
 
-	"github.com/quirelog/quire/internal/batch"
-	"github.com/quirelog/quire/internal/lineage"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -128,7 +128,7 @@ func (w *walker) reset(d *delivery) {
 // place is a position within one entry of a cursor.
 type place struct {
 	entry int
-	step  lineage.Step
+	step  cursors.Step
 	// copied indicates that the record is a compaction copy whose original was removed before the reader
 	// reached it.
 	copied bool
@@ -144,7 +144,7 @@ func (w *walker) next() (rec record.Record, at place, ok bool, err error) {
 			w.left--
 			v := w.reader.Record()
 			h := w.reader.Header()
-			at = place{w.slices[0].entry, lineage.Step{
+			at = place{w.slices[0].entry, cursors.Step{
 				Epoch: h.Epoch, Next: v.Offset + 1, Hidden: h.Hidden(v.Offset + 1),
 			}, h.Kind == batch.Restated}
 			return w.record(v), at, true, nil

@@ -3,9 +3,9 @@ package client
 import (
 	"slices"
 
-	"github.com/quirelog/quire/internal/batch"
-	"github.com/quirelog/quire/internal/keyspace"
-	"github.com/quirelog/quire/internal/producers"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/state/producers"
 )
 
 // straddles reports whether the key range of k spans several lanes.

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"time"
 
-	"github.com/quirelog/quire/internal/ident"
-	"github.com/quirelog/quire/internal/lineage"
-	"github.com/quirelog/quire/internal/wire"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/record"
 )
 
@@ -105,7 +105,7 @@ func fetchCall(topic string, from From, cfg fetchConfig, resp *quirev1.Delivery)
 }
 
 // all returns the delivery's records and the cursor step of the last one.
-func (d *delivery) all(topic string) (recs []record.Record, last lineage.Step, err error) {
+func (d *delivery) all(topic string) (recs []record.Record, last cursors.Step, err error) {
 	if d.records == 0 {
 		return nil, last, nil
 	}

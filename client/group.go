@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quirelog/quire/internal/lineage"
-	"github.com/quirelog/quire/internal/tasks"
-	"github.com/quirelog/quire/internal/wire"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
 
@@ -39,7 +39,7 @@ type Member struct {
 	// at is the position polled so far. done is the cursor up to which the application has finished processing,
 	// and committed is the cursor that the group has stored.
 	polls           sync.RWMutex
-	at              lineage.Cursor
+	at              cursors.Cursor
 	done, committed string
 	// fenceErr is the error that prevented polled records from being committed. It is cleared on rejoining.
 	fenceErr error
@@ -122,7 +122,7 @@ func (m *Member) join(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	m.at, m.done, m.committed, m.fenceErr = lineage.Cursor{}, "", "", nil
+	m.at, m.done, m.committed, m.fenceErr = cursors.Cursor{}, "", "", nil
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.id, m.generation, m.next, m.membershipErr = id, 0, nil, nil

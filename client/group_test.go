@@ -10,7 +10,7 @@ import (
 
 	"github.com/quirelog/quire"
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/lineage"
+	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -139,7 +139,7 @@ func TestGroupMembersShareTopic(t *testing.T) {
 		select {
 		case <-deadline:
 			info, err := c.DescribeGroup(t.Context(), "t", "g")
-			at, _ := lineage.Decode(info.Cursor)
+			at, _ := cursors.Decode(info.Cursor)
 			d, _ := c.DescribeTopic(t.Context(), "t")
 			for _, e := range at.Entries {
 				t.Logf("%x-%x at %+v", e.KeyRange.First, e.KeyRange.Last, e.Place)

@@ -5,9 +5,9 @@ import (
 	"iter"
 	"time"
 
-	"github.com/quirelog/quire/internal/ident"
-	"github.com/quirelog/quire/internal/wire"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
 // Lag describes how far a reader is behind the end of a topic.

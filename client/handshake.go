@@ -6,9 +6,9 @@ import (
 	"net"
 	"time"
 
-	"github.com/quirelog/quire/internal/transport"
-	"github.com/quirelog/quire/internal/wire"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/status"
 )
 
@@ -32,7 +32,7 @@ func dialBroker(ctx context.Context, cfg *config, addr string, timeout time.Dura
 	if err != nil {
 		return nil, err
 	}
-	if nc, err = cfg.secure(ctx, transport.WrapTCP(nc), addr); err != nil {
+	if nc, err = cfg.secure(ctx, eventloop.WrapTCP(nc), addr); err != nil {
 		return nil, err
 	}
 	login := cfg.login

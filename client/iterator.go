@@ -1,9 +1,9 @@
 package client
 
 import (
-	"github.com/quirelog/quire/internal/batch"
-	"github.com/quirelog/quire/internal/keyspace"
-	"github.com/quirelog/quire/internal/lineage"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/record"
 )
 
@@ -14,16 +14,16 @@ type recordIterator struct {
 	walker walker
 	d      *delivery      // the current delivery; nil before the first
 	gap    *Gap           // the current delivery's gap, until it is yielded
-	end    lineage.Cursor // where a bounded read stops
+	end    cursors.Cursor // where a bounded read stops
 }
 
 // endAt makes the iterator skip records written after cursor. The end is never placed before from, since the
 // broker that reported the end may lag behind the one that issued from.
 func (p *recordIterator) endAt(cursor, from string) (err error) {
-	if p.end, err = lineage.Decode(cursor); err != nil {
+	if p.end, err = cursors.Decode(cursor); err != nil {
 		return unreadable(err)
 	}
-	if begin, err := lineage.Decode(from); err == nil && begin.Topic == p.end.Topic {
+	if begin, err := cursors.Decode(from); err == nil && begin.Topic == p.end.Topic {
 		p.end = p.end.Later(begin)
 	}
 	p.pos.tracker.EndAt(p.end)

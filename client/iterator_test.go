@@ -4,12 +4,12 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/quirelog/quire/internal/batch"
-	"github.com/quirelog/quire/internal/ident"
-	"github.com/quirelog/quire/internal/keyspace"
-	"github.com/quirelog/quire/internal/lineage"
-	"github.com/quirelog/quire/internal/wire"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
 // A subscriber whose cursor has been overtaken by retention gets a gap. If it stops before seeing the gap, it
@@ -60,11 +60,11 @@ func TestReadingIncludesCompactionCopies(t *testing.T) {
 		}
 		list := copies.Finish()
 		batch.Stamp{Epoch: 1, Base: 7, AppendTime: 9}.Apply(list)
-		at, err := lineage.Decode(tokenAt(7))
+		at, err := cursors.Decode(tokenAt(7))
 		if err != nil {
 			t.Fatal(err)
 		}
-		at.Gaps = []lineage.Gap{{KeyRange: keyspace.Full(), Epoch: 1, Offset: 2, To: 1, ToEpoch: 1, ToOffset: 7}}
+		at.Gaps = []cursors.Gap{{KeyRange: keyspace.Full(), Epoch: 1, Offset: 2, To: 1, ToEpoch: 1, ToOffset: 7}}
 		b.send(wire.TypeDelivery, id, &quirev1.Delivery{
 			Start: at.Encode(), Cursor: tokenAt(9), Slices: []*quirev1.Slice{{Size: uint32(len(list)), Take: 2}},
 		}, list)

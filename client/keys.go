@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/quirelog/quire/internal/ident"
-	"github.com/quirelog/quire/internal/wire"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
 // Cache is a handle to a topic of type "cache", a key-value store. Each key holds its latest value until it is

@@ -4,9 +4,9 @@ import (
 	"context"
 	"sync"
 
-	"github.com/quirelog/quire/internal/batch"
-	"github.com/quirelog/quire/internal/wire"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
 // keyChange describes a write to a cache or counter key, excluding options.

@@ -1,8 +1,8 @@
 package client
 
 import (
-	"github.com/quirelog/quire/internal/producers"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/state/producers"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )

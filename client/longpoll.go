@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/quirelog/quire/internal/wire"
+	"github.com/quirelog/quire/internal/format/wire"
 )
 
 // maxLongPolls limits the long polls and subscriptions on one connection, since they can stay in flight

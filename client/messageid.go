@@ -3,7 +3,7 @@ package client
 import (
 	"time"
 
-	"github.com/quirelog/quire/internal/producers"
+	"github.com/quirelog/quire/internal/state/producers"
 )
 
 // MessageID makes a put, delete, add or touch idempotent. A later write of the same kind, to the same key

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quirelog/quire/internal/transport"
+	"github.com/quirelog/quire/internal/network/tlsconf"
 )
 
 // Option configures a [Client].
@@ -71,7 +71,7 @@ func newConfig(addr string, opts []Option) (*config, error) {
 	if addr == "" {
 		addr = DefaultAddr
 	}
-	if addr = strings.TrimSpace(addr); strings.HasPrefix(addr, transport.Scheme) {
+	if addr = strings.TrimSpace(addr); strings.HasPrefix(addr, tlsconf.Scheme) {
 		var err error
 		if addr, err = cfg.parseURL(addr); err != nil {
 			return nil, err

@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quirelog/quire/internal/transport"
-	"github.com/quirelog/quire/internal/wire"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/network/eventloop"
 )
 
 const (
@@ -33,12 +33,12 @@ const (
 // outbox queues frames for a connection's writer goroutine.
 type outbox struct {
 	wake   chan struct{} // signaled when frames are queued
-	socket transport.TryWriter
+	socket eventloop.TryWriter
 	// progressed is set when a blocked write makes progress, which shows that the broker is reading. A write
 	// that completes immediately shows nothing, because the kernel buffered it.
 	progressed atomic.Bool
 	// stallConn is the stall-detecting connection underneath TLS, or nil without TLS.
-	stallConn *transport.StallConn
+	stallConn *eventloop.StallConn
 
 	mu      sync.Mutex
 	queued  writeBuffer
@@ -64,8 +64,8 @@ type frame struct {
 
 func (o *outbox) init(nc net.Conn) {
 	o.wake = make(chan struct{}, 1)
-	o.socket = transport.TryWriterOf(nc)
-	if o.stallConn = transport.StallConnOf(nc); o.stallConn != nil {
+	o.socket = eventloop.TryWriterOf(nc)
+	if o.stallConn = eventloop.StallConnOf(nc); o.stallConn != nil {
 		o.stallConn.Tick, o.stallConn.OnStall = writeTick, func(stalled time.Duration) error {
 			if stalled >= writeStall {
 				return os.ErrDeadlineExceeded
@@ -208,7 +208,7 @@ func (o *outbox) writePiece(w net.Conn, piece net.Buffers) (sent int, err error)
 			return sent, err
 		}
 		var n int64
-		n, err = transport.Write(w, &piece)
+		n, err = eventloop.Write(w, &piece)
 		sent += int(n)
 		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			return sent, err

@@ -13,12 +13,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quirelog/quire/internal/batch"
-	"github.com/quirelog/quire/internal/ident"
-	"github.com/quirelog/quire/internal/keyspace"
-	"github.com/quirelog/quire/internal/lineage"
-	"github.com/quirelog/quire/internal/wire"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -220,11 +220,11 @@ func (p *peer) atEnd(id uint64, offset int) {
 
 // tokenAt returns the cursor for an offset in a single-range topic.
 func tokenAt(offset int) string {
-	return lineage.Cursor{
+	return cursors.Cursor{
 		Topic: ident.TopicID{1},
-		Entries: []lineage.Entry{{
+		Entries: []cursors.Entry{{
 			KeyRange: keyspace.Full(),
-			Place:    lineage.Place{Range: 1, Epoch: 1, Offset: ident.Offset(offset)},
+			Place:    cursors.Place{Range: 1, Epoch: 1, Offset: ident.Offset(offset)},
 		}},
 	}.Encode()
 }
@@ -232,7 +232,7 @@ func tokenAt(offset int) string {
 // offset is the inverse of tokenAt.
 func offset(t *testing.T, token string) int {
 	t.Helper()
-	c, err := lineage.Decode(token)
+	c, err := cursors.Decode(token)
 	if err != nil {
 		t.Fatalf("cursor %q: %v", token, err)
 	}

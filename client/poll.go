@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/quirelog/quire/internal/lineage"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -153,8 +153,8 @@ func (m *Member) applyAssignment(ctx context.Context) (<-chan struct{}, error) {
 	return changed, nil
 }
 
-func decodeCursor(token string) (lineage.Cursor, error) {
-	c, err := lineage.Decode(token)
+func decodeCursor(token string) (cursors.Cursor, error) {
+	c, err := cursors.Decode(token)
 	if err != nil {
 		err = status.New(status.ProtocolViolation, "the broker's cursor cannot be read: %w", err)
 	}
@@ -279,7 +279,7 @@ func (m *Member) sendCommit(ctx context.Context) error {
 // each lost membership.
 func (m *Member) fence(err error) {
 	reported, event := m.fenceErr != nil, Fenced{Uncommitted: m.uncommitted, Err: err}
-	m.at, m.done, m.committed, m.fenceErr, m.uncommitted = lineage.Cursor{}, "", "", err, 0
+	m.at, m.done, m.committed, m.fenceErr, m.uncommitted = cursors.Cursor{}, "", "", err, 0
 	m.mu.Lock()
 	m.membershipErr = err
 	m.mu.Unlock()

@@ -3,16 +3,16 @@ package client
 import (
 	"sync"
 
-	"github.com/quirelog/quire/internal/lineage"
-	"github.com/quirelog/quire/internal/reading/keytable"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
 
 // position is the record-level position of an iterator. It is safe for concurrent use.
 type position struct {
 	mu      sync.Mutex
-	tracker lineage.Tracker
-	last    lineage.Step // the step over the previous record
+	tracker cursors.Tracker
+	last    cursors.Step // the step over the previous record
 }
 
 // jump moves to a cursor received from the broker.
@@ -63,9 +63,9 @@ func (p *position) version() string {
 }
 
 // versionAt returns the version of the record that s steps over.
-func versionAt(s lineage.Step) string {
+func versionAt(s cursors.Step) string {
 	if s.Epoch == 0 {
 		return ""
 	}
-	return keytable.Version{Epoch: s.Epoch, Offset: s.Next - 1}.String()
+	return keyindex.Version{Epoch: s.Epoch, Offset: s.Next - 1}.String()
 }

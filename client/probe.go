@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quirelog/quire/internal/tasks"
-	"github.com/quirelog/quire/internal/wire"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
 

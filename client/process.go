@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quirelog/quire/internal/tasks"
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/status"
 )
 

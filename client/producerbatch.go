@@ -3,10 +3,10 @@ package client
 import (
 	"time"
 
-	"github.com/quirelog/quire/internal/batch"
-	"github.com/quirelog/quire/internal/keyspace"
-	"github.com/quirelog/quire/internal/wire"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
 

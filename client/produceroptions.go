@@ -3,7 +3,7 @@ package client
 import (
 	"time"
 
-	"github.com/quirelog/quire/internal/batch"
+	"github.com/quirelog/quire/internal/format/batch"
 )
 
 // ProducerOption configures a [Producer].

@@ -3,7 +3,7 @@ package client
 import (
 	"time"
 
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/record"
 )
 

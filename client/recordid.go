@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/quirelog/quire/internal/ident"
-	"github.com/quirelog/quire/internal/keyspace"
-	"github.com/quirelog/quire/internal/lineage"
-	"github.com/quirelog/quire/internal/reading/keytable"
-	"github.com/quirelog/quire/internal/reading/queue"
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/record"
 )
 
@@ -25,13 +25,13 @@ func (p *recordIterator) id() string {
 	if p.d == nil || !p.walker.begun {
 		return ""
 	}
-	begin, err := lineage.Decode(p.d.begin())
+	begin, err := cursors.Decode(p.d.begin())
 	entry := p.walker.slices[0].entry
 	if err != nil || entry >= len(begin.Entries) {
 		return "" // cursor format of a newer broker
 	}
 	v := p.walker.reader.Record()
-	return queue.RecordID(begin.Topic, keytable.Place{Range: begin.Entries[entry].Place.Range, Offset: v.Offset}, v.AppendTime)
+	return queue.RecordID(begin.Topic, keyindex.Place{Range: begin.Entries[entry].Place.Range, Offset: v.Offset}, v.AppendTime)
 }
 
 // ID returns the ID of record i of the last [Member.Poll]. It must be called before the next poll. A record has
@@ -43,7 +43,7 @@ func (m *Member) ID(i int) string { return m.polled.id(i) }
 
 // polledRecords holds the log positions of the records returned by a poll.
 type polledRecords struct {
-	begin lineage.Cursor
+	begin cursors.Cursor
 	runs  []run
 	// busy marks the parts of the keyspace that hold these records, until the application has processed them.
 	busy keyspaceBitmap
@@ -106,5 +106,5 @@ func (g *polledRecords) id(i int) string {
 	if offset >= r.next || r.entry >= len(g.begin.Entries) {
 		return ""
 	}
-	return queue.RecordID(g.begin.Topic, keytable.Place{Range: g.begin.Entries[r.entry].Place.Range, Offset: offset}, r.appended)
+	return queue.RecordID(g.begin.Topic, keyindex.Place{Range: g.begin.Entries[r.entry].Place.Range, Offset: offset}, r.appended)
 }

@@ -3,9 +3,9 @@ package client
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/keyspace"
-	"github.com/quirelog/quire/internal/lineage"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
 // keyspaceBitmap has one bit for each 1/1024 of the keyspace. A bit is set if the application is processing a
@@ -57,7 +57,7 @@ func (m *Member) releaseKeys(ctx context.Context) {
 	if next == nil || !next.MayLetGo {
 		return
 	}
-	to, err := lineage.Decode(next.Cursor)
+	to, err := cursors.Decode(next.Cursor)
 	if err != nil {
 		return
 	}
@@ -85,7 +85,7 @@ func (m *Member) releaseKeys(ctx context.Context) {
 
 // restrictCursor returns cursor restricted to the given key ranges.
 func restrictCursor(cursor string, keyRanges []keyspace.KeyRange) string {
-	if at, err := lineage.Decode(cursor); err == nil {
+	if at, err := cursors.Decode(cursor); err == nil {
 		return at.Share(keyRanges).Encode()
 	}
 	return cursor

@@ -3,7 +3,7 @@ package client
 import (
 	"sync"
 
-	"github.com/quirelog/quire/internal/wire"
+	"github.com/quirelog/quire/internal/format/wire"
 )
 
 // reply is the handler for a request with a single response.

@@ -14,10 +14,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/coordinator"
-	"github.com/quirelog/quire/internal/front/native"
-	"github.com/quirelog/quire/internal/node"
-	"github.com/quirelog/quire/internal/segment"
+	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/server/native"
+	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -48,7 +48,7 @@ func (r *restartable) start() {
 	r.t.Helper()
 	var err error
 	// Use a small journal and no reserved space, because both are written in full at each start.
-	small := segment.Config{JournalFileBytes: 1 << 20, BallastReserve: -1}
+	small := storage.Config{JournalFileBytes: 1 << 20, BallastReserve: -1}
 	if r.node, err = node.Open(node.Config{Dir: "data", FS: r.fs, Store: small}); err != nil {
 		r.t.Fatal(err)
 	}

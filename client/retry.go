@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/quirelog/quire/internal/tasks"
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/status"
 )
 

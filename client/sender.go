@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quirelog/quire/internal/wire"
+	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/status"
 )
 

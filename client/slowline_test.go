@@ -11,9 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quirelog/quire/internal/transport"
-	"github.com/quirelog/quire/internal/wire"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/network/tlsconf"
 )
 
 // slowLine accepts a few bytes every few seconds, and eventually stalls.
@@ -37,14 +37,14 @@ func (l *slowLine) Read(b []byte) (int, error) {
 // A request that takes minutes on a slow network arrives intact. The connection fails only after 30 seconds
 // without progress.
 func TestSlowNetworkDoesNotBreakTLS(t *testing.T) {
-	authority, err := transport.NewAuthority()
+	authority, err := tlsconf.NewAuthority()
 	if err != nil {
 		t.Fatal(err)
 	}
 	clock := func() time.Time { return time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC) }
 	for _, taken := range []int{1 << 30, 50_000} {
 		synctest.Test(t, func(t *testing.T) {
-			certs := transport.NewCertificates(clock)
+			certs := tlsconf.NewCertificates(clock)
 			certs.SetAuthority(authority)
 			near, far := net.Pipe()
 			defer near.Close()
@@ -60,7 +60,7 @@ func TestSlowNetworkDoesNotBreakTLS(t *testing.T) {
 				close(begun)
 				_, _ = io.Copy(&got, there)
 			}()
-			here := transport.Client(near, transport.Trust(authority.Pin(), clock))
+			here := tlsconf.Client(near, tlsconf.Trust(authority.Pin(), clock))
 			go func() { _ = here.Handshake(); _, _ = here.Read(make([]byte, 1)) }()
 			<-begun
 			var o outbox

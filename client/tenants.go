@@ -3,7 +3,7 @@ package client
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
 // Quota maps limit names to values. "storage" (in bytes) and "topics" apply to the whole cluster. "connections"

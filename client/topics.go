@@ -7,9 +7,9 @@ import (
 	"maps"
 	"time"
 
-	"github.com/quirelog/quire/internal/ident"
-	"github.com/quirelog/quire/internal/wire"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
 // TopicConfig configures a new topic. The zero value is a durable log with the broker's default settings.

@@ -11,22 +11,22 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quirelog/quire/internal/access"
-	"github.com/quirelog/quire/internal/transport"
+	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/status"
 )
 
 // parseURL applies the credentials and pin of quire://NAME.TOKEN@HOST:PORT,…?pin=PIN to cfg and returns the
 // addresses. Its errors do not quote the URL, which contains a secret.
 func (cfg *config) parseURL(text string) (addrs string, err error) {
-	text = text[len(transport.Scheme):]
+	text = text[len(tlsconf.Scheme):]
 	text, query, _ := strings.Cut(text, "?")
 	if i := strings.LastIndexByte(text, '@'); i >= 0 {
 		login, err := url.PathUnescape(text[:i])
 		if err != nil {
 			return "", invalid("the name in the URL is not well formed")
 		}
-		if _, _, err := access.ParseCredential(login); err != nil {
+		if _, _, err := acl.ParseCredential(login); err != nil {
 			return "", err
 		}
 		cfg.login, text = login, text[i+1:]
@@ -40,10 +40,10 @@ func (cfg *config) parseURL(text string) (addrs string, err error) {
 		if name != "pin" || len(values) != 1 {
 			return "", invalid("the URL has %q behind its ?, which only has one pin", name)
 		}
-		if err := transport.CheckPin(values[0]); err != nil {
+		if err := tlsconf.CheckPin(values[0]); err != nil {
 			return "", err
 		}
-		cfg.tls = transport.Trust(values[0], time.Now)
+		cfg.tls = tlsconf.Trust(values[0], time.Now)
 	}
 	return strings.TrimSuffix(text, "/"), nil
 }
@@ -62,7 +62,7 @@ func (cfg *config) secure(ctx context.Context, nc net.Conn, addr string) (net.Co
 		own = own.Clone()
 		own.ServerName, _, _ = net.SplitHostPort(addr)
 	}
-	c := transport.Client(nc, own)
+	c := tlsconf.Client(nc, own)
 	err := c.HandshakeContext(ctx)
 	if err == nil {
 		return c, nil
@@ -72,7 +72,7 @@ func (cfg *config) secure(ctx context.Context, nc net.Conn, addr string) (net.Co
 	if errors.As(err, &strange) || errors.Is(err, io.EOF) {
 		return nil, status.New(status.Unavailable, "%s does not speak TLS: a broker that only this host reaches is named by its address alone", addr)
 	}
-	if told := transport.Explain(err); status.CodeOf(told) != status.Internal {
+	if told := tlsconf.Explain(err); status.CodeOf(told) != status.Internal {
 		return nil, told
 	}
 	return nil, fmt.Errorf("TLS with %s: %w", addr, err)

@@ -3,8 +3,8 @@ package client
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/wire"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
 // Vnode describes one shard of a cluster's catalog. It is intended for operators.

@@ -5,14 +5,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quirelog/quire/internal/reading/keytable"
-	"github.com/quirelog/quire/internal/wire"
-	"github.com/quirelog/quire/internal/wire/quirev1"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
 // A watch also reads values outside its subscription. An outage during such a read does not end it.
 func TestWatchSurvivesOutageDuringRead(t *testing.T) {
-	version := keytable.Version{Epoch: 1, Offset: 9}.String()
+	version := keyindex.Version{Epoch: 1, Offset: 9}.String()
 	value := func(p *peer, f wire.Frame) {
 		p.send(wire.TypeReadKeyResponse, f.ID, &quirev1.ReadKeyResponse{Found: true, Sum: 7, Version: version}, []byte("7"))
 	}

@@ -5,7 +5,7 @@
 #   tools/released.sh COMMIT formats  writes testdata/formats/COMMIT.tar.gz, for a format between releases
 #
 # A release with a Redis server also gets Redis data, Durable Streams, tenants, identities and idempotent writes, and
-# writes a backup to internal/backup/testdata/released/COMMIT. No token is kept.
+# writes a backup to internal/cli/backup/testdata/released/COMMIT. No token is kept.
 #
 # The broker is killed while it has all that it was told, as after a crash.
 set -euo pipefail
@@ -130,7 +130,7 @@ write_servers() {
 } >"$dir/kept"
 if [[ ${files[*]} == *servers ]]; then
 	write_servers >"$dir/servers"
-	backup=internal/backup/testdata/released/$commit
+	backup=internal/cli/backup/testdata/released/$commit
 	rm -rf "$backup"
 	mkdir -p "$backup"
 	cp -r "$dir/backup/manifests" "$dir/backup/segments" "$backup"

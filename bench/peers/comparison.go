@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/quirelog/quire/internal/bench"
+	"github.com/quirelog/quire/internal/cli/bench"
 )
 
 // comparison is one workload at one durability setting, measured against one client mode of a peer.

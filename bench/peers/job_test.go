@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quirelog/quire/internal/bench"
+	"github.com/quirelog/quire/internal/cli/bench"
 )
 
 // TestEachWayWritesAndChecks briefly runs each JetStream mode.

@@ -9,7 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/quirelog/quire/internal/bench"
+	"github.com/quirelog/quire/internal/cli/bench"
 	"github.com/quirelog/quire/record"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/quirelog/quire/internal/bench"
-	"github.com/quirelog/quire/internal/fleet"
+	"github.com/quirelog/quire/internal/cli/bench"
+	"github.com/quirelog/quire/internal/cli/devcluster"
 	"github.com/quirelog/quire/record"
 )
 
@@ -237,7 +237,7 @@ func (w *rabbitWorker) Depth(ctx context.Context) (uint64, error) {
 // serveRabbit starts a server with its data in dir. It also starts epmd, the Erlang port mapper that the server
 // requires, and returns it as names.
 func serveRabbit(ctx context.Context, program, dir string) (s, names *server, err error) {
-	port, err := fleet.FreePort(1) // the next nine ports are free too
+	port, err := devcluster.FreePort(1) // the next nine ports are free too
 	if err != nil {
 		return nil, nil, err
 	}

@@ -12,8 +12,8 @@ import (
 
 	"github.com/redis/rueidis"
 
-	"github.com/quirelog/quire/internal/bench"
-	"github.com/quirelog/quire/internal/fleet"
+	"github.com/quirelog/quire/internal/cli/bench"
+	"github.com/quirelog/quire/internal/cli/devcluster"
 )
 
 const (
@@ -91,7 +91,7 @@ func measureKeyed(ctx context.Context, load *bench.KeyedLoad, s *server) (*bench
 
 // serveRedis starts a server that syncs each write, with its data in dir.
 func serveRedis(ctx context.Context, program, dir string) (*server, error) {
-	port, err := fleet.FreePort(1)
+	port, err := devcluster.FreePort(1)
 	if err != nil {
 		return nil, err
 	}

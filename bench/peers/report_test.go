@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"github.com/quirelog/quire/internal/bench"
+	"github.com/quirelog/quire/internal/cli/bench"
 )
 
 func TestRatiosAreThoseOfPairs(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/quirelog/quire/internal/transport"
+	"github.com/quirelog/quire/internal/network/tlsconf"
 )
 
 // updateAdminURL replaces the addresses in the URL file of the first administrator, which may have been written when
@@ -19,7 +19,7 @@ func updateAdminURL(dir, addrs string) error {
 	} else if err != nil {
 		return err
 	}
-	url, ok := transport.ReplaceAddresses(string(old), addrs)
+	url, ok := tlsconf.ReplaceAddresses(string(old), addrs)
 	if !ok || url == string(old) {
 		return nil
 	}

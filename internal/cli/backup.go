@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/vbauerster/mpb/v8/decor"
 
-	"github.com/quirelog/quire/internal/backup"
-	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/cli/backup"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/access"
-	"github.com/quirelog/quire/internal/backup"
+	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/cli/backup"
 )
 
 const (
@@ -113,12 +113,12 @@ func (a *app) backupSecret(file string) (string, error) {
 }
 
 // backupKey returns the key that the operator supplied, or nil if there is none.
-func (a *app) backupKey(file string) (*access.BackupKey, error) {
+func (a *app) backupKey(file string) (*acl.BackupKey, error) {
 	secret, err := a.backupSecret(file)
 	if err != nil || secret == "" {
 		return nil, err
 	}
-	key, err := access.DeriveBackupKey(secret)
+	key, err := acl.DeriveBackupKey(secret)
 	return &key, err
 }
 

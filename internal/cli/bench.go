@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/quirelog/quire/internal/bench"
-	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/cli/bench"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quirelog/quire/internal/bench"
+	"github.com/quirelog/quire/internal/cli/bench"
 	"github.com/quirelog/quire/status"
 )
 

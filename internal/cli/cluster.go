@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quirelog/quire/internal/fleet"
+	"github.com/quirelog/quire/internal/cli/devcluster"
 	"github.com/quirelog/quire/status"
 )
 
@@ -25,7 +25,7 @@ func (a *app) clusterCommand() *cobra.Command {
 }
 
 func (a *app) clusterDevCommand() *cobra.Command {
-	var cfg fleet.Config
+	var cfg devcluster.Config
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run a cluster of separate processes on this machine",
@@ -38,30 +38,30 @@ func (a *app) clusterDevCommand() *cobra.Command {
 		RunE: a.run(func(ctx context.Context, _ []string) error { return a.clusterDev(ctx, cfg) }),
 	}
 	flags := cmd.Flags()
-	flags.IntVar(&cfg.Nodes, "nodes", 0, fmt.Sprintf("how many nodes; those that the directory has, or %d", fleet.DefaultNodes))
+	flags.IntVar(&cfg.Nodes, "nodes", 0, fmt.Sprintf("how many nodes; those that the directory has, or %d", devcluster.DefaultNodes))
 	flags.StringVar(&cfg.Dir, "data", "./quire-cluster", "directory of the cluster; made if it is not there")
 	flags.IntVar(&cfg.Port, "listen-from", 0,
-		fmt.Sprintf("native port of the first node, the others follow; that which the directory has, or %d", fleet.DefaultPort))
+		fmt.Sprintf("native port of the first node, the others follow; that which the directory has, or %d", devcluster.DefaultPort))
 	return cmd
 }
 
 // clusterDev runs a local cluster and prints its addresses.
-func (a *app) clusterDev(ctx context.Context, cfg fleet.Config) error {
+func (a *app) clusterDev(ctx context.Context, cfg devcluster.Config) error {
 	program, err := os.Executable()
 	if err != nil {
 		return status.New(status.Internal, "cannot find the program to start as a broker: %w", err)
 	}
 	cfg.Program, cfg.Env = []string{program, "serve"}, withoutSettings(a.environ)
 	cfg.Ready = a.printNode
-	cfg.Lost = func(n fleet.Node, err error) {
+	cfg.Lost = func(n devcluster.Node, err error) {
 		fmt.Fprintf(a.stderr, "quire: node %s has ended (%v); its log is %s\n", n.Name, err, n.Log)
 	}
 	ready := false
-	cfg.All = func(nodes []fleet.Node) error {
+	cfg.All = func(nodes []devcluster.Node) error {
 		ready = true
 		return a.printAddresses(nodes)
 	}
-	err = fleet.Run(ctx, cfg)
+	err = devcluster.Run(ctx, cfg)
 	switch {
 	case status.CodeOf(err) != status.Unavailable:
 	case ready:
@@ -73,7 +73,7 @@ func (a *app) clusterDev(ctx context.Context, cfg fleet.Config) error {
 }
 
 // printAddresses prints the --addr flag that clients use to reach the cluster.
-func (a *app) printAddresses(nodes []fleet.Node) error {
+func (a *app) printAddresses(nodes []devcluster.Node) error {
 	if a.json {
 		return nil // printNode has already printed each address
 	}
@@ -93,7 +93,7 @@ type nodeOut struct {
 	PID    int    `json:"pid"`
 }
 
-func (a *app) printNode(n fleet.Node) error {
+func (a *app) printNode(n devcluster.Node) error {
 	if a.json {
 		return a.printJSON(nodeOut{n.Name, n.Listen, n.HTTP, n.PID})
 	}

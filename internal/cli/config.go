@@ -16,11 +16,11 @@ import (
 	"github.com/knadh/koanf/v2"
 	"github.com/spf13/pflag"
 
-	"github.com/quirelog/quire/internal/catalog"
-	"github.com/quirelog/quire/internal/daemon"
-	"github.com/quirelog/quire/internal/front/redis"
-	"github.com/quirelog/quire/internal/provider"
-	"github.com/quirelog/quire/internal/transport"
+	"github.com/quirelog/quire/internal/auth/oidc"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/internal/server/daemon"
+	"github.com/quirelog/quire/internal/server/redis"
 )
 
 // setting describes one setting of serve. Its name is used as the flag, as the key in the configuration file
@@ -78,8 +78,8 @@ type serveConfig struct {
 	cluster                         *daemon.ClusterConfig // nil for a standalone broker
 	insecure, secure                bool
 	advertise, audit                string
-	files                           transport.Files
-	provider                        provider.Config
+	files                           tlsconf.Files
+	provider                        oidc.Config
 	logLevel                        slog.Level
 	logJSON                         bool
 }
@@ -177,7 +177,7 @@ func parseConfig(k *koanf.Koanf) (cfg serveConfig, err error) {
 		return cfg, usage("secure and insecure exclude each other")
 	}
 	cfg.advertise = text("advertise")
-	cfg.provider = provider.Config{
+	cfg.provider = oidc.Config{
 		Issuer: text("oidc-issuer"), Audience: text("oidc-audience"), Claim: text("oidc-claim"),
 		TokenFile: text("oidc-token-file"), CAFile: text("oidc-ca-file"),
 	}
@@ -190,7 +190,7 @@ func parseConfig(k *koanf.Koanf) (cfg serveConfig, err error) {
 	case "off", "false":
 		cfg.audit = ""
 	}
-	cfg.files = transport.Files{Cert: text("tls-cert"), Key: text("tls-key"), ClientCA: text("tls-client-ca")}
+	cfg.files = tlsconf.Files{Cert: text("tls-cert"), Key: text("tls-key"), ClientCA: text("tls-client-ca")}
 	if (cfg.files.Cert == "") != (cfg.files.Key == "") {
 		return cfg, usage("tls-cert and tls-key go together")
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/transport"
+	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/status"
 )
 
@@ -27,7 +27,7 @@ func (a *app) getenv(name, fallback string) string {
 // environment or a file, because command-line arguments are visible to all users of the host.
 func (a *app) address() (string, error) {
 	if !strings.HasPrefix(a.addr, "@") {
-		if a.addr != a.fromEnvironment && strings.HasPrefix(a.addr, transport.Scheme) && strings.Contains(a.addr, "@") {
+		if a.addr != a.fromEnvironment && strings.HasPrefix(a.addr, tlsconf.Scheme) && strings.Contains(a.addr, "@") {
 			return "", withHint(usage("--addr has a token, which everybody on this host can see now: revoke it"),
 				"put the URL into the variable QUIRE_ADDR, or into a private file and say --addr @FILE")
 		}

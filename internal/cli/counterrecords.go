@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/jsonl"
+	"github.com/quirelog/quire/internal/format/jsonl"
 	"github.com/quirelog/quire/record"
 )
 

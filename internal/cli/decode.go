@@ -10,7 +10,7 @@ import (
 	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/htmlindex"
 
-	"github.com/quirelog/quire/internal/jsonl"
+	"github.com/quirelog/quire/internal/format/jsonl"
 	"github.com/quirelog/quire/status"
 )
 

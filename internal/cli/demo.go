@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quirelog/quire/internal/demo"
+	"github.com/quirelog/quire/internal/cli/demo"
 	"github.com/quirelog/quire/status"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
-	"github.com/quirelog/quire/internal/segment"
+	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/status"
 )
 
@@ -38,7 +38,7 @@ func (a *app) doctor(dir string, repair bool) error {
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return withHint(usage("%s is no directory", dir), "name the directory that `quire serve --data` was given")
 	}
-	report, err := segment.Doctor(vfs.Default, dir, repair)
+	report, err := storage.Doctor(vfs.Default, dir, repair)
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (a *app) doctor(dir string, repair bool) error {
 }
 
 // printReport prints each finding with its remedy, followed by a line with the overall result.
-func (a *app) printReport(r segment.Report, left int, lost uint64) error {
+func (a *app) printReport(r storage.Report, left int, lost uint64) error {
 	var out []error
 	say := func(format string, args ...any) {
 		_, err := fmt.Fprintf(a.stdout, format, args...)
@@ -123,7 +123,7 @@ type findingOut struct {
 	Remedy   string `json:"remedy"`
 }
 
-func reportJSON(dir string, r segment.Report, sound bool) reportOut {
+func reportJSON(dir string, r storage.Report, sound bool) reportOut {
 	out := reportOut{dir, sound, r.Store, r.Segments, r.Records, r.Bytes, r.Rounds, r.Written, []findingOut{}}
 	for _, f := range r.Findings {
 		out.Findings = append(out.Findings, findingOut(f))

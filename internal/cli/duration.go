@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
 // durationFlag is a flag value for a non-negative duration. It accepts Go's syntax plus a unit for days.

@@ -10,7 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/quirelog/quire/internal/jsonl"
+	"github.com/quirelog/quire/internal/format/jsonl"
 )
 
 // jsonSource reads one JSON object per line. By default it expects the format printed by `quire consume --json`

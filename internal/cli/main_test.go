@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/cli"
-	"github.com/quirelog/quire/internal/daemon"
-	"github.com/quirelog/quire/internal/node"
+	"github.com/quirelog/quire/internal/server/daemon"
 )
 
 // failingWriter is a writer that always returns err.

@@ -10,7 +10,7 @@ import (
 	"github.com/vbauerster/mpb/v8/decor"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/tasks"
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/status"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/jsonl"
+	"github.com/quirelog/quire/internal/format/jsonl"
 	"github.com/quirelog/quire/record"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/vbauerster/mpb/v8/decor"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/producers"
+	"github.com/quirelog/quire/internal/state/producers"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )

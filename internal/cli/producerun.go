@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/catalog"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )

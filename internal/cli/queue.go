@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/jsonl"
+	"github.com/quirelog/quire/internal/format/jsonl"
 )
 
 func (a *app) queueCommand() *cobra.Command {

@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
-	"github.com/quirelog/quire/internal/node"
+	"github.com/quirelog/quire/internal/broker/node"
 )
 
 func (a *app) clusterRecoverCommand() *cobra.Command {

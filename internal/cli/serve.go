@@ -11,8 +11,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/spf13/cobra"
 
-	"github.com/quirelog/quire/internal/daemon"
-	"github.com/quirelog/quire/internal/node"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/server/daemon"
 	"github.com/quirelog/quire/status"
 )
 

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/quirelog/quire/internal/node"
+	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/status"
 )
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quirelog/quire/internal/catalog"
 	"github.com/quirelog/quire/internal/cli"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
 // succeed runs a command against the broker at addr and returns its stdout.

@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quirelog/quire/internal/batch"
-	"github.com/quirelog/quire/internal/catalog"
-	"github.com/quirelog/quire/internal/control"
-	"github.com/quirelog/quire/internal/wire"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/controlplane"
 )
 
 // build describes the version and the build of this binary.
@@ -35,7 +35,7 @@ func buildVersion() build {
 		System: runtime.GOOS + "/" + runtime.GOARCH,
 		Formats: map[string]int{
 			"batch": batch.Version, "catalog": catalog.SnapshotVersion, "protocol": wire.Version,
-			"raft": control.RecordVersion,
+			"raft": controlplane.RecordVersion,
 		},
 	}
 	info, ok := debug.ReadBuildInfo()

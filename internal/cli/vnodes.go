@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/jsonl"
+	"github.com/quirelog/quire/internal/format/jsonl"
 	"github.com/quirelog/quire/status"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/quirelog/quire/internal/jsonl"
+	"github.com/quirelog/quire/internal/format/jsonl"
 )
 
 // inputWarnings collects warnings about input that is suspicious but accepted. Each kind is reported once, with

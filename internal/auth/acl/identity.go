@@ -1,0 +1,230 @@
+package acl
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quirelog/quire/status"
+)
+
+// Built-in roles.
+const (
+	RoleAdmin   = "admin"
+	RoleMonitor = "monitor"
+	// RoleBackup may take backups. Earlier releases allowed a user-defined role of this name, see Identity.Backup.
+	RoleBackup = "backup"
+)
+
+// Limits of an identity.
+const (
+	MaxName   = 200
+	MaxRules  = 100
+	MaxTokens = 10
+)
+
+// Identity is the stored definition of a user or service. The type also represents a role, whose rules apply to
+// all its members, and a tenant, which has only a quota.
+type Identity struct {
+	Rules []Rule
+	Roles []string
+	// Backup reports whether RoleBackup in Roles is the built-in role. Without it the name refers to a user-defined role,
+	// so an upgrade never lets an existing identity read the data of all tenants.
+	Backup bool
+	// Tokens holds the login tokens. There can be several, so that they can be rotated without downtime.
+	Tokens []Token
+	// External allows authentication by a client certificate or an identity provider's token.
+	External bool
+	// Tenant is empty for the default tenant.
+	Tenant string
+	Quota  Quota
+}
+
+// Token is the stored metadata of a login token. The secret itself is never stored.
+type Token struct {
+	Hash    Hash
+	Created time.Time
+	// Expires is zero if the token never expires.
+	Expires time.Time
+	// Used is the time of the last login, accurate to a day, or zero if the token has never been used.
+	Used time.Time
+}
+
+// CheckName returns an error if name is not a valid name for an identity or role.
+func CheckName(name string) error {
+	if name == "" || len(name) > MaxName || !isWord(name, "._-:@/+") {
+		return status.New(status.InvalidArgument, "%q is no name for somebody: one has 1 to %d letters, digits and . _ - : @ / +", name, MaxName)
+	}
+	return nil
+}
+
+// Check returns an error if i has too many rules, roles or tokens.
+func (i *Identity) Check() error {
+	switch {
+	case len(i.Rules) > MaxRules:
+		return status.New(status.LimitReached, "%d rules, at most %d: a rule may be about all topics whose names begin alike", len(i.Rules), MaxRules)
+	case len(i.Roles) > MaxRules:
+		return status.New(status.LimitReached, "%d roles, at most %d", len(i.Roles), MaxRules)
+	case len(i.Tokens) > MaxTokens:
+		return status.New(status.LimitReached, "%d tokens, at most %d: revoke those that are not used any more", len(i.Tokens), MaxTokens)
+	}
+	return nil
+}
+
+// CheckScope returns an error if i has rules or roles that extend beyond its tenant, or is an administrator
+// with a quota. It does not apply to roles, which have no tenant.
+func (i *Identity) CheckScope() error {
+	tenant := cmp.Or(i.Tenant, DefaultTenant)
+	for _, r := range i.Rules {
+		if _, own := relativeToTenant(tenant, r.Topic); !own {
+			return status.New(status.InvalidArgument, "the rule %s is about another tenant than %s: create an identity there, with --tenant", r, tenant)
+		}
+	}
+	admin := slices.Contains(i.Roles, RoleAdmin)
+	switch {
+	case i.Tenant != "" && (admin || slices.Contains(i.Roles, RoleMonitor)):
+		return status.New(status.InvalidArgument, "the roles admin and monitor see all tenants: for all rights in one, say --allow 'write,share,manage:*'")
+	case i.Tenant != "" && i.Backup:
+		return status.New(status.InvalidArgument, "the role backup reads all tenants, so an identity of the tenant %s cannot have it", tenant)
+	case admin && i.Quota != Quota{}:
+		return status.New(status.InvalidArgument, "an administrator cannot have a quota, which might lock everybody out")
+	}
+	return nil
+}
+
+// Version returns the lowest version of the stored format that can represent i. Version 2 adds tenants,
+// namespaces and quotas. Version 3 adds the built-in backup role.
+func (i *Identity) Version() int {
+	if i.Backup {
+		return 3
+	}
+	if i.Tenant != "" || i.Quota != (Quota{}) || slices.ContainsFunc(i.Rules, func(r Rule) bool { return strings.Contains(r.Topic, "/") }) {
+		return 2
+	}
+	return 1
+}
+
+// Valid returns the token with the hash h, if there is one and it has not expired.
+func (i *Identity) Valid(h Hash, now time.Time) (*Token, bool) {
+	found := -1
+	for n := range i.Tokens {
+		if i.Tokens[n].Hash.equal(h) {
+			found = n
+		}
+	}
+	if found < 0 || i.Tokens[found].Expired(now) {
+		return nil, false
+	}
+	return &i.Tokens[found], true
+}
+
+// Expired reports whether the token has expired at now.
+func (t *Token) Expired(now time.Time) bool { return !t.Expires.IsZero() && !now.Before(t.Expires) }
+
+// storedIdentity is the JSON form of an Identity in the catalog.
+type storedIdentity struct {
+	Version  int               `json:"v"`
+	Rules    []string          `json:"allow,omitempty"`
+	Roles    []string          `json:"roles,omitempty"`
+	Tokens   []storedToken     `json:"tokens,omitempty"`
+	External bool              `json:"external,omitempty"`
+	Tenant   string            `json:"tenant,omitempty"`
+	Quota    map[string]uint64 `json:"quota,omitempty"`
+	Backup   bool              `json:"backup,omitempty"`
+}
+
+type storedToken struct {
+	Hash    string `json:"sha256"`
+	Created int64  `json:"created"`
+	Expires int64  `json:"expires,omitempty"`
+	Used    int64  `json:"used,omitempty"`
+}
+
+// Encode returns the stored form of i.
+func (i *Identity) Encode() []byte {
+	s := storedIdentity{Version: i.Version(), Roles: i.Roles, External: i.External, Tenant: i.Tenant, Quota: i.Quota.Values(), Backup: i.Backup}
+	for _, r := range i.Rules {
+		s.Rules = append(s.Rules, r.String())
+	}
+	for _, t := range i.Tokens {
+		one := storedToken{Hash: hex.EncodeToString(t.Hash[:]), Created: t.Created.Unix()}
+		if !t.Expires.IsZero() {
+			one.Expires = t.Expires.Unix()
+		}
+		if !t.Used.IsZero() {
+			one.Used = t.Used.Unix()
+		}
+		s.Tokens = append(s.Tokens, one)
+	}
+	b, _ := json.Marshal(s) // cannot fail for this type
+	return b
+}
+
+// Decode parses and validates the output of Encode.
+func Decode(b []byte) (*Identity, error) {
+	var s storedIdentity
+	in := json.NewDecoder(bytes.NewReader(b))
+	in.DisallowUnknownFields()
+	if err := in.Decode(&s); err != nil {
+		return nil, fmt.Errorf("stored rights: %w", err)
+	}
+	if s.Version < 1 || s.Version > 3 {
+		return nil, status.New(status.DataNewer, "stored rights of version %d, this program knows version 3", s.Version)
+	}
+	quota, err := Quota{}.With(s.Quota)
+	if err != nil {
+		return nil, err
+	}
+	i := &Identity{Roles: s.Roles, External: s.External, Tenant: s.Tenant, Quota: quota, Backup: s.Backup}
+	for _, text := range s.Rules {
+		r, err := ParseRule(text)
+		if err != nil {
+			return nil, err
+		}
+		i.Rules = append(i.Rules, r)
+	}
+	for _, t := range s.Tokens {
+		one := Token{Created: time.Unix(t.Created, 0)}
+		if n, err := hex.Decode(one.Hash[:], []byte(t.Hash[:min(len(t.Hash), 2*len(one.Hash))])); err != nil || n != len(one.Hash) {
+			return nil, errors.New("stored rights: a token whose hash is none")
+		}
+		if t.Expires != 0 {
+			one.Expires = time.Unix(t.Expires, 0)
+		}
+		if t.Used != 0 {
+			one.Used = time.Unix(t.Used, 0)
+		}
+		i.Tokens = append(i.Tokens, one)
+	}
+	return i, i.Check()
+}
+
+// Principal computes the effective permissions of the identity with the given name. role looks up a
+// user-defined role, and returns nil if there is none.
+func (i *Identity) Principal(name string, role func(string) *Identity) *Principal {
+	w := &Principal{
+		Name: name, Tenant: cmp.Or(i.Tenant, DefaultTenant),
+		Admin: slices.Contains(i.Roles, RoleAdmin), Monitor: slices.Contains(i.Roles, RoleMonitor), Backup: i.Backup,
+	}
+	for _, r := range i.Rules {
+		w.allow(r, "")
+	}
+	for _, name := range i.Roles {
+		if name == RoleAdmin || name == RoleMonitor || name == RoleBackup && i.Backup {
+			continue
+		}
+		if r := role(name); r != nil {
+			for _, rule := range r.Rules {
+				w.allow(rule, name)
+			}
+		}
+	}
+	w.compactPatterns()
+	return w
+}

@@ -1,0 +1,83 @@
+package quota
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quirelog/quire/internal/auth/acl"
+)
+
+const (
+	// measureInterval is the minimum time between measurements of an account's storage.
+	measureInterval = time.Second
+	// measureCostFactor limits the cost of measuring a large account: the next measurement waits at least this
+	// many times as long as the last one took.
+	measureCostFactor = 10
+)
+
+// storage estimates an account's stored bytes as the last measurement plus the bytes written through this
+// broker since. Only measurements reflect deletions and writes through other brokers. An idle account is not
+// measured.
+type storage struct {
+	written atomic.Uint64
+
+	mu sync.Mutex
+	// measured is the result of the last measurement, and before the value of written when it started.
+	measured, before uint64
+	due              time.Time
+	// measuring is closed when the running measurement finishes. It is nil if none is running.
+	measuring chan struct{}
+}
+
+func (a *Account) checkStorage(ctx context.Context) error {
+	most := a.cfg.Quota[acl.Storage]
+	if most == 0 {
+		return nil
+	}
+	s := &a.storage
+	// Wait for the measurement only if the estimate is stale or would reject the write.
+	if done, stale := s.refresh(a.cfg.Measure); done != nil && (stale || s.estimate() >= most) {
+		select {
+		case <-done:
+		case <-time.After(MaxDelay):
+		case <-ctx.Done():
+		}
+	}
+	if s.estimate() < most {
+		return nil
+	}
+	return a.reject(acl.Storage, 0, "delete a topic, lower its retention, or delete keys and compact it")
+}
+
+func (s *storage) estimate() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.measured + s.written.Load() - s.before
+}
+
+// refresh starts a measurement if one is due, and returns the channel of the running measurement, if any. stale
+// is true if it was overdue by more than measureInterval.
+func (s *storage) refresh(measure func(done func(uint64))) (done <-chan struct{}, stale bool) {
+	s.mu.Lock()
+	began := time.Now()
+	begin := s.measuring == nil && !began.Before(s.due)
+	if begin {
+		s.measuring = make(chan struct{})
+	}
+	done, stale = s.measuring, began.Sub(s.due) > measureInterval
+	s.mu.Unlock()
+	if begin {
+		before := s.written.Load()
+		measure(func(bytes uint64) {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.measured, s.before = bytes, before
+			s.due = time.Now().Add(max(measureInterval, measureCostFactor*time.Since(began)))
+			close(s.measuring)
+			s.measuring = nil
+		})
+	}
+	return done, stale
+}

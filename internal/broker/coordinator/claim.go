@@ -1,0 +1,221 @@
+package coordinator
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/status"
+)
+
+// Limits and defaults of a claim.
+const (
+	maxClaim = 1000
+	// maxClaimBytes limits the size of a claim's records, excluding the last one. A frame can hold this much
+	// plus one record of the maximum size.
+	maxClaimBytes = 8<<20 - 256<<10
+	defaultLease  = 30 * time.Second
+	minLease      = time.Second
+	maxLease      = 12 * time.Hour
+	// unreadableDelay is how long a record that could not be read is withheld before the next try.
+	unreadableDelay = 30 * time.Second
+	// maxScanOvertime limits how long a claim may exceed its wait time while the reader is still scanning for
+	// claimable records.
+	maxScanOvertime = 5 * time.Second
+)
+
+func leaseDuration(ms uint64) (time.Duration, error) {
+	if ms == 0 {
+		return defaultLease, nil
+	}
+	d := time.Duration(min(ms, 1<<40)) * time.Millisecond
+	if d < minLease || d > maxLease {
+		return 0, status.New(status.InvalidArgument, "a lease of %v, at least %v and at most %v", d, minLease, maxLease)
+	}
+	return d, nil
+}
+
+// parseClaim validates m and returns the number of records and the lease duration that it requests.
+func parseClaim(m *quirev1.ClaimRequest) (n int, lease time.Duration, err error) {
+	if m.Max > maxClaim {
+		return 0, 0, status.New(status.InvalidArgument, "a claim of %d records, at most %d", m.Max, maxClaim)
+	}
+	lease, err = leaseDuration(m.LeaseMs)
+	return int(max(m.Max, 1)), lease, err
+}
+
+// claim leases records to a consumer, waiting up to m.WaitMs for the first one.
+func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.ClaimResponse, error) {
+	n, lease, err := parseClaim(m)
+	if err != nil {
+		return nil, err
+	}
+	until := time.Now().Add(time.Duration(m.WaitMs) * time.Millisecond)
+	for {
+		var leases []rq.Lease
+		var out []*quirev1.QueueRecord
+		ready, err := q.whenReady(ctx, until, n, func(now time.Duration) {
+			leases, out = q.lease(now, n, lease, q.responseSizeLimiter())
+		})
+		if !ready {
+			return &quirev1.ClaimResponse{}, err
+		}
+		answer, err := q.deliver(ctx, leases, out)
+		if err != nil || len(answer.Records) > 0 {
+			return answer, err
+		}
+		// All leased records were gone from the log, or the first was unreadable. Try again.
+	}
+}
+
+// whenReady waits until a record is ready for a claim of n records, and then calls take with q.mu held. It
+// returns false if no record is ready by the deadline until.
+func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func(now time.Duration)) (bool, error) {
+	var short topUp
+	for look := uint64(0); ; {
+		q.mu.Lock()
+		if short.claim == 0 {
+			q.reader.claims++
+			short.claim = q.reader.claims
+		}
+		if q.closedErr != nil || q.moving {
+			defer q.mu.Unlock()
+			return false, cmp.Or(q.closedErr, error(errNotCoordinator))
+		}
+		if q.state.Reorder() {
+			look = 0 // no records were read while the change was pending
+		}
+		q.pollSchedule()
+		q.used = time.Now()
+		now := q.now()
+		if q.state.Expire(now); q.state.Ready() > 0 && q.awaitsMore(&short, n) {
+			changed := q.changed
+			q.mu.Unlock()
+			if err := q.c.await(ctx, changed, time.Until(short.deadline)); err != nil {
+				return false, err
+			}
+			continue
+		}
+		if q.state.Ready() > 0 {
+			defer q.mu.Unlock()
+			take(now)
+			return true, nil
+		}
+		if look == 0 {
+			look = q.requestScan(until, n)
+		}
+		left := time.Until(until)
+		if look > 0 && q.scanDone(look) && !q.scanning && (left <= 0 || isPermanent(q.reader.err)) || left < -maxScanOvertime {
+			defer q.mu.Unlock()
+			return false, q.reader.err
+		}
+		wait := max(left, pollInterval)
+		if due, any := q.state.NextDeadline(); any {
+			wait = min(wait, due-now)
+		}
+		if later := q.nextDue.Sub(q.c.b.Now()); later > 0 {
+			wait = min(wait, later) // records that are already due trigger a notification instead
+		}
+		changed := q.changed
+		q.mu.Unlock()
+		if err := q.c.await(ctx, changed, wait); err != nil {
+			return false, err
+		}
+	}
+}
+
+// lease leases up to n records and removes their payloads from the prefetch buffer. A payload is nil if it was
+// not buffered, as is always the case for a redelivery. The caller must hold q.mu.
+func (q *queue) lease(now time.Duration, n int, lease time.Duration, fits func(keyindex.Place) bool) ([]rq.Lease, []*quirev1.QueueRecord) {
+	q.state.NameSlots = q.c.b.Level() >= shardingLevel
+	leases := q.state.Claim(now, n, lease, fits)
+	out := make([]*quirev1.QueueRecord, len(leases))
+	for i, l := range leases {
+		out[i] = q.prefetch.take(l.Place)
+	}
+	q.reader.recordClaim(len(leases), n)
+	q.readAhead()
+	return leases, out
+}
+
+// responseSizeLimiter returns a function that is called for each record in turn and reports whether it still
+// fits in the response.
+func (q *queue) responseSizeLimiter() func(keyindex.Place) bool {
+	size := 0
+	return func(p keyindex.Place) bool {
+		before := size
+		size += q.prefetch.size(p)
+		return before == 0 || size <= maxClaimBytes
+	}
+}
+
+// deliver builds the response for leases. It reads the payloads that were not prefetched, and confirms that
+// this broker still owns the queue. Leases that do not make it into the response are undone and do not count as
+// attempts. If the first record is corrupt, it is postponed so that it does not block the others.
+func (q *queue) deliver(ctx context.Context, leases []rq.Lease, out []*quirev1.QueueRecord) (*quirev1.ClaimResponse, error) {
+	var err error
+	if slices.Contains(out, nil) {
+		places := make([]keyindex.Place, len(leases))
+		for i, l := range leases {
+			places[i] = l.Place
+		}
+		out, err = q.fillMissing(ctx, places, out, maxClaimBytes)
+	}
+	unreadable := status.CodeOf(err) == status.DataCorrupt
+	if unreadable {
+		q.c.log.Error("a record cannot be read, and is not handed out", "topic", q.topic, "queue", q.name, "record", leases[0].Place, "err", err)
+		err = nil
+	}
+	answer := q.claimResponse(leases, out)
+	if err == nil {
+		err = q.confirmOwnership(ctx)
+	}
+	if err == nil && ctx.Err() != nil {
+		err = canceled(ctx) // leave the records for a consumer that is still connected
+	}
+	given := len(out)
+	if err != nil {
+		given = 0
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if unreadable {
+		q.state.Postpone(q.now(), leases[0], unreadableDelay)
+	}
+	if given < len(leases) {
+		q.state.Undo(leases[given:])
+		q.notify()
+	}
+	for i, r := range out[:given] {
+		if r == nil {
+			q.dropMissing(leases[i].Place)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	q.recordDelivery(leases, out, answer)
+	return answer, nil
+}
+
+func (q *queue) claimResponse(leases []rq.Lease, out []*quirev1.QueueRecord) *quirev1.ClaimResponse {
+	answer := &quirev1.ClaimResponse{Records: make([]*quirev1.QueueRecord, 0, len(out))}
+	for i, r := range out {
+		if r != nil {
+			r.Receipt, r.Attempt, r.Id = q.receipt(leases[i]), leases[i].Attempt, q.recordID(leases[i].Place, r)
+			answer.Records = append(answer.Records, r)
+		}
+	}
+	return answer
+}
+
+// recordDelivery updates the metrics after a delivery and marks the state unsaved. The caller must hold q.mu.
+func (q *queue) recordDelivery(leases []rq.Lease, out []*quirev1.QueueRecord, answer *quirev1.ClaimResponse) {
+	q.unsaved = true
+	q.measure(leases, out)
+	q.c.records.WithLabelValues("claimed").Add(float64(len(answer.Records)))
+}

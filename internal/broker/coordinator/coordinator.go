@@ -1,0 +1,384 @@
+// Package coordinator serves consumer groups and queues.
+//
+// The state of each group or queue is the value of a key in an internal cache (a ledger). The broker that leads
+// the key's range is the coordinator, and other brokers forward requests to it. A busy queue is sharded into
+// parts, each with its own coordinator.
+//
+// The state machines are in packages group and queue. This package drives them: it persists
+// their state, reads the log for queues, and runs the timers. See ownedState for how ownership is acquired and
+// fenced.
+package coordinator
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
+)
+
+// stateTopic is the internal cache that stores the states of groups and queues.
+const stateTopic = statestore.Readers
+
+// Config configures a Coordinator. Zero fields take their defaults.
+type Config struct {
+	// SweepEvery is how often to remove the groups and queues of deleted topics, and to check for ranges that
+	// older versions split for groups. Default 1 min.
+	SweepEvery time.Duration
+	// SparseFor is how long a topic that an older version split for its groups must have more ranges than they
+	// need before ranges are merged. Default 1 h.
+	SparseFor time.Duration
+	// MaintenanceEvery is how often leases and sessions are expired and unsaved state, such as attempt counts,
+	// is written. Default 1 s.
+	MaintenanceEvery time.Duration
+	// ReadAheadBytes limits the memory of the prefetched records of all queues. One queue may use an eighth of
+	// it. At the limit, a queue reads only on demand. Default 64 MiB.
+	ReadAheadBytes int64
+	// RestAfter is how long a queue must be idle before it releases its prefetched records. Default 10 s.
+	RestAfter time.Duration
+	// MaxLine limits the open records per key in an ordered queue. Further records of the key are read later,
+	// so that its backlog does not block other keys. Default 100.
+	MaxLine int
+	// MaxStored is the size above which a dead letter or scheduled record is stored with an overflow entry. The
+	// default and maximum is record.MaxValueBound.
+	MaxStored int
+	// BusyFor is how long a queue must be busy before it is sharded. Default 10 s.
+	BusyFor time.Duration
+}
+
+// Coordinator serves the group and queue requests of one broker. It is safe for concurrent use.
+type Coordinator struct {
+	cfg Config
+	b   Broker
+	log *slog.Logger
+	*metrics
+	ahead prefetchBudget
+	// ledgers caches the state stores, indexed by part number.
+	ledgers [rq.MaxParts]atomic.Pointer[statestore.Ledger]
+	// handoverMu serializes handovers.
+	handoverMu sync.Mutex
+
+	mu       sync.Mutex
+	sessions map[sessionID]session
+	routes   map[string]*route
+	// swept is the broker's count of deleted topics at the last successful sweep.
+	swept uint64
+	// moving is non-nil during a handover and reports whether a part number is affected. No new sessions are
+	// opened for such parts.
+	moving func(part int) bool
+
+	ctx   context.Context
+	stop  context.CancelFunc
+	tasks tasks.Group
+}
+
+// New starts a coordinator and registers it with b to receive forwarded requests. It must be closed before the
+// broker.
+func New(b Broker, cfg Config) *Coordinator {
+	if cfg.SweepEvery == 0 {
+		cfg.SweepEvery = time.Minute
+	}
+	if cfg.SparseFor == 0 {
+		cfg.SparseFor = time.Hour
+	}
+	if cfg.MaintenanceEvery == 0 {
+		cfg.MaintenanceEvery = time.Second
+	}
+	if cfg.MaxLine == 0 {
+		cfg.MaxLine = 100
+	}
+	if cfg.MaxStored == 0 {
+		cfg.MaxStored = record.MaxValueBound
+	}
+	if cfg.BusyFor == 0 {
+		cfg.BusyFor = 10 * time.Second
+	}
+	if cfg.RestAfter == 0 {
+		cfg.RestAfter = 10 * time.Second
+	}
+	if cfg.ReadAheadBytes == 0 {
+		cfg.ReadAheadBytes = 64 << 20
+	}
+	c := &Coordinator{cfg: cfg, b: b, log: b.Log(), sessions: map[sessionID]session{}, routes: map[string]*route{}}
+	c.ahead.limit, c.ahead.perQueue = cfg.ReadAheadBytes, cfg.ReadAheadBytes/8
+	c.metrics = newMetrics(b.Registry(), c)
+	c.ctx, c.stop = context.WithCancel(context.Background())
+	b.SetCoordinator(node.CoordinatorHooks{Handle: c.handleForwarded, RetentionHolds: c.retentionHolds, HandOver: c.HandOver})
+	c.tasks.Go(c.maintain)
+	c.tasks.Go(c.maintainTopics)
+	c.tasks.Go(c.placementLoop)
+	return c
+}
+
+// Close writes unsaved state, cancels waiting requests and stops the background goroutines. It is idempotent.
+func (c *Coordinator) Close() {
+	c.saveUnsaved()
+	c.mu.Lock()
+	c.stop()
+	c.mu.Unlock()
+	c.tasks.Stop()
+}
+
+// kind is the first byte of a state key. It distinguishes groups from queues.
+type kind byte
+
+const (
+	groupKind kind = 'g'
+	queueKind kind = 'q'
+)
+
+// requestTarget identifies the group or queue that a request addresses.
+type requestTarget struct {
+	kind        kind
+	topic, name string
+	// creates is true if the request creates a missing group or queue. start is the initial position of a new
+	// group.
+	creates bool
+	start   logreader.Start
+	// ledger and key are where the state is stored. They are set by locate.
+	ledger *statestore.Ledger
+	key    []byte
+	// part is the addressed part, or zero if the sender believes the queue to be unsharded.
+	part rq.Part
+}
+
+// sessionID is the key of Coordinator.sessions.
+type sessionID struct {
+	key  string
+	part int
+}
+
+func (s *requestTarget) id() sessionID { return sessionID{string(s.key), s.part.Number} }
+
+// targetOf returns the group or queue that m addresses. ok is false if it addresses neither.
+func targetOf(m wire.Message) (s requestTarget, ok bool) {
+	topic, _ := m.(interface{ GetTopic() string })
+	group, _ := m.(interface{ GetGroup() string })
+	queue, _ := m.(interface{ GetQueue() string })
+	switch {
+	case topic == nil:
+		return s, false
+	case group != nil && (queue == nil || group.GetGroup() != ""):
+		s.kind, s.name = groupKind, group.GetGroup()
+	case queue != nil:
+		s.kind, s.name = queueKind, queue.GetQueue()
+	default:
+		return s, false
+	}
+	s.topic = topic.GetTopic()
+	switch m := m.(type) {
+	case *quirev1.SyncGroupRequest:
+		s.creates, s.start = m.Join, logreader.StartOf(m.Start)
+	case *quirev1.ResetGroupRequest:
+		s.creates, s.start = true, logreader.StartOf(m.Start)
+	case *quirev1.ClaimRequest, *quirev1.AlterQueueRequest:
+		s.creates = true
+	}
+	return s, true
+}
+
+// maxName is the maximum length of a group, queue or member name in bytes.
+const maxName = 249
+
+// locate validates s.name and sets s.key and s.ledger.
+func (c *Coordinator) locate(ctx context.Context, s *requestTarget) error {
+	if s.name == "" || len(s.name) > maxName {
+		return status.New(status.InvalidArgument, "a name of 1 to %d bytes is needed, not of %d", maxName, len(s.name))
+	}
+	if !utf8.ValidString(s.name) || strings.ContainsFunc(s.name, unicode.IsControl) {
+		return status.New(status.InvalidArgument, "the name %q has characters that cannot be printed", s.name)
+	}
+	topic := c.b.TopicID
+	if s.kind == queueKind {
+		topic = c.b.QueueTopic
+	}
+	id, err := topic(s.topic)
+	if err != nil {
+		return err
+	}
+	s.key = append(prefixOf(s.kind, id), s.name...)
+	s.ledger, err = c.partLedger(ctx, s.part.Number)
+	return err
+}
+
+// prefixOf returns the common prefix of the state keys of a topic's groups or queues.
+func prefixOf(k kind, topic ident.TopicID) []byte { return append([]byte{byte(k)}, topic[:]...) }
+
+const (
+	// coordinatorTimeout is how long a request waits for a coordinator to become available.
+	coordinatorTimeout = 10 * time.Second
+	// pollInterval is the time between retries.
+	pollInterval = 30 * time.Millisecond
+	// maxLongPoll limits a single wait for records. Longer waits are split up, so that an unresponsive
+	// coordinator is noticed.
+	maxLongPoll = 5 * time.Second
+)
+
+var errNoCoordinator = status.New(status.Unavailable, "no broker coordinates the group or queue: too few of its replicas can be reached")
+
+// Handle serves the request m of type t, locally or by forwarding it to the coordinator. While no coordinator
+// is available, it retries for up to coordinatorTimeout.
+func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (wire.Message, error) {
+	if l, ok := m.(*quirev1.ListReadersRequest); ok {
+		return c.list(ctx, l)
+	}
+	s, ok := targetOf(m)
+	if !ok {
+		return nil, errUnexpectedRequest
+	}
+	claim, waits := m.(*quirev1.ClaimRequest)
+	until := time.Now()
+	if waits {
+		until = until.Add(time.Duration(claim.WaitMs) * time.Millisecond)
+	}
+	for since := time.Now(); ; {
+		if err := c.locate(ctx, &s); err != nil {
+			return nil, err
+		}
+		var answer wire.Message
+		var err error
+		if waits {
+			claim.WaitMs = uint32(min(max(time.Until(until), 0), maxLongPoll).Milliseconds())
+		}
+		var via *route
+		if isRoutable(m) {
+			via = c.routeOf(s.key)
+		}
+		if via != nil {
+			answer, err = via.serve(ctx, m)
+		} else {
+			answer, err = c.send(ctx, &s, t, m)
+		}
+		if r, ok := answer.(*quirev1.ClaimResponse); ok && err == nil && len(r.Records) == 0 && time.Until(until) > 0 {
+			since = time.Now() // the coordinator is alive but has no records yet
+			continue
+		}
+		switch {
+		case err == nil:
+			return answer, nil
+		case s.creates && status.CodeOf(err) == status.ReaderNotFound:
+			// The session was opened by a concurrent request that does not create it. Retry.
+		case ctx.Err() != nil:
+			return nil, canceled(ctx)
+		case status.CodeOf(err) != status.Unavailable && status.CodeOf(err) != status.Canceled:
+			return nil, err
+		case time.Since(since) > coordinatorTimeout:
+			return nil, errNoCoordinator
+		case isRoutable(m) && c.reroute(ctx, &s) != via:
+			continue
+		}
+		if err := c.await(ctx, nil, pollInterval); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// send passes a request to its coordinator, local or remote, without retrying.
+func (c *Coordinator) send(ctx context.Context, s *requestTarget, t wire.Type, m wire.Message) (wire.Message, error) {
+	if to := s.ledger.Home(s.key); !to.IsZero() {
+		return c.b.Forward(ctx, to, s.part, t, m)
+	}
+	return c.serve(ctx, s, m)
+}
+
+var errUnexpectedRequest = status.New(status.ProtocolViolation, "a request that nobody coordinates")
+
+// handleForwarded serves a request that another broker has forwarded.
+func (c *Coordinator) handleForwarded(ctx context.Context, part rq.Part, m wire.Message) (wire.Message, error) {
+	s, ok := targetOf(m)
+	if !ok || !part.Valid() || part.IsSharded() && s.kind != queueKind {
+		return nil, errUnexpectedRequest
+	}
+	s.part, s.creates = part, s.creates && !part.IsSharded()
+	if err := c.locate(ctx, &s); err != nil {
+		return nil, err
+	}
+	return c.serve(ctx, &s, m)
+}
+
+// serve handles a request for which this broker is the coordinator.
+func (c *Coordinator) serve(ctx context.Context, s *requestTarget, m wire.Message) (wire.Message, error) {
+	d, err := c.session(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	h := d.base()
+	if !h.beginRequest() {
+		return nil, errNotCoordinator
+	}
+	defer h.endRequest()
+	if _, ok := m.(*quirev1.DeleteReaderRequest); ok {
+		return &quirev1.DeleteReaderResponse{}, d.delete(ctx)
+	}
+	if err := d.admit(s.part, m); err != nil {
+		return nil, err
+	}
+	return d.serve(ctx, m)
+}
+
+// session returns the session for s, first loading the state and taking ownership of it if necessary.
+func (c *Coordinator) session(ctx context.Context, s *requestTarget) (session, error) {
+	c.mu.Lock()
+	d := c.sessions[s.id()]
+	if d == nil && c.ctx.Err() == nil && (c.moving == nil || !c.moving(s.part.Number)) {
+		if d = newQueue(&c.ahead); s.kind == groupKind {
+			d = newGroup(s.start)
+		}
+		h := d.base()
+		h.c, h.requestTarget, h.session, h.opened = c, *s, d, make(chan struct{})
+		c.sessions[s.id()] = d
+		c.tasks.Go(h.open)
+	}
+	c.mu.Unlock()
+	if d == nil {
+		return nil, errNotCoordinator
+	}
+	select {
+	case <-d.base().opened:
+		return d, d.base().openErr
+	case <-ctx.Done():
+		return nil, status.New(status.Canceled, "the request was canceled: %w", ctx.Err())
+	}
+}
+
+// stateLedger returns the store that holds the states of groups, unsharded queues and first parts.
+func (c *Coordinator) stateLedger(ctx context.Context) (*statestore.Ledger, error) {
+	return c.partLedger(ctx, 0)
+}
+
+// errNotCoordinator means that this broker is not, or is no longer, the coordinator.
+var errNotCoordinator = status.New(status.Unavailable, "another broker coordinates the group or queue")
+
+// await blocks until wake fires or the duration long has elapsed. It returns an error if ctx is canceled or the
+// coordinator is closed.
+func (c *Coordinator) await(ctx context.Context, wake <-chan struct{}, long time.Duration) error {
+	timer := time.NewTimer(long)
+	defer timer.Stop()
+	select {
+	case <-wake:
+	case <-timer.C:
+	case <-ctx.Done():
+		return canceled(ctx)
+	case <-c.ctx.Done():
+		return errNotCoordinator
+	}
+	return nil
+}
+
+func canceled(ctx context.Context) error {
+	return status.New(status.Canceled, "the request was canceled: %w", ctx.Err())
+}

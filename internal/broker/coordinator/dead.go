@@ -1,0 +1,357 @@
+package coordinator
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/binary"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/status"
+)
+
+// deadTopic is the internal cache that stores the dead letters of all queues (Q2). A key consists of
+// queuePrefix and the record's location.
+const deadTopic = "_quire.dead"
+
+// placeSize is the size of an encoded record location in a key.
+const placeSize = 16
+
+// queuePrefix returns the key prefix of a queue's dead letters and scheduled records: the length of the queue's
+// name, followed by its state key.
+func queuePrefix(key []byte) []byte {
+	return append([]byte{byte(len(key) - 1 - len(ident.TopicID{}))}, key...)
+}
+
+func (q *queue) deadKey(p keyindex.Place) []byte {
+	b := binary.BigEndian.AppendUint64(queuePrefix(q.key), uint64(p.Range))
+	return binary.BigEndian.AppendUint64(b, uint64(p.Offset))
+}
+
+// letterID returns the user-visible ID of the dead letter at key.
+func letterID(key []byte) string {
+	return "d" + base64.RawURLEncoding.EncodeToString(key[len(key)-placeSize:])
+}
+
+func (q *queue) letterKey(id string) ([]byte, bool) {
+	if id == "" || id[0] != 'd' {
+		return nil, false
+	}
+	place, err := base64.RawURLEncoding.DecodeString(id[1:])
+	return append(queuePrefix(q.key), place...), err == nil && len(place) == placeSize
+}
+
+// startDeadLettering submits any newly dying records to the dead-letter job. The caller must hold q.mu.
+func (q *queue) startDeadLettering() { q.submitMove(&q.deadLetterJob, q.state.DrainDying()) }
+
+// writeDeadLetters stores dead letters for a prefix of places, deletes any of those records from the schedule,
+// and returns the length of the prefix. It is safe to retry, because the records stay open until the write is
+// known to be durable.
+func (q *queue) writeDeadLetters(places []keyindex.Place) (int, error) {
+	records, err := q.readRecords(q.c.ctx, places, maxMoveBytes)
+	if err != nil {
+		return 0, err
+	}
+	places = places[:len(records)]
+	letters := make([]quirev1.DeadLetter, len(records))
+	q.mu.Lock()
+	for i, r := range records {
+		if r != nil {
+			r.Attempt = q.state.Attempts(places[i])
+			letters[i] = quirev1.DeadLetter{Record: r, DiedUs: int64(q.c.b.Now()), Reason: q.state.Reason(places[i])}
+		}
+	}
+	q.mu.Unlock()
+	var values, changes []kv.Change
+	var later []keyindex.Place
+	for i, r := range records {
+		if r == nil {
+			continue
+		}
+		ok, err := q.encodeStored(q.deadKey(places[i]), &letters[i], r, &values, &changes)
+		if err != nil {
+			return 0, err
+		}
+		if !ok {
+			later = append(later, places[i])
+		}
+	}
+	scheduled := q.markLeaving(places, later)
+	dead, err := q.c.b.Ledger(q.c.ctx, deadTopic)
+	if err != nil {
+		return 0, err
+	}
+	if err := dead.Write(values...); err != nil {
+		return 0, err
+	}
+	if err := q.store(dead, changes); err != nil {
+		return 0, err
+	}
+	if err := q.deleteScheduled(q.c.ctx, scheduled); err != nil {
+		return 0, err
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.deadLetterJob.postponed = append(q.deadLetterJob.postponed, later...)
+	for i, p := range places {
+		switch {
+		case records[i] == nil:
+			q.dropMissing(p)
+		case slices.Contains(later, p):
+		case q.state.MarkDeadLettered(p):
+			q.c.records.WithLabelValues("dead").Inc()
+		}
+	}
+	return len(places), nil
+}
+
+// markLeaving adds the scheduled records in places to q.leaving, except those in later, and returns their
+// schedule keys.
+func (q *queue) markLeaving(places, later []keyindex.Place) (keys [][]byte) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, p := range places {
+		if due := q.state.Due(p); due > 0 && !slices.Contains(later, p) {
+			q.leaving[p] = due
+			keys = append(keys, q.dueKey(due, p))
+		}
+	}
+	return keys
+}
+
+// listDead returns a page of dead letters, ordered by range and offset. Before the first page, it waits briefly
+// for pending dead letters to be written, so that earlier rejects are included.
+func (q *queue) listDead(ctx context.Context, m *quirev1.ListDeadLettersRequest) (*quirev1.ListDeadLettersResponse, error) {
+	const few, most = 100, 1000
+	limit := int(min(m.Limit, most))
+	if limit == 0 {
+		limit = few
+	}
+	var after []byte
+	var elsewhere uint64
+	var err error
+	if m.After != "" {
+		key, ok := q.letterKey(m.After)
+		if !ok {
+			return nil, status.New(status.InvalidArgument, "%q is not the id of a dead letter", m.After)
+		}
+		after = key
+	} else if elsewhere, err = q.awaitLetters(ctx); err != nil {
+		return nil, err
+	}
+	dead, err := q.c.b.Ledger(ctx, deadTopic)
+	if err != nil {
+		return nil, err
+	}
+	list := pageIterator{ledger: dead, prefix: queuePrefix(q.key), after: after}
+	out := &quirev1.ListDeadLettersResponse{}
+	for size, more := 0, true; more && len(out.Letters) < limit; {
+		var items []kv.KeyValue
+		if items, more, err = list.next(ctx, limit-len(out.Letters)); err != nil {
+			return nil, err
+		}
+		for i := range items {
+			letter, err := q.decodeLetter(ctx, dead, &items[i])
+			if err != nil {
+				return nil, err
+			}
+			if letter == nil {
+				continue
+			}
+			if size += letter.SizeVT(); size > maxClaimBytes && len(out.Letters) > 0 {
+				out.Next = out.Letters[len(out.Letters)-1].Id
+				return out, nil
+			}
+			out.Letters = append(out.Letters, letter)
+		}
+	}
+	if list.after != nil {
+		out.Next = letterID(list.after)
+	} else if m.After == "" {
+		q.setDeadCount(uint64(len(out.Letters)) - elsewhere)
+	}
+	return out, nil
+}
+
+// awaitLetters waits for all parts to write their pending dead letters, and returns the sum of the other parts'
+// dead-letter counts.
+func (q *queue) awaitLetters(ctx context.Context) (elsewhere uint64, err error) {
+	if err := q.awaitMove(ctx, &q.deadLetterJob); err != nil {
+		return 0, err
+	}
+	others, err := q.callOtherParts(ctx, q.partRequest(peerpb.QueuePartRequest_KIND_COUNT_DEAD))
+	for _, other := range others {
+		elsewhere += other.GetDead()
+	}
+	return elsewhere, err
+}
+
+// decodeLetter decodes a stored dead letter. It returns nil if the letter was already redriven or discarded.
+func (q *queue) decodeLetter(ctx context.Context, dead *statestore.Ledger, stored *kv.KeyValue) (*quirev1.DeadLetter, error) {
+	letter := &quirev1.DeadLetter{}
+	if err := decodeStored(stored.Value, letter); err != nil {
+		return nil, err
+	}
+	if there, err := loadOverflow(ctx, dead, stored.Key, stored.Value, letter.Record); !there || err != nil {
+		return nil, err
+	}
+	letter.Id, letter.Record.Id = letterID(stored.Key), q.recordID(placeOf(stored.Key), letter.Record)
+	return letter, nil
+}
+
+// setDeadCount corrects this part's dead-letter count after a complete listing.
+func (q *queue) setDeadCount(n uint64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.state.Dead != n {
+		q.state.Dead, q.unsaved = n, true
+	}
+}
+
+// settleDead redrives or discards dead letters.
+func (q *queue) settleDead(ctx context.Context, m *quirev1.SettleDeadLettersRequest) (*quirev1.SettleDeadLettersResponse, error) {
+	if len(m.Ids) == 0 || len(m.Ids) > maxClaim {
+		return nil, status.New(status.InvalidArgument, "%d dead letters, at least 1 and at most %d", len(m.Ids), maxClaim)
+	}
+	dead, err := q.c.b.Ledger(ctx, deadTopic)
+	if err != nil {
+		return nil, err
+	}
+	if err := q.ensureDeadLettered(ctx, m.Ids); err != nil {
+		return nil, err
+	}
+	release := q.partRequest(peerpb.QueuePartRequest_KIND_RELEASE_DEAD)
+	release.DeadLetters = m.Ids
+	if _, err := q.callOtherParts(ctx, release); err != nil {
+		return nil, err
+	}
+	select {
+	case q.deadLock <- struct{}{}:
+		defer func() { <-q.deadLock }()
+	case <-ctx.Done():
+		return nil, canceled(ctx)
+	}
+	unknown, err := q.settleLetters(ctx, dead, m.Ids, m.Redrive)
+	if err != nil {
+		return nil, err
+	}
+	return &quirev1.SettleDeadLettersResponse{Unknown: unknown}, nil
+}
+
+// ensureDeadLettered returns once a state in which the given dead letters are no longer open is durable. They
+// must not be deleted earlier, or the next coordinator would write them again. It returns a retryable error if
+// one is still being written.
+func (q *queue) ensureDeadLettered(ctx context.Context, ids []string) error {
+	q.mu.Lock()
+	for _, id := range ids {
+		if key, ok := q.letterKey(id); ok && q.state.Has(placeOf(key)) {
+			q.mu.Unlock()
+			return status.New(status.Unavailable, "dead letter %s is being written", id)
+		}
+	}
+	done := q.save()
+	q.mu.Unlock()
+	return q.awaitSave(ctx, done)
+}
+
+// storedLetter is a dead letter that is being redriven or discarded.
+type storedLetter struct {
+	key []byte
+	// size is the number of bytes that the letter holds in memory.
+	size int
+	// overflowed is set if the record's value is stored under an overflow key.
+	overflowed bool
+	// letter is the decoded dead letter. It is nil for a discard, which must also work for a damaged one.
+	letter *quirev1.DeadLetter
+	// marker is the cursor of the letter's redrive marker, or empty if it has none.
+	marker string
+}
+
+// settleLetters redrives or discards dead letters in batches of about maxMoveBytes. It returns the indexes of
+// the IDs that match no dead letter.
+func (q *queue) settleLetters(ctx context.Context, dead *statestore.Ledger, ids []string, redrive bool) (unknown []uint32, err error) {
+	markers, err := q.loadMarkers(ctx, dead)
+	if err != nil {
+		return nil, err
+	}
+	var letters []*storedLetter
+	size, seen := 0, map[string]bool{}
+	for i, id := range ids {
+		var l *storedLetter
+		if key, ok := q.letterKey(id); ok && !seen[string(key)] {
+			seen[string(key)] = true
+			if l, err = q.loadLetter(ctx, dead, key, redrive); err != nil {
+				return nil, err
+			}
+		}
+		if l == nil {
+			unknown = append(unknown, uint32(i))
+			continue
+		}
+		if size += l.size; size > maxMoveBytes {
+			if err := q.settleBatch(ctx, dead, letters, redrive); err != nil {
+				return nil, err
+			}
+			letters, size = nil, l.size
+		}
+		l.marker = markers[string(q.markerKey(l.key))]
+		letters = append(letters, l)
+	}
+	return unknown, q.settleBatch(ctx, dead, letters, redrive)
+}
+
+// loadLetter returns the dead letter at key, with its record if decode is set, or nil if there is none.
+func (q *queue) loadLetter(ctx context.Context, dead *statestore.Ledger, key []byte, decode bool) (*storedLetter, error) {
+	v, err := dead.Get(ctx, key)
+	if err != nil || !v.Found {
+		return nil, err
+	}
+	l := &storedLetter{key: key, overflowed: hasOverflow(v.Value)}
+	if decode {
+		v.Key = key
+		if l.letter, err = q.decodeLetter(ctx, dead, &v); l.letter == nil || err != nil {
+			return nil, err
+		}
+		l.size = l.letter.SizeVT()
+	}
+	return l, nil
+}
+
+// settleBatch deletes dead letters, after appending their records again if redrive is set.
+func (q *queue) settleBatch(ctx context.Context, dead *statestore.Ledger, letters []*storedLetter, redrive bool) error {
+	if redrive {
+		if err := q.redrive(ctx, dead, letters); err != nil {
+			return err
+		}
+	}
+	var values, letterKeys, markers [][]byte
+	for _, l := range letters {
+		letterKeys = append(letterKeys, l.key)
+		if l.overflowed {
+			values = append(values, overflowKey(l.key))
+		}
+		if l.marker != "" {
+			markers = append(markers, q.markerKey(l.key))
+		}
+	}
+	if err := dead.Delete(ctx, values...); err != nil {
+		return err
+	}
+	if err := dead.Delete(ctx, letterKeys...); err != nil {
+		return err
+	}
+	q.mu.Lock()
+	q.state.DeadSettled(uint64(len(letters)))
+	q.unsaved = true
+	q.mu.Unlock()
+	// A marker must outlive its letter. A leftover marker is harmless and is deleted with the queue.
+	if err := dead.Delete(ctx, markers...); err != nil {
+		q.c.log.Warn("redrive markers were not deleted", "topic", q.topic, "queue", q.name, "err", err)
+	}
+	return nil
+}

@@ -1,0 +1,88 @@
+package coordinator
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/status"
+)
+
+// describe returns the queue's settings and statistics, summed over all parts.
+func (q *queue) describe(ctx context.Context) (*quirev1.DescribeQueueResponse, error) {
+	out, at, err := q.describeOpen(ctx)
+	if err != nil {
+		return nil, err
+	}
+	others, err := q.callOtherParts(ctx, q.partRequest(peerpb.QueuePartRequest_KIND_DESCRIBE))
+	if err != nil {
+		return nil, err
+	}
+	for _, other := range others {
+		if at, err = addPart(out, at, other); err != nil {
+			return nil, err
+		}
+	}
+	unread := q.c.b.Lag
+	if q.state.IsSharded() {
+		unread = q.c.unread
+	}
+	lag, err := unread(ctx, q.topic, at)
+	out.Depth, out.Dead = out.Depth+lag.Records, rq.DeadTotal(out.Dead)
+	out.OldestUs = earlier(out.OldestUs, int64(lag.Oldest))
+	return out, err
+}
+
+// describeOpen returns the statistics of this part's records before its cursor, and that cursor.
+func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueResponse, cursors.Cursor, error) {
+	q.mu.Lock()
+	s := q.state
+	at, left := s.Ahead()
+	out := &quirev1.DescribeQueueResponse{
+		Settings: q.settings(), Depth: uint64(s.Open()) + s.Scheduled + left, InFlight: uint64(s.Leased()), Delayed: s.Delayed(),
+		Missed: s.Missed, Dead: s.Dead, Full: s.FreeSlots() == 0,
+	}
+	oldest := s.Oldest()
+	q.mu.Unlock()
+	if err := q.confirmOwnership(ctx); err != nil {
+		return nil, at, err
+	}
+	if name := q.c.b.NodeName(); name != "" && q.c.b.Level() >= shardingLevel {
+		out.Brokers = []string{name}
+	}
+	records, err := q.readRecords(ctx, oldest, 0)
+	if status.CodeOf(err) == status.DataCorrupt {
+		err = nil // only the oldest record's age is unavailable
+	}
+	for _, r := range records {
+		out.OldestUs = r.GetAppendTimeUs()
+	}
+	return out, at, err
+}
+
+// addPart adds another part's statistics to sum, and returns at merged with that part's cursor.
+func addPart(sum *quirev1.DescribeQueueResponse, at cursors.Cursor, part *peerpb.QueuePartResponse) (cursors.Cursor, error) {
+	var d quirev1.DescribeQueueResponse
+	if err := d.UnmarshalVT(part.Description); err != nil {
+		return at, err
+	}
+	sum.Depth += d.Depth
+	sum.InFlight += d.InFlight
+	sum.Delayed += d.Delayed
+	sum.Missed += d.Missed
+	sum.Dead += d.Dead
+	sum.Full, sum.OldestUs = sum.Full || d.Full, earlier(sum.OldestUs, d.OldestUs)
+	sum.Brokers = append(sum.Brokers, d.Brokers...)
+	share, err := cursors.Decode(part.Cursor)
+	return at.With(share), err
+}
+
+// earlier returns the earlier of two times, treating 0 as unset.
+func earlier[T ~int64](a, b T) T {
+	if a == 0 || b != 0 && b < a {
+		return b
+	}
+	return a
+}

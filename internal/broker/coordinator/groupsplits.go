@@ -1,0 +1,78 @@
+package coordinator
+
+import (
+	"encoding/binary"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/varint"
+	"github.com/quirelog/quire/internal/broker/kv"
+	rg "github.com/quirelog/quire/internal/state/group"
+)
+
+// groupSplitKind is the key prefix of the entries that count how often a topic was split for its groups. The
+// value is the count followed by the topic's name.
+//
+// Members now share ranges, so only older brokers make such splits. The ranges are merged again once no group
+// has needed them for Config.SparseFor. The count ensures that splits made for other reasons are not undone.
+const groupSplitKind kind = 's'
+
+// rangesFor returns how many ranges a topic may keep for its groups: one, or two per member of the largest
+// group while some brokers cannot serve a partial range.
+func (c *Coordinator) rangesFor(topic ident.TopicID) (n int, err error) {
+	if c.b.Level() >= partsLevel {
+		return 1, nil
+	}
+	err = c.eachState(c.ctx, groupKind, topic, func(state []byte) error {
+		g, err := rg.Load(state, 0)
+		if err == nil {
+			n = max(n, len(g.Members()))
+		}
+		return err
+	})
+	return 2 * max(n, 1), err
+}
+
+// mergeGroupSplits merges one pair of ranges in each topic that was split for groups and no longer needs to be.
+// sparse records since when each topic has had too many ranges.
+func (c *Coordinator) mergeGroupSplits(sparse map[ident.TopicID]time.Time) error {
+	if !c.b.HasLedger(stateTopic) {
+		return nil
+	}
+	ledger, err := c.stateLedger(c.ctx)
+	if err != nil {
+		return err
+	}
+	return c.scanStates(c.ctx, []byte{byte(groupSplitKind)}, func(key, value []byte) error {
+		id, in := ident.TopicID(key[1:]), varint.Scanner{Rest: value}
+		splits := in.Uvarint()
+		topic := string(in.Rest)
+		if now, err := c.b.TopicID(topic); err != nil || now != id || !ledger.Home(key).IsZero() {
+			return nil
+		}
+		most, err := c.rangesFor(id)
+		if err != nil {
+			return err
+		}
+		ranges, err := c.b.Ranges(topic)
+		switch since, is := sparse[id]; {
+		case err != nil || ranges <= most:
+			delete(sparse, id)
+			return err
+		case !is:
+			sparse[id] = time.Now()
+			return nil
+		case time.Since(since) < c.cfg.SparseFor:
+			return nil
+		}
+		if err := c.b.MergeTopic(c.ctx, topic); err != nil {
+			return err
+		}
+		c.log.Info("a topic was merged that was split for a group", "topic", topic, "ranges", ranges-1)
+		next := kv.Change{Key: key}
+		if splits > 1 {
+			next.Value = append(binary.AppendUvarint(nil, splits-1), topic...)
+		}
+		return ledger.Write(next)
+	})
+}

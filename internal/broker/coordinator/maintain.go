@@ -1,0 +1,125 @@
+package coordinator
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+)
+
+const (
+	// idleTimeout is how long an unused group, queue or route stays in memory.
+	idleTimeout = 5 * time.Minute
+	// closeTimeout is how long Close waits for unsaved state to be written.
+	closeTimeout = 2 * time.Second
+)
+
+// maintain runs the periodic maintenance of all sessions until the coordinator is closed.
+func (c *Coordinator) maintain() {
+	ticker := time.NewTicker(c.cfg.MaintenanceEvery)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-c.ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		for _, d := range c.openSessions() {
+			d.maintain()
+		}
+	}
+}
+
+// maintainTopics periodically drops idle routes, removes the groups and queues of deleted topics, and merges
+// ranges that were split for groups.
+func (c *Coordinator) maintainTopics() {
+	sparse := map[ident.TopicID]time.Time{}
+	for {
+		if c.await(c.ctx, nil, c.cfg.SweepEvery) != nil {
+			return
+		}
+		c.forgetRoutes()
+		if err := c.sweep(); err != nil && c.ctx.Err() == nil {
+			c.log.Warn("groups and queues of deleted topics are not removed yet", "err", err)
+		}
+		if err := c.mergeGroupSplits(sparse); err != nil && c.ctx.Err() == nil {
+			c.log.Warn("a topic that was split for a group is not merged yet", "err", err)
+		}
+	}
+}
+
+// openSessions returns the sessions that have finished opening, sorted by key and part.
+func (c *Coordinator) openSessions() []session {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	list := make([]session, 0, len(c.sessions))
+	inOrder := func(a, b sessionID) int { return cmp.Or(cmp.Compare(a.key, b.key), a.part-b.part) }
+	for _, id := range slices.SortedFunc(maps.Keys(c.sessions), inOrder) {
+		d := c.sessions[id]
+		select {
+		case <-d.base().opened:
+			list = append(list, d)
+		default:
+		}
+	}
+	return list
+}
+
+// forget removes a session, so that the next request loads the state again.
+func (c *Coordinator) forget(id sessionID) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.sessions, id)
+}
+
+// maintain expires leases, restarts background work, saves unsaved state, and unloads the queue if it is idle.
+func (q *queue) maintain() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.closedErr != nil {
+		return
+	}
+	if q.resume(); q.state.Deleting {
+		return
+	}
+	q.shardIfBusy()
+	ready := q.state.Ready()
+	q.state.Expire(q.now())
+	q.startDeadLettering()
+	q.park() // including records that the previous coordinator left unfinished
+	if q.state.Ready() > ready {
+		q.notify()
+	}
+	q.maintainReader()
+	if q.unsaved {
+		_ = q.save()
+		return
+	}
+	if q.state.Leased() == 0 && !q.saving && time.Since(q.used) > idleTimeout {
+		q.closeSession(errNotCoordinator)
+	}
+}
+
+// saveUnsaved writes the unsaved state of all sessions, waiting up to closeTimeout.
+func (c *Coordinator) saveUnsaved() {
+	ctx, cancel := context.WithTimeout(c.ctx, closeTimeout)
+	defer cancel()
+	var writing []<-chan error
+	for _, d := range c.openSessions() {
+		h := d.base()
+		h.mu.Lock()
+		if h.unsaved && h.closedErr == nil {
+			writing = append(writing, h.save())
+		}
+		h.mu.Unlock()
+	}
+	for _, done := range writing {
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
+	}
+}

@@ -1,0 +1,70 @@
+package coordinator
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+)
+
+// metrics holds the coordinator's Prometheus counters.
+type metrics struct {
+	// records counts queue records by event.
+	records *prometheus.CounterVec
+	writes  prometheus.Counter
+}
+
+func newMetrics(r prometheus.Registerer, c *Coordinator) *metrics {
+	m := &metrics{
+		records: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "quire_queue_records_total",
+			Help: "Records of queues that were claimed, acked, nacked, rejected or extended, that became dead letters, that retention " +
+				"took before, and whose receipts were refused.",
+		}, []string{"event"}),
+		writes: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "quire_reader_writes_total", Help: "Times that the state of a group or a queue was written.",
+		}),
+	}
+	gauge := func(name, help string, f func(session) int) prometheus.Collector {
+		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() (sum float64) {
+			for _, d := range c.openSessions() {
+				h := d.base()
+				h.mu.Lock()
+				if h.closedErr == nil {
+					sum += float64(f(d))
+				}
+				h.mu.Unlock()
+			}
+			return sum
+		})
+	}
+	r.MustRegister(
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "quire_queue_read_ahead_bytes", Help: "Memory of records that queues have read before anybody claims them.",
+		}, func() float64 { return float64(c.ahead.used.Load()) }),
+		m.records, m.writes, newBacklogCollector(c),
+		gauge("quire_readers", "Groups and queues that this broker coordinates.", func(session) int { return 1 }),
+		gauge("quire_group_members", "Members of the groups that this broker coordinates.", func(d session) int {
+			if g, ok := d.(*group); ok {
+				return len(g.state.Members())
+			}
+			return 0
+		}),
+		gauge("quire_queue_open_records", "Records that queues of this broker have read, and that are not settled.", func(d session) int {
+			if q, ok := d.(*queue); ok {
+				return q.state.Open()
+			}
+			return 0
+		}),
+	)
+	return m
+}
+
+// count adds the accepted and rejected receipts of a settle request to the counters.
+func (m *metrics) count(v quirev1.SettleRequest_Verdict, taken, refused int) {
+	event := map[quirev1.SettleRequest_Verdict]string{
+		quirev1.SettleRequest_VERDICT_ACK: "acked", quirev1.SettleRequest_VERDICT_NACK: "nacked",
+		quirev1.SettleRequest_VERDICT_REJECT: "rejected", quirev1.SettleRequest_VERDICT_EXTEND: "extended",
+	}[v]
+	m.records.WithLabelValues(event).Add(float64(taken))
+	m.records.WithLabelValues("refused").Add(float64(refused))
+}

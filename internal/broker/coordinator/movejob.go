@@ -1,0 +1,146 @@
+package coordinator
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/state/keyindex"
+)
+
+// moveJob is a background job that moves a queue's records, in batches, to the dead-letter store or the
+// schedule. Its fields are guarded by queue.mu.
+type moveJob struct {
+	// failureMessage is logged when a batch fails.
+	failureMessage string
+	// moveBatch moves a prefix of the given records and returns its length.
+	moveBatch func([]keyindex.Place) (int, error)
+	waiting   []keyindex.Place
+	running   bool
+	// postponed holds records that cannot be stored until all nodes support overflow entries; see encodeStored.
+	postponed []keyindex.Place
+	// submitted counts the records given to the job, and done those that it has moved or postponed.
+	submitted, done uint64
+}
+
+// Limits of one batch of a moveJob.
+const (
+	maxMoveRecords = 100
+	maxMoveBytes   = 1 << 20
+	// moveWaitTimeout is how long awaitMove waits for a job.
+	moveWaitTimeout = 2 * time.Second
+)
+
+// submitMove adds records to e and starts it if necessary. The job saves the queue's state before it moves
+// them, because otherwise the next coordinator could deliver a record that has also been moved. The caller must
+// hold q.mu.
+func (q *queue) submitMove(e *moveJob, places []keyindex.Place) {
+	if len(e.postponed) > 0 && q.c.b.Level() >= 2 {
+		places, e.postponed = append(places, e.postponed...), nil
+	}
+	e.submitted += uint64(len(places))
+	if e.waiting = append(e.waiting, places...); len(e.waiting) == 0 || e.running {
+		return
+	}
+	e.running = true
+	q.c.tasks.Go(func() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		for len(e.waiting) > 0 && q.closedErr == nil {
+			places := e.waiting
+			e.waiting = nil
+			noted := q.save()
+			q.mu.Unlock()
+			err := q.awaitSave(q.c.ctx, noted)
+			if err == nil {
+				places = q.moveAll(e, places)
+			}
+			q.mu.Lock()
+			if err != nil {
+				return // the next coordinator takes over
+			}
+			e.waiting = append(e.waiting, places...)
+			// Save the removal now. The ack of a scheduled record waits for a later write, so the record cannot
+			// come back from the log.
+			_ = q.save()
+		}
+		e.running = false
+		q.refillLagging()
+		q.readAhead()
+	})
+}
+
+// store writes dead letters or entries of the schedule. Once all nodes support it, the write is fenced, so that it
+// cannot revive a settled record if it is applied late.
+func (q *queue) store(l *statestore.Ledger, changes []kv.Change) error {
+	if q.c.b.Level() < statestore.FencedLevel {
+		return l.Write(changes...)
+	}
+	return l.WriteFenced(q.c.ctx, q.confirmOwnership, changes...)
+}
+
+// awaitMove waits until e has handled the records submitted so far. It gives up without an error after
+// moveWaitTimeout.
+func (q *queue) awaitMove(ctx context.Context, e *moveJob) error {
+	ctx, cancel := context.WithTimeout(ctx, moveWaitTimeout)
+	defer cancel()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for asked := e.submitted; e.done < asked && q.closedErr == nil; {
+		changed := q.changed
+		q.mu.Unlock()
+		err := q.c.await(ctx, changed, moveWaitTimeout)
+		q.mu.Lock()
+		if ctx.Err() != nil {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// maxMoveBackoff is the longest pause between retries of a failing moveJob.
+const maxMoveBackoff = 30 * time.Second
+
+// moveAll moves the given records, retrying with backoff. It stops if this broker loses the queue, so that it
+// cannot revive records that the next coordinator has settled. If a batch fails while other records are
+// waiting, it returns the unmoved records so that the others can go first.
+func (q *queue) moveAll(e *moveJob, places []keyindex.Place) (left []keyindex.Place) {
+	for pause := time.Second; len(places) > 0; {
+		n, err := 0, q.confirmOwnership(q.c.ctx)
+		if err == nil {
+			n, err = e.moveBatch(places[:min(len(places), maxMoveRecords)])
+		}
+		places = places[n:]
+		q.mu.Lock()
+		e.done += uint64(n)
+		over := q.closedErr != nil || q.state.Deleting
+		q.notify() // blocked records may have become ready
+		q.mu.Unlock()
+		if over || q.c.ctx.Err() != nil {
+			return nil
+		}
+		if n > 0 {
+			pause = time.Second
+		}
+		if err != nil {
+			q.c.log.Warn(e.failureMessage, "topic", q.topic, "queue", q.name, "records", len(places), "err", err)
+			_ = q.c.await(q.c.ctx, nil, pause)
+			pause = min(2*pause, maxMoveBackoff)
+		}
+		if err != nil && n == 0 { // the first record may be the cause, so move it to the end
+			places = append(slices.Clone(places[1:]), places[0])
+			q.mu.Lock()
+			others := len(e.waiting) > 0
+			q.mu.Unlock()
+			if others {
+				return places
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,76 @@
+package coordinator
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/status"
+)
+
+// Dead letters and scheduled records are stored as values in internal caches, which have the same value size
+// limit as records. The largest records do not fit together with their keys and headers, so they are stored in
+// two entries. The record's value goes under a separate overflow key, which is written first and deleted first.
+// The rest goes under the main key, prefixed with a zero byte, which cannot start a protobuf message.
+
+// overflowKey returns the overflow key for the main key, key. Its prefix does not collide with the keys of any
+// queue.
+func overflowKey(key []byte) []byte { return append([]byte{0xff}, key...) }
+
+// message is a dead letter or a scheduled record.
+type message interface {
+	MarshalVT() ([]byte, error)
+	UnmarshalVT([]byte) error
+}
+
+// encodeStored appends the write that stores m, which contains r, to changes. If m is too large, r's value is
+// appended to values, which the caller must write first. It returns false if m needs an overflow entry and some
+// nodes are too old to read one.
+func (q *queue) encodeStored(key []byte, m message, r *quirev1.QueueRecord, values, changes *[]kv.Change) (bool, error) {
+	b, err := m.MarshalVT()
+	if err == nil && len(b) > q.c.cfg.MaxStored {
+		if q.c.b.Level() < 2 {
+			return false, nil
+		}
+		*values = append(*values, kv.Change{Key: overflowKey(key), Value: r.Value})
+		value := r.Value
+		r.Value = nil
+		b, err = m.MarshalVT()
+		r.Value = value
+		b = append([]byte{0}, b...)
+	}
+	*changes = append(*changes, kv.Change{Key: key, Value: b})
+	return true, err
+}
+
+// hasOverflow reports whether the record's value is stored under an overflow key.
+func hasOverflow(stored []byte) bool { return len(stored) > 0 && stored[0] == 0 }
+
+// decodeStored decodes stored into m. It does not load an overflow value.
+func decodeStored(stored []byte, m message) error {
+	if hasOverflow(stored) {
+		stored = stored[1:]
+	}
+	if err := m.UnmarshalVT(stored); err != nil {
+		return status.New(status.DataCorrupt, "a stored record cannot be read: %w", err)
+	}
+	return nil
+}
+
+// loadOverflow sets r.Value from the overflow entry, if stored has one. A missing overflow entry means that a
+// deletion was interrupted; loadOverflow then deletes the main entry and returns false.
+func loadOverflow(ctx context.Context, l *statestore.Ledger, key, stored []byte, r *quirev1.QueueRecord) (bool, error) {
+	if !hasOverflow(stored) {
+		return true, nil
+	}
+	v, err := l.Get(ctx, overflowKey(key))
+	if err != nil {
+		return false, err
+	}
+	if !v.Found {
+		return false, l.Delete(ctx, key)
+	}
+	r.Value = v.Value
+	return true, nil
+}

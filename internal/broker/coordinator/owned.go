@@ -1,0 +1,312 @@
+package coordinator
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"sync"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/varint"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/format/wire"
+	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/status"
+)
+
+// ownedState is the durable state of a group or queue while this broker owns it. Both session types embed it.
+//
+// Every write is a compare-and-set on the version of the stored value. A broker takes ownership by loading the
+// value and writing it back before it serves any request. That write changes the version, so all later writes
+// of the previous owner fail (Q1). Any failed write closes the session, because the state in memory may then be
+// ahead of the store. The next request loads it again.
+//
+// Writes use group commit. At most one is in flight, and all requests that call save in the meantime share the
+// next one.
+//
+// Responses that need no write, such as claims, must still not come from a deposed owner. They call
+// confirmOwnership, which is free while this broker leads the key's range in the same epoch as at its last
+// write, and costs a write otherwise.
+type ownedState struct {
+	c *Coordinator
+	requestTarget
+	session session
+	// opened is closed when open has finished. openErr is its result.
+	opened  chan struct{}
+	openErr error
+
+	// mu guards the fields below and the state of the embedding session.
+	mu sync.Mutex
+	// version is the version of the stored value. term counts the changes of ownership. serial makes every
+	// written value unique.
+	version      string
+	term, serial uint64
+	// leaderEpoch is this broker's leader epoch for the key's range at the last successful write.
+	leaderEpoch ident.Epoch
+	// unsaved is true if the state has changes that no request is waiting to see written.
+	unsaved bool
+	waiting []chan<- error
+	saving  bool
+	// size is the size of the last encoded value, used to preallocate the next.
+	size int
+	// last is true if the session closes after the next write.
+	last      bool
+	closedErr error
+	// requests counts the in-flight requests. moving is true during a handover, when no new requests are
+	// accepted. drained is then closed when requests reaches 0.
+	requests int
+	moving   bool
+	drained  chan struct{}
+}
+
+// session is a group or queue that this broker coordinates.
+type session interface {
+	base() *ownedState
+	// restore initializes the state from stored, or creates a new one if stored is nil.
+	restore(ctx context.Context, stored []byte) error
+	// encode appends the state to b, and onDurable is called once that encoding is durable. Both are called
+	// with the lock held.
+	encode(b []byte) []byte
+	onDurable()
+	// onTakeover is called after the first write and before any request is served.
+	onTakeover(ctx context.Context) error
+	// flush completes, before a handover, any work that the stored state does not record.
+	flush(ctx context.Context) error
+	// admit returns an error if the request was routed to the wrong part.
+	admit(part rq.Part, m wire.Message) error
+	// delete permanently deletes the group or queue.
+	delete(ctx context.Context) error
+	// serve handles a request.
+	serve(ctx context.Context, m wire.Message) (wire.Message, error)
+	// maintain is called periodically.
+	maintain()
+	// notify wakes the requests that are waiting for a state change. It is called with the lock held.
+	notify()
+}
+
+func (h *ownedState) base() *ownedState { return h }
+
+func (h *ownedState) onDurable() {}
+
+func (h *ownedState) onTakeover(context.Context) error { return nil }
+
+func (h *ownedState) flush(context.Context) error { return nil }
+
+func (h *ownedState) admit(rq.Part, wire.Message) error { return nil }
+
+// open loads the state and takes ownership of it with a first write.
+func (h *ownedState) open() {
+	defer close(h.opened)
+	ctx, cancel := context.WithTimeout(h.c.ctx, coordinatorTimeout)
+	defer cancel()
+	stored, err := h.load(ctx)
+	if err == nil && h.ledger.LeaderEpoch(h.key) == 0 {
+		// Only the range's leader may rely on a cached state; see confirmOwnership.
+		err = errNotCoordinator
+	}
+	if err == nil && stored == nil && !h.creates && h.part.Number == 0 {
+		err = status.New(status.ReaderNotFound, "topic %q has no group or queue %q", h.topic, h.name)
+	}
+	if err == nil {
+		err = h.session.restore(ctx, stored)
+	}
+	h.mu.Lock()
+	if err != nil {
+		h.openErr = err
+		h.closeSession(err)
+		h.mu.Unlock()
+		return
+	}
+	h.term++
+	// Start from a random serial, so that two brokers that loaded the same state write different values and
+	// each can recognize its own write.
+	var drawn [8]byte
+	_, _ = rand.Read(drawn[:]) // never fails
+	h.serial = binary.LittleEndian.Uint64(drawn[:]) >> 1
+	done := h.save()
+	h.mu.Unlock()
+	if h.openErr = h.awaitSave(ctx, done); h.openErr == nil {
+		h.openErr = h.session.onTakeover(ctx)
+	}
+	if h.openErr != nil {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.closeSession(h.openErr) // the next request tries again
+	}
+}
+
+// stateOf strips the term and the serial from a stored value.
+func stateOf(value []byte) []byte {
+	in := varint.Scanner{Rest: value}
+	in.Uvarint()
+	in.Uvarint()
+	return in.Rest
+}
+
+// load reads the stored state and sets h.version and h.term. It returns nil if there is no state.
+func (h *ownedState) load(ctx context.Context) ([]byte, error) {
+	v, err := h.ledger.Get(ctx, h.key)
+	if err != nil || !v.Found {
+		return nil, err
+	}
+	in := varint.Scanner{Rest: v.Value}
+	h.version, h.term = v.Version, in.Uvarint()
+	in.Uvarint() // skip the previous owner's serial
+	if in.Bad {
+		return nil, status.New(status.DataCorrupt, "the state of %q, a reader of topic %q, cannot be read", h.name, h.topic)
+	}
+	return in.Rest, nil
+}
+
+// save schedules a write of the current state and returns a channel that receives the result. The caller must
+// hold h.mu.
+func (h *ownedState) save() <-chan error {
+	done, first := h.addSaveWaiter()
+	if first {
+		h.c.tasks.Go(h.saveAll)
+	}
+	return done
+}
+
+// saveInline is like save, but if no write is in flight it returns a function that performs the write, instead
+// of starting a goroutine. The caller must call that function after releasing h.mu.
+func (h *ownedState) saveInline() (done <-chan error, write func()) {
+	done, first := h.addSaveWaiter()
+	if !first {
+		return done, nil
+	}
+	return done, func() {
+		if h.saveOnce() {
+			h.c.tasks.Go(h.saveAll)
+		}
+	}
+}
+
+// addSaveWaiter returns a channel that receives the result of the next write. If first is true, no writer is
+// running and the caller must start one. The caller must hold h.mu.
+func (h *ownedState) addSaveWaiter() (_ <-chan error, first bool) {
+	done := make(chan error, 1)
+	if h.closedErr != nil {
+		done <- h.closedErr
+		return done, false
+	}
+	h.waiting = append(h.waiting, done)
+	first, h.saving = !h.saving, true
+	return done, first
+}
+
+// saveLast is like save but closes the session after the write. The caller must hold h.mu.
+func (h *ownedState) saveLast() <-chan error {
+	h.last = true
+	return h.save()
+}
+
+// awaitSave waits for the result of a save. If ctx is canceled or the coordinator closes first, it returns a
+// status.Unknown error.
+func (h *ownedState) awaitSave(ctx context.Context, done <-chan error) error {
+	var unknown error
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		unknown = status.New(status.Unknown, "it is not known whether the state is written: %w", ctx.Err())
+	case <-h.c.ctx.Done():
+		unknown = status.New(status.Unknown, "the broker is closing")
+	}
+	select {
+	case err := <-done: // prefer a result that arrived at the same time
+		return err
+	default:
+		return unknown
+	}
+}
+
+// closeSession gives up ownership. Pending and later requests fail with err. The caller must hold h.mu.
+func (h *ownedState) closeSession(err error) {
+	if h.closedErr == nil {
+		h.closedErr = err
+		h.c.forget(h.id())
+		h.session.notify()
+	}
+}
+
+// saveAll writes the state until no waiters are left.
+func (h *ownedState) saveAll() {
+	for h.saveOnce() {
+	}
+}
+
+// saveOnce writes the state for the current waiters and reports whether new waiters arrived in the meantime.
+func (h *ownedState) saveOnce() (more bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.closedErr == nil {
+		waiting, last := h.waiting, h.last
+		h.waiting, h.unsaved = nil, false
+		h.serial++
+		h.c.writes.Inc()
+		value := binary.AppendUvarint(make([]byte, 0, h.size+h.size/8), h.term)
+		value = h.session.encode(binary.AppendUvarint(value, h.serial))
+		h.size = len(value)
+		version := h.version
+		h.mu.Unlock()
+		leaderEpoch := h.ledger.LeaderEpoch(h.key) // read before the write, whose success then confirms ownership in this epoch
+		version, err := h.ledger.Put(h.c.ctx, h.key, value, version)
+		h.mu.Lock()
+		switch {
+		case err == nil:
+			h.version, h.leaderEpoch = version, leaderEpoch
+			h.session.onDurable()
+		case errors.Is(err, statestore.ErrDeposed):
+			h.closeSession(errNotCoordinator)
+		default:
+			h.closeSession(err)
+		}
+		if status.CodeOf(err) != status.Unknown { // an ambiguous outcome goes unchanged to this write's waiters
+			err = h.closedErr
+		}
+		for _, done := range waiting {
+			done <- err
+		}
+		if last {
+			h.closeSession(errNotCoordinator)
+		}
+	}
+	if len(h.waiting) > 0 && h.closedErr == nil {
+		return true
+	}
+	for _, done := range h.waiting {
+		done <- h.closedErr
+	}
+	h.waiting, h.saving = nil, false
+	return false
+}
+
+// hasLeaderLease reports whether this broker has led the key's range without interruption since its last write,
+// so that confirmOwnership needs no write. The caller must hold h.mu.
+func (h *ownedState) hasLeaderLease() bool {
+	now := h.ledger.LeaderEpoch(h.key)
+	return now != 0 && now == h.leaderEpoch
+}
+
+// confirmOwnership returns nil if no other broker has taken over the state since the last write. Decisions made
+// before the call may then be sent to clients.
+func (h *ownedState) confirmOwnership(ctx context.Context) error {
+	h.mu.Lock()
+	if h.closedErr != nil {
+		defer h.mu.Unlock()
+		return h.closedErr
+	}
+	if h.hasLeaderLease() {
+		h.mu.Unlock()
+		return nil
+	}
+	done := h.save()
+	h.mu.Unlock()
+	err := h.awaitSave(ctx, done)
+	if errors.Is(err, statestore.ErrDeposed) {
+		return errNotCoordinator // the outcome of this write does not matter
+	}
+	return err
+}

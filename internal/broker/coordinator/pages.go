@@ -1,0 +1,45 @@
+package coordinator
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/statestore"
+)
+
+// pageIterator scans the keys with a prefix in an internal cache. The broker reads all values of a page before
+// it truncates the page to its size limit, so the iterator starts with a small page and sizes later ones by the
+// values seen.
+type pageIterator struct {
+	ledger *statestore.Ledger
+	prefix []byte
+	// after is the key after which the next page starts. It is nil at the start and at the end of the scan.
+	after    []byte
+	pageSize int
+}
+
+const (
+	firstPageKeys, maxPageKeys = 16, 10_000
+	pageBytes                  = 4 << 20
+)
+
+// next returns the next page, which has at most most keys and may be empty, and reports whether more pages
+// follow.
+func (p *pageIterator) next(ctx context.Context, most int) (items []kv.KeyValue, more bool, err error) {
+	if p.pageSize == 0 {
+		p.pageSize = firstPageKeys
+	}
+	page, err := p.ledger.Scan(ctx, p.prefix, p.after, min(p.pageSize, most))
+	if err != nil {
+		return nil, false, err
+	}
+	size := 0
+	for i := range page.Items {
+		size += len(page.Items[i].Value)
+	}
+	if n := len(page.Items); n > 0 {
+		p.pageSize = max(min(4*p.pageSize, pageBytes/(size/n+1)), 1)
+	}
+	p.after = page.Next
+	return page.Items, page.Next != nil, nil
+}

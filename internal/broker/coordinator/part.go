@@ -1,0 +1,161 @@
+package coordinator
+
+import (
+	"context"
+	"time"
+
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/status"
+)
+
+var errNoPart = status.New(status.ReaderNotFound, "the queue has no such part any more")
+
+// storedPart returns the stored state of a part, or nil if there is none.
+func (c *Coordinator) storedPart(ctx context.Context, key []byte, number int) ([]byte, error) {
+	l, err := c.partLedger(ctx, number)
+	if err != nil {
+		return nil, err
+	}
+	v, err := l.Get(ctx, key)
+	if err != nil || !v.Found {
+		return nil, err
+	}
+	return stateOf(v.Value), nil
+}
+
+// storedParts loads the states of all parts of a queue, given the stored state of the first part.
+func (c *Coordinator) storedParts(ctx context.Context, key, stored []byte) ([]*rq.State, error) {
+	first, err := rq.Load(stored, 0, 0)
+	if err != nil {
+		return nil, err
+	}
+	parts := []*rq.State{first}
+	for number := 1; number < first.Of; number++ {
+		if stored, err = c.storedPart(ctx, key, number); err != nil {
+			return nil, err
+		}
+		if stored = first.PartState(number, stored); stored == nil {
+			continue // the queue is being deleted
+		}
+		part, err := rq.Load(stored, 0, 0)
+		if err != nil {
+			return nil, err
+		}
+		parts = append(parts, part)
+	}
+	return parts, nil
+}
+
+// firstPart loads the stored state of the queue's first part. It returns errNoPart if the queue is being
+// deleted or has a different number of parts.
+func (q *queue) firstPart(ctx context.Context) (*rq.State, error) {
+	stored, err := q.c.storedPart(ctx, q.key, 0)
+	if err != nil {
+		return nil, err
+	}
+	if l := rq.LayoutOf(stored); l.Of != q.part.Of || l.Deleting {
+		return nil, errNoPart
+	}
+	return rq.Load(stored, 0, 0)
+}
+
+// partState returns the state from which a part other than the first resumes: its stored state or its seed.
+func (q *queue) partState(ctx context.Context, stored []byte) ([]byte, error) {
+	first, err := q.firstPart(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if state := first.PartState(q.part.Number, stored); state != nil {
+		return state, nil
+	}
+	if stored, err = q.c.storedPart(ctx, q.key, q.part.Number); err != nil || first.PartState(q.part.Number, stored) != nil {
+		return nil, errNotCoordinator // another broker has initialized the part from its seed in the meantime
+	}
+	return nil, status.New(status.DataCorrupt,
+		"a part of queue %q is missing, as in a backup that was made while it was deleted: `quire queue delete %s %s`", q.name, q.topic, q.name)
+}
+
+// onTakeover makes a part apply the first part's settings before it serves requests. It reads them after its
+// own first write, so any change that it misses is announced to this session. The first part instead resumes
+// any unfinished propagation or deletion.
+func (q *queue) onTakeover(ctx context.Context) error {
+	if q.part.Number > 0 {
+		return q.syncWithFirstPart(ctx)
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.resume()
+	return nil
+}
+
+// syncWithFirstPart applies the first part's stored settings. It closes the session if the queue has been
+// deleted or replaced.
+func (q *queue) syncWithFirstPart(ctx context.Context) error {
+	first, err := q.firstPart(ctx)
+	gone := status.CodeOf(err) == status.ReaderNotFound || err == nil && first.LayoutID != q.state.LayoutID
+	if err == nil || gone {
+		err = q.confirmOwnership(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if gone {
+		q.closeSession(errNotCoordinator)
+		return errNoPart
+	}
+	q.state.ApplySettings(first)
+	return nil
+}
+
+// admit rejects requests that were routed with an outdated layout, and all requests while the queue is being
+// deleted.
+func (q *queue) admit(part rq.Part, m wire.Message) error {
+	if (isRoutable(m) || part.IsSharded()) && part != q.state.Part {
+		return errRerouted
+	}
+	if !q.state.IsSharded() {
+		return nil
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.state.Deleting {
+		return errDeleted
+	}
+	return nil
+}
+
+// servePart handles an internal request from another part or from a routing broker.
+func (q *queue) servePart(ctx context.Context, m *peerpb.QueuePartRequest) (*peerpb.QueuePartResponse, error) {
+	out := &peerpb.QueuePartResponse{}
+	switch m.Kind {
+	case peerpb.QueuePartRequest_KIND_WAIT:
+		_, err := q.whenReady(ctx, time.Now().Add(maxLongPoll), 1, func(time.Duration) {})
+		return out, err
+	case peerpb.QueuePartRequest_KIND_FOLLOW:
+		return out, q.syncWithFirstPart(ctx)
+	case peerpb.QueuePartRequest_KIND_DESCRIBE:
+		d, at, err := q.describeOpen(ctx)
+		if err == nil {
+			out.Cursor = at.Encode()
+			out.Description, err = d.MarshalVT()
+		}
+		return out, err
+	case peerpb.QueuePartRequest_KIND_CHECK_EMPTY:
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		return out, q.checkEmpty()
+	case peerpb.QueuePartRequest_KIND_COUNT_DEAD:
+		err := q.awaitMove(ctx, &q.deadLetterJob)
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		out.Dead = q.state.Dead
+		return out, err
+	case peerpb.QueuePartRequest_KIND_RELEASE_DEAD:
+		return out, q.ensureDeadLettered(ctx, m.DeadLetters)
+	}
+	return nil, errUnexpectedRequest
+}

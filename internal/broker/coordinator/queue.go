@@ -1,0 +1,162 @@
+package coordinator
+
+import (
+	"context"
+	"crypto/rand"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	rq "github.com/quirelog/quire/internal/state/queue"
+)
+
+// queue is the session of a queue, or of one part of a sharded queue, that this broker coordinates.
+type queue struct {
+	ownedState
+	began time.Time
+	// nonce is included in every receipt. It is chosen at random on takeover, which invalidates earlier leases,
+	// unless the previous coordinator handed it over with its leases. tag is a hash of the queue's key that
+	// identifies the queue in receipts.
+	nonce [8]byte
+	tag   uint32
+
+	// state is guarded by mu, except for its Part and LayoutID, which are immutable.
+	state *rq.State
+	// prefetch holds the payloads of records that were read but not yet claimed.
+	prefetch prefetchBuffer
+	// changed is closed and replaced when records may have become ready.
+	changed chan struct{}
+	reader  reader
+	// nextDue is the earliest due time of a scheduled record that is not open, or 0 if there is none. scanning
+	// is true while the schedule is being scanned.
+	nextDue  ident.Timestamp
+	scanning bool
+	// retryScanAt is the earliest time at which a failed scan of the schedule is retried.
+	retryScanAt time.Time
+	// leaving holds settled records that a scan of the schedule must skip. The value is the due time if the
+	// record may still be in the schedule, or 0 if it is deleted but the running scan may already have read it.
+	leaving map[keyindex.Place]ident.Timestamp
+	// overflowed holds the open scheduled records that have an overflow entry; see encodeStored.
+	overflowed map[keyindex.Place]bool
+	used       time.Time
+	// deadLetterJob writes dead letters, and scheduleJob copies records to the schedule.
+	deadLetterJob, scheduleJob moveJob
+	// deadLock is held while dead letters are redriven or discarded, so that two requests cannot both redrive one.
+	deadLock chan struct{}
+
+	meter rq.Meter
+	// sharding is true while the queue is being sharded. shardCount, if positive, makes the next write shard
+	// the queue into that many parts.
+	sharding   bool
+	shardCount int
+	// resuming is true while resume is propagating a change to the other parts.
+	resuming bool
+}
+
+// now returns the queue's monotonic time, which is always positive.
+func (q *queue) now() time.Duration { return time.Since(q.began) + 1 }
+
+// newQueue returns a queue session whose state is not loaded yet.
+func newQueue(memory *prefetchBudget) session {
+	q := &queue{
+		prefetch: prefetchBuffer{memory: memory}, reader: reader{ahead: minReadAhead},
+		began: time.Now(), used: time.Now(), changed: make(chan struct{}), deadLock: make(chan struct{}, 1),
+		leaving: map[keyindex.Place]ident.Timestamp{}, overflowed: map[keyindex.Place]bool{},
+	}
+	q.deadLetterJob = moveJob{failureMessage: "dead letters are not written yet", moveBatch: q.writeDeadLetters}
+	q.scheduleJob = moveJob{failureMessage: "records are not in the schedule yet", moveBatch: q.copyToSchedule}
+	_, _ = rand.Read(q.nonce[:]) // never fails
+	return q
+}
+
+// restore loads the stored state, or creates the state of a new queue.
+func (q *queue) restore(ctx context.Context, stored []byte) (err error) {
+	q.tag = uint32(xxh3.Hash(q.key))
+	if q.part.Number > 0 {
+		if stored, err = q.partState(ctx, stored); err != nil {
+			return err
+		}
+	}
+	if stored != nil {
+		if seal, clock, handed := rq.HandoverInfo(stored, q.c.b.Now()); handed {
+			q.nonce, q.began = seal, time.Now().Add(-clock)
+		}
+		q.state, err = rq.Load(stored, q.now(), q.c.b.Now())
+		q.nextDue = 1 // scan the schedule on the first claim
+		return err
+	}
+	at, err := q.c.b.Resolve(ctx, q.topic, logreader.Start{})
+	q.state = rq.New(rq.Settings{MaxAttempts: rq.DefaultAttempts}, at)
+	return err
+}
+
+func (q *queue) encode(b []byte) []byte {
+	if q.shardCount > 0 {
+		return q.encodeSharded(b)
+	}
+	if q.last && q.c.b.Level() >= 2 {
+		return q.state.HandOver(b, q.now(), q.c.b.Now(), q.nonce)
+	}
+	return q.state.Store(b, q.now(), q.c.b.Now(), q.c.b.Level())
+}
+
+// onDurable unblocks the records that were waiting for an ack to become durable. The caller must hold q.mu.
+func (q *queue) onDurable() {
+	if q.state.MarkDurable() {
+		q.notify()
+	}
+	q.refillLagging()
+}
+
+// notify wakes the waiting claims, and frees the prefetch buffer if the session is closed. The caller must hold
+// q.mu.
+func (q *queue) notify() {
+	if q.closedErr != nil {
+		q.prefetch.drop()
+	}
+	close(q.changed)
+	q.changed = make(chan struct{})
+}
+
+// countMissed counts n records that retention removed before they were settled. The caller must hold q.mu.
+func (q *queue) countMissed(n uint64) {
+	q.state.Missed += n
+	q.c.records.WithLabelValues("missed").Add(float64(n))
+}
+
+// dropMissing removes an open record whose payload no longer exists. A record from the log was removed by
+// retention and counts as missed. A record from the schedule was settled by an earlier coordinator that did not
+// save its state afterwards. The caller must hold q.mu.
+func (q *queue) dropMissing(p keyindex.Place) {
+	if q.state.Due(p) == 0 {
+		q.countMissed(1)
+	}
+	q.state.Forget(p)
+}
+
+// serve dispatches a queue request.
+func (q *queue) serve(ctx context.Context, m wire.Message) (wire.Message, error) {
+	switch m := m.(type) {
+	case *quirev1.ClaimRequest:
+		return q.claim(ctx, m)
+	case *quirev1.SettleRequest:
+		return q.settle(ctx, m)
+	case *quirev1.DescribeQueueRequest:
+		return q.describe(ctx)
+	case *quirev1.AlterQueueRequest:
+		return q.alter(ctx, m)
+	case *quirev1.ListDeadLettersRequest:
+		return q.listDead(ctx, m)
+	case *quirev1.SettleDeadLettersRequest:
+		return q.settleDead(ctx, m)
+	case *peerpb.QueuePartRequest:
+		return q.servePart(ctx, m)
+	}
+	return nil, errUnexpectedRequest
+}

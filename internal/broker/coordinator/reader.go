@@ -1,0 +1,365 @@
+package coordinator
+
+import (
+	"context"
+	"encoding/binary"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/status"
+)
+
+const (
+	// minReadAhead and maxReadAhead limit the number of records that a queue keeps ready. The target is about
+	// twice the number claimed per second.
+	minReadAhead = 16
+	maxReadAhead = 1000
+	// orderedReadAheadFactor limits an ordered queue's read-ahead to this multiple of the claim size, because
+	// every write of its state includes the key hashes of all open records.
+	orderedReadAheadFactor = 100
+	// readBytes is the usual size of a fetch. It is raised to bytesPerWantedRecord for each record that a claim
+	// is waiting for, up to the size of a response.
+	readBytes            = 1 << 20
+	bytesPerWantedRecord = 64 << 10
+)
+
+// reader is the state of the goroutine that reads the topic for a queue. At most one runs at a time, and only
+// while too few records are ready. The fields are guarded by queue.mu.
+type reader struct {
+	running bool
+	// waitUntil is the latest deadline of the waiting claims, and maxWanted the size of the largest.
+	waitUntil time.Time
+	maxWanted int
+	// ahead is the target number of ready records. claimed counts the records claimed since the last
+	// maintenance tick.
+	ahead, claimed int
+	// lastClaim is the number of records that the last claim requested.
+	lastClaim int
+	// idle is true from releaseReadAhead until the next claim.
+	idle bool
+	// more is true if the last fetch did not reach the end of the topic. emptyReads counts consecutive fetches
+	// that produced no ready record.
+	more       bool
+	emptyReads int
+	// A scan reads without waiting until it finds a claimable record or the end of the topic. Scans are
+	// numbered: started is the last one started, done the last one finished, and needed the last one that a
+	// claim has requested.
+	started, done, needed uint64
+	// claims numbers the claims as they arrive. atEndSince is the last claim that had arrived before the reader
+	// last saw the end of the topic.
+	claims, atEndSince uint64
+	// reserved is the window capacity set aside for the fetch in flight.
+	reserved int
+	// wake cancels the current long poll. It is nil if there is none.
+	wake context.CancelFunc
+	err  error
+}
+
+// recordClaim updates the read-ahead target after a claim that requested most records and received n.
+func (r *reader) recordClaim(n, most int) {
+	r.claimed += n
+	r.ahead = min(max(r.ahead, most), maxReadAhead)
+	r.idle, r.lastClaim = false, most
+}
+
+// hasWaiters reports whether a claim is waiting for the next fetch.
+func (r *reader) hasWaiters() bool { return r.done < r.needed || time.Until(r.waitUntil) > 0 }
+
+// needsRead reports whether the reader should fetch more records. The caller must hold q.mu.
+func (q *queue) needsRead() bool {
+	ready := q.state.Ready()
+	switch {
+	case q.state.FreeSlots() == 0:
+		return false
+	case q.prefetch.full() || q.reader.idle:
+		return ready == 0 && q.reader.hasWaiters()
+	case q.state.Ordered: // blocked records count too, since they will soon be ready
+		few := ready < max(q.reader.lastClaim, 1) || q.state.Open()-q.state.Leased() < q.readAheadTarget()
+		return few || q.state.NeedsRefill() || q.state.OthersDue(q.readAheadTarget())
+	}
+	return ready < q.readAheadTarget()
+}
+
+// readAheadTarget returns the number of records to prefetch. The caller must hold q.mu.
+func (q *queue) readAheadTarget() int {
+	if q.state.Ordered {
+		return min(q.reader.ahead, orderedReadAheadFactor*max(q.reader.lastClaim, 1))
+	}
+	return q.reader.ahead
+}
+
+// readAhead starts the reader if it is not running and more records are needed. The caller must hold q.mu.
+func (q *queue) readAhead() {
+	if !q.reader.running && q.needsRead() {
+		q.reader.running = true
+		q.c.tasks.Go(q.readLoop)
+	}
+}
+
+// refillLagging starts or wakes the reader if a lagging key is running out of open records. The caller must
+// hold q.mu.
+func (q *queue) refillLagging() {
+	if !q.state.NeedsRefill() {
+		return
+	}
+	if q.reader.wake != nil {
+		q.reader.wake()
+	}
+	q.readAhead()
+}
+
+// requestScan requests a new scan for a claim of n records and returns the scan's number. If the scan finds
+// nothing, the reader long-polls up to the deadline until. If the reader is already long-polling and the
+// deadline has not passed, it will see new records anyway, and requestScan returns 0. The caller must hold
+// q.mu.
+func (q *queue) requestScan(until time.Time, n int) uint64 {
+	r := &q.reader
+	if until.After(r.waitUntil) {
+		r.waitUntil = until
+	}
+	if r.wake != nil && time.Until(until) > 0 {
+		return 0
+	}
+	r.needed, r.maxWanted, r.idle = r.started+1, max(r.maxWanted, n), false
+	if r.wake != nil {
+		r.wake()
+	}
+	q.readAhead()
+	return r.needed
+}
+
+// scanDone reports whether the given scan has finished or the reader has stopped.
+func (q *queue) scanDone(look uint64) bool { return q.reader.done >= look || !q.reader.running }
+
+// readLoop fetches records until enough are ready or no claim is waiting for more.
+func (q *queue) readLoop() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	r := &q.reader
+	defer func() {
+		r.running, r.maxWanted = false, 0
+		q.notify()
+	}()
+	if r.claimed > r.ahead {
+		r.ahead = min(2*r.ahead, maxReadAhead)
+	}
+	r.emptyReads = 0
+	for r.err = nil; q.closedErr == nil && q.needsRead(); {
+		wait := time.Duration(0)
+		if r.done >= r.needed && q.state.Ready() == 0 && !r.more && !q.state.NeedsRefill() {
+			if wait = min(time.Until(r.waitUntil), maxLongPoll); wait <= 0 {
+				return
+			}
+		}
+		more, err := q.fetchOnce(wait)
+		switch r.err = err; {
+		case err != nil && (isPermanent(err) || !r.hasWaiters()):
+			return
+		case err != nil:
+			q.notify()
+			q.mu.Unlock()
+			_ = q.c.await(q.c.ctx, nil, pollInterval)
+			q.mu.Lock()
+		case !more && q.state.Ready() > 0:
+			return
+		}
+		q.notify()
+	}
+}
+
+// isPermanent reports whether err is an error that a retry cannot fix.
+func isPermanent(err error) bool {
+	return err != nil && !status.Lookup(status.CodeOf(err)).Retryable
+}
+
+// pressureIdleTimeout replaces Config.RestAfter, if that is longer, while the prefetch memory is exhausted.
+const pressureIdleTimeout = time.Second
+
+// maintainReader adapts the read-ahead target to the claim rate, and releases the prefetched records of an idle
+// queue. The caller must hold q.mu.
+func (q *queue) maintainReader() {
+	r := &q.reader
+	r.ahead = min(max(r.ahead/2, 2*r.claimed, minReadAhead), maxReadAhead)
+	r.claimed = 0
+	after := q.c.cfg.RestAfter
+	if q.prefetch.full() {
+		after = min(after, pressureIdleTimeout)
+	}
+	if r.idle || r.running || r.hasWaiters() || time.Since(q.used) < after {
+		return
+	}
+	if err := q.releaseReadAhead(); err != nil {
+		q.c.log.Error("a queue keeps what it has read ahead", "topic", q.topic, "queue", q.name, "err", err)
+	}
+}
+
+// releaseReadAhead drops the prefetched records and stops prefetching until the next claim. The caller must
+// hold q.mu, and the reader must not be running.
+func (q *queue) releaseReadAhead() error {
+	q.prefetch.drop()
+	q.reader.idle, q.reader.more = true, true
+	return q.state.ReleaseReadAhead(q.now())
+}
+
+// fetchOnce fetches and ingests one batch of records, long-polling if wait is positive. It reports whether the
+// fetch returned records or a gap. The caller must hold q.mu, which is released during the fetch.
+func (q *queue) fetchOnce(wait time.Duration) (more bool, err error) {
+	r := &q.reader
+	at, lagging, ok := q.state.ReadFrom(q.state.Ready() == 0 && r.hasWaiters() || q.state.OthersDue(q.readAheadTarget()))
+	if !ok {
+		r.more = false
+		return false, nil
+	}
+	ctx, cancel := context.WithCancel(q.c.ctx)
+	defer cancel()
+	if wait > 0 {
+		r.wake = cancel
+	} else {
+		r.started++
+	}
+	request := logreader.FetchRequest{
+		Topic: q.topic, Start: logreader.Start{Kind: logreader.StartCursor, Cursor: at.Encode()}, Wait: wait,
+	}
+	request.MaxRecords, request.MaxBytes = q.fetchLimits()
+	if wait > 0 { // leave capacity for scheduled records that become due during the poll
+		request.MaxRecords = min(request.MaxRecords, (q.state.FreeSlots()+1)/2)
+	}
+	r.reserved = request.MaxRecords
+	claims := r.claims
+	q.mu.Unlock()
+	d, err := q.c.b.Fetch(ctx, request)
+	q.mu.Lock()
+	r.wake, r.reserved = nil, 0
+	if err == nil {
+		defer d.Release()
+		err = q.closedErr
+	}
+	if err != nil {
+		if wait == 0 {
+			r.done = r.started
+		}
+		if ctx.Err() != nil && q.c.ctx.Err() == nil {
+			err = nil // canceled by reader.wake
+		}
+		return false, err
+	}
+	r.more = !d.AtEnd || lagging
+	if wait > 0 {
+		claims = r.claims // a long poll reads when it returns
+	}
+	if d.AtEnd || d.Cursor == request.Start.Cursor {
+		r.atEndSince = claims
+	}
+	if q.state.IsSharded() && d.Cursor != request.Start.Cursor {
+		q.unsaved = true // save the cursor even if it only skipped other parts' records, so that retention can remove them
+	}
+	err = q.ingest(&d, at)
+	if wait == 0 && (err != nil || q.state.Ready() > 0 || d.AtEnd && !lagging && !q.state.NeedsRefill()) {
+		r.done = r.started // otherwise the scan continues, since claimable records may follow
+	}
+	return len(d.Slices) > 0 || d.Gap != nil, err
+}
+
+// fetchLimits returns the record and byte limits of the next fetch. The caller must hold q.mu.
+func (q *queue) fetchLimits() (records, bytes int) {
+	r := &q.reader
+	wanted := max(r.maxWanted, 1)
+	records, bytes = max(2*q.readAheadTarget(), wanted), max(readBytes, wanted*bytesPerWantedRecord)
+	if q.prefetch.full() { // fetch only on demand, doubling after each fetch without a ready record
+		records, bytes = wanted<<min(r.emptyReads, 11), wanted*bytesPerWantedRecord
+	}
+	return min(records, 2*maxReadAhead, q.state.FreeSlots()), min(bytes, maxClaimBytes)
+}
+
+// ingest adds the records of d, which was fetched at the cursor from, to the state and the prefetch buffer. The
+// caller must hold q.mu.
+func (q *queue) ingest(d *logreader.Delivery, from cursors.Cursor) error {
+	next, err := cursors.Decode(d.Cursor)
+	if err != nil {
+		return err
+	}
+	if q.state.MaxPerKey = 0; q.c.b.Level() >= 2 { // older nodes cannot read a cursor with lagging keys
+		q.state.MaxPerKey = q.c.cfg.MaxLine
+	}
+	if len(d.Slices) == 0 {
+		q.state.Ingest(q.now(), rq.FetchResult{Start: from, Next: next, AtEnd: d.AtEnd, Lost: q.countGap(d.Gap)})
+		return nil
+	}
+	start, err := cursors.Decode(d.Start)
+	if err != nil {
+		return err
+	}
+	day := q.c.b.Now()
+	var read []rq.FetchedRecord
+	var r batch.Reader
+	for i := range d.Slices {
+		s := &d.Slices[i]
+		if err := r.Reset(s.Batch); err != nil {
+			return err
+		}
+		r.Skip(s.Skip)
+		for range s.Take {
+			if !r.Next() {
+				return r.Err()
+			}
+			v := r.Record()
+			t := rq.FetchedRecord{
+				Place: keyindex.Place{Range: start.Entries[s.Entry].Place.Range, Offset: v.Offset},
+				Epoch: r.Header().Epoch, Hidden: r.Header().Hidden(v.Offset),
+			}
+			t.Key = q.keyHash(v.Key, t.Place)
+			q.delay(&t, v.NotBefore, day)
+			read = append(read, t)
+			if !q.prefetch.full() || q.state.Claimable(&t) {
+				q.prefetch.put(t.Place, r.Header(), v)
+			}
+		}
+	}
+	lost, ready := q.countGap(d.Gap), q.state.Ready()
+	q.state.Ingest(q.now(), rq.FetchResult{Records: read, Start: start, From: d.Start, Next: next, AtEnd: d.AtEnd, Lost: lost})
+	for i := range read {
+		if !q.state.Has(read[i].Place) { // deferred because its key is lagging; it will be read again
+			q.prefetch.take(read[i].Place)
+		}
+	}
+	if q.reader.emptyReads++; q.state.Ready() > ready {
+		q.reader.emptyReads = 0
+	}
+	q.park()
+	return nil
+}
+
+// countGap counts the records in gap as missed and returns their number. gap may be nil. The caller must hold
+// q.mu.
+func (q *queue) countGap(gap *logreader.Gap) uint64 {
+	if gap == nil {
+		return 0
+	}
+	q.state.Pin() // rewinding the cursor would count the gap twice
+	lost := q.state.Lost(gap.Records, gap.Known)
+	q.countMissed(lost)
+	return lost
+}
+
+// keyHash returns the hash of a record's key in an ordered queue, and 0 in an unordered one.
+func (q *queue) keyHash(key []byte, p keyindex.Place) uint64 {
+	if !q.state.Ordered {
+		return 0
+	}
+	return hashOf(key, p)
+}
+
+// hashOf returns the hash of key. A record without a key is hashed by its location, so it is not ordered with
+// any other.
+func hashOf(key []byte, p keyindex.Place) uint64 {
+	if len(key) == 0 {
+		return xxh3.Hash(binary.LittleEndian.AppendUint64(binary.AppendUvarint(nil, uint64(p.Range)), uint64(p.Offset)))
+	}
+	return xxh3.Hash(key)
+}

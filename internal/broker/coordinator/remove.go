@@ -1,0 +1,123 @@
+package coordinator
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/kv"
+	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/status"
+)
+
+var errDeleted = status.New(status.Unavailable, "the group or queue was deleted a moment ago")
+
+func (h *ownedState) delete(ctx context.Context) error { return h.c.remove(ctx, h.key, 0) }
+
+func (q *queue) delete(ctx context.Context) error {
+	if q.state.IsSharded() {
+		return q.deleteParts(ctx)
+	}
+	return q.ownedState.delete(ctx)
+}
+
+// remove closes the session of a group or queue, if there is one, and erases its stored data.
+func (c *Coordinator) remove(ctx context.Context, key []byte, parts int) error {
+	c.closeDeleted(key)
+	err := c.erase(ctx, key, parts)
+	if err == nil && kind(key[0]) == groupKind {
+		// A member's heartbeat may have loaded the group again before its state was erased. That session would
+		// keep serving the deleted group until its next write.
+		c.closeDeleted(key)
+	}
+	return err
+}
+
+// closeDeleted closes the session of a group or queue that is being deleted, if there is one.
+func (c *Coordinator) closeDeleted(key []byte) {
+	c.mu.Lock()
+	d := c.sessions[sessionID{key: string(key)}]
+	c.mu.Unlock()
+	if d != nil {
+		h := d.base()
+		h.mu.Lock()
+		h.closeSession(errDeleted)
+		h.mu.Unlock()
+	}
+}
+
+// erase deletes the stored data of a group or queue: its dead letters, its scheduled records and the states of
+// its parts. The first part's state is deleted last, because the other data is found through it.
+func (c *Coordinator) erase(ctx context.Context, key []byte, parts int) error {
+	if kind(key[0]) == queueKind {
+		for _, name := range []string{deadTopic, scheduleTopic} {
+			for _, prefix := range [][]byte{overflowKey(queuePrefix(key)), queuePrefix(key)} {
+				if err := c.clear(ctx, name, prefix); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	for number := max(parts-1, 0); number >= 0; number-- {
+		ledger, err := c.partLedger(ctx, number)
+		if err != nil {
+			return err
+		}
+		if err := ledger.Delete(ctx, key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// clear deletes all keys with the given prefix from the named ledger.
+func (c *Coordinator) clear(ctx context.Context, name string, prefix []byte) error {
+	ledger, err := c.b.Ledger(ctx, name)
+	if err != nil {
+		return err
+	}
+	list := pageIterator{ledger: ledger, prefix: prefix}
+	for more := true; more; {
+		var items []kv.KeyValue
+		if items, more, err = list.next(ctx, maxPageKeys); err != nil {
+			return err
+		}
+		if len(items) == 0 {
+			continue
+		}
+		gone := make([][]byte, len(items))
+		for i := range items {
+			gone[i] = items[i].Key
+		}
+		if err := ledger.Delete(ctx, gone...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sweep removes the groups and queues of deleted topics for which this broker is responsible. It does nothing
+// unless a topic has been deleted since the last sweep.
+func (c *Coordinator) sweep() error {
+	deletions := c.b.Deletions()
+	if deletions == c.swept || !c.b.HasLedger(stateTopic) {
+		return nil
+	}
+	ledger, err := c.stateLedger(c.ctx)
+	if err != nil {
+		return err
+	}
+	err = c.scanStates(c.ctx, nil, func(key, value []byte) error {
+		if !c.b.Deleted(ident.TopicID(key[1:])) || !ledger.Home(key).IsZero() {
+			return nil
+		}
+		parts := 0
+		if kind(key[0]) == queueKind {
+			parts = rq.LayoutOf(stateOf(value)).Of
+		}
+		return c.remove(c.ctx, key, parts)
+	})
+	if err == nil {
+		c.swept = deletions
+	}
+	return err
+}

@@ -1,0 +1,272 @@
+package coordinator
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/status"
+)
+
+// route sends the claims and settle requests of this broker's clients to the parts of a sharded queue. It is
+// only a cache: a part rejects requests that were routed with an outdated layout.
+type route struct {
+	c *Coordinator
+	requestTarget
+	// used is guarded by Coordinator.mu.
+	used time.Time
+
+	mu    sync.Mutex
+	parts []partHint
+	// next is the round-robin index of the part to try first.
+	next int
+	// changed is closed and replaced when a watch ends.
+	changed chan struct{}
+}
+
+// partHint is a route's cached status of one part.
+type partHint struct {
+	// watched is true if the part was empty and a watch is waiting for it to have records. err is the error of
+	// the last call to the part.
+	watched bool
+	err     error
+}
+
+var errRerouted = status.New(status.Unavailable, "the queue was cut or deleted a moment ago")
+
+// isRoutable reports whether m can be served by any part. All other requests go to the first part.
+func isRoutable(m wire.Message) bool {
+	switch m.(type) {
+	case *quirev1.ClaimRequest, *quirev1.SettleRequest:
+		return true
+	}
+	return false
+}
+
+// routeOf returns the cached route of a queue, or nil if the queue is not known to be sharded.
+func (c *Coordinator) routeOf(key []byte) *route {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r := c.routes[string(key)]
+	if r != nil {
+		r.used = time.Now()
+	}
+	return r
+}
+
+// rerouteTimeout limits the lookup of a queue's layout.
+const rerouteTimeout = time.Second
+
+// reroute refreshes a queue's route from its stored layout and returns it. If the lookup fails, the cached
+// route is kept.
+func (c *Coordinator) reroute(ctx context.Context, s *requestTarget) *route {
+	ctx, cancel := context.WithTimeout(ctx, rerouteTimeout)
+	defer cancel()
+	stored, err := c.storedPart(ctx, s.key, 0)
+	key, parts := string(s.key), rq.LayoutOf(stored).Of
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch r := c.routes[key]; {
+	case err != nil:
+	case parts == 0:
+		delete(c.routes, key)
+	case r == nil || len(r.parts) != parts:
+		c.routes[key] = &route{c: c, requestTarget: *s, used: time.Now(), parts: make([]partHint, parts), changed: make(chan struct{})}
+	}
+	return c.routes[key]
+}
+
+// forgetRoutes drops the routes that have been unused for idleTimeout.
+func (c *Coordinator) forgetRoutes() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.routes, func(_ string, r *route) bool { return time.Since(r.used) > idleTimeout })
+}
+
+// callPart sends a request to one part of a queue, without retrying.
+func (c *Coordinator) callPart(ctx context.Context, s requestTarget, part rq.Part, t wire.Type, m wire.Message) (_ wire.Message, err error) {
+	s.part, s.creates = part, false
+	if s.ledger, err = c.partLedger(ctx, part.Number); err != nil {
+		return nil, err
+	}
+	return c.send(ctx, &s, t, m)
+}
+
+func (r *route) call(ctx context.Context, number int, t wire.Type, m wire.Message) (wire.Message, error) {
+	answer, err := r.c.callPart(ctx, r.requestTarget, rq.Part{Number: number, Of: len(r.parts)}, t, m)
+	if status.CodeOf(err) == status.ReaderNotFound {
+		err = errRerouted
+	}
+	return answer, err
+}
+
+// serve handles a claim or settle request.
+func (r *route) serve(ctx context.Context, m wire.Message) (wire.Message, error) {
+	if claim, ok := m.(*quirev1.ClaimRequest); ok {
+		return r.claim(ctx, claim)
+	}
+	return r.settle(ctx, m.(*quirev1.SettleRequest))
+}
+
+// claim returns records from one part, trying the parts round-robin so that none starves. A claim never blocks
+// at a part, where it would miss the records of the other parts. Instead, one watch per empty part wakes all
+// claims that are waiting on this broker.
+func (r *route) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Message, error) {
+	if _, _, err := parseClaim(m); err != nil {
+		return nil, err
+	}
+	until := time.Now().Add(time.Duration(m.WaitMs) * time.Millisecond)
+	now := &quirev1.ClaimRequest{Topic: m.Topic, Queue: m.Queue, Max: m.Max, LeaseMs: m.LeaseMs}
+	var asked [rq.MaxParts]bool
+	var failed error
+	for ctx.Err() == nil {
+		left := time.Until(until)
+		number, changed := r.choose(&asked, left <= 0)
+		switch {
+		case number >= 0:
+			answer, err := r.call(ctx, number, wire.TypeClaimRequest, now)
+			if ctx.Err() != nil || err == nil && len(answer.(*quirev1.ClaimResponse).Records) > 0 {
+				return answer, err
+			}
+			if asked[number] = true; err != nil {
+				failed = err
+			}
+			r.markEmpty(number, err)
+		case left <= 0 || failed != nil:
+			return &quirev1.ClaimResponse{}, failed
+		case r.c.routeOf(r.key) != r:
+			return nil, errRerouted
+		default:
+			if err := r.c.await(ctx, changed, left); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return nil, canceled(ctx)
+}
+
+// choose returns the next part to try, or -1 and a channel to wait on. When the claim's wait is over, every
+// part is tried once even if it is being watched, because a watch may not yet have reported a record whose
+// append was already acknowledged.
+func (r *route) choose(asked *[rq.MaxParts]bool, over bool) (number int, changed <-chan struct{}) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	number = -1
+	for i := range r.parts {
+		n := (r.next + i) % len(r.parts)
+		p := &r.parts[n]
+		if p.err != nil {
+			r.watch(n) // probe in the background, so that claims do not wait for an unreachable broker
+		}
+		switch {
+		case over && asked[n]:
+		case !p.watched:
+			r.next = n + 1
+			return n, nil
+		case over && (number < 0 || p.err == nil):
+			number = n
+		}
+	}
+	return number, r.changed
+}
+
+// markEmpty records that a part returned no records or an error, and starts watching it.
+func (r *route) markEmpty(number int, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.parts[number].err = err
+	r.watch(number)
+}
+
+// watch starts a background long poll that ends when the part has a ready record. The caller must hold r.mu.
+func (r *route) watch(number int) {
+	if r.parts[number].watched {
+		return
+	}
+	r.parts[number].watched = true
+	r.c.tasks.Go(func() {
+		_, err := r.call(r.c.ctx, number, node.TypeQueuePart, r.partRequest(peerpb.QueuePartRequest_KIND_WAIT))
+		if err != nil {
+			r.c.reroute(r.c.ctx, &r.requestTarget)
+			_ = r.c.await(r.c.ctx, nil, pollInterval)
+		}
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.parts[number] = partHint{err: err}
+		close(r.changed)
+		r.changed = make(chan struct{})
+	})
+}
+
+// settle splits the receipts by part, sends them concurrently and merges the responses.
+func (r *route) settle(ctx context.Context, m *quirev1.SettleRequest) (wire.Message, error) {
+	if err := checkReceipts(m); err != nil {
+		return nil, err
+	}
+	var indexes, refused [rq.MaxParts][]uint32
+	for i, receipt := range m.Receipts {
+		number := slotOfReceipt(receipt).Part(len(r.parts))
+		indexes[number] = append(indexes[number], uint32(i))
+	}
+	var settling errgroup.Group
+	var transient atomic.Bool // some part has failed in a way that a retry may fix
+	for number, some := range indexes {
+		if len(some) == len(m.Receipts) {
+			return r.call(ctx, number, wire.TypeSettleRequest, m)
+		}
+		if len(some) > 0 {
+			settling.Go(func() (err error) {
+				refused[number], err = r.settleSome(ctx, number, m, some)
+				if err != nil && !status.IsPermanent(err) {
+					transient.Store(true)
+				}
+				return err
+			})
+		}
+	}
+	switch err := settling.Wait(); {
+	case status.CodeOf(err) == status.InvalidArgument: // every part rejects it in the same way
+		return nil, err
+	case err != nil:
+		unknown := status.New(status.Unknown, "only some of the records may be settled: %w", err)
+		unknown.Permanent = !transient.Load()
+		return nil, unknown
+	}
+	out := &quirev1.SettleResponse{Refused: slices.Concat(refused[:]...)}
+	slices.Sort(out.Refused)
+	return out, nil
+}
+
+// settleSome sends the receipts at the given indexes to one part and returns the indexes of those that it
+// rejects. It retries internally, so that the other parts do not receive their receipts twice.
+func (r *route) settleSome(ctx context.Context, number int, m *quirev1.SettleRequest, indexes []uint32) (refused []uint32, err error) {
+	some := &quirev1.SettleRequest{Topic: m.Topic, Queue: m.Queue, Verdict: m.Verdict, DelayMs: m.DelayMs, LeaseMs: m.LeaseMs, Reason: m.Reason}
+	for _, i := range indexes {
+		some.Receipts = append(some.Receipts, m.Receipts[i])
+	}
+	for since := time.Now(); ; {
+		answer, err := r.call(ctx, number, wire.TypeSettleRequest, some)
+		if err == nil {
+			for _, i := range answer.(*quirev1.SettleResponse).Refused {
+				refused = append(refused, indexes[i])
+			}
+			return refused, nil
+		}
+		if status.CodeOf(err) != status.Unavailable || time.Since(since) > coordinatorTimeout || r.c.reroute(ctx, &r.requestTarget) != r {
+			return nil, err
+		}
+		if err := r.c.await(ctx, nil, pollInterval); err != nil {
+			return nil, err
+		}
+	}
+}

@@ -1,0 +1,282 @@
+package coordinator
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	rq "github.com/quirelog/quire/internal/state/queue"
+)
+
+// Records with a long delay are copied to the schedule, an internal cache, so that they neither occupy the
+// queue's window nor hold back the log's retention (Q5). A key consists of queuePrefix, the due time and the
+// record's location, so a scan returns records in the order in which they become due.
+
+const (
+	scheduleTopic = "_quire.delayed"
+	// A record delayed by at most maxInMemoryDelay stays in the queue's window, as long as fewer than
+	// maxInMemoryDelayed records are delayed.
+	maxInMemoryDelay   = 10 * time.Second
+	maxInMemoryDelayed = 1000
+	// scheduleRetryInterval is the pause after a failed scan of the schedule.
+	scheduleRetryInterval = 100 * time.Millisecond
+)
+
+func (q *queue) dueKey(at ident.Timestamp, p keyindex.Place) []byte {
+	b := binary.BigEndian.AppendUint64(queuePrefix(q.key), uint64(at))
+	b = binary.BigEndian.AppendUint64(b, uint64(p.Range))
+	return binary.BigEndian.AppendUint64(b, uint64(p.Offset))
+}
+
+func placeOf(key []byte) keyindex.Place {
+	at := key[len(key)-placeSize:]
+	return keyindex.Place{Range: ident.RangeID(binary.BigEndian.Uint64(at)), Offset: ident.Offset(binary.BigEndian.Uint64(at[8:]))}
+}
+
+// delay sets t.Delay or t.Due if notBefore is in the future. The caller must hold q.mu.
+func (q *queue) delay(t *rq.FetchedRecord, notBefore, now ident.Timestamp) {
+	wait := notBefore.Sub(now)
+	switch {
+	case wait <= 0:
+	case wait <= maxInMemoryDelay && q.state.Delayed() < maxInMemoryDelayed && !q.state.Ordered: // in an ordered queue it would block its key
+		t.Delay = wait
+	default:
+		t.Due = notBefore
+	}
+}
+
+// park submits any records that are newly marked for the schedule to the schedule job. The caller must hold
+// q.mu.
+func (q *queue) park() {
+	q.submitMove(&q.scheduleJob, q.state.DrainParking())
+}
+
+// copyToSchedule writes a prefix of places to the schedule and returns its length. It is idempotent.
+func (q *queue) copyToSchedule(places []keyindex.Place) (int, error) {
+	schedule, err := q.c.b.Ledger(q.c.ctx, scheduleTopic)
+	if err != nil {
+		return 0, err
+	}
+	records, due := make([]*quirev1.QueueRecord, len(places)), make([]ident.Timestamp, len(places))
+	q.mu.Lock()
+	for i, p := range places {
+		records[i], due[i] = q.prefetch.take(p), q.state.ParksUntil(p)
+	}
+	q.mu.Unlock()
+	if records, err = q.fillMissing(q.c.ctx, places, records, maxMoveBytes); err != nil {
+		return 0, err
+	}
+	places = places[:len(records)]
+	var values, changes []kv.Change
+	var later []keyindex.Place
+	for i, r := range records {
+		if r == nil {
+			continue
+		}
+		r.Attempt = q.state.ScheduleTag()
+		ok, err := q.encodeStored(q.dueKey(due[i], places[i]), r, r, &values, &changes)
+		if err != nil {
+			return 0, err
+		}
+		if !ok {
+			later = append(later, places[i])
+		}
+	}
+	if err := schedule.Write(values...); err != nil {
+		return 0, err
+	}
+	if err := q.store(schedule, changes); err != nil {
+		return 0, err
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.scheduleJob.postponed = append(q.scheduleJob.postponed, later...)
+	for i, p := range places {
+		switch {
+		case records[i] == nil:
+			q.dropMissing(p)
+		case slices.Contains(later, p):
+		default:
+			q.state.MarkParked(p)
+			q.lowerNextDue(due[i])
+		}
+	}
+	return len(places), nil
+}
+
+// lowerNextDue ensures that the schedule is scanned once the time at is reached. The caller must hold q.mu.
+func (q *queue) lowerNextDue(at ident.Timestamp) {
+	if q.nextDue == 0 || at < q.nextDue {
+		q.nextDue = at
+	}
+}
+
+// freeSlots returns the free capacity of the window, less the capacity reserved for the fetch in flight. The
+// caller must hold q.mu.
+func (q *queue) freeSlots() int { return max(q.state.FreeSlots()-q.reader.reserved, 0) }
+
+// pollSchedule starts a background scan of the schedule if a record is due. A scan has to skip the records that
+// are already open, so it is put off until the window has space for a large batch or no record is ready. The
+// caller must hold q.mu.
+func (q *queue) pollSchedule() {
+	few := q.freeSlots() == 0 || q.freeSlots() < maxReadAhead && q.state.Ready() > 0
+	if q.scanning || few || q.nextDue == 0 || q.nextDue > q.c.b.Now() || time.Now().Before(q.retryScanAt) {
+		return
+	}
+	from := q.nextDue
+	q.scanning, q.nextDue = true, 0
+	q.c.tasks.Go(func() {
+		err := q.scanSchedule(from)
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.scanning = false
+		maps.DeleteFunc(q.leaving, func(_ keyindex.Place, due ident.Timestamp) bool { return due == 0 })
+		if err != nil && q.c.ctx.Err() == nil {
+			q.c.log.Warn("the schedule cannot be read", "topic", q.topic, "queue", q.name, "err", err)
+			q.lowerNextDue(from)
+			q.retryScanAt = time.Now().Add(scheduleRetryInterval)
+		}
+		q.notify()
+	})
+}
+
+// scanSchedule ingests due records, starting at the due time from. All records that were due earlier are
+// already open or settled.
+func (q *queue) scanSchedule(from ident.Timestamp) error {
+	schedule, err := q.c.b.Ledger(q.c.ctx, scheduleTopic)
+	if err != nil {
+		return err
+	}
+	q.mu.Lock()
+	known := q.state.Scheduled
+	q.mu.Unlock()
+	prefix := queuePrefix(q.key)
+	list := pageIterator{ledger: schedule, prefix: prefix, after: binary.BigEndian.AppendUint64(slices.Clip(prefix), uint64(from))}
+	var seen scheduleScan
+	for more := true; more && !seen.over; {
+		var items []kv.KeyValue
+		if items, more, err = list.next(q.c.ctx, 2*maxReadAhead); err != nil {
+			return err
+		}
+		q.mu.Lock()
+		q.ingestDue(items, &seen)
+		if !more && q.state.Scheduled == known-min(known, seen.fired) {
+			q.state.Scheduled = seen.waiting // the scan is complete and nothing was added meanwhile, so its count is exact
+		}
+		q.state.Scheduled = max(q.state.Scheduled, seen.waiting)
+		q.mu.Unlock()
+	}
+	return nil
+}
+
+// scheduleScan counts the records of this part that a scan has left waiting or ingested.
+type scheduleScan struct {
+	waiting, fired uint64
+	// over is true once the scan has reached a record, of any part, that is not due or does not fit.
+	over bool
+}
+
+// ingestDue ingests the due records in one page of the schedule, as far as the window has space. The caller
+// must hold q.mu.
+func (q *queue) ingestDue(items []kv.KeyValue, seen *scheduleScan) {
+	now, room := q.c.b.Now(), q.freeSlots()
+	var due []rq.FetchedRecord
+	for i := range items {
+		key := items[i].Key
+		t := rq.FetchedRecord{Place: placeOf(key), Due: ident.Timestamp(binary.BigEndian.Uint64(key[len(key)-placeSize-8:]))}
+		if _, settled := q.leaving[t.Place]; settled || q.state.Has(t.Place) {
+			continue
+		}
+		record := &quirev1.QueueRecord{}
+		err := decodeStored(items[i].Value, record)
+		if err != nil {
+			record.Key = nil // ingest it anyway; the claim handles the corruption without blocking other records
+		}
+		own := q.state.OwnsScheduled(record.Attempt, hashOf(record.Key, t.Place))
+		switch {
+		case t.Due > now || len(due) == room:
+			q.lowerNextDue(t.Due)
+			if seen.over = true; own {
+				seen.waiting++
+			}
+		case own:
+			t.Key = q.keyHash(record.Key, t.Place)
+			if err == nil && !q.prefetch.full() && !hasOverflow(items[i].Value) { // other payloads are read again when they are claimed
+				q.prefetch.adopt(t.Place, record)
+			}
+			due = append(due, t)
+		}
+	}
+	q.state.IngestDue(q.now(), due)
+	seen.fired += uint64(len(due))
+}
+
+// deleteScheduled deletes settled records, and their overflow entries, from the schedule.
+func (q *queue) deleteScheduled(ctx context.Context, keys [][]byte) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	schedule, err := q.c.b.Ledger(ctx, scheduleTopic)
+	if err != nil {
+		return err
+	}
+	var values [][]byte
+	q.mu.Lock()
+	for _, key := range keys {
+		if q.overflowed[placeOf(key)] {
+			values = append(values, overflowKey(key))
+		}
+	}
+	q.mu.Unlock()
+	if len(values) > 0 {
+		if err := schedule.Delete(ctx, values...); err != nil {
+			return err
+		}
+	}
+	if err := schedule.Delete(ctx, keys...); err != nil {
+		return err
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, key := range keys {
+		delete(q.overflowed, placeOf(key))
+		if q.scanning {
+			q.leaving[placeOf(key)] = 0 // keep it until the running scan ends
+		} else {
+			delete(q.leaving, placeOf(key))
+		}
+	}
+	return nil
+}
+
+// flush deletes the scheduled records whose acks were interrupted before the deletion. The next coordinator
+// would otherwise redeliver them.
+func (q *queue) flush(ctx context.Context) error {
+	q.mu.Lock()
+	if len(q.leaving) == 0 {
+		q.mu.Unlock()
+		return nil
+	}
+	done := q.save()
+	q.mu.Unlock()
+	if err := q.awaitSave(ctx, done); err != nil {
+		return err
+	}
+	var left [][]byte
+	q.mu.Lock()
+	for p, due := range q.leaving {
+		if due > 0 && !q.state.Has(p) { // an open record is still waiting for its dead letter
+			left = append(left, q.dueKey(due, p))
+		}
+	}
+	q.mu.Unlock()
+	slices.SortFunc(left, bytes.Compare) // keeps simulations deterministic
+	return q.deleteScheduled(ctx, left)
+}

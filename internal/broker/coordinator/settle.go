@@ -1,0 +1,142 @@
+package coordinator
+
+import (
+	"context"
+	"time"
+
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/status"
+)
+
+// settle acks, nacks, rejects or extends leases. Except for an extension, it responds only once the change is
+// durable (Q3).
+func (q *queue) settle(ctx context.Context, m *quirev1.SettleRequest) (*quirev1.SettleResponse, error) {
+	if err := checkReceipts(m); err != nil {
+		return nil, err
+	}
+	verdict, err := q.settleFunc(m)
+	if err != nil {
+		return nil, err
+	}
+	s := q.applySettle(m, verdict, q.save)
+	return q.finishSettle(ctx, m, &s)
+}
+
+// pendingSettle is a settle request that has been applied in memory but not yet answered.
+type pendingSettle struct {
+	refused []uint32
+	unknown int
+	// scheduled holds the schedule keys of the acked records. saved receives the result of the write, and is
+	// nil if none is needed.
+	scheduled [][]byte
+	saved     <-chan error
+}
+
+// applySettle applies verdict to each receipt in m, and calls save if the state must be written.
+func (q *queue) applySettle(m *quirev1.SettleRequest, verdict func(time.Duration, rq.Lease) rq.AckResult, save func() <-chan error) (s pendingSettle) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	now, ready, crowded := q.now(), q.state.Ready(), q.freeSlots() < maxReadAhead
+	for i, receipt := range m.Receipts {
+		l, ok := q.leaseOfReceipt(receipt)
+		answer := rq.AckIgnored
+		if ok {
+			answer = verdict(now, l)
+		}
+		if answer == rq.AckUnknown {
+			s.unknown++
+			continue
+		}
+		if answer == rq.AckIgnored {
+			s.refused = append(s.refused, uint32(i))
+			continue
+		}
+		if m.Verdict != quirev1.SettleRequest_VERDICT_ACK {
+			continue // a dying record stays in the schedule until its dead letter is written
+		}
+		if l.Due > 0 { // also on a retry, in case the first attempt did not delete it
+			q.leaving[l.Place] = l.Due
+			q.overflowed[l.Place] = q.overflowed[l.Place] || l.Since == 0 // an earlier coordinator may have known of an overflow entry
+			s.scheduled = append(s.scheduled, q.dueKey(l.Due, l.Place))
+		}
+	}
+	q.used = time.Now()
+	taken := len(m.Receipts) - len(s.refused) - s.unknown
+	q.c.count(m.Verdict, taken, len(m.Receipts)-taken)
+	if m.Verdict != quirev1.SettleRequest_VERDICT_EXTEND {
+		q.startDeadLettering()
+	}
+	if m.Verdict == quirev1.SettleRequest_VERDICT_NACK || q.state.Ready() > ready || crowded {
+		q.notify() // nacked records, or records that did not fit in the window, may now be claimable
+	}
+	if m.Verdict != quirev1.SettleRequest_VERDICT_EXTEND && taken > 0 {
+		s.saved = save()
+	}
+	return s
+}
+
+// finishSettle waits until a settle request is durable and builds its response.
+func (q *queue) finishSettle(ctx context.Context, m *quirev1.SettleRequest, s *pendingSettle) (_ *quirev1.SettleResponse, err error) {
+	if s.saved == nil {
+		err = q.confirmOwnership(ctx)
+	} else {
+		err = q.awaitSettled(ctx, s.saved, s.scheduled)
+	}
+	if err == nil && s.unknown > 0 {
+		err = status.NewPermanent(status.Unknown, "%d of %d receipts are of leases that ended with a broker, which may have settled their records",
+			s.unknown, len(m.Receipts))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &quirev1.SettleResponse{Refused: s.refused}, nil
+}
+
+func checkReceipts(m *quirev1.SettleRequest) error {
+	if len(m.Receipts) == 0 || len(m.Receipts) > maxClaim {
+		return status.New(status.InvalidArgument, "%d receipts, at least 1 and at most %d", len(m.Receipts), maxClaim)
+	}
+	return nil
+}
+
+// awaitSettled waits for the state to be saved and then deletes the acked records from the schedule.
+func (q *queue) awaitSettled(ctx context.Context, saved <-chan error, scheduled [][]byte) error {
+	err := q.awaitSave(ctx, saved)
+	if err != nil || len(scheduled) == 0 {
+		return err
+	}
+	// The next coordinator would redeliver any record left in the schedule.
+	if err = q.deleteScheduled(ctx, scheduled); err == nil {
+		err = q.confirmOwnership(ctx)
+	}
+	if err != nil {
+		return status.New(status.Unknown, "it is not known whether the records are settled: %w", err)
+	}
+	return nil
+}
+
+// settleFunc returns the function that applies m's operation to one lease.
+func (q *queue) settleFunc(m *quirev1.SettleRequest) (func(time.Duration, rq.Lease) rq.AckResult, error) {
+	reason := rq.SanitizeReason(m.Reason)
+	switch m.Verdict {
+	case quirev1.SettleRequest_VERDICT_ACK:
+		return q.ack, nil
+	case quirev1.SettleRequest_VERDICT_NACK:
+		delay := time.Duration(min(m.DelayMs, 1<<40)) * time.Millisecond
+		return func(now time.Duration, l rq.Lease) rq.AckResult { return q.state.Nack(now, l, delay, reason) }, nil
+	case quirev1.SettleRequest_VERDICT_REJECT:
+		return func(now time.Duration, l rq.Lease) rq.AckResult { return q.state.Reject(now, l, reason) }, nil
+	case quirev1.SettleRequest_VERDICT_EXTEND:
+		lease, err := leaseDuration(m.LeaseMs)
+		return func(now time.Duration, l rq.Lease) rq.AckResult {
+			if q.state.Extend(now, l, lease) {
+				return rq.AckApplied
+			}
+			return rq.AckIgnored
+		}, err
+	}
+	return nil, status.New(status.InvalidArgument, "no verdict about the records")
+}
+
+func (q *queue) ack(now time.Duration, l rq.Lease) rq.AckResult { return q.state.Ack(now, l) }

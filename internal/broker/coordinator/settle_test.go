@@ -1,0 +1,93 @@
+package coordinator_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/status"
+)
+
+// The response to a settle request may be lost when the broker crashes. A retry must report success or an
+// unknown outcome, never that the request had no effect.
+func TestSettleRetryIsDeduplicatedAfterFailover(t *testing.T) {
+	fs := vfs.NewMem()
+	d := open(t, fs)
+	d.create("t")
+	d.produce("t", "a1", "b1", "c1")
+	first := d.claim(3, 0)
+	d.settle(ack, first[0])
+	d.settle(quirev1.SettleRequest_VERDICT_REJECT, first[1])
+	d.close()
+	d = open(t, fs)
+	if n := d.settle(ack, first[0]); n != 0 {
+		t.Error("an ack that was made is refused")
+	}
+	if n := d.settle(quirev1.SettleRequest_VERDICT_REJECT, first[1]); n != 0 {
+		t.Error("a rejection that was made is refused")
+	}
+	if n := d.settle(ack, first[2]); n != 1 {
+		t.Error("an ack is taken after the lease has ended with its broker")
+	}
+
+	many := make([]string, 1000)
+	for i := range many {
+		many[i] = "x"
+	}
+	d.produce("t", many...)
+	for left := len(many) + 1; left > 0; {
+		got := d.await(1000)
+		d.settle(ack, got...)
+		left -= len(got)
+	}
+	d.produce("t", "d1")
+	for range 3 {
+		d.settle(nack, d.await(1)...) // cause a few more writes
+	}
+	d.close()
+	d = open(t, fs)
+	again := &quirev1.SettleRequest{Topic: "t", Queue: "q", Verdict: ack, Receipts: []string{first[0].Receipt}}
+	if _, err := d.Handle(t.Context(), wire.TypeSettleRequest, again); status.CodeOf(err) != status.Unknown {
+		t.Errorf("an ack that nobody remembers is answered with %v", err)
+	}
+}
+
+// A broker may crash after saving an ack but before deleting the record from the schedule. The next coordinator
+// must recognize the retried ack and still delete the record.
+func TestRetriedAckDeletesScheduledRecord(t *testing.T) {
+	fs := vfs.NewMem()
+	d := open(t, fs)
+	d.create("t")
+	d.later("t", "late", 20*time.Minute)
+	d.want(d.claim(1, 0))
+	eventually(t, "a record in the schedule", func() bool { return d.describe().Delayed == 1 })
+	d.close()
+	d = openAt(t, fs, 25*time.Minute)
+	late := d.await(1)
+	d.want(late, "late/1")
+	schedule, err := d.Ledger(t.Context(), "_quire.delayed")
+	if err != nil {
+		t.Fatal(err)
+	}
+	there, err := schedule.Scan(t.Context(), nil, nil, 10)
+	if err != nil || len(there.Items) != 1 {
+		t.Fatalf("the schedule has %d records, %v", len(there.Items), err)
+	}
+	d.settle(ack, late...)
+	if err := schedule.Write(kv.Change{Key: there.Items[0].Key, Value: there.Items[0].Value}); err != nil {
+		t.Fatal(err)
+	}
+	d.close()
+	d = openAt(t, fs, 25*time.Minute)
+	if n := d.settle(ack, late...); n != 0 {
+		t.Error("an ack that was made is refused")
+	}
+	d.want(d.claim(1, 0))
+	d.close()
+	d = openAt(t, fs, 25*time.Minute)
+	d.want(d.claim(1, 0))
+}

@@ -1,0 +1,110 @@
+package coordinator
+
+import (
+	"context"
+	"encoding/binary"
+
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	rq "github.com/quirelog/quire/internal/state/queue"
+)
+
+// A busy queue is sharded into parts by key range (decision 031). Each part is a session like an unsharded
+// queue. All parts use the same key, but each part number has its own ledger, whose leader serves the part.
+//
+//	shard.go      when and how a queue is sharded
+//	placement.go  spreading the ledgers over the brokers
+//	route.go      routing claims and settle requests to parts
+//	firstpart.go  queue-wide operations, run by the first part
+//	part.go       loading a part and serving requests from other brokers
+
+// shardingLevel is the feature level from which all brokers support sharded queues.
+const shardingLevel = 3
+
+// measure feeds the records of a claim to the load meter. The caller must hold q.mu.
+func (q *queue) measure(leases []rq.Lease, out []*quirev1.QueueRecord) {
+	if !q.meter.Count(len(out)) {
+		return
+	}
+	for i, r := range out {
+		q.meter.Sample(hashOf(r.GetKey(), leases[i].Place))
+	}
+}
+
+// shardIfBusy starts sharding the queue in the background if its load is high and spread over enough keys. The
+// caller must hold q.mu.
+func (q *queue) shardIfBusy() {
+	b := q.c.b
+	if q.state.IsSharded() || q.sharding || b.Level() < shardingLevel || !q.meter.Busy(q.now(), b.BusyQueueRate(), q.c.cfg.BusyFor) {
+		return
+	}
+	parts := min(b.NodeCount(), rq.MaxParts)
+	if !q.meter.Spreads(parts) || !q.state.CanShard() {
+		return
+	}
+	q.sharding = true
+	q.c.tasks.Go(func() {
+		if err := q.shard(parts); err != nil && q.c.ctx.Err() == nil {
+			q.c.log.Warn("a busy queue is not cut yet", "topic", q.topic, "queue", q.name, "err", err)
+		}
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.sharding = false
+	})
+}
+
+// shard splits the queue into parts with a single write, which ends this session. The parts then load their
+// states, including the leases, as they would after a planned restart.
+func (q *queue) shard(parts int) error {
+	ctx, cancel := context.WithTimeout(q.c.ctx, coordinatorTimeout)
+	defer cancel()
+	for number := range parts {
+		if _, err := q.c.partLedger(ctx, number); err != nil {
+			return err
+		}
+	}
+	if !q.quiesce(ctx) {
+		return nil
+	}
+	q.mu.Lock()
+	busy := q.requests > 0 // in-flight requests would lose their responses, so try later
+	q.mu.Unlock()
+	err := q.flush(ctx)
+	q.mu.Lock()
+	if busy || err != nil {
+		q.moving = false
+		q.mu.Unlock()
+		return err
+	}
+	q.shardCount = parts
+	done := q.saveLast()
+	q.mu.Unlock()
+	if err := q.awaitSave(ctx, done); err != nil {
+		return err
+	}
+	q.c.log.Info("a busy queue was cut into parts", "topic", q.topic, "queue", q.name, "parts", parts)
+	return nil
+}
+
+// encodeSharded appends the first part's state, with the other parts' seeds, to b. The caller must hold q.mu.
+func (q *queue) encodeSharded(b []byte) []byte {
+	id := binary.LittleEndian.Uint64(q.nonce[:]) ^ q.serial // both are random
+	cut, err := q.state.Shard(b, q.now(), q.c.b.Now(), q.nonce, id, q.shardCount)
+	if err != nil {
+		q.c.log.Error("a queue cannot be cut, and stays whole", "topic", q.topic, "queue", q.name, "err", err)
+		return q.state.Store(b, q.now(), q.c.b.Now(), shardingLevel)
+	}
+	return cut
+}
+
+// partLedger returns the state store for the given part number, which all queues share.
+func (c *Coordinator) partLedger(ctx context.Context, number int) (*statestore.Ledger, error) {
+	if l := c.ledgers[number].Load(); l != nil {
+		return l, nil
+	}
+	l, err := c.b.Ledger(ctx, statestore.StateTopics()[number])
+	if err == nil {
+		c.ledgers[number].Store(l)
+	}
+	return l, err
+}

@@ -1,0 +1,68 @@
+package coordinator
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/cursors"
+)
+
+// maxCountReads limits the number of fetches that unread makes, and maxCountBytes the size of each.
+const (
+	maxCountReads = 16
+	maxCountBytes = 2 << 20
+)
+
+// unread returns the lag of a sharded queue, given the merged cursors of its parts. Offsets alone do not show
+// which part owns the records between the slowest and the fastest part, so those records are read and counted.
+// If there are too many, the rest is extrapolated.
+func (c *Coordinator) unread(ctx context.Context, topic string, from cursors.Cursor) (logreader.Lag, error) {
+	var read logreader.Lag
+	for at, reads := from, 0; ; reads++ {
+		rest, err := c.b.Lag(ctx, topic, at)
+		if err == nil && rest.Estimated && reads == maxCountReads {
+			rest.Records, err = c.extrapolate(ctx, from, at, read.Records)
+		}
+		if err != nil || !rest.Estimated || reads == maxCountReads {
+			rest.Records, rest.Oldest = rest.Records+read.Records, earlier(rest.Oldest, read.Oldest)
+			return rest, err
+		}
+		if at, err = c.countFrom(ctx, topic, at, &read); err != nil {
+			return read, err
+		}
+	}
+}
+
+// countFrom fetches the next records at the cursor at, adds them to sum, and returns the cursor after them.
+func (c *Coordinator) countFrom(ctx context.Context, topic string, at cursors.Cursor, sum *logreader.Lag) (cursors.Cursor, error) {
+	d, err := c.b.Fetch(ctx, logreader.FetchRequest{
+		Topic: topic, Start: logreader.Start{Kind: logreader.StartCursor, Cursor: at.Encode()}, MaxRecords: maxPageKeys, MaxBytes: maxCountBytes,
+	})
+	if err != nil {
+		return at, err
+	}
+	defer d.Release()
+	for i := range d.Slices {
+		h, err := batch.ParseHeader(d.Slices[i].Batch)
+		if err != nil {
+			return at, err
+		}
+		sum.Records, sum.Oldest = sum.Records+uint64(d.Slices[i].Take), earlier(sum.Oldest, h.AppendTime)
+	}
+	return cursors.Decode(d.Cursor)
+}
+
+// extrapolate estimates the number of records after at, given that found records lay between from and at. It
+// returns at least 1.
+func (c *Coordinator) extrapolate(ctx context.Context, from, at cursors.Cursor, found uint64) (uint64, error) {
+	began, _ := from.Bounds()
+	slowest, fastest := at.Bounds()
+	_, behind, err := c.b.Behind(ctx, at.Topic, []cursors.Cursor{began, slowest, fastest})
+	if err != nil {
+		return 0, err
+	}
+	before, most, least := float64(behind[0]), float64(behind[1]), float64(behind[2])
+	density := min(float64(found)/max(before-most, 1), 1)
+	return uint64(max(least+(most-least)*density, 1)), nil
+}

@@ -1,0 +1,102 @@
+package coordinator_test
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/format/batch"
+	rq "github.com/quirelog/quire/internal/state/queue"
+)
+
+// slowFetch is a broker whose first fetch blocks until the test releases it. Reads of the schedule wait until
+// that fetch has started.
+type slowFetch struct {
+	*node.Broker
+	first     sync.Once
+	begun, on chan struct{}
+}
+
+func (b *slowFetch) Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error) {
+	b.first.Do(func() {
+		close(b.begun)
+		select {
+		case <-b.on:
+		case <-ctx.Done():
+		}
+	})
+	return b.Broker.Fetch(ctx, req)
+}
+
+func (b *slowFetch) Ledger(ctx context.Context, name string) (*statestore.Ledger, error) {
+	if name == "_quire.delayed" {
+		select {
+		case <-b.begun:
+		case <-ctx.Done():
+		}
+	}
+	return b.Broker.Ledger(ctx, name)
+}
+
+// delayed appends n records that are due in 20 minutes.
+func (d *session) delayed(n int) {
+	d.t.Helper()
+	b, now := batch.NewBuilder(batch.Options{}), d.Now()
+	for range n {
+		r := batch.Record{Value: []byte("late"), Time: now, NotBefore: now + ident.Timestamp((20 * time.Minute).Microseconds())}
+		if err := b.Add(&r); err != nil {
+			d.t.Fatal(err)
+		}
+	}
+	d.append("t", b)
+}
+
+// Delayed records become due while a fetch is in flight. Together they must not exceed the window.
+func TestDueRecordsAndFetchShareWindow(t *testing.T) {
+	fs := vfs.NewMem()
+	d := open(t, fs)
+	d.create("t")
+	d.delayed(rq.Window + 20)
+	d.want(d.claim(1, 0))
+	eventually(t, "all are in the schedule", func() bool { return d.describe().Delayed == rq.Window+20 })
+	d.close()
+
+	slow := &slowFetch{begun: make(chan struct{}), on: make(chan struct{})}
+	d = openAs(t, fs, 25*time.Minute, coordinator.Config{}, func(b *node.Broker) coordinator.Broker {
+		slow.Broker = b
+		return slow
+	})
+	d.await(1)
+	eventually(t, "the window is full", func() bool { return d.describe().Delayed < 1000 })
+	d.produce("t", "a1", "a2", "a3")
+	close(slow.on)
+	for delivered := false; !delivered; { // due records may follow a3 in its claim
+		got := d.await(1000)
+		if len(got) == 0 {
+			t.Fatal("the new records are not handed out")
+		}
+		for _, r := range got {
+			delivered = delivered || string(r.Value) == "a3"
+		}
+	}
+	if n := d.describe().InFlight; n > rq.Window {
+		t.Errorf("%d records are open, at most %d", n, rq.Window)
+	}
+}
+
+// A claim that does not wait still finds a ready record, however many delayed records precede it.
+func TestClaimSkipsDelayedRecords(t *testing.T) {
+	d := open(t, vfs.NewMem())
+	d.create("t")
+	d.delayed(1900)
+	d.produce("t", "a1")
+	d.want(d.claim(1, 0), "a1/1")
+}

@@ -1,0 +1,83 @@
+package logreader
+
+import (
+	"context"
+	"errors"
+
+	"github.com/quirelog/quire/internal/base/ident"
+)
+
+// RawChunk is a part of a segment in its stored format, as read for a backup.
+type RawChunk struct {
+	// Gone is set if the segment is no longer in the catalog.
+	Gone bool
+	// End is the offset up to which the segment may be read.
+	End ident.Offset
+	// Batches holds whole batches, concatenated.
+	Batches []byte
+	// Lost is set if no replica has the records from the requested offset to End.
+	Lost bool
+}
+
+// ReadStored reads approximately the given number of bytes of a segment, starting at from. It stops at end,
+// which should be the End of an earlier result, or at the known committed end if end is 0.
+func (l *Log) ReadStored(ctx context.Context, in ident.RangeID, id ident.SegmentID, from, end ident.Offset, bytes int) (s RawChunk, err error) {
+	seg, err := l.findSegment(ctx, in, id)
+	if err != nil || seg == nil {
+		return RawChunk{Gone: seg == nil}, err
+	}
+	if end > 0 {
+		seg.End = end
+	}
+	s.End = seg.End
+	for list, err := range seg.Windows(from, s.End) {
+		if err != nil {
+			return l.classifyReadError(ctx, s, in, id, from, err)
+		}
+		for _, b := range list {
+			s.Batches = append(s.Batches, b...)
+		}
+		if len(s.Batches) >= bytes {
+			break
+		}
+	}
+	return s, nil
+}
+
+// classifyReadError turns a failed read into a partial result, a Gone or Lost result, or an error.
+func (l *Log) classifyReadError(ctx context.Context, s RawChunk, in ident.RangeID, id ident.SegmentID, from ident.Offset, err error) (RawChunk, error) {
+	if len(s.Batches) > 0 {
+		return s, nil // the next call will hit the error
+	}
+	l.topic.Refresh() // the segment may have been deleted since the topic was last looked up
+	if now, e := l.findSegment(ctx, in, id); now == nil && e == nil {
+		return RawChunk{Gone: true}, nil // the segment was deleted during the read
+	}
+	cr, ok := l.info().Range(in)
+	s.Lost = errors.Is(err, errLost) || ok && l.lostAt(cr, from) != nil
+	if s.Lost {
+		err = nil
+	}
+	return s, err
+}
+
+// findSegment returns a reader for a segment, or nil if the segment does not exist even after syncing the
+// catalog.
+func (l *Log) findSegment(ctx context.Context, in ident.RangeID, id ident.SegmentID) (*Segment, error) {
+	for asked := false; ; asked = true {
+		if cr, ok := l.info().Range(in); ok {
+			for _, open := range cr.All() {
+				if open.ID == id {
+					return l.Segment(cr, &open), nil
+				}
+			}
+		}
+		if asked {
+			return nil, nil
+		}
+		if err := l.host.BarrierOf(ctx, l.name); err != nil {
+			return nil, err
+		}
+		l.topic.Refresh()
+	}
+}

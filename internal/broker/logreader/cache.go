@@ -1,0 +1,170 @@
+package logreader
+
+import (
+	"sync"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/history"
+	"github.com/quirelog/quire/internal/storage"
+)
+
+// Cache holds the broker-wide read caches: the key maps of segments, and the unpacked batches that several
+// readers share. It is safe for concurrent use.
+//
+// A key map lets a read of one key skip most of a segment, in topics with a key index. A leader builds the maps
+// while it appends or recovers, and other brokers build them when they first read a segment. At the size limit
+// the least recently used map is evicted, to be rebuilt by a later read.
+type Cache struct {
+	limit  int64
+	shared sharedBatchCache
+
+	mu    sync.Mutex
+	maps  map[ident.SegmentID]*segmentMap
+	bytes int64
+	clock uint64
+}
+
+// NewCache returns a Cache whose key maps use at most limit bytes.
+func NewCache(limit int64) *Cache { return &Cache{limit: limit} }
+
+type segmentMap struct {
+	used uint64 // Cache.clock at last use; used and size are protected by Cache.mu
+	size int64
+
+	mu     sync.Mutex
+	reader batch.Reader
+	*history.Map
+}
+
+// getOrCreate returns the key map of a segment whose first offset is base, and marks it as recently used.
+func (h *Cache) getOrCreate(id ident.SegmentID, base ident.Offset) *segmentMap {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	m := h.maps[id]
+	if m == nil {
+		m = &segmentMap{Map: history.NewMap(base)}
+		if h.maps == nil {
+			h.maps = map[ident.SegmentID]*segmentMap{}
+		}
+		h.maps[id] = m
+	}
+	h.clock++
+	m.used = h.clock
+	return m
+}
+
+// Begin creates the key map for a new segment, so that Append can extend it.
+func (h *Cache) Begin(id ident.SegmentID, base ident.Offset) { h.getOrCreate(id, base) }
+
+// Append adds a newly appended batch to the segment's key map. It does nothing if the map is not cached.
+func (h *Cache) Append(id ident.SegmentID, b []byte) error {
+	h.mu.Lock()
+	m := h.maps[id]
+	if m != nil {
+		h.clock++
+		m.used = h.clock
+	}
+	h.mu.Unlock()
+	if m == nil {
+		return nil
+	}
+	return h.add(id, m, b)
+}
+
+// add extends a key map and evicts maps if the cache is over its limit. Batches that do not start at the map's
+// end are ignored.
+func (h *Cache) add(id ident.SegmentID, m *segmentMap, batches ...[]byte) error {
+	size, err := m.add(batches)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.maps[id] != m {
+		return err
+	}
+	h.bytes += size - m.size
+	m.size = size
+	for h.bytes > h.limit && len(h.maps) > 1 {
+		h.evictOldest()
+	}
+	return err
+}
+
+func (m *segmentMap) add(batches [][]byte) (size int64, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, b := range batches {
+		var head batch.Header
+		if head, err = batch.ParseHeader(b); err == nil && head.Base == m.End() {
+			if err = m.reader.Reset(b); err == nil {
+				err = m.Add(&m.reader)
+			}
+		}
+		if err != nil {
+			break
+		}
+	}
+	return int64(m.Size()), err
+}
+
+// evictOldest removes the least recently used key map. The caller must hold h.mu.
+func (h *Cache) evictOldest() {
+	var least ident.SegmentID
+	for id, m := range h.maps {
+		if old := h.maps[least]; old == nil || m.used < old.used {
+			least = id
+		}
+	}
+	h.bytes -= h.maps[least].size
+	delete(h.maps, least)
+}
+
+// Cut rolls back a segment's key map after the log was truncated at from.
+func (h *Cache) Cut(id ident.SegmentID, from ident.Offset) {
+	h.mu.Lock()
+	m := h.maps[id]
+	h.mu.Unlock()
+	if m != nil {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.Truncate(from)
+	}
+}
+
+// indexedKey returns the position of the filter's key, or nil unless the filter selects one key and the topic
+// has a key index.
+func (l *Log) indexedKey(f Filter) *ident.Position {
+	if f.Key == nil || !l.info().Settings.KeyIndex {
+		return nil
+	}
+	at := keyspace.PositionOf(f.Key)
+	return &at
+}
+
+// readOrSkip reads the batches at the given place. If a single key is being read and the key map shows that it
+// is not there, it reads nothing, advances at to the next candidate, and sets moved.
+func (l *Log) readOrSkip(cr *catalog.Range, s *readResult, at *cursors.Place, limit storage.Limit) (list storage.Batches, moved bool, err error) {
+	open, ok := cr.Find(at.Offset)
+	if s.indexedKey == nil || !ok {
+		list, err = l.ReadRange(cr, at.Offset, limit)
+		return list, false, err
+	}
+	m, end := l.maps.getOrCreate(open.ID, open.Base), l.Segment(cr, &open).End
+	m.mu.Lock()
+	to, more := m.Next(history.Point{Offset: at.Offset, Hidden: at.Hidden}, end, *s.indexedKey)
+	if to.Offset < m.End() {
+		limit.Bytes = min(limit.Bytes, history.BlockBytes)
+	}
+	m.mu.Unlock()
+	if to.Offset > at.Offset || more {
+		s.advanced += uint64(to.Offset - at.Offset)
+		at.Epoch, at.Offset, at.Hidden = open.Epoch, to.Offset, to.Hidden
+		return list, true, nil
+	}
+	if list, err = l.ReadRange(cr, at.Offset, limit); err == nil {
+		err = l.maps.add(open.ID, m, list.List...)
+	}
+	return list, false, err
+}

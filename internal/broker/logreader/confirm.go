@@ -1,0 +1,52 @@
+package logreader
+
+import (
+	"context"
+	"time"
+
+	"github.com/quirelog/quire/internal/format/cursors"
+)
+
+// confirmTimeout is how long records that are ready for delivery wait for the leaders to confirm
+// that they are the last ones.
+const confirmTimeout = 250 * time.Millisecond
+
+// readConfirmed is like read, but sets atEnd only if the leaders have confirmed the end.
+//
+// A broker that does not lead a range learns its high watermark on demand, so the end that it knows can be
+// arbitrarily old. A read that reaches that end therefore asks the leaders and, if they have more, reads again.
+// If they do not respond in time, it delivers the records that the local replicas know to be committed, and
+// marks the result as unconfirmed.
+//
+// current records that the leaders have responded. It is kept across the reads of one request.
+func (l *Log) readConfirmed(ctx context.Context, at cursors.Cursor, b readLimits, f Filter, current *bool) (readResult, error) {
+	if *current {
+		return l.read(at, b, f)
+	}
+	keyRanges := at.KeyRanges()
+	*current = l.topic.LeasedIn(keyRanges)
+	s, err := l.read(at, b, f)
+	if err != nil || !s.atEnd || *current {
+		return s, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	if *current = l.topic.SyncWatermarksIn(ctx, keyRanges) == nil; !*current {
+		l.topic.LearnFromReplicas()
+	}
+	if l.countUnread(s.next) > 0 {
+		s.release()
+		s, err = l.read(at, b, f)
+	}
+	if s.atEnd && !*current {
+		s.atEnd, s.unconfirmed = false, true
+	}
+	return s, err
+}
+
+// release frees the memory of a result that will not be delivered.
+func (s *readResult) release() {
+	for i := range s.memory {
+		s.memory[i].Release()
+	}
+}

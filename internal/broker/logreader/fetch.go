@@ -1,0 +1,111 @@
+package logreader
+
+import (
+	"bytes"
+	"context"
+	"time"
+
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/status"
+)
+
+type matcher func(key []byte, hasKey bool) bool
+
+func (f Filter) match() matcher {
+	switch {
+	case f.Key != nil:
+		return func(key []byte, hasKey bool) bool { return hasKey && bytes.Equal(key, f.Key) }
+	case f.Prefix != nil:
+		return func(key []byte, hasKey bool) bool { return hasKey && bytes.HasPrefix(key, f.Prefix) }
+	}
+	return nil
+}
+
+func (f Filter) check() error {
+	if f.Key != nil && f.Prefix != nil {
+		return status.New(status.InvalidArgument, "a filter is by key or by prefix, not both")
+	}
+	return nil
+}
+
+// Fetch reads records from req.Start onwards. If there are none, it waits up to req.Wait for the first one. The
+// errors are cursor_invalid, cursor_topic_gone, invalid_argument, data_corrupt, unavailable, and canceled if
+// ctx is done.
+func (l *Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
+	began := time.Now()
+	if err := req.Filter.check(); err != nil {
+		return Delivery{}, err
+	}
+	at, gap, err := l.resolve(ctx, req.Start)
+	if err != nil {
+		return Delivery{}, err
+	}
+	limit := readLimits{clampLimit(req.MaxRecords, maxFetchRecords), clampLimit(req.MaxBytes, MaxFetchBytes)}
+	var expired <-chan time.Time
+	if wait := min(req.Wait, MaxWait); wait > 0 {
+		timer := time.NewTimer(wait)
+		defer timer.Stop()
+		expired = timer.C
+	}
+	var late <-chan time.Time
+	for current := false; ; {
+		changed := l.Notifier.Watch()
+		s, err := l.readConfirmed(ctx, at, limit, req.Filter, &current)
+		if err != nil {
+			return Delivery{}, err
+		}
+		s.gap = gap.merge(s.gap)
+		if s.unconfirmed && s.records == 0 && s.gap == nil {
+			// With nothing to deliver, the fetch can afford to wait for a new leader.
+			if err := l.topic.SyncWatermarksIn(ctx, at.KeyRanges()); err != nil {
+				return Delivery{}, err
+			}
+			current = true
+			continue
+		}
+		if s.records > 0 || s.gap != nil || !s.atEnd || expired == nil {
+			l.metrics.Fetch.Observe(time.Since(began).Seconds())
+			return l.delivery(&s), nil
+		}
+		at = s.next
+		if late == nil && s.advanced > 0 {
+			late = progressTimer(&at)
+		}
+		l.topic.WatchLeaders()
+		select {
+		case <-changed:
+			began = time.Now()
+		case <-expired:
+			return l.delivery(&s), nil
+		case <-late:
+			return l.delivery(&s), nil
+		case <-ctx.Done():
+			return Delivery{}, status.New(status.Canceled, "the fetch was canceled: %w", ctx.Err())
+		case <-l.host.Done():
+			return Delivery{}, l.host.Closed()
+		}
+	}
+}
+
+// progressTimer returns a timer that ends a long poll which has only skipped other readers' records, so that a
+// group member can report its progress. A smaller share of the key space implies more readers and gets a longer
+// delay, which keeps the group as a whole at about 50 such responses per second. It returns nil for a cursor
+// that covers all keys.
+func progressTimer(at *cursors.Cursor) <-chan time.Time {
+	const all, each = 1 << 32, 20 * time.Millisecond
+	width := uint64(0)
+	for _, b := range at.KeyRanges() {
+		width += uint64(b.Last-b.First)/all + 1
+	}
+	if width >= all {
+		return nil
+	}
+	return time.After(min(each*time.Duration(all/max(width, 1)), MaxWait))
+}
+
+func clampLimit(n, most int) int {
+	if n <= 0 || n > most {
+		return most
+	}
+	return n
+}

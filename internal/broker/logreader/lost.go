@@ -1,0 +1,65 @@
+package logreader
+
+import (
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+)
+
+// lostGap is a run of permanently lost records, and the location at which reading resumes.
+type lostGap struct {
+	Gap
+	epoch  ident.Epoch
+	offset ident.Offset
+	hidden uint64
+}
+
+// lostAt returns the lost tail of a segment if offset lies in it, and nil otherwise. A tail is lost when a
+// repair truncates the only replica, or when a power failure drops unsynced writes from all replicas (R11).
+func (l *Log) lostAt(cr *catalog.Range, offset ident.Offset) *lostGap {
+	open, ok := cr.Find(offset)
+	if !ok {
+		return nil
+	}
+	if !open.OnlyOn(l.host.Self()) {
+		return l.lostReplicatedTail(cr, open.ID, offset)
+	}
+	seg, there := l.host.Local(open.ID)
+	if !there || seg.Lost() == 0 {
+		return nil
+	}
+	info := seg.Info()
+	if offset < info.Tail.Base {
+		return nil
+	}
+	return &lostGap{
+		Gap:   Gap{Reason: GapLost, Records: uint64(info.End() - offset), Known: true},
+		epoch: open.Epoch, offset: info.End(), hidden: hiddenAt(&info),
+	}
+}
+
+// allReplicasLost reports whether every node that had a replica of the segment is marked as permanently lost.
+func (l *Log) allReplicasLost(g *catalog.OpenSegment) bool {
+	gone := false
+	l.host.View(func(s *catalog.Catalog) {
+		gone = !slices.ContainsFunc(g.Replicas, func(store ident.StoreID) bool {
+			n, known := s.Root().Node(store)
+			return !store.IsZero() && (!known || !n.Lost)
+		})
+	})
+	return gone
+}
+
+func (l *Log) lostReplicatedTail(cr *catalog.Range, id ident.SegmentID, offset ident.Offset) *lostGap {
+	from, lost := l.lost.Load(id)
+	i := slices.IndexFunc(cr.Segments, func(g catalog.SealedSegment) bool { return g.ID == id })
+	if !lost || i < 0 || offset < from.(ident.Offset) {
+		return nil
+	}
+	g := &cr.Segments[i]
+	return &lostGap{
+		Gap:   Gap{Reason: GapLost, Records: uint64(g.End - offset), Known: true},
+		epoch: g.Epoch, offset: g.End, hidden: uint64(g.End) - g.UserBefore - g.Users,
+	}
+}

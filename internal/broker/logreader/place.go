@@ -1,0 +1,95 @@
+package logreader
+
+import (
+	"context"
+	"errors"
+
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/status"
+)
+
+// ErrCompacted means that a record was trimmed after its location was looked up. If it was still live,
+// compaction has copied it, and the caller should look it up again.
+var ErrCompacted = errors.New("the place of a key has left the log")
+
+// BatchAt reads the batch that contains the record at p. The result is empty if p is beyond the known high
+// watermark.
+func (l *Log) BatchAt(p keyindex.Place) (storage.Batches, error) {
+	cr, ok := l.info().Range(p.Range)
+	if !ok || p.Offset < cr.Start {
+		return storage.Batches{}, ErrCompacted
+	}
+	list, err := l.ReadRange(cr, p.Offset, storage.Limit{Records: 1})
+	gone := errors.Is(err, storage.ErrOutOfRange)
+	if err == nil && len(list.List) == 0 {
+		// The range may have been sealed and its last segment trimmed since the lookup.
+		gone = l.Trimmed(p.Range, p.Offset)
+	}
+	if gone {
+		list.Release()
+		return storage.Batches{}, ErrCompacted
+	}
+	return list, err
+}
+
+// CommittedAt is like BatchAt for a record that the caller knows to be committed. It syncs the high watermarks
+// if they do not cover the record yet.
+func (l *Log) CommittedAt(ctx context.Context, p keyindex.Place) (storage.Batches, error) {
+	l.topic.Refresh() // the record may be in a segment that was just opened
+	list, err := l.BatchAt(p)
+	if err != nil || len(list.List) > 0 {
+		return list, err
+	}
+	if err := l.topic.SyncWatermarks(ctx); err != nil {
+		return list, err
+	}
+	return l.BatchAt(p)
+}
+
+// ReadAt positions r so that its next record is the one at p, which must be in the first batch of list.
+func ReadAt(r *batch.Reader, list storage.Batches, p keyindex.Place) error {
+	if len(list.List) == 0 {
+		return status.New(status.DataCorrupt, "the record of a key is missing at %v of range %v", p.Offset, p.Range)
+	}
+	if err := r.Reset(list.List[0]); err != nil {
+		return err
+	}
+	r.Skip(int(p.Offset - r.Header().Base))
+	return nil
+}
+
+// RecordsAt rereads the records at the given places, which this or another broker has read before. It calls f
+// for each record that has not been trimmed. f must not retain v or its contents.
+func (l *Log) RecordsAt(ctx context.Context, places []keyindex.Place, f func(i int, h *batch.Header, v *batch.View)) error {
+	l.topic.Refresh()
+	for i, p := range places {
+		list, err := l.existingBatchAt(ctx, p)
+		if errors.Is(err, ErrCompacted) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		var r batch.Reader
+		if err = ReadAt(&r, list, p); err == nil && r.Next() {
+			f(i, r.Header(), r.Record())
+		}
+		list.Release()
+		if err = errors.Join(err, r.Err()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// existingBatchAt is like CommittedAt, but returns ErrCompacted only if the catalog confirms that the record
+// was trimmed. If the reachable replicas merely lack it, the error is unavailable.
+func (l *Log) existingBatchAt(ctx context.Context, p keyindex.Place) (storage.Batches, error) {
+	list, err := l.CommittedAt(ctx, p)
+	if errors.Is(err, ErrCompacted) && !l.Trimmed(p.Range, p.Offset) {
+		err = status.New(status.Unavailable, "the record at %v of range %v cannot be reached", p.Offset, p.Range)
+	}
+	return list, err
+}

@@ -1,0 +1,281 @@
+package logreader
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/storage"
+)
+
+// Limits of one read.
+const (
+	maxFetchRecords = 10_000
+	// MaxFetchBytes limits a fetch, and also one read on behalf of another node.
+	MaxFetchBytes = 8 << 20
+	// A response ends once its batches uncompress to maxUnpackedBytes. maxResponseBytes is the hard limit on
+	// its size, including the last batch, so that it fits into a frame.
+	maxUnpackedBytes = MaxFetchBytes
+	maxResponseBytes = 15 << 20
+	// maxScanBytes limits the uncompressed bytes that one fetch scans, in case a filter matches nothing.
+	maxScanBytes = 64 << 20
+	// filterReadBytes is the size of one segment read when only some of the records are wanted.
+	filterReadBytes = 1 << 20
+	// minPartBytes is the minimum byte budget of each part in a read of several ranges.
+	minPartBytes = 64 << 10
+)
+
+// readLimits are the maximum number of records and bytes of one read.
+type readLimits struct{ records, bytes int }
+
+// readResult accumulates the records, the gap and the new cursor of one read.
+type readResult struct {
+	slices   []Slice
+	memory   []storage.Batches // buffers that slices point into
+	records  int
+	bytes    int
+	unpacked int    // uncompressed size of the slices
+	scanned  int    // bytes examined
+	shared   int    // part of scanned that came from the shared cache, which counts it in the metrics
+	advanced uint64 // records moved past, including those that were filtered out
+	// from is the cursor after the gap and before the first record.
+	from cursors.Cursor
+	next cursors.Cursor
+	gap  *Gap
+	// match, if not nil, filters records by key. indexedKey, if not nil, is the position of the single key
+	// being read from a topic with a key index.
+	match      matcher
+	indexedKey *ident.Position
+	picked     []batch.Picked // scratch space for copyMatching
+	atEnd      bool
+	// unconfirmed is set instead of atEnd when the read reaches the end that this broker knows of, but no
+	// leader has confirmed that end.
+	unconfirmed bool
+}
+
+func (l *Log) delivery(s *readResult) Delivery {
+	d := Delivery{Slices: s.slices, memory: s.memory, Cursor: s.next.Encode(), Gap: s.gap, AtEnd: s.atEnd}
+	if len(s.slices) > 0 || s.gap != nil {
+		d.Start = s.from.Encode()
+	}
+	m := l.metrics
+	m.Records.Add(float64(s.records))
+	m.Bytes.Add(float64(s.bytes))
+	if s.gap != nil {
+		m.Gaps.WithLabelValues(s.gap.Reason.String()).Add(float64(s.gap.Records))
+	}
+	return d
+}
+
+func (g GapReason) String() string {
+	switch g {
+	case GapRetention:
+		return "retention"
+	case GapOverflow:
+		return "overflow"
+	case GapLost:
+		return "lost"
+	case GapCompaction:
+		return "compaction"
+	}
+	return "unknown"
+}
+
+// read returns the committed records that follow a cursor, from as many ranges and segments as the limits
+// allow. It does not wait for new records.
+//
+// Each iteration normalizes the cursor, which moves it from finished ranges to their children, skips any gaps,
+// and reads the parts that are now readable. It stops as soon as it has records, so a gap can only come before
+// the first record of a result.
+func (l *Log) read(at cursors.Cursor, b readLimits, f Filter) (readResult, error) {
+	s := readResult{next: at, match: f.match(), indexedKey: l.indexedKey(f)}
+	defer func() { l.metrics.Scanned.Add(float64(s.scanned - s.shared)) }()
+	for {
+		state := l.topic.State()
+		graph := l.graph(state)
+		f, err := graph.Normalize(s.next)
+		if err != nil {
+			return s, err
+		}
+		if f.Forgotten {
+			s.gap = s.gap.merge(&Gap{Reason: GapRetention})
+			l.addForgottenGaps(s.next.Entries, &f.Cursor)
+		}
+		s.next = f.Cursor
+		parts := state.parts(graph, &s.next)
+		if l.skipGaps(&s, parts) {
+			continue // normalize again, since entries may now be at the same place
+		}
+		s.from = cursors.Cursor{Topic: l.id, Entries: slices.Clone(s.next.Entries), Gaps: s.next.Gaps}
+		went, err := l.readRoundRobin(parts, &s, b)
+		if err != nil {
+			return s, err
+		}
+		if s.records > 0 || s.scanned >= maxScanBytes || s.atEnd && !l.topic.Refresh() || !s.atEnd && !went {
+			break
+		}
+	}
+	if s.records == 0 {
+		// No record matched, so the start cursor can move past everything that was scanned.
+		s.from.Entries, s.from.Gaps = slices.Clone(s.next.Entries), s.next.Gaps
+	}
+	if s.atEnd && s.records == 0 {
+		return s, l.topic.Err()
+	}
+	return s, nil
+}
+
+// readRoundRobin reads from all parts fairly, starting with a different one on each call. The first pass gives
+// each part an equal share of the byte limit, and the second distributes what is left. It reports whether any
+// part advanced, and sets s.atEnd if all parts have reached the end of an open range.
+func (l *Log) readRoundRobin(parts []rangePart, s *readResult, b readLimits) (progressed bool, err error) {
+	n := len(parts)
+	if s.atEnd = n == 0; s.atEnd {
+		return false, nil // the keys belong to other readers, or wait for them to finish a parent range
+	}
+	first := int(l.roundRobin.Add(1) % uint64(n))
+	share := b.bytes
+	if n > 1 {
+		share = max(b.bytes/n, minPartBytes)
+	}
+	ended := 0
+	for pass := range 2 {
+		ended = 0
+		for k := range n {
+			p := &parts[(first+k)%n]
+			before := s.place(p).Offset
+			end, err := l.readPart(s, p, readLimits{b.records, min(b.bytes, s.bytes+share)})
+			if err != nil {
+				return progressed, err
+			}
+			progressed = progressed || s.place(p).Offset != before
+			if end && !p.cr.Sealed() {
+				ended++
+			}
+			if s.full(b) {
+				return progressed, nil
+			}
+		}
+		if share >= b.bytes || pass == 0 && ended == n {
+			break
+		}
+		share = b.bytes
+	}
+	s.atEnd = ended == n
+	return progressed, nil
+}
+
+// full reports whether the result has reached one of its limits.
+func (s *readResult) full(b readLimits) bool {
+	return s.records >= b.records || s.records > 0 && (s.bytes >= b.bytes || s.unpacked >= maxUnpackedBytes) || s.scanned >= maxScanBytes
+}
+
+// readPart reads one part until it reaches the limits, a gap, p.Until (the offset of other cursor entries in
+// the range), or the committed end. It reports whether it reached the committed end.
+func (l *Log) readPart(s *readResult, p *rangePart, b readLimits) (end bool, err error) {
+	const attempts = 10
+	stale := 0
+	at := s.place(p)
+	for !s.full(b) {
+		if p.Until > 0 && at.Offset >= p.Until || at.Offset < p.cr.Start || l.lostAt(p.cr, at.Offset) != nil {
+			return false, nil // a gap is reported by the next read
+		}
+		some, done, err := l.readNext(s, p, b)
+		switch {
+		case errors.Is(err, storage.ErrOutOfRange) && stale < attempts:
+			// The segment was rolled or trimmed after the catalog snapshot was taken.
+			l.topic.Refresh()
+			now, ok := l.info().Range(p.cr.ID)
+			if !ok {
+				return false, nil
+			}
+			p.cr = now
+			stale++
+			continue
+		case errors.Is(err, errLost):
+			open, ok := p.cr.Find(at.Offset)
+			if !ok || !l.info().Settings.Weak() && !l.allReplicasLost(&open) {
+				return false, err
+			}
+			l.lost.Store(open.ID, at.Offset)
+			return false, nil // the gap is reported by the next read
+		case err != nil:
+			return false, cmp.Or(l.topic.Err(), err) // deleting a topic also deletes its files, so report the deletion
+		case !some:
+			return true, nil
+		case done:
+			return false, nil
+		}
+	}
+	return false, nil
+}
+
+// readNext reads the next batches of a part's range and adds the part's records to s. some is false at the end
+// of the range. done is true if the limits or p.Until were reached.
+func (l *Log) readNext(s *readResult, p *rangePart, b readLimits) (some, done bool, err error) {
+	if l.canShareRead(s, p) {
+		return l.readShared(s, p, b)
+	}
+	limit := storage.Limit{Bytes: b.bytes - s.bytes, Records: b.records - s.records}
+	whole := p.Whole && s.match == nil
+	if !whole {
+		limit.Bytes = min(limit.Bytes, filterReadBytes)
+	}
+	batches, moved, err := l.readOrSkip(p.cr, s, s.place(p), limit)
+	if moved {
+		s.syncEntries(p)
+	}
+	if moved || err != nil || len(batches.List) == 0 {
+		return moved, false, err
+	}
+	done, err = s.addBatches(batches.List, p, b)
+	if whole {
+		s.memory = append(s.memory, batches)
+	} else {
+		batches.Release() // the matching records were copied
+	}
+	return true, done, err
+}
+
+// ReadRange reads committed batches from the segment that contains offset. The result is empty at the end of
+// the range.
+func (l *Log) ReadRange(cr *catalog.Range, offset ident.Offset, limit storage.Limit) (storage.Batches, error) {
+	open, ok := cr.Find(offset)
+	if !ok {
+		return storage.Batches{}, nil
+	}
+	list, err := l.readOpen(cr, &open, offset, limit)
+	if err != nil && l.Trimmed(cr.ID, offset) {
+		err = storage.ErrOutOfRange // the segment was trimmed during the read
+	}
+	return list, err
+}
+
+func (l *Log) readOpen(cr *catalog.Range, open *catalog.OpenSegment, offset ident.Offset, limit storage.Limit) (storage.Batches, error) {
+	if open.OnlyOn(l.host.Self()) {
+		seg, there := l.host.Local(open.ID)
+		switch {
+		case there:
+			return seg.Read(offset, limit)
+		case cr.Open != nil && open.ID == cr.Open.ID:
+			return storage.Batches{}, nil // in the catalog but not yet created on disk, so it is empty
+		}
+		return storage.Batches{}, storage.ErrOutOfRange
+	}
+	return l.Segment(cr, open).Read(offset, limit)
+}
+
+// Segment returns a reader for the committed part of a segment.
+func (l *Log) Segment(cr *catalog.Range, open *catalog.OpenSegment) *Segment {
+	end := cr.End()
+	if cr.Open != nil && open.ID == cr.Open.ID {
+		end = l.topic.HighWatermark(cr).End
+	} else if i := slices.IndexFunc(cr.Segments, func(g catalog.SealedSegment) bool { return g.ID == open.ID }); i >= 0 {
+		end = cr.Segments[i].End
+	}
+	return &Segment{l: l, open: open, End: end}
+}

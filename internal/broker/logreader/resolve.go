@@ -1,0 +1,342 @@
+package logreader
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sort"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/status"
+)
+
+// resolve converts a start position to a cursor, and returns the gap before it, if any. It takes into account
+// all records acknowledged before the call.
+func (l *Log) resolve(ctx context.Context, s Start) (cursors.Cursor, *Gap, error) {
+	l.topic.Refresh()
+	switch s.Kind {
+	case StartBeginning:
+		c, err := l.start()
+		return c, nil, err
+	case StartEnd:
+		if err := l.topic.SyncWatermarks(ctx); err != nil {
+			return cursors.Cursor{}, nil, err
+		}
+		return l.end(), nil, nil
+	case StartTime:
+		c, err := l.resolveTime(ctx, s.Time)
+		return c, nil, err
+	case StartVersion:
+		return l.resolveVersion(ctx, s.Position, s.Version)
+	case StartCursor:
+		return l.resolveCursor(ctx, s.Cursor)
+	}
+	return cursors.Cursor{}, nil, status.New(status.InvalidArgument, "unknown way to begin: %d", s.Kind)
+}
+
+// resolveTime returns the cursor before the first records appended at or after a time. Without the
+// leaders it succeeds only if it finds such a record in every range: at an unconfirmed end, older
+// records could still follow.
+func (l *Log) resolveTime(ctx context.Context, at ident.Timestamp) (cursors.Cursor, error) {
+	unconfirmed := l.topic.SyncWatermarks(ctx)
+	if unconfirmed != nil {
+		l.topic.LearnFromReplicas()
+	}
+	c, err := l.seekTime(at)
+	if unconfirmed != nil && (err != nil || slices.ContainsFunc(c.Entries, l.atOpenEnd)) {
+		return c, unconfirmed
+	}
+	l.addStartGaps(&c)
+	return c, err
+}
+
+// atOpenEnd reports whether an entry is at the known end of a range that takes appends.
+func (l *Log) atOpenEnd(e cursors.Entry) bool {
+	cr, ok := l.info().Range(e.Place.Range)
+	return ok && cr.Open != nil && e.Place.Offset >= l.Committed(cr).Offset
+}
+
+// start returns the cursor before the first retained records. Earlier records are not reported as a gap, even
+// if they spanned several ranges.
+func (l *Log) start() (cursors.Cursor, error) {
+	state := l.topic.State()
+	graph := l.graph(state)
+	s := readResult{next: graph.Start(l.id)}
+	l.addStartGaps(&s.next)
+	for moved := true; moved; {
+		f, err := graph.Normalize(s.next)
+		if err != nil {
+			return s.next, err
+		}
+		s.next, moved = f.Cursor, false
+		parts := state.parts(graph, &s.next)
+		for i := range parts {
+			if p := &parts[i]; s.place(p).Offset < p.cr.Start {
+				l.skipTrimmed(&s, p)
+				moved = true
+			}
+		}
+	}
+	return s.next, nil
+}
+
+// end returns the cursor at the known high watermarks of the active ranges.
+func (l *Log) end() cursors.Cursor {
+	state := l.topic.State()
+	c := cursors.Cursor{Topic: l.id}
+	for _, cr := range state.ActiveRanges {
+		c.Entries = append(c.Entries, cursors.Entry{KeyRange: cr.KeyRange, Place: l.Committed(cr)})
+	}
+	return c
+}
+
+// Committed returns the known committed end of a range.
+func (l *Log) Committed(cr *catalog.Range) cursors.Place {
+	p := cursors.Place{Range: cr.ID, Epoch: cr.Epoch, Offset: cr.End(), Hidden: hiddenAtEnd(cr)}
+	if cr.Open == nil {
+		return p
+	}
+	p.Epoch = cr.Open.Epoch
+	if now := l.topic.HighWatermark(cr); now.End > p.Offset {
+		p.Offset, p.Hidden = now.End, uint64(now.End)-min(uint64(now.End), now.Users)
+	}
+	return p
+}
+
+// hiddenAtEnd returns the number of internal records in a range up to the end of its last sealed segment.
+func hiddenAtEnd(cr *catalog.Range) uint64 {
+	if n := len(cr.Segments); n > 0 {
+		last := &cr.Segments[n-1]
+		return uint64(last.End) - last.UserBefore - last.Users
+	}
+	return uint64(cr.Start) - cr.UserBefore
+}
+
+// hiddenAt returns the number of internal records in a range up to the end of a local segment. Lost records
+// count as user records.
+func hiddenAt(info *storage.Info) uint64 { return uint64(info.Tail.Base) - info.Tail.UserBefore }
+
+// setOffset moves p to another offset of its range. If the internal records before that offset cannot be
+// counted, p keeps its previous count.
+func (l *Log) setOffset(cr *catalog.Range, p *cursors.Place, to ident.Offset) {
+	p.Epoch, p.Offset = cr.EpochAt(to), to
+	if users, ok := l.usersBefore(cr, to); ok {
+		p.Hidden = uint64(to) - users
+	}
+	p.Hidden = min(p.Hidden, uint64(to))
+}
+
+// seekTime returns the cursor before the first records appended at or after a time. A child's records are never
+// older than its parents', so it skips sealed ranges that ended earlier and continues with their children.
+func (l *Log) seekTime(at ident.Timestamp) (cursors.Cursor, error) {
+	state := l.topic.State()
+	graph := l.graph(state)
+	c := graph.Start(l.id)
+	for {
+		f, err := graph.Normalize(c)
+		if err != nil {
+			return c, err
+		}
+		c = f.Cursor
+		passed := false
+		for i := range c.Entries {
+			e := &c.Entries[i]
+			cr := state.readable(e)
+			switch {
+			case cr == nil:
+			case cr.Sealed() && cr.LastTime < at && e.Place.Offset < cr.End():
+				l.setOffset(cr, &e.Place, cr.End())
+				passed = true
+			default:
+				if e.Place, err = l.seekRange(cr, at); err != nil {
+					return c, err
+				}
+			}
+		}
+		if !passed {
+			return c, nil
+		}
+	}
+}
+
+func (l *Log) seekRange(cr *catalog.Range, at ident.Timestamp) (cursors.Place, error) {
+	i := sort.Search(len(cr.Segments), func(i int) bool { return cr.Segments[i].LastTime >= at })
+	switch {
+	case i < len(cr.Segments):
+		return l.seekIn(cr, &cr.Segments[i].OpenSegment, at)
+	case cr.Open == nil:
+		return l.Committed(cr), nil
+	}
+	return l.seekIn(cr, cr.Open, at)
+}
+
+func (l *Log) seekIn(cr *catalog.Range, open *catalog.OpenSegment, at ident.Timestamp) (cursors.Place, error) {
+	p := cursors.Place{Range: cr.ID, Epoch: open.Epoch, Offset: open.Base, Hidden: uint64(open.Base) - open.UserBefore}
+	seg := l.Segment(cr, open)
+	to, err := seg.SeekTime(at)
+	if err != nil {
+		return p, err
+	}
+	users, err := seg.UserBefore(to)
+	p.Offset, p.Hidden = to, uint64(to)-users
+	return p, err
+}
+
+// resolveCursor decodes and validates a cursor token, and returns any gap caused by lost records. Another
+// broker may have just issued the token, so it is rejected only after syncing with the cluster (S3).
+func (l *Log) resolveCursor(ctx context.Context, token string) (cursors.Cursor, *Gap, error) {
+	c, err := decodeCursor(token)
+	if err != nil {
+		return c, nil, err
+	}
+	if c.Topic != l.id {
+		if err := l.host.Barrier(ctx); err != nil {
+			return c, nil, err
+		}
+		return c, nil, foreignCursorError(l.host, c.Topic, l.name)
+	}
+	return l.locate(ctx, func() (cursors.Cursor, *Gap, error) { return l.validateCursor(c) })
+}
+
+// locate calls find, and retries it with newer knowledge of the topic as long as it returns cursor_invalid:
+// first that of the local replicas, then that of the control plane and the leaders.
+func (l *Log) locate(ctx context.Context, find func() (cursors.Cursor, *Gap, error)) (cursors.Cursor, *Gap, error) {
+	c, gap, err := find()
+	if status.CodeOf(err) == status.CursorInvalid {
+		l.topic.LearnFromReplicas()
+		c, gap, err = find()
+	}
+	if status.CodeOf(err) != status.CursorInvalid {
+		return c, gap, err
+	}
+	if err := l.host.BarrierOf(ctx, l.name); err != nil {
+		return c, nil, err
+	}
+	if err := l.topic.SyncWatermarks(ctx); err != nil {
+		return c, nil, err
+	}
+	return find()
+}
+
+// validateCursor checks each entry of a cursor of this topic. It returns a copy of the cursor that is corrected
+// for lost records.
+func (l *Log) validateCursor(c cursors.Cursor) (cursors.Cursor, *Gap, error) {
+	c.Entries = slices.Clone(c.Entries)
+	state := l.topic.State()
+	if state.Graph.Behind(c) {
+		return c, nil, status.New(status.CursorInvalid, "the cursor names a place that topic %q never had", l.name.Short())
+	}
+	var gap *Gap
+	for i := range c.Entries {
+		e := &c.Entries[i]
+		cr, ok := state.Info.Range(e.Place.Range)
+		if !ok {
+			continue // no longer in the catalog; the read reports the gap
+		}
+		lost, err := l.validatePlace(cr, e)
+		if err != nil {
+			return c, nil, err
+		}
+		gap = gap.merge(lost)
+	}
+	return c, gap, nil
+}
+
+// validatePlace rejects a location that the range never had. If the location was in an unsynced tail that was
+// lost in a crash, it moves the entry back to the end of its epoch and returns the gap.
+func (l *Log) validatePlace(cr *catalog.Range, e *cursors.Entry) (*Gap, error) {
+	if both, ok := e.KeyRange.Intersect(cr.KeyRange); !ok || both != e.KeyRange {
+		return nil, status.New(status.CursorInvalid, "the cursor names a place that topic %q never had", l.name.Short())
+	}
+	end := l.Committed(cr)
+	at := e.Place
+	sealed := at.Offset
+	switch {
+	case at.Epoch < end.Epoch:
+		sealed = sealedBelow(cr, at)
+	case at.Epoch > end.Epoch || at.Offset > end.Offset:
+		return nil, status.New(status.CursorInvalid, "the cursor is ahead of everything that topic %q has", l.name.Short())
+	}
+	if sealed >= at.Offset {
+		return nil, nil
+	}
+	l.setOffset(cr, &e.Place, sealed)
+	return &Gap{Reason: GapLost, Records: at.Users() - min(at.Users(), e.Place.Users()), Known: true}, nil
+}
+
+// sealedBelow returns the offset at which the epoch of at ended, or at.Offset if that is lower.
+func sealedBelow(cr *catalog.Range, at cursors.Place) ident.Offset {
+	for _, g := range cr.All() {
+		if g.Epoch > at.Epoch {
+			return min(at.Offset, max(g.Base, cr.Start))
+		}
+	}
+	return min(at.Offset, max(cr.End(), cr.Start))
+}
+
+func decodeCursor(token string) (cursors.Cursor, error) {
+	c, err := cursors.Decode(token)
+	if errors.Is(err, cursors.ErrMalformed) {
+		return c, status.New(status.CursorInvalid, "the cursor is not one that a broker issued: %w", err)
+	}
+	return c, err
+}
+
+// foreignCursorError returns the error for a cursor whose topic ID is not the requested topic's. It
+// distinguishes other topics, deleted topics and unknown ones.
+func foreignCursorError(host Host, id ident.TopicID, name catalog.Name) error {
+	var other *catalog.Topic
+	var grave catalog.Tombstone
+	var gone, forgetful bool
+	host.View(func(s *catalog.Catalog) {
+		other, _ = s.Topic(id)
+		grave, gone = s.Deleted(id)
+		forgetful = s.HasDroppedTombstones()
+	})
+	switch {
+	case other != nil:
+		return status.New(status.CursorInvalid, "the cursor is of topic %q, not of %q", other.Name.Short(), name.Short())
+	case gone:
+		return status.New(status.CursorTopicGone, "the cursor is of a topic %q that was deleted at %s",
+			grave.Name.Short(), grave.Deleted.Time().Format("2006-01-02T15:04:05Z"))
+	case forgetful:
+		return status.New(status.CursorTopicGone, "the cursor is of a topic that is not there any more")
+	}
+	return status.New(status.CursorInvalid, "the cursor is of a topic that this broker never had")
+}
+
+// RefineNotFound replaces a topic_not_found error with cursor_topic_gone if s is a cursor of a deleted topic.
+// It returns other errors unchanged.
+func (s Start) RefineNotFound(host Host, err error) error {
+	if s.Kind != StartCursor || status.CodeOf(err) != status.TopicNotFound {
+		return err
+	}
+	c, derr := decodeCursor(s.Cursor)
+	if derr != nil {
+		return err
+	}
+	if ferr := foreignCursorError(host, c.Topic, catalog.Name{}); status.CodeOf(ferr) == status.CursorTopicGone {
+		return ferr
+	}
+	return err
+}
+
+// newest is the cursor before the newest n records, divided over the ranges
+// that take appends.
+func (l *Log) newest(n uint64) cursors.Cursor {
+	state := l.topic.State()
+	c := l.end()
+	share := ident.Offset(n / uint64(len(c.Entries)))
+	for i := range c.Entries {
+		p := &c.Entries[i].Place
+		cr, _ := state.Info.Range(p.Range)
+		if cr == nil {
+			continue
+		}
+		l.setOffset(cr, p, p.Offset-min(p.Offset-min(p.Offset, cr.Start), share))
+	}
+	return c
+}

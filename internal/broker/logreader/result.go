@@ -1,0 +1,108 @@
+package logreader
+
+import (
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/state/keyindex"
+)
+
+// addBatches adds the part's records from stored batches to the result. It returns true if the limits or
+// p.Until were reached.
+func (s *readResult) addBatches(batches [][]byte, p *rangePart, b readLimits) (bool, error) {
+	for _, raw := range batches {
+		h, err := batch.ParseHeader(raw)
+		if err != nil {
+			return true, err
+		}
+		skip, n := s.span(&h, p)
+		passed := n
+		switch {
+		case h.Kind == batch.Control:
+			if ok, err := s.applyControlBatch(raw, p); !ok || err != nil {
+				return true, err
+			}
+		case h.Kind == batch.Restated && len(s.next.Gaps) == 0:
+		case h.Kind == batch.Data && p.Whole && s.match == nil && !shouldCopy(&h, min(n, b.records-s.records)):
+			if s.records > 0 && s.bytes+len(raw) > maxResponseBytes {
+				return true, nil
+			}
+			passed = min(n, b.records-s.records)
+			s.addSlice(Slice{Batch: raw, Skip: skip, Take: passed, Entry: p.Entry})
+			s.unpacked += int(h.RawSize)
+		default:
+			if passed, err = s.copyMatching(raw, &h, skip, n, p, b.records-s.records); err != nil {
+				return true, err
+			}
+		}
+		if s.scanned += max(len(raw), int(h.RawSize)); s.advance(&h, p, skip, passed, n, b) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// span returns how many records of a batch precede the part's offset, and how many follow it before p.Until.
+func (s *readResult) span(h *batch.Header, p *rangePart) (skip, n int) {
+	if at := s.place(p).Offset; at > h.Base {
+		skip = int(at - h.Base)
+	}
+	n = int(h.Count) - skip
+	if p.Until > 0 && h.End() > p.Until {
+		n = int(p.Until-h.Base) - skip
+	}
+	return skip, n
+}
+
+// advance moves the part past the first passed of the n available records of a batch. It returns true if the
+// limits or p.Until were reached.
+func (s *readResult) advance(h *batch.Header, p *rangePart, skip, passed, n int, b readLimits) bool {
+	at := s.place(p)
+	s.advanced += uint64(h.Base + ident.Offset(skip+passed) - at.Offset)
+	at.Epoch, at.Offset = h.Epoch, h.Base+ident.Offset(skip+passed)
+	at.Hidden = h.Hidden(at.Offset)
+	s.syncEntries(p)
+	return passed < n || p.Until > 0 && at.Offset >= p.Until || s.full(b)
+}
+
+// shouldCopy reports whether the wanted records are a small fraction of a large batch. Copying them avoids
+// sending the whole batch repeatedly to a reader that fetches a few records at a time.
+func shouldCopy(h *batch.Header, records int) bool {
+	return h.Size > minPartBytes && records < int(h.Count)/4
+}
+
+func (s *readResult) addSlice(slice Slice) {
+	s.slices = append(s.slices, slice)
+	s.records += slice.Take
+	s.bytes += len(slice.Batch)
+}
+
+// copyMatching copies the records of a batch that the reader should see, and returns the number of records
+// examined. The byte limit applies to the uncompressed size, which can be much larger than the stored batch.
+func (s *readResult) copyMatching(raw []byte, h *batch.Header, skip, n int, p *rangePart, records int) (passed int, err error) {
+	picked, gaps := s.pickBuffers(p), keyindex.Gaps(s.next.Gaps)
+	room := batch.Budget{Records: records, Bytes: maxResponseBytes - s.bytes}
+	passed, err = batch.Pick(raw, skip, n, room, picked, func(v *batch.View) int {
+		if s.match != nil && !s.match(v.Key, v.Key != nil) || !gaps.Visible(h, v) {
+			return -1
+		}
+		return s.entryOf(p, v.Key, v.Offset)
+	})
+	s.addPicked(p, picked)
+	return passed, err
+}
+
+// pickBuffers returns one reusable output buffer for each entry of a part.
+func (s *readResult) pickBuffers(p *rangePart) []batch.Picked {
+	for len(s.picked) <= len(p.More) {
+		s.picked = append(s.picked, batch.Picked{})
+	}
+	return s.picked[:len(p.More)+1]
+}
+
+func (s *readResult) addPicked(p *rangePart, picked []batch.Picked) {
+	for i := range picked {
+		if picked[i].Count > 0 {
+			s.addSlice(Slice{Batch: picked[i].Batch, Take: picked[i].Count, Entry: p.entry(i)})
+		}
+	}
+}

@@ -1,0 +1,212 @@
+package logreader
+
+import (
+	"cmp"
+	"errors"
+	"iter"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/status"
+)
+
+// Segment reads one segment up to End, a committed offset, from whichever replica has the data. It prefers the
+// local replica. An individual replica may end before End, or contain uncommitted records after it.
+type Segment struct {
+	l    *Log
+	open *catalog.OpenSegment
+	End  ident.Offset
+	// RemoteOnly excludes the local replica.
+	RemoteOnly bool
+}
+
+// Replica is one store's replica of a segment.
+type Replica interface {
+	// Read returns batches starting at an offset, like storage.Segment.Read.
+	Read(ident.Offset, storage.Limit) (storage.Batches, error)
+	// SeekTime returns the offset of the first record appended at or after t. It fails if the replica ends
+	// before end.
+	SeekTime(t ident.Timestamp, end ident.Offset) (ident.Offset, error)
+	// UserBefore returns the number of user records in the range before an offset, which the replica must have
+	// reached.
+	UserBefore(ident.Offset) (uint64, error)
+}
+
+// Read returns committed batches, starting with the one that contains from. The result is empty at End.
+func (r *Segment) Read(from ident.Offset, l storage.Limit) (out storage.Batches, err error) {
+	if from >= r.End {
+		return out, nil
+	}
+	err = r.tryReplicas(func(c Replica) error {
+		list, err := c.Read(from, l)
+		if err == nil {
+			list.List, err = truncateBatches(list.List, r.End)
+		}
+		if err == nil && len(list.List) == 0 {
+			err = ErrShortReplica
+		}
+		out = list
+		return err
+	})
+	return out, err
+}
+
+// SeekTime returns the offset of the first record appended at or after t, or End if there is none.
+func (r *Segment) SeekTime(t ident.Timestamp) (at ident.Offset, err error) {
+	if r.End <= r.open.Base {
+		return r.open.Base, nil
+	}
+	err = r.tryReplicas(func(c Replica) (err error) {
+		at, err = c.SeekTime(t, r.End)
+		return err
+	})
+	return min(at, r.End), err
+}
+
+// UserBefore returns the number of user records in the range before an offset.
+func (r *Segment) UserBefore(at ident.Offset) (n uint64, err error) {
+	if at <= r.open.Base {
+		return r.open.UserBefore, nil
+	}
+	err = r.tryReplicas(func(c Replica) (err error) {
+		n, err = c.UserBefore(at)
+		return err
+	})
+	return n, err
+}
+
+// ErrShortReplica means that a replica ends before the requested offset.
+var ErrShortReplica = errors.New("the copy of the segment ends before that")
+
+// tryReplicas calls f for one replica after another until it succeeds: first the local one, then the live
+// remote ones in round-robin order. The error wraps errLost if all replicas are too short or permanently lost.
+func (r *Segment) tryReplicas(f func(Replica) error) error {
+	var first error
+	short := 0
+	if seg, here := r.l.host.Local(r.open.ID); here && !r.RemoteOnly {
+		if first = f(LocalReplica{seg}); first == nil || r.open.OnlyOn(r.l.host.Self()) {
+			return first
+		}
+		if errors.Is(first, ErrShortReplica) {
+			short++
+		}
+	}
+	turn := int(r.l.roundRobin.Add(1))
+	for i := range r.open.Replicas {
+		s := r.open.Replicas[(turn+i)%len(r.open.Replicas)]
+		if s.IsZero() || s == r.l.host.Self() || !r.l.host.Alive(s) {
+			continue
+		}
+		err := f(r.l.host.Remote(r.open.ID, s))
+		if err == nil {
+			return nil
+		}
+		if errors.Is(err, ErrShortReplica) {
+			short++
+		}
+		first = cmp.Or(first, err)
+	}
+	if short == len(r.open.Replicas) || r.l.allReplicasLost(r.open) {
+		return status.New(status.DataCorrupt, "segment %v: %w", r.open.ID, errLost)
+	}
+	if first == nil || errors.Is(first, ErrShortReplica) {
+		return errNoReplica(r.open.ID)
+	}
+	return first
+}
+
+// errLost means that no replica has the requested records any more.
+var errLost = errors.New("no copy has what was sealed")
+
+func errNoReplica(id ident.SegmentID) *status.Error {
+	return status.New(status.Unavailable, "no store that has segment %v can be reached", id)
+}
+
+// Scan iterates over the batches that contain the offsets [from, to). A batch is valid only during its
+// iteration.
+func (r *Segment) Scan(from, to ident.Offset) iter.Seq2[[]byte, error] {
+	return func(yield func([]byte, error) bool) {
+		for list, err := range r.Windows(from, to) {
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			for _, b := range list {
+				if !yield(b, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Windows is like Scan, but yields about 1 MiB of batches at a time.
+func (r *Segment) Windows(from, to ident.Offset) iter.Seq2[[][]byte, error] {
+	const window = 1 << 20
+	return func(yield func([][]byte, error) bool) {
+		for from < to {
+			list, err := r.Read(from, storage.Limit{Bytes: window, Records: int(to - from)})
+			if err == nil && len(list.List) == 0 {
+				err = ErrShortReplica
+			}
+			n := 0
+			for ; err == nil && n < len(list.List) && from < to; n++ {
+				var h batch.Header
+				h, err = batch.ParseHeader(list.List[n])
+				from = h.End()
+			}
+			more := yield(list.List[:n], err) && err == nil
+			list.Release()
+			if !more {
+				return
+			}
+		}
+	}
+}
+
+// SurvivingWindows is like Windows, but ends without an error if all nodes that had the segment are permanently
+// lost.
+func (r *Segment) SurvivingWindows(from, to ident.Offset) iter.Seq2[[][]byte, error] {
+	return func(yield func([][]byte, error) bool) {
+		for list, err := range r.Windows(from, to) {
+			if errors.Is(err, errLost) && r.l.allReplicasLost(r.open) || !yield(list, err) {
+				return
+			}
+		}
+	}
+}
+
+// truncateBatches drops the batches after end, which must be a batch boundary.
+func truncateBatches(list [][]byte, end ident.Offset) ([][]byte, error) {
+	for i := len(list); i > 0; i-- {
+		h, err := batch.ParseHeader(list[i-1])
+		if err != nil {
+			return nil, err
+		}
+		if h.End() <= end {
+			return list[:i], nil
+		}
+	}
+	return nil, nil
+}
+
+// LocalReplica implements Replica for a segment in the local store.
+type LocalReplica struct{ *storage.Segment }
+
+// SeekTime implements Replica.
+func (c LocalReplica) SeekTime(t ident.Timestamp, end ident.Offset) (ident.Offset, error) {
+	if info := c.Info(); info.End() < end {
+		return 0, ErrShortReplica
+	}
+	return c.Segment.SeekTime(t)
+}
+
+// UserBefore implements Replica.
+func (c LocalReplica) UserBefore(at ident.Offset) (uint64, error) {
+	if info := c.Info(); info.End() < at {
+		return 0, ErrShortReplica
+	}
+	return c.Segment.UserBefore(at)
+}

@@ -1,0 +1,192 @@
+package logreader
+
+import (
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/status"
+)
+
+// Start specifies where a read begins. The zero value is the beginning of the topic.
+type Start struct {
+	Kind StartKind
+	// Time is used with StartTime. The read begins at the first record appended at or after it.
+	Time ident.Timestamp
+	// Cursor is the token used with StartCursor.
+	Cursor string
+	// Position and Version are for StartVersion; see StartAtVersion.
+	Position ident.Position
+	Version  keyindex.Version
+}
+
+// StartOf converts a start position from its protocol message.
+func StartOf(m *quirev1.Start) Start {
+	switch at := m.GetAt().(type) {
+	case *quirev1.Start_End:
+		return Start{Kind: StartEnd}
+	case *quirev1.Start_TimeUs:
+		return Start{Kind: StartTime, Time: ident.Timestamp(at.TimeUs)}
+	case *quirev1.Start_Cursor:
+		return Start{Kind: StartCursor, Cursor: at.Cursor}
+	}
+	return Start{}
+}
+
+// StartKind selects how a Start is interpreted.
+type StartKind uint8
+
+// The kinds of start position.
+const (
+	StartBeginning StartKind = iota
+	StartEnd
+	StartTime
+	StartCursor
+	StartVersion
+)
+
+// Filter selects records by key. The zero value selects all records.
+type Filter struct {
+	// Key, if not nil, selects the records with exactly this key.
+	Key []byte
+	// Prefix, if not nil, selects the records whose key begins with it. At most one of Key and Prefix may be
+	// set.
+	Prefix []byte
+}
+
+// FetchRequest holds the parameters of Fetch.
+type FetchRequest struct {
+	Topic  string
+	Start  Start
+	Filter Filter
+	// MaxRecords and MaxBytes limit the response. 0 selects the defaults, 10,000 and 8 MiB, which are also the
+	// maximums. The first record is delivered regardless of its size.
+	MaxRecords int
+	MaxBytes   int
+	// Wait is how long to wait for a first record when there is none; at most
+	// MaxWait.
+	Wait time.Duration
+}
+
+// MaxWait is the maximum duration of a long poll.
+const MaxWait = 5 * time.Minute
+
+// Delivery is the result of one fetch, or one push of a subscription.
+type Delivery struct {
+	// Slices are the batches, in reading order. Their bytes are shared and
+	// must not be changed.
+	Slices []Slice
+	// Start is the cursor before the first record and after Gap; Cursor is
+	// the one after the last. Start is set when there are slices or a gap.
+	Start  string
+	Cursor string
+	// Gap, if not nil, describes records that are missing before the first record.
+	Gap *Gap
+	// AtEnd reports that Cursor is past every record that was acknowledged before
+	// the fetch or the subscription began, at any broker.
+	AtEnd bool
+
+	memory []storage.Batches
+}
+
+// Release frees the memory of the slices, which must not be used afterwards. Calling it is optional, and it is
+// safe to call more than once, even on copies of the Delivery.
+func (d *Delivery) Release() {
+	for i := range d.memory {
+		d.memory[i].Release()
+	}
+}
+
+// Each decodes the delivery with r and calls f for each record, with the index of the start cursor's entry that
+// the record advances.
+func (d *Delivery) Each(r *batch.Reader, f func(v *batch.View, entry int) error) error {
+	damaged := func(err error) error { return status.New(status.DataCorrupt, "a batch is damaged: %w", err) }
+	for i := range d.Slices {
+		s := &d.Slices[i]
+		if err := r.Reset(s.Batch); err != nil {
+			return damaged(err)
+		}
+		r.Skip(s.Skip)
+		for range s.Take {
+			if !r.Next() {
+				return damaged(r.Err())
+			}
+			if err := f(r.Record(), s.Entry); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// Records counts the records of the delivery.
+func (d *Delivery) Records() int {
+	n := 0
+	for _, s := range d.Slices {
+		n += s.Take
+	}
+	return n
+}
+
+// Slice is a batch of which a reader gets the records [Skip, Skip+Take).
+type Slice struct {
+	Batch []byte
+	Skip  int
+	Take  int
+	// Entry is the entry of the Start cursor that these records advance.
+	Entry int
+}
+
+// GapReason is the reason why a reader missed records.
+type GapReason uint8
+
+// The reasons for a gap.
+const (
+	// GapRetention: retention removed the records.
+	GapRetention GapReason = iota + 1
+	// GapOverflow: the subscriber was too slow and its policy dropped them.
+	GapOverflow
+	// GapLost: the records were permanently lost, for example with an unsynced tail in a crash.
+	GapLost
+	// GapCompaction: compaction removed the records. Copies of those that are still live follow later in the
+	// log.
+	GapCompaction
+)
+
+// Gap describes a run of records that a reader missed.
+type Gap struct {
+	Reason GapReason
+	// Records is the exact number of missed records if Known is set. Otherwise it is an upper bound, or 0 if
+	// there is none.
+	Records uint64
+	Known   bool
+}
+
+// Overflow is the policy for a subscriber whose backlog exceeds QueueRecords while it has no credit.
+type Overflow uint8
+
+// The overflow policies.
+const (
+	// OverflowBlock drops nothing, and lets the reader fall behind.
+	OverflowBlock Overflow = iota
+	// OverflowDropOldest skips ahead to the newest QueueRecords records.
+	OverflowDropOldest
+	// OverflowDropNewest delivers the oldest QueueRecords records and skips the rest of the backlog.
+	OverflowDropNewest
+	// OverflowDisconnect ends the subscription with slow_consumer.
+	OverflowDisconnect
+)
+
+// SubscribeRequest holds the parameters of Subscribe.
+type SubscribeRequest struct {
+	Topic    string
+	Start    Start
+	Filter   Filter
+	Overflow Overflow
+	// QueueRecords is the backlog above which Overflow applies. 0 selects the default of 10,000, which is also
+	// the maximum.
+	QueueRecords int
+}

@@ -1,0 +1,112 @@
+package logreader
+
+import (
+	"cmp"
+	"math/bits"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+)
+
+// unreadSpan is a run of offsets in one range that a reader has yet to read.
+type unreadSpan struct {
+	cr       *catalog.Range
+	from, to ident.Offset
+	// width is the number of key positions that the reader covers in this span. 0 means the whole key space.
+	width uint64
+}
+
+// readerShare estimates how many of n records in the span belong to the reader, assuming evenly distributed
+// keys. It returns at least 1 if n is positive.
+func (a *unreadSpan) readerShare(n uint64) uint64 {
+	if a.width == keyRangeWidth(a.cr.KeyRange) {
+		return n
+	}
+	hi, lo := bits.Mul64(n, a.width)
+	if all := keyRangeWidth(a.cr.KeyRange); all > 0 {
+		hi, _ = bits.Div64(hi, lo, all)
+	}
+	return min(n, hi+1)
+}
+
+// keyRangeWidth returns the number of positions in a key range. It wraps to 0 for the whole key space.
+func keyRangeWidth(b keyspace.KeyRange) uint64 { return uint64(b.Last-b.First) + 1 }
+
+// eachUnread calls f for each unread span of each range. A range has several spans if the cursor is at
+// different offsets for different parts of its key range.
+func (l *Log) eachUnread(c cursors.Cursor, f func(unreadSpan)) {
+	state := l.topic.State()
+	var stretches []unreadSpan
+	for _, cr := range state.Info.Ranges {
+		end := l.Committed(cr).Offset
+		stretches = stretches[:0]
+		// Each overlapping cursor entry is in an earlier range (all is unread), in this range, or in a later
+		// one (nothing is unread).
+		for i := range c.Entries {
+			e := &c.Entries[i]
+			both, ok := e.KeyRange.Intersect(cr.KeyRange)
+			if !ok || e.Unassigned() || e.Place.Range > cr.ID {
+				continue
+			}
+			at := cr.Start
+			if e.Place.Range == cr.ID {
+				at = max(at, e.Place.Offset)
+			}
+			if at < end {
+				stretches = append(stretches, unreadSpan{cr, at, end, keyRangeWidth(both)})
+			}
+		}
+		slices.SortFunc(stretches, func(a, b unreadSpan) int { return cmp.Compare(a.from, b.from) })
+		width := uint64(0)
+		for i, a := range stretches {
+			width += a.width
+			if i+1 < len(stretches) {
+				a.to = stretches[i+1].from
+			}
+			if a.width = width; a.from < a.to {
+				f(a)
+			}
+		}
+	}
+}
+
+// countUnread estimates the number of unread records from offsets alone, so it includes internal records.
+func (l *Log) countUnread(c cursors.Cursor) (n uint64) {
+	l.eachUnread(c, func(a unreadSpan) { n += a.readerShare(uint64(a.to - a.from)) })
+	return n
+}
+
+// countUnreadUser returns the number of unread user records. The count is an estimate if a segment cannot be
+// read or the cursor covers only part of a range.
+func (l *Log) countUnreadUser(c cursors.Cursor) (n uint64, exact bool) {
+	exact = true
+	l.eachUnread(c, func(a unreadSpan) {
+		users := uint64(a.to - a.from)
+		before, ok := l.usersBefore(a.cr, a.from)
+		end, ok2 := l.usersBefore(a.cr, a.to)
+		if ok && ok2 {
+			users = end - before
+		}
+		exact = exact && ok && ok2 && a.width == keyRangeWidth(a.cr.KeyRange)
+		n += a.readerShare(users)
+	})
+	return n, exact
+}
+
+// usersBefore returns the number of user records in a range before an offset, and whether it could be
+// determined.
+func (l *Log) usersBefore(cr *catalog.Range, at ident.Offset) (uint64, bool) {
+	open, ok := cr.Find(at)
+	if !ok {
+		last := len(cr.Segments) - 1
+		if last < 0 || at != cr.End() {
+			return cr.UserBefore, at == cr.Start
+		}
+		return cr.Segments[last].UserBefore + cr.Segments[last].Users, true
+	}
+	n, err := l.Segment(cr, &open).UserBefore(at)
+	return n, err == nil
+}

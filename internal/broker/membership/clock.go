@@ -1,0 +1,89 @@
+package membership
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/replication/replica"
+)
+
+// maxJump is how far the wall clock may diverge from elapsed time before it is no longer trusted.
+const maxJump = time.Minute
+
+// Clock is a wall clock that detects jumps and limits skew relative to other nodes. Age-based retention is
+// suspended while the wall clock differs from elapsed time by more than a minute, because deletions cannot be
+// undone. It resumes when the clock is corrected or the process restarts. A system suspend does not count as a
+// jump.
+type Clock struct {
+	now func() time.Time
+	// base is the wall time at creation, and elapsed returns the time since then, including system suspends.
+	base    time.Time
+	elapsed func() time.Duration
+
+	// ahead is the correction subtracted from the wall clock, in microseconds: its lead over the cluster's
+	// median beyond maxAhead.
+	ahead atomic.Int64
+
+	mu        sync.Mutex
+	untrusted bool
+	others    map[ident.StoreID]otherClock
+}
+
+// otherClock is the latest sample of another node's clock. by is its lead over the local clock in microseconds.
+type otherClock struct {
+	by    int64
+	heard time.Duration // when the sample was received, on Clock.elapsed
+}
+
+const (
+	// maxAhead is how far the clock may run ahead of the cluster's median before it is corrected. This keeps
+	// one wrong clock from expiring values early (K6).
+	maxAhead = int64(time.Second / time.Microsecond)
+	// clockSampleTTL is how long a sample of another node's clock stays valid.
+	clockSampleTTL = 10 * time.Second
+)
+
+// NewClock returns a Clock that reads the wall time from now.
+func NewClock(now func() time.Time) *Clock {
+	return &Clock{now: now, elapsed: replica.NewStopwatch().Elapsed, base: now()}
+}
+
+// Timestamp returns the wall time, capped at one second ahead of the cluster's median.
+func (c *Clock) Timestamp() ident.Timestamp {
+	return ident.TimestampOf(c.now()) - ident.Timestamp(c.ahead.Load())
+}
+
+// Observe records another node's wall time and updates the skew correction. With an even number of clocks, the
+// slower of the two middle ones is the median.
+func (c *Clock) Observe(store ident.StoreID, theirs ident.Timestamp) {
+	now := c.elapsed()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.others == nil {
+		c.others = map[ident.StoreID]otherClock{}
+	}
+	c.others[store] = otherClock{int64(theirs - ident.TimestampOf(c.now())), now}
+	all := []int64{0}
+	for s, o := range c.others {
+		if now-o.heard > clockSampleTTL {
+			delete(c.others, s)
+			continue
+		}
+		all = append(all, o.by)
+	}
+	slices.Sort(all)
+	c.ahead.Store(max(0, -all[(len(all)-1)/2]-maxAhead))
+}
+
+// Check returns the corrected wall time and reports whether it can be trusted.
+func (c *Clock) Check() (ident.Timestamp, bool) {
+	now := c.now()
+	jump := now.Round(0).Sub(c.base.Round(0)) - c.elapsed()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.untrusted = jump.Abs() > maxJump
+	return ident.TimestampOf(now) - ident.Timestamp(c.ahead.Load()), !c.untrusted
+}

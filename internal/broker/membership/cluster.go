@@ -1,0 +1,466 @@
+// Package membership connects a broker to its cluster. It joins or bootstraps the cluster, registers the
+// broker's process, tracks which nodes are alive and which disks are full, renews read leases, and carries
+// calls between nodes. It also places new segments based on that information.
+package membership
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/controlplane"
+	"github.com/quirelog/quire/internal/metadata/multiraft"
+	"github.com/quirelog/quire/internal/metadata/planner"
+	"github.com/quirelog/quire/internal/network/peer"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/replication/replica"
+	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/status"
+)
+
+// Config configures a broker as a member of a cluster.
+type Config struct {
+	// Name is the node's name, which must be unique in the cluster.
+	Name string
+	// Listener accepts connections from other brokers. Cluster.Close closes it.
+	Listener net.Listener
+	// Peer, Client and HTTP are the advertised HOST:PORT addresses for other brokers, native clients and HTTP
+	// clients. HTTP may be empty.
+	Peer, Client, HTTP string
+	// Attributes are the node's labels. Replicas are spread over the values of the attribute that a topic's
+	// settings name, "zone" by default.
+	Attributes map[string]string
+	// Secret is the cluster's shared secret.
+	Secret []byte
+	// Secure requires TLS on all connections between brokers.
+	Secure bool
+	// Join lists peer addresses by which a node with an empty store joins its cluster. The list may include the node
+	// itself. If there is no cluster, the first node of the list founds one, as does a node without a list.
+	Join []string
+	// FoundWith is how many nodes of Join must be empty before the first one founds a cluster. Default: all.
+	FoundWith int
+	// FoundAfter is how long an empty node waits for an existing cluster to dial it before it founds one. Servers use
+	// DefaultFoundAfter. Zero does not wait.
+	FoundAfter time.Duration
+	// Dial opens connections to other brokers. Default: TCP.
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+}
+
+// Broker holds the parts of a broker that a Cluster depends on.
+type Broker struct {
+	Owner    catalog.Owner
+	Store    *storage.Store
+	Members  *Members
+	Clock    *Clock
+	Log      *slog.Logger
+	Registry prometheus.Registerer
+	// Context is canceled when the broker closes. Go runs f in a goroutine that the broker waits for when it
+	// closes.
+	Context context.Context
+	Go      func(f func())
+	// Propose commits a catalog command.
+	Propose func(context.Context, catalog.Command) (catalog.Result, error)
+	// Requests handles the messages from other brokers that this package does not handle itself.
+	Requests Requests
+}
+
+// Requests handles messages and requests from other brokers. Its methods must not block.
+type Requests interface {
+	Message(from peer.Remote, m *peer.Message) error
+	Request(from peer.Remote, m peer.Message, answer func(peer.Message, error))
+	// Down reports that the connection to a broker was lost.
+	Down(ident.StoreID)
+}
+
+// Cluster is a broker's link to the other nodes: membership, liveness, leases and calls. A standalone broker
+// has a nil Cluster.
+type Cluster struct {
+	Broker
+	cfg      Config
+	mesh     *peer.Mesh
+	control  *controlplane.Control
+	replicas *replica.Host
+	// serving tracks the mesh's accept loop, which keeps running while the broker shuts down.
+	serving sync.WaitGroup
+	// id is the cluster ID, from the catalog or from the node that admitted this one. It is zero until known.
+	id atomic.Pointer[ident.Incarnation]
+	// nodes wakes the maintain loop when the node list changes.
+	nodes chan struct{}
+	// changed is called when the catalog's node list changes.
+	changed func()
+	// joined is closed once this node has the catalog and is registered in it.
+	joined chan struct{}
+	// rejected holds the error that permanently excludes this node from the cluster.
+	rejected  chan error
+	progress  writeProgress
+	leavers   leavers
+	sightings sightings
+	// inviting has the stores at whose addresses an invitation is in flight.
+	inviting   sync.Map
+	cofounders atomic.Pointer[[]string]
+	// began is the node's start time. locked is the time, relative to began, of the first rejection because
+	// another process uses its data directory, or 0.
+	began  time.Time
+	locked atomic.Int64
+}
+
+// New returns the Cluster for a broker. changed is called whenever the catalog's node list changes.
+func New(b Broker, cfg Config, changed func()) (*Cluster, error) {
+	c := &Cluster{
+		Broker: b, cfg: cfg, changed: changed, nodes: make(chan struct{}, 1), joined: make(chan struct{}), rejected: make(chan error, 1),
+		began: time.Now(), progress: writeProgress{stores: map[ident.StoreID]*storeProgress{}},
+	}
+	c.id.Store(&ident.Incarnation{})
+	if len(cfg.Attributes) >= catalog.MaxAttributes {
+		b.Log.Warn("the node has no room to say its level, so the cluster does without what new versions added: give it fewer attributes",
+			"attributes", len(cfg.Attributes), "most", catalog.MaxAttributes-1)
+	}
+	var err error
+	c.mesh, err = peer.New(c.peerConfig())
+	return c, err
+}
+
+func (c *Cluster) peerConfig() peer.Config {
+	return peer.Config{
+		Self:    peer.Remote{Store: c.Owner.Store, Process: c.Owner.Process, Name: c.cfg.Name},
+		Cluster: func() ident.Incarnation { return *c.id.Load() },
+		Written: c.Store.Written, Admit: c.progress.admit, Refused: c.onConnectError,
+		Vacant: c.empty, Sought: c.sightings.dialed, FoundVacant: c.invite,
+		Secret: c.cfg.Secret, Secure: c.cfg.Secure, Handler: handler{c}, Dial: c.cfg.Dial, Log: c.Log, Registerer: c.Registry,
+	}
+}
+
+// Connect configures the control plane to communicate through this Cluster.
+func (c *Cluster) Connect(cfg *controlplane.Config) {
+	cfg.Transport, cfg.Forward = raftTransport{c}, c.forward
+	cfg.Admit = func(multiraft.UnknownPeer) bool { return true } // the sender has already proven the secret
+	cfg.FoundLater = true
+}
+
+// Close closes all connections and the listener. It is a no-op on a nil Cluster.
+func (c *Cluster) Close() error {
+	if c == nil {
+		return nil
+	}
+	c.mesh.Close()
+	err := c.cfg.Listener.Close()
+	c.serving.Wait()
+	if errors.Is(err, net.ErrClosed) {
+		return nil // the mesh already closed the listener
+	}
+	return err
+}
+
+// self returns the catalog entry for this node.
+func (c *Cluster) self() catalog.Node {
+	return catalog.Node{
+		Store: c.Owner.Store, Process: c.Owner.Process, Name: c.cfg.Name,
+		Peer: c.cfg.Peer, Listen: c.cfg.Client, HTTP: c.cfg.HTTP, Attrs: catalog.WithLevel(c.cfg.Attributes),
+	}
+}
+
+// Attach supplies the control plane and the replica host. It must be called before Run and before any method
+// that uses them. It is a no-op on a nil Cluster.
+func (c *Cluster) Attach(plane *controlplane.Control, replicas *replica.Host) {
+	if c == nil {
+		return
+	}
+	c.control, c.replicas = plane, replicas
+	plane.ViewRoot(func(s *catalog.State) {
+		c.Members.level.Store(int32(s.Level()))
+		c.id.Store(ptr(s.Cluster()))
+	})
+	c.progress.mergeCatalog(plane.Nodes())
+}
+
+// Run starts accepting connections and starts the background loops that join the cluster, maintain membership
+// and renew leases. It does not block.
+func (c *Cluster) Run() {
+	c.sightings.last = time.Now()
+	c.serving.Go(func() {
+		if err := c.mesh.Serve(c.cfg.Listener); err != nil {
+			c.Log.Error("no connections of other brokers are taken any more", "err", err)
+		}
+	})
+	c.Go(c.joinLoop)
+	c.Go(c.maintain)
+	c.Go(c.maintainVnodes)
+	c.Go(c.renew)
+}
+
+// ErrClosed is returned for requests to a closed broker.
+var ErrClosed = status.New(status.Unavailable, "the broker is closed")
+
+// Joined blocks until the broker is registered in its cluster. It returns an error if the cluster rejects it,
+// the store fails, the broker closes or ctx is done.
+func (c *Cluster) Joined(ctx context.Context) error {
+	select {
+	case <-c.joined:
+		return nil
+	case err := <-c.rejected:
+		c.setRejected(err) // put the error back for the next caller
+		return err
+	case <-c.Store.Done():
+		return c.Store.Err()
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-c.Context.Done():
+		return ErrClosed
+	}
+}
+
+// rejectionTimeout is how long a node keeps retrying while it is being rejected. A dead node's name becomes
+// available only after a delay.
+const rejectionTimeout = 6 * time.Second
+
+// notJoinedLogInterval is how often a node logs why it has not joined yet.
+const notJoinedLogInterval = 5 * time.Second
+
+// joinLoop joins or bootstraps the cluster and registers this process in the catalog. It retries until it
+// succeeds or is permanently rejected.
+func (c *Cluster) joinLoop() {
+	ctx := c.Context
+	var since time.Time // time of the first of the consecutive rejections
+	var warned time.Time
+	for attempt := 0; ctx.Err() == nil; attempt++ {
+		err := c.tryJoin(ctx)
+		if err == nil {
+			close(c.joined)
+			return
+		}
+		if watching := errors.Is(err, errWatching); watching && attempt == 0 {
+			c.Log.Info(err.Error(), "wait", c.cfg.FoundAfter)
+		} else if !watching && time.Since(warned) >= notJoinedLogInterval {
+			warned = time.Now()
+			c.Log.Warn("this node is not in its cluster yet", "err", err)
+		}
+		switch code := status.CodeOf(err); {
+		case code == status.NodeLost, errors.Is(err, errForeign), errors.Is(err, errClusterExists):
+			c.setRejected(err)
+			return
+		case code != status.Unauthorized && code != status.NodeExists:
+			since = time.Time{}
+		case since.IsZero():
+			since = time.Now()
+		case time.Since(since) > rejectionTimeout:
+			c.setRejected(err)
+			return
+		}
+		tasks.Pause(ctx, 250*time.Millisecond)
+	}
+}
+
+func (c *Cluster) tryJoin(ctx context.Context) error {
+	if !c.hasCatalog() {
+		if err := c.joinOrFound(ctx); err != nil {
+			return err
+		}
+	}
+	var known *catalog.Node
+	var id ident.Incarnation
+	c.control.ViewRoot(func(s *catalog.State) {
+		known, _ = s.Node(c.Owner.Store)
+		id = s.Cluster()
+	})
+	if err := c.checkSameCluster(ctx, id); err != nil {
+		return err
+	}
+	if id.IsZero() {
+		id = ident.NewIncarnation()
+		if _, err := c.Propose(ctx, catalog.FoundCluster{ID: id}); err == nil {
+			c.Log.Info("founded a new cluster", "cluster", id.String(), "peer", c.cfg.Peer)
+		} else if !errors.Is(err, catalog.ErrConflict) {
+			return err
+		}
+		c.Follow()
+	}
+	if known != nil && known.Process == c.Owner.Process {
+		return nil
+	}
+	put := catalog.PutNode{Node: c.self()}
+	if put.Node.Joined = c.Clock.Timestamp(); known != nil {
+		put.Before, put.Node.Joined = known.Process, known.Joined
+	}
+	once, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	if _, err := c.Propose(once, put); err != nil {
+		return cmp.Or(c.replaced(ctx), err)
+	}
+	return nil
+}
+
+// join asks the nodes of the join list and of the last invitation to add this one, and waits for the catalog. It returns
+// the most informative of their errors: one node with a wrong secret must not stop a node that the others accept.
+func (c *Cluster) join(ctx context.Context) error {
+	last := error(status.New(status.Unavailable, "this store is in no cluster, and no broker is named that would take it in"))
+	var fromMember, fromEmpty, wrongSecret error
+	for _, addr := range slices.Concat(c.cfg.Join, c.sightings.invitations()) {
+		res, id, err := requestJoin(ctx, c.peerConfig(), addr, &peerpb.JoinRequest{Node: nodeToPB(ptr(c.self()))})
+		if !id.IsZero() {
+			c.sightings.saw(addr)
+		}
+		if err != nil {
+			switch err = fmt.Errorf("join by %s: %w", addr, err); {
+			case !id.IsZero():
+				fromMember = err
+			case status.CodeOf(err) == status.Unauthorized:
+				wrongSecret = err
+			case errors.Is(err, peer.ErrNoResponse):
+				last = err
+			case !errors.Is(err, peer.ErrSelf):
+				fromEmpty = err
+			}
+			continue
+		}
+		c.id.Store(&id)
+		var peers []peer.Peer
+		for _, n := range res.Nodes {
+			peers = append(peers, peer.Peer{Store: StoreOf(n.Store), Addr: n.Peer})
+		}
+		c.mesh.SetPeers(peers)
+		return c.awaitCatalog(ctx)
+	}
+	return cmp.Or(fromMember, fromEmpty, wrongSecret, last)
+}
+
+// awaitCatalog waits until the leader has sent the catalog to this node.
+func (c *Cluster) awaitCatalog(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	for ctx.Err() == nil {
+		if c.hasCatalog() {
+			return nil
+		}
+		tasks.Pause(ctx, 20*time.Millisecond)
+	}
+	return status.New(status.Unavailable, "the leader has not sent the catalog yet")
+}
+
+// Follow updates the cluster ID, feature level, peer connections and write progress from the catalog. Call it
+// whenever the catalog's nodes change.
+func (c *Cluster) Follow() {
+	var id ident.Incarnation
+	c.control.ViewRoot(func(s *catalog.State) {
+		id = s.Cluster()
+		c.Members.level.Store(int32(s.Level()))
+	})
+	if !id.IsZero() {
+		c.id.Store(&id)
+	}
+	c.connect()
+	c.progress.mergeCatalog(c.Nodes())
+	c.Members.generation.Add(1)
+	select {
+	case c.nodes <- struct{}{}:
+	default:
+	}
+	c.changed()
+}
+
+// Intervals of the membership maintenance loop.
+const (
+	maintainInterval = 100 * time.Millisecond
+	presenceInterval = 300 * time.Millisecond
+	// deadAfter is how long a node may be silent before the leader considers it dead.
+	deadAfter = time.Second
+	// noteWrittenInterval is how often the stores' write progress is recorded in the catalog.
+	noteWrittenInterval = time.Minute
+	// removalCheckInterval is how often a node without contact to a leader checks whether it was removed.
+	removalCheckInterval = 5 * time.Second
+)
+
+// maintain is the membership maintenance loop. On the root vnode's leader it broadcasts the set of live nodes,
+// records write progress and adjusts the Raft membership. On every node it disconnects departed nodes and
+// checks for its own removal.
+func (c *Cluster) maintain() {
+	ticker := time.NewTicker(maintainInterval)
+	defer ticker.Stop()
+	var told, noted, asked time.Time
+	for {
+		select {
+		case <-c.Context.Done():
+			return
+		case <-c.nodes:
+		case <-ticker.C:
+		}
+		if c.Members.CutOff() && time.Since(asked) >= removalCheckInterval {
+			asked = time.Now()
+			c.Go(c.checkRemoved)
+		}
+		if c.leavers.expire(c.mesh.Silence) {
+			c.connect()
+		}
+		if !c.control.Root().Leading() {
+			continue
+		}
+		if time.Since(noted) >= noteWrittenInterval && c.Members.Level() >= 2 {
+			noted = time.Now()
+			c.Go(c.noteWritten)
+		}
+		nodes := c.Nodes()
+		if c.Members.SetLive(c.Present(nodes)) || time.Since(told) >= presenceInterval {
+			told = time.Now()
+			c.broadcastPresence(nodes)
+		}
+		if change, ok := planner.Voters(c.control.Root().Membership(), c.members(), c.Members.Alive); ok {
+			c.change(c.control.Root(), change)
+		}
+	}
+}
+
+// noteWritten records the stores' write progress in the catalog.
+func (c *Cluster) noteWritten() {
+	c.progress.observe(c.Owner.Store, c.Owner.Process, c.Store.Written())
+	if news := c.progress.unrecorded(c.Nodes()); len(news) > 0 {
+		_, _ = c.Propose(c.Context, catalog.NoteWritten{Stores: news}) // a failure is retried at the next interval
+	}
+}
+
+func (c *Cluster) change(v controlplane.Vnode, change multiraft.Change) {
+	ctx, cancel := context.WithTimeout(c.Context, 2*time.Second)
+	defer cancel()
+	err := v.ChangeMembers(ctx, change)
+	if err != nil && status.CodeOf(err) != status.ConditionFailed {
+		c.Log.Warn("the members of the control plane are not changed yet", "vnode", v.Number, "err", err)
+		return
+	}
+	if err == nil {
+		c.Log.Info("the members of the control plane change", "vnode", v.Number,
+			"voters", len(change.Voters), "learners", len(change.Learners), "removed", len(change.Remove))
+	}
+}
+
+// Present returns this store and the stores from which it has recently received anything.
+func (c *Cluster) Present(nodes []*catalog.Node) []ident.StoreID {
+	var live []ident.StoreID
+	for _, n := range nodes {
+		if n.Store == c.Owner.Store || !n.Lost && c.mesh.Silence(n.Store) < deadAfter {
+			live = append(live, n.Store)
+		}
+	}
+	return live
+}
+
+func (c *Cluster) broadcastPresence(nodes []*catalog.Node) {
+	m := &peerpb.Presence{}
+	for _, s := range c.Members.list() {
+		m.Live = append(m.Live, s[:])
+	}
+	for _, n := range nodes {
+		if n.Store != c.Owner.Store {
+			c.notify(n.Store, typePresence, m)
+		}
+	}
+}

@@ -1,0 +1,143 @@
+package membership
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/metadata/planner"
+	"github.com/quirelog/quire/internal/network/peer"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/status"
+)
+
+// An empty data directory does not show whether the node is new or has lost its disk. The node therefore founds a
+// cluster only if the nodes in its join list confirm that they are empty too, and no existing cluster is dialing its
+// address (decision 041).
+
+// DefaultFoundAfter is the Config.FoundAfter of a server. It is twice the longest interval at which a node dials a
+// missing peer: a dial timeout of one second and a pause of half a second.
+const DefaultFoundAfter = 3 * time.Second
+
+// probeTimeout is how long a node of the join list has to report whether it is empty.
+const probeTimeout = 2 * time.Second
+
+// errClusterExists ends a node that must not found a cluster and has no address by which to join one.
+var errClusterExists = errors.New("this data directory is empty, but a cluster already exists")
+
+// hasCatalog reports whether this store has founded or joined a cluster, or was restored.
+func (c *Cluster) hasCatalog() bool { return len(c.control.Root().Membership().Members) > 0 }
+
+// empty reports whether this node neither has a catalog nor is about to receive one.
+func (c *Cluster) empty() bool { return c.id.Load().IsZero() && !c.hasCatalog() }
+
+// foundsAlone reports whether the configuration names no other node. A single address that merely leads to this node
+// does not count: it may be a load balancer that leads to a member of the cluster next time.
+func (cfg *Config) foundsAlone() bool {
+	return len(cfg.Join) == 0 || len(cfg.Join) == 1 && (cfg.Join[0] == cfg.Peer || cfg.Join[0] == cfg.Listener.Addr().String())
+}
+
+// joinOrFound gets an empty node a catalog, or returns why it has none yet.
+func (c *Cluster) joinOrFound(ctx context.Context) error {
+	joinErr := c.join(ctx)
+	if joinErr == nil || c.hasCatalog() {
+		return joinErr
+	}
+	if by, exists := c.sightings.cluster(); exists {
+		if c.cfg.foundsAlone() && c.sightings.uninvited() {
+			return status.New(status.InvalidArgument,
+				"%w: its node at %s is looking for a member at %s. To join that cluster, set join to the peer addresses of its nodes; "+
+					"to found a new one, stop those nodes or use another peer address", errClusterExists, by, c.cfg.Peer)
+		}
+		return fmt.Errorf("a cluster already exists (seen at %s), so this node waits to join it: %w", by, joinErr)
+	}
+	cofounders, err := c.checkSeeds(ctx)
+	switch {
+	case errors.Is(err, errNotFounder), err != nil && status.CodeOf(joinErr) == status.Unauthorized:
+		return joinErr
+	case err != nil:
+		return err
+	case !c.sightings.quietFor(c.cfg.FoundAfter):
+		return errWatching
+	}
+	c.cofounders.Store(&cofounders)
+	return c.control.Found()
+}
+
+var (
+	errNotFounder = errors.New("another node founds the cluster")
+	errWatching   = errors.New("checking that no existing cluster dials this node before it founds one")
+)
+
+// checkSeeds returns an error unless the join list allows this node to found a cluster. It returns the client
+// addresses of the other empty nodes.
+func (c *Cluster) checkSeeds(ctx context.Context) (clients []string, err error) {
+	if c.cfg.foundsAlone() {
+		return nil, nil
+	}
+	seeds, clients := make([]planner.Seed, len(c.cfg.Join)), make([]string, len(c.cfg.Join))
+	if seeds[0], _ = c.probe(ctx, c.cfg.Join[0]); seeds[0].State != planner.SeedSelf {
+		return nil, errNotFounder
+	}
+	var probing sync.WaitGroup
+	for i := 1; i < len(seeds); i++ {
+		probing.Go(func() { seeds[i], clients[i] = c.probe(ctx, c.cfg.Join[i]) })
+	}
+	probing.Wait()
+	needed := cmp.Or(c.cfg.FoundWith, max(len(seeds), 2))
+	return slices.DeleteFunc(clients, func(addr string) bool { return addr == "" }), planner.CheckFounding(seeds, needed)
+}
+
+// probe asks the node at addr whether it is empty. If so, it also returns the node's client address.
+func (c *Cluster) probe(ctx context.Context, addr string) (seed planner.Seed, client string) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	answer, id, err := peer.Join(ctx, c.peerConfig(), addr, peer.Message{Type: typeFounding})
+	var res peerpb.FoundingResponse
+	switch {
+	case errors.Is(err, peer.ErrSelf):
+		return planner.Seed{Addr: addr, State: planner.SeedSelf, Store: c.Owner.Store}, ""
+	case errors.Is(err, peer.ErrNoResponse), status.CodeOf(err) == status.Unauthorized:
+		return planner.Seed{Addr: addr, State: planner.SeedUnreachable}, ""
+	case err != nil || !id.IsZero() || res.UnmarshalVT(answer.Body) != nil:
+		return planner.Seed{Addr: addr, State: planner.SeedOccupied}, ""
+	}
+	return planner.Seed{Addr: addr, State: planner.SeedEmpty, Store: StoreOf(res.Node.GetStore()), Founder: res.Founder}, res.Node.GetListen()
+}
+
+// confirmEmpty responds to the probe of another node.
+func (c *Cluster) confirmEmpty() (wire.Message, error) {
+	if _, exists := c.sightings.cluster(); exists || !c.empty() {
+		return nil, status.New(status.ConditionFailed, "node %s belongs to a cluster or has seen one", c.cfg.Name)
+	}
+	res := &peerpb.FoundingResponse{Node: nodeToPB(ptr(c.self()))}
+	if len(c.cfg.Join) > 0 {
+		res.Founder = c.cfg.Join[0]
+	}
+	return res, nil
+}
+
+// Cofounders returns the client addresses of the nodes with which this process founded the cluster. They may not have
+// joined yet.
+func (c *Cluster) Cofounders() []string {
+	if addrs := c.cofounders.Load(); addrs != nil {
+		return *addrs
+	}
+	return nil
+}
+
+// Ready returns an error until this store has joined a cluster for the first time. It does not depend on a quorum:
+// a member that restarts during an outage can still serve reads.
+func (c *Cluster) Ready() error {
+	for _, n := range c.Nodes() {
+		if n.Store == c.Owner.Store {
+			return nil
+		}
+	}
+	return status.New(status.Unavailable, "node %s has not joined a cluster yet: its log says why", c.cfg.Name)
+}

@@ -1,0 +1,185 @@
+package membership
+
+import (
+	"context"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/multiraft"
+	"github.com/quirelog/quire/internal/network/peer"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/status"
+)
+
+// handler adapts a Cluster to peer.Handler.
+type handler struct{ *Cluster }
+
+// Message implements peer.Handler.
+func (c handler) Message(from peer.Remote, m peer.Message) {
+	var err error
+	switch m.Type {
+	case typeRaft:
+		err = c.control.Receive(from.Store, m.Payload)
+	case typeReplica:
+		err = c.replica(from, &m)
+	case typePresence:
+		err = c.presence(&m)
+	case typeRenewal, typeGrant:
+		err = c.lease(from, &m)
+	default:
+		err = c.Requests.Message(from, &m)
+	}
+	if err != nil {
+		c.Log.Warn("a message of another broker is dropped", "node", from.Name, "type", m.Type, "err", err)
+	}
+}
+
+func (c *Cluster) replica(from peer.Remote, m *peer.Message) error {
+	q, err := quorum.DecodeMessage(m.Body, m.Payload)
+	if err != nil {
+		return err
+	}
+	if q.From != from.Store || q.To != c.Owner.Store {
+		return status.New(status.ProtocolViolation, "store %v sent a message from %v to %v", from.Store, q.From, q.To)
+	}
+	c.replicas.Receive(&q)
+	return nil
+}
+
+func (c *Cluster) presence(m *peer.Message) error {
+	var p peerpb.Presence
+	if err := p.UnmarshalVT(m.Body); err != nil {
+		return err
+	}
+	live := make([]ident.StoreID, len(p.Live))
+	for i, s := range p.Live {
+		live[i] = StoreOf(s)
+	}
+	c.Members.SetLive(live)
+	return nil
+}
+
+// Up implements peer.Handler.
+func (c handler) Up(r peer.Remote) {
+	c.Log.Info("another broker is connected", "node", r.Name, "store", r.Store)
+	c.locked.Store(0)
+	c.Go(func() { c.replicas.Connected(r.Store) })
+}
+
+// Down implements peer.Handler.
+func (c handler) Down(s ident.StoreID) {
+	c.Log.Info("another broker is not connected any more", "store", s)
+	c.progress.disconnected(s)
+	c.Requests.Down(s)
+}
+
+// Request implements peer.Handler.
+func (c handler) Request(from peer.Remote, m peer.Message, answer func(peer.Message, error)) {
+	aboutJoining := m.Type == typeJoin || m.Type == typeFounding || m.Type == typeInvite
+	switch {
+	case from.Joining && !aboutJoining:
+		answer(peer.Message{}, status.New(status.ProtocolViolation, "a node that is in no cluster asks for more than to join"))
+	case aboutJoining, m.Type == typePropose:
+		c.Go(func() {
+			res, err := c.serve(from, &m)
+			if err != nil {
+				answer(peer.Message{}, err)
+				return
+			}
+			body, err := Marshal(res)
+			answer(peer.Message{Type: m.Type, Body: body}, err)
+		})
+	default:
+		c.Requests.Request(from, m, answer)
+	}
+}
+
+// serveTimeout limits the handling of a request from another broker.
+const serveTimeout = 10 * time.Second
+
+// serve handles a join, bootstrap, invitation or forwarded proposal request. It may block.
+func (c *Cluster) serve(from peer.Remote, m *peer.Message) (wire.Message, error) {
+	ctx, cancel := context.WithTimeout(c.Context, serveTimeout)
+	defer cancel()
+	switch m.Type {
+	case typeFounding:
+		return c.confirmEmpty()
+	case typeInvite:
+		return c.acceptInvitation(m.Body)
+	case typeJoin:
+		var q peerpb.JoinRequest
+		if err := q.UnmarshalVT(m.Body); err != nil {
+			return nil, err
+		}
+		return c.admit(ctx, from, &q)
+	}
+	var q peerpb.ProposeRequest
+	if err := q.UnmarshalVT(m.Body); err != nil {
+		return nil, err
+	}
+	return &peerpb.Done{}, c.control.Vnode(catalog.Vnode(q.Vnode)).Forwarded(ctx, multiraft.Token(ident.Incarnation(StoreOf(q.Token))), q.Command)
+}
+
+// admit registers a joining node in the catalog and returns the list of members. Any member can handle the
+// request, because the proposal is forwarded to the leader.
+func (c *Cluster) admit(ctx context.Context, from peer.Remote, q *peerpb.JoinRequest) (wire.Message, error) {
+	if c.id.Load().IsZero() {
+		return nil, status.New(status.Unavailable, "node %s is in no cluster yet that could be joined", c.cfg.Name)
+	}
+	node := nodeFromPB(q.Node)
+	if node.Store != from.Store {
+		return nil, status.New(status.ProtocolViolation, "store %v wants to join as %v", from.Store, node.Store)
+	}
+	var known *catalog.Node
+	var holder *catalog.Node
+	c.control.ViewRoot(func(s *catalog.State) {
+		known, _ = s.Node(node.Store)
+		for _, n := range s.Nodes() {
+			if n.Name == node.Name && n.Store != node.Store && !n.Lost {
+				holder = n
+			}
+		}
+	})
+	if known != nil && known.Lost {
+		return nil, known.LostError()
+	}
+	if len(c.control.Vnodes()) > 1 && node.Level() < catalog.VnodeLevel {
+		return nil, status.New(status.NotSupported, "node %s is of a version without vnodes, which this cluster has: upgrade it", node.Name)
+	}
+	put := catalog.PutNode{Node: node}
+	put.Node.Joined = c.Clock.Timestamp()
+	if known != nil {
+		put.Before, put.Node.Joined = known.Process, known.Joined
+	}
+	if holder != nil && !c.Members.Alive(holder.Store) {
+		put.Replaces = holder.Store // the node lost its disk and is rejoining with a new store
+	}
+	if known == nil || known.Process != node.Process {
+		if _, err := c.Propose(ctx, put); err != nil {
+			return nil, err
+		}
+	}
+	return c.roster(), nil
+}
+
+// forward sends a catalog command to the leader of a vnode. It implements controlplane.Config.Forward.
+func (c *Cluster) forward(ctx context.Context, leader ident.StoreID, v catalog.Vnode, token multiraft.Token, command []byte) error {
+	_, err := c.Call(ctx, leader, peer.Small, typePropose, &peerpb.ProposeRequest{Token: token[:], Command: command, Vnode: uint32(v)}, &peerpb.Done{})
+	return err
+}
+
+// raftTransport implements controlplane.Transport on the mesh.
+type raftTransport struct{ c *Cluster }
+
+// Send implements controlplane.Transport. Large frames, such as snapshots, use the bulk lane.
+func (t raftTransport) Send(to ident.StoreID, frame []byte) {
+	const small = 64 << 10
+	lane := peer.Small
+	if len(frame) > small {
+		lane = peer.Bulk
+	}
+	t.c.mesh.Send(to, lane, peer.Message{Type: typeRaft, Payload: frame})
+}

@@ -1,0 +1,66 @@
+package membership
+
+import (
+	"context"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/network/peer"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/status"
+)
+
+// invite sends the cluster's nodes to the empty node that was found at the address of a member, so that it can join
+// without a join list. At most one invitation per member is in flight. Older versions reject the connection while they
+// are in no cluster, and so never receive the message.
+func (c *Cluster) invite(member ident.StoreID) {
+	if _, inFlight := c.inviting.LoadOrStore(member, true); inFlight {
+		return
+	}
+	c.Go(func() {
+		defer c.inviting.Delete(member)
+		nodes := c.Nodes()
+		at := slices.IndexFunc(nodes, func(n *catalog.Node) bool { return n.Store == member && !n.Lost })
+		body, err := Marshal(c.roster())
+		if at < 0 || err != nil {
+			return
+		}
+		ctx, cancel := context.WithTimeout(c.Context, probeTimeout)
+		defer cancel()
+		// A failed invitation is repeated after the next dial.
+		_, _, _ = peer.Join(ctx, c.peerConfig(), nodes[at].Peer, peer.Message{Type: typeInvite, Body: body})
+	})
+}
+
+// roster lists the nodes that belong to the cluster.
+func (c *Cluster) roster() *peerpb.JoinResponse {
+	res := &peerpb.JoinResponse{}
+	for _, n := range c.Nodes() {
+		if !n.Lost {
+			res.Nodes = append(res.Nodes, nodeToPB(n))
+		}
+	}
+	return res
+}
+
+// acceptInvitation remembers where this node can join. It accepts only if a member has this node's name: a node with
+// another name may be meant for a different cluster.
+func (c *Cluster) acceptInvitation(body []byte) (wire.Message, error) {
+	var roster peerpb.JoinResponse
+	if err := roster.UnmarshalVT(body); err != nil {
+		return nil, err
+	}
+	var others []string
+	for _, n := range roster.Nodes {
+		if n.Name != c.cfg.Name {
+			others = append(others, n.Peer)
+		}
+	}
+	if len(others) == len(roster.Nodes) {
+		return nil, status.New(status.InvalidArgument, "the cluster has no node named %s", c.cfg.Name)
+	}
+	c.sightings.invite(others)
+	return &peerpb.Done{}, nil
+}

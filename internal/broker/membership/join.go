@@ -1,0 +1,108 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/network/peer"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/status"
+)
+
+// A node that already has a catalog still checks with other nodes for conditions that its own catalog cannot
+// reveal: that it belongs to the wrong cluster, or that it has been removed.
+
+// errForeign means that the store belongs to a different cluster than the one that it is configured to join.
+var errForeign = errors.New("this data directory has a cluster of its own: join with an empty one, or keep it and leave join out")
+
+// StandaloneError returns the error for opening a cluster member's store as a standalone broker. Such a broker
+// could not reach a quorum, so it could never write.
+func StandaloneError(members int) error {
+	return status.New(status.InvalidArgument,
+		"this data directory is of a cluster with %d members: start it with the cluster's secret-file", members)
+}
+
+// requestJoin asks the broker at addr to admit this node. It returns that broker's cluster ID even if the
+// request is rejected after the handshake.
+func requestJoin(ctx context.Context, cfg peer.Config, addr string, q *peerpb.JoinRequest) (*peerpb.JoinResponse, ident.Incarnation, error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	res := &peerpb.JoinResponse{}
+	body, err := q.MarshalVT()
+	if err != nil {
+		return res, ident.Incarnation{}, err
+	}
+	answer, id, err := peer.Join(ctx, cfg, addr, peer.Message{Type: typeJoin, Body: body})
+	if err == nil {
+		err = res.UnmarshalVT(answer.Body)
+	}
+	return res, id, err
+}
+
+// checkSameCluster returns an error if this node is a single-node cluster but its join list leads to a
+// different cluster. The operator would otherwise assume that its records are replicated. Unreachable addresses
+// are ignored, because the cluster's first node may have the same join list as the others.
+func (c *Cluster) checkSameCluster(ctx context.Context, id ident.Incarnation) error {
+	if len(c.control.Root().Membership().Members) > 1 || !c.id.Load().IsZero() && id.IsZero() {
+		return nil // it has joined or is about to
+	}
+	cfg := c.peerConfig()
+	cfg.Cluster = nil // otherwise the handshake fails without returning the other cluster's ID
+	for _, addr := range c.cfg.Join {
+		// An empty join request is always rejected, so it has no side effects.
+		if _, theirs, _ := requestJoin(ctx, cfg, addr, &peerpb.JoinRequest{}); !theirs.IsZero() && theirs != id {
+			return status.New(status.InvalidArgument, "join by %s: %w", addr, errForeign)
+		}
+	}
+	return nil
+}
+
+// setRejected records why this node cannot join or remain in the cluster.
+func (c *Cluster) setRejected(err error) {
+	select {
+	case c.rejected <- err:
+	default: // an error is already pending
+	}
+}
+
+// Refused returns a channel that delivers the reason if this node cannot join or remain in the cluster.
+func (c *Cluster) Refused() <-chan error { return c.rejected }
+
+// onConnectError handles the failure of an outbound connection. It stops this node if a peer reports that its
+// data directory is outdated, or keeps reporting that it is in use.
+func (c *Cluster) onConnectError(err error) {
+	switch status.CodeOf(err) {
+	case status.DataOutdated:
+		c.setRejected(err)
+	case status.DataLocked:
+		// Allow a grace period: a process that was just killed may still be considered alive.
+		if c.locked.CompareAndSwap(0, int64(time.Since(c.began))); time.Since(c.began)-time.Duration(c.locked.Load()) > rejectionTimeout {
+			c.setRejected(err)
+		}
+	}
+}
+
+// checkRemoved stops this node if it was removed from the cluster while running. A removed node is not
+// notified, so it has to ask.
+func (c *Cluster) checkRemoved() {
+	if err := c.replaced(c.Context); err != nil {
+		c.setRejected(err)
+	}
+}
+
+// replaced asks the known nodes whether this one has been removed or replaced, and returns their error if so.
+// The local catalog cannot tell, because a removed node no longer receives Raft updates.
+func (c *Cluster) replaced(ctx context.Context) error {
+	for _, n := range c.Nodes() {
+		if n.Store == c.Owner.Store || n.Lost || n.Peer == "" {
+			continue
+		}
+		_, _, err := requestJoin(ctx, c.peerConfig(), n.Peer, &peerpb.JoinRequest{Node: nodeToPB(ptr(c.self()))})
+		if status.CodeOf(err) == status.NodeLost {
+			return err
+		}
+	}
+	return nil
+}

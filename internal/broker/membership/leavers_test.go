@@ -1,0 +1,61 @@
+package membership
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/storage"
+)
+
+// A removed node stays connected until it stops or times out if it was drained, and is disconnected at once
+// otherwise.
+func TestRemovedNodeStaysConnectedUntilStopped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l leavers
+		silence := map[ident.StoreID]time.Duration{}
+		left := func() bool { return l.expire(func(s ident.StoreID) time.Duration { return silence[s] }) }
+		drained := func(s byte) *catalog.Node { return &catalog.Node{Store: ident.StoreID{s}, Draining: true} }
+		removed := func(s byte) *catalog.Node { return &catalog.Node{Store: ident.StoreID{s}, Lost: true} }
+		if !l.connected(drained(1)) || !l.connected(drained(2)) || !l.connected(&catalog.Node{Store: ident.StoreID{3}}) {
+			t.Error("a node of the cluster is not connected")
+		}
+		if !l.connected(removed(1)) || !l.connected(removed(2)) || left() {
+			t.Error("a node is cut off that answers its clients")
+		}
+		if l.connected(removed(3)) || l.connected(removed(4)) {
+			t.Error("a node that was not drained stays connected")
+		}
+		silence[ident.StoreID{1}] = deadAfter
+		if !left() || l.connected(removed(1)) || !l.connected(removed(2)) {
+			t.Error("not only the node that has stopped has left")
+		}
+		time.Sleep(leaveTimeout + 1)
+		if l.connected(removed(2)) || !left() {
+			t.Error("a node that does not stop stays for ever")
+		}
+	})
+}
+
+// Every caller gets the rejection error, even while further rejections are reported concurrently.
+func TestRejectionReachesAllCallers(t *testing.T) {
+	c := &Cluster{rejected: make(chan error, 1), joined: make(chan struct{})}
+	c.Store, c.Context = new(storage.Store), t.Context()
+	c.setRejected(errForeign)
+	saying := make(chan struct{})
+	go func() {
+		defer close(saying)
+		for range 10_000 {
+			c.setRejected(errForeign)
+		}
+	}()
+	for range 1000 {
+		if err := c.Joined(t.Context()); !errors.Is(err, errForeign) {
+			t.Fatal(err)
+		}
+	}
+	<-saying
+}

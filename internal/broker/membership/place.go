@@ -1,0 +1,80 @@
+package membership
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/planner"
+)
+
+// Place chooses the replica slots of a range's next segment, starting with the writer's store. It returns nil
+// if there is only one replica. Successive segments of a log are spread over the nodes. Segments of a compacted
+// topic are placed by from, the start of the range's keys, so that they stay on the nodes that already index
+// those keys.
+func (m *Members) Place(nodes []*catalog.Node, t *catalog.Topic, id ident.RangeID, version uint64, from ident.Position, writer ident.StoreID) []ident.StoreID {
+	l := planner.LayoutOf(t.Settings, max(planner.Remaining(nodes), 1))
+	if l.Slots == 1 {
+		return nil
+	}
+	key := uint64(id)<<32 ^ version
+	if t.Type.Compacts() {
+		key = binary.LittleEndian.Uint64(t.ID[:]) ^ uint64(from)
+	}
+	return planner.Place(nodes, m.Alive, l, key, writer)
+}
+
+// FirstOwner returns the process that leads a topic created on this node: self, unless this node is being drained and
+// must not get anything new. key spreads such topics over the other nodes.
+func (m *Members) FirstOwner(nodes []*catalog.Node, self catalog.Owner, key uint64) catalog.Owner {
+	if !drained(nodes, []ident.StoreID{self.Store}) {
+		return self
+	}
+	usable := func(s ident.StoreID) bool { return m.Alive(s) && !m.Full(s) }
+	if heir, ok := planner.TransferTarget(nodes, usable, &catalog.Range{ID: ident.RangeID(key), Owner: self}); ok {
+		return heir
+	}
+	return self
+}
+
+// PlacementWouldImprove reports whether rolling the open segment would give a better replica set: more live
+// replicas, more of the required zones, or no draining node.
+func (m *Members) PlacementWouldImprove(nodes []*catalog.Node, t *catalog.Topic, id ident.RangeID, cr *catalog.Range) bool {
+	if cr.Open == nil {
+		return false
+	}
+	copies := planner.Replicas(t.Settings.Replicas, max(planner.Remaining(nodes), 1))
+	stores, zones := m.countLive(t, nodes, cr.Open.Replicas)
+	if drained(nodes, cr.Open.Replicas) {
+		return !drained(nodes, m.Place(nodes, t, id, cr.Version, cr.KeyRange.First, m.self))
+	}
+	narrow := zones < int(t.Settings.SpreadMin)
+	if stores >= copies && !narrow {
+		return false
+	}
+	next := m.Place(nodes, t, id, cr.Version, cr.KeyRange.First, m.self)
+	then, wider := m.countLive(t, nodes, next)
+	return then > stores || len(next) > len(cr.Open.Replicas) && then == len(next) || then == stores && narrow && wider > zones
+}
+
+// countLive returns the number of live stores in slots and, if the topic has a spread-min, the number of their
+// zones.
+func (m *Members) countLive(t *catalog.Topic, nodes []*catalog.Node, slots []ident.StoreID) (stores, zones int) {
+	for _, s := range slots {
+		if !s.IsZero() && m.Alive(s) {
+			stores++
+		}
+	}
+	if t.Settings.SpreadMin > 0 {
+		zones = catalog.Zones(nodes, t.Settings.Spread, func(n *catalog.Node) bool {
+			return slices.Contains(slots, n.Store) && m.Alive(n.Store)
+		})
+	}
+	return stores, zones
+}
+
+// drained reports whether any of the stores belongs to a draining node.
+func drained(nodes []*catalog.Node, stores []ident.StoreID) bool {
+	return slices.ContainsFunc(nodes, func(n *catalog.Node) bool { return n.Draining && slices.Contains(stores, n.Store) })
+}

@@ -1,0 +1,124 @@
+package membership
+
+import (
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/network/peer"
+	"github.com/quirelog/quire/status"
+)
+
+// writeProgress tracks how far each store has written, from the stores' own reports and from the catalog. It is
+// used to reject a data directory that was rolled back to an older copy, which has lost votes and acknowledged
+// writes, and a second copy of a directory that is in use (D8).
+type writeProgress struct {
+	mu     sync.Mutex
+	stores map[ident.StoreID]*storeProgress
+}
+
+// storeProgress is the last known process and write progress of one store.
+type storeProgress struct {
+	process ident.Incarnation
+	written uint64
+	heard   time.Time // last contact with the process; zero once it has disconnected
+}
+
+const (
+	// inUseTimeout is how long after the last contact a store is still considered in use by its process.
+	inUseTimeout = time.Second
+	// maxTrackedStores limits the number of stores in a writeProgress.
+	maxTrackedStores = 2 * catalog.MaxNodes
+)
+
+// admit returns an error if a connecting node's data directory is outdated or in use by another process.
+// Otherwise it records the node's progress.
+func (h *writeProgress) admit(r peer.Remote) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	k := h.stores[r.Store]
+	switch {
+	case k == nil || k.process == r.Process:
+	case r.Written > 0 && r.Written < k.written:
+		return status.New(status.DataOutdated, "the data directory of node %s was at %d when its cluster heard of it last, and is at %d now",
+			r.Name, k.written, r.Written)
+	case time.Since(k.heard) < inUseTimeout:
+		return status.New(status.DataLocked, "another process uses the data directory of node %s, or a copy of it", r.Name)
+	}
+	h.note(r.Store, r.Process, r.Written)
+	return nil
+}
+
+// observe records a store's reported progress, unless the report comes from a process other than the known one.
+func (h *writeProgress) observe(store ident.StoreID, process ident.Incarnation, written uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if k := h.stores[store]; k == nil || k.process == process {
+		h.note(store, process, written)
+	}
+}
+
+// note records a store's process and progress. h.mu must be held.
+func (h *writeProgress) note(store ident.StoreID, process ident.Incarnation, written uint64) {
+	k := h.stores[store]
+	if k == nil {
+		if len(h.stores) == maxTrackedStores {
+			return
+		}
+		k = &storeProgress{}
+		h.stores[store] = k
+	}
+	k.process, k.written, k.heard = process, max(k.written, written), time.Now()
+}
+
+// Written returns the last known write progress of a store, or 0 if it is unknown.
+func (c *Cluster) Written(store ident.StoreID) uint64 {
+	if store == c.Owner.Store {
+		return c.Store.Written()
+	}
+	c.progress.mu.Lock()
+	defer c.progress.mu.Unlock()
+	if k := c.progress.stores[store]; k != nil {
+		return k.written
+	}
+	return 0
+}
+
+// disconnected marks a store as no longer in use by its last process.
+func (h *writeProgress) disconnected(store ident.StoreID) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if k := h.stores[store]; k != nil {
+		k.heard = time.Time{}
+	}
+}
+
+// mergeCatalog merges in the progress recorded in the catalog.
+func (h *writeProgress) mergeCatalog(nodes []*catalog.Node) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, n := range nodes {
+		if k := h.stores[n.Store]; k != nil {
+			k.written = max(k.written, n.Written)
+		} else if n.Written > 0 && len(h.stores) < maxTrackedStores {
+			h.stores[n.Store] = &storeProgress{process: n.Process, written: n.Written}
+		}
+	}
+}
+
+// noteAfter is the number of group commits by which a store must advance before the catalog is updated. The
+// update itself causes some, so without a threshold an idle cluster would keep writing.
+const noteAfter = 16
+
+// unrecorded returns the stores whose progress exceeds the catalog's record by more than noteAfter.
+func (h *writeProgress) unrecorded(nodes []*catalog.Node) (list []catalog.Written) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, n := range nodes {
+		if k := h.stores[n.Store]; k != nil && !n.Lost && k.written > n.Written+noteAfter {
+			list = append(list, catalog.Written{Store: n.Store, Rounds: k.written})
+		}
+	}
+	return list
+}

@@ -1,0 +1,65 @@
+package membership
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/metadata/controlplane"
+	"github.com/quirelog/quire/internal/metadata/multiraft"
+	"github.com/quirelog/quire/internal/metadata/planner"
+)
+
+// spreadEvery is how often the leadership of each vnode is moved to its preferred voter.
+const spreadEvery = 5 * time.Second
+
+// maintainVnodes keeps the membership of the vnodes that this node leads in line with the root's, and spreads
+// their leaders over the voters.
+func (c *Cluster) maintainVnodes() {
+	members, leaders := time.NewTicker(maintainInterval), time.NewTicker(spreadEvery)
+	defer members.Stop()
+	defer leaders.Stop()
+	for {
+		select {
+		case <-c.Context.Done():
+			return
+		case <-members.C:
+			c.followRoot()
+		case <-leaders.C:
+			for _, v := range c.ledVnodes() {
+				if to := planner.VnodeLeader(v.Number, v.Membership()); to != c.Owner.Store && c.Members.Alive(to) && !c.Members.Full(to) {
+					v.Prefer(to)
+				}
+			}
+		}
+	}
+}
+
+// ledVnodes returns the non-root vnodes that this node leads.
+func (c *Cluster) ledVnodes() []controlplane.Vnode {
+	return slices.DeleteFunc(c.control.Vnodes()[1:], func(v controlplane.Vnode) bool { return !v.Leading() })
+}
+
+// followRoot makes one membership change in each vnode that this node leads and whose members differ from the
+// root's.
+func (c *Cluster) followRoot() {
+	root := c.control.Root()
+	next := func(v controlplane.Vnode) (multiraft.Change, bool) {
+		return planner.VnodeMembers(v.Membership(), root.Membership(), c.Members.Alive)
+	}
+	var changing sync.WaitGroup
+	for _, v := range c.ledVnodes() {
+		if _, due := next(v); !due {
+			continue
+		}
+		changing.Go(func() {
+			if root.Barrier(c.Context) != nil {
+				return // without the barrier, the local view of the root may be older than the vnode's membership
+			}
+			if change, due := next(v); due {
+				c.change(v, change)
+			}
+		})
+	}
+	changing.Wait()
+}

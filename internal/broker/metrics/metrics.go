@@ -1,0 +1,151 @@
+// Package metrics defines the broker's Prometheus metrics. Each metric is documented by its help text.
+package metrics
+
+import (
+	"log/slog"
+	"math"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/storage"
+)
+
+// Metrics holds the broker's metrics. It implements storage.Observer.
+type Metrics struct {
+	registry *prometheus.Registry
+
+	Produce        prometheus.Histogram
+	ProduceRecords prometheus.Counter
+	ProduceBytes   prometheus.Counter
+	ProduceErrors  prometheus.Counter
+	// ProduceRepeated counts duplicate batches. Like ProduceErrors, it does not count individual records.
+	ProduceRepeated    prometheus.Counter
+	Stream             logreader.Metrics
+	syncs              map[storage.SyncKind]prometheus.Observer
+	queued             prometheus.Histogram
+	round              prometheus.Histogram
+	roundAppends       prometheus.Histogram
+	limits             *prometheus.CounterVec
+	damage             prometheus.Counter
+	Compacted          prometheus.Counter
+	ReclaimedBytes     prometheus.Counter
+	KeyIndexRecoveries *prometheus.CounterVec
+	KeyMemory          prometheus.Gauge
+
+	log *slog.Logger
+	// lastDiskFullLog is the Unix time at which a full disk was last logged.
+	lastDiskFullLog atomic.Int64
+}
+
+// New creates the metrics and registers them with r.
+func New(r *prometheus.Registry, log *slog.Logger) *Metrics {
+	seconds := prometheus.ExponentialBuckets(20e-6, 2, 20)
+	histogram := func(name, help string, buckets []float64) prometheus.Histogram {
+		h := prometheus.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets})
+		r.MustRegister(h)
+		return h
+	}
+	counter := func(name, help string) prometheus.Counter {
+		c := prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
+		r.MustRegister(c)
+		return c
+	}
+	vec := func(name, help, label string) *prometheus.CounterVec {
+		c := prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{label})
+		r.MustRegister(c)
+		return c
+	}
+	m := &Metrics{
+		registry:        r,
+		log:             log,
+		Produce:         histogram("quire_produce_seconds", "Time from a produce request to its answer.", seconds),
+		ProduceRecords:  counter("quire_produce_records_total", "Records acknowledged."),
+		ProduceBytes:    counter("quire_produce_bytes_total", "Bytes of batches acknowledged."),
+		ProduceErrors:   counter("quire_produce_errors_total", "Produce requests refused or failed."),
+		ProduceRepeated: counter("quire_produce_repeated_total", "Batches that an earlier try of their producer had appended."),
+		Stream: logreader.Metrics{
+			Fetch:   histogram("quire_fetch_seconds", "Time that a fetch or delivery took, without waiting for records.", seconds),
+			Records: counter("quire_fetch_records_total", "Records delivered to fetches and subscriptions."),
+			Bytes:   counter("quire_fetch_bytes_total", "Bytes of batches delivered."),
+			Scanned: counter("quire_fetch_scanned_bytes_total", "Bytes that readers went through, also what a filter left out."),
+			Gaps:    vec("quire_gap_records_total", "Records that readers were told they do not get.", "reason"),
+		},
+		queued: histogram("quire_append_queued_seconds", "Longest wait of a commit round's appends in the queue.", seconds),
+		round:  histogram("quire_commit_round_seconds", "Time of a commit round, its sync included.", seconds),
+		roundAppends: histogram("quire_commit_round_appends", "Appends made durable by one commit round.",
+			prometheus.ExponentialBuckets(1, 2, 14)),
+		limits:         vec("quire_limit_hits_total", "Times that a limit was hit.", "limit"),
+		Compacted:      counter("quire_compaction_bytes_total", "Bytes of logs that were read to compact them."),
+		ReclaimedBytes: counter("quire_compaction_freed_bytes_total", "Bytes of segments that left the logs of caches and counters, on one store."),
+		KeyIndexRecoveries: vec("quire_key_recalls_total",
+			"Times that a new leader learned the keys of a range: from memory, or by reading its log.", "from"),
+		damage:    counter("quire_scrub_damage_total", "Damages that scrubs found."),
+		syncs:     map[storage.SyncKind]prometheus.Observer{},
+		KeyMemory: prometheus.NewGauge(prometheus.GaugeOpts{Name: "quire_key_index_bytes", Help: "Memory of the indexes of keys, about."}),
+	}
+	r.MustRegister(m.KeyMemory)
+	syncs := prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		Name: "quire_fsync_seconds", Help: "Time of one fsync or fdatasync.", Buckets: seconds,
+	}, []string{"kind"})
+	r.MustRegister(syncs)
+	for _, k := range []storage.SyncKind{storage.SyncJournal, storage.SyncDirect, storage.SyncCheckpoint, storage.SyncMeta} {
+		m.syncs[k] = syncs.WithLabelValues(k.String())
+	}
+	return m
+}
+
+// RegisterGauges registers the gauges that are computed at scrape time.
+func (m *Metrics) RegisterGauges(store *storage.Store, topics func() int) {
+	gauge := func(name, help string, f func() float64) {
+		m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, f))
+	}
+	gauge("quire_topics", "Topics that this broker serves.", func() float64 { return float64(topics()) })
+	gauge("quire_segments", "Segments in the store.", func() float64 { return float64(store.Len()) })
+	gauge("quire_segment_bytes", "Bytes in the store's segments.", func() float64 {
+		sum := int64(0)
+		for _, s := range store.Segments() {
+			sum += s.Bytes
+		}
+		return float64(sum)
+	})
+	gauge("quire_disk_free_bytes", "Space that the disk of the data directory has left.", func() float64 {
+		free, err := store.Free()
+		if err != nil {
+			return math.NaN()
+		}
+		return float64(free)
+	})
+	gauge("quire_recovery_seconds", "Time that the recovery at the start took.", func() float64 {
+		return store.Recovery().Took.Seconds()
+	})
+	gauge("quire_recovery_torn_bytes", "Bytes above the durable mark that the recovery dropped.", func() float64 {
+		return float64(store.Recovery().Torn)
+	})
+}
+
+// Round records the statistics of one group commit, for storage.Observer.
+func (m *Metrics) Round(r storage.RoundStats) {
+	m.round.Observe(r.Took.Seconds())
+	if r.Appends > 0 {
+		m.queued.Observe(r.Queued.Seconds())
+		m.roundAppends.Observe(float64(r.Appends))
+	}
+}
+
+// Synced records the duration of one fsync, for storage.Observer.
+func (m *Metrics) Synced(k storage.SyncKind, took time.Duration) { m.syncs[k].Observe(took.Seconds()) }
+
+// Damaged counts one corruption found by a scrub.
+func (m *Metrics) Damaged() { m.damage.Inc() }
+
+// Limit counts a hit of the named limit. A full disk is also logged, at most once a minute.
+func (m *Metrics) Limit(name string) {
+	m.limits.WithLabelValues(name).Inc()
+	now, last := time.Now().Unix(), m.lastDiskFullLog.Load()
+	if name == "disk_full" && now-last >= 60 && m.lastDiskFullLog.CompareAndSwap(last, now) {
+		m.log.Error("the disk is full: appends that need it are refused until there is room")
+	}
+}

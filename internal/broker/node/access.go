@@ -1,0 +1,35 @@
+package node
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/controlplane"
+)
+
+// AccessEntries returns the access control entries, the token of their last change, and a channel that is
+// closed when they may have changed again.
+func (b *Broker) AccessEntries() (entries []*catalog.Access, token ident.Incarnation, changed <-chan struct{}) {
+	changed = b.accessChanged.Watch()
+	b.control.ViewRoot(func(s *catalog.State) { entries, token = s.Access() })
+	return entries, token, changed
+}
+
+// PutAccess changes an access control entry. It fails with catalog.ErrConflict unless before is the token of
+// the last change.
+func (b *Broker) PutAccess(ctx context.Context, entry catalog.Access, before ident.Incarnation) error {
+	if err := b.RequireFeatureLevel(2, "who may do what"); err != nil {
+		return err
+	}
+	_, err := b.Propose(ctx, catalog.PutAccess{Entry: entry, Before: before, Token: ident.NewIncarnation()})
+	return err
+}
+
+// catalogChanged is the control plane's callback for each command that changes the catalog.
+func (b *Broker) catalogChanged(x controlplane.Change) {
+	b.OnCatalogChange(x)
+	if x.Nodes || x.All {
+		b.accessChanged.Notify()
+	}
+}

@@ -1,0 +1,98 @@
+package node
+
+import (
+	"context"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/status"
+)
+
+const (
+	// backupBytes is the approximate amount of segment or catalog data in one response.
+	backupBytes = 4 << 20
+	// catalogBytesPerSegment is the estimated size of a segment's catalog entry.
+	catalogBytesPerSegment = 100
+)
+
+// BackupCatalog returns the catalog entry of one topic, or a page of the entries of all topics, for a backup.
+func (b *Broker) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequest) (*quirev1.BackupCatalogResponse, error) {
+	name, err := catalog.Name{}, error(nil)
+	if text := q.Topic + q.After; text != "" {
+		if name, err = catalog.ParseInternalName(text); err != nil {
+			return nil, err
+		}
+	}
+	if err := b.control.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	answer := &quirev1.BackupCatalogResponse{Store: b.owner.Store[:]}
+	var excerpt *catalog.State
+	b.control.View(func(s *catalog.Catalog) {
+		var topics []*catalog.Topic
+		if q.Topic != "" {
+			if t, ok := s.Lookup(name); ok {
+				topics = append(topics, t)
+			}
+		} else {
+			size := 0
+			for t := range s.After(name) {
+				if size >= backupBytes {
+					answer.More = topics[len(topics)-1].Name.Short()
+					break
+				}
+				topics = append(topics, t)
+				for _, r := range t.Ranges {
+					size += (len(r.Segments) + 2) * catalogBytesPerSegment
+				}
+			}
+		}
+		excerpt = s.Excerpt(topics)
+	})
+	// Compress, because a topic must fit into one response and may have hundreds of thousands of segments.
+	packer, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
+	if err != nil {
+		return nil, err
+	}
+	for chunk := range excerpt.Snapshot() {
+		answer.Chunks = append(answer.Chunks, packer.EncodeAll(chunk, nil))
+	}
+	return answer, nil
+}
+
+// BackupRecords reads part of a segment in its stored format, from a local or remote replica.
+func (b *Broker) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRequest) (*quirev1.BackupRecordsResponse, error) {
+	var id ident.TopicID
+	if len(q.Topic) != len(id) {
+		return nil, status.New(status.InvalidArgument, "a topic has an identity of %d bytes, not %d", len(id), len(q.Topic))
+	}
+	copy(id[:], q.Topic)
+	var info *catalog.Topic
+	look := func(s *catalog.Catalog) { info, _ = s.Topic(id) }
+	if b.control.View(look); info == nil {
+		if err := b.control.Barrier(ctx); err != nil {
+			return nil, err
+		}
+		b.control.View(look)
+	}
+	if info == nil {
+		return &quirev1.BackupRecordsResponse{Gone: true}, nil
+	}
+	t, err := b.LookupName(info.Name)
+	if err != nil {
+		return nil, err
+	}
+	if t.ID() != id { // deleted, and created again
+		return &quirev1.BackupRecordsResponse{Gone: true}, nil
+	}
+	if q.End == 0 {
+		if err := t.SyncRange(ctx, ident.RangeID(q.Log)); err != nil {
+			return nil, err
+		}
+	}
+	s, err := t.Log().ReadStored(ctx, ident.RangeID(q.Log), ident.SegmentID(q.File), ident.Offset(q.From), ident.Offset(q.End), backupBytes)
+	return &quirev1.BackupRecordsResponse{Gone: s.Gone, End: uint64(s.End), Batches: s.Batches, Lost: s.Lost}, err
+}

@@ -1,0 +1,172 @@
+package node_test
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/testing/faultfs"
+)
+
+// produceLarge appends a record of 10 kB.
+func produceLarge(b *node.Broker, topic string, key int) error {
+	build := batch.NewBuilder(batch.Options{})
+	if err := build.Add(&batch.Record{Key: fmt.Append(nil, "k", key), Value: make([]byte, 10_000), Time: 1}); err != nil {
+		return err
+	}
+	done := make(chan error, 1)
+	b.Produce(topics.ProduceRequest{Topic: topic, Batch: build.Finish()}, func(_ leader.Result, err error) { done <- err })
+	return <-done
+}
+
+// load writes 10 kB records to a topic, cycling through the given number of keys, until stop is called.
+func load(t *testing.T, b *node.Broker, topic string, keys int) (stop func() (records int)) {
+	var over atomic.Bool
+	var writing sync.WaitGroup
+	n := 0
+	writing.Go(func() {
+		for !over.Load() {
+			if err := produceLarge(b, topic, n%keys); err != nil {
+				t.Errorf("a producer meets %v", err)
+				return
+			}
+			n++
+		}
+	})
+	return func() int {
+		over.Store(true)
+		writing.Wait()
+		return n
+	}
+}
+
+// active returns the ranges of a topic that accept appends.
+func active(t *testing.T, b *node.Broker, topic string) (ranges []topics.RangeDescription) {
+	t.Helper()
+	d, err := b.DescribeTopic(t.Context(), topic)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range d.Ranges {
+		if len(r.Children) == 0 {
+			ranges = append(ranges, r)
+		}
+	}
+	return ranges
+}
+
+// A busy topic is split automatically and its leaders spread over several nodes, without errors for the
+// producer. When the load drops, automatic splits are merged again but a manual split stays.
+func TestRangesSplitAndMergeWithLoad(t *testing.T) {
+	t.Parallel()
+	c := &testCluster{t: t, balance: 20 * time.Millisecond}
+	c.startInZones("", "", "")
+	b := c.nodes[0].Broker
+	create(t, b, "t", map[string]string{"split-rate": "64KiB"})
+	if err := b.SplitTopic(t.Context(), "t", nil); err != nil {
+		t.Fatal(err)
+	}
+	stop := load(t, b, "t", 100)
+	eventually(t, "the topic is split, and several nodes lead its ranges", func() bool {
+		byLoad, leaders := 0, map[ident.StoreID]bool{}
+		for _, r := range active(t, b, "t") {
+			if r.ByLoad {
+				byLoad++
+			}
+		}
+		topic, err := b.Lookup("t")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, r := range topic.ActiveRanges() {
+			leaders[r.Catalog().Owner.Store] = true
+		}
+		return byLoad >= 2 && len(leaders) >= 2
+	})
+	written := stop()
+	eventually(t, "the ranges are merged again", func() bool { return len(active(t, b, "t")) == 2 })
+	for _, r := range active(t, b, "t") {
+		if r.ByLoad {
+			t.Errorf("what is left of the splits: %+v", r)
+		}
+	}
+	if got, _ := readAll(t, b, "t", logreader.Start{}, written); len(got) != written {
+		t.Errorf("%d records of %d", len(got), written)
+	}
+}
+
+// A range whose load comes from one key is not split, and reports that key.
+func TestHotKeyIsReportedNotSplit(t *testing.T) {
+	t.Parallel()
+	c := &testCluster{t: t, balance: 20 * time.Millisecond}
+	c.startInZones("", "")
+	b := c.nodes[0].Broker
+	create(t, b, "t", map[string]string{"split-rate": "64KiB"})
+	stop := load(t, b, "t", 1)
+	eventually(t, "the other broker names the key", func() bool {
+		ranges := active(t, c.nodes[1].Broker, "t")
+		return len(ranges) == 1 && string(ranges[0].HotKey) == "k0" && ranges[0].HotPercent == 100 && ranges[0].Rate > 0
+	})
+	stop()
+	eventually(t, "it is over", func() bool {
+		ranges := active(t, b, "t")
+		return len(ranges) == 1 && ranges[0].HotKey == nil && ranges[0].Rate == 0
+	})
+}
+
+func TestLargeRangeStaysSplitUntilTrimmed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := open(t, faultfs.New(faultfs.Config{}))
+		create(t, b, "t", map[string]string{"split-bytes": "1MiB", "segment-bytes": "64KiB"})
+		has := func(when string, ranges int) {
+			t.Helper()
+			if n := len(active(t, b, "t")); n != ranges {
+				t.Fatalf("%s there are %d ranges", when, n)
+			}
+		}
+		for i := range 200 { // 10 kB a second, far below the split-rate
+			if err := produceLarge(b, "t", i); err != nil {
+				t.Fatal(err)
+			}
+			if i == 90 {
+				has("below the size", 1)
+			}
+			<-time.After(time.Second)
+		}
+		<-time.After(15 * time.Minute)
+		has("above the size, and idle for long,", 2)
+		if _, err := b.AlterTopic(t.Context(), "t", map[string]string{"retention-bytes": "128KiB"}); err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(time.Minute)
+		has("after retention", 1)
+	})
+}
+
+func TestManualSplitSurvivesLightLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := open(t, faultfs.New(faultfs.Config{}))
+		create(t, b, "t", map[string]string{"split-bytes": "0"}) // so that its size does not keep it split
+		if err := b.SplitTopic(t.Context(), "t", nil); err != nil {
+			t.Fatal(err)
+		}
+		for i := range 600 { // keep writing, because the balancer skips idle topics
+			if err := produceLarge(b, "t", i); err != nil {
+				t.Fatal(err)
+			}
+			<-time.After(time.Second)
+		}
+		if n := len(active(t, b, "t")); n != 2 {
+			t.Errorf("there are %d ranges, want 2", n)
+		}
+	})
+}

@@ -1,0 +1,158 @@
+package node_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/testing/faultfs"
+)
+
+// The leader that split a range keeps the parent's state in memory. If it becomes leader again after other
+// brokers have written, it must recover from the log instead of using that state.
+func TestReturningLeaderSeesInterveningWrites(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3)
+	first, second := c.nodes[0].Broker, c.nodes[1].Broker
+	createKeyed(t, first, "c", catalog.Cache)
+	createKeyed(t, first, "n", catalog.Counter)
+	add := func(b *node.Broker, want int64) {
+		t.Helper()
+		if r, err := write(b, leader.KeyWrite{Topic: "n", Key: []byte("k"), Change: leader.KeyAdd, Delta: 1}); err != nil || r.Sum != want {
+			t.Errorf("a sum of %d, %v, want %d", r.Sum, err, want)
+		}
+	}
+	put(t, first, "c", "k", "one")
+	add(first, 1)
+	for _, topic := range []string{"c", "n"} {
+		if err := first.SplitTopic(t.Context(), topic, nil); err != nil {
+			t.Fatal(err)
+		}
+		// Merging makes the second broker the leader of both halves.
+		eventually(t, "a merge by the second one", func() bool { return second.MergeTopic(t.Context(), topic) == nil })
+	}
+	put(t, second, "c", "k", "two")
+	add(second, 2)
+	eventually(t, "the first one has heard of it", func() bool {
+		return fmt.Sprint(value(t, first, "c", "k")) == "two"
+	})
+	for _, topic := range []string{"c", "n"} {
+		if err := second.SplitTopic(t.Context(), topic, nil); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "a merge by the first one", func() bool { return first.MergeTopic(t.Context(), topic) == nil })
+	}
+	if got := value(t, first, "c", "k"); got != "two" {
+		t.Errorf("%q, want the last value", got)
+	}
+	add(first, 3)
+}
+
+// A partitioned leader does not know that it has been replaced, and must not serve reads from its index.
+func TestPartitionedLeaderServesNoReads(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3)
+	first, second := c.nodes[0].Broker, c.nodes[1].Broker
+	createKeyed(t, first, "c", catalog.Cache)
+	createKeyed(t, first, "n", catalog.Counter)
+	add := leader.KeyWrite{Topic: "n", Key: []byte("k"), Change: leader.KeyAdd, Delta: 1}
+	put(t, first, "c", "k", "one")
+	if _, err := write(first, add); err != nil {
+		t.Fatal(err)
+	}
+	c.partition(c.nodes[0])
+	for _, w := range []leader.KeyWrite{{Topic: "c", Key: []byte("k"), Value: []byte("two")}, add} {
+		eventually(t, "a write by another leader", func() bool {
+			_, err := write(second, w)
+			return err == nil
+		})
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	if v, err := first.ReadKey(ctx, kv.KeyRead{Topic: "c", Key: []byte("k")}); err == nil {
+		t.Errorf("it answers %q", v.Value)
+	}
+	if v, err := first.ReadKey(ctx, kv.KeyRead{Topic: "n", Key: []byte("k"), Sum: true}); err == nil {
+		t.Errorf("it answers a sum of %d", v.Sum)
+	}
+}
+
+// Values do not expire early when the new leader's clock is an hour ahead of the other nodes.
+func TestSkewedLeaderClockExpiresNothing(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 1)
+	for i, ahead := range []time.Duration{time.Hour, 0} {
+		c.nodes = append(c.nodes, &member{fs: faultfs.New(faultfs.Config{}), peer: "127.0.0.1:0", ahead: ahead})
+		c.start(i + 1)
+	}
+	first, second := c.nodes[0].Broker, c.nodes[1].Broker
+	createKeyed(t, first, "c", catalog.Cache)
+	w := leader.KeyWrite{Topic: "c", Key: []byte("k"), Value: []byte("v"), TTL: 10 * time.Minute}
+	if _, err := write(first, w); err != nil {
+		t.Fatal(err)
+	}
+	if err := first.SplitTopic(t.Context(), "c", nil); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "a merge by the one whose clock is ahead", func() bool { return second.MergeTopic(t.Context(), "c") == nil })
+	put(t, second, "c", "other", "v") // advances the log clock
+	if got := value(t, second, "c", "k"); got != "v" {
+		t.Errorf("%q, want a value that has ten minutes to live", got)
+	}
+}
+
+// A merging broker takes leadership from another one. Writes and compactions on the old leader must not make it
+// take the ranges back immediately.
+func TestOldLeaderDoesNotContestMerge(t *testing.T) {
+	t.Parallel()
+	for name, disturb := range map[string]func(*node.Broker, int){
+		"writes": func(b *node.Broker, i int) {
+			_, _ = write(b, leader.KeyWrite{Topic: "n", Key: fmt.Append(nil, i), Change: leader.KeyAdd, Delta: 1})
+		},
+		"compactions": func(b *node.Broker, _ int) { _ = b.CompactTopic(t.Context(), "n") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newTestCluster(t, 3)
+			first, second := c.nodes[0].Broker, c.nodes[1].Broker
+			createKeyed(t, first, "n", catalog.Counter)
+			born := describe(t, first, "n").Epoch
+			if err := first.SplitTopic(t.Context(), "n", nil); err != nil {
+				t.Fatal(err)
+			}
+			if err := c.nodes[2].Close(); err != nil { // the second broker now needs the first for a majority
+				t.Fatal(err)
+			}
+			merged := make(chan struct{})
+			var others sync.WaitGroup
+			for i := range 8 {
+				others.Go(func() {
+					for open := true; open; {
+						disturb(first, i)
+						select {
+						case <-merged:
+							open = false
+						default:
+						}
+					}
+				})
+			}
+			eventually(t, "a merge", func() bool { return second.MergeTopic(t.Context(), "n") == nil })
+			close(merged)
+			others.Wait()
+			d, err := second.DescribeTopic(t.Context(), "n")
+			if err != nil {
+				t.Fatal(err)
+			}
+			// Each leader change starts an epoch. 4 to 9 are normal, and more on a busy machine.
+			if grants := d.Ranges[len(d.Ranges)-1].Epoch - born; grants > 20 {
+				t.Errorf("the merged range begins %d epochs after the topic: the brokers have fought for its parents", grants)
+			}
+		})
+	}
+}

@@ -1,0 +1,139 @@
+package node
+
+import (
+	"context"
+	"errors"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/network/peer"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/status"
+)
+
+// CoordinatorHooks are the callbacks through which the broker uses its group and queue coordinator.
+type CoordinatorHooks struct {
+	// Handle handles a group or queue request that another broker sent with Forward.
+	Handle func(ctx context.Context, part queue.Part, request wire.Message) (wire.Message, error)
+	// RetentionHolds reports which records groups and queues still need.
+	RetentionHolds topics.RetentionHoldFunc
+	// HandOver releases the groups and queues that this broker coordinates. It calls move to transfer
+	// leadership of the ranges that store their state.
+	HandOver func(ctx context.Context, move func(context.Context))
+}
+
+// SetCoordinator installs the coordinator. Until then, forwarded requests are rejected.
+func (b *Broker) SetCoordinator(c CoordinatorHooks) { b.coordinator.Store(&c) }
+
+// TypeQueuePart is the request type of a peerpb.QueuePartRequest. No client request has this type.
+const TypeQueuePart wire.Type = 0
+
+// messagesOf returns an empty request and an empty response for a request type.
+func messagesOf(t wire.Type) (request, answer wire.Message) {
+	if t == TypeQueuePart {
+		return &peerpb.QueuePartRequest{}, &peerpb.QueuePartResponse{}
+	}
+	return wire.New(t), wire.New(t + 1)
+}
+
+// Forward sends a group or queue request to the broker that coordinates it and returns the response. part
+// selects the shard of a sharded queue. If ctx is done or the call times out, the request is canceled on the
+// other broker.
+func (b *Broker) Forward(ctx context.Context, to ident.StoreID, part queue.Part, t wire.Type, request wire.Message) (wire.Message, error) {
+	message, err := membership.Marshal(request)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, leader.AppendTimeout+topics.PeerCallTimeout)
+	defer cancel()
+	_, answer := messagesOf(t)
+	q := &peerpb.CoordinateRequest{Type: uint32(t), Message: message, Part: uint32(part.Number), Parts: uint32(part.Of)}
+	number := b.forwarded.nextID()
+	_, err = b.cluster.Call(ctx, to, peer.Bulk, membership.TypeCoordinate, q, answer, number)
+	if ctx.Err() != nil {
+		b.cluster.Send(to, peer.Bulk, peer.Message{Type: membership.TypeGiveUp, Body: number})
+	}
+	return answer, err
+}
+
+// handleCoordinate passes a forwarded request to the local coordinator.
+func (b *Broker) handleCoordinate(ctx context.Context, q *peerpb.CoordinateRequest) (wire.Message, error) {
+	h := b.coordinator.Load()
+	request, _ := messagesOf(wire.Type(q.Type))
+	if h == nil || request == nil {
+		return nil, leader.ErrNotLeader
+	}
+	if err := request.UnmarshalVT(q.Message); err != nil {
+		return nil, err
+	}
+	return h.Handle(ctx, queue.Part{Number: int(q.Part), Of: int(q.Parts)}, request)
+}
+
+var errNoCoordinator = errors.New("this broker does not know its groups and queues yet")
+
+// retentionHolds is the broker's topics.RetentionHoldFunc. It fails until a coordinator is installed.
+func (b *Broker) retentionHolds(ctx context.Context, topic ident.TopicID) ([]cursors.Cursor, []keyindex.Place, error) {
+	h := b.coordinator.Load()
+	if h == nil {
+		return nil, nil, errNoCoordinator
+	}
+	return h.RetentionHolds(ctx, topic)
+}
+
+// HasLedger reports whether the named ledger exists.
+func (b *Broker) HasLedger(name string) bool { return b.HasInternalCache(name) }
+
+// Ledger returns the named ledger, creating its internal topic if necessary.
+func (b *Broker) Ledger(ctx context.Context, name string) (*statestore.Ledger, error) {
+	keys, err := b.OpenInternalCache(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return statestore.New(keys), nil
+}
+
+// peerHandler implements membership.Requests by dispatching messages from other brokers.
+type peerHandler struct{ b *Broker }
+
+// Message handles a one-way message. The only valid kind cancels a forwarded request.
+func (q peerHandler) Message(from peer.Remote, m *peer.Message) error {
+	if m.Type != membership.TypeGiveUp {
+		return status.New(status.ProtocolViolation, "a message of type %d", m.Type)
+	}
+	q.b.forwarded.cancelFrom(from.Store, m.Body)
+	return nil
+}
+
+// Down cancels all requests forwarded by a store whose connection was lost.
+func (q peerHandler) Down(s ident.StoreID) { q.b.forwarded.cancelFrom(s, nil) }
+
+// Request routes a request to the repairer, the coordinator, or the keys or topics package.
+func (q peerHandler) Request(from peer.Remote, m peer.Message, answer func(peer.Message, error)) {
+	b := q.b
+	if m.Type == membership.TypeMissing {
+		b.RespondAsync(b.Context(), &m, answer, b.handleMissing)
+		return
+	}
+	if m.Type != membership.TypeCoordinate {
+		if !b.Keys.HandlePeerRequest(&m, answer) {
+			b.Manager.HandlePeerRequest(&m, answer)
+		}
+		return
+	}
+	ctx, end := b.forwarded.register(b.Context(), from.Store, &m)
+	b.RespondAsync(ctx, &m, func(m peer.Message, err error) { end(); answer(m, err) }, func(ctx context.Context) (wire.Message, []byte, error) {
+		var q peerpb.CoordinateRequest
+		if err := q.UnmarshalVT(m.Body); err != nil {
+			return nil, nil, err
+		}
+		res, err := b.handleCoordinate(ctx, &q)
+		return res, nil, err
+	})
+}

@@ -1,0 +1,105 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/status"
+)
+
+// DrainNode starts or cancels moving a node's ranges and replicas to other nodes. The request is stored in the
+// catalog and survives restarts. The errors are invalid_argument, node_needed if no other node could take over,
+// not_supported and unavailable.
+func (b *Broker) DrainNode(ctx context.Context, name string, drain bool) error {
+	if b.cluster == nil {
+		return errNoNodes
+	}
+	if err := b.RequireFeatureLevel(2, "draining a node"); err != nil {
+		return err
+	}
+	if err := b.control.Root().Barrier(ctx); err != nil {
+		return err
+	}
+	nodes := slices.DeleteFunc(b.Nodes(), func(n *catalog.Node) bool { return n.Lost })
+	at := slices.IndexFunc(nodes, func(n *catalog.Node) bool { return n.Name == name })
+	if at < 0 {
+		return noNode(name)
+	}
+	others := slices.ContainsFunc(nodes, func(n *catalog.Node) bool {
+		return n.Name != name && !n.Draining && b.members.Alive(n.Store)
+	})
+	if drain && !others {
+		return status.New(status.NodeNeeded, "no other node is alive that could take what %s has", name)
+	}
+	_, err := b.Propose(ctx, catalog.DrainNode{Store: nodes[at].Store, Drain: drain})
+	return err
+}
+
+// Rebalance starts or cancels moving all sealed segments to the nodes that the current placement would choose.
+// The request is stored in the catalog and is cleared when the moves are complete.
+func (b *Broker) Rebalance(ctx context.Context, begin bool) error {
+	if b.cluster == nil {
+		return errNoNodes
+	}
+	if err := b.RequireFeatureLevel(2, "a rebalance"); err != nil {
+		return err
+	}
+	if err := b.control.Barrier(ctx); err != nil {
+		return err
+	}
+	before := ident.SegmentID(0)
+	if begin {
+		b.control.View(func(s *catalog.Catalog) { before = s.NextSegment() })
+	}
+	_, err := b.Propose(ctx, catalog.Rebalance{Before: before})
+	return err
+}
+
+var errNoNodes = status.New(status.NotSupported, "this broker is alone and has no nodes")
+
+func noNode(name string) error {
+	return status.New(status.InvalidArgument, "there is no node %q: see `quire cluster nodes`", name)
+}
+
+// drainLoop keeps transferring this node's ranges to other nodes while the node is marked as draining.
+func (b *Broker) drainLoop() {
+	ticker := time.NewTicker(b.cfg.MaintenanceInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-b.Context().Done():
+			return
+		case <-ticker.C:
+		}
+		if n := b.self(); n == nil || !n.Draining {
+			continue
+		}
+		nodes := b.Nodes()
+		owned := slices.DeleteFunc(b.OwnedRanges(), func(r *topics.Range) bool {
+			_, any := b.transferTarget(nodes, r)
+			return !any
+		})
+		if len(owned) == 0 {
+			continue
+		}
+		var leading errgroup.Group
+		leading.SetLimit(maxConcurrentTransfers)
+		for _, r := range owned { // an idle range must be acquired before it can be transferred
+			leading.Go(func() error { return r.EnsureLeader(b.Context()) })
+		}
+		_ = leading.Wait() // a range that has moved in the meantime needs no transfer
+		b.HandOver(b.Context())
+	}
+}
+
+// self returns this node's catalog entry, or nil if it has not registered yet.
+func (b *Broker) self() (self *catalog.Node) {
+	b.control.View(func(s *catalog.Catalog) { self, _ = s.Root().Node(b.owner.Store) })
+	return self
+}

@@ -1,0 +1,49 @@
+package node_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/logreader"
+)
+
+// HandOver moves leadership of all ranges to other brokers, and writes continue.
+func TestHandOverTransfersAllRanges(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3)
+	const topics = 5
+	for i := range topics {
+		create(t, c.nodes[0].Broker, fmt.Sprint("t", i), nil)
+		produceAll(t, c.nodes[0].Broker, fmt.Sprint("t", i), numbers(0, 5))
+	}
+	leaders := func() map[ident.StoreID]int {
+		n := map[ident.StoreID]int{}
+		for i := range topics {
+			topic, err := c.nodes[0].Lookup(fmt.Sprint("t", i))
+			if err != nil {
+				t.Fatal(err)
+			}
+			topic.Refresh()
+			n[topic.Info().Ranges[0].Owner.Store]++
+		}
+		return n
+	}
+	before := leaders()
+	c.nodes[0].HandOver(t.Context())
+	after := leaders()
+	if len(before) != 1 || len(after) == 0 {
+		t.Fatalf("%v led, and then %v", before, after)
+	}
+	for store := range before {
+		if after[store] > 0 {
+			t.Errorf("%d ranges have the leader still that is about to stop", after[store])
+		}
+	}
+	for i := range topics {
+		topic := fmt.Sprint("t", i)
+		produceAll(t, c.nodes[0].Broker, topic, numbers(5, 7)) // forwarded to the new leader
+		got, _ := readAll(t, c.nodes[2].Broker, topic, logreader.Start{}, 0)
+		same(t, got, numbers(0, 7))
+	}
+}

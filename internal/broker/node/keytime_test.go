@@ -1,0 +1,242 @@
+package node_test
+
+import (
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/status"
+)
+
+// timed is a broker with a manually advanced clock.
+type timed struct {
+	*node.Broker
+	t     *testing.T
+	later atomic.Int64
+	fs    vfs.FS
+}
+
+func newTimed(t *testing.T) *timed {
+	b := &timed{t: t, fs: vfs.NewMem()}
+	b.start()
+	return b
+}
+
+func (b *timed) start() {
+	b.Broker = open(b.t, b.fs, func(c *node.Config) {
+		c.Clock = func() time.Time { return time.Unix(1_700_000_000, b.later.Load()) }
+	})
+}
+
+func (b *timed) restart() {
+	b.t.Helper()
+	if err := b.Close(); err != nil {
+		b.t.Fatal(err)
+	}
+	b.start()
+}
+
+func (b *timed) pass(d time.Duration) { b.later.Add(int64(d)) }
+
+// do performs a write and checks its status code.
+func (b *timed) do(w leader.KeyWrite, want status.Code) kv.KeyResult {
+	b.t.Helper()
+	r, err := write(b.Broker, w)
+	if status.CodeOf(err) != want {
+		b.t.Fatalf("%+v: %v, want %q", w, err, want)
+	}
+	return r
+}
+
+func TestPutKeepsExpiryOnlyWithKeepTTL(t *testing.T) {
+	b := newTimed(t)
+	createKeyed(t, b.Broker, "c", catalog.Cache)
+	w := leader.KeyWrite{Topic: "c", Key: []byte("kept"), Value: []byte("v"), TTL: time.Minute}
+	b.do(w, "")
+	w.Key = []byte("plain")
+	b.do(w, "")
+	w.Key, w.KeepTTL = []byte("new"), true // a new key has no expiry to keep, so it gets the TTL
+	b.do(w, "")
+	b.pass(30 * time.Second)
+	again := leader.KeyWrite{Topic: "c", Key: []byte("kept"), Value: []byte("w"), KeepTTL: true}
+	again.IfVersion = b.do(again, "").Version
+	b.do(again, "")
+	b.do(leader.KeyWrite{Topic: "c", Key: []byte("plain"), Value: []byte("w")}, "")
+	b.pass(29 * time.Second)
+	if got := value(t, b.Broker, "c", "kept") + value(t, b.Broker, "c", "plain") + value(t, b.Broker, "c", "new"); got != "wwv" {
+		t.Errorf("before the minute has passed: %s", got)
+	}
+	b.pass(2 * time.Second)
+	if got := value(t, b.Broker, "c", "kept") + value(t, b.Broker, "c", "plain") + value(t, b.Broker, "c", "new"); got != "-w-" {
+		t.Errorf("after it: %s", got)
+	}
+	b.do(again, status.ConditionFailed)
+}
+
+func TestTouchChangesOnlyExpiry(t *testing.T) {
+	b := newTimed(t)
+	createKeyed(t, b.Broker, "c", catalog.Cache)
+	b.do(leader.KeyWrite{Topic: "c", Key: []byte("k"), Value: []byte("v"), TTL: time.Minute}, "")
+	touch := leader.KeyWrite{Topic: "c", Key: []byte("k"), Change: leader.KeyTouch, TTL: time.Minute}
+	for range 5 {
+		b.pass(40 * time.Second)
+		version := b.do(touch, "").Version
+		v, err := b.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k")})
+		if err != nil || string(v.Value) != "v" || v.Version != version {
+			t.Fatalf("%+v of version %s, %v", v, version, err)
+		}
+	}
+	touch.IfVersion = "vAQA"
+	b.do(touch, status.ConditionFailed)
+	touch.IfVersion, touch.TTL = "", 0
+	b.do(touch, "")
+	b.pass(time.Hour)
+	if got := value(t, b.Broker, "c", "k"); got != "v" {
+		t.Errorf("a touch without a time to live: %s", got)
+	}
+	touch.Key = []byte("nobody")
+	b.do(touch, status.KeyNotFound)
+}
+
+// A touch that races with a put never restores the older value.
+func TestTouchDoesNotUndoConcurrentPut(t *testing.T) {
+	b := newTimed(t)
+	createKeyed(t, b.Broker, "c", catalog.Cache)
+	put(t, b.Broker, "c", "k", "0")
+	var writing sync.WaitGroup
+	for range 4 {
+		writing.Go(func() {
+			for range 20 {
+				if _, err := write(b.Broker, leader.KeyWrite{Topic: "c", Key: []byte("k"), Change: leader.KeyTouch, TTL: time.Hour}); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	for i := range 50 {
+		put(t, b.Broker, "c", "k", fmt.Sprint(i))
+		if got := value(t, b.Broker, "c", "k"); got != fmt.Sprint(i) {
+			t.Errorf("%s is there after %d was put", got, i)
+		}
+	}
+	writing.Wait()
+}
+
+// counters lists a topic's counters as "key=sum".
+func (b *timed) counters(topic string) (list []string) {
+	b.t.Helper()
+	q := kv.KeyScan{Topic: topic, Limit: 2, Sums: true}
+	for more := true; more; more = q.After != nil {
+		page, err := b.ScanKeys(b.t.Context(), q)
+		if err != nil {
+			b.t.Fatal(err)
+		}
+		for _, v := range page.Items {
+			list = append(list, fmt.Sprintf("%s=%d", v.Key, v.Sum))
+		}
+		q.After = page.Next
+	}
+	return list
+}
+
+func TestCountersAreListedDeletedAndExpire(t *testing.T) {
+	b := newTimed(t)
+	createKeyed(t, b.Broker, "n", catalog.Counter)
+	add := func(key string, delta int64, ttl time.Duration, keep bool) int64 {
+		t.Helper()
+		return b.do(leader.KeyWrite{Topic: "n", Key: []byte(key), Change: leader.KeyAdd, Delta: delta, TTL: ttl, KeepTTL: keep}, "").Sum
+	}
+	want := func(when string, want ...string) {
+		t.Helper()
+		for _, how := range []string{"", " after a split", " after a restart", " after a merge"} {
+			if got := b.counters("n"); !slices.Equal(got, want) {
+				t.Errorf("%s%s: %v, want %v", when, how, got, want)
+			}
+			var err error
+			switch how {
+			case "":
+				err = b.SplitTopic(t.Context(), "n", nil)
+			case " after a split":
+				b.restart()
+			case " after a restart":
+				err = b.MergeTopic(t.Context(), "n")
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	add("a", 5, 0, false)
+	add("b", 2, time.Minute, false)
+	add("c", 7, time.Minute, true)
+	add("d", 1, 0, false)
+	b.do(leader.KeyWrite{Topic: "n", Key: []byte("d"), Change: leader.KeyDelete}, "")
+	want("at first", "a=5", "b=2", "c=7")
+	b.pass(40 * time.Second)
+	add("b", 1, 0, false)          // keeps its expiry
+	add("c", 1, time.Minute, true) // also keeps its expiry
+	b.do(leader.KeyWrite{Topic: "n", Key: []byte("a"), Change: leader.KeyTouch, TTL: time.Minute}, "")
+	want("before the minute has passed", "a=5", "b=3", "c=8")
+	b.pass(21 * time.Second)
+	want("after it", "a=5")
+	if got := add("b", 4, 0, false) + add("d", 10, 0, false); got != 14 {
+		t.Errorf("what expired and what was deleted begin at zero: %d, want 14", got)
+	}
+	b.pass(time.Hour)
+	want("an hour later", "b=4", "d=10")
+	b.do(leader.KeyWrite{Topic: "n", Key: []byte("a"), Change: leader.KeyTouch}, status.KeyNotFound)
+	if err := produce(b.Broker, "n", "a record"); status.CodeOf(err) != status.WrongTopicType {
+		t.Errorf("a record, which changes no sum: %v", err)
+	}
+}
+
+// Writes that a broker of the first release would ignore are rejected until all nodes support them.
+func TestKeyWritesRequireFeatureLevel(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	full := map[string]string{} // no attribute slot is left for the feature level, so the node appears to be at level 1
+	for i := range catalog.MaxAttributes {
+		full[fmt.Sprint("a", i)] = "b"
+	}
+	b := open(t, vfs.NewMem(), func(c *node.Config) {
+		c.Cluster = &node.ClusterConfig{
+			Name: "n", Listener: ln, Peer: ln.Addr().String(), Client: "127.0.0.1:1", Secret: []byte("a secret of the tests"), Attributes: full,
+		}
+	})
+	eventually(t, "the node in its cluster", func() bool {
+		s, err := b.ClusterStatus(t.Context())
+		return err == nil && len(s.Nodes) == 1 && b.Level() == 1
+	})
+	createKeyed(t, b, "c", catalog.Cache)
+	createKeyed(t, b, "n", catalog.Counter)
+	put(t, b, "c", "k", "v")
+	for name, w := range map[string]leader.KeyWrite{
+		"a put that keeps the expiry": {Topic: "c", KeepTTL: true},
+		"a counter that expires":      {Topic: "n", Change: leader.KeyAdd, Delta: 1, TTL: time.Minute},
+		"a deleted counter":           {Topic: "n", Change: leader.KeyDelete},
+		"a touched counter":           {Topic: "n", Change: leader.KeyTouch},
+	} {
+		w.Key = []byte("k")
+		if _, err := write(b, w); status.CodeOf(err) != status.NotSupported {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	if _, err := b.ScanKeys(t.Context(), kv.KeyScan{Topic: "n", Sums: true}); status.CodeOf(err) != status.NotSupported {
+		t.Errorf("a list of counters: %v", err)
+	}
+	if _, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("k"), Change: leader.KeyTouch, TTL: time.Minute}); err != nil {
+		t.Errorf("a touched value is a put, which every broker knows: %v", err)
+	}
+}

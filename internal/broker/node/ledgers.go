@@ -1,0 +1,77 @@
+package node
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/planner"
+	"github.com/quirelog/quire/internal/replication/leader"
+)
+
+// This file contains the methods that a coordinator uses to spread the shards of a queue over the nodes.
+
+// BusyQueueRate returns Config.BusyQueueRate, or its default.
+func (b *Broker) BusyQueueRate() int { return cmp.Or(b.cfg.BusyQueueRate, 20_000) }
+
+// NodeCount returns the number of nodes that are not leaving the cluster. It is at least 1.
+func (b *Broker) NodeCount() int { return max(planner.Remaining(b.Nodes()), 1) }
+
+// NodeName returns this node's name, or "" if it is the only node.
+func (b *Broker) NodeName() string {
+	nodes := b.Nodes()
+	if len(nodes) < 2 {
+		return ""
+	}
+	return membership.NameOf(nodes, b.owner.Store)
+}
+
+// PlanMove balances the leadership of ledgers. If this node leads ledgers[which], and another node leads at
+// least two fewer of the ledgers, it returns a function that transfers that ledger there. Otherwise it returns
+// nil.
+func (b *Broker) PlanMove(ledgers []string, which int) func(context.Context) {
+	r := b.ledgerRange(ledgers[which])
+	if r == nil || !r.RemoteLeader().IsZero() {
+		return nil
+	}
+	led := map[ident.StoreID]int{}
+	for _, name := range ledgers {
+		if other := b.ledgerRange(name); other != nil {
+			led[leader.StoreFor(other.Catalog(), b.members.Alive)]++
+		}
+	}
+	to, ok := planner.TransferTarget(b.Nodes(), func(s ident.StoreID) bool {
+		return led[s]+2 <= led[b.owner.Store] && b.members.Alive(s) && !b.members.Full(s)
+	}, r.Catalog())
+	if !ok {
+		return nil
+	}
+	return func(ctx context.Context) {
+		if err := r.TransferLeadership(ctx, to); err != nil {
+			b.log.Warn("a range is not handed over", "topic", ledgers[which], "range", r.ID(), "err", err)
+			return
+		}
+		b.log.Info("another node serves a part of the busy queues", "topic", ledgers[which], "node", membership.NameOf(b.Nodes(), to.Store))
+	}
+}
+
+// ledgerRange returns the only range of a ledger, or nil if the ledger is not in the local catalog.
+func (b *Broker) ledgerRange(name string) *topics.Range {
+	n, err := catalog.ParseInternalName(name)
+	known := false
+	if err == nil { // check locally first, since LookupName syncs the catalog on a miss
+		b.control.View(func(s *catalog.Catalog) { _, known = s.Lookup(n) })
+	}
+	if !known {
+		return nil
+	}
+	t, err := b.LookupName(n)
+	if err != nil {
+		return nil
+	}
+	t.Refresh()
+	return t.ActiveRange(0)
+}

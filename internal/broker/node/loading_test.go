@@ -1,0 +1,42 @@
+package node_test
+
+import (
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/status"
+)
+
+func TestSingleBrokerReportsThatRangeIsLoading(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		b := open(t, fs)
+		createKeyed(t, b, "c", catalog.Cache)
+		put(t, b, "c", "k", "v")
+		_ = b.Close()
+		var opened atomic.Bool
+		slow := make(chan struct{})
+		b = open(t, errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if opened.Load() && op.Kind == errorfs.OpFileReadAt {
+				<-slow
+			}
+			return nil
+		})))
+		opened.Store(true)
+		_, err := b.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k")})
+		close(slow)
+		if status.CodeOf(err) != status.Unavailable || !strings.Contains(err.Error(), "still loading") {
+			t.Errorf("a read while the index is loaded: %v", err)
+		}
+		if got := value(t, b, "c", "k"); got != "v" {
+			t.Errorf("after loading: got %q, want v", got)
+		}
+	})
+}

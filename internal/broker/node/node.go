@@ -1,0 +1,362 @@
+// Package node assembles a broker from its components: the segment store, the control plane with its catalog,
+// cluster membership, replication and the topics. It is the only package that wires them together. The protocol
+// servers call it, and it imports none of them.
+//
+// A Broker is safe for concurrent use.
+package node
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/balancer"
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/metrics"
+	"github.com/quirelog/quire/internal/broker/repair"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/controlplane"
+	"github.com/quirelog/quire/internal/metadata/multiraft"
+	"github.com/quirelog/quire/internal/metadata/planner"
+	"github.com/quirelog/quire/internal/replication/replica"
+	"github.com/quirelog/quire/internal/storage"
+)
+
+// Config configures a broker. A zero field selects its default.
+type Config struct {
+	// Dir is the data directory.
+	Dir string
+	// FS is the file system that contains Dir. Default: the operating system's.
+	FS vfs.FS
+	// Clock returns the wall-clock time. Default time.Now.
+	Clock func() time.Time
+	// Log receives log messages. Default: they are discarded.
+	Log *slog.Logger
+	// Registry receives the metrics. Default: a private registry.
+	Registry *prometheus.Registry
+	// Store configures the segment store.
+	Store storage.Config
+	// Exposed is set if other hosts can reach the broker without TLS or authentication. It is reported in the
+	// cluster status.
+	Exposed bool
+	// Cluster makes the broker a member of a cluster. If it is nil, the broker runs as a single node.
+	Cluster *ClusterConfig
+	// MaxTopics is the maximum number of topics. Default 1,000,000.
+	MaxTopics int
+	// VnodeTopics is the number of topics at which a vnode is split. Default 25,000.
+	VnodeTopics int
+	// VnodeSnapshotBytes is the size that the snapshot of a vnode must stay below. The vnode is split at a quarter of it,
+	// and reported at half. Default 256 MiB, the largest snapshot that a node receives.
+	VnodeSnapshotBytes int64
+	// WaitingBytes limits the total size of the batches, across all topics, that are queued waiting for an open
+	// segment. Default 64 MiB.
+	WaitingBytes int64
+	// SnapshotBytes is the number of log bytes between two snapshots of a range's producer state, which limits
+	// how much a new leader must replay. The interval is at least 16 times the size of the snapshot. Default 64
+	// MiB.
+	SnapshotBytes int64
+	// ValueCacheBytes is the size of the in-memory cache for the values of cache topics. Default 64 MiB.
+	ValueCacheBytes int64
+	// HistoryBytes limits the memory for the per-segment key filters of logs with a key index, which take about
+	// two bytes per record. Default 256 MiB.
+	HistoryBytes int64
+	// KeyIndexBytes is the approximate memory limit of the key indexes, which take about 64 bytes per key plus
+	// the key itself. At the limit, new keys are rejected and existing ones are kept. Default 4 GiB.
+	KeyIndexBytes int64
+	// BalanceInterval is how often the write load of the ranges is sampled. Default 5 s.
+	BalanceInterval time.Duration
+	// BusyQueueRate is the delivery rate, in records per second, above which a queue is sharded across brokers.
+	// Default 20,000.
+	BusyQueueRate int
+	// MaintenanceInterval is how often retention and segment ages are checked. Default 1 s.
+	MaintenanceInterval time.Duration
+	// CompactRate limits the read rate of compaction, in bytes per second. Default 32 MiB, which barely affects
+	// puts.
+	CompactRate int64
+	// ScrubInterval is the pause between two scrubs, which verify all stored data. A negative value disables
+	// scrubbing. Default 24 h.
+	ScrubInterval time.Duration
+	// ScrubRate limits the read rate of a scrub, in bytes per second. Default 64 MiB.
+	ScrubRate int64
+}
+
+func (c Config) withDefaults() Config {
+	if c.FS == nil {
+		c.FS = vfs.Default
+	}
+	if c.Clock == nil {
+		c.Clock = time.Now
+	}
+	if c.Log == nil {
+		c.Log = slog.New(slog.DiscardHandler)
+	}
+	if c.Registry == nil {
+		c.Registry = prometheus.NewRegistry()
+	}
+	if c.MaxTopics == 0 {
+		c.MaxTopics = catalog.MaxTopics
+	}
+	if c.VnodeTopics == 0 {
+		c.VnodeTopics = planner.VnodeTopics
+	}
+	if c.VnodeSnapshotBytes == 0 {
+		c.VnodeSnapshotBytes = multiraft.DefaultMaxSnapshotBytes
+	}
+	if c.WaitingBytes == 0 {
+		c.WaitingBytes = 64 << 20
+	}
+	if c.SnapshotBytes == 0 {
+		c.SnapshotBytes = 64 << 20
+	}
+	if c.ValueCacheBytes == 0 {
+		c.ValueCacheBytes = 64 << 20
+	}
+	if c.KeyIndexBytes == 0 {
+		c.KeyIndexBytes = 4 << 30
+	}
+	if c.HistoryBytes == 0 {
+		c.HistoryBytes = 256 << 20
+	}
+	if c.BalanceInterval == 0 {
+		c.BalanceInterval = 5 * time.Second
+	}
+	if c.MaintenanceInterval == 0 {
+		c.MaintenanceInterval = time.Second
+	}
+	if c.CompactRate == 0 {
+		c.CompactRate = 32 << 20
+	}
+	if c.ScrubInterval == 0 {
+		c.ScrubInterval = 24 * time.Hour
+	}
+	if c.ScrubRate == 0 {
+		c.ScrubRate = 64 << 20
+	}
+	return c
+}
+
+// Broker is the broker of one node. It gets its topic operations from the embedded topics.Manager, and its
+// key-value operations from kv.Keys.
+type Broker struct {
+	*topics.Manager
+	*kv.Keys
+	cfg      Config
+	log      *slog.Logger
+	store    *storage.Store
+	control  *controlplane.Control
+	owner    catalog.Owner
+	replicas *replica.Host
+	members  *membership.Members
+	clock    *membership.Clock
+	metrics  *metrics.Metrics
+
+	// cluster is nil on a single-node broker. brokersChanged fires when the list returned by Brokers changes.
+	cluster        *membership.Cluster
+	brokersChanged logreader.Notifier
+	// accessChanged fires when the access control entries may have changed.
+	accessChanged logreader.Notifier
+	// repairer restores missing and damaged segments. It is nil on a single-node broker.
+	repairer *repair.Repairer
+
+	// coordinator is nil until SetCoordinator is called.
+	coordinator atomic.Pointer[CoordinatorHooks]
+	forwarded   forwardedRequests
+	sizes       vnodeSizes
+
+	closeOnce sync.Once
+	closeErr  error
+}
+
+// Open opens the data directory, recovers its contents and starts the broker. Errors are *status.Error with the
+// codes data_locked, data_corrupt, data_newer, data_read_only and disk_full, or invalid_argument if the
+// directory belongs to a cluster member and Config.Cluster is nil.
+func Open(cfg Config) (*Broker, error) {
+	cfg = cfg.withDefaults()
+	b := &Broker{cfg: cfg, log: cfg.Log, metrics: metrics.New(cfg.Registry, cfg.Log), clock: membership.NewClock(cfg.Clock)}
+	storeConfig := cfg.Store
+	storeConfig.Observer, storeConfig.Log = b.metrics, cfg.Log
+	store, err := storage.Open(cfg.FS, cfg.Dir, storeConfig)
+	if err != nil {
+		return nil, err
+	}
+	b.store = store
+	b.owner = catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()}
+	b.members = membership.NewMembers(b.owner.Store, cfg.Cluster == nil)
+	b.Manager = topics.New(topics.Config{
+		Owner: b.owner, Store: store, Members: b.members, Clock: b.clock, Log: b.log, Metrics: b.metrics, RetentionHolds: b.retentionHolds,
+		MaxTopics: cfg.MaxTopics, WaitingBytes: cfg.WaitingBytes, SnapshotBytes: cfg.SnapshotBytes,
+		HistoryBytes: cfg.HistoryBytes, KeyIndexBytes: cfg.KeyIndexBytes, CompactRate: cfg.CompactRate, MaintenanceInterval: cfg.MaintenanceInterval,
+	})
+	b.Keys = kv.New(b.Manager, cfg.ValueCacheBytes)
+	controlConfig := controlplane.Config{Clock: cfg.Clock, Log: cfg.Log, Changed: b.catalogChanged, Voters: []ident.StoreID{store.Identity()}}
+	if cfg.Cluster != nil {
+		if b.cluster, err = b.newCluster(*cfg.Cluster); err != nil {
+			return nil, errors.Join(err, store.Close())
+		}
+		b.cluster.Connect(&controlConfig)
+	}
+	if b.control, err = controlplane.Open(store, controlConfig); err != nil {
+		return nil, errors.Join(err, b.cluster.Close(), store.Close())
+	}
+	b.SetControlPlane(b.control)
+	if n := len(b.control.Root().Membership().Members); cfg.Cluster == nil && n > 1 {
+		b.control.Close()
+		return nil, errors.Join(membership.StandaloneError(n), store.Close())
+	}
+	b.replicas, err = replica.Open(replica.Config{
+		Store: store, Self: b.owner, Clock: cfg.Clock, Send: b.cluster.SendReplica, Catalog: b.Catalog(), SingleNode: cfg.Cluster == nil, Log: cfg.Log,
+	})
+	if err != nil {
+		b.control.Close()
+		return nil, errors.Join(err, b.cluster.Close(), store.Close())
+	}
+	b.cluster.Attach(b.control, b.replicas)
+	served := b.Serve(b.replicas, b.cluster)
+	if b.cluster != nil {
+		b.startRepairer()
+		b.Spawn(b.drainLoop)
+	}
+	b.Spawn(b.watchStoreFailure)
+	b.sizes.register(cfg.Registry, cfg.VnodeSnapshotBytes)
+	b.Spawn(b.maintainVnodes)
+	balancer := balancer.New(balancer.Config{
+		Topics: b.Manager, Members: b.members, Self: b.owner.Store, Interval: cfg.BalanceInterval, Log: b.log, Registry: cfg.Registry,
+	})
+	b.Spawn(func() { balancer.Run(b.Context()) })
+	if b.cluster != nil {
+		b.cluster.Run()
+	}
+	if cfg.ScrubInterval > 0 {
+		b.Spawn(b.scrub)
+	}
+	r := store.Recovery()
+	b.log.Info("store open", "store", store.Identity(), "segments", r.Segments, "topics", served,
+		"replayed_rounds", r.Rounds, "replayed_bytes", r.Replayed, "kept_bytes", r.Kept, "torn_bytes", r.Torn, "took", r.Took)
+	return b, nil
+}
+
+// newCluster creates the broker's cluster membership. Open starts it later.
+func (b *Broker) newCluster(cfg ClusterConfig) (*membership.Cluster, error) {
+	return membership.New(membership.Broker{
+		Owner: b.owner, Store: b.store, Members: b.members, Clock: b.clock, Log: b.log, Registry: b.cfg.Registry,
+		Context: b.Context(), Go: func(f func()) { b.Spawn(f) }, Propose: b.Propose, Requests: peerHandler{b},
+	}, cfg, b.brokersChanged.Notify)
+}
+
+// ClusterConfig configures a broker's membership in a cluster.
+type ClusterConfig = membership.Config
+
+// Log returns the broker's logger.
+func (b *Broker) Log() *slog.Logger { return b.log }
+
+// Registry returns the broker's metrics registry.
+func (b *Broker) Registry() prometheus.Registerer { return b.cfg.Registry }
+
+// Now returns the broker's wall-clock time.
+func (b *Broker) Now() ident.Timestamp { return b.clock.Timestamp() }
+
+// Lead calls f, which submits writes that the caller will wait for, and then runs the store's group commit on
+// the calling goroutine. A hung disk therefore blocks the caller.
+func (b *Broker) Lead(f func()) { b.store.Lead(f) }
+
+// Recovery returns the statistics of the store's recovery at startup.
+func (b *Broker) Recovery() storage.Recovery { return b.store.Recovery() }
+
+// Done returns a channel that is closed when the store has failed permanently. Err returns the cause.
+func (b *Broker) Done() <-chan struct{} { return b.store.Done() }
+
+// Err returns the error that stopped the store, or nil while it is running.
+func (b *Broker) Err() error { return b.store.Err() }
+
+// Joined blocks until the broker has joined its cluster, and returns immediately on a single node. It returns
+// an error if the cluster rejects the broker, the store fails, the broker is closed, or ctx is done.
+func (b *Broker) Joined(ctx context.Context) error {
+	if b.cluster == nil {
+		return nil
+	}
+	return b.cluster.Joined(ctx)
+}
+
+// Refused returns a channel that receives an error if the cluster rejects or removes this broker. It is nil on
+// a single node.
+func (b *Broker) Refused() <-chan error {
+	if b.cluster == nil {
+		return nil
+	}
+	return b.cluster.Refused()
+}
+
+// Ready returns nil if the broker can serve requests, and the reason otherwise.
+func (b *Broker) Ready() error {
+	if b.Context().Err() != nil {
+		return membership.ErrClosed
+	}
+	if err := b.store.Err(); err != nil {
+		return err
+	}
+	if err := b.control.Err(); err != nil || b.cluster == nil {
+		return err
+	}
+	return b.cluster.Ready()
+}
+
+// ClientAddresses returns the client addresses of the other nodes, including those that founded the cluster with this
+// one and may not have joined yet. An address may appear twice.
+func (b *Broker) ClientAddresses() []string {
+	if b.cluster == nil {
+		return nil
+	}
+	brokers, _ := b.Brokers()
+	return append(brokers.Others, b.cluster.Cofounders()...)
+}
+
+// Close fails queued requests, flushes submitted writes, and releases the data directory. It is idempotent.
+func (b *Broker) Close() error {
+	b.closeOnce.Do(func() {
+		b.Stop()
+		b.replicas.Close()
+		b.control.Close()
+		_ = b.cluster.Close()
+		b.closeErr = b.store.Close()
+		b.FailRanges(membership.ErrClosed)
+	})
+	return b.closeErr
+}
+
+// watchStoreFailure fails all ranges if the store fails.
+func (b *Broker) watchStoreFailure() {
+	select {
+	case <-b.Context().Done():
+	case <-b.store.Done():
+		b.FailRanges(b.store.Err())
+	}
+}
+
+// scrub periodically verifies all stored data and reports corruption. In a cluster, a damaged sealed segment is
+// restored from other nodes. On a single node it stays damaged, and reads of it return data_corrupt.
+func (b *Broker) scrub() {
+	timer := time.NewTimer(b.cfg.ScrubInterval)
+	defer timer.Stop()
+	for {
+		select {
+		case <-b.Context().Done():
+			return
+		case <-timer.C:
+		}
+		_ = b.store.Scrub(b.Context(), b.cfg.ScrubRate, func(err error) {
+			b.metrics.Damaged()
+			b.log.Error("stored bytes are damaged", "err", err)
+		})
+		timer.Reset(b.cfg.ScrubInterval)
+	}
+}

@@ -1,0 +1,111 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/controlplane"
+	"github.com/quirelog/quire/internal/metadata/planner"
+	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/status"
+)
+
+// RecoveryReport describes the cluster after Recover.
+type RecoveryReport struct {
+	// Node is the owner of the recovered directory. Left names the other nodes that may rejoin, and Lost the
+	// nodes that were removed.
+	Node       string
+	Left, Lost []string
+	// Topics names the topics that may have lost acknowledged records.
+	Topics []string
+}
+
+// Recover restores service after the permanent loss of a majority of nodes (R13). It removes the nodes named in
+// lost from the catalog in dir, which must not be in use by a broker. The cluster continues with the data in
+// dir and on the remaining nodes. Data that only the lost nodes had is lost.
+func Recover(fs vfs.FS, dir string, lost []string) (out RecoveryReport, err error) {
+	store, err := storage.Open(fs, dir, storage.Config{})
+	if err != nil {
+		return out, err
+	}
+	defer func() { err = errors.Join(err, store.Close()) }()
+	gone, err := checkLost(store, lost)
+	if err != nil {
+		return out, err
+	}
+	plane, err := controlplane.Open(store, controlplane.Config{Clock: time.Now, Alone: true})
+	if err != nil {
+		return out, err
+	}
+	defer plane.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	for _, t := range plane.Topics() {
+		if slices.ContainsFunc(t.Ranges, func(r *catalog.Range) bool { return r.Open != nil && mayLose(r.Open, gone) }) {
+			out.Topics = append(out.Topics, t.Name.Short())
+		}
+	}
+	for _, n := range plane.Nodes() {
+		switch {
+		case n.Lost:
+		case n.Store == store.Identity():
+			out.Node = n.Name
+		case gone[n.Store]:
+			if _, err := plane.Propose(ctx, catalog.RemoveNode{Store: n.Store, Process: n.Process, AcceptLoss: true}); err != nil {
+				return out, err
+			}
+			out.Lost = append(out.Lost, n.Name)
+		default:
+			out.Left = append(out.Left, n.Name)
+		}
+	}
+	slices.Sort(out.Left)
+	slices.Sort(out.Lost)
+	slices.Sort(out.Topics)
+	return out, plane.Follow(ctx)
+}
+
+// mayLose reports whether less than a majority of a segment's replicas survives, so that acknowledged records
+// may be missing from all of them.
+func mayLose(g *catalog.OpenSegment, lost map[ident.StoreID]bool) bool {
+	return countReplicas(g, func(s ident.StoreID) bool { return !lost[s] }) <= len(g.Replicas)/2
+}
+
+// checkLost validates the names of the lost nodes against the store's catalog, without modifying it, and
+// returns their store IDs.
+func checkLost(store *storage.Store, lost []string) (map[ident.StoreID]bool, error) {
+	state, err := controlplane.Inspect(store)
+	if err != nil {
+		return nil, err
+	}
+	stores := map[ident.StoreID]bool{}
+	var names []string
+	for _, n := range state.Nodes() {
+		if n.Lost {
+			continue
+		}
+		names = append(names, n.Name)
+		if slices.Contains(lost, n.Name) {
+			stores[n.Store] = true
+		}
+	}
+	switch least := planner.VoterCount(len(names))/2 + 1; {
+	case len(names) < 2:
+		return nil, status.New(status.InvalidArgument, "this data directory is not that of a cluster of several nodes")
+	case len(stores) < len(lost):
+		return nil, status.New(status.InvalidArgument, "the nodes of this cluster are %s", strings.Join(names, ", "))
+	case stores[store.Identity()]:
+		return nil, status.New(status.InvalidArgument, "this is the data directory of a node that is named as lost")
+	case len(stores) < least:
+		return nil, status.New(status.InvalidArgument,
+			"with %d of %d nodes lost a majority may be left: start the others, and remove the lost ones with `quire cluster remove`", len(stores), len(names))
+	}
+	return stores, nil
+}

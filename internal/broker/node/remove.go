@@ -1,0 +1,90 @@
+package node
+
+import (
+	"context"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/status"
+)
+
+// RemoveNode permanently removes a dead or fully drained node. The errors are invalid_argument if no node has
+// that name, node_needed if the node is still in use or data would be lost, not_supported and unavailable.
+func (b *Broker) RemoveNode(ctx context.Context, name string) error {
+	return b.removeNode(ctx, name, false)
+}
+
+// ForceRemoveNode is like RemoveNode, but accepts the loss of data. Ranges that lose their majority continue
+// with the remaining replicas (R13).
+func (b *Broker) ForceRemoveNode(ctx context.Context, name string) error {
+	return b.removeNode(ctx, name, true)
+}
+
+func (b *Broker) removeNode(ctx context.Context, name string, acceptLoss bool) error {
+	if b.cluster == nil {
+		return errNoNodes
+	}
+	if err := b.control.Barrier(ctx); err != nil {
+		return err
+	}
+	nodes := b.Nodes()
+	named := func(lost bool) int {
+		return slices.IndexFunc(nodes, func(n *catalog.Node) bool { return n.Name == name && n.Lost == lost })
+	}
+	at := named(false)
+	switch {
+	case at < 0 && named(true) >= 0:
+		return b.control.Follow(ctx) // already removed
+	case at < 0:
+		return noNode(name)
+	case !b.members.Alive(nodes[at].Store):
+	case !nodes[at].Draining:
+		return status.New(status.NodeNeeded, "node %s is alive: drain it first, with `quire cluster drain %s`", name, name)
+	case b.hasAssignedSegments(nodes[at].Store):
+		return status.New(status.NodeNeeded, "node %s has not given away yet all that it has: `quire cluster status` says what is left", name)
+	}
+	if err := b.RequireFeatureLevel(2, "the removal of a node"); err != nil {
+		return err
+	}
+	if topic := b.topicDependingOn(ctx, nodes, nodes[at].Store); topic != "" && !acceptLoss {
+		return status.New(status.NodeNeeded, "topic %s needs node %s: the live nodes lack some of its records, or a majority of its replicas",
+			topic, name)
+	}
+	if _, err := b.Propose(ctx, catalog.RemoveNode{Store: nodes[at].Store, Process: nodes[at].Process, AcceptLoss: acceptLoss}); err != nil {
+		return err
+	}
+	return b.control.Follow(ctx) // wait until every vnode knows of the removal (C4)
+}
+
+// hasAssignedSegments reports whether the catalog assigns any segment replica to the store.
+func (b *Broker) hasAssignedSegments(store ident.StoreID) bool {
+	return slices.ContainsFunc(b.control.Topics(), func(t *catalog.Topic) bool {
+		return slices.ContainsFunc(t.Ranges, func(r *catalog.Range) bool {
+			return r.Open != nil && r.Open.On(store) || slices.ContainsFunc(r.Segments, func(g catalog.SealedSegment) bool { return g.On(store) })
+		})
+	})
+}
+
+// topicDependingOn returns the name of a topic that could lose records if the dead store were removed, or "".
+// That is the case if no live node has a complete replica of a sealed segment, or if an open segment has no
+// live majority.
+func (b *Broker) topicDependingOn(ctx context.Context, nodes []*catalog.Node, dead ident.StoreID) (topic string) {
+	alive := b.members.Alive
+	topics := b.control.Topics()
+	has := b.repairer.Inventory(ctx, nodes, alive)
+	for _, t := range topics {
+		for _, r := range t.Ranges {
+			for i := range r.Segments {
+				g := &r.Segments[i]
+				if g.On(dead) && countReplicas(&g.OpenSegment, func(s ident.StoreID) bool { return has(s, g.ID) }) == 0 {
+					return t.Name.Short()
+				}
+			}
+			if r.Open != nil && r.Open.On(dead) && countReplicas(r.Open, alive) <= len(r.Open.Replicas)/2 {
+				return t.Name.Short()
+			}
+		}
+	}
+	return ""
+}

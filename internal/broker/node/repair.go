@@ -1,0 +1,48 @@
+package node
+
+import (
+	"context"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/repair"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/network/peer"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+)
+
+// startRepairer starts the background job that fetches missing and damaged segments from other nodes.
+func (b *Broker) startRepairer() {
+	b.repairer = repair.New(repair.Config{
+		Self: b.owner.Store, Store: b.store, Control: b.control, Members: b.members, Propose: b.Propose, Forget: b.replicas.Forget,
+		Ask: b.fetchMissing, Stream: b.Stream, Interval: b.cfg.MaintenanceInterval, Log: b.log,
+	})
+	gauge := func(name, help string, f func() float64) {
+		b.cfg.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, f))
+	}
+	gauge("quire_missing_copies", "Sealed segments that this node is to hold and lacks: they are copied from others.", func() float64 {
+		segments, _ := b.repairer.Backlog()
+		return float64(segments)
+	})
+	gauge("quire_missing_copies_bytes", "Their bytes.", func() float64 {
+		_, bytes := b.repairer.Backlog()
+		return float64(bytes)
+	})
+	b.Spawn(func() { b.repairer.Run(b.Context()) })
+}
+
+// fetchMissing asks another broker which of its assigned segments it lacks.
+func (b *Broker) fetchMissing(ctx context.Context, store ident.StoreID) ([]byte, error) {
+	return b.cluster.Call(ctx, store, peer.Bulk, membership.TypeMissing, &peerpb.Done{}, &peerpb.Done{})
+}
+
+// handleMissing returns the list of segments that this store lacks.
+func (b *Broker) handleMissing(ctx context.Context) (wire.Message, []byte, error) {
+	// Sync first, so that the response covers every segment that the caller knows of.
+	if err := b.control.Barrier(ctx); err != nil {
+		return nil, nil, err
+	}
+	return &peerpb.Done{}, b.repairer.EncodeMissing(), nil
+}

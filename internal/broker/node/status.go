@@ -1,0 +1,292 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/repair"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/multiraft"
+	"github.com/quirelog/quire/internal/metadata/planner"
+)
+
+// ClusterStatus is one broker's view of the state of the cluster.
+type ClusterStatus struct {
+	// Cluster is the cluster ID. On a single-node broker, both Cluster and Nodes are empty.
+	Cluster string
+	Nodes   []NodeStatus
+	// Led is set if the control plane has a leader and can accept commands.
+	Led bool
+	// VotersWanted is how many nodes should vote in the control plane.
+	VotersWanted int
+	// Topics is the number of topics, including internal ones, and UnhealthyTopics the number with a
+	// replication problem. Unhealthy lists up to 1,000 of the latter, worst first.
+	Topics, UnhealthyTopics int
+	Unhealthy               []TopicHealth
+	// Rebalancing is set while sealed segments are being moved to match the current placement.
+	Rebalancing bool
+	// Exposed names the nodes that other hosts can reach without TLS or authentication.
+	Exposed []string
+	// Vnodes are the shards of the catalog, the root first.
+	Vnodes []VnodeStatus
+	// Warnings describe conditions that need an operator before they cause a failure.
+	Warnings []string
+}
+
+// Role is a node's Raft role in the control plane.
+type Role uint8
+
+// The roles.
+const (
+	// RoleNone means that the node is not a member of the Raft group yet.
+	RoleNone Role = iota
+	RoleLearner
+	RoleVoter
+	RoleLeader
+)
+
+// String returns the name of the role.
+func (r Role) String() string { return [...]string{"none", "learner", "voter", "leader"}[r] }
+
+// NodeStatus is the status of one node.
+type NodeStatus struct {
+	Name               string
+	Store              ident.StoreID
+	Listen, HTTP, Peer string
+	Attributes         map[string]string
+	Alive              bool
+	Role               Role
+	// DiskFull is set if the node has no disk space for appends.
+	DiskFull bool
+	// Draining is set while the node's ranges and replicas are being moved to other nodes.
+	Draining bool
+	// Leads is the number of ranges that the node leads. Copies is the number of segment replicas assigned to
+	// it, including open ones, and Missing the number that it has yet to fetch. CopyBytes and MissingBytes are
+	// their sizes, for sealed segments only.
+	Leads, Copies, CopyBytes, Missing, MissingBytes uint64
+	// Written is the write position of the node's store. Of two copies of a data directory, the one with the
+	// higher value is newer.
+	Written uint64
+}
+
+// TopicHealth summarizes the replication state of a topic.
+type TopicHealth struct {
+	Topic string
+	// Ranges is the number of active ranges. Blocked counts those that cannot accept appends because they have
+	// no majority of live replicas with free disk space. UnderReplicated counts those with fewer live replicas
+	// than wanted.
+	Ranges, Blocked, UnderReplicated int
+	// Segments is the number of sealed segments, and UnderReplicatedSegments the number with too few replicas.
+	Segments, UnderReplicatedSegments int
+	// Copies is the lowest replica count of any range or segment, and Wanted is the target.
+	Copies, Wanted int
+	// TooFewZones is the number of ranges whose live replicas span fewer than ZonesWanted zones. Zones is the
+	// lowest zone count of any range, or 0 if the topic has no zone requirement.
+	TooFewZones, Zones, ZonesWanted int
+}
+
+// statusTimeout is how long a status request waits for the control plane and the other nodes.
+const statusTimeout = time.Second
+
+// ClusterStatus reports the state of all nodes and topics. It works even if the control plane has no leader.
+func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
+	limited, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	s := ClusterStatus{Vnodes: b.vnodeStatuses(limited), Warnings: b.sizes.currentWarnings()}
+	s.Led = s.Vnodes[catalog.Root].Led
+	nodes := b.Nodes()
+	// Without a leader there is no liveness information, so use this broker's own connections.
+	alive := b.members.Alive
+	if !s.Led && b.cluster != nil {
+		present := b.cluster.Present(nodes)
+		alive = func(id ident.StoreID) bool { return slices.Contains(present, id) }
+	}
+	nodes = slices.DeleteFunc(nodes, func(n *catalog.Node) bool { return n.Lost })
+	if b.cluster == nil && b.cfg.Exposed {
+		s.Exposed = []string{"this broker"}
+	}
+	for _, n := range nodes {
+		if n.Exposed() {
+			s.Exposed = append(s.Exposed, n.Name)
+		}
+		s.Nodes = append(s.Nodes, NodeStatus{
+			Name: n.Name, Store: n.Store, Listen: n.Listen, HTTP: n.HTTP, Peer: n.Peer,
+			Attributes: n.UserAttrs(), Alive: alive(n.Store), Role: b.role(n.Store, s.Led),
+			DiskFull: b.members.Full(n.Store), Draining: n.Draining, Written: b.cluster.Written(n.Store),
+		})
+	}
+	s.VotersWanted = planner.VoterCount(max(len(nodes), 1))
+	slices.SortFunc(s.Nodes, func(x, y NodeStatus) int { return cmp.Compare(x.Name, y.Name) })
+	all := b.control.Topics() // list topics first, so that the inventory covers all their segments
+	if s.Topics = len(all); b.cluster != nil {
+		b.control.ViewRoot(func(state *catalog.State) {
+			s.Cluster, s.Rebalancing = state.Cluster().String(), state.Rebalancing() > 0
+		})
+	}
+	has := b.repairer.Inventory(limited, nodes, alive)
+	loads := loadsOf(s.Nodes)
+	for _, t := range all {
+		loads.add(t, has)
+		if h := health(t, nodes, alive, b.members.Full, has); h.Blocked+h.UnderReplicated+h.UnderReplicatedSegments+h.TooFewZones > 0 {
+			s.Unhealthy = append(s.Unhealthy, h)
+		}
+	}
+	s.UnhealthyTopics = len(s.Unhealthy)
+	slices.SortStableFunc(s.Unhealthy, func(x, y TopicHealth) int {
+		return cmp.Or(cmp.Compare(y.Blocked, x.Blocked), cmp.Compare(x.Copies, y.Copies), cmp.Compare(x.Topic, y.Topic))
+	})
+	s.Unhealthy = s.Unhealthy[:min(len(s.Unhealthy), maxList)]
+	return s, nil
+}
+
+// DescribeTopic extends topics.Manager.DescribeTopic with the nodes that hold each segment.
+func (b *Broker) DescribeTopic(ctx context.Context, name string) (topics.TopicDescription, error) {
+	d, err := b.Manager.DescribeTopic(ctx, name)
+	if err != nil || b.cluster == nil {
+		return d, err
+	}
+	limited, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	nodes := slices.DeleteFunc(b.Nodes(), func(n *catalog.Node) bool { return n.Lost })
+	slices.SortFunc(nodes, func(x, y *catalog.Node) int { return cmp.Compare(x.Name, y.Name) })
+	t, err := b.Lookup(name)
+	if err != nil {
+		return d, err
+	}
+	has := b.repairer.Inventory(limited, nodes, b.members.Alive)
+	replicas := map[ident.SegmentID]catalog.OpenSegment{}
+	for _, cr := range t.Info().Ranges {
+		for _, g := range cr.All() {
+			replicas[g.ID] = g
+		}
+	}
+	for _, r := range d.Ranges {
+		for i := range r.Segments {
+			s := &r.Segments[i]
+			g := replicas[s.ID]
+			for _, n := range nodes {
+				if g.On(n.Store) && (s.Sealed && has(n.Store, s.ID) || !s.Sealed && b.members.Alive(n.Store)) {
+					s.Nodes = append(s.Nodes, n.Name)
+				}
+			}
+		}
+	}
+	return d, nil
+}
+
+// nodeLoads indexes node statuses by store, for accumulating their load.
+type nodeLoads map[ident.StoreID]*NodeStatus
+
+func loadsOf(nodes []NodeStatus) nodeLoads {
+	l := make(nodeLoads, len(nodes))
+	for i := range nodes {
+		l[nodes[i].Store] = &nodes[i]
+	}
+	return l
+}
+
+// add adds a topic's leaders and replicas to the counts of their nodes.
+func (l nodeLoads) add(t *catalog.Topic, has repair.Holds) {
+	for _, r := range t.Ranges {
+		for i := range r.Segments {
+			g := &r.Segments[i]
+			for _, s := range g.Replicas {
+				n := l[s]
+				if n == nil {
+					continue
+				}
+				n.Copies++
+				n.CopyBytes += g.Bytes
+				if !has(s, g.ID) {
+					n.Missing++
+					n.MissingBytes += g.Bytes
+				}
+			}
+		}
+		if r.Open == nil {
+			continue
+		}
+		if n := l[r.Owner.Store]; n != nil {
+			n.Leads++
+		}
+		for _, s := range r.Open.Replicas {
+			if n := l[s]; n != nil {
+				n.Copies++
+			}
+		}
+	}
+}
+
+// role returns a store's role in the root Raft group.
+func (b *Broker) role(store ident.StoreID, led bool) Role {
+	leader, _ := b.control.Root().Leader()
+	return roleIn(b.control.Root().Membership(), store, led && leader == store)
+}
+
+func roleIn(m multiraft.Membership, store ident.StoreID, leads bool) Role {
+	id, member := m.Find(store)
+	switch {
+	case !member:
+		return RoleNone
+	case leads:
+		return RoleLeader
+	case m.Voter(id):
+		return RoleVoter
+	}
+	return RoleLearner
+}
+
+// health computes the replication state of a topic.
+func health(t *catalog.Topic, nodes []*catalog.Node, alive, full func(ident.StoreID) bool, has repair.Holds) TopicHealth {
+	h := TopicHealth{
+		Topic: t.Name.Short(), Wanted: planner.Replicas(t.Settings.Replicas, max(planner.Remaining(nodes), 1)), ZonesWanted: int(t.Settings.SpreadMin),
+	}
+	h.Copies, h.Zones = h.Wanted, h.ZonesWanted
+	for _, r := range t.Ranges {
+		for i := range r.Segments {
+			g := &r.Segments[i].OpenSegment
+			if !slices.ContainsFunc(nodes, func(n *catalog.Node) bool { return g.On(n.Store) }) {
+				continue // permanently lost, and an operator has accepted the loss
+			}
+			h.Segments++
+			n := countReplicas(g, func(s ident.StoreID) bool { return has(s, g.ID) })
+			if h.Copies = min(h.Copies, n); n < h.Wanted {
+				h.UnderReplicatedSegments++
+			}
+		}
+		if r.Open == nil {
+			continue
+		}
+		h.Ranges++
+		if countReplicas(r.Open, func(s ident.StoreID) bool { return alive(s) && !full(s) }) <= len(r.Open.Replicas)/2 {
+			h.Blocked++
+		}
+		n := countReplicas(r.Open, alive)
+		if h.Copies = min(h.Copies, n); n < h.Wanted {
+			h.UnderReplicated++
+		}
+		if h.ZonesWanted == 0 {
+			continue
+		}
+		zones := catalog.Zones(nodes, t.Settings.Spread, func(n *catalog.Node) bool { return r.Open.On(n.Store) && alive(n.Store) })
+		if zones < h.ZonesWanted {
+			h.TooFewZones++
+			h.Zones = min(h.Zones, zones)
+		}
+	}
+	return h
+}
+
+// countReplicas returns the number of a segment's replicas that satisfy match.
+func countReplicas(g *catalog.OpenSegment, match func(ident.StoreID) bool) (n int) {
+	for _, s := range g.Replicas {
+		if !s.IsZero() && match(s) {
+			n++
+		}
+	}
+	return n
+}

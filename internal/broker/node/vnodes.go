@@ -1,0 +1,168 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/planner"
+	"github.com/quirelog/quire/status"
+)
+
+// VnodeStatus is the status of a vnode, which is one shard of the catalog.
+type VnodeStatus struct {
+	Number int
+	// Parts gives the vnode's share of the topic name space, which is 1/Parts.
+	Parts          int
+	Topics, Ranges int
+	// Led is set if a majority of the vnode's voters responds. Splitting is set if the vnode table lists a
+	// child that has not been created yet.
+	Led, Splitting bool
+	// Leader and Voters are node names. They are empty on a single-node broker.
+	Leader string
+	Voters []string
+}
+
+// vnodeStatuses returns the status of all vnodes, including those without a leader.
+func (b *Broker) vnodeStatuses(ctx context.Context) (list []VnodeStatus) {
+	var led [catalog.MaxVnodes]bool
+	for asked := 0; asked != len(b.control.Vnodes()); { // syncing may reveal more vnodes
+		vnodes := b.control.Vnodes()
+		var asking sync.WaitGroup
+		for _, v := range vnodes {
+			asking.Go(func() { led[v.Number] = led[v.Number] || v.Barrier(ctx) == nil })
+		}
+		asking.Wait()
+		asked = len(vnodes)
+	}
+	b.control.View(func(c *catalog.Catalog) {
+		for _, s := range c.Vnodes() {
+			_, splitting := c.Due(s.Vnode()).(catalog.SplitVnode)
+			list = append(list, VnodeStatus{
+				Number: int(s.Vnode()), Parts: s.Parts(), Topics: s.Len(), Ranges: s.Ranges(), Led: led[s.Vnode()], Splitting: splitting,
+			})
+		}
+	})
+	if b.cluster == nil {
+		return list
+	}
+	nodes := b.Nodes()
+	for i := range list {
+		s := &list[i]
+		v := b.control.Vnode(catalog.Vnode(s.Number))
+		if leader, _ := v.Leader(); s.Led {
+			s.Leader = membership.NameOf(nodes, leader)
+		}
+		for _, store := range v.Membership().Voters() {
+			s.Voters = append(s.Voters, membership.NameOf(nodes, store))
+		}
+		slices.Sort(s.Voters)
+	}
+	return list
+}
+
+// GrowVnodes splits the largest vnodes until their number reaches to. Once the request is stored, it survives
+// restarts. The errors are invalid_argument, not_supported, disk_full, unavailable and unknown_outcome.
+func (b *Broker) GrowVnodes(ctx context.Context, to int) error {
+	return b.addVnodes(ctx, func(t catalog.Table) ([]catalog.Vnode, error) {
+		if to < t.Len() || to > catalog.MaxVnodes {
+			return nil, status.New(status.InvalidArgument, "there can be %d to %d vnodes, not %d: they are never merged", t.Len(), catalog.MaxVnodes, to)
+		}
+		return t.Lacking(to), nil
+	})
+}
+
+// SplitVnode moves half of a vnode's name space to a new vnode. It returns the errors of GrowVnodes, and
+// limit_reached.
+func (b *Broker) SplitVnode(ctx context.Context, number int) error {
+	return b.addVnodes(ctx, func(t catalog.Table) ([]catalog.Vnode, error) {
+		if number < 0 || number >= catalog.MaxVnodes || !t.Has(catalog.Vnode(number)) {
+			return nil, status.New(status.InvalidArgument, "there is no vnode %d: see `quire cluster vnodes list`", number)
+		}
+		child, ok := t.Child(catalog.Vnode(number))
+		if !ok {
+			return nil, status.New(status.LimitReached, "vnode %d has 1/%d of all names, which is the least", number, catalog.MaxVnodes)
+		}
+		return []catalog.Vnode{child}, nil
+	})
+}
+
+// addVnodes adds the vnodes returned by choose to the vnode table, and waits until they have been created.
+func (b *Broker) addVnodes(ctx context.Context, choose func(catalog.Table) ([]catalog.Vnode, error)) error {
+	if err := b.checkCanAddVnodes(ctx); err != nil {
+		return err
+	}
+	var table catalog.Table
+	b.control.View(func(c *catalog.Catalog) { table = c.Table() })
+	vnodes, err := choose(table)
+	if err != nil {
+		return err
+	}
+	if _, err := b.Propose(ctx, catalog.AddVnodes{Vnodes: vnodes}); err != nil {
+		return err
+	}
+	b.log.Info("the catalog gets further vnodes", "vnodes", vnodes)
+	if err := b.control.Follow(ctx); err != nil {
+		return status.New(status.Unknown, "the split is stored and goes on by itself, see `quire cluster vnodes list`: %w", err)
+	}
+	return nil
+}
+
+// checkCanAddVnodes returns an error if the feature level is too low, a disk is full, or a vnode has no leader.
+func (b *Broker) checkCanAddVnodes(ctx context.Context) error {
+	if err := b.RequireFeatureLevel(catalog.VnodeLevel, "a further vnode"); err != nil {
+		return err
+	}
+	if b.store.Full() || slices.ContainsFunc(b.Nodes(), func(n *catalog.Node) bool { return b.members.Alive(n.Store) && b.members.Full(n.Store) }) {
+		return status.New(status.DiskFull, "no vnode is split while a disk is full: every node stores the new one")
+	}
+	ctx, cancel := context.WithTimeout(ctx, membership.CutOffAfter)
+	defer cancel()
+	for _, v := range b.vnodeStatuses(ctx) {
+		if !v.Led {
+			return status.New(status.Unavailable, "no vnode is split while vnode %d has no leader: it needs a majority of %s",
+				v.Number, strings.Join(v.Voters, ", "))
+		}
+	}
+	return nil
+}
+
+// maintainVnodes periodically applies the root's decisions to the vnodes that this node leads. On the root's
+// leader, it also splits vnodes that have grown too large.
+func (b *Broker) maintainVnodes() {
+	ctx := b.Context()
+	ticker := time.NewTicker(b.cfg.MaintenanceInterval)
+	defer ticker.Stop()
+	for tick := 0; ; tick++ {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		for _, v := range b.control.Vnodes() {
+			if !v.Leading() {
+				continue
+			}
+			if err := v.Follow(ctx); err != nil {
+				b.log.Warn("a vnode has not followed the root yet", "err", err)
+			}
+		}
+		var add []catalog.Vnode
+		if tick%measureEveryTicks == 0 {
+			add = b.measureVnodes()
+		}
+		b.control.View(func(c *catalog.Catalog) { add = append(add, planner.Outgrown(c, b.cfg.VnodeTopics)...) })
+		slices.Sort(add)
+		add = slices.Compact(add)
+		if len(add) == 0 || !b.control.Root().Leading() {
+			continue
+		}
+		if err := b.addVnodes(ctx, func(catalog.Table) ([]catalog.Vnode, error) { return add, nil }); err != nil {
+			b.log.Debug("large vnodes are not split yet", "err", err)
+		}
+	}
+}

@@ -1,0 +1,100 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/planner"
+)
+
+// maxAssignments is the maximum number of segments whose replicas are changed in one pass.
+const maxAssignments = 100
+
+// plan holds the inputs with which a range's replica sets were last evaluated.
+type plan struct {
+	layout    planner.Layout
+	rebalance ident.SegmentID
+}
+
+// assign proposes new replica sets for sealed segments. It replaces lost and draining replicas, adds replicas
+// up to the replication factor, and carries out a requested rebalance. It runs only on the leader of the root
+// vnode.
+func (r *Repairer) assign(ctx context.Context) {
+	if !r.cfg.Control.Root().Leading() || r.cfg.Members.Level() < 2 {
+		return
+	}
+	if turn := r.cfg.Members.Generation(); turn != r.generation {
+		r.generation, r.assigned = turn, nil
+	}
+	nodes, rebalance := r.cfg.Control.Nodes(), ident.SegmentID(0)
+	r.cfg.Control.ViewRoot(func(s *catalog.State) { rebalance = s.Rebalancing() })
+	there := max(planner.Remaining(nodes), 1)
+	whole := r.lazyInventory(ctx, nodes)
+	assigned := map[*catalog.Range]plan{}
+	// Bucket the commands by live replicas, so that the segments most at risk come first.
+	var urgent [catalog.MaxSlots + 1][]catalog.AssignReplicas
+	moving := false
+	for _, t := range r.cfg.Control.Topics() {
+		p := plan{planner.LayoutOf(t.Settings, there), rebalance}
+		for _, cr := range t.Ranges {
+			if before, ok := r.assigned[cr]; ok && before == p {
+				assigned[cr] = p
+				continue
+			}
+			all := true
+			for i := range cr.Segments {
+				g := &cr.Segments[i]
+				sealed := planner.Sealed{ID: g.ID, Have: g.Replicas, Rebalance: g.ID < rebalance}
+				next, done := planner.Assign(nodes, r.cfg.Members.Alive, p.layout, sealed, func(s ident.StoreID) bool { return whole(s, g.ID) })
+				all = all && done
+				moving = moving || !done && sealed.Rebalance
+				if slices.Equal(next, g.Replicas) {
+					continue
+				}
+				if left := r.liveReplicas(nodes, g.Replicas); len(urgent[left]) < maxAssignments {
+					urgent[left] = append(urgent[left], catalog.AssignReplicas{Topic: t.ID, Range: cr.ID, Segment: g.ID, Before: g.Replicas, After: next})
+				}
+			}
+			if all {
+				assigned[cr] = p
+			}
+		}
+	}
+	r.assigned = assigned
+	list := slices.Concat(urgent[:]...)
+	for _, c := range list[:min(len(list), maxAssignments)] {
+		if _, err := r.cfg.Propose(ctx, c); err != nil && !errors.Is(err, catalog.ErrConflict) {
+			r.cfg.Log.Warn("a segment gets no other replicas yet", "segment", c.Segment, "err", err)
+			return
+		}
+	}
+	if rebalance > 0 && !moving {
+		if _, err := r.cfg.Propose(ctx, catalog.Rebalance{}); err == nil {
+			r.cfg.Log.Info("all sealed segments are where they belong")
+		}
+	}
+}
+
+// liveReplicas returns the number of live stores among replicas.
+func (r *Repairer) liveReplicas(nodes []*catalog.Node, replicas []ident.StoreID) (n int) {
+	for _, node := range nodes {
+		if !node.Lost && slices.Contains(replicas, node.Store) && r.cfg.Members.Alive(node.Store) {
+			n++
+		}
+	}
+	return n
+}
+
+// lazyInventory returns a Holds that queries the nodes on its first call.
+func (r *Repairer) lazyInventory(ctx context.Context, nodes []*catalog.Node) Holds {
+	var holds Holds
+	return func(s ident.StoreID, id ident.SegmentID) bool {
+		if holds == nil {
+			holds = r.Inventory(ctx, nodes, r.cfg.Members.Alive)
+		}
+		return holds(s, id)
+	}
+}

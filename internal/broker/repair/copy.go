@@ -1,0 +1,170 @@
+package repair
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/storage"
+)
+
+// errDiffers means that the other replicas' data does not match the segment's seal in the catalog.
+var errDiffers = errors.New("the copies of other nodes are not what was sealed")
+
+// errNotServed means that the topic has been deleted, or is too new to be served here.
+var errNotServed = errors.New("this node does not serve the topic now")
+
+// copySegment completes the local replica of a segment from other nodes and seals it. A sealed local replica
+// that is damaged or truncated is replaced, but only after the other replicas have been verified.
+func (r *Repairer) copySegment(ctx context.Context, x *copyJob) error {
+	g := x.seg
+	if x.log = r.cfg.Stream(x.topic.ID); x.log == nil {
+		return errNotServed
+	}
+	seg, ok := r.cfg.Store.Segment(g.ID)
+	if ok && seg.Info().Sealed {
+		if err := r.verifyOthers(x); err != nil {
+			return fmt.Errorf("the copy of this node is damaged and kept, for others do not have all of it: %w", err)
+		}
+		r.cfg.Forget(g.ID)
+		if err := r.cfg.Store.Delete(g.ID); err != nil {
+			return err
+		}
+		ok = false
+	}
+	if !ok {
+		var err error
+		if seg, err = r.cfg.Store.Create(storage.Meta{
+			ID: g.ID, Range: x.in.ID, Epoch: g.Epoch, Base: g.Base, UserBefore: g.UserBefore, Chain: g.Chain,
+			// Sealing makes the copy durable. A crash before then loses only the unsynced part, and the copy
+			// resumes from there.
+			Durability: storage.Durability{Weak: true, Interval: syncEvery},
+		}); err != nil {
+			return err
+		}
+	}
+	if !r.wants(x) { // retired in the meantime, perhaps before this file existed to be deleted
+		r.cfg.Forget(g.ID)
+		return r.cfg.Store.Delete(g.ID)
+	}
+	r.cfg.Forget(g.ID) // stop the range's replication from writing to the segment
+	if seg.Tail().Base > g.End {
+		if err := seg.Truncate(g.End); err != nil {
+			return err
+		}
+	}
+	if err := r.copyFrom(ctx, x, seg); err != nil {
+		return err
+	}
+	if t := seg.Tail(); t.Base != g.End || t.Chain != g.Digest {
+		return errDiffers
+	}
+	_, err := seg.Seal()
+	r.cfg.Forget(g.ID)
+	return err
+}
+
+// syncEvery is the sync interval during a copy. It limits the size of each sync, which delays other writers.
+const syncEvery = 200 * time.Millisecond
+
+// copyFrom copies the missing end of a segment. It reads the next piece while writing the current one.
+func (r *Repairer) copyFrom(ctx context.Context, x *copyJob, seg *storage.Segment) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	pieces := make(chan [][]byte, 2)
+	reading := errgroup.Group{}
+	from := seg.Tail().Base
+	reading.Go(func() error {
+		defer close(pieces)
+		for list, err := range x.log.Segment(x.in, &x.seg.OpenSegment).Windows(from, x.seg.End) {
+			if err != nil {
+				return err
+			}
+			piece := make([][]byte, len(list))
+			for i := range list {
+				piece[i] = bytes.Clone(list[i])
+			}
+			select {
+			case pieces <- piece:
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+		return nil
+	})
+	pace := newPace(r.cfg.Store)
+	for piece := range pieces {
+		err := appendAll(seg, piece)
+		if err == nil && !pace.shared {
+			err = seg.Writeback() // only when idle, because it would delay producers
+		}
+		if err != nil {
+			cancel()
+			_ = reading.Wait()
+			return err
+		}
+		pace.throttle(ctx)
+	}
+	return reading.Wait()
+}
+
+// verifyOthers reads a whole segment from other nodes and verifies it against its seal.
+func (r *Repairer) verifyOthers(x *copyJob) error {
+	g := x.seg
+	others := x.log.Segment(x.in, &g.OpenSegment)
+	others.RemoteOnly = true
+	at, chain := g.Base, g.Chain
+	for raw, err := range others.Scan(g.Base, g.End) {
+		if err != nil {
+			return err
+		}
+		h, err := batch.Check(raw)
+		if err != nil {
+			return err
+		}
+		if h.Base != at || h.Chain != chain {
+			return errDiffers
+		}
+		at, chain = h.End(), batch.NextChain(raw)
+	}
+	if at != g.End || chain != g.Digest {
+		return errDiffers
+	}
+	return nil
+}
+
+// wants reports whether the segment is still in the catalog.
+func (r *Repairer) wants(x *copyJob) (wanted bool) {
+	r.cfg.Control.View(func(s *catalog.Catalog) {
+		if t, ok := s.Topic(x.topic.ID); ok {
+			if cr, ok := t.Range(x.in.ID); ok {
+				wanted = slices.ContainsFunc(cr.Segments, func(g catalog.SealedSegment) bool { return g.ID == x.seg.ID })
+			}
+		}
+	})
+	return wanted
+}
+
+// appendAll appends the batches and waits until they are written. The segment takes ownership of them.
+func appendAll(seg *storage.Segment, list [][]byte) error {
+	answers := make(chan error, len(list))
+	handed := 0
+	var err error
+	for _, raw := range list {
+		if err = seg.Append(raw, func(err error) { answers <- err }); err != nil {
+			break
+		}
+		handed++
+	}
+	for range handed {
+		err = errors.Join(err, <-answers)
+	}
+	return err
+}

@@ -1,0 +1,100 @@
+package repair
+
+import (
+	"context"
+	"encoding/binary"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/status"
+)
+
+// Holds reports whether a store had a complete replica of a sealed segment when the inventory was taken.
+type Holds func(ident.StoreID, ident.SegmentID) bool
+
+// inventoryTimeout limits how long Inventory waits for the nodes to respond.
+const inventoryTimeout = 5 * time.Second
+
+// Inventory asks all live nodes which segments they are missing. A node that does not respond is treated as
+// holding nothing. Below feature level 2 nodes cannot be asked, so live nodes are assumed to hold everything.
+// The same applies if r is nil.
+func (r *Repairer) Inventory(ctx context.Context, nodes []*catalog.Node, alive func(ident.StoreID) bool) Holds {
+	if r == nil || r.cfg.Members.Level() < 2 {
+		return func(s ident.StoreID, _ ident.SegmentID) bool { return alive(s) }
+	}
+	ctx, cancel := context.WithTimeout(ctx, inventoryTimeout)
+	defer cancel()
+	missing := map[ident.StoreID]map[ident.SegmentID]bool{}
+	var mu sync.Mutex
+	var asked errgroup.Group
+	for _, n := range nodes {
+		if n.Lost || !alive(n.Store) {
+			continue
+		}
+		asked.Go(func() error {
+			lacks, err := r.missingOn(ctx, n.Store)
+			if err == nil {
+				mu.Lock()
+				defer mu.Unlock()
+				missing[n.Store] = lacks
+			}
+			return nil
+		})
+	}
+	_ = asked.Wait() // a node that failed to respond is simply absent from missing
+	return func(s ident.StoreID, id ident.SegmentID) bool {
+		lacks, known := missing[s]
+		return known && !lacks[id]
+	}
+}
+
+// missingOn returns the segments that a store reports as missing.
+func (r *Repairer) missingOn(ctx context.Context, store ident.StoreID) (map[ident.SegmentID]bool, error) {
+	if store == r.cfg.Self {
+		return r.Missing(), nil
+	}
+	list, err := r.cfg.Ask(ctx, store)
+	if err != nil {
+		return nil, err
+	}
+	return decodeMissing(list)
+}
+
+// Missing compares the store with the local catalog and returns the sealed segments that are assigned to it but
+// absent or incomplete.
+func (r *Repairer) Missing() map[ident.SegmentID]bool {
+	r.compare()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	missing := map[ident.SegmentID]bool{}
+	for id := range r.missing {
+		missing[id] = true
+	}
+	return missing
+}
+
+// EncodeMissing returns the result of Missing, encoded as the response to another node's request.
+func (r *Repairer) EncodeMissing() (b []byte) {
+	for id := range r.Missing() {
+		b = binary.AppendUvarint(b, uint64(id))
+	}
+	return b
+}
+
+// decodeMissing decodes the output of EncodeMissing.
+func decodeMissing(b []byte) (map[ident.SegmentID]bool, error) {
+	missing := map[ident.SegmentID]bool{}
+	for len(b) > 0 {
+		id, n := binary.Uvarint(b)
+		if n <= 0 {
+			return nil, status.New(status.ProtocolViolation, "a list of segments that cannot be read")
+		}
+		missing[ident.SegmentID(id)] = true
+		b = b[n:]
+	}
+	return missing, nil
+}

@@ -1,0 +1,79 @@
+package statestore
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/status"
+)
+
+// FencedLevel is the feature level from which all nodes ignore reservations, so that WriteFenced may be used.
+const FencedLevel = 4
+
+// reservation is the value of a key between the two steps of WriteFenced. Get and Scan treat it as no value. No
+// protobuf message starts with its first byte.
+const reservation = "\x01quire: reserved key"
+
+// reservationTTL is how long a reservation that is never filled stays.
+const reservationTTL = 10 * time.Minute
+
+// IsReservation reports whether a stored value is a reservation of WriteFenced.
+func IsReservation(value []byte) bool { return bytes.Equal(value, []byte(reservation)) }
+
+// WriteFenced stores values so that a delayed write cannot bring back a key that was deleted in the meantime.
+// Like Write it tries once, and an error leaves open which values were stored.
+//
+// A write that timed out, or whose broker was paused, may be applied much later: after a retry stored the value
+// and the value was consumed and deleted. A condition on the key's absence does not help, because the key is absent
+// again by then. WriteFenced therefore works in two steps. It first obtains a version of each key, by storing a
+// reservation if there is no value. It then calls confirm, which must return an error unless the caller is still
+// responsible for the keys, and writes each value on condition of its version. A late first step leaves only a
+// reservation, which expires. A late second step fails, because any successful retry has changed the version.
+func (l *Ledger) WriteFenced(ctx context.Context, confirm func(context.Context) error, changes ...kv.Change) error {
+	writes := make([]leader.KeyWrite, len(changes))
+	for i, c := range changes {
+		writes[i] = leader.KeyWrite{Key: c.Key, Value: []byte(reservation), TTL: reservationTTL, IfAbsent: true}
+	}
+	versions, errs := l.writeEach(writes)
+	for i, c := range changes {
+		if status.CodeOf(errs[i]) == status.ConditionFailed { // an earlier attempt has stored something
+			versions[i], errs[i] = l.currentVersion(ctx, c.Key)
+		}
+		if errs[i] != nil {
+			return errs[i]
+		}
+		writes[i] = leader.KeyWrite{Key: c.Key, Value: c.Value, IfVersion: versions[i]}
+	}
+	if err := confirm(ctx); err != nil {
+		return err
+	}
+	_, errs = l.writeEach(writes)
+	return cmp.Or(errs...)
+}
+
+// currentVersion returns the version of a key that has a value or a reservation.
+func (l *Ledger) currentVersion(ctx context.Context, key []byte) (string, error) {
+	current, err := l.keys.Value(ctx, key)
+	if err == nil && !current.Found {
+		err = status.New(status.Unavailable, "the key was deleted while it was being reserved")
+	}
+	return current.Version, err
+}
+
+// writeEach applies writes together, and returns the new version or the error of each.
+func (l *Ledger) writeEach(writes []leader.KeyWrite) (versions []string, errs []error) {
+	versions, errs = make([]string, len(writes)), make([]error, len(writes))
+	var pending sync.WaitGroup
+	pending.Add(len(writes))
+	l.keys.ChangeEach(writes, func(i int, res kv.KeyResult, err error) {
+		versions[i], errs[i] = res.Version, err
+		pending.Done()
+	})
+	pending.Wait()
+	return versions, errs
+}

@@ -1,0 +1,147 @@
+// Package statestore is the state store of the group and queue coordinators. It keeps their state as keys of
+// internal cache topics. When the outcome of a conditional write is unknown, it reads the key back to resolve
+// it.
+package statestore
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/status"
+)
+
+// Ledger is a key-value store backed by an internal cache topic.
+type Ledger struct{ keys Keys }
+
+// New returns a Ledger that stores its data in keys.
+func New(keys Keys) *Ledger { return &Ledger{keys} }
+
+// Keys is the storage under a Ledger, implemented by the broker's internal caches and by simulations. The write
+// methods must call done within a bounded time, if necessary with an unknown outcome.
+type Keys interface {
+	Change(w leader.KeyWrite, done func(kv.KeyResult, error))
+	ChangeEach(writes []leader.KeyWrite, done func(int, kv.KeyResult, error))
+	ChangeAll(changes []kv.Change, done func(error))
+	Value(ctx context.Context, key []byte) (kv.KeyValue, error)
+	Page(ctx context.Context, q kv.KeyScan) (kv.KeyPage, error)
+	Locator
+}
+
+// Locator finds the coordinator of a key. See Ledger.Home and Ledger.LeaderEpoch.
+type Locator interface {
+	Home(key []byte) ident.StoreID
+	LeaderEpoch(key []byte) ident.Epoch
+}
+
+// ErrDeposed means that another writer has changed the key, so the caller is no longer its coordinator.
+var ErrDeposed = errors.New("another broker has taken over")
+
+// Put is a compare-and-set. It stores value if the key is at the given version, or absent if version is empty,
+// and returns the new version. After a failed attempt it reads the key back and compares the value, so
+// successive values of a key must differ.
+//
+// It returns ErrDeposed if another writer has changed the key, and disk_full if there is no space. It returns
+// unknown_outcome if ctx is done, or if another writer changed the key after an ambiguous attempt and may have
+// seen the value. In the latter case the error also wraps ErrDeposed.
+func (l *Ledger) Put(ctx context.Context, key, value []byte, version string) (string, error) {
+	w := leader.KeyWrite{Key: key, Value: value, IfVersion: version, IfAbsent: version == ""}
+	type answer struct {
+		res kv.KeyResult
+		err error
+	}
+	for doubtful := false; ; {
+		answered := make(chan answer, 1)
+		l.keys.Change(w, func(res kv.KeyResult, err error) { answered <- answer{res, err} })
+		a := <-answered
+		if a.err == nil {
+			return a.res.Version, nil
+		}
+		doubtful = doubtful || status.Lookup(status.CodeOf(a.err)).Outcome == status.Maybe
+		now, err := l.Get(ctx, key)
+		switch {
+		case ctx.Err() != nil:
+			return "", status.New(status.Unknown, "it is not known whether the state is written: %w", a.err)
+		case err != nil:
+		case now.Found && bytes.Equal(now.Value, value):
+			return now.Version, nil
+		case now.Version != version && doubtful:
+			return "", status.New(status.Unknown, "it is not known whether the state was written: %w", ErrDeposed)
+		case now.Version != version:
+			return "", ErrDeposed
+		case status.CodeOf(a.err) == status.DiskFull:
+			return "", a.err // retrying is pointless until space is freed
+		}
+		tasks.Pause(ctx, leader.RetryInterval)
+	}
+}
+
+// Write applies changes unconditionally and returns once they are durable. It tries only once, and after an
+// error any subset may have been applied. A caller that may have been deposed must check that before it
+// retries.
+func (l *Ledger) Write(changes ...kv.Change) error {
+	var writing errgroup.Group
+	for len(changes) > 0 {
+		n := 0
+		for size := 0; n < len(changes) && size < leader.KeyedBatchBytes; n++ {
+			size += len(changes[n].Key) + len(changes[n].Value)
+		}
+		some := changes[:n]
+		changes = changes[n:]
+		writing.Go(func() error {
+			answered := make(chan error, 1)
+			l.keys.ChangeAll(some, func(err error) { answered <- err })
+			return <-answered
+		})
+	}
+	return writing.Wait()
+}
+
+// Delete removes keys unconditionally, retrying transient errors until ctx is done. It is idempotent.
+func (l *Ledger) Delete(ctx context.Context, gone ...[]byte) error {
+	changes := make([]kv.Change, len(gone))
+	for i, key := range gone {
+		changes[i].Key = key
+	}
+	for {
+		err := l.Write(changes...)
+		if code := status.CodeOf(err); err == nil || !status.Lookup(code).Retryable || code == status.DiskFull {
+			return err
+		}
+		if ctx.Err() != nil {
+			return status.New(status.Unknown, "it is not known whether the state has changed: %w", err)
+		}
+		tasks.Pause(ctx, leader.RetryInterval)
+	}
+}
+
+// Get returns the value of a key. A reserved key is reported as absent.
+func (l *Ledger) Get(ctx context.Context, key []byte) (kv.KeyValue, error) {
+	v, err := l.keys.Value(ctx, key)
+	if IsReservation(v.Value) {
+		v = kv.KeyValue{}
+	}
+	return v, err
+}
+
+// Scan returns one page of the keys with a prefix, omitting reserved keys. See kv.KeyScan for the parameters.
+func (l *Ledger) Scan(ctx context.Context, prefix, after []byte, limit int) (kv.KeyPage, error) {
+	page, err := l.keys.Page(ctx, kv.KeyScan{Prefix: prefix, After: after, Limit: limit})
+	page.Items = slices.DeleteFunc(page.Items, func(v kv.KeyValue) bool { return IsReservation(v.Value) })
+	return page, err
+}
+
+// Home returns the store that coordinates a key, which is the leader of the key's range. It returns zero for
+// the local store.
+func (l *Ledger) Home(key []byte) ident.StoreID { return l.keys.Home(key) }
+
+// LeaderEpoch returns the epoch in which this broker coordinates a key, or 0 if it cannot be sure that it does.
+// As long as the epoch is unchanged, no other broker has coordinated the key.
+func (l *Ledger) LeaderEpoch(key []byte) ident.Epoch { return l.keys.LeaderEpoch(key) }

@@ -1,0 +1,93 @@
+package topics
+
+import (
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/leader"
+)
+
+// ProduceRequest is a request to append one batch to a topic.
+type ProduceRequest struct {
+	Topic string
+	// Batch is one encoded batch. The broker takes ownership of it, even if the call fails.
+	Batch []byte
+	// KeyRanges is the number of key ranges by which the client splits its batches. 0 disables boundary hints.
+	KeyRanges int
+	// If makes the whole append conditional on the state of a key. All records must have that key.
+	If leader.Condition
+	// Fence fences the earlier sessions of the batch's producer in all ranges before the batch is
+	// appended. Producers that called OpenProducer do not need it. Such a batch may be overtaken by later ones.
+	Fence bool
+	// UploadKey is the idempotency key of the upload that the batch belongs to, if any.
+	UploadKey string
+}
+
+// TopicInfo is the metadata of a topic that is visible to clients.
+type TopicInfo struct {
+	Name     string
+	ID       ident.TopicID
+	Type     catalog.TopicType
+	Settings catalog.Settings
+	Created  ident.Timestamp
+}
+
+// TopicDescription is the operator's view of a topic, including its ranges and segments.
+type TopicDescription struct {
+	TopicInfo
+	Ranges []RangeDescription
+	// Keys is nil unless the topic is a cache or counter and the leaders of all its ranges responded.
+	Keys *KeyUsage
+}
+
+// KeyUsage estimates how much of a compacted topic's log is live data, in bytes.
+type KeyUsage struct {
+	// Live bytes are still needed and Dead bytes are not. Reclaimable is the part of Dead that is in sealed
+	// segments.
+	Live, Dead, Reclaimable uint64
+}
+
+// Records returns the number of readable records in all ranges.
+func (d *TopicDescription) Records() (n uint64) {
+	for _, r := range d.Ranges {
+		n += r.Records
+	}
+	return n
+}
+
+// Bytes returns the stored size of all ranges.
+func (d *TopicDescription) Bytes() (n uint64) {
+	for _, r := range d.Ranges {
+		n += r.Bytes
+	}
+	return n
+}
+
+// RangeDescription is the operator's view of a range.
+type RangeDescription struct {
+	ID          ident.RangeID
+	First, Last ident.Position
+	Epoch       ident.Epoch
+	// Start and End are the readable offsets [Start, End).
+	Start, End ident.Offset
+	Records    uint64
+	Bytes      uint64
+	Segments   []SegmentDescription
+	// Parents are the ranges that were split or merged to create this one, and Children are the ranges that
+	// replaced it. A range with children accepts no more appends.
+	Parents, Children []ident.RangeID
+	// ByLoad is set if the range's lower boundary was created by an automatic split due to write load.
+	ByLoad bool
+	Load
+}
+
+// SegmentDescription is the operator's view of a segment.
+type SegmentDescription struct {
+	ID         ident.SegmentID
+	Epoch      ident.Epoch
+	Start, End ident.Offset
+	Sealed     bool
+	Bytes      uint64
+	// Nodes names the nodes known to have a complete replica. For an open segment, it names the assigned
+	// replicas that are alive.
+	Nodes []string
+}

@@ -1,0 +1,192 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/status"
+)
+
+// catalogAdapter implements replica.Catalog on top of the control plane.
+type catalogAdapter struct{ b *Manager }
+
+// View returns the range and its durability setting from the local catalog, which may be stale.
+func (c catalogAdapter) View(id ident.RangeID) (v quorum.View, d storage.Durability, ok bool) {
+	c.b.control.View(func(s *catalog.Catalog) {
+		t, there := s.TopicOf(id)
+		if !there {
+			return
+		}
+		v.Range, ok = t.Range(id)
+		d = durabilityOf(t.Settings)
+	})
+	return v, d, ok
+}
+
+// Look performs a linearizable read of the range's catalog entry. It returns false if the control plane is
+// unreachable.
+func (c catalogAdapter) Look(ctx context.Context, id ident.RangeID) (quorum.View, bool) {
+	if err := c.barrier(ctx, id); err != nil {
+		return quorum.View{}, false
+	}
+	return c.localView(id), true
+}
+
+// barrier syncs the catalog shard that holds the range, or all shards if the range is not known locally.
+func (c catalogAdapter) barrier(ctx context.Context, id ident.RangeID) error {
+	if t := c.topic(id); t != nil {
+		return c.b.control.BarrierOf(ctx, t.Name)
+	}
+	return c.b.control.Barrier(ctx)
+}
+
+// topic returns the topic that a range belongs to, or nil if the range is unknown.
+func (c catalogAdapter) topic(id ident.RangeID) (t *catalog.Topic) {
+	c.b.control.View(func(s *catalog.Catalog) { t, _ = s.TopicOf(id) })
+	return t
+}
+
+// localView returns the range from the local catalog. A missing range is reported as sealed and fully trimmed:
+// either its topic was deleted, or it was split or merged long ago.
+func (c catalogAdapter) localView(id ident.RangeID) quorum.View {
+	if v, _, ok := c.View(id); ok {
+		return v
+	}
+	return quorum.View{Range: &catalog.Range{ID: id, Version: 1 << 62, Start: 1 << 62}}
+}
+
+// Propose submits a replica's proposal to the catalog as a Roll or Grant command, with a newly chosen replica
+// set. It returns the zero decision if the outcome is unknown.
+func (c catalogAdapter) Propose(ctx context.Context, id ident.RangeID, p quorum.Proposal) quorum.Outcome {
+	o := quorum.Outcome{Serial: p.Serial}
+	topic := c.topic(id)
+	if topic == nil {
+		return o // outcome unknown; the replica will read the catalog
+	}
+	owner := c.b.owner
+	if !p.To.Process.IsZero() {
+		owner = p.To
+	}
+	slots := c.b.members.Place(c.b.Nodes(), topic, id, p.Version, c.localView(id).Range.KeyRange.First, owner.Store)
+	var cmd catalog.Command = catalog.Roll{
+		Topic: topic.ID, Range: id, Epoch: p.Epoch, Version: p.Version, Open: p.Open, Seal: p.Seal, Replicas: slots,
+	}
+	if p.Kind == quorum.ProposeGrant {
+		cmd = catalog.Grant{
+			Topic: topic.ID, Range: id, Epoch: p.Epoch, Version: p.Version, Open: p.Open, Seal: p.Seal, Owner: owner, Replicas: slots,
+		}
+	}
+	_, err := c.b.Propose(ctx, cmd)
+	switch {
+	case err == nil:
+		o.Status = quorum.ProposalApplied
+	case errors.Is(err, catalog.ErrConflict), status.CodeOf(err) == status.TopicNotFound, status.CodeOf(err) == status.LimitReached:
+		o.Status = quorum.ProposalRejected
+	default:
+		c.b.log.Warn("it is not known whether a segment is sealed", "topic", topic.Name, "range", id, "err", err)
+		return o
+	}
+	o.View = c.localView(id)
+	return o
+}
+
+// catalogRange returns a range's entry in the local catalog, or nil.
+func (b *Manager) catalogRange(topic ident.TopicID, id ident.RangeID) (cr *catalog.Range) {
+	b.control.View(func(s *catalog.Catalog) {
+		if t, ok := s.Topic(topic); ok {
+			cr, _ = t.Range(id)
+		}
+	})
+	return cr
+}
+
+// durabilityOf returns the fsync policy for new segments of a topic.
+func durabilityOf(s catalog.Settings) storage.Durability {
+	interval, _ := s.Fsync.Interval()
+	return storage.Durability{Weak: s.Fsync != catalog.FsyncAlways, Interval: interval}
+}
+
+// onSettingsChanged makes the leader check whether the open segment still has the topic's fsync policy.
+func (r *Range) onSettingsChanged() {
+	if r.localReplica.Load() == nil {
+		return
+	}
+	part := r.lock()
+	defer part.FlushAndUnlock()
+	r.CheckDurability()
+}
+
+// retrySet holds the ranges that need a retry timer, because they are waiting for a leader or for unresponsive
+// replicas.
+type retrySet struct {
+	mu     sync.Mutex
+	ranges map[*Range]struct{}
+	wake   chan struct{}
+}
+
+// scheduleRetry makes retryLoop visit the range within one retry interval.
+func (b *Manager) scheduleRetry(r *Range) {
+	b.retrySet.mu.Lock()
+	defer b.retrySet.mu.Unlock()
+	b.retrySet.ranges[r] = struct{}{}
+	select {
+	case b.retrySet.wake <- struct{}{}:
+	default:
+	}
+}
+
+// drain removes and returns all ranges.
+func (s *retrySet) drain() (list []*Range) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for r := range s.ranges {
+		list = append(list, r)
+	}
+	clear(s.ranges)
+	return list
+}
+
+// retryLoop delivers a timer event to the ranges in the retry set. All ranges share this one timer, which runs
+// only when a retry has been scheduled.
+func (b *Manager) retryLoop() {
+	timer := time.NewTimer(leader.RetryInterval)
+	defer timer.Stop()
+	for {
+		select {
+		case <-b.ctx.Done():
+			return
+		case <-b.retrySet.wake:
+		}
+		timer.Reset(leader.RetryInterval)
+		select {
+		case <-b.ctx.Done():
+			return
+		case <-timer.C:
+		}
+		for _, r := range b.retrySet.drain() {
+			part := r.lock()
+			r.OnRetryTimer(b.appendTimeout())
+			part.FlushAndUnlock()
+		}
+	}
+}
+
+// appendTimeout returns how long an append may wait for a leader or for its replicas.
+func (b *Manager) appendTimeout() time.Duration {
+	if b.members.CutOff() {
+		return membership.CutOffAfter // fail early, so that the client can try another broker
+	}
+	return leader.AppendTimeout
+}
+
+// refreshLater refreshes the topic in another goroutine. Unlike Refresh, it may be called with a range lock
+// held.
+func (b *Manager) refreshLater(t *Topic) { b.Spawn(func() { t.Refresh() }) }

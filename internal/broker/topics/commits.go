@@ -1,0 +1,74 @@
+package topics
+
+import (
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/storage"
+)
+
+// Replication keeps commit offsets in memory only: after a restart, the leader sends them again. A node
+// that restarts without a majority has no leader, and could serve nothing of its open segments. So the
+// offsets are also saved now and then. A saved offset never becomes wrong, only old.
+
+const (
+	// saveCommitsInterval is how often the offsets are saved while the cluster works.
+	saveCommitsInterval = 30 * time.Second
+	// cutOffSaveInterval is how often the offsets are saved while this broker is partitioned from the cluster.
+	cutOffSaveInterval = time.Second
+)
+
+// saveCommits saves the commit offsets periodically, and once more when the broker stops.
+func (b *Manager) saveCommits() {
+	if b.cluster == nil {
+		return
+	}
+	ticker := time.NewTicker(cutOffSaveInterval)
+	defer ticker.Stop()
+	last, failing := time.Now(), false
+	for stopping := false; !stopping; {
+		select {
+		case <-b.store.Done():
+			return
+		case <-b.ctx.Done():
+			stopping = true
+		case <-ticker.C:
+			if !b.members.CutOff() && time.Since(last) < saveCommitsInterval {
+				continue
+			}
+		}
+		if b.Level() < 4 || b.store.Err() != nil {
+			continue
+		}
+		err := b.store.SaveCommits(b.commits())
+		if err != nil && !failing {
+			b.log.Warn("cannot save commit offsets; after a restart without a majority, this node would serve fewer records", "err", err)
+		}
+		last, failing = time.Now(), err != nil
+	}
+}
+
+// commits returns the best known commit offset of each open segment in the store that has committed records.
+func (b *Manager) commits() storage.Commits {
+	saved, now := b.store.SavedCommits(), storage.Commits{}
+	for _, info := range b.store.Segments() {
+		if info.Sealed {
+			continue
+		}
+		end, _ := b.replicas.Readable(info.Range, info.ID)
+		if end = max(end, saved[info.ID]); end > info.Base {
+			now[info.ID] = end
+		}
+	}
+	return now
+}
+
+// savedCommit returns the saved commit offset of a segment, limited to the records that the store has.
+func (b *Manager) savedCommit(id ident.SegmentID) ident.Offset {
+	seg, ok := b.store.Segment(id)
+	if !ok {
+		return 0
+	}
+	info := seg.Info()
+	return min(b.store.SavedCommits()[id], info.Tail.Base)
+}

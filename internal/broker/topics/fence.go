@@ -1,0 +1,110 @@
+package topics
+
+import (
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/internal/state/producers"
+	"github.com/quirelog/quire/status"
+)
+
+const (
+	// fenceInterval is how often an active session's fence is renewed. It is well below
+	// producers.NamedLifetime, after which a range that the session does not write to forgets it.
+	fenceInterval = 24 * time.Hour
+	// maxFenced bounds the cache of completed fences. A miss only costs one more fence.
+	maxFenced = 100_000
+)
+
+// AppendFenced is Append, except that it first fences the earlier sessions of the append's producer in
+// all ranges. It does not block, so a later append may overtake this one.
+func (t *Topic) AppendFenced(a leader.Append) {
+	p := a.Producer()
+	if p == nil || !t.needsFence(p.ID, p.Session) {
+		t.Append(a)
+		return
+	}
+	t.b.SpawnOr(func() {
+		if err := t.fence(p.ID, p.Session); err != nil {
+			t.b.RejectAppend(&a, err)
+			return
+		}
+		a.Began = t.b.replicas.Now()
+		t.Append(a)
+	}, func() { t.b.RejectAppend(&a, errClosed) })
+}
+
+// needsFence reports whether a session may have predecessors that this node has not fenced lately.
+// The fence of an upload renews it, and the upload decides when that is due.
+func (t *Topic) needsFence(id batch.ProducerID, session uint64) bool {
+	if session == producers.UploadSession {
+		return t.b.Level() >= producers.Level
+	}
+	return session > 1 && !producers.IsRandomID(id) && t.b.Level() >= producers.Level &&
+		!t.b.fenced.has(fencedSession{t.id, id, session}, t.b.replicas.Now())
+}
+
+// fence returns once every range has committed a fence for a session. Ranges that are split or merged
+// later inherit it.
+func (t *Topic) fence(id batch.ProducerID, session uint64) error {
+	if !t.needsFence(id, session) {
+		return nil
+	}
+	began := t.b.replicas.Now()
+	for {
+		ranges := t.state.Load().routes.Ranges()
+		results := make(chan error, len(ranges))
+		for _, cr := range ranges {
+			t.Append(leader.Fence(id, session, cr.KeyRange, t.b.replicas.Now(), func(_ leader.Result, err error) { results <- err }))
+		}
+		var failed error
+		for range ranges {
+			if err := <-results; err != nil && (failed == nil || status.CodeOf(failed) == status.RangeMoved) {
+				failed = err
+			}
+		}
+		switch now := t.b.replicas.Now(); {
+		case failed == nil:
+			if session != producers.UploadSession {
+				t.b.fenced.add(fencedSession{t.id, id, session}, now)
+			}
+			return nil
+		case status.CodeOf(failed) != status.RangeMoved:
+			return failed
+		case now >= began.Add(leader.AppendTimeout):
+			return leader.ErrNoLeader
+		}
+	}
+}
+
+type fencedSession struct {
+	topic    ident.TopicID
+	producer batch.ProducerID
+	session  uint64
+}
+
+// fenceCache remembers when this node completed the fence of a session. It is safe for concurrent use.
+type fenceCache struct {
+	mu sync.Mutex
+	at map[fencedSession]quorum.Instant
+}
+
+func (c *fenceCache) has(s fencedSession, now quorum.Instant) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	at, ok := c.at[s]
+	return ok && now < at.Add(fenceInterval)
+}
+
+func (c *fenceCache) add(s fencedSession, now quorum.Instant) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.at == nil || len(c.at) >= maxFenced {
+		c.at = map[fencedSession]quorum.Instant{}
+	}
+	c.at[s] = now
+}

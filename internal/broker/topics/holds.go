@@ -1,0 +1,47 @@
+package topics
+
+import (
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/planner"
+)
+
+// applyRetentionHolds reduces gone, the expired segments, to those that may be deleted. A segment is kept while
+// a group or queue needs it, unless it is also in over, the segments that exceed the hold limit.
+func (t *Topic) applyRetentionHolds(info *catalog.Topic, gone, over []planner.Expiry) ([]planner.Expiry, error) {
+	behind, open, err := t.b.cfg.RetentionHolds(t.b.ctx, t.id)
+	if err != nil {
+		return nil, err
+	}
+	needed := map[ident.RangeID]ident.Offset{}
+	need := func(id ident.RangeID, from ident.Offset) {
+		if first, ok := needed[id]; !ok || from < first {
+			needed[id] = from
+		}
+	}
+	for _, c := range behind {
+		t.log.EachUnread(c, func(cr *catalog.Range, from ident.Offset) { need(cr.ID, from) })
+	}
+	for _, p := range open {
+		need(p.Range, p.Offset)
+	}
+	must := map[ident.RangeID]ident.SegmentID{}
+	for _, x := range over {
+		must[x.Range] = x.Through
+	}
+	var list []planner.Expiry
+	for _, x := range gone {
+		first, some := needed[x.Range]
+		through := must[x.Range]
+		cr, _ := info.Range(x.Range)
+		for i := range cr.Segments {
+			if g := &cr.Segments[i]; g.ID <= x.Through && (!some || g.End <= first) {
+				through = max(through, g.ID)
+			}
+		}
+		if through > 0 {
+			list = append(list, planner.Expiry{Range: x.Range, Through: min(through, x.Through)})
+		}
+	}
+	return list, nil
+}

@@ -1,0 +1,53 @@
+package topics
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/storage"
+)
+
+// Host returns the interface through which package stream uses this broker.
+func (b *Manager) Host() logreader.Host { return host{b} }
+
+// host implements logreader.Host.
+type host struct{ b *Manager }
+
+func (h host) Self() ident.StoreID                               { return h.b.owner.Store }
+func (h host) Alive(s ident.StoreID) bool                        { return h.b.members.Alive(s) }
+func (h host) Level() int                                        { return h.b.Level() }
+func (h host) View(look func(*catalog.Catalog))                  { h.b.control.View(look) }
+func (h host) Barrier(ctx context.Context) error                 { return h.b.control.Barrier(ctx) }
+func (h host) Done() <-chan struct{}                             { return h.b.ctx.Done() }
+func (h host) Closed() error                                     { return errClosed }
+func (h host) Local(id ident.SegmentID) (*storage.Segment, bool) { return h.b.store.Segment(id) }
+
+// BarrierOf implements logreader.Host.
+func (h host) BarrierOf(ctx context.Context, n catalog.Name) error {
+	return h.b.control.BarrierOf(ctx, n)
+}
+
+// Remote implements logreader.Host.
+func (h host) Remote(id ident.SegmentID, s ident.StoreID) logreader.Replica {
+	return &remoteReplica{h.b, id, s}
+}
+
+// streamTopic implements logreader.Topic.
+type streamTopic struct{ t *Topic }
+
+func (s streamTopic) State() *logreader.State { return s.t.state.Load().State }
+func (s streamTopic) Refresh() bool           { return s.t.Refresh() }
+func (s streamTopic) Err() error              { return s.t.deletedErr() }
+func (s streamTopic) HighWatermark(cr *catalog.Range) logreader.HighWatermark {
+	return s.t.highWatermarkOf(cr)
+}
+func (s streamTopic) SyncWatermarks(ctx context.Context) error { return s.t.syncWatermarks(ctx) }
+func (s streamTopic) WatchLeaders()                            { s.t.watchLeaders() }
+func (s streamTopic) LearnFromReplicas()                       { s.t.learnFromReplicas() }
+func (s streamTopic) LeasedIn(k []keyspace.KeyRange) bool      { return s.t.leasedIn(k) }
+func (s streamTopic) SyncWatermarksIn(ctx context.Context, k []keyspace.KeyRange) error {
+	return s.t.syncWatermarksIn(ctx, k)
+}

@@ -1,0 +1,57 @@
+package topics
+
+import (
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/internal/replication/replica"
+)
+
+// idleState records that a range needs no maintenance. It is cleared the next time the range is locked and
+// unlocked. Skipping idle ranges matters because a broker may have thousands, and checking them would dominate
+// its idle CPU use.
+type idleState struct {
+	// topic and nodesGeneration are the catalog entry and the membership generation at the time of the check. A
+	// change of either invalidates the state.
+	topic           *catalog.Topic
+	nodesGeneration uint64
+	// until is when the open segment is due to be rolled, or its records expire.
+	until ident.Timestamp
+}
+
+// isIdle reports whether nothing has changed or become due since the range was last maintained.
+func (r *Range) isIdle(topic *catalog.Topic, now ident.Timestamp) bool {
+	l := r.idleState.Load()
+	return l != nil && l.topic == topic && l.nodesGeneration == r.b.members.Generation() && now < l.until
+}
+
+// expiresBefore reports whether the range is idle but will need maintenance before the given time.
+func (r *Range) expiresBefore(by ident.Timestamp) bool {
+	l := r.idleState.Load()
+	return l != nil && l.until < by
+}
+
+// markIdle marks the range as idle, unless it has pending work, and frees its spare buffers. The mark takes
+// effect when the lock is released. The caller must hold the range lock.
+func (r *Range) markIdle(part *replica.Driver, topic *catalog.Topic, nodes uint64) {
+	s := topic.Settings
+	l := &idleState{topic: topic, nodesGeneration: nodes, until: 1 << 62}
+	_, tail, serving := part.Committed()
+	switch {
+	case r.Busy():
+		return
+	case !serving && (part.State() != quorum.Idle || s.RetentionAge > 0):
+		return // leadership is changing, or a previous process's records may expire
+	case serving && r.FirstAppendTime() != 0:
+		l.until = r.FirstAppendTime() + ident.Timestamp(leader.RollAge(&s).Microseconds())
+	}
+	if serving && s.RetentionAge > 0 && tail.Users > 0 {
+		l.until = min(l.until, tail.LastTime+ident.Timestamp(s.RetentionAge.Microseconds()))
+	}
+	if again := r.Shrink(); again != 0 {
+		l.until = min(l.until, again)
+	}
+	r.pendingIdle = l
+	part.Shrink()
+}

@@ -1,0 +1,423 @@
+// Package topics runs the topics of one broker. It connects the packages that make the decisions (leader,
+// stream and reconcile) to the disk, the catalog and the other brokers.
+//
+// A [Manager] holds one [Topic] per topic in the catalog. A Topic holds an immutable snapshot of its catalog
+// entry, and one [Range] per range that accepts appends. Every broker has these objects, whether or not it
+// leads or replicates the range.
+//
+// # Driving a leader
+//
+// Each Range embeds a state machine from package leader, which does no I/O and starts no goroutines. Every
+// interaction with it has the same three steps:
+//
+//   - Lock the range. The first lock attaches the state machine to the local replica.
+//   - Deliver an event, such as an append, a timer or the result of a background job.
+//   - Unlock the range, which carries out whatever the event made necessary.
+//
+// On unlock, the replica issues its pending disk writes and messages and then calls [Range.Release]. Release
+// starts the work that the state machine requested (recovery, forwarding to a remote leader, retries) and
+// publishes the new high watermark. Work that can block runs in a goroutine, which locks the range again to
+// report its result. The callbacks of completed appends run after the mutex has been released, and readers are
+// woken then too.
+//
+// # Lock order
+//
+// The range lock is the mutex of the local replica. It protects the replication state, the leader state machine
+// and the non-atomic fields of Range. Topic.refreshMu and followerIndex.mu are acquired before a range lock.
+// Manager.mu, highWatermark.mu and the catalog's lock are acquired after it.
+//
+// Code that holds a range lock must therefore not call [Topic.Refresh], and uses refreshLater instead. Splits
+// and merges lock their ranges one at a time, never two at once.
+//
+// # Splits and merges
+//
+// A split or merge freezes its ranges, commits one catalog command that seals them and opens their children,
+// and moves the queued appends to the children. See Topic.splitOrMerge for the steps.
+package topics
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/metrics"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/controlplane"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/internal/replication/replica"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/status"
+)
+
+// Config holds the dependencies and limits of a Manager. It has no defaults.
+type Config struct {
+	Owner   catalog.Owner
+	Store   *storage.Store
+	Members *membership.Members
+	Clock   *membership.Clock
+	Log     *slog.Logger
+	Metrics *metrics.Metrics
+	// RetentionHolds reports which records retention should keep for groups and queues.
+	RetentionHolds RetentionHoldFunc
+
+	// These limits are documented in node.Config.
+	MaxTopics           int
+	WaitingBytes        int64
+	SnapshotBytes       int64
+	HistoryBytes        int64
+	KeyIndexBytes       int64
+	CompactRate         int64
+	MaintenanceInterval time.Duration
+}
+
+// RetentionHoldFunc returns the records that the groups and queues of a topic have yet to process: everything
+// after any of the cursors, and the individual records at the given places.
+type RetentionHoldFunc func(ctx context.Context, topic ident.TopicID) (behind []cursors.Cursor, open []keyindex.Place, err error)
+
+// Manager owns the topics of a broker, their shared resources and their background loops. It is safe for
+// concurrent use.
+type Manager struct {
+	cfg     Config
+	owner   catalog.Owner
+	store   *storage.Store
+	members *membership.Members
+	clock   *membership.Clock
+	log     *slog.Logger
+	metrics *metrics.Metrics
+	control *controlplane.Control
+	// cluster is nil on a single-node broker.
+	cluster *membership.Cluster
+	// replicas holds this store's replica of each range.
+	replicas *replica.Host
+
+	// queueBudget limits the total size of the appends that are queued waiting for an open segment.
+	queueBudget *leader.Budget
+	// keyMemory is the estimated size of all key indexes, in bytes.
+	keyMemory atomic.Int64
+
+	mu     sync.RWMutex
+	topics map[ident.TopicID]*Topic
+	// names maps topic names, as spelled in requests, to topics. It avoids parsing the name for each request.
+	names map[string]*Topic
+
+	ambiguousProducers ambiguousProducers
+	// fenced has the producer sessions that this node has fenced in all ranges of their topic.
+	fenced fenceCache
+	// written holds the topics with new writes, and needsMaintenance the topics to visit on the next
+	// maintenance tick.
+	written, needsMaintenance topicSet
+	// maps caches the per-segment key filters of logs with a key index.
+	maps *logreader.Cache
+	// compactionSem allows one compaction job at a time on this broker.
+	compactionSem *semaphore.Weighted
+	changes       pendingChanges
+	retrySet      retrySet
+	retired       chan struct{}
+	ctx           context.Context
+	stop          context.CancelFunc
+	tasks         tasks.Group
+}
+
+// New returns a Manager. Call SetControlPlane and then Serve to start it.
+func New(cfg Config) *Manager {
+	b := &Manager{
+		cfg: cfg, owner: cfg.Owner, store: cfg.Store, members: cfg.Members, clock: cfg.Clock, log: cfg.Log, metrics: cfg.Metrics,
+		queueBudget: leader.NewBudget(cfg.WaitingBytes), maps: logreader.NewCache(cfg.HistoryBytes),
+		topics: map[ident.TopicID]*Topic{}, names: map[string]*Topic{}, retired: make(chan struct{}, 1),
+		retrySet:         retrySet{ranges: map[*Range]struct{}{}, wake: make(chan struct{}, 1)},
+		changes:          pendingChanges{topics: map[ident.TopicID]struct{}{}, wake: make(chan struct{}, 1)},
+		compactionSem:    semaphore.NewWeighted(1),
+		written:          topicSet{flag: func(t *Topic) *atomic.Bool { return &t.written }},
+		needsMaintenance: topicSet{flag: func(t *Topic) *atomic.Bool { return &t.needsMaintenance }},
+	}
+	b.ctx, b.stop = context.WithCancel(context.Background())
+	return b
+}
+
+// Catalog returns the interface through which the local replicas use the control plane.
+func (b *Manager) Catalog() replica.Catalog { return catalogAdapter{b} }
+
+// SetControlPlane sets the control plane. It must be called before any method that uses the catalog.
+func (b *Manager) SetControlPlane(c *controlplane.Control) { b.control = c }
+
+// Serve loads the topics from the catalog, starts the background loops, and returns the number of topics.
+func (b *Manager) Serve(replicas *replica.Host, cluster *membership.Cluster) int {
+	b.replicas, b.cluster = replicas, cluster
+	b.control.View(func(s *catalog.Catalog) {
+		for _, t := range s.Topics() {
+			b.topics[t.ID] = newTopic(b, t)
+		}
+	})
+	topics := len(b.topics) // read before other goroutines can access the map
+	b.metrics.RegisterGauges(b.store, func() int {
+		b.mu.RLock()
+		defer b.mu.RUnlock()
+		return len(b.topics)
+	})
+	for _, task := range []func(){b.maintenanceLoop, b.retryLoop, b.catalogLoop, b.deleteRetired, b.saveCommits} {
+		b.tasks.Go(task)
+	}
+	return topics
+}
+
+// Stream returns the reader of a topic's log, or nil if the topic is deleted or not yet known to this broker.
+func (b *Manager) Stream(id ident.TopicID) *logreader.Log {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	if t := b.topics[id]; t != nil {
+		return t.log
+	}
+	return nil
+}
+
+// Context returns a context that is canceled when the broker is closed.
+func (b *Manager) Context() context.Context { return b.ctx }
+
+// Stop stops the background goroutines and waits for them. Queued and future appends are rejected.
+func (b *Manager) Stop() {
+	b.mu.Lock()
+	b.stop()
+	b.mu.Unlock()
+	b.tasks.Stop()
+	b.eachRange(func(r *Range) { r.close(errClosed) })
+}
+
+// FailRanges fails all outstanding appends with err, and makes the ranges reject further ones.
+func (b *Manager) FailRanges(err error) { b.eachRange(func(r *Range) { r.end(err) }) }
+
+var errClosed = membership.ErrClosed
+
+// eachRange calls f for each active range that is attached to its local replica.
+func (b *Manager) eachRange(f func(*Range)) {
+	var list []*Range
+	b.mu.RLock()
+	for _, t := range b.topics {
+		for _, r := range t.state.Load().activeRanges {
+			if r.localReplica.Load() != nil {
+				list = append(list, r)
+			}
+		}
+	}
+	b.mu.RUnlock() // f may lock the range, and range locks come before b.mu
+	for _, r := range list {
+		f(r)
+	}
+}
+
+// LedRanges returns the ranges that this process currently serves as leader.
+func (b *Manager) LedRanges() (led []*Range) {
+	b.eachRange(func(r *Range) {
+		part := r.lock()
+		defer part.FlushAndUnlock()
+		if part.State() == quorum.Serving {
+			led = append(led, r)
+		}
+	})
+	return led
+}
+
+// OwnedRanges returns the ranges that the catalog assigns to this store, including idle ones whose leadership
+// this process has not acquired yet.
+func (b *Manager) OwnedRanges() (owned []*Range) {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	for _, t := range b.topics {
+		for _, r := range t.state.Load().activeRanges {
+			if r.catalogRange().Owner.Store == b.owner.Store {
+				owned = append(owned, r)
+			}
+		}
+	}
+	return owned
+}
+
+// AllTopics returns all topics known to this broker, in no particular order.
+func (b *Manager) AllTopics() []*Topic {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	return slices.Collect(maps.Values(b.topics))
+}
+
+// Lookup returns the topic that currently has the given name, or topic_not_found.
+func (b *Manager) Lookup(name string) (*Topic, error) {
+	b.mu.RLock()
+	t := b.names[name]
+	b.mu.RUnlock()
+	if t != nil && t.gone.Load() == nil {
+		return t, nil
+	}
+	n, err := catalog.ParseName(name)
+	if err != nil {
+		return nil, err
+	}
+	t, err = b.LookupName(n)
+	if err != nil {
+		return nil, err
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.names[name] = t
+	return t, nil
+}
+
+// LookupName is like Lookup for a parsed name. It syncs the catalog before it reports that a topic does not
+// exist.
+func (b *Manager) LookupName(n catalog.Name) (*Topic, error) {
+	var found *catalog.Topic
+	look := func(s *catalog.Catalog) { found, _ = s.Lookup(n) }
+	if b.control.View(look); found == nil {
+		// Another broker may have created it a moment ago (S3).
+		// Look again even if the barrier fails: a restarted node replays its catalog in the background.
+		err := b.control.BarrierOf(b.ctx, n)
+		if b.control.View(look); found == nil && err != nil {
+			return nil, err
+		}
+	}
+	if found == nil {
+		return nil, status.New(status.TopicNotFound, "there is no topic %q", n.Short())
+	}
+	t, _ := b.getOrAddTopic(found)
+	return t, nil
+}
+
+// fullScanTicks is the number of maintenance ticks between two scans of all topics. Idle topics are only
+// visited by these scans.
+const fullScanTicks = 10
+
+// maintenanceLoop periodically checks the clock for jumps and runs Topic.maintain. Most ticks visit only the
+// topics in needsMaintenance. All topics are visited every fullScanTicks ticks, and whenever the state of the
+// nodes has changed.
+func (b *Manager) maintenanceLoop() {
+	ticker := time.NewTicker(b.cfg.MaintenanceInterval)
+	defer ticker.Stop()
+	for tick, turn := 0, uint64(0); ; tick++ {
+		select {
+		case <-b.ctx.Done():
+			return
+		case <-b.store.Done():
+			return
+		case <-ticker.C:
+		}
+		now, clockOK := b.clock.Check()
+		if !clockOK {
+			b.metrics.Limit("clock_jump")
+		}
+		topics := b.needsMaintenance.drain()
+		nodes := b.members.Generation()
+		all := tick%fullScanTicks == 0 || nodes != turn
+		if turn = nodes; all {
+			topics = b.AllTopics()
+		}
+		for _, t := range topics {
+			t.maintain(now, clockOK)
+		}
+		if all {
+			b.recomputeKeyMemory(topics)
+		}
+	}
+}
+
+// deleteRetired is the background loop that deletes local segments once a committed catalog command has retired
+// them, and confirms the deletion in the catalog.
+func (b *Manager) deleteRetired() {
+	for {
+		deleted := false
+		for _, v := range b.control.Vnodes() {
+			var list []catalog.Retired
+			if b.control.View(func(s *catalog.Catalog) { list = s.State(v.Number).RetiredOn(b.owner.Store) }); len(list) == 0 {
+				continue
+			}
+			if err := b.deleteSegments(list[:min(len(list), catalog.MaxConfirm)]); err != nil {
+				b.log.Warn("segments are not deleted yet", "segments", len(list), "err", err)
+				continue
+			}
+			deleted = true
+		}
+		if deleted {
+			continue
+		}
+		select {
+		case <-b.ctx.Done():
+			return
+		case <-b.store.Done():
+			return
+		case <-b.retired:
+		}
+	}
+}
+
+func (b *Manager) deleteSegments(list []catalog.Retired) error {
+	ids := make([]ident.SegmentID, len(list))
+	for i := range list {
+		ids[i] = list[i].Segment
+		b.replicas.Forget(ids[i])
+	}
+	if err := b.store.Delete(ids...); err != nil {
+		return err
+	}
+	_, err := b.control.Propose(b.ctx, catalog.ConfirmRetired{Retired: list})
+	return err
+}
+
+// wakeDeleter notifies deleteRetired that there are newly retired segments. It does not block.
+func (b *Manager) wakeDeleter() {
+	select {
+	case b.retired <- struct{}{}:
+	default:
+	}
+}
+
+// Propose submits a command to the catalog and waits for its result. It triggers the deletion of any segments
+// that the command retired.
+func (b *Manager) Propose(ctx context.Context, cmd catalog.Command) (catalog.Result, error) {
+	res, err := b.control.Propose(ctx, cmd)
+	if len(res.Retired) > 0 {
+		b.wakeDeleter()
+	}
+	if err != nil && status.CodeOf(err) == status.Internal && errors.Is(err, catalog.ErrMalformed) {
+		err = fmt.Errorf("catalog: %w", err)
+	}
+	return res, err
+}
+
+// Cluster returns the broker's cluster, or nil on a single-node broker.
+func (b *Manager) Cluster() *membership.Cluster { return b.cluster }
+
+// Clock returns the broker's wall clock.
+func (b *Manager) Clock() *membership.Clock { return b.clock }
+
+// Elapsed returns the current time of the monotonic clock.
+func (b *Manager) Elapsed() quorum.Instant { return b.replicas.Now() }
+
+// Nodes returns the nodes registered in the catalog.
+func (b *Manager) Nodes() []*catalog.Node { return b.control.Nodes() }
+
+// placeReplicas chooses the stores for the next segment of a range whose key range starts at from.
+func (b *Manager) placeReplicas(t *catalog.Topic, id ident.RangeID, version uint64, from ident.Position) []ident.StoreID {
+	return b.members.Place(b.Nodes(), t, id, version, from, b.owner.Store)
+}
+
+// SpawnOr is like Spawn, but calls otherwise instead of f if the broker is closed.
+func (b *Manager) SpawnOr(f, otherwise func()) {
+	if !b.Spawn(f) {
+		otherwise()
+	}
+}
+
+// Spawn runs f in a goroutine that Stop waits for. If the broker is closed, it returns false without running f.
+func (b *Manager) Spawn(f func()) bool { return b.tasks.Go(f) }

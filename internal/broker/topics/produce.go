@@ -1,0 +1,209 @@
+package topics
+
+import (
+	"context"
+	"errors"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/status"
+)
+
+// Produce appends one batch without waiting for the result. done is called exactly once, possibly before
+// Produce returns and possibly from another goroutine, and must not block. Consecutive calls for one topic are
+// appended in order as long as its ranges keep their leaders.
+//
+// These errors mean that nothing was appended: topic_not_found, batch_corrupt, batch_too_large,
+// record_too_large, invalid_argument (such as a record without a key in a cache), disk_full, overloaded and
+// unavailable. After store_failed, no_quorum or unknown_outcome, the batch may or may not have been appended.
+//
+// A batch from an idempotent producer can also fail the deduplication checks of package producers, or fail with
+// range_moved. Such errors may carry details for the retry, such as the new range boundaries.
+func (b *Manager) Produce(req ProduceRequest, done func(leader.Result, error)) {
+	t, err := b.Lookup(req.Topic)
+	if err != nil {
+		b.metrics.ProduceErrors.Inc()
+		done(leader.Result{}, err)
+		return
+	}
+	a, err := t.Accept(req.Batch, done)
+	if err == nil {
+		err = a.SetCondition(t.Info(), req.If)
+	}
+	if err != nil {
+		b.RejectAppend(&a, err)
+		return
+	}
+	routes := &t.state.Load().routes
+	if cuts, size := routes.Hint(req.KeyRanges, a.Span), routes.BatchBytes(len(req.Batch)); cuts != nil || size > 0 {
+		a.Done = func(res leader.Result, err error) {
+			res.Cuts, res.BatchBytes = cuts, size
+			done(res, err)
+		}
+	}
+	a.UploadKey = req.UploadKey
+	if req.Fence {
+		t.AppendFenced(a)
+		return
+	}
+	t.Append(a)
+}
+
+// BatchWrites calls f, which submits writes, and flushes those writes together. On a single-node broker it also
+// runs the group commit on the calling goroutine. In a cluster it does not, because a hung local disk must not
+// block the caller when the other replicas can commit without it.
+func (b *Manager) BatchWrites(f func()) {
+	if b.cluster != nil {
+		b.replicas.Coalesce(f)
+		return
+	}
+	b.store.Lead(func() { b.replicas.Coalesce(f) })
+}
+
+// Accept validates an encoded batch and returns an append for it, ready for routing.
+func (t *Topic) Accept(raw []byte, done func(leader.Result, error)) (leader.Append, error) {
+	state := t.state.Load()
+	a, err := leader.Accept(state.Info, len(state.activeRanges) > 1, raw, t.b.replicas.Now(), done)
+	if err == nil && a.HasMessageIDs() {
+		err = t.b.RequireFeatureLevel(2, "a message with an identity")
+	}
+	return a, err
+}
+
+// Append routes an append to the ranges that own its keys, splitting it if necessary. Batches without keys are
+// distributed round-robin.
+func (t *Topic) Append(a leader.Append) {
+	state := t.state.Load()
+	if len(state.activeRanges) == 1 {
+		t.appendPart(state.activeRanges[0], &a)
+		return
+	}
+	turn := uint64(0)
+	if !a.Span.Valid() {
+		turn = t.roundRobin.Add(1)
+	}
+	parts, err := state.routes.Route(&a, turn)
+	if err != nil {
+		t.b.RejectAppend(&a, err)
+		return
+	}
+	for i := range parts {
+		t.appendPart(state.activeRanges[parts[i].To], &parts[i].Append)
+	}
+}
+
+func (t *Topic) appendPart(r *Range, a *leader.Append) {
+	part := r.lock()
+	err := r.Append(*a)
+	part.UnlockAfterAppend()
+	switch {
+	case errors.Is(err, leader.ErrMoved):
+		// The range was split or merged after it was chosen. Route the append to its children.
+		t.Refresh()
+		t.Append(*a)
+	case err != nil:
+		t.b.RejectAppend(a, err)
+	}
+}
+
+// AppendGroup locks the range and appends as many of the key writes as possible in one batch. It returns the
+// writes that were not included.
+func (r *Range) AppendGroup(writes []*leader.GroupWrite, done func([]*leader.GroupWrite, leader.Result, error)) (left []*leader.GroupWrite) {
+	part := r.lock()
+	defer part.FlushAndUnlock()
+	return r.Leader.AppendGroup(writes, done)
+}
+
+// retryAppend queues an append again, to be retried once the range has a leader.
+func (r *Range) retryAppend(a leader.Append) {
+	part := r.lock()
+	err := r.QueueForRetry(a)
+	part.FlushAndUnlock()
+	switch {
+	case errors.Is(err, leader.ErrMoved):
+		r.t.Refresh()
+		r.t.Append(a)
+	case err != nil:
+		r.b.RejectAppend(&a, err)
+	}
+}
+
+// migrateQueuedAppends moves the queued appends of ranges that were split or merged to their children, in
+// order. It must be called before next is published, so that no new append can overtake them. The caller must
+// call the returned function after publishing next, to dispatch the appends and wake readers.
+func (t *Topic) migrateQueuedAppends(before, next *topicState) (then func()) {
+	var refused []func()
+	toDispatch := t.inheritState(before, next)
+	for _, r := range before.activeRanges {
+		if cr, ok := next.Info.Range(r.id); ok && !cr.Sealed() {
+			continue
+		}
+		part := r.lock()
+		waiting := r.Moved()
+		part.FlushAndUnlock()
+		for _, a := range waiting {
+			parts, err := next.routes.Route(&a, 0)
+			if err != nil {
+				refused = append(refused, func() { t.b.RejectAppend(&a, err) })
+				continue
+			}
+			for i := range parts {
+				to := next.activeRanges[parts[i].To]
+				to.QueueFromParent(parts[i].Append)
+				toDispatch[to] = true
+			}
+		}
+	}
+	return func() {
+		for r := range toDispatch {
+			part := r.lock()
+			r.DispatchQueued()
+			part.FlushAndUnlock()
+		}
+		for _, f := range refused {
+			f()
+		}
+		t.log.Notifier.Notify()
+	}
+}
+
+// inheritState passes the in-memory producer state and key indexes of parent ranges to their new children, and
+// returns the children that were initialized this way. Any other child recovers its state from the log. Only
+// the last leader of a parent has its complete state, and that process is also the children's first leader. The
+// parents must be sealed, and next must not be published yet.
+func (t *Topic) inheritState(before, next *topicState) (initialized map[*Range]bool) {
+	initialized = map[*Range]bool{}
+	ended := map[ident.RangeID]*Range{}
+	for _, r := range before.activeRanges {
+		ended[r.id] = r
+	}
+	for _, r := range next.activeRanges {
+		if ended[r.id] != nil {
+			continue
+		}
+		cr, _ := next.Info.Range(r.id)
+		var known leader.Parents
+		for _, id := range cr.Parents {
+			parent, ok := next.Info.Range(id)
+			if p := ended[id]; ok && p != nil {
+				part := p.lock()
+				p.ExportState(&known, parent)
+				part.FlushAndUnlock()
+			}
+		}
+		if r.Inherit(&known, cr) {
+			initialized[r] = true
+		}
+	}
+	return initialized
+}
+
+// waitFor returns the error received from done, or canceled if ctx is done first.
+func waitFor(ctx context.Context, done <-chan error) error {
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return status.New(status.Canceled, "waiting for the log was canceled: %w", ctx.Err())
+	}
+}

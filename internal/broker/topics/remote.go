@@ -1,0 +1,276 @@
+package topics
+
+import (
+	"context"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/network/peer"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/status"
+)
+
+// This file contains the requests that this broker sends to other brokers. The handlers are in serve.go.
+
+// PeerCallTimeout is the timeout of a call to another broker, in addition to any wait that the request itself
+// specifies.
+const PeerCallTimeout = 5 * time.Second
+
+// RemoteLeader returns the store that leads the range or is expected to take it over. It returns zero if that
+// is the local store or if there is no candidate.
+func (r *Range) RemoteLeader() ident.StoreID { return r.remoteLeaderOf(r.catalogRange()) }
+
+func (r *Range) remoteLeaderOf(cr *catalog.Range) ident.StoreID {
+	if s := leader.StoreFor(cr, r.b.members.Alive); s != r.b.owner.Store {
+		return s
+	}
+	return ident.StoreID{}
+}
+
+// forward sends an append to the range's remote leader, without waiting for the response.
+func (r *Range) forward(to ident.StoreID, a leader.Append) {
+	typ, produce := membership.TypeProduce, &peerpb.ProduceRequest{Topic: r.t.id[:], Range: uint64(r.id)}
+	req := wire.Message(produce)
+	switch {
+	case a.Write != nil:
+		typ, req = membership.TypeWriteKey, keyWriteToPB(r, a.Write)
+	case a.Fences:
+		produce.FenceProducer, produce.FenceSession = a.Producer().ID[:], a.Producer().Session
+	default:
+		produce.IfAbsent, produce.IfVersion, produce.UploadKey = a.If().IfAbsent, a.If().IfVersion, []byte(a.UploadKey)
+	}
+	body, err := membership.Marshal(req)
+	if err != nil {
+		r.b.SpawnOr(func() { r.b.RejectAppend(&a, err) }, func() { r.b.RejectAppend(&a, errClosed) })
+		return
+	}
+	// The leader modifies only its own copy of the batch, so a.Batch can be sent again.
+	r.b.cluster.Start(to, peer.Bulk, peer.Message{Type: typ, Body: body, Payload: a.Batch},
+		func(m peer.Message, err error) { r.onForwardResponse(a, m, err) })
+}
+
+// onForwardResponse handles the response to a forwarded append. The append is retried if it certainly had no
+// effect, or if its outcome is unknown but a retry would be deduplicated. Otherwise it is completed.
+func (r *Range) onForwardResponse(a leader.Append, m peer.Message, err error) {
+	answer := leader.Completion{Append: a, Err: err}
+	if err == nil {
+		answer.Result, answer.Err = parseForwardResponse(&a, &m)
+	}
+	code := status.CodeOf(err)
+	if code == status.Unavailable || code == status.Unknown && a.Producer() != nil {
+		if code == status.Unknown {
+			r.b.ambiguousProducers.add(a.Producer().ID)
+			a.Ambiguous = true
+		}
+		r.b.SpawnOr(func() { r.retryAppend(a) }, func() { r.b.RejectAppend(&a, errClosed) })
+		return
+	}
+	r.b.completeAppend(&answer, r.b.replicas.Now())
+}
+
+// parseForwardResponse decodes the leader's response to a forwarded append or key write.
+func parseForwardResponse(a *leader.Append, m *peer.Message) (leader.Result, error) {
+	if a.Write != nil {
+		return parseWriteKeyResponse(m)
+	}
+	var res peerpb.ProduceResponse
+	err := res.UnmarshalVT(m.Body)
+	if err == nil && res.Code != "" {
+		err = rejectionFromPB(&res)
+	}
+	version := keyindex.Version{Epoch: ident.Epoch(res.Epoch), Offset: ident.Offset(res.Offset)}
+	return leader.Result{
+		AppendTime: ident.Timestamp(res.AppendTimeUs), Duplicate: res.Repeated, Version: version,
+		ShortWindow: time.Duration(res.ShortWindowUs) * time.Microsecond,
+	}, err
+}
+
+// fetchHighWatermark requests the high watermark from the remote leader. If the call fails, for example because
+// that broker is no longer the leader, it waits for one retry interval and returns false.
+func (r *Range) fetchHighWatermark(ctx context.Context, to ident.StoreID) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, PeerCallTimeout)
+	defer cancel()
+	var res peerpb.ReachResponse
+	_, err := r.b.cluster.Call(ctx, to, peer.Small, membership.TypeReach, &peerpb.ReachRequest{Topic: r.t.id[:], Range: uint64(r.id)}, &res)
+	if err != nil {
+		return false, r.WaitForChange(ctx, nil)
+	}
+	return true, r.applyHighWatermark(ctx, &res)
+}
+
+// applyHighWatermark records the high watermark and load from a leader's response. If the response refers to a
+// segment that is not in the local catalog yet, it syncs the catalog first, because the segment cannot be read
+// without its entry.
+func (r *Range) applyHighWatermark(ctx context.Context, m *peerpb.ReachResponse) error {
+	now := logreader.HighWatermark{Open: ident.SegmentID(m.Segment), End: ident.Offset(m.End), Users: m.Users, Bytes: m.Bytes}
+	if !r.catalogHasSegment(now.Open) {
+		if err := r.t.barrier(ctx); err != nil {
+			return err
+		}
+		r.t.Refresh()
+	}
+	r.loadFromPB(m)
+	if r.highWatermark.advance(now) {
+		r.t.log.Notifier.Notify()
+	}
+	return nil
+}
+
+// catalogHasSegment reports whether the local catalog has caught up with the creation of the given segment.
+func (r *Range) catalogHasSegment(id ident.SegmentID) bool {
+	r.t.Refresh()
+	cr := r.catalogRange()
+	return cr.Open == nil || cr.Open.ID >= id
+}
+
+// watchLeader starts a goroutine that long-polls the remote leader for new high watermarks, unless one is
+// running. It stops after a few polls during which no reader was waiting on the topic.
+func (r *Range) watchLeader() {
+	if !r.watchingLeader.CompareAndSwap(false, true) {
+		return
+	}
+	started := r.b.Spawn(func() {
+		defer r.watchingLeader.Store(false)
+		for idle := 0; idle < 3 && r.b.ctx.Err() == nil && r.t.deletedErr() == nil; idle++ {
+			if r.t.log.Notifier.HasWaiters() {
+				idle = 0
+			}
+			if !r.pollLeader() {
+				return
+			}
+		}
+	})
+	if !started {
+		r.watchingLeader.Store(false)
+	}
+}
+
+// pollLeader makes one long-poll request for a new high watermark. It returns false if the range has no remote
+// leader.
+func (r *Range) pollLeader() bool {
+	const wait = time.Second
+	cr := r.catalogRange()
+	to := r.remoteLeaderOf(cr)
+	if cr.Open == nil || to.IsZero() || cr.Open.OnlyOn(r.b.owner.Store) {
+		return false
+	}
+	known := r.highWatermark.forSegment(cr.Open)
+	req := &peerpb.ReachRequest{
+		Topic: r.t.id[:], Range: uint64(r.id), WaitMs: uint32(wait.Milliseconds()),
+		KnownSegment: uint64(known.Open), KnownEnd: uint64(known.End),
+	}
+	ctx, cancel := context.WithTimeout(r.b.ctx, wait+PeerCallTimeout)
+	defer cancel()
+	var res peerpb.ReachResponse
+	if _, err := r.b.cluster.Call(ctx, to, peer.Small, membership.TypeReach, req, &res); err != nil {
+		tasks.Pause(r.b.ctx, leader.RetryInterval)
+		return true
+	}
+	if r.applyHighWatermark(ctx, &res) != nil {
+		tasks.Pause(r.b.ctx, leader.RetryInterval)
+	}
+	return true
+}
+
+// remoteReplica reads a segment's replica on another store.
+type remoteReplica struct {
+	b     *Manager
+	id    ident.SegmentID
+	store ident.StoreID
+}
+
+// Read implements logreader.Replica.
+func (c *remoteReplica) Read(from ident.Offset, l storage.Limit) (storage.Batches, error) {
+	ctx, cancel := context.WithTimeout(c.b.ctx, PeerCallTimeout)
+	defer cancel()
+	var done peerpb.Done
+	payload, err := c.b.cluster.Call(ctx, c.store, peer.Bulk, membership.TypeRead, &peerpb.ReadRequest{
+		Segment: uint64(c.id), Offset: uint64(from), MaxBytes: uint32(min(l.Bytes, logreader.MaxFetchBytes)), MaxRecords: uint32(min(l.Records, 1<<30)),
+	}, &done)
+	if err != nil {
+		return storage.Batches{}, err
+	}
+	var out storage.Batches
+	for len(payload) > 0 {
+		h, err := batch.ParseHeader(payload)
+		if err != nil || int(h.Size) > len(payload) {
+			return storage.Batches{}, status.New(status.ProtocolViolation, "store %v sent what is no batch: %w", c.store, err)
+		}
+		out.List = append(out.List, payload[:h.Size:h.Size])
+		payload = payload[h.Size:]
+	}
+	return out, nil
+}
+
+// SeekTime implements logreader.Replica.
+func (c *remoteReplica) SeekTime(at ident.Timestamp, end ident.Offset) (ident.Offset, error) {
+	ctx, cancel := context.WithTimeout(c.b.ctx, PeerCallTimeout)
+	defer cancel()
+	var res peerpb.SeekResponse
+	_, err := c.b.cluster.Call(ctx, c.store, peer.Small, membership.TypeSeek, &peerpb.SeekRequest{Segment: uint64(c.id), TimeUs: int64(at), End: uint64(end)}, &res)
+	return ident.Offset(res.Offset), err
+}
+
+// UserBefore implements logreader.Replica.
+func (c *remoteReplica) UserBefore(at ident.Offset) (uint64, error) {
+	ctx, cancel := context.WithTimeout(c.b.ctx, PeerCallTimeout)
+	defer cancel()
+	var res peerpb.CountResponse
+	_, err := c.b.cluster.Call(ctx, c.store, peer.Small, membership.TypeCount, &peerpb.CountRequest{Segment: uint64(c.id), Offset: uint64(at)}, &res)
+	return res.Users, err
+}
+
+// abdicate asks the other replicas of the open segment, one at a time, to take over a range that this process
+// can no longer serve, for example because its disk is full (R1).
+func (b *Manager) abdicate(r *Range) {
+	b.Spawn(func() {
+		cr := r.catalogRange()
+		if cr.Open == nil || b.cluster == nil {
+			return
+		}
+		for _, s := range cr.Open.Replicas {
+			if s.IsZero() || s == b.owner.Store || !b.members.Alive(s) {
+				continue
+			}
+			ctx, cancel := context.WithTimeout(b.ctx, PeerCallTimeout)
+			_, err := b.cluster.Call(ctx, s, peer.Small, membership.TypeTake, &peerpb.TakeRequest{Topic: r.t.id[:], Range: uint64(r.id)}, &peerpb.Done{})
+			cancel()
+			if err == nil {
+				return
+			}
+		}
+	})
+}
+
+// rejectionToPB encodes an error together with its retry details. rejectionFromPB decodes it.
+func rejectionToPB(err error) *peerpb.ProduceResponse {
+	m := &peerpb.ProduceResponse{Code: string(status.CodeOf(err)), Message: err.Error()}
+	if r := leader.AsRejection(err); r != nil {
+		m.Message, m.Appended = r.Err.Message, r.Appended
+		for _, c := range r.Cuts {
+			m.Cuts = append(m.Cuts, uint64(c))
+		}
+	}
+	return m
+}
+
+func rejectionFromPB(m *peerpb.ProduceResponse) error {
+	err := status.New(status.Code(m.Code), "%s", m.Message)
+	if len(m.Cuts)+len(m.Appended) == 0 {
+		return err
+	}
+	r := &leader.Rejection{Err: err, Appended: m.Appended}
+	for _, c := range m.Cuts {
+		r.Cuts = append(r.Cuts, ident.Position(c))
+	}
+	return r
+}

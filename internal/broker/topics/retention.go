@@ -1,0 +1,216 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/planner"
+	"github.com/quirelog/quire/internal/network/peer"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/internal/replication/replica"
+)
+
+// maintain runs the periodic maintenance of the topic's ranges and applies retention. Only the leader of the
+// first range trims the topic. If clockOK is false, because the clock has jumped, nothing is deleted by age.
+func (t *Topic) maintain(now ident.Timestamp, clockOK bool) {
+	state := t.state.Load()
+	s := state.Info.Settings
+	soon := now + ident.Timestamp((2 * fullScanTicks * t.b.cfg.MaintenanceInterval).Microseconds())
+	for _, r := range state.activeRanges {
+		if r.expiresBefore(soon) {
+			t.b.needsMaintenance.add(t)
+		}
+		if !r.isIdle(state.Info, now) && (r.localReplica.Load() != nil || clockOK && r.hasExpiredOpenSegment(s, now) || r.isUnderReplicated(state.Info)) {
+			r.maintain(state.Info, now, clockOK)
+		}
+		if t.b.cluster != nil && state.Info.Type.Compacts() {
+			r.catchUpFollowerIndex()
+			t.b.needsMaintenance.add(t)
+		}
+	}
+	if s.RetentionBytes == 0 && s.RetentionAge == 0 {
+		return
+	}
+	t.b.needsMaintenance.add(t)
+	if first := state.activeRanges[0]; first.RemoteLeader().IsZero() {
+		t.trim(state.Info, now, clockOK)
+	}
+}
+
+// maintain times out queued appends and starts compaction if needed. It rolls the open segment if it is too old
+// or a better replica set is available (R5). If there is nothing to do, it marks the range as idle.
+func (r *Range) maintain(t *catalog.Topic, now ident.Timestamp, clockOK bool) {
+	nodes := r.b.members.Generation()
+	part := r.lock()
+	defer part.FlushAndUnlock()
+	r.ExpireAppends(r.b.appendTimeout())
+	r.measureKeys()
+	busy := clockOK && r.rollByAge(part, t.Settings, now)
+	busy = t.Type.Compacts() && r.maintainKeys(t) || busy
+	if r.b.cluster != nil && part.State() == quorum.Serving {
+		if time.Since(r.lastHealRoll) < minHealInterval {
+			return
+		}
+		if r.b.members.PlacementWouldImprove(r.b.Nodes(), t, r.id, r.catalogRange()) {
+			r.lastHealRoll = time.Now()
+			r.RollSegment(leader.Full)
+			return
+		}
+	}
+	if part.State() == quorum.Idle && r.isUnderReplicated(t) {
+		r.DispatchQueued() // acquiring leadership opens a new segment
+		return
+	}
+	if clockOK && !busy {
+		r.markIdle(part, t, nodes)
+	}
+}
+
+// minHealInterval is the minimum time between two rolls of a range to a better replica set.
+const minHealInterval = 10 * time.Second
+
+// rollByAge rolls the open segment if it is too old, or if all its records have expired, since retention only
+// deletes sealed segments. It acts only on the range's leader, and reports whether a roll was needed. The
+// caller must hold the range lock.
+func (r *Range) rollByAge(part *replica.Driver, s catalog.Settings, now ident.Timestamp) bool {
+	_, _, serving := part.Committed()
+	switch {
+	case r.Ended() != nil:
+		return false
+	case serving:
+		return r.RollIfOld(&s, now)
+	case !r.hasExpiredOpenSegment(s, now):
+		return false
+	}
+	r.DispatchQueued() // acquiring leadership seals the segment
+	return true
+}
+
+// isUnderReplicated reports whether this store should lead the range, its open segment has too few replicas,
+// and a better replica set is available. It also works for idle ranges whose leadership has not been acquired.
+func (r *Range) isUnderReplicated(t *catalog.Topic) bool {
+	cr := r.catalogRange()
+	if r.b.cluster == nil || cr.Open == nil || leader.StoreFor(cr, r.b.members.Alive) != r.b.owner.Store {
+		return false
+	}
+	nodes := r.b.Nodes()
+	return planner.UnderReplicated(nodes, t.Settings, cr.Open.Replicas) && r.b.members.PlacementWouldImprove(nodes, t, r.id, cr)
+}
+
+// hasExpiredOpenSegment reports whether this store should lead the range and all records of its open segment
+// are past the retention age. It detects segments left open by a previous process.
+func (r *Range) hasExpiredOpenSegment(s catalog.Settings, now ident.Timestamp) bool {
+	if s.RetentionAge == 0 {
+		return false
+	}
+	cr := r.catalogRange()
+	if cr.Open == nil || leader.StoreFor(cr, r.b.members.Alive) != r.b.owner.Store {
+		return false
+	}
+	seg, ok := r.b.store.Segment(cr.Open.ID)
+	if !ok {
+		return false
+	}
+	tail := seg.Info().Tail
+	return tail.UserBefore != cr.Open.UserBefore && now.Sub(tail.LastTime) > s.RetentionAge
+}
+
+// trim starts a goroutine that removes the segments that exceed the retention settings, unless one is already
+// running.
+func (t *Topic) trim(info *catalog.Topic, now ident.Timestamp, clockOK bool) {
+	kept := t.bytes(info)
+	gone := planner.Expired(info, info.Settings, kept, now, clockOK)
+	if len(gone) == 0 || !t.trimming.CompareAndSwap(false, true) {
+		return
+	}
+	started := t.b.Spawn(func() {
+		defer t.trimming.Store(false)
+		if hold := info.Settings.RetentionHoldBytes; hold > 0 {
+			var err error
+			if gone, err = t.applyRetentionHolds(info, gone, planner.Expired(info, catalog.Settings{RetentionBytes: hold}, kept, now, clockOK)); err != nil {
+				t.b.log.Warn("retention waits until it is known what groups and queues need", "topic", info.Name.Short(), "err", err)
+				return
+			}
+		}
+		for _, x := range gone {
+			if cr, ok := info.Range(x.Range); !ok || x.Through == cr.Segments[len(cr.Segments)-1].ID && !t.producerStateSurvivesTrim(info, cr) {
+				return // retry on a later tick
+			}
+			cmd := catalog.Trim{Topic: info.ID, TopicVersion: info.Version, Range: x.Range, Through: x.Through}
+			res, err := t.b.Propose(t.b.ctx, cmd)
+			t.Refresh()
+			switch {
+			case err == nil:
+				t.b.log.Debug("retention", "topic", info.Name.Short(), "segments", len(res.Retired))
+			case errors.Is(err, catalog.ErrConflict):
+				return
+			default:
+				t.b.log.Warn("retention could not trim", "topic", info.Name.Short(), "err", err)
+				return
+			}
+		}
+	})
+	if !started {
+		t.trimming.Store(false)
+	}
+}
+
+// producerStateSurvivesTrim reports whether the producer state of cr has a snapshot in a later segment. Until
+// it does, cr's last sealed segment may hold the only copy and must not be trimmed.
+func (t *Topic) producerStateSurvivesTrim(info *catalog.Topic, cr *catalog.Range) bool {
+	for _, keeper := range t.state.Load().activeRanges[0].SnapshotHolders(info, cr) {
+		if !t.leaderHasSnapshot(keeper) {
+			return false
+		}
+	}
+	return true
+}
+
+// leaderHasSnapshot asks the leader of an active range whether its open segment contains a snapshot of the
+// producer state. It returns false on any error.
+func (t *Topic) leaderHasSnapshot(cr *catalog.Range) bool {
+	r := t.state.Load().activeRange(cr.KeyRange.First)
+	if r.id != cr.ID {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(t.b.ctx, PeerCallTimeout)
+	defer cancel()
+	if to := r.RemoteLeader(); !to.IsZero() {
+		var res peerpb.ReachResponse
+		_, err := t.b.cluster.Call(ctx, to, peer.Small, membership.TypeReach, &peerpb.ReachRequest{Topic: t.id[:], Range: uint64(r.id)}, &res)
+		return err == nil && res.Carried
+	}
+	part, err := r.lockServing(ctx)
+	if err != nil {
+		return false
+	}
+	part.FlushAndUnlock()
+	return r.hasSnapshot()
+}
+
+// bytes returns the size of one replica of all the topic's segments.
+func (t *Topic) bytes(info *catalog.Topic) uint64 {
+	n := uint64(0)
+	for _, r := range info.Ranges {
+		n += t.rangeBytes(r)
+	}
+	return n
+}
+
+// rangeBytes returns the size of a range's segments, up to the known high watermark.
+func (t *Topic) rangeBytes(r *catalog.Range) uint64 {
+	n := uint64(0)
+	for i := range r.Segments {
+		n += r.Segments[i].Bytes
+	}
+	if r.Open == nil {
+		return n
+	}
+	return n + t.highWatermarkOf(r).Bytes
+}

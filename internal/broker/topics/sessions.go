@@ -1,0 +1,114 @@
+package topics
+
+import (
+	"cmp"
+	"errors"
+	"sync"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/producers"
+	"github.com/quirelog/quire/status"
+)
+
+// OpenProducer starts a session of a named producer and returns its ID and the session. From then on
+// every range of the topic rejects the earlier sessions. The errors are topic_not_found, invalid_name,
+// disk_full, limit_reached, and unavailable if too many sessions start at once or a range has no leader.
+func (b *Manager) OpenProducer(topic, name string) (id batch.ProducerID, session uint64, err error) {
+	t, err := b.Lookup(topic)
+	if err != nil {
+		return id, 0, err
+	}
+	if name == "" || len(name) > MaxProducerName {
+		return id, 0, status.New(status.InvalidName, "the name of a producer has 1 to %d bytes, not %d", MaxProducerName, len(name))
+	}
+	id = producers.NamedID(xxh3.HashString128(name).Bytes())
+	if session, err = t.nextSession(); err != nil {
+		return id, 0, err
+	}
+	if err = t.fence(id, session); err != nil && status.Lookup(status.CodeOf(err)).Outcome != status.No {
+		err = status.New(status.Unavailable, "fence the producer's earlier sessions: %w", err) // no record was written
+	}
+	return id, session, err
+}
+
+// nextSession increments the topic's session counter in the catalog.
+func (t *Topic) nextSession() (session uint64, err error) {
+	b := t.b
+	t.sessionMu.Lock() // avoid conflicts between this process's own proposals
+	defer t.sessionMu.Unlock()
+	const attempts = 10
+	for range attempts {
+		var info *catalog.Topic
+		b.control.View(func(s *catalog.Catalog) { info, _ = s.Topic(t.id) })
+		if info == nil {
+			return 0, cmp.Or(t.deletedErr(), error(status.New(status.TopicNotFound, "topic %q was deleted", t.name.Short())))
+		}
+		var res catalog.Result
+		if res, err = b.Propose(b.ctx, catalog.OpenSession{Topic: t.id, Sessions: info.Sessions}); err == nil {
+			return res.Topic.Sessions, nil
+		}
+		if !errors.Is(err, catalog.ErrConflict) {
+			return 0, err
+		}
+	}
+	return 0, status.New(status.Unavailable, "too many producers begin: %w", err)
+}
+
+// MaxProducerName is the maximum length of a producer's name, in bytes.
+const MaxProducerName = 255
+
+// CloseProducer discards the deduplication state of a producer with a random ID, which must send nothing
+// further. It does not wait for the result, and ignores unknown producers.
+func (b *Manager) CloseProducer(topic string, id batch.ProducerID, session uint64) error {
+	t, err := b.Lookup(topic)
+	if err != nil {
+		return err
+	}
+	if b.ambiguousProducers.remove(id) {
+		return nil // keep its state until it expires
+	}
+	for _, r := range t.state.Load().activeRanges {
+		r.closeProducer(id, session)
+	}
+	return nil
+}
+
+// ambiguousProducers holds the producers that had a forwarded batch retried after an unknown outcome. The first
+// attempt may still arrive, so CloseProducer must keep the state that deduplicates it.
+type ambiguousProducers struct {
+	mu  sync.Mutex
+	ids map[batch.ProducerID]struct{}
+}
+
+// maxAmbiguousProducers limits the set, which is cleared when it is full. Otherwise producers that are never
+// closed would stay in it forever.
+const maxAmbiguousProducers = 10_000
+
+func (s *ambiguousProducers) add(id batch.ProducerID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ids == nil || len(s.ids) >= maxAmbiguousProducers {
+		s.ids = map[batch.ProducerID]struct{}{}
+	}
+	s.ids[id] = struct{}{}
+}
+
+func (s *ambiguousProducers) remove(id batch.ProducerID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, there := s.ids[id]
+	delete(s.ids, id)
+	return there
+}
+
+func (r *Range) closeProducer(id batch.ProducerID, session uint64) {
+	if r.localReplica.Load() == nil {
+		return // the range is not loaded; the state will expire
+	}
+	part := r.lock()
+	defer part.FlushAndUnlock()
+	r.CloseProducer(id, session)
+}

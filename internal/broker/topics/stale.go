@@ -1,0 +1,140 @@
+package topics
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/storage"
+)
+
+// followerIndex is a key index built from the local replica while another store leads the range. It serves
+// stale reads, and shortens recovery if this store becomes the leader.
+type followerIndex struct {
+	// memory is the estimated size of the index, in bytes.
+	memory atomic.Int64
+	// totalMemory points to the broker's total for all key indexes.
+	totalMemory *atomic.Int64
+
+	mu sync.Mutex
+	leader.Follower
+}
+
+// FindStale looks up a key in the follower index, and reports whether the range holds counters. ok is false if
+// the caller must use the leader's index instead: this store is the leader, has no replica of the open segment,
+// or cannot read the log.
+func (r *Range) FindStale(key []byte, version keyindex.Version) (f leader.Found, isCounter, ok bool) {
+	s := &r.followerIndex
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	x := r.recovery()
+	end, ok := r.followerCommit(x.Range)
+	if !ok && r.awaitsOpenSegment(x.Range) {
+		end, ok = x.Range.Open.Base, true
+	}
+	if !ok || s.Follow(&x, end, r.b.maps) != nil {
+		return f, false, false
+	}
+	keys := s.Keys(r.t.Info(), r.id)
+	if keys == nil {
+		return f, false, false
+	}
+	return keys.Find(key, version, r.b.clock.Timestamp()), keys.Counter.Index != nil, true
+}
+
+// catchUpFollowerIndex applies newly committed records to the follower index in the background. It does nothing
+// on the leader, and drops the index if this store is no longer a replica.
+func (r *Range) catchUpFollowerIndex() {
+	s, cr := &r.followerIndex, r.catalogRange()
+	if cr.Open == nil || cr.Owner.Store == r.b.owner.Store || !s.mu.TryLock() {
+		return // not a follower, or the index is in use
+	}
+	if !slices.Contains(cr.Open.Replicas, r.b.owner.Store) {
+		s.Drop()
+		s.unlock()
+		return
+	}
+	end, ok := r.followerCommit(cr)
+	if !ok || !s.Behind(cr, end) || !s.Known() && r.b.keyMemoryFull() {
+		s.unlock()
+		return
+	}
+	r.b.SpawnOr(func() {
+		defer s.unlock()
+		if x := r.recovery(); x.Range.Open != nil && x.Range.Open.ID == cr.Open.ID {
+			_ = s.Follow(&x, end, r.b.maps) // retried on the next maintenance tick
+		}
+	}, s.unlock)
+}
+
+// unlock updates the memory accounting and releases s.mu.
+func (s *followerIndex) unlock() {
+	n := s.Memory()
+	s.totalMemory.Add(n - s.memory.Swap(n))
+	s.mu.Unlock()
+}
+
+// promote returns the key index for a new leader. It reuses the follower index if possible, and replays the log
+// otherwise.
+func (s *followerIndex) promote(r *Range, x *leader.Recovery) (*leader.KeyIndex, error) {
+	s.mu.Lock()
+	defer s.unlock()
+	keys, spared, err := s.Promote(x, r.b.maps)
+	if keys != nil {
+		from := "log"
+		if spared {
+			from = "memory"
+		}
+		r.b.metrics.KeyIndexRecoveries.WithLabelValues(from).Inc()
+	}
+	return keys, err
+}
+
+// followerCommit returns the offset up to which the local replica of the open segment is known to be committed.
+// It returns false if this process is the leader or has no readable replica.
+func (r *Range) followerCommit(cr *catalog.Range) (ident.Offset, bool) {
+	if cr.Open == nil {
+		return 0, false
+	}
+	saved := r.b.savedCommit(cr.Open.ID)
+	part := r.lock()
+	defer part.FlushAndUnlock()
+	if _, _, serving := part.Committed(); serving {
+		return 0, false
+	}
+	end, ok := part.Readable(cr.Open.ID)
+	return max(end, saved), ok
+}
+
+// awaitsOpenSegment reports whether this store is a follower of the open segment but has received nothing of
+// it yet. Its view of the range then consists of the sealed segments.
+func (r *Range) awaitsOpenSegment(cr *catalog.Range) bool {
+	self := r.b.owner.Store
+	if cr.Open == nil || !cr.Open.On(self) || cr.Open.OnlyOn(self) {
+		return false
+	}
+	if _, here := r.b.store.Segment(cr.Open.ID); here {
+		return false
+	}
+	part := r.lock()
+	defer part.FlushAndUnlock()
+	_, _, serving := part.Committed()
+	return !serving
+}
+
+// BatchAt reads the batch that contains a record found by FindStale.
+func (r *Range) BatchAt(p keyindex.Place) (storage.Batches, error) {
+	cr := r.catalogRange()
+	end, ok := r.followerCommit(cr)
+	if !ok || p.Range != cr.ID || p.Offset < cr.Open.Base {
+		r.t.Refresh() // the record may be in a segment that was just opened
+		return r.t.log.BatchAt(p)
+	}
+	log := r.t.log.Segment(cr, cr.Open)
+	log.End = end
+	return log.Read(p.Offset, storage.Limit{Records: 1})
+}

@@ -1,0 +1,291 @@
+package topics
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"sync"
+	"sync/atomic"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/status"
+)
+
+// Topic is this broker's handle for a topic. A topic that is deleted and recreated gets a new ID and a new
+// Topic.
+type Topic struct {
+	b    *Manager
+	id   ident.TopicID
+	name catalog.Name
+	// state is the latest catalog snapshot of the topic. Only Refresh replaces it, under refreshMu, so it never
+	// regresses.
+	state     atomic.Pointer[topicState]
+	refreshMu sync.Mutex
+	sessionMu sync.Mutex
+	// gone is nil while the topic exists. After its deletion, it holds the error for readers.
+	gone atomic.Pointer[status.Error]
+	// roundRobin selects the range for the next batch without keys.
+	roundRobin atomic.Uint64
+	// written and needsMaintenance record membership in the Manager's sets of the same names.
+	written, needsMaintenance atomic.Bool
+	// trimming is set while a retention goroutine is running.
+	trimming atomic.Bool
+	// log serves reads of the topic.
+	log *logreader.Log
+}
+
+// topicState is an immutable snapshot of a topic, derived from one version of its catalog entry.
+type topicState struct {
+	*logreader.State
+	// activeRanges are the ranges that accept appends, in key order.
+	activeRanges []*Range
+	// routes maps appends to indexes in activeRanges.
+	routes leader.Routes
+}
+
+func newTopic(b *Manager, info *catalog.Topic) *Topic {
+	t := &Topic{b: b, id: info.ID, name: info.Name}
+	t.log = logreader.New(info, host{b}, streamTopic{t}, b.maps, &b.metrics.Stream)
+	t.state.Store(t.stateOf(info, nil))
+	return t
+}
+
+// stateOf builds a snapshot from a catalog entry. It reuses the Range objects in before that are still active.
+func (t *Topic) stateOf(info *catalog.Topic, before []*Range) *topicState {
+	routes := leader.RoutesOf(info)
+	s := &topicState{State: logreader.StateOf(info, routes.Ranges()), routes: routes}
+	served := make(map[ident.RangeID]*Range, len(before))
+	for _, r := range before {
+		served[r.id] = r
+	}
+	for _, cr := range s.routes.Ranges() {
+		r := served[cr.ID]
+		if r == nil {
+			r = newRange(t, cr)
+		}
+		s.activeRanges = append(s.activeRanges, r)
+	}
+	return s
+}
+
+// Info returns the topic's catalog entry as of the last Refresh.
+func (t *Topic) Info() *catalog.Topic { return t.state.Load().Info }
+
+// deletedErr returns an error if the topic was deleted, and nil otherwise.
+func (t *Topic) deletedErr() error {
+	if err := t.gone.Load(); err != nil {
+		return err
+	}
+	return nil
+}
+
+// Gone reports whether the topic was deleted.
+func (t *Topic) Gone() bool { return t.deletedErr() != nil }
+
+// ActiveRange returns the range that accepts appends for the key position p.
+func (t *Topic) ActiveRange(p ident.Position) *Range { return t.state.Load().activeRange(p) }
+
+// ActiveRanges returns the ranges that accept appends, in key order. The caller must not modify the slice.
+func (t *Topic) ActiveRanges() []*Range { return t.state.Load().activeRanges }
+
+// Name returns the topic's name in its short form.
+func (t *Topic) Name() string { return t.name.Short() }
+
+// ID returns the topic's ID.
+func (t *Topic) ID() ident.TopicID { return t.id }
+
+// Log returns the reader of the topic's log.
+func (t *Topic) Log() *logreader.Log { return t.log }
+
+// activeRange returns the range that accepts appends for the key position p.
+func (s *topicState) activeRange(p ident.Position) *Range { return s.activeRanges[s.routes.Find(p)] }
+
+func (t *Topic) describe() TopicInfo {
+	info := t.Info()
+	return TopicInfo{
+		Name: info.Name.Short(), ID: info.ID, Type: info.Type, Settings: info.Settings, Created: info.Created,
+	}
+}
+
+// CreateTopic creates a topic. Omitted settings get their defaults. The errors are invalid_name,
+// invalid_argument, topic_exists, not_supported if the cluster cannot provide the type or settings,
+// limit_reached and disk_full.
+func (b *Manager) CreateTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (TopicInfo, error) {
+	n, err := catalog.ParseName(name)
+	if err != nil {
+		return TopicInfo{}, err
+	}
+	return b.Create(ctx, n, typ, settings)
+}
+
+// Create is like CreateTopic for a parsed name, and can also create internal topics.
+func (b *Manager) Create(ctx context.Context, n catalog.Name, typ catalog.TopicType, settings map[string]string) (TopicInfo, error) {
+	parsed, err := catalog.ParseSettings(settings)
+	if err != nil {
+		return TopicInfo{}, err
+	}
+	if err := b.validateSettings(typ, parsed); err != nil {
+		return TopicInfo{}, err
+	}
+	cmd := catalog.CreateTopic{
+		ID: ident.NewIncarnation(), Name: n, Type: typ, Settings: parsed, Created: b.clock.Timestamp(), Owner: b.owner,
+		OwnEpochs: b.Level() >= 2, AnyNamespace: !n.InDefault() && b.Level() >= 3,
+	}
+	nodes, key := b.Nodes(), binary.LittleEndian.Uint64(cmd.ID[:])
+	cmd.Owner = b.members.FirstOwner(nodes, b.owner, key)
+	cmd.Replicas = b.members.Place(nodes, &catalog.Topic{ID: cmd.ID, Type: typ, Settings: parsed}, 0, key, 0, cmd.Owner.Store)
+	topics := 0
+	b.control.View(func(s *catalog.Catalog) { cmd.Deletions, topics = s.Of(n).Deletions(), s.Len() })
+	if topics >= b.cfg.MaxTopics {
+		b.metrics.Limit("topics")
+		return TopicInfo{}, status.NewPermanent(status.LimitReached, "there are %d topics, which is the most", topics)
+	}
+	res, err := b.Propose(ctx, cmd)
+	if err != nil {
+		return TopicInfo{}, err
+	}
+	t, _ := b.getOrAddTopic(res.Topic)
+	return t.describe(), nil
+}
+
+// validateSettings rejects settings that the cluster cannot provide or that are invalid for the topic's type.
+func (b *Manager) validateSettings(typ catalog.TopicType, s catalog.Settings) error {
+	if err := b.RequireFeatureLevel(s.Level(), "the setting duplicate-window, split-rate or split-bytes"); err != nil {
+		return err
+	}
+	if typ == catalog.Counter && (s.RetentionAge > 0 || s.RetentionBytes > 0) {
+		return status.New(status.InvalidArgument,
+			"a counter has no retention: it would forget what was added long ago; compaction gives its space back")
+	}
+	nodes := max(len(b.Nodes()), 1)
+	if need := int(s.Replicas)/2 + 1; need > nodes {
+		return status.New(status.NotSupported,
+			"replicas=%d needs at least %d nodes, and there are %d: such a topic could not be written; use auto", s.Replicas, need, nodes)
+	}
+	return nil
+}
+
+// DescribeTopic returns the operator's view of a topic. If a leader is unreachable, it uses the last known high
+// watermark.
+func (b *Manager) DescribeTopic(ctx context.Context, name string) (TopicDescription, error) {
+	t, err := b.Lookup(name)
+	if err != nil {
+		return TopicDescription{}, err
+	}
+	if err := t.syncWatermarks(ctx); err != nil {
+		b.log.Warn("a topic is described as far as this broker knows", "topic", t.name, "err", err)
+	}
+	d := TopicDescription{TopicInfo: t.describe(), Ranges: t.describeRanges()}
+	d.Keys = t.keyUsage(ctx, d.Bytes())
+	return d, nil
+}
+
+// AlterTopic changes the settings that are named. A changed fsync policy
+// applies from the next segment, which is opened at once.
+func (b *Manager) AlterTopic(ctx context.Context, name string, changes map[string]string) (TopicInfo, error) {
+	if len(changes) == 0 {
+		return TopicInfo{}, status.New(status.InvalidArgument, "no setting is named")
+	}
+	// The command conflicts if the topic changes after it was read. Read it again and retry.
+	const attempts = 10
+	var err error
+	for range attempts {
+		var t *Topic
+		if t, err = b.Lookup(name); err != nil {
+			return TopicInfo{}, err
+		}
+		info := t.Info()
+		var settings catalog.Settings
+		if settings, err = info.Settings.With(changes); err != nil {
+			return TopicInfo{}, err
+		}
+		if err = b.validateSettings(info.Type, settings); err != nil {
+			return TopicInfo{}, err
+		}
+		if settings == info.Settings {
+			return t.describe(), nil
+		}
+		_, err = b.Propose(ctx, catalog.AlterTopic{
+			Topic: info.ID, Version: info.Version, Token: ident.NewIncarnation(), Settings: settings,
+		})
+		if err == nil {
+			t.onTopicChanged()
+			return t.describe(), nil
+		}
+		if !errors.Is(err, catalog.ErrConflict) {
+			return TopicInfo{}, err
+		}
+		t.Refresh()
+	}
+	return TopicInfo{}, status.New(status.Overloaded, "topic %q keeps changing: %w", name, err)
+}
+
+// Refresh reloads the topic from the local catalog and reports whether it changed. After a split or merge, it
+// also moves state and queued appends to the new ranges. The caller must not hold a range lock.
+//
+// Callers use Refresh rather than installing the result of their own command, because the results of concurrent
+// commands may be processed in a different order than they were applied.
+func (t *Topic) Refresh() bool {
+	if t.latestInfo() == t.Info() {
+		return false
+	}
+	t.refreshMu.Lock()
+	defer t.refreshMu.Unlock()
+	before, info := t.state.Load(), t.latestInfo()
+	if info == before.Info {
+		return false
+	}
+	next := t.stateOf(info, before.activeRanges)
+	hand := t.migrateQueuedAppends(before, next)
+	t.state.Store(next)
+	hand()
+	for _, cr := range info.Ranges {
+		if old, ok := before.Info.Range(cr.ID); !ok || old != cr {
+			t.b.replicas.OnCatalogChange(cr)
+		}
+	}
+	for _, old := range before.Info.Ranges {
+		if _, ok := info.Range(old.ID); !ok {
+			t.b.replicas.Drop(old.ID) // the range is sealed and fully trimmed
+		}
+	}
+	return true
+}
+
+// latestInfo returns the topic's entry in the local catalog, or the last snapshot if the topic was deleted.
+func (t *Topic) latestInfo() *catalog.Topic {
+	info := t.Info()
+	t.b.control.View(func(s *catalog.Catalog) {
+		if now, ok := s.Of(t.name).Topic(t.id); ok {
+			info = now
+		}
+	})
+	return info
+}
+
+// barrier blocks until the local catalog includes all changes to the topic that were committed before the call.
+func (t *Topic) barrier(ctx context.Context) error { return t.b.control.BarrierOf(ctx, t.name) }
+
+// onTopicChanged refreshes the topic and applies any changed settings to its ranges.
+func (t *Topic) onTopicChanged() {
+	t.Refresh()
+	for _, r := range t.state.Load().activeRanges {
+		r.onSettingsChanged()
+	}
+}
+
+// DeleteTopic deletes a topic and all its records.
+func (b *Manager) DeleteTopic(ctx context.Context, name string) error {
+	t, err := b.Lookup(name)
+	if err != nil {
+		return err
+	}
+	if _, err := b.Propose(ctx, catalog.DeleteTopic{Topic: t.id, Deleted: b.clock.Timestamp()}); err != nil {
+		return err
+	}
+	b.markDeleted(t)
+	return nil
+}

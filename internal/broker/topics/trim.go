@@ -1,0 +1,160 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/network/peer"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/status"
+)
+
+// trimRange removes the sealed segments of range id that end at or before to, except for those that another
+// descendant of that range still needs. It reports whether any segment was removed.
+func (r *Range) trimRange(ctx context.Context, id ident.RangeID, to ident.Offset) (bool, error) {
+	r.t.Refresh()
+	info := r.t.Info()
+	cr, ok := info.Range(id)
+	if !ok {
+		return false, nil
+	}
+	to, err := r.safeTrimOffset(ctx, info, id, to)
+	if err != nil {
+		return false, err
+	}
+	n := leader.SegmentsBefore(cr, to)
+	if n == 0 || n == len(cr.Segments) && !r.t.producerStateSurvivesTrim(info, cr) {
+		return false, nil // a later attempt may succeed
+	}
+	res, err := r.b.Propose(ctx, catalog.Trim{Topic: info.ID, TopicVersion: info.Version, Range: id, Through: cr.Segments[n-1].ID})
+	r.t.Refresh()
+	switch {
+	case errors.Is(err, catalog.ErrConflict):
+		return false, nil
+	case err != nil:
+		return false, err
+	case !res.Repeated:
+		for i := range cr.Segments[:n] {
+			r.b.metrics.ReclaimedBytes.Add(float64(cr.Segments[i].Bytes))
+		}
+	}
+	return true, nil
+}
+
+// safeTrimOffset returns the offset, at most to, below which no other descendant of range id needs that range's
+// log. Asking a descendant also makes it copy the records that it still needs, and the last one to finish trims
+// the log.
+func (r *Range) safeTrimOffset(ctx context.Context, info *catalog.Topic, id ident.RangeID, to ident.Offset) (ident.Offset, error) {
+	ctx, cancel := context.WithTimeout(ctx, PeerCallTimeout)
+	defer cancel()
+	activeRanges := r.t.state.Load().activeRanges
+	for _, other := range r.Sharers(info, id) {
+		i := slices.IndexFunc(activeRanges, func(l *Range) bool { return l.id == other })
+		if i < 0 {
+			return 0, leader.ErrInterrupted // the range was split or merged
+		}
+		res, err := activeRanges[i].requestCompaction(ctx, &peerpb.CompactRequest{Ancestor: uint64(id), Offset: uint64(to)})
+		if err != nil {
+			return 0, err
+		}
+		to = min(to, ident.Offset(res.Free))
+	}
+	return to, nil
+}
+
+// requestCompaction sends q to the range's leader, which may be this process.
+func (r *Range) requestCompaction(ctx context.Context, q *peerpb.CompactRequest) (*peerpb.CompactResponse, error) {
+	q.Topic, q.Range = r.t.id[:], uint64(r.id)
+	to := r.RemoteLeader()
+	if to.IsZero() {
+		return r.handleCompact(ctx, q)
+	}
+	var res peerpb.CompactResponse
+	_, err := r.b.cluster.Call(ctx, to, peer.Small, membership.TypeCompact, q, &res)
+	return &res, err
+}
+
+// handleCompact handles a compaction request on the leader. The response always has the range's space usage. If
+// q.Begin is set, it starts a full compaction. If q.Ancestor is set, it reports how much of that ancestor's log
+// may be trimmed, and starts copying if that is less than q.Offset.
+func (r *Range) handleCompact(ctx context.Context, q *peerpb.CompactRequest) (*peerpb.CompactResponse, error) {
+	part, err := r.lockServing(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer part.FlushAndUnlock()
+	if r.Keys() == nil {
+		return nil, leader.ErrNotLeader
+	}
+	r.Keys().Forget(r.t.Info())
+	now := r.Keys().Usage()
+	res := &peerpb.CompactResponse{LiveBytes: now.Live, OpenDeadBytes: now.OpenDead()}
+	ancestor := ident.RangeID(q.Ancestor)
+	switch {
+	case q.Begin && r.compaction.running:
+		r.compaction.rerun = true
+	case q.Begin:
+		r.compactNow()
+	case ancestor != 0:
+		if res.Free = uint64(r.FreeOf(ancestor)); res.Free < q.Offset {
+			r.runCompactionJob(func(ctx context.Context) error { return r.compactThrough(ctx, ancestor) })
+		}
+	}
+	return res, nil
+}
+
+// CompactTopic starts a compaction of a cache or counter, however little space it would reclaim. The errors are
+// topic_not_found, wrong_topic_type and unavailable.
+func (b *Manager) CompactTopic(ctx context.Context, name string) error {
+	t, err := b.Lookup(name)
+	if err != nil {
+		return err
+	}
+	if typ := t.Info().Type; !typ.Compacts() {
+		return status.New(status.WrongTopicType, "topic %q is of type %v, and only caches and counters are compacted", name, typ)
+	}
+	for _, r := range t.state.Load().activeRanges {
+		if _, err := r.requestCompaction(ctx, &peerpb.CompactRequest{Begin: true}); err != nil && !errors.Is(err, leader.ErrMoved) {
+			return err
+		}
+	}
+	return nil
+}
+
+// keyUsage asks the leaders of all ranges how many of the topic's bytes are live. It returns nil if the topic
+// is not compacted or a leader does not respond.
+func (t *Topic) keyUsage(ctx context.Context, all uint64) *KeyUsage {
+	if !t.Info().Type.Compacts() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, PeerCallTimeout)
+	defer cancel()
+	var live, open atomic.Uint64
+	var asked errgroup.Group
+	asked.SetLimit(16)
+	for _, r := range t.state.Load().activeRanges {
+		asked.Go(func() error {
+			res, err := r.requestCompaction(ctx, &peerpb.CompactRequest{})
+			if err == nil {
+				live.Add(res.LiveBytes)
+				open.Add(res.OpenDeadBytes)
+			}
+			return err
+		})
+	}
+	if asked.Wait() != nil {
+		return nil
+	}
+	u := &KeyUsage{Live: min(live.Load(), all)}
+	u.Dead = all - u.Live
+	u.Reclaimable = u.Dead - min(u.Dead, open.Load())
+	return u
+}

@@ -1,0 +1,157 @@
+package topics
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/producers"
+	"github.com/quirelog/quire/status"
+)
+
+// Upload appends a stream of batches in order, for a client that has no producer of its own.
+//
+// Produce keeps the order of two batches only while the leader stays the same, so an Upload has one
+// batch in flight at a time. If the batches have producer sequences, the stream may be sent again from
+// its start and in different batches: each range then appends only the records that it does not have.
+type Upload struct {
+	// Request is the template for all requests. Its Batch is ignored.
+	Request ProduceRequest
+	// Produce is Manager.Produce, wrapped in the client's permission and quota checks.
+	Produce func(ProduceRequest, func(leader.Result, error))
+	// Cuts are the boundaries of the topic's ranges, as in leader.Result. Rejections correct them.
+	Cuts []ident.Position
+	// Window is the topic's duplicate-window if the upload has an idempotency key, and otherwise zero.
+	Window  time.Duration
+	renewAt time.Time
+
+	// Appended is set once a batch was not entirely a duplicate.
+	Appended bool
+	// ShortWindow is the shortest leader.Result.ShortWindow so far.
+	ShortWindow time.Duration
+}
+
+// maxUploadRounds bounds how often one batch is divided again. Each round needs another split, or
+// progress by a concurrent attempt of the same upload.
+const maxUploadRounds = 1000
+
+// uploadPart is the portion of a batch that belongs to one range, and its outcome.
+type uploadPart struct {
+	batch []byte
+	res   leader.Result
+	err   error
+}
+
+// Append returns once all records of a batch are in the log. After an error the upload must stop; the
+// error's code tells whether some of the records may have been appended.
+func (u *Upload) Append(b []byte) error {
+	parts, err := u.divide(b, nil)
+	stored := false
+	for round := 0; len(parts) > 0 && err == nil; round++ {
+		if round == maxUploadRounds {
+			err = status.New(status.Unavailable, "the ranges of the topic keep changing")
+			break
+		}
+		sent := u.send(parts)
+		parts = nil
+		for _, p := range sent {
+			retry, failed := u.handleOutcome(&p)
+			stored = stored || p.err == nil || status.Lookup(status.CodeOf(p.err)).Outcome != status.No
+			if parts = append(parts, retry...); err == nil {
+				err = failed
+			}
+		}
+	}
+	if err != nil && stored {
+		return leader.UnknownOutcome("some of the records may be in the log, and others were rejected", err)
+	}
+	return err
+}
+
+// send appends parts concurrently, since they have no key in common, and waits for all outcomes.
+func (u *Upload) send(parts [][]byte) []uploadPart {
+	done := make(chan uploadPart, len(parts))
+	for _, b := range parts {
+		req := u.Request
+		req.Fence = req.Fence || u.renewalDue()
+		req.Batch = bytes.Clone(b) // the broker takes ownership, and b may have to be divided again
+		u.Produce(req, func(res leader.Result, err error) { done <- uploadPart{b, res, err} })
+	}
+	sent := make([]uploadPart, len(parts))
+	for i := range sent {
+		sent[i] = <-done
+	}
+	return sent
+}
+
+// firstRenewalDelay spares short uploads the renewal, which is a write to every range.
+const firstRenewalDelay = time.Second
+
+// renewalDue reports whether the next request must renew the upload in all ranges, and schedules the one after.
+func (u *Upload) renewalDue() bool {
+	now, interval := time.Now(), producers.UploadRenewalInterval(u.Window)
+	if u.renewAt.IsZero() {
+		u.renewAt = now.Add(min(firstRenewalDelay, interval))
+	}
+	if u.Window == 0 || now.Before(u.renewAt) {
+		return false
+	}
+	u.renewAt = now.Add(interval)
+	return true
+}
+
+// handleOutcome processes the outcome of a part, and returns the batches to send in its place.
+func (u *Upload) handleOutcome(p *uploadPart) (retry [][]byte, err error) {
+	refusal := leader.AsRejection(p.err)
+	switch {
+	case p.err == nil:
+		u.Appended = u.Appended || !p.res.Duplicate
+		u.ShortWindow = leader.Shorter(u.ShortWindow, p.res.ShortWindow)
+		return nil, nil
+	case refusal == nil:
+		return nil, p.err
+	case refusal.Cuts != nil:
+		u.Cuts = refusal.Cuts
+	}
+	return u.divide(p.batch, refusal.Appended)
+}
+
+// divide returns one batch per range, without the records whose sequences are in skip. The broker
+// divides batches without sequences itself.
+func (u *Upload) divide(b []byte, skip []uint64) ([][]byte, error) {
+	var in batch.Reader
+	if err := in.Reset(b); err != nil {
+		return nil, leader.InvalidBatch(err)
+	}
+	fields, numbered := in.Producer()
+	if !numbered || len(skip) == 0 && (len(u.Cuts) == 0 || u.Cuts[0] == 0) {
+		return [][]byte{b}, nil
+	}
+	builders := make([]*batch.Builder, len(u.Cuts)+1)
+	for in.Next() {
+		v := in.Record()
+		if _, known := slices.BinarySearch(skip, v.Sequence); known {
+			continue
+		}
+		i, atCut := slices.BinarySearch(u.Cuts, producers.RecordOf(&fields, v).Position)
+		if atCut {
+			i++
+		}
+		if builders[i] == nil {
+			builders[i] = batch.NewBuilder(batch.Options{Producer: &fields})
+		}
+		if err := builders[i].AddView(v); err != nil {
+			return nil, leader.InvalidBatch(err)
+		}
+	}
+	var parts [][]byte
+	for _, out := range builders {
+		if out != nil {
+			parts = append(parts, out.Finish())
+		}
+	}
+	return parts, in.Err()
+}

@@ -1,0 +1,173 @@
+package backup
+
+import (
+	"cmp"
+	"container/heap"
+	"errors"
+	"iter"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+)
+
+// records iterates over a topic's user batches in append-time order, with child ranges after their parents. A
+// batch is valid only until the next iteration.
+func (d *Dir) records(a *Summary, t *catalog.Topic) iter.Seq2[*batch.Reader, error] {
+	return func(yield func(*batch.Reader, error) bool) {
+		m := merge{d: d, about: a, topic: t, ended: map[ident.RangeID]bool{}}
+		defer m.close()
+		for _, r := range t.Ranges {
+			if err := m.open(r); err != nil {
+				yield(nil, err)
+				return
+			}
+		}
+		for len(m.logs) > 0 {
+			first := m.logs[0]
+			if !yield(&first.batch, nil) {
+				return
+			}
+			if err := m.next(); err != nil {
+				yield(nil, err)
+				return
+			}
+		}
+	}
+}
+
+// merge is a k-way merge of a topic's ranges by append time.
+type merge struct {
+	d     *Dir
+	about *Summary
+	topic *catalog.Topic
+	logs  readerHeap
+	ended map[ident.RangeID]bool
+}
+
+// rangeReader reads the batches of one range.
+type rangeReader struct {
+	in    *catalog.Range
+	batch batch.Reader
+	next  func() ([]byte, error, bool)
+	stop  func()
+}
+
+// open starts reading r, unless it was already started or a parent is unfinished.
+func (m *merge) open(r *catalog.Range) error {
+	waits := slices.ContainsFunc(r.Parents, func(id ident.RangeID) bool {
+		_, kept := m.topic.Range(id)
+		return kept && !m.ended[id]
+	})
+	begun := slices.ContainsFunc(m.logs, func(l *rangeReader) bool { return l.in == r })
+	if waits || begun || m.ended[r.ID] {
+		return nil
+	}
+	l := &rangeReader{in: r}
+	l.next, l.stop = iter.Pull2(m.d.batches(m.about, r))
+	more, err := l.advance()
+	if err != nil {
+		l.stop()
+		return err
+	}
+	if more {
+		heap.Push(&m.logs, l)
+		return nil
+	}
+	return m.end(l)
+}
+
+// next advances past the oldest batch.
+func (m *merge) next() error {
+	l := m.logs[0]
+	more, err := l.advance()
+	switch {
+	case err != nil:
+		return err
+	case more:
+		heap.Fix(&m.logs, 0)
+		return nil
+	}
+	heap.Pop(&m.logs)
+	return m.end(l)
+}
+
+// end marks a range as finished and opens its child ranges.
+func (m *merge) end(l *rangeReader) error {
+	l.stop()
+	m.ended[l.in.ID] = true
+	for _, id := range l.in.Children {
+		if child, ok := m.topic.Range(id); ok {
+			if err := m.open(child); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (m *merge) close() {
+	for _, l := range m.logs {
+		l.stop()
+	}
+}
+
+// advance reads the next batch of user records. It returns false at the end of the range.
+func (l *rangeReader) advance() (bool, error) {
+	for {
+		b, err, ok := l.next()
+		if !ok || err != nil {
+			return false, err
+		}
+		if err := l.batch.Reset(b); err != nil {
+			return false, err
+		}
+		if l.batch.Header().Kind == batch.Data {
+			return true, nil
+		}
+	}
+}
+
+var errStopped = errors.New("nobody reads on")
+
+// batches iterates over the stored batches of a range.
+func (d *Dir) batches(a *Summary, r *catalog.Range) iter.Seq2[[]byte, error] {
+	return func(yield func([]byte, error) bool) {
+		for i := range r.Segments {
+			g, _ := a.stored(&r.Segments[i])
+			err := d.read(g, func(b []byte) error {
+				if !yield(b, nil) {
+					return errStopped
+				}
+				return nil
+			})
+			if errors.Is(err, errStopped) {
+				return
+			}
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+		}
+	}
+}
+
+// readerHeap is a min-heap of range readers, ordered by the append time of their current batch.
+type readerHeap []*rangeReader
+
+func (l readerHeap) Len() int      { return len(l) }
+func (l readerHeap) Swap(i, j int) { l[i], l[j] = l[j], l[i] }
+func (l *readerHeap) Push(x any)   { *l = append(*l, x.(*rangeReader)) }
+
+func (l readerHeap) Less(i, j int) bool {
+	a, b := l[i], l[j]
+	return cmp.Or(cmp.Compare(a.batch.Header().AppendTime, b.batch.Header().AppendTime), cmp.Compare(a.in.ID, b.in.ID)) < 0
+}
+
+func (l *readerHeap) Pop() any {
+	old := *l
+	last := old[len(old)-1]
+	*l = old[:len(old)-1]
+	return last
+}

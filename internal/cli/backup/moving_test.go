@@ -1,0 +1,151 @@
+package backup_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/cli/backup"
+	"github.com/quirelog/quire/internal/testing/faultfs"
+)
+
+// moving is a cluster that changes during a backup. It calls write after the first pass, and happen once the
+// second pass has fetched the catalog and starts copying.
+type moving struct {
+	*cluster
+	write, happen func()
+	looked        int
+	seen          bool
+	// late delays happen until the open segment has been copied.
+	late bool
+	open uint64
+}
+
+func (m *moving) BackupCatalog(ctx context.Context, topic, after string) (client.BackupCatalog, error) {
+	if topic == "" {
+		if m.looked++; m.looked == 2 {
+			m.write()
+			m.seen = true
+		}
+	}
+	return m.cluster.BackupCatalog(ctx, topic, after)
+}
+
+func (m *moving) BackupRecords(ctx context.Context, p client.BackupPart) (client.BackupRecords, error) {
+	if p.End == 0 { // only an open segment has no known end
+		m.open = p.File
+	}
+	if m.seen && m.happen != nil && (!m.late || p.File != m.open) {
+		m.happen()
+		m.happen = nil
+	}
+	return m.cluster.BackupRecords(ctx, p)
+}
+
+// until waits for the topic's description to satisfy f.
+func (c *cluster) until(what string, f func(*client.Description) bool, topic string) {
+	c.t.Helper()
+	deadline := time.After(time.Minute)
+	tick := time.NewTicker(10 * time.Millisecond)
+	defer tick.Stop()
+	for {
+		d, err := c.DescribeTopic(c.t.Context(), topic)
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		if f(&d) {
+			return
+		}
+		select {
+		case <-deadline:
+			c.t.Fatalf("%s: not within a minute; %+v", what, d)
+		case <-tick.C:
+		}
+	}
+}
+
+// Retention removes the oldest segments while the log is being copied.
+func TestBackupOmitsSegmentsRemovedByRetention(t *testing.T) {
+	c := newCluster(t)
+	c.produce(5)
+	from := &moving{cluster: c, write: func() { c.produce(25) }, happen: func() {
+		if _, err := c.AlterTopic(t.Context(), "orders", map[string]string{"retention-bytes": "200000"}); err != nil {
+			t.Fatal(err)
+		}
+		c.until("retention", func(d *client.Description) bool { return d.Ranges[0].Start > 0 }, "orders")
+	}}
+	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
+	if _, err := dir.Create(t.Context(), from, backup.Config{}); err != nil {
+		t.Fatal(err)
+	}
+	here, err := c.Fetch(t.Context(), "orders", client.Start())
+	if err != nil {
+		t.Fatal(err)
+	}
+	there, err := c.restored(dir).Fetch(t.Context(), "orders", client.Start())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if n, m := len(here.Records), len(there.Records); n == 0 || n == 30 || m != n {
+		t.Errorf("%d records are left of 30, and %d in the backup", n, m)
+	}
+}
+
+// Compaction moves a cache's values from the oldest segments to new ones while the log is being copied.
+func TestBackupIncludesValuesMovedByCompaction(t *testing.T) {
+	t.Run("before the open segment is copied", func(t *testing.T) { backUpBesideCompaction(t, false) })
+	t.Run("after it", func(t *testing.T) { backUpBesideCompaction(t, true) })
+}
+
+func backUpBesideCompaction(t *testing.T, late bool) {
+	c := newCluster(t)
+	settings := map[string]string{"segment-bytes": "65536"}
+	if _, err := c.CreateTopic(t.Context(), "cache", client.TopicConfig{Type: "cache", Settings: settings}); err != nil {
+		t.Fatal(err)
+	}
+	want := map[string]string{}
+	put := func(key string) {
+		t.Helper()
+		value := fmt.Sprint(len(want), key)
+		if _, err := c.Cache("cache").Put(t.Context(), []byte(key), append([]byte(value), bytes.Repeat([]byte{0}, 9000)...)); err != nil {
+			t.Fatal(err)
+		}
+		want[key] = value
+	}
+	write := func() {
+		for i := range 100 {
+			put("hot")
+			if i < 5 {
+				put(fmt.Sprint("cold", i))
+			}
+		}
+	}
+	from := &moving{cluster: c, write: write, late: late, happen: func() {
+		first := uint64(0)
+		c.until("a compaction", func(d *client.Description) bool {
+			if first == 0 {
+				first = d.Ranges[0].Segments[0].ID
+				if err := c.CompactTopic(t.Context(), "cache"); err != nil {
+					t.Fatal(err)
+				}
+			}
+			return d.Ranges[0].Segments[0].ID > first
+		}, "cache")
+	}}
+	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
+	if _, err := dir.Create(t.Context(), from, backup.Config{}); err != nil {
+		t.Fatal(err)
+	}
+	if from.happen != nil {
+		t.Fatal("nothing has moved")
+	}
+	cache := c.restored(dir).Cache("cache")
+	for key, value := range want {
+		if got, _, err := cache.Get(t.Context(), []byte(key)); err != nil || string(bytes.TrimRight(got.Value, "\x00")) != value {
+			t.Errorf("%s is %.20q, %v, not %s", key, got.Value, err, value)
+		}
+	}
+}

@@ -1,0 +1,67 @@
+package backup_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/cli/backup"
+	"github.com/quirelog/quire/internal/testing/faultfs"
+)
+
+// reading is a cluster in which a group consumes more records whenever the backup fetches the groups' state.
+type reading struct {
+	*cluster
+	member *client.Member
+}
+
+func (r *reading) BackupCatalog(ctx context.Context, topic, after string) (client.BackupCatalog, error) {
+	if topic == "_quire.readers" {
+		r.produce(3)
+		r.take(r.member, 3)
+	}
+	return r.cluster.BackupCatalog(ctx, topic, after)
+}
+
+// take reads and commits n records as the member m.
+func (c *cluster) take(m *client.Member, n int) {
+	c.t.Helper()
+	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
+	defer cancel()
+	for n > 0 {
+		recs, err := m.PollMax(ctx, n)
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		n -= len(recs)
+		if err := m.Commit(ctx); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+}
+
+// Every record that a group has committed is in the backup, so the restored group resumes with the next record.
+func TestRestoredGroupIsNotAheadOfTopic(t *testing.T) {
+	c := newCluster(t)
+	c.produce(3)
+	member, err := c.Join(t.Context(), "orders", "g", client.Session(time.Second))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.take(member, 3)
+	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
+	if _, err := dir.Create(t.Context(), &reading{c, member}, backup.Config{}); err != nil {
+		t.Fatal(err)
+	}
+	there := &cluster{Client: c.restored(dir), t: t}
+	info, err := there.DescribeGroup(t.Context(), "orders", "g")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if member, err = there.Join(t.Context(), "orders", "g"); err != nil {
+		t.Fatal(err)
+	}
+	there.produce(2)
+	there.take(member, int(info.Lag.Records)+2)
+}

@@ -1,0 +1,306 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/controlplane"
+	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/status"
+)
+
+// Target specifies the backup to restore and the data directory to create.
+type Target struct {
+	// FS and Path locate the data directory. It may exist, but must not contain a broker's data.
+	FS   vfs.FS
+	Path string
+	// Backup is the name of the backup. Default: the newest.
+	Backup string
+	// Key decrypts the token hashes and the certificate authority. If it is nil they are not restored.
+	Key *acl.BackupKey
+	// Clock returns the current time. Default time.Now.
+	Clock func() time.Time
+	// Progress, if not nil, is called with the bytes restored so far and the total.
+	Progress func(done, all uint64)
+
+	// only, if not nil, filters and may modify the topics. It returns nil to omit one.
+	only func(*catalog.Topic) *catalog.Topic
+}
+
+// storeFiles lists the entries of a data directory in the order in which they are moved into place. The
+// identity file is last, because a broker does not open a store without it.
+var storeFiles = []string{"MANIFEST", "BALLAST", "journal", "segments", "STORE"}
+
+// stagingDir is the subdirectory in which the store is built.
+const stagingDir = "restoring"
+
+// Restored is the result of Restore.
+type Restored struct {
+	Summary
+	// Later lists the settings that were relaxed and that the operator must set again: those that a single node
+	// cannot satisfy, and retention that would delete records as soon as the cluster starts.
+	Later []Setting
+	// AccessRestored is how much of the access configuration the new cluster has.
+	AccessRestored Coverage
+}
+
+// Setting is the value of one setting of a topic.
+type Setting struct{ Topic, Name, Value string }
+
+// Restore creates the data directory of a new single-node cluster from a backup. Running it again resumes an
+// interrupted restore.
+func (d *Dir) Restore(ctx context.Context, to Target) (Restored, error) {
+	a, state, err := d.pick(to.Backup)
+	if err != nil {
+		return Restored{Summary: a}, err
+	}
+	// A wrong key must fail before the data directory is touched.
+	entries, coverage, err := a.accessEntries(to.Key)
+	if err != nil {
+		return Restored{Summary: a}, err
+	}
+	if to.only != nil {
+		entries = nil
+		var topics []*catalog.Topic
+		for t := range state.After(catalog.Name{}) {
+			if t = to.only(t); t != nil {
+				topics = append(topics, t)
+			}
+		}
+		state = state.Excerpt(topics)
+	}
+	if to.Clock == nil {
+		to.Clock = time.Now
+	}
+	later, err := relaxSettings(state, ident.TimestampOf(to.Clock()))
+	if err != nil {
+		return Restored{Summary: a}, err
+	}
+	r := &restoreJob{Dir: d, to: to, about: &a, state: state, access: entries}
+	return Restored{a, later, coverage}, wrapOSError("restore to "+to.Path, r.run(ctx))
+}
+
+// relaxSettings removes the settings described at Restored.Later from state and returns them.
+func relaxSettings(state *catalog.State, now ident.Timestamp) (later []Setting, err error) {
+	for _, t := range slices.Collect(state.After(catalog.Name{})) {
+		s, own := t.Settings, t.Settings.Values()
+		without := func(name string) { later = append(later, Setting{t.Name.Short(), name, own[name]}) }
+		if s.Replicas > 1 {
+			s.Replicas = 0
+			without("replicas")
+		}
+		if s.SpreadMin > 0 && !s.SpreadSoft {
+			s.SpreadSoft = true
+			without("spread-mode")
+		}
+		if expired(t, now) {
+			s.RetentionAge = 0
+			without("retention-age")
+		}
+		if s == t.Settings {
+			continue
+		}
+		if _, err := state.Apply(catalog.AlterTopic{Topic: t.ID, Version: t.Version, Token: ident.NewIncarnation(), Settings: s}); err != nil {
+			return nil, err
+		}
+	}
+	return later, nil
+}
+
+// expired reports whether age-based retention would immediately delete part of t.
+func expired(t *catalog.Topic, now ident.Timestamp) bool {
+	return t.Settings.RetentionAge > 0 && slices.ContainsFunc(t.Ranges, func(r *catalog.Range) bool {
+		return len(r.Segments) > 0 && now.Sub(r.Segments[0].LastTime) > t.Settings.RetentionAge
+	})
+}
+
+type restoreJob struct {
+	*Dir
+	to     Target
+	about  *Summary
+	state  *catalog.State
+	access []acl.Entry
+	done   uint64
+	all    uint64
+}
+
+func (r *restoreJob) path(elem ...string) string {
+	return r.to.FS.PathJoin(append([]string{r.to.Path}, elem...)...)
+}
+
+func (r *restoreJob) run(ctx context.Context) error {
+	if there, err := r.reserve(); err != nil || there {
+		return err
+	}
+	for g := range allSegments(r.state) {
+		r.all += g.Bytes
+	}
+	if err := checkFreeSpace(r.to.FS, r.to.Path, r.all); err != nil {
+		return err
+	}
+	store, err := storage.Open(r.to.FS, r.path(stagingDir), storage.Config{VerifyBytes: -1})
+	if err != nil {
+		return err
+	}
+	if err = r.fill(ctx, store); err == nil {
+		err = r.writeCatalog(store)
+	}
+	if err = errors.Join(err, store.Close()); err != nil {
+		return err
+	}
+	return r.publish()
+}
+
+func (r *restoreJob) writeCatalog(store *storage.Store) error {
+	state := r.state.Moved(catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()})
+	if err := putAccess(state, r.access); err != nil {
+		return err
+	}
+	return controlplane.Bootstrap(store, r.to.Clock, state)
+}
+
+// reserve prepares the data directory. If an earlier attempt was interrupted after copying everything, reserve
+// completes it and returns true. Until the restore finishes, the directory has a segments subdirectory but no
+// identity file. A broker refuses to open that, and so cannot start an empty cluster beside the partial
+// restore.
+func (r *restoreJob) reserve() (whole bool, err error) {
+	names, err := r.to.FS.List(r.to.Path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return false, err
+	}
+	has := func(name string) bool { return slices.Contains(names, name) }
+	if has(stagingDir) && has("MANIFEST") {
+		return true, r.publish()
+	}
+	segments, err := r.to.FS.List(r.path("segments"))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return false, err
+	}
+	if has("STORE") || has("MANIFEST") || has("journal") || len(segments) > 0 {
+		return false, status.New(status.InvalidArgument,
+			"%s has the data of a broker, which stays as it is: name a new directory, or an empty one", r.to.Path)
+	}
+	if err := makeDir(r.to.FS, r.to.Path); err != nil { // created separately, because makeDir does not make parents private
+		return false, err
+	}
+	return false, makeDir(r.to.FS, r.path("segments"))
+}
+
+// publish moves the store's files from the staging directory into place.
+func (r *restoreJob) publish() error {
+	for _, name := range storeFiles {
+		from := r.path(stagingDir, name)
+		if _, err := r.to.FS.Stat(from); errors.Is(err, fs.ErrNotExist) {
+			continue // already moved by an interrupted attempt
+		}
+		if name == "segments" {
+			if err := ignoreMissing(r.to.FS.Remove(r.path(name))); err != nil {
+				return err
+			}
+		}
+		if err := r.to.FS.Rename(from, r.path(name)); err != nil {
+			return err
+		}
+		if err := syncDir(r.to.FS, r.to.Path); err != nil {
+			return err
+		}
+	}
+	if err := r.to.FS.RemoveAll(r.path(stagingDir)); err != nil {
+		return err
+	}
+	return syncDir(r.to.FS, r.to.Path)
+}
+
+// fill copies the backup's segments into store and deletes any others.
+func (r *restoreJob) fill(ctx context.Context, store *storage.Store) error {
+	wanted := map[ident.SegmentID]bool{}
+	for g := range allSegments(r.state) {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if err := r.segment(store, g.in, g.SealedSegment); err != nil {
+			return fmt.Errorf("topic %s: %w", g.topic.Name.Short(), err)
+		}
+		wanted[g.ID] = true
+		if r.done += g.Bytes; r.to.Progress != nil {
+			r.to.Progress(r.done, r.all)
+		}
+	}
+	var others []ident.SegmentID // left by an attempt with another backup
+	for _, info := range store.Segments() {
+		if !wanted[info.ID] {
+			others = append(others, info.ID)
+		}
+	}
+	return store.Delete(others...)
+}
+
+// segment copies one segment, unless an interrupted attempt has already done so.
+func (r *restoreJob) segment(store *storage.Store, in *catalog.Range, g *catalog.SealedSegment) error {
+	g, lost := r.about.stored(g)
+	if seg, ok := store.Segment(g.ID); ok {
+		info := seg.Info()
+		if info.Sealed && info.Range == in.ID && info.Tail.Base == g.End && info.Tail.Chain == g.Digest && info.Lost == lost {
+			return nil
+		}
+		if err := store.Delete(g.ID); err != nil {
+			return err
+		}
+	}
+	seg, err := store.CreateWithLost(storage.Meta{
+		ID: g.ID, Range: in.ID, Epoch: g.Epoch, Base: g.Base, UserBefore: g.UserBefore, Chain: g.Chain,
+	}, lost)
+	if err != nil {
+		return err
+	}
+	appends := appender{seg: seg, results: make(chan error, maxPendingBatches)}
+	err = errors.Join(r.read(g, appends.add), appends.wait(0))
+	switch {
+	case status.CodeOf(err) != status.Internal: // an error of the target disk
+		return err
+	case err != nil:
+		return status.New(status.DataCorrupt, "%w", err)
+	}
+	_, err = seg.Seal()
+	return err
+}
+
+// maxPendingBatches limits the appends in flight.
+const maxPendingBatches = 64
+
+// appender pipelines appends to a segment.
+type appender struct {
+	seg     *storage.Segment
+	results chan error
+	waiting int
+	err     error
+}
+
+func (a *appender) add(b []byte) error {
+	if err := a.wait(maxPendingBatches - 1); err != nil {
+		return err
+	}
+	if err := a.seg.Append(bytes.Clone(b), func(err error) { a.results <- err }); err != nil {
+		return err
+	}
+	a.waiting++
+	return nil
+}
+
+// wait blocks until at most n appends are in flight, and returns the errors so far.
+func (a *appender) wait(n int) error {
+	for ; a.waiting > n; a.waiting-- {
+		a.err = errors.Join(a.err, <-a.results)
+	}
+	return a.err
+}

@@ -1,0 +1,197 @@
+package backup_test
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/cli/backup"
+	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
+)
+
+// restored restores the backup in dir to a new cluster and returns a client for it.
+func (c *cluster) restored(dir *backup.Dir) *client.Client {
+	c.t.Helper()
+	there := &cluster{t: c.t, dir: filepath.Join(c.t.TempDir(), "data")}
+	if _, err := dir.Restore(c.t.Context(), backup.Target{FS: vfs.Default, Path: there.dir}); err != nil {
+		c.t.Fatal(err)
+	}
+	there.open()
+	c.t.Cleanup(func() { there.close() })
+	return there.Client
+}
+
+// After a restore, settled records stay settled, delayed records are delivered, and dead letters are kept.
+func TestRestoreKeepsQueueState(t *testing.T) {
+	c := newCluster(t)
+	for _, value := range []string{"done", "dead", "later", "new"} {
+		if _, err := c.Produce(t.Context(), "orders", record.Record{Value: []byte(value)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	jobs, err := c.Queue("orders", "q").Claim(t.Context(), 3)
+	if err != nil || len(jobs) != 3 {
+		t.Fatalf("%d records, %v", len(jobs), err)
+	}
+	for i, settle := range []func(*client.Queue, string) error{
+		func(q *client.Queue, receipt string) error { return q.Ack(t.Context(), receipt) },
+		func(q *client.Queue, receipt string) error { return q.Reject(t.Context(), receipt) },
+		func(q *client.Queue, receipt string) error { return q.Nack(t.Context(), time.Second, receipt) },
+	} {
+		if err := settle(c.Queue("orders", "q"), jobs[i].Receipt); err != nil {
+			t.Fatal(err)
+		}
+	}
+	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
+	if _, err := dir.Create(t.Context(), c, backup.Config{}); err != nil {
+		t.Fatal(err)
+	}
+	queue := c.restored(dir).Queue("orders", "q")
+	var dead, got []string
+	for len(got) < 2 {
+		jobs, err := queue.Claim(t.Context(), 10, client.WaitFor(10*time.Second))
+		if err != nil || len(jobs) == 0 {
+			t.Fatalf("after %q: %d records, %v", got, len(jobs), err)
+		}
+		for i := range jobs {
+			got = append(got, string(jobs[i].Value))
+		}
+	}
+	tick := time.NewTicker(10 * time.Millisecond)
+	defer tick.Stop()
+	for deadline := time.After(time.Minute); len(dead) == 0; { // it may not have been written yet
+		for letter, err := range queue.DeadLetters(t.Context()) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			dead = append(dead, string(letter.Value))
+		}
+		select {
+		case <-tick.C:
+		case <-deadline:
+			t.Fatal("there is no dead letter")
+		}
+	}
+	if slices.Sort(got); !slices.Equal(dead, []string{"dead"}) || !slices.Equal(got, []string{"later", "new"}) {
+		t.Errorf("dead letters %q, to work on %q", dead, got)
+	}
+}
+
+// Age-based retention must not delete the records of an old backup when the restored cluster starts.
+func TestRetentionDoesNotDeleteRestoredRecords(t *testing.T) {
+	c := newCluster(t)
+	c.produce(1)
+	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
+	if _, err := c.AlterTopic(t.Context(), "orders", map[string]string{"retention-age": "7d"}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := dir.Create(t.Context(), c, backup.Config{}); err != nil {
+		t.Fatal(err)
+	}
+	for days, want := range map[int][]backup.Setting{6: nil, 8: {{Topic: "orders", Name: "retention-age", Value: "7d"}}} {
+		there := &cluster{t: t, dir: filepath.Join(t.TempDir(), "data")}
+		got, err := dir.Restore(t.Context(), backup.Target{
+			FS: vfs.Default, Path: there.dir, Clock: func() time.Time { return time.Now().AddDate(0, 0, days) },
+		})
+		if err != nil || !slices.Equal(got.Later, want) {
+			t.Fatalf("after %d days: %+v, %v", days, got.Later, err)
+		}
+		there.open()
+		topic, err := there.DescribeTopic(t.Context(), "orders")
+		if age := topic.Settings["retention-age"]; err != nil || (age == "7d") != (want == nil) {
+			t.Errorf("after %d days the topic has a retention-age of %q, %v", days, age, err)
+		}
+		there.close()
+	}
+}
+
+// Cursors and versions issued after the backup must not be mistaken for positions of new records in the
+// restored cluster.
+func TestCursorsFromAfterBackupAreNotMisread(t *testing.T) {
+	c := newCluster(t)
+	c.produce(5)
+	if _, err := c.CreateTopic(t.Context(), "cache", client.TopicConfig{Type: "cache"}); err != nil {
+		t.Fatal(err)
+	}
+	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
+	if _, err := dir.Create(t.Context(), c, backup.Config{}); err != nil {
+		t.Fatal(err)
+	}
+	for n := range 3 { // each start is a new epoch, as in the restored cluster
+		if n > 0 {
+			c.close()
+			c.open()
+		}
+		c.produce(1)
+	}
+	seen, err := c.Fetch(t.Context(), "orders", client.Start())
+	if err != nil || len(seen.Records) != 8 {
+		t.Fatalf("%d records, %v", len(seen.Records), err)
+	}
+	version, err := c.Cache("cache").Put(t.Context(), []byte("k"), []byte("old"))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	now := c.restored(dir)
+	for range 6 {
+		if _, err := now.Produce(t.Context(), "orders", record.Record{Value: []byte("new")}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := now.Cache("cache").Put(t.Context(), []byte("k"), []byte("new")); err != nil {
+		t.Fatal(err)
+	}
+	got, err := now.Fetch(t.Context(), "orders", client.Cursor(seen.Cursor))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got.Gap == nil || len(got.Records) != 6 {
+		t.Errorf("behind a cursor of after the backup there are %d of 6 records, and the gap %+v", len(got.Records), got.Gap)
+	}
+	if _, err := now.Cache("cache").Put(t.Context(), []byte("k"), []byte("next"), client.IfVersion(version)); status.CodeOf(err) != status.ConditionFailed {
+		t.Errorf("a version of after the backup: %v", err)
+	}
+}
+
+// A broker whose disk was rolled back reuses segment IDs that the backups already have for other data.
+func TestRolledBackClusterIsRejected(t *testing.T) {
+	c := newCluster(t)
+	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
+	create := func() error {
+		c.produce(1)
+		_, err := dir.Create(t.Context(), c, backup.Config{})
+		return err
+	}
+	if err := create(); err != nil {
+		t.Fatal(err)
+	}
+	c.close()
+	earlier := filepath.Join(t.TempDir(), "earlier")
+	if err := os.CopyFS(earlier, os.DirFS(c.dir)); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		c.open()
+		if err := create(); err != nil {
+			t.Fatal(err)
+		}
+		c.close()
+	}
+	c.dir = earlier
+	c.open()
+	if err := create(); status.CodeOf(err) != status.InvalidArgument || !strings.Contains(err.Error(), "set back") {
+		t.Errorf("after the disk was set back: %v", err)
+	}
+	if got, err := dir.Verify(t.Context(), "", nil); err != nil || got.Backups != 3 || len(got.Problems) > 0 {
+		t.Errorf("%+v, %v", got, err)
+	}
+}

@@ -1,0 +1,150 @@
+package backup
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+)
+
+const segmentSuffix = ".batches"
+
+// segmentName returns the name of a segment's file. The file may hold more than a given backup needs, because a
+// later backup extended it or a copy was interrupted. Valid data in it never changes.
+func segmentName(id ident.SegmentID) string { return fmt.Sprintf("%016x%s", uint64(id), segmentSuffix) }
+
+// walker verifies a segment's batches in order, and tracks the end offset, checksum chain and totals.
+type walker struct {
+	epoch ident.Epoch
+	end   ident.Offset
+	chain uint64
+	users uint64
+	bytes uint64
+	last  ident.Timestamp
+}
+
+func walk(g *catalog.OpenSegment) walker { return walker{epoch: g.Epoch, end: g.Base, chain: g.Chain} }
+
+// errChain means that an intact batch does not follow from the previous one.
+var errChain = errors.New("a batch does not continue the one before")
+
+// next verifies and consumes the first batch in b, and returns its size.
+func (w *walker) next(b []byte) (int, error) {
+	h, err := batch.ParseHeader(b)
+	if err == nil && int(h.Size) > len(b) {
+		err = io.ErrUnexpectedEOF
+	}
+	if err == nil {
+		_, err = batch.Check(b[:h.Size])
+	}
+	if err != nil {
+		return 0, err
+	}
+	if h.Epoch != w.epoch || h.Base != w.end || h.Chain != w.chain {
+		return 0, errChain
+	}
+	w.end, w.chain, w.last = h.End(), batch.NextChain(b[:h.Size]), h.AppendTime
+	w.users += h.UserRecords()
+	w.bytes += uint64(h.Size)
+	return int(h.Size), nil
+}
+
+// seal returns the seal of a segment that ends at w's position.
+func (w *walker) seal(g *catalog.OpenSegment) catalog.Seal {
+	if w.end == g.Base {
+		return catalog.EmptySeal(*g)
+	}
+	return catalog.Seal{End: w.end, Digest: w.chain, Users: w.users, Bytes: w.bytes, LastTime: w.last}
+}
+
+// batches verifies each batch in r and passes it to f. The slice is valid only during the call.
+func (w *walker) batches(r io.Reader, f func(b []byte) error) error {
+	in := bufio.NewReaderSize(r, 1<<20)
+	var b []byte
+	for {
+		head, err := in.Peek(batch.HeaderSize)
+		if errors.Is(err, io.EOF) && len(head) == 0 {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		h, err := batch.ParseHeader(head)
+		if err != nil {
+			return err
+		}
+		if cap(b) < int(h.Size) {
+			b = make([]byte, h.Size)
+		}
+		b = b[:h.Size]
+		if _, err := io.ReadFull(in, b); err != nil {
+			return err
+		}
+		if _, err := w.next(b); err != nil {
+			return err
+		}
+		if err := f(b); err != nil {
+			return err
+		}
+	}
+}
+
+var (
+	// errStopWalk is returned by a callback to stop reading early.
+	errStopWalk = errors.New("all that is wanted is read")
+	// errIncomplete means that a file holds only a prefix of its segment.
+	errIncomplete = errors.New("it ends before the segment does")
+)
+
+// read calls f for each batch of g, which must be as returned by Summary.stored, and verifies that the file
+// matches g's seal.
+func (d *Dir) read(g *catalog.SealedSegment, f func(b []byte) error) error {
+	if g.End == g.Base {
+		return nil
+	}
+	path := d.at(segmentDir, segmentName(g.ID))
+	file, err := d.fs.Open(path)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	w := walk(&g.OpenSegment)
+	err = w.batches(file, func(b []byte) error {
+		if err := f(b); err != nil || w.end < g.End {
+			return err
+		}
+		return errStopWalk
+	})
+	switch {
+	case err != nil && !errors.Is(err, errStopWalk):
+		return fmt.Errorf("%s, behind byte %d: %w", path, w.bytes, err)
+	case w.end < g.End:
+		return fmt.Errorf("%s: %w", path, errIncomplete)
+	case w.end != g.End || w.chain != g.Digest:
+		return fmt.Errorf("%s is not what was sealed", path)
+	}
+	return nil
+}
+
+// validPrefix returns a walker positioned after the last intact batch of file, up to end. A damaged or torn
+// tail is not an error, since it will be copied again. It returns errChain if the file belongs to another
+// segment.
+func validPrefix(g *catalog.OpenSegment, end ident.Offset, file io.Reader) (walker, error) {
+	w := walk(g)
+	whole := w
+	err := w.batches(file, func([]byte) error {
+		if w.end > end {
+			return errStopWalk
+		}
+		whole = w
+		return nil
+	})
+	if errors.Is(err, errChain) {
+		return whole, err
+	}
+	return whole, nil
+}

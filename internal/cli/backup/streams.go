@@ -1,0 +1,224 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/durablestream"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/redisstream"
+	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
+)
+
+// streamIndex lists the keys of a log whose meaning depends on where or when their records were appended. A restore into
+// a running cluster appends the records again, which changes both.
+//
+// The newest record of a Durable Stream holds versions of earlier records, also of other keys if it is a fork. Older
+// state records only separate the appends. So the records are copied unchanged, and one more state record with the
+// translated versions is appended to each stream.
+//
+// In a Redis stream, an entry that was written through another protocol takes its ID from its append time. Such records
+// get a header with the original time.
+type streamIndex struct {
+	durable   map[string]*durablestream.Stream
+	redis     map[string]bool
+	positions map[string]*positionMap
+}
+
+// indexStreams reads a log of the backup and finds its streams. Only a log with a key index can have any.
+func (r *topicRestore) indexStreams(ctx context.Context, t *catalog.Topic) (*streamIndex, error) {
+	x := &streamIndex{durable: map[string]*durablestream.Stream{}, redis: map[string]bool{}, positions: map[string]*positionMap{}}
+	if !t.Settings.KeyIndex {
+		return x, nil
+	}
+	for b, err := range r.records(r.about, t) {
+		if err != nil {
+			return nil, err
+		}
+		for b.Next() {
+			x.add(b.Record().Shared(), keyindex.VersionOf(b.Header(), b.Record()))
+		}
+		if err := cmp.Or(b.Err(), ctx.Err()); err != nil {
+			return nil, err
+		}
+	}
+	for _, s := range x.durable {
+		for _, p := range partsOf(s) {
+			if x.positions[p.Name] == nil {
+				x.positions[p.Name] = &positionMap{}
+			}
+			x.positions[p.Name].request(p.Begin)
+			x.positions[p.Name].request(endVersion(p))
+		}
+	}
+	for _, m := range x.positions {
+		m.sort()
+	}
+	return x, nil
+}
+
+func (x *streamIndex) add(rec record.Record, version keyindex.Version) {
+	if hasHeader(&rec, redisstream.Header) && !x.redis[string(rec.Key)] {
+		x.redis[string(rec.Key)] = true
+	}
+	// The list of a stream's forks has the state header too. Its key contains a zero byte, and it holds only names.
+	if !hasHeader(&rec, durablestream.StateHeader) || slices.Contains(rec.Key, 0) {
+		return
+	}
+	s := &durablestream.Stream{Name: string(rec.Key), At: durablestream.Offset(version)}
+	if json.Unmarshal(rec.Value, &s.State) == nil {
+		x.durable[s.Name] = s
+	}
+}
+
+func hasHeader(rec *record.Record, name string) bool {
+	return slices.ContainsFunc(rec.Headers, func(h record.Header) bool { return h.Key == name })
+}
+
+// partsOf returns the inherited parts of a stream, followed by the part with its own records.
+func partsOf(s *durablestream.Stream) []durablestream.Part {
+	parts := s.After(durablestream.Offset{})
+	if n := len(parts); n > 0 && !hasOwnEnd(s, parts[n-1]) {
+		parts[n-1].End = parts[n-1].Offset(parts[n-1].Begin)
+	}
+	return parts
+}
+
+// hasOwnEnd reports whether a stream ends within its own part. A fork without data of its own ends in its source.
+func hasOwnEnd(s *durablestream.Stream, own durablestream.Part) bool {
+	return s.End().Compare(own.Offset(own.Begin)) >= 0
+}
+
+// endVersion returns the version of the record at which a part ends.
+func endVersion(p durablestream.Part) durablestream.Offset {
+	return durablestream.Offset{Epoch: p.End.Epoch - min(p.Shift, p.End.Epoch), Offset: p.End.Offset}
+}
+
+// copy notes a record of the backup, and returns the record to append in its place.
+func (x *streamIndex) copy(rec record.Record, version keyindex.Version) record.Record {
+	if m := x.positions[string(rec.Key)]; m != nil {
+		m.seeOld(durablestream.Offset(version))
+	}
+	if x.redis[string(rec.Key)] && !rec.Deleted && !hasHeader(&rec, redisstream.Header) && !hasHeader(&rec, redisstream.TimeHeader) {
+		appended := strconv.AppendInt(nil, max(rec.AppendTime.UnixMilli(), 0), 10)
+		rec.Headers = append(slices.Clip(rec.Headers), record.Header{Key: redisstream.TimeHeader, Value: appended})
+	}
+	return rec
+}
+
+// relocate appends a state with the restored log's versions to each Durable Stream. All records must have been copied.
+// It returns the names of the live streams that lack records.
+func (x *streamIndex) relocate(ctx context.Context, c *client.Client, topic string) (incomplete []string, err error) {
+	if len(x.durable) == 0 {
+		return nil, nil
+	}
+	if err := x.readRestored(ctx, c, topic); err != nil {
+		return nil, err
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(maxConcurrentKeys)
+	for _, name := range slices.Sorted(maps.Keys(x.durable)) {
+		state, complete := x.translate(x.durable[name])
+		if !complete && !state.Deleted {
+			incomplete = append(incomplete, name)
+		}
+		group.Go(func() error {
+			value, err := json.Marshal(state)
+			if err != nil {
+				return err
+			}
+			rec := record.Record{Key: []byte(name), Value: value, Headers: []record.Header{{Key: durablestream.StateHeader, Value: []byte("state")}}}
+			if _, err := c.Append(ctx, topic, []record.Record{rec}, client.IfVersion(keyindex.Version(x.positions[name].last).String())); err != nil {
+				return fmt.Errorf("update the offsets of stream %q: %w", name, err)
+			}
+			return nil
+		})
+	}
+	return incomplete, group.Wait()
+}
+
+// readRestored reads the restored log to learn the new versions.
+func (x *streamIndex) readRestored(ctx context.Context, c *client.Client, topic string) error {
+	reading, err := c.Read(ctx, topic, client.Start())
+	if err != nil {
+		return err
+	}
+	for rec, err := range reading.All() {
+		if err != nil {
+			return err
+		}
+		if m := x.positions[string(rec.Key)]; m != nil {
+			version, err := keyindex.ParseVersion(reading.Version())
+			if err != nil {
+				return err
+			}
+			m.seeNew(durablestream.Offset(version))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(x.positions)) {
+		if m := x.positions[name]; m.newRecords != m.oldRecords {
+			return status.New(status.ConditionFailed,
+				"stream %q has %d records after %d were restored: stop its clients and run the restore again", name, m.newRecords, m.oldRecords)
+		}
+	}
+	return nil
+}
+
+// translate returns the state of a stream in the restored log, and whether the backup has all of its records. Retention
+// may have removed the oldest ones, and a fork may have been copied later than its source. The stream then consists of
+// the records that exist.
+func (x *streamIndex) translate(s *durablestream.Stream) (next durablestream.State, complete bool) {
+	next, complete = s.State, true
+	next.Data, next.Fork = 0, durablestream.Fork{}
+	parts := partsOf(s)
+	own := parts[len(parts)-1]
+	for _, p := range parts[:len(parts)-1] {
+		m := x.positions[p.Name]
+		begin, found := m.find(p.Begin)
+		if !found || begin.old != p.Begin && begin.old.Compare(endVersion(p)) > 0 {
+			complete = false
+			continue
+		}
+		end, found := m.find(endVersion(p))
+		if !found {
+			end.restored = m.last
+		}
+		complete = complete && found && begin.old == p.Begin
+		p.Begin, p.Shift = begin.restored, next.Shift
+		p.End = p.Offset(end.restored)
+		// As in a new fork, the offsets of the next part start in the epoch after this one's end.
+		next.Parts, next.Shift = append(next.Parts, p), p.End.Epoch+1
+	}
+	begin, _ := x.positions[s.Name].find(own.Begin)
+	end, _ := x.positions[s.Name].find(endVersion(own))
+	next.Begin, next.Tail = begin.restored, (&durablestream.Part{Shift: next.Shift}).Offset(end.restored)
+	if !hasOwnEnd(s, own) && len(next.Parts) > 0 {
+		next.Tail = next.Parts[len(next.Parts)-1].End
+	}
+	next.Origin = x.translateOrigin(s)
+	return next, complete && begin.old == own.Begin
+}
+
+// translateOrigin returns the new first version of a fork's source. It returns zero if the stream is not a fork, or if
+// the source's name now belongs to another stream.
+func (x *streamIndex) translateOrigin(s *durablestream.Stream) durablestream.Offset {
+	if s.Asked == nil {
+		return durablestream.Offset{}
+	}
+	source := x.durable[s.Asked.From]
+	if source == nil || !s.IsForkOf(source) {
+		return durablestream.Offset{}
+	}
+	begin, _ := x.positions[source.Name].find(s.Origin)
+	return begin.restored
+}

@@ -1,0 +1,299 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/server/redis"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
+)
+
+// TopicTarget specifies the topics to restore into a running cluster.
+type TopicTarget struct {
+	// Client is connected to the target cluster.
+	Client *client.Client
+	// Backup is the name of the backup. Default: the newest.
+	Backup string
+	// Topic selects a single topic, and As optionally renames it. If Topic is empty, all topics that the
+	// cluster lacks are restored.
+	Topic, As string
+	// Rate limits writes, in bytes per second. 0 means unlimited.
+	Rate int64
+	// Scratch is the directory for the temporary broker that restores caches and counters. Default: the
+	// system's temporary directory.
+	Scratch string
+	// Progress, if not nil, is called with the bytes restored so far and the total.
+	Progress func(done, all uint64)
+}
+
+// Copy is the result of restoring one topic.
+type Copy struct {
+	Topic, As, Type string
+	// There is true if the topic already existed and was left unchanged.
+	There bool
+	// Records is the number of restored records of a log, or keys of a cache or counter.
+	Records uint64
+	// Later lists the settings that were relaxed because the cluster has too few nodes or zones.
+	Later []Setting
+	// Streams counts the Durable Streams, which have new offsets. IncompleteStreams names the ones for which the backup
+	// lacks records.
+	Streams           int
+	IncompleteStreams []string
+}
+
+// Copies is the result of RestoreTopics.
+type Copies struct {
+	Topics []Copy
+	// Deleted lists the incomplete topics of an earlier RestoreTopics call that were deleted.
+	Deleted []string
+}
+
+// RestoreTopics creates topics in a running cluster and writes the backup's data to them. A topic that cannot
+// be completed is deleted. After an error, done lists the topics that were completed.
+func (d *Dir) RestoreTopics(ctx context.Context, to TopicTarget) (done Copies, err error) {
+	a, state, err := d.pick(to.Backup)
+	if err != nil {
+		return done, err
+	}
+	to.Backup = a.Name
+	var topics []*catalog.Topic
+	for t := range state.After(catalog.Name{}) {
+		if !t.Name.IsInternal() && (to.Topic == "" || t.Name.Short() == to.Topic || t.Name.String() == to.Topic) {
+			topics = append(topics, t)
+		}
+	}
+	if len(topics) == 0 && to.Topic != "" {
+		return done, status.New(status.TopicNotFound, "the backup has no topic %q", to.Topic)
+	}
+	r := &topicRestore{Dir: d, to: to, about: &a}
+	if r.pending, done.Deleted, err = d.beginRestore(ctx, to.Client); err != nil {
+		return done, err
+	}
+	defer r.pending.close()
+	r.pace.begin(to.Rate)
+	for _, t := range topics {
+		r.all += topicBytes(t)
+	}
+	for _, t := range topics {
+		c, err := r.restoreTopic(ctx, t)
+		if err != nil {
+			return done, fmt.Errorf("topic %s: %w", t.Name.Short(), err)
+		}
+		done.Topics = append(done.Topics, c)
+	}
+	return done, nil
+}
+
+func topicBytes(t *catalog.Topic) (n uint64) {
+	for _, r := range t.Ranges {
+		for i := range r.Segments {
+			n += r.Segments[i].Bytes
+		}
+	}
+	return n
+}
+
+// topicRestore holds the state of one call to RestoreTopics.
+type topicRestore struct {
+	*Dir
+	to      TopicTarget
+	about   *Summary
+	pending *pendingRestores
+	pace    pacer
+	done    uint64
+	all     uint64
+}
+
+// restoreTopic creates and fills one topic.
+func (r *topicRestore) restoreTopic(ctx context.Context, t *catalog.Topic) (c Copy, err error) {
+	c = Copy{Topic: t.Name.Short(), As: t.Name.Short(), Type: t.Type.String()}
+	if r.to.As != "" {
+		c.As = r.to.As
+	}
+	made, err := r.create(ctx, t, &c)
+	if status.CodeOf(err) == status.TopicExists && r.to.Topic == "" {
+		c.There = true
+		r.progress(topicBytes(t))
+		return c, nil
+	}
+	if err != nil {
+		return c, err
+	}
+	if err = r.pending.begin(made.ID); err == nil {
+		err = r.fill(ctx, t, &c)
+	}
+	if err == nil {
+		err = r.applyFinalSettings(ctx, t, made)
+	}
+	if err != nil {
+		return c, errors.Join(err, r.discard(ctx, made))
+	}
+	return c, r.pending.end(made.ID)
+}
+
+func (r *topicRestore) fill(ctx context.Context, t *catalog.Topic, c *Copy) (err error) {
+	if t.Type != catalog.Log {
+		c.Records, err = r.restoreKeys(ctx, t, c.As)
+		return err
+	}
+	streams, err := r.indexStreams(ctx, t)
+	if err != nil {
+		return err
+	}
+	if c.Records, err = r.restoreLog(ctx, t, c.As, streams); err != nil {
+		return err
+	}
+	c.Streams = len(streams.durable)
+	c.IncompleteStreams, err = streams.relocate(ctx, r.to.Client, c.As)
+	return err
+}
+
+// discard deletes an incomplete topic, even if ctx is canceled.
+func (r *topicRestore) discard(ctx context.Context, made client.Topic) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+	defer cancel()
+	if err := r.to.Client.DeleteTopic(ctx, made.Name); err != nil {
+		return fmt.Errorf("topic %s is incomplete and has to be deleted: %w", made.Name, err)
+	}
+	return r.pending.end(made.ID)
+}
+
+// temporarySettings apply to a topic while it is being restored. Deduplication is off because a message ID may
+// occur in the log more than once, and the value size limit is raised because old values may exceed the current
+// one. Retention is off because Durable Streams are read back afterwards.
+var temporarySettings = map[string]string{"duplicate-window": "0", "retention-bytes": "0", "retention-age": "0", "max-value-bytes": fmt.Sprint(record.MaxValueBound)}
+
+// create creates the target topic. Settings that the cluster cannot satisfy are relaxed and added to c.Later.
+func (r *topicRestore) create(ctx context.Context, t *catalog.Topic, c *Copy) (client.Topic, error) {
+	settings := nonDefaultSettings(t.Settings)
+	for name, value := range temporarySettings {
+		if name != "duplicate-window" || t.Type == catalog.Log {
+			settings[name] = value
+		}
+	}
+	for {
+		made, err := r.to.Client.CreateTopic(ctx, c.As, client.TopicConfig{Type: t.Type.String(), Settings: settings})
+		if status.CodeOf(err) == status.TopicExists {
+			made, err = r.adoptEmpty(ctx, t, c.As, settings, err)
+		}
+		switch code := status.CodeOf(err); {
+		case code == status.NotSupported && settings["replicas"] != "":
+			c.Later = append(c.Later, Setting{c.As, "replicas", settings["replicas"]})
+			delete(settings, "replicas")
+		case code == status.TooFewZones && settings["spread-mode"] == "":
+			c.Later = append(c.Later, Setting{c.As, "spread-mode", "hard"})
+			settings["spread-mode"] = "soft"
+		default:
+			return made, err
+		}
+	}
+}
+
+// redisTopics are created by every broker that serves Redis, as soon as it starts.
+var redisTopics = []string{redis.StringTopic, redis.StreamTopic, redis.MessageTopic}
+
+// adoptEmpty gives the settings to an existing Redis topic that has no records, so that it can be filled.
+// For any other topic it returns exists.
+func (r *topicRestore) adoptEmpty(ctx context.Context, t *catalog.Topic, name string, settings map[string]string, exists error) (client.Topic, error) {
+	if !slices.Contains(redisTopics, name) {
+		return client.Topic{}, exists
+	}
+	c := r.to.Client
+	there, err := c.DescribeTopic(ctx, name)
+	if err != nil {
+		return client.Topic{}, err
+	}
+	first, err := c.Fetch(ctx, name, client.Start(), client.MaxRecords(1))
+	if err != nil {
+		return client.Topic{}, err
+	}
+	if len(first.Records) > 0 || !first.AtEnd || there.Type != t.Type.String() {
+		return client.Topic{}, exists
+	}
+	changes := maps.Clone(settings)
+	maps.DeleteFunc(changes, func(name, value string) bool { return there.Settings[name] == value })
+	if len(changes) == 0 {
+		return there.Topic, nil
+	}
+	return c.AlterTopic(ctx, name, changes)
+}
+
+// nonDefaultSettings returns the settings in s that differ from the defaults.
+func nonDefaultSettings(s catalog.Settings) map[string]string {
+	values, usual := s.Values(), catalog.DefaultSettings().Values()
+	maps.DeleteFunc(values, func(name, value string) bool { return usual[name] == value })
+	return values
+}
+
+// applyFinalSettings replaces the temporary settings with the topic's own.
+func (r *topicRestore) applyFinalSettings(ctx context.Context, t *catalog.Topic, made client.Topic) error {
+	changes, own := map[string]string{}, t.Settings.Values()
+	for name := range temporarySettings {
+		if made.Settings[name] != own[name] {
+			changes[name] = own[name]
+		}
+	}
+	if len(changes) == 0 {
+		return nil
+	}
+	_, err := r.to.Client.AlterTopic(ctx, made.Name, changes)
+	return err
+}
+
+func (r *topicRestore) progress(bytes uint64) {
+	if r.done += bytes; r.to.Progress != nil {
+		r.to.Progress(r.done, r.all)
+	}
+}
+
+// restoreLog appends the records of t to the topic as, and returns their number.
+func (r *topicRestore) restoreLog(ctx context.Context, t *catalog.Topic, as string, streams *streamIndex) (records uint64, err error) {
+	p := r.to.Client.NewProducer(as)
+	var failed firstError // later errors are consequences of the first
+	for b, err := range r.records(r.about, t) {
+		failed.set(err)
+		for failed.get() == nil && b.Next() {
+			rec := streams.copy(b.Record().Shared(), keyindex.VersionOf(b.Header(), b.Record()))
+			failed.set(p.Send(ctx, rec, failed.set))
+			records++
+		}
+		if failed.get() != nil {
+			break
+		}
+		size := b.Header().Size
+		r.progress(uint64(size))
+		failed.set(b.Err())
+		failed.set(r.pace.wait(ctx, int(size)))
+	}
+	failed.set(p.Close(ctx))
+	return records, failed.get()
+}
+
+// firstError stores the first non-nil error. It is safe for concurrent use.
+type firstError struct {
+	mu  sync.Mutex
+	err error
+}
+
+func (f *firstError) set(err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.err == nil {
+		f.err = err
+	}
+}
+
+func (f *firstError) get() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.err
+}

@@ -1,0 +1,111 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+)
+
+// Verified is the result of Verify.
+type Verified struct {
+	Backups  int
+	Segments int
+	Bytes    uint64
+	Problems []Problem
+}
+
+// Problem describes missing or damaged data in a backup.
+type Problem struct {
+	// Backup and Topic name the affected backup and topic. Topic is empty if the manifest is damaged.
+	Backup, Topic string
+	Err           error
+}
+
+// segmentUse is one backup's reference to a segment.
+type segmentUse struct {
+	backup, topic string
+	segment       *catalog.SealedSegment
+}
+
+// Verify reads all data of the named backup, or of all backups if name is empty, and checks it against its
+// checksums.
+func (d *Dir) Verify(ctx context.Context, name string, progress func(done, all uint64)) (Verified, error) {
+	names := []string{name}
+	if name == "" {
+		var err error
+		if names, err = d.names(); err != nil {
+			return Verified{}, err
+		}
+		if len(names) == 0 {
+			return Verified{}, d.errNoBackups()
+		}
+	}
+	v := Verified{Backups: len(names)}
+	uses, all := map[ident.SegmentID][]segmentUse{}, uint64(0)
+	for _, name := range names {
+		a, state, err := d.load(name)
+		if err != nil {
+			v.Problems = append(v.Problems, Problem{Backup: name, Err: err})
+			continue
+		}
+		for g := range allSegments(state) {
+			has, _ := a.stored(g.SealedSegment)
+			uses[g.ID] = append(uses[g.ID], segmentUse{name, g.topic.Name.Short(), has})
+		}
+	}
+	for _, list := range uses {
+		all += slices.MaxFunc(list, compareEnds).segment.Bytes
+	}
+	for _, id := range slices.Sorted(maps.Keys(uses)) {
+		if err := ctx.Err(); err != nil {
+			return v, err
+		}
+		list := uses[id]
+		slices.SortFunc(list, compareEnds)
+		v.Segments++
+		v.Bytes += list[len(list)-1].segment.Bytes
+		v.Problems = append(v.Problems, d.check(list)...)
+		if progress != nil {
+			progress(v.Bytes, all)
+		}
+	}
+	return v, nil
+}
+
+func compareEnds(a, b segmentUse) int { return cmp.Compare(a.segment.End, b.segment.End) }
+
+// check verifies a segment's file for all backups that reference it, in a single pass. uses must be sorted by
+// end offset.
+func (d *Dir) check(uses []segmentUse) (bad []Problem) {
+	err := d.read(uses[len(uses)-1].segment, func(b []byte) error {
+		h, err := batch.ParseHeader(b)
+		for err == nil && len(uses) > 0 && h.End() >= uses[0].segment.End {
+			if g := uses[0].segment; h.End() != g.End || batch.NextChain(b) != g.Digest {
+				bad = append(bad, Problem{uses[0].backup, uses[0].topic, fmt.Errorf("segment %v is not what was sealed", g.ID)})
+			}
+			uses = uses[1:]
+		}
+		return err
+	})
+	if err != nil {
+		for _, u := range uses {
+			bad = append(bad, Problem{u.backup, u.topic, err})
+		}
+	}
+	return bad
+}
+
+func (p Problem) Error() string {
+	if p.Topic == "" {
+		return fmt.Sprintf("backup %s: %v", p.Backup, p.Err)
+	}
+	return fmt.Sprintf("backup %s, topic %s: %v", p.Backup, p.Topic, p.Err)
+}
+
+func (p Problem) Unwrap() error { return p.Err }

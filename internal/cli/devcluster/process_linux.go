@@ -1,0 +1,11 @@
+package devcluster
+
+import "syscall"
+
+const terminate = syscall.SIGTERM
+
+// attributes puts the child in its own process group, so that Ctrl-C reaches only the parent, which then stops
+// it. The kernel kills the child if the parent dies.
+func attributes() *syscall.SysProcAttr {
+	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+}

@@ -1,0 +1,101 @@
+package batch
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+)
+
+// Picked is a subset of a batch's records, encoded as a sparse, uncompressed batch for one reader and never
+// stored. The records keep their offsets, times and Original fields, but not their sequence numbers. The batch
+// keeps its kind, epoch and append time, but has no chain digest. Batch is nil if no record was picked.
+type Picked struct {
+	Batch []byte
+	Count int
+
+	header Header
+	next   ident.Offset // the offset after the last record added
+}
+
+// Budget limits the records and bytes that Pick may copy.
+type Budget struct{ Records, Bytes int }
+
+// Pick distributes records [skip, skip+take) of b among the batches in into. For each record, to returns an
+// index in into, or -1 to omit the record. Pick stops after budget.Records records have been copied, or before
+// a record that would exceed budget.Bytes. It returns the number of records consumed, including omitted ones.
+func Pick(b []byte, skip, take int, budget Budget, into []Picked, to func(*View) int) (passed int, err error) {
+	r := readers.Get().(*Reader)
+	defer func() {
+		r.clear()
+		readers.Put(r)
+	}()
+	clear(into)
+	if err := r.Reset(b); err != nil {
+		return 0, err
+	}
+	r.Skip(skip)
+	for budget.Records > 0 && passed < take && r.Next() {
+		if i := to(&r.view); i >= 0 {
+			size := into[i].sizeWith(len(r.rest))
+			if size > budget.Bytes {
+				break
+			}
+			budget.Bytes -= size
+			budget.Records--
+			into[i].add(&r.header, r.view.Offset, r.flags, r.rest)
+		}
+		passed++
+	}
+	if r.err != nil {
+		clear(into)
+		return 0, r.err
+	}
+	for i := range into {
+		into[i].finish()
+	}
+	return passed, nil
+}
+
+// sizeWith returns an upper bound on the bytes added by a record that has rest bytes after its prefix.
+func (p *Picked) sizeWith(rest int) int {
+	size := 1 + 2*binary.MaxVarintLen32 + rest
+	if p.Count == 0 {
+		size += HeaderSize
+	}
+	return size
+}
+
+// add appends the record at offset at. rest is the record's encoding after its flags, sequence number and
+// offset. The offset is encoded after the length and flags, as the gap since the previous record.
+func (p *Picked) add(from *Header, at ident.Offset, flags byte, rest []byte) {
+	if p.Count == 0 {
+		p.header = *from
+		p.header.Base = at
+		if p.header.Kind == Data {
+			p.header.UserBefore += uint64(at - from.Base)
+		}
+		p.Batch = make([]byte, HeaderSize, HeaderSize+1024)
+		p.next = at
+	}
+	gap := uint64(at - p.next)
+	size := 1 + uvarintLen(gap) + len(rest)
+	out := slices.Grow(p.Batch, binary.MaxVarintLen32+size)
+	out = binary.AppendUvarint(out, uint64(size))
+	out = append(out, flags)
+	out = binary.AppendUvarint(out, gap)
+	p.Batch = append(out, rest...)
+	p.next = at + 1
+	p.Count++
+}
+
+// finish writes the header.
+func (p *Picked) finish() {
+	if p.Count == 0 {
+		return
+	}
+	h := &p.header
+	h.Count, h.RawSize = uint32(p.Count), uint32(len(p.Batch)-HeaderSize)
+	h.Sparse, h.HasProducer, h.Compression, h.Chain = true, false, None, 0
+	h.encode(p.Batch)
+}

@@ -1,0 +1,161 @@
+package batch
+
+import (
+	"fmt"
+
+	"github.com/quirelog/quire/internal/base/ident"
+)
+
+// Reader iterates over the records of a batch:
+//
+//	if err := r.Reset(b); err != nil { … }
+//	for r.Next() {
+//		v := r.Record()
+//		…
+//	}
+//	if err := r.Err(); err != nil { … }
+//
+// It allocates only a decompression buffer of at most MaxSize, which it reuses for later batches. It is not
+// safe for concurrent use.
+type Reader struct {
+	header   Header
+	producer Producer
+	view     View
+	err      error
+
+	data []byte       // the records not yet read
+	left int          // number of records not yet read
+	next ident.Offset // lowest possible offset of the next record
+	seq  uint64       // lowest possible sequence number of the next record
+	raw  []byte       // decompression buffer
+
+	// flags and rest hold the current record for Pick to copy. rest is the encoding after the flags, sequence
+	// number and offset.
+	flags byte
+	rest  []byte
+}
+
+// Reset verifies the checksums of batch b and positions the Reader before its first record. The Reader retains
+// b until the next Reset and does not modify it.
+func (r *Reader) Reset(b []byte) error {
+	h, err := Check(b)
+	if err != nil {
+		r.clear()
+		r.err = err
+		return err
+	}
+	return r.open(h, b)
+}
+
+// open starts reading batch b, whose header h was returned by Check.
+func (r *Reader) open(h Header, b []byte) error {
+	r.clear()
+	r.header = h
+	if h.HasProducer {
+		if r.producer, r.err = parseProducer(b[HeaderSize:]); r.err != nil {
+			return r.err
+		}
+	}
+	r.data = b[h.PayloadAt():]
+	if h.Compression != None {
+		if cap(r.raw) < int(h.RawSize) {
+			r.raw = make([]byte, h.RawSize)
+		}
+		r.raw = r.raw[:h.RawSize]
+		if r.err = decompress(h.Compression, r.raw, r.data); r.err != nil {
+			return r.err
+		}
+		r.data = r.raw
+	}
+	r.left = int(h.Count)
+	r.next = h.Base
+	r.seq = r.producer.First
+	return nil
+}
+
+// clear drops the reference to the batch but keeps the decompression buffer.
+func (r *Reader) clear() { *r = Reader{raw: r.raw} }
+
+// Header returns the header of the current batch.
+func (r *Reader) Header() *Header { return &r.header }
+
+// Producer returns the producer fields and reports whether the batch has them.
+func (r *Reader) Producer() (Producer, bool) { return r.producer, r.header.HasProducer }
+
+// Record returns the current record. The next call to Next overwrites it.
+func (r *Reader) Record() *View { return &r.view }
+
+// Err returns the error that stopped the iteration, if any.
+func (r *Reader) Err() error { return r.err }
+
+// Next advances to the next record. It returns false at the end of the batch or on error.
+func (r *Reader) Next() bool {
+	if r.left == 0 {
+		return false
+	}
+	body, ok := r.body()
+	if !ok || !r.parsePrefix(body) || !r.view.parse(r.flags, r.rest, &r.header) {
+		return r.fail("is malformed")
+	}
+	if r.left--; r.left == 0 && len(r.data) > 0 {
+		return r.fail("is the last and not the end")
+	}
+	return true
+}
+
+// Skip skips up to n records. Where possible it decodes only their lengths.
+func (r *Reader) Skip(n int) {
+	for ; n > 0 && r.left > 0; n-- {
+		body, ok := r.body()
+		if ok && !r.header.Sparse && !r.header.HasProducer {
+			r.next++
+		} else if !ok || !r.parsePrefix(body) {
+			r.fail("is malformed")
+			return
+		}
+		if r.left--; r.left == 0 && len(r.data) > 0 {
+			r.fail("is the last and not the end")
+		}
+	}
+}
+
+// body consumes the next length-prefixed record.
+func (r *Reader) body() ([]byte, bool) {
+	s := scanner{b: r.data}
+	body := s.field()
+	r.data = s.b
+	return body, !s.bad
+}
+
+// parsePrefix decodes a record's flags, sequence number and offset, and reports whether they are valid.
+func (r *Reader) parsePrefix(body []byte) bool {
+	if len(body) == 0 {
+		return false
+	}
+	r.flags = body[0]
+	first := r.left == int(r.header.Count)
+	s := scanner{b: body[1:]}
+	if r.header.HasProducer {
+		skipped := s.uvarint()
+		r.view.Sequence = r.seq + skipped
+		r.seq = r.view.Sequence + 1
+		// The first record's sequence number must equal Producer.First, and none may overflow.
+		if r.view.Sequence < skipped || r.seq == 0 || first && skipped != 0 {
+			return false
+		}
+	}
+	var gap uint64
+	if r.header.Sparse {
+		gap = s.uvarint()
+	}
+	r.view.Offset = r.next + ident.Offset(gap)
+	r.next = r.view.Offset + 1
+	r.rest = s.b
+	return !s.bad && uint64(r.view.Offset) >= gap && r.next != 0 && !(first && gap != 0)
+}
+
+func (r *Reader) fail(what string) bool {
+	r.err = fmt.Errorf("%w: record %d of %d %s", ErrCorrupt, int(r.header.Count)-r.left+1, r.header.Count, what)
+	r.left = 0
+	return false
+}

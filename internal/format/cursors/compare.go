@@ -1,0 +1,111 @@
+package cursors
+
+import (
+	"sort"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+)
+
+// past reports whether a reader at p has read everything in its key range that precedes end. Successive ranges
+// for a key position have increasing IDs, and within a range epochs and offsets increase. A later epoch at a
+// lower offset means that the end of the log was lost in a crash (R11), and counts as past.
+func (p Place) past(end Place) bool {
+	if p.Range != end.Range {
+		return p.Range > end.Range
+	}
+	return p.Offset >= end.Offset || p.Epoch > end.Epoch
+}
+
+// Reached reports whether a reader at c has read everything before end. end must have a place in every key
+// range. It returns false for cursors of different topics.
+func (c Cursor) Reached(end Cursor) bool {
+	reached := c.Topic == end.Topic
+	zipEntries(c.Entries, end.Entries, func(_ keyspace.KeyRange, at, end Place) {
+		reached = reached && (at.Range == 0 || at.past(end))
+	})
+	return reached
+}
+
+// Behind returns, in order, the key ranges in which a reader at c has not yet reached end. Both cursors must
+// belong to the same topic and have a place in every key range.
+func (c Cursor) Behind(end Cursor) (keyRanges []keyspace.KeyRange) {
+	zipEntries(c.Entries, end.Entries, func(keyRange keyspace.KeyRange, at, end Place) {
+		if !at.past(end) {
+			keyRanges = append(keyRanges, keyRange)
+		}
+	})
+	return keyRanges
+}
+
+// Until returns c clamped to end: in each key range, the earlier of the two places.
+func (c Cursor) Until(end Cursor) Cursor {
+	out := Cursor{Topic: c.Topic, Gaps: c.Gaps}
+	zipEntries(c.Entries, end.Entries, func(keyRange keyspace.KeyRange, at, end Place) {
+		if at.Range != 0 && at.past(end) {
+			at = end
+		}
+		out.push(Entry{keyRange, at})
+	})
+	return out
+}
+
+// Later returns a cursor that has, in each key range, the later of the places of c and o.
+func (c Cursor) Later(o Cursor) Cursor {
+	out := Cursor{Topic: c.Topic, Gaps: c.Gaps}
+	zipEntries(c.Entries, o.Entries, func(keyRange keyspace.KeyRange, at, other Place) {
+		if other.past(at) {
+			at = other
+		}
+		out.push(Entry{keyRange, at})
+	})
+	return out
+}
+
+// Bounds returns two variants of c in which all entries of the same range are moved to the earliest, and to the
+// latest, place that c has in that range.
+func (c Cursor) Bounds() (earliest, latest Cursor) {
+	first, last := map[ident.RangeID]Place{}, map[ident.RangeID]Place{}
+	for _, e := range c.Entries {
+		id := e.Place.Range
+		if p, ok := first[id]; !ok || e.Place.Offset < p.Offset {
+			first[id] = e.Place
+		}
+		if e.Place.Offset >= last[id].Offset {
+			last[id] = e.Place
+		}
+	}
+	earliest.Topic, latest.Topic = c.Topic, c.Topic
+	for _, e := range c.Entries {
+		earliest.push(Entry{e.KeyRange, first[e.Place.Range]})
+		latest.push(Entry{e.KeyRange, last[e.Place.Range]})
+	}
+	return earliest, latest
+}
+
+// Has reports whether a record precedes c, where c marks the end of the topic at some moment. at is the
+// position of the record's key, and epoch and offset are where it was originally written.
+func (c Cursor) Has(at ident.Position, epoch ident.Epoch, offset ident.Offset) bool {
+	end := c.entryOf(at).Place
+	return epoch < end.Epoch || epoch == end.Epoch && offset < end.Offset
+}
+
+// entryOf returns the entry whose key range contains at.
+func (c Cursor) entryOf(at ident.Position) *Entry {
+	return &c.Entries[sort.Search(len(c.Entries)-1, func(i int) bool { return at <= c.Entries[i].KeyRange.Last })]
+}
+
+// zipEntries calls f for each intersection of an entry of a with an entry of b, in key order. Both lists must
+// cover the keyspace without overlap.
+func zipEntries(a, b []Entry, f func(keyRange keyspace.KeyRange, a, b Place)) {
+	for i, j := 0, 0; i < len(a) && j < len(b); {
+		if keyRange, ok := a[i].KeyRange.Intersect(b[j].KeyRange); ok {
+			f(keyRange, a[i].Place, b[j].Place)
+		}
+		if a[i].KeyRange.Last <= b[j].KeyRange.Last {
+			i++
+		} else {
+			j++
+		}
+	}
+}

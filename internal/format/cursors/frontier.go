@@ -1,0 +1,173 @@
+package cursors
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+)
+
+// ErrAhead means that a cursor refers to a range newer than the graph. Either the caller's view of the catalog
+// is stale or the cursor is invalid. The wrapping error names the range.
+var ErrAhead = errors.New("cursor from a later state of its topic")
+
+// Range holds the metadata of a range that determines the reading order.
+type Range struct {
+	ID       ident.RangeID
+	KeyRange keyspace.KeyRange
+	// First is the epoch of the range's first record, or the epoch that it will have if the range is still
+	// empty.
+	First ident.Epoch
+	// Start is the first retained offset, and StartEpoch is its epoch.
+	Start      ident.Offset
+	StartEpoch ident.Epoch
+	// StartHidden is the number of internal records before Start.
+	StartHidden uint64
+	// End is the offset after the last record of a sealed range.
+	End    ident.Offset
+	Sealed bool
+	// Children lists the ranges that replaced a sealed range, in key order.
+	Children []ident.RangeID
+}
+
+// Graph is the split and merge history of one topic: its remembered ranges, sorted by ID. The ranges that have
+// covered any given key position form a sequence with increasing IDs.
+type Graph struct {
+	Ranges []Range
+	// Next is greater than the ID of every range that has ever existed.
+	Next ident.RangeID
+	// Whole restricts reading to whole ranges, for compatibility with older brokers. Those would misinterpret a
+	// cursor that has read only part of a range's keys.
+	Whole bool
+}
+
+// Find returns the range with the given ID.
+func (g *Graph) Find(id ident.RangeID) (*Range, bool) {
+	i, ok := slices.BinarySearchFunc(g.Ranges, id, func(r Range, id ident.RangeID) int { return cmp.Compare(r.ID, id) })
+	if !ok {
+		return nil, false
+	}
+	return &g.Ranges[i], true
+}
+
+// Start returns the cursor before the topic's first retained record.
+func (g *Graph) Start(topic ident.TopicID) Cursor {
+	return Cursor{Topic: topic, Entries: join(g.earliest(keyspace.Full(), 0, func(r *Range) Place {
+		return Place{r.ID, r.StartEpoch, r.Start, r.StartHidden}
+	}))}
+}
+
+// beginning returns the place of a reader that has finished r's ancestors and has read nothing of r.
+func (r *Range) beginning() Place { return Place{r.ID, r.First, 0, 0} }
+
+// earliest returns entries that map each part of keyRange to the oldest range that covers it and has an ID
+// greater than after.
+func (g *Graph) earliest(keyRange keyspace.KeyRange, after ident.RangeID, place func(*Range) Place) []Entry {
+	var entries []Entry
+	left := []keyspace.KeyRange{keyRange} // parts not yet assigned to a range, in order
+	for i := range g.Ranges {
+		r := &g.Ranges[i]
+		if r.ID <= after {
+			continue
+		}
+		rest := left[:0:0]
+		for _, b := range left {
+			both, ok := b.Intersect(r.KeyRange)
+			if !ok {
+				rest = append(rest, b)
+				continue
+			}
+			entries = append(entries, Entry{both, place(r)})
+			rest = append(rest, b.Without(both)...)
+		}
+		if left = rest; len(left) == 0 {
+			break
+		}
+	}
+	slices.SortFunc(entries, func(a, b Entry) int { return cmp.Compare(a.KeyRange.First, b.KeyRange.First) })
+	return entries
+}
+
+// Behind reports whether the graph is too old for c, because c refers to a newer range.
+func (g *Graph) Behind(c Cursor) bool {
+	return slices.ContainsFunc(c.Entries, func(e Entry) bool { return e.Place.Range >= g.Next })
+}
+
+// Frontier is a normalized cursor: every entry refers to a remembered range and cannot advance to a child
+// range, and adjacent entries at the same place are merged.
+type Frontier struct {
+	Cursor
+	// Forgotten is set if the cursor pointed into a range that is no longer remembered, so an unknown number of
+	// records may have been skipped.
+	Forgotten bool
+}
+
+// Normalize advances a cursor to where reading continues. An entry at the end of a sealed range moves to the
+// range's children, and an entry in a forgotten range moves to the oldest remembered ranges for its keys.
+// Normalize is idempotent and does not retain c.
+func (g *Graph) Normalize(c Cursor) (Frontier, error) {
+	f := Frontier{Cursor: Cursor{Topic: c.Topic, Entries: join(slices.Clone(c.Entries)), Gaps: slices.Clone(c.Gaps)}}
+	for {
+		next, moved, err := g.step(&f)
+		if err != nil {
+			return Frontier{}, err
+		}
+		if !moved {
+			return f, nil
+		}
+		slices.SortFunc(next, func(a, b Entry) int { return cmp.Compare(a.KeyRange.First, b.KeyRange.First) })
+		f.Entries = join(next)
+	}
+}
+
+// step advances every entry that can move by one generation of ranges.
+func (g *Graph) step(f *Frontier) (next []Entry, moved bool, err error) {
+	for i, e := range f.Entries {
+		r, ok := g.Find(e.Place.Range)
+		var to []Entry
+		switch {
+		case e.Unassigned():
+			if moved {
+				next = append(next, e)
+			}
+			continue
+		case !ok && e.Place.Range >= g.Next:
+			return nil, false, fmt.Errorf("%w: range %v", ErrAhead, e.Place.Range)
+		case !ok:
+			f.Forgotten = true
+			to = g.earliest(e.KeyRange, e.Place.Range, (*Range).beginning)
+		case r.Sealed && e.Place.Offset >= r.End && (r.KeyRange == e.KeyRange || !g.Whole):
+			if to, err = g.children(r, e.KeyRange); err != nil {
+				return nil, false, err
+			}
+		default:
+			if moved {
+				next = append(next, e)
+			}
+			continue
+		}
+		if !moved {
+			next, moved = append(next, f.Entries[:i]...), true
+		}
+		next = append(next, to...)
+	}
+	return next, moved, nil
+}
+
+// children returns entries at the start of r's children, restricted to keyRange.
+func (g *Graph) children(r *Range, keyRange keyspace.KeyRange) ([]Entry, error) {
+	var entries []Entry
+	for _, id := range r.Children {
+		child, ok := g.Find(id)
+		if !ok {
+			return nil, fmt.Errorf("range %v has forgotten its child %v", r.ID, id)
+		}
+		if both, ok := keyRange.Intersect(child.KeyRange); ok {
+			entries = append(entries, Entry{both, child.beginning()})
+		}
+	}
+	return entries, nil
+}

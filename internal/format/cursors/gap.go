@@ -1,0 +1,108 @@
+package cursors
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"math/bits"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/base/varint"
+)
+
+// MaxGaps is the maximum number of gaps in a cursor.
+const MaxGaps = 4096
+
+// minGap and maxGap bound the encoded size of a gap, which is seven varints.
+const (
+	minGap = 7
+	maxGap = 7 * binary.MaxVarintLen64
+)
+
+// Gap is a span of a compacted log that was removed before the reader reached it. Compaction rewrote its live
+// records later in the log, and the reader must receive those copies. Because (epoch, offset) increases along
+// the lineage of a key position, the two ends identify the gap's records even across splits and merges.
+type Gap struct {
+	KeyRange keyspace.KeyRange
+	// Epoch and Offset are the reader's place before the first record that it missed.
+	Epoch  ident.Epoch
+	Offset ident.Offset
+	// To, ToEpoch and ToOffset are the place at which the reader resumed.
+	To       ident.RangeID
+	ToEpoch  ident.Epoch
+	ToOffset ident.Offset
+}
+
+// CrossGap records that the reader skipped a gap. A cursor holds at most four gaps per entry, up to MaxGaps.
+// Beyond that, the two closest gaps are merged into one that also covers everything between them. The reader
+// may then receive a copy of a record that it has already read, but never misses one.
+func (c *Cursor) CrossGap(gap Gap) {
+	gaps := append(slices.Clone(c.Gaps), gap)
+	for most := min(MaxGaps, 4*len(c.Entries)); len(gaps) > most; {
+		slices.SortStableFunc(gaps, func(a, b Gap) int { return cmp.Compare(a.KeyRange.First, b.KeyRange.First) })
+		at := 1
+		for i := range gaps {
+			if i > 0 && gaps[i].KeyRange.First-gaps[i-1].KeyRange.First < gaps[at].KeyRange.First-gaps[at-1].KeyRange.First {
+				at = i
+			}
+		}
+		gaps[at-1] = gaps[at-1].with(&gaps[at])
+		gaps = slices.Delete(gaps, at, at+1)
+	}
+	c.Gaps = gaps
+}
+
+// with returns the smallest gap that covers both g and h.
+func (g Gap) with(h *Gap) Gap {
+	g.KeyRange.First, g.KeyRange.Last = min(g.KeyRange.First, h.KeyRange.First), max(g.KeyRange.Last, h.KeyRange.Last)
+	if h.Epoch < g.Epoch || h.Epoch == g.Epoch && h.Offset < g.Offset {
+		g.Epoch, g.Offset = h.Epoch, h.Offset
+	}
+	g.To, g.ToEpoch, g.ToOffset = max(g.To, h.To), max(g.ToEpoch, h.ToEpoch), max(g.ToOffset, h.ToOffset)
+	return g
+}
+
+func (g *Gap) check() error {
+	if !g.KeyRange.Valid() || g.To == 0 {
+		return fmt.Errorf("%w: a gap in %v up to range %v", ErrMalformed, g.KeyRange, g.To)
+	}
+	return nil
+}
+
+// append appends the encoding of g to b. Key range boundaries usually result from halving, so reversing their
+// bits makes short varints.
+func (g *Gap) append(b []byte) []byte {
+	for _, n := range []uint64{
+		bits.Reverse64(uint64(g.KeyRange.First)), bits.Reverse64(uint64(g.KeyRange.Last) + 1),
+		uint64(g.Epoch), uint64(g.Offset), uint64(g.To), uint64(g.ToEpoch), uint64(g.ToOffset),
+	} {
+		b = binary.AppendUvarint(b, n)
+	}
+	return b
+}
+
+func nextGap(s *varint.Scanner) Gap {
+	return Gap{
+		KeyRange: keyspace.KeyRange{
+			First: ident.Position(bits.Reverse64(s.Uvarint())),
+			Last:  ident.Position(bits.Reverse64(s.Uvarint()) - 1),
+		},
+		Epoch: ident.Epoch(s.Uvarint()), Offset: ident.Offset(s.Uvarint()),
+		To: ident.RangeID(s.Uvarint()), ToEpoch: ident.Epoch(s.Uvarint()), ToOffset: ident.Offset(s.Uvarint()),
+	}
+}
+
+// nextGaps decodes the gaps of a token.
+func nextGaps(s *varint.Scanner) ([]Gap, error) {
+	n := s.Uvarint()
+	if n == 0 || n > MaxGaps || n > uint64(len(s.Rest)/minGap) {
+		return nil, fmt.Errorf("%w: %d gaps in %d bytes", ErrMalformed, n, len(s.Rest))
+	}
+	gaps := make([]Gap, n)
+	for i := range gaps {
+		gaps[i] = nextGap(s)
+	}
+	return gaps, nil
+}

@@ -1,0 +1,84 @@
+// Package cursors implements cursors, which record a reader's progress across all ranges of a topic, and the
+// order in which ranges are read after splits and merges. A range is read only after its parents, which
+// preserves the order of each key.
+//
+// A Cursor is a plain value. Readers hold it as a token: an opaque string that they store and send back.
+// FORMAT.md specifies the token format. The package is pure.
+package cursors
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+)
+
+// ErrMalformed means that a cursor or token is invalid. The wrapping error gives the reason.
+var ErrMalformed = errors.New("malformed cursor")
+
+// MaxEntries is the maximum number of entries in a cursor.
+const MaxEntries = 65536
+
+// Place is the location of a record in a topic, or of the next record to be written.
+type Place struct {
+	Range  ident.RangeID
+	Epoch  ident.Epoch
+	Offset ident.Offset
+	// Hidden is the number of internal records in the range before Offset. It is computed from a batch as its
+	// base offset minus the number of preceding user records. It allows a gap to be reported in user records
+	// even after those have been deleted.
+	Hidden uint64
+}
+
+// Users returns the number of user records before p in its range.
+func (p Place) Users() uint64 { return uint64(p.Offset) - p.Hidden }
+
+// Entry is a reader's progress in one key range: all of its records before Place have been read. The key range
+// is stored explicitly because the range may have been forgotten by the time the cursor is used.
+type Entry struct {
+	KeyRange keyspace.KeyRange
+	Place    Place
+}
+
+// Cursor is a reader's progress in a topic. Its entries are sorted and cover the keyspace without overlap. Key
+// ranges assigned to other readers have a zero Place; see Share.
+type Cursor struct {
+	Topic   ident.TopicID
+	Entries []Entry
+	// Gaps lists the skipped spans of a compacted log whose rewritten records may still lie ahead.
+	Gaps []Gap
+}
+
+// Check returns an error wrapping ErrMalformed if the cursor is invalid.
+func (c Cursor) Check() error {
+	if n := len(c.Entries); n == 0 || n > MaxEntries {
+		return fmt.Errorf("%w: %d entries, at least 1 and at most %d", ErrMalformed, n, MaxEntries)
+	}
+	next := ident.Position(0)
+	for i := range c.Entries {
+		e := &c.Entries[i]
+		if e.Place.Range == 0 && (e.Place != Place{} || i > 0 && c.Entries[i-1].Place.Range == 0) {
+			return fmt.Errorf("%w: entry %d names no range", ErrMalformed, i)
+		}
+		if e.KeyRange.First != next || !e.KeyRange.Valid() || i > 0 && next == 0 {
+			return fmt.Errorf("%w: the key ranges do not tile the keyspace at entry %d", ErrMalformed, i)
+		}
+		if e.Place.Hidden > uint64(e.Place.Offset) {
+			return fmt.Errorf("%w: entry %d hides %d of %d records", ErrMalformed, i, e.Place.Hidden, e.Place.Offset)
+		}
+		next = e.KeyRange.Last + 1
+	}
+	if next != 0 {
+		return fmt.Errorf("%w: the key ranges end at %016x", ErrMalformed, uint64(next))
+	}
+	if len(c.Gaps) > MaxGaps {
+		return fmt.Errorf("%w: %d gaps, at most %d", ErrMalformed, len(c.Gaps), MaxGaps)
+	}
+	for i := range c.Gaps {
+		if err := c.Gaps[i].check(); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,92 @@
+package cursors
+
+import (
+	"encoding/binary"
+	"math/bits"
+	"sort"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+)
+
+// Part describes the next read from one range: the records, from the common place of one or more cursor entries
+// on, that fall in those entries' key ranges. See [Position].
+type Part struct {
+	// Entry is the index of the first cursor entry, and More holds the indexes of the others.
+	Entry int
+	More  []int
+	// Whole is set if Entry covers the entire range, so that no record needs to be filtered out.
+	Whole bool
+	// Until, if not 0, is the offset of the reader's next entries in this range. The read stops there, so that
+	// all these entries can continue together.
+	Until ident.Offset
+}
+
+// Parts returns what a reader with the normalized cursor c can read now, at most one part per range.
+//
+// Reading part of a range costs as much as reading all of it. An entry therefore waits for the reader's other
+// entries that are still in an ancestor or at a lower offset of the same range, and they then advance together.
+// The entry with the lowest place never waits, so the reader always makes progress.
+func (g *Graph) Parts(c *Cursor) []Part {
+	parts := make([]Part, 0, len(c.Entries))
+	for i := range c.Entries {
+		e := &c.Entries[i]
+		if e.Unassigned() {
+			continue
+		}
+		r, ok := g.Find(e.Place.Range)
+		if !ok {
+			continue
+		}
+		if r.KeyRange == e.KeyRange {
+			parts = append(parts, Part{Entry: i, Whole: true})
+		} else if p, ok := c.part(r, i); ok && !g.Whole {
+			parts = append(parts, p)
+		}
+	}
+	return parts
+}
+
+// part returns the next read for an entry that covers only some of r's keys. It returns false if the entry must
+// wait, or is included in another entry's Part.
+func (c *Cursor) part(r *Range, entry int) (Part, bool) {
+	p, at := Part{Entry: entry}, c.Entries[entry].Place
+	first := sort.Search(len(c.Entries), func(i int) bool { return c.Entries[i].KeyRange.Last >= r.KeyRange.First })
+	for i := first; i < len(c.Entries) && c.Entries[i].KeyRange.First <= r.KeyRange.Last; i++ {
+		other := &c.Entries[i]
+		switch x := other.Place; {
+		case i == entry || other.Unassigned() || x.Range > at.Range:
+		case x.Range < at.Range || x.Offset < at.Offset, x.Offset == at.Offset && i < entry:
+			return p, false
+		case x.Offset == at.Offset:
+			p.More = append(p.More, i)
+		case p.Until == 0 || x.Offset < p.Until:
+			p.Until = x.Offset
+		}
+	}
+	return p, true
+}
+
+// Readable reports whether an entry covers the entire key range of its range.
+func (g *Graph) Readable(e *Entry) bool {
+	r, ok := g.Find(e.Place.Range)
+	return ok && r.KeyRange == e.KeyRange
+}
+
+// Position returns the key position of a record within a range, which determines the Part that it belongs to.
+// For a record without a key, the position is derived from the offset, which spreads such records evenly.
+// Stored cursors depend on this mapping, so it must never change.
+func Position(keyRange keyspace.KeyRange, key []byte, offset ident.Offset) ident.Position {
+	if key != nil {
+		// A range should hold only its own keys. Clamp anyway, so that a stray record would still be read.
+		return min(max(keyspace.PositionOf(key), keyRange.First), keyRange.Last)
+	}
+	var b [8]byte
+	binary.LittleEndian.PutUint64(b[:], uint64(offset))
+	at := keyspace.PositionOf(b[:])
+	if keyRange == keyspace.Full() {
+		return at
+	}
+	share, _ := bits.Mul64(uint64(at), uint64(keyRange.Last-keyRange.First)+1)
+	return keyRange.First + ident.Position(share)
+}

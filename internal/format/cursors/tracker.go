@@ -1,0 +1,131 @@
+package cursors
+
+import "github.com/quirelog/quire/internal/base/ident"
+
+// Step is the progress of one cursor entry: all records before offset Next, in the given epoch, have been read.
+// Hidden is as in Place.
+type Step struct {
+	Epoch  ident.Epoch
+	Next   ident.Offset
+	Hidden uint64
+}
+
+// Tracker computes a reader's cursor after each record of a broker's deliveries. All of the client's read APIs
+// use it.
+//
+// Each record carries the index of the cursor entry that it advances. The index refers to the cursor at the
+// start of the record's delivery, and may mean a different range after a split or merge. The caller must
+// therefore call Jump for every delivery.
+//
+// A read can be bounded with EndAt. Records written after that end are excluded, and the cursor never moves
+// past it, however far the deliveries go.
+//
+// The zero value is ready for the first delivery. A Tracker is not safe for concurrent use.
+type Tracker struct {
+	// base is the token passed to the last Jump, and steps is the progress since then. Consecutive steps of the
+	// same entry are collapsed into one.
+	base  string
+	steps []entryStep
+	// cursor is base, decoded lazily, with the steps already removed from the list applied to it.
+	cursor  Cursor
+	decoded bool
+	// token caches the encoding of the current cursor. It is empty if it must be recomputed.
+	token string
+
+	end *Cursor
+	// moving caches the entry of the last record. It is used only if end is set.
+	moving movingEntry
+}
+
+type entryStep struct {
+	entry int
+	Step
+}
+
+// movingEntry holds a cursor entry's index, its range, and the end of the bounded read for its keys.
+type movingEntry struct {
+	known bool
+	entry int
+	id    ident.RangeID
+	end   Place
+}
+
+// EndAt bounds the read at the given cursor.
+func (t *Tracker) EndAt(end Cursor) { t.end, t.token = &end, "" }
+
+// Ends reports whether a bounded read is complete at the given broker token.
+func (t *Tracker) Ends(token string) (bool, error) {
+	c, err := Decode(token)
+	// While the cursor has gaps, compaction may have rewritten records from before the end to after it.
+	return err == nil && t.end != nil && len(c.Gaps) == 0 && c.Reached(*t.end), err
+}
+
+// Jump moves to a token from the broker: either the start of a delivery or the place after its last record.
+func (t *Tracker) Jump(token string) {
+	t.base, t.steps, t.decoded, t.token, t.moving = token, t.steps[:0], false, "", movingEntry{}
+	if t.end == nil {
+		t.token = token
+	}
+}
+
+// Move advances past a record of the delivery that started at the last Jump. If the record was written after
+// the end of a bounded read, it returns false and does not advance.
+func (t *Tracker) Move(entry int, to Step) bool {
+	if t.end != nil && t.afterEnd(entry, &to) {
+		return false
+	}
+	t.token = ""
+	if n := len(t.steps); n > 0 && t.steps[n-1].entry == entry {
+		t.steps[n-1].Step = to
+	} else {
+		t.steps = append(t.steps, entryStep{entry, to})
+	}
+	return true
+}
+
+// afterEnd reports whether the record just before to.Next was written after the end of the bounded read.
+func (t *Tracker) afterEnd(entry int, to *Step) bool {
+	if m := &t.moving; !m.known || m.entry != entry {
+		if !t.decode() || entry < 0 || entry >= len(t.cursor.Entries) {
+			return false
+		}
+		e := &t.cursor.Entries[entry]
+		*m = movingEntry{true, entry, e.Place.Range, t.end.entryOf(e.KeyRange.First).Place}
+	}
+	return Place{Range: t.moving.id, Epoch: to.Epoch, Offset: to.Next - 1}.past(t.moving.end)
+}
+
+func (t *Tracker) decode() bool {
+	if !t.decoded {
+		c, err := Decode(t.base)
+		t.cursor, t.decoded = c, err == nil
+	}
+	return t.decoded
+}
+
+// Token returns the token for the reader's current cursor.
+func (t *Tracker) Token() string {
+	if t.token == "" {
+		t.token = t.encode()
+	}
+	return t.token
+}
+
+func (t *Tracker) encode() string {
+	if t.base == "" || !t.decode() {
+		// An undecodable cursor comes from a newer broker. Return it unchanged: resuming from it repeats
+		// records but misses none.
+		return t.base
+	}
+	for _, s := range t.steps {
+		if s.entry >= 0 && s.entry < len(t.cursor.Entries) {
+			p := &t.cursor.Entries[s.entry].Place
+			p.Epoch, p.Offset, p.Hidden = s.Epoch, s.Next, s.Hidden
+		}
+	}
+	t.steps = t.steps[:0]
+	if t.end != nil {
+		return t.cursor.Until(*t.end).Encode()
+	}
+	return t.cursor.Encode()
+}

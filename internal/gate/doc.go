@@ -1,9 +1,0 @@
-// Package gate enforces the repository's rules as tests, so that `go test ./...` runs all of them: formatting,
-// vet, staticcheck, the import table, the purity of the core packages, package comments, the guarantees page
-// and the tables in the documents. Builds for other platforms are checked in crossbuild.
-//
-// The package contains only tests, and nothing imports it. Each rule is a function from the file tree to a list
-// of problems. For each way to break a rule, testdata/rules has a small tree, which shows that the rule still
-// detects it. The tests read the tree themselves, because Go's test cache tracks the files that a test opens
-// but not those that its subprocesses read.
-package gate

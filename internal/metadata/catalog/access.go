@@ -1,0 +1,110 @@
+package catalog
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	pb "github.com/quirelog/quire/internal/metadata/catalog/catalogpb"
+	"github.com/quirelog/quire/status"
+)
+
+// Limits on access-control entries.
+const (
+	// MaxAccess is the maximum number of access entries in a catalog.
+	MaxAccess = 20_000
+	// MaxAccessValue limits the size of one entry's value, and MaxAccessBytes the total size of all values.
+	MaxAccessValue = 32 << 10
+	MaxAccessBytes = 64 << 20
+)
+
+// Access is an access-control entry. Its value is opaque to the catalog; package access encodes and decodes it.
+// Like Topic, it is immutable.
+type Access struct {
+	Name  string
+	Value []byte
+}
+
+// PutAccess creates or replaces an access entry, or deletes it if the value is empty. Before must equal the
+// token of the last change to any entry, because whether one identity may lose a permission can depend on which
+// others hold it. Token is the idempotency token.
+type PutAccess struct {
+	Entry         Access
+	Before, Token ident.Incarnation
+}
+
+// Access returns the access entries sorted by name, and the token of the last change. The caller must not
+// modify them.
+func (s *State) Access() ([]*Access, ident.Incarnation) { return s.access, s.accessToken }
+
+func (c PutAccess) apply(s *State) (Result, error) {
+	if err := c.Entry.check(); err != nil {
+		return Result{}, fmt.Errorf("%w: %w", ErrMalformed, err)
+	}
+	if c.Token.IsZero() || c.Token == c.Before {
+		return Result{}, fmt.Errorf("%w: a change of access %v after %v", ErrMalformed, c.Token, c.Before)
+	}
+	i, found := slices.BinarySearchFunc(s.access, c.Entry.Name, func(a *Access, name string) int { return strings.Compare(a.Name, name) })
+	remove := len(c.Entry.Value) == 0
+	switch {
+	case s.accessToken == c.Token:
+		return Result{Repeated: true}, nil
+	case s.accessToken != c.Before:
+		return Result{}, fmt.Errorf("%w: the last change of access is %v, not %v", ErrConflict, s.accessToken, c.Before)
+	case !found && !remove && len(s.access) >= MaxAccess:
+		return Result{}, status.New(status.LimitReached, "there are %d names with rights, which is the most", len(s.access))
+	case !remove && s.accessBytes()+len(c.Entry.Value) > MaxAccessBytes:
+		return Result{}, status.New(status.LimitReached, "all rights together have %d MiB, which is the most", MaxAccessBytes>>20)
+	}
+	// Copy on write: a snapshot in progress may still be reading the old slice.
+	next := slices.Clone(s.access)
+	switch {
+	case remove && found:
+		next = slices.Delete(next, i, i+1)
+	case remove:
+	case found:
+		next[i] = &c.Entry
+	default:
+		next = slices.Insert(next, i, &c.Entry)
+	}
+	s.access, s.accessToken = next, c.Token
+	return Result{}, nil
+}
+
+func (s *State) accessBytes() (n int) {
+	for _, a := range s.access {
+		n += len(a.Value)
+	}
+	return n
+}
+
+func (a *Access) check() error {
+	if a.Name == "" || len(a.Name) > 2*MaxNamePart || len(a.Value) > MaxAccessValue {
+		return fmt.Errorf("the entry of access %s has a name of %d bytes and a value of %d", quote(a.Name), len(a.Name), len(a.Value))
+	}
+	return nil
+}
+
+// checkAccess verifies that the access entries are valid, sorted and unique by name.
+func (s *State) checkAccess() error {
+	if len(s.access) > MaxAccess || len(s.access) > 0 && s.accessToken.IsZero() {
+		return fmt.Errorf("%d entries of access, at most %d, with the token %v", len(s.access), MaxAccess, s.accessToken)
+	}
+	for i, a := range s.access {
+		if err := a.check(); err != nil {
+			return err
+		}
+		if len(a.Value) == 0 || i > 0 && s.access[i-1].Name >= a.Name {
+			return fmt.Errorf("the entry of access %s is empty or out of order", quote(a.Name))
+		}
+	}
+	return nil
+}
+
+func accessToPB(a *Access) *pb.Access { return &pb.Access{Name: a.Name, Value: a.Value} }
+
+func accessFromPB(m *pb.Access) Access {
+	return Access{Name: m.GetName(), Value: bytes.Clone(m.GetValue())}
+}

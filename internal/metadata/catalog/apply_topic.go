@@ -1,0 +1,225 @@
+package catalog
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/status"
+)
+
+func (c CreateTopic) apply(s *State) (Result, error) {
+	if err := c.check(); err != nil {
+		return Result{}, err
+	}
+	if !s.owns(c.Name.hash()) {
+		return Result{}, fmt.Errorf("%w: the name %s is not of vnode %d", ErrConflict, c.Name, s.vnode)
+	}
+	if t, ok := s.byID[c.ID]; ok {
+		if t.Name != c.Name {
+			return Result{}, fmt.Errorf("%w: topic %v is %s, not %s", ErrConflict, c.ID, t.Name, c.Name)
+		}
+		res := Result{Repeated: true, Topic: t}
+		if open := t.Ranges[0].Open; open != nil {
+			res.Opened = *open
+		}
+		return res, nil
+	}
+	if d, ok := s.tombstonesByID[c.ID]; ok {
+		return Result{}, fmt.Errorf("%w: topic %s %v was created and has been deleted", ErrConflict, d.Name, c.ID)
+	}
+	if forgotten := s.deletions - uint64(len(s.tombstones)); c.Deletions < forgotten || c.Deletions > s.deletions {
+		return Result{}, fmt.Errorf("%w: name %s was free at deletion %d, remembered are %d to %d",
+			ErrConflict, c.Name, c.Deletions, forgotten, s.deletions)
+	}
+	if _, ok := s.byName[c.Name]; ok {
+		return Result{}, status.New(status.TopicExists, "topic %s exists", c.Name.Short())
+	}
+	scope, ok := s.namespace(c.Name)
+	switch {
+	case ok:
+	case c.AnyNamespace:
+		scope = Namespace{strings.Clone(c.Name.Tenant), strings.Clone(c.Name.Namespace)}
+	default:
+		return Result{}, status.New(status.NotSupported,
+			"there is no namespace %s/%s, and this version cannot create one", c.Name.Tenant, c.Name.Namespace)
+	}
+	if s.Len() >= MaxVnodeTopics {
+		return Result{}, status.New(status.LimitReached, "there are %d topics, the most that a vnode holds", s.Len())
+	}
+
+	slots, err := slotsFor(c.Owner.Store, c.Replicas, nil)
+	if err != nil {
+		return Result{}, err
+	}
+	if err := c.checkSpread(s); err != nil {
+		return Result{}, err
+	}
+
+	epoch := ident.Epoch(1)
+	if c.OwnEpochs {
+		epoch = firstEpoch(s.nextRange)
+	}
+	r := &Range{
+		ID: s.nextRange, KeyRange: keyspace.Full(), Epoch: epoch, Owner: c.Owner, Version: 1,
+		Open: &OpenSegment{ID: s.nextSegment, Epoch: epoch, Replicas: slots},
+	}
+	t := &Topic{
+		// Share the namespace's strings among its topics, and clone the topic name so that it does not pin a
+		// larger string.
+		ID: c.ID, Name: Name{scope.Tenant, scope.Namespace, strings.Clone(c.Name.Topic)},
+		Type: c.Type, Settings: c.Settings, Version: 1, Created: c.Created, Ranges: []*Range{r},
+	}
+	s.nextRange = ownID(s, s.nextRange+1)
+	s.nextSegment = ownID(s, s.nextSegment+1)
+	s.rangeTopics[r.ID] = t.ID
+	s.put(t)
+	return Result{Topic: t, Opened: *r.Open}, nil
+}
+
+// firstEpoch returns the initial epoch of a topic created with OwnEpochs, derived from the ID of its first
+// range. Range IDs are never reused, and consecutive IDs are 65,536 epochs apart.
+func firstEpoch(id ident.RangeID) ident.Epoch { return ident.Epoch(id)<<16 | 1 }
+
+func (c CreateTopic) check() error {
+	switch {
+	case c.ID.IsZero():
+		return fmt.Errorf("%w: create %s: no topic id", ErrMalformed, c.Name)
+	case c.Owner.Store.IsZero() || c.Owner.Process.IsZero():
+		return fmt.Errorf("%w: create %s: no owner", ErrMalformed, c.Name)
+	case !c.Type.Valid():
+		return fmt.Errorf("%w: create %s: topic type %d", ErrMalformed, c.Name, c.Type)
+	}
+	if err := c.Name.check(); err != nil {
+		return err
+	}
+	return checkSettings(c.Type, c.Settings)
+}
+
+// checkSettings returns an error if a setting is out of bounds or invalid for the topic type.
+func checkSettings(t TopicType, settings Settings) error {
+	if err := settings.Check(); err != nil {
+		return err
+	}
+	if t != Log && settings.Weak() {
+		return status.New(status.InvalidArgument, "a %v topic needs ack=quorum and fsync=always, not ack=%v and fsync=%v",
+			t, settings.Ack, settings.Fsync)
+	}
+	if t != Log && settings.KeyIndex {
+		return status.New(status.InvalidArgument, "a %v topic is read by key anyway: key-index is for logs", t)
+	}
+	copies := settings.Replicas
+	if copies == 0 {
+		copies = AutoReplicas
+	}
+	if settings.SpreadMin > copies {
+		return status.New(status.InvalidArgument, "spread-min=%d needs as many copies: say replicas=%d as well",
+			settings.SpreadMin, settings.SpreadMin)
+	}
+	return nil
+}
+
+func (c CreateTopic) checkSpread(s *State) error {
+	return s.checkSpread(c.Settings, func(n *Node) bool { return n.Store == c.Owner.Store || slices.Contains(c.Replicas, n.Store) })
+}
+
+func (c AlterTopic) checkSpread(s *State, t *Topic) error {
+	if c.Settings.spreadsAs(t.Settings) {
+		return nil
+	}
+	return s.checkSpread(c.Settings, func(*Node) bool { return true })
+}
+
+// checkSpread returns an error if the nodes selected by counts span too few zones for a hard spread-min. After
+// this initial check, placement enforces the setting by leaving replica slots vacant. Only the root knows the
+// nodes, so other vnodes rely on Catalog.Admit.
+func (s *State) checkSpread(settings Settings, counts func(*Node) bool) error {
+	zones := Zones(s.nodes, settings.Spread, counts)
+	if s.vnode != Root || settings.SpreadSoft || zones >= int(settings.SpreadMin) {
+		return nil
+	}
+	return status.New(status.TooFewZones, "spread-min=%d asks for as many values of the attribute %s, and the nodes have %d",
+		settings.SpreadMin, quote(settings.Spread), zones)
+}
+
+func (c AlterTopic) apply(s *State) (Result, error) {
+	if c.Token.IsZero() {
+		return Result{}, fmt.Errorf("%w: alter topic %v: no token", ErrMalformed, c.Topic)
+	}
+	t, err := s.find(c.Topic)
+	if err != nil {
+		return Result{}, err
+	}
+	if t.Token == c.Token {
+		return Result{Repeated: true, Topic: t}, nil
+	}
+	if t.Version != c.Version {
+		return Result{}, fmt.Errorf("%w: topic %s has version %d, not %d", ErrConflict, t.Name, t.Version, c.Version)
+	}
+	if err := checkSettings(t.Type, c.Settings); err != nil {
+		return Result{}, err
+	}
+	if c.Settings.KeyIndex != t.Settings.KeyIndex {
+		return Result{}, status.New(status.InvalidArgument, "the key-index of a topic is fixed when it is created")
+	}
+	if err := c.checkSpread(s, t); err != nil {
+		return Result{}, err
+	}
+	next := *t
+	next.Settings, next.Token, next.Version = c.Settings, c.Token, t.Version+1
+	s.put(&next)
+	return Result{Topic: &next}, nil
+}
+
+func (c OpenSession) apply(s *State) (Result, error) {
+	t, err := s.find(c.Topic)
+	if err != nil {
+		return Result{}, err
+	}
+	if t.Sessions != c.Sessions {
+		return Result{}, fmt.Errorf("%w: topic %s has had %d sessions, not %d", ErrConflict, t.Name, t.Sessions, c.Sessions)
+	}
+	next := *t
+	next.Sessions++
+	s.put(&next)
+	return Result{Topic: &next}, nil
+}
+
+func (c DeleteTopic) apply(s *State) (Result, error) {
+	if _, ok := s.tombstonesByID[c.Topic]; ok {
+		return Result{Repeated: true}, nil
+	}
+	t, err := s.find(c.Topic)
+	if err != nil {
+		return Result{}, err
+	}
+	var retired []Retired
+	for _, r := range t.Ranges {
+		for i := range r.Segments {
+			retired = s.appendRetired(retired, t.ID, &r.Segments[i].OpenSegment)
+		}
+		if r.Open != nil {
+			retired = s.appendRetired(retired, t.ID, r.Open)
+		}
+	}
+	if err := s.checkRetiredLimit(len(retired)); err != nil {
+		return Result{}, err
+	}
+	s.remove(t)
+	s.retire(retired)
+	s.addTombstone(Tombstone{ID: t.ID, Name: t.Name, Deleted: c.Deleted})
+	return Result{Retired: retired}, nil
+}
+
+// find returns the topic with the given ID, or a status.TopicNotFound error.
+func (s *State) find(id ident.TopicID) (*Topic, error) {
+	if t, ok := s.byID[id]; ok {
+		return t, nil
+	}
+	if d, ok := s.tombstonesByID[id]; ok {
+		return nil, status.New(status.TopicNotFound, "topic %s was deleted at %s", d.Name.Short(), formatTime(d.Deleted))
+	}
+	return nil, status.New(status.TopicNotFound, "there is no topic of identity %v", id)
+}

@@ -1,0 +1,267 @@
+package catalog
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+)
+
+// counterBound is larger than any counter that a catalog can reach, yet small enough that the sum of two
+// counters cannot overflow.
+const counterBound = 1 << 62
+
+// Check walks the whole state and verifies every invariant. An error indicates a bug in this package or a
+// corrupt snapshot.
+func (s *State) Check() error {
+	if s.nextRange < 1 || s.nextSegment < 1 || s.nextRange > counterBound || s.nextSegment > counterBound ||
+		s.deletions > counterBound {
+		return fmt.Errorf("counters are out of bounds: range %d, segment %d, deletions %d",
+			s.nextRange, s.nextSegment, s.deletions)
+	}
+	if err := s.checkVnode(); err != nil {
+		return err
+	}
+	if err := s.checkNamespaces(); err != nil {
+		return err
+	}
+	if err := s.checkNodes(); err != nil {
+		return err
+	}
+	if err := s.checkAccess(); err != nil {
+		return err
+	}
+	used := &usedIDs{ranges: map[ident.RangeID]bool{}, segments: map[ident.SegmentID]bool{}}
+	if err := s.checkTopics(used); err != nil {
+		return err
+	}
+	if err := s.checkRetired(used); err != nil {
+		return err
+	}
+	return s.checkTombstones()
+}
+
+func (s *State) checkNamespaces() error {
+	for i, n := range s.namespaces {
+		// Validate the tenant and namespace by pairing them with a valid topic name.
+		if err := (Name{n.Tenant, n.Namespace, "t"}).check(); err != nil {
+			return err
+		}
+		if i > 0 && s.namespaces[i-1].compare(n) >= 0 {
+			return fmt.Errorf("namespace %v is out of order", n)
+		}
+	}
+	if _, ok := s.namespace(Name{Tenant: DefaultTenant, Namespace: DefaultNamespace}); !ok {
+		return fmt.Errorf("there is no namespace %s/%s", DefaultTenant, DefaultNamespace)
+	}
+	return nil
+}
+
+func (s *State) checkNodes() error {
+	if len(s.nodes) > MaxNodes {
+		return fmt.Errorf("%d nodes, at most %d", len(s.nodes), MaxNodes)
+	}
+	for i, n := range s.nodes {
+		if err := n.check(); err != nil {
+			return err
+		}
+		if n.Store.IsZero() || n.Process.IsZero() || i > 0 && slices.Compare(s.nodes[i-1].Store[:], n.Store[:]) >= 0 {
+			return fmt.Errorf("node %s with store %v and process %v is out of order", n.Name, n.Store, n.Process)
+		}
+		if holder, ok := s.named(n.Name); ok && holder != n && !n.Lost {
+			return fmt.Errorf("node %s has the stores %v and %v", n.Name, holder.Store, n.Store)
+		}
+	}
+	return nil
+}
+
+func (s *State) checkTopics(used *usedIDs) error {
+	if n := len(s.ordered); n != len(s.byID) || n != len(s.byName) || n > MaxVnodes*MaxVnodeTopics {
+		return fmt.Errorf("%d topics, %d names, %d ids, at most %d", n, len(s.byName), len(s.byID), MaxVnodes*MaxVnodeTopics)
+	}
+	for i, t := range s.ordered {
+		if s.byID[t.ID] != t || s.byName[t.Name] != t {
+			return fmt.Errorf("topic %s: the indexes differ", t.Name)
+		}
+		if i > 0 && s.ordered[i-1].Name.Compare(t.Name) >= 0 {
+			return fmt.Errorf("topic %s is out of order", t.Name)
+		}
+		if err := t.check(); err != nil {
+			return fmt.Errorf("topic %s: %w", t.Name, err)
+		}
+		if err := s.checkIDs(t, used); err != nil {
+			return fmt.Errorf("topic %s: %w", t.Name, err)
+		}
+	}
+	if len(s.rangeTopics) != len(used.ranges) {
+		return fmt.Errorf("%d ranges have a topic, there are %d", len(s.rangeTopics), len(used.ranges))
+	}
+	return nil
+}
+
+func (t *Topic) check() error {
+	if err := t.Name.check(); err != nil {
+		return err
+	}
+	switch {
+	case t.ID.IsZero():
+		return errors.New("no id")
+	case !t.Type.Valid():
+		return fmt.Errorf("type %d", t.Type)
+	case t.Version < 1 || t.Version > counterBound:
+		return fmt.Errorf("version %d", t.Version)
+	case t.Token.IsZero() != (t.Version == 1):
+		return fmt.Errorf("version %d with token %v", t.Version, t.Token)
+	}
+	if err := checkSettings(t.Type, t.Settings); err != nil {
+		return err
+	}
+	for _, r := range t.Ranges {
+		if err := r.check(); err != nil {
+			return fmt.Errorf("range %v: %w", r.ID, err)
+		}
+	}
+	if err := t.checkLineage(); err != nil {
+		return err
+	}
+	return t.checkTiling()
+}
+
+// checkLineage verifies that parent and child ranges refer to each other, that children are newer than their
+// parents, and that they cover their parents' keys.
+func (t *Topic) checkLineage() error {
+	for _, r := range t.Ranges {
+		next := r.KeyRange.First
+		for _, id := range r.Children {
+			child, ok := t.Range(id)
+			switch {
+			case !ok || id <= r.ID:
+				return fmt.Errorf("range %v has no child %v", r.ID, id)
+			case child.Epoch <= r.Epoch || child.LastTime < r.LastTime:
+				return fmt.Errorf("range %v of epoch %d runs back behind its parent %v of epoch %d", id, child.Epoch, r.ID, r.Epoch)
+			case !slices.Contains(child.Parents, r.ID):
+				return fmt.Errorf("range %v does not know its parent %v", id, r.ID)
+			case len(r.Children) > 1 && child.KeyRange.First != next:
+				return fmt.Errorf("the children of %v do not meet at %v", r.ID, id)
+			case len(r.Children) == 1 && (child.KeyRange.First > r.KeyRange.First || child.KeyRange.Last < r.KeyRange.Last):
+				return fmt.Errorf("range %v %v does not cover %v %v", id, child.KeyRange, r.ID, r.KeyRange)
+			}
+			next = child.KeyRange.Last + 1
+		}
+		if len(r.Children) > 2 || len(r.Children) > 1 && next != r.KeyRange.Last+1 {
+			return fmt.Errorf("%d children of %v end before %016x", len(r.Children), r.ID, uint64(next))
+		}
+		for _, id := range r.Parents {
+			if parent, ok := t.Range(id); !ok || !slices.Contains(parent.Children, r.ID) {
+				return fmt.Errorf("range %v has no parent %v", r.ID, id)
+			}
+		}
+	}
+	return nil
+}
+
+// checkTiling verifies that the active ranges cover every key position exactly once.
+func (t *Topic) checkTiling() error {
+	var keyRanges []keyspace.KeyRange
+	for _, r := range t.Ranges {
+		if !r.Sealed() {
+			keyRanges = append(keyRanges, r.KeyRange)
+		}
+	}
+	slices.SortFunc(keyRanges, func(a, b keyspace.KeyRange) int { return cmp.Compare(a.First, b.First) })
+	if len(keyRanges) == 0 || keyRanges[0].First != 0 || keyRanges[len(keyRanges)-1].Last != keyspace.Full().Last {
+		return errors.New("the ranges do not cover the keyspace")
+	}
+	for i := 1; i < len(keyRanges); i++ {
+		if keyRanges[i].First != keyRanges[i-1].Last+1 {
+			return fmt.Errorf("key ranges %v and %v do not meet", keyRanges[i-1], keyRanges[i])
+		}
+	}
+	return nil
+}
+
+// usedIDs records the range and segment IDs seen so far, to detect reuse.
+type usedIDs struct {
+	ranges   map[ident.RangeID]bool
+	segments map[ident.SegmentID]bool
+}
+
+func (u *usedIDs) segment(id, next ident.SegmentID) error {
+	if id < 1 || id >= next || u.segments[id] {
+		return fmt.Errorf("segment %v is there twice, or not below the counter %d", id, next)
+	}
+	u.segments[id] = true
+	return nil
+}
+
+func (s *State) checkIDs(t *Topic, used *usedIDs) error {
+	for i, r := range t.Ranges {
+		if r.ID < 1 || r.ID >= s.nextRange || used.ranges[r.ID] || i > 0 && t.Ranges[i-1].ID >= r.ID {
+			return fmt.Errorf("range %v is there twice, out of order, or not below the counter %d", r.ID, s.nextRange)
+		}
+		if s.rangeTopics[r.ID] != t.ID {
+			return fmt.Errorf("range %v is of topic %v, not %v", r.ID, s.rangeTopics[r.ID], t.ID)
+		}
+		used.ranges[r.ID] = true
+		for j := range r.Segments {
+			if err := used.segment(r.Segments[j].ID, s.nextSegment); err != nil {
+				return err
+			}
+		}
+		if r.Open != nil {
+			if err := used.segment(r.Open.ID, s.nextSegment); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (s *State) checkRetired(used *usedIDs) error {
+	if len(s.retired) > MaxRetired {
+		return fmt.Errorf("%d retired copies, at most %d", len(s.retired), MaxRetired)
+	}
+	var last Retired
+	for _, r := range s.retiredInOrder() {
+		t, live := s.byID[r.Topic]
+		if live && t.holds(r.Segment, r.Store) {
+			return fmt.Errorf("segment %v of topic %v is retired on store %v, which is to hold it", r.Segment, r.Topic, r.Store)
+		}
+		if same := r.Segment == last.Segment && r.Topic == last.Topic; !same && !(live && t.has(r.Segment)) {
+			if err := used.segment(r.Segment, s.nextSegment); err != nil {
+				return fmt.Errorf("retired: %w", err)
+			}
+		}
+		last = r
+		if s.lost(r.Store) {
+			return fmt.Errorf("retired segment %v waits for the lost store %v", r.Segment, r.Store)
+		}
+		_, gone := s.tombstonesByID[r.Topic]
+		// A topic that is neither live nor tombstoned is valid only if tombstones have been dropped.
+		forgotten := s.deletions > uint64(len(s.tombstones))
+		if r.Topic.IsZero() || r.Store.IsZero() || !live && !gone && !forgotten {
+			return fmt.Errorf("retired segment %v of topic %v on store %v", r.Segment, r.Topic, r.Store)
+		}
+	}
+	return nil
+}
+
+func (s *State) checkTombstones() error {
+	n := len(s.tombstones)
+	if n != len(s.tombstonesByID) || uint64(n) != min(s.deletions, MaxTombstones) {
+		return fmt.Errorf("%d tombstones of %d ids after %d deletions, at most %d",
+			n, len(s.tombstonesByID), s.deletions, MaxTombstones)
+	}
+	for _, t := range s.tombstones {
+		if err := t.Name.check(); err != nil {
+			return fmt.Errorf("tombstone: %w", err)
+		}
+		if _, live := s.byID[t.ID]; live || t.ID.IsZero() || s.tombstonesByID[t.ID] != t {
+			return fmt.Errorf("tombstone of topic %s: id %v", t.Name, t.ID)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,322 @@
+package catalog
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	pb "github.com/quirelog/quire/internal/metadata/catalog/catalogpb"
+	"github.com/quirelog/quire/status"
+)
+
+// CommandVersion is the newest command format version that this build can read.
+const CommandVersion = 7
+
+// releasedVersion is the format version that all nodes can read, whatever their feature level. Anything that it
+// can represent is encoded in it, so that mixed-version clusters interoperate.
+const releasedVersion = 5
+
+// MaxCommand is the maximum size of an encoded command in bytes.
+const MaxCommand = 64 << 10
+
+// errUnknownFields means that a message decodes, but has unknown fields or a non-canonical encoding.
+var errUnknownFields = errors.New("it has parts that this version does not know, or not in the canonical form")
+
+// MarshalCommand encodes a command deterministically. It returns an error wrapping ErrMalformed if the format
+// cannot represent the command.
+func MarshalCommand(c Command) ([]byte, error) {
+	return marshalCommand(c, max(minCommandVersion(c), releasedVersion))
+}
+
+func marshalCommand(c Command, version uint32) ([]byte, error) {
+	if version < minCommandVersion(c) {
+		return nil, fmt.Errorf("%w: version %d has no %T", ErrMalformed, version, c)
+	}
+	m, err := commandToPB(c)
+	if err != nil {
+		return nil, err
+	}
+	m.Version = version
+	if n := m.SizeVT(); n > MaxCommand {
+		return nil, fmt.Errorf("%w: a %T of %d bytes, at most %d", ErrMalformed, c, n, MaxCommand)
+	}
+	b, err := m.MarshalVT()
+	if err != nil {
+		return nil, fmt.Errorf("encode a %T: %w", c, err)
+	}
+	return b, nil
+}
+
+// UnmarshalCommand decodes the output of MarshalCommand from this or an earlier version. It returns a
+// *status.Error with code status.DataNewer for an unknown version, and status.DataCorrupt for any other input.
+// It does not retain b.
+func UnmarshalCommand(b []byte) (Command, error) {
+	if len(b) > MaxCommand {
+		return nil, status.New(status.DataCorrupt, "catalog command of %d bytes, at most %d", len(b), MaxCommand)
+	}
+	var m pb.Command
+	if err := m.UnmarshalVT(b); err != nil {
+		return nil, status.New(status.DataCorrupt, "catalog command: %w", err)
+	}
+	if err := checkVersion("command", m.Version, CommandVersion); err != nil {
+		return nil, err
+	}
+	c, err := commandFromPB(&m)
+	if err != nil {
+		return nil, status.New(status.DataCorrupt, "catalog command: %w", err)
+	}
+	again, err := marshalCommand(c, m.Version)
+	if err != nil {
+		return nil, status.New(status.DataCorrupt, "catalog command: %w", err)
+	}
+	if !bytes.Equal(again, b) {
+		return nil, status.New(status.DataCorrupt, "catalog command: %w", errUnknownFields)
+	}
+	return c, nil
+}
+
+func checkVersion(what string, got, known uint32) error {
+	switch {
+	case got == 0:
+		return status.New(status.DataCorrupt, "catalog %s without a version", what)
+	case got > known:
+		return status.New(status.DataNewer, "catalog %s of version %d, this program knows version %d", what, got, known)
+	}
+	return nil
+}
+
+// minCommandVersion returns the oldest format version that can represent c.
+func minCommandVersion(c Command) uint32 {
+	first, slots := uint32(1), 0
+	switch c := c.(type) {
+	case CreateTopic:
+		if c.AnyNamespace {
+			return 7
+		}
+		if first, slots = minSettingsVersion(c.Settings), len(c.Replicas); c.OwnEpochs {
+			first = max(first, 6)
+		}
+	case AlterTopic:
+		first = minSettingsVersion(c.Settings)
+	case Grant:
+		slots = len(c.Replicas)
+	case Roll:
+		slots = len(c.Replicas)
+	case Split:
+		if first, slots = 2, len(c.Below)+len(c.Above); c.ByLoad {
+			return 6
+		}
+	case Merge:
+		first, slots = 2, len(c.Replicas)
+	case OpenSession:
+		first = 3
+	case FoundCluster, PutNode:
+		first = 4
+	case AddVnodes, SplitVnode, NoteLoss:
+		return 7
+	case AssignReplicas, RemoveNode, DrainNode, Rebalance, NoteWritten, PutAccess:
+		return 6
+	}
+	if slots > 0 {
+		return max(first, 4)
+	}
+	return first
+}
+
+// minSettingsVersion returns the oldest format version that can represent s.
+func minSettingsVersion(s Settings) uint32 {
+	if s.SplitBytes != defaultSplitBytes {
+		return 7
+	}
+	if s.DuplicateWindow != defaultDuplicateWindow || s.SplitRate != defaultSplitRate {
+		return 6
+	}
+	if s.Spread != defaultSpread || s.SpreadMin > 0 || s.SpreadSoft {
+		return 5
+	}
+	return 1
+}
+
+func commandToPB(c Command) (*pb.Command, error) {
+	m := &pb.Command{}
+	switch c := c.(type) {
+	case CreateTopic:
+		if err := c.Settings.Check(); err != nil {
+			return nil, fmt.Errorf("%w: create %s: %w", ErrMalformed, c.Name, err)
+		}
+		m.Command = &pb.Command_CreateTopic{CreateTopic: &pb.CreateTopic{
+			Id: idBytes(c.ID), Name: nameToPB(c.Name), Type: pb.TopicType(c.Type), Settings: settingsToPB(c.Settings),
+			CreatedUs: int64(c.Created), Owner: ownerToPB(c.Owner), Deletions: c.Deletions, Replicas: storesToPB(c.Replicas),
+			OwnEpochs: c.OwnEpochs, AnyNamespace: c.AnyNamespace,
+		}}
+	case AlterTopic:
+		if err := c.Settings.Check(); err != nil {
+			return nil, fmt.Errorf("%w: alter %v: %w", ErrMalformed, c.Topic, err)
+		}
+		m.Command = &pb.Command_AlterTopic{AlterTopic: &pb.AlterTopic{
+			Topic: idBytes(c.Topic), Version: c.Version, Token: idBytes(c.Token), Settings: settingsToPB(c.Settings),
+		}}
+	case DeleteTopic:
+		m.Command = &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{
+			Topic: idBytes(c.Topic), DeletedUs: int64(c.Deleted),
+		}}
+	case Grant:
+		m.Command = &pb.Command_Grant{Grant: &pb.Grant{
+			Topic: idBytes(c.Topic), Range: uint64(c.Range), Epoch: uint64(c.Epoch), Version: c.Version,
+			Open: uint64(c.Open), Seal: sealToPB(c.Seal), Owner: ownerToPB(c.Owner), Replicas: storesToPB(c.Replicas),
+		}}
+	case Roll:
+		m.Command = &pb.Command_Roll{Roll: &pb.Roll{
+			Topic: idBytes(c.Topic), Range: uint64(c.Range), Epoch: uint64(c.Epoch), Version: c.Version,
+			Open: uint64(c.Open), Seal: sealToPB(c.Seal), Replicas: storesToPB(c.Replicas),
+		}}
+	case Split:
+		m.Command = &pb.Command_Split{Split: &pb.Split{
+			Topic: idBytes(c.Topic), Ending: endingToPB(c.Ending), At: uint64(c.At),
+			Below: storesToPB(c.Below), Above: storesToPB(c.Above), ByLoad: c.ByLoad,
+		}}
+	case Merge:
+		m.Command = &pb.Command_Merge{Merge: &pb.Merge{
+			Topic: idBytes(c.Topic), Left: endingToPB(c.Left), Right: endingToPB(c.Right), Replicas: storesToPB(c.Replicas),
+		}}
+	case OpenSession:
+		m.Command = &pb.Command_OpenSession{OpenSession: &pb.OpenSession{Topic: idBytes(c.Topic), Sessions: c.Sessions}}
+	case AssignReplicas:
+		m.Command = &pb.Command_AssignReplicas{AssignReplicas: &pb.AssignReplicas{
+			Topic: idBytes(c.Topic), Range: uint64(c.Range), Segment: uint64(c.Segment), Before: storesToPB(c.Before), After: storesToPB(c.After),
+		}}
+	case Trim:
+		m.Command = &pb.Command_Trim{Trim: &pb.Trim{
+			Topic: idBytes(c.Topic), TopicVersion: c.TopicVersion, Range: uint64(c.Range), Through: uint64(c.Through),
+		}}
+	case ConfirmRetired:
+		confirm := &pb.ConfirmRetired{}
+		for _, r := range c.Retired {
+			confirm.Retired = append(confirm.Retired, retiredToPB(r))
+		}
+		m.Command = &pb.Command_ConfirmRetired{ConfirmRetired: confirm}
+	case RemoveNode:
+		m.Command = &pb.Command_RemoveNode{RemoveNode: &pb.RemoveNode{
+			Store: idBytes(c.Store), Process: idBytes(c.Process), AcceptLoss: c.AcceptLoss,
+		}}
+	case PutAccess:
+		m.Command = &pb.Command_PutAccess{PutAccess: &pb.PutAccess{Entry: accessToPB(&c.Entry), Before: idBytes(c.Before), Token: idBytes(c.Token)}}
+	case DrainNode:
+		m.Command = &pb.Command_DrainNode{DrainNode: &pb.DrainNode{Store: idBytes(c.Store), Drain: c.Drain}}
+	case Rebalance:
+		m.Command = &pb.Command_Rebalance{Rebalance: &pb.Rebalance{Before: uint64(c.Before)}}
+	case NoteWritten:
+		note := &pb.NoteWritten{}
+		for _, w := range c.Stores {
+			note.Stores = append(note.Stores, &pb.Written{Store: idBytes(w.Store), Rounds: w.Rounds})
+		}
+		m.Command = &pb.Command_NoteWritten{NoteWritten: note}
+	case FoundCluster:
+		m.Command = &pb.Command_FoundCluster{FoundCluster: &pb.FoundCluster{Id: idBytes(c.ID)}}
+	case PutNode:
+		m.Command = &pb.Command_PutNode{PutNode: &pb.PutNode{
+			Node: nodeToPB(&c.Node), Before: idBytes(c.Before), Replaces: idBytes(c.Replaces),
+		}}
+	case AddVnodes:
+		m.Command = &pb.Command_AddVnodes{AddVnodes: &pb.AddVnodes{Vnodes: numbers[uint32](c.Vnodes)}}
+	case SplitVnode:
+		m.Command = &pb.Command_SplitVnode{SplitVnode: &pb.SplitVnode{Child: uint32(c.Child)}}
+	case NoteLoss:
+		m.Command = &pb.Command_NoteLoss{NoteLoss: &pb.NoteLoss{Vnode: uint32(c.Vnode), Before: c.Before, Loss: lossToPB(c.Loss)}}
+	default:
+		return nil, fmt.Errorf("%w: a %T is no command", ErrMalformed, c)
+	}
+	return m, nil
+}
+
+func commandFromPB(m *pb.Command) (Command, error) {
+	var d decoder
+	var c Command
+	switch m := m.Command.(type) {
+	case *pb.Command_CreateTopic:
+		m2 := m.CreateTopic
+		c = CreateTopic{
+			ID: d.id(m2.Id), Name: nameFromPB(m2.Name), Type: TopicType(m2.Type), Settings: settingsFromPB(m2.Settings),
+			Created: ident.Timestamp(m2.CreatedUs), Owner: d.owner(m2.Owner), Deletions: m2.Deletions,
+			Replicas: d.stores(m2.Replicas), OwnEpochs: m2.OwnEpochs, AnyNamespace: m2.AnyNamespace,
+		}
+	case *pb.Command_AlterTopic:
+		m2 := m.AlterTopic
+		c = AlterTopic{
+			Topic: d.id(m2.Topic), Version: m2.Version, Token: d.id(m2.Token), Settings: settingsFromPB(m2.Settings),
+		}
+	case *pb.Command_DeleteTopic:
+		m2 := m.DeleteTopic
+		c = DeleteTopic{Topic: d.id(m2.Topic), Deleted: ident.Timestamp(m2.DeletedUs)}
+	case *pb.Command_Grant:
+		m2 := m.Grant
+		c = Grant{
+			Topic: d.id(m2.Topic), Range: ident.RangeID(m2.Range), Epoch: ident.Epoch(m2.Epoch), Version: m2.Version,
+			Open: ident.SegmentID(m2.Open), Seal: sealFromPB(m2.Seal), Owner: d.owner(m2.Owner), Replicas: d.stores(m2.Replicas),
+		}
+	case *pb.Command_Roll:
+		m2 := m.Roll
+		c = Roll{
+			Topic: d.id(m2.Topic), Range: ident.RangeID(m2.Range), Epoch: ident.Epoch(m2.Epoch), Version: m2.Version,
+			Open: ident.SegmentID(m2.Open), Seal: sealFromPB(m2.Seal), Replicas: d.stores(m2.Replicas),
+		}
+	case *pb.Command_Split:
+		c = Split{
+			Topic: d.id(m.Split.Topic), Ending: endingFromPB(m.Split.Ending), At: ident.Position(m.Split.At),
+			Below: d.stores(m.Split.Below), Above: d.stores(m.Split.Above), ByLoad: m.Split.ByLoad,
+		}
+	case *pb.Command_Merge:
+		c = Merge{
+			Topic: d.id(m.Merge.Topic), Left: endingFromPB(m.Merge.Left), Right: endingFromPB(m.Merge.Right),
+			Replicas: d.stores(m.Merge.Replicas),
+		}
+	case *pb.Command_OpenSession:
+		c = OpenSession{Topic: d.id(m.OpenSession.Topic), Sessions: m.OpenSession.Sessions}
+	case *pb.Command_AssignReplicas:
+		m2 := m.AssignReplicas
+		c = AssignReplicas{
+			Topic: d.id(m2.Topic), Range: ident.RangeID(m2.Range), Segment: ident.SegmentID(m2.Segment),
+			Before: d.stores(m2.Before), After: d.stores(m2.After),
+		}
+	case *pb.Command_PutAccess:
+		c = PutAccess{Entry: accessFromPB(m.PutAccess.Entry), Before: d.id(m.PutAccess.Before), Token: d.id(m.PutAccess.Token)}
+	case *pb.Command_DrainNode:
+		c = DrainNode{Store: d.id(m.DrainNode.Store), Drain: m.DrainNode.Drain}
+	case *pb.Command_Rebalance:
+		c = Rebalance{ident.SegmentID(m.Rebalance.Before)}
+	case *pb.Command_NoteWritten:
+		note := NoteWritten{}
+		for _, w := range m.NoteWritten.Stores {
+			note.Stores = append(note.Stores, Written{d.id(w.Store), w.Rounds})
+		}
+		c = note
+	case *pb.Command_RemoveNode:
+		c = RemoveNode{Store: d.id(m.RemoveNode.Store), Process: d.id(m.RemoveNode.Process), AcceptLoss: m.RemoveNode.AcceptLoss}
+	case *pb.Command_Trim:
+		m2 := m.Trim
+		c = Trim{
+			Topic: d.id(m2.Topic), TopicVersion: m2.TopicVersion, Range: ident.RangeID(m2.Range),
+			Through: ident.SegmentID(m2.Through),
+		}
+	case *pb.Command_ConfirmRetired:
+		var confirm ConfirmRetired
+		for _, r := range m.ConfirmRetired.Retired {
+			confirm.Retired = append(confirm.Retired, d.retired(r))
+		}
+		c = confirm
+	case *pb.Command_FoundCluster:
+		c = FoundCluster{ID: d.id(m.FoundCluster.Id)}
+	case *pb.Command_PutNode:
+		c = PutNode{Node: *d.node(m.PutNode.Node), Before: d.id(m.PutNode.Before), Replaces: d.id(m.PutNode.Replaces)}
+	case *pb.Command_AddVnodes:
+		c = AddVnodes{Vnodes: numbers[Vnode](m.AddVnodes.Vnodes)}
+	case *pb.Command_SplitVnode:
+		c = SplitVnode{Child: Vnode(m.SplitVnode.Child)}
+	case *pb.Command_NoteLoss:
+		c = NoteLoss{Vnode: Vnode(m.NoteLoss.Vnode), Before: m.NoteLoss.Before, Loss: d.loss(m.NoteLoss.Loss)}
+	default:
+		return nil, errors.New("it has no kind that this version knows")
+	}
+	return c, d.err
+}

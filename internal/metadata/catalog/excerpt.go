@@ -1,0 +1,117 @@
+package catalog
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+)
+
+// Excerpt flattens all vnodes into one unsharded state that holds the given topics; see State.Excerpt.
+func (c *Catalog) Excerpt(topics []*Topic) *State {
+	whole := *c.Root()
+	whole.depth, whole.table, whole.losses = 0, nil, nil
+	whole.tombstones, whole.tombstonesByID = slices.Clone(whole.tombstones), maps.Clone(whole.tombstonesByID)
+	for _, s := range c.visible[1:] {
+		whole.nextRange, whole.nextSegment = max(whole.nextRange, s.nextRange), max(whole.nextSegment, s.nextSegment)
+		for _, t := range s.tombstones {
+			if _, known := whole.tombstonesByID[t.ID]; !known && s.owns(t.Name.hash()) {
+				whole.addTombstone(t)
+			}
+		}
+	}
+	return whole.Excerpt(topics)
+}
+
+// Excerpt returns a copy of the state that holds the given topics instead of its own, skipping any that are
+// known to be deleted. The topics may be from a different point in time; the ID counters are raised above all
+// IDs that they use.
+//
+// The copy omits retired segments and access entries. Excerpts leave the cluster, and the access entries
+// contain the private key of its certificate authority.
+func (s *State) Excerpt(topics []*Topic) *State {
+	e := *s
+	e.byID, e.byName, e.rangeTopics = map[ident.TopicID]*Topic{}, map[Name]*Topic{}, map[ident.RangeID]ident.TopicID{}
+	e.access, e.accessToken = nil, ident.Incarnation{}
+	e.ordered, e.retired = nil, map[retiredCopy]ident.TopicID{}
+	e.tombstones, e.tombstonesByID = slices.Clone(s.tombstones), maps.Clone(s.tombstonesByID)
+	for _, t := range topics {
+		if _, gone := e.tombstonesByID[t.ID]; gone {
+			continue
+		}
+		e.put(t)
+		for _, r := range t.Ranges {
+			e.rangeTopics[r.ID] = t.ID
+			e.nextRange = max(e.nextRange, r.ID+1)
+			for _, g := range r.All() {
+				e.nextSegment = max(e.nextSegment, g.ID+1)
+			}
+		}
+	}
+	return &e
+}
+
+// End seals the open segment of a range in an Excerpt at the committed position described by seal, and opens a
+// new segment under the same epoch. An empty segment stays open.
+func (s *State) End(topic ident.TopicID, in ident.RangeID, seal Seal) error {
+	t, r, err := s.findOpen(topic, in)
+	if err != nil {
+		return err
+	}
+	if err := r.checkSeal(seal); err != nil || seal.End == r.Open.Base {
+		return err
+	}
+	next := *r
+	// The backing array is shared with the original state, so copy it before appending.
+	next.Segments = slices.Clone(r.Segments)
+	s.rollSegment(t, &next, seal, r.Open.Replicas)
+	return nil
+}
+
+// TrimThrough removes the oldest sealed segments of a range, up to and including through, as retention would.
+// It is meant for an Excerpt and leaves no retired entries.
+func (s *State) TrimThrough(topic ident.TopicID, in ident.RangeID, through ident.SegmentID) error {
+	t, err := s.find(topic)
+	if err != nil {
+		return err
+	}
+	_, err = s.Apply(Trim{Topic: topic, TopicVersion: t.Version, Range: in, Through: through})
+	clear(s.retired)
+	return err
+}
+
+// movedRanges is the number of range IDs that Moved skips. The source cluster keeps allocating range IDs and
+// epochs, and its cursors and key versions must not match different data in the new cluster.
+const movedRanges = 1 << 24
+
+// Moved returns the catalog of a new cluster that holds this state's topics on owner's store. Topics, ranges
+// and segments keep their IDs, and active ranges continue at an epoch that the source cluster will not reach.
+// All open segments must be empty; see End.
+func (s *State) Moved(owner Owner) *State {
+	slots := []ident.StoreID{owner.Store}
+	var topics []*Topic
+	for _, t := range s.ordered {
+		next := *t
+		next.Ranges = make([]*Range, len(t.Ranges))
+		for i, r := range t.Ranges {
+			r := *r
+			r.Owner = owner
+			r.Segments = slices.Clone(r.Segments)
+			for j := range r.Segments {
+				r.Segments[j].Replicas = slots
+			}
+			if r.Open != nil {
+				r.Epoch += ident.Epoch(firstEpoch(movedRanges) - 1)
+				open := *r.Open
+				open.Epoch, open.Replicas = r.Epoch, slots
+				r.Open = &open
+			}
+			next.Ranges[i] = &r
+		}
+		topics = append(topics, &next)
+	}
+	m := s.Excerpt(topics)
+	m.cluster, m.nodes = ident.Incarnation{}, nil
+	m.nextRange += movedRanges
+	return m
+}

@@ -1,0 +1,66 @@
+package catalog
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+)
+
+// MaxSlots is the maximum number of replica slots of a segment.
+const MaxSlots = 15
+
+// On reports whether store is one of the segment's replicas.
+func (s *OpenSegment) On(store ident.StoreID) bool {
+	return !store.IsZero() && slices.Contains(s.Replicas, store)
+}
+
+// OnlyOn reports whether store is the segment's only replica. In that case, whatever is durable on the store is
+// committed, regardless of the range's leader.
+func (s *OpenSegment) OnlyOn(store ident.StoreID) bool {
+	return len(s.Replicas) == 1 && s.Replicas[0] == store
+}
+
+// slotsFor validates and returns the replica slots of a new segment: chosen, or only the writer's store if
+// chosen is empty. To save memory, it reuses present, the previous segment's slots, if they are equal.
+func slotsFor(writer ident.StoreID, chosen, present []ident.StoreID) ([]ident.StoreID, error) {
+	if len(chosen) == 0 {
+		chosen = []ident.StoreID{writer}
+	}
+	if !slices.Contains(chosen, writer) {
+		return nil, fmt.Errorf("%w: a segment that is not on its writer's store %v", ErrMalformed, writer)
+	}
+	if err := checkSlots(chosen); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
+	}
+	return sharedSlots(chosen, present), nil
+}
+
+// sharedSlots returns present if it equals chosen, and a copy of chosen otherwise.
+func sharedSlots(chosen, present []ident.StoreID) []ident.StoreID {
+	if slices.Equal(chosen, present) {
+		return present
+	}
+	return slices.Clone(chosen)
+}
+
+// checkSlots verifies that slots holds at least one store and no store twice. Vacant slots are allowed.
+func checkSlots(slots []ident.StoreID) error {
+	if len(slots) > MaxSlots {
+		return fmt.Errorf("a segment with %d slots, at most %d", len(slots), MaxSlots)
+	}
+	stores := 0
+	for i, store := range slots {
+		if store.IsZero() {
+			continue
+		}
+		if slices.Contains(slots[:i], store) {
+			return fmt.Errorf("a segment that is on store %v twice", store)
+		}
+		stores++
+	}
+	if stores == 0 {
+		return fmt.Errorf("a segment on no store, with %d vacant slots", len(slots))
+	}
+	return nil
+}

@@ -1,0 +1,124 @@
+package controlplane
+
+import (
+	"iter"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/multiraft"
+	"github.com/quirelog/quire/status"
+)
+
+// ErrRepeated is returned for a command whose token has already been applied. The state reflects the first
+// application.
+var ErrRepeated = status.New(status.ConditionFailed, "a command with this token was applied before")
+
+// replica is this store's member of one Raft group: its state machine and the callers waiting on it.
+type replica struct {
+	id      multiraft.GroupID
+	self    multiraft.PeerID
+	machine Machine
+	tokens  tokens
+	// meta holds the index, term and membership as of the last applied entry.
+	meta multiraft.Meta
+	// onDisk is set once some of the group's state is durable, so that the group survives a restart. named is
+	// set once this store's peer ID has been submitted to the current log.
+	onDisk, named bool
+
+	leading bool
+	leader  ident.StoreID
+	term    uint64
+	// campaigned is set while the only member's election is in progress.
+	campaigned bool
+	// until is the index that must be applied before OpenDriver returns.
+	until uint64
+
+	// status is the last published status. It is valid only if published is set.
+	status    groupStatus
+	published bool
+	// read is the read batch in flight, or nil.
+	read *readBatch
+	// transferred is set once a closing driver has started to transfer leadership.
+	transferred bool
+
+	// watches holds the callers waiting for a token to be applied, regardless of which member proposed it.
+	watches watches
+	// queue holds the proposals that the host has not accepted yet.
+	queue []*proposal
+	// waiting holds the proposals that the host has accepted, by token.
+	waiting map[multiraft.Token][]*proposal
+}
+
+func newReplica(id multiraft.GroupID, self multiraft.PeerID, m Machine) *replica {
+	return &replica{
+		id: id, self: self, machine: m, tokens: newTokens(), waiting: map[multiraft.Token][]*proposal{},
+	}
+}
+
+// alone reports whether this store is the group's only member.
+func (p *replica) alone() bool {
+	m := &p.meta.Membership
+	return len(m.Members) == 1 && m.Members[0].ID == p.self && m.Voter(p.self)
+}
+
+func (p *replica) payload() iter.Seq[[]byte] { return payload(&p.tokens, p.machine) }
+
+// restore replaces the state with a snapshot.
+func (p *replica) restore(m multiraft.Meta, b []byte) error {
+	t, err := openPayload(b, p.machine)
+	if err != nil {
+		return err
+	}
+	p.tokens, p.meta, p.published = t, m, false
+	p.watches.failSnapshotted(&p.tokens)
+	return nil
+}
+
+// apply applies a committed entry, completes its watch and records the result in its waiting proposals. It
+// returns the group that the entry forks, or 0.
+func (p *replica) apply(e multiraft.Entry) (fork multiraft.GroupID, err error) {
+	p.meta.Index, p.meta.Term = e.Index, e.Term
+	if e.Kind != multiraft.Command {
+		return 0, nil
+	}
+	var answer any
+	refused := error(nil)
+	if p.tokens.seen[e.Token] {
+		refused = ErrRepeated
+	} else {
+		if answer, err = p.machine.Apply(e.Data); err != nil {
+			return 0, err
+		}
+		if f, ok := answer.(forker); ok {
+			fork = f.fork()
+		}
+		p.tokens.add(e.Token)
+		p.watches.end(e.Token, answer, nil)
+	}
+	for _, w := range p.waiting[e.Token] {
+		w.answer, w.err = answer, refused
+	}
+	return fork, nil
+}
+
+// end completes all proposals with the given token. If err is nil, they keep the result that apply recorded.
+func (p *replica) end(t multiraft.Token, err error) {
+	for _, w := range p.waiting[t] {
+		if err != nil {
+			w.answer, w.err = nil, err
+		}
+		close(w.done)
+	}
+	delete(p.waiting, t)
+}
+
+// endAll fails all proposals: with taken if the host has accepted them, and with queued otherwise.
+func (p *replica) endAll(taken, queued error) {
+	for t := range p.waiting {
+		p.end(t, taken)
+	}
+	for _, w := range p.queue {
+		w.err = queued
+		close(w.done)
+	}
+	p.queue = nil
+}

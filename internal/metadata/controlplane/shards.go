@@ -1,0 +1,123 @@
+package controlplane
+
+import (
+	"iter"
+	"slices"
+	"sync"
+
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/multiraft"
+	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/status"
+)
+
+// shards exposes the catalog as one state machine per vnode.
+type shards struct {
+	// mu protects readers of catalog. Only the driver goroutine writes, so it may read without mu.
+	mu      sync.RWMutex
+	catalog *catalog.Catalog
+	changed func(Change)
+}
+
+func (s *shards) machine(id multiraft.GroupID) Machine { return machine{s, VnodeOf(id)} }
+
+// replace applies a slow change to a draft of the catalog and then swaps the draft in. This avoids blocking
+// readers, which include every fetch request.
+func (s *shards) replace(change func(*catalog.Catalog)) {
+	draft := s.catalog.Draft()
+	change(draft)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.catalog = draft
+}
+
+func (s *shards) set(state *catalog.State) {
+	s.replace(func(c *catalog.Catalog) { c.Restore(state) })
+}
+
+// adopt loads the catalog from a legacy (pre-Raft) log.
+func (s *shards) adopt(store *storage.Store, info storage.Info) error {
+	state, err := loadBeforeRaft(store, info)
+	if err == nil {
+		s.set(state)
+	}
+	return err
+}
+
+func (s *shards) notify(c Change) {
+	if s.changed != nil && c != (Change{}) {
+		s.changed(c)
+	}
+}
+
+// machine implements Machine for one vnode.
+type machine struct {
+	*shards
+	vnode catalog.Vnode
+}
+
+// applied is the catalog's result for one command.
+type applied struct {
+	result catalog.Result
+	err    error
+}
+
+// fork implements forker.
+func (a applied) fork() multiraft.GroupID {
+	if a.result.Child == nil {
+		return 0
+	}
+	return GroupOf(a.result.Child.Vnode())
+}
+
+// Apply implements Machine.
+func (m machine) Apply(command []byte) (any, error) {
+	cmd, err := catalog.UnmarshalCommand(command)
+	if err != nil {
+		return nil, err
+	}
+	var res catalog.Result
+	if _, splits := cmd.(catalog.SplitVnode); splits {
+		m.replace(func(c *catalog.Catalog) { res, err = c.Apply(m.vnode, cmd) })
+	} else {
+		m.mu.Lock()
+		res, err = m.catalog.Apply(m.vnode, cmd)
+		m.mu.Unlock()
+	}
+	if err == nil && !res.Repeated {
+		change := changeBy(cmd, res)
+		if res.Child != nil && res.Child != m.catalog.State(res.Child.Vnode()) {
+			change.All = true // the child's state arrived before the split and may have changed while invisible
+		}
+		m.notify(change)
+	}
+	return applied{res, err}, nil
+}
+
+// Snapshot implements Machine.
+func (m machine) Snapshot() iter.Seq[[]byte] {
+	if s := m.catalog.State(m.vnode); s != nil {
+		return s.Snapshot()
+	}
+	return slices.Values([][]byte(nil)) // a new member has no state yet
+}
+
+// Restore implements Machine.
+func (m machine) Restore(chunks iter.Seq[[]byte]) error {
+	l := catalog.NewLoader()
+	for c := range chunks {
+		if err := l.Add(c); err != nil {
+			return err
+		}
+	}
+	state, err := l.State()
+	if err != nil {
+		return err
+	}
+	if state.Vnode() != m.vnode {
+		return status.New(status.DataCorrupt, "a snapshot of vnode %d stands for vnode %d", state.Vnode(), m.vnode)
+	}
+	m.set(state)
+	m.notify(Change{All: true})
+	return nil
+}

@@ -1,0 +1,26 @@
+package multiraft
+
+import (
+	"fmt"
+
+	"go.etcd.io/raft/v3"
+)
+
+// discardLogger is a raft.Logger that discards its output, because this package does no I/O and reports all
+// relevant events in Ready. It panics if raft detects a violated invariant.
+type discardLogger struct{}
+
+var _ raft.Logger = discardLogger{}
+
+func (discardLogger) Debug(...any)                   {}
+func (discardLogger) Debugf(string, ...any)          {}
+func (discardLogger) Info(...any)                    {}
+func (discardLogger) Infof(string, ...any)           {}
+func (discardLogger) Warning(...any)                 {}
+func (discardLogger) Warningf(string, ...any)        {}
+func (discardLogger) Error(...any)                   {}
+func (discardLogger) Errorf(string, ...any)          {}
+func (discardLogger) Fatal(v ...any)                 { panic(fmt.Sprint(v...)) }
+func (discardLogger) Fatalf(format string, v ...any) { panic(fmt.Sprintf(format, v...)) }
+func (discardLogger) Panic(v ...any)                 { panic(fmt.Sprint(v...)) }
+func (discardLogger) Panicf(format string, v ...any) { panic(fmt.Sprintf(format, v...)) }

@@ -1,0 +1,68 @@
+package planner
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/quirelog/quire/internal/base/ident"
+)
+
+// SeedState is what an empty node has found at an address of its join list.
+type SeedState uint8
+
+const (
+	// SeedUnreachable means that no node with the cluster's secret responded.
+	SeedUnreachable SeedState = iota
+	// SeedSelf means that the address leads to the asking node.
+	SeedSelf
+	// SeedEmpty means that the node has confirmed that it belongs to no cluster.
+	SeedEmpty
+	// SeedOccupied means that the node has data or may have some. Older versions give the same response when they are
+	// empty as when they are restarting.
+	SeedOccupied
+)
+
+// Seed is the result of probing one address of the join list.
+type Seed struct {
+	Addr  string
+	State SeedState
+	// Store identifies the node, if it is SeedSelf or SeedEmpty.
+	Store ident.StoreID
+	// Founder is the first address in the join list of a node that is SeedEmpty.
+	Founder string
+}
+
+// CheckFounding returns nil if the asking node may found a cluster, and otherwise the reason to wait. seeds has the
+// whole join list in order and is not empty. needed is how many distinct nodes, the asking one included, must be empty.
+//
+// Only the first node of the list may found, and only nodes whose own list starts with the same address count. Each
+// node thus supports a single founder, and two founders cannot both collect a majority of a list.
+func CheckFounding(seeds []Seed, needed int) error {
+	founder := seeds[0].Addr
+	if seeds[0].State != SeedSelf {
+		return fmt.Errorf("only the node at %s, the first address in join, founds a cluster", founder)
+	}
+	var empty []ident.StoreID
+	var unreachable []string
+	for _, s := range seeds {
+		switch {
+		case s.State == SeedUnreachable:
+			unreachable = append(unreachable, s.Addr)
+		case s.State == SeedOccupied:
+			return fmt.Errorf("the node at %s may belong to a cluster: it has data, or its version cannot report that it has none", s.Addr)
+		case s.State == SeedEmpty && s.Founder != founder:
+			return fmt.Errorf("join starts with %q here and with %q on the node at %s: give all nodes the same list", founder, s.Founder, s.Addr)
+		case !slices.Contains(empty, s.Store):
+			empty = append(empty, s.Store)
+		}
+	}
+	switch {
+	case len(empty) >= needed:
+		return nil
+	case len(unreachable) > 0:
+		return fmt.Errorf("founding a cluster needs %d empty nodes and there are %d: waiting for %s", needed, len(empty), strings.Join(unreachable, ", "))
+	default:
+		return fmt.Errorf("founding a cluster needs %d empty nodes, but the addresses in join lead to only %d", needed, len(empty))
+	}
+}

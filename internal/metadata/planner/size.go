@@ -1,0 +1,35 @@
+package planner
+
+import "github.com/quirelog/quire/internal/metadata/catalog"
+
+// Large reports whether a range should be split because of its size. Its children start empty.
+func Large(s *catalog.Settings, r *catalog.Range) bool {
+	return s.SplitRate > 0 && s.SplitBytes > 0 && sealedBytes(r) >= s.SplitBytes
+}
+
+// TooLargeToMerge reports whether a topic stores too much data to give up a range. The threshold is half of
+// split-bytes per automatic split, so that a range split for its size is not merged again at once.
+func TooLargeToMerge(t *catalog.Topic) bool {
+	stored := uint64(0)
+	for _, r := range t.Ranges {
+		stored += sealedBytes(r)
+	}
+	return t.Settings.SplitBytes > 0 && stored/(t.Settings.SplitBytes/2) >= uint64(splitsByLoad(t))
+}
+
+// splitsByLoad returns the number of automatic splits that have not been undone by a merge.
+func splitsByLoad(t *catalog.Topic) (n int) {
+	for _, r := range t.Ranges {
+		if r.ByLoad && !r.Sealed() {
+			n++
+		}
+	}
+	return n
+}
+
+func sealedBytes(r *catalog.Range) (n uint64) {
+	for i := range r.Segments {
+		n += r.Segments[i].Bytes
+	}
+	return n
+}

@@ -1,0 +1,123 @@
+package planner
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/multiraft"
+)
+
+// Voters returns the next membership change for the control plane's Raft group, if one is needed. The goal is
+// that every live node is a member, that 1, 3 or 5 members vote, and that lost nodes are removed. A dead or
+// draining voter stays until a live learner can replace it. It is then removed, and rejoins as a learner when
+// it is live.
+//
+// live should be slow to report a node as dead, because each such report may move a vote. It may return false
+// for a learner that is still catching up, to delay its promotion. It is also called for members that are not
+// in the catalog.
+func Voters(m multiraft.Membership, nodes []*catalog.Node, live func(ident.StoreID) bool) (multiraft.Change, bool) {
+	if m.Joint() || len(m.State.LearnersNext) > 0 {
+		return multiraft.Change{}, false // the previous change is still in progress
+	}
+	lost, leaves := map[ident.StoreID]bool{}, map[ident.StoreID]bool{}
+	for _, n := range nodes {
+		lost[n.Store], leaves[n.Store] = n.Lost, n.Draining
+	}
+	var members []member
+	for _, r := range m.Members {
+		members = append(members, member{
+			store: r.Store, votes: m.Voter(r.ID), live: !lost[r.Store] && !leaves[r.Store] && live(r.Store), lost: lost[r.Store],
+		})
+	}
+	c := revote(members)
+	if len(c.Voters)+len(c.Remove) == 0 {
+		c = updateLearners(m, members, nodes, live)
+	}
+	return c, len(c.Voters)+len(c.Learners)+len(c.Remove) > 0
+}
+
+// member is the current state of one group member.
+type member struct {
+	store             ident.StoreID
+	votes, live, lost bool
+}
+
+// rank orders members by their suitability as voters, lowest first: live voters, live learners, then dead
+// voters. Dead learners and lost nodes are ineligible.
+func (m *member) rank() int {
+	switch {
+	case m.votes && m.live:
+		return 0
+	case m.live:
+		return 1
+	case m.votes && !m.lost:
+		return 2
+	default:
+		return ineligible
+	}
+}
+
+const ineligible = 3
+
+// VoterCount returns the desired number of voters for a number of eligible nodes: 1, 3 or 5, or 0 if there are
+// none. More voters would slow down every command, and an even number tolerates no additional failure.
+func VoterCount(able int) int {
+	switch {
+	case able >= 5:
+		return 5
+	case able >= 3:
+		return 3
+	default:
+		return min(1, able)
+	}
+}
+
+// revote returns the voters to add and remove. It never removes a majority of the voters at once, so every
+// committed entry stays on a remaining voter.
+func revote(members []member) (c multiraft.Change) {
+	ranked := slices.Clone(members)
+	slices.SortStableFunc(ranked, func(a, b member) int { return cmp.Compare(a.rank(), b.rank()) })
+	able, votes := 0, 0
+	for i := range ranked {
+		if ranked[i].rank() < ineligible {
+			able++
+		}
+		if ranked[i].votes {
+			votes++
+		}
+	}
+	size := VoterCount(able)
+	if size == 0 {
+		return c
+	}
+	for _, m := range slices.Backward(ranked[size:]) { // least suitable first
+		if m.votes && len(c.Remove) < votes/2 {
+			c.Remove = append(c.Remove, m.store)
+		}
+	}
+	for _, m := range ranked[:size] {
+		if !m.votes && votes-len(c.Remove)+len(c.Voters) < size {
+			c.Voters = append(c.Voters, m.store)
+		}
+	}
+	return c
+}
+
+// updateLearners returns a change that adds live non-members as learners and removes lost learners.
+func updateLearners(
+	m multiraft.Membership, members []member, nodes []*catalog.Node, live func(ident.StoreID) bool,
+) (c multiraft.Change) {
+	for _, n := range nodes {
+		if _, in := m.Find(n.Store); !in && !n.Lost && live(n.Store) {
+			c.Learners = append(c.Learners, n.Store)
+		}
+	}
+	for _, r := range members {
+		if r.lost && !r.votes {
+			c.Remove = append(c.Remove, r.store)
+		}
+	}
+	return c
+}

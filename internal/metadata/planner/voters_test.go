@@ -1,0 +1,249 @@
+package planner
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"go.etcd.io/raft/v3/raftpb"
+	"pgregory.net/rapid"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/multiraft"
+)
+
+// group returns a membership with the given voters and learners.
+func group(voters, learners []int) (m multiraft.Membership) {
+	m.Next = 1
+	for _, n := range voters {
+		m.State.Voters = append(m.State.Voters, uint64(m.Next))
+		m.Members = append(m.Members, multiraft.Member{ID: m.Next, Store: store(n)})
+		m.Next++
+	}
+	for _, n := range learners {
+		m.State.Learners = append(m.State.Learners, uint64(m.Next))
+		m.Members = append(m.Members, multiraft.Member{ID: m.Next, Store: store(n)})
+		m.Next++
+	}
+	return m
+}
+
+func stores(nodes ...int) (list []ident.StoreID) {
+	for _, n := range nodes {
+		list = append(list, store(n))
+	}
+	return list
+}
+
+func TestVoters(t *testing.T) {
+	lost := func(size int, gone ...int) []*catalog.Node {
+		nodes := anywhere(size)
+		for _, n := range gone {
+			nodes[n-1].Lost = true
+		}
+		return nodes
+	}
+	type change = multiraft.Change
+	for name, c := range map[string]struct {
+		voters, learners []int
+		nodes            []*catalog.Node
+		dead             []int
+		want             change
+	}{
+		"alone":                              {[]int{1}, nil, anywhere(1), nil, change{}},
+		"alone and not registered":           {[]int{1}, nil, nil, nil, change{}},
+		"new nodes learn":                    {[]int{1}, nil, anywhere(3), nil, change{Learners: stores(2, 3)}},
+		"dead nodes wait":                    {[]int{1}, nil, anywhere(3), []int{3}, change{Learners: stores(2)}},
+		"two are one voter":                  {[]int{1}, []int{2}, anywhere(2), nil, change{}},
+		"three vote":                         {[]int{1}, []int{2, 3}, anywhere(3), nil, change{Voters: stores(2, 3)}},
+		"four are three voters":              {[]int{1, 2, 3}, []int{4}, anywhere(4), nil, change{}},
+		"five vote":                          {[]int{1, 2, 3}, []int{4, 5}, anywhere(5), nil, change{Voters: stores(4, 5)}},
+		"from one to five":                   {[]int{1}, []int{2, 3, 4, 5, 6}, anywhere(6), nil, change{Voters: stores(2, 3, 4, 5)}},
+		"a dead voter stays":                 {[]int{1, 2, 3}, nil, anywhere(3), []int{2}, change{}},
+		"a learner takes a dead one's place": {[]int{1, 2, 3}, []int{4}, anywhere(4), []int{2}, change{Voters: stores(4), Remove: stores(2)}},
+		"a dead learner takes no place":      {[]int{1, 2, 3}, []int{4}, anywhere(4), []int{2, 4}, change{}},
+		"a lost one leaves":                  {[]int{1, 2, 3}, []int{4}, lost(4, 3), nil, change{Voters: stores(4), Remove: stores(3)}},
+		"a lost learner leaves":              {[]int{1, 2, 3}, []int{4}, lost(4, 4), nil, change{Remove: stores(4)}},
+		"a lost one that runs stays out":     {[]int{1}, nil, lost(2, 2), nil, change{}},
+		"a lost one comes and goes":          {[]int{1, 2, 3}, []int{4}, lost(5, 4), nil, change{Remove: stores(4), Learners: stores(5)}},
+		"two left of three, first":           {[]int{1, 2, 3}, nil, lost(3, 1), nil, change{Remove: stores(1)}},
+		"two left of three, then":            {[]int{2, 3}, nil, lost(3, 1), nil, change{Remove: stores(3)}},
+		"four of five, the dead one leaves":  {[]int{1, 2, 3, 4, 5}, nil, lost(5, 2), []int{3}, change{Remove: stores(2, 3)}},
+		"never a majority at once":           {[]int{1, 2, 3}, []int{4, 5}, lost(5, 2, 3), nil, change{Voters: stores(4), Remove: stores(3)}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			got, any := Voters(group(c.voters, c.learners), c.nodes, but(c.dead...))
+			if diff := cmp.Diff(c.want, got); diff != "" || any != (len(got.Voters)+len(got.Learners)+len(got.Remove) > 0) {
+				t.Errorf("changes %v, (-want +got):\n%s", any, diff)
+			}
+		})
+	}
+}
+
+func TestVotersWaitForPendingChange(t *testing.T) {
+	for name, change := range map[string]func(*raftpb.ConfState){
+		"joint":         func(s *raftpb.ConfState) { s.VotersOutgoing = []uint64{1} },
+		"learners next": func(s *raftpb.ConfState) { s.LearnersNext = []uint64{1} },
+	} {
+		m := group([]int{1}, []int{2, 3})
+		change(&m.State)
+		if c, any := Voters(m, anywhere(3), everybody); any {
+			t.Errorf("%s: %+v", name, c)
+		}
+	}
+}
+
+// life models a cluster whose nodes join, fail and are lost, and the Raft group that Voters maintains for it.
+type life struct {
+	nodes []*catalog.Node
+	up    map[ident.StoreID]bool
+	group multiraft.Membership
+}
+
+func (l *life) live(s ident.StoreID) bool { return l.up[s] }
+
+// voters returns the number of voters and the number of live voters.
+func (l *life) voters() (all, up int) {
+	for _, r := range l.group.Members {
+		if l.group.Voter(r.ID) {
+			if all++; l.up[r.Store] {
+				up++
+			}
+		}
+	}
+	return all, up
+}
+
+// TestVotersConverge lets nodes join, fail and be lost. While a majority is up, the group must converge in a
+// few steps, each of which keeps a live majority.
+func TestVotersConverge(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		l := &life{nodes: anywhere(1), up: map[ident.StoreID]bool{store(1): true}, group: group([]int{1}, nil)}
+		t.Repeat(map[string]func(*rapid.T){
+			"join": func(t *rapid.T) {
+				if len(l.nodes) == 12 {
+					t.Skip("enough")
+				}
+				l.nodes = anywhereAfter(l.nodes)
+				l.up[store(len(l.nodes))] = true
+			},
+			"go": func(t *rapid.T) { l.down(t) },
+			"lose": func(t *rapid.T) {
+				if n := l.down(t); n != nil {
+					n.Lost = true
+				}
+			},
+			"come": func(t *rapid.T) {
+				if n := rapid.SampledFrom(l.nodes).Draw(t, "node"); !n.Lost {
+					l.up[n.Store] = true
+				}
+			},
+			"step":   func(t *rapid.T) { l.step(t) },
+			"settle": l.settle,
+		})
+		l.settle(t)
+	})
+}
+
+func anywhereAfter(nodes []*catalog.Node) []*catalog.Node {
+	return append(nodes, &catalog.Node{Store: store(len(nodes) + 1)})
+}
+
+// down stops a node, unless the group would lose its majority.
+func (l *life) down(t *rapid.T) *catalog.Node {
+	n := rapid.SampledFrom(l.nodes).Draw(t, "node")
+	was := l.up[n.Store]
+	l.up[n.Store] = false
+	if all, up := l.voters(); up <= all/2 {
+		l.up[n.Store] = was
+		return nil
+	}
+	return n
+}
+
+// step applies the next change from Voters and reports whether there was one.
+func (l *life) step(t *rapid.T) bool {
+	c, any := Voters(l.group, l.nodes, l.live)
+	if !any {
+		return false
+	}
+	before, _ := l.voters()
+	removed := 0
+	for _, s := range c.Remove {
+		id, ok := l.group.Find(s)
+		if !ok {
+			t.Fatalf("%v is removed and no member", s)
+		}
+		if l.group.Voter(id) {
+			removed++
+		}
+	}
+	if removed > before/2 {
+		t.Fatalf("%d of %d voters leave at once: %+v", removed, before, c)
+	}
+	l.change(c)
+	if all, up := l.voters(); up <= all/2 {
+		t.Fatalf("%d of %d voters are up after %+v", up, all, c)
+	}
+	return true
+}
+
+// change applies a membership change as Raft would.
+func (l *life) change(c multiraft.Change) {
+	m := &l.group
+	without := func(ids []uint64, id multiraft.PeerID) []uint64 {
+		return slices.DeleteFunc(slices.Clone(ids), func(i uint64) bool { return i == uint64(id) })
+	}
+	for _, s := range slices.Concat(c.Voters, c.Learners, c.Remove) {
+		id, ok := m.Find(s)
+		if !ok {
+			id = m.Next
+			m.Next++
+			m.Members = append(slices.Clone(m.Members), multiraft.Member{ID: id, Store: s})
+		}
+		m.State.Voters, m.State.Learners = without(m.State.Voters, id), without(m.State.Learners, id)
+		switch {
+		case slices.Contains(c.Voters, s):
+			m.State.Voters = append(m.State.Voters, uint64(id))
+		case slices.Contains(c.Learners, s):
+			m.State.Learners = append(m.State.Learners, uint64(id))
+		default:
+			m.Members = slices.DeleteFunc(slices.Clone(m.Members), func(r multiraft.Member) bool { return r.ID == id })
+		}
+	}
+}
+
+// settle applies changes until there are none left, and checks the final membership.
+func (l *life) settle(t *rapid.T) {
+	for steps := 0; l.step(t); steps++ {
+		if steps == 10 {
+			t.Fatalf("it does not settle: %+v", l.group)
+		}
+	}
+	all, up := l.voters()
+	if all != 1 && all != 3 && all != 5 {
+		t.Fatalf("it settles with %d voters", all)
+	}
+	live, spare := 0, 0
+	for _, n := range l.nodes {
+		id, in := l.group.Find(n.Store)
+		switch {
+		case n.Lost && in:
+			t.Fatalf("lost %v is a member", n.Store)
+		case !n.Lost && !in && l.up[n.Store]:
+			t.Fatalf("%v is up and no member", n.Store)
+		case l.up[n.Store] && !l.group.Voter(id):
+			spare++
+		}
+		if l.up[n.Store] {
+			live++
+		}
+	}
+	if up < all && spare > 0 {
+		t.Fatalf("%d of %d voters are up, and %d learners", up, all, spare)
+	}
+	if all < VoterCount(live) {
+		t.Fatalf("%d nodes are up, and %d vote", live, all)
+	}
+}

@@ -1,0 +1,377 @@
+// Package eventloop provides low-overhead socket I/O for brokers and clients.
+//
+// With or without TLS, TCP connections are wrapped in a [Socket], which can write without blocking. On Linux, busy
+// connections can be served by a shared epoll loop ([Loops]). [StallConn] detects a peer that has stopped reading.
+package eventloop
+
+import (
+	"cmp"
+	"iter"
+	"net"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// loopSize is the maximum number of connections in one loop.
+	loopSize = 128
+	// lingerBackoff is the number of commits until a loop lingers again after a linger that gained nothing.
+	lingerBackoff = 4
+	// idleStalls is the interval, in multiples of Loops.Stall, at which idle connections are removed from a
+	// loop.
+	idleStalls = 5
+	// yieldInterval is how often a loop yields to the Go scheduler. It is below the runtime's 10 ms preemption
+	// threshold.
+	yieldInterval = 5 * time.Millisecond
+)
+
+// Loops is a pool of epoll event loops for busy connections. With one goroutine per connection, a small request
+// spends much of its time on thread wakeups. A loop instead serves many connections on one goroutine. Each
+// iteration has these steps:
+//
+//  1. Poll the sockets, and resume each connection that has input. A connection parses its
+//     requests and registers its writes with Member.Commit.
+//  2. Optionally linger, so that more connections can join the commit.
+//  3. Call Commit once for all registered writes, so that they share one disk sync.
+//  4. Resume the committed connections, which write their responses.
+//
+// A connection runs the same blocking-style code inside and outside a loop. Run wraps that code in a coroutine
+// (iter.Pull), and a read that would block yields to the loop. The connection can therefore leave the loop at
+// any point, and its own goroutine resumes the coroutine where it stopped. The loop handles only the fast path:
+// a connection leaves when a read deadline is set, when its socket is full or closed, or when it goes idle.
+//
+// The cost is that one slow iteration delays every member. A watchdog timer bounds that delay by returning all
+// members to their goroutines when an iteration exceeds Stall.
+//
+// Loops exist only on Linux. At most GOMAXPROCS/2 run at a time, and each exits when its last member leaves.
+type Loops struct {
+	// Commit must call work, which runs the functions that members passed to Member.Commit in this iteration,
+	// and may then wait for the disk. If it returns true, it is called again soon, possibly with no new work.
+	//
+	// If Commit is nil, the loops are for reads. Their connections share no work, so they are spread over as
+	// many loops as allowed.
+	Commit func(work func()) (more bool)
+	// Linger is how long a commit may wait for members that have not submitted work yet.
+	Linger time.Duration
+	// Stall is the watchdog interval. An iteration is treated as stalled after between one and two intervals.
+	// Default 20 ms.
+	Stall time.Duration
+
+	mu    sync.Mutex
+	loops []*loop
+}
+
+// Run runs serve in an event loop and returns when serve returns. serve may read and write nc, but must
+// otherwise block only through its Member, and should return soon after the Member has left the loop. If nc
+// cannot join a loop, for example because all are full or it is not TCP, Run returns without calling serve.
+func (ls *Loops) Run(nc net.Conn, serve func(*Member)) {
+	s := underlyingSocket(nc)
+	if s == nil {
+		return
+	}
+	m := &Member{socket: s, released: make(chan struct{}), readable: true, parked: true, active: true}
+	var stop func()
+	m.resume, stop = iter.Pull(func(yield func(struct{}) bool) {
+		m.yield = yield
+		serve(m)
+		m.Leave()
+	})
+	defer stop()
+	if !s.detach(m, ls.join) {
+		return
+	}
+	<-m.released
+	m.left = true
+	s.attach()
+	m.resume()
+	s.reader = nil
+}
+
+// join adds m to a loop, starting one if necessary, and reports whether it succeeded. Writers fill the first
+// loop with space, so that they share commits. Readers get a new loop if allowed, and otherwise the least
+// loaded one.
+func (ls *Loops) join(m *Member, socket uintptr) bool {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if ls.reads() {
+		slices.SortFunc(ls.loops, func(a, b *loop) int { return a.count() - b.count() })
+	}
+	if (!ls.reads() || ls.full()) && slices.ContainsFunc(ls.loops, func(l *loop) bool { return l.add(m, socket) }) {
+		return true
+	}
+	if ls.full() { // check again: a loop may have exited
+		return false
+	}
+	p, err := newPoller()
+	if err != nil {
+		return false
+	}
+	l := &loop{poller: p, commit: ls.Commit, lingerFor: ls.Linger, stall: cmp.Or(ls.Stall, 20*time.Millisecond)}
+	ls.loops = append(ls.loops, l)
+	joined := l.add(m, socket)
+	go l.run()
+	return joined
+}
+
+func (ls *Loops) reads() bool { return ls.Commit == nil }
+
+// full drops the loops that have exited, and reports whether the pool is at its limit, which leaves half the
+// processors for other work. The caller must hold ls.mu.
+func (ls *Loops) full() bool {
+	ls.loops = slices.DeleteFunc(ls.loops, func(l *loop) bool { return l.count() == 0 })
+	return len(ls.loops) >= runtime.GOMAXPROCS(0)/2
+}
+
+// loop is a single event loop. It exits when its last member leaves.
+type loop struct {
+	poller           *poller
+	stall, lingerFor time.Duration
+	commit           func(work func()) bool
+	// done is set when run has returned.
+	done atomic.Bool
+	// committing lists the members with work for the next commit. Only the loop goroutine and the member that
+	// it is running access it.
+	committing []*Member
+	// lingerSkips counts down the commits until the loop lingers again.
+	lingerSkips int
+	spin        spin
+	// lastYield is when the loop last yielded to the Go scheduler.
+	lastYield time.Time
+
+	mu      sync.Mutex
+	members [loopSize]*Member
+	size    int
+	// due lists the members to resume. spare is a second buffer that is swapped with due.
+	due, spare []*Member
+	iterations int
+	sleeping   bool
+	ended      bool
+}
+
+func (l *loop) reads() bool { return l.commit == nil }
+
+// count returns the number of members.
+func (l *loop) count() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.size
+}
+
+func (l *loop) add(m *Member, socket uintptr) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.ended || l.size == loopSize {
+		return false
+	}
+	slot := slices.Index(l.members[:], nil)
+	fd, err := l.poller.add(socket, slot)
+	if err != nil {
+		l.ended = l.size == 0
+		return false
+	}
+	m.loop, m.slot, m.fd = l, slot, fd
+	l.members[slot] = m
+	l.size++
+	l.schedule(m)
+	return true
+}
+
+// remove takes m out of the loop. Its goroutine is released immediately if m is parked, and otherwise when m
+// next yields. The caller must hold l.mu.
+func (l *loop) remove(m *Member) {
+	if m.removed {
+		return
+	}
+	m.removed, l.members[m.slot] = true, nil
+	l.poller.remove(m.fd)
+	if m.parked {
+		close(m.released)
+	}
+	if l.size--; l.size == 0 {
+		l.ended = true
+		l.wake()
+	}
+}
+
+// schedule queues m to be resumed, and wakes the loop. The caller must hold l.mu.
+func (l *loop) schedule(m *Member) {
+	if !m.due && !m.removed {
+		m.due, m.active = true, true
+		l.due = append(l.due, m)
+		l.wake()
+	}
+}
+
+func (l *loop) wake() {
+	if l.sleeping {
+		l.sleeping = false
+		l.poller.wake()
+	}
+}
+
+func (l *loop) run() {
+	defer l.done.Store(true)
+	defer l.poller.close()
+	l.watchdog(-1, 1)
+	work := l.work
+	for more := false; l.poll(more) || more; {
+		l.yieldSometimes()
+		l.resumeDue()
+		if more || len(l.committing) > 0 {
+			l.linger()
+			more = l.commit(work)
+			l.release()
+			l.resumeDue()
+		}
+	}
+}
+
+// yieldSometimes yields to the Go scheduler once per yieldInterval. Otherwise the runtime would preempt the
+// loop after 10 ms, and its sysmon thread would then wake every 20 µs for a while, which costs more than
+// yielding.
+func (l *loop) yieldSometimes() {
+	if time.Since(l.lastYield) > yieldInterval {
+		runtime.Gosched()
+		l.lastYield = time.Now()
+	}
+}
+
+// work runs the work functions of the committing members. It also picks up requests that arrive in the
+// meantime, which join the commit without any waiting.
+func (l *loop) work() {
+	for done := 0; done < len(l.committing); {
+		for ; done < len(l.committing); done++ {
+			l.runMember(l.committing[done], (*Member).doWork)
+		}
+		if !l.allCommitting() {
+			l.poll(true)
+			l.resumeDue()
+		}
+	}
+}
+
+// release schedules the members of a finished commit to be resumed.
+func (l *loop) release() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, m := range l.committing {
+		m.commits = false
+		l.schedule(m)
+	}
+	clear(l.committing)
+	l.committing = l.committing[:0]
+}
+
+// linger keeps serving members until all have submitted work and expect no more, or until lingerFor elapses. It
+// busy-polls because the wait is too short to sleep. If no member joins, the next few commits skip lingering.
+func (l *loop) linger() {
+	if l.lingerSkips = max(l.lingerSkips-1, 0); l.lingerSkips > 0 || l.lingerFor == 0 || l.allCommitting() {
+		return
+	}
+	before := len(l.committing)
+	for began := time.Now(); !l.allCommitting() && time.Since(began) < l.lingerFor; l.resumeDue() {
+		yieldProcessor()
+		l.poll(true)
+	}
+	if len(l.committing) == before && !l.allCommitting() {
+		l.lingerSkips = lingerBackoff
+	}
+}
+
+func (l *loop) allCommitting() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.committing) >= l.size && !slices.ContainsFunc(l.committing, func(m *Member) bool { return m.expects })
+}
+
+// poll starts an iteration by scheduling the members whose sockets are readable, and removing those whose
+// sockets are closed. It blocks only if busy is false and there is no pending work. It returns false once the
+// loop has ended.
+func (l *loop) poll(busy bool) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	wait := !busy && !l.ended && len(l.due)+len(l.committing) == 0
+	spins := wait && (l.reads() && l.size == 1 || l.lingerFor > 0) // spin only for a single reader or a loop that lingers
+	l.sleeping = wait
+	l.mu.Unlock()
+	n := 0
+	if !spins || !l.spin.until(func() bool { n = l.poller.poll(false); return n > 0 }) {
+		n = l.poller.poll(wait)
+	}
+	l.mu.Lock()
+	l.sleeping = false
+	l.iterations++
+	for i := range n {
+		switch slot, ended := l.poller.event(i); {
+		case slot < 0 || l.members[slot] == nil:
+		case ended:
+			l.remove(l.members[slot])
+		default:
+			l.members[slot].readable = true
+			l.schedule(l.members[slot])
+		}
+	}
+	return !l.ended
+}
+
+func (l *loop) resumeDue() {
+	l.mu.Lock()
+	due := l.due
+	l.due, l.spare = l.spare, due[:0]
+	for _, m := range due {
+		m.due = false
+	}
+	l.mu.Unlock()
+	for _, m := range due {
+		l.runMember(m, func(m *Member) { m.resume() })
+	}
+	clear(due)
+}
+
+// runMember calls f(m) unless m has been removed. If m is removed during the call, its goroutine is released
+// only after f returns.
+func (l *loop) runMember(m *Member, f func(*Member)) {
+	l.mu.Lock()
+	if m.removed {
+		l.mu.Unlock()
+		return
+	}
+	m.parked = false
+	l.mu.Unlock()
+	f(m)
+	l.mu.Lock()
+	if m.parked = true; m.removed {
+		close(m.released)
+	}
+	l.mu.Unlock()
+}
+
+// watchdog schedules the next stall check. If the loop is awake and still in iteration seen at that time, all
+// members are removed, which ends the loop. Every idleStalls ticks, it also removes the members that have been
+// idle since the previous sweep.
+func (l *loop) watchdog(seen, tick int) {
+	time.AfterFunc(l.stall, func() {
+		if l.done.Load() {
+			return
+		}
+		l.mu.Lock()
+		turns, stalled, sweep := l.iterations, l.iterations == seen && !l.sleeping, tick%idleStalls == 0
+		for _, m := range l.members {
+			switch {
+			case m == nil:
+			case stalled || sweep && !m.active:
+				l.remove(m)
+			case sweep:
+				m.active = false
+			}
+		}
+		l.mu.Unlock()
+		for more := stalled && !l.reads(); more; {
+			more = l.commit(func() {}) // do not let submitted work wait for the stalled loop
+		}
+		l.watchdog(turns, tick+1)
+	})
+}

@@ -1,0 +1,185 @@
+package eventloop
+
+import (
+	"errors"
+	"io"
+	"net"
+	"os"
+	"slices"
+	"syscall"
+)
+
+// Member is a connection's handle on its event loop. Except for Wake, its methods may be called only by the
+// function that serves the connection. They keep working after the connection has left the loop, and all but
+// Drain accept a nil Member.
+type Member struct {
+	socket *Socket
+	loop   *loop
+	slot   int
+	fd     uintptr
+	resume func() (struct{}, bool)
+	yield  func(struct{}) bool
+	// released is closed when the loop will no longer run the member. left is set once the connection's own
+	// goroutine has taken over.
+	released chan struct{}
+	left     bool
+	// readable is set if the socket may have unread data.
+	readable bool
+	// commits is set while the member waits for a commit. work is its function for that commit, until it has
+	// run. expects is set if the member expects more requests soon.
+	commits, expects bool
+	work             func()
+	// draining makes reads return instead of waiting for data.
+	draining bool
+
+	// parked, due, active and removed are guarded by loop.mu. parked is set while the loop is not running the
+	// member, due while it is in loop.due, and active if it was scheduled since the last idle sweep.
+	parked, due, active, removed bool
+}
+
+// InLoop reports whether the caller is running in an event loop.
+func (m *Member) InLoop() bool { return m != nil && !m.left }
+
+// Leave moves the connection out of the loop. It returns on the connection's own goroutine, where blocking is
+// allowed.
+func (m *Member) Leave() {
+	if m.InLoop() {
+		m.remove()
+		m.park()
+	}
+}
+
+// Commit runs work as part of the loop's next commit and returns after that commit. work must not block.
+// Outside a committing loop, it just calls work.
+func (m *Member) Commit(work func()) { m.commit(work, false, false) }
+
+// Offer is like Commit, but lets the member keep reading while the loop lingers: if more data arrives before
+// work has run, Offer returns false without calling it. If expects is set, the loop lingers for more requests
+// from this member.
+func (m *Member) Offer(work func(), expects bool) bool { return m.commit(work, true, expects) }
+
+func (m *Member) commit(work func(), readsOn, expects bool) bool {
+	if m.InLoop() && !m.loop.reads() {
+		l := m.loop
+		m.work, m.commits, m.expects, l.committing = work, true, expects, append(l.committing, m)
+		for m.InLoop() && m.commits {
+			if readsOn && m.readable && m.work != nil {
+				m.work, l.committing = nil, slices.DeleteFunc(l.committing, func(other *Member) bool { return other == m })
+				return false
+			}
+			m.park()
+		}
+		if m.work == nil {
+			return true
+		}
+	}
+	work()
+	return true
+}
+
+// Drain calls read with socket reads made non-blocking, so that it sees only data that has already arrived.
+// Running out of data is not an error.
+func (m *Member) Drain(read func() error) error {
+	m.draining = true
+	defer func() { m.draining = false }()
+	if err := read(); !errors.Is(err, os.ErrDeadlineExceeded) {
+		return err
+	}
+	return nil
+}
+
+func (m *Member) doWork() {
+	m.work()
+	m.work = nil
+}
+
+// Await receives from the buffered channel tokens without blocking the loop. The sender must call Wake after
+// each send.
+func (m *Member) Await(tokens <-chan struct{}) {
+	for len(tokens) == 0 && m.InLoop() {
+		m.park()
+	}
+	<-tokens
+}
+
+// Wake schedules the member so that Await checks its channel again. Any goroutine may call it.
+func (m *Member) Wake() {
+	if m == nil {
+		return
+	}
+	m.loop.mu.Lock()
+	defer m.loop.mu.Unlock()
+	m.loop.schedule(m)
+}
+
+// park yields to the loop. It may return spuriously, so callers must recheck their condition.
+func (m *Member) park() { m.yield(struct{}{}) }
+
+func (m *Member) remove() {
+	m.loop.mu.Lock()
+	defer m.loop.mu.Unlock()
+	m.loop.remove(m)
+}
+
+// read reads from the socket, yielding to the loop until data is available. It returns 0, nil if the member has
+// left the loop, and the caller then falls back to an ordinary read.
+func (m *Member) read(b []byte) (int, error) {
+	for m.InLoop() {
+		if !m.readable {
+			if m.draining {
+				break
+			}
+			m.park()
+			continue
+		}
+		n, err := m.socket.readDetached(b)
+		if m.readable = n == len(b); m.readable { // more may be waiting, but let other members run first
+			m.Wake()
+			m.park()
+		}
+		switch {
+		case n > 0:
+			return n, nil
+		case err == syscall.EAGAIN:
+		case err == nil || err == syscall.EINTR:
+			m.Leave()
+		default:
+			m.Leave()
+			return 0, m.socket.readError(os.NewSyscallError("read", err))
+		}
+	}
+	if m.draining {
+		return 0, os.ErrDeadlineExceeded // a timeout, because TLS can resume after one
+	}
+	return 0, nil
+}
+
+// ReaderOf returns the reader that a server should use for a connection that may join a loop. A TLS Read
+// returns one record at a time, which would cost one commit per record. In a loop, this reader returns all
+// records that have arrived.
+func ReaderOf(nc net.Conn) io.Reader {
+	if s := underlyingSocket(nc); s != nil && StallConnOf(nc) != nil {
+		return drainer{nc, s}
+	}
+	return nc
+}
+
+type drainer struct {
+	conn   net.Conn
+	socket *Socket
+}
+
+func (d drainer) Read(b []byte) (int, error) {
+	n, err := d.conn.Read(b)
+	m := d.socket.reader
+	if m == nil || err != nil {
+		return n, err
+	}
+	for m.draining = true; err == nil && n < len(b); {
+		var more int
+		more, err = d.conn.Read(b[n:])
+		n += more
+	}
+	m.draining = false
+	return n, nil // TLS returns any permanent error again on the next read
+}

@@ -1,0 +1,14 @@
+//go:build unix && (!linux || race)
+
+package eventloop
+
+import "syscall"
+
+// This variant uses syscall.Read and syscall.Write. Only Linux supports raw system calls, and the race detector
+// needs these wrappers to see that a read happens after a write.
+
+const hasSockets = true
+
+func sysRead(fd uintptr, b []byte) (int, error) { return syscall.Read(int(fd), b) }
+
+func sysWrite(fd uintptr, b []byte) (int, error) { return syscall.Write(int(fd), b) }

@@ -1,0 +1,151 @@
+package tlsconf
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"log/slog"
+	"os"
+	"time"
+
+	"github.com/quirelog/quire/status"
+)
+
+// Files holds the paths of PEM files for using an external CA, such as a company's, with clients that trust it.
+type Files struct {
+	// Cert is the server certificate followed by any intermediates, and Key is its private key.
+	Cert, Key string
+	// ClientCA holds the CA certificates used to verify client certificates.
+	ClientCA string
+}
+
+// externalCert is a certificate loaded from Files, with the file contents for detecting changes.
+type externalCert struct {
+	tls.Certificate
+	read []byte
+}
+
+const (
+	// reloadInterval is how often the files are reread. They are polled because Kubernetes updates them by
+	// swapping symlinks, which file notifications miss.
+	reloadInterval = 10 * time.Second
+	// expiryWarningPeriod is how long before a certificate's expiry the daily warnings start.
+	expiryWarningPeriod = 14 * 24 * time.Hour
+)
+
+// Load reads the certificate files. If the server certificate cannot be loaded, the previous one stays in use.
+func (c *Certificates) Load(f Files) error {
+	if f.ClientCA != "" {
+		text, err := os.ReadFile(f.ClientCA)
+		pool := x509.NewCertPool()
+		if err != nil {
+			return status.New(status.UsageError, "cannot read tls-client-ca: %w", err)
+		}
+		if !pool.AppendCertsFromPEM(text) {
+			return status.New(status.UsageError, "tls-client-ca %s has no certificate in PEM", f.ClientCA)
+		}
+		cfg := c.Config()
+		cfg.GetConfigForClient, cfg.ClientCAs, cfg.ClientAuth = nil, pool, tls.VerifyClientCertIfGiven
+		c.clients.Store(cfg)
+	}
+	if f.Cert == "" && f.Key == "" {
+		return nil
+	}
+	cert, err := os.ReadFile(f.Cert)
+	if err != nil {
+		return status.New(status.UsageError, "cannot read tls-cert: %w", err)
+	}
+	key, err := os.ReadFile(f.Key)
+	if err != nil {
+		return status.New(status.UsageError, "cannot read tls-key: %w", err)
+	}
+	read := append(append(cert, '\n'), key...)
+	if now := c.external.Load(); now != nil && bytes.Equal(now.read, read) {
+		return nil
+	}
+	pair, err := tls.X509KeyPair(cert, key)
+	if err != nil {
+		return status.New(status.UsageError, "tls-cert %s and tls-key %s do not fit: %w", f.Cert, f.Key, err)
+	}
+	c.external.Store(&externalCert{pair, read})
+	return nil
+}
+
+// Expires returns the expiry time of the external certificate, or the zero time if there is none.
+func (c *Certificates) Expires() time.Time {
+	if own := c.external.Load(); own != nil {
+		return own.Leaf.NotAfter
+	}
+	return time.Time{}
+}
+
+// validityWarning returns a warning if the external certificate is not yet valid, has expired or expires soon,
+// and "" otherwise.
+func (c *Certificates) validityWarning() string {
+	switch own, now := c.external.Load(), c.clock(); {
+	case own == nil:
+	case now.Before(own.Leaf.NotBefore):
+		return "the certificate is not valid yet, and clients refuse it"
+	case now.After(own.Leaf.NotAfter):
+		return "the certificate has expired, and clients refuse it"
+	case now.Add(expiryWarningPeriod).After(own.Leaf.NotAfter):
+		return "the certificate ends soon, and clients will not take it any more"
+	}
+	return ""
+}
+
+// Watch reloads the files periodically until ctx is done, and logs load errors and expiry warnings.
+func (c *Certificates) Watch(ctx context.Context, f Files, log *slog.Logger) {
+	ticker := time.NewTicker(reloadInterval)
+	defer ticker.Stop()
+	var told string
+	var warned time.Time
+	for {
+		if fault := c.validityWarning(); fault != "" && c.clock().Sub(warned) >= 24*time.Hour {
+			warned = c.clock()
+			log.Warn(fault, "file", f.Cert, "ends", c.Expires())
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		before := c.external.Load()
+		err := c.Load(f)
+		switch {
+		case err != nil && err.Error() != told:
+			told = err.Error()
+			log.Warn("the certificates of today stay in use", "err", err)
+		case err == nil && c.external.Load() != before:
+			told = ""
+			log.Info("there is a new certificate", "file", f.Cert, "ends", c.Expires())
+		}
+	}
+}
+
+// Credentials holds the information used to authenticate a client.
+type Credentials struct {
+	// Login is NAME.TOKEN, or empty.
+	Login string
+	// ReadToken replaces Login and Names if it is set. Only the HTTP server accepts one.
+	ReadToken string
+	// Names lists the identities in the client's verified certificate.
+	Names []string
+	// From is the client's network address.
+	From string
+}
+
+// Names returns the identities in a client's certificate, in order of preference: URIs, DNS names, email
+// addresses and the common name. It returns nil if the client has no verified certificate.
+func Names(s *tls.ConnectionState) (names []string) {
+	if s == nil || len(s.VerifiedChains) == 0 {
+		return nil
+	}
+	cert := s.PeerCertificates[0]
+	for _, u := range cert.URIs {
+		names = append(names, u.String())
+	}
+	names = append(append(names, cert.DNSNames...), cert.EmailAddresses...)
+	return append(names, cert.Subject.CommonName)
+}

@@ -1,0 +1,164 @@
+package leader
+
+import (
+	"bytes"
+	"errors"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/internal/state/history"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/producers"
+	"github.com/quirelog/quire/status"
+)
+
+// emptySpan is the key span of a batch without keys. It is not a valid key range.
+var emptySpan = keyspace.KeyRange{First: 1}
+
+// Accept validates a batch for a topic and returns an Append with the metadata needed to route and deduplicate
+// it. split must be set if the topic has several ranges. The Append is returned even with an error, and the
+// caller must still complete it.
+func Accept(t *catalog.Topic, split bool, b []byte, began quorum.Instant, done func(Result, error)) (Append, error) {
+	a := Append{Batch: b, Began: began, Done: done, Span: emptySpan, Located: split}
+	limits := batch.Limits{MaxValue: int(t.Settings.MaxValueBytes), Keyed: t.Type == catalog.Cache, Each: a.noteRecord}
+	if split {
+		limits.Span = &a.Span
+	}
+	h, err := batch.ParseHeader(b)
+	if err == nil && h.HasProducer {
+		a.Located = true
+		err = a.collectSequences(&limits)
+	}
+	if err == nil {
+		h, err = batch.Validate(b, limits)
+	}
+	if err != nil {
+		return a, InvalidBatch(err)
+	}
+	producers.MarkDuplicates(a.messages)
+	a.Records = int(h.Count)
+	return a, nil
+}
+
+// InvalidBatch converts a batch validation error to an error with a status code.
+func InvalidBatch(err error) error {
+	switch {
+	case status.CodeOf(err) != status.Internal:
+		return err
+	case errors.Is(err, batch.ErrTooLarge):
+		return status.New(status.BatchTooLarge, "the batch is refused: %w", err)
+	case errors.Is(err, batch.ErrVersion):
+		return status.New(status.VersionMismatch, "the batch is refused: %w", err)
+	case errors.Is(err, batch.ErrNoKey):
+		return status.New(status.InvalidArgument, "nobody could look it up in a cache: %w", err)
+	}
+	return status.New(status.BatchCorrupt, "the batch is refused: %w", err)
+}
+
+// Condition is a precondition on a key, for an append to a log with a key index. At most one field may be set.
+// The zero value means no condition.
+type Condition struct {
+	// IfAbsent requires that the log has no record with the key.
+	IfAbsent bool
+	// IfVersion requires that the key's newest record has this version.
+	IfVersion string
+}
+
+// condition is a parsed Condition and the key to which it applies.
+type condition struct {
+	requested Condition
+	key       []byte
+	history.Condition
+}
+
+// SetCondition makes the append conditional, or returns an error if c is invalid for the topic. All records of
+// a conditional append must have the same key, so that they go to one range and are appended atomically.
+// Appends to a counter topic are rejected even without a condition.
+func (a *Append) SetCondition(t *catalog.Topic, c Condition) error {
+	switch {
+	case t.Type == catalog.Counter:
+		return status.New(status.WrongTopicType, "topic %q is a counter, and records do not change its sums: add to it", t.Name.Short())
+	case c == (Condition{}):
+		return nil
+	case t.Type != catalog.Log:
+		return status.New(status.WrongTopicType, "topic %q is of type %v, whose conditions are those of puts", t.Name.Short(), t.Type)
+	case !t.Settings.KeyIndex:
+		return status.New(status.NoKeyIndex, "topic %q has no key index, which a condition needs", t.Name.Short())
+	case c.IfAbsent && c.IfVersion != "":
+		return status.New(status.InvalidArgument, "an append has one condition, not two")
+	}
+	version, err := ParseVersion(c.IfVersion)
+	if err != nil {
+		return err
+	}
+	key, err := onlyKey(a.Batch)
+	if err != nil {
+		return err
+	}
+	a.condition = &condition{c, key, history.Condition{Absent: c.IfAbsent, Version: version}}
+	at := keyspace.PositionOf(key)
+	a.Span, a.Located = keyspace.KeyRange{First: at, Last: at}, true
+	return nil
+}
+
+// onlyKey returns the key shared by all records of a batch, or an error if there is none.
+func onlyKey(b []byte) (key []byte, err error) {
+	var r batch.Reader
+	if err := r.Reset(b); err != nil {
+		return nil, InvalidBatch(err)
+	}
+	for first := true; r.Next(); first = false {
+		switch k := r.Record().Key; {
+		case k == nil:
+			return nil, status.New(status.InvalidArgument, "a record without a key has no condition")
+		case first:
+			key = bytes.Clone(k)
+		case !bytes.Equal(k, key):
+			return nil, status.New(status.NotAtomic, "an append with a condition has records of one key, not of %q and %q", key, k)
+		}
+	}
+	return key, r.Err()
+}
+
+// ParseVersion parses a key version supplied by a client.
+func ParseVersion(s string) (keyindex.Version, error) {
+	v, err := keyindex.ParseVersion(s)
+	if err != nil {
+		return v, status.New(status.InvalidArgument, "%w", err)
+	}
+	return v, nil
+}
+
+// checkCondition returns an error if c does not hold. A nil condition always holds.
+func (r *Leader) checkCondition(c *condition) error {
+	if c == nil {
+		return nil
+	}
+	current, holds := r.keys.Log.Evaluate(c.key, c.Condition, r.retained)
+	switch {
+	case holds:
+		return nil
+	case current == keyindex.Version{}:
+		return status.New(status.ConditionFailed, "key %q has no record", c.key)
+	}
+	return status.New(status.ConditionFailed, "the newest record of key %q has version %s", c.key, current)
+}
+
+// retained reports whether the record at a location is still in the log.
+func (r *Leader) retained(at keyindex.Place) bool {
+	cr, ok := r.cfg.Env.Topic().Range(at.Range)
+	return ok && at.Offset >= cr.Start
+}
+
+// PositionOf returns a record's position in the keyspace, derived from its key or else its message ID. It
+// returns false if the record has neither and can go to any range.
+func PositionOf(v *batch.View) (at ident.Position, some bool) {
+	if v.Key != nil {
+		return keyspace.PositionOf(v.Key), true
+	}
+	id, some := producers.MessageOf(v)
+	return id.Position(), some
+}

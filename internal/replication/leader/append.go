@@ -1,0 +1,167 @@
+package leader
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/producers"
+)
+
+// Append is an append request in flight.
+type Append struct {
+	Batch   []byte
+	Records int
+	// Span covers the positions of the batch's keys, once Located is set. It is not a valid key range if there
+	// are no keys.
+	Span    keyspace.KeyRange
+	Located bool
+	// Write, if not nil, is a key write from which the leader builds Batch. It is valid until
+	// Completion.Finish.
+	Write *KeyWrite
+	Began quorum.Instant
+	Done  func(Result, error)
+	// Internal is set if the broker itself issued the append. It is not retried automatically.
+	Internal bool
+	// Ambiguous is set if an earlier attempt on another broker got no response and may be in the log.
+	Ambiguous bool
+	// Fences is set if the append has no records and fences a producer's earlier sessions, see Fence.
+	Fences bool
+	// UploadKey is the idempotency key of the upload that the batch belongs to, if any.
+	UploadKey string
+
+	// sequenced is set if the batch has producer sequence numbers. messages lists the records that have a
+	// message ID. condition, if not nil, must hold for the batch's key.
+	sequenced *sequenced
+	messages  []producers.Message
+	condition *condition
+	// acked is set if the append was acknowledged early and is only waiting to commit.
+	acked bool
+	// original, if not nil, is the append as it was before dropDuplicateMessages removed records.
+	original *Append
+}
+
+// Result is the response to a successful append.
+type Result struct {
+	AppendTime ident.Timestamp
+	// Duplicate is set if an earlier attempt had already appended the records. AppendTime is then the time of
+	// that attempt, or zero if it is no longer known.
+	Duplicate bool
+	// Version is the version of the last record, unless the batch was split across ranges. Sum is a counter's
+	// value after the write.
+	Version keyindex.Version
+	Sum     int64
+	// Cuts tells the client where to split later batches. It is set if the client assumed the wrong number of
+	// key ranges, or if this batch spanned several. Each element is the first position of a range; a single 0
+	// means that there is only one range.
+	Cuts []ident.Position
+	// BatchBytes is the topic's preferred maximum batch size, if this batch exceeded it, and otherwise 0.
+	BatchBytes int
+	// ShortWindow is set if the write has a message ID and its range had to drop IDs early. It is the
+	// time for which the range still detects duplicates.
+	ShortWindow time.Duration
+}
+
+// Size returns the approximate memory that the append uses while it is queued.
+func (a *Append) Size() int64 {
+	n := int64(len(a.Batch))
+	if a.Write != nil {
+		n += int64(len(a.Write.Key) + len(a.Write.Value))
+	}
+	if a.sequenced != nil {
+		n += sequencedRecordBytes * int64(len(a.sequenced.records))
+	}
+	return n
+}
+
+// Producer returns the producer fields of an idempotent append, or nil.
+func (a *Append) Producer() *batch.Producer {
+	if a.sequenced == nil {
+		return nil
+	}
+	return &a.sequenced.fields
+}
+
+// If returns the append's condition as it was passed to SetCondition.
+func (a *Append) If() Condition {
+	if a.condition == nil {
+		return Condition{}
+	}
+	return a.condition.requested
+}
+
+// HasMessageIDs reports whether any record in the batch has a message ID.
+func (a *Append) HasMessageIDs() bool { return len(a.messages) > 0 }
+
+// Completion is a finished append and its outcome.
+type Completion struct {
+	Append
+	Result Result
+	Err    error
+}
+
+// Finish releases the append's pooled memory and returns the values to pass to Done. It returns false if the
+// append was already acknowledged.
+func (a *Completion) Finish() (Result, error, bool) {
+	defer a.sequenced.release()
+	if a.acked {
+		return Result{}, nil, false
+	}
+	if err := a.markAmbiguous(a.Err); err != nil {
+		return Result{}, err, true
+	}
+	return a.Result, nil, true
+}
+
+// Reject returns the Completion of an append that failed before any range accepted it.
+func Reject(a *Append, err error) Completion { return Completion{Append: *a, Err: err} }
+
+// complete records an append's outcome, for the driver to deliver after unlocking.
+func (r *Leader) complete(a *Append, res Result, err error) {
+	if r.completions == nil {
+		if spare, ok := completionPool.Get().(*[]Completion); ok {
+			r.completions = *spare
+		}
+	}
+	r.completions = append(r.completions, Completion{*a, res, err})
+}
+
+var completionPool sync.Pool
+
+// maxPooledCompletions is the largest capacity of a slice that is kept for reuse.
+const maxPooledCompletions = 1024
+
+// RecycleCompletions returns a slice from Leader.Completions to the pool. Call it after running all the
+// callbacks.
+func RecycleCompletions(answers []Completion) {
+	if len(answers) > 0 && cap(answers) <= maxPooledCompletions {
+		clear(answers)
+		completionPool.Put(new(answers[:0]))
+	}
+}
+
+// Budget limits the total bytes of queued appends. It is safe for concurrent use.
+type Budget struct {
+	limit int64
+	used  atomic.Int64
+}
+
+// NewBudget returns a Budget of limit bytes.
+func NewBudget(limit int64) *Budget { return &Budget{limit: limit} }
+
+// tryAcquire reserves n bytes and reports whether they fit within the limit.
+func (b *Budget) tryAcquire(n int64) bool {
+	if b.used.Add(n) <= b.limit {
+		return true
+	}
+	b.used.Add(-n)
+	return false
+}
+
+// add reserves n bytes regardless of the limit. A negative n releases bytes.
+func (b *Budget) add(n int64) { b.used.Add(n) }

@@ -1,0 +1,331 @@
+package leader
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/keyindex"
+)
+
+// Compaction thresholds and work limits. See Compaction for the mechanism.
+
+const (
+	// minDeadBytes is the amount of garbage below which a range is not compacted. A topic with smaller segments
+	// uses its segment size instead.
+	minDeadBytes = 16 << 20
+	// CopyBytes is the default for Config.CompactionChunkBytes.
+	CopyBytes = 64 << 10
+	// sweepLeaves is the number of index leaves swept per lock acquisition.
+	sweepLeaves = 16
+)
+
+// ErrInterrupted means that a compaction stopped because the range changed. A later compaction, possibly on
+// another leader, continues the work.
+var ErrInterrupted = errors.New("the range has changed while it was compacted")
+
+// Usage is the size of a range's log, including the logs of its ancestors. All is the total in bytes, and Live
+// is the part that the index still needs.
+type Usage struct {
+	All, Live uint64
+	// openAll and openLive count only the open segment.
+	openAll, openLive uint64
+	// emptied counts the bytes of compacted segments that are kept for slow readers or for other ranges.
+	emptied uint64
+}
+
+// Dead returns the bytes that the index no longer needs.
+func (u *Usage) Dead() uint64 { return u.All - min(u.All, u.Live) }
+
+// OpenDead returns the dead bytes in the open segment.
+func (u *Usage) OpenDead() uint64 { return u.openAll - min(u.openAll, u.openLive) }
+
+// Usage sums the sizes of the log's extents.
+func (x *KeyIndex) Usage() (u Usage) {
+	for _, e := range x.Extents() {
+		u.All += e.Bytes
+		u.Live += e.Live
+		u.openAll, u.openLive = e.Bytes, e.Live // the last extent is the open segment
+		if e.Emptied {
+			u.emptied += e.Bytes
+		}
+	}
+	return u
+}
+
+// Upkeep is the next maintenance action for the log of a cache or counter.
+type Upkeep uint8
+
+const (
+	// NoUpkeep means that there is nothing to do.
+	NoUpkeep Upkeep = iota
+	// SweepKeys means that the index still has keys that were trimmed, or that belong to another range since a
+	// split.
+	SweepKeys
+	// Grace means that compacted segments are waiting for their grace period to end.
+	Grace
+	// TrimSegments means that compacted segments can be deleted.
+	TrimSegments
+	// Compact means that the log has more dead bytes than live ones.
+	Compact
+	// CompactOpen is like Compact, but much of the garbage is in the open segment, which must be rolled first.
+	CompactOpen
+)
+
+// Upkeep returns the next maintenance action for the range's log. It also sweeps a small part of the index.
+func (r *Leader) Upkeep(t *catalog.Topic) Upkeep {
+	if r.keys == nil || !r.open {
+		return NoUpkeep
+	}
+	r.keys.Forget(t)
+	if r.keys.Sweep(sweepLeaves) {
+		return SweepKeys
+	}
+	now := r.keys.Usage()
+	least := compactionThreshold(t) + r.snapshotAllowance()
+	switch dead := now.Dead() - min(now.Dead(), now.emptied); {
+	case dead >= least && dead > now.Live && now.OpenDead() >= least:
+		return CompactOpen
+	case dead >= least && dead > now.Live:
+		return Compact
+	case len(r.pastGrace(r.keys.Trimmable())) > 0:
+		return TrimSegments
+	case len(r.keys.Trimmable()) > 0:
+		return Grace
+	}
+	return NoUpkeep
+}
+
+// compactionThreshold returns the minimum number of dead bytes for which a range of t is compacted.
+func compactionThreshold(t *catalog.Topic) uint64 { return min(t.Settings.SegmentBytes, minDeadBytes) }
+
+// Sweep removes some keys that no longer belong to the range from its index, and reports whether more remain.
+func (r *Leader) Sweep() bool { return r.keys != nil && r.keys.Sweep(sweepLeaves) }
+
+// Compaction is the state of one compaction of a cache or counter range.
+//
+// Unlike in Kafka, compaction never rewrites a segment. The leader appends the live records of the oldest
+// segment to the end of the log again, and then trims that segment. The copies are replicated like any other
+// batch, so followers need no compaction logic and a failover loses no committed progress. The cost is that
+// live data crosses the network again.
+//
+// Segments are processed oldest first, starting with those of the range's ancestors, so that a tombstone never
+// disappears before the value it deleted (K3). For each segment:
+//
+//  1. The driver reads its batches without the lock and passes them to Copy.
+//     Copy checks each record against the index and appends the live ones
+//     under one lock acquisition, so a copy cannot overwrite a newer value (K2).
+//  2. The compaction waits until the copies are committed, along with any newer
+//     records that made a copy unnecessary.
+//  3. It commits a control record that says how far the log has been copied.
+//  4. After a grace period for slow readers, the segment is trimmed. If it
+//     belongs to an ancestor, every range that shares it must agree first (K5).
+//
+// The driver calls Next in a loop with the lock held, and performs each Step without it. The compaction fails
+// with ErrInterrupted if the epoch changes, the range stops serving or appends are rolled back.
+type Compaction struct {
+	r         *Leader
+	epoch     ident.Epoch
+	rollbacks int
+	// last is the last range whose segments are compacted. end is the base of the open segment when the
+	// compaction started.
+	last ident.RangeID
+	end  ident.Offset
+	// from is the segment being compacted, and at is the next offset to read from it.
+	from keyindex.Extent
+	at   ident.Offset
+	// until is the offset that must be committed before the compaction moves on from that segment.
+	until ident.Offset
+	// held is set if other ranges blocked the last trim. It is cleared when the next segment is started.
+	held   bool
+	copies batch.Builder
+	// late holds copies that are delayed by one step, in tests that disable ruleKeyCopy.
+	late      []byte
+	lateCount int
+}
+
+// Compact starts a compaction up to and including the segments of last, which is this range or one of its
+// ancestors. If last is zero, it copies nothing and only trims segments that are already free.
+func (r *Leader) Compact(last ident.RangeID) *Compaction {
+	open, _, _ := r.log.Committed()
+	return &Compaction{r: r, epoch: r.log.Epoch(), rollbacks: r.rollbacks, last: last, end: open.Base}
+}
+
+// Step is the next action that the driver of a compaction must perform.
+type Step struct {
+	Do StepKind
+	// For Copy, the driver reads [From, To) of Range. For Trim, it trims Range up to To.
+	Range    ident.RangeID
+	From, To ident.Offset
+	// Base is the first offset of the segment to read.
+	Base ident.Offset
+}
+
+// StepKind is the type of a Step.
+type StepKind uint8
+
+const (
+	// Finished means that the compaction is complete.
+	Finished StepKind = iota
+	// Again asks the driver to release the lock briefly and call Next again.
+	Again
+	// Commit asks the driver to wait until everything appended so far is committed; see Leader.OnceCommitted.
+	Commit
+	// Copy asks the driver to read batches of a sealed segment and pass them to Compaction.Copy.
+	Copy
+	// Trim asks the driver to trim sealed segments if all ranges that share them agree, and then to call
+	// Compaction.Trimmed.
+	Trim
+)
+
+// Interrupted reports whether the range has changed so that the compaction must stop.
+func (c *Compaction) Interrupted() bool {
+	r := c.r
+	return r.ended != nil || r.keys == nil || !r.Serves() || r.log.Epoch() != c.epoch || r.rollbacks != c.rollbacks
+}
+
+// Next returns the next step, or ErrInterrupted.
+func (c *Compaction) Next() (Step, error) {
+	r := c.r
+	if c.Interrupted() {
+		return Step{}, ErrInterrupted
+	}
+	if c.at < c.from.End && c.needsMore() {
+		return Step{Do: Copy, Range: c.from.Range, Base: c.from.Base, From: c.at, To: c.from.End}, nil
+	}
+	if _, tail, _ := r.log.Committed(); tail.End < c.until {
+		return Step{Do: Commit}, nil
+	}
+	r.keys.Forget(r.cfg.Env.Topic())
+	if r.keys.Sweep(sweepLeaves) {
+		return Step{Do: Again}, nil
+	}
+	if rec, due := r.keys.EmptiedRecord(); due {
+		// Record in the log how far it has been copied (K5).
+		b := batch.NewBuilder(batch.Options{Kind: batch.Control})
+		rec.Time = r.now()
+		if err := b.Add(&rec); err != nil {
+			return Step{}, err
+		}
+		if err := r.AppendInternal(b.Finish(), 1, func(error) {}); err != nil {
+			return Step{}, err
+		}
+		c.until = r.end
+		return Step{Do: Commit}, nil
+	}
+	if free := r.pastGrace(r.free()); len(free) > 0 && !c.held {
+		last := &free[len(free)-1]
+		return Step{Do: Trim, Range: last.Range, To: last.End}, nil
+	}
+	e, ok := r.keys.Oldest()
+	if !ok || e.Range > c.last || e.Range == r.cfg.Range && e.Base >= c.end {
+		return Step{}, nil
+	}
+	if e.Range == c.from.Range && e.Base == c.from.Base {
+		return Step{}, fmt.Errorf("segment at %d of range %v keeps %d keys", e.Base, e.Range, e.Keys)
+	}
+	c.from, c.at, c.held = e, e.Base, false
+	return Step{Do: Copy, Range: e.Range, Base: e.Base, From: e.Base, To: e.End}, nil
+}
+
+// needsMore reports whether the segment being compacted still holds a live key. If not, the rest of it is not
+// read. For counters, the first few batches often cover every key.
+func (c *Compaction) needsMore() bool {
+	return slices.ContainsFunc(c.r.keys.Extents(), func(e keyindex.Extent) bool {
+		return e.Range == c.from.Range && e.Base == c.from.Base && e.Keys > 0
+	})
+}
+
+// Trimmed reports whether a Trim step removed any segment.
+func (c *Compaction) Trimmed(some bool) { c.held = !some }
+
+// Copy appends one batch with the live records from left, and returns the sources that it has not finished.
+// Checking liveness and appending happen in one call, because a write in between would be overwritten by a
+// stale copy (K2).
+//
+// some reports whether there was anything to copy. If so, and err is nil, done is called when the batch is
+// committed or has failed.
+func (c *Compaction) Copy(left []keyindex.Source, done func(error)) (rest []keyindex.Source, some bool, err error) {
+	r := c.r
+	if c.Interrupted() {
+		return nil, false, ErrInterrupted
+	}
+	c.copies.Reset(batch.Options{Kind: batch.Restated, Compression: left[0].Compression()})
+	for len(left) > 0 {
+		more, err := r.keys.rewriteLive(&left[0], &c.copies, cmp.Or(r.cfg.CompactionChunkBytes, CopyBytes))
+		if err != nil {
+			return nil, false, err
+		}
+		if more {
+			break
+		}
+		c.at = left[0].End()
+		left = left[1:]
+	}
+	if n := c.copies.Count(); n > 0 {
+		b := c.copies.Finish()
+		if r.breaks(ruleKeyCopy) {
+			b, n, c.late, c.lateCount = c.late, c.lateCount, bytes.Clone(b), n
+		}
+		if n > 0 {
+			some = true
+			err = r.AppendInternal(b, n, done)
+		}
+	}
+	// Records were skipped because newer ones replace them, so those must be committed too.
+	c.until = r.end
+	return left, some, err
+}
+
+// free returns the segments that the range no longer needs.
+func (r *Leader) free() []keyindex.Extent {
+	if !r.breaks(ruleKeyOrder) {
+		return r.keys.Trimmable()
+	}
+	var own []keyindex.Extent
+	for _, e := range r.keys.Extents() {
+		if e.Range == r.cfg.Range && (e.Keys > 0 || e.End == e.Base) {
+			break
+		}
+		if e.Range == r.cfg.Range {
+			own = append(own, e)
+		}
+	}
+	return own
+}
+
+// FreeOf returns the offset below which this range no longer needs the log of its ancestor id.
+func (r *Leader) FreeOf(id ident.RangeID) (to ident.Offset) {
+	r.keys.Forget(r.cfg.Env.Topic())
+	if !slices.ContainsFunc(r.keys.Extents(), func(e keyindex.Extent) bool { return e.Range == id }) {
+		return math.MaxInt64
+	}
+	for _, e := range r.keys.Trimmable() {
+		if e.Range == id {
+			to = e.End
+		}
+	}
+	return to
+}
+
+// Sharers returns the other active ranges that descend from range id. Their leaders must agree before its
+// segments are trimmed (K5). An agreement is recorded in that range's log, so it stays valid and also binds its
+// future children.
+func (r *Leader) Sharers(t *catalog.Topic, id ident.RangeID) (list []ident.RangeID) {
+	if id == r.cfg.Range || r.breaks(ruleKeySharers) {
+		return nil
+	}
+	for _, cr := range t.Ranges {
+		if !cr.Sealed() && cr.ID != r.cfg.Range &&
+			slices.ContainsFunc(t.Lineage(cr), func(in *catalog.Range) bool { return in.ID == id }) {
+			list = append(list, cr.ID)
+		}
+	}
+	return list
+}

@@ -1,0 +1,36 @@
+package leader
+
+import (
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/internal/state/producers"
+)
+
+// Fence returns an append without records that makes the range with this key range reject the sessions
+// of a producer before the given one. It fails with range_moved if that range has been split.
+func Fence(id batch.ProducerID, session uint64, keyRange keyspace.KeyRange, began quorum.Instant, done func(Result, error)) Append {
+	return Append{
+		Fences: true, Span: keyRange, Located: true, Began: began, Done: done,
+		sequenced: &sequenced{fields: batch.Producer{ID: id, Session: session, KeyRange: keyRange}},
+	}
+}
+
+// fence is the part of tryAppend for an append made by Fence. It writes the record even if the session is
+// known: the state keeps a session whose batches were truncated, so the log may not have it.
+func (r *Leader) fence(a *Append, at ident.Timestamp) bool {
+	id, session := a.sequenced.fields.ID, a.sequenced.fields.Session
+	r.updatePolicy()
+	if err := r.producers.CheckSession(id, session, at); err != nil {
+		r.completeAfterCommit(pending{a: *a, err: err}, ruleEarlyAnswer)
+		return true
+	}
+	rec := producers.FenceRecord(id, session)
+	if err := r.appendControl(at, pending{}, &rec); err != nil {
+		return r.handleAppendError(a, err)
+	}
+	r.producers.Fence(id, session, at)
+	r.completeAfterCommit(pending{a: *a}, ruleEarlyAnswer)
+	return true
+}

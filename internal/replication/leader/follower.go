@@ -1,0 +1,140 @@
+package leader
+
+import (
+	"errors"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/keyindex"
+)
+
+// Follower maintains a range's key index from the local replica while another store leads. The index serves
+// stale reads, and lets this store take over without replaying the whole log.
+type Follower struct {
+	keys *KeyIndex
+	// in and at are the segment and offset up to which the log has been replayed.
+	in ident.SegmentID
+	at ident.Offset
+	// completeAt is the last topic state for which the index was known to be complete.
+	completeAt *catalog.Topic
+}
+
+// errTrimmed means that the next records to replay have been trimmed.
+var errTrimmed = errors.New("the index of a follower is behind the log")
+
+// Drop discards the index. Call it when this store no longer replicates the range.
+func (f *Follower) Drop() { f.keys = nil }
+
+// Known reports whether the follower has an index.
+func (f *Follower) Known() bool { return f.keys != nil }
+
+// Memory returns the approximate size of the index in bytes.
+func (f *Follower) Memory() int64 {
+	if f.keys == nil {
+		return 0
+	}
+	return f.keys.Memory()
+}
+
+// Behind reports whether the index has not yet reached offset end of the open segment.
+func (f *Follower) Behind(cr *catalog.Range, end ident.Offset) bool {
+	return f.keys == nil || f.in != cr.Open.ID || f.at < end
+}
+
+// Follow replays new records up to offset end of the open segment. After an error, the next call resumes at the
+// same point, or rebuilds the index if it cannot.
+func (f *Follower) Follow(x *Recovery, end ident.Offset, maps SegmentMaps) (err error) {
+	cr := x.Range
+	if f.keys == nil {
+		if f.keys, err = x.Keys(maps); err != nil {
+			return err
+		}
+		f.in, f.at, f.completeAt = 0, 0, nil
+		if n := len(cr.Segments); n > 0 {
+			f.in, f.at = cr.Segments[n-1].ID, cr.Segments[n-1].End
+		}
+	}
+	for _, g := range cr.All() {
+		if g.ID < f.in {
+			continue
+		}
+		to := end
+		if g.ID != cr.Open.ID {
+			to = x.Log.End(cr, &g)
+		}
+		err := f.read(x, &g, to)
+		if errors.Is(err, errTrimmed) || errors.Is(err, keyindex.ErrLog) {
+			f.keys = nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// read replays segment g from the index's current position up to offset to.
+func (f *Follower) read(x *Recovery, g *catalog.OpenSegment, to ident.Offset) error {
+	cr := x.Range
+	if g.ID > f.in {
+		if g.Base > f.at && f.in != 0 {
+			return errTrimmed // the records in between were trimmed before they were replayed
+		}
+		if err := f.keys.BeginExtent(keyindex.Extent{Range: cr.ID, KeyRange: cr.KeyRange, Epoch: g.Epoch, Base: g.Base}); err != nil {
+			return err
+		}
+		f.in, f.at = g.ID, g.Base
+	}
+	for list, err := range x.Log.Read(cr, g, f.at, to) {
+		for i := 0; err == nil && i < len(list); i++ {
+			if err = f.keys.Read(list[i]); err == nil {
+				f.at = f.keys.End()
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Keys returns the index for stale reads, or nil if it has never been complete. This store may learn that
+// segments were trimmed before it has replayed the compacted copies of their records. In that case an index
+// that was complete earlier is returned without applying the trim, so that it still shows a state that once
+// existed.
+func (f *Follower) Keys(t *catalog.Topic, id ident.RangeID) *KeyIndex {
+	if f.completeAt == t {
+		return f.keys
+	}
+	if cr, ok := t.Range(id); !ok || !f.keys.hasAll(t, cr) {
+		if f.completeAt == nil {
+			return nil
+		}
+		return f.keys
+	}
+	f.keys.Forget(t)
+	f.completeAt = t
+	return f.keys
+}
+
+// Promote returns the key index for a new leader and resets the follower. It catches the follower's index up if
+// it can, which reused reports, and otherwise replays the whole log.
+func (f *Follower) Promote(x *Recovery, maps SegmentMaps) (keys *KeyIndex, reused bool, err error) {
+	cr := x.Range
+	if cr.Open == nil {
+		f.keys = nil
+	}
+	if f.keys != nil {
+		if err := f.Follow(x, cr.Open.Base, maps); err != nil && f.keys != nil {
+			return nil, false, err // the caller retries, and the replay resumes from here
+		}
+	}
+	known := f.keys
+	f.keys = nil
+	if known != nil && known.hasAll(x.Topic, cr) {
+		known.Forget(x.Topic)
+		return known, true, nil
+	}
+	keys, err = x.Keys(maps)
+	return keys, false, err
+}

@@ -1,0 +1,34 @@
+package leader
+
+import (
+	"time"
+
+	"github.com/quirelog/quire/internal/state/keyindex"
+)
+
+// Compaction can empty a segment moments after its last record was written. Deleting it at once would make a
+// reader that lags slightly, or is reconnecting, miss changes. So it is kept for a grace period.
+const (
+	// gracePeriod is counted from the segment's last record, and is longer than a failover takes.
+	gracePeriod = 10 * time.Second
+	// graceFactor limits the disk space used. The period ends early once the log after the segment has reached
+	// graceFactor times the compaction threshold.
+	graceFactor = 4
+)
+
+// SkipGrace waives the grace period for all records appended so far. It is used when compaction is requested
+// explicitly.
+func (r *Leader) SkipGrace() { r.skipGraceUntil = r.now() }
+
+// pastGrace returns the prefix of oldest whose grace period has ended.
+func (r *Leader) pastGrace(oldest []keyindex.Extent) []keyindex.Extent {
+	now, most := r.now(), graceFactor*compactionThreshold(r.cfg.Env.Topic())
+	behind := r.keys.Usage().All
+	for i, e := range oldest {
+		behind -= e.Bytes
+		if e.LastTime > r.skipGraceUntil && now.Sub(e.LastTime) < gracePeriod && behind < most {
+			return oldest[:i]
+		}
+	}
+	return oldest
+}

@@ -1,0 +1,125 @@
+package leader
+
+import (
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/cache"
+	"github.com/quirelog/quire/internal/state/counter"
+	"github.com/quirelog/quire/internal/state/history"
+	"github.com/quirelog/quire/internal/state/keyindex"
+)
+
+// KeyIndex is the in-memory index of a range's keys. Exactly one of Cache, Counter and Log is set, depending on
+// the topic type, and it shares the embedded Index.
+type KeyIndex struct {
+	*keyindex.Index
+	Cache   cache.State
+	Counter counter.State
+	Log     history.State
+	reader  batch.Reader
+	delta   deltaBuffer
+	// open is the segment that is currently being appended to.
+	open ident.SegmentID
+}
+
+// NewKeyIndex returns an empty index for a range, or nil if the topic is not read by key.
+func NewKeyIndex(t *catalog.Topic, id ident.RangeID, keyRange keyspace.KeyRange) *KeyIndex {
+	switch {
+	case t.Type == catalog.Cache:
+		c := cache.New(id, keyRange)
+		return &KeyIndex{Index: c.Index, Cache: c}
+	case t.Type == catalog.Counter:
+		c := counter.New(id, keyRange)
+		return &KeyIndex{Index: c.Index, Counter: c}
+	case t.Settings.KeyIndex:
+		l := history.New(id, keyRange)
+		return &KeyIndex{Index: l.Index, Log: l}
+	}
+	return nil
+}
+
+// withIndex returns a KeyIndex of the same type as x, backed by i.
+func (x *KeyIndex) withIndex(i *keyindex.Index) *KeyIndex {
+	switch {
+	case x.Cache.Index != nil:
+		return &KeyIndex{Index: i, Cache: cache.State{Index: i}}
+	case x.Counter.Index != nil:
+		return &KeyIndex{Index: i, Counter: counter.State{Index: i}}
+	}
+	return &KeyIndex{Index: i, Log: history.State{Index: i}}
+}
+
+// Forget drops trimmed segments from the index.
+func (x *KeyIndex) Forget(t *catalog.Topic) {
+	for _, e := range x.Extents() {
+		if in, ok := t.Range(e.Range); !ok || e.End <= in.Start {
+			x.Trim(e.Range, e.End)
+		}
+	}
+}
+
+// append applies a batch that was just appended and is not committed yet.
+func (x *KeyIndex) append(maps SegmentMaps, b []byte) error {
+	if err := x.reader.Reset(b); err != nil {
+		return err
+	}
+	if err := x.Append(&x.reader); err != nil || x.Log.Index == nil {
+		return err
+	}
+	x.Sweep(1) // incrementally remove the keys left over by Forget and by splits
+	if maps == nil {
+		return nil
+	}
+	return maps.Append(x.open, b)
+}
+
+// truncateMaps truncates the open segment's key map at offset from.
+func (x *KeyIndex) truncateMaps(maps SegmentMaps, from ident.Offset) {
+	if maps != nil && x.Log.Index != nil {
+		maps.Cut(x.open, from)
+	}
+}
+
+// Read applies a committed batch.
+func (x *KeyIndex) Read(b []byte) error {
+	if err := x.reader.Reset(b); err != nil {
+		return err
+	}
+	return x.Replay(&x.reader)
+}
+
+// rewriteLive adds the live records of s to b, up to about budget bytes, and reports whether s has more.
+func (x *KeyIndex) rewriteLive(s *keyindex.Source, b *batch.Builder, budget int) (more bool, err error) {
+	if x.Cache.Index != nil {
+		return x.Cache.CopyLive(s, b, budget)
+	}
+	return x.Counter.CopyLive(s, b, budget)
+}
+
+// hasAll reports whether the index has seen the compacted copies of all trimmed segments.
+func (x *KeyIndex) hasAll(t *catalog.Topic, cr *catalog.Range) bool {
+	if !t.Type.Compacts() || t.Settings.RetentionBytes > 0 || t.Settings.RetentionAge > 0 {
+		return true
+	}
+	return !slices.ContainsFunc(t.Lineage(cr), func(in *catalog.Range) bool { return !x.Covers(in.ID, in.Start) })
+}
+
+// beginKeys registers the open segment with the index, unless that was done already.
+func (r *Leader) beginKeys() error {
+	open, _, _ := r.log.Committed()
+	if r.keys == nil || r.keys.open == open.ID {
+		return nil
+	}
+	r.keys.open = open.ID
+	if r.keys.Log.Index != nil {
+		r.keys.Forget(r.cfg.Env.Topic())
+		if r.cfg.Maps != nil {
+			r.cfg.Maps.Begin(open.ID, open.Base)
+		}
+	}
+	return r.keys.BeginExtent(keyindex.Extent{Range: r.cfg.Range, KeyRange: r.cfg.KeyRange, Epoch: open.Epoch, Base: open.Base})
+}

@@ -1,0 +1,96 @@
+package leader
+
+import (
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/internal/state/cache"
+	"github.com/quirelog/quire/internal/state/keyindex"
+)
+
+// Found is the result of a key lookup.
+type Found struct {
+	// Found is set if the key exists. Its value is at Place, unless it is a counter.
+	Found bool
+	Place keyindex.Place
+	// Version and Expiry describe the counter or the value that was found.
+	Version keyindex.Version
+	Expiry  ident.Timestamp
+	Sum     int64
+	Short   cache.Short
+	// Tick is set if the key has expired by the wall clock but not yet by log time. A time record must be
+	// committed before the expiry is reported (K6).
+	Tick bool
+}
+
+// Find looks up a key in the committed log. It returns the given version, or the current value if version is
+// zero.
+func (x *KeyIndex) Find(key []byte, version keyindex.Version, now ident.Timestamp) (f Found) {
+	switch {
+	case x.Counter.Index != nil:
+		s := x.Counter.Get(key)
+		return Found{Found: s.Found, Version: s.Version, Expiry: s.Expiry, Sum: s.Sum, Tick: s.Tick(now)}
+	case x.Log.Index != nil:
+		e := x.Log.Get(key)
+		if version != e.Version && version != (keyindex.Version{}) {
+			f.Place, f.Found = x.PlaceOfVersion(key, version)
+			return f
+		}
+		return Found{Found: e.Version != keyindex.Version{}, Place: x.PlaceOf(&e), Version: e.Version}
+	case version != keyindex.Version{}:
+		f.Place, f.Found = x.Cache.At(key, version)
+		f.Version = version
+		return f
+	}
+	a := x.Cache.Get(key, now)
+	return Found{Found: a.Found, Place: a.Item.Place, Version: a.Item.Version, Expiry: a.Item.Expiry, Short: a.Item.Short, Tick: a.Tick}
+}
+
+// FindKey looks up a key on the leader. The caller must call CheckRead afterwards to learn whether the result
+// is linearizable (R9).
+func (r *Leader) FindKey(key []byte, version keyindex.Version) Found {
+	if r.keys.Cache.Index != nil && r.breaks(ruleKeyCommitted) {
+		e := r.keys.Latest(key)
+		return Found{Found: e.Size > 0, Version: e.Version, Place: r.keys.PlaceOf(&e)}
+	}
+	f := r.keys.Find(key, version, 0)
+	f.Tick = f.Expiry != 0 && f.Expiry <= r.cfg.Env.Now() // read the clock only for keys that expire
+	if f.Tick && r.breaks(ruleKeyTick) {
+		return Found{}
+	}
+	return f
+}
+
+// checkCommitted evaluates a condition against committed records only. That violates K7, and is used only by
+// tests that disable ruleKeyAppended.
+func checkCommitted(x *KeyIndex, key []byte, c cache.Condition, at ident.Timestamp) cache.Decision {
+	a := x.Cache.Get(key, at)
+	none := !a.Found || a.Tick
+	v := cache.Decision{Current: a.Item.Version}
+	v.Holds = (!c.Absent || none) && (c.Version == keyindex.Version{} || !none && c.Version == v.Current)
+	return v
+}
+
+// ReadStatus indicates whether a lookup on the leader is linearizable.
+type ReadStatus uint8
+
+const (
+	// NotLeading means that this process is not serving the range.
+	NotLeading ReadStatus = iota
+	// Linearizable means that the lease is valid, so no other leader can have appended.
+	Linearizable
+	// NeedsQuorum means that a majority must first confirm this process's leadership.
+	NeedsQuorum
+)
+
+// CheckRead returns the status of a lookup that was just made. byQuorum disables the use of leases. Call it
+// after the lookup without releasing the lock in between; otherwise leadership could move away and back
+// unnoticed (R9).
+func (r *Leader) CheckRead(byQuorum bool) ReadStatus {
+	switch {
+	case r.log.State() != quorum.Serving:
+		return NotLeading
+	case !byQuorum && r.log.Leased(), r.breaks(ruleKeyCurrent):
+		return Linearizable
+	}
+	return NeedsQuorum
+}

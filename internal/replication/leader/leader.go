@@ -1,0 +1,279 @@
+// Package leader implements the decisions of a range's leader: ordering and deduplicating appends, checking
+// conditions, rolling segments, recovering state after a failover, and compaction. It sits on top of package
+// quorum, which replicates the batches. The package is deterministic and does no I/O, so the broker and the
+// cluster simulation run the same code.
+//
+// # The write path
+//
+// [Accept] validates a batch, and [Routes.Route] picks its range, splitting the batch if its keys span several.
+// [Leader.Append] then deduplicates it, checks its condition and passes it to the [Log]; tryAppend describes
+// these steps. When a quorum has the batch, [Leader.OnAppendResult] completes it.
+//
+// If the range cannot accept appends, they wait in a queue, in order. Leaders are elected on demand: a queued
+// append makes this process either start an election or forward the append to the node that should lead. A new
+// leader first rebuilds the producer state and the key index; see [Recovery].
+//
+// [Leader.Freeze] describes splits and merges, and [Compaction] describes compaction.
+//
+// # The driver
+//
+// A Leader and its Log share one lock. Before releasing it, the driver performs or starts the tasks returned by
+// [Leader.Work] and collects [Leader.Completions]. It runs their callbacks after unlocking.
+//
+// # Invariants
+//
+// The numbers refer to docs/rules.md.
+//
+//   - No response, not even a duplicate or a rejection, is sent before the
+//     records that it depends on are committed (I13). A topic can opt out and
+//     be acknowledged once the leader's own replica is durable.
+//   - Truncating the log rolls back all state derived from the truncated records.
+//   - Nothing is appended while a segment is being sealed (R4).
+//   - A leader does not append until it has recovered its producers and keys.
+package leader
+
+import (
+	"errors"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/internal/state/producers"
+)
+
+// Log is the replicated log of the range. Its methods correspond to those of quorum.Range, with the driver
+// supplying the current time.
+type Log interface {
+	State() quorum.State
+	Epoch() ident.Epoch
+	Tail() quorum.Tail
+	Committed() (catalog.OpenSegment, quorum.Tail, bool)
+	LocalEnd() ident.Offset
+	Leased() bool
+	Append(at ident.Timestamp, token uint64, b []byte) error
+	AcquireLeadership(quorum.View) error
+	Roll() error
+	Regrant() error
+	TransferLeadership(to catalog.Owner) error
+	End() error
+	Cancel()
+	Resign()
+}
+
+// Env is a Leader's view of the broker. None of its methods may block.
+type Env interface {
+	// Topic returns the topic's catalog entry as this process has cached it.
+	Topic() *catalog.Topic
+	// Present returns the range's latest catalog entry, which may be newer than the one in Topic, or nil if the
+	// catalog no longer has it.
+	Present() *catalog.Range
+	// Now returns the wall-clock time, and Elapsed the monotonic time.
+	Now() ident.Timestamp
+	Elapsed() quorum.Instant
+	// Alive reports whether a store's process is considered alive.
+	Alive(ident.StoreID) bool
+	// Room returns an error if there is no disk space for an append of this size.
+	Room(bytes int) error
+	// RoomForKeys returns an error if there is no memory for a new key.
+	RoomForKeys() error
+	// Outdated reports whether a segment was opened with a durability setting other than the topic's current
+	// one.
+	Outdated(ident.SegmentID) bool
+	// Level returns the cluster's feature level.
+	Level() int
+	// Refusal returns the error with which the store rejected the last append, and Failure the error with which
+	// it stopped.
+	Refusal() error
+	Failure() error
+	// Limit counts a hit of the named limit in the metrics.
+	Limit(name string)
+	// Fault reports an internal error that indicates a bug.
+	Fault(what string, err error)
+}
+
+// SegmentMaps maintains, for logs with a key index, a map per segment from each key to the offsets of its
+// records.
+type SegmentMaps interface {
+	Begin(id ident.SegmentID, base ident.Offset)
+	Append(id ident.SegmentID, b []byte) error
+	Cut(id ident.SegmentID, from ident.Offset)
+}
+
+// Config configures a Leader.
+type Config struct {
+	Range    ident.RangeID
+	KeyRange keyspace.KeyRange
+	// Self identifies the local store and process. SingleNode is set if there are no other nodes.
+	Self       catalog.Owner
+	SingleNode bool
+	Env        Env
+	// Maps may be nil.
+	Maps SegmentMaps
+	// QueueBudget limits the bytes of queued appends. All ranges of the process share it.
+	QueueBudget *Budget
+	// SnapshotBytes is the number of bytes appended between two snapshots of the producer state. A large
+	// snapshot is written less often; see snapshotRatio.
+	SnapshotBytes int64
+	// SegmentBytes, if not 0, overrides the topic's segment size.
+	SegmentBytes uint64
+	// CompactionChunkBytes is about how many bytes a compaction copies per lock acquisition. The default is
+	// CopyBytes.
+	CompactionChunkBytes int
+
+	broken rule
+}
+
+// Leader handles the appends to one active range in one process. It exists whether or not the process currently
+// leads the range; if it does not, the Leader forwards appends or starts an election. Appends are queued in
+// order while there is no leader, while a segment is being sealed, and during a split or merge, after which
+// they move to the child ranges.
+type Leader struct {
+	cfg Config
+	log Log
+
+	// open is set while appends go straight to the log. Otherwise they wait in queue.
+	open  bool
+	queue []Append
+	// pending holds the uncommitted appends and the responses that depend on them. orphaned holds those left
+	// from an earlier period of leadership.
+	pending, orphaned pendingQueue
+	pendingBuf        pendingQueue // backing array of pending; see addPending
+	token             uint64
+	// returned is the number of appends at the front of queue that the log has returned.
+	returned int
+	// onDrained, if not nil, is called when pending becomes empty.
+	onDrained func()
+
+	first ident.Timestamp // time of the open segment's first append, or 0
+	// end is the offset after the last batch passed to the log. rollbacks counts how often it has moved back.
+	end       ident.Offset
+	rollbacks int
+	// producers is the deduplication state. It is nil until it has been recovered.
+	producers *producers.State
+	snapshot  snapshot
+	// keys is the key index, or nil if the topic has none or it has not been recovered.
+	keys *KeyIndex
+	// endedKeys is the key index after a split or merge. Only child ranges use it.
+	endedKeys *KeyIndex
+	// inherited, if not zero, is the epoch for which the producers and keys inherited from the parents are
+	// valid. In a later epoch another leader may have appended, so they must be recovered from the log.
+	inherited ident.Epoch
+	// skipGraceUntil is the time up to which segments get no grace period; see SkipGrace.
+	skipGraceUntil ident.Timestamp
+
+	// probing is set while the driver checks that the control plane is reachable before a roll. rollReason is
+	// the reason for that roll.
+	probing    bool
+	rollReason RollReason
+	// ending, if not nil, receives the proposal that ends the range; see Freeze.
+	ending func(quorum.Proposal)
+	// ended is the reason why the range accepts no more appends. It is ErrMoved after a split or merge.
+	ended error
+	// yieldUntil is the time before which this process does not campaign, so that another can take over.
+	yieldUntil quorum.Instant
+
+	work        Work
+	completions []Completion
+}
+
+// New returns an idle Leader. Call Attach before using it.
+func New(cfg Config) *Leader { return &Leader{cfg: cfg} }
+
+// Attach sets the range's log. It must be called before any method that uses the log.
+func (r *Leader) Attach(log Log) { r.log = log }
+
+// ErrMoved means that the range was split or merged, and its appends must go to its children.
+var ErrMoved = errors.New("the range has moved")
+
+// Timeouts and intervals.
+const (
+	// RetryInterval is the time between attempts to dispatch queued appends.
+	RetryInterval = 30 * time.Millisecond
+	// AppendTimeout is how long an append waits for a leader or for a quorum.
+	AppendTimeout = 10 * time.Second
+	// diskFullBackoff is how long a leader whose disk was full leaves the range to other stores.
+	diskFullBackoff = 2 * time.Second
+	// deposedBackoff is how long a former leader refrains from campaigning. Its successor needs that time,
+	// because it must wait for the old leases to expire.
+	deposedBackoff = 1500 * time.Millisecond
+)
+
+// Work lists the tasks that a Leader needs from its driver. The driver performs them before it releases the
+// lock, or starts them in the background if they block. None of them calls the Log synchronously.
+type Work struct {
+	// Recover, if not zero, asks the driver to run a Recovery for this epoch and then call Recovered.
+	Recover ident.Epoch
+	// ProbeControlPlane asks the driver to check that the control plane is reachable and then call
+	// OnControlPlaneProbe.
+	ProbeControlPlane bool
+	// Refresh asks the driver to reload the topic, because the cached entry may be stale.
+	Refresh bool
+	// Retry asks the driver to call OnRetryTimer after RetryInterval.
+	Retry bool
+	// Yield asks the driver to get another replica of the open segment to take over.
+	Yield bool
+	// StateChanged asks the driver to wake goroutines waiting for a state change.
+	StateChanged bool
+	// Forward lists appends to send, in order, to the leader on another node.
+	Forward []Forward
+	// Dropped lists appends that the log dropped. The driver calls QueueForRetry for each.
+	Dropped []Append
+}
+
+// Forward is an append to be sent to the node of store To.
+type Forward struct {
+	To ident.StoreID
+	Append
+}
+
+// Work returns and clears the outstanding tasks. some is false if there are none.
+func (r *Leader) Work() (w Work, some bool) {
+	w = r.work
+	some = w.Recover != 0 || w.ProbeControlPlane || w.Refresh || w.Retry || w.Yield || w.StateChanged || len(w.Forward)+len(w.Dropped) > 0
+	if some {
+		r.work = Work{}
+	}
+	return w, some
+}
+
+// Completions returns the finished appends. Run their callbacks after unlocking.
+func (r *Leader) Completions() []Completion {
+	if len(r.pending) > 0 && r.cfg.Env.Topic().Settings.Ack == catalog.AckPrimary {
+		r.ackLocallyDurable()
+	}
+	answers := r.completions
+	r.completions = nil
+	return answers
+}
+
+// Serves reports whether this process is the leader and accepts appends.
+func (r *Leader) Serves() bool { return r.open && r.log.State() == quorum.Serving }
+
+// Ended returns the reason why the range accepts no more appends, or nil.
+func (r *Leader) Ended() error { return r.ended }
+
+// HasQueued reports whether any append is waiting for a leader or an open segment.
+func (r *Leader) HasQueued() bool { return len(r.queue) > 0 }
+
+// Busy reports whether any append is queued or being replicated.
+func (r *Leader) Busy() bool { return len(r.queue)+len(r.pending) > 0 }
+
+// FirstAppendTime returns the time of the open segment's first append, or 0 if there was none.
+func (r *Leader) FirstAppendTime() ident.Timestamp { return r.first }
+
+// Keys returns the key index, or nil if this process does not lead the range or the topic is not read by key.
+func (r *Leader) Keys() *KeyIndex { return r.keys }
+
+// now returns the log time for the next append. It never decreases, even if the wall clock does.
+func (r *Leader) now() ident.Timestamp { return max(r.cfg.Env.Now(), r.log.Tail().LastTime) }
+
+// cachedCatalogRange returns the range's entry in the cached topic, or a placeholder if the topic no longer
+// lists it.
+func (r *Leader) cachedCatalogRange() *catalog.Range {
+	if cr, ok := r.cfg.Env.Topic().Range(r.cfg.Range); ok {
+		return cr
+	}
+	return &catalog.Range{ID: r.cfg.Range, KeyRange: r.cfg.KeyRange}
+}

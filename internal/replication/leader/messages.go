@@ -1,0 +1,180 @@
+package leader
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/producers"
+)
+
+func policyOf(t *catalog.Topic, level int) producers.Policy {
+	return producers.Policy{Window: t.Settings.DuplicateWindow, Unscoped: level < producers.Level}
+}
+
+// updatePolicy passes the current duplicate window and feature level to the producer state.
+func (r *Leader) updatePolicy() {
+	level := r.cfg.Env.Level()
+	r.producers.Policy, r.producers.NoEarlyEviction = policyOf(r.cfg.Env.Topic(), level), level < 2
+}
+
+// noteRecord counts a record of the batch and collects its message ID, if any. A record without a key or
+// sequence number is routed by that ID.
+func (a *Append) noteRecord(v *batch.View) {
+	if id, ok := producers.MessageOf(v); ok {
+		a.messages = append(a.messages, producers.NewMessage(a.Records, v.Key, id))
+		if v.Key == nil && v.Sequence == 0 {
+			a.Span = a.Span.With(id.Position())
+		}
+	}
+	a.Records++
+}
+
+// dropDuplicateMessages returns an append without the records whose message IDs are already in the log. If all
+// records are duplicates, answered is set, and the append completes as a duplicate once the originals are
+// committed.
+func (r *Leader) dropDuplicateMessages(a *Append, at ident.Timestamp) (rest *Append, answered bool) {
+	messages := a.messages
+	if a.UploadKey != "" && r.producers.Messages() > 0 {
+		messages = a.lineMessages()
+	}
+	if len(messages) == 0 || r.producers.Policy.Window == 0 {
+		return a, false
+	}
+	repeated, last := r.producers.Duplicates(messages, at)
+	if len(repeated) == 0 {
+		return a, false
+	}
+	if len(repeated) == a.Records {
+		r.completeDuplicate(a, last, at)
+		return a, true
+	}
+	rest, err := a.without(repeated)
+	if err != nil {
+		r.complete(a, Result{}, InvalidBatch(err))
+		return a, true
+	}
+	return rest, false
+}
+
+// without returns a copy of the append without the records at the given sorted indices.
+func (a *Append) without(indices []int) (*Append, error) {
+	var in batch.Reader
+	if err := in.Reset(a.Batch); err != nil {
+		return nil, err
+	}
+	whole := *a
+	rest, opts := *a, batch.Options{Compression: in.Header().Compression}
+	rest.original, rest.Records, rest.messages = &whole, 0, nil
+	if a.sequenced != nil {
+		rest.sequenced = &sequenced{fields: a.sequenced.fields}
+		opts.Producer = &rest.sequenced.fields
+	}
+	out := batch.NewBuilder(opts)
+	for i := 0; in.Next(); i++ {
+		if _, repeated := slices.BinarySearch(indices, i); repeated {
+			continue
+		}
+		v := in.Record()
+		if err := out.AddView(v); err != nil {
+			return nil, err
+		}
+		if a.sequenced != nil {
+			rest.sequenced.records = append(rest.sequenced.records, a.sequenced.records[i])
+		}
+		rest.noteRecord(v)
+	}
+	if a.sequenced != nil {
+		rest.sequenced.fields.First = rest.sequenced.records[0].Sequence
+	}
+	rest.Batch = out.Finish()
+	return &rest, in.Err()
+}
+
+// cloneForRetry returns the append to retry after the log has returned or dropped a. It restores records that
+// were removed as duplicates, since their originals may have been rolled back too. The result does not share
+// a's batch, which replication may still be sending.
+func (a *Append) cloneForRetry() Append {
+	if a.original != nil {
+		return *a.original
+	}
+	next := *a
+	next.Batch = bytes.Clone(a.Batch)
+	return next
+}
+
+// lineMessages returns a message for every record of an upload's batch. A record without a message ID gets the
+// one that it would have had if the upload was first tried before an upgrade to producers.Level.
+func (a *Append) lineMessages() []producers.Message {
+	var in batch.Reader
+	if in.Reset(a.Batch) != nil {
+		return a.messages
+	}
+	all, own := make([]producers.Message, 0, a.Records), a.messages
+	for i := 0; in.Next(); i++ {
+		if len(own) > 0 && own[0].Index == i {
+			all, own = append(all, own[0]), own[1:]
+		} else {
+			all = append(all, producers.LineMessage(a.UploadKey, i, in.Record()))
+		}
+	}
+	return all
+}
+
+// completeDuplicate completes an append with the result of its first attempt, once that is committed.
+func (r *Leader) completeDuplicate(a *Append, first producers.Place, at ident.Timestamp) {
+	r.completeAfterCommit(pending{a: *a, res: Result{
+		Duplicate: true, AppendTime: first.AppendTime, Sum: first.Sum,
+		Version:     keyindex.Version{Epoch: first.Epoch, Offset: first.Offset},
+		ShortWindow: r.shortWindow(a, at),
+	}}, ruleEarlyAnswer)
+}
+
+// deduplicate completes an append whose producer sequences or key write ID are in the log already, or
+// whose sequences are rejected. byID is set if the message ID of a key write replaces its sequence.
+func (r *Leader) deduplicate(a *Append, at ident.Timestamp) (byID, answered bool) {
+	if a.sequenced == nil && len(a.messages) == 0 {
+		return false, false
+	}
+	r.updatePolicy()
+	if w := a.Write; w != nil && w.hasID() {
+		if first, ok := r.producers.FindKeyWrite(w.ID, at); ok {
+			r.completeDuplicate(a, first, at)
+			return true, true
+		}
+		// The first attempt may have been stored as a producer, before an upgrade.
+		if !r.producers.Policy.Unscoped && !r.producers.Knows(w.Number.ID, at) {
+			return true, false
+		}
+	}
+	return false, a.sequenced != nil && r.checkSequences(a, at)
+}
+
+// shortWindow returns Result.ShortWindow for an append, and counts it in the metrics.
+func (r *Leader) shortWindow(a *Append, at ident.Timestamp) (covered time.Duration) {
+	if a.Write != nil && a.Write.hasID() {
+		covered = r.producers.ShortKeyWriteWindow(at)
+	}
+	if len(a.messages) > 0 {
+		covered = r.producers.ShortAppendWindow(at)
+	}
+	if a.UploadKey != "" {
+		covered = Shorter(covered, r.producers.ShortUploadWindow(at))
+	}
+	if covered > 0 {
+		r.cfg.Env.Limit("message_ids")
+	}
+	return covered
+}
+
+// Shorter combines two values of Result.ShortWindow.
+func Shorter(a, b time.Duration) time.Duration {
+	if a == 0 || b == 0 {
+		return a + b
+	}
+	return min(a, b)
+}

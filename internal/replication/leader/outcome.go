@@ -1,0 +1,126 @@
+package leader
+
+import (
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/status"
+)
+
+// OnAppendResult handles the outcome of a replicated append, and of the responses that were waiting for it.
+// Outcomes arrive in append order.
+func (r *Leader) OnAppendResult(res quorum.Result) {
+	p, resting, ok := r.pending.take(res.Token)
+	current := ok
+	if !ok {
+		p, resting, ok = r.orphaned.take(res.Token)
+	}
+	if !ok {
+		return
+	}
+	switch res.Outcome {
+	case quorum.Committed:
+		if r.keys != nil && current {
+			r.keys.Commit(p.end, nil)
+		}
+		r.completePending(&p, nil)
+		for i := range resting {
+			r.completePending(&resting[i], resting[i].err)
+		}
+	case quorum.Returned:
+		r.requeue(&p)
+		for i := range resting {
+			r.requeue(&resting[i])
+		}
+	case quorum.Dropped:
+		r.reroute(&p)
+		for i := range resting {
+			r.reroute(&resting[i])
+		}
+	default:
+		err := r.outcomeError(res)
+		r.completePending(&p, err)
+		for i := range resting {
+			r.completePending(&resting[i], err)
+		}
+	}
+	if len(r.pending) == 0 && r.onDrained != nil {
+		do := r.onDrained
+		r.onDrained = nil
+		do()
+	}
+}
+
+// completePending completes a pending entry, unless it has no callback.
+func (r *Leader) completePending(p *pending, err error) {
+	if p.a.Done == nil {
+		return
+	}
+	if p.token != 0 {
+		p.res.AppendTime = p.at
+	}
+	r.complete(&p.a, p.res, err)
+}
+
+// outcomeError returns the error for an append that the disk rejected or whose outcome is unknown. For a
+// rejected append it also rolls back the derived state.
+func (r *Leader) outcomeError(res quorum.Result) error {
+	if res.Outcome == quorum.Rejected {
+		r.rollBack(res.Base)
+		return r.diskFullError()
+	}
+	if r.log.State() == quorum.Stopped {
+		return r.cfg.Env.Failure()
+	}
+	return status.New(status.Unknown, "the range has lost its leader before it was known whether the append is in the log")
+}
+
+// requeue puts an append that the log returned back in the queue, to be validated again. It goes after earlier
+// returned appends and before all others, which preserves the order. The batch is copied, because replication
+// may still be sending the old bytes.
+func (r *Leader) requeue(p *pending) {
+	switch {
+	case p.a.Done == nil:
+		return // a control batch, which is regenerated if needed
+	case p.a.Internal:
+		r.completePending(p, ErrNoLeader) // the internal caller retries
+		return
+	}
+	if p.token != 0 {
+		p.a = p.a.cloneForRetry()
+	}
+	r.cfg.QueueBudget.add(p.a.Size())
+	r.queue = append(r.queue, Append{})
+	copy(r.queue[r.returned+1:], r.queue[r.returned:])
+	r.queue[r.returned] = p.a
+	r.returned++
+}
+
+// reroute passes a dropped append to the driver, which retries it at the new leader. Its order is preserved
+// only if it has producer sequence numbers.
+func (r *Leader) reroute(p *pending) {
+	switch {
+	case p.a.Done == nil:
+		return
+	case p.a.Internal:
+		r.completePending(p, ErrNoLeader) // the internal caller or the next leader redoes it
+		return
+	}
+	r.work.Dropped = append(r.work.Dropped, p.a.cloneForRetry())
+}
+
+// rollBack undoes all state derived from the records at and after from, which have left the log uncommitted.
+func (r *Leader) rollBack(from ident.Offset) {
+	if from >= r.end || r.breaks(ruleDiscard) {
+		return
+	}
+	if r.producers != nil {
+		r.producers.Discard(from)
+	}
+	if r.keys != nil && !r.breaks(ruleKeyDiscard) {
+		r.keys.Discard(from)
+		r.keys.truncateMaps(r.cfg.Maps, from)
+	}
+	r.snapshot.written = r.snapshot.written && from >= r.snapshot.end
+	r.end = from
+	r.rollbacks++
+}

@@ -1,0 +1,112 @@
+package leader
+
+import (
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+)
+
+// pending is an uncommitted append, or a response that must wait until the appends before it are committed
+// (I13).
+type pending struct {
+	// token identifies the append to the log, and increases with each one. It is zero for a waiting response.
+	token uint64
+	end   ident.Offset // offset after the append
+	a     Append       // zero for a control batch without a callback
+	at    ident.Timestamp
+	res   Result
+	err   error
+}
+
+// pendingQueue holds pending entries in log order. The first entry is always an append.
+type pendingQueue []pending
+
+// take removes the first append, if it has this token, and the responses that directly follow it.
+func (f *pendingQueue) take(token uint64) (x pending, resting []pending, ok bool) {
+	list := *f
+	if len(list) == 0 || list[0].token != token {
+		return x, nil, false
+	}
+	n := 1
+	for n < len(list) && list[n].token == 0 {
+		n++
+	}
+	x = list[0]
+	if n > 1 {
+		resting = slices.Clone(list[1:n])
+	}
+	clear(list[:n])
+	*f = list[n:]
+	return x, resting, true
+}
+
+// addPending appends p to r.pending. It reuses the backing array whenever the queue has drained.
+func (r *Leader) addPending(p *pending) {
+	if len(r.pending) == 0 {
+		r.pending = r.pendingBuf
+	}
+	grows := len(r.pending) == cap(r.pending)
+	if r.pending = append(r.pending, *p); grows {
+		r.pendingBuf = r.pending[:0]
+	}
+}
+
+// idleExpiryInterval is how often an idle range releases the message IDs that have expired.
+const idleExpiryInterval = time.Minute
+
+// Shrink releases memory that an idle range does not need. If the range still holds message IDs or uploads,
+// it returns the time at which to call it again, and otherwise zero.
+func (r *Leader) Shrink() (again ident.Timestamp) {
+	if len(r.pending) == 0 {
+		r.pending, r.pendingBuf = nil, nil
+	}
+	if !r.open {
+		return 0
+	}
+	r.updatePolicy()
+	if !r.producers.Expire(r.now()) {
+		return 0
+	}
+	return r.now() + ident.Timestamp(idleExpiryInterval.Microseconds())
+}
+
+// completeAfterCommit completes p, which appends nothing, once all appends before it are committed. If a test
+// has disabled the rule unless, it completes p at once.
+func (r *Leader) completeAfterCommit(p pending, unless rule) {
+	if len(r.pending) == 0 || r.breaks(unless) {
+		r.completePending(&p, p.err)
+		return
+	}
+	r.addPending(&p)
+}
+
+// OnceCommitted calls done when everything appended so far is committed or has failed.
+func (r *Leader) OnceCommitted(done func(error)) {
+	r.completeAfterCommit(pending{a: r.internalAppend(done)}, ruleNone)
+}
+
+// internalAppend returns an Append without a batch that reports its outcome to done.
+func (r *Leader) internalAppend(done func(error)) Append {
+	return Append{Internal: true, Began: r.cfg.Env.Elapsed(), Done: func(_ Result, err error) { done(err) }}
+}
+
+// ackLocallyDurable acknowledges the appends that are durable on the leader's own store, for topics that do not
+// wait for a quorum. Replication continues, and a failover may still lose them.
+func (r *Leader) ackLocallyDurable() {
+	own := r.log.LocalEnd()
+	for i := range r.pending {
+		p := &r.pending[i]
+		if p.token != 0 && p.end > own {
+			return
+		}
+		if p.a.Done != nil && !p.a.acked {
+			early := *p
+			// The pending entry may still need the pooled memory, so the completion must not release it.
+			// Compute the error, which depends on that memory, now.
+			early.a.sequenced, early.a.Write, early.a.Ambiguous = nil, nil, false
+			r.completePending(&early, p.a.markAmbiguous(p.err))
+			p.a.acked = true
+		}
+	}
+}

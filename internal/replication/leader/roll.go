@@ -1,0 +1,174 @@
+package leader
+
+import (
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/quorum"
+)
+
+// RollReason is the reason for rolling the open segment.
+type RollReason uint8
+
+const (
+	_ RollReason = iota
+	// Full means that the segment is full or old, or that a better replica set is available.
+	Full
+	// Renew means that the next segment needs a new epoch, because the topic's durability changed or a follower
+	// promised an epoch that was never granted.
+	Renew
+)
+
+// RollSegment asks for the open segment to be sealed and a new one opened. A roll freezes the range, so it
+// first has the driver check that the control plane is reachable; until it is, the segment keeps growing (R5).
+// A single node skips the check.
+func (r *Leader) RollSegment(why RollReason) {
+	r.rollReason = max(r.rollReason, why)
+	switch {
+	case r.ended != nil || r.probing:
+	case r.cfg.SingleNode:
+		r.roll()
+	default:
+		r.probing, r.work.ProbeControlPlane = true, true
+	}
+}
+
+// OnControlPlaneProbe reports whether the control plane was reachable. If so, the roll proceeds.
+func (r *Leader) OnControlPlaneProbe(ok bool) {
+	if r.probing = false; ok {
+		r.roll()
+	}
+}
+
+// OnHigherPromise handles a follower that has promised a higher epoch. A new grant wins it back, unless another
+// process was granted that epoch.
+func (r *Leader) OnHigherPromise() { r.RollSegment(Renew) }
+
+// CheckDurability rolls the open segment if the topic's durability has changed since it was opened.
+func (r *Leader) CheckDurability() {
+	if open, _, serving := r.log.Committed(); serving && r.cfg.Env.Outdated(open.ID) {
+		r.RollSegment(Renew)
+	}
+}
+
+// roll seals the open segment and opens the next. If that is not possible now, the next append or age check
+// tries again.
+func (r *Leader) roll() {
+	renew := r.rollReason == Renew
+	if r.log.State() != quorum.Serving || !r.open && !(renew && r.onDrained != nil) {
+		return
+	}
+	if renew {
+		// Do not wait for pending appends, which may need the very follower that is being won back. Uncommitted
+		// ones are returned and retried. An operation that was waiting for them is abandoned, and its caller
+		// sees the state change.
+		r.rollReason, r.open, r.onDrained, r.ending = 0, false, nil, nil
+		_ = r.log.Regrant()
+		return
+	}
+	r.rollReason = 0
+	r.quiesce(func() { _ = r.log.Roll() })
+}
+
+// minRollBytes is the smallest segment size that a retention limit can impose.
+const minRollBytes = 64 << 10
+
+// rollBytes returns the size at which the open segment is rolled. It is the topic's segment size, capped at a
+// quarter of the retention limit so that the retained bytes stay close to that limit.
+func (r *Leader) rollBytes() uint64 {
+	s := &r.cfg.Env.Topic().Settings
+	if r.cfg.SegmentBytes > 0 {
+		return r.cfg.SegmentBytes
+	}
+	size := s.SegmentBytes
+	if s.RetentionBytes > 0 {
+		size = min(size, max(s.RetentionBytes/4, minRollBytes))
+	}
+	return max(size, r.snapshotAllowance())
+}
+
+// RollAge returns the age at which a non-empty segment is rolled: the topic's segment age, capped at a quarter
+// of the retention age.
+func RollAge(s *catalog.Settings) time.Duration {
+	if s.RetentionAge == 0 {
+		return s.SegmentAge
+	}
+	return min(s.SegmentAge, max(s.RetentionAge/4, time.Second))
+}
+
+// RollIfOld requests a roll if the open segment has reached RollAge, or if all its records are past retention
+// and could be deleted. It reports whether it did.
+func (r *Leader) RollIfOld(s *catalog.Settings, now ident.Timestamp) bool {
+	_, tail, serving := r.log.Committed()
+	old := r.first != 0 && now.Sub(r.first) >= RollAge(s)
+	if !serving || !old && !(s.RetentionAge > 0 && tail.Users > 0 && now.Sub(tail.LastTime) > s.RetentionAge) {
+		return false
+	}
+	r.RollSegment(Full)
+	return true
+}
+
+// TransferLeadership makes another process the leader. The target should be alive and a replica of the open
+// segment. Appends that arrive in the meantime are queued and then forwarded. It returns false if this process
+// is not serving the range, or if a roll, split or merge is in progress.
+func (r *Leader) TransferLeadership(to catalog.Owner) bool {
+	if r.ended != nil || !r.Serves() || r.ending != nil || r.probing {
+		return false
+	}
+	r.quiesce(func() { _ = r.log.TransferLeadership(to) })
+	return true
+}
+
+// Freeze starts a split or merge of the range. Neither moves any data: the range's log is sealed where it is,
+// and its children start with empty logs. The steps are:
+//
+//  1. Freeze queues new appends and waits for the pending ones. It then freezes
+//     the log and calls proposed with the seal at the commit offset (R4).
+//  2. The driver puts the seal into one catalog command that ends the range and
+//     creates its children. For a merge, one process must lead and freeze both
+//     parents (S1).
+//  3. Once the command is applied, ExportState and Inherit pass the producer
+//     state and key index to the children, and Moved and QueueFromParent pass
+//     on the queued appends in order.
+//
+// The parent stops before any child starts, so the records of a key stay in order (I6, I7). If the driver
+// abandons the command, it must call Thaw. proposed may never be called, for example after Thaw or if the
+// process loses leadership first.
+func (r *Leader) Freeze(proposed func(quorum.Proposal)) error {
+	switch {
+	case r.ended != nil:
+		return r.ended
+	case !r.Serves() || r.ending != nil:
+		return ErrMoved // not serving, or another split or merge is in progress
+	}
+	r.ending = proposed
+	r.quiesce(func() {
+		if r.log.End() != nil {
+			r.ending = nil
+		}
+	})
+	return nil
+}
+
+// OnEndProposal passes the proposal that ends the range to the caller of Freeze.
+func (r *Leader) OnEndProposal(p quorum.Proposal) {
+	proposed := r.ending
+	if r.ending = nil; proposed == nil {
+		r.log.Cancel() // the caller of Freeze has canceled
+		return
+	}
+	proposed(p)
+}
+
+// Thaw resumes the range after a Freeze whose split or merge was abandoned.
+func (r *Leader) Thaw() {
+	r.ending = nil
+	switch {
+	case r.log.State() == quorum.Frozen:
+		r.log.Cancel()
+	case r.log.State() == quorum.Serving && r.onDrained != nil:
+		r.onDrained = nil
+		r.resume()
+	}
+}

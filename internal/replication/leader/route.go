@@ -1,0 +1,241 @@
+package leader
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/producers"
+	"github.com/quirelog/quire/status"
+)
+
+// Routes maps key positions to the active ranges of a topic, which cover the keyspace without overlap.
+type Routes struct {
+	topic *catalog.Topic
+	// ranges holds the active ranges, sorted by key range.
+	ranges []*catalog.Range
+	// cuts holds the first position of every range except the first, or a single 0 if there is only one range.
+	cuts []ident.Position
+}
+
+// RoutesOf returns the routing table of a topic.
+func RoutesOf(t *catalog.Topic) Routes {
+	s := Routes{topic: t}
+	for _, cr := range t.Ranges {
+		if !cr.Sealed() {
+			s.ranges = append(s.ranges, cr)
+		}
+	}
+	slices.SortFunc(s.ranges, func(a, b *catalog.Range) int { return cmp.Compare(a.KeyRange.First, b.KeyRange.First) })
+	for _, cr := range s.ranges[1:] {
+		s.cuts = append(s.cuts, cr.KeyRange.First)
+	}
+	if s.cuts == nil {
+		s.cuts = []ident.Position{0}
+	}
+	return s
+}
+
+// Cuts returns the first position of every active range except the first, or a single 0 if there is only one
+// range.
+func Cuts(t *catalog.Topic) []ident.Position {
+	s := RoutesOf(t)
+	return s.cuts
+}
+
+// Ranges returns the active ranges, sorted by key range.
+func (s *Routes) Ranges() []*catalog.Range { return s.ranges }
+
+// Find returns the index in Ranges of the range that contains p.
+func (s *Routes) Find(p ident.Position) int {
+	i, ok := slices.BinarySearchFunc(s.ranges, p, func(r *catalog.Range, p ident.Position) int { return cmp.Compare(r.KeyRange.First, p) })
+	if !ok {
+		i--
+	}
+	return i
+}
+
+// Part is the portion of an append that goes to one range.
+type Part struct {
+	// To is the range's index in Routes.Ranges.
+	To int
+	Append
+}
+
+// Route assigns an append to its ranges. A batch without keys is assigned round-robin, by turn. A batch that
+// spans several ranges is split, preserving record order, unless it is idempotent: then it is rejected and the
+// producer must split it.
+func (s *Routes) Route(a *Append, turn uint64) ([]Part, error) {
+	if len(s.ranges) == 1 {
+		return []Part{{0, *a}}, nil
+	}
+	if !a.Located {
+		// The topic was split after the batch was validated, so its key span is not known yet.
+		a.Records, a.messages = 0, a.messages[:0]
+		limits := batch.Limits{MaxValue: int(s.topic.Settings.MaxValueBytes), Span: &a.Span, Each: a.noteRecord}
+		if _, err := batch.Validate(a.Batch, limits); err != nil {
+			return nil, InvalidBatch(err)
+		}
+		producers.MarkDuplicates(a.messages)
+		a.Located = true
+	}
+	if !a.Span.Valid() {
+		return []Part{{int(turn % uint64(len(s.ranges))), *a}}, nil
+	}
+	if i := s.Find(a.Span.First); s.ranges[i].KeyRange.Contains(a.Span.Last) {
+		return []Part{{i, *a}}, nil
+	}
+	if a.sequenced != nil {
+		return nil, moved(s.topic)
+	}
+	return s.splitBatch(a)
+}
+
+// Hint returns the range boundaries for a client that splits its batches into keyRanges ranges, if that number
+// or this batch's span shows that its boundaries are outdated. Otherwise it returns nil.
+func (s *Routes) Hint(keyRanges int, span keyspace.KeyRange) []ident.Position {
+	switch {
+	case keyRanges == 0:
+		return nil
+	case keyRanges != len(s.ranges):
+		return s.cuts
+	case len(s.ranges) > 1 && span.Valid() && !s.ranges[s.Find(span.First)].KeyRange.Contains(span.Last):
+		return s.cuts
+	}
+	return nil
+}
+
+// KeyedBatchBytes is the preferred maximum batch size of a topic that is read by key. Reading one value reads
+// and verifies its whole batch.
+const KeyedBatchBytes = 64 << 10
+
+// BatchBytes returns the topic's preferred maximum batch size if n exceeds it, and otherwise 0.
+func (s *Routes) BatchBytes(n int) int {
+	if n <= KeyedBatchBytes || !s.topic.ReadByKey() {
+		return 0
+	}
+	return KeyedBatchBytes
+}
+
+// splitBatch builds one batch for each range that has keys of a. A record without a position stays with the
+// preceding record.
+func (s *Routes) splitBatch(a *Append) ([]Part, error) {
+	type target struct {
+		to      int
+		builder *batch.Builder
+		a       Append
+	}
+	var r batch.Reader
+	if err := r.Reset(a.Batch); err != nil {
+		return nil, InvalidBatch(err)
+	}
+	options := batch.Options{Compression: r.Header().Compression}
+	var targets []*target
+	known := map[int]*target{}
+	find := func(at ident.Position) *target {
+		to := s.Find(at)
+		x := known[to]
+		if x == nil {
+			x = &target{to: to, builder: batch.NewBuilder(options), a: *a}
+			x.a.Span, x.a.Records, x.a.messages = emptySpan, 0, nil
+			known[to] = x
+			targets = append(targets, x)
+		}
+		return x
+	}
+	to := find(a.Span.First)
+	for r.Next() {
+		rec := r.Record()
+		if at, some := PositionOf(rec); some {
+			to = find(at)
+			to.a.Span = to.a.Span.With(at)
+		}
+		if err := to.builder.AddView(rec); err != nil {
+			return nil, InvalidBatch(err)
+		}
+		to.a.noteRecord(rec)
+	}
+	if err := r.Err(); err != nil {
+		return nil, InvalidBatch(err)
+	}
+	all := &splitCompletion{left: len(targets), done: a.Done}
+	parts := make([]Part, 0, len(targets))
+	for _, x := range targets {
+		if x.a.Records == 0 {
+			all.left-- // the default target for leading keyless records got none
+			continue
+		}
+		x.a.Batch, x.a.Done = x.builder.Finish(), all.partDone
+		producers.MarkDuplicates(x.a.messages)
+		parts = append(parts, Part{x.to, x.a})
+	}
+	return parts, nil
+}
+
+// splitCompletion completes a split batch once all of its parts have completed, with the first error or else
+// the latest append time. Each part is atomic, but the batch as a whole is not.
+type splitCompletion struct {
+	mu    sync.Mutex
+	left  int
+	made  bool // at least one part is in the log
+	fresh bool // at least one part was not a duplicate
+	last  ident.Timestamp
+	short time.Duration
+	first error
+	done  func(Result, error)
+}
+
+func (j *splitCompletion) partDone(res Result, err error) {
+	j.mu.Lock()
+	j.left--
+	j.made, j.fresh = j.made || err == nil, j.fresh || !res.Duplicate
+	j.last, j.short = max(j.last, res.AppendTime), Shorter(j.short, res.ShortWindow)
+	if err != nil && j.first == nil {
+		j.first = err
+	}
+	over := j.left == 0
+	j.mu.Unlock()
+	if !over {
+		return
+	}
+	if j.first != nil && j.made {
+		j.first = UnknownOutcome("a part of the batch is in the log, and another one was refused", j.first)
+	}
+	if j.first != nil {
+		j.done(Result{}, j.first)
+		return
+	}
+	j.done(Result{AppendTime: j.last, Duplicate: !j.fresh, ShortWindow: j.short}, nil)
+}
+
+// markAmbiguous returns the error to report for an append that failed with err. If an earlier attempt got no
+// response, that attempt may be in the log, so an error that implies "no effect" becomes unknown_outcome.
+func (a *Append) markAmbiguous(err error) error {
+	switch {
+	case err == nil || !a.Ambiguous:
+		return err
+	case AsRejection(err) != nil, status.CodeOf(err) == status.ConditionFailed && a.ifVersion():
+		// These errors stay accurate. After a Rejection the producer retries with the same sequence numbers. An
+		// outdated version never matches again, not even for an earlier attempt that arrives late.
+		return err
+	}
+	return UnknownOutcome("an earlier try had no answer, and then", err)
+}
+
+func (a *Append) ifVersion() bool {
+	return a.Write != nil && a.Write.IfVersion != "" || a.condition != nil && a.condition.requested.IfVersion != ""
+}
+
+// UnknownOutcome wraps an error that implies "no effect" in unknown_outcome, and returns any other error
+// unchanged.
+func UnknownOutcome(what string, err error) error {
+	if status.Lookup(status.CodeOf(err)).Outcome != status.No {
+		return err
+	}
+	return &status.Error{Code: status.Unknown, Message: what + ": " + err.Error(), Err: err}
+}

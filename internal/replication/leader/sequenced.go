@@ -1,0 +1,177 @@
+package leader
+
+import (
+	"errors"
+	"sync"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/producers"
+	"github.com/quirelog/quire/status"
+)
+
+// sequenced holds the producer fields and the per-record sequence numbers of an idempotent batch.
+type sequenced struct {
+	fields  batch.Producer
+	records []producers.Record
+	// write is the storage for Append.Write, which saves an allocation.
+	write KeyWrite
+}
+
+var sequencedPool = sync.Pool{New: func() any { return new(sequenced) }}
+
+// sequencedRecordBytes is the memory charged per record of a queued idempotent batch.
+const sequencedRecordBytes = 16
+
+// release returns n to the pool. n may be nil.
+func (n *sequenced) release() {
+	if n != nil {
+		n.write = KeyWrite{}
+		sequencedPool.Put(n)
+	}
+}
+
+// collectSequences sets up limits so that validating the batch also collects each record's sequence number and
+// position. In an idempotent batch even keyless records have a position, so the span covers all records.
+func (a *Append) collectSequences(limits *batch.Limits) error {
+	fields, err := batch.ProducerOf(a.Batch)
+	if err != nil {
+		return err
+	}
+	n := sequencedPool.Get().(*sequenced)
+	n.fields, n.records = fields, n.records[:0]
+	limits.Span = nil
+	limits.Each = func(v *batch.View) {
+		r := producers.RecordOf(&n.fields, v)
+		n.records = append(n.records, r)
+		a.Span = a.Span.With(r.Position)
+		a.noteRecord(v)
+	}
+	a.sequenced = n
+	return nil
+}
+
+// NumberOf returns the producer fields for a write that is not ordered relative to others. All sequence numbers
+// up to floor must have completed or been abandoned.
+func NumberOf(id [16]byte, session, sequence, floor uint64) *batch.Producer {
+	return &batch.Producer{ID: id, Session: session, First: sequence, Floor: floor, Prev: floor, KeyRange: keyspace.Full()}
+}
+
+// sequenced returns the deduplication data of a write that has a Number, including a copy of the write.
+func (w *KeyWrite) sequenced(at ident.Position) *sequenced {
+	n := sequencedPool.Get().(*sequenced)
+	n.fields, n.write = *w.Number, *w
+	n.write.Number = &n.fields
+	n.records = append(n.records[:0], producers.Record{Sequence: w.Number.First, Position: at})
+	return n
+}
+
+// Rejection is an append error with details that the producer needs in order to retry.
+type Rejection struct {
+	// Err holds the code and the message.
+	Err *status.Error
+	// Cuts, for range_moved, lists the range boundaries as in Result.Cuts.
+	Cuts []ident.Position
+	// Appended, for partial_duplicate, lists the batch's sequence numbers that are in the log or at or below
+	// the producer's floor.
+	Appended []uint64
+}
+
+// AsRejection returns the Rejection in err's chain, or nil.
+func AsRejection(err error) *Rejection {
+	var r *Rejection
+	_ = errors.As(err, &r)
+	return r
+}
+
+func (r *Rejection) Error() string { return r.Err.Error() }
+
+func (r *Rejection) Unwrap() error { return r.Err }
+
+// moved returns the error for an idempotent batch that spans several ranges. The producer must split it.
+func moved(t *catalog.Topic) *Rejection {
+	return &Rejection{
+		Err:  status.New(status.RangeMoved, "the records of the batch belong to several ranges; its producer has to cut it"),
+		Cuts: Cuts(t),
+	}
+}
+
+// checkSequences checks an idempotent batch against the producer state at log time at. It returns false if the
+// batch should be appended. Otherwise the batch is a duplicate or is rejected, and it completes once the log so
+// far is committed, because the decision depends on it (I13).
+func (r *Leader) checkSequences(a *Append, at ident.Timestamp) (answered bool) {
+	v := r.producers.Evaluate(&a.sequenced.fields, a.sequenced.records, at)
+	p := pending{a: *a}
+	switch {
+	case v.Decision == producers.Append, r.ignoresDecision(&v):
+		return false
+	case v.Decision == producers.Duplicate:
+		p.res.Duplicate, p.res.ShortWindow = true, r.shortWindow(a, at)
+		for i := range v.Results {
+			place := &v.Results[i].Place
+			p.res.AppendTime = max(p.res.AppendTime, place.AppendTime)
+			p.res.Version = keyindex.Version{Epoch: place.Epoch, Offset: place.Offset}
+			p.res.Sum = place.Sum
+			if v.Results[i].Status == producers.BelowFloor && a.Write != nil && a.Write.Change == KeyAdd {
+				p.res.Sum, _ = r.keys.Counter.Sum(a.Write.Key, 0) // the original result is gone; use the current sum
+			}
+		}
+	default:
+		p.err = r.rejectionError(a, &v)
+	}
+	r.completeAfterCommit(p, ruleEarlyAnswer)
+	return true
+}
+
+// rejectionError returns the client's error for a rejected idempotent batch.
+func (r *Leader) rejectionError(a *Append, v *producers.Evaluation) error {
+	switch v.Err.Code {
+	case status.LimitReached:
+		r.cfg.Env.Limit("producers")
+	case status.PartialDuplicate:
+		refusal := &Rejection{Err: v.Err}
+		for i, known := range v.Results {
+			if known.Status != producers.NotKnown {
+				refusal.Appended = append(refusal.Appended, a.sequenced.records[i].Sequence)
+			}
+		}
+		return refusal
+	case status.OutOfOrder:
+		// The preceding record may be in another range, after a split that the producer does not know about
+		// yet.
+		if both, _ := a.sequenced.fields.KeyRange.Intersect(r.cfg.KeyRange); both != a.sequenced.fields.KeyRange {
+			return moved(r.cfg.Env.Topic())
+		}
+	}
+	return v.Err
+}
+
+// recordSequences updates the producer state with a batch that was appended at offset base.
+func (r *Leader) recordSequences(n *sequenced, base ident.Offset, at ident.Timestamp) {
+	err := r.producers.Accept(&n.fields, n.records, r.log.Epoch(), base, at)
+	if err == nil {
+		return
+	}
+	// The batch has just passed the same checks, so this is a bug. Rebuild the state from the log.
+	r.cfg.Env.Fault("the state of producers is read again", err)
+	r.reloadState()
+}
+
+// CloseProducer removes the state of a producer with a random ID that will send nothing more. It is best
+// effort: if the range cannot append now, the producer expires later.
+func (r *Leader) CloseProducer(id batch.ProducerID, session uint64) {
+	if !r.open || !r.producers.CanClose(id, session) {
+		return
+	}
+	at := r.now()
+	if !r.snapshot.written && r.writeSnapshot(at) != nil {
+		return
+	}
+	rec := producers.CloseRecord(id, session)
+	if r.appendControl(at, pending{}, &rec) == nil {
+		r.producers.Close(id, session)
+	}
+}

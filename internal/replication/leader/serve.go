@@ -1,0 +1,158 @@
+package leader
+
+import (
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/replication/quorum"
+)
+
+// OnStateChange handles a change of this process's leadership state.
+func (r *Leader) OnStateChange(s quorum.State, why quorum.StepDownReason) {
+	r.open = false
+	r.returned = 0
+	switch s {
+	case quorum.Serving:
+		r.startServing()
+	case quorum.Idle:
+		r.stepDown(why)
+	case quorum.Ended:
+		r.work.Refresh = true
+	case quorum.Stopped:
+		r.producers, r.keys = nil, nil
+		r.failQueued(r.cfg.Env.Failure())
+	}
+	r.work.StateChanged = true
+}
+
+// startServing starts appending to a newly opened segment. It keeps the in-memory state if that is still valid,
+// and otherwise requests a recovery first.
+func (r *Leader) startServing() {
+	r.first = 0
+	if r.inherited != 0 && r.inherited != r.log.Epoch() && !r.breaks(ruleParentOwner) {
+		r.producers, r.keys = nil, nil
+	}
+	r.inherited = 0
+	if r.producers == nil || r.keys == nil && r.cfg.Env.Topic().ReadByKey() {
+		r.work.Recover = r.log.Epoch()
+		return
+	}
+	r.rollBack(r.log.Tail().End)
+	r.resume()
+}
+
+// Recovered delivers the result of a recovery for an epoch. If the recovery failed, it fails the queued appends
+// and returns false, and the driver must retry. Resigning instead would trigger an immediate new election, each
+// one adding an epoch and a segment, until the other stores accept no more segments.
+func (r *Leader) Recovered(epoch ident.Epoch, known RecoveredState, err error) bool {
+	switch {
+	case r.log.State() != quorum.Serving || r.log.Epoch() != epoch || r.ended != nil:
+	case err != nil:
+		r.failQueued(err)
+		return false
+	case known.Keys != nil && r.latestCatalogRange().Epoch > epoch:
+		// The grant came from an old view of the catalog, and the recovery has used a newer one. The index
+		// includes the records of later leaders, so this leader's open segment cannot continue it.
+		r.log.Resign()
+	default:
+		r.producers, r.keys = known.Producers, known.Keys
+		r.resume()
+	}
+	return true
+}
+
+// resume opens the range for appends and submits the queued ones in order.
+func (r *Leader) resume() {
+	r.snapshot, r.end = snapshot{}, r.log.Tail().End
+	if err := r.beginKeys(); err != nil {
+		r.cfg.Env.Fault("a range cannot be read by key", err)
+		r.reloadState()
+		return
+	}
+	r.open = true
+	for _, a := range r.drainQueue() {
+		if r.open && r.tryAppend(&a) {
+			continue
+		}
+		r.open = false
+		r.cfg.QueueBudget.add(a.Size())
+		r.queue = append(r.queue, a)
+	}
+	if r.open && !r.snapshot.written {
+		// Write a snapshot, so that recovery no longer needs the earlier segments. If that fails, the next
+		// append tries again.
+		_ = r.writeSnapshot(r.now())
+	}
+	r.CheckDurability()
+}
+
+// reloadState discards the in-memory state and recovers it from the log once no append is pending. A key index
+// is rebuilt from sealed segments only, so a range that has one resigns, which leads to a new segment.
+func (r *Leader) reloadState() {
+	keyed := r.keys != nil
+	r.producers, r.keys = nil, nil
+	r.quiesce(func() {
+		if keyed {
+			r.log.Resign()
+			return
+		}
+		r.work.Recover = r.log.Epoch()
+	})
+}
+
+// stepDown discards the leader's state after it has lost leadership. Pending appends are kept until their
+// outcome is known.
+func (r *Leader) stepDown(why quorum.StepDownReason) {
+	switch why {
+	case quorum.NoSpace:
+		r.yieldUntil = r.cfg.Env.Elapsed().Add(diskFullBackoff)
+		r.work.Yield = true
+	case quorum.Deposed, quorum.Transferred:
+		r.yieldUntil = r.cfg.Env.Elapsed().Add(deposedBackoff)
+	}
+	r.producers, r.keys, r.onDrained, r.ending = nil, nil, nil, nil
+	r.orphaned = append(r.orphaned, r.pending...)
+	r.pending, r.pendingBuf = nil, nil
+	switch {
+	case len(r.queue) == 0:
+	case why == quorum.Transferred:
+		r.DispatchQueued() // the new leader is already known
+	default:
+		// Retry after a delay. If the catalog view was stale, it still is.
+		r.work.Retry = true
+	}
+}
+
+// OnQuorumLost handles a long silence of the quorum (R1). It asks for another store to take over, and starts
+// the retry timer so that waiting appends time out.
+func (r *Leader) OnQuorumLost() { r.work.Yield, r.work.Retry = true, true }
+
+// quiesce stops new appends and calls do once all pending ones have completed. New appends are queued until the
+// range resumes.
+func (r *Leader) quiesce(do func()) {
+	r.open = false
+	if len(r.pending) == 0 {
+		do()
+		return
+	}
+	r.onDrained = do
+}
+
+// Close stops accepting appends and fails the queued ones with err. Appends already in the log complete when
+// the store closes.
+func (r *Leader) Close(err error) {
+	r.ended, r.open = err, false
+	r.failQueued(err)
+}
+
+// End shuts the range down because its topic was deleted, the store failed or the broker closed. All
+// outstanding appends fail with err.
+func (r *Leader) End(err error) {
+	r.Close(err)
+	for _, list := range []pendingQueue{r.pending, r.orphaned} {
+		for i := range list {
+			r.completePending(&list[i], err)
+		}
+	}
+	r.pending, r.orphaned = nil, nil
+	r.log.Resign()
+	r.work.StateChanged = true
+}

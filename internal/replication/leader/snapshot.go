@@ -1,0 +1,77 @@
+package leader
+
+import (
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/replication/quorum"
+)
+
+// snapshot tracks the producer snapshots in the open segment. One is written at the start of the segment and
+// more at intervals, so that a new leader has little to replay.
+type snapshot struct {
+	// written is set if the segment has a snapshot, which ends at offset end. The next one is due when the
+	// segment reaches next bytes.
+	written bool
+	end     ident.Offset
+	next    uint64
+	// bytes is the total size of the snapshots in the segment.
+	bytes uint64
+	// last is the size of the newest snapshot.
+	last uint64
+}
+
+// A snapshot is written again once the log has grown by snapshotRatio times its size, which bounds its
+// share of the disk. maxSnapshotInterval takes precedence: a new leader replays everything after the
+// last snapshot, and must be ready within a second even with a full table of message IDs.
+const (
+	snapshotRatio       = 16
+	maxSnapshotInterval = 96 << 20
+)
+
+func (s *snapshot) due(tail *quorum.Tail) bool { return !s.written || tail.Bytes >= s.next }
+
+// writeSnapshot appends a snapshot of the producer state at log time at, and schedules the next one.
+func (r *Leader) writeSnapshot(at ident.Timestamp) error {
+	before := r.log.Tail().Bytes
+	r.snapshot.written = false
+	if r.producers.Len()+r.producers.Messages() > 0 && !r.breaks(ruleSnapshot) {
+		if err := r.writeProducers(at); err != nil {
+			return err
+		}
+	}
+	now := r.log.Tail().Bytes
+	s := &r.snapshot
+	s.written, s.end = true, r.end
+	s.last = now - before
+	s.bytes += s.last
+	s.next = now + max(uint64(r.cfg.SnapshotBytes), min(snapshotRatio*s.last, maxSnapshotInterval))
+	return nil
+}
+
+// writeProducers writes the state of producers and message IDs as control batches.
+func (r *Leader) writeProducers(at ident.Timestamp) error {
+	r.updatePolicy()
+	r.producers.Expire(at)
+	for records := range r.producers.Checkpoint(at) {
+		if err := r.appendControl(at, pending{}, records...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// snapshotAllowance returns the bytes by which a large snapshot raises the thresholds for rolling a
+// segment and for compacting. Each roll writes the snapshot again, and compaction counts it as garbage,
+// so without the allowance a snapshot larger than a threshold would trigger the next roll by itself.
+func (r *Leader) snapshotAllowance() uint64 {
+	if r.snapshot.last < minRollBytes {
+		return 0
+	}
+	return 2 * r.snapshot.last
+}
+
+// HasSnapshot reports whether the open segment has a committed producer snapshot, so that recovering the
+// producers needs no earlier segment.
+func (r *Leader) HasSnapshot() bool {
+	_, tail, serving := r.log.Committed()
+	return serving && r.open && r.snapshot.written && tail.End >= r.snapshot.end
+}

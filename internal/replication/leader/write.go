@@ -1,0 +1,263 @@
+package leader
+
+import (
+	"errors"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/producers"
+	"github.com/quirelog/quire/status"
+)
+
+// Append submits an append from a client of this node. It is appended at once or queued until there is a
+// leader. If Append returns an error, the append had no effect and the caller must complete it.
+func (r *Leader) Append(a Append) error {
+	if r.ended != nil {
+		return r.ended
+	}
+	return r.submit(a)
+}
+
+// AppendForwarded submits an append that another node forwarded. It returns ErrNotLeader unless this process is
+// the leader or should become it.
+func (r *Leader) AppendForwarded(a Append) error {
+	if r.ended != nil || r.log.State() == quorum.Idle && r.LeaderStore() != r.cfg.Self.Store {
+		return ErrNotLeader
+	}
+	return r.submit(a)
+}
+
+// ErrNotLeader rejects a request that only the range's leader can serve. The sending node looks up the leader
+// again.
+var ErrNotLeader = status.New(status.Unavailable, "this broker is not the leader of the range")
+
+func (r *Leader) submit(a Append) error {
+	if err := r.cfg.Env.Room(len(a.Batch)); err != nil {
+		return err
+	}
+	if err := r.checkKeyMemory(&a); err != nil {
+		return err
+	}
+	if r.open && r.tryAppend(&a) {
+		return nil
+	}
+	return r.enqueue(a)
+}
+
+// checkKeyMemory rejects an append that may add a key while the key indexes are at their memory limit. Deletes
+// and writes to existing keys are allowed.
+func (r *Leader) checkKeyMemory(a *Append) error {
+	if r.keys == nil || a.Fences {
+		return nil
+	}
+	err := r.cfg.Env.RoomForKeys()
+	if w := a.Write; err != nil && w != nil && (w.Change == KeyDelete || r.keys.Latest(w.Key).Version != (keyindex.Version{})) {
+		return nil
+	}
+	return err
+}
+
+// tryAppend is the core of the write path. It either passes a to the log or arranges for its completion, and
+// returns true. It returns false if the log is frozen or has no leader, and the caller must then queue a.
+//
+// The steps run under the range's lock, and none of them blocks:
+//
+//  1. Choose the log time, which never decreases, and write a snapshot of the
+//     producer state if one is due.
+//  2. Deduplicate by producer sequence number and by message ID.
+//  3. Check the condition, if any. For a key write, build the batch.
+//  4. Append the batch to the log, and apply it to the key index and the
+//     producer state.
+//  5. Ask for a roll if the segment is full.
+//
+// Step 4 updates the state before the batch is committed. That lets the next append be checked without waiting
+// for replication, so even conditional writes to one key are pipelined. It has two consequences. First, a
+// duplicate or a rejection may be based on uncommitted records, so its response waits in Leader.pending until
+// those commit (I13). Second, if the log returns a batch uncommitted, for example after a roll, rollBack undoes
+// its effects, and the batch and all responses after it go through tryAppend again in order.
+func (r *Leader) tryAppend(a *Append) bool {
+	tail := r.log.Tail()
+	at := max(r.cfg.Env.Now(), tail.LastTime)
+	if r.snapshot.due(&tail) {
+		if err := r.writeSnapshot(at); err != nil {
+			return r.handleAppendError(a, err)
+		}
+	}
+	if a.Fences {
+		return r.fence(a, at)
+	}
+	byID, answered := r.deduplicate(a, at)
+	if !answered {
+		a, answered = r.dropDuplicateMessages(a, at)
+	}
+	if answered {
+		return true
+	}
+	if refused := r.checkCondition(a.condition); refused != nil {
+		err := r.reject(a, Result{}, refused, at)
+		return err == nil || r.handleAppendError(a, err)
+	}
+	var res Result
+	if a.Write != nil {
+		var err error
+		if res, answered, err = r.prepare(a, byID, at); answered || err != nil {
+			return answered || r.handleAppendError(a, err)
+		}
+	}
+	// The result carries the version of the batch's last record.
+	res.Version = keyindex.Version{Epoch: r.log.Epoch(), Offset: r.log.Tail().End + ident.Offset(a.Records) - 1}
+	base, err := r.appendToLog(a.Batch, a.Records, at, pending{a: *a, at: at, res: res})
+	if err != nil {
+		return r.handleAppendError(a, err)
+	}
+	if r.first == 0 {
+		r.first = at
+	}
+	if r.producers == nil {
+		return true // the state is being reloaded from the log, which includes this batch
+	}
+	r.producers.Remember(a.messages, r.log.Epoch(), base, at)
+	if byID {
+		r.producers.RememberKeyWrite(a.Write.ID, producers.Place{Epoch: r.log.Epoch(), Offset: base, AppendTime: at, Sum: res.Sum})
+	} else if a.sequenced != nil {
+		r.recordSequences(a.sequenced, base, at)
+	}
+	if r.producers != nil { // after storing the IDs, so that the write that evicts some is warned too
+		r.pending[len(r.pending)-1].res.ShortWindow = r.shortWindow(a, at)
+	}
+	if r.log.Tail().Bytes >= r.snapshot.bytes+r.rollBytes() {
+		r.RollSegment(Full)
+	}
+	return true
+}
+
+// appendToLog passes a batch to the replicated log, tracks it as pending and applies it to the key index. It
+// returns the batch's first offset.
+func (r *Leader) appendToLog(b []byte, records int, at ident.Timestamp, p pending) (ident.Offset, error) {
+	base := r.log.Tail().End
+	p.token, p.end = r.token+1, base+ident.Offset(records)
+	if err := r.log.Append(at, p.token, b); err != nil {
+		return base, err
+	}
+	r.token++
+	r.addPending(&p)
+	if r.keys != nil {
+		if err := r.keys.append(r.cfg.Maps, b); err != nil {
+			r.cfg.Env.Fault("the keys of a range are read again", err)
+			r.reloadState()
+		}
+	}
+	r.end = p.end
+	return base, nil
+}
+
+// appendControl appends internal records as one control batch. Callers need not wait for it to commit, because
+// anything that depends on it comes later in the log.
+func (r *Leader) appendControl(at ident.Timestamp, p pending, records ...*batch.Record) error {
+	b := batch.NewBuilder(batch.Options{Kind: batch.Control})
+	for _, rec := range records {
+		rec.Time = at
+		if err := b.Add(rec); err != nil {
+			return err
+		}
+	}
+	p.at = at
+	if _, err := r.appendToLog(b.Finish(), len(records), at, p); err != nil {
+		return err
+	}
+	if r.producers == nil {
+		return quorum.ErrFrozen // the state is being reloaded from the log
+	}
+	return nil
+}
+
+// AppendInternal appends a batch generated by the broker, and calls done when it is committed or has failed.
+// The range must be serving.
+func (r *Leader) AppendInternal(b []byte, records int, done func(error)) error {
+	at, tail := r.now(), r.log.Tail()
+	if r.snapshot.due(&tail) {
+		if err := r.writeSnapshot(at); err != nil {
+			return err
+		}
+	}
+	if _, err := r.appendToLog(b, records, at, pending{a: r.internalAppend(done), at: at}); err != nil {
+		return err
+	}
+	if r.log.Tail().Bytes >= r.rollBytes() {
+		r.RollSegment(Full)
+	}
+	return nil
+}
+
+// handleAppendError completes an append that the log rejected and returns true. It returns false if the append
+// should be queued instead.
+func (r *Leader) handleAppendError(a *Append, err error) bool {
+	switch {
+	case errors.Is(err, quorum.ErrFrozen), errors.Is(err, quorum.ErrNotLeader):
+		return false
+	case errors.Is(err, quorum.ErrDiskFull):
+		err = r.diskFullError()
+	case errors.Is(err, quorum.ErrOverloaded):
+		r.cfg.Env.Limit("uncommitted_bytes")
+		err = status.New(status.Overloaded, "too much waits for the replicas of the range: %w", err)
+	case errors.Is(err, quorum.ErrFailed):
+		err = r.cfg.Env.Failure()
+	}
+	r.complete(a, Result{}, err)
+	return true
+}
+
+// diskFullError returns the error for an append that the store rejected for lack of disk space or file
+// descriptors.
+func (r *Leader) diskFullError() error {
+	if err := r.cfg.Env.Refusal(); status.CodeOf(err) == status.LimitReached {
+		return err
+	}
+	return status.New(status.DiskFull, "the disk has too little space for the append")
+}
+
+// enqueue queues an append and looks for a leader. It fails if the queue budget is exhausted.
+func (r *Leader) enqueue(a Append) error {
+	if !r.cfg.QueueBudget.tryAcquire(a.Size()) {
+		r.cfg.Env.Limit("waiting_bytes")
+		return status.New(status.Overloaded, "too many batches wait for a segment to be opened")
+	}
+	r.queue = append(r.queue, a)
+	r.DispatchQueued()
+	return nil
+}
+
+// QueueForRetry queues an append that an earlier leader did not apply. It is dispatched by the retry timer and
+// not at once, because no new leader may have been elected yet.
+func (r *Leader) QueueForRetry(a Append) error {
+	switch {
+	case r.ended != nil:
+		return r.ended
+	case r.cfg.Env.Elapsed() >= a.Began.Add(AppendTimeout):
+		return ErrNoLeader
+	}
+	r.cfg.QueueBudget.add(a.Size())
+	r.queue = append(r.queue, a)
+	r.work.Retry = true
+	return nil
+}
+
+// drainQueue removes and returns all queued appends.
+func (r *Leader) drainQueue() []Append {
+	waiting := r.queue
+	r.queue, r.returned = nil, 0
+	for i := range waiting {
+		r.cfg.QueueBudget.add(-waiting[i].Size())
+	}
+	return waiting
+}
+
+// failQueued completes all queued appends with err.
+func (r *Leader) failQueued(err error) {
+	waiting := r.drainQueue()
+	for i := range waiting {
+		r.complete(&waiting[i], Result{}, err)
+	}
+}

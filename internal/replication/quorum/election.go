@@ -1,0 +1,208 @@
+package quorum
+
+import (
+	"fmt"
+
+	"github.com/quirelog/quire/internal/base/ident"
+)
+
+// election is the state of an attempt to become the leader: the fence responses of the open segment's stores,
+// and the progress of the repair that follows.
+type election struct {
+	responses []Message // indexed by slot; Kind is zero until the store responds
+	sentAt    Instant
+	// durableSum is the sum of the stores' durable end offsets during the repair, and progressAt is when it
+	// last grew.
+	durableSum ident.Offset
+	progressAt Instant
+}
+
+// maxStalledRetries is the number of retry intervals without progress after which a repair is abandoned. The
+// store with the longest tail may be down or may have lost that tail, and batches that no other store has were
+// never committed. The next attempt fences all stores again.
+const maxStalledRetries = 20
+
+// AcquireLeadership starts to make this process the leader of the range, based on the catalog view v. If v
+// already grants the range to this process, and the process has not yet served in that epoch, it starts serving
+// at once. Otherwise it runs a failover:
+//
+//  1. Fencing. It asks the stores of the open segment to promise the next
+//     epoch. A store responds with its tail once the promise is durable and
+//     any lease that it gave the old leader has expired. After a quorum has
+//     promised, the old leader can neither commit nor serve a leased read.
+//  2. Repairing. It picks the longest tail among that quorum, which includes
+//     every committed batch because any two quorums overlap, and replicates
+//     it until a quorum has it.
+//  3. Frozen. It proposes one catalog command that seals the segment at that
+//     tail, grants the new epoch to this process and opens the next segment.
+//     Because this is one command, a grant never exists without a segment to
+//     append to.
+//  4. Serving. It accepts appends once it knows that the command was applied.
+//
+// Several processes may try at the same time. The command is a compare-and-set, so the catalog picks one
+// winner. Unlike in Raft, a new leader never continues its predecessor's segment: each segment has one writer,
+// so its replicas are always prefixes of each other. The price is one catalog command per failover.
+func (r *Range) AcquireLeadership(now Instant, v View) error {
+	r.advanceClock(now)
+	switch {
+	case r.state == Stopped:
+		return ErrFailed
+	case r.state != Idle:
+		return fmt.Errorf("quorum: claim of range %v, which is %v here", r.cfg.Range, r.state)
+	case v.Range.ID != r.cfg.Range || v.Range.Open == nil:
+		return fmt.Errorf("quorum: claim of range %v with a view of %v without open segment", r.cfg.Range, v.Range.ID)
+	}
+	r.resolveOrphans(&v)
+	r.view = v
+	if r.hasUnusedGrant(&v) {
+		r.serve(granted)
+		return nil
+	}
+	r.changeState(claimed, NoReason)
+	r.epoch = v.Range.Epoch + 1
+	seg := v.open()
+	r.active = newStream(r.now, seg, seg.start(), r.cfg.Self.Store)
+	r.election = election{responses: make([]Message, len(seg.Replicas)), sentAt: r.now}
+	r.sendFences()
+	return nil
+}
+
+// hasUnusedGrant reports whether v grants the range to this process in an epoch in which it has not served yet.
+func (r *Range) hasUnusedGrant(v *View) bool {
+	if r.cfg.breaks(ruleIncarnation) {
+		return v.Range.Owner.Store == r.cfg.Self.Store && r.servedEpoch < v.Range.Epoch
+	}
+	return v.Range.Owner == r.cfg.Self && r.servedEpoch < v.Range.Epoch
+}
+
+func (r *Range) sendFences() {
+	r.election.sentAt = r.now
+	for i, id := range r.active.seg.Replicas {
+		if id.IsZero() || r.election.responses[i].Kind == Fenced && r.election.responses[i].Rejection != StaleEpoch {
+			continue
+		}
+		r.send(Message{
+			Kind: Fence, From: r.cfg.Self.Store, To: id, Range: r.cfg.Range, Epoch: r.epoch, Owner: r.cfg.Self,
+			Segment: r.active.seg, Holder: r.view.Range.Owner,
+		})
+	}
+}
+
+// handleFenced processes a fence response. A response that arrives after a quorum has promised adds one more
+// store to the repair.
+func (r *Range) handleFenced(m *Message) {
+	s := r.active
+	if r.state != Fencing && r.state != Repairing || m.Owner != r.cfg.Self || m.Epoch != r.epoch || m.Segment.ID != s.seg.ID {
+		return
+	}
+	i := slotOf(s, m.From)
+	switch {
+	case i < 0:
+		return
+	case m.Rejection == StaleEpoch || m.Rejection == Closed:
+		r.stepDown(Stale)
+		return
+	case m.Rejection == Corrupt:
+		s.peers[i].excluded = true
+		r.election.responses[i] = *m
+		r.stepDownIfNoQuorum(s)
+		return
+	case m.Rejection != OK:
+		return
+	}
+	r.election.responses[i] = *m
+	if r.state == Repairing {
+		if p := &s.peers[i]; !p.known {
+			p.excluded = !r.updatePeerTail(s, p, m.Tail)
+			r.onPeerProgress(s)
+		}
+		return
+	}
+	n := 0
+	for i := range r.election.responses {
+		if a := &r.election.responses[i]; a.Kind == Fenced && a.Rejection == OK {
+			n++
+		}
+	}
+	if n >= s.seg.Quorum() || r.cfg.breaks(ruleQuorumAsk) && n >= s.seg.Quorum()-1 {
+		r.startRepair()
+	}
+}
+
+// startRepair starts replicating the longest tail among the quorum that promised. All tails are prefixes of one
+// chain, so the longest includes everything that any quorum can have committed (R7).
+func (r *Range) startRepair() {
+	longest := -1
+	for i := range r.election.responses {
+		a := &r.election.responses[i]
+		better := longest < 0 || a.Tail.End > r.election.responses[longest].Tail.End
+		if r.cfg.breaks(ruleLongest) {
+			better = longest < 0 || a.From == r.cfg.Self.Store
+		}
+		if a.Kind == Fenced && a.Rejection == OK && better {
+			longest = i
+		}
+	}
+	best := &r.election.responses[longest]
+	seg := r.active.seg
+	r.active = newStream(r.now, seg, best.Tail, best.From)
+	for i := range r.election.responses {
+		a, p := &r.election.responses[i], &r.active.peers[i]
+		if a.Kind != Fenced {
+			continue
+		}
+		p.excluded = a.Rejection != OK || !r.updatePeerTail(r.active, p, a.Tail)
+		p.next, p.sent = min(p.durable.End, best.Tail.End), p.durable.Bytes
+	}
+	r.changeState(fenced, NoReason)
+	r.election.progressAt = r.now
+	r.checkRepaired()
+}
+
+// checkRepaired records the repair's progress, and proposes the seal once a quorum has the chosen tail.
+func (r *Range) checkRepaired() {
+	s := r.active
+	have := ident.Offset(0)
+	for i := range s.peers {
+		have += s.peers[i].durable.End
+	}
+	if have > r.election.durableSum {
+		r.election.durableSum, r.election.progressAt = have, r.now
+	}
+	if s.holders(s.tail.End) < s.seg.Quorum() && !r.cfg.breaks(ruleRepair) {
+		return
+	}
+	r.changeState(repaired, NoReason)
+	r.propose(ProposeGrant, s.tail)
+	if r.cfg.breaks(ruleServe) {
+		r.serveEarly()
+	}
+}
+
+// serveEarly starts serving before the seal is committed. It runs only in tests that disable ruleServe.
+func (r *Range) serveEarly() {
+	v := r.view
+	next := *v.Range
+	next.Epoch, next.Owner = r.epoch, r.cfg.Self
+	open := *next.Open
+	open.Epoch, open.Base, open.Chain = r.epoch, r.active.tail.End, r.active.tail.Chain
+	open.ID++
+	next.Open = &open
+	v.Range = &next
+	r.view = v
+	r.serve(opened)
+}
+
+// retryPending handles the timeouts of a failover or proposal: it resends fences, abandons a stalled repair, or
+// asks for another catalog read.
+func (r *Range) retryPending() {
+	switch {
+	case r.state == Fencing && r.now >= r.election.sentAt.Add(r.cfg.Retry):
+		r.sendFences()
+	case r.state == Repairing && r.now >= r.election.progressAt.Add(maxStalledRetries*r.cfg.Retry):
+		r.stepDown(Stale)
+	case r.state == Frozen && r.now >= r.proposal.checkedAt.Add(2*r.cfg.Retry):
+		r.proposal.checkedAt = r.now
+		r.next.ReadCatalog = true
+	}
+}

@@ -1,0 +1,100 @@
+package quorum
+
+import (
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+)
+
+// maxFences limits the pending fences. Further candidates get no response and retry.
+const maxFences = 16
+
+// pendingFence is a Fence request whose response is not due yet.
+type pendingFence struct {
+	request Message
+	// after is the serial of the last write that must be durable before the response. until is when the
+	// previous leader's lease has certainly expired.
+	after uint64
+	until Instant
+	tail  Tail // used only when a test disables ruleFenceTail
+}
+
+// promiseTo rejects all epochs below e from now on, and persists that promise.
+func (r *Range) promiseTo(e ident.Epoch) {
+	r.promise = max(r.promise, e)
+	if r.promise > r.promising && !r.cfg.breaks(ruleDurablePromise) {
+		r.promising = r.promise
+		r.write(Write{Kind: WritePromise, Promise: r.promise}, nil)
+	}
+}
+
+// rejectStaleEpoch rejects a request from an epoch below the promised one.
+func (r *Range) rejectStaleEpoch(m *Message, kind Kind) {
+	a := m.response(kind)
+	a.Rejection, a.Promise = StaleEpoch, r.promise
+	r.send(a)
+}
+
+// handleFence promises the candidate's epoch and queues the response. Writes complete in order, so once the
+// promise is durable, all batches accepted before it are too, and the reported tail includes them (R6).
+func (r *Range) handleFence(m *Message) {
+	if m.Epoch < r.promise {
+		r.rejectStaleEpoch(m, Fenced)
+		return
+	}
+	c := r.replicaFor(m)
+	if c == nil {
+		return
+	}
+	until := r.cfg.Leases.fence(r.now, Exception{r.cfg.Range, m.Epoch}, m.Owner, m.Holder)
+	r.promiseTo(m.Epoch)
+	w := pendingFence{request: *m, after: r.serial, until: until, tail: c.durable}
+	i := slices.IndexFunc(r.fences, func(f pendingFence) bool { return f.request.From == m.From })
+	switch {
+	case i >= 0 && r.fences[i].request.Epoch == m.Epoch && r.fences[i].request.Segment.ID == m.Segment.ID && r.fences[i].request.Owner == m.Owner:
+		return // a retry; the first request gets the response
+	case i >= 0:
+		r.fences[i] = w
+	case len(r.fences) < maxFences:
+		r.fences = append(r.fences, w)
+	}
+	r.respondToFences()
+}
+
+// respondToFences responds to the pending fences whose writes are durable and whose lease wait is over.
+func (r *Range) respondToFences() {
+	r.fences = slices.DeleteFunc(r.fences, func(f pendingFence) bool {
+		if f.after > r.stored || r.now < f.until {
+			return false
+		}
+		r.respondToFence(&f)
+		return true
+	})
+}
+
+func (r *Range) respondToFence(f *pendingFence) {
+	m := &f.request
+	a := m.response(Fenced)
+	a.Promise = r.promise
+	switch c := r.replicas[m.Segment.ID]; {
+	case m.Epoch < r.promise:
+		a.Rejection = StaleEpoch
+	case c == nil || c.seal != nil:
+		a.Rejection = Closed
+	case c.damaged && !r.cfg.breaks(ruleDamaged):
+		a.Rejection = Corrupt
+	case !c.created:
+		return // the replica could not be created; the candidate retries
+	default:
+		a.Tail, a.Next = c.durable, c.written.End
+		if r.cfg.breaks(ruleFenceTail) {
+			a.Tail = f.tail
+		}
+	}
+	r.send(a)
+}
+
+// dropFences drops the pending fences that depend on a failed write. Their candidates retry.
+func (r *Range) dropFences(serial uint64) {
+	r.fences = slices.DeleteFunc(r.fences, func(f pendingFence) bool { return f.after >= serial })
+}

@@ -1,0 +1,44 @@
+package quorum
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+)
+
+// A store that has missed the seals of many segments can still follow the range.
+func TestOldestUnsealedReplicaIsEvicted(t *testing.T) {
+	tr := newTrio(t, func(c *Config) { c.MaxOpenReplicas = 3 })
+	tr.partitioned[2] = true
+	var d Disk
+	for id := range ident.SegmentID(3) {
+		g := Segment{OpenSegment: catalog.OpenSegment{ID: id + 1, Epoch: 1, Replicas: tr.view.Range.Open.Replicas}}
+		d.Replicas = append(d.Replicas, StoredReplica{Segment: g, Tail: Tail{End: 5, Users: 5}})
+	}
+	var err error
+	tr.ranges[1], err = New(tr.now, tr.ranges[1].cfg, d)
+	tr.must(err)
+	tr.view.Range.Open.ID, tr.view.Range.Open.Epoch = 4, 2
+	tr.view.Range.Epoch, tr.view.Range.Owner = 2, tr.owner(2) // the owner is down
+	tr.serve()
+	tr.advance(3 * time.Second) // wait out any lease of the old leader
+	p := tr.ranges[0].proposal.Proposal
+	tr.ranges[0].Outcome(tr.now, Outcome{p.Serial, ProposalApplied, tr.applied(p, tr.owner(0))})
+	tr.settle()
+	tr.must(tr.append(1))
+	if got := tr.tokensWith(Committed); !slices.Equal(got, []uint64{1}) {
+		t.Errorf("committed are %v, and the range is %v", got, tr.ranges[0].State())
+	}
+	// The evicted replica is neither recreated nor reported as sealed.
+	late := Message{
+		Kind: Seal, From: ident.StoreID{3}, To: ident.StoreID{2}, Range: 7, Epoch: 2, Owner: tr.owner(2),
+		Segment: d.Replicas[0].Segment, Seal: catalog.Seal{End: 9, Users: 9},
+	}
+	tr.ranges[1].Step(tr.now, &late)
+	if out := tr.ranges[1].Ready(); len(out.Writes) != 0 || len(out.Messages) != 1 || out.Messages[0].Rejection != Closed {
+		t.Errorf("a late message is answered with %+v", out)
+	}
+}

@@ -1,0 +1,108 @@
+package quorum
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+)
+
+// Segment is the immutable metadata that a segment gets when it is opened.
+type Segment struct {
+	catalog.OpenSegment
+	// Writer is the only process that may append new batches to the segment (I2).
+	Writer catalog.Owner
+	// NotBefore is the range's log time when the segment was opened.
+	NotBefore ident.Timestamp
+}
+
+// Quorum returns the majority of the segment's slots, including vacant ones. It applies to both appends and
+// recovery, and never changes.
+func (s *Segment) Quorum() int { return len(s.Replicas)/2 + 1 }
+
+// start returns the tail of the empty segment.
+func (s *Segment) start() Tail {
+	return Tail{End: s.Base, Chain: s.Chain, LastTime: s.NotBefore}
+}
+
+// Tail describes the end of a prefix of a segment.
+type Tail struct {
+	// End is the offset after the last record.
+	End ident.Offset
+	// Users is the number of user records in the prefix, and Bytes is the size of its batches.
+	Users, Bytes uint64
+	// Chain is the running digest of the log up to and including the last batch.
+	Chain uint64
+	// LastTime is the append time of the last batch, or the segment's NotBefore.
+	LastTime ident.Timestamp
+}
+
+// after returns the tail that results from appending batch b at t.
+func (t *Tail) after(h *batch.Header, b []byte) Tail {
+	return Tail{
+		End: h.End(), Users: t.Users + h.UserRecords(), Bytes: t.Bytes + uint64(len(b)),
+		Chain: batch.NextChain(b), LastTime: h.AppendTime,
+	}
+}
+
+// seal returns the seal that ends the segment at t.
+func (s *Segment) seal(t Tail) catalog.Seal {
+	if t.End == s.Base {
+		return catalog.EmptySeal(s.OpenSegment)
+	}
+	return catalog.Seal{End: t.End, Digest: t.Chain, Users: t.Users, Bytes: t.Bytes, LastTime: t.LastTime}
+}
+
+// sealedTail returns the tail of the segment as sealed by e.
+func (s *Segment) sealedTail(e catalog.Seal) Tail {
+	if e.End == s.Base {
+		return s.start()
+	}
+	return Tail{End: e.End, Users: e.Users, Bytes: e.Bytes, Chain: e.Digest, LastTime: e.LastTime}
+}
+
+// View is a range's catalog entry, as returned by a linearizable read.
+type View struct {
+	Range *catalog.Range
+}
+
+// open returns the open segment.
+func (v *View) open() Segment {
+	r := v.Range
+	return Segment{OpenSegment: *r.Open, Writer: r.Owner, NotBefore: r.LastTime}
+}
+
+// sealed returns the seal of a segment. It returns false for an empty segment, which the catalog deletes
+// instead of keeping.
+func (v *View) sealed(id ident.SegmentID) (catalog.Seal, bool) {
+	i, ok := slices.BinarySearchFunc(v.Range.Segments, id, func(s catalog.SealedSegment, id ident.SegmentID) int {
+		return cmp.Compare(s.ID, id)
+	})
+	if !ok {
+		return catalog.Seal{}, false
+	}
+	return v.Range.Segments[i].Seal, true
+}
+
+// appendOutcome returns the outcome of an append at [base, end) in a segment that is no longer open.
+func (v *View) appendOutcome(id ident.SegmentID, base, end ident.Offset) AppendOutcome {
+	seal, ok := v.sealed(id)
+	switch {
+	case ok && end <= seal.End:
+		return Committed
+	case !ok && base < v.Range.Start:
+		return Lost // the segment has been trimmed since
+	}
+	return Dropped // past the seal, or the segment was empty and deleted
+}
+
+// sealOf returns the seal of a segment that was open until the last catalog change. If the segment is missing,
+// it was empty.
+func (v *View) sealOf(s *Segment) catalog.Seal {
+	if seal, ok := v.sealed(s.ID); ok {
+		return seal
+	}
+	return catalog.EmptySeal(s.OpenSegment)
+}

@@ -1,0 +1,186 @@
+package quorum
+
+import (
+	"slices"
+	"sort"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+)
+
+// stream is the leader's state for replicating one segment to its stores. The segment may be open, under
+// repair, or sealed but still incomplete on slow stores.
+type stream struct {
+	seg Segment
+	// tail is the end of all batches to send, and commit is the end of the committed ones.
+	tail, commit Tail
+	// entries holds the batches in memory: all uncommitted ones, and some committed ones for slow stores. start
+	// is the tail before the first entry.
+	entries fifo[entry]
+	start   Tail
+	// completed is the number of leading entries whose Result has been emitted.
+	completed int
+	peers     []peer
+	// source is a store that has the batches that are not in memory.
+	source ident.StoreID
+	// sealed is the segment's seal in the catalog, or nil.
+	sealed *catalog.Seal
+	// credit raises the limit on uncommitted bytes until creditEnd is committed, see snapshotCredit.
+	credit    int
+	creditEnd ident.Offset
+}
+
+// entry is a batch in memory.
+type entry struct {
+	tail  Tail // the tail after this batch
+	batch []byte
+	token uint64
+}
+
+func newStream(now Instant, seg Segment, tail Tail, source ident.StoreID) *stream {
+	s := &stream{seg: seg, tail: tail, commit: seg.start(), start: tail, source: source}
+	for _, id := range seg.Replicas {
+		s.peers = append(s.peers, peer{store: id, next: seg.Base, durable: seg.start(), respondedAt: now})
+	}
+	return s
+}
+
+// markPeersEmpty records that no store has any data of a newly opened segment, so that the first batches can be
+// sent without probing.
+func (s *stream) markPeersEmpty() {
+	for i := range s.peers {
+		s.peers[i].known = !s.peers[i].store.IsZero()
+	}
+}
+
+func (s *stream) peer(id ident.StoreID) *peer {
+	if i := slices.IndexFunc(s.peers, func(p peer) bool { return p.store == id }); i >= 0 && !id.IsZero() {
+		return &s.peers[i]
+	}
+	return nil
+}
+
+// reconnect schedules an immediate probe of a store.
+func (s *stream) reconnect(now Instant, id ident.StoreID) {
+	if p := s.peer(id); p != nil {
+		p.commit, p.respondedAt, p.probing, p.sendNow = 0, now, true, true
+	}
+}
+
+// before returns the tail before entry i.
+func (s *stream) before(i int) Tail {
+	if i == 0 {
+		return s.start
+	}
+	return s.entries.at(i - 1).tail
+}
+
+// find returns the index of the first entry that ends after the offset at.
+func (s *stream) find(at ident.Offset) int {
+	return sort.Search(s.entries.len(), func(i int) bool { return s.entries.at(i).tail.End > at })
+}
+
+// tailAt returns the tail at an offset, or false if that is not a batch boundary in memory.
+func (s *stream) tailAt(at ident.Offset) (Tail, bool) {
+	if at < s.start.End || at > s.tail.End {
+		return Tail{}, false
+	}
+	if at == s.tail.End {
+		return s.tail, true
+	}
+	t := s.before(s.find(at))
+	return t, t.End == at
+}
+
+// uncommitted returns the size of the uncommitted batches in bytes.
+func (s *stream) uncommitted() int { return int(s.tail.Bytes - s.commit.Bytes) }
+
+// snapshotPartBytes is the size from which a control batch counts as a part of a large snapshot.
+const snapshotPartBytes = 256 << 10
+
+// snapshotCredit returns the bytes that may be uncommitted beyond the limit. The leader writes its
+// snapshot in one go, and with a million message IDs that is about as large as the limit. Each part earns
+// twice its size, so that once the first is accepted neither the rest nor the next appends are rejected.
+func (s *stream) snapshotCredit() int {
+	if s.commit.End >= s.creditEnd {
+		return 0
+	}
+	return s.credit
+}
+
+// push appends a batch to the stream.
+func (s *stream) push(h *batch.Header, b []byte, token uint64) {
+	s.tail = s.tail.after(h, b)
+	if h.Kind == batch.Control && len(b) >= snapshotPartBytes {
+		s.credit, s.creditEnd = s.snapshotCredit()+2*len(b), s.tail.End
+	}
+	s.entries.push(entry{s.tail, b, token})
+}
+
+// holders returns the number of stores whose durable tail has reached the offset at.
+func (s *stream) holders(at ident.Offset) int {
+	n := 0
+	for i := range s.peers {
+		if p := &s.peers[i]; p.known && !p.excluded && p.durable.End >= at {
+			n++
+		}
+	}
+	return n
+}
+
+// quorumEnd returns the highest offset that is durable on at least quorum stores.
+func (s *stream) quorumEnd(quorum int) ident.Offset {
+	var ends [catalog.MaxSlots]ident.Offset
+	n := 0
+	for i := range s.peers {
+		if p := &s.peers[i]; p.known && !p.excluded {
+			ends[n] = p.durable.End
+			n++
+		}
+	}
+	if n < quorum {
+		return s.seg.Base
+	}
+	slices.Sort(ends[:n])
+	return ends[n-quorum]
+}
+
+// pickSource returns a store from which to read batches that are not in memory. It prefers the local store, and
+// otherwise rotates among the stores that have the whole tail.
+func (s *stream) pickSource(self ident.StoreID, p *peer) ident.StoreID {
+	if s.source == self {
+		return self
+	}
+	if me := s.peer(self); me != nil && me.known && !me.excluded && me.durable.End >= s.tail.End {
+		s.source = self
+		return self
+	}
+	for i := range s.peers {
+		q := &s.peers[(int(p.seq)+i)%len(s.peers)]
+		if q.known && !q.excluded && q.durable.End >= s.tail.End && q != p {
+			return q.store
+		}
+	}
+	return s.source
+}
+
+// shrink releases completed entries that every store has, and further ones until at most limit committed bytes
+// remain.
+func (s *stream) shrink(limit int) {
+	all := s.tail.End
+	for i := range s.peers {
+		if p := &s.peers[i]; !p.store.IsZero() && !p.excluded {
+			all = min(all, p.durable.End)
+		}
+	}
+	for s.completed > 0 {
+		t := s.entries.at(0).tail
+		if t.End > all && int(s.commit.Bytes-s.start.Bytes) <= limit {
+			return
+		}
+		s.entries.pop()
+		s.start = t
+		s.completed--
+	}
+}

@@ -1,0 +1,191 @@
+package replica
+
+import (
+	"errors"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/status"
+)
+
+// disk executes a range's writes in order and reports their outcomes to the core in the same order. An append
+// is submitted to the store, which calls back. Any other write blocks, so it runs in its own goroutine while
+// later writes are queued.
+type disk struct {
+	r *Driver
+	// queued holds the writes that arrived while a blocking write is running, which blocked indicates.
+	queued  []quorum.Write
+	blocked bool
+	// completed is the last serial reported to the core. outOfOrder holds outcomes that arrived before their
+	// predecessors.
+	completed  uint64
+	outOfOrder []completion
+	// lastAppend is the serial of the last append that the store accepted. unreported holds durable appends
+	// that onAppendDone has not reported yet.
+	lastAppend uint64
+	unreported []uint64
+	// created is the highest epoch of a durable local segment. Such a segment implies a promise of its epoch,
+	// which saves a write.
+	created ident.Epoch
+	// seg is the segment of the last append.
+	seg *storage.Segment
+	// rejection is the error of the last write that failed for lack of space or file descriptors. failure is
+	// the error with which the store stopped.
+	rejection, failure error
+}
+
+type completion struct {
+	serial  uint64
+	outcome quorum.WriteOutcome
+}
+
+// write starts a write, or queues it after a blocking one. The caller must hold the range's lock.
+func (d *disk) write(w quorum.Write) {
+	if d.blocked {
+		d.queued = append(d.queued, w)
+		return
+	}
+	switch {
+	case w.Kind == quorum.WriteAppend:
+		d.append(&w)
+	case w.Kind == quorum.WritePromise && (w.Promise <= d.created || d.r.h.cfg.SingleNode):
+		d.complete(w.Serial, quorum.Durable)
+	default:
+		d.blocked = true
+		own := w // copy here, so that w does not escape to the heap for appends
+		d.r.h.tasks.Go(func() { d.runBlocking(&own) })
+	}
+}
+
+func (d *disk) append(w *quorum.Write) {
+	serial, end := w.Serial, w.Tail.End
+	err := error(storage.ErrSealed)
+	if d.seg = d.segment(w.Segment.ID); d.seg != nil {
+		seg := d.seg
+		err = seg.Append(w.Batch, func(err error) { d.onAppendDone(serial, err, err == nil && seg.DurableEnd() > end) })
+	}
+	if err != nil {
+		// An earlier append was rejected, and its outcome is still in flight.
+		d.complete(serial, d.outcome(err))
+		return
+	}
+	d.lastAppend = serial
+}
+
+func (d *disk) segment(id ident.SegmentID) *storage.Segment {
+	if d.seg != nil && d.seg.ID() == id {
+		return d.seg
+	}
+	seg, _ := d.r.h.cfg.Store.Segment(id)
+	return seg
+}
+
+// runBlocking executes a blocking write without the lock, reports its outcome, and starts the writes queued
+// after it.
+func (d *disk) runBlocking(w *quorum.Write) {
+	damaged, err := d.applyWrite(w)
+	d.r.Lock()
+	defer d.r.FlushAndUnlock()
+	done := d.outcome(err)
+	if damaged {
+		done = quorum.Damaged
+	}
+	if w.Kind == quorum.WriteCreate && done == quorum.Durable {
+		d.created = max(d.created, w.Segment.Epoch)
+	}
+	d.complete(w.Serial, done)
+	d.blocked = false
+	waiting := d.queued
+	d.queued = nil
+	for i, next := range waiting {
+		if d.blocked {
+			d.queued = append(d.queued, waiting[i:]...)
+			return
+		}
+		d.write(next)
+	}
+}
+
+// applyWrite executes any write other than an append. damaged is set if the chain digest after a truncation
+// does not match the seal.
+func (d *disk) applyWrite(w *quorum.Write) (damaged bool, err error) {
+	store := d.r.h.cfg.Store
+	switch w.Kind {
+	case quorum.WritePromise:
+		return false, d.r.h.promises.promise(d.r.id, w.Promise)
+	case quorum.WriteCreate:
+		_, err := store.Create(d.r.meta(&w.Segment))
+		return false, err
+	}
+	seg, ok := store.Segment(w.Segment.ID)
+	if !ok {
+		return false, nil // deleted meanwhile
+	}
+	if w.Kind == quorum.WriteTruncate {
+		err := seg.Truncate(w.Tail.End)
+		return err == nil && seg.Tail().Chain != w.Tail.Chain, err
+	}
+	_, err = seg.Seal()
+	return false, err
+}
+
+// outcome maps a store error to a write outcome, and records the error.
+func (d *disk) outcome(err error) quorum.WriteOutcome {
+	switch {
+	case err == nil:
+		return quorum.Durable
+	case errors.Is(err, storage.ErrNotAtTail), errors.Is(err, storage.ErrSealed):
+		return quorum.DiskFull
+	}
+	switch status.CodeOf(err) {
+	case status.DiskFull, status.LimitReached: // out of disk space or file descriptors
+		d.rejection = err
+		return quorum.DiskFull
+	}
+	d.failure = err
+	return quorum.Failed
+}
+
+// onAppendDone is the store's completion callback. more is set if the same group commit includes a later append
+// of this range. The outcome is then held back, so that the core processes them all in one step.
+func (d *disk) onAppendDone(serial uint64, err error, more bool) {
+	d.r.Lock()
+	if more && serial < d.lastAppend {
+		d.unreported = append(d.unreported, serial)
+		d.r.Unlock()
+		return
+	}
+	defer d.r.FlushAndUnlock()
+	now := d.r.h.now()
+	for _, before := range d.unreported {
+		d.completeAt(now, before, quorum.Durable)
+	}
+	d.unreported = d.unreported[:0]
+	d.completeAt(now, serial, d.outcome(err))
+}
+
+// complete reports a write's outcome to the core once all earlier writes have been reported.
+func (d *disk) complete(serial uint64, done quorum.WriteOutcome) {
+	d.completeAt(d.r.h.now(), serial, done)
+}
+
+func (d *disk) completeAt(now quorum.Instant, serial uint64, done quorum.WriteOutcome) {
+	if serial != d.completed+1 {
+		d.outOfOrder = append(d.outOfOrder, completion{serial, done})
+		return
+	}
+	d.report(now, serial, done)
+	for i := 0; i < len(d.outOfOrder); i++ {
+		if a := d.outOfOrder[i]; a.serial == d.completed+1 {
+			d.outOfOrder = append(d.outOfOrder[:i], d.outOfOrder[i+1:]...)
+			d.report(now, a.serial, a.outcome)
+			i = -1
+		}
+	}
+}
+
+func (d *disk) report(now quorum.Instant, serial uint64, done quorum.WriteOutcome) {
+	d.completed = serial
+	d.r.core.Stored(now, serial, done)
+}

@@ -1,0 +1,164 @@
+package replica
+
+import (
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/internal/storage"
+)
+
+// load creates the Driver of a range from the store's state. For an unsealed segment the store knows only the
+// start and end. The writer and the replica set come from the catalog, or from the first message about the
+// segment.
+func (h *Host) load(id ident.RangeID, unsealed []storage.Info) *Driver {
+	r := &Driver{h: h, id: id}
+	r.disk.r = r
+	d := quorum.Disk{Promise: h.promises.epochOf(id)}
+	view, _, known := h.cfg.Catalog.View(id)
+	if known {
+		unsealed = h.withOpen(view.Range, unsealed)
+	}
+	for i := range unsealed {
+		info := &unsealed[i]
+		if _, there := h.cfg.Store.Segment(info.ID); !there {
+			continue // deleted meanwhile
+		}
+		c := quorum.StoredReplica{Segment: segmentOf(info), Tail: tailOf(info)}
+		if known && view.Range.Open != nil && view.Range.Open.ID == info.ID {
+			c.Segment.Replicas, c.Segment.Writer = view.Range.Open.Replicas, view.Range.Owner
+		}
+		// If this is the only replica, records lost to corruption remain as a gap. If there are others, mark it
+		// damaged so that recovery does not trust it.
+		c.Damaged = info.Lost > 0 && len(c.Segment.Replicas) > 1
+		d.Replicas = append(d.Replicas, c)
+		r.disk.created = max(r.disk.created, info.Epoch)
+	}
+	d.Promise = max(d.Promise, r.disk.created)
+	if known {
+		d.Closed = h.closed(view.Range, unsealed)
+	}
+	var err error
+	if r.core, err = quorum.New(h.now(), quorum.Config{Range: id, Self: h.cfg.Self, Leases: h.leases}, d); err != nil {
+		panic(err) // unreachable: the range, store and process IDs are all set
+	}
+	if known {
+		r.observe(view.Range)
+	}
+	return r
+}
+
+// withOpen adds the catalog's open segment to unsealed if the store has already sealed it. A repair can leave
+// that state, and so could versions before replication, which sealed locally before updating the catalog.
+func (h *Host) withOpen(cr *catalog.Range, unsealed []storage.Info) []storage.Info {
+	if cr.Open == nil || slices.ContainsFunc(unsealed, func(u storage.Info) bool { return u.ID == cr.Open.ID }) {
+		return unsealed
+	}
+	if seg, there := h.cfg.Store.Segment(cr.Open.ID); there {
+		return append(unsealed, seg.Info())
+	}
+	return unsealed
+}
+
+// closed returns the IDs of the range's recent segments that are sealed in the store.
+func (h *Host) closed(cr *catalog.Range, unsealed []storage.Info) []ident.SegmentID {
+	var ids []ident.SegmentID
+	for i := max(0, len(cr.Segments)-maxRecentSegments); i < len(cr.Segments); i++ {
+		g := &cr.Segments[i]
+		open := slices.ContainsFunc(unsealed, func(u storage.Info) bool { return u.ID == g.ID })
+		if _, there := h.cfg.Store.Segment(g.ID); there && !open {
+			ids = append(ids, g.ID)
+		}
+	}
+	return ids
+}
+
+// observe passes the log's start offset, and the catalog's seals of locally open segments, to the core.
+func (r *Driver) observe(cr *catalog.Range) {
+	r.core.Trimmed(cr.Start)
+	for i := range cr.Segments {
+		g := &cr.Segments[i]
+		if _, open := r.core.Readable(g.ID); open {
+			r.core.Observe(r.h.now(), g.ID, g.Seal)
+		}
+	}
+}
+
+// maxRecentSegments is how many of a range's newest sealed segments are checked against the store. It covers
+// the number of replicas that the core keeps open.
+const maxRecentSegments = 64
+
+// OnCatalogChange passes a range's new catalog entry to its Driver, if there is one. The leader also sends
+// seals, but later and only for the last few segments, so a range that rolls quickly would otherwise accumulate
+// unsealed replicas.
+func (h *Host) OnCatalogChange(cr *catalog.Range) {
+	h.mu.Lock()
+	r := h.ranges[cr.ID]
+	h.mu.Unlock()
+	if r == nil {
+		return
+	}
+	last := *cr
+	last.Segments = cr.Segments[max(0, len(cr.Segments)-maxRecentSegments):]
+	r.Lock()
+	defer r.FlushAndUnlock()
+	r.observe(&last)
+}
+
+// Forget detaches a local segment from its range. Call it before deleting the segment because of a committed
+// command.
+func (h *Host) Forget(id ident.SegmentID) {
+	seg, there := h.cfg.Store.Segment(id)
+	if !there {
+		return
+	}
+	h.mu.Lock()
+	r := h.ranges[seg.Info().Range]
+	h.mu.Unlock()
+	if r != nil {
+		r.Lock()
+		defer r.FlushAndUnlock()
+		r.core.Forget(id)
+	}
+}
+
+func segmentOf(info *storage.Info) quorum.Segment {
+	return quorum.Segment{
+		OpenSegment: catalog.OpenSegment{
+			ID: info.ID, Epoch: info.Epoch, Base: info.Base, UserBefore: info.UserBefore, Chain: info.Chain,
+		},
+		NotBefore: info.NotBefore,
+	}
+}
+
+func tailOf(info *storage.Info) quorum.Tail {
+	return quorum.Tail{
+		End: info.End(), Users: info.Users(), Bytes: info.BatchBytes(),
+		Chain: info.Tail.Chain, LastTime: info.Tail.LastTime,
+	}
+}
+
+// meta returns the metadata with which to create a local replica of g.
+func (r *Driver) meta(g *quorum.Segment) storage.Meta {
+	_, durability, _ := r.h.cfg.Catalog.View(r.id)
+	return storage.Meta{
+		ID: g.ID, Range: r.id, Epoch: g.Epoch, Base: g.Base, UserBefore: g.UserBefore, Chain: g.Chain,
+		NotBefore: g.NotBefore, Durability: durability,
+	}
+}
+
+// load reads batches from disk for the core. It is called without the lock.
+func (r *Driver) load(l quorum.Load) {
+	var list [][]byte
+	if seg, ok := r.h.cfg.Store.Segment(l.Segment); ok {
+		b, err := seg.Read(l.From, storage.Limit{Bytes: l.MaxBytes, Records: 1 << 30})
+		if err != nil {
+			r.h.cfg.Log.Warn("a segment cannot be read for another store", "range", r.id, "segment", l.Segment, "err", err)
+		}
+		list = b.List // not released, because messages retain the batches
+	}
+	r.Lock()
+	defer r.FlushAndUnlock()
+	r.core.Loaded(r.h.now(), l.ID, list)
+}

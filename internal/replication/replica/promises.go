@@ -1,0 +1,162 @@
+package replica
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/status"
+)
+
+// promiseBit marks the IDs of segments that hold promises. The control plane's log uses the next higher bit,
+// and segment IDs from the catalog have neither.
+const promiseBit ident.SegmentID = 1 << 62
+
+// promises persists, for each range, the epoch below which this store rejects requests (R6). Each promise is a
+// (range, epoch) record in a dedicated segment. Only the highest epoch of a range counts, so duplicates and the
+// order of segments do not matter.
+type promises struct {
+	store *storage.Store
+	clock func() time.Time
+
+	mu      sync.Mutex
+	epochs  map[ident.RangeID]ident.Epoch
+	seg     *storage.Segment
+	builder *batch.Builder
+}
+
+// openPromises loads the promises of earlier processes and compacts them into a new segment.
+func openPromises(store *storage.Store, clock func() time.Time) (*promises, error) {
+	p := &promises{
+		store: store, clock: clock, epochs: map[ident.RangeID]ident.Epoch{},
+		builder: batch.NewBuilder(batch.Options{Kind: batch.Control}),
+	}
+	var old []ident.SegmentID
+	for _, info := range store.SegmentsFrom(promiseBit) {
+		if info.ID&promiseBit == 0 || info.ID&^promiseBit >= promiseBit {
+			continue
+		}
+		if err := p.read(&info); err != nil {
+			return nil, fmt.Errorf("segment %v: %w", info.ID, err)
+		}
+		old = append(old, info.ID)
+	}
+	if len(old) == 0 {
+		return p, nil
+	}
+	if err := p.startSegment(old[len(old)-1] + 1); err != nil {
+		return nil, err
+	}
+	return p, store.Delete(old...)
+}
+
+func (p *promises) read(info *storage.Info) error {
+	seg, _ := p.store.Segment(info.ID)
+	var r batch.Reader
+	for b, err := range seg.Scan(info.Base, info.Tail.Base) {
+		if err != nil {
+			return err
+		}
+		if err := r.Reset(b); err != nil {
+			return err
+		}
+		for r.Next() {
+			v := r.Record().Value
+			if len(v) != promiseSize {
+				return status.New(status.DataCorrupt, "a promise of %d bytes", len(v))
+			}
+			id, e := ident.RangeID(binary.LittleEndian.Uint64(v)), ident.Epoch(binary.LittleEndian.Uint64(v[8:]))
+			p.epochs[id] = max(p.epochs[id], e)
+		}
+		if err := r.Err(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// promiseSize is the size of a record's value: range ID and epoch, both little-endian.
+const promiseSize = 16
+
+// startSegment creates a segment, writes all promises to it and waits until they are durable.
+func (p *promises) startSegment(id ident.SegmentID) error {
+	seg, err := p.store.Create(storage.Meta{ID: id, Epoch: 1, Critical: true})
+	if err != nil {
+		return err
+	}
+	p.seg = seg
+	var last <-chan error // if the last write succeeds, so did the earlier ones
+	for _, r := range slices.Sorted(maps.Keys(p.epochs)) {
+		if last, err = p.append(r, p.epochs[r]); err != nil {
+			return err
+		}
+	}
+	if last == nil {
+		return nil
+	}
+	return <-last
+}
+
+// epochOf returns the highest epoch promised for a range.
+func (p *promises) epochOf(r ident.RangeID) ident.Epoch {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.epochs[r]
+}
+
+// forget drops the promise of a deleted range from memory. The record stays on disk.
+func (p *promises) forget(r ident.RangeID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.epochs, r)
+}
+
+// promise records a promise and blocks until it is durable.
+func (p *promises) promise(r ident.RangeID, e ident.Epoch) error {
+	written, err := p.submit(r, e)
+	if err != nil {
+		return err
+	}
+	return <-written
+}
+
+func (p *promises) submit(r ident.RangeID, e ident.Epoch) (<-chan error, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.seg == nil {
+		if err := p.startSegment(promiseBit); err != nil {
+			return nil, err
+		}
+	}
+	p.epochs[r] = max(p.epochs[r], e)
+	return p.append(r, e)
+}
+
+// append submits a promise record and returns a channel that receives the outcome.
+func (p *promises) append(r ident.RangeID, e ident.Epoch) (<-chan error, error) {
+	v := binary.LittleEndian.AppendUint64(nil, uint64(r))
+	v = binary.LittleEndian.AppendUint64(v, uint64(e))
+	at := ident.TimestampOf(p.clock())
+	if err := p.builder.Add(&batch.Record{Value: v, Time: at}); err != nil {
+		return nil, err
+	}
+	b := p.builder.Finish()
+	written := make(chan error, 1)
+	for {
+		tail := p.seg.Tail()
+		batch.Stamp{
+			Epoch: p.seg.Epoch(), Base: tail.Base, UserBefore: tail.UserBefore, Chain: tail.Chain, AppendTime: max(at, tail.LastTime),
+		}.Apply(b)
+		// Retry if a full disk has moved the tail back since it was read.
+		if err := p.seg.Append(b, func(err error) { written <- err }); !errors.Is(err, storage.ErrNotAtTail) {
+			return written, err
+		}
+	}
+}

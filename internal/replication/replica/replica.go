@@ -1,0 +1,225 @@
+// Package replica connects the replication state machines of one store to the disk, the network, the clock and
+// the catalog. A [Host] has one [Driver] per range, which wraps a quorum.Range. All protocol decisions are made
+// in package quorum.
+//
+// A caller locks the Driver, calls it, and then calls FlushAndUnlock, which submits the resulting writes to the
+// disk, sends the messages and delivers results to the [Primary]. A call and its effects are thus one atomic
+// step, as they are in the simulation. Blocking disk and catalog operations run in their own goroutines and
+// take the lock to report back. An idle range has no goroutine and no timer.
+package replica
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/internal/storage"
+)
+
+// Config configures a Host. All fields except SingleNode and Log are required.
+type Config struct {
+	Store *storage.Store
+	// Self identifies the local store and process.
+	Self catalog.Owner
+	// Clock returns the wall-clock time, which is used to timestamp promise records.
+	Clock func() time.Time
+	// Send sends a message to another store. It must not block and may drop the message. It must not retain the
+	// Message, but may retain the batches, which are immutable.
+	Send func(*quorum.Message)
+	// Catalog provides access to the control plane.
+	Catalog Catalog
+	// SingleNode is set if there are no other stores. Promises are then not persisted.
+	SingleNode bool
+	// Log is the logger. By default, output is discarded.
+	Log *slog.Logger
+}
+
+// Catalog is the part of the control plane that a Driver uses.
+type Catalog interface {
+	// View returns the locally cached catalog entry of a range and its topic's durability, or false if the
+	// range is unknown. It is called with the range's lock held and must not block.
+	View(ident.RangeID) (quorum.View, storage.Durability, bool)
+	// Look returns a range's catalog entry from a linearizable read, or false if the read failed.
+	Look(context.Context, ident.RangeID) (quorum.View, bool)
+	// Propose submits a grant or roll to the catalog and returns the outcome.
+	Propose(context.Context, ident.RangeID, quorum.Proposal) quorum.Outcome
+}
+
+// Host holds the Drivers of all ranges of one store. It is safe for concurrent use.
+type Host struct {
+	cfg       Config
+	leases    *quorum.Leases
+	promises  *promises
+	stopwatch *Stopwatch
+
+	// mu guards ranges and unsealed. unsealed holds the segments that were open at startup, until their range
+	// is first used.
+	mu       sync.Mutex
+	ranges   map[ident.RangeID]*Driver
+	unsealed map[ident.RangeID][]storage.Info
+
+	// busyMu guards busy, the set of ranges that need ticks.
+	busyMu sync.Mutex
+	busy   map[*Driver]struct{}
+	wake   chan struct{}
+
+	flushBatch flushBatch
+
+	ctx   context.Context
+	stop  context.CancelFunc
+	tasks tasks.Group
+}
+
+// Open loads the store's promises and starts a Host.
+func Open(cfg Config) (*Host, error) {
+	if cfg.Log == nil {
+		cfg.Log = slog.New(slog.DiscardHandler)
+	}
+	h := &Host{
+		cfg: cfg, stopwatch: NewStopwatch(), ranges: map[ident.RangeID]*Driver{}, unsealed: map[ident.RangeID][]storage.Info{},
+		busy: map[*Driver]struct{}{}, wake: make(chan struct{}, 1),
+	}
+	var err error
+	if h.leases, err = quorum.NewLeases(h.now(), quorum.LeaseConfig{Self: cfg.Self}); err != nil {
+		return nil, err
+	}
+	if h.promises, err = openPromises(cfg.Store, cfg.Clock); err != nil {
+		return nil, fmt.Errorf("read the promises of the store: %w", err)
+	}
+	for _, info := range cfg.Store.Segments() {
+		if !info.Sealed && info.Range != 0 {
+			h.unsealed[info.Range] = append(h.unsealed[info.Range], info)
+		}
+	}
+	h.ctx, h.stop = context.WithCancel(context.Background())
+	h.tasks.Go(h.tick)
+	return h, nil
+}
+
+// Close stops the Host's goroutines. It waits for their disk writes to complete, so the store must still be
+// open, or have failed.
+func (h *Host) Close() {
+	h.stop()
+	h.tasks.Stop()
+}
+
+// now returns the monotonic time used for leases and timeouts.
+func (h *Host) now() quorum.Instant { return quorum.Instant(h.stopwatch.Elapsed()) }
+
+// Leases returns the lease state of the process. The caller exchanges renewals with other stores.
+func (h *Host) Leases() *quorum.Leases { return h.leases }
+
+// Now returns the current time on the lease clock.
+func (h *Host) Now() quorum.Instant { return h.now() }
+
+// Range returns the Driver of a range, creating it on first use.
+func (h *Host) Range(id ident.RangeID) *Driver {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	r := h.ranges[id]
+	if r == nil {
+		r = h.load(id, h.unsealed[id])
+		h.ranges[id] = r
+		delete(h.unsealed, id)
+	}
+	return r
+}
+
+// Receive processes a message from another store.
+func (h *Host) Receive(m *quorum.Message) {
+	if m.Range != 0 {
+		h.Range(m.Range).receive(m)
+	}
+}
+
+// Connected notifies all ranges that a store is reachable again.
+func (h *Host) Connected(store ident.StoreID) {
+	for _, r := range h.all() {
+		r.Lock()
+		r.core.Connected(h.now(), store)
+		r.FlushAndUnlock()
+	}
+}
+
+// Drop releases the Driver of a deleted range.
+func (h *Host) Drop(id ident.RangeID) {
+	h.mu.Lock()
+	r := h.ranges[id]
+	delete(h.ranges, id)
+	delete(h.unsealed, id)
+	h.mu.Unlock()
+	if r != nil {
+		h.setTicking(r, false)
+	}
+	h.promises.forget(id)
+}
+
+func (h *Host) all() []*Driver {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	list := make([]*Driver, 0, len(h.ranges))
+	for _, r := range h.ranges {
+		list = append(list, r)
+	}
+	return list
+}
+
+// tickInterval is the time between ticks of a range that has pending work.
+const tickInterval = 25 * time.Millisecond
+
+// tick periodically ticks the busy ranges until the Host closes. It sleeps while there are none.
+func (h *Host) tick() {
+	timer := time.NewTimer(tickInterval)
+	defer timer.Stop()
+	for {
+		select {
+		case <-h.ctx.Done():
+			return
+		case <-h.wake:
+		}
+		for h.tickBusy() {
+			timer.Reset(tickInterval)
+			select {
+			case <-h.ctx.Done():
+				return
+			case <-timer.C:
+			}
+		}
+	}
+}
+
+// tickBusy ticks every busy range once and reports whether there were any.
+func (h *Host) tickBusy() bool {
+	h.busyMu.Lock()
+	due := slices.Collect(maps.Keys(h.busy))
+	h.busyMu.Unlock()
+	for _, r := range due {
+		r.Lock()
+		r.core.Tick(h.now())
+		r.FlushAndUnlock()
+	}
+	return len(due) > 0
+}
+
+// setTicking adds a range to the busy set or removes it.
+func (h *Host) setTicking(r *Driver, busy bool) {
+	h.busyMu.Lock()
+	defer h.busyMu.Unlock()
+	if !busy {
+		delete(h.busy, r)
+		return
+	}
+	h.busy[r] = struct{}{}
+	select {
+	case h.wake <- struct{}{}:
+	default:
+	}
+}

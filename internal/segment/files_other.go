@@ -1,6 +1,0 @@
-//go:build !unix
-
-package segment
-
-// ProcessFiles returns the number of file descriptors, including sockets, that the process may have open.
-func ProcessFiles() int { return 1 << 16 }

@@ -1,0 +1,84 @@
+package authz
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/auth/quota"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+)
+
+func newHits() *prometheus.CounterVec {
+	return prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "quire_quota_hits_total", Help: "Requests that a quota of a tenant or of one of its identities has slowed or refused.",
+	}, []string{"tenant", "quota", "outcome"})
+}
+
+// Metrics returns the collector of the quota metrics.
+func (g *Guard) Metrics() prometheus.Collector { return g.hits }
+
+// openAccounts attaches a quota account to every entry of next that has a quota. An entry whose quota and
+// permissions are unchanged keeps its account from old, and with it its usage.
+func (g *Guard) openAccounts(next, old *aclSnapshot) {
+	for name, e := range next.entries {
+		switch was := old.entries[name]; {
+		case e.identity.Quota == acl.Quota{}:
+		case was != nil && was.identity.Quota == e.identity.Quota && (e.principal == nil || e.principal.SameRights(was.principal)):
+			e.account = was.account
+		default:
+			e.account = g.newAccount(name, e)
+		}
+	}
+	for name := range old.entries {
+		if tenant, is := strings.CutPrefix(name, tenantPrefix); is && next.entries[name] == nil {
+			g.hits.DeletePartialMatch(prometheus.Labels{"tenant": tenant})
+		}
+	}
+}
+
+// newAccount creates the account of a tenant or an identity. A tenant's covers all its topics. An identity's
+// counts the topics that it may manage, and the storage of those that it may write.
+func (g *Guard) newAccount(name string, e *entry) *quota.Account {
+	tenant, who := strings.TrimPrefix(name, tenantPrefix), e.principal
+	if who != nil {
+		tenant = who.Tenant
+	}
+	topics := func(right acl.Rights) []*catalog.Topic {
+		return slices.DeleteFunc(g.catalog.TopicsOf(tenant), func(t *catalog.Topic) bool {
+			return who != nil && !who.Allows(right, t.Name.Short())
+		})
+	}
+	return quota.NewAccount(quota.Config{
+		Owner: strings.Replace(name, "/", " ", 1), Quota: e.identity.Quota,
+		Topics: func(ctx context.Context) (int, error) {
+			err := g.catalog.SyncCatalog(ctx)
+			return len(topics(acl.Manage)), err
+		},
+		Measure: func(done func(uint64)) {
+			g.tasks.Go(func() { done(g.catalog.StoredBytes(g.running, topics(acl.Write))) })
+		},
+		Hit: func(limit acl.Limit, refused bool) {
+			outcome := "slowed"
+			if refused {
+				outcome = "refused"
+			}
+			g.hits.WithLabelValues(tenant, limit.String(), outcome).Inc()
+		},
+	})
+}
+
+// meter returns the accounts of an identity and of its tenant. The admin, monitor and backup roles are exempt
+// from the tenant's quota, because they are needed most when it is exhausted.
+func (b *aclSnapshot) meter(who *acl.Principal) (m quota.Meter) {
+	if own := b.entries[identityPrefix+who.Name].account; own != nil {
+		m = append(m, own)
+	}
+	if e := b.entries[tenantPrefix+who.Tenant]; e != nil && e.account != nil && !who.Admin && !who.Monitor && !who.Backup {
+		m = append(m, e.account)
+	}
+	return m
+}

@@ -1,0 +1,300 @@
+package authz
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/status"
+)
+
+// updateEntry stores the catalog entry that f computes from the current snapshot. If a concurrent change
+// conflicts, it calls f again. f returns an entry without a name if there is nothing to change.
+func (g *Guard) updateEntry(ctx context.Context, f func(*aclSnapshot) (catalog.Access, error)) error {
+	for {
+		entries, token, _ := g.catalog.AccessEntries()
+		b := buildSnapshot(g.acl.Load(), entries, token, g.log)
+		entry, err := f(b)
+		if err != nil {
+			return err
+		}
+		if err := b.unreadable[entry.Name]; err != nil {
+			return status.New(status.DataNewer, "what is stored of %s cannot be read here: %w", entry.Name, err)
+		}
+		if entry.Name == "" {
+			g.reload()
+			return nil
+		}
+		if err = g.catalog.PutAccess(ctx, entry, token); !errors.Is(err, catalog.ErrConflict) {
+			g.reload()
+			return err
+		}
+	}
+}
+
+// Bootstrap creates the cluster's certificate authority if it has none. If first is not nil and there is no
+// administrator, it also creates one and reports that in made. first must save the credentials. It is called
+// before the identity is stored, so that they cannot be lost, and may be called again after a conflict with
+// another node.
+func (g *Guard) Bootstrap(ctx context.Context, first func(login, pin string) error) (made bool, err error) {
+	err = g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
+		if b.authority != nil {
+			return catalog.Access{}, nil
+		}
+		a, err := tlsconf.NewAuthority()
+		if err != nil {
+			return catalog.Access{}, err
+		}
+		value, err := a.Encode()
+		return catalog.Access{Name: authorityEntry, Value: value}, err
+	})
+	if err != nil || first == nil {
+		return false, err
+	}
+	err = g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
+		// An entry that this version cannot decode may be an administrator.
+		if made = b.admins()+len(b.unreadable) == 0; !made {
+			return catalog.Access{}, nil
+		}
+		i := acl.Identity{Roles: []string{acl.RoleAdmin}}
+		token := g.newToken(&i, 0)
+		return catalog.Access{Name: identityPrefix + acl.RoleAdmin, Value: i.Encode()}, first(acl.Credential(acl.RoleAdmin, token), b.authority.Pin())
+	})
+	return made && err == nil, err
+}
+
+// newToken adds a token to i and returns it. The token expires after life, or never if life is 0.
+func (g *Guard) newToken(i *acl.Identity, life time.Duration) string {
+	var random [32]byte
+	_, _ = rand.Read(random[:]) // never returns an error
+	token := acl.NewToken(random)
+	t := acl.Token{Hash: acl.HashOf(token), Created: g.clock()}
+	if life > 0 {
+		t.Expires = t.Created.Add(life)
+	}
+	i.Tokens = append(slices.Clone(i.Tokens), t)
+	return token
+}
+
+// admins counts the administrators that have a non-expiring token.
+func (b *aclSnapshot) admins() (n int) {
+	for name, e := range b.entries {
+		if strings.HasPrefix(name, identityPrefix) && e.isPermanentAdmin() {
+			n++
+		}
+	}
+	return n
+}
+
+func (e *entry) isPermanentAdmin() bool { return isPermanentAdmin(e.identity) }
+
+func isPermanentAdmin(i *acl.Identity) bool {
+	return slices.Contains(i.Roles, acl.RoleAdmin) && slices.ContainsFunc(i.Tokens, func(t acl.Token) bool { return t.Expires.IsZero() })
+}
+
+// checkKeepsAdmin returns an error if replacing the named entry with next would leave no administrator with a
+// non-expiring token. A nil next means deletion.
+func (b *aclSnapshot) checkKeepsAdmin(name string, next *acl.Identity) error {
+	if e := b.entries[name]; e != nil && e.isPermanentAdmin() && b.admins() == 1 && (next == nil || !isPermanentAdmin(next)) {
+		return status.New(status.ConditionFailed, "%s is the last administrator whose token does not expire: make another one first, with `quire access create NAME --role admin`",
+			strings.TrimPrefix(name, identityPrefix))
+	}
+	return nil
+}
+
+// HandleAccess serves a request that manages identities, roles, tenants or quotas. A nil who is authorized for
+// everything.
+func (g *Guard) HandleAccess(ctx context.Context, who *acl.Principal, q *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
+	if q.Action == quirev1.AccessRequest_ACTION_EXPORT {
+		return g.export(ctx, who, q.Name)
+	}
+	own := who != nil && q.Action == quirev1.AccessRequest_ACTION_EXPLAIN && (q.Name == "" || q.Name == who.Name)
+	if who != nil && !who.Admin && !own && q.Action != quirev1.AccessRequest_ACTION_LIST_TENANTS {
+		return nil, status.New(status.NotPermitted, "only administrators may see and change who may do what")
+	}
+	if own && q.Name == "" {
+		q.Name = who.Name
+	}
+	answer := &quirev1.AccessResponse{Asked: g.authRequired}
+	if auditAction(q) != "" { // the request may refer to an entry that another node has just created
+		if err := g.catalog.SyncCatalog(ctx); err != nil {
+			return nil, err
+		}
+	}
+	switch q.Action {
+	case quirev1.AccessRequest_ACTION_LIST:
+		answer.Identities = g.acl.Load().list()
+		return answer, nil
+	case quirev1.AccessRequest_ACTION_EXPLAIN:
+		return answer, g.explain(q, answer)
+	case quirev1.AccessRequest_ACTION_CREATE:
+		return answer, g.create(ctx, q, answer)
+	case quirev1.AccessRequest_ACTION_REVOKE:
+		return answer, g.revoke(ctx, q)
+	case quirev1.AccessRequest_ACTION_SET_QUOTA:
+		return answer, g.setQuota(ctx, q)
+	case quirev1.AccessRequest_ACTION_CREATE_TENANT:
+		return answer, g.createTenant(ctx, q)
+	case quirev1.AccessRequest_ACTION_SET_TENANT_QUOTA:
+		return answer, g.setTenantQuota(ctx, q)
+	case quirev1.AccessRequest_ACTION_DELETE_TENANT:
+		return answer, g.deleteTenant(ctx, q.Name)
+	case quirev1.AccessRequest_ACTION_SET_BACKUP_KEY:
+		return answer, g.setBackupKey(ctx, q.BackupKey)
+	case quirev1.AccessRequest_ACTION_LIST_TENANTS:
+		answer.Tenants = g.listTenants(ctx, who)
+		return answer, nil
+	}
+	return nil, status.New(status.NotSupported, "this broker does not know action %d about access: upgrade it", q.Action)
+}
+
+// auditAction returns the audit action of q, or "" if q changes nothing.
+func auditAction(q *quirev1.AccessRequest) string {
+	return map[quirev1.AccessRequest_Action]string{
+		quirev1.AccessRequest_ACTION_CREATE:           "create access",
+		quirev1.AccessRequest_ACTION_REVOKE:           "revoke access",
+		quirev1.AccessRequest_ACTION_SET_QUOTA:        "set quota",
+		quirev1.AccessRequest_ACTION_CREATE_TENANT:    "create tenant",
+		quirev1.AccessRequest_ACTION_SET_TENANT_QUOTA: "set tenant quota",
+		quirev1.AccessRequest_ACTION_DELETE_TENANT:    "delete tenant",
+		quirev1.AccessRequest_ACTION_SET_BACKUP_KEY:   "change backup key",
+	}[q.Action]
+}
+
+func errNoSuchName(name string) error {
+	return status.New(status.InvalidArgument, "there is no %q: see `quire access list`", acl.Redact(name))
+}
+
+func entryName(q *quirev1.AccessRequest) string {
+	if q.Role {
+		return rolePrefix + q.Name
+	}
+	return identityPrefix + q.Name
+}
+
+func (g *Guard) create(ctx context.Context, q *quirev1.AccessRequest, answer *quirev1.AccessResponse) error {
+	if err := acl.CheckName(q.Name); err != nil {
+		return err
+	}
+	if q.Role && (q.Name == acl.RoleAdmin || q.Name == acl.RoleMonitor) {
+		return status.New(status.InvalidArgument, "the role %s is always there, and means the same everywhere", q.Name)
+	}
+	var rules []acl.Rule
+	for _, text := range q.Allow {
+		r, err := acl.ParseRule(text)
+		if err != nil {
+			return err
+		}
+		rules = append(rules, r)
+	}
+	if _, err := g.Bootstrap(ctx, nil); err != nil {
+		return err
+	}
+	name := entryName(q)
+	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
+		next := acl.Identity{Rules: rules, Roles: q.Roles, Backup: !q.Role && b.grantsBackup(q.Roles)}
+		if e := b.entries[name]; e != nil {
+			next.Tokens, next.Tenant, next.Quota = e.identity.Tokens, e.identity.Tenant, e.identity.Quota
+			if len(rules)+len(q.Roles) == 0 {
+				next = *e.identity
+			}
+		}
+		var err error
+		if next.Quota, err = next.Quota.With(q.Quota); err != nil {
+			return catalog.Access{}, err
+		}
+		if len(next.Rules)+len(next.Roles) == 0 {
+			return catalog.Access{}, status.New(status.InvalidArgument, "%s may do nothing yet: say what it may do, such as --allow read,write:orders.*", q.Name)
+		}
+		for _, role := range next.Roles {
+			builtIn := role == acl.RoleAdmin || role == acl.RoleMonitor || role == acl.RoleBackup && next.Backup
+			if !builtIn && b.role(role) == nil {
+				return catalog.Access{}, status.New(status.InvalidArgument, "there is no role %q: the roles are admin, monitor, backup, and those that `quire access role` has made", role)
+			}
+		}
+		if next.External = next.External || q.External; !q.Role && !q.External {
+			answer.Login = acl.Credential(q.Name, g.newToken(&next, time.Duration(min(q.ExpiresS, maxTokenLifetimeSeconds))*time.Second))
+		}
+		answer.Pin = b.authority.Pin()
+		if err := cmp.Or(b.checkRoleName(q), b.assignTenant(&next, q), b.checkKeepsAdmin(name, &next)); err != nil {
+			return catalog.Access{}, err
+		}
+		return g.encodeEntry(name, &next)
+	})
+}
+
+// maxTokenLifetimeSeconds is 100 years.
+const maxTokenLifetimeSeconds = 100 * 365 * 24 * 3600
+
+func (g *Guard) revoke(ctx context.Context, q *quirev1.AccessRequest) error {
+	// A user may pass the token itself instead of its ID. Keep it out of errors and the audit log.
+	q.Token = acl.Redact(q.Token)
+	name := entryName(q)
+	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
+		e := b.entries[name]
+		if e == nil {
+			return catalog.Access{}, errNoSuchName(q.Name)
+		}
+		if q.Token == "" {
+			return catalog.Access{Name: name}, b.checkKeepsAdmin(name, nil)
+		}
+		next := *e.identity
+		next.Tokens = slices.DeleteFunc(slices.Clone(next.Tokens), func(t acl.Token) bool { return t.Hash.ID() == q.Token })
+		if len(next.Tokens) == len(e.identity.Tokens) {
+			return catalog.Access{}, status.New(status.InvalidArgument, "%s has no token %q: see `quire access list`", q.Name, q.Token)
+		}
+		return catalog.Access{Name: name, Value: next.Encode()}, b.checkKeepsAdmin(name, &next)
+	})
+}
+
+func (g *Guard) explain(q *quirev1.AccessRequest, answer *quirev1.AccessResponse) error {
+	right, err := acl.ParseRights(q.Right)
+	if err != nil {
+		return err
+	}
+	if _, err := catalog.ParseName(q.Topic); err != nil {
+		return err
+	}
+	e := g.acl.Load().entries[identityPrefix+q.Name]
+	if e == nil {
+		answer.Why = "there is nobody of that name"
+		return nil
+	}
+	answer.Allowed, answer.Why = e.principal.Explain(right, q.Topic)
+	return nil
+}
+
+func (b *aclSnapshot) list() (all []*quirev1.Identity) {
+	for _, key := range slices.Sorted(maps.Keys(b.entries)) {
+		i := b.entries[key].identity
+		kind, name, _ := strings.Cut(key, "/")
+		if kind+"/" == tenantPrefix {
+			continue
+		}
+		m := &quirev1.Identity{Name: name, Role: kind+"/" == rolePrefix, Roles: i.Roles, External: i.External, Tenant: i.Tenant, Quota: i.Quota.Values()}
+		for _, r := range i.Rules {
+			m.Allow = append(m.Allow, r.String())
+		}
+		for _, t := range i.Tokens {
+			one := &quirev1.Token{Id: t.Hash.ID(), CreatedUs: t.Created.UnixMicro()}
+			if !t.Expires.IsZero() {
+				one.ExpiresUs = t.Expires.UnixMicro()
+			}
+			if !t.Used.IsZero() {
+				one.UsedUs = t.Used.UnixMicro()
+			}
+			m.Tokens = append(m.Tokens, one)
+		}
+		all = append(all, m)
+	}
+	return all
+}

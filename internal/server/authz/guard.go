@@ -1,0 +1,381 @@
+// Package authz authenticates clients and enforces their permissions. It keeps a snapshot of the identities in
+// the catalog, and gives each authenticated client a Broker that permits only what package access allows.
+//
+// The native and HTTP servers serve requests through that Broker, so a handler cannot forget the authorization
+// check. The Redis server checks permissions itself (decision 036).
+// Broker spells out each method instead of embedding the real broker, so code that uses a new method does not
+// compile until its authorization has been written.
+package authz
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/auth/oidc"
+	"github.com/quirelog/quire/internal/auth/quota"
+	"github.com/quirelog/quire/internal/auth/readtoken"
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/status"
+)
+
+// Catalog stores the access configuration. [node.Broker] implements it.
+type Catalog interface {
+	// AccessEntries returns all access entries, a token that identifies their last change, and a channel that
+	// is closed when they may have changed again.
+	AccessEntries() ([]*catalog.Access, ident.Incarnation, <-chan struct{})
+	// PutAccess stores an entry. It returns catalog.ErrConflict if before is not the token of the last change.
+	PutAccess(ctx context.Context, entry catalog.Access, before ident.Incarnation) error
+	// SyncCatalog waits until this node has applied all changes made before the call.
+	SyncCatalog(ctx context.Context) error
+	// RequireFeatureLevel returns an error that names the feature what if the cluster's feature level is below
+	// level.
+	RequireFeatureLevel(level int, what string) error
+	// TopicsOf lists a tenant's topics, and StoredBytes returns the total size of the given topics.
+	TopicsOf(tenant string) []*catalog.Topic
+	StoredBytes(ctx context.Context, list []*catalog.Topic) uint64
+}
+
+// Provider verifies the tokens of an external identity provider.
+type Provider interface {
+	// Verify returns the name of the token's holder and the token's expiry.
+	Verify(ctx context.Context, token string) (name string, ends time.Time, err error)
+}
+
+// Coordinator serves group and queue requests.
+type Coordinator interface {
+	Handle(ctx context.Context, t wire.Type, request wire.Message) (wire.Message, error)
+	// Begin is the non-blocking fast path. If it returns nil, the caller must use Handle.
+	Begin(request wire.Message) *wire.PendingResponse
+}
+
+// Guard authenticates clients and tracks their sessions. It must be closed after use.
+type Guard struct {
+	catalog Catalog
+	clock   func() time.Time
+	log     *slog.Logger
+	certs   *tlsconf.Certificates
+	// authRequired is true if clients must authenticate.
+	authRequired bool
+
+	throttle tlsconf.Throttle
+	provider Provider
+	loginLog *loginLog
+	// audit records changes and denials. It may be nil.
+	audit *Audit
+
+	acl      atomic.Pointer[aclSnapshot]
+	reloadMu sync.Mutex // serializes updates of acl
+
+	mu       sync.Mutex
+	sessions map[*Session]struct{}
+	// used queues the sessions whose token needs its last-used time updated.
+	used chan *Session
+
+	// hits counts the requests that a quota has delayed or rejected.
+	hits *prometheus.CounterVec
+
+	running context.Context
+	stop    context.CancelFunc
+	tasks   tasks.Group
+}
+
+// Config configures a Guard.
+type Config struct {
+	Catalog Catalog
+	Clock   func() time.Time
+	Log     *slog.Logger
+	// Certificates is updated with the cluster's certificate authority when that is known.
+	Certificates *tlsconf.Certificates
+	// AuthRequired is true if clients must authenticate.
+	AuthRequired bool
+	// Provider verifies external tokens. It may be nil.
+	Provider Provider
+	// Audit records changes and denials. It may be nil.
+	Audit *Audit
+}
+
+// New returns a Guard that tracks the catalog's access entries in the background.
+func New(cfg Config) *Guard {
+	g := &Guard{
+		catalog: cfg.Catalog, clock: cfg.Clock, log: cfg.Log, certs: cfg.Certificates, authRequired: cfg.AuthRequired, audit: cfg.Audit, provider: cfg.Provider, sessions: map[*Session]struct{}{},
+		used: make(chan *Session, 100), hits: newHits(), loginLog: newLoginLog(cfg.Log),
+	}
+	g.acl.Store(&aclSnapshot{})
+	changed := g.reload()
+	ctx, stop := context.WithCancel(context.Background())
+	g.running, g.stop = ctx, stop
+	g.tasks.Go(func() {
+		for {
+			select {
+			case <-changed:
+				changed = g.reload()
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	g.tasks.Go(func() { g.recordTokenUses(ctx) })
+	return g
+}
+
+// Throttle returns the throttle that delays hosts after repeated failed logins.
+func (g *Guard) Throttle() *tlsconf.Throttle { return &g.throttle }
+
+// Close stops the background work and closes the audit log. It does not end open sessions.
+func (g *Guard) Close() {
+	g.stop()
+	g.tasks.Stop()
+	_ = g.audit.Close() // the file is unbuffered, so no line is lost
+}
+
+// reload rebuilds the snapshot from the catalog, and ends the sessions whose credentials, permissions or quotas
+// have changed. It returns a channel that is closed on the next change.
+func (g *Guard) reload() <-chan struct{} {
+	g.reloadMu.Lock()
+	defer g.reloadMu.Unlock()
+	entries, token, changed := g.catalog.AccessEntries()
+	old := g.acl.Load()
+	if token == old.token && !token.IsZero() {
+		return changed
+	}
+	next := buildSnapshot(old, entries, token, g.log)
+	g.openAccounts(next, old)
+	g.acl.Store(next)
+	if next.authority != nil && (old.authority == nil || next.authority.Pin() != old.authority.Pin()) {
+		g.certs.SetAuthority(next.authority)
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for s := range g.sessions {
+		if who, _, err := next.authenticate(s.name, s.token, g.clock()); err != nil || !s.Broker.sameAccess(restrict(who, s.Scope), next) {
+			s.end()
+		}
+	}
+	return changed
+}
+
+// Session is the login of an authenticated client.
+type Session struct {
+	// Broker serves the client's requests, subject to its permissions.
+	Broker *Broker
+	// Over is canceled when the client's credentials expire or are revoked, or its permissions or quotas
+	// change.
+	Over context.Context
+	// Scope is set if the client logged in with a read token.
+	Scope *readtoken.Scope
+
+	guard *Guard
+
+	name string
+	// token is the hash of the login token, or nil if a certificate or an identity provider authenticated the
+	// client.
+	token *acl.Hash
+	// expires is when the credentials expire, or zero for never.
+	expires time.Time
+	end     context.CancelFunc
+}
+
+// Login authenticates a client and returns its session, which the caller must close. A failure is audited, and
+// delayed if the host has failed repeatedly.
+func (g *Guard) Login(claim tlsconf.Credentials, b *node.Broker, c Coordinator) (*Session, error) {
+	s := &Session{guard: g}
+	err := g.login(s, claim, b, c)
+	if err != nil {
+		if g.provider != nil && oidc.IsToken(claim.Login) {
+			g.loginLog.failed(g.clock(), claim.From, s.name, err)
+		}
+		if !g.throttle.IsThrottled(claim.From, g.clock()) || g.audit.sampleThrottled() {
+			name, _, _ := acl.ParseCredential(claim.Login)
+			g.audit.logEvent(Event{Who: cmp.Or(name, s.name), From: claim.From, Action: "log in"}, err)
+		}
+		if status.CodeOf(err) != status.Quota {
+			tasks.Pause(g.running, g.throttle.RecordFailure(claim.From, g.clock()))
+		}
+		return nil, err
+	}
+	return s, nil
+}
+
+// login checks the credentials in claim and opens s. After a failure, s.name is set if the credentials yielded
+// a name.
+func (g *Guard) login(s *Session, claim tlsconf.Credentials, b *node.Broker, c Coordinator) error {
+	var ends time.Time // expiry of a read token or a provider's token
+	switch {
+	case claim.ReadToken != "":
+		var err error
+		if ends, err = s.useReadToken(claim.ReadToken); err != nil {
+			return err
+		}
+	case g.provider != nil && oidc.IsToken(claim.Login):
+		name, until, err := g.provider.Verify(context.Background(), claim.Login)
+		if err != nil {
+			return err
+		}
+		s.name, ends = name, until
+	case claim.Login == "" && len(claim.Names) > 0:
+		s.name = g.acl.Load().firstExternal(claim.Names)
+	default:
+		name, token, err := acl.ParseCredential(claim.Login)
+		if err != nil {
+			return err
+		}
+		hash := acl.HashOf(token)
+		s.name, s.token = name, &hash
+	}
+	// Load the snapshot under the lock, so that a concurrent reload either is seen here or finds this session.
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	now, acl := g.clock(), g.acl.Load()
+	who, expires, err := acl.authenticate(s.name, s.token, now)
+	if err != nil {
+		return err
+	}
+	who = restrict(who, s.Scope)
+	meter := acl.meter(who)
+	if err := meter.Connect(); err != nil {
+		return err
+	}
+	s.expires = earliest(expires, ends)
+	if s.Broker = (&Broker{g, b, c, who, claim.From, meter}); s.expires.IsZero() {
+		s.Over, s.end = context.WithCancel(context.Background())
+	} else {
+		s.Over, s.end = context.WithTimeout(context.Background(), s.expires.Sub(now))
+	}
+	g.sessions[s] = struct{}{}
+	if s.token != nil && acl.shouldRecordUse(s.name, *s.token, now) {
+		select {
+		case g.used <- s:
+		default: // queue is full; the next login tries again
+		}
+	}
+	return nil
+}
+
+// Close ends the session.
+func (s *Session) Close() {
+	s.end()
+	s.guard.mu.Lock()
+	defer s.guard.mu.Unlock()
+	if _, open := s.guard.sessions[s]; open {
+		delete(s.guard.sessions, s)
+		s.Broker.meter.Disconnect()
+	}
+}
+
+// aclSnapshot is an immutable snapshot of all identities, roles and tenants, and the certificate authority.
+type aclSnapshot struct {
+	token     ident.Incarnation
+	entries   map[string]*entry
+	authority *tlsconf.Authority
+	// unreadable holds the errors of entries that could not be decoded, perhaps because a later version wrote
+	// them. Such entries are never overwritten.
+	unreadable map[string]error
+}
+
+// entry is a decoded access entry of the catalog.
+type entry struct {
+	source    *catalog.Access
+	identity  *acl.Identity
+	principal *acl.Principal
+	// account is nil if the entry has no quota.
+	account *quota.Account
+}
+
+// Names and name prefixes of catalog entries.
+const (
+	authorityEntry = "authority"
+	identityPrefix = acl.IdentityEntry
+	rolePrefix     = acl.RoleEntry
+	tenantPrefix   = acl.TenantEntry
+)
+
+// buildSnapshot decodes the catalog's entries, reusing the decoded identities of old for those that have not
+// changed.
+func buildSnapshot(old *aclSnapshot, entries []*catalog.Access, token ident.Incarnation, log *slog.Logger) *aclSnapshot {
+	b := &aclSnapshot{token: token, entries: make(map[string]*entry, len(entries)), unreadable: map[string]error{}}
+	for _, a := range entries {
+		if a.Name == acl.BackupKeyEntry {
+			continue // only exports use it
+		}
+		if a.Name == authorityEntry {
+			authority, err := tlsconf.DecodeAuthority(a.Value)
+			if err != nil {
+				log.Error("the authority of the cluster cannot be read", "err", err)
+				b.unreadable[a.Name] = err
+			}
+			b.authority = authority
+			continue
+		}
+		if known := old.entries[a.Name]; known != nil && known.source == a {
+			b.entries[a.Name] = &entry{source: a, identity: known.identity}
+			continue
+		}
+		identity, err := acl.Decode(a.Value)
+		if err != nil {
+			log.Error("what a name may do cannot be read, so it may do nothing", "name", a.Name, "err", err)
+			b.unreadable[a.Name] = err
+			continue
+		}
+		b.entries[a.Name] = &entry{source: a, identity: identity}
+	}
+	for name, e := range b.entries {
+		if name, ok := strings.CutPrefix(name, identityPrefix); ok {
+			e.principal = e.identity.Principal(name, b.role)
+		}
+	}
+	return b
+}
+
+func (b *aclSnapshot) role(name string) *acl.Identity {
+	if e := b.entries[rolePrefix+name]; e != nil {
+		return e.identity
+	}
+	return nil
+}
+
+// firstExternal returns the first of names that is an externally authenticated identity, or "" if there is
+// none.
+func (b *aclSnapshot) firstExternal(names []string) string {
+	i := slices.IndexFunc(names, func(name string) bool {
+		e := b.entries[identityPrefix+name]
+		return e != nil && e.identity.External
+	})
+	if i < 0 {
+		return ""
+	}
+	return names[i]
+}
+
+// authenticate checks token against the named identity and returns the principal and the token's expiry. A nil
+// token means that the name was authenticated externally, which the identity must allow.
+func (b *aclSnapshot) authenticate(name string, token *acl.Hash, now time.Time) (*acl.Principal, time.Time, error) {
+	e := b.entries[identityPrefix+name]
+	if e == nil || !b.hasTenant(e.principal.Tenant) {
+		return nil, time.Time{}, acl.ErrLogin
+	}
+	if token == nil {
+		if e.identity.External {
+			return e.principal, time.Time{}, nil
+		}
+		return nil, time.Time{}, acl.ErrLogin
+	}
+	t, ok := e.identity.Valid(*token, now)
+	if !ok {
+		return nil, time.Time{}, acl.ErrLogin
+	}
+	return e.principal, t.Expires, nil
+}

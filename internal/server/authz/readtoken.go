@@ -1,0 +1,116 @@
+package authz
+
+import (
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/auth/readtoken"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/durablestream"
+	"github.com/quirelog/quire/status"
+)
+
+// A read token logs in as the identity that created it, with the same parent token, so its session ends whenever a
+// session of the parent would. Its permissions are computed at each login: the token's scope, less whatever the
+// identity can no longer read.
+
+// readTokenKey returns the key that signs read tokens.
+func (b *aclSnapshot) readTokenKey() ([]byte, error) {
+	if b.authority == nil {
+		return nil, status.New(status.Unavailable, "this node does not know the cluster's certificate authority yet")
+	}
+	return b.authority.DeriveKey("quire read token")
+}
+
+// NewReadToken returns a token that grants read access to scope for ttl, or until the session's own credentials
+// expire.
+func (s *Session) NewReadToken(scope readtoken.Scope, ttl time.Duration) (token string, expires time.Time, err error) {
+	g, who := s.guard, s.Broker.principal
+	if s.Scope != nil {
+		return "", expires, status.New(status.NotPermitted, "a read token cannot create another one")
+	}
+	if err := g.catalog.RequireFeatureLevel(4, "a read token"); err != nil {
+		return "", expires, err
+	}
+	reader := restrict(who, &scope)
+	for _, topic := range topicsOf(&scope) {
+		if _, err := catalog.ParseName(topic); err != nil {
+			return "", expires, err
+		}
+		if err := s.Broker.Authorize(acl.Read, topic); err != nil {
+			return "", expires, err
+		}
+		if !reader.Allows(acl.Read, topic) {
+			return "", expires, status.New(status.InvalidArgument, "a read token is limited to tenant %s, and topic %q is in another one", who.Tenant, topic)
+		}
+	}
+	expires = earliest(g.clock().Add(ttl), s.expires).Truncate(time.Millisecond)
+	claims := readtoken.Claims{Identity: s.name, ExpiresMs: expires.UnixMilli(), Scope: scope}
+	if s.token != nil {
+		claims.Parent = s.token.ID()
+	}
+	key, err := g.acl.Load().readTokenKey()
+	if err != nil {
+		return "", expires, err
+	}
+	token, err = readtoken.Sign(&claims, key)
+	return token, expires, err
+}
+
+// useReadToken fills in the session's identity, parent token and scope, and returns the token's expiry.
+func (s *Session) useReadToken(token string) (time.Time, error) {
+	b := s.guard.acl.Load()
+	key, err := b.readTokenKey()
+	if err != nil {
+		return time.Time{}, err
+	}
+	claims, err := readtoken.Verify(token, key, s.guard.clock())
+	if err != nil {
+		return time.Time{}, err
+	}
+	s.name, s.Scope = claims.Identity, &claims.Scope
+	if claims.Parent != "" {
+		var tokens []acl.Token
+		if e := b.entries[identityPrefix+s.name]; e != nil {
+			tokens = e.identity.Tokens
+		}
+		i := slices.IndexFunc(tokens, func(t acl.Token) bool { return t.Hash.ID() == claims.Parent })
+		if i < 0 {
+			return time.Time{}, readtoken.ErrInvalid
+		}
+		s.token = new(tokens[i].Hash)
+	}
+	return time.UnixMilli(claims.ExpiresMs), nil
+}
+
+// restrict returns who with only the permission to read the scope. A nil scope restricts nothing.
+func restrict(who *acl.Principal, scope *readtoken.Scope) *acl.Principal {
+	if scope == nil {
+		return who
+	}
+	reader := acl.Identity{Tenant: who.Tenant}
+	for _, topic := range topicsOf(scope) {
+		if who.Allows(acl.Read, topic) {
+			reader.Rules = append(reader.Rules, acl.Rule{Rights: acl.Read, Topic: topic})
+		}
+	}
+	return reader.Principal(who.Name, nil)
+}
+
+// topicsOf returns the topics that reading a scope touches. The HTTP server limits a token to its streams within
+// their topic, because a fork also reads the keys of other streams.
+func topicsOf(scope *readtoken.Scope) []string {
+	if len(scope.Streams) == 0 {
+		return scope.Topics
+	}
+	return append(slices.Clip(scope.Topics), durablestream.Topic)
+}
+
+// earliest returns the earlier of two expiries. The zero time means never.
+func earliest(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}

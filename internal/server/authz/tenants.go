@@ -1,0 +1,154 @@
+package authz
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/status"
+)
+
+// tenantLevel is the feature level from which all nodes support tenants, quotas and the audit topic.
+const tenantLevel = 3
+
+func (b *aclSnapshot) hasTenant(name string) bool {
+	return name == acl.DefaultTenant || b.entries[tenantPrefix+name] != nil
+}
+
+func errNoTenant(name string) error {
+	return status.New(status.TenantNotFound, "there is no tenant %q", name)
+}
+
+// encodeEntry validates an identity, role or tenant and encodes it as a catalog entry. It fails if some nodes
+// are too old to read the entry.
+func (g *Guard) encodeEntry(name string, i *acl.Identity) (catalog.Access, error) {
+	err := i.Check()
+	if err == nil && strings.HasPrefix(name, identityPrefix) {
+		err = i.CheckScope()
+	}
+	if err == nil && i.Backup {
+		err = g.catalog.RequireFeatureLevel(backupLevel, "the role backup")
+	}
+	if err == nil && (i.Version() > 1 || strings.HasPrefix(name, tenantPrefix)) {
+		err = g.catalog.RequireFeatureLevel(tenantLevel, "a tenant, a namespace or a quota")
+	}
+	value := i.Encode()
+	if err == nil && len(value) > catalog.MaxAccessValue {
+		err = status.New(status.LimitReached, "the rules have %d bytes, at most %d: move some to a role", len(value), catalog.MaxAccessValue)
+	}
+	return catalog.Access{Name: name, Value: value}, err
+}
+
+// withQuota returns the named entry with changes applied to its quota.
+func (g *Guard) withQuota(b *aclSnapshot, name string, changes map[string]uint64) (_ catalog.Access, err error) {
+	var next acl.Identity
+	if e := b.entries[name]; e != nil {
+		next = *e.identity
+	}
+	if next.Quota, err = next.Quota.With(changes); err != nil {
+		return catalog.Access{}, err
+	}
+	return g.encodeEntry(name, &next)
+}
+
+func (g *Guard) setQuota(ctx context.Context, q *quirev1.AccessRequest) error {
+	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
+		if b.entries[identityPrefix+q.Name] == nil {
+			return catalog.Access{}, errNoSuchName(q.Name)
+		}
+		return g.withQuota(b, identityPrefix+q.Name, q.Quota)
+	})
+}
+
+func (g *Guard) createTenant(ctx context.Context, q *quirev1.AccessRequest) error {
+	if err := acl.CheckTenant(q.Name); err != nil {
+		return err
+	}
+	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
+		if b.hasTenant(q.Name) {
+			return catalog.Access{}, status.New(status.ConditionFailed, "the tenant %s exists: change it with `quire tenant set`", q.Name)
+		}
+		return g.withQuota(b, tenantPrefix+q.Name, q.Quota)
+	})
+}
+
+func (g *Guard) setTenantQuota(ctx context.Context, q *quirev1.AccessRequest) error {
+	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
+		if !b.hasTenant(q.Name) {
+			return catalog.Access{}, errNoTenant(q.Name)
+		}
+		return g.withQuota(b, tenantPrefix+q.Name, q.Quota)
+	})
+}
+
+// deleteTenant deletes a tenant. The tenant must have no identities or topics, so that a later tenant with the
+// same name inherits nothing.
+func (g *Guard) deleteTenant(ctx context.Context, name string) error {
+	if name == acl.DefaultTenant {
+		return status.New(status.InvalidArgument, "the tenant default cannot be deleted")
+	}
+	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
+		if !b.hasTenant(name) {
+			return catalog.Access{}, errNoTenant(name)
+		}
+		for _, e := range b.entries {
+			if e.principal != nil && e.principal.Tenant == name {
+				return catalog.Access{}, status.New(status.ConditionFailed, "the tenant %s has identities, such as %s: revoke them first", name, e.principal.Name)
+			}
+		}
+		if left := g.catalog.TopicsOf(name); len(left) > 0 {
+			return catalog.Access{}, status.New(status.ConditionFailed, "the tenant %s has topics, such as %s: delete them first", name, left[0].Name)
+		}
+		return catalog.Access{Name: tenantPrefix + name}, nil
+	})
+}
+
+// listTenants returns all tenants to an administrator. Other clients get their own tenant, with the usage of
+// only the topics visible to them.
+func (g *Guard) listTenants(ctx context.Context, who *acl.Principal) (list []*quirev1.Tenant) {
+	b, all := g.acl.Load(), who == nil || who.Admin
+	names := b.tenants()
+	if !all {
+		names = []string{who.Tenant}
+	}
+	for _, name := range names {
+		topics := slices.DeleteFunc(g.catalog.TopicsOf(name), func(t *catalog.Topic) bool { return !all && !who.CanSee(t.Name.Short()) })
+		m := &quirev1.Tenant{Name: name, Topics: uint64(len(topics)), StoredBytes: g.catalog.StoredBytes(ctx, topics)}
+		if e := b.entries[tenantPrefix+name]; e != nil {
+			m.Quota = e.identity.Quota.Values()
+		}
+		list = append(list, m)
+	}
+	return list
+}
+
+func (b *aclSnapshot) tenants() []string {
+	names := []string{acl.DefaultTenant}
+	for key := range b.entries {
+		if name, is := strings.CutPrefix(key, tenantPrefix); is {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// assignTenant sets the tenant of a new identity. An existing identity cannot be moved, because its tokens
+// would then grant access to another tenant.
+func (b *aclSnapshot) assignTenant(next *acl.Identity, q *quirev1.AccessRequest) error {
+	switch e := b.entries[entryName(q)]; {
+	case q.Role && (q.Tenant != "" || len(q.Quota) > 0):
+		return status.New(status.InvalidArgument, "a role has no tenant and no quota: its rules count in the tenant of whoever has it")
+	case q.Tenant == "":
+	case !b.hasTenant(q.Tenant):
+		return errNoTenant(q.Tenant)
+	case e != nil && e.principal.Tenant != q.Tenant:
+		return status.New(status.ConditionFailed, "%s belongs to the tenant %s: choose another name, such as %s/%[1]s", q.Name, e.principal.Tenant, q.Tenant)
+	case q.Tenant != acl.DefaultTenant:
+		next.Tenant = q.Tenant
+	}
+	return nil
+}

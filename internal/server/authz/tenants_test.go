@@ -1,0 +1,47 @@
+package authz
+
+import (
+	"testing"
+
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/status"
+)
+
+func TestTenantsAndQuotasRequireUpgrade(t *testing.T) {
+	s := newShared()
+	s.old = true
+	g := open(t, s)
+	created(t, g, "shop", 0, "read:orders")
+	for _, q := range []*quirev1.AccessRequest{
+		{Action: quirev1.AccessRequest_ACTION_CREATE_TENANT, Name: "acme"},
+		{Action: quirev1.AccessRequest_ACTION_SET_TENANT_QUOTA, Name: "default"},
+		{Action: quirev1.AccessRequest_ACTION_SET_QUOTA, Name: "shop", Quota: map[string]uint64{"topics": 1}},
+		{Action: quirev1.AccessRequest_ACTION_CREATE, Name: "shop", Allow: []string{"read:default/eu/*"}},
+	} {
+		if _, err := g.HandleAccess(t.Context(), nil, q); status.CodeOf(err) != status.NotSupported {
+			t.Errorf("%v: %v", q, err)
+		}
+	}
+}
+
+func TestIdentitiesShareTenantConnectionQuota(t *testing.T) {
+	g := open(t, newShared())
+	a, b := created(t, g, "a", 0, "read:*"), created(t, g, "b", 0, "read:*")
+	before := login(t, g, a)
+	if before.Broker.Meter() != nil {
+		t.Error("a client without a quota is counted")
+	}
+	ask(t, g, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_SET_TENANT_QUOTA, Name: "default", Quota: map[string]uint64{"connections": 1}})
+	if before.Over.Err() == nil {
+		t.Error("a session goes on without the new quota")
+	}
+	first := login(t, g, a)
+	admin := ask(t, g, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_CREATE, Name: "ops", Roles: []string{"admin"}})
+	login(t, g, admin.Login)
+	if _, err := g.Login(tlsconf.Credentials{Login: b}, nil, nil); status.CodeOf(err) != status.Quota || first.Over.Err() != nil {
+		t.Errorf("a second connection: %v, and the first: %v", err, first.Over.Err())
+	}
+	first.Close()
+	login(t, g, b)
+}

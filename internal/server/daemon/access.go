@@ -1,0 +1,83 @@
+package daemon
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quirelog/quire/internal/auth/oidc"
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/status"
+)
+
+func (d *daemon) clock() func() time.Time {
+	if d.cfg.Node.Clock != nil {
+		return d.cfg.Node.Clock
+	}
+	return time.Now
+}
+
+// initTLS sets up the node's certificates and the identity provider, if one is configured. Configured
+// certificate files are watched for changes until ctx is canceled.
+func (d *daemon) initTLS(ctx context.Context) error {
+	advertised, _ := d.cfg.advertised()
+	d.certs = tlsconf.NewCertificates(d.clock(), advertised)
+	if cfg := d.cfg.Provider; cfg.Issuer != "" || cfg.Audience != "" {
+		cfg.Clock, cfg.Log = d.clock(), d.cfg.Node.Log
+		var err error
+		if d.provider, err = oidc.New(cfg); err != nil {
+			return err
+		}
+	}
+	files := d.cfg.Certificates
+	if files == (tlsconf.Files{}) {
+		return nil
+	}
+	if err := d.certs.Load(files); err != nil {
+		return err
+	}
+	if !d.authRequired {
+		d.cfg.Node.Log.Warn("no address speaks TLS, so that the certificates are not used")
+	}
+	d.workers.Go(func() { d.certs.Watch(ctx, files, d.cfg.Node.Log) })
+	if files.Cert == "" {
+		return nil // exporting a zero expiry time would trigger alerts
+	}
+	return d.cfg.Node.Registry.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "quire_certificate_expiry_timestamp_seconds", Help: "When the certificate of tls-cert ends.",
+	}, func() float64 { return float64(d.certs.Expires().Unix()) }))
+}
+
+// bootstrapRetryInterval is the pause after a failed attempt to update the catalog.
+const bootstrapRetryInterval = 250 * time.Millisecond
+
+// bootstrapAccess creates the cluster's certificate authority and first administrator if they do not exist. It
+// retries until the catalog has a leader and all nodes support access control.
+func (d *daemon) bootstrapAccess(ctx context.Context) error {
+	for tried := 0; ; tried++ {
+		done := func() {}
+		made, err := d.guard.Bootstrap(ctx, func(login, pin string) (err error) {
+			if d.cfg.FirstAdmin == nil {
+				return nil
+			}
+			done, err = d.cfg.FirstAdmin(tlsconf.URL(login, d.urlAddresses(), pin))
+			return err
+		})
+		switch {
+		case made:
+			done()
+			return nil
+		case err == nil, ctx.Err() != nil:
+			return err
+		case d.broker.Err() != nil:
+			return d.broker.Err()
+		case status.CodeOf(err) == status.Internal, status.CodeOf(err) == status.UsageError:
+			return err
+		case tried%40 == 0:
+			d.cfg.Node.Log.Warn("clients cannot log in yet", "err", err)
+		}
+		tasks.Pause(ctx, bootstrapRetryInterval)
+	}
+}

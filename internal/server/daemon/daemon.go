@@ -1,0 +1,228 @@
+// Package daemon runs a broker with its servers: it opens the node, listens for native, HTTP and Redis clients,
+// and shuts everything down in order. Both the quire command and the fault-injection binary use it, so fault
+// tests exercise the code that ships.
+package daemon
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quirelog/quire/internal/auth/oidc"
+	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/internal/server/authz"
+	httpfront "github.com/quirelog/quire/internal/server/http"
+	"github.com/quirelog/quire/internal/server/native"
+	"github.com/quirelog/quire/internal/server/redis"
+)
+
+// DrainTimeout is how long a stopping daemon waits for in-flight requests.
+const DrainTimeout = 10 * time.Second
+
+// HandOverTimeout is the part of DrainTimeout that may be spent transferring leadership to other nodes.
+const HandOverTimeout = 5 * time.Second
+
+// redisValueCacheBytes is the default size of the value cache when the Redis server is enabled. Redis clients
+// expect all values to be served from memory.
+const redisValueCacheBytes = 256 << 20
+
+// Config configures a daemon. Node.Dir and Listen must be set.
+type Config struct {
+	// Node configures the broker. The servers share its Log and Registry. By default, logs are discarded and a
+	// private registry is used.
+	Node node.Config
+	// Name is the program name and version reported to clients.
+	Name string
+	// Listen is the address of the native protocol server.
+	Listen string
+	// HTTP is the address of the HTTP server, or empty to disable it.
+	HTTP string
+	// HTTPHosts lists additional host names that the HTTP server accepts. HTTPOrigins lists the web origins
+	// that may use it.
+	HTTPHosts, HTTPOrigins []string
+	// Redis is the address of the Redis server, or empty to disable it.
+	Redis string
+	// RedisPrefixes maps Redis key prefixes to topics other than the default ones.
+	RedisPrefixes []redis.Prefix
+	// Cluster configures membership in a cluster. It is nil for a single-node broker.
+	Cluster *ClusterConfig
+	// By default, all clients must use TLS and authenticate if any client address is not a loopback address.
+	// Secure requires that on loopback too. Insecure disables authentication on all addresses, and encryption
+	// unless other nodes require it.
+	Insecure, Secure bool
+	// Audit is the path of the audit log, or empty to disable it. It is used only if clients must authenticate.
+	Audit string
+	// Provider configures an OpenID Connect identity provider. It is disabled if Issuer and Audience are empty.
+	Provider oidc.Config
+	// Certificates names certificate files from an external certificate authority.
+	Certificates tlsconf.Files
+	// Advertise is the HOST or HOST:PORT under which clients and other brokers reach this one, if that differs
+	// from the listen address. The port applies to the native server.
+	Advertise string
+	// FirstAdmin must save the credential URL of the first administrator. It is called before the identity is
+	// stored, and the function that it returns is called once the administrator can log in.
+	FirstAdmin func(url string) (made func(), err error)
+	// AddressesChanged, if not nil, receives the addresses for a credential URL when a node of a cluster starts, and
+	// again whenever the nodes change.
+	AddressesChanged func(addrs string)
+	// Ready, if not nil, is called once when the daemon starts serving. http and redis are nil if those servers
+	// are disabled.
+	Ready func(native, http, redis net.Addr)
+}
+
+// ClusterConfig configures a broker's membership in a cluster; see node.ClusterConfig.
+type ClusterConfig struct {
+	Name       string
+	Peer       string // listen address for other brokers
+	Join       []string
+	FoundWith  int
+	Secret     []byte
+	Attributes map[string]string
+	// Secure encrypts connections between brokers on loopback addresses too.
+	Secure bool
+	// Dial opens connections to other brokers. Default: TCP.
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+}
+
+// Run opens the broker and serves it until ctx is canceled or the store or a listener fails. It returns nil
+// only after a clean shutdown, when no acknowledged data needs recovery.
+func Run(ctx context.Context, cfg Config) error {
+	if err := checkAddresses(cfg); err != nil {
+		return err
+	}
+	if cfg.Node.Log == nil {
+		cfg.Node.Log = slog.New(slog.DiscardHandler)
+	}
+	if cfg.Node.Registry == nil {
+		cfg.Node.Registry = prometheus.NewRegistry()
+	}
+	if err := reportExposure(&cfg); err != nil {
+		return err
+	}
+	if cfg.Redis != "" && cfg.Node.ValueCacheBytes == 0 {
+		cfg.Node.ValueCacheBytes = redisValueCacheBytes
+	}
+	d := &daemon{cfg: cfg, failed: make(chan error, 3)}
+	// Open the listeners before the node, which advertises their addresses to its peers.
+	var err error
+	if d.authRequired, err = requiresAuth(&cfg); err != nil {
+		return err
+	}
+	running, end := context.WithCancel(ctx)
+	defer end()
+	d.cancel = end
+	if err := d.initTLS(running); err != nil {
+		return err
+	}
+	if err := d.listen(); err != nil {
+		return err
+	}
+	broker, err := node.Open(d.cfg.Node)
+	if err != nil {
+		return errors.Join(err, d.closeListeners())
+	}
+	d.broker = broker
+	if err := d.serve(); err != nil {
+		return errors.Join(err, broker.Close())
+	}
+	if err = broker.Joined(ctx); err == nil && d.authRequired {
+		err = d.bootstrapAccess(ctx)
+		d.catalogSynced.Store(err == nil)
+	}
+	if err == nil && cfg.Cluster != nil && cfg.AddressesChanged != nil {
+		d.workers.Go(func() { d.followAddresses(running) })
+	}
+	if err == nil && cfg.Ready != nil {
+		cfg.Ready(addrOf(d.nativeListener), addrOf(d.httpListener), addrOf(d.redisListener))
+	}
+	if err == nil || ctx.Err() != nil {
+		err = d.wait(ctx)
+	}
+	d.stop()
+	if e := broker.Close(); err == nil {
+		err = e
+	}
+	return err
+}
+
+// daemon holds the state of one call to Run.
+type daemon struct {
+	cfg    Config
+	broker *node.Broker
+	// authRequired is true if clients must use TLS and authenticate with guard.
+	authRequired bool
+	guard        *authz.Guard
+	// catalogSynced is true once this node has caught up with the catalog.
+	catalogSynced atomic.Bool
+	certs         *tlsconf.Certificates
+	// provider is nil if no identity provider is configured.
+	provider *oidc.Provider
+	// cancel stops the daemon's background goroutines.
+	cancel context.CancelFunc
+
+	nativeListener, httpListener, redisListener, peerListener net.Listener
+
+	coordinator *coordinator.Coordinator
+
+	native  *native.Server
+	http    *httpfront.Server
+	redis   *redis.Server
+	workers sync.WaitGroup
+	// failed receives the servers' errors. It is buffered so that no server blocks.
+	failed chan error
+}
+
+func (d *daemon) listen() (err error) {
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, d.closeListeners())
+		}
+	}()
+	if d.nativeListener, err = node.Listen(d.cfg.Listen); err != nil {
+		return err
+	}
+	if d.cfg.HTTP != "" {
+		if d.httpListener, err = node.Listen(d.cfg.HTTP); err != nil {
+			return err
+		}
+	}
+	if d.cfg.Redis != "" {
+		if d.redisListener, err = node.Listen(d.cfg.Redis); err != nil {
+			return err
+		}
+	}
+	if c := d.cfg.Cluster; c != nil {
+		secure, err := needsTLS(&d.cfg, c.Peer)
+		if err != nil {
+			return err
+		}
+		if d.peerListener, err = node.Listen(c.Peer); err != nil {
+			return err
+		}
+		d.cfg.Node.Cluster = &node.ClusterConfig{
+			Name: c.Name, Listener: d.peerListener, Join: c.Join, Secret: c.Secret, Secure: secure || c.Secure, Attributes: c.Attributes, Dial: c.Dial,
+			FoundWith: c.FoundWith, FoundAfter: membership.DefaultFoundAfter,
+			Peer: d.advertisedAddr(d.peerListener, c.Peer), Client: d.advertisedAddr(d.nativeListener, d.cfg.Listen), HTTP: d.advertisedAddr(d.httpListener, d.cfg.HTTP),
+		}
+	}
+	return nil
+}
+
+func (d *daemon) closeListeners() error {
+	var all []error
+	for _, l := range []net.Listener{d.nativeListener, d.httpListener, d.redisListener, d.peerListener} {
+		if l != nil {
+			all = append(all, l.Close())
+		}
+	}
+	return errors.Join(all...)
+}

@@ -1,0 +1,180 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+
+	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/internal/server/authz"
+	httpfront "github.com/quirelog/quire/internal/server/http"
+	"github.com/quirelog/quire/internal/server/native"
+	"github.com/quirelog/quire/internal/server/redis"
+	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/status"
+)
+
+// serve starts the coordinator, the guard and the servers.
+func (d *daemon) serve() (err error) {
+	d.coordinator = coordinator.New(d.broker, coordinator.Config{})
+	var audit *authz.Audit
+	if d.authRequired && d.cfg.Audit != "" {
+		if audit, err = authz.OpenAudit(d.cfg.Audit, d.clock(), d.cfg.Node.Log); err != nil {
+			d.coordinator.Close()
+			return errors.Join(err, d.closeListeners())
+		}
+	}
+	guarded := authz.Config{Catalog: d.broker, Clock: d.clock(), Log: d.cfg.Node.Log, Certificates: d.certs, AuthRequired: d.authRequired, Audit: audit}
+	if d.provider != nil {
+		guarded.Provider = d.provider
+	}
+	d.guard = authz.New(guarded)
+	known := authenticator{d.guard, d.broker, d.coordinator, &d.catalogSynced}
+	for _, open := range []func(authenticator) error{d.openGuard, d.openHTTP, d.openNative, d.openRedis} {
+		if err := open(known); err != nil {
+			d.guard.Close()
+			d.coordinator.Close()
+			return errors.Join(err, d.closeListeners())
+		}
+	}
+	d.run("native", func() error { return d.native.Serve(d.nativeListener) })
+	if d.http != nil {
+		d.run("http", func() error { return d.http.Serve(d.httpListener) })
+	}
+	if d.redis != nil {
+		d.run("redis", func() error { return d.redis.Serve(d.redisListener) })
+	}
+	return nil
+}
+
+// openGuard starts publishing to the audit topic and registers the guard's metrics.
+func (d *daemon) openGuard(c authenticator) error {
+	name := ""
+	if d.cfg.Cluster != nil {
+		name = d.cfg.Cluster.Name
+	}
+	c.guard.PublishAudit(c.broker, name)
+	return d.cfg.Node.Registry.Register(c.guard.Metrics())
+}
+
+func (d *daemon) openHTTP(c authenticator) error {
+	if d.httpListener == nil {
+		return nil
+	}
+	local, err := node.IsLoopback(d.cfg.Listen)
+	if err != nil {
+		return err
+	}
+	cfg := httpfront.Config{
+		Broker: d.broker, Coordinator: d.coordinator, Metrics: d.cfg.Node.Registry, Registerer: d.cfg.Node.Registry, Log: d.cfg.Node.Log,
+		MaxConnections: max(maxClients(storage.ProcessFiles())/4, 256),
+		// If the native server is local only, so is the HTTP API. Other hosts can still read the metrics.
+		Local: local,
+		Hosts: d.cfg.HTTPHosts, Origins: d.cfg.HTTPOrigins,
+	}
+	if d.authRequired {
+		cfg.Local, cfg.TLS, cfg.Login, cfg.Throttle = false, d.certs.Config(), c.http, d.guard.Throttle()
+		cfg.Ready = c.ready
+	}
+	d.http, err = httpfront.New(cfg)
+	return err
+}
+
+func (d *daemon) openNative(c authenticator) (err error) {
+	cfg := native.Config{
+		Name: d.cfg.Name, Log: d.cfg.Node.Log, Registerer: d.cfg.Node.Registry,
+		MaxConnections: maxClients(storage.ProcessFiles()),
+	}
+	if d.authRequired {
+		cfg.Login = c.native
+		d.nativeListener = d.withTLS(d.nativeListener)
+	}
+	d.native, err = native.New(c.unrestricted(), cfg)
+	return err
+}
+
+func (d *daemon) openRedis(c authenticator) (err error) {
+	if d.redisListener == nil {
+		return nil
+	}
+	cfg := redis.Config{
+		Broker: d.broker, Name: d.cfg.Name, Log: d.cfg.Node.Log, Registerer: d.cfg.Node.Registry,
+		MaxConnections: maxClients(storage.ProcessFiles()), Prefixes: d.cfg.RedisPrefixes,
+	}
+	if d.authRequired {
+		cfg.Login = c.redis
+		d.redisListener = d.withTLS(d.redisListener)
+	}
+	d.redis, err = redis.New(cfg)
+	return err
+}
+
+// withTLS wraps ln so that its clients must use TLS.
+func (d *daemon) withTLS(ln net.Listener) net.Listener {
+	return tlsconf.Listen(ln, d.certs.Config(), d.guard.Throttle(), maxClients(storage.ProcessFiles()))
+}
+
+// maxClients returns the connection limit for a process that may open the given number of files. Half of the
+// descriptors are reserved for the store, and some more for the HTTP server, peers and the journal, so that
+// clients cannot use up those that an append needs.
+func maxClients(files int) int { return min(max(files/2-64, 16), 10_000) }
+
+// run starts one server in a goroutine and reports its error on d.failed.
+func (d *daemon) run(name string, serve func() error) {
+	d.workers.Go(func() {
+		if err := serve(); err != nil {
+			d.failed <- fmt.Errorf("serve %s: %w", name, err)
+		}
+	})
+}
+
+// wait blocks until the daemon must stop. It returns nil if ctx was canceled, and the failure otherwise.
+func (d *daemon) wait(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+		d.cfg.Node.Log.Info("stopping", "drain_limit", DrainTimeout)
+		return nil
+	case <-d.broker.Done():
+		return status.New(status.StoreFailed, "the broker stopped: %w", d.broker.Err())
+	case err := <-d.broker.Refused():
+		return err
+	case err := <-d.failed:
+		return err
+	}
+}
+
+// stop shuts the daemon down gracefully, giving in-flight requests up to DrainTimeout. The HTTP server reports
+// that it is draining from the start, so that no new clients are sent here, but serves health and metrics until
+// the end.
+func (d *daemon) stop() {
+	ctx, cancel := context.WithTimeout(context.Background(), DrainTimeout)
+	defer cancel()
+	if d.http != nil {
+		d.http.Drain()
+	}
+	if d.broker.Err() == nil {
+		moving, stop := context.WithTimeout(ctx, HandOverTimeout)
+		d.broker.HandOver(moving)
+		stop()
+	}
+	if d.redis != nil {
+		if err := d.redis.Shutdown(ctx); err != nil {
+			d.cfg.Node.Log.Warn("commands of Redis clients were cut off", "err", err)
+		}
+	}
+	if err := d.native.Shutdown(ctx); err != nil {
+		d.cfg.Node.Log.Warn("requests were cut off", "err", err)
+	}
+	if d.http != nil {
+		if err := d.http.Shutdown(ctx); err != nil {
+			d.cfg.Node.Log.Warn("http requests were cut off", "err", err)
+		}
+	}
+	d.guard.Close()
+	d.coordinator.Close()
+	d.cancel()
+	d.workers.Wait()
+}

@@ -1,0 +1,222 @@
+package httpfront
+
+import (
+	"errors"
+	"io"
+	"mime"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
+)
+
+// builders pools batch builders so that their buffers are reused.
+var builders = sync.Pool{New: func() any { return batch.NewBuilder(batch.Options{}) }}
+
+// append handles a POST of records. The body is either a single value or JSON Lines with one record per line.
+func (q *request) append() error {
+	t, err := q.broker.Lookup(q.topic)
+	if err != nil {
+		return err
+	}
+	info := t.Info()
+	if info.Type == catalog.Counter {
+		return status.New(status.WrongTopicType, "topic %q is a counter, and records do not change its sums: add to its keys", q.topic)
+	}
+	if isLines(q.Header.Get("Content-Type")) {
+		return q.appendLines(info)
+	}
+	return q.appendValue(int(info.Settings.MaxValueBytes), info.Settings.KeyIndex)
+}
+
+// isLines reports whether a content type denotes JSON Lines. A body of any other type is an opaque value.
+func isLines(contentType string) bool {
+	kind, _, _ := mime.ParseMediaType(contentType)
+	return kind == linesType || kind == "application/ndjson" || kind == "application/jsonl"
+}
+
+// appendValue appends the body as the value of one record. indexed is set if the topic has a key index, in
+// which case the response includes the record's version.
+func (q *request) appendValue(maxBytes int, indexed bool) error {
+	rec := record.Record{Time: time.Now()}
+	err := q.parseRecordParams(&rec)
+	if err != nil {
+		return err
+	}
+	id, err := q.idempotencyKey()
+	if err != nil {
+		return err
+	}
+	if id != "" {
+		rec.Headers = append(rec.Headers, record.MessageID(id))
+	}
+	by, err := q.producer()
+	if err != nil {
+		return err
+	}
+	value, release, err := q.readBody(maxBytes)
+	if err != nil {
+		return err
+	}
+	defer release()
+	rec.Value = value
+	var res leader.Result
+	err = q.writeIf(rec.Key, func(cond leader.Condition) error {
+		b, err := singleRecordBatch(&rec, by)
+		if err == nil {
+			res, err = q.produce(topics.ProduceRequest{Topic: q.topic, Batch: b, If: cond, Fence: true})
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	line := jsonl.AppendTime([]byte(`{"records":1,"append_time":`), res.AppendTime.Time())
+	if res.Duplicate {
+		line = append(line, `,"repeated":true`...)
+	}
+	if indexed && res.Version.Epoch > 0 {
+		version := res.Version.String()
+		q.w.Header().Set("ETag", tagOf(version))
+		line = jsonl.AppendString(append(line, `,"version":`...), version)
+	}
+	q.reportDeduplication(res.Duplicate, res.ShortWindow)
+	return q.writeJSONBytes(append(appendWindowWarning(line, res.ShortWindow), '}', '\n'))
+}
+
+// singleRecordBatch encodes rec as a batch. If by is not nil, the batch carries its producer ID and sequence
+// number.
+func singleRecordBatch(rec *record.Record, by *batch.Producer) ([]byte, error) {
+	b := builders.Get().(*batch.Builder)
+	defer builders.Put(b)
+	b.Reset(batch.Options{Producer: by})
+	sequence := uint64(0)
+	if by != nil {
+		sequence = by.First
+	}
+	if err := b.AddSequenced(rec, sequence); err != nil {
+		return nil, encodingError(err)
+	}
+	return b.Finish(), nil
+}
+
+// parseRecordParams sets the key, headers, time and delay of rec from the query.
+func (q *request) parseRecordParams(rec *record.Record) (err error) {
+	if rec.Key, err = q.key(); err != nil {
+		return err
+	}
+	for _, pair := range q.query["header"] {
+		name, value, ok := strings.Cut(pair, "=")
+		if !ok || name == "" {
+			return invalid("header is %q, and has to be name=value", pair)
+		}
+		rec.Headers = append(rec.Headers, record.Header{Key: name, Value: []byte(value)})
+	}
+	if text := q.query.Get("time"); text != "" {
+		if rec.Time, err = jsonl.ParseTime(text); err != nil {
+			return invalid("time is %q: %w", text, err)
+		}
+	}
+	delay, err := q.duration("delay", 0)
+	if delay > 0 {
+		rec.NotBefore = time.Now().Add(delay)
+	}
+	return err
+}
+
+// readBody reads the whole request body, which must not exceed maxBytes. The body counts against the server's
+// memory budget until the caller calls release.
+func (q *request) readBody(maxBytes int) (value []byte, release func(), err error) {
+	if err := q.rejectCompressed(); err != nil {
+		return nil, nil, err
+	}
+	tooLarge := status.New(status.RecordTooLarge, "the value has more than the %d bytes that the topic takes", maxBytes)
+	if q.ContentLength > int64(maxBytes) {
+		return nil, nil, tooLarge
+	}
+	room := q.ContentLength
+	if room < 0 {
+		room = int64(maxBytes)
+	}
+	if release, err = q.reserveMemory(room); err != nil {
+		return nil, nil, err
+	}
+	_ = q.w.control.SetReadDeadline(time.Now().Add(BodyTimeout))
+	if q.ContentLength >= 0 {
+		value = make([]byte, q.ContentLength)
+		_, err = io.ReadFull(q.Body, value)
+		if err == nil {
+			_, err = q.Body.Read(make([]byte, 1)) // read to EOF so that net/http starts watching for a disconnect
+		}
+		if errors.Is(err, io.EOF) {
+			err = nil
+		}
+	} else if value, err = io.ReadAll(io.LimitReader(q.Body, int64(maxBytes)+1)); len(value) > maxBytes {
+		err = tooLarge
+	}
+	if err != nil {
+		release()
+		return nil, nil, bodyReadError(err)
+	}
+	_ = q.w.control.SetReadDeadline(time.Time{})
+	return value, release, nil
+}
+
+// rejectCompressed returns an error for a compressed body, because its decompressed size would be unbounded.
+func (q *request) rejectCompressed() error {
+	if coding := q.Header.Get("Content-Encoding"); coding != "" && coding != "identity" {
+		return &httpError{
+			status: http.StatusUnsupportedMediaType, err: invalid("the body is compressed (%s)", coding),
+			hint: "send it as it is, without Content-Encoding",
+		}
+	}
+	return nil
+}
+
+// bodyReadError converts an error from reading the body into a client error, unless it already has a status
+// code.
+func bodyReadError(err error) error {
+	if coded := (*status.Error)(nil); errors.As(err, &coded) {
+		return err
+	}
+	return &httpError{err: invalid("the body was cut off: %w", err), hint: "send it again"}
+}
+
+// produce submits a batch and waits for the result or for the request to be canceled.
+func (q *request) produce(req topics.ProduceRequest) (leader.Result, error) {
+	type answer struct {
+		res leader.Result
+		err error
+	}
+	done := make(chan answer, 1)
+	q.broker.Produce(req, func(res leader.Result, err error) { done <- answer{res, err} })
+	select {
+	case a := <-done:
+		return a.res, a.err
+	case <-q.Context().Done():
+		return leader.Result{}, q.clientGoneError()
+	}
+}
+
+// encodingError converts an error from encoding a record into a status error.
+func encodingError(err error) error {
+	if errors.Is(err, batch.ErrTooLarge) {
+		return status.New(status.RecordTooLarge, "%w", err)
+	}
+	return invalid("%w", err)
+}
+
+// writeJSONBytes sends body, which is already encoded, as a JSON response.
+func (q *request) writeJSONBytes(body []byte) error {
+	q.w.Header().Set("Content-Type", "application/json")
+	_, _ = q.w.Write(body) // fails only if the client has disconnected
+	return nil
+}

@@ -1,0 +1,86 @@
+package httpfront
+
+import (
+	"math"
+	"strconv"
+
+	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/status"
+)
+
+// clusterInfo is the cluster status response. Its fields match `quire cluster status --json`.
+type clusterInfo struct {
+	Cluster         string              `json:"cluster"`
+	Led             bool                `json:"led"`
+	VotersWanted    int                 `json:"voters_wanted"`
+	Topics          int                 `json:"topics"`
+	UnhealthyTopics int                 `json:"unhealthy_topics"`
+	Nodes           []jsonl.Node        `json:"nodes"`
+	Rebalancing     bool                `json:"rebalancing"`
+	Unhealthy       []jsonl.TopicHealth `json:"unhealthy"`
+	Exposed         []string            `json:"exposed,omitempty"`
+	Vnodes          []jsonl.Vnode       `json:"vnodes"`
+	Warnings        []string            `json:"warnings,omitempty"`
+}
+
+func (q *request) describeCluster() error {
+	s, err := q.broker.ClusterStatus(q.Context())
+	if err != nil {
+		return err
+	}
+	out := clusterInfo{s.Cluster, s.Led, s.VotersWanted, s.Topics, s.UnhealthyTopics, []jsonl.Node{}, s.Rebalancing, []jsonl.TopicHealth{}, s.Exposed, nil, s.Warnings}
+	for _, v := range s.Vnodes {
+		out.Vnodes = append(out.Vnodes, jsonl.Vnode(v))
+	}
+	for _, n := range s.Nodes {
+		out.Nodes = append(out.Nodes, jsonl.Node{
+			Node: n.Name, Alive: n.Alive, Role: n.Role.String(), Listen: n.Listen, HTTP: n.HTTP, Peer: n.Peer, Attributes: n.Attributes,
+			Store: n.Store.String(), DiskFull: n.DiskFull, Draining: n.Draining, Leads: n.Leads, Copies: n.Copies, CopyBytes: n.CopyBytes,
+			Missing: n.Missing, MissingBytes: n.MissingBytes, Written: n.Written,
+		})
+	}
+	for _, h := range s.Unhealthy {
+		out.Unhealthy = append(out.Unhealthy, jsonl.TopicHealth{
+			Topic: h.Topic, Ranges: h.Ranges, BlockedRanges: h.Blocked, ThinRanges: h.UnderReplicated, Segments: h.Segments,
+			ThinSegments: h.UnderReplicatedSegments, Copies: h.Copies, CopiesWanted: h.Wanted, NarrowRanges: h.TooFewZones,
+			Zones: h.Zones, ZonesWanted: h.ZonesWanted,
+		})
+	}
+	return q.writeJSON(out)
+}
+
+func (q *request) removeNode() error {
+	return q.noContent(q.broker.RemoveNode(q.Context(), q.pathValue("node")))
+}
+
+func (q *request) drainNode() error {
+	return q.noContent(q.broker.DrainNode(q.Context(), q.pathValue("node"), true))
+}
+
+func (q *request) undrainNode() error {
+	return q.noContent(q.broker.DrainNode(q.Context(), q.pathValue("node"), false))
+}
+
+func (q *request) rebalance() error {
+	stop, err := q.flag("stop")
+	if err != nil {
+		return err
+	}
+	return q.noContent(q.broker.Rebalance(q.Context(), !stop))
+}
+
+func (q *request) growVnodes() error {
+	to, err := q.number("to", 0, math.MaxInt32)
+	if err != nil {
+		return err
+	}
+	return q.noContent(q.broker.GrowVnodes(q.Context(), to))
+}
+
+func (q *request) splitVnode() error {
+	number, err := strconv.Atoi(q.pathValue("vnode"))
+	if err != nil {
+		return status.New(status.InvalidArgument, "%q is not the number of a vnode: /v1/cluster lists them", q.pathValue("vnode"))
+	}
+	return q.noContent(q.broker.SplitVnode(q.Context(), number))
+}

@@ -1,0 +1,228 @@
+package httpfront
+
+import (
+	"errors"
+	"math"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/status"
+)
+
+// Conditional requests follow RFC 9110, section 13, with one deviation: If-Match accepts weak tags. Proxies
+// that compress a response weaken its ETag, and the tag still names exactly one version here.
+//
+// Reads are evaluated in one place, against the ETag of the response that is about to be sent
+// (responseWriter.admit). Writes must be evaluated atomically with the change, so their handlers do it. A
+// conditional write whose handler cannot do so is rejected.
+
+// tagList is the value of If-Match or If-None-Match.
+type tagList struct {
+	present bool
+	any     bool     // the value is *
+	tags    []string // without quotes and without the changes that proxies make
+}
+
+// preconditions are the conditions of a request. The zero value has none.
+type preconditions struct{ match, noneMatch tagList }
+
+var (
+	// entityTag matches one element of a list and its comma. The quotes are optional, because the version in a JSON
+	// response has none.
+	entityTag = regexp.MustCompile(`^(?:W/)?(?:"([^"\s]*)"|([^"\s,*]+))[ \t]*(?:,|$)`)
+	// codingSuffix is what Apache and Caddy append to the ETag of a response that they compress.
+	codingSuffix = regexp.MustCompile(`-(?:gzip|br|zstd|deflate)$`)
+)
+
+func preconditionFailed() error {
+	return &httpError{
+		status: http.StatusPreconditionFailed,
+		err:    status.New(status.ConditionFailed, "the condition in If-Match or If-None-Match does not hold"),
+		hint:   "read the current state and decide again; only keys and streams have an ETag",
+	}
+}
+
+// parsePreconditions reads the conditional headers. No resource has a modification date, so If-Modified-Since is always
+// true. Ignoring If-Unmodified-Since could lose an update, so it is rejected unless If-Match overrides it.
+func parsePreconditions(h http.Header) (p preconditions, err error) {
+	if p.match, err = parseTagList(h, "If-Match"); err != nil {
+		return p, err
+	}
+	if len(h["If-Unmodified-Since"]) > 0 && !p.match.present {
+		return p, &httpError{err: invalid("If-Unmodified-Since is not supported: nothing here has a Last-Modified date"), hint: "use If-Match with an ETag"}
+	}
+	p.noneMatch, err = parseTagList(h, "If-None-Match")
+	return p, err
+}
+
+// parseTagList reads all lines of a header, whose name must be in canonical form.
+func parseTagList(h http.Header, name string) (tagList, error) {
+	if len(h[name]) == 0 {
+		return tagList{}, nil
+	}
+	value := strings.Join(h[name], ",")
+	list := tagList{present: true, any: value == "*"}
+	for rest := value; !list.any; {
+		if rest = strings.TrimLeft(rest, ", \t"); rest == "" {
+			break
+		}
+		m := entityTag.FindStringSubmatch(rest)
+		if m == nil {
+			return list, invalid(`%s must be * or a list of ETags such as "vAQI", got %.100q`, name, value)
+		}
+		tag := m[1] + m[2]
+		if !isVersion(tag) { // a version can end in -br by chance
+			tag = codingSuffix.ReplaceAllString(tag, "")
+		}
+		list.tags, rest = append(list.tags, tag), rest[len(m[0]):]
+	}
+	return list, nil
+}
+
+func isVersion(tag string) bool {
+	_, err := keyindex.ParseVersion(tag)
+	return tag != "" && err == nil
+}
+
+// matches reports whether the list names a resource. tag is empty if the resource has no ETag.
+func (l *tagList) matches(exists bool, tag string) bool {
+	return exists && (l.any || tag != "" && slices.Contains(l.tags, tag))
+}
+
+func (p *preconditions) present() bool { return p.match.present || p.noneMatch.present }
+
+// hold reports whether the preconditions allow a write to a resource in the given state.
+func (p *preconditions) hold(exists bool, tag string) bool {
+	return (!p.match.present || p.match.matches(exists, tag)) && !p.noneMatch.matches(exists, tag)
+}
+
+// readStatus returns the status that replaces a successful response with an ETag header, or 0 to send the response.
+func (p *preconditions) readStatus(etag string) int {
+	switch tag := strings.Trim(etag, `"`); {
+	case p.match.present && !p.match.matches(true, tag):
+		return http.StatusPreconditionFailed
+	case p.noneMatch.matches(true, tag):
+		return http.StatusNotModified
+	}
+	return 0
+}
+
+func isRead(r *http.Request) bool { return r.Method == http.MethodGet || r.Method == http.MethodHead }
+
+// checkPreconditions parses the conditional headers, and evaluates them for write routes whose handlers do not.
+func (q *request) checkPreconditions() (err error) {
+	if q.conditions, err = parsePreconditions(q.Header); err != nil || !q.conditions.present() {
+		return err
+	}
+	p := &q.conditions
+	if isRead(q.Request) {
+		q.w.conditions = p
+		return nil
+	}
+	if q.route.conditional || !p.noneMatch.any && !p.match.present { // no tag can match where there is no ETag
+		return nil
+	}
+	if q.topic != "" { // a missing topic takes precedence (section 13.2.1)
+		if _, err := q.broker.Lookup(q.topic); err != nil {
+			return err
+		}
+	}
+	switch {
+	case q.route.path == topicPath && p.hold(true, ""):
+		return nil // the handler fails if the topic is deleted meanwhile
+	case q.route.path == topicPath, p.match.present && !p.match.any:
+		return preconditionFailed()
+	}
+	return &httpError{err: invalid("%s %s cannot evaluate the condition *", q.Method, q.route.path), hint: "send the request without If-Match and If-None-Match"}
+}
+
+// maxConditionAttempts limits how often a write is retried because the key changed after its version was read.
+const maxConditionAttempts = 100
+
+// impossibleVersion returns a well-formed version that no key has.
+func impossibleVersion() string { return keyindex.Version{Epoch: 1, Offset: math.MaxInt64}.String() }
+
+// writeIf calls write with the request's conditions on a key, translated for the range leader, and returns its error.
+//
+// The leader knows two conditions: the key is absent, or has one version. Any other is evaluated against the current
+// version, and the write is made conditional on that version; write is called again if the key changed in between. A
+// false condition goes to the leader too, as a version that no key has. The write thus gets the usual permission check,
+// and the retry of an applied write is recognized as a duplicate instead of failing with 412.
+func (q *request) writeIf(key []byte, write func(leader.Condition) error) error {
+	p := &q.conditions
+	switch {
+	case !p.present():
+		return write(leader.Condition{})
+	case !p.match.present && p.noneMatch.any:
+		return asPrecondition(write(leader.Condition{IfAbsent: true}))
+	case !p.noneMatch.present && len(p.match.tags) == 1 && isVersion(p.match.tags[0]):
+		return asPrecondition(write(leader.Condition{IfVersion: p.match.tags[0]}))
+	}
+	release, err := q.lockKey(string(key))
+	if err != nil {
+		return err
+	}
+	defer release()
+	for range maxConditionAttempts {
+		version, err := q.currentVersion(key)
+		if err != nil {
+			return err
+		}
+		if !p.hold(version != "", version) {
+			return asPrecondition(write(leader.Condition{IfVersion: impossibleVersion()}))
+		}
+		if err := write(leader.Condition{IfAbsent: version == "", IfVersion: version}); status.CodeOf(err) != status.ConditionFailed {
+			return err
+		}
+	}
+	return status.New(status.Overloaded, "key %q changed during each of %d attempts to evaluate the condition", key, maxConditionAttempts)
+}
+
+// currentVersion returns the version of a key, or "" if it has none. A conditional write needs only the write
+// permission, so this bypasses the client's read permission. The result never reaches the client.
+func (q *request) currentVersion(key []byte) (string, error) {
+	t, err := q.broker.Lookup(q.topic)
+	if err != nil {
+		return "", err
+	}
+	v, err := q.s.broker.ReadKey(q.Context(), kv.KeyRead{Topic: t.Info().Name.Short(), Key: key})
+	if status.CodeOf(err) == status.WrongTopicType || status.CodeOf(err) == status.NoKeyIndex {
+		return "", nil // the write itself reports that the topic does not support conditions
+	}
+	if err != nil || !v.Found {
+		return "", err
+	}
+	return v.Version, nil
+}
+
+// asPrecondition maps a status.ConditionFailed error to HTTP status 412.
+func asPrecondition(err error) error {
+	if coded, ok := errors.AsType[*status.Error](err); ok && coded.Code == status.ConditionFailed {
+		return &httpError{status: http.StatusPreconditionFailed, err: coded}
+	}
+	return err
+}
+
+// checkStream evaluates the conditions of a write to a stream. The ETag of a read is FROM:TO, so it matches, wherever
+// the read began, if the stream still ends at TO.
+func (q *request) checkStream(s *storedStream, live bool) error {
+	p := q.conditions
+	p.match.tags, p.noneMatch.tags = streamEnds(p.match.tags), streamEnds(p.noneMatch.tags)
+	if !p.hold(live, streamEnd(s.End(), s.Closed)) {
+		return preconditionFailed()
+	}
+	return nil
+}
+
+func streamEnds(tags []string) (ends []string) {
+	for _, tag := range tags {
+		_, end, _ := strings.Cut(tag, ":")
+		ends = append(ends, end)
+	}
+	return ends
+}

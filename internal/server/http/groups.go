@@ -1,0 +1,253 @@
+package httpfront
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+)
+
+// nextRequest is the body with which a consumer group member requests its next batch of records.
+type nextRequest struct {
+	// Member is the member's display name.
+	Member string `json:"member,omitempty"`
+	// Done is the cursor of the previous response, whose records it commits. If it is empty, the client joins
+	// the group.
+	Done string `json:"done,omitempty"`
+	Wait string `json:"wait,omitempty"`
+	Max  int    `json:"max,omitempty"`
+	// From is the start position if the group does not exist yet. Session is the session timeout, which limits
+	// how long the client may take to process a batch.
+	From    string `json:"from,omitempty"`
+	Session string `json:"session,omitempty"`
+}
+
+const (
+	// defaultSessionTimeout applies if the request sets no session.
+	defaultSessionTimeout = 30 * time.Second
+	// defaultGroupBatch is the default maximum number of records per response. Their keys stay assigned to the
+	// member until it commits.
+	defaultGroupBatch = 100
+)
+
+// next joins the group or commits the member's previous batch, and responds with the next batch.
+func (q *request) next() error {
+	t := nextRequest{Max: defaultGroupBatch, Wait: "0"}
+	if err := q.decodeJSON(&t); err != nil {
+		return err
+	}
+	wait, err := durationOf("wait", t.Wait)
+	if err != nil {
+		return err
+	}
+	if t.Max < 1 || t.Max > maxRead {
+		return invalid("max is %d, and has to be from 1 to %d", t.Max, maxRead)
+	}
+	ctx, cancel := q.waitContext()
+	defer cancel()
+	until := time.Now().Add(min(wait, maxWait))
+	m := &member{q: q, session: defaultSessionTimeout}
+	if t.Done == "" {
+		if t.Session != "" {
+			if m.session, err = durationOf("session", t.Session); err != nil {
+				return err
+			}
+		}
+		from, err := parseGroupStart(t.From)
+		if err != nil {
+			return err
+		}
+		if err := m.join(ctx, t.Member, q.Header.Get("Idempotency-Key"), from); err != nil {
+			return q.interrupted(m, err)
+		}
+	} else {
+		if m, err = parseMember(q, t.Done); err != nil {
+			return err
+		}
+		changed, err := m.commit(ctx, false)
+		if err == nil && changed {
+			err = m.adoptUnlessLate(ctx)
+		}
+		if err != nil {
+			return q.interrupted(m, err)
+		}
+	}
+	d, release, err := m.read(ctx, t.Max, until)
+	if err != nil {
+		return q.interrupted(m, err)
+	}
+	defer release()
+	return q.respondBatch(m, &d)
+}
+
+// interrupted ends a next request that failed with err. A late duplicate succeeds, with no records and a token for
+// the member's committed position.
+func (q *request) interrupted(m *member, err error) error {
+	if errors.Is(err, errLate) {
+		return q.respondBatch(m, &logreader.Delivery{})
+	}
+	return fenced(err)
+}
+
+// respondBatch sends a member's records, followed by the token for its next request.
+func (q *request) respondBatch(m *member, d *logreader.Delivery) error {
+	token := m.token()
+	q.w.Header().Set("Content-Type", linesType)
+	q.setCursorHeader(token)
+	out := newLineWriter(q.w)
+	defer out.release()
+	out.ids = true
+	if err := out.delivery(d); err != nil {
+		return err
+	}
+	out.cursor(token, false)
+	return out.flush()
+}
+
+// parseGroupStart parses a start position for a group. It returns nil for an empty string.
+func parseGroupStart(text string) (*quirev1.Start, error) {
+	if text == "" {
+		return nil, nil
+	}
+	s, err := parseStart(text)
+	switch {
+	case err != nil:
+		return nil, err
+	case s.Kind == logreader.StartEnd:
+		return &quirev1.Start{At: &quirev1.Start_End{End: true}}, nil
+	case s.Kind == logreader.StartTime:
+		return &quirev1.Start{At: &quirev1.Start_TimeUs{TimeUs: int64(s.Time)}}, nil
+	case s.Kind == logreader.StartCursor:
+		return &quirev1.Start{At: &quirev1.Start_Cursor{Cursor: s.Cursor}}, nil
+	}
+	return &quirev1.Start{At: &quirev1.Start_Beginning{Beginning: true}}, nil
+}
+
+// leaveRequest is the body of a request to leave a group.
+type leaveRequest struct {
+	Done string `json:"done"`
+	// Commit, if false, leaves the records of the previous response uncommitted.
+	Commit *bool `json:"commit,omitempty"`
+}
+
+// leave commits the member's last batch and removes it from the group, so that its keys are reassigned
+// immediately.
+func (q *request) leave() error {
+	var f leaveRequest
+	if err := q.decodeJSON(&f); err != nil {
+		return err
+	}
+	m, err := parseMember(q, f.Done)
+	if err != nil {
+		return err
+	}
+	if f.Commit != nil && !*f.Commit {
+		m.uncommitted = false
+	}
+	if _, err := m.commit(q.Context(), true); err != nil {
+		return fenced(err)
+	}
+	q.w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+// heartbeat is the body of a heartbeat request.
+type heartbeat struct {
+	// Done is the cursor of the previous response.
+	Done string `json:"done"`
+}
+
+// heartbeat renews a member's session while it processes a batch. It commits nothing.
+func (q *request) heartbeat() error {
+	var h heartbeat
+	if err := q.decodeJSON(&h); err != nil {
+		return err
+	}
+	m, err := parseMember(q, h.Done)
+	if err != nil {
+		return err
+	}
+	if _, err := m.keepAlive(q.Context(), 0); err != nil {
+		return fenced(err)
+	}
+	q.w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+func (q *request) groups() error { return q.readers(false) }
+
+func (q *request) deleteGroup() error {
+	return q.deleteReader(&quirev1.DeleteReaderRequest{Topic: q.topic, Group: q.pathValue("group")})
+}
+
+// lag is the consumer lag of a group or member.
+type lag struct {
+	Records uint64  `json:"lag_records"`
+	Seconds float64 `json:"lag_seconds"`
+}
+
+type memberInfo struct {
+	Member string `json:"member"`
+	Parts  uint32 `json:"parts"`
+	lag
+}
+
+type groupInfo struct {
+	lag
+	Cursor  string       `json:"cursor"`
+	Members []memberInfo `json:"members"`
+}
+
+func lagOf(l *quirev1.Lag) lag { return lag{l.GetRecords(), since(l.GetOldestUs())} }
+
+func (q *request) describeGroup() error {
+	d, err := callCoordinator[*quirev1.DescribeGroupResponse](q.Context(), q, wire.TypeDescribeGroupRequest, &quirev1.DescribeGroupRequest{
+		Topic: q.topic, Group: q.pathValue("group"),
+	})
+	if err != nil {
+		return err
+	}
+	out := groupInfo{lag: lagOf(d.Lag), Cursor: d.Cursor, Members: []memberInfo{}}
+	for _, m := range d.Members {
+		shown := m.Name
+		if shown == "" {
+			shown = fmt.Sprintf("%x", m.Member)
+		}
+		out.Members = append(out.Members, memberInfo{shown, m.Parts, lagOf(m.Lag)})
+	}
+	return q.writeJSON(out)
+}
+
+// resetRequest is the body of a request that moves a group to a new position.
+type resetRequest struct {
+	To string `json:"to"`
+}
+
+func (q *request) resetGroup() error {
+	var p resetRequest
+	if err := q.decodeJSON(&p); err != nil {
+		return err
+	}
+	if p.To == "" {
+		return invalid("the body does not say where the group is to go on: to is start, end, a time or a cursor")
+	}
+	start, err := parseGroupStart(p.To)
+	if err != nil {
+		return err
+	}
+	res, err := callCoordinator[*quirev1.ResetGroupResponse](q.Context(), q, wire.TypeResetGroupRequest, &quirev1.ResetGroupRequest{
+		Topic: q.topic, Group: q.pathValue("group"), Start: start,
+	})
+	if err != nil {
+		return err
+	}
+	out := newLineWriter(q.w)
+	defer out.release()
+	q.w.Header().Set("Content-Type", "application/json")
+	out.cursor(res.Cursor, false)
+	return out.flush()
+}

@@ -1,0 +1,127 @@
+package httpfront
+
+import (
+	"io"
+	"sync"
+
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/status"
+)
+
+// linesType is the content type of JSON Lines.
+const linesType = "application/x-ndjson"
+
+const (
+	// writeBytes is the buffer size at which a response is flushed.
+	writeBytes = 32 << 10
+	// maxPooledBytes is the capacity of the largest buffer that is returned to the pool.
+	maxPooledBytes = 128 << 10
+)
+
+// lineWriter is a buffered writer of records and other objects as JSON Lines. It blocks if the client does not
+// read, and fails after Config.Stall.
+type lineWriter struct {
+	w io.Writer
+	// versions adds each record's version. It is set when reading a single key.
+	versions bool
+	// ids adds each record's stable ID, by which a consumer can recognize a redelivery.
+	ids    bool
+	reader batch.Reader
+	buf    []byte
+	err    error
+}
+
+// linesPool pools lineWriters so that their buffers are reused.
+var linesPool = sync.Pool{New: func() any { return &lineWriter{buf: make([]byte, 0, writeBytes+8<<10)} }}
+
+func newLineWriter(w io.Writer) *lineWriter {
+	l := linesPool.Get().(*lineWriter)
+	l.w = w
+	return l
+}
+
+// release returns l to the pool without flushing it. l must not be used afterwards.
+func (l *lineWriter) release() {
+	if cap(l.buf) <= maxPooledBytes {
+		*l = lineWriter{buf: l.buf[:0]}
+		linesPool.Put(l)
+	}
+}
+
+// delivery writes the gap, if any, and the records of d.
+func (l *lineWriter) delivery(d *logreader.Delivery) error {
+	if d.Gap != nil {
+		l.gap(d.Gap)
+	}
+	var begin cursors.Cursor
+	if l.ids && len(d.Slices) > 0 {
+		var err error
+		if begin, err = cursors.Decode(d.Start); err != nil {
+			return status.New(status.Internal, "a cursor of the broker's: %w", err)
+		}
+	}
+	return d.Each(&l.reader, func(v *batch.View, entry int) error {
+		l.record(v)
+		if l.ids {
+			at := keyindex.Place{Range: begin.Entries[entry].Place.Range, Offset: v.Offset}
+			l.buf = append(l.buf[:len(l.buf)-1], `,"record_id":`...)
+			l.buf = append(jsonl.AppendString(l.buf, queue.RecordID(begin.Topic, at, v.AppendTime)), '}')
+		}
+		l.endLine()
+		return l.err
+	})
+}
+
+// record appends v, the current record of l.reader, as a JSON object.
+func (l *lineWriter) record(v *batch.View) {
+	rec, version := v.Shared(), ""
+	if l.versions {
+		version = keyindex.VersionOf(l.reader.Header(), v).String()
+	}
+	if isCounterChange(v) {
+		l.buf = jsonl.AppendCounterRecord(l.buf, &rec, version)
+	} else {
+		l.buf = jsonl.AppendRecord(l.buf, &rec, version)
+	}
+}
+
+// isCounterChange reports whether the value of a record is an encoded number. Only counters have these kinds.
+func isCounterChange(v *batch.View) bool { return v.Kind == batch.Delta || v.Kind == batch.Checkpoint }
+
+func (l *lineWriter) gap(g *logreader.Gap) {
+	l.buf = jsonl.AppendGap(l.buf, reasonOf(g.Reason), g.Records, g.Known)
+	l.endLine()
+}
+
+// cursor writes the line with the cursor to resume from. atEnd is set if no records followed it.
+func (l *lineWriter) cursor(cursor string, atEnd bool) {
+	l.buf = jsonl.AppendString(append(l.buf, `{"type":"cursor","cursor":`...), cursor)
+	if atEnd {
+		l.buf = append(l.buf, `,"at_end":true`...)
+	}
+	l.buf = append(l.buf, '}')
+	l.endLine()
+}
+
+// endLine terminates the current line and flushes the buffer if it is full.
+func (l *lineWriter) endLine() {
+	if l.buf = append(l.buf, '\n'); len(l.buf) >= writeBytes {
+		_ = l.flush() // the error is kept in l.err
+	}
+}
+
+// flush writes out the buffer and returns the first write error so far.
+func (l *lineWriter) flush() error {
+	if l.err == nil && len(l.buf) > 0 {
+		if _, err := l.w.Write(l.buf); err != nil {
+			l.err = status.New(status.Canceled, "the client does not take the answer: %w", err)
+		}
+	}
+	l.buf = l.buf[:0]
+	return l.err
+}

@@ -1,0 +1,143 @@
+package httpfront
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/quirelog/quire/internal/broker/logreader"
+)
+
+// maxFollowed is the maximum number of topics in one event stream.
+const maxFollowed = 32
+
+// multiFeed merges several topics into one event stream, because a browser opens only six connections per host.
+// Its event IDs hold the cursor of every topic as comma-separated NAME=CURSOR pairs. An empty cursor means the
+// topic's start position.
+type multiFeed struct {
+	names   []string
+	feeds   []feed
+	cursors []string
+	// arrived receives the deliveries of all topics, each from its own goroutine. at is the index of the topic
+	// that Next returned last.
+	arrived chan arrival
+	at      int
+
+	stop    context.CancelFunc
+	reading sync.WaitGroup
+}
+
+type arrival struct {
+	topic int
+	logreader.Delivery
+	err error
+}
+
+// followSeveral sends the records of several topics as server-sent events.
+func (q *request) followSeveral() error {
+	names := q.query["topic"]
+	if len(names) == 0 || len(names) > maxFollowed {
+		return invalid("the query names %d topics, and has to name 1 to %d", len(names), maxFollowed)
+	}
+	start, err := logreader.Start{}, error(nil)
+	if from := q.query.Get("from"); from != "" {
+		if start, err = parseStart(from); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := q.waitContext()
+	defer cancel()
+	m := &multiFeed{arrived: make(chan arrival)}
+	reading, stop := context.WithCancel(ctx)
+	m.stop = stop
+	defer m.Close()
+	seen := parseMultiID(q.lastEventID())
+	for _, name := range names {
+		name, err := q.topicName(name)
+		if err != nil {
+			return err
+		}
+		if slices.Contains(m.names, name) {
+			return invalid("the query names the topic %s twice", name)
+		}
+		if err := q.permit(reads, name); err != nil {
+			return err
+		}
+		from := start
+		if cursor, ok := seen[name]; ok && cursor != "" {
+			from = logreader.Start{Kind: logreader.StartCursor, Cursor: cursor}
+		}
+		f, err := q.subscribe(ctx, name, from, logreader.Filter{})
+		if err != nil {
+			return err
+		}
+		m.names, m.feeds, m.cursors = append(m.names, name), append(m.feeds, f), append(m.cursors, f.cursor)
+	}
+	for i := range m.feeds {
+		m.reading.Go(func() { m.read(reading, i) })
+	}
+	return q.streamEvents(ctx, &feed{source: m, cursor: m.id()}, nil, func(e *eventWriter, d *logreader.Delivery) error {
+		e.topic, e.cursorToID = m.names[m.at], func(cursor string) string {
+			m.cursors[m.at] = cursor
+			return m.id()
+		}
+		return e.delivery(d)
+	})
+}
+
+// parseMultiID returns the cursors in a multiFeed event ID, by topic name.
+func parseMultiID(id string) map[string]string {
+	cursors := map[string]string{}
+	for part := range strings.SplitSeq(id, ",") {
+		name, cursor, _ := strings.Cut(part, "=")
+		cursors[name] = cursor
+	}
+	return cursors
+}
+
+func (m *multiFeed) id() string {
+	parts := make([]string, len(m.names))
+	for i, name := range m.names {
+		parts[i] = name + "=" + m.cursors[i]
+	}
+	return strings.Join(parts, ",")
+}
+
+// read forwards one topic's deliveries to m.arrived until ctx is done or the feed fails.
+func (m *multiFeed) read(ctx context.Context, topic int) {
+	for {
+		d, err := m.feeds[topic].Next(ctx)
+		select {
+		case m.arrived <- arrival{topic, d, err}:
+		case <-ctx.Done():
+			return
+		}
+		if err != nil {
+			return
+		}
+	}
+}
+
+// Next implements source.
+func (m *multiFeed) Next(ctx context.Context) (logreader.Delivery, error) {
+	select {
+	case a := <-m.arrived:
+		m.at = a.topic
+		return a.Delivery, a.err
+	case <-ctx.Done():
+		return logreader.Delivery{}, ctx.Err()
+	}
+}
+
+// Grant implements source. The credit goes to the topic of the last delivery.
+func (m *multiFeed) Grant(records, bytes uint64) { m.feeds[m.at].Grant(records, bytes) }
+
+// Close implements source.
+func (m *multiFeed) Close() {
+	m.stop()
+	m.reading.Wait()
+	for _, f := range m.feeds {
+		f.Close()
+	}
+}

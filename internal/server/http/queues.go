@@ -1,0 +1,304 @@
+package httpfront
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
+)
+
+// maxClaim is the maximum number of records in one claim or in one page of dead letters.
+const maxClaim = 1000
+
+// claim leases records from a queue and responds with one job per line.
+func (q *request) claim() error {
+	most, err := q.number("max", 1, maxClaim)
+	if err != nil {
+		return err
+	}
+	lease, err := q.duration("lease", 0)
+	if err != nil {
+		return err
+	}
+	wait, err := q.duration("wait", 0)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := q.waitContext()
+	defer cancel()
+	res, err := callCoordinator[*quirev1.ClaimResponse](ctx, q, wire.TypeClaimRequest, &quirev1.ClaimRequest{
+		Topic: q.topic, Queue: q.pathValue("queue"), Max: uint32(most), LeaseMs: millis(lease), WaitMs: uint32(millis(min(wait, maxWait))),
+	})
+	if err != nil {
+		return err
+	}
+	q.w.Header().Set("Content-Type", linesType)
+	out := newLineWriter(q.w)
+	defer out.release()
+	for _, r := range res.Records {
+		rec := recordOf(r)
+		out.buf = jsonl.AppendJob(out.buf, &jsonl.Job{Receipt: r.Receipt, Attempt: int(r.Attempt), Record: &rec, ID: r.Id})
+		out.endLine()
+	}
+	return out.flush()
+}
+
+func millis(d time.Duration) uint64 {
+	return (uint64(d) + uint64(time.Millisecond) - 1) / uint64(time.Millisecond)
+}
+
+func recordOf(r *quirev1.QueueRecord) record.Record {
+	out := record.Record{
+		Key: r.Key, Value: r.Value, Time: ident.Timestamp(r.TimeUs).Time(), AppendTime: ident.Timestamp(r.AppendTimeUs).Time(),
+	}
+	for _, h := range r.Headers {
+		out.Headers = append(out.Headers, record.Header{Key: h.Key, Value: h.Value})
+	}
+	return out
+}
+
+// settleRequest is the body of a settle request. It lists receipts by the action to apply to them.
+type settleRequest struct {
+	Ack    []string `json:"ack,omitempty"`
+	Nack   []string `json:"nack,omitempty"`
+	Reject []string `json:"reject,omitempty"`
+	Extend []string `json:"extend,omitempty"`
+	// Delay postpones the redelivery of the records in Nack. Lease is the new lease duration of those in
+	// Extend. Reason is recorded for Nack and Reject.
+	Delay  string `json:"delay,omitempty"`
+	Lease  string `json:"lease,omitempty"`
+	Reason string `json:"reason,omitempty"`
+}
+
+// settleResponse reports how many receipts or dead letters were processed.
+type settleResponse struct {
+	Settled int `json:"settled"`
+}
+
+// settle acks, nacks, rejects or extends claimed records. Stale receipts are listed in the error, and the
+// others are still applied.
+func (q *request) settle() error {
+	var s settleRequest
+	err := q.decodeJSON(&s)
+	if err != nil {
+		return err
+	}
+	var delay, lease time.Duration
+	if s.Delay != "" {
+		delay, err = durationOf("delay", s.Delay)
+	}
+	if s.Lease != "" && err == nil {
+		lease, err = durationOf("lease", s.Lease)
+	}
+	if err != nil {
+		return err
+	}
+	n, refused := 0, []string{}
+	var unknown error
+	for _, part := range []struct {
+		verdict  quirev1.SettleRequest_Verdict
+		receipts []string
+	}{
+		{quirev1.SettleRequest_VERDICT_ACK, s.Ack},
+		{quirev1.SettleRequest_VERDICT_NACK, s.Nack},
+		{quirev1.SettleRequest_VERDICT_REJECT, s.Reject},
+		{quirev1.SettleRequest_VERDICT_EXTEND, s.Extend},
+	} {
+		if len(part.receipts) == 0 {
+			continue
+		}
+		res, err := callCoordinator[*quirev1.SettleResponse](q.Context(), q, wire.TypeSettleRequest, &quirev1.SettleRequest{
+			Topic: q.topic, Queue: q.pathValue("queue"), Verdict: part.verdict, Receipts: part.receipts, DelayMs: millis(delay), LeaseMs: millis(lease),
+			Reason: s.Reason,
+		})
+		if status.IsPermanent(err) { // the request is not retried, so the other lists must be settled now
+			unknown = err
+			continue
+		}
+		if err != nil {
+			return settledSoFar(err, n)
+		}
+		n += len(part.receipts) - len(res.Refused)
+		for _, i := range res.Refused {
+			refused = append(refused, part.receipts[i])
+		}
+	}
+	switch {
+	case unknown != nil:
+		return settledSoFar(unknown, n)
+	case len(refused) > 0:
+		return &httpError{
+			err:   status.New(status.StaleReceipt, "%d of %d receipts name no lease that goes on; the others are settled", len(refused), n+len(refused)),
+			extra: map[string]any{"refused": refused, "settled": n},
+		}
+	case n == 0:
+		return invalid("the body names no receipts: it has lists of them as ack, nack, reject or extend")
+	}
+	return q.writeJSON(settleResponse{n})
+}
+
+// settledSoFar adds the number of receipts already applied, if any, to err.
+func settledSoFar(err error, n int) error {
+	var coded *status.Error
+	if n == 0 || !errors.As(err, &coded) {
+		return err
+	}
+	return &httpError{err: coded, extra: map[string]any{"settled": n}}
+}
+
+// queueInfo is the response that describes a queue.
+type queueInfo struct {
+	Depth    uint64            `json:"depth"`
+	InFlight uint64            `json:"in_flight"`
+	Delayed  uint64            `json:"delayed"`
+	Dead     uint64            `json:"dead"`
+	Missed   uint64            `json:"missed"`
+	Oldest   float64           `json:"oldest_seconds"`
+	Settings map[string]string `json:"settings"`
+	Brokers  []string          `json:"brokers,omitempty"`
+}
+
+func (q *request) describeQueue() error {
+	d, err := callCoordinator[*quirev1.DescribeQueueResponse](q.Context(), q, wire.TypeDescribeQueueRequest, &quirev1.DescribeQueueRequest{
+		Topic: q.topic, Queue: q.pathValue("queue"),
+	})
+	if err != nil {
+		return err
+	}
+	return q.writeJSON(queueInfo{d.Depth, d.InFlight, d.Delayed, d.Dead, d.Missed, since(d.OldestUs), toJSONNames(d.GetSettings().GetValues()), d.Brokers})
+}
+
+// settingsResponse holds a queue's settings after a change.
+type settingsResponse struct {
+	Settings map[string]string `json:"settings"`
+}
+
+func (q *request) alterQueue() error {
+	var c settingChanges
+	if err := q.decodeJSON(&c); err != nil {
+		return err
+	}
+	res, err := callCoordinator[*quirev1.AlterQueueResponse](q.Context(), q, wire.TypeAlterQueueRequest, &quirev1.AlterQueueRequest{
+		Topic: q.topic, Queue: q.pathValue("queue"), Settings: &quirev1.QueueSettings{Values: fromJSONNames(c.Settings)},
+	})
+	if err != nil {
+		return err
+	}
+	return q.writeJSON(settingsResponse{toJSONNames(res.GetSettings().GetValues())})
+}
+
+func (q *request) deleteQueue() error {
+	return q.deleteReader(&quirev1.DeleteReaderRequest{Topic: q.topic, Queue: q.pathValue("queue")})
+}
+
+// deleteReader deletes a group or a queue.
+func (q *request) deleteReader(m *quirev1.DeleteReaderRequest) error {
+	if _, err := callCoordinator[*quirev1.DeleteReaderResponse](q.Context(), q, wire.TypeDeleteReaderRequest, m); err != nil {
+		return err
+	}
+	q.w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+func (q *request) queues() error { return q.readers(true) }
+
+// nameEntry is one line in a listing of groups or queues.
+type nameEntry struct {
+	Name string `json:"name"`
+}
+
+// readers lists the groups or the queues of a topic.
+func (q *request) readers(queues bool) error {
+	var names []nameEntry
+	for after, more := "", true; more; {
+		res, err := callCoordinator[*quirev1.ListReadersResponse](q.Context(), q, wire.TypeListReadersRequest, &quirev1.ListReadersRequest{
+			Topic: q.topic, Queues: queues, After: after,
+		})
+		if err != nil {
+			return err
+		}
+		for _, n := range res.Names {
+			names, after = append(names, nameEntry{n}), n
+		}
+		more = res.More && len(res.Names) > 0
+	}
+	return list(q, names)
+}
+
+// deadLetters responds with one page of a queue's dead letters.
+func (q *request) deadLetters() error {
+	most, err := q.number("max", 100, maxClaim)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(q.Context(), searchTimeout)
+	defer cancel()
+	req := &quirev1.ListDeadLettersRequest{Topic: q.topic, Queue: q.pathValue("queue"), After: q.query.Get("from"), Limit: uint32(most)}
+	res, err := callCoordinator[*quirev1.ListDeadLettersResponse](ctx, q, wire.TypeListDeadLettersRequest, req)
+	for err == nil && len(res.Letters) == 0 && res.Next != "" {
+		req.After = res.Next
+		res, err = callCoordinator[*quirev1.ListDeadLettersResponse](ctx, q, wire.TypeListDeadLettersRequest, req)
+	}
+	if err != nil {
+		return err
+	}
+	q.w.Header().Set("Content-Type", linesType)
+	if res.Next != "" {
+		q.setCursorHeader(res.Next)
+	}
+	out := newLineWriter(q.w)
+	defer out.release()
+	for _, l := range res.Letters {
+		rec := recordOf(l.Record)
+		out.buf = jsonl.AppendLetter(out.buf, &jsonl.Letter{
+			ID: l.Id, Attempts: int(l.Record.Attempt), Died: time.UnixMicro(l.DiedUs), Record: &rec, Reason: l.Reason, RecordID: l.Record.Id,
+		})
+		out.endLine()
+	}
+	if res.Next != "" {
+		out.cursor(res.Next, false)
+	}
+	return out.flush()
+}
+
+// deadLetterIDs is the body of a redrive or discard request.
+type deadLetterIDs struct {
+	IDs []string `json:"ids"`
+}
+
+func (q *request) redrive() error { return q.settleLetters(true) }
+func (q *request) discard() error { return q.settleLetters(false) }
+
+// settleLetters appends the listed dead letters to their topic again if redrive is set, and discards them
+// otherwise.
+func (q *request) settleLetters(redrive bool) error {
+	var l deadLetterIDs
+	if err := q.decodeJSON(&l); err != nil {
+		return err
+	}
+	res, err := callCoordinator[*quirev1.SettleDeadLettersResponse](q.Context(), q, wire.TypeSettleDeadLettersRequest, &quirev1.SettleDeadLettersRequest{
+		Topic: q.topic, Queue: q.pathValue("queue"), Ids: l.IDs, Redrive: redrive,
+	})
+	if err != nil {
+		return err
+	}
+	n := len(l.IDs) - len(res.Unknown)
+	if len(res.Unknown) == 0 {
+		return q.writeJSON(settleResponse{n})
+	}
+	var unknown []string
+	for _, i := range res.Unknown {
+		unknown = append(unknown, l.IDs[i])
+	}
+	return &httpError{
+		err:   status.New(status.DeadLetterNotFound, "%d of %d ids name no dead letter; the others are settled", len(unknown), len(l.IDs)),
+		extra: map[string]any{"refused": unknown, "settled": n},
+	}
+}

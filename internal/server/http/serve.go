@@ -1,0 +1,290 @@
+package httpfront
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/auth/quota"
+	"github.com/quirelog/quire/internal/auth/readtoken"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/status"
+)
+
+// request holds the state of one API request. Route handlers are its methods.
+type request struct {
+	*http.Request
+	s     *Server
+	w     *responseWriter
+	route *route
+	// broker and coordinator are restricted to the client's permissions.
+	broker      Broker
+	coordinator Coordinator
+	// tenant and meter are copied from the client's Login.
+	tenant string
+	meter  quota.Meter
+	// readScope and newReadToken are copied from the client's Login.
+	readScope    *readtoken.Scope
+	newReadToken func(readtoken.Scope, time.Duration) (string, time.Time, error)
+	// topic is the name of the request's topic, including scope. scope is the "tenant/namespace/" given in the
+	// path, or empty.
+	topic, scope string
+	parts        []string
+	query        url.Values
+	conditions   preconditions
+}
+
+// action is the kind of access that a route needs.
+type action string
+
+const (
+	reads       action = "read"
+	writes      action = "write"
+	administers action = "administer"
+)
+
+// serve handles an API request: it authenticates and routes the request, checks quotas and preconditions, and
+// runs the handler.
+func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
+	q := &request{
+		Request: r, s: s, w: &responseWriter{ResponseWriter: w, control: http.NewResponseController(w), stall: s.stall},
+		broker: s.broker, coordinator: s.coordinator, tenant: catalog.DefaultTenant,
+	}
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	if r.ContentLength == 0 {
+		// Clear the header read deadline, which would otherwise cancel a request that waits for records.
+		_ = q.w.control.SetReadDeadline(time.Time{})
+	}
+	leave, err := q.login()
+	defer leave()
+	if err == nil {
+		err = q.resolve()
+	}
+	if err == nil && q.meter != nil {
+		err = q.checkQuota()
+	}
+	if err == nil {
+		err = q.checkPreconditions()
+	}
+	if err == nil {
+		err = q.w.finish(q.route.serve(q))
+	}
+	q.count(err)
+	if err == nil {
+		return
+	}
+	if q.w.started {
+		s.log.Debug("an answer was cut off", "path", r.URL.Path, "error", err)
+		panic(http.ErrAbortHandler) // abort, so that the client does not mistake the response for a complete one
+	}
+	writeError(q.w, r, err)
+	q.drain()
+}
+
+// drain discards the rest of a rejected request's body, up to drainBytes and drainTimeout. Many clients read
+// the response only after sending the whole body, and would lose it if the connection were closed earlier.
+func (q *request) drain() {
+	if q.ContentLength == 0 || q.Header.Get("Expect") != "" || q.w.control.Flush() != nil {
+		return
+	}
+	_ = q.w.control.SetReadDeadline(time.Now().Add(drainTimeout))
+	_, _ = io.CopyN(io.Discard, q.Body, drainBytes) // the response has already been sent
+}
+
+const (
+	drainTimeout = 5 * time.Second
+	drainBytes   = 16 << 20
+)
+
+// resolve finds the request's route and topic, validates its query, and calls permit.
+func (q *request) resolve() (err error) {
+	if q.parts, err = split(q.URL.EscapedPath()); err != nil {
+		return err
+	}
+	q.scope, q.parts = cutScope(joinStreamName(q.parts))
+	if q.route, err = q.s.find(q.Method, q.parts); err != nil {
+		return err
+	}
+	if q.query, err = url.ParseQuery(q.URL.RawQuery); err != nil {
+		return invalid("the query is not well formed: %w", err)
+	}
+	q.query.Del(accessTokenParameter) // login has used it
+	if err = q.route.check(q.query); err != nil {
+		return err
+	}
+	if name := q.pathValue("topic"); name != "" {
+		if q.topic, err = q.topicName(q.scope + name); err != nil {
+			return err
+		}
+	}
+	if q.pathValue("stream") != "" {
+		q.topic = streamTopic
+	}
+	if q.route.multiTopic {
+		return nil
+	}
+	return q.permit(q.route.access, q.topic)
+}
+
+// topicName validates a topic name. It shortens the name only for clients of the default tenant, because for
+// other clients default/default/orders and orders are different topics.
+func (q *request) topicName(name string) (string, error) {
+	if name == acl.AuditTopic {
+		return name, nil // the broker checks the permission to read it
+	}
+	parsed, err := catalog.ParseName(name)
+	if q.tenant == catalog.DefaultTenant {
+		name = parsed.Short()
+	}
+	return name, err
+}
+
+// permit applies the server's own admission checks: draining, local-only access, the connection limit and the
+// scope of a read token. q.broker checks topic permissions. topic is empty for a request without one.
+func (q *request) permit(does action, topic string) error {
+	switch {
+	case q.s.draining.Load():
+		return errDraining
+	case q.s.local && !isLoopback(q.RemoteAddr):
+		return errLocal
+	case q.s.open.Load() > int64(q.s.connections):
+		q.w.Header().Set("Connection", "close")
+		return status.New(status.LimitReached, "the broker has %d HTTP connections, which is the most", q.s.connections)
+	}
+	q.s.log.Debug("request", "method", q.Method, "path", q.route.path, "does", does, "topic", topic)
+	return q.checkReadScope(topic)
+}
+
+var errLocal = &httpError{
+	status: http.StatusForbidden, err: status.New(status.InsecureListen, "only clients of this host may use the broker"),
+	hint: "have --listen name an address that others reach as well, if the network is trusted",
+}
+
+// pathValue returns the value of a path variable, or "" if the route has no such variable.
+func (q *request) pathValue(name string) string {
+	for i, p := range q.route.parts {
+		if p[0] == '{' && p[1:len(p)-1] == name {
+			return q.parts[i]
+		}
+	}
+	return ""
+}
+
+// waitContext returns a context for long polls and streams. It is canceled with the request, and also when the
+// server drains.
+func (q *request) waitContext() (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(q.Context())
+	stop := context.AfterFunc(q.s.serving, func() { cancel(errDraining) })
+	return ctx, func() { stop(); cancel(nil) }
+}
+
+// causeIfDone returns err, or the context's cause if err is not nil and ctx is done.
+func causeIfDone(ctx context.Context, err error) error {
+	if err != nil && ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// clientGoneError returns the error for a request whose client disconnected before the response.
+func (q *request) clientGoneError() error {
+	return status.New(status.Canceled, "the client has left: %w", context.Cause(q.Context()))
+}
+
+// memoryTimeout is how long a request waits for a memory reservation.
+const memoryTimeout = 10 * time.Second
+
+// reserveMemory reserves n bytes of the server's memory budget and returns a function that releases them. It
+// fails with status.Overloaded after memoryTimeout.
+func (q *request) reserveMemory(n int64) (func(), error) {
+	n = min(n, MemoryBytes)
+	if !q.s.memory.TryAcquire(n) {
+		ctx, cancel := context.WithTimeout(q.Context(), memoryTimeout)
+		defer cancel()
+		if q.s.memory.Acquire(ctx, n) != nil {
+			return nil, status.New(status.Overloaded, "other requests have all the memory that is for them")
+		}
+	}
+	return func() { q.s.memory.Release(n) }, nil
+}
+
+// maxCursorHeader is the length of the longest cursor that is sent in a header. Proxies reject long headers.
+const maxCursorHeader = 2 << 10
+
+// setCursorHeader repeats the cursor of the response's last line in the Quire-Cursor header, unless it is too
+// long.
+func (q *request) setCursorHeader(cursor string) {
+	if len(cursor) <= maxCursorHeader {
+		q.w.Header().Set("Quire-Cursor", cursor)
+	}
+}
+
+// accepts reports whether the Accept header names contentType explicitly. Wildcards do not count.
+func (q *request) accepts(contentType string) bool {
+	return strings.Contains(strings.ToLower(q.Header.Get("Accept")), contentType)
+}
+
+// responseWriter wraps an http.ResponseWriter with a deadline for each write, read throttling and the
+// evaluation of preconditions.
+type responseWriter struct {
+	http.ResponseWriter
+	control *http.ResponseController
+	stall   time.Duration
+	started bool
+	// pace, if not nil, is called before each write with its size, and may block.
+	pace func(n int)
+	// conditions are the preconditions of a read until they are evaluated. If they fail, replacedBy is the status that
+	// is sent instead of the handler's response.
+	conditions *preconditions
+	replacedBy int
+}
+
+// admit reports whether the handler's response, which has the given status, is sent.
+func (a *responseWriter) admit(code int) bool {
+	if a.conditions != nil && code < http.StatusMultipleChoices {
+		a.replacedBy = a.conditions.readStatus(a.Header().Get("ETag"))
+	}
+	a.conditions = nil
+	return a.replacedBy == 0
+}
+
+// finish takes the result of the handler and returns the result of the request, which differs if a precondition failed.
+func (a *responseWriter) finish(err error) error {
+	if err == nil {
+		a.admit(http.StatusOK) // the handler may have written nothing
+	}
+	a.conditions = nil
+	switch code := a.replacedBy; code {
+	case http.StatusNotModified:
+		a.ResponseWriter.WriteHeader(code)
+		return nil
+	case http.StatusPreconditionFailed:
+		a.replacedBy = 0
+		a.Header().Del("Content-Encoding")
+		return preconditionFailed()
+	}
+	return err
+}
+
+func (a *responseWriter) WriteHeader(code int) {
+	if a.admit(code) {
+		a.started = true
+		a.ResponseWriter.WriteHeader(code)
+	}
+}
+
+func (a *responseWriter) Write(b []byte) (int, error) {
+	if !a.admit(http.StatusOK) {
+		return 0, http.ErrBodyNotAllowed // stops a streaming handler
+	}
+	a.started = true
+	if a.pace != nil {
+		a.pace(len(b))
+	}
+	_ = a.control.SetWriteDeadline(time.Now().Add(a.stall)) // test writers do not support deadlines
+	return a.ResponseWriter.Write(b)
+}

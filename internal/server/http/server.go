@@ -1,0 +1,218 @@
+// Package httpfront implements the broker's HTTP server. It serves liveness, readiness, metrics and profiles
+// for operators, and the full client API under /v1/. The API's routes are listed in routes.go.
+//
+// The server only translates requests; the rules for topics and records are the broker's. It keeps no state
+// between requests, so any broker can serve a client's next request. The memory that a request can use is
+// bounded, and no goroutine outlives its request.
+//
+// The daemon runs this server alongside the native one.
+package httpfront
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/status"
+)
+
+// Limits of the server.
+const (
+	// DefaultConnections is the default for Config.MaxConnections.
+	DefaultConnections = 2000
+	// MaxHeaderBytes limits a request's header, which may contain a cursor twice.
+	MaxHeaderBytes = 32 << 10
+	// ReadTimeout limits the time to read a request's header, from its first byte.
+	ReadTimeout = 10 * time.Second
+	// BodyTimeout limits the time to read a single value, and the pause between two reads of an upload.
+	BodyTimeout = time.Minute
+	// WriteTimeout limits the time to write a response on the operator routes. It is long enough for a profile.
+	WriteTimeout = 2 * time.Minute
+	// DefaultStall is the default for Config.Stall.
+	DefaultStall = 30 * time.Second
+	// IdleTimeout is how long an idle connection is kept open.
+	IdleTimeout = time.Minute
+	// MemoryBytes is the memory budget for the bodies and responses of all requests. Requests that would exceed
+	// it wait.
+	MemoryBytes = 512 << 20
+)
+
+// Config configures a Server. Broker, Coordinator and Metrics are required.
+type Config struct {
+	Broker      Broker
+	Coordinator Coordinator
+	// Ready is the check behind /readyz. Default: Broker.Ready.
+	Ready func() error
+	// Metrics is the source of /metrics.
+	Metrics prometheus.Gatherer
+	// Log receives messages for operators. If it is nil, they are discarded.
+	Log *slog.Logger
+	// MaxConnections limits the open client connections. The default is DefaultConnections.
+	MaxConnections int
+	// Stall is how long a client may take to read one chunk of a response, about 32 KiB, before it is
+	// disconnected. The default is DefaultStall.
+	Stall time.Duration
+	// Registerer registers the server's own metrics. If it is nil, they are not registered.
+	Registerer prometheus.Registerer
+	// Local restricts the client API to loopback connections. It does not affect the operator routes.
+	Local bool
+	// TLS is the listener's TLS configuration, or nil for plain HTTP.
+	TLS *tls.Config
+	// Throttle slows down clients that are rejected repeatedly. Login authenticates a client; if it is nil,
+	// every client has full access.
+	Throttle *tlsconf.Throttle
+	Login    func(tlsconf.Credentials) (Login, error)
+	// Hosts are additional host names under which clients reach the broker. A name such as .example.com matches
+	// all subdomains.
+	Hosts []string
+	// Origins are the web origins that may use the API (CORS), such as https://console.example.com.
+	Origins []string
+}
+
+// Server serves HTTP on one listener.
+type Server struct {
+	broker      Broker
+	ready       func() error
+	coordinator Coordinator
+	log         *slog.Logger
+	browsers    *browserGuard
+	routes      []route
+	http        *http.Server
+	connections int
+	open        atomic.Int64 // number of open connections
+	local       bool
+	stall       time.Duration
+	tls         *tls.Config
+	throttle    *tlsconf.Throttle
+	logins      func(tlsconf.Credentials) (Login, error)
+	metrics     *prometheus.CounterVec
+	memory      *semaphore.Weighted
+	// serving is canceled when the server drains, which ends long polls and event streams.
+	serving  context.Context
+	drain    context.CancelCauseFunc
+	draining atomic.Bool
+	// keyLocks are lock stripes, indexed by key hash, that serialize read-modify-write requests on streams and
+	// keys.
+	keyLocks [256]*semaphore.Weighted
+	// unusedConns is the set of connections that have not sent a request yet.
+	unusedConns sync.Map
+	// shuttingDown is set before the unused connections are closed.
+	shuttingDown atomic.Bool
+}
+
+// New returns a server. It fails with status.UsageError if a host name or origin is malformed.
+func New(cfg Config) (*Server, error) {
+	if cfg.Log == nil {
+		cfg.Log = slog.New(slog.DiscardHandler)
+	}
+	if cfg.MaxConnections == 0 {
+		cfg.MaxConnections = DefaultConnections
+	}
+	if cfg.Stall == 0 {
+		cfg.Stall = DefaultStall
+	}
+	b, err := newBrowserGuard(cfg.Hosts, cfg.Origins)
+	if err != nil {
+		return nil, err
+	}
+	b.authRequired = cfg.Login != nil
+	s := &Server{
+		ready: cfg.Ready, broker: cfg.Broker, coordinator: cfg.Coordinator, log: cfg.Log, browsers: b, routes: table(), connections: cfg.MaxConnections,
+		memory: semaphore.NewWeighted(MemoryBytes), local: cfg.Local, stall: cfg.Stall, metrics: newMetrics(),
+		tls: cfg.TLS, throttle: cfg.Throttle, logins: cfg.Login,
+	}
+	if cfg.Registerer != nil {
+		if err := cfg.Registerer.Register(s.metrics); err != nil {
+			return nil, err
+		}
+	}
+	for i := range s.routes {
+		r := &s.routes[i]
+		r.succeeded = s.metrics.WithLabelValues(r.method, r.path, "ok")
+	}
+	for i := range s.keyLocks {
+		s.keyLocks[i] = semaphore.NewWeighted(1)
+	}
+	s.serving, s.drain = context.WithCancelCause(context.Background())
+	s.http = &http.Server{
+		Handler:           s.handler(cfg.Metrics),
+		ReadHeaderTimeout: ReadTimeout,
+		ReadTimeout:       ReadTimeout,
+		WriteTimeout:      WriteTimeout,
+		IdleTimeout:       IdleTimeout,
+		MaxHeaderBytes:    MaxHeaderBytes,
+		ErrorLog:          slog.NewLogLogger(cfg.Log.Handler(), slog.LevelDebug),
+		ConnState:         s.trackConn,
+		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
+	}
+	// Many clients open a spare connection. On shutdown, net/http would wait 5 seconds for a request on it.
+	s.http.RegisterOnShutdown(func() {
+		s.shuttingDown.Store(true)
+		s.unusedConns.Range(func(c, _ any) bool {
+			_ = c.(net.Conn).Close() // no request is in flight on it
+			return true
+		})
+	})
+	return s, nil
+}
+
+// trackConn updates the connection count and unusedConns when a connection changes state.
+func (s *Server) trackConn(c net.Conn, now http.ConnState) {
+	switch now {
+	case http.StateNew:
+		s.open.Add(1)
+		s.unusedConns.Store(c, nil)
+		if s.shuttingDown.Load() { // accepted just before the listener closed, and too late for the sweep
+			_ = c.Close()
+		}
+		return
+	case http.StateClosed, http.StateHijacked:
+		s.open.Add(-1)
+	}
+	s.unusedConns.Delete(c)
+}
+
+// reservedConnections is the number of connections accepted beyond the limit. API requests are rejected while
+// the limit is exceeded, but health checks and metrics still get through.
+const reservedConnections = 64
+
+// Serve accepts connections on l until l fails or Shutdown is called. It returns nil after Shutdown.
+func (s *Server) Serve(l net.Listener) error {
+	l = limit(l, s.connections+reservedConnections)
+	if s.tls != nil {
+		l = tlsconf.Listen(l, s.tls, s.throttle, s.connections)
+	}
+	err := s.http.Serve(l)
+	if errors.Is(err, http.ErrServerClosed) {
+		return nil
+	}
+	return err
+}
+
+var errDraining = status.New(status.Unavailable, "the broker is stopping")
+
+// Drain fails the readiness probe, rejects new API requests, and ends long polls and event streams.
+func (s *Server) Drain() {
+	s.draining.Store(true)
+	s.drain(errDraining)
+}
+
+// Shutdown drains the server, stops accepting connections and waits for the requests in flight. If ctx is done
+// first, it closes their connections.
+func (s *Server) Shutdown(ctx context.Context) error {
+	s.Drain()
+	if err := s.http.Shutdown(ctx); err != nil {
+		return s.http.Close()
+	}
+	return nil
+}

@@ -1,0 +1,166 @@
+package httpfront
+
+import (
+	"bytes"
+	"cmp"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quirelog/quire/internal/state/durablestream"
+	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
+)
+
+// This file implements forks of Durable Streams. A stream's forks are listed under a separate key, which is
+// updated before a fork is created. The list may therefore name forks that do not exist, and each fork's own
+// state is authoritative. This avoids having to write two keys atomically.
+
+// forksOf returns the key of a stream's fork list. Stream names cannot contain a NUL byte, so it cannot collide
+// with one.
+func forksOf(name string) string { return name + "\x00forks" }
+
+// forkList is the value stored under the key that forksOf returns.
+type forkList struct {
+	Forks []string `json:"forks"`
+}
+
+// maxForks is the maximum number of forks of one stream.
+const maxForks = 1000
+
+const streamPath = "/v1/stream/"
+
+// forkConfig parses the fork headers into c.
+func (q *request) forkConfig(c *durablestream.Config) error {
+	from, next := q.Header.Get("Stream-Forked-From"), q.Header.Get("Stream-Fork-Sub-Offset")
+	c.FromOffset = q.Header.Get("Stream-Fork-Offset")
+	name, err := url.PathUnescape(strings.TrimPrefix(from, streamPath))
+	ok := false
+	c.FromNext, ok = numberOf(next)
+	switch {
+	case from == "" && c.FromOffset == "" && next == "":
+		return nil
+	case from == "":
+		return invalid("Stream-Forked-From is missing: say of which stream this is a fork")
+	case err != nil || name == "" || !strings.HasPrefix(from, streamPath):
+		return invalid("Stream-Forked-From is %q, and has to be the path of a stream, such as %schat-1", from, streamPath)
+	case !ok:
+		return invalid("Stream-Fork-Sub-Offset is %q, and has to be a whole number", next)
+	}
+	c.From = name
+	return nil
+}
+
+// fork returns the change that creates s as a fork. Before returning, it registers s in the source's fork list.
+func (q *request) fork(s *storedStream, c *durablestream.Config, body []byte) (*change, error) {
+	source, err := q.loadStream(c.From)
+	if err != nil {
+		return nil, err
+	}
+	if !source.Live(time.Now()) {
+		return nil, q.missingStreamError(source, http.StatusConflict)
+	}
+	at := source.End()
+	if c.FromOffset != "" {
+		ok := false
+		if at, ok = durablestream.ParseOffset(c.FromOffset); !ok || at.Compare(source.End()) > 0 {
+			return nil, invalid("Stream-Fork-Offset is %q, and has to be an offset of stream %q, which ends at %s", c.FromOffset, c.From, source.End())
+		}
+	}
+	data, err := q.inherited(source, at, c.FromNext)
+	if err != nil {
+		return nil, err
+	}
+	own, err := recordsOf(cmp.Or(c.ContentType, source.ContentType), body)
+	if err != nil {
+		return nil, err
+	}
+	data = append(data, own...)
+	next, _, err := s.Fork(&source.Stream, at, *c, len(data), time.Now())
+	if err != nil {
+		return nil, err
+	}
+	return &change{data, next}, q.registerFork(source)
+}
+
+// inherited reads the first n bytes, or JSON messages, of the append that follows the offset at in source. The
+// fork stores its own copy of this partial append.
+func (q *request) inherited(source *storedStream, at durablestream.Offset, n int64) ([][]byte, error) {
+	if n == 0 {
+		return nil, nil
+	}
+	r := &streamReader{q: q, storedStream: source, at: at, singleAppend: true}
+	data, release, err := r.next(q.Context())
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	if !durablestream.IsJSON(source.ContentType) {
+		if all := bytes.Join(data, nil); n <= int64(len(all)) {
+			return slices.Collect(slices.Chunk(all[:n], record.MaxValue)), nil
+		}
+	} else if n <= int64(len(data)) {
+		return data[:n], nil
+	}
+	return nil, invalid("Stream-Fork-Sub-Offset is %d, and less was appended to stream %q behind offset %s", n, source.Name, at)
+}
+
+// registerFork adds the request's stream to the fork list of source. If the list is full, it first drops forks
+// that no longer exist.
+func (q *request) registerFork(source *storedStream) error {
+	name := q.pathValue("stream")
+	for {
+		list := forkList{}
+		version, err := q.readState(forksOf(source.Name), &list)
+		if err != nil || slices.Contains(list.Forks, name) {
+			return err
+		}
+		if len(list.Forks) >= maxForks {
+			if list.Forks, err = q.liveForks(source, list.Forks, durablestream.MaxParts); err != nil {
+				return err
+			}
+		}
+		if len(list.Forks) >= maxForks {
+			return status.NewPermanent(status.LimitReached, "the stream %q has %d forks, which is the most", source.Name, len(list.Forks))
+		}
+		list.Forks = append(list.Forks, name)
+		if _, err = q.writeState(forksOf(source.Name), version, nil, list); status.CodeOf(err) != status.ConditionFailed {
+			return err
+		}
+	}
+}
+
+// hasLiveForks reports whether s has a live fork, directly or through up to depth levels of deleted forks.
+func (q *request) hasLiveForks(s *storedStream, depth int) (bool, error) {
+	if s.version == "" || depth == 0 {
+		return false, nil
+	}
+	list := forkList{}
+	if _, err := q.readState(forksOf(s.Name), &list); err != nil {
+		return false, err
+	}
+	by, err := q.liveForks(s, list.Forks, depth)
+	return len(by) > 0, err
+}
+
+// liveForks returns those of names that are forks of s and are live or have live forks themselves.
+func (q *request) liveForks(s *storedStream, names []string, depth int) (by []string, err error) {
+	for _, name := range names {
+		f, err := q.loadStream(name)
+		if err != nil {
+			return nil, err
+		}
+		there := f.IsForkOf(&s.Stream)
+		if there && !f.Live(time.Now()) {
+			if there, err = q.hasLiveForks(f, depth-1); err != nil {
+				return nil, err
+			}
+		}
+		if there {
+			by = append(by, name)
+		}
+	}
+	return by, nil
+}

@@ -1,0 +1,113 @@
+package native
+
+import (
+	"math"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/status"
+)
+
+func positions(list []ident.Position) []uint64 {
+	var out []uint64
+	for _, p := range list {
+		out = append(out, uint64(p))
+	}
+	return out
+}
+
+func filterOf(m *quirev1.Filter) logreader.Filter {
+	// An empty key or prefix is a valid filter, so it must not become nil.
+	switch by := m.GetBy().(type) {
+	case *quirev1.Filter_Key:
+		return logreader.Filter{Key: append([]byte{}, by.Key...)}
+	case *quirev1.Filter_KeyPrefix:
+		return logreader.Filter{Prefix: append([]byte{}, by.KeyPrefix...)}
+	}
+	return logreader.Filter{}
+}
+
+func fetchRequest(m *quirev1.FetchRequest) logreader.FetchRequest {
+	return logreader.FetchRequest{
+		Topic:      m.Topic,
+		Start:      logreader.StartOf(m.Start),
+		Filter:     filterOf(m.Filter),
+		MaxRecords: bounded(m.MaxRecords),
+		MaxBytes:   bounded(m.MaxBytes),
+		Wait:       min(time.Duration(m.WaitMs)*time.Millisecond, logreader.MaxWait),
+	}
+}
+
+func subscribeRequest(m *quirev1.SubscribeRequest) (logreader.SubscribeRequest, error) {
+	req := logreader.SubscribeRequest{
+		Topic:        m.Topic,
+		Start:        logreader.StartOf(m.Start),
+		Filter:       filterOf(m.Filter),
+		QueueRecords: bounded(m.QueueRecords),
+	}
+	switch m.Overflow {
+	case quirev1.Overflow_OVERFLOW_UNSPECIFIED, quirev1.Overflow_OVERFLOW_BLOCK:
+		req.Overflow = logreader.OverflowBlock
+	case quirev1.Overflow_OVERFLOW_DROP_OLDEST:
+		req.Overflow = logreader.OverflowDropOldest
+	case quirev1.Overflow_OVERFLOW_DROP_NEWEST:
+		req.Overflow = logreader.OverflowDropNewest
+	case quirev1.Overflow_OVERFLOW_DISCONNECT:
+		req.Overflow = logreader.OverflowDisconnect
+	default:
+		return req, status.New(status.InvalidArgument, "overflow policy %d is not one of this broker", m.Overflow)
+	}
+	return req, nil
+}
+
+// bounded converts n to an int without overflowing on 32-bit platforms. The broker applies lower limits.
+func bounded(n uint32) int { return int(min(n, math.MaxInt32)) }
+
+// delivery converts d to a wire message and its payload batches.
+func delivery(d *logreader.Delivery) (*quirev1.Delivery, [][]byte) {
+	m := &quirev1.Delivery{Start: d.Start, Cursor: d.Cursor, AtEnd: d.AtEnd}
+	if d.Gap != nil {
+		m.Gap = &quirev1.Gap{Reason: gapReason(d.Gap.Reason), Records: d.Gap.Records, Known: d.Gap.Known}
+	}
+	if len(d.Slices) == 0 {
+		return m, nil
+	}
+	slices := make([]quirev1.Slice, len(d.Slices))
+	m.Slices = make([]*quirev1.Slice, len(d.Slices))
+	batches := make([][]byte, len(d.Slices))
+	for i := range d.Slices {
+		from, to := &d.Slices[i], &slices[i]
+		to.Size, to.Entry = uint32(len(from.Batch)), uint32(from.Entry)
+		to.Skip, to.Take = uint32(from.Skip), uint32(from.Take)
+		m.Slices[i], batches[i] = to, from.Batch
+	}
+	return m, batches
+}
+
+// sliceCost approximates the memory overhead of a slice, excluding its batch.
+const sliceCost = 128
+
+// deliverySize estimates the memory that d occupies until it is written.
+func deliverySize(d *logreader.Delivery) int64 {
+	n := int64(len(d.Start) + len(d.Cursor) + sliceCost)
+	for _, s := range d.Slices {
+		n += int64(len(s.Batch)) + sliceCost
+	}
+	return n
+}
+
+func gapReason(r logreader.GapReason) quirev1.GapReason {
+	switch r {
+	case logreader.GapRetention:
+		return quirev1.GapReason_GAP_REASON_RETENTION
+	case logreader.GapOverflow:
+		return quirev1.GapReason_GAP_REASON_OVERFLOW
+	case logreader.GapLost:
+		return quirev1.GapReason_GAP_REASON_LOST
+	case logreader.GapCompaction:
+		return quirev1.GapReason_GAP_REASON_COMPACTION
+	}
+	return quirev1.GapReason_GAP_REASON_UNSPECIFIED
+}

@@ -1,0 +1,87 @@
+package native
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/format/wire"
+)
+
+// coordinate starts a group or queue request, which may block waiting for records.
+func (c *conn) coordinate(f wire.Frame) error {
+	a, ok, err := c.registerCoordinatorRequest(f)
+	if ok {
+		c.callCoordinator(a)
+	}
+	return err
+}
+
+// coordinatorRequest is a group or queue request in flight.
+type coordinatorRequest struct {
+	typ     wire.Type
+	id      uint64
+	request wire.Message
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+}
+
+// registerCoordinatorRequest decodes and registers a group or queue request. ok and err are as for register.
+func (c *conn) registerCoordinatorRequest(f wire.Frame) (a coordinatorRequest, ok bool, err error) {
+	a = coordinatorRequest{typ: f.Type, id: f.ID, request: wire.New(f.Type)}
+	if err := f.Unmarshal(a.request); err != nil {
+		return a, false, err
+	}
+	a.ctx, a.cancel = context.WithCancelCause(c.aborted)
+	if ok, err = c.register(f, &request{cancel: a.cancel}); !ok {
+		a.cancel(nil)
+	}
+	return a, ok, err
+}
+
+func (c *conn) callCoordinator(a coordinatorRequest) {
+	c.await(a, func(ctx context.Context) (wire.Message, error) {
+		return c.metered(ctx, a.typ, func() (wire.Message, error) { return c.broker.Handle(ctx, a.typ, a.request) })
+	})
+}
+
+// await calls wait on another goroutine and sends its result as the response.
+func (c *conn) await(a coordinatorRequest, wait func(context.Context) (wire.Message, error)) {
+	c.work(func() {
+		defer a.cancel(nil)
+		stop := context.AfterFunc(c.stopping, func() { a.cancel(context.Cause(c.stopping)) })
+		answer, err := wait(a.ctx)
+		stop()
+		held := int64(0)
+		if err == nil {
+			held, err = c.reserveResponse(c.aborted, int64(answer.SizeVT()))
+		}
+		if err != nil {
+			c.fail(a.typ, a.id, errOrCause(a.ctx, err))
+			return
+		}
+		c.respond(a.typ, a.id, a.typ+1, answer, nil, held, nil)
+	})
+}
+
+// work runs request on another goroutine. The first such goroutine is kept as a worker, because growing a new
+// stack accounts for a tenth of the cost of a claim. Only the reader may call work.
+func (c *conn) work(request func()) {
+	if c.worker != nil {
+		select {
+		case c.worker <- request:
+		default:
+			c.tasks.Go(request)
+		}
+		return
+	}
+	c.worker = make(chan func())
+	c.tasks.Go(func() {
+		for {
+			request()
+			select {
+			case request = <-c.worker:
+			case <-c.stopping.Done():
+				return
+			}
+		}
+	})
+}

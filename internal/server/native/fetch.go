@@ -1,0 +1,144 @@
+package native
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/quirelog/quire/internal/auth/quota"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+)
+
+const (
+	// maxFetch is the default and maximum size of a fetch, in bytes.
+	maxFetch = 8 << 20
+	// maxPoll limits the bytes that a long poll reads without a reservation. A single larger record can exceed
+	// it.
+	maxPoll = 64 << 10
+)
+
+// fetch starts a fetch request on its own goroutine.
+func (c *conn) fetch(f wire.Frame) error {
+	var m quirev1.FetchRequest
+	if err := f.Unmarshal(&m); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(c.aborted)
+	if ok, err := c.register(f, &request{cancel: cancel}); !ok {
+		cancel(nil)
+		return err
+	}
+	id := f.ID
+	c.tasks.Go(func() {
+		defer cancel(nil)
+		d, held, err := c.read(ctx, cancel, fetchRequest(&m))
+		if err != nil {
+			c.fail(wire.TypeFetchRequest, id, err)
+			return
+		}
+		c.countDelivery(&d)
+		message, payload := delivery(&d)
+		c.respond(wire.TypeFetchRequest, id, wire.TypeDelivery, message, payload, held, d.Release)
+	})
+	return nil
+}
+
+// read performs a fetch and returns the delivery and the response budget reserved for it.
+//
+// The budget is reserved before reading, so a client that requests a lot and reads nothing blocks its own
+// fetches instead of filling memory. A long poll cannot hold a reservation while it waits, so it waits without
+// one and reads at most maxPoll bytes. A larger result is discarded and read again with a reservation.
+func (c *conn) read(
+	ctx context.Context, cancel context.CancelCauseFunc, req logreader.FetchRequest,
+) (logreader.Delivery, int64, error) {
+	end := time.Now().Add(req.Wait)
+	if c.meter != nil {
+		if err := c.meter.Admit(ctx, quota.Read); err != nil {
+			return logreader.Delivery{}, 0, err
+		}
+		req.MaxBytes = c.meter.ReadSize(cmp.Or(req.MaxBytes, maxFetch))
+	}
+	for {
+		d, held, err := c.readNow(ctx, req)
+		left := time.Until(end)
+		if err != nil || !empty(&d) || left <= 0 {
+			return d, held, err
+		}
+		c.responses.release(held)
+		if d.Cursor != "" {
+			req.Start = logreader.Start{Kind: logreader.StartCursor, Cursor: d.Cursor}
+		}
+		first, err := c.poll(ctx, cancel, req, left)
+		if err != nil {
+			return first, 0, err
+		}
+		if size := deliverySize(&first); size <= maxPoll {
+			held, err := c.reserveResponse(ctx, size)
+			return first, held, err
+		}
+	}
+}
+
+// readNow reserves response budget and fetches the available records without waiting for new ones.
+func (c *conn) readNow(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, int64, error) {
+	room := int64(maxFetch)
+	if req.MaxBytes > 0 {
+		room = min(room, int64(req.MaxBytes))
+	}
+	held, err := c.reserveResponse(ctx, room)
+	if err != nil {
+		return logreader.Delivery{}, 0, err
+	}
+	req.Wait = 0
+	d, err := c.broker.Fetch(ctx, req)
+	if err != nil {
+		c.responses.release(held)
+		return d, 0, errOrCause(ctx, err)
+	}
+	if size := deliverySize(&d); size < held {
+		c.responses.release(held - size)
+		held = size
+	}
+	return d, held, nil
+}
+
+func empty(d *logreader.Delivery) bool { return len(d.Slices) == 0 && d.Gap == nil }
+
+// poll waits for the first record. It ends early if the connection is stopping.
+func (c *conn) poll(
+	ctx context.Context, cancel context.CancelCauseFunc, req logreader.FetchRequest, wait time.Duration,
+) (logreader.Delivery, error) {
+	stop := context.AfterFunc(c.stopping, func() { cancel(context.Cause(c.stopping)) })
+	defer stop()
+	req.Wait = wait
+	if req.MaxBytes == 0 || req.MaxBytes > maxPoll {
+		req.MaxBytes = maxPoll
+	}
+	d, err := c.broker.Fetch(ctx, req)
+	return d, errOrCause(ctx, err)
+}
+
+// reserveResponse blocks until it has reserved n bytes of response budget, and returns the amount reserved.
+func (c *conn) reserveResponse(ctx context.Context, n int64) (int64, error) {
+	if c.responses.wouldBlock(n) {
+		c.srv.metrics.limit(limitQueuedBytes)
+	}
+	n, err := c.responses.acquire(ctx, n)
+	if err == nil && c.aborted.Err() != nil {
+		// The budget was freed because this connection was aborted. ctx derives from c.aborted, but its
+		// cancellation may lag slightly.
+		c.responses.release(n)
+		return 0, context.Cause(c.aborted)
+	}
+	return n, err
+}
+
+// errOrCause returns ctx's cause if err is non-nil and ctx is done. Otherwise it returns err.
+func errOrCause(ctx context.Context, err error) error {
+	if err != nil && ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}

@@ -1,0 +1,226 @@
+package native
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/auth/quota"
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/status"
+)
+
+// writeKey submits a key write to the broker without waiting for the result, like produce.
+func (c *conn) writeKey(f wire.Frame, held int64) error {
+	m, err := c.decoder.read(f)
+	ok := false
+	if err == nil {
+		ok, err = c.register(f, uncancelable)
+	}
+	if !ok {
+		c.produces.release(held)
+		return err
+	}
+	k := newKeyChange(c, f.ID, held)
+	w, err := keyWrite(m, f.Payload, &k.number)
+	if err == nil {
+		err = c.admitWrite(useOf(w.Change == leader.KeyDelete))
+	}
+	c.srv.producing.Add(1)
+	if err != nil {
+		k.done(kv.KeyResult{}, err)
+		return nil
+	}
+	c.broker.WriteKey(w, k.done)
+	return nil
+}
+
+// keyChange is a key write in flight. It is pooled to avoid allocations.
+type keyChange struct {
+	c        *conn
+	id       uint64
+	held     int64
+	number   batch.Producer
+	response quirev1.WriteKeyResponse
+	// done caches the method value k.complete, to avoid an allocation per write.
+	done func(kv.KeyResult, error)
+}
+
+var spareKeyChanges sync.Pool
+
+func newKeyChange(c *conn, id uint64, held int64) *keyChange {
+	k, _ := spareKeyChanges.Get().(*keyChange)
+	if k == nil {
+		k = new(keyChange)
+		k.done = k.complete
+	}
+	k.c, k.id, k.held = c, id, held
+	return k
+}
+
+func (k *keyChange) complete(res kv.KeyResult, err error) {
+	c := k.c
+	alone := c.srv.producing.Add(-1) == 0
+	c.produces.release(k.held)
+	if err != nil {
+		c.fail(wire.TypeWriteKeyRequest, k.id, err)
+	} else {
+		k.response.Version, k.response.Sum = res.Version, res.Sum
+		k.response.Repeated, k.response.ShortWindowUs = res.Repeated, uint64(res.ShortWindow.Microseconds())
+		c.acknowledge(wire.TypeWriteKeyRequest, k.id, &k.response, alone)
+	}
+	k.c = nil
+	spareKeyChanges.Put(k)
+}
+
+// writeKeyDecoder holds the reusable memory for decoding a connection's WriteKeyRequests.
+type writeKeyDecoder struct {
+	request quirev1.WriteKeyRequest
+	number  quirev1.WriteNumber
+}
+
+// read decodes f. The request is valid until the next call, but its key and strings may be retained.
+func (c *writeKeyDecoder) read(f wire.Frame) (*quirev1.WriteKeyRequest, error) {
+	c.number = quirev1.WriteNumber{Producer: c.number.Producer[:0]}
+	c.request = quirev1.WriteKeyRequest{Number: &c.number}
+	err := f.Unmarshal(&c.request)
+	if c.number.SizeVT() == 0 {
+		c.request.Number = nil
+	}
+	return &c.request, err
+}
+
+// keyWrite converts a request to a leader.KeyWrite. number provides the storage for its producer sequence.
+func keyWrite(m *quirev1.WriteKeyRequest, value []byte, number *batch.Producer) (leader.KeyWrite, error) {
+	w := leader.KeyWrite{
+		Topic: m.Topic, Key: keyOf(m.Key), Value: value, TTL: time.Duration(min(m.TtlUs, maxTTL)) * time.Microsecond,
+		KeepTTL: m.KeepTtl, IfAbsent: m.IfAbsent, IfVersion: m.IfVersion, Delta: m.Delta,
+	}
+	switch m.Change {
+	case quirev1.WriteKeyRequest_CHANGE_UNSPECIFIED, quirev1.WriteKeyRequest_CHANGE_PUT:
+	case quirev1.WriteKeyRequest_CHANGE_DELETE:
+		w.Change = leader.KeyDelete
+	case quirev1.WriteKeyRequest_CHANGE_ADD:
+		w.Change = leader.KeyAdd
+	case quirev1.WriteKeyRequest_CHANGE_TOUCH:
+		w.Change = leader.KeyTouch
+	default:
+		return w, status.New(status.NotSupported, "this broker does not know change %d of a key: upgrade it", m.Change)
+	}
+	if len(m.MessageId) > 0 {
+		if m.Number != nil {
+			return w, status.New(status.InvalidArgument, "a write may have a message ID or a producer sequence, not both")
+		}
+		err := w.Identify(m.MessageId)
+		return w, err
+	}
+	if n := m.Number; n != nil {
+		id, err := producerOf(n.Producer)
+		if err != nil {
+			return w, err
+		}
+		*number = *leader.NumberOf(id, n.Session, n.Sequence, n.Floor)
+		w.Number = number
+	}
+	return w, nil
+}
+
+// producerOf parses a producer ID.
+func producerOf(b []byte) (id batch.ProducerID, err error) {
+	if len(b) != len(id) {
+		return id, status.New(status.InvalidArgument, "a producer is named by %d bytes, not by %d", len(id), len(b))
+	}
+	return batch.ProducerID(b), nil
+}
+
+// maxTTL is 100 years, in microseconds.
+const maxTTL = 100 * 365 * 24 * 3600 * 1_000_000
+
+// keyOf converts a nil key to an empty one, because the wire encoding does not distinguish them.
+func keyOf(b []byte) []byte {
+	if b == nil {
+		return []byte{}
+	}
+	return b
+}
+
+// readKey serves a key read inline if it needs no waiting, and otherwise on a new goroutine.
+func (c *conn) readKey(f wire.Frame) error {
+	var m quirev1.ReadKeyRequest
+	if err := f.Unmarshal(&m); err != nil {
+		return err
+	}
+	id, q := f.ID, kv.KeyRead{Topic: m.Topic, Key: m.Key, Version: m.Version, Sum: m.Sum, By: freshness(m.By)}
+	if v, ok := c.broker.TryReadKey(q); ok && !c.meter.InDebt(quota.Read) && c.requests.get(id) == nil && c.responses.try(int64(len(v.Value))) {
+		c.meter.CountRead(len(q.Key) + len(v.Value))
+		answer, value := keyResponse(&v)
+		err := c.out.stage(wire.TypeReadKeyResponse, id, answer, value, int64(len(v.Value)), nil)
+		c.srv.metrics.ended(f.Type, err)
+		if err != nil {
+			c.sendError(id, err)
+		}
+		return nil
+	}
+	ctx, cancel := context.WithCancelCause(c.aborted)
+	if ok, err := c.register(f, &request{cancel: cancel}); !ok {
+		cancel(nil)
+		return err
+	}
+	c.tasks.Go(func() {
+		defer cancel(nil)
+		if err := c.meter.Admit(ctx, quota.Read); err != nil {
+			c.fail(wire.TypeReadKeyRequest, id, err)
+			return
+		}
+		v, err := c.broker.ReadKey(ctx, q)
+		c.meter.CountRead(len(q.Key) + len(v.Value))
+		held := int64(0)
+		if err == nil {
+			held, err = c.reserveResponse(c.aborted, int64(len(v.Value)))
+		}
+		if err != nil {
+			c.fail(wire.TypeReadKeyRequest, id, errOrCause(ctx, err))
+			return
+		}
+		answer, value := keyResponse(&v)
+		c.respond(wire.TypeReadKeyRequest, id, wire.TypeReadKeyResponse, answer, value, held, nil)
+	})
+	return nil
+}
+
+func freshness(by quirev1.ReadBy) topics.Freshness {
+	switch by {
+	case quirev1.ReadBy_READ_BY_QUORUM:
+		return topics.ByQuorum
+	case quirev1.ReadBy_READ_BY_ANY:
+		return topics.Stale
+	}
+	return topics.ByLease
+}
+
+// keyResponse returns the response message and payload for a key read.
+func keyResponse(v *kv.KeyValue) (*quirev1.ReadKeyResponse, [][]byte) {
+	m := &quirev1.ReadKeyResponse{
+		Found: v.Found, Version: v.Version, Sum: v.Sum, ExpiryUs: int64(v.Expiry), WrittenUs: int64(v.Written),
+	}
+	if len(v.Value) == 0 {
+		return m, nil
+	}
+	return m, [][]byte{v.Value}
+}
+
+func keyPage(p *kv.KeyPage) *quirev1.ScanKeysResponse {
+	m := &quirev1.ScanKeysResponse{Next: p.Next}
+	for i := range p.Items {
+		v := &p.Items[i]
+		m.Items = append(m.Items, &quirev1.KeyValue{
+			Key: v.Key, Value: v.Value, Version: v.Version, ExpiryUs: int64(v.Expiry), WrittenUs: int64(v.Written), Sum: v.Sum,
+		})
+	}
+	return m
+}

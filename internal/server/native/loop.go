@@ -1,0 +1,73 @@
+package native
+
+import (
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/network/eventloop"
+)
+
+// loopsFor returns the event loops that can serve a request of the given type and payload size, or nil.
+func (s *Server) loopsFor(t wire.Type, payload int) *eventloop.Loops {
+	switch {
+	case t == wire.TypeReadKeyRequest:
+		return &s.readers
+	case t == wire.TypeClaimRequest || t == wire.TypeSettleRequest:
+		return &s.workers
+	case (t == wire.TypeProduceRequest || t == wire.TypeWriteKeyRequest) && payload <= loopBytes:
+		return &s.writers
+	}
+	return nil
+}
+
+// loopBytes is the largest write payload that an event loop serves.
+const loopBytes = 2 << 10
+
+// joinLoop is called after each request. After a long streak of requests of one kind, it runs the connection in
+// the event loop for that kind until the streak ends. The loop combines the writes of many connections into one
+// group commit, and their responses are flushed after it.
+func (c *conn) joinLoop(f *wire.Frame) (err error) {
+	loops := c.srv.loopsFor(f.Type, len(f.Payload))
+	if c.streak.Add(loops); !c.streak.Long() || c.reader.Buffered() > 0 || c.meter != nil { // throttling would block the loop
+		return nil
+	}
+	c.flushStaged()
+	c.streak.Run(c.nc, func(m *eventloop.Member) {
+		begin := func() { err = c.beginBuffered(loops, c.begin) }
+		worker := workerBatch{c: c}
+		for err == nil && m.InLoop() && c.reader.Buffered() == 0 && !c.out.full(c.srv.cfg.MaxInFlight) {
+			if err = c.reader.Wait(); err != nil {
+				return
+			}
+			if loops == &c.srv.workers {
+				err = worker.run(m)
+			} else {
+				c.coalescing.Store(true)
+				m.Commit(begin)
+				c.coalescing.Store(false)
+			}
+			c.flushStaged()
+		}
+	})
+	return err
+}
+
+// beginBuffered starts the requests that are fully buffered. It stops at the first one that does not belong to
+// loops or would block.
+func (c *conn) beginBuffered(loops *eventloop.Loops, begin func(wire.Frame, int64) error) error {
+	for {
+		h, whole := c.reader.Peek()
+		if !whole || c.srv.loopsFor(h.Type, h.Payload) != loops || checkHeader(h) != nil || !c.produces.try(int64(h.Payload)) {
+			return nil
+		}
+		f, _ := c.reader.Next() // cannot fail: the frame is buffered
+		c.srv.metrics.bytesIn.Add(float64(wire.HeaderSize + h.Message + h.Payload))
+		if err := begin(f, int64(h.Payload)); err != nil {
+			return &violation{f.ID, err}
+		}
+	}
+}
+
+// commit submits the writes of one loop iteration as a single group commit.
+func (s *Server) commit(begin func()) (more bool) {
+	s.broker.BatchWrites(begin)
+	return false
+}

@@ -1,0 +1,286 @@
+package native
+
+import (
+	"context"
+	"errors"
+	"os"
+
+	"github.com/quirelog/quire/internal/auth/quota"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/status"
+)
+
+// maxMessage is the maximum size of a request message, excluding its payload. Messages contain only names,
+// cursors, keys and settings.
+const maxMessage = 64 << 10
+
+// requestTypes maps each frame type that a client may send after the handshake to whether it gets a response.
+var requestTypes = map[wire.Type]bool{
+	wire.TypeCreateTopicRequest:   true,
+	wire.TypeListTopicsRequest:    true,
+	wire.TypeDescribeTopicRequest: true,
+	wire.TypeAlterTopicRequest:    true,
+	wire.TypeDeleteTopicRequest:   true,
+	wire.TypeProduceRequest:       true,
+	wire.TypeFetchRequest:         true,
+	wire.TypeSubscribeRequest:     true,
+	wire.TypeCredit:               false,
+	wire.TypeCancel:               false,
+	wire.TypeSplitTopicRequest:    true,
+	wire.TypeMergeTopicRequest:    true,
+	wire.TypeCloseProducerRequest: true,
+	wire.TypeOpenProducerRequest:  true,
+	wire.TypeRestripeTopicRequest: true,
+	wire.TypeCompactTopicRequest:  true,
+	wire.TypePingRequest:          true,
+	wire.TypeClusterStatusRequest: true,
+	wire.TypeRemoveNodeRequest:    true,
+	wire.TypePlanRequest:          true,
+	wire.TypeWriteKeyRequest:      true,
+	wire.TypeReadKeyRequest:       true,
+	wire.TypeScanKeysRequest:      true,
+	wire.TypeBackupCatalogRequest: true,
+	wire.TypeBackupRecordsRequest: true,
+	wire.TypeAccessRequest:        true,
+
+	wire.TypeClaimRequest:             true,
+	wire.TypeSettleRequest:            true,
+	wire.TypeDescribeQueueRequest:     true,
+	wire.TypeAlterQueueRequest:        true,
+	wire.TypeListDeadLettersRequest:   true,
+	wire.TypeSettleDeadLettersRequest: true,
+	wire.TypeSyncGroupRequest:         true,
+	wire.TypeListReadersRequest:       true,
+	wire.TypeDescribeGroupRequest:     true,
+	wire.TypeResetGroupRequest:        true,
+	wire.TypeDeleteReaderRequest:      true,
+}
+
+// readRequests reads and starts requests until the connection ends. It does not wait for them to finish, except
+// in commitInline.
+func (c *conn) readRequests() error {
+	defer c.flushStaged()
+	for {
+		// Backpressure: stop reading from a client that does not read its responses.
+		if !c.out.wait(c.srv.cfg.MaxInFlight) {
+			return context.Cause(c.aborted)
+		}
+		f, held, err := c.readFrame()
+		if err != nil {
+			return err
+		}
+		if c.shouldCommitInline(&f) {
+			err = c.commitInline(f, held)
+		} else {
+			err = c.begin(f, held)
+		}
+		if err == errReaderReplaced {
+			return err
+		}
+		if err != nil {
+			return &violation{f.ID, err}
+		}
+		if err := c.joinLoop(&f); err != nil {
+			return err
+		}
+	}
+}
+
+// readFrame reads one frame. It reserves budget for the payload before reading it, and returns the amount as
+// held.
+func (c *conn) readFrame() (f wire.Frame, held int64, err error) {
+	if c.reader.Buffered() == 0 {
+		c.flushStaged()
+	}
+	if err := c.reader.Wait(); err != nil {
+		return f, 0, err
+	}
+	timed := false
+	whole := func(n int) {
+		// Set a deadline only if the frame is incomplete. Most small frames are already buffered.
+		if c.reader.Buffered() < n {
+			c.flushStaged()
+			timed = true
+			c.setReadTimeout(c.srv.cfg.FrameTimeout)
+		}
+	}
+	whole(wire.HeaderSize)
+	h, err := c.reader.Header()
+	if err == nil {
+		err = checkHeader(h)
+	}
+	if err != nil {
+		return f, 0, c.slowFrame(c.readError(h.ID, err))
+	}
+	if held, err = c.reservePayload(h.Payload); err != nil {
+		return f, 0, err
+	}
+	whole(h.Message + h.Payload)
+	if f, err = c.reader.Body(); err != nil {
+		c.produces.release(held)
+		return f, 0, c.slowFrame(c.readError(h.ID, err))
+	}
+	if timed {
+		c.setReadTimeout(0)
+	}
+	c.srv.metrics.bytesIn.Add(float64(wire.HeaderSize + h.Message + h.Payload))
+	return f, held, nil
+}
+
+// flushStaged sends the staged responses. The reader must call it before anything that may block.
+func (c *conn) flushStaged() {
+	if n := c.out.flush(); n > 0 {
+		c.srv.metrics.bytesOut.Add(float64(n))
+	}
+}
+
+// checkHeader rejects an invalid frame before its body is read.
+func checkHeader(h wire.Header) error {
+	_, known := requestTypes[h.Type]
+	switch {
+	case !known:
+		return status.New(status.ProtocolViolation, "%v is not a request", h.Type)
+	case h.ID == 0:
+		return status.New(status.ProtocolViolation, "%v has the id 0, which is not one for requests", h.Type)
+	case h.Message > maxMessage:
+		return status.New(status.FrameTooLarge,
+			"%v of %d bytes is over the limit of %d", h.Type, h.Message, maxMessage)
+	case h.Payload > 0 && !h.Type.HasPayload():
+		return status.New(status.ProtocolViolation, "%v has a payload and may have none", h.Type)
+	}
+	return nil
+}
+
+// reservePayload blocks until it has reserved budget for a payload of n bytes.
+func (c *conn) reservePayload(n int) (int64, error) {
+	if n == 0 {
+		return 0, nil
+	}
+	if c.produces.wouldBlock(int64(n)) {
+		c.srv.metrics.limit(limitProduceBytes)
+		c.flushStaged()
+		defer c.startKeepalives()()
+	}
+	return c.produces.acquire(c.stopping, int64(n))
+}
+
+func (c *conn) slowFrame(err error) error {
+	if errors.Is(err, os.ErrDeadlineExceeded) && c.stopping.Err() == nil {
+		c.srv.metrics.limit(limitFrameTime)
+	}
+	return err
+}
+
+// begin starts the request in f and takes over the held budget. An error means that the client violated the
+// protocol.
+func (c *conn) begin(f wire.Frame, held int64) error {
+	switch f.Type {
+	case wire.TypeProduceRequest:
+		return c.produce(f, held)
+	case wire.TypeFetchRequest:
+		return c.fetch(f)
+	case wire.TypeSubscribeRequest:
+		return c.subscribe(f)
+	case wire.TypeCredit:
+		return c.credit(f)
+	case wire.TypeCancel:
+		return c.cancelRequest(f)
+	case wire.TypePingRequest:
+		return c.ping(f)
+	case wire.TypeWriteKeyRequest:
+		return c.writeKey(f, held)
+	case wire.TypeReadKeyRequest:
+		return c.readKey(f)
+	}
+	if f.Type >= wire.TypeClaimRequest && f.Type != wire.TypeAccessRequest {
+		return c.coordinate(f)
+	}
+	return c.topic(f)
+}
+
+// register adds f to the requests in flight. If there are too many, it sends the client an error and returns
+// false. A non-nil error is a protocol violation.
+func (c *conn) register(f wire.Frame, r *request) (bool, error) {
+	err := c.requests.begin(f.ID, r)
+	if status.CodeOf(err) != status.LimitReached {
+		return err == nil, err
+	}
+	c.srv.metrics.limit(limitInFlight)
+	c.srv.metrics.ended(f.Type, err)
+	c.sendError(f.ID, err)
+	return false, nil
+}
+
+// produce submits a batch to the broker. Only the reader calls it, which preserves the order of a connection's
+// writes.
+func (c *conn) produce(f wire.Frame, held int64) error {
+	var m quirev1.ProduceRequest
+	err := f.Unmarshal(&m)
+	ok := false
+	if err == nil {
+		ok, err = c.register(f, uncancelable)
+	}
+	if !ok {
+		c.produces.release(held)
+		return err
+	}
+	id := f.ID
+	if err := c.admitWrite(quota.Write); err != nil {
+		c.produces.release(held)
+		c.fail(wire.TypeProduceRequest, id, err)
+		return nil
+	}
+	req := topics.ProduceRequest{Topic: m.Topic, Batch: f.Payload, KeyRanges: int(m.Bands), If: leader.Condition{IfAbsent: m.IfAbsent, IfVersion: m.IfVersion}}
+	c.srv.producing.Add(1)
+	c.broker.Produce(req, func(res leader.Result, err error) {
+		alone := c.srv.producing.Add(-1) == 0
+		c.produces.release(held)
+		if err != nil {
+			c.fail(wire.TypeProduceRequest, id, err)
+			return
+		}
+		m := &quirev1.ProduceResponse{
+			AppendTimeUs: int64(res.AppendTime), Cuts: positions(res.Cuts), Repeated: res.Duplicate,
+			BatchBytes: uint32(res.BatchBytes), ShortWindowUs: uint64(res.ShortWindow.Microseconds()),
+		}
+		if req.If != (leader.Condition{}) {
+			m.Version = res.Version.String()
+		}
+		c.acknowledge(wire.TypeProduceRequest, id, m, alone)
+	})
+	return nil
+}
+
+// credit grants flow-control credit to a subscription. Credit for a finished subscription is ignored.
+func (c *conn) credit(f wire.Frame) error {
+	var m quirev1.Credit
+	if err := f.Unmarshal(&m); err != nil {
+		return err
+	}
+	r := c.requests.get(f.ID)
+	switch {
+	case r == nil:
+	case r.window == nil:
+		return status.New(status.ProtocolViolation, "request %d is no subscription and takes no credit", f.ID)
+	default:
+		r.window.grant(m.Records, m.Bytes)
+	}
+	return nil
+}
+
+// cancelRequest handles a Cancel frame. It does nothing if the request has finished or cannot be canceled.
+func (c *conn) cancelRequest(f wire.Frame) error {
+	var m quirev1.Cancel
+	if err := f.Unmarshal(&m); err != nil {
+		return err
+	}
+	if r := c.requests.get(f.ID); r != nil && r.cancel != nil {
+		r.cancel(errCanceled)
+	}
+	return nil
+}
+
+var errCanceled = status.New(status.Canceled, "the client canceled the request")

@@ -1,0 +1,229 @@
+package native
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/status"
+)
+
+const (
+	// topicRequests limits the concurrent administrative requests of a connection. Their responses can be
+	// large, and are built before budget is reserved for them.
+	topicRequests = 8
+	// maxList is the default and maximum number of topics in a list response.
+	maxList = 1000
+)
+
+// topic starts an administrative request or a scan. These run concurrently, so a client that needs ordering
+// must wait for each response.
+func (c *conn) topic(f wire.Frame) error {
+	m := wire.New(f.Type)
+	if err := f.Unmarshal(m); err != nil {
+		return err
+	}
+	if ok, err := c.register(f, uncancelable); !ok {
+		return err
+	}
+	t, id := f.Type, f.ID
+	c.tasks.Go(func() {
+		select {
+		case c.topics <- struct{}{}:
+			defer func() { <-c.topics }()
+		case <-c.aborted.Done():
+			return
+		}
+		answer, err := c.metered(c.aborted, t, func() (wire.Message, error) { return dispatchAdmin(c.aborted, c.broker, m) })
+		var held int64
+		if err == nil {
+			held, err = c.reserveResponse(c.aborted, int64(answer.SizeVT()))
+		}
+		if err != nil {
+			c.fail(t, id, errOrCause(c.aborted, err))
+			return
+		}
+		// The response type is always the request type plus one.
+		c.respond(t, id, t+1, answer, nil, held, nil)
+	})
+	return nil
+}
+
+// dispatchAdmin calls the broker method for the request m and returns the response.
+func dispatchAdmin(ctx context.Context, b Topics, m wire.Message) (wire.Message, error) {
+	switch m := m.(type) {
+	case *quirev1.CreateTopicRequest:
+		return createTopic(ctx, b, m)
+	case *quirev1.ListTopicsRequest:
+		return listTopics(ctx, b, m)
+	case *quirev1.DescribeTopicRequest:
+		d, err := b.DescribeTopic(ctx, m.Name)
+		return description(&d), err
+	case *quirev1.AlterTopicRequest:
+		t, err := b.AlterTopic(ctx, m.Name, m.GetSettings().GetValues())
+		return &quirev1.AlterTopicResponse{Topic: topicInfo(&t)}, err
+	case *quirev1.DeleteTopicRequest:
+		return &quirev1.DeleteTopicResponse{}, b.DeleteTopic(ctx, m.Name)
+	case *quirev1.SplitTopicRequest:
+		return &quirev1.SplitTopicResponse{}, b.SplitTopic(ctx, m.Name, m.AtKey)
+	case *quirev1.MergeTopicRequest:
+		return &quirev1.MergeTopicResponse{}, b.MergeTopic(ctx, m.Name)
+	case *quirev1.RestripeTopicRequest:
+		return &quirev1.RestripeTopicResponse{}, b.RestripeTopic(ctx, m.Name)
+	case *quirev1.CompactTopicRequest:
+		return &quirev1.CompactTopicResponse{}, b.CompactTopic(ctx, m.Name)
+	case *quirev1.ScanKeysRequest:
+		page, err := b.ScanKeys(ctx, kv.KeyScan{Topic: m.Topic, Prefix: m.Prefix, After: m.After, Limit: bounded(m.Limit), Sums: m.Sum})
+		return keyPage(&page), err
+	case *quirev1.OpenProducerRequest:
+		id, session, err := b.OpenProducer(m.Topic, m.Name)
+		return &quirev1.OpenProducerResponse{Producer: id[:], Session: session}, err
+	case *quirev1.CloseProducerRequest:
+		return closeProducer(b, m)
+	case *quirev1.RemoveNodeRequest:
+		remove := b.RemoveNode
+		if m.AcceptLoss {
+			remove = b.ForceRemoveNode
+		}
+		return &quirev1.RemoveNodeResponse{}, remove(ctx, m.Name)
+	case *quirev1.PlanRequest:
+		return &quirev1.PlanResponse{}, plan(ctx, b, m)
+	case *quirev1.ClusterStatusRequest:
+		s, err := b.ClusterStatus(ctx)
+		return clusterStatus(&s), err
+	case *quirev1.AccessRequest:
+		return b.Access(ctx, m)
+	}
+	return backup(ctx, b, m)
+}
+
+func plan(ctx context.Context, b Topics, m *quirev1.PlanRequest) error {
+	switch m.Plan {
+	case quirev1.PlanRequest_PLAN_DRAIN:
+		return b.DrainNode(ctx, m.Node, !m.Cancel)
+	case quirev1.PlanRequest_PLAN_REBALANCE:
+		return b.Rebalance(ctx, !m.Cancel)
+	case quirev1.PlanRequest_PLAN_GROW_VNODES:
+		return b.GrowVnodes(ctx, int(m.Number))
+	case quirev1.PlanRequest_PLAN_SPLIT_VNODE:
+		return b.SplitVnode(ctx, int(m.Number))
+	}
+	return status.New(status.NotSupported, "this broker does not know the plan %v", m.Plan)
+}
+
+func closeProducer(b Topics, m *quirev1.CloseProducerRequest) (wire.Message, error) {
+	id, err := producerOf(m.Producer)
+	if err != nil {
+		return nil, err
+	}
+	return &quirev1.CloseProducerResponse{}, b.CloseProducer(m.Topic, id, m.Session)
+}
+
+func createTopic(ctx context.Context, b Topics, m *quirev1.CreateTopicRequest) (wire.Message, error) {
+	typ := catalog.Log
+	if m.Type != "" {
+		var err error
+		if typ, err = catalog.ParseTopicType(m.Type); err != nil {
+			return nil, err
+		}
+	}
+	t, err := b.CreateTopic(ctx, m.Name, typ, m.GetSettings().GetValues())
+	return &quirev1.CreateTopicResponse{Topic: topicInfo(&t)}, err
+}
+
+func listTopics(ctx context.Context, b Topics, m *quirev1.ListTopicsRequest) (wire.Message, error) {
+	limit := maxList
+	if m.Limit > 0 {
+		limit = int(min(m.Limit, maxList))
+	}
+	topics, more, err := b.ListTopics(ctx, m.Internal, m.After, limit)
+	answer := &quirev1.ListTopicsResponse{Topics: make([]*quirev1.Topic, len(topics)), More: more}
+	for i := range topics {
+		if m.SharedSettings && i > 0 && topics[i].Settings == topics[i-1].Settings { // omit repeated settings, the common case
+			answer.Topics[i] = topicWith(&topics[i], nil)
+		} else {
+			answer.Topics[i] = topicInfo(&topics[i])
+		}
+	}
+	return answer, err
+}
+
+func topicInfo(t *topics.TopicInfo) *quirev1.Topic {
+	return topicWith(t, &quirev1.TopicSettings{Values: t.Settings.Values()})
+}
+
+func topicWith(t *topics.TopicInfo, settings *quirev1.TopicSettings) *quirev1.Topic {
+	return &quirev1.Topic{
+		Name:      t.Name,
+		Type:      t.Type.String(),
+		Settings:  settings,
+		CreatedUs: int64(t.Created),
+		Id:        t.ID.String(),
+	}
+}
+
+func clusterStatus(s *node.ClusterStatus) *quirev1.ClusterStatusResponse {
+	m := &quirev1.ClusterStatusResponse{
+		Cluster: s.Cluster, Led: s.Led, VotersWanted: uint32(s.VotersWanted),
+		Topics: uint32(s.Topics), AilingTopics: uint32(s.UnhealthyTopics), Rebalancing: s.Rebalancing, Exposed: s.Exposed,
+		Warnings: s.Warnings,
+	}
+	for _, n := range s.Nodes {
+		m.Nodes = append(m.Nodes, &quirev1.Node{
+			Name: n.Name, Store: n.Store.String(), Listen: n.Listen, Http: n.HTTP, Peer: n.Peer,
+			Attributes: n.Attributes, Alive: n.Alive, Role: n.Role.String(), DiskFull: n.DiskFull,
+			Draining: n.Draining, Leads: n.Leads, Copies: n.Copies, CopyBytes: n.CopyBytes, Missing: n.Missing, MissingBytes: n.MissingBytes, Written: n.Written,
+		})
+	}
+	for _, v := range s.Vnodes {
+		m.Vnodes = append(m.Vnodes, &quirev1.Vnode{
+			Number: uint32(v.Number), Parts: uint32(v.Parts), Topics: uint32(v.Topics), Ranges: uint32(v.Ranges),
+			Led: v.Led, Splitting: v.Splitting, Leader: v.Leader, Voters: v.Voters,
+		})
+	}
+	for _, h := range s.Unhealthy {
+		m.Ailing = append(m.Ailing, &quirev1.TopicHealth{
+			Topic: h.Topic, Ranges: uint32(h.Ranges), BlockedRanges: uint32(h.Blocked), ThinRanges: uint32(h.UnderReplicated),
+			Segments: uint32(h.Segments), ThinSegments: uint32(h.UnderReplicatedSegments),
+			Copies: uint32(h.Copies), CopiesWanted: uint32(h.Wanted),
+			NarrowRanges: uint32(h.TooFewZones), Zones: uint32(h.Zones), ZonesWanted: uint32(h.ZonesWanted),
+		})
+	}
+	return m
+}
+
+func description(d *topics.TopicDescription) *quirev1.DescribeTopicResponse {
+	m := &quirev1.DescribeTopicResponse{
+		Topic:  topicInfo(&d.TopicInfo),
+		Ranges: make([]*quirev1.Range, len(d.Ranges)),
+	}
+	if k := d.Keys; k != nil {
+		m.KeyUsage = &quirev1.KeyUsage{LiveBytes: k.Live, DeadBytes: k.Dead, ReclaimableBytes: k.Reclaimable}
+	}
+	for i := range d.Ranges {
+		r := &d.Ranges[i]
+		segments := make([]*quirev1.Segment, len(r.Segments))
+		for j, s := range r.Segments {
+			segments[j] = &quirev1.Segment{
+				Id: uint64(s.ID), Epoch: uint64(s.Epoch), StartOffset: uint64(s.Start), EndOffset: uint64(s.End),
+				Sealed: s.Sealed, Bytes: s.Bytes, Nodes: s.Nodes,
+			}
+		}
+		m.Ranges[i] = &quirev1.Range{
+			Id: uint64(r.ID), FirstPosition: uint64(r.First), LastPosition: uint64(r.Last), Epoch: uint64(r.Epoch),
+			StartOffset: uint64(r.Start), EndOffset: uint64(r.End), Records: r.Records, Bytes: r.Bytes,
+			Segments: segments, ByLoad: r.ByLoad, Rate: r.Rate, HotKey: r.HotKey, HotPercent: uint32(r.HotPercent),
+		}
+		for _, id := range r.Parents {
+			m.Ranges[i].Parents = append(m.Ranges[i].Parents, uint64(id))
+		}
+		for _, id := range r.Children {
+			m.Ranges[i].Children = append(m.Ranges[i].Children, uint64(id))
+		}
+	}
+	return m
+}

@@ -1,0 +1,145 @@
+package native
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/network/eventloop"
+)
+
+// workersLinger is how long the queue loop waits for more acks before it commits. It is roughly the time for a
+// claim and an ack on a fast network. Workers whose acks share a sync get their responses together, so their
+// next acks can share a sync too.
+const workersLinger = 250 * time.Microsecond
+
+// maxAcksPerCommit is the number of pending acks at which a connection stops reading until they are committed.
+const maxAcksPerCommit = 64
+
+// workerBatch collects a connection's claims and acks during one iteration of the queue event loop.
+type workerBatch struct {
+	c       *conn
+	pending []pendingRequest
+	// declined is set once a request had to take the blocking path, which makes the connection leave the loop.
+	declined bool
+	// expected is the number of workers that have received a response and not yet sent their next request.
+	expected int
+}
+
+type pendingRequest struct {
+	*wire.PendingResponse
+	coordinatorRequest
+}
+
+// run serves one loop iteration. It responds to claims immediately, and to acks after the iteration's commit.
+// While it waits for the commit, it keeps serving the connection's other workers.
+func (w *workerBatch) run(m *eventloop.Member) error {
+	c := w.c
+	save := func() { w.save(m) }
+	err := w.beginBuffered()
+	for saved := false; len(w.pending) > 0 && !saved; {
+		if err != nil || w.declined || c.reader.Buffered() > 0 || len(w.pending) >= maxAcksPerCommit {
+			m.Commit(save)
+			saved = true
+		} else if saved = m.Offer(save, w.expected > 0); !saved {
+			if err = m.Drain(c.reader.Wait); err == nil {
+				err = w.beginBuffered()
+			}
+		}
+	}
+	if len(w.pending) > 0 {
+		w.expected = 0 // do not wait for workers that missed this commit
+	}
+	for i := range w.pending {
+		w.respond(&w.pending[i])
+	}
+	clear(w.pending)
+	if w.pending = w.pending[:0]; w.declined {
+		m.Leave()
+	}
+	return err
+}
+
+func (w *workerBatch) beginBuffered() error {
+	defer w.c.flushStaged()
+	return w.c.beginBuffered(&w.c.srv.workers, w.begin)
+}
+
+func (w *workerBatch) begin(f wire.Frame, _ int64) error {
+	w.expected = max(w.expected-1, 0)
+	a, ok, err := w.c.registerCoordinatorRequest(f)
+	if !ok {
+		return err
+	}
+	switch b := (pendingRequest{w.c.broker.Begin(a.request), a}); {
+	case b.PendingResponse == nil:
+		w.declined = true
+		w.c.callCoordinator(a)
+	case b.Save == nil && b.Ready():
+		w.respond(&b)
+	default:
+		w.pending = append(w.pending, b)
+	}
+	return nil
+}
+
+func (w *workerBatch) save(m *eventloop.Member) {
+	for i := range w.pending {
+		switch save := w.pending[i].Save; {
+		case save == nil:
+		case m.InLoop():
+			w.c.srv.saves.add(save)
+		default:
+			go save()
+		}
+	}
+}
+
+// respond stages the response to b. If that would block on the disk or the response budget, it hands b to
+// another goroutine.
+func (w *workerBatch) respond(b *pendingRequest) {
+	c := w.c
+	if !b.Ready() {
+		c.await(b.coordinatorRequest, b.Answer)
+		return
+	}
+	answer, err := b.Answer(b.ctx)
+	if err != nil || !c.responses.try(int64(answer.SizeVT())) {
+		c.await(b.coordinatorRequest, func(context.Context) (wire.Message, error) { return answer, err })
+		return
+	}
+	w.expected++
+	b.cancel(nil)
+	c.requests.end(b.id)
+	c.finishRequest(b.typ, b.id, c.out.stage(b.typ+1, b.id, answer, nil, int64(answer.SizeVT()), nil))
+}
+
+// saves collects the functions that persist the queues modified in one loop iteration.
+type saves struct {
+	mu   sync.Mutex
+	list []func()
+}
+
+func (s *saves) add(save func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.list = append(s.list, save)
+}
+
+// commit calls add to collect the saves and then runs them concurrently. It runs the last one inline and waits
+// only for that one.
+func (s *saves) commit(add func()) (more bool) {
+	add()
+	s.mu.Lock()
+	list := s.list
+	s.list = nil
+	s.mu.Unlock()
+	for ; len(list) > 1; list = list[1:] {
+		go list[0]()
+	}
+	if len(list) == 1 {
+		list[0]()
+	}
+	return false
+}

@@ -1,0 +1,295 @@
+package redis
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/status"
+)
+
+// xreadCommand returns the handler of XREAD, or of XREADGROUP if grouped is set. Both may block until entries
+// arrive.
+func xreadCommand(grouped bool) func(*call) {
+	return func(k *call) {
+		r, fault := parseXRead(k.args, grouped)
+		if fault != "" {
+			k.reply.fail(fault)
+			return
+		}
+		c := k.conn
+		if !c.s.isReady() {
+			k.reply.fail(errLoading)
+			return
+		}
+		for _, key := range r.keys {
+			at := c.db.locate(key)
+			if at.streams == "" {
+				k.reply.fail(errWrongType)
+				return
+			}
+			if err := c.permitCall(k, at.streams); err != nil {
+				k.reply.brokerError(err)
+				return
+			}
+		}
+		switch {
+		case r.block >= 0:
+			c.block(k, r)
+		case r.needsCheck():
+			c.finishBefore(k)
+			k.readAndWait(r)
+		default:
+			k.readStreams(r, r.readStream)
+		}
+	}
+}
+
+// needsCheck reports whether all groups must be checked first, so that a command that fails for one stream
+// takes no entries from the others.
+func (r *xreadArgs) needsCheck() bool { return r.grouped && len(r.keys) > 1 }
+
+// readAndWait reads all streams of a command and writes its reply. All earlier commands must be complete.
+func (k *call) readAndWait(r *xreadArgs) {
+	run := func(operation func(i int) func(*streamTxn)) {
+		k.reply.buf = k.reply.buf[:0]
+		k.readStreams(r, operation)
+		k.conn.await()
+		k.join(k)
+		k.join = nil
+	}
+	if r.needsCheck() {
+		if run(r.checkGroup); !k.foundNothing() {
+			return
+		}
+	}
+	run(r.readStream)
+}
+
+// readStreams submits operation(i) for the i-th stream of the command. It does not wait for the results.
+func (k *call) readStreams(r *xreadArgs, operation func(i int) func(*streamTxn)) {
+	k.split(len(r.keys))
+	k.streamOps = slices.Grow(k.streamOps[:0], len(r.keys))[:len(r.keys)]
+	k.begin(len(r.keys))
+	k.join = func(k *call) { k.joinStreams(r) }
+	for i, key := range r.keys {
+		k.streamOps[i] = streamOp{call: k, run: operation(i), out: &k.parts[i], anyType: r.waited}
+		at := k.conn.db.locate(key)
+		k.conn.s.streams.submit(at.streams, at.key, &k.streamOps[i])
+	}
+}
+
+// joinStreams combines the per-stream results into the reply, omitting streams that returned no entries.
+func (k *call) joinStreams(r *xreadArgs) {
+	n := 0
+	var all outcome
+	var rejection []byte // a Redis error reply, such as NOGROUP
+	for i := range r.keys {
+		o := &k.streamOps[i]
+		if b := o.out.buf; o.err == nil && len(b) > 0 && b[0] == '-' && rejection == nil {
+			rejection = b
+		}
+		all.add(o.changed, o.err)
+		if !o.none {
+			n++
+		}
+	}
+	switch {
+	case all.err != nil:
+		k.reply.brokerError(all.error())
+		return
+	case rejection != nil && all.changed: // a group was destroyed after it was checked
+		k.reply.brokerError(partialError{errors.New(string(bytes.TrimSpace(rejection[1:])))})
+		return
+	case rejection != nil:
+		k.reply.buf = append(k.reply.buf, rejection...)
+		return
+	}
+	if n == 0 {
+		k.reply.nullArray()
+		return
+	}
+	if k.reply.resp3 {
+		k.reply.mapHeader(n)
+	} else {
+		k.reply.array(n)
+	}
+	for i, key := range r.keys {
+		if k.streamOps[i].none {
+			continue
+		}
+		if !k.reply.resp3 {
+			k.reply.array(2)
+		}
+		k.reply.bulk(key)
+		k.reply.buf = append(k.reply.buf, k.parts[i].buf...)
+	}
+}
+
+// block runs a read with the BLOCK option: it waits until one of the streams has entries or the timeout
+// expires. Replies to earlier commands are sent first, and later commands do not start until it returns.
+func (c *conn) block(k *call, r *xreadArgs) {
+	for i := range r.keys {
+		r.keys[i] = bytes.Clone(r.keys[i]) // the read buffer is reused while the command blocks
+	}
+	c.finishBefore(k)
+	c.db.blocked.Add(1)
+	defer c.db.blocked.Add(-1)
+	c.whileConnected(r.block, func(ctx context.Context) {
+		for expired := false; ; {
+			news, unwatch := c.db.watch(r.keys)
+			k.readAndWait(r)
+			if expired || !k.foundNothing() {
+				unwatch()
+				return
+			}
+			r.waited = true
+			news(ctx)
+			unwatch()
+			// After the timeout the streams are read once more. Without that, a broker that could not
+			// follow the log would report that there are no entries.
+			if expired = errors.Is(ctx.Err(), context.DeadlineExceeded); ctx.Err() != nil && !expired {
+				k.reply.buf = k.reply.buf[:0]
+				k.reply.brokerError(errInterrupted)
+				return
+			}
+		}
+	})
+}
+
+var errInterrupted = status.New(status.Unavailable, "the wait was interrupted because the broker is stopping or the connection was closed")
+
+// foundNothing reports whether the reply is the null array, which means that the read found no entries.
+func (k *call) foundNothing() bool {
+	nothing := reply{resp3: k.reply.resp3}
+	nothing.nullArray()
+	return bytes.Equal(k.reply.buf, nothing.buf)
+}
+
+// whileConnected calls f with a context that is done after ms milliseconds (0 means no timeout), when the
+// client disconnects, or when the server stops. It detects a disconnect by reading from the connection while f
+// runs, so f must not use arguments that point into the read buffer.
+func (c *conn) whileConnected(ms int64, f func(context.Context)) {
+	ctx, cancel := context.WithCancel(c.s.serving)
+	defer cancel()
+	if ms > 0 {
+		ctx, cancel = context.WithTimeout(ctx, time.Duration(min(ms, int64(time.Hour/time.Millisecond)*24*365))*time.Millisecond)
+		defer cancel()
+	}
+	heard := make(chan error, 1)
+	go func() {
+		// Keep reading: a client may send more, such as QUIT, before it closes the connection.
+		err := c.in.fill()
+		for err == nil && c.in.end-c.in.start < maxRoundBytes {
+			err = c.in.fill()
+		}
+		if err != nil {
+			cancel()
+		}
+		heard <- err
+	}()
+	f(ctx)
+	_ = c.nc.SetReadDeadline(time.Unix(1, 0))
+	if err := <-heard; err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		c.closing = true
+		return
+	}
+	_ = c.nc.SetReadDeadline(time.Time{})
+}
+
+// watch subscribes to changes of the given streams. wait blocks until one of them may have new entries or its
+// context is done; it also sees changes made between the calls to watch and wait. The caller must call unwatch.
+func (s *database) watch(keys [][]byte) (wait func(context.Context), unwatch func()) {
+	woken := make(chan struct{}, 1)
+	ctx, cancel := context.WithCancel(s.serving)
+	for _, key := range keys {
+		at := s.locate(key)
+		k := s.streams.getOrCreate(at.streams, at.key)
+		news := k.watch()
+		for news == nil { // the stream was evicted in the meantime
+			k = s.streams.getOrCreate(at.streams, at.key)
+			news = k.watch()
+		}
+		go func() {
+			defer k.removeWatcher()
+			select {
+			case <-news:
+				select {
+				case woken <- struct{}{}:
+				default:
+				}
+			case <-ctx.Done():
+			}
+		}()
+	}
+	return func(ctx context.Context) {
+		select {
+		case <-woken:
+		case <-ctx.Done():
+		}
+	}, cancel
+}
+
+// watch registers a watcher and returns a channel that is closed when the stream has new entries, or nil if the
+// stream was evicted. While there are watchers, a goroutine tails the log to detect appends through other
+// brokers.
+func (k *streamKey) watch() <-chan struct{} {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.notify == nil {
+		return nil
+	}
+	if k.watchers++; k.watchers == 1 && k.unwatch == nil {
+		ctx, cancel := context.WithCancel(k.all.serving)
+		k.unwatch = cancel
+		go k.follow(ctx)
+	}
+	return k.notify
+}
+
+func (k *streamKey) removeWatcher() {
+	k.mu.Lock()
+	k.watchers--
+	last := k.watchers == 0
+	if last {
+		k.unwatch()
+		k.unwatch = nil
+	}
+	k.mu.Unlock()
+	if last {
+		k.refresh() // evicts the state if the stream does not exist
+	}
+}
+
+// refresh queues an empty operation, which brings the state up to date with the log.
+func (k *streamKey) refresh() {
+	k.all.submit(k.topic, k.key, &streamOp{run: func(*streamTxn) {}, out: &reply{}, anyType: true})
+}
+
+// follow tails the log and refreshes the state whenever the stream has new records, until ctx is done.
+func (k *streamKey) follow(ctx context.Context) {
+	// The first fetch only finds the end of the log, and one refresh covers all earlier records. After that,
+	// each fetch that returns records triggers a refresh.
+	from, wait := logreader.Start{Kind: logreader.StartEnd}, time.Duration(0)
+	for ctx.Err() == nil {
+		d, err := k.all.broker.Fetch(ctx, logreader.FetchRequest{
+			Topic: k.topic, Start: from, Filter: logreader.Filter{Key: k.key}, Wait: wait, MaxRecords: 1000,
+		})
+		if err != nil {
+			// The cursor may belong to a deleted topic, so start again at the end.
+			from, wait = logreader.Start{Kind: logreader.StartEnd}, 0
+			tasks.Pause(ctx, 100*time.Millisecond)
+			continue
+		}
+		if d.Records() > 0 || wait == 0 {
+			k.refresh()
+		}
+		from, wait = logreader.Start{Kind: logreader.StartCursor, Cursor: d.Cursor}, logreader.MaxWait
+		d.Release()
+	}
+}

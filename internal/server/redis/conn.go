@@ -1,0 +1,359 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/quirelog/quire/internal/auth/quota"
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/network/eventloop"
+)
+
+// Limits of a round, the batch of pipelined commands that a connection starts before it replies. Further
+// commands wait until the replies have been sent.
+const (
+	maxRound      = 4096    // commands
+	maxRoundBytes = 1 << 20 // bytes of completed replies
+	maxRoundReads = 64      // asynchronous key operations, whose reply size is not known yet
+)
+
+// conn is a client connection. One goroutine serves it in rounds: it starts the buffered commands, waits for
+// all of them, and writes their replies in order.
+type conn struct {
+	s  *Server
+	nc net.Conn
+	// db is the database of the client's tenant. prepared is set once its topics are known to exist.
+	db       *database
+	prepared bool
+	meter    quota.Meter
+	// authorize checks the client's permissions, and endSession releases its login. Both are nil before
+	// authentication.
+	authorize  func(change bool, topic string) error
+	endSession func()
+	// loginTimer closes the connection unless authenticated is set before it fires.
+	loginTimer    *time.Timer
+	authenticated atomic.Bool
+	in            *reader
+	ahead         lookahead
+	id            int64
+	name          string
+	// libName and libVersion are set by CLIENT SETINFO.
+	libName, libVersion string
+	resp3               bool
+	closing             bool
+	// inTransaction is set between MULTI and EXEC or DISCARD.
+	inTransaction bool
+
+	// sub is nil until the client subscribes to something.
+	sub *subscriber
+	// open is a context that lasts as long as the connection; end cancels it.
+	open context.Context
+	end  context.CancelFunc
+
+	// calls[:used] are the commands of the current round. The rest are kept for reuse.
+	calls []*call
+	used  int
+	// pending counts the unfinished commands of the round, plus one that the connection's goroutine holds until
+	// it waits. The command that brings it to zero sends on roundDone.
+	pending   atomic.Int32
+	roundDone chan struct{}
+	// read and peeked are scratch space for tryFastRead.
+	read   value
+	peeked [1]kv.PeekResult
+	// size and reads track the current round against maxRoundBytes and maxRoundReads.
+	size, reads int
+	out         []byte
+	// writeDeadline is the deadline currently set for writes. partial is set while an incomplete command is
+	// buffered.
+	writeDeadline time.Time
+	partial       bool
+
+	// streak decides when the connection joins an event loop. member is its membership in that loop, or nil.
+	streak eventloop.Streak
+	member atomic.Pointer[eventloop.Member]
+	// startFunc caches the method value startCommands. mayBlock is set when startCommands stopped at a command
+	// that cannot run in the connection's current event loop.
+	startFunc func()
+	mayBlock  bool
+}
+
+// call is one invocation of a command on a connection.
+type call struct {
+	conn    *conn
+	command *command
+	args    [][]byte
+	reply   reply
+	// ops and streamOps are the command's per-key operations, and parts holds their replies. pending counts the
+	// unfinished operations. join, if not nil, builds the reply from their results.
+	ops       []op
+	streamOps []streamOp
+	parts     []reply
+	pending   atomic.Int32
+	join      func(*call)
+}
+
+func newConn(s *Server, nc net.Conn) *conn {
+	in := newReader(eventloop.ReaderOf(nc))
+	in.reserve = s.reserve
+	c := &conn{s: s, nc: nc, db: s.main, prepared: true, in: in, id: s.ids.Add(1), roundDone: make(chan struct{}, 1)}
+	c.open, c.end = context.WithCancel(context.Background())
+	c.startFunc = c.startCommands
+	c.db.clients.Add(1)
+	return c
+}
+
+// serve runs the connection until the client disconnects or quits, an error occurs, or the server stops.
+func (c *conn) serve() {
+	defer c.nc.Close()
+	defer func() { c.db.clients.Add(-1) }()
+	defer c.in.release()
+	defer c.unsubscribeAll()
+	defer c.logout()
+	defer c.end()
+	if err := c.startAuth(); err != nil {
+		c.reportFatal(err)
+		return
+	}
+	for !c.closing {
+		if c.step(); c.wantsLoop() {
+			c.serveInLoop()
+		}
+	}
+}
+
+// step runs one round of commands and sends the replies.
+func (c *conn) step() {
+	err := c.round()
+	if c.finishRound() != nil {
+		c.closing = true
+	}
+	if err != nil && !c.closing {
+		c.reportFatal(err)
+	}
+	c.closing = c.closing || err != nil || c.s.serving.Err() != nil
+}
+
+// reportFatal handles an error that ends the connection. It sends a protocol error to the client and logs any
+// other error except io.EOF.
+func (c *conn) reportFatal(err error) {
+	var fault protocolError
+	if errors.As(err, &fault) {
+		r := reply{}
+		r.fail("ERR " + fault.Error())
+		c.out = append(c.out, r.buf...)
+		_ = c.flush() // the connection is closing anyway
+		return
+	}
+	if errors.Is(err, errHTTPRequest) {
+		c.s.cfg.Log.Warn("a request of HTTP came to the port of Redis clients, and was refused", "from", c.nc.RemoteAddr())
+	} else if !errors.Is(err, io.EOF) {
+		c.s.cfg.Log.Debug("a connection of a Redis client ended", "error", err)
+	}
+}
+
+// round starts the buffered commands. If no complete command is buffered, it reads until one arrives.
+func (c *conn) round() error {
+	c.pending.Store(1) // keeps the round open while commands are being started
+	for m := c.member.Load(); ; {
+		if a := &c.ahead; c.in.start < c.in.end || a.next < a.end {
+			if m.Commit(c.startFunc); c.mayBlock {
+				m.Leave()
+				c.startCommands()
+			}
+			if a.fault != nil && a.next == a.end {
+				return a.fault
+			}
+			if c.used > 0 {
+				return nil
+			}
+			c.setPartial(c.in.start < c.in.end)
+		}
+		if !m.InLoop() {
+			// Yield first. The next command has often arrived by the time this goroutine runs again, so the
+			// read does not block.
+			runtime.Gosched()
+		}
+		if err := c.in.fill(); err != nil {
+			return err
+		}
+	}
+}
+
+// startCommands starts the complete commands in the buffer, up to the limits of a round. Inside an event loop
+// it stops at a command that the loop cannot run, and sets mayBlock.
+func (c *conn) startCommands() {
+	for c.used < maxRound && c.size < maxRoundBytes && c.reads < maxRoundReads && !c.closing && c.readAhead() {
+		loops := c.s.loopsFor(c.ahead.commands[c.ahead.next])
+		if c.mayBlock = !c.streak.Add(loops) && c.member.Load().InLoop(); c.mayBlock {
+			return
+		}
+		k := c.call()
+		c.ahead.pop(k)
+		c.used++
+		c.run(k)
+		if k.pending.Load() == 0 { // otherwise another goroutine may still be writing the reply
+			c.size += len(k.reply.buf)
+		}
+	}
+}
+
+// setPartial records whether an incomplete command is buffered. If one is, it sets a read deadline for the rest
+// of the command; otherwise it clears the deadline.
+func (c *conn) setPartial(partial bool) {
+	if partial == c.partial {
+		return
+	}
+	c.partial = partial
+	var until time.Time
+	if partial {
+		until = time.Now().Add(2 * c.s.cfg.Stall)
+	}
+	if c.s.serving.Err() == nil {
+		_ = c.nc.SetReadDeadline(until) // if this fails, so does the next read
+	}
+}
+
+// call returns a reset call for the next command, reusing one from an earlier round if possible.
+func (c *conn) call() *call {
+	if c.used == len(c.calls) {
+		c.calls = append(c.calls, &call{conn: c})
+	}
+	k := c.calls[c.used]
+	k.reply.buf, k.reply.resp3 = k.reply.buf[:0], c.resp3
+	k.ops, k.streamOps, k.parts, k.join, k.command = k.ops[:0], k.streamOps[:0], k.parts[:0], nil, nil
+	k.pending.Store(0)
+	return k
+}
+
+// maxIdleCalls and maxIdleBytes limit the calls and reply buffers that a connection keeps for reuse.
+const (
+	maxIdleCalls = 64
+	maxIdleBytes = 16 << 10
+)
+
+// finishRound waits for all commands of the round and sends their replies.
+func (c *conn) finishRound() error {
+	c.await()
+	c.write(c.calls[:c.used])
+	if len(c.calls) > maxIdleCalls {
+		clear(c.calls[maxIdleCalls:])
+		c.calls = c.calls[:maxIdleCalls]
+	}
+	c.used, c.size, c.reads = 0, 0, 0
+	return c.flush()
+}
+
+// await blocks until all started commands have completed.
+func (c *conn) await() {
+	c.ahead.forgetValues()
+	if c.pending.Add(-1) != 0 {
+		c.member.Load().Await(c.roundDone)
+	}
+	c.pending.Store(1)
+}
+
+// finishBefore waits for the commands that precede k and sends their replies. It is called before k blocks, so
+// that they are not delayed.
+func (c *conn) finishBefore(k *call) {
+	c.await()
+	last := c.used - 1
+	c.write(c.calls[:last])
+	c.calls[0], c.calls[last] = k, c.calls[0]
+	c.used = 1
+	_ = c.flush() // if this fails, so does the next write
+}
+
+// write appends the replies of completed calls to the output buffer, and updates the read quota and the
+// metrics.
+func (c *conn) write(calls []*call) {
+	for _, k := range calls {
+		if k.join != nil {
+			k.join(k)
+		}
+		c.out = append(c.out, k.reply.buf...)
+		if c.meter != nil && k.command != nil && k.command.access != "" && k.command.use() == quota.Read {
+			c.meter.CountRead(len(k.reply.buf))
+		}
+		k.count()
+		if cap(k.reply.buf) > maxIdleBytes {
+			k.reply.buf = nil
+		}
+	}
+}
+
+// flush sends the output buffer. For a subscriber it also releases the write lock, which lets queued messages
+// through.
+func (c *conn) flush() error {
+	if s := c.sub; s != nil {
+		if !s.held {
+			s.writing.Lock()
+		}
+		s.held = false
+		defer s.writing.Unlock()
+	}
+	err := c.send(c.out)
+	if c.out = c.out[:0]; cap(c.out) > 4*maxIdleBytes {
+		c.out = nil
+	}
+	return err
+}
+
+// send writes b to the client. It must not be called concurrently.
+func (c *conn) send(b []byte) error {
+	if len(b) == 0 {
+		return nil
+	}
+	// Setting a deadline is expensive, so extend it only when less than Stall remains.
+	if now := time.Now(); c.writeDeadline.Sub(now) < c.s.cfg.Stall {
+		c.writeDeadline = now.Add(2 * c.s.cfg.Stall)
+		if err := c.nc.SetWriteDeadline(c.writeDeadline); err != nil {
+			return err
+		}
+	}
+	_, err := c.nc.Write(b)
+	return err
+}
+
+// begin marks the command as in flight with n asynchronous operations. Each must call completePart.
+func (k *call) begin(n int) {
+	k.pending.Store(int32(n))
+	k.conn.pending.Add(1)
+}
+
+// split allocates a separate reply for each of the command's n operations.
+func (k *call) split(n int) {
+	k.parts = slices.Grow(k.parts[:0], n)[:n]
+	for i := range k.parts {
+		k.parts[i] = reply{buf: k.parts[i].buf[:0], resp3: k.reply.resp3}
+	}
+}
+
+// completePart marks one operation of the command as finished, and wakes the connection if that completes the
+// round. It may be called from any goroutine.
+func (k *call) completePart() {
+	if k.pending.Add(-1) != 0 {
+		return
+	}
+	if c := k.conn; c.pending.Add(-1) == 0 {
+		c.roundDone <- struct{}{}
+		c.member.Load().Wake()
+	}
+}
+
+// count records the command's success or failure in the metrics.
+func (k *call) count() {
+	if k.command == nil {
+		return
+	}
+	if len(k.reply.buf) > 0 && k.reply.buf[0] == '-' {
+		k.command.failed.Inc()
+		return
+	}
+	k.command.succeeded.Inc()
+}

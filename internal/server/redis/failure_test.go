@@ -1,0 +1,344 @@
+package redis
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/status"
+)
+
+// faultyBroker is a real broker whose calls fail on demand. Like a broker that does not lead the key's
+// range, it has no shortcuts, so every read and write goes through a call that can fail.
+type faultyBroker struct {
+	*node.Broker
+	mu sync.Mutex
+	// hook, if not nil, runs before each call. If it returns an error, the call fails without effect.
+	hook func(method, topic string) error
+}
+
+func (b *faultyBroker) setHook(hook func(method, topic string) error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.hook = hook
+}
+
+func (b *faultyBroker) before(method, topic string) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.hook == nil {
+		return nil
+	}
+	return b.hook(method, topic)
+}
+
+func (b *faultyBroker) Peek(string, []kv.PeekResult) {}
+
+func (b *faultyBroker) TryVersion(string, []byte) (string, bool) { return "", false }
+
+func (b *faultyBroker) WriteGroup(_ string, writes []*leader.GroupWrite, landed func()) {
+	leader.FailGroup(writes)
+	landed()
+}
+
+func (b *faultyBroker) WriteKey(w leader.KeyWrite, done func(kv.KeyResult, error)) {
+	if err := b.before("WriteKey", w.Topic); err != nil {
+		done(kv.KeyResult{}, err)
+		return
+	}
+	b.Broker.WriteKey(w, done)
+}
+
+func (b *faultyBroker) Produce(req topics.ProduceRequest, done func(leader.Result, error)) {
+	if err := b.before("Produce", req.Topic); err != nil {
+		done(leader.Result{}, err)
+		return
+	}
+	b.Broker.Produce(req, done)
+}
+
+func (b *faultyBroker) ReadKey(ctx context.Context, q kv.KeyRead) (kv.KeyValue, error) {
+	if err := b.before("ReadKey", q.Topic); err != nil {
+		return kv.KeyValue{}, err
+	}
+	return b.Broker.ReadKey(ctx, q)
+}
+
+func (b *faultyBroker) ScanKeys(ctx context.Context, q kv.KeyScan) (kv.KeyPage, error) {
+	if err := b.before("ScanKeys", q.Topic); err != nil {
+		return kv.KeyPage{}, err
+	}
+	return b.Broker.ScanKeys(ctx, q)
+}
+
+func (b *faultyBroker) Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error) {
+	if err := b.before("Fetch", req.Topic); err != nil {
+		return logreader.Delivery{}, err
+	}
+	return b.Broker.Fetch(ctx, req)
+}
+
+// openBroker opens a broker on an in-memory disk.
+func openBroker(t *testing.T) *node.Broker {
+	t.Helper()
+	b, err := node.Open(node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Store: storage.Config{JournalFileBytes: 1 << 20}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = b.Close() })
+	return b
+}
+
+// pipeClient is a client of a Server over an in-memory connection.
+type pipeClient struct {
+	t      *testing.T
+	server *Server
+	nc     net.Conn
+	in     *bufio.Reader
+}
+
+// newServer starts a server with its own stream state, as each broker of a cluster has, and connects to it.
+func newServer(t *testing.T, cfg Config) *pipeClient {
+	t.Helper()
+	s, err := New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.prepare()
+	t.Cleanup(func() {
+		_ = s.Shutdown(context.Background())
+		synctest.Wait()
+	})
+	return connect(t, s)
+}
+
+// newFaultyServer is newServer with a faultyBroker in front of b.
+func newFaultyServer(t *testing.T, b *node.Broker) (*pipeClient, *faultyBroker) {
+	t.Helper()
+	faulty := &faultyBroker{Broker: b}
+	return newServer(t, Config{Broker: faulty}), faulty
+}
+
+func connect(t *testing.T, s *Server) *pipeClient {
+	here, there := net.Pipe()
+	s.admit(there)
+	t.Cleanup(func() { _ = here.Close() })
+	return &pipeClient{t, s, here, bufio.NewReader(here)}
+}
+
+// send writes a command whose arguments are separated by spaces.
+func (c *pipeClient) send(command string) {
+	c.t.Helper()
+	var request reply
+	args := strings.Fields(command)
+	request.array(len(args))
+	for _, arg := range args {
+		request.text(arg)
+	}
+	if _, err := c.nc.Write(request.buf); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// read returns the next reply as text. An error starts with a minus, and an array is in brackets.
+func (c *pipeClient) read() string {
+	c.t.Helper()
+	line, err := c.in.ReadString('\n')
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	line = strings.TrimSpace(line)
+	n, _ := strconv.Atoi(line[1:])
+	switch {
+	case line[0] == '-':
+		return line
+	case line[0] == '+' || line[0] == ':':
+		return line[1:]
+	case n < 0:
+		return "nil"
+	case line[0] == '$':
+		value := make([]byte, n+2)
+		if _, err := io.ReadFull(c.in, value); err != nil {
+			c.t.Fatal(err)
+		}
+		return string(value[:n])
+	}
+	items := make([]string, n)
+	for i := range items {
+		items[i] = c.read()
+	}
+	return fmt.Sprint(items)
+}
+
+func (c *pipeClient) do(command string) string {
+	c.t.Helper()
+	c.send(command)
+	return c.read()
+}
+
+// expect runs a command and checks its reply. For an error, want is a prefix.
+func (c *pipeClient) expect(command, want string) {
+	c.t.Helper()
+	if got := c.do(command); got != want && !(want[0] == '-' && strings.HasPrefix(got, want)) {
+		c.t.Errorf("%.80s: got %.200s, want %s", command, got, want)
+	}
+}
+
+// fill replaces all keys with two strings and two streams, each stream with one pending and one new entry.
+func (c *pipeClient) fill() {
+	c.t.Helper()
+	for _, command := range []string{
+		"flushall", "set a 4711 exat 4000000000", "set b 4712",
+		"xadd s 1-1 f secret", "xadd s 2-1 f secret", "xgroup create s g 0", "xreadgroup group g ann count 1 streams s >",
+		"xadd t 1-1 f secret", "xadd t 2-1 f secret", "xgroup create t g 0", "xreadgroup group g ann count 1 streams t >",
+	} {
+		if got := c.do(command); got[0] == '-' {
+			c.t.Fatalf("%s: %s", command, got)
+		}
+	}
+}
+
+// dump describes the keys that dataCommands can change.
+func (c *pipeClient) dump() string {
+	c.t.Helper()
+	var all []string
+	for _, command := range []string{
+		"mget a b new", "expiretime a", "expiretime b", "type new",
+		"xinfo stream s", "xinfo groups s", "xpending s g", "xinfo stream t", "xinfo groups t", "xpending t g",
+	} {
+		all = append(all, c.do(command))
+	}
+	return strings.Join(all, "\n")
+}
+
+// dataCommands has an example of every command that reads or writes stored data, for the keys of fill.
+var dataCommands = []string{
+	"get a", "get new", "set a 1", "set new 1 nx", "set a 1 get", "set a 1 nx get", "setnx a 1", "setnx new 1", "setex a 100 1", "psetex a 100000 1",
+	"getset a 1", "getdel a", "getex a", "getex a persist", "append a 1", "strlen a", "getrange a 0 -1", "substr a 0 -1", "setrange a 1 x",
+	"incr a", "decr a", "incrby a 0", "decrby a 0", "incrbyfloat a 0",
+	"expire b 100", "pexpire b 100000", "expireat b 4000000000", "pexpireat b 4000000000000", "persist a",
+	"ttl b", "ttl s", "pttl b", "expiretime a", "pexpiretime b",
+	"mget a b new", "mset a 1 b 2", "del a", "del s", "del a b s t", "unlink s a", "exists s", "exists a s new", "type a", "type s", "type new",
+	"scan 0", "keys *", "dbsize", "randomkey", "flushdb", "flushall async",
+	"xadd s 3-1 f v", "xadd new 1-1 f v", "xlen s", "xlen new", "xrange s - +", "xrevrange s + -", "xtrim s maxlen 0", "xdel s 1-1", "xsetid s 9-1",
+	"xack s g 1-1", "xpending s g", "xclaim s g bob 0 1-1", "xautoclaim s g bob 0 0", "xinfo groups s",
+	"xgroup create s other $", "xgroup destroy s g", "xread streams s t 0 0", "xread block 10 streams s 1-1",
+	"xreadgroup group g ann streams s >", "xreadgroup group g ann streams s 0", "xreadgroup group g ann noack streams s t > >",
+	"publish channel message",
+}
+
+func TestDataCommandsCoverCommandTable(t *testing.T) {
+	covered := map[string]bool{"pubsub": true} // PUBSUB does not call the broker
+	for _, command := range dataCommands {
+		covered[strings.Fields(command)[0]] = true
+	}
+	for _, c := range commandTable() {
+		if c.access != "" && !covered[c.name] && !strings.HasSuffix(c.name, "subscribe") {
+			t.Errorf("dataCommands has no example of %s", c.name)
+		}
+	}
+}
+
+// Each command runs once for every call that it makes to the broker, with that call failing. It must return
+// an error, or else have the same result as without the failure. After TRYAGAIN nothing may have changed.
+func TestBrokerFailureIsNeverHidden(t *testing.T) {
+	for _, code := range []status.Code{status.Unavailable, status.NoQuorum} {
+		for _, command := range dataCommands {
+			t.Run(string(code)+"/"+command, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { failEachCall(t, command, code) })
+			})
+		}
+	}
+}
+
+func failEachCall(t *testing.T, command string, code status.Code) {
+	broker := openBroker(t)
+	healthy := newServer(t, Config{Broker: broker})
+	healthy.fill()
+	before, want := healthy.dump(), healthy.do(command)
+	after := healthy.dump()
+	for target := 1; ; target++ {
+		healthy.fill()
+		c, faulty := newFaultyServer(t, broker)
+		calls, failed := 0, ""
+		faulty.setHook(func(method, topic string) error {
+			if calls++; calls != target {
+				return nil
+			}
+			failed = method + " of " + topic
+			return status.New(code, "injected failure")
+		})
+		got := c.do(command)
+		synctest.Wait()
+		faulty.setHook(nil)
+		switch state := healthy.dump(); {
+		case !strings.Contains(got, "injected failure") || got[0] != '-':
+			if got != want || state != after {
+				t.Errorf("%s, when %s fails: got %s, want %s or an error; state:\n%s", command, failed, got, want, state)
+			}
+		case strings.HasPrefix(got, "-TRYAGAIN"):
+			if state != before {
+				t.Errorf("%s, when %s fails: got %s, but the state changed:\n%s", command, failed, got, state)
+			}
+		case !strings.Contains(got, " may "):
+			t.Errorf("%s, when %s fails: %s does not report that the outcome is unknown", command, failed, got)
+		}
+		if failed == "" {
+			if target == 1 {
+				t.Errorf("%s did not call the broker", command)
+			}
+			return
+		}
+	}
+}
+
+func failAlways(string, string) error { return status.New(status.Unavailable, "injected failure") }
+
+func TestSubscribeReportsBrokerFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, faulty := newFaultyServer(t, openBroker(t))
+		faulty.setHook(failAlways)
+		c.expect("subscribe news", "-TRYAGAIN")
+		c.expect("psubscribe n*", "-TRYAGAIN")
+	})
+}
+
+func TestBlockedReadReportsOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, faulty := newFaultyServer(t, openBroker(t))
+		c.expect("xlen s", "0")
+		c.send("xread block 1000 streams s $")
+		synctest.Wait()
+		faulty.setHook(failAlways)
+		if got := c.read(); !strings.HasPrefix(got, "-TRYAGAIN") {
+			t.Errorf("got %s, want TRYAGAIN", got)
+		}
+	})
+}
+
+func TestBlockedReadReportsShutdown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newServer(t, Config{Broker: openBroker(t)})
+		c.expect("xlen s", "0")
+		c.send("xread block 0 streams s $")
+		synctest.Wait()
+		c.server.stop()
+		if got := c.read(); !strings.HasPrefix(got, "-TRYAGAIN") {
+			t.Errorf("got %s, want TRYAGAIN", got)
+		}
+	})
+}

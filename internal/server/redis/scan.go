@@ -1,0 +1,337 @@
+package redis
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/status"
+)
+
+// SCAN lists keys in sorted order, strings first and then streams. A Redis cursor must be a number, so the
+// cursor is the hash of the last key listed, with the lowest bit set for streams.
+
+// cursors is a two-generation cache that maps SCAN cursors back to keys. A cursor that was evicted, or issued
+// by another broker, is resolved by scanning for the key with that hash.
+type cursors struct {
+	mu         sync.Mutex
+	young, old map[scanCursor][]byte
+}
+
+// scanCursor is a SCAN cursor qualified by its tenant.
+type scanCursor struct {
+	tenant string
+	number uint64
+}
+
+// maxCursorsPerGeneration is the capacity of each of the cache's two maps.
+const maxCursorsPerGeneration = 10_000
+
+func cursorOf(key []byte, streams bool) uint64 {
+	n := xxh3.Hash(key) &^ 1
+	if streams {
+		n |= 1
+	}
+	return max(n, 2)
+}
+
+func (c *cursors) put(cursor scanCursor, key []byte) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.young) >= maxCursorsPerGeneration || c.young == nil {
+		c.old, c.young = c.young, map[scanCursor][]byte{}
+	}
+	c.young[cursor] = key
+}
+
+func (c *cursors) get(cursor scanCursor) ([]byte, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if key, ok := c.young[cursor]; ok {
+		return key, true
+	}
+	key, ok := c.old[cursor]
+	return key, ok
+}
+
+// walk calls f with each page of keys in topic that have the prefix and sort after the key after, until f
+// returns false. A page holds at most limit keys.
+func (s *database) walk(ctx context.Context, topic string, prefix, after []byte, limit int, f func(page []kv.KeyValue, next []byte) bool) error {
+	for {
+		page, err := s.broker.ScanKeys(ctx, kv.KeyScan{Topic: topic, Prefix: prefix, After: after, Limit: limit, KeysOnly: true})
+		if err != nil {
+			return err
+		}
+		found := page.Items[:0]
+		for _, v := range page.Items {
+			if v.Found {
+				found = append(found, v)
+			}
+		}
+		if !f(found, page.Next) || page.Next == nil {
+			return nil
+		}
+		after = page.Next
+	}
+}
+
+// resolveCursor returns the key that a cursor stands for. If it finds none, it returns nil and the scan
+// restarts, so every key is still returned at least once.
+func (s *database) resolveCursor(ctx context.Context, topic string, cursor uint64) (key []byte, err error) {
+	if key, ok := s.cursors.get(scanCursor{s.tenant, cursor}); ok {
+		return key, nil
+	}
+	err = s.walk(ctx, topic, nil, nil, 0, func(page []kv.KeyValue, _ []byte) bool {
+		for i := range page {
+			if cursorOf(page[i].Key, topic == s.streamTopic) == cursor {
+				key = page[i].Key
+			}
+		}
+		return key == nil
+	})
+	return key, err
+}
+
+// topicsOf returns the topics that hold keys of the given Redis type, or of all types if typ is empty.
+func (s *database) topicsOf(typ string) []string {
+	switch typ {
+	case "":
+		return []string{s.stringTopic, s.streamTopic}
+	case "string":
+		return []string{s.stringTopic}
+	case "stream":
+		return []string{s.streamTopic}
+	}
+	return nil
+}
+
+// longRunning wraps the handler of a slow command that covers the whole key space. The wrapper checks
+// permissions, sends the replies to earlier commands, and cancels f if the client disconnects.
+func longRunning(f func(context.Context, *call) error) func(*call) {
+	return func(k *call) {
+		c := k.conn
+		if !c.s.isReady() {
+			k.reply.fail(errLoading)
+			return
+		}
+		for _, topic := range c.db.topicsOf("") {
+			if err := c.permitCall(k, topic); err != nil {
+				k.reply.brokerError(err)
+				return
+			}
+		}
+		for i := range k.args {
+			k.args[i] = bytes.Clone(k.args[i]) // the read buffer is reused while f runs
+		}
+		c.finishBefore(k)
+		c.whileConnected(0, func(ctx context.Context) {
+			if err := f(ctx, k); err != nil {
+				k.reply.buf = k.reply.buf[:0]
+				k.reply.brokerError(err)
+			}
+		})
+	}
+}
+
+func keyspaceCommands() []command {
+	return []command{
+		{name: "scan", arity: -2, access: reads, run: scan},
+		{name: "keys", arity: 2, access: reads, run: longRunning(keysCommand)},
+		{name: "dbsize", arity: 1, access: reads, run: longRunning(dbSize)},
+		{name: "randomkey", arity: 1, access: reads, run: longRunning(randomKey)},
+		{name: "flushdb", arity: -1, access: writes, run: flushCommand},
+		{name: "flushall", arity: -1, access: writes, run: flushCommand},
+	}
+}
+
+func scan(k *call) {
+	cursor, err := strconv.ParseUint(string(k.args[1]), 10, 64)
+	if err != nil {
+		k.reply.fail("ERR invalid cursor")
+		return
+	}
+	pattern, typ, count := []byte("*"), "", int64(10)
+	for i := 2; i < len(k.args); i += 2 {
+		option, ok := strings.ToLower(string(k.args[i])), true
+		if i+1 == len(k.args) {
+			option = ""
+		}
+		switch option {
+		case "match":
+			pattern = bytes.Clone(k.args[i+1])
+		case "count":
+			if count, ok = integer(k.args[i+1]); !ok {
+				k.reply.fail(errInteger)
+				return
+			}
+			if count < 1 {
+				k.reply.fail(errSyntax)
+				return
+			}
+		case "type":
+			typ = strings.ToLower(string(k.args[i+1]))
+		default:
+			k.reply.fail(errSyntax)
+			return
+		}
+	}
+	longRunning(func(ctx context.Context, k *call) error {
+		return k.conn.db.scan(ctx, cursor, pattern, k.conn.db.topicsOf(typ), int(min(count, 10_000)), &k.reply)
+	})(k)
+}
+
+// scan writes the reply to SCAN: the next cursor and one page of keys.
+func (s *database) scan(ctx context.Context, cursor uint64, pattern []byte, topics []string, count int, out *reply) (err error) {
+	var after []byte
+	if cursor&1 == 1 && len(topics) == 2 {
+		topics = topics[1:]
+	}
+	if cursor != 0 && len(topics) > 0 {
+		if after, err = s.resolveCursor(ctx, topics[0], cursor); err != nil {
+			return err
+		}
+	}
+	var found [][]byte
+	next := uint64(0)
+	for i, topic := range topics {
+		err := s.walk(ctx, topic, literalPrefix(pattern), after, count, func(page []kv.KeyValue, more []byte) bool {
+			for j := range page {
+				if matches(pattern, page[j].Key) {
+					found = append(found, page[j].Key)
+				}
+			}
+			if more != nil {
+				next = cursorOf(more, topic == s.streamTopic)
+				s.cursors.put(scanCursor{s.tenant, next}, more)
+			}
+			return false
+		})
+		if err != nil {
+			return err
+		}
+		if after = nil; next != 0 {
+			break
+		}
+		if i+1 < len(topics) && len(found) > 0 {
+			next = cursorOf(nil, true) // continue with the first stream
+			s.cursors.put(scanCursor{s.tenant, next}, nil)
+			break
+		}
+	}
+	out.array(2)
+	out.text(strconv.FormatUint(next, 10))
+	out.array(len(found))
+	for _, key := range found {
+		out.bulk(key)
+	}
+	return nil
+}
+
+// forEachPage calls f with each page of the string and stream keys that have the prefix. It stops at the first
+// error.
+func (s *database) forEachPage(ctx context.Context, prefix []byte, f func(topic string, page []kv.KeyValue) error) (err error) {
+	for _, topic := range s.topicsOf("") {
+		e := s.walk(ctx, topic, prefix, nil, 0, func(page []kv.KeyValue, _ []byte) bool {
+			err = f(topic, page)
+			return err == nil
+		})
+		if err != nil || e != nil {
+			return cmp.Or(err, e)
+		}
+	}
+	return nil
+}
+
+// maxKeysBytes limits the size of the reply to KEYS.
+const maxKeysBytes = 64 << 20
+
+func keysCommand(ctx context.Context, k *call) error {
+	pattern, n, list := k.args[1], 0, reply{}
+	err := k.conn.db.forEachPage(ctx, literalPrefix(pattern), func(_ string, page []kv.KeyValue) error {
+		for i := range page {
+			if matches(pattern, page[i].Key) {
+				list.bulk(page[i].Key)
+				n++
+			}
+		}
+		if len(list.buf) > maxKeysBytes {
+			return status.New(status.InvalidArgument, "more than %d MiB of keys match: list them with SCAN", maxKeysBytes>>20)
+		}
+		return nil
+	})
+	k.reply.array(n)
+	k.reply.buf = append(k.reply.buf, list.buf...)
+	return err
+}
+
+func dbSize(ctx context.Context, k *call) error {
+	n := 0
+	err := k.conn.db.forEachPage(ctx, nil, func(_ string, page []kv.KeyValue) error {
+		n += len(page)
+		return nil
+	})
+	k.reply.int(int64(n))
+	return err
+}
+
+// randomKey implements RANDOMKEY. It picks among the first 1000 keys of each type, using the clock as the
+// source of randomness.
+func randomKey(ctx context.Context, k *call) error {
+	var found []kv.KeyValue
+	for _, topic := range k.conn.db.topicsOf("") {
+		err := k.conn.db.walk(ctx, topic, nil, nil, 1000, func(page []kv.KeyValue, _ []byte) bool {
+			found = append(found, page...)
+			return len(page) == 0
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if len(found) == 0 {
+		k.reply.null()
+		return nil
+	}
+	k.reply.bulk(found[uint64(k.conn.s.broker.Now())%uint64(len(found))].Key)
+	return nil
+}
+
+// flushCommand runs FLUSHDB and FLUSHALL. Their only argument is SYNC or ASYNC; both are synchronous here.
+func flushCommand(k *call) {
+	options := k.args[1:]
+	if len(options) > 1 || len(options) == 1 && !bytes.EqualFold(options[0], []byte("sync")) && !bytes.EqualFold(options[0], []byte("async")) {
+		k.reply.fail(errSyntax)
+		return
+	}
+	longRunning(flush)(k)
+}
+
+// flush deletes all keys individually. It is not atomic: keys written concurrently may survive.
+func flush(ctx context.Context, k *call) error {
+	s := k.conn.db
+	var all outcome
+	err := s.forEachPage(ctx, nil, func(topic string, page []kv.KeyValue) error {
+		done := make(chan error, len(page))
+		for i := range page {
+			if topic == s.streamTopic {
+				s.streams.submit(topic, page[i].Key, &streamOp{run: dropStream, out: &reply{}, anyType: true, done: func(err error) { done <- err }})
+				continue
+			}
+			change := leader.KeyWrite{Topic: topic, Key: page[i].Key, Change: leader.KeyDelete}
+			s.keyQueues.writer.writeUnbatched(change, func(_ kv.KeyResult, err error) { done <- err })
+		}
+		for range page {
+			all.add(true, <-done)
+		}
+		return all.err
+	})
+	all.add(false, err)
+	k.reply.ok()
+	return all.error()
+}

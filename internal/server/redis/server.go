@@ -1,0 +1,277 @@
+// Package redis implements a Redis-compatible server that speaks RESP2 and RESP3. Every broker of a cluster
+// appears to clients as a standalone Redis server. Strings, including numbers, are stored as keys of a cache
+// topic, streams as keys of a log topic, and pub/sub messages as records of a short-lived log.
+//
+// A connection works in rounds (conn.go). It starts all commands that it has received without waiting for each,
+// and sends the replies in order once the last has completed. A pipeline therefore shares one sync, and a
+// connection's memory grows only with what the client has sent. Commands on the same key are applied in arrival
+// order (keyqueue.go, streams.go); commands on different keys run concurrently. Busy connections share event
+// loops, which commit their writes together (loop.go).
+//
+// The daemon runs this server alongside the native one.
+package redis
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/network/eventloop"
+	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/status"
+)
+
+// StringTopic and StreamTopic hold the strings and streams whose keys match no configured prefix.
+const (
+	StringTopic = "redis"
+	StreamTopic = "redis.streams"
+	// MessageTopic holds published messages long enough for subscribers to read them.
+	MessageTopic = "redis.messages"
+)
+
+// maxStringBytes is the maximum size of a string value.
+const maxStringBytes = 8128 << 10
+
+// Broker is the subset of node.Broker that the server uses. Errors with a code are of type *status.Error.
+type Broker interface {
+	// Now returns the wall-clock time against which keys expire.
+	Now() ident.Timestamp
+	// Lookup returns the named topic.
+	Lookup(name string) (*topics.Topic, error)
+	CreateTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (topics.TopicInfo, error)
+	// WriteKey writes one key without blocking. done is called exactly once, from any goroutine, and must
+	// return quickly.
+	WriteKey(w leader.KeyWrite, done func(kv.KeyResult, error))
+	// WriteGroup writes distinct keys as one batch. A write that fails with status.Unavailable had no effect
+	// and should be retried with WriteKey. The callback runs once all writes have completed.
+	WriteGroup(topic string, writes []*leader.GroupWrite, landed func())
+	// BatchWrites calls f and batches the writes that it submits. On a single node it then runs their group
+	// commit inline, unless a commit is already running.
+	BatchWrites(f func())
+	// Peek reads the listed keys without blocking. A key that cannot be read that way is not marked Known.
+	Peek(topic string, list []kv.PeekResult)
+	ReadKey(ctx context.Context, q kv.KeyRead) (kv.KeyValue, error)
+	// TryVersion returns the version of a key's newest record, or "" if there is none. ok is false if finding
+	// out would block.
+	TryVersion(topic string, key []byte) (version string, ok bool)
+	ScanKeys(ctx context.Context, q kv.KeyScan) (kv.KeyPage, error)
+	// Produce appends a batch without blocking and calls done as WriteKey does. The broker takes ownership of
+	// the batch.
+	Produce(req topics.ProduceRequest, done func(leader.Result, error))
+	// Fetch reads records, waiting up to req.Wait for the first. The returned bytes are shared and must not be
+	// modified.
+	Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error)
+}
+
+// Config configures a Server. Broker is required.
+type Config struct {
+	Broker Broker
+	// Name is the program's name and version, as reported by INFO.
+	Name string
+	// Log receives messages for operators. If it is nil, they are discarded.
+	Log *slog.Logger
+	// Registerer registers the server's metrics. If it is nil, they are not registered.
+	Registerer prometheus.Registerer
+	// Prefixes map keys to topics other than the default ones. The first matching prefix whose topic belongs to
+	// the client's tenant wins.
+	Prefixes []Prefix
+	// Login authenticates a client. If it is nil, authentication is disabled and every client has full access.
+	Login func(tlsconf.Credentials) (Login, error)
+	// MaxConnections limits the number of open connections. The default is 10,000.
+	MaxConnections int
+	// Stall is how long a client may stall while reading a reply or sending the rest of a command. It is
+	// disconnected after at most twice this time. The default is 30 seconds.
+	Stall time.Duration
+}
+
+// Server serves Redis clients on one listener.
+type Server struct {
+	cfg    Config
+	broker Broker
+	// main is the database of the default tenant.
+	main    *database
+	streams *streams
+	cursors cursors
+	// writers and readers are the event loops for connections that only write or only read.
+	writers, readers eventloop.Loops
+	commitBatch      commitBatch
+	// table lists the commands in the order that COMMAND reports, and commands indexes them by name.
+	table    []command
+	commands map[string]*command
+	metrics  *metrics
+	started  time.Time
+	ids      atomic.Int64
+	reserved atomic.Int64 // read buffer memory counted against maxCommandMemory
+	// serving is canceled when the server shuts down.
+	serving context.Context
+	stop    context.CancelFunc
+	tasks   sync.WaitGroup
+
+	mu       sync.Mutex
+	closing  bool
+	listener net.Listener
+	conns    map[*conn]struct{}
+	// tenants holds the databases of all tenants except the default one.
+	tenants map[string]*database
+	// ready is closed once the default tenant's topics exist.
+	ready chan struct{}
+}
+
+// New returns a server. It fails if the server's metrics are already registered.
+func New(cfg Config) (*Server, error) {
+	if cfg.Log == nil {
+		cfg.Log = slog.New(slog.DiscardHandler)
+	}
+	if cfg.MaxConnections == 0 {
+		cfg.MaxConnections = 10_000
+	}
+	if cfg.Stall == 0 {
+		cfg.Stall = 30 * time.Second
+	}
+	m, err := newMetrics(cfg.Registerer)
+	if err != nil {
+		return nil, err
+	}
+	s := &Server{
+		cfg: cfg, broker: cfg.Broker, tenants: map[string]*database{}, metrics: m, started: time.Now(),
+		conns: map[*conn]struct{}{}, ready: make(chan struct{}), table: commandTable(), commands: commands(m),
+	}
+	s.serving, s.stop = context.WithCancel(context.Background())
+	s.writers.Commit = s.commit
+	s.main = s.newDatabase(catalog.DefaultTenant)
+	s.streams = newStreams(cfg.Broker, &s.main.keyQueues.writer, s.serving)
+	s.main.keyQueues.streams = s.streams
+	return s, nil
+}
+
+// Serve accepts connections on ln until Shutdown is called, in which case it returns nil, or until ln fails
+// permanently. It closes ln.
+func (s *Server) Serve(ln net.Listener) error {
+	s.mu.Lock()
+	s.listener = ln
+	closing := s.closing
+	s.mu.Unlock()
+	if closing {
+		return ln.Close()
+	}
+	s.tasks.Go(s.prepare)
+	return eventloop.Accept(s.serving, ln, s.cfg.Log, s.admit)
+}
+
+// prepare creates the default tenant's topics, retrying with backoff. Until it succeeds, commands that need
+// them fail with LOADING.
+func (s *Server) prepare() {
+	for pause := 50 * time.Millisecond; ; pause = min(2*pause, 5*time.Second) {
+		err := s.main.createTopics()
+		if err == nil {
+			close(s.ready)
+			return
+		}
+		if s.serving.Err() != nil {
+			return
+		}
+		s.cfg.Log.Warn("the topics of Redis clients are not there yet", "error", err, "retry_in", pause)
+		tasks.Pause(s.serving, pause)
+	}
+}
+
+func (s *Server) create(name string, typ catalog.TopicType, settings map[string]string) error {
+	_, err := s.broker.Lookup(name)
+	if status.CodeOf(err) != status.TopicNotFound {
+		return err
+	}
+	if _, err = s.broker.CreateTopic(s.serving, name, typ, settings); status.CodeOf(err) == status.TopicExists {
+		return nil // another broker created it first
+	}
+	return err
+}
+
+func (s *Server) isReady() bool {
+	select {
+	case <-s.ready:
+		return true
+	default:
+		return false
+	}
+}
+
+// maxCommandMemory limits the total bytes by which all connections may grow their read buffers for large
+// commands.
+const maxCommandMemory = 1 << 30
+
+// reserve counts bytes against maxCommandMemory and reports whether they fit. A negative value releases memory.
+func (s *Server) reserve(bytes int) bool {
+	if s.reserved.Add(int64(bytes)) <= maxCommandMemory || bytes < 0 {
+		return true
+	}
+	s.reserved.Add(-int64(bytes))
+	return false
+}
+
+// admit starts serving a connection, or rejects it if the server is shutting down or at its connection limit.
+func (s *Server) admit(nc net.Conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closing {
+		_ = nc.Close()
+		return
+	}
+	if len(s.conns) >= s.cfg.MaxConnections {
+		s.metrics.refused.Inc()
+		s.tasks.Go(func() {
+			_ = nc.SetDeadline(time.Now().Add(time.Second))
+			_, _ = nc.Write([]byte("-ERR max number of clients reached\r\n")) // best effort
+			_ = nc.Close()
+		})
+		return
+	}
+	c := newConn(s, nc)
+	s.conns[c] = struct{}{}
+	s.metrics.connections.Inc()
+	s.tasks.Go(func() {
+		c.serve()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.conns, c)
+		s.metrics.connections.Dec()
+	})
+}
+
+// Shutdown stops accepting connections and commands, and waits for the commands in flight to be answered. If
+// ctx is done first, it closes the remaining connections and returns the context's cause.
+func (s *Server) Shutdown(ctx context.Context) error {
+	s.mu.Lock()
+	s.closing = true
+	s.stop()
+	if s.listener != nil {
+		_ = s.listener.Close()
+	}
+	for c := range s.conns {
+		_ = c.nc.SetReadDeadline(time.Unix(1, 0))
+	}
+	s.mu.Unlock()
+	cut := context.AfterFunc(ctx, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for c := range s.conns {
+			_ = c.nc.Close()
+		}
+	})
+	s.tasks.Wait()
+	if !cut() {
+		return context.Cause(ctx)
+	}
+	return nil
+}

@@ -1,0 +1,42 @@
+package cache
+
+import (
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/state/keyindex"
+)
+
+// Condition is a precondition of a put or delete. The zero value always holds.
+type Condition struct {
+	// Absent requires that the key has no value.
+	Absent bool
+	// Version, if not zero, requires that the key's value has this version.
+	Version keyindex.Version
+}
+
+// Decision is the result of Evaluate.
+type Decision struct {
+	// Holds is set if the record may be appended. It must get the time at which the condition was evaluated.
+	Holds bool
+	// Current is the key's version, or zero if it has no value. Expiry is the value's expiry, for puts that
+	// keep it.
+	Current keyindex.Version
+	Expiry  ident.Timestamp
+	// Tick is set if the condition failed because of an expiry that the log clock has not reached. The caller
+	// must append a control batch with the evaluation time and evaluate again.
+	Tick bool
+}
+
+// Evaluate checks a condition at the given time for the next append. It sees uncommitted appends too (K7), so a
+// rejection must not be sent until the log is committed up to the current End (I13).
+func (s State) Evaluate(key []byte, c Condition, at ident.Timestamp) Decision {
+	at = max(at, s.AppendedClock())
+	e := s.Latest(key)
+	var v Decision
+	if e.Live(at) {
+		v.Current, v.Expiry = e.Version, e.Expiry
+	}
+	none := v.Current == keyindex.Version{}
+	v.Holds = (!c.Absent || none) && (c.Version == keyindex.Version{} || c.Version == v.Current)
+	v.Tick = !v.Holds && none && e.Live(s.AppendedClock())
+	return v
+}

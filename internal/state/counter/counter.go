@@ -1,0 +1,169 @@
+// Package counter interprets the log of a range as counters: the value of a key is the sum of its deltas. The
+// package does no I/O, and is driven in the same way as package cache.
+//
+// A key's sum always equals the sum of the deltas accepted since the key was last deleted or expired,
+// regardless of how many of them compaction has replaced with checkpoints. A delta that would overflow int64 is
+// rejected and has no effect (I12).
+package counter
+
+import (
+	"math"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/base/varint"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/status"
+)
+
+// State is the counter view of a range. The embedded Index tracks appends, commits, compaction, splits and
+// merges.
+type State struct{ *keyindex.Index }
+
+// New returns the empty state of a range.
+func New(id ident.RangeID, keyRange keyspace.KeyRange) State {
+	return State{keyindex.New(id, keyRange, semantics{})}
+}
+
+// AppendNumber appends a delta or sum to b as a zigzag varint, the encoding used in records.
+func AppendNumber(b []byte, n int64) []byte { return varint.AppendDifference(b, uint64(n), 0) }
+
+// ParseNumber decodes a number written by AppendNumber, and reports whether b was valid.
+func ParseNumber(b []byte) (int64, bool) {
+	in := varint.Scanner{Rest: b}
+	n := int64(in.Difference(0))
+	return n, !in.Bad && len(in.Rest) == 0
+}
+
+// semantics implements keyindex.Semantics for counters.
+type semantics struct{}
+
+func (semantics) Accepts(k batch.RecordKind) bool { return k != batch.Value }
+
+func (semantics) Replaces(*batch.View) bool { return false }
+
+// Next applies one record to a counter. A delta adds to the sum. A checkpoint replaces the sum (K4), unless it
+// is older than the last delta. After a tombstone or expiry, the next delta starts from zero. Every record sets
+// the expiry.
+//
+// The entry keeps pointing to the oldest record that the sum depends on: the last checkpoint, or else the first
+// delta. When a trimmed log is replayed, a sum is wrong, and may wrap, until its checkpoint is reached.
+func (semantics) Next(before, next *keyindex.Entry, v *batch.View) keyindex.Entry {
+	n, _ := ParseNumber(v.Value) // validated before it was appended
+	if next.Version.Compare(before.Version) < 0 {
+		return *before
+	}
+	next.Expiry = keyindex.ExpiryOf(v.Expiry)
+	switch {
+	case v.Kind == batch.Tombstone:
+		next.Size = 0
+	case v.Kind == batch.Checkpoint:
+		next.Number = n
+	case before.Live(v.AppendTime):
+		next.Number = before.Number + n
+		next.KeepPlace(before)
+	default:
+		next.Number = n
+	}
+	return *next
+}
+
+// Sum is the state of a counter at one point in time. An unused counter has the zero value.
+type Sum struct {
+	Sum int64
+	// Version is the version of the last change.
+	Version keyindex.Version
+	// Found is set if the counter exists, that is, it was added to and has not been deleted or expired since.
+	Found bool
+	// Expiry is zero if the counter does not expire.
+	Expiry ident.Timestamp
+}
+
+// sumOf returns the counter for an entry at the given log time.
+func sumOf(e *keyindex.Entry, at ident.Timestamp) Sum {
+	if !e.Live(at) {
+		return Sum{Version: e.Version}
+	}
+	return Sum{e.Number, e.Version, true, e.Expiry}
+}
+
+// Tick reports whether the counter has expired by now, although not by the log clock. The caller must then
+// commit a control batch with the current time and retry; see package cache.
+func (s *Sum) Tick(now ident.Timestamp) bool { return s.Expiry != 0 && s.Expiry <= now }
+
+// Get returns the sum of a key's committed deltas.
+func (s State) Get(key []byte) Sum {
+	e := s.Index.Get(key)
+	return sumOf(&e, s.Clock())
+}
+
+// LatestSum returns a counter as the next append would see it at the given time, including uncommitted deltas
+// (K7).
+func (s State) LatestSum(key []byte, at ident.Timestamp) Sum {
+	e := s.Latest(key)
+	return sumOf(&e, max(at, s.AppendedClock()))
+}
+
+// Plus returns the sum after adding delta, or sum_overflow.
+func (s *Sum) Plus(delta int64) (int64, error) { return plus(s.Sum, delta) }
+
+// Sum returns the sum that a key would have if delta were appended next at the current log time, or
+// sum_overflow. See Evaluate.
+func (s State) Sum(key []byte, delta int64) (int64, error) {
+	now := s.LatestSum(key, 0)
+	return now.Plus(delta)
+}
+
+func plus(sum, delta int64) (int64, error) {
+	if delta > 0 && sum > math.MaxInt64-delta || delta < 0 && sum < math.MinInt64-delta {
+		return 0, status.New(status.SumOverflow, "%d and %d do not fit into 64 bits", sum, delta)
+	}
+	return sum + delta, nil
+}
+
+// Evaluate returns the sum after each delta of the batch in r, as if the batch were appended next at the
+// current log time. It fails if a record is not a valid delta or a sum would overflow. It consumes r.
+//
+// It sees uncommitted appends too (K7), so even a rejection must not be sent until the log is committed up to
+// the current End (I13).
+func (s State) Evaluate(r *batch.Reader) ([]int64, error) {
+	sums := make([]int64, 0, r.Header().Count)
+	here := map[string]int64{}
+	for r.Next() {
+		v := r.Record()
+		delta, ok := ParseNumber(v.Value)
+		if v.Kind != batch.Delta || v.Key == nil || !ok {
+			return nil, status.New(status.InvalidArgument, "record %d is no delta of a key", len(sums)+1)
+		}
+		sum, ok := here[string(v.Key)]
+		if !ok {
+			sum = s.LatestSum(v.Key, 0).Sum
+		}
+		sum, err := plus(sum, delta)
+		if err != nil {
+			return nil, err
+		}
+		here[string(v.Key)] = sum
+		sums = append(sums, sum)
+	}
+	return sums, r.Err()
+}
+
+// CopyLive adds a checkpoint to b for each counter that still depends on a record of the source; see
+// keyindex.Index.CopyLive. A checkpoint has the version of the last delta that it includes.
+func (s State) CopyLive(from *keyindex.Source, b *batch.Builder, budget int) (more bool, err error) {
+	now := s.AppendedClock()
+	return s.Index.CopyLive(from, b, budget, func(e *keyindex.Entry, v *batch.View) error {
+		return b.Add(&batch.Record{
+			Kind: batch.Checkpoint, Key: v.Key, Value: AppendNumber(nil, e.Number), Time: now, Expiry: e.Expiry,
+			Original: batch.Original{Epoch: e.Version.Epoch, Offset: e.Version.Offset, AppendTime: now},
+		})
+	})
+}
+
+// Child returns the state of a child range that covers part of this range's keys; see keyindex.Index.Child.
+func (s State) Child(id ident.RangeID, keyRange keyspace.KeyRange) (State, error) {
+	x, err := s.Index.Child(id, keyRange)
+	return State{x}, err
+}

@@ -1,0 +1,54 @@
+package durablestream
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/state/keyindex"
+)
+
+// Offset is a read position in a stream, given as the version of the last record read. The zero Offset is the
+// start of the stream. The text form sorts in record order.
+type Offset keyindex.Version
+
+// digits is the width of each of the two numbers in an Offset's text form.
+const digits = 16
+
+// MaxNumber is the exclusive upper limit of the numbers that fit into an Offset's text form.
+const MaxNumber = 1e16
+
+func (o Offset) String() string { return fmt.Sprintf("%0*d_%0*d", digits, o.Epoch, digits, o.Offset) }
+
+// ParseOffset parses the output of String. It rejects every other spelling.
+func ParseOffset(s string) (o Offset, ok bool) {
+	if len(s) != 2*digits+1 || s[digits] != '_' {
+		return o, false
+	}
+	epoch, err := strconv.ParseUint(s[:digits], 10, 64)
+	if err != nil {
+		return o, false
+	}
+	offset, err := strconv.ParseUint(s[digits+1:], 10, 64)
+	o = Offset{Epoch: ident.Epoch(epoch), Offset: ident.Offset(offset)}
+	return o, err == nil && o.String() == s
+}
+
+// Compare returns -1, 0 or +1 if o is before, equal to or after p.
+func (o Offset) Compare(p Offset) int {
+	return cmp.Or(cmp.Compare(o.Epoch, p.Epoch), cmp.Compare(o.Offset, p.Offset))
+}
+
+// MarshalText implements encoding.TextMarshaler.
+func (o Offset) MarshalText() ([]byte, error) { return []byte(o.String()), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (o *Offset) UnmarshalText(text []byte) error {
+	read, ok := ParseOffset(string(text))
+	if !ok {
+		return fmt.Errorf("%q is no offset of a stream", text)
+	}
+	*o = read
+	return nil
+}

@@ -1,0 +1,123 @@
+package group
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/bits"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/base/varint"
+	"github.com/quirelog/quire/internal/format/cursors"
+)
+
+// ErrCorrupt is wrapped by the errors that Load returns for malformed input.
+var ErrCorrupt = errors.New("corrupt state of a group")
+
+// version1 and version2 are the format versions, stored in the first byte of a state and described in
+// FORMAT.md. The first release reads only version 1, which does not support members that share a range.
+const (
+	version1 = 1
+	version2 = 2
+)
+
+// Append appends the group's persistent state to b. Heartbeat times are not stored, so every member gets a full
+// session timeout after Load.
+func (s *State) Append(b []byte) []byte {
+	version := byte(version2)
+	if s.WholeRanges {
+		version = version1
+	}
+	b = append(b, version)
+	token := s.cursor.Encode()
+	b = append(binary.AppendUvarint(b, uint64(len(token))), token...)
+	b = binary.AppendUvarint(b, uint64(len(s.members)))
+	for _, m := range s.members {
+		b = binary.AppendUvarint(b, m.ID)
+		b = binary.AppendUvarint(b, m.Generation)
+		b = binary.AppendUvarint(b, uint64(m.Session/time.Millisecond))
+		b = append(binary.AppendUvarint(b, uint64(len(m.Name))), m.Name...)
+		b = appendKeyRanges(b, version, m.owned)
+		if version == version2 && slices.Equal(m.assigned, m.owned) {
+			b = append(b, 0)
+			continue
+		} else if version == version2 {
+			b = append(b, 1)
+		}
+		b = appendKeyRanges(b, version, m.assigned)
+	}
+	if version == version2 {
+		b = binary.AppendUvarint(b, uint64(s.parts))
+	}
+	return b
+}
+
+// appendKeyRanges encodes keyRanges. Most boundaries come from repeatedly halving the keyspace and so end in
+// many zero bits. Version 2 reverses the bits to get short varints.
+func appendKeyRanges(b []byte, version byte, keyRanges []keyspace.KeyRange) []byte {
+	b = binary.AppendUvarint(b, uint64(len(keyRanges)))
+	for _, keyRange := range keyRanges {
+		if version == version1 {
+			b = binary.LittleEndian.AppendUint64(b, uint64(keyRange.First))
+			b = binary.LittleEndian.AppendUint64(b, uint64(keyRange.Last))
+			continue
+		}
+		b = binary.AppendUvarint(b, bits.Reverse64(uint64(keyRange.First)))
+		b = binary.AppendUvarint(b, bits.Reverse64(uint64(keyRange.Last)+1))
+	}
+	return b
+}
+
+// Load decodes a state written by Append.
+func Load(b []byte, now time.Duration) (*State, error) {
+	in := varint.Scanner{Rest: b}
+	v := in.Take(1)
+	if in.Bad || v[0] != version1 && v[0] != version2 {
+		return nil, fmt.Errorf("%w: its version", ErrCorrupt)
+	}
+	version := v[0]
+	token := in.Take(in.Uvarint())
+	at, err := cursors.Decode(string(token))
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
+	}
+	s := New(at)
+	for n := in.Uvarint(); n > 0 && !in.Bad && len(s.members) < MaxMembers; n-- {
+		m := &Member{ID: in.Uvarint(), Generation: in.Uvarint(), Session: time.Duration(in.Uvarint()) * time.Millisecond, lastSeen: now}
+		m.Name = string(in.Take(in.Uvarint()))
+		m.owned = readKeyRanges(&in, version)
+		if m.assigned = m.owned; version == version1 || in.Uvarint() != 0 {
+			m.assigned = readKeyRanges(&in, version)
+		}
+		s.members = append(s.members, m)
+	}
+	if version == version2 {
+		s.parts = int(min(in.Uvarint(), cursors.MaxEntries))
+	}
+	if in.Bad || len(in.Rest) > 0 || s.parts&(s.parts-1) != 0 {
+		return nil, fmt.Errorf("%w: its members", ErrCorrupt)
+	}
+	return s, nil
+}
+
+func readKeyRanges(in *varint.Scanner, version byte) (keyRanges []keyspace.KeyRange) {
+	for n := in.Uvarint(); n > 0 && !in.Bad; n-- {
+		if version == version2 {
+			keyRanges = append(keyRanges, keyspace.KeyRange{
+				First: ident.Position(bits.Reverse64(in.Uvarint())), Last: ident.Position(bits.Reverse64(in.Uvarint()) - 1),
+			})
+			continue
+		}
+		b := in.Take(16)
+		if in.Bad {
+			return nil
+		}
+		keyRanges = append(keyRanges, keyspace.KeyRange{
+			First: ident.Position(binary.LittleEndian.Uint64(b)), Last: ident.Position(binary.LittleEndian.Uint64(b[8:])),
+		})
+	}
+	return keyRanges
+}

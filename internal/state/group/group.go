@@ -1,0 +1,348 @@
+// Package group implements consumer groups: it assigns the keys of a topic to the members and tracks their
+// committed position.
+//
+// A group's position is an ordinary cursor. Each member gets the part of it that covers the member's key ranges
+// (cursors.Cursor.Share), reads the topic like any other reader, and commits the advanced cursor. The group
+// does not need to track splits and merges, because the members' cursors follow the lineage themselves.
+//
+// # Rebalancing
+//
+// Rebalancing is incremental, like Kafka's cooperative protocol: members keep reading the keys that do not
+// move. Each member has two sets of key ranges, owned and assigned, and a generation that counts the changes to
+// assigned. A key range moves in three steps:
+//
+//  1. A join, leave or session timeout produces a new plan, the target
+//     assignment. Key ranges that must move are removed from their owner's
+//     assigned set, but remain in its owned set.
+//  2. The owner finishes its work and commits. It gives up the key ranges
+//     by acknowledging the new generation in Heartbeat, or earlier with
+//     Release.
+//  3. The key ranges now have no owner, so they are added to both sets of
+//     the member named in the plan, which resumes from the group's cursor.
+//
+// A slow owner thus delays the move, but two members never own the same key. A member that stops sending
+// heartbeats loses its key ranges when its session expires, and its later requests fail with ErrFenced.
+// OffloadLagging changes the plan without a change of membership, to move keys away from members that fall
+// behind.
+//
+// # Invariants
+//
+// A key range has at most one owner, it is reassigned only after that owner has released it or left the group,
+// and commits only move the cursor forward (I10).
+//
+// The package is a deterministic state machine without I/O. Times are durations since an arbitrary origin.
+package group
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/cursors"
+)
+
+// MaxMembers is the maximum number of members in a group.
+const MaxMembers = 10_000
+
+// ErrFenced is returned if the member is no longer in the group, or commits progress for keys that it does not
+// own.
+var ErrFenced = errors.New("another member may read what this one did")
+
+// ErrFull is returned by Join if the group already has MaxMembers members.
+var ErrFull = errors.New("the group is full")
+
+// Member is a consumer in a group.
+type Member struct {
+	// ID is chosen at random by the member each time it joins.
+	ID uint64
+	// Name is a human-readable label.
+	Name string
+	// Session is how long the member may go without a heartbeat before it is removed.
+	Session time.Duration
+	// Generation is incremented whenever the member's assignment changes.
+	Generation uint64
+
+	lastSeen time.Duration
+	// committed is set by the member's first commit. It is not stored.
+	committed bool
+	// owned holds the sorted key ranges that the member may be reading. assigned is the subset that it should
+	// keep. The member releases the rest by acknowledging the current generation.
+	owned, assigned []keyspace.KeyRange
+
+	// Scratch space for rebalance: next is the new assignment, load the number of ranges or pieces counted so
+	// far, room the remaining capacity in ranges, and free the remaining capacity as a fraction of the
+	// keyspace.
+	next       []keyspace.KeyRange
+	load, room int
+	free       float64
+}
+
+// State is the state machine of a consumer group. It is not safe for concurrent use.
+type State struct {
+	// WholeRanges restricts each range of the topic to one member. It is set while the cluster has brokers that
+	// cannot serve a partial range; see Upgrade.
+	WholeRanges bool
+
+	cursor  cursors.Cursor
+	members []*Member // sorted by ID
+	// parts is the number of parts into which the keyspace is divided. plan is the target assignment, or nil if
+	// it must be recomputed.
+	parts int
+	plan  []assignment
+	// now is the latest time passed by the caller, and lastRebalance the time of the last rebalance.
+	// rebalanceDeferred is true if a rebalance is needed but was postponed by the rate limit.
+	now, lastRebalance time.Duration
+	rebalanceDeferred  bool
+}
+
+// New returns a group without members that starts at the given cursor.
+func New(at cursors.Cursor) *State { return &State{cursor: at} }
+
+// Cursor returns the group's committed position.
+func (s *State) Cursor() cursors.Cursor { return s.cursor }
+
+// Members returns the members, sorted by ID. The caller must not modify them.
+func (s *State) Members() []*Member { return s.members }
+
+// Join adds a member and starts a rebalance. The member receives its key ranges in later generations, as their
+// owners release them. Join is idempotent.
+func (s *State) Join(now time.Duration, id uint64, name string, session time.Duration) (*Member, error) {
+	i, is := s.index(id)
+	if is {
+		return s.members[i], nil
+	}
+	if len(s.members) == MaxMembers {
+		return nil, ErrFull
+	}
+	s.now = now
+	m := &Member{ID: id, Name: name, Session: session, lastSeen: now}
+	s.members = slices.Insert(s.members, i, m)
+	s.replan()
+	return m, nil
+}
+
+// Find returns the member with the given ID, or nil if it is not in the group.
+func (s *State) Find(id uint64) *Member {
+	if i, is := s.index(id); is {
+		return s.members[i]
+	}
+	return nil
+}
+
+func (s *State) index(id uint64) (i int, is bool) {
+	return slices.BinarySearchFunc(s.members, id, func(m *Member, id uint64) int { return cmp.Compare(m.ID, id) })
+}
+
+// Heartbeat renews a member's session. If the member acknowledges its current generation, the key ranges that
+// are no longer assigned to it are released. changed reports whether the state must be saved.
+func (s *State) Heartbeat(now time.Duration, id, turn uint64) (m *Member, changed bool, err error) {
+	m = s.Find(id)
+	if m == nil {
+		return nil, false, ErrFenced
+	}
+	m.lastSeen, s.now = now, now
+	if turn == m.Generation && !slices.Equal(m.owned, m.assigned) {
+		m.owned = m.assigned
+		s.rebalance()
+		changed = true
+	}
+	return m, s.runDeferredRebalance() || changed, nil
+}
+
+// Owned returns the key ranges that the member owns, including those that it has yet to release.
+func (m *Member) Owned() []keyspace.KeyRange { return m.owned }
+
+// Parts returns the size of m's owned key ranges in parts of the keyspace, or in ranges if WholeRanges is set.
+// It is at least 1 if m owns any keys.
+func (s *State) Parts(m *Member) (n int) {
+	if !s.WholeRanges {
+		all := 0.0
+		for _, b := range m.owned {
+			all += width(b)
+		}
+		n = int(math.Round(all * float64(s.parts)))
+		return max(n, min(len(m.owned), 1))
+	}
+	for _, e := range s.cursor.Share(m.owned).Entries {
+		if !e.Unassigned() {
+			n++
+		}
+	}
+	return n
+}
+
+// Assignment returns the group's cursor restricted to the key ranges assigned to m.
+func (s *State) Assignment(m *Member) cursors.Cursor { return s.cursor.Share(m.assigned) }
+
+// Commit advances the group's cursor to share, which must be in normal form. A share may cover fewer key ranges
+// than the member reads.
+//
+// Commit is idempotent, because requests are retried and their first copies may arrive late. Key ranges in which
+// share is not ahead of the cursor stay as they are, even if they now belong to another member. Commit returns
+// ErrFenced if share is ahead in a key range that the member does not own.
+func (s *State) Commit(m *Member, share cursors.Cursor) error {
+	if share.Topic != s.cursor.Topic {
+		return fmt.Errorf("%w: it has read another topic", ErrFenced)
+	}
+	behind, ahead := compare(share, s.cursor)
+	for _, b := range ahead {
+		if !slices.ContainsFunc(m.owned, func(h keyspace.KeyRange) bool { return h.First <= b.First && b.Last <= h.Last }) {
+			return ErrFenced
+		}
+	}
+	accepted := slices.Clone(ahead)
+	for _, b := range m.owned {
+		accepted = append(accepted, b.Outside(behind)...)
+	}
+	s.cursor = s.cursor.With(share.Share(mergeKeyRanges(accepted)))
+	m.committed = true
+	s.onCursorMoved()
+	return nil
+}
+
+// IsStale reports whether the member has already committed a later position than share. A request with such a
+// share is a late duplicate, and must not make the member release any key range.
+func (s *State) IsStale(m *Member, share cursors.Cursor) bool {
+	behind, _ := compare(share, s.cursor)
+	return slices.ContainsFunc(behind, func(b keyspace.KeyRange) bool { return len(b.Within(m.owned)) > 0 })
+}
+
+// HasCommitted reports whether the member has committed since this state was loaded.
+func (m *Member) HasCommitted() bool { return m.committed }
+
+// Release commits share and releases those of its key ranges that are no longer assigned to m. It lets a member
+// hand over keys before it is ready to acknowledge the whole generation. Key ranges that are still assigned are
+// never released.
+func (s *State) Release(m *Member, share cursors.Cursor) error {
+	overtaken := s.IsStale(m, share)
+	if err := s.Commit(m, share); err != nil || overtaken {
+		return err
+	}
+	var gone, has []keyspace.KeyRange
+	for _, b := range share.KeyRanges() {
+		gone = append(gone, b.Outside(m.assigned)...)
+	}
+	for _, b := range m.owned {
+		has = append(has, b.Outside(gone)...)
+	}
+	m.owned = has
+	s.rebalance()
+	return nil
+}
+
+// compare returns the key ranges in which share is behind cursor and those in which it is ahead, both sorted.
+func compare(share, cursor cursors.Cursor) (behind, ahead []keyspace.KeyRange) {
+	for i := range share.Entries {
+		for j := range cursor.Entries {
+			e, c := &share.Entries[i], &cursor.Entries[j]
+			overlap, ok := e.KeyRange.Intersect(c.KeyRange)
+			if !ok || e.Unassigned() {
+				continue
+			}
+			switch cmp.Or(cmp.Compare(e.Place.Range, c.Place.Range), cmp.Compare(e.Place.Offset, c.Place.Offset)) {
+			case -1:
+				behind = append(behind, overlap)
+			case 1:
+				ahead = append(ahead, overlap)
+			}
+		}
+	}
+	return behind, ahead
+}
+
+// Advance replaces the group's cursor with its normal form, whose entries reflect splits and merges.
+func (s *State) Advance(normal cursors.Cursor) {
+	s.cursor = normal
+	s.onCursorMoved()
+}
+
+// onCursorMoved rebalances if there is no plan, or if the plan depends on the cursor's ranges.
+func (s *State) onCursorMoved() {
+	if s.WholeRanges || s.plan == nil {
+		s.rebalance()
+	}
+}
+
+// ResetBalance undoes OffloadLagging by giving all members an equal share of the keyspace again. It reports
+// whether the plan changed.
+func (s *State) ResetBalance() bool {
+	if s.WholeRanges || len(s.members) == 0 {
+		return false
+	}
+	before := s.plan
+	s.replan()
+	return !slices.Equal(before, s.plan)
+}
+
+// replan discards the plan and rebalances.
+func (s *State) replan() {
+	s.plan = nil
+	s.rebalance()
+}
+
+// rebalanceAllowed reports whether the rate limit permits a rebalance. Rebalancing a large group is expensive,
+// so the limit coalesces joins and leaves that happen close together.
+func (s *State) rebalanceAllowed() bool {
+	const many, each = 1000, 50 * time.Microsecond
+	n := len(s.members)
+	return n < many || s.lastRebalance == 0 || s.now-s.lastRebalance >= time.Duration(n)*each
+}
+
+// runDeferredRebalance runs a postponed rebalance if the rate limit permits, and reports whether it did.
+func (s *State) runDeferredRebalance() bool {
+	if !s.rebalanceDeferred || !s.rebalanceAllowed() {
+		return false
+	}
+	s.rebalance()
+	return true
+}
+
+// Upgrade sets whether several members may share a range, and reports whether that caused a rebalance.
+func (s *State) Upgrade(parts bool) (changed bool) {
+	if s.WholeRanges == !parts {
+		return false
+	}
+	s.WholeRanges = !parts
+	s.replan()
+	return len(s.members) > 0
+}
+
+// Reset moves the group's cursor forward or backward and fences all members.
+func (s *State) Reset(at cursors.Cursor) {
+	s.cursor, s.members, s.plan = at, nil, nil
+}
+
+// Leave removes a member and reassigns its key ranges.
+func (s *State) Leave(id uint64) {
+	if i, is := s.index(id); is {
+		s.members = slices.Delete(s.members, i, i+1)
+		s.replan()
+	}
+}
+
+// Expire removes the members whose sessions have timed out and runs any postponed rebalance. It reports whether
+// the state changed.
+func (s *State) Expire(now time.Duration) bool {
+	n := len(s.members)
+	s.now = now
+	s.members = slices.DeleteFunc(s.members, func(m *Member) bool { return now-m.lastSeen >= m.Session })
+	if len(s.members) == n {
+		return s.runDeferredRebalance()
+	}
+	s.replan()
+	return true
+}
+
+// NextDeadline returns the earliest time at which a session expires, if the group has members.
+func (s *State) NextDeadline() (at time.Duration, any bool) {
+	for _, m := range s.members {
+		if end := m.lastSeen + m.Session; !any || end < at {
+			at, any = end, true
+		}
+	}
+	return at, any
+}

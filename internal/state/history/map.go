@@ -1,0 +1,176 @@
+package history
+
+import (
+	"cmp"
+	"math/bits"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+)
+
+// Map divides a segment into blocks and keeps a Bloom filter of the keys in each. It has about one false
+// positive per thousand blocks, and no false negatives. It is not safe for concurrent use.
+type Map struct {
+	// end is the end of the last batch that was added.
+	end    Point
+	blocks []block
+	// open holds the keys of the last block until that is full, and bytes is the block's size so far.
+	open  []ident.Position
+	bytes int
+	size  int
+}
+
+// Point is an offset in a range, together with the number of internal records before it.
+type Point struct {
+	Offset ident.Offset
+	Hidden uint64
+}
+
+// block is a run of consecutive batches. It ends where the next block starts.
+type block struct {
+	from Point
+	keys bloomFilter // nil until the block is full
+}
+
+const (
+	// BlockBytes is the minimum size of a full block.
+	BlockBytes = 64 << 10
+	// blockOverheadBytes is the memory used by a block, excluding its filter.
+	blockOverheadBytes = 40
+	// maxBlocksPerNext limits the number of blocks that one call of Next checks.
+	maxBlocksPerNext = 1000
+)
+
+// NewMap returns an empty Map for a segment whose first offset is base.
+func NewMap(base ident.Offset) *Map { return &Map{end: Point{Offset: base}} }
+
+// End returns the offset up to which the segment has been added.
+func (m *Map) End() ident.Offset { return m.end.Offset }
+
+// Size returns the approximate memory use of the map, in bytes.
+func (m *Map) Size() int { return m.size + 8*cap(m.open) }
+
+// Add adds the batch in r to the map and consumes r. A batch that does not start at End is ignored.
+func (m *Map) Add(r *batch.Reader) error {
+	h := r.Header()
+	if h.Base != m.end.Offset {
+		return nil
+	}
+	if m.bytes == 0 {
+		m.blocks = append(m.blocks, block{from: Point{h.Base, uint64(h.Base) - h.UserBefore}})
+		m.size += blockOverheadBytes
+	}
+	for r.Next() {
+		if v := r.Record(); v.Key != nil && h.Kind == batch.Data {
+			m.open = append(m.open, keyspace.PositionOf(v.Key))
+		}
+	}
+	m.end = Point{h.End(), uint64(h.Base) - h.UserBefore}
+	if h.Kind != batch.Data {
+		m.end.Hidden += uint64(h.Count)
+	}
+	if m.bytes += int(h.Size); m.bytes >= BlockBytes {
+		last := &m.blocks[len(m.blocks)-1]
+		last.keys = newFilter(m.open)
+		m.size += 8 * len(last.keys)
+		m.open, m.bytes = m.open[:0], 0
+	}
+	return r.Err()
+}
+
+// Truncate removes the offsets at and after from. It removes whole blocks, so End may be less than from
+// afterwards.
+func (m *Map) Truncate(from ident.Offset) {
+	for m.end.Offset > from {
+		last := len(m.blocks) - 1
+		m.end = m.blocks[last].from
+		m.size -= blockOverheadBytes + 8*len(m.blocks[last].keys)
+		m.blocks = m.blocks[:last]
+		m.open, m.bytes = m.open[:0], 0
+	}
+}
+
+// Next skips ahead to the first point, at or after from and not beyond end, where the key may have a record. It
+// returns from if the map does not extend that far. To keep each call short it checks a limited number of
+// blocks, and sets more if it stopped for that reason.
+func (m *Map) Next(from Point, end ident.Offset, key ident.Position) (to Point, more bool) {
+	if from.Offset >= m.end.Offset {
+		return from, false
+	}
+	i, begins := slices.BinarySearchFunc(m.blocks, from.Offset, func(s block, at ident.Offset) int {
+		return cmp.Compare(s.from.Offset, at)
+	})
+	if !begins {
+		i = max(i-1, 0)
+	}
+	for n := 0; i < len(m.blocks); i, n = i+1, n+1 {
+		s := &m.blocks[i]
+		if s.from.Offset > end {
+			return from, false
+		}
+		if s.from.Offset > from.Offset {
+			from = s.from
+		}
+		if s.keys.mayContain(key) || s.keys == nil && slices.Contains(m.open, key) {
+			return from, false
+		}
+		if n == maxBlocksPerNext {
+			return from, true
+		}
+	}
+	if m.end.Offset > end {
+		return from, false
+	}
+	return m.end, false
+}
+
+// bloomFilter is a Bloom filter of key positions that uses double hashing.
+type bloomFilter []uint64
+
+const (
+	bitsPerKey = 16
+	probes     = 8
+)
+
+func newFilter(keys []ident.Position) bloomFilter {
+	f := make(bloomFilter, len(keys)*bitsPerKey/64+1)
+	for _, k := range keys {
+		at, step := f.hashes(k)
+		for range probes {
+			word, bit := f.bit(at)
+			f[word] |= bit
+			at += step
+		}
+	}
+	return f
+}
+
+// mayContain reports whether the filter may contain k. It is false for a nil filter.
+func (f bloomFilter) mayContain(k ident.Position) bool {
+	if f == nil {
+		return false
+	}
+	at, step := f.hashes(k)
+	for range probes {
+		if word, bit := f.bit(at); f[word]&bit == 0 {
+			return false
+		}
+		at += step
+	}
+	return true
+}
+
+// hashes returns the two hashes of a position. It reverses the bits because the positions in one range share
+// their high bits.
+func (f bloomFilter) hashes(k ident.Position) (at, step uint64) {
+	at = bits.Reverse64(uint64(k))
+	return at, at*0x9e3779b97f4a7c15 | 1
+}
+
+// bit maps a hash to a word index and a bit mask.
+func (f bloomFilter) bit(hash uint64) (word int, bit uint64) {
+	i, _ := bits.Mul64(hash, uint64(len(f)*64))
+	return int(i / 64), 1 << (i % 64)
+}

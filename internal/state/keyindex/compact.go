@@ -1,0 +1,166 @@
+package keyindex
+
+import (
+	"encoding/binary"
+	"errors"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/base/varint"
+	"github.com/quirelog/quire/internal/format/batch"
+)
+
+// Oldest returns the extent to compact next, which is the first one with live keys. It returns false if there
+// is none, if that extent is the open segment, or if Sweep must finish first.
+func (x *Index) Oldest() (Extent, bool) {
+	if x.unswept {
+		return Extent{}, false
+	}
+	left := x.Extents()
+	for i := range left {
+		if left[i].Keys > 0 {
+			return left[i], i < len(left)-1
+		}
+	}
+	return Extent{}, false
+}
+
+// Usage returns the size of the log and the approximate size of its live records, in bytes.
+func (x *Index) Usage() (all, live uint64) {
+	for _, e := range x.Extents() {
+		all += e.Bytes
+		live += e.Live
+	}
+	return all, live
+}
+
+// maxRecordsPerCopy limits the number of records that one call of CopyLive examines.
+const maxRecordsPerCopy = 1000
+
+// Source iterates over one committed batch of an extent that is being compacted.
+type Source struct {
+	id     ident.RangeID
+	reader batch.Reader
+	held   bool // the reader's current record has not been processed yet
+}
+
+// Reset starts on a stored batch of range id. It does the expensive work, checksums and decompression, and
+// needs no lock.
+func (s *Source) Reset(id ident.RangeID, stored []byte) error {
+	s.id, s.held = id, false
+	return s.reader.Reset(stored)
+}
+
+// Compression returns the batch's compression.
+func (s *Source) Compression() batch.Compression { return s.reader.Header().Compression }
+
+// End returns the offset after the batch's last record.
+func (s *Source) End() ident.Offset { return s.reader.Header().End() }
+
+// CopyLive calls add for each record of s that its key's entry still points to. add writes the copy to b, a
+// batch of compaction copies. To keep the range lock short, CopyLive stops when b reaches budget bytes or after
+// maxRecordsPerCopy records. It reports whether s has more records.
+//
+// The caller must append b before any other batch. The copies are only valid at the current End: if a put came
+// in between, the log would have the key's old value after its new one (K2).
+func (x *Index) CopyLive(s *Source, b *batch.Builder, budget int, add func(*Entry, *batch.View) error) (more bool, err error) {
+	replaced, base := x.replacedAt(Place{s.id, s.reader.Header().Base})
+	for looked := 0; s.held || s.reader.Next(); looked++ {
+		if looked == maxRecordsPerCopy {
+			s.held = true
+			return true, nil
+		}
+		s.held = false
+		v := s.reader.Record()
+		if s.reader.Header().Kind == batch.Control || v.Key == nil || replaced.has(v.Offset-base) {
+			continue
+		}
+		e := x.Latest(v.Key)
+		if e.Size == 0 || x.PlaceOf(&e) != (Place{s.id, v.Offset}) {
+			continue
+		}
+		if e.Expired(x.clock) {
+			x.markExpired(v.Key)
+			continue
+		}
+		s.held = b.Count() > 0 && b.Size() >= budget
+		if !s.held {
+			err = add(&e, v)
+			s.held = errors.Is(err, batch.ErrFull)
+		}
+		if s.held || err != nil {
+			if s.held {
+				err = nil
+			}
+			return s.held, err
+		}
+	}
+	return false, s.reader.Err()
+}
+
+// markExpired marks an expired key as deleted, so that it no longer keeps its extent alive.
+func (x *Index) markExpired(key []byte) {
+	p := x.table.Set(key, keyspace.PositionOf(key))
+	e := *p
+	e.Size = 0
+	x.put(p, e)
+}
+
+// throughKey is the key of the control records created by EmptiedRecord.
+const throughKey = "restated-through"
+
+// EmptiedRecord returns a control record which declares that all live records before some location have
+// committed copies. It returns false if no such record is due. The caller appends it like any other batch.
+//
+// A segment may be trimmed only after this record, because readers that hit the gap use it to tell when they
+// have seen all copies (K5). Only records in the range's own log count, so each child must declare what it has
+// copied from its parents' logs.
+func (x *Index) EmptiedRecord() (batch.Record, bool) {
+	var end Place
+	for left := x.Extents(); len(left) > 1 && left[0].Keys == 0; left = left[1:] {
+		if !left[0].Emptied {
+			end = Place{left[0].Range, left[0].End}
+		}
+	}
+	value := binary.AppendUvarint(binary.AppendUvarint(nil, uint64(end.Range)), uint64(end.Offset))
+	return batch.Record{Key: []byte(throughKey), Value: value}, end != Place{}
+}
+
+// parseEmptied decodes a record created by EmptiedRecord. It returns false for any other record.
+func parseEmptied(v *batch.View) (Place, bool) {
+	if string(v.Key) != throughKey {
+		return Place{}, false
+	}
+	in := varint.Scanner{Rest: v.Value}
+	p := Place{ident.RangeID(in.Uvarint()), ident.Offset(in.Uvarint())}
+	return p, !in.Bad && len(in.Rest) == 0
+}
+
+// noteControlRecord stores the location from an EmptiedRecord in f. Only records in the range's own log mark
+// extents as emptied.
+func (x *Index) noteControlRecord(h *batch.Header, v *batch.View, f *pendingBatch) {
+	if h.Kind != batch.Control {
+		return
+	}
+	if end, ok := parseEmptied(v); ok {
+		f.copiedThrough = end
+		if x.extents[len(x.extents)-1].Range == x.id {
+			f.through = end
+		}
+	}
+}
+
+// Covers reports whether the index is still complete now that range id has been trimmed up to start. That
+// requires it to have replayed the copies of the trimmed records and the EmptiedRecord that follows them.
+func (x *Index) Covers(id ident.RangeID, start ident.Offset) bool {
+	return start == 0 || !x.copiedThrough.before(Place{id, start})
+}
+
+// markEmptied sets Emptied on all extents that end at or before end.
+func (x *Index) markEmptied(end Place) {
+	for i := range x.extents {
+		if e := &x.extents[i]; !end.before(Place{e.Range, e.End}) {
+			e.Emptied = true
+		}
+	}
+}

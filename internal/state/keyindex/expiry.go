@@ -1,0 +1,29 @@
+package keyindex
+
+import (
+	"math"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+)
+
+// expiryStep is the granularity of expiry times. Reading an expired key can force an append to advance the log
+// clock, and rounding limits those appends to ten per second.
+const expiryStep = ident.Timestamp(100 * time.Millisecond / time.Microsecond)
+
+// ExpiryOf rounds a record's expiry up to the granularity of the index. Zero, for no expiry, stays zero.
+func ExpiryOf(t ident.Timestamp) ident.Timestamp {
+	if t <= 0 {
+		return min(t, 0) // no expiry, or one before 1970
+	}
+	if t > math.MaxInt64-expiryStep {
+		return math.MaxInt64
+	}
+	return (t + expiryStep - 1) / expiryStep * expiryStep
+}
+
+// Expired reports whether the entry has expired at the given log time.
+func (e *Entry) Expired(at ident.Timestamp) bool { return e.Expiry != 0 && e.Expiry <= at }
+
+// Live reports whether the entry is neither deleted nor expired at the given log time.
+func (e *Entry) Live(at ident.Timestamp) bool { return e.Size > 0 && !e.Expired(at) }

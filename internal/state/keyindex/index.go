@@ -1,0 +1,236 @@
+package keyindex
+
+import (
+	"fmt"
+	"iter"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+)
+
+// Index is the key index of one range. It is not safe for concurrent use.
+type Index struct {
+	id        ident.RangeID
+	keyRange  keyspace.KeyRange
+	semantics Semantics
+	table     *Table // committed entries
+	extents   []Extent
+	// dropped is the number of extents that were removed from the front of extents.
+	dropped uint32
+	// replaced holds bitmaps of dead records for the first few extents.
+	replaced []replaced
+	clock    ident.Timestamp // log clock of the committed log
+	tail     tail
+	// prefetched is the number of the first change in tail that Commit has not prefetched.
+	prefetched int
+	// copiedThrough is the highest location named by a committed EmptiedRecord, in this range's log or an
+	// ancestor's.
+	copiedThrough Place
+	// unswept is set while the table may contain keys that were trimmed or belong to another range. sweep is
+	// the key at which Sweep continues.
+	unswept bool
+	sweep   []byte
+	// part restricts the keys that are indexed during a parallel replay; see Parts.
+	part keySpan
+	// before and next are the arguments of Semantics.Next. Keeping them here avoids an allocation per record.
+	before, next Entry
+}
+
+// New returns an empty index for a range.
+func New(id ident.RangeID, keyRange keyspace.KeyRange, r Semantics) *Index {
+	return &Index{id: id, keyRange: keyRange, semantics: r, table: NewTable(), tail: newTail()}
+}
+
+// Memory returns the approximate size of the committed entries, in bytes.
+func (x *Index) Memory() int64 { return x.table.Memory() }
+
+// Clock returns the log clock, which is the highest append time in the committed log. A child range starts with
+// its parents' clock.
+func (x *Index) Clock() ident.Timestamp { return x.clock }
+
+// AppendedClock is like Clock, but includes uncommitted batches.
+func (x *Index) AppendedClock() ident.Timestamp {
+	if n := len(x.tail.batches); n > 0 {
+		return x.tail.batches[n-1].clock
+	}
+	return x.clock
+}
+
+// End returns the end of the log, including uncommitted batches. A result of Latest may be shown to a client
+// only once the log is committed up to this offset (I13).
+func (x *Index) End() ident.Offset {
+	if n := len(x.tail.batches); n > 0 {
+		return x.tail.batches[n-1].end
+	}
+	if n := len(x.extents); n > 0 {
+		return x.extents[n-1].End
+	}
+	return 0
+}
+
+// Head returns the version that the next record will get, or zero if there are uncommitted batches. As long as
+// it returns the same nonzero version, no key has changed.
+func (x *Index) Head() Version {
+	if len(x.tail.batches) > 0 || len(x.extents) == 0 {
+		return Version{}
+	}
+	last := &x.extents[len(x.extents)-1]
+	return Version{last.Epoch, last.End}
+}
+
+// Append adds the batch in r as uncommitted, to be followed by Commit or Discard. It consumes r.
+func (x *Index) Append(r *batch.Reader) error {
+	h := r.Header()
+	if err := x.checkContiguous(h); err != nil {
+		return err
+	}
+	f := pendingBatch{base: h.Base, end: h.End(), bytes: h.Size, clock: max(x.AppendedClock(), h.AppendTime)}
+	for r.Next() {
+		v := r.Record()
+		x.noteControlRecord(h, v, &f)
+		if x.affectsIndex(h, v) {
+			at := keyspace.PositionOf(v.Key)
+			if x.before, x.next = (Entry{}), x.newEntry(h, v); !x.semantics.Replaces(v) {
+				x.before = x.latest(v.Key, at)
+			}
+			record := x.next.pos()
+			x.tail.addChange(change{key: v.Key, at: at, record: record, entry: x.semantics.Next(&x.before, &x.next, v)})
+		}
+	}
+	x.tail.finishBatch(f)
+	return r.Err()
+}
+
+// Replay adds the committed batch in r, like Append followed by Commit. There must be no uncommitted batches.
+func (x *Index) Replay(r *batch.Reader) error {
+	h := r.Header()
+	if len(x.tail.batches) > 0 {
+		return fmt.Errorf("%w: a committed batch at %d behind others that are not", ErrLog, h.Base)
+	}
+	if err := x.checkContiguous(h); err != nil {
+		return err
+	}
+	f := pendingBatch{base: h.Base, end: h.End(), bytes: h.Size, clock: max(x.clock, h.AppendTime)}
+	for r.Next() {
+		v := r.Record()
+		x.noteControlRecord(h, v, &f)
+		if x.affectsIndex(h, v) {
+			p := x.table.Set(v.Key, keyspace.PositionOf(v.Key))
+			x.before, x.next = x.loadEntry(p), x.newEntry(h, v)
+			record := x.next.pos()
+			x.apply(p, record, x.semantics.Next(&x.before, &x.next, v))
+		}
+	}
+	x.commitBatch(f)
+	return r.Err()
+}
+
+// Commit applies the uncommitted batches that end at or before to. If seen is not nil, it is called for each
+// change, in log order.
+func (x *Index) Commit(to ident.Offset, seen func(key string, e *Entry)) {
+	for len(x.tail.batches) > 0 && x.tail.batches[0].end <= to {
+		first, ahead := x.tail.first, x.tail.changes // prefetch across batches, which may have only one change each
+		f, changes := x.tail.pop()
+		for i := range changes {
+			c := &changes[i]
+			if first+i >= x.prefetched && i+1 < len(ahead) && ahead[i+1].at != c.at {
+				x.Prefetch(len(ahead)-i, func(n int) []byte { return ahead[i+n].key })
+				x.prefetched = first + min(i+PrefetchKeys, len(ahead))
+			}
+			x.apply(x.table.Set(c.key, c.at), c.record, c.entry)
+			if seen != nil {
+				seen(string(c.key), &c.entry)
+			}
+		}
+		x.commitBatch(f)
+	}
+}
+
+// Discard rolls back the uncommitted batches at and after an offset, when the log is truncated.
+func (x *Index) Discard(from ident.Offset) { x.tail.discard(from) }
+
+// Latest returns a key's entry including uncommitted changes, as needed by conditions and adds (K7). It returns
+// the zero Entry for an unknown key. Deleted and expired entries are returned too; see Entry.Live.
+func (x *Index) Latest(key []byte) Entry { return x.latest(key, keyspace.PositionOf(key)) }
+
+func (x *Index) latest(key []byte, at ident.Position) Entry {
+	if e, ok := x.tail.latest(key, at); ok {
+		return e
+	}
+	return x.get(key, at)
+}
+
+// Get is like Latest, but sees only committed changes.
+func (x *Index) Get(key []byte) Entry { return x.get(key, keyspace.PositionOf(key)) }
+
+func (x *Index) get(key []byte, at ident.Position) Entry {
+	if !x.keyRange.Contains(at) {
+		return Entry{} // an unswept table may still have an outdated entry
+	}
+	return x.loadEntry(x.table.Get(key, at))
+}
+
+// loadEntry returns a copy of a table entry, or the zero Entry if p is nil or its record was trimmed.
+func (x *Index) loadEntry(p *Entry) Entry {
+	if p == nil || p.Version == (Version{}) || x.extentOf(p).Gone {
+		return Entry{}
+	}
+	e := *p
+	e.keyEnd = 0
+	return e
+}
+
+// affectsIndex reports whether a record changes a key of this index. Only records of ancestor ranges can be
+// outside the key range, so only their keys are hashed.
+func (x *Index) affectsIndex(h *batch.Header, v *batch.View) bool {
+	return h.Kind != batch.Control && v.Key != nil && x.semantics.Accepts(v.Kind) && x.part.has(v.Key) &&
+		(x.extents[len(x.extents)-1].Range == x.id || x.keyRange.Contains(keyspace.PositionOf(v.Key)))
+}
+
+// newEntry returns the entry for a record in the last extent.
+func (x *Index) newEntry(h *batch.Header, v *batch.View) Entry {
+	n := len(x.extents) - 1
+	return Entry{
+		Version: VersionOf(h, v), extent: x.dropped + uint32(n), relOffset: uint32(v.Offset - x.extents[n].Base),
+		Size: uint32(recordSize + len(v.Key) + len(v.Value)),
+	}
+}
+
+// recordSize is the approximate size of a stored record, excluding its key and value.
+const recordSize = 12
+
+// apply stores e, the result of a committed record, in p. If e does not point to that record, the record is
+// marked as dead.
+func (x *Index) apply(p *Entry, record recordPos, e Entry) {
+	if e.pos() != record {
+		x.markReplaced(record)
+	}
+	x.put(p, e)
+}
+
+// put overwrites a table entry, and updates the live counts and the dead-record bitmaps.
+func (x *Index) put(p *Entry, e Entry) {
+	if p.Size > 0 && p.pos() != e.pos() {
+		x.markReplaced(p.pos())
+	}
+	x.account(p, -1)
+	x.account(&e, 1)
+	e.keyEnd = p.keyEnd
+	*p = e
+}
+
+// From iterates in key order over the committed entries at or after key, including deleted and expired ones.
+// The index must not be modified during the iteration.
+func (x *Index) From(key []byte) iter.Seq2[[]byte, Entry] {
+	return func(yield func([]byte, Entry) bool) {
+		for key, p := range x.table.From(key) {
+			if x.unswept && !x.keyRange.Contains(keyspace.PositionOf(key)) {
+				continue
+			}
+			if e := x.loadEntry(p); e.Version != (Version{}) && !yield(key, e) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,103 @@
+package keyindex
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+)
+
+// Child returns the index of a child range that covers part of this range's keys. It is cheap: the two share
+// their table copy-on-write, and Sweep later removes the keys outside the child's range. The parent must have
+// no uncommitted batches.
+func (x *Index) Child(id ident.RangeID, keyRange keyspace.KeyRange) (*Index, error) {
+	if both, some := x.keyRange.Intersect(keyRange); !some || both != keyRange || len(x.tail.batches) > 0 {
+		return nil, fmt.Errorf("a child of the index of %s for %s: outside, or the log has no end yet", x.keyRange, keyRange)
+	}
+	c := &Index{
+		id: id, keyRange: keyRange, semantics: x.semantics, table: x.table.Clone(), extents: x.sealed(), dropped: x.dropped,
+		clock: x.clock, tail: newTail(), unswept: true,
+	}
+	c.clearEmptied()
+	return c, nil
+}
+
+// sealed returns a copy of the extents for a child range, without an empty last one.
+func (x *Index) sealed() []Extent {
+	n := len(x.extents)
+	if n > 0 && x.extents[n-1].Base == x.extents[n-1].End {
+		n--
+	}
+	return slices.Clone(x.extents[:n])
+}
+
+// clearEmptied clears the Emptied flags, because a child range must record them in its own log.
+func (x *Index) clearEmptied() {
+	for i := range x.extents {
+		x.extents[i].Emptied = false
+	}
+}
+
+// Sweep removes the entries whose keys are outside the key range or whose records were trimmed. It processes at
+// most steps leaves of up to 64 keys, and reports whether work remains.
+func (x *Index) Sweep(steps int) bool {
+	for ; x.unswept && steps > 0; steps-- {
+		x.sweep, x.unswept = x.table.Sweep(x.sweep, func(key []byte, e *Entry) bool {
+			if x.extentOf(e).Gone {
+				return false
+			}
+			if x.keyRange.Contains(keyspace.PositionOf(key)) {
+				return true
+			}
+			x.account(e, -1)
+			return false
+		})
+		if !x.unswept {
+			x.dropGoneExtents()
+		}
+	}
+	return x.unswept
+}
+
+// Merge returns the index of the range that results from merging two adjacent ranges. It first sweeps both
+// inputs, which are otherwise unchanged, and then takes time proportional to the smaller one. Neither may have
+// uncommitted batches.
+func Merge(lower, upper *Index, id ident.RangeID) (*Index, error) {
+	if lower.keyRange.Last+1 != upper.keyRange.First || upper.keyRange.First == 0 || len(lower.tail.batches)+len(upper.tail.batches) > 0 {
+		return nil, fmt.Errorf("merge the indexes of %s and %s: no neighbours, or a log has no end yet", lower.keyRange, upper.keyRange)
+	}
+	for lower.Sweep(1<<20) || upper.Sweep(1<<20) {
+	}
+	most, other := lower, upper
+	if upper.table.Len() > lower.table.Len() {
+		most, other = upper, lower
+	}
+	m := &Index{
+		id: id, keyRange: keyspace.KeyRange{First: lower.keyRange.First, Last: upper.keyRange.Last}, semantics: lower.semantics,
+		table: most.table.Clone(), extents: most.sealed(), dropped: most.dropped, clock: max(lower.clock, upper.clock), tail: newTail(),
+	}
+	numbers := m.mergeExtents(other.sealed())
+	for key, e := range other.table.From(nil) {
+		moved := *e
+		moved.extent = m.dropped + numbers[e.extent-other.dropped]
+		m.put(m.table.Set(key, keyspace.PositionOf(key)), moved)
+	}
+	m.clearEmptied()
+	return m, nil
+}
+
+// mergeExtents adds the extents of another index and returns their positions in x.extents. Extents that both
+// inherited from a common ancestor are not duplicated.
+func (x *Index) mergeExtents(extents []Extent) (numbers []uint32) {
+	for _, e := range extents {
+		n := slices.IndexFunc(x.extents, func(f Extent) bool { return f.compare(&e) == 0 })
+		if n < 0 {
+			n = len(x.extents)
+			e.Live, e.Keys = 0, 0
+			x.extents = append(x.extents, e)
+		}
+		numbers = append(numbers, uint32(n))
+	}
+	return numbers
+}

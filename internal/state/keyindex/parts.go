@@ -1,0 +1,57 @@
+package keyindex
+
+import (
+	"bytes"
+	"slices"
+)
+
+// keySpan is the key interval [from, to). An empty to means no upper bound.
+type keySpan struct{ from, to []byte }
+
+func (s *keySpan) has(key []byte) bool {
+	return bytes.Compare(key, s.from) >= 0 && (len(s.to) == 0 || bytes.Compare(key, s.to) < 0)
+}
+
+// Parts splits x into indexes that can replay the same log in parallel, one goroutine each. Every batch must be
+// passed to all parts, and each part indexes the keys between two consecutive bounds. Join combines the
+// results. The bounds must be sorted and nonempty. x must be empty, and becomes the first part.
+func (x *Index) Parts(bounds [][]byte) []*Index {
+	parts := []*Index{x}
+	for _, from := range bounds {
+		p := New(x.id, x.keyRange, x.semantics)
+		// Share one owner, so that the joined table can modify all nodes without copying them.
+		p.table.setOwner(x.table.owner)
+		p.part.from, parts[len(parts)-1].part.to = from, from
+		parts = append(parts, p)
+	}
+	return parts
+}
+
+// Join combines the indexes returned by Parts into the first one, after all have replayed the same log. It
+// copies no entries.
+func Join(parts []*Index) {
+	x := parts[0]
+	for _, p := range parts[1:] {
+		x.table.concat(p.table, string(p.part.from))
+		for i := range p.extents {
+			x.extents[i].Live += p.extents[i].Live
+			x.extents[i].Keys += p.extents[i].Keys
+		}
+	}
+	x.part = keySpan{}
+}
+
+// setOwner changes the owner of an empty table.
+func (t *Table) setOwner(o *owner) {
+	t.owner, t.nodes[0].owner, t.nodes[0].leaves[0].owner = o, o, o
+}
+
+// concat appends the nodes of another table with the same owner. All its keys must be at or after from, and all
+// keys of t before from.
+func (t *Table) concat(behind *Table, from string) {
+	lows := slices.Clone(behind.bounds.lows)
+	lows[0] = from
+	t.bounds = newSeparators(append(slices.Clone(t.bounds.lows), lows...))
+	t.nodes = append(t.nodes, behind.nodes...)
+	t.len, t.bytes = t.len+behind.len, t.bytes+behind.bytes
+}

@@ -1,0 +1,55 @@
+package keyindex
+
+import (
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+)
+
+// replaced is a bitmap of the records in an extent that no entry points to: overwritten values, and deltas
+// after a counter's first. Compaction skips them without an index lookup. The bitmap may be incomplete, and a
+// child index starts without any.
+type replaced []uint64
+
+func (r replaced) has(behind ident.Offset) bool {
+	return int(behind/64) < len(r) && r[behind/64]&(1<<(behind%64)) != 0
+}
+
+// Bitmaps cover at most maxReplaced records of each of the oldest maxReplacedExtents extents.
+const (
+	maxReplaced        = 1 << 22
+	maxReplacedExtents = 8
+)
+
+// recordPos is the location of a record, in the compact form used by Entry.
+type recordPos struct{ extent, relOffset uint32 }
+
+func (e *Entry) pos() recordPos { return recordPos{e.extent, e.relOffset} }
+
+// markReplaced records that no entry points to a committed record.
+func (x *Index) markReplaced(e recordPos) {
+	n, word := e.extent-x.dropped, int(e.relOffset/64)
+	if n >= maxReplacedExtents || e.relOffset >= maxReplaced {
+		return
+	}
+	x.replaced = grown(x.replaced, int(n)+1)
+	x.replaced[n] = grown(x.replaced[n], word+1)
+	x.replaced[n][word] |= 1 << (e.relOffset % 64)
+}
+
+func grown[S ~[]T, T any](s S, n int) S {
+	if len(s) >= n {
+		return s
+	}
+	return append(s, make(S, n-len(s))...)
+}
+
+// replacedAt returns the bitmap and base offset of the extent that contains p. The bitmap is nil if there is
+// none.
+func (x *Index) replacedAt(p Place) (replaced, ident.Offset) {
+	n := slices.IndexFunc(x.extents[:len(x.replaced)], func(e Extent) bool { return e.Range == p.Range && e.Base <= p.Offset && p.Offset < e.End })
+	if n < 0 {
+		return nil, 0
+	}
+	return x.replaced[n], x.extents[n].Base
+}

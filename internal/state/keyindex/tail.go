@@ -1,0 +1,147 @@
+package keyindex
+
+import (
+	"bytes"
+
+	"github.com/quirelog/quire/internal/base/ident"
+)
+
+// tail holds the uncommitted batches and their changes in log order, with a chained hash table over the
+// changes. Changes are numbered consecutively from 1. Committing does not update the hash table: a number below
+// first simply ends a chain.
+type tail struct {
+	batches []pendingBatch
+	changes []change
+	first   int // the number of changes[0]
+	// last holds the number of the newest change in each hash bucket. Its length is a power of two.
+	last []int
+	// keys and changeBuf are the backing storage of changes.
+	keys      []byte
+	changeBuf []change
+	// batchBuf is the backing storage of batches.
+	batchBuf []pendingBatch
+}
+
+// pendingBatch describes an uncommitted batch.
+type pendingBatch struct {
+	base, end     ident.Offset
+	bytes         uint32
+	clock         ident.Timestamp
+	through       Place // location from an EmptiedRecord in the range's own log
+	copiedThrough Place // like through, but also from an ancestor's log
+	changes       int   // number of its last change, plus one
+}
+
+// change is the effect of one record on its key.
+type change struct {
+	key    []byte
+	at     ident.Position
+	record recordPos
+	entry  Entry
+	prev   int // number of the previous change in the same bucket
+}
+
+func newTail() tail { return tail{first: 1} }
+
+// keptChanges limits the capacity that an empty tail retains. keyChunk limits the size of one allocation for
+// keys.
+const (
+	keptChanges = 1 << 10
+	keyChunk    = 16 << 10
+)
+
+func (t *tail) bucket(at ident.Position) *int { return &t.last[int(at)&(len(t.last)-1)] }
+
+func (t *tail) latest(key []byte, at ident.Position) (Entry, bool) {
+	if len(t.changes) == 0 {
+		return Entry{}, false
+	}
+	for n := *t.bucket(at); n >= t.first; {
+		c := &t.changes[n-t.first]
+		if c.at == at && bytes.Equal(c.key, key) {
+			return c.entry, true
+		}
+		n = c.prev
+	}
+	return Entry{}, false
+}
+
+// addChange appends c with a copy of its key.
+func (t *tail) addChange(c change) {
+	key := c.key
+	if len(t.changes) == cap(t.changes) {
+		t.grow()
+	}
+	if len(t.keys)+len(key) > cap(t.keys) {
+		t.keys = make([]byte, 0, max(len(key), min(2*cap(t.keys), keyChunk)))
+	}
+	t.keys = append(t.keys, key...)
+	c.key = t.keys[len(t.keys)-len(key):]
+	t.changes = append(t.changes, c)
+	t.link(len(t.changes) - 1)
+}
+
+// link makes changes[i] the head of its bucket's chain.
+func (t *tail) link(i int) {
+	c := &t.changes[i]
+	last := t.bucket(c.at)
+	c.prev, *last = *last, t.first+i
+}
+
+// grow makes space for another change, by moving the changes to the front of their buffer or to a larger one.
+func (t *tail) grow() {
+	if 2*len(t.changes) < len(t.changeBuf) {
+		t.changes = append(t.changeBuf[:0], t.changes...)
+		return
+	}
+	n := max(2*len(t.changeBuf), 1)
+	t.changeBuf, t.last = make([]change, n), make([]int, 2*n)
+	t.changes = append(t.changeBuf[:0], t.changes...)
+	for i := range t.changes {
+		t.link(i)
+	}
+}
+
+// finishBatch appends a batch that consists of all changes added since the previous batch.
+func (t *tail) finishBatch(f pendingBatch) {
+	f.changes = t.first + len(t.changes)
+	if len(t.batches) == 0 {
+		t.batches = t.batchBuf
+	}
+	grows := len(t.batches) == cap(t.batches)
+	if t.batches = append(t.batches, f); grows && len(t.batches) <= keptChanges {
+		t.batchBuf = t.batches[:0]
+	}
+}
+
+// pop removes and returns the oldest batch and its changes. They are valid until the next addChange.
+func (t *tail) pop() (pendingBatch, []change) {
+	f := t.batches[0]
+	done := t.changes[:f.changes-t.first]
+	t.batches, t.changes, t.first = t.batches[1:], t.changes[len(done):], f.changes
+	if len(t.changes) == 0 {
+		if len(t.changeBuf) > keptChanges {
+			t.changeBuf, t.last = nil, nil
+		}
+		t.changes, t.keys = t.changeBuf[:0], t.keys[:0]
+	}
+	return f, done
+}
+
+// discard removes the batches that start at or after from.
+func (t *tail) discard(from ident.Offset) {
+	n := len(t.batches)
+	for n > 0 && t.batches[n-1].base >= from {
+		n--
+	}
+	t.batches = t.batches[:n]
+	keep := t.first
+	if n > 0 {
+		keep = t.batches[n-1].changes
+	}
+	for i := len(t.changes) - 1; t.first+i >= keep; i-- {
+		c := &t.changes[i]
+		*t.bucket(c.at) = c.prev
+	}
+	t.changes = t.changes[:keep-t.first]
+}

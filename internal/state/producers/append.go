@@ -1,0 +1,117 @@
+package producers
+
+import (
+	"fmt"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+)
+
+// Accept records a batch that was appended at offset base in the given epoch, at log time now. Evaluate must
+// have approved the batch, either just before or when the log was first written. If the batch is invalid,
+// fenced or a duplicate, Accept returns an error wrapping ErrLog and changes nothing.
+func (s *State) Accept(h *batch.Producer, records []Record, epoch ident.Epoch, base ident.Offset, now ident.Timestamp) error {
+	s.mustBeComplete()
+	if err := s.check(h, records); err != nil {
+		return fmt.Errorf("%w: %w", ErrLog, err)
+	}
+	p := s.live(h.ID, now)
+	if p != nil && h.Session < p.session {
+		return fmt.Errorf("%w: session %d of producer %x after %d", ErrLog, h.Session, h.ID, p.session)
+	}
+	place := Place{Range: s.id, Epoch: epoch, Offset: base, AppendTime: now}
+	if p.continuedBy(h, records) {
+		p.entries[0].raiseFloor(h.Floor)
+		p.entries[0].addRecords(records, place)
+		p.last, s.nextEviction = p.usedAt(now), min(s.nextEviction, crowdedExpiry(h.ID, now))
+		return nil
+	}
+	j := evaluator{entries: s.session(p, h.Session)}
+	switch known := j.lookUp(records); {
+	case known == 0:
+	case now >= crowdedExpiry(h.ID, p.last), p.isUpload():
+		p = nil // the leader that appended the batch had evicted the producer
+	default:
+		return fmt.Errorf("%w: %d records of producer %x from sequence %d are there twice", ErrLog, known, h.ID, h.First)
+	}
+	entries := s.next(p, h)
+	for i := range entries {
+		entries[i].addRecords(records, place)
+	}
+	if p == nil {
+		s.evict(now)
+	}
+	s.put(h.ID, &producer{h.Session, p.usedAt(now), entries})
+	if s.uploads > s.trimAt {
+		s.trimUploads(now)
+	}
+	return nil
+}
+
+func (s *State) put(id batch.ProducerID, p *producer) {
+	s.remove(id)
+	s.producers[id] = p
+	s.nextEviction = min(s.nextEviction, crowdedExpiry(id, p.last))
+	if p.isUpload() {
+		s.uploads++
+	}
+}
+
+func (s *State) remove(id batch.ProducerID) {
+	if p := s.producers[id]; p != nil && p.isUpload() {
+		s.uploads--
+	}
+	delete(s.producers, id)
+}
+
+// addRecords adds the records that lie in e's key range, from a batch that starts at place.
+func (e *entry) addRecords(records []Record, place Place) {
+	if runs := runsIn(make([]run, 0, 1), e.keyRange, records, place); len(runs) > 0 {
+		e.add(runs)
+	}
+}
+
+// runsIn appends to runs the records that lie in keyRange, from a batch that starts at place.
+func runsIn(runs []run, keyRange keyspace.KeyRange, records []Record, place Place) []run {
+	for n, r := range records {
+		if !keyRange.Contains(r.Position) {
+			continue
+		}
+		next := run{r.Sequence, 1, place}
+		next.place.Offset += ident.Offset(n)
+		next.place.Sum += r.Sum // added, not assigned, to keep the large sum of worstCasePlace
+		if n := len(runs); n > 0 && next.follows(&runs[n-1]) {
+			runs[n-1].count++
+		} else {
+			runs = append(runs, next)
+		}
+	}
+	return runs
+}
+
+// Discard removes the records at and after offset from, which were truncated from this range's log before they
+// committed. Sessions, floors and last-use times are kept, because they are facts about the client that hold
+// without the records. A state replayed from the log may lack them, but makes the same decisions for clients
+// that follow the protocol.
+func (s *State) Discard(from ident.Offset) {
+	s.messages.discard(from)
+	for _, p := range s.producers {
+		entries := make([]entry, len(p.entries))
+		for i, e := range p.entries {
+			var kept []run
+			for _, r := range e.runs() {
+				if r.place.Range == s.id && r.place.Offset+ident.Offset(r.count) > from {
+					if r.place.Offset >= from {
+						continue
+					}
+					r.count = uint64(from - r.place.Offset)
+				}
+				kept = append(kept, r)
+			}
+			e.setRuns(kept)
+			entries[i] = e
+		}
+		p.entries = entries
+	}
+}

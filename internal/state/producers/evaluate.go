@@ -1,0 +1,199 @@
+package producers
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/status"
+)
+
+// Decision is what the leader must do with a batch.
+type Decision uint8
+
+// The decisions.
+const (
+	// Reject means that the batch fails with Evaluation.Err.
+	Reject Decision = iota
+	// Append means that the leader appends the batch and then calls Accept.
+	Append
+	// Duplicate means that the whole batch was appended before. The leader responds with Evaluation.Results.
+	Duplicate
+)
+
+// RecordStatus is what a range knows about one sequence number.
+type RecordStatus uint8
+
+// The record statuses.
+const (
+	// NotKnown means that the range has no record with this sequence number.
+	NotKnown RecordStatus = iota
+	// Appended means that the record is in the log at Result.Place.
+	Appended
+	// BelowFloor means that the client has finished with the record, so the range no longer keeps its result.
+	BelowFloor
+)
+
+// Result is the status of one record of a batch.
+type Result struct {
+	Status RecordStatus
+	Place  Place // valid if Status is Appended
+}
+
+// Evaluation is the result of State.Evaluate.
+type Evaluation struct {
+	Decision Decision
+	// Results has one element per record, for duplicates and partial duplicates.
+	Results []Result
+	// Err is the reason for a rejection. Evaluate lists the codes.
+	Err *status.Error
+}
+
+func reject(code status.Code, format string, args ...any) Evaluation {
+	return Evaluation{Err: status.New(code, format, args...)}
+}
+
+// Evaluate decides whether a batch with producer fields h should be appended at log time now. It does not
+// change the state. A rejection has one of these codes:
+//
+//   - invalid_argument: the fields and the records are inconsistent
+//   - producer_fenced: a newer session of the producer has started
+//   - partial_duplicate: only some records are in the log; Results shows which
+//   - window_full: the producer has too many sequence numbers above its floor
+//     (MaxWindow), or too many distinct key ranges (MaxEntries)
+//   - out_of_order: an earlier record that may still arrive is not in the log
+//   - limit_reached: the range has too many other producers (MaxProducers)
+func (s *State) Evaluate(h *batch.Producer, records []Record, now ident.Timestamp) Evaluation {
+	s.mustBeComplete()
+	if err := s.check(h, records); err != nil {
+		return reject(status.InvalidArgument, "%w", err)
+	}
+	p := s.live(h.ID, now)
+	if err := s.checkSession(p, h.Session, now); err != nil {
+		return Evaluation{Err: err}
+	}
+	if p.continuedBy(h, records) {
+		return Evaluation{Decision: Append}
+	}
+	j := evaluator{entries: s.session(p, h.Session)}
+	switch known := j.lookUp(records); {
+	case known == len(records):
+		return Evaluation{Decision: Duplicate, Results: j.results}
+	case known > 0:
+		v := reject(status.PartialDuplicate, "%d of %d records were appended before", known, len(records))
+		v.Results = j.results
+		return v
+	}
+	before := len(j.entries)
+	j = evaluator{entries: s.next(p, h)}
+	if n := len(j.entries); n > before && n > MaxEntries {
+		return reject(status.WindowFull, "the producer would have %d key ranges with a floor of their own, at most %d", n, MaxEntries)
+	}
+	if size := j.window(records); size > MaxWindow {
+		return reject(status.WindowFull, "the sequences above %d would take %d bytes, at most %d", h.Floor, size, MaxWindow)
+	}
+	if !j.continues(h) {
+		return reject(status.OutOfOrder, "sequence %d comes before %d, and is not in the log", h.Prev, h.First)
+	}
+	return Evaluation{Decision: Append}
+}
+
+// continuedBy is the fast path. It reports whether the producer has a single entry, the batch follows
+// everything in it in order, and the entry is well below MaxWindow.
+func (p *producer) continuedBy(h *batch.Producer, records []Record) bool {
+	if p == nil || p.session != h.Session || len(p.entries) != 1 {
+		return false
+	}
+	e := &p.entries[0]
+	return h.KeyRange.Contains(e.keyRange.First) && h.KeyRange.Contains(e.keyRange.Last) &&
+		h.First > e.top && (h.Prev == e.top || h.Prev <= max(e.floor, h.Floor)) &&
+		len(e.set)+2*firstRunBytes+runBytes*(len(records)+1) <= MaxWindow // raising the floor re-encodes the first run
+}
+
+// evaluator checks a batch against a producer's entries, which it decodes on demand.
+type evaluator struct {
+	entries []entry
+	decoded [][]run // per entry; nil until needed
+	results []Result
+}
+
+// runs returns the decoded runs of entry i.
+func (j *evaluator) runs(i int) []run {
+	if j.decoded == nil {
+		j.decoded = make([][]run, len(j.entries))
+	}
+	if j.decoded[i] == nil {
+		j.decoded[i] = j.entries[i].runs()
+	}
+	return j.decoded[i]
+}
+
+// lookUp fills j.results and returns the number of records that were seen before. Each record is looked up in
+// the entry that covers its position.
+func (j *evaluator) lookUp(records []Record) (known int) {
+	if !slices.ContainsFunc(j.entries, func(e entry) bool { return records[0].Sequence <= e.top }) {
+		return 0 // every record is above the highest known sequence number
+	}
+	j.results = make([]Result, len(records))
+	for i, r := range records {
+		e := find(j.entries, r.Position)
+		if r.Sequence <= j.entries[e].floor {
+			j.results[i].Status = BelowFloor
+			known++
+		} else if place, ok := search(j.runs(e), r.Sequence); ok {
+			j.results[i] = Result{Appended, place}
+			known++
+		}
+	}
+	return known
+}
+
+// continues reports whether the batch's predecessor, h.Prev, is accounted for. Its position is somewhere in the
+// batch's key range, so every entry in that key range must contain it or have a floor at or above it. One entry
+// is not enough: before a merge, Prev may have arrived first in its own range while an earlier record is
+// missing from another. The batch's own floor counts too, and equals Prev when nothing earlier is outstanding.
+func (j *evaluator) continues(h *batch.Producer) bool {
+	for i := range j.entries {
+		if e := &j.entries[i]; e.inside(h) && h.Prev > e.floor && h.Prev != e.top {
+			if _, ok := search(j.runs(i), h.Prev); !ok {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// worstCasePlace differs greatly from any real Place in every field, so it has the longest delta encoding.
+var worstCasePlace = Place{Range: 1 << 62, Epoch: 1 << 62, Offset: 1 << 62, AppendTime: -1 << 62, Sum: 1 << 62}
+
+// window returns an upper bound on the encoded size of the largest set after the records are appended, at any
+// location.
+func (j *evaluator) window(records []Record) (size int) {
+	for i := range j.entries {
+		e := &j.entries[i]
+		// Most batches are far below the limit, so a rough bound is enough.
+		if most := len(e.set) + firstRunBytes + runBytes*len(records); most <= MaxWindow && records[0].Sequence > e.top {
+			size = max(size, most)
+			continue
+		}
+		if runs := runsIn(nil, e.keyRange, records, worstCasePlace); len(runs) > 0 {
+			size = max(size, len(appendRuns(nil, e.floor, Place{}, union(j.runs(i), runs))))
+		}
+	}
+	return size
+}
+
+// runBytes is the maximum encoded size of one run of a batch: two integers and a sum. The first run needs up to
+// firstRunBytes more for its location.
+const (
+	runBytes      = 3 * binary.MaxVarintLen64
+	firstRunBytes = 4 * binary.MaxVarintLen64
+)
+
+func (s *State) mustBeComplete() {
+	if s.pending != nil {
+		panic(fmt.Sprintf("producers: a state is asked of which only %d parts are folded", s.pending.parts))
+	}
+}

@@ -1,0 +1,110 @@
+package producers
+
+import (
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
+)
+
+// How long a producer is remembered after its last use, in log time. A client stops retrying after an hour, so
+// no retry arrives after the normal lifetimes.
+const (
+	// NamedLifetime applies to producers that the user named.
+	NamedLifetime = 7 * 24 * time.Hour
+	// RandomLifetime applies to producers with a random ID, which is used for a single run.
+	RandomLifetime = 2 * time.Hour
+	// CrowdedLifetime replaces RandomLifetime in a range with more than ManyProducers. A producer that retries
+	// an unacknowledged batch after this long may write it twice. The alternative is worse: a range that
+	// rejects new producers for hours because thousands exited without closing.
+	CrowdedLifetime = 5 * time.Minute
+)
+
+// randomIDBit distinguishes random IDs from named ones. It is part of the ID because a replay has only the log.
+const randomIDBit = 0x80
+
+// IsRandomID reports whether id was generated randomly and not derived from a name.
+func IsRandomID(id batch.ProducerID) bool { return id[0]&randomIDBit != 0 }
+
+// RandomID returns the ID of an unnamed producer, made from random bytes.
+func RandomID(random [16]byte) batch.ProducerID {
+	random[0] |= randomIDBit
+	return random
+}
+
+// NamedID returns the ID of a named producer, made from the digest of its name.
+func NamedID(digest [16]byte) batch.ProducerID {
+	digest[0] &^= randomIDBit
+	return digest
+}
+
+const forever = ident.Timestamp(1<<63 - 1)
+
+// expiry returns when a producer that was last used at last expires.
+func expiry(id batch.ProducerID, last ident.Timestamp) ident.Timestamp {
+	return expiryOf(id, last, RandomLifetime)
+}
+
+// crowdedExpiry returns when a producer may be evicted from a range that has too many.
+func crowdedExpiry(id batch.ProducerID, last ident.Timestamp) ident.Timestamp {
+	return expiryOf(id, last, CrowdedLifetime)
+}
+
+func expiryOf(id batch.ProducerID, last ident.Timestamp, drawn time.Duration) ident.Timestamp {
+	lifetime := ident.Timestamp(NamedLifetime.Microseconds())
+	if IsRandomID(id) {
+		lifetime = ident.Timestamp(drawn.Microseconds())
+	}
+	if last > forever-lifetime {
+		return forever
+	}
+	return last + lifetime
+}
+
+// expiryOf returns when a producer expires if it is not used again.
+func (s *State) expiryOf(id batch.ProducerID, p *producer) ident.Timestamp {
+	if p.isUpload() {
+		return p.last + ident.Timestamp(s.uploadLifetime(id).Microseconds())
+	}
+	return expiry(id, p.last)
+}
+
+// evictableAt returns when a crowded range may evict a producer.
+func (s *State) evictableAt(id batch.ProducerID, p *producer) ident.Timestamp {
+	if s.NoEarlyEviction || p.isUpload() {
+		return s.expiryOf(id, p)
+	}
+	return crowdedExpiry(id, p.last)
+}
+
+// hasCapacity reports whether the range can track one more producer.
+func (s *State) hasCapacity(now ident.Timestamp) bool {
+	if len(s.producers)-s.uploads < MaxProducers {
+		return true
+	}
+	if now < s.nextEviction {
+		return false
+	}
+	live := 0
+	for id, p := range s.producers {
+		if now < s.evictableAt(id, p) && !p.isUpload() {
+			live++
+		}
+	}
+	return live < MaxProducers
+}
+
+// evict removes idle producers if the range has at least ManyProducers.
+func (s *State) evict(now ident.Timestamp) {
+	if len(s.producers)-s.uploads < ManyProducers || now < s.nextEviction {
+		return
+	}
+	s.nextEviction = forever
+	for id, p := range s.producers {
+		if at := s.evictableAt(id, p); now >= at {
+			s.remove(id)
+		} else if !p.isUpload() {
+			s.nextEviction = min(s.nextEviction, at)
+		}
+	}
+}

@@ -1,0 +1,83 @@
+package producers
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/varint"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/status"
+)
+
+// A range learns of a producer's new session from the session's first batch, but a session need not
+// write to every range. A fence is a control record that announces the session to a range without a
+// batch, so that the whole topic can reject the earlier sessions.
+
+// FenceKey is the key of a fence record.
+const FenceKey = "producer-fence"
+
+// CheckSession returns an error if a session of a producer must not write: producer_fenced if a later
+// session has started, and limit_reached if the producer is new and the range has too many.
+func (s *State) CheckSession(id batch.ProducerID, session uint64, now ident.Timestamp) *status.Error {
+	return s.checkSession(s.live(id, now), session, now)
+}
+
+func (s *State) checkSession(p *producer, session uint64, now ident.Timestamp) *status.Error {
+	switch {
+	case session == keyWriteSession:
+		return status.New(status.InvalidArgument, "producer session %d is reserved", session)
+	case p != nil && session < p.session:
+		return status.New(status.ProducerFenced, "the producer was fenced by a later session or epoch of the same name")
+	case p == nil && session != UploadSession && !s.hasCapacity(now):
+		return status.New(status.LimitReached,
+			"the range has %d producers, which is the maximum; give a single write a message ID instead of a producer of its own", MaxProducers)
+	}
+	return nil
+}
+
+// Fence starts or renews a session of a producer without a batch. The log must contain its FenceRecord.
+// An upload counts as in use until its next renewal, because other ranges may get its lines until then.
+func (s *State) Fence(id batch.ProducerID, session uint64, now ident.Timestamp) {
+	p, last := s.live(id, now), now
+	if session == UploadSession {
+		last += ident.Timestamp(UploadRenewalInterval(s.Policy.Window).Microseconds())
+	}
+	if p == nil || p.session <= session {
+		s.put(id, &producer{session, last, s.session(p, session)})
+	}
+}
+
+// FenceRecord returns the control record that fences the sessions of a producer before this one.
+func FenceRecord(id batch.ProducerID, session uint64) batch.Record {
+	return batch.Record{Key: []byte(FenceKey), Value: sessionValue(id, session)}
+}
+
+func (s *State) replayFence(value []byte, at ident.Timestamp) error {
+	id, session, err := s.parseSession("fence", value)
+	if err == nil {
+		s.Fence(id, session, at)
+	}
+	return err
+}
+
+// sessionValue encodes the value of a close or fence record.
+func sessionValue(id batch.ProducerID, session uint64) []byte {
+	return binary.AppendUvarint(append([]byte{version}, id[:]...), session)
+}
+
+// parseSession decodes the value of a close or fence record during a replay.
+func (s *State) parseSession(what string, value []byte) (id batch.ProducerID, session uint64, err error) {
+	in := varint.Scanner{Rest: value}
+	v := in.Take(1)
+	copy(id[:], in.Take(uint64(len(id))))
+	session = in.Uvarint()
+	if in.Bad || len(in.Rest) > 0 || v[0] == 0 || v[0] > version {
+		return id, 0, fmt.Errorf("%w: a %s of %d bytes", ErrCorrupt, what, len(value))
+	}
+	if s.pending != nil {
+		return id, 0, fmt.Errorf("%w: a %s after %d parts of a state", ErrLog, what, s.pending.parts)
+	}
+	s.loading = nil
+	return id, session, nil
+}

@@ -1,0 +1,196 @@
+package producers
+
+import (
+	"encoding/binary"
+	"fmt"
+	"iter"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/varint"
+	"github.com/quirelog/quire/internal/format/batch"
+)
+
+// The keys of the control records that carry message IDs from segment to segment. FORMAT.md
+// describes their values.
+const (
+	// IDsKey is the key of a part of the scoped IDs.
+	IDsKey = "message-ids"
+	// MessagesKey is the key of the record with the unscoped IDs.
+	MessagesKey = "messages"
+)
+
+// The format versions, stored in the first byte of each value.
+const (
+	idsVersion      = 1
+	messagesVersion = 1
+)
+
+// Checkpoint returns the whole state at log time now as the records of consecutive control batches.
+//
+// The scoped IDs come first, and their last part shares a batch with the first part of the producers. So a
+// replay that has the last part of the producers has everything, and only the first batch satisfies
+// StartsSnapshot. The caller must not change the state while it iterates.
+func (s *State) Checkpoint(now ident.Timestamp) iter.Seq[[]*batch.Record] {
+	return func(yield func([]*batch.Record) bool) {
+		var next []*batch.Record
+		for part := range s.messages.parts(now, &s.Policy) {
+			if next != nil && !yield(next) {
+				return
+			}
+			next = []*batch.Record{&part}
+		}
+		first := true
+		for part := range s.Snapshot(now) {
+			if !first {
+				if !yield(next) {
+					return
+				}
+				next = nil
+			}
+			next, first = append(next, &part), false
+		}
+		if unscoped, some := s.snapshotUnscoped(); some {
+			next = append(next, &unscoped)
+		}
+		yield(next)
+	}
+}
+
+// parts encodes the scoped IDs in records of about partSize bytes. There are none if there is nothing to store.
+func (m *messages) parts(now ident.Timestamp, policy *Policy) iter.Seq[batch.Record] {
+	return func(yield func(batch.Record) bool) {
+		if m.appends.count+m.keyWrites.count == 0 && shortWindow(m.uploadsDroppedUntil, now, policy.Window) == 0 {
+			return
+		}
+		b := []byte{idsVersion, 0}
+		for _, t := range []*idTable{&m.appends, &m.keyWrites} {
+			b = binary.AppendUvarint(b, uint64(t.count))
+			b = binary.AppendUvarint(b, uint64(t.droppedUntil))
+		}
+		b = binary.AppendUvarint(b, uint64(m.uploadsDroppedUntil))
+		index, before := uint64(0), &idEntry{}
+		for _, t := range []*idTable{&m.appends, &m.keyWrites} {
+			for e := range t.all() {
+				if len(b) >= partSize {
+					if !yield(batch.Record{Key: []byte(IDsKey), Value: b}) {
+						return
+					}
+					index++
+					b = binary.AppendUvarint(append(make([]byte, 0, partSize+64), idsVersion), index)
+				}
+				b, before = appendEntry(b, e, before, t == &m.keyWrites), e
+			}
+		}
+		yield(batch.Record{Key: []byte(IDsKey), Value: b})
+	}
+}
+
+func appendEntry(b []byte, e, before *idEntry, withSum bool) []byte {
+	b = append(b, e.id[:]...)
+	b = varint.AppendDifference(b, uint64(e.at), uint64(before.at))
+	b = varint.AppendDifference(b, uint64(e.epoch), uint64(before.epoch))
+	b = varint.AppendDifference(b, uint64(e.offset), uint64(before.offset))
+	if withSum {
+		b = varint.AppendDifference(b, uint64(e.sum), uint64(before.sum))
+	}
+	return b
+}
+
+// scan replaces e by the entry that follows it.
+func (e *idEntry) scan(in *varint.Scanner, withSum bool) {
+	copy(e.id[:], in.Take(uint64(len(e.id))))
+	e.at = ident.Timestamp(in.Difference(uint64(e.at)))
+	e.epoch = ident.Epoch(in.Difference(uint64(e.epoch)))
+	e.offset = ident.Offset(in.Difference(uint64(e.offset)))
+	if withSum {
+		e.sum = int64(in.Difference(uint64(e.sum)))
+	}
+}
+
+// idLoader collects the parts of the scoped IDs during a replay.
+type idLoader struct {
+	messages messages
+	parts    uint64
+	// appends and keyWrites count the entries that are still to come.
+	appends, keyWrites uint64
+	last               idEntry
+}
+
+func (l *idLoader) done() bool { return l.appends+l.keyWrites == 0 }
+
+// replayIDs reads one part of the scoped IDs. Part 0 abandons a snapshot that a crash cut short.
+func (s *State) replayIDs(value []byte) error {
+	if len(value) == 0 || value[0] != idsVersion {
+		return fmt.Errorf("%w: unknown version of message IDs", ErrCorrupt)
+	}
+	in := varint.Scanner{Rest: value[1:]}
+	index := in.Uvarint()
+	if index == 0 {
+		l := &idLoader{}
+		m := &l.messages
+		l.appends, m.appends.droppedUntil = in.Uvarint(), ident.Timestamp(in.Uvarint())
+		l.keyWrites, m.keyWrites.droppedUntil = in.Uvarint(), ident.Timestamp(in.Uvarint())
+		m.uploadsDroppedUntil = ident.Timestamp(in.Uvarint())
+		if l.appends > MaxMessages || l.keyWrites > MaxMessages {
+			return fmt.Errorf("%w: %d and %d message IDs, at most %d each", ErrCorrupt, l.appends, l.keyWrites, MaxMessages)
+		}
+		m.appends.resize(int(l.appends))
+		m.keyWrites.resize(int(l.keyWrites))
+		s.loading = l
+	}
+	l := s.loading
+	if l == nil || index != l.parts {
+		return fmt.Errorf("%w: part %d of the message IDs is out of order", ErrCorrupt, index)
+	}
+	l.parts++
+	for len(in.Rest) > 0 && !in.Bad && !l.done() {
+		table, left := &l.messages.appends, &l.appends
+		if l.appends == 0 {
+			table, left = &l.messages.keyWrites, &l.keyWrites
+		}
+		l.last.scan(&in, l.appends == 0)
+		table.push(&l.last, MaxMessages)
+		*left--
+	}
+	if in.Bad || len(in.Rest) > 0 {
+		return fmt.Errorf("%w: part %d of the message IDs", ErrCorrupt, index)
+	}
+	return nil
+}
+
+// takeLoaded returns the IDs that precede the first part of the producers, if all of them were read.
+func (s *State) takeLoaded() messages {
+	l := s.loading
+	if s.loading = nil; l == nil || !l.done() {
+		return messages{}
+	}
+	return l.messages
+}
+
+// snapshotUnscoped encodes the unscoped IDs, if there are any.
+func (s *State) snapshotUnscoped() (r batch.Record, ok bool) {
+	if s.messages.unscoped.count == 0 {
+		return r, false
+	}
+	b, before := []byte{messagesVersion}, &idEntry{}
+	for e := range s.messages.unscoped.all() {
+		b, before = appendEntry(b, e, before, false), e
+	}
+	return batch.Record{Key: []byte(MessagesKey), Value: b}, true
+}
+
+func (s *State) replayUnscoped(value []byte) error {
+	if len(value) == 0 || value[0] != messagesVersion {
+		return fmt.Errorf("%w: unknown version of unscoped message IDs", ErrCorrupt)
+	}
+	var table idTable
+	var e idEntry
+	for in := (varint.Scanner{Rest: value[1:]}); len(in.Rest) > 0; {
+		if e.scan(&in, false); in.Bad {
+			return fmt.Errorf("%w: unscoped message IDs", ErrCorrupt)
+		}
+		table.push(&e, maxUnscoped)
+	}
+	s.messages.unscoped = table
+	return nil
+}

@@ -1,0 +1,118 @@
+package producers
+
+import (
+	"encoding/binary"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/record"
+)
+
+// MaxMessageIDBytes is the maximum length of the message ID of a key write or an upload.
+const MaxMessageIDBytes = 255
+
+// MessageID is the digest of a user's message ID. Digests are stored in the log, so the functions
+// that compute them never change.
+type MessageID [16]byte
+
+// MessageOf returns the unscoped digest of a record's message ID, if it has one.
+func MessageOf(v *batch.View) (id MessageID, ok bool) {
+	if v.NumHeaders() == 0 {
+		return id, false
+	}
+	for key, value := range v.Headers() {
+		if string(key) == record.MessageIDHeader && len(value) > 0 {
+			return digest(value), true
+		}
+	}
+	return id, false
+}
+
+// MessageIn is MessageOf for headers that are not encoded yet.
+func MessageIn(headers []record.Header) (id MessageID, ok bool) {
+	for i := range headers {
+		if h := &headers[i]; h.Key == record.MessageIDHeader && len(h.Value) > 0 {
+			return digest(h.Value), true
+		}
+	}
+	return id, false
+}
+
+func digest(id []byte) MessageID { return xxh3.Hash128(id).Bytes() }
+
+// Position returns the position of a record that has this ID and no key, so that every retry goes to
+// the range that has the ID.
+func (id *MessageID) Position() ident.Position {
+	return ident.Position(binary.BigEndian.Uint64(id[:]))
+}
+
+// scoped combines an ID with a key and a kind of write (0 for an append). Only the range that owns
+// the key ever sees the result, so deduplication does not depend on how the topic is split. The
+// first four bytes are those of the key's position, which lets a split divide the IDs.
+func (id *MessageID) scoped(key []byte, kind byte) MessageID {
+	at := uint64(keyspace.PositionOf(key))
+	var b [25]byte
+	copy(b[:], id[:])
+	binary.BigEndian.PutUint64(b[16:], at)
+	b[24] = kind
+	scoped := digest(b[:])
+	binary.BigEndian.PutUint32(scoped[:], uint32(at>>32))
+	return scoped
+}
+
+// mayBelongTo reports whether the record with this scoped ID may have its position in a key range.
+func (id *MessageID) mayBelongTo(keyRange keyspace.KeyRange) bool {
+	prefix := id.Position() >> 32
+	return keyRange.First>>32 <= prefix && prefix <= keyRange.Last>>32
+}
+
+// KeyWriteID returns the digest of the message ID of a put, delete, add or touch. change tells these
+// apart, so that one job can use its ID for several kinds of write to one key.
+func KeyWriteID(id, key []byte, change uint8) MessageID {
+	unscoped := digest(id)
+	return unscoped.scoped(key, 1+change)
+}
+
+// Message is a record of a batch that has a message ID.
+type Message struct {
+	Index int // in the batch
+	// ID is scoped to the record's key. Unscoped is the digest that feature levels below 4 use. The
+	// two are equal if the record has no key.
+	ID, Unscoped MessageID
+	// duplicate is set if an earlier record of the batch has the same ID.
+	duplicate bool
+}
+
+// NewMessage returns the Message for the record at an index of its batch.
+func NewMessage(index int, key []byte, unscoped MessageID) Message {
+	m := Message{Index: index, ID: unscoped, Unscoped: unscoped}
+	if key != nil {
+		m.ID = unscoped.scoped(key, 0)
+	}
+	return m
+}
+
+// MarkDuplicates marks the messages whose ID occurs earlier in the same batch.
+func MarkDuplicates(list []Message) {
+	if len(list) < 2 {
+		return
+	}
+	met := make(map[MessageID]struct{}, len(list))
+	for i := range list {
+		_, list[i].duplicate = met[list[i].ID]
+		met[list[i].ID] = struct{}{}
+	}
+}
+
+// readMessages returns the messages of a batch without producer fields, and reads it to its end.
+func readMessages(r *batch.Reader) (list []Message, err error) {
+	for i := 0; r.Next(); i++ {
+		if id, ok := MessageOf(r.Record()); ok {
+			list = append(list, NewMessage(i, r.Record().Key, id))
+		}
+	}
+	return list, r.Err()
+}

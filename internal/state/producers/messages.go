@@ -1,0 +1,160 @@
+package producers
+
+import (
+	"math"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+)
+
+const (
+	// MaxMessages is how many message IDs of appends a range keeps, and how many of key writes. Beyond
+	// it the oldest are dropped, even within the duplicate window.
+	MaxMessages = 1 << 20
+	// maxUnscoped is the limit below feature level 4, where all IDs must fit into one record.
+	maxUnscoped = 100_000
+	// MinKeyWriteWindow is the shortest duplicate window for puts, deletes, adds and touches.
+	MinKeyWriteWindow = 2 * time.Hour
+	// Level is the feature level that added scoped message IDs, IDs of key writes, uploads and fences.
+	Level = 4
+)
+
+// Policy is the part of deduplication that the topic and the cluster decide.
+type Policy struct {
+	// Window is the topic's duplicate-window. Zero turns off deduplication of appends by ID.
+	Window time.Duration
+	// Unscoped is set while a node below Level may become the leader. Appends are then deduplicated
+	// by their ID alone, in the format that such a node reads.
+	Unscoped bool
+}
+
+func (p *Policy) keyWriteWindow() time.Duration { return max(p.Window, MinKeyWriteWindow) }
+
+// messages are the message IDs that a range has seen lately. Appends and key writes have different
+// windows, and a table expires in arrival order, so each has its own.
+type messages struct {
+	appends, keyWrites idTable
+	// unscoped has the appends from below Level. It drains within one window after an upgrade.
+	unscoped idTable
+	// uploadsDroppedUntil is the last use of the newest upload that was evicted early.
+	uploadsDroppedUntil ident.Timestamp
+}
+
+func (s *State) placeOf(e *idEntry) Place {
+	return Place{Range: s.id, Epoch: e.epoch, Offset: e.offset, AppendTime: e.at, Sum: e.sum}
+}
+
+// Duplicates returns the indices of the messages that repeat an append within the window or an earlier record
+// of their batch, and the location of the last such original in the log.
+func (s *State) Duplicates(list []Message, now ident.Timestamp) (repeated []int, last Place) {
+	since := windowStart(now, s.Policy.Window)
+	for i := range list {
+		m := &list[i]
+		e := s.messages.appends.find(m.ID, since)
+		if e == nil {
+			e = s.messages.unscoped.find(m.Unscoped, since)
+		}
+		switch {
+		case e != nil:
+			last = s.placeOf(e)
+		case !m.duplicate:
+			continue
+		}
+		repeated = append(repeated, m.Index)
+	}
+	return repeated, last
+}
+
+// Remember records the messages of a batch that was appended with its first record at base.
+func (s *State) Remember(list []Message, epoch ident.Epoch, base ident.Offset, now ident.Timestamp) {
+	if s.Policy.Window == 0 {
+		return
+	}
+	since := windowStart(now, s.Policy.Window)
+	for i := range list {
+		e := idEntry{id: list[i].ID, at: now, epoch: epoch, offset: base + ident.Offset(list[i].Index)}
+		if s.Policy.Unscoped {
+			e.id = list[i].Unscoped
+			s.messages.unscoped.add(&e, since, maxUnscoped)
+		} else {
+			s.messages.appends.add(&e, since, MaxMessages)
+		}
+	}
+}
+
+// keyWriteSession marks producer fields that carry the message ID of a key write instead of a
+// producer. Unlike a header, they are invisible to readers and are not copied with the record.
+const keyWriteSession = math.MaxUint64
+
+// KeyWriteFields returns the producer fields that store a key write's message ID in its batch.
+func KeyWriteFields(id MessageID) batch.Producer {
+	return batch.Producer{ID: batch.ProducerID(id), Session: keyWriteSession, First: 1, KeyRange: keyspace.Full()}
+}
+
+// FindKeyWrite returns the result of the key write with this ID, if there was one within the window.
+func (s *State) FindKeyWrite(id MessageID, now ident.Timestamp) (Place, bool) {
+	e := s.messages.keyWrites.find(id, windowStart(now, s.Policy.keyWriteWindow()))
+	if e == nil {
+		return Place{}, false
+	}
+	return s.placeOf(e), true
+}
+
+// RememberKeyWrite records the result of a key write that was appended with KeyWriteFields.
+func (s *State) RememberKeyWrite(id MessageID, at Place) {
+	e := idEntry{id: id, at: at.AppendTime, epoch: at.Epoch, offset: at.Offset, sum: at.Sum}
+	s.messages.keyWrites.add(&e, windowStart(at.AppendTime, s.Policy.keyWriteWindow()), MaxMessages)
+}
+
+// ShortAppendWindow returns the time that the IDs of appends cover if the range had to drop some
+// early, and zero if they cover the whole window.
+func (s *State) ShortAppendWindow(now ident.Timestamp) time.Duration {
+	return shortWindow(max(s.messages.appends.droppedUntil, s.messages.unscoped.droppedUntil), now, s.Policy.Window)
+}
+
+// ShortKeyWriteWindow is ShortAppendWindow for key writes.
+func (s *State) ShortKeyWriteWindow(now ident.Timestamp) time.Duration {
+	return shortWindow(s.messages.keyWrites.droppedUntil, now, s.Policy.keyWriteWindow())
+}
+
+// Expire releases the message IDs and uploads that have left their windows, and reports whether any remain.
+func (s *State) Expire(now ident.Timestamp) (remaining bool) {
+	since := windowStart(now, s.Policy.Window)
+	s.messages.appends.expire(since)
+	s.messages.unscoped.expire(since)
+	s.messages.keyWrites.expire(windowStart(now, s.Policy.keyWriteWindow()))
+	s.trimUploads(now)
+	return s.Messages()+s.uploads > 0
+}
+
+// Messages returns the number of message IDs in memory; some may have expired.
+func (s *State) Messages() int {
+	return s.messages.appends.count + s.messages.keyWrites.count + s.messages.unscoped.count
+}
+
+func (m *messages) discard(from ident.Offset) {
+	m.appends.discard(from)
+	m.keyWrites.discard(from)
+	m.unscoped.discard(from)
+}
+
+// child returns the IDs that one child of a split needs. An unscoped ID does not reveal its key, so
+// both children get all of those.
+func (m *messages) child(keyRange keyspace.KeyRange) messages {
+	return messages{
+		appends: m.appends.within(keyRange), keyWrites: m.keyWrites.within(keyRange),
+		unscoped: m.unscoped.within(keyspace.Full()), uploadsDroppedUntil: m.uploadsDroppedUntil,
+	}
+}
+
+func mergeMessages(a, b *messages) messages {
+	return messages{
+		appends:   mergeTables(&a.appends, &b.appends, MaxMessages),
+		keyWrites: mergeTables(&a.keyWrites, &b.keyWrites, MaxMessages),
+		unscoped:  mergeTables(&a.unscoped, &b.unscoped, maxUnscoped),
+
+		uploadsDroppedUntil: max(a.uploadsDroppedUntil, b.uploadsDroppedUntil),
+	}
+}

@@ -1,0 +1,293 @@
+// Package producers deduplicates writes to a range, by producer sequence number and by message ID. It
+// implements the rules P in docs/rules.md. The package is deterministic: every call supplies the log time.
+//
+// A [State] is derived from the range's log, including its uncommitted end. Each batch is applied once and in
+// order, by Accept on the leader or by Replay during recovery, and Discard undoes truncated batches. A decision
+// of Evaluate can depend on uncommitted records, so the leader must not report a duplicate or a rejection until
+// the log up to that point is committed (I13).
+//
+// # Sequence numbers
+//
+// A producer numbers its records across the whole topic, so unlike a Kafka partition, a range sees gaps. Each
+// batch therefore carries two more numbers. The floor is the sequence number up to which the client will send
+// nothing more. Prev is the preceding record in the batch's key range that the client has no response for, or
+// the floor if there is none.
+//
+// For each producer, a State keeps the current session and one entry per key range. An entry has the floor and
+// the set of appended sequence numbers above it, with their results. The entries partition the range's keys,
+// and there is only one until a merge. The invariant is that a sequence number is in the set if and only if its
+// record is in the log and it is above the floor.
+//
+// Prev enforces order: a batch is accepted only if its Prev is in the set or covered by the floor. A record
+// that the client abandoned above the floor may still be in flight, and the range would accept it. The client
+// must therefore treat it as outstanding in Prev until the floor passes it, and no batch may span it
+// (TestAbandonedSequenceStaysInPrev).
+package producers
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+)
+
+// The limits of a State.
+const (
+	// ManyProducers is the number of producers that a range keeps for their full lifetime. Beyond it, unnamed
+	// producers are evicted after CrowdedLifetime, on the assumption that they exited without closing.
+	ManyProducers = 10_000
+	// MaxProducers is the limit beyond which new producers are rejected. A merge may exceed it.
+	MaxProducers = 65_536
+	// MaxWindow limits the encoded set of sequence numbers above the floor, in bytes per producer and key
+	// range. A batch in flight takes about six bytes, plus one or two for each gap in its sequence numbers.
+	MaxWindow = 64 << 10
+	// MaxEntries limits the entries that a producer can get by sending batches that split an entry. Merges may
+	// exceed it.
+	MaxEntries = 16
+)
+
+// ErrLog is wrapped by errors about a log that violates the deduplication rules: a batch was appended without
+// being evaluated, or was replayed twice.
+var ErrLog = errors.New("the log breaks the rules of producers")
+
+// State is the deduplication state of one range. It is not safe for concurrent use.
+type State struct {
+	id        ident.RangeID
+	keyRange  keyspace.KeyRange
+	producers map[batch.ProducerID]*producer
+	// nextEviction is a lower bound on the time at which any producer becomes evictable.
+	nextEviction ident.Timestamp
+	// pending is the snapshot that is partly replayed, or nil.
+	pending *snapshotParts
+	// NoEarlyEviction disables CrowdedLifetime. Set it while brokers at feature level 1, which never evict
+	// early, may replay the log.
+	NoEarlyEviction bool
+	// Policy must be kept current by the caller, and set before a replay.
+	Policy Policy
+	// messages has the message IDs. loading is not nil while a replay is reading their parts.
+	messages messages
+	loading  *idLoader
+	// uploads counts the producers that are uploads. They are trimmed when there are trimAt.
+	uploads, trimAt int
+}
+
+// producer is the state of one producer: its current session, the time of its last use, and its entries sorted
+// by key range.
+type producer struct {
+	session uint64
+	last    ident.Timestamp
+	entries []entry
+}
+
+// entry is a producer's state for one key range. Its set is modified in place, so use cloneFor to copy it.
+type entry struct {
+	keyRange keyspace.KeyRange
+	floor    uint64
+	set      set
+	// top is the highest sequence number in the set, or the floor if the set is empty, and next is the location
+	// after that record. Most batches follow top, and can be handled without decoding the set.
+	top  uint64
+	next Place
+}
+
+// cloneFor returns a deep copy of e for another key range.
+func (e entry) cloneFor(keyRange keyspace.KeyRange) entry {
+	e.keyRange, e.set = keyRange, slices.Clone(e.set)
+	return e
+}
+
+// New returns an empty State.
+func New(id ident.RangeID, keyRange keyspace.KeyRange) *State {
+	return &State{id: id, keyRange: keyRange, producers: map[batch.ProducerID]*producer{}, nextEviction: forever}
+}
+
+// Len returns the number of producers in memory; some may have expired.
+func (s *State) Len() int { return len(s.producers) }
+
+// Complete reports whether no snapshot is partly replayed. An incomplete State must not be queried.
+func (s *State) Complete() bool { return s.pending == nil && s.loading == nil }
+
+// live returns the producer with this ID, or nil if it is unknown or has expired.
+func (s *State) live(id batch.ProducerID, now ident.Timestamp) *producer {
+	p := s.producers[id]
+	if p == nil || now >= s.expiryOf(id, p) {
+		return nil
+	}
+	return p
+}
+
+// Knows reports whether the range has a producer that has not expired.
+func (s *State) Knows(id batch.ProducerID, now ident.Timestamp) bool { return s.live(id, now) != nil }
+
+// ids returns the producer IDs in sorted order.
+func (s *State) ids() []batch.ProducerID {
+	return slices.SortedFunc(maps.Keys(s.producers), func(a, b batch.ProducerID) int { return bytes.Compare(a[:], b[:]) })
+}
+
+// Close removes a producer with a random ID immediately. The log must contain its CloseRecord. It does nothing
+// for an older session, a named producer or an unknown one.
+func (s *State) Close(id batch.ProducerID, session uint64) {
+	if s.CanClose(id, session) {
+		s.remove(id)
+	}
+}
+
+// CanClose reports whether Close would remove the producer.
+func (s *State) CanClose(id batch.ProducerID, session uint64) bool {
+	p := s.producers[id]
+	return p != nil && IsRandomID(id) && session >= p.session
+}
+
+// session returns the entries that apply to a session of p. A new session, like a new producer, starts with one
+// empty entry.
+func (s *State) session(p *producer, session uint64) []entry {
+	if p == nil || session > p.session {
+		return []entry{{keyRange: s.keyRange}}
+	}
+	return p.entries
+}
+
+// find returns the index of the entry that covers a position.
+func find(entries []entry, at ident.Position) int {
+	i, _ := slices.BinarySearchFunc(entries, at, func(e entry, at ident.Position) int {
+		if e.keyRange.Last < at {
+			return -1
+		}
+		return 1
+	})
+	return i
+}
+
+// splitEntries splits entries so that each lies entirely inside or outside h's key range. This is needed for a
+// client that still uses the key ranges from before a merge, while it completes its outstanding batches with
+// the floors and order of those ranges. Splitting an entry is safe for the same reason as splitting a range.
+// Without it, a set could contain a sequence number whose predecessors in the entry's key range are missing,
+// and evaluator.continues would be wrong.
+func splitEntries(entries []entry, h *batch.Producer) []entry {
+	pieces := make([]entry, 0, len(entries))
+	for _, e := range entries {
+		part, some := e.keyRange.Intersect(h.KeyRange)
+		if !some {
+			pieces = append(pieces, e) // not affected by h, so no copy is needed
+			continue
+		}
+		if part == e.keyRange {
+			pieces = append(pieces, e.cloneFor(part))
+			continue
+		}
+		keyRanges := append(e.keyRange.Without(part), part)
+		slices.SortFunc(keyRanges, func(a, b keyspace.KeyRange) int { return cmp.Compare(a.First, b.First) })
+		for _, b := range keyRanges {
+			pieces = append(pieces, e.cloneFor(b))
+		}
+	}
+	return pieces
+}
+
+// inside reports whether e lies in h's key range. e must be entirely inside or outside it.
+func (e *entry) inside(h *batch.Producer) bool { return h.KeyRange.Contains(e.keyRange.First) }
+
+// floorAfter returns e's floor after a batch with fields h is appended.
+func (e *entry) floorAfter(h *batch.Producer) uint64 {
+	if e.inside(h) {
+		return max(e.floor, h.Floor)
+	}
+	return e.floor
+}
+
+// raiseFloor raises e's floor and removes the sequence numbers up to it from the set.
+func (e *entry) raiseFloor(floor uint64) {
+	switch {
+	case floor >= e.top:
+		e.floor = floor
+		e.setRuns(nil)
+	case floor > e.floor:
+		e.set = e.set.above(e.floor, floor)
+		e.floor = floor
+	}
+}
+
+// maxReusedSetBytes is the largest set buffer that setRuns reuses.
+const maxReusedSetBytes = 64
+
+// setRuns replaces the set with runs, which must be above the floor.
+func (e *entry) setRuns(runs []run) {
+	if cap(e.set) > maxReusedSetBytes {
+		e.set = nil
+	}
+	e.set, e.top, e.next = appendRuns(e.set[:0], e.floor, Place{}, runs), e.floor, Place{}
+	e.updateTop(runs)
+}
+
+// updateTop sets top and next from the last of runs.
+func (e *entry) updateTop(runs []run) {
+	if n := len(runs); n > 0 {
+		e.top = runs[n-1].end()
+		e.next = runs[n-1].at(e.top + 1)
+	}
+}
+
+// add inserts runs into the set.
+func (e *entry) add(runs []run) {
+	if first := &runs[0]; first.first <= e.top || first.first == e.top+1 && first.place == e.next {
+		e.setRuns(union(e.runs(), runs))
+		return
+	}
+	e.set = appendRuns(e.set, e.top, e.next, runs)
+	e.updateTop(runs)
+}
+
+func (e *entry) runs() []run { return e.set.decode(e.floor) }
+
+// joinEntries merges adjacent equal entries within h's key range, in place. This removes the extra entries
+// after a merge: a client that has switched to the merged key range has nothing outstanding, so its floor
+// empties both sets. Entries with different sets stay separate even if their floors match, because one set
+// implies nothing about earlier records in the other's key range.
+func joinEntries(entries []entry, h *batch.Producer) []entry {
+	joined := entries[:0]
+	for _, e := range entries {
+		if n := len(joined); n > 0 && e.inside(h) && joined[n-1].inside(h) &&
+			joined[n-1].floor == e.floor && bytes.Equal(joined[n-1].set, e.set) {
+			joined[n-1].keyRange.Last = e.keyRange.Last
+			continue
+		}
+		joined = append(joined, e)
+	}
+	return joined
+}
+
+// next returns the entries to which a batch with fields h is added: split at its key range, raised to its floor
+// and joined again.
+func (s *State) next(p *producer, h *batch.Producer) []entry {
+	entries := splitEntries(s.session(p, h.Session), h)
+	for i := range entries {
+		entries[i].raiseFloor(entries[i].floorAfter(h))
+	}
+	return joinEntries(entries, h)
+}
+
+// check returns an error if a batch's producer fields and records are inconsistent.
+func (s *State) check(h *batch.Producer, records []Record) error {
+	if len(records) == 0 || records[0].Sequence != h.First {
+		return fmt.Errorf("the records do not begin with sequence %d", h.First)
+	}
+	if h.Floor > h.Prev || h.Prev >= h.First {
+		return fmt.Errorf("floor %d, prev %d, first %d do not follow each other", h.Floor, h.Prev, h.First)
+	}
+	for i, r := range records {
+		if i > 0 && r.Sequence <= records[i-1].Sequence {
+			return fmt.Errorf("sequence %d comes after %d", r.Sequence, records[i-1].Sequence)
+		}
+		if !s.keyRange.Contains(r.Position) || !h.KeyRange.Contains(r.Position) {
+			return fmt.Errorf("sequence %d has position %016x outside of the key range %s, or of the range's, %s",
+				r.Sequence, uint64(r.Position), h.KeyRange, s.keyRange)
+		}
+	}
+	return nil
+}

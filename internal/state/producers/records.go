@@ -1,0 +1,91 @@
+package producers
+
+import (
+	"encoding/binary"
+	"strconv"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/record"
+)
+
+// keylessRun is the number of consecutive sequence numbers whose keyless records share a position.
+const keylessRun = 1024
+
+// KeylessPosition returns the position of a record without a key, which is the same on every retry. It is the
+// xxh3_64 hash of the producer ID, the session and sequence/1024, the last two as 8 little-endian bytes each.
+// It is part of the storage format and must never change.
+func KeylessPosition(id batch.ProducerID, session, sequence uint64) ident.Position {
+	var b [32]byte
+	copy(b[:], id[:])
+	binary.LittleEndian.PutUint64(b[16:], session)
+	binary.LittleEndian.PutUint64(b[24:], sequence/keylessRun)
+	return ident.Position(xxh3.Hash(b[:]))
+}
+
+// Record is the part of a record that deduplication needs.
+type Record struct {
+	Sequence uint64
+	Position ident.Position
+	// Sum is the counter's value after this record, if it is a delta.
+	Sum int64
+}
+
+// sumHeader is the header in which a delta stores the resulting sum. It lets a retried add return its original
+// result, even after the record has been compacted.
+const sumHeader = "sum"
+
+// SumHeader returns the header that stores a counter's sum in a delta. Its value is appended to room.
+func SumHeader(room []byte, sum int64) record.Header {
+	return record.Header{Key: sumHeader, Value: strconv.AppendInt(room, sum, 10)}
+}
+
+// sumOf returns the sum stored by SumHeader, or 0.
+func sumOf(v *batch.View) int64 {
+	for key, value := range v.Headers() {
+		if string(key) == sumHeader {
+			sum, _ := strconv.ParseInt(string(value), 10, 64)
+			return sum
+		}
+	}
+	return 0
+}
+
+// readRecords reads an idempotent batch to its end and returns its records and messages. r must have just been
+// Reset.
+func readRecords(r *batch.Reader) ([]Record, []Message, error) {
+	h, _ := r.Producer()
+	records := make([]Record, 0, r.Header().Count)
+	var messages []Message
+	for i := 0; r.Next(); i++ {
+		v := r.Record()
+		records = append(records, RecordOf(&h, v))
+		if id, ok := MessageOf(v); ok {
+			messages = append(messages, NewMessage(i, v.Key, id))
+		}
+	}
+	return records, messages, r.Err()
+}
+
+// RecordOf returns the Record for a record of a batch with producer fields h.
+func RecordOf(h *batch.Producer, v *batch.View) Record {
+	r := Record{Sequence: v.Sequence}
+	if v.Key == nil {
+		// A client at feature level 1 does not route by message ID, so the ID's position may be outside its
+		// batch's key range.
+		if id, ok := MessageOf(v); ok && h.KeyRange.Contains(id.Position()) {
+			r.Position = id.Position()
+		} else {
+			r.Position = KeylessPosition(h.ID, h.Session, v.Sequence)
+		}
+		return r
+	}
+	r.Position = keyspace.PositionOf(v.Key)
+	if v.Kind == batch.Delta {
+		r.Sum = sumOf(v)
+	}
+	return r
+}

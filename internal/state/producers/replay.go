@@ -1,0 +1,79 @@
+package producers
+
+import (
+	"fmt"
+
+	"github.com/quirelog/quire/internal/format/batch"
+)
+
+// Replay applies a stored batch to the state. It uses data batches and the control records written by
+// Checkpoint, CloseRecord and FenceRecord, and ignores the rest. Batches must be passed whole, once each and in
+// log order, from the start of a segment or snapshot. An error wraps ErrCorrupt, ErrLog or an error of package
+// batch, and leaves the state unusable.
+func (s *State) Replay(stored []byte) error {
+	var r batch.Reader
+	if err := r.Reset(stored); err != nil {
+		return fmt.Errorf("fold producers: %w", err)
+	}
+	h := r.Header()
+	if h.Kind == batch.Data {
+		s.loading = nil // the snapshot was cut short, and its retry had nothing to store
+	}
+	var err error
+	switch p, has := r.Producer(); {
+	case h.Kind == batch.Control:
+		err = s.replayControl(&r)
+	case h.Kind == batch.Data && has:
+		err = s.replayData(&r, &p)
+	case h.Kind == batch.Data && s.pending == nil:
+		var messages []Message
+		messages, err = readMessages(&r)
+		s.Remember(messages, h.Epoch, h.Base, h.AppendTime)
+	}
+	if err != nil {
+		return fmt.Errorf("fold producers at offset %d: %w", h.Base, err)
+	}
+	return nil
+}
+
+func (s *State) replayData(r *batch.Reader, p *batch.Producer) error {
+	if s.pending != nil {
+		return fmt.Errorf("%w: records behind %d parts of a state", ErrLog, s.pending.parts)
+	}
+	h := r.Header()
+	records, messages, err := readRecords(r)
+	if err != nil {
+		return err
+	}
+	if p.Session == keyWriteSession {
+		s.RememberKeyWrite(MessageID(p.ID), Place{Epoch: h.Epoch, Offset: h.Base, AppendTime: h.AppendTime, Sum: records[0].Sum})
+		return nil
+	}
+	if err := s.Accept(p, records, h.Epoch, h.Base, h.AppendTime); err != nil {
+		return err
+	}
+	s.Remember(messages, h.Epoch, h.Base, h.AppendTime)
+	return nil
+}
+
+func (s *State) replayControl(r *batch.Reader) error {
+	for r.Next() {
+		var err error
+		switch v := r.Record(); string(v.Key) {
+		case SnapshotKey:
+			err = s.replayPart(v.Value)
+		case CloseKey:
+			err = s.replayClose(v.Value)
+		case MessagesKey:
+			err = s.replayUnscoped(v.Value)
+		case IDsKey:
+			err = s.replayIDs(v.Value)
+		case FenceKey:
+			err = s.replayFence(v.Value, r.Header().AppendTime)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return r.Err()
+}

@@ -1,0 +1,252 @@
+package producers
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"iter"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/varint"
+	"github.com/quirelog/quire/internal/format/batch"
+)
+
+// ErrCorrupt is wrapped by errors about malformed control records.
+var ErrCorrupt = errors.New("corrupt state of producers")
+
+// SnapshotKey and CloseKey are the keys of snapshot and close records. FORMAT.md describes their values.
+const (
+	SnapshotKey = "producers"
+	CloseKey    = "producer-close"
+)
+
+const (
+	// version is the first byte of each value. Version 1, which had no sums, can still be read.
+	version = 2
+	// lastPart is the flag that marks the last part of a snapshot.
+	lastPart = 1
+	// partSize is the target size of a snapshot part. An entry, which is at most slightly larger than
+	// MaxWindow, is never split across parts.
+	partSize = 1 << 20
+)
+
+// Snapshot returns the producers that are live at log time now as control records of up to about 1 MiB each,
+// generated on demand. The caller appends them in order, in as many control batches as needed. The encoding is
+// canonical.
+func (s *State) Snapshot(now ident.Timestamp) iter.Seq[batch.Record] {
+	s.mustBeComplete()
+	return func(yield func(batch.Record) bool) {
+		var part partWriter
+		for _, id := range s.ids() {
+			p := s.live(id, now)
+			if p == nil {
+				continue
+			}
+			for i := range p.entries {
+				item := part.item(id, p, i)
+				if len(part.items) > 0 && len(part.items)+len(item) > partSize {
+					if !yield(part.record(0)) {
+						return
+					}
+				}
+				part.items = append(part.items, item...)
+			}
+		}
+		yield(part.record(lastPart))
+	}
+}
+
+// StartsSnapshot reports whether a stored batch contains the first part of a snapshot. A replay that starts
+// there needs no earlier batch.
+func StartsSnapshot(stored []byte) bool {
+	var r batch.Reader
+	if r.Reset(stored) != nil || r.Header().Kind != batch.Control || !r.Next() {
+		return false
+	}
+	in := varint.Scanner{Rest: r.Record().Value}
+	switch string(r.Record().Key) {
+	case IDsKey:
+		in.Take(1)
+	case SnapshotKey:
+		in.Take(2)
+	default:
+		return false
+	}
+	return in.Uvarint() == 0 && !in.Bad
+}
+
+// partWriter encodes the parts of a snapshot.
+type partWriter struct {
+	index uint64
+	last  ident.Timestamp // last-use time of the previous producer
+	items []byte
+	one   []byte
+}
+
+// item encodes entry i of a producer. The first entry is preceded by the producer's own fields.
+func (w *partWriter) item(id batch.ProducerID, p *producer, i int) []byte {
+	b := w.one[:0]
+	if i == 0 {
+		b = append(b, id[:]...)
+		b = binary.AppendUvarint(b, p.session)
+		b = varint.AppendDifference(b, uint64(p.last), uint64(w.last))
+		b = binary.AppendUvarint(b, uint64(len(p.entries)-1))
+		w.last = p.last
+	}
+	e := &p.entries[i]
+	if i < len(p.entries)-1 {
+		b = binary.LittleEndian.AppendUint64(b, uint64(e.keyRange.Last))
+	}
+	b = binary.AppendUvarint(b, e.floor)
+	b = binary.AppendUvarint(b, uint64(len(e.set)))
+	w.one = append(b, e.set...)
+	return w.one
+}
+
+// record returns the current part and starts the next.
+func (w *partWriter) record(flags byte) batch.Record {
+	value := binary.AppendUvarint([]byte{version, flags}, w.index)
+	value = append(value, w.items...)
+	w.index++
+	w.items = w.items[:0]
+	return batch.Record{Key: []byte(SnapshotKey), Value: value}
+}
+
+// snapshotParts decodes a snapshot part by part.
+type snapshotParts struct {
+	state   *State
+	version byte // version of the current part
+	parts   uint64
+	// size is the size of the previous part's items, used to check that it was full.
+	size int
+	// id is the producer decoded last. open collects its entries, and left is the number still to come.
+	id   batch.ProducerID
+	last ident.Timestamp
+	some bool
+	open producer
+	left uint64
+}
+
+// replayPart applies one part of a snapshot. Part 0 discards any incomplete snapshot, because a leader that
+// crashes can leave one unfinished, and its successor then writes the whole snapshot again.
+func (s *State) replayPart(value []byte) error {
+	in := varint.Scanner{Rest: value}
+	head := in.Take(2)
+	index := in.Uvarint()
+	switch {
+	case in.Bad:
+		return fmt.Errorf("%w: %d bytes", ErrCorrupt, len(value))
+	case head[0] == 0 || head[0] > version:
+		return fmt.Errorf("%w: version %d, this program knows up to %d", ErrCorrupt, head[0], version)
+	case head[1]&^lastPart != 0:
+		return fmt.Errorf("%w: unknown flags", ErrCorrupt)
+	}
+	c := s.pending
+	if index == 0 {
+		c = &snapshotParts{state: New(s.id, s.keyRange)}
+		c.state.Policy, c.state.messages = s.Policy, s.takeLoaded()
+	}
+	if c == nil || index != c.parts {
+		return fmt.Errorf("%w: part %d does not follow", ErrCorrupt, index)
+	}
+	c.version = head[0]
+	if err := c.part(in.Rest); err != nil {
+		return err
+	}
+	if head[1]&lastPart == 0 {
+		s.pending = c
+		return nil
+	}
+	if c.left > 0 {
+		return fmt.Errorf("%w: it ends within a producer", ErrCorrupt)
+	}
+	*s = *c.state
+	return nil
+}
+
+// part decodes the items of one part.
+func (c *snapshotParts) part(b []byte) error {
+	in := varint.Scanner{Rest: b}
+	if c.parts > 0 && len(b) == 0 {
+		return fmt.Errorf("%w: an empty part", ErrCorrupt)
+	}
+	for items := 1; len(in.Rest) > 0; items++ {
+		if err := c.item(&in); err != nil {
+			return err
+		}
+		size := len(b) - len(in.Rest)
+		if items == 1 && c.parts > 0 && c.size+size <= partSize {
+			return fmt.Errorf("%w: part %d was not full", ErrCorrupt, c.parts-1)
+		}
+		if items > 1 && size > partSize {
+			return fmt.Errorf("%w: a part of %d bytes", ErrCorrupt, len(b))
+		}
+	}
+	c.size = len(b)
+	c.parts++
+	return nil
+}
+
+func (c *snapshotParts) item(in *varint.Scanner) error {
+	if c.left == 0 {
+		if err := c.producer(in); err != nil {
+			return err
+		}
+	}
+	c.left--
+	e := entry{keyRange: c.state.keyRange}
+	if n := len(c.open.entries); n > 0 {
+		e.keyRange.First = c.open.entries[n-1].keyRange.Last + 1
+	}
+	if c.left > 0 {
+		if b := in.Take(8); b != nil {
+			e.keyRange.Last = ident.Position(binary.LittleEndian.Uint64(b))
+		}
+	}
+	e.floor = in.Uvarint()
+	coded, bits := set(in.Take(in.Uvarint())), uint(runBits)
+	if c.version == 1 {
+		bits = runBitsV1
+	}
+	runs, ok := coded.parse(e.floor, bits)
+	if ok {
+		e.setRuns(runs)
+	}
+	if in.Bad || !ok || !e.keyRange.Valid() || c.left > 0 && e.keyRange.Last >= c.state.keyRange.Last {
+		return fmt.Errorf("%w: an entry of producer %x", ErrCorrupt, c.id)
+	}
+	c.open.entries = append(c.open.entries, e)
+	if c.left == 0 {
+		p := c.open
+		c.state.put(c.id, &p)
+	}
+	return nil
+}
+
+// producer decodes the fields that precede a producer's entries.
+func (c *snapshotParts) producer(in *varint.Scanner) error {
+	id := in.Take(uint64(len(c.id)))
+	session := in.Uvarint()
+	last := ident.Timestamp(in.Difference(uint64(c.last)))
+	more := in.Uvarint()
+	if in.Bad || more == ^uint64(0) || c.some && bytes.Compare(id, c.id[:]) <= 0 {
+		return fmt.Errorf("%w: a producer after %x", ErrCorrupt, c.id)
+	}
+	c.id, c.last, c.some, c.left = batch.ProducerID(id), last, true, more+1
+	c.open = producer{session: session, last: last}
+	return nil
+}
+
+// CloseRecord returns the control record that closes a producer's session; see State.Close.
+func CloseRecord(id batch.ProducerID, session uint64) batch.Record {
+	return batch.Record{Key: []byte(CloseKey), Value: sessionValue(id, session)}
+}
+
+func (s *State) replayClose(value []byte) error {
+	id, session, err := s.parseSession("close", value)
+	if err == nil {
+		s.Close(id, session)
+	}
+	return err
+}

@@ -1,0 +1,100 @@
+package producers
+
+import (
+	"math"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
+)
+
+// An upload is a stream of records with one idempotency key. It is a producer whose ID derives from
+// the key and whose sequences are line numbers, so its state does not grow with its length. Unlike
+// other producers, an upload expires one duplicate window after its last use, and uploads never use
+// up the slots of producers: a range with too many evicts the oldest.
+
+const (
+	// UploadSession is the session that marks a producer as an upload.
+	UploadSession = math.MaxUint64 - 1
+	// MaxUploads is how many uploads a range is sure to keep within the duplicate window.
+	MaxUploads = 100_000
+	// anonymousLifetime replaces the duplicate window for an upload without a key. It only has to outlast
+	// the retries of a broker that forwards a batch.
+	anonymousLifetime = time.Minute
+	// minTrimInterval is the least number of new uploads between two passes over all producers.
+	minTrimInterval = 1024
+)
+
+// UploadID returns the producer ID of the upload with an idempotency key.
+func UploadID(key string) batch.ProducerID { return RandomID(digest([]byte("upload\x00" + key))) }
+
+// AnonymousUploadID returns the producer ID of an upload without an idempotency key. Its sequences let
+// a broker retry a batch whose outcome is unknown after a leader change. The bit that marks other IDs as
+// random is clear, which tells the two kinds of upload apart.
+func AnonymousUploadID(random [16]byte) batch.ProducerID { return NamedID(random) }
+
+// uploadLifetime returns how long after its last use an upload expires.
+func (s *State) uploadLifetime(id batch.ProducerID) time.Duration {
+	if IsRandomID(id) {
+		return s.Policy.Window
+	}
+	return anonymousLifetime
+}
+
+// LineID returns the message ID that a line of an upload gets below Level.
+func LineID(key string, line uint64) string { return key + "/" + strconv.FormatUint(line, 10) }
+
+// LineMessage returns the Message that the record at an index of an upload's batch would have had
+// below Level. Looking it up deduplicates an upload that is retried across an upgrade.
+func LineMessage(key string, index int, v *batch.View) Message {
+	return NewMessage(index, v.Key, digest([]byte(LineID(key, v.Sequence))))
+}
+
+func (p *producer) isUpload() bool { return p.session == UploadSession }
+
+// usedAt returns the last use of a producer that appends now. A renewal may have put an upload's into the future.
+func (p *producer) usedAt(now ident.Timestamp) ident.Timestamp {
+	if p != nil && p.isUpload() {
+		return max(p.last, now)
+	}
+	return now
+}
+
+// UploadRenewalInterval returns how often a running upload sends a fence to all ranges. Without that, a range
+// that got only its early lines would forget it, and a retry that takes longer than the window would
+// append its remaining lines again.
+func UploadRenewalInterval(window time.Duration) time.Duration { return window / 4 }
+
+// ShortUploadWindow is ShortAppendWindow for uploads.
+func (s *State) ShortUploadWindow(now ident.Timestamp) time.Duration {
+	return shortWindow(s.messages.uploadsDroppedUntil, now, s.Policy.Window)
+}
+
+// trimUploads removes expired uploads, and the oldest ones beyond MaxUploads. It visits all producers,
+// so it schedules its next run for when the uploads have grown by an eighth.
+func (s *State) trimUploads(now ident.Timestamp) {
+	if s.uploads == 0 {
+		return
+	}
+	evictUntil := ident.Timestamp(math.MinInt64)
+	if s.uploads > MaxUploads {
+		times := make([]ident.Timestamp, 0, s.uploads)
+		for _, p := range s.producers {
+			if p.isUpload() {
+				times = append(times, p.last)
+			}
+		}
+		slices.Sort(times)
+		if beyond := times[len(times)-MaxUploads] - 1; beyond >= times[0] {
+			evictUntil, s.messages.uploadsDroppedUntil = beyond, max(beyond, s.messages.uploadsDroppedUntil)
+		}
+	}
+	for id, p := range s.producers {
+		if p.isUpload() && (p.last <= evictUntil || now >= s.expiryOf(id, p)) {
+			s.remove(id)
+		}
+	}
+	s.trimAt = s.uploads + max(s.uploads/8, minTrimInterval)
+}

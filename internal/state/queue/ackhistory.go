@@ -1,0 +1,151 @@
+package queue
+
+import (
+	"time"
+
+	"github.com/quirelog/quire/internal/state/keyindex"
+)
+
+// ackKind is the way in which a consumer ended a lease: ack, nack or reject.
+type ackKind uint8
+
+const (
+	acked ackKind = iota + 1
+	nacked
+	rejected
+)
+
+// AckResult is the outcome of an ack, nack or reject.
+type AckResult uint8
+
+const (
+	// AckIgnored means that the request had no effect because the lease had already ended.
+	AckIgnored AckResult = iota
+	// AckApplied means that the request took effect, either now or in an earlier attempt.
+	AckApplied
+	// AckUnknown means that the lease has ended, and it is not known whether an earlier attempt of the request
+	// ended it.
+	AckUnknown
+)
+
+// Limits of the ack history.
+const (
+	// The history has two generations. A new one starts when the current one has maxGenerationSize entries, or
+	// has at least minGenerationSize and is older than generationInterval.
+	maxGenerationSize  = 1 << 15
+	minGenerationSize  = 64
+	generationInterval = 15 * time.Second
+	// maxStoredAcks limits the entries that are persisted for the next coordinator.
+	maxStoredAcks = 2048
+)
+
+// ackHistory remembers recent acks, nacks and rejects. A consumer that retries after a lost response gets the
+// original result, even from the next coordinator.
+type ackHistory struct {
+	// young and old are the two generations of ack keys. old is dropped when a new generation starts.
+	young, old map[uint64]struct{}
+	// youngSince is when the young generation started. The history has every ack since completeSince.
+	youngSince, completeSince time.Duration
+	// newest lists the most recent ack keys in order. The last fresh of them have never been stored, and the
+	// stored before those have been stored once.
+	newest        []uint64
+	fresh, stored int
+}
+
+// ackKey packs a lease's receipt hash and an ack kind into a history key.
+func ackKey(l Lease, v ackKind) uint64 { return l.Receipt&^3 | uint64(v) }
+
+// remember adds an ack to the history, first starting a new generation if one is due.
+func (vs *ackHistory) remember(now time.Duration, l Lease, v ackKind) {
+	if n := len(vs.young); n >= maxGenerationSize || n >= minGenerationSize && now-vs.youngSince >= generationInterval {
+		vs.completeSince, vs.youngSince = vs.youngSince, now
+		vs.old, vs.young = vs.young, nil
+	}
+	vs.add(ackKey(l, v))
+	vs.fresh++
+}
+
+func (vs *ackHistory) add(marks ...uint64) {
+	if vs.young == nil {
+		vs.young = make(map[uint64]struct{}, len(marks))
+	}
+	for _, m := range marks {
+		vs.young[m] = struct{}{}
+	}
+	vs.newest = append(vs.newest, marks...)
+}
+
+// contains reports whether the history shows that l was ended by an ack of kind v.
+func (vs *ackHistory) contains(l Lease, v ackKind) bool {
+	m := ackKey(l, v)
+	_, young := vs.young[m]
+	_, old := vs.old[m]
+	return young || old
+}
+
+// store returns the ack keys to include in the next write. It repeats the keys of the previous write, because
+// the responses that followed that write may be lost if the broker crashes.
+func (vs *ackHistory) store() []uint64 {
+	n := min(max(vs.fresh+vs.stored, minGenerationSize), maxStoredAcks, len(vs.newest))
+	vs.newest = vs.newest[len(vs.newest)-n:]
+	vs.stored, vs.fresh = vs.fresh, 0
+	return vs.newest
+}
+
+// shrink drops all entries except those in newest.
+func (vs *ackHistory) shrink(now time.Duration) {
+	if len(vs.young)+len(vs.old) > len(vs.newest) {
+		kept := vs.newest
+		*vs = ackHistory{youngSince: now, completeSince: now, fresh: vs.fresh, stored: vs.stored}
+		vs.add(kept...)
+	}
+}
+
+// endLease applies an ack of kind v to l. If the lease is active, endLease ends it and returns its record.
+// Otherwise it returns nil and the result for a late or repeated request.
+func (s *State) endLease(now time.Duration, l Lease, v ackKind) (*record, AckResult) {
+	if r := s.activeLease(now, l); r != nil {
+		s.acks.remember(now, l, v)
+		s.stopTimer(r)
+		return r, AckApplied
+	}
+	switch {
+	case v == acked && s.Due(l.Place) > 0 && s.acks.contains(l, v):
+		// This coordinator found the acked record still in the schedule, but the previous coordinator's delete
+		// may yet be applied.
+		return nil, AckUnknown
+	case v == acked && s.records[l.Place] != nil:
+		return nil, AckIgnored
+	case s.acks.contains(l, v):
+		return nil, AckApplied
+	case s.consistentWith(l, v) && (l.Since == 0 || l.Since < s.acks.completeSince):
+		return nil, AckUnknown
+	}
+	return nil, AckIgnored
+}
+
+// consistentWith reports whether the record's current state could be the result of ending l with an ack of kind
+// v.
+func (s *State) consistentWith(l Lease, v ackKind) bool {
+	r := s.records[l.Place]
+	switch {
+	case r == nil:
+		return s.cursorPassed(l.Place)
+	case r.phase == dying:
+		return v != acked
+	}
+	return v == nacked && r.phase == delayed
+}
+
+// cursorPassed reports whether the cursor appears to be past p. It relies on child ranges having higher IDs
+// than their parents. A part of a sharded queue may have inherited records of any range.
+func (s *State) cursorPassed(p keyindex.Place) bool {
+	later, here, behind := s.IsSharded(), false, false
+	for i := range s.cursor.Entries {
+		at := &s.cursor.Entries[i].Place
+		later = later || p.Range < at.Range
+		here = here || p.Range == at.Range
+		behind = behind || p.Range == at.Range && p.Offset < at.Offset
+	}
+	return behind || later && !here
+}

@@ -1,0 +1,235 @@
+package queue
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/varint"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/state/keyindex"
+)
+
+// ErrCorrupt is wrapped by the errors that Load returns for malformed input.
+var ErrCorrupt = errors.New("corrupt state of a queue")
+
+// Format versions, stored in the first byte of a state. FORMAT.md describes the encodings.
+const (
+	version1 = iota + 1
+	version2
+	version3
+)
+
+// level2 is the feature level from which all nodes can read format version 2.
+const level2 = 2
+
+// Per-record flags, stored in the low bits of the varint that holds the attempt count.
+const (
+	isDelayed = 1 << iota
+	isDying
+	isParking
+	isScheduled
+	isRun
+	recordBits = iota
+)
+
+// Flags in the header of a state.
+const (
+	isOrdered = 1 << iota
+	hasLeases // set by HandOver
+)
+
+// Store appends the queue's persistent state to b, in a format that all nodes at the given feature level can
+// read. now is the queue's monotonic time and day the wall-clock time; delays are stored as wall-clock
+// deadlines.
+//
+// Leases are not stored, so a coordinator that loads the state redelivers leased records; use HandOver to keep
+// them. Call MarkDurable once the write is durable.
+func (s *State) Store(b []byte, now time.Duration, day ident.Timestamp, level int) []byte {
+	return s.store(s.Layout.appendTo(b), now, day, level)
+}
+
+// store appends the part of the state that follows the layout.
+func (s *State) store(b []byte, now time.Duration, day ident.Timestamp, level int) []byte {
+	s.ackedWriting, s.ackedUnwritten = append(s.ackedWriting, s.ackedUnwritten...), nil
+	version, flags := byte(version1), byte(0)
+	if level >= level2 {
+		version = version2
+	}
+	if s.Ordered {
+		flags = isOrdered
+	}
+	b = append(b, version, flags)
+	b = binary.AppendUvarint(b, uint64(day))
+	b = binary.AppendUvarint(b, uint64(s.MaxAttempts))
+	b = binary.AppendUvarint(b, s.Missed)
+	b = binary.AppendUvarint(b, s.Scheduled)
+	b = binary.AppendUvarint(b, s.Dead)
+	token := s.cursor.Encode()
+	b = append(binary.AppendUvarint(b, uint64(len(token))), token...)
+	b = binary.AppendUvarint(b, uint64(len(s.records)))
+	var next keyindex.Place
+	for r := s.first; r != nil; r = r.next {
+		b = varint.AppendDifference(b, uint64(r.place.Range), uint64(next.Range))
+		b = varint.AppendDifference(b, uint64(r.place.Offset), uint64(next.Offset))
+		if r.untouched() {
+			more := uint64(0)
+			for ; r.next != nil && r.next.untouched() && r.next.follows(r.place); r = r.next {
+				more++
+			}
+			b = binary.AppendUvarint(binary.AppendUvarint(b, isRun), more)
+		} else {
+			b = r.append(b, now, day)
+		}
+		next = keyindex.Place{Range: r.place.Range, Offset: r.place.Offset + 1}
+	}
+	if s.Ordered {
+		for r := s.first; r != nil; r = r.next {
+			b = binary.LittleEndian.AppendUint64(b, r.key)
+		}
+	}
+	if marks := s.acks.store(); version >= version2 {
+		b = s.appendV2(b, marks)
+	}
+	return b
+}
+
+// MarkDurable notifies the queue that the last encoded state is durable. In an ordered queue this unblocks the
+// successors of the records whose acks that state contains. It reports whether there were any successors.
+func (s *State) MarkDurable() (any bool) {
+	for _, r := range s.ackedWriting {
+		any = any || r.nextInKey != nil
+		s.unlinkFromKey(r)
+	}
+	s.ackedWriting = nil
+	return any
+}
+
+// untouched reports whether r has no attempts, delay or other state to store besides its location.
+func (r *record) untouched() bool {
+	return r.attempts == 0 && r.until == 0 && r.due == 0 && (r.phase == ready || r.phase == blocked)
+}
+
+func (r *record) follows(p keyindex.Place) bool {
+	return r.place.Range == p.Range && r.place.Offset == p.Offset+1
+}
+
+// append encodes r's attempt count, flags and deadlines.
+func (r *record) append(b []byte, now time.Duration, day ident.Timestamp) []byte {
+	bits := uint64(r.attempts) << recordBits
+	late := r.until > 0 && r.phase != leased
+	if late {
+		bits |= isDelayed
+	}
+	switch {
+	case r.phase == dying:
+		bits |= isDying
+	case r.phase == parking:
+		bits |= isParking
+	}
+	if r.due > 0 {
+		bits |= isScheduled
+	}
+	b = binary.AppendUvarint(b, bits)
+	if r.due > 0 {
+		b = binary.AppendUvarint(b, uint64(r.due))
+	}
+	if late {
+		b = binary.AppendUvarint(b, uint64(day)+uint64((r.until-now).Microseconds()))
+	}
+	return b
+}
+
+// Load decodes a state written by Store, HandOver or Shard.
+func Load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
+	layout, b, ok := loadLayout(b)
+	if !ok {
+		return nil, fmt.Errorf("%w: its layout", ErrCorrupt)
+	}
+	s, err := load(b, now, day)
+	if err == nil {
+		s.Layout = layout
+	}
+	return s, err
+}
+
+// load decodes the part of the state that follows the layout.
+func load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
+	in := varint.Scanner{Rest: b}
+	head := in.Take(2)
+	day = max(day, ident.Timestamp(in.Uvarint())) // a slow wall clock must not lengthen delays
+	attempts := in.Uvarint()
+	missed, scheduled, dead := in.Uvarint(), in.Uvarint(), in.Uvarint()
+	token := in.Take(in.Uvarint())
+	n := in.Uvarint()
+	if in.Bad || head[0] < version1 || head[0] > version2 || head[1]&^(isOrdered|hasLeases) != 0 || attempts > 1<<32-1 || n > maxLoadedRecords {
+		return nil, fmt.Errorf("%w: its head", ErrCorrupt)
+	}
+	at, err := cursors.Decode(string(token))
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
+	}
+	s := New(Settings{MaxAttempts: uint32(attempts), Ordered: head[1]&isOrdered != 0}, at)
+	s.Missed, s.Scheduled, s.Dead = missed, scheduled, dead
+	s.findLagging()
+	list := make([]record, 0, min(n, Window))
+	var next keyindex.Place
+	var late []time.Duration
+	for uint64(len(list)) < n && !in.Bad {
+		r := record{place: keyindex.Place{
+			Range: ident.RangeID(in.Difference(uint64(next.Range))), Offset: ident.Offset(in.Difference(uint64(next.Offset))),
+		}}
+		bits, more, delay := in.Uvarint(), uint64(0), time.Duration(0)
+		r.attempts = uint32(bits >> recordBits)
+		if bits&isRun != 0 {
+			more = min(in.Uvarint(), n)
+		}
+		if bits&isScheduled != 0 {
+			r.due = ident.Timestamp(in.Uvarint())
+		}
+		if bits&isDelayed != 0 {
+			delay = time.Duration(max(ident.Timestamp(in.Uvarint())-day, 0)) * time.Microsecond
+		}
+		switch {
+		case bits&isDying != 0:
+			r.phase = dying
+		case bits&isParking != 0:
+			r.phase = parking
+		}
+		for range more + 1 {
+			list, late = append(list, r), append(late, delay)
+			r.place.Offset++
+		}
+		next = r.place
+	}
+	for i := range list {
+		r := &list[i]
+		if s.Ordered {
+			if key := in.Take(8); key != nil {
+				r.key = binary.LittleEndian.Uint64(key)
+			}
+		}
+		if in.Bad || s.records[r.place] != nil {
+			break
+		}
+		s.add(r, now, late[i])
+	}
+	if in.Bad || uint64(len(s.records)) != n {
+		return nil, fmt.Errorf("%w: its records", ErrCorrupt)
+	}
+	if head[0] >= version2 {
+		s.loadV2(&in, now)
+	}
+	if head[1]&hasLeases != 0 {
+		s.loadLeases(&in, now)
+	}
+	if in.Bad {
+		return nil, fmt.Errorf("%w: what version 2 adds", ErrCorrupt)
+	}
+	if len(in.Rest) > 0 {
+		return nil, fmt.Errorf("%w: %d bytes behind it", ErrCorrupt, len(in.Rest))
+	}
+	return s, nil
+}

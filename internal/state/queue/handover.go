@@ -1,0 +1,71 @@
+package queue
+
+import (
+	"encoding/binary"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/varint"
+)
+
+// leaseTrailerSize is the size of the trailer of a state with leases: the receipt nonce and the queue's clock.
+const leaseTrailerSize = 16
+
+// HandOver is like Store but also encodes the leases, so that they survive a planned change of coordinator. The
+// next coordinator must adopt the receipt nonce and continue the clock; see HandoverInfo. It requires feature
+// level 2.
+func (s *State) HandOver(b []byte, now time.Duration, day ident.Timestamp, seal [8]byte) []byte {
+	b = s.Layout.appendTo(b)
+	flags := len(b) + 1
+	b = s.store(b, now, day, level2)
+	b[flags] |= hasLeases
+	b = binary.AppendUvarint(b, uint64(s.leased))
+	i, next := 0, 0
+	for r := s.first; r != nil; r = r.next {
+		if r.phase == leased {
+			b = binary.AppendUvarint(b, uint64(i-next))
+			b = binary.AppendUvarint(b, uint64(r.until))
+			next = i + 1
+		}
+		i++
+	}
+	b = append(b, seal[:]...)
+	return binary.LittleEndian.AppendUint64(b, uint64(now))
+}
+
+// HandoverInfo returns the receipt nonce of a state written by HandOver, and the queue's clock advanced by the
+// wall-clock time since the write. ok is false if the state contains no leases section.
+func HandoverInfo(b []byte, day ident.Timestamp) (seal [8]byte, clock time.Duration, ok bool) {
+	_, b, _ = loadLayout(b)
+	in := varint.Scanner{Rest: b}
+	head, written := in.Take(2), ident.Timestamp(in.Uvarint())
+	if in.Bad || head[0] < version2 || head[1]&hasLeases == 0 || len(in.Rest) < leaseTrailerSize {
+		return seal, 0, false
+	}
+	terms := b[len(b)-leaseTrailerSize:]
+	clock = time.Duration(binary.LittleEndian.Uint64(terms[len(seal):])) + max(day.Sub(written), 0)
+	return [8]byte(terms), clock, clock > 0
+}
+
+// loadLeases decodes the leases that HandOver appends. The records must already be loaded, in their stored
+// order.
+func (s *State) loadLeases(in *varint.Scanner, now time.Duration) {
+	r := s.first
+	for n := in.Uvarint(); n > 0 && !in.Bad; n-- {
+		for skip := in.Uvarint(); skip > 0 && r != nil; skip-- {
+			r = r.next
+		}
+		until := time.Duration(min(in.Uvarint(), 1<<62))
+		if r == nil || r.phase != ready || r.attempts == 0 {
+			in.Bad = true
+			return
+		}
+		s.ready.remove(r)
+		r.phase, r.until = leased, until
+		s.timed.push(r)
+		s.leased++
+		r = r.next
+	}
+	in.Take(leaseTrailerSize)
+	s.acks.completeSince = now // older acks may not have been stored
+}

@@ -1,0 +1,243 @@
+package queue
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/cursors"
+)
+
+// In an ordered queue, one key can have a long backlog behind a record that is being processed. Ingesting that
+// backlog would fill the window with blocked records and starve all other keys. The queue therefore ingests
+// only a limited number of records per key. At the limit the key becomes a lagging key: the cursor gets a
+// separate entry for the key's position, which stays before the first deferred record while the rest of the
+// cursor advances. When the key is running out of open records, it is refilled by a read of that position
+// alone.
+
+// maxLaggingKeys limits the number of lagging keys, because each one adds entries to the cursor.
+const maxLaggingKeys = 500
+
+// keyChain is the linked list of one key's open records: its tail and its length.
+type keyChain struct {
+	last *record
+	n    int
+}
+
+// keyLimit returns the maximum number of open records per key. The limit shrinks as the window fills.
+func (s *State) keyLimit() int { return max(min(s.FreeSlots()/10, s.MaxPerKey), 1) }
+
+// deferRecord reports whether t must be left in the log for a later read. If t is the first deferred record of
+// its key, deferRecord adds its location to at.
+func (s *State) deferRecord(t *FetchedRecord, at map[uint64]cursors.Place) bool {
+	if _, lags := at[t.Key]; lags {
+		return true
+	}
+	full := len(s.lagging)+len(at) >= maxLaggingKeys && !s.lagging[ident.Position(t.Key)]
+	if s.MaxPerKey == 0 || !s.Ordered || full || s.keyChains[t.Key].n < s.keyLimit() {
+		return false
+	}
+	at[t.Key] = cursors.Place{Range: t.Place.Range, Epoch: t.Epoch, Offset: t.Place.Offset, Hidden: t.Hidden}
+	return true
+}
+
+// markLagging marks the keys in at as lagging and moves their cursor entries back to the given locations.
+func (s *State) markLagging(at map[uint64]cursors.Place) {
+	if len(at) == 0 {
+		return
+	}
+	stay, next := cursors.Cursor{Topic: s.cursor.Topic}, ident.Position(0)
+	for _, key := range slices.Sorted(maps.Keys(at)) {
+		p := ident.Position(key)
+		if next < p {
+			stay.Entries = append(stay.Entries, cursors.Entry{KeyRange: keyspace.KeyRange{First: next, Last: p - 1}})
+		}
+		stay.Entries = append(stay.Entries, cursors.Entry{KeyRange: singlePosition(p), Place: at[key]})
+		next = p + 1
+		s.lagging[p] = true
+	}
+	if next > 0 {
+		stay.Entries = append(stay.Entries, cursors.Entry{KeyRange: keyspace.KeyRange{First: next, Last: keyspace.Full().Last}})
+	}
+	s.cursor = s.cursor.With(stay)
+}
+
+// updateDeferredCount updates s.deferred after a read. share is true if the read covered only some of the keys,
+// and left is the number of records that it deferred. The count is exact unless a range has been split or
+// merged.
+func (s *State) updateDeferredCount(read *FetchResult, share bool, left int) {
+	taken := uint64(len(read.Records) - left)
+	switch {
+	case len(s.lagging) == 0:
+		s.deferred, s.deferredInexact = 0, false
+	case share && s.readingLagging:
+		s.deferred -= min(s.deferred, s.countCaughtUp(read.Records))
+	case share:
+		before, all := recordsBetween(s.othersFrom, read.Start)
+		behind, too := recordsBetween(read.Start, read.Next)
+		known := taken + read.Lost // already counted elsewhere
+		s.deferred += max(before+behind, known) - known
+		s.deferredInexact = s.deferredInexact || !all || !too
+	default:
+		s.deferred, s.deferredInexact = uint64(left), false
+	}
+}
+
+// countCaughtUp returns how many of the ingested records lie before the cursor of the non-lagging keys. Only
+// those were counted as deferred; a refill can read past that cursor.
+func (s *State) countCaughtUp(read []FetchedRecord) (n uint64) {
+	others, newest := map[ident.RangeID]ident.Offset{}, ident.RangeID(0)
+	for i := range s.cursor.Entries {
+		e := &s.cursor.Entries[i]
+		if e.KeyRange.First == e.KeyRange.Last && s.lagging[e.KeyRange.First] {
+			continue
+		}
+		if at, ok := others[e.Place.Range]; !ok || e.Place.Offset < at {
+			others[e.Place.Range] = e.Place.Offset
+		}
+		newest = max(newest, e.Place.Range)
+	}
+	for i := range read {
+		p := read[i].Place
+		at, here := others[p.Range]
+		if s.Has(p) && (here && p.Offset < at || !here && p.Range < newest) {
+			n++
+		}
+	}
+	return n
+}
+
+// Lost converts a gap reported by the last read into the number of records that the queue has missed. The gap
+// is exactly n records if known is true, and at most n otherwise. For a refill of lagging keys, an inexact gap
+// is capped at the number of deferred records: the other records in it were either ingested earlier or will be
+// counted by the read of the non-lagging keys.
+func (s *State) Lost(n uint64, known bool) uint64 {
+	if s.readingLagging && !known && !s.deferredInexact {
+		n = min(n, s.deferred)
+		s.deferred -= n
+	}
+	if s.IsSharded() && !known && n > 0 { // every part sees the whole gap
+		n = max(s.share(n), 1)
+	}
+	return n
+}
+
+// recordsBetween returns the number of user records between two cursors. all is false if the count is
+// incomplete because a range ended between them.
+func recordsBetween(from, to cursors.Cursor) (n uint64, all bool) {
+	least := func(c cursors.Cursor) map[ident.RangeID]uint64 {
+		users := map[ident.RangeID]uint64{}
+		for i := range c.Entries {
+			at := &c.Entries[i].Place
+			if before, ok := users[at.Range]; at.Range > 0 && (!ok || at.Users() < before) {
+				users[at.Range] = at.Users()
+			}
+		}
+		return users
+	}
+	end := least(to)
+	all = true
+	for id, before := range least(from) {
+		now, there := end[id]
+		n += max(now, before) - before
+		all = all && there
+	}
+	return n, all
+}
+
+// Ahead returns the cursor of the non-lagging keys and the approximate number of deferred records before it. A
+// part of a sharded queue cannot distinguish deferred records from those of other parts, so it returns its
+// whole cursor and 0.
+func (s *State) Ahead() (cursors.Cursor, uint64) {
+	if len(s.lagging) == 0 || s.IsSharded() {
+		return s.cursor, 0
+	}
+	return s.cursor.Share(s.nonLaggingRanges()), s.deferred
+}
+
+// singlePosition returns the key range that contains only p.
+func singlePosition(p ident.Position) keyspace.KeyRange { return keyspace.KeyRange{First: p, Last: p} }
+
+// HasLaggingKeys reports whether any key has records that were left in the log for later.
+func (s *State) HasLaggingKeys() bool { return len(s.lagging) > 0 }
+
+// NeedsRefill reports whether any lagging key is down to half of its limit of open records.
+func (s *State) NeedsRefill() bool {
+	for p := range s.lagging {
+		if s.keyChains[uint64(p)].n <= s.keyLimit()/2 {
+			return true
+		}
+	}
+	return false
+}
+
+// OthersDue reports whether the non-lagging keys should be read next: the last read was a refill, and they have
+// fewer than n open records. Without this check they would starve for as long as a lagging key has records.
+func (s *State) OthersDue(n int) bool {
+	if !s.readingLagging {
+		return false
+	}
+	for p := range s.lagging {
+		n += s.keyChains[uint64(p)].n
+	}
+	return s.Open() < n
+}
+
+// refillRanges returns the positions of the lagging keys that need a refill.
+func (s *State) refillRanges() (keyRanges []keyspace.KeyRange) {
+	few := s.keyLimit() / 2
+	for _, p := range slices.Sorted(maps.Keys(s.lagging)) {
+		if s.keyChains[uint64(p)].n <= few {
+			keyRanges = append(keyRanges, singlePosition(p))
+		}
+	}
+	return keyRanges
+}
+
+// nonLaggingRanges returns the key ranges that remain when the lagging keys are removed from the keyspace.
+func (s *State) nonLaggingRanges() (keyRanges []keyspace.KeyRange) {
+	left := keyspace.Full()
+	for _, p := range slices.Sorted(maps.Keys(s.lagging)) {
+		if left.First < p {
+			keyRanges = append(keyRanges, keyspace.KeyRange{First: left.First, Last: p - 1})
+		}
+		if p == left.Last {
+			return keyRanges
+		}
+		left.First = p + 1
+	}
+	return append(keyRanges, left)
+}
+
+// ReadFrom returns the cursor for the next read, and whether that read is a refill of lagging keys. If no key
+// is lagging, it returns the whole cursor. Otherwise the non-lagging keys are read only if others is true,
+// because that read may have to skip a long backlog. ok is false if there is nothing to read now.
+func (s *State) ReadFrom(others bool) (at cursors.Cursor, lagging, ok bool) {
+	if len(s.lagging) == 0 {
+		s.readingLagging = false
+		return s.cursor, false, true
+	}
+	hungry := s.refillRanges()
+	if s.readingLagging = len(hungry) > 0 && !(others && s.readingLagging); s.readingLagging { // alternate if both need a read
+		return s.cursor.Share(hungry), true, true
+	}
+	s.othersFrom = s.cursor.Share(s.nonLaggingRanges())
+	return s.othersFrom, false, others
+}
+
+// clearLagging unmarks the keys covered by read, a refill that has reached the end of the topic.
+func (s *State) clearLagging(read cursors.Cursor) {
+	for _, b := range read.KeyRanges() {
+		maps.DeleteFunc(s.lagging, func(p ident.Position, _ bool) bool { return b.Contains(p) })
+	}
+}
+
+// findLagging rebuilds the set of lagging keys from the cursor of a loaded state.
+func (s *State) findLagging() {
+	for i := range s.cursor.Entries {
+		if b := s.cursor.Entries[i].KeyRange; s.Ordered && b.First == b.Last {
+			s.lagging[b.First] = true
+		}
+	}
+}

@@ -1,0 +1,174 @@
+package queue
+
+import (
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/state/keyindex"
+)
+
+// Lease describes one delivery of a record to a consumer.
+type Lease struct {
+	Place keyindex.Place
+	// Attempt is the delivery count, starting at 1. Together with Place it identifies the lease.
+	Attempt uint32
+	// Since is the time of delivery, or 0 if an earlier coordinator granted the lease and did not hand it over.
+	Since time.Duration
+	// Due is the scheduled time of a record that came from the schedule, and 0 otherwise.
+	Due ident.Timestamp
+	// Receipt is a hash of the consumer's receipt. It does not change when another broker takes over.
+	Receipt uint64
+	// Slot routes the receipt to the part that owns the record.
+	Slot Slot
+}
+
+// Claim leases up to n ready records, oldest first, for the duration lease. It stops at the first record for
+// which fits returns false.
+func (s *State) Claim(now time.Duration, n int, lease time.Duration, fits func(keyindex.Place) bool) []Lease {
+	s.Expire(now)
+	n = min(n, len(s.ready))
+	out := make([]Lease, 0, n)
+	for len(out) < n && fits(s.ready[0].place) {
+		r := s.ready.pop()
+		s.pinThrough(r)
+		r.attempts++
+		r.slotNamed = s.NameSlots
+		r.phase, r.until = leased, now+lease
+		s.timed.push(r)
+		s.leased++
+		out = append(out, Lease{Place: r.place, Attempt: r.attempts, Since: now, Due: r.due, Slot: s.slot(r)})
+	}
+	return out
+}
+
+// Undo cancels leases that never reached a consumer. They do not count as attempts.
+func (s *State) Undo(leases []Lease) {
+	for _, l := range leases {
+		if r := s.records[l.Place]; r != nil && r.phase == leased && r.attempts == l.Attempt {
+			s.stopTimer(r)
+			r.attempts--
+			s.makeAvailable(r)
+		}
+	}
+}
+
+// Postpone cancels a lease like Undo, but delays the record's next delivery.
+func (s *State) Postpone(now time.Duration, l Lease, delay time.Duration) {
+	if r := s.records[l.Place]; r != nil && r.phase == leased && r.attempts == l.Attempt {
+		s.stopTimer(r)
+		r.attempts--
+		r.until = now + delay
+		s.makeAvailable(r)
+	}
+}
+
+// activeLease returns l's record if the lease is still valid, and nil otherwise.
+func (s *State) activeLease(now time.Duration, l Lease) *record {
+	s.Expire(now)
+	if r := s.records[l.Place]; r != nil && r.phase == leased && r.attempts == l.Attempt && l.Since > 0 {
+		return r
+	}
+	return nil
+}
+
+// Ack marks a leased record as processed and removes it from the queue. As with Nack and Reject, a retry gets
+// the original result for as long as the ack history remembers it.
+func (s *State) Ack(now time.Duration, l Lease) AckResult {
+	r, answer := s.endLease(now, l, acked)
+	switch {
+	case r == nil:
+	case s.Ordered:
+		s.unlink(r)
+		s.ackedUnwritten = append(s.ackedUnwritten, r)
+	default:
+		s.remove(r)
+	}
+	return answer
+}
+
+// Nack returns a leased record to the queue for redelivery after delay or the backoff, whichever is longer. If
+// this was the last attempt, the record is marked for dead-lettering with the given reason.
+func (s *State) Nack(now time.Duration, l Lease, delay time.Duration, reason string) AckResult {
+	r, answer := s.endLease(now, l, nacked)
+	if r != nil {
+		s.requeue(r, now, delay, reason)
+	}
+	return answer
+}
+
+// Reject marks a leased record for dead-lettering with the given reason, even if it has attempts left.
+func (s *State) Reject(now time.Duration, l Lease, reason string) AckResult {
+	r, answer := s.endLease(now, l, rejected)
+	if r != nil {
+		s.markDead(r, reason)
+	}
+	return answer
+}
+
+// Extend resets the lease to expire at now+lease. It returns false if the lease has already ended.
+func (s *State) Extend(now time.Duration, l Lease, lease time.Duration) bool {
+	r := s.activeLease(now, l)
+	if r == nil {
+		return false
+	}
+	r.until = now + lease
+	s.timed.fix(r)
+	return true
+}
+
+// stopTimer ends r's lease or delay and removes r from the deadline heap.
+func (s *State) stopTimer(r *record) {
+	if r.phase == leased {
+		s.leased--
+	}
+	s.timed.remove(r)
+	r.until = 0
+}
+
+// requeue makes r available again after a failed attempt, or marks it for dead-lettering if it has no attempts
+// left.
+func (s *State) requeue(r *record, now, delay time.Duration, reason string) {
+	if s.MaxAttempts > 0 && r.attempts >= s.MaxAttempts {
+		s.markDead(r, reason)
+		return
+	}
+	if delay = max(delay, s.backoff(r.attempts)); delay > 0 {
+		r.until = now + delay
+	}
+	s.makeAvailable(r)
+}
+
+// backoff returns the redelivery delay after the given attempt.
+func (s *State) backoff(attempt uint32) time.Duration {
+	return min(s.Backoff<<min(attempt-1, 20), MaxBackoff)
+}
+
+func (s *State) markDead(r *record, reason string) {
+	r.phase = dying
+	if reason != "" {
+		s.reasons[r.place] = reason
+	}
+	s.dying = append(s.dying, r.place)
+}
+
+// Expire requeues the records whose leases have expired, and makes ready those whose delays have elapsed.
+func (s *State) Expire(now time.Duration) {
+	for len(s.timed) > 0 && s.timed[0].until <= now {
+		r := s.timed[0]
+		was := r.phase
+		s.stopTimer(r)
+		if was == delayed {
+			s.makeAvailable(r)
+			continue
+		}
+		s.requeue(r, now, 0, LeaseEnded)
+	}
+}
+
+// NextDeadline returns the earliest time at which a lease or a delay expires, if there is any.
+func (s *State) NextDeadline() (at time.Duration, any bool) {
+	if len(s.timed) == 0 {
+		return 0, false
+	}
+	return s.timed[0].until, true
+}

@@ -1,0 +1,453 @@
+// Package queue implements a work queue on top of a log. Each record is leased to one consumer at a time until
+// it is settled, that is, acknowledged or dead-lettered.
+//
+// A queue's state is a cursor plus the open records: those before the cursor that are not yet settled. The
+// backlog after the cursor costs no memory, and a record that is never acknowledged does not block other
+// records (except later records of its key in an ordered queue).
+//
+// # Leases
+//
+// The caller reads the log and passes the records to Ingest. Claim moves ready records to the leased phase,
+// increments their attempt counts and sets a deadline. A lease ends in one of three ways:
+//
+//   - Ack removes the record.
+//   - Nack, or expiry of the deadline, makes the record ready again after
+//     any delay or backoff. After the last attempt it becomes dying instead.
+//   - Reject makes the record dying at once.
+//
+// A dying record stays open until the caller has stored its dead letter and calls MarkDeadLettered. A lease is
+// identified by the record's location and attempt number, so a late ack from an expired lease cannot affect the
+// next one.
+//
+// Store persists the open records and their attempt counts, but not the leases. A claim therefore needs no
+// write. The price is that after a crash the next coordinator redelivers all leased records at once. A planned
+// change of coordinator keeps the leases by using HandOver.
+//
+// In an ordered queue, the open records of each key form a chain, and only its head can be claimed. An acked
+// head unblocks its successor only once the ack is durable. Otherwise a crash could redeliver the head after
+// its successor.
+//
+// # Invariants
+//
+// A record has at most one lease, an attempt number is issued only once, and a settled record is never
+// delivered again (I11).
+//
+// The package is a deterministic state machine without I/O. Times are durations since an arbitrary origin that
+// is fixed for the life of a State.
+package queue
+
+import (
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/state/keyindex"
+)
+
+// Window is the maximum number of open records. A queue with a full window reads no new records and can only
+// redeliver open ones.
+const Window = 10_000
+
+// maxLoadedRecords is the maximum number of records that Load accepts. It exceeds Window because released
+// versions have stored more than that.
+const maxLoadedRecords = 1 << 20
+
+// DefaultAttempts is the default for Settings.MaxAttempts.
+const DefaultAttempts = 5
+
+// Settings holds the user-configurable options of a queue.
+type Settings struct {
+	// MaxAttempts is the number of deliveries after which a record is dead-lettered. 0 means no limit.
+	MaxAttempts uint32
+	// Ordered makes the queue deliver the records of each key one at a time, in log order.
+	Ordered bool
+	// Backoff is the redelivery delay after the first failed attempt. It doubles with each further attempt, up
+	// to MaxBackoff.
+	Backoff time.Duration
+}
+
+// MaxBackoff is the upper limit of the exponential backoff.
+const MaxBackoff = time.Hour
+
+// LeaseEnded is the dead-letter reason of a record whose last lease expired.
+const LeaseEnded = "the lease ended, and the record was not settled"
+
+// phase is the delivery state of an open record.
+type phase uint8
+
+const (
+	ready   phase = iota // can be claimed
+	leased               // being processed by a consumer
+	delayed              // waiting for a delay to elapse
+	blocked              // waiting for an earlier record with the same key
+	dying                // waiting to be written as a dead letter
+	parking              // waiting to be copied to the schedule
+)
+
+// record is the in-memory state of an open record. It does not hold the payload.
+type record struct {
+	place keyindex.Place
+	key   uint64 // key hash; set only in an ordered queue
+	// seq numbers the records in the order in which they were ingested.
+	seq   uint64
+	until time.Duration // expiry of the lease or delay, or 0
+	// due is the scheduled time of a record that is moving to the schedule or came from it.
+	due      ident.Timestamp
+	attempts uint32
+	phase    phase
+	// slotNamed is true if the receipt of the current lease is known to contain the record's slot.
+	slotNamed bool
+	heapIndex int32 // index in State.ready or State.timed
+	// prev and next link all open records in ingestion order. prevInKey and nextInKey link those with the same
+	// key.
+	prev, next, prevInKey, nextInKey *record
+}
+
+// State is the state machine of a queue or of one of its parts. It is not safe for concurrent use.
+type State struct {
+	Settings
+	Layout
+	// NameSlots makes leases carry the slots of their keys. Only brokers that support sharding can parse such
+	// receipts.
+	NameSlots bool
+	// reordering is true while a change of Ordered is waiting for all open records to be settled.
+	reordering bool
+
+	cursor  cursors.Cursor
+	records map[keyindex.Place]*record
+	// first and last are the ends of the list of open records, in ingestion order.
+	first, last *record
+	lastSeq     uint64
+	ready       seqHeap
+	timed       deadlineHeap
+	// keyChains maps each key hash to its open records. Only ordered queues use it.
+	keyChains map[uint64]keyChain
+	// MaxPerKey limits the open records of one key; 0 means no limit. lagging holds the positions of the keys
+	// that reached the limit, and readingLagging is true if the last read was a refill of such keys.
+	MaxPerKey      int
+	lagging        map[ident.Position]bool
+	readingLagging bool
+	// deferred estimates the records of lagging keys that the rest of the cursor has passed but that are not
+	// ingested.
+	deferred uint64
+	// deferredInexact is true if deferred may be too low because a range ended. othersFrom is the cursor at
+	// which the last read of the non-lagging keys started.
+	deferredInexact bool
+	othersFrom      cursors.Cursor
+	// dying and parking hold the locations that DrainDying and DrainParking will return next.
+	dying, parking []keyindex.Place
+	// reasons holds the dead-letter reasons of dying records, where known.
+	reasons map[keyindex.Place]string
+	// checkpoints marks the reads that ReleaseReadAhead can still undo, oldest first.
+	checkpoints []readCheckpoint
+
+	leased int
+	acks   ackHistory
+	// ackedUnwritten holds the records of an ordered queue that were acked since the state was last encoded,
+	// and ackedWriting those in the write in flight. Both block their keys until the ack is durable.
+	ackedUnwritten, ackedWriting []*record
+	// Missed counts records that retention removed before they were settled. Scheduled counts records that are
+	// in the schedule and not open. Dead counts dead letters.
+	Missed, Scheduled, Dead uint64
+}
+
+// New returns an empty queue that starts reading at the given cursor.
+func New(s Settings, at cursors.Cursor) *State {
+	return &State{
+		Settings: s, cursor: at, records: map[keyindex.Place]*record{}, keyChains: map[uint64]keyChain{}, reasons: map[keyindex.Place]string{},
+		lagging: map[ident.Position]bool{},
+	}
+}
+
+// Cursor returns the position after the last ingested record.
+func (s *State) Cursor() cursors.Cursor { return s.cursor }
+
+// FreeSlots returns how many more records may be ingested.
+func (s *State) FreeSlots() int {
+	if s.reordering {
+		return 0
+	}
+	return max(Window-len(s.records), 0)
+}
+
+// Ready returns the number of records that can be claimed now.
+func (s *State) Ready() int { return len(s.ready) }
+
+// Leased returns the number of records that are leased to consumers.
+func (s *State) Leased() int { return s.leased }
+
+// Open returns the number of records that are ingested but not settled.
+func (s *State) Open() int { return len(s.records) }
+
+// Delayed returns the number of records that are not yet due, including those in the schedule.
+func (s *State) Delayed() uint64 { return uint64(len(s.timed)-s.leased) + s.Scheduled }
+
+// FetchedRecord is the metadata of a record that was read from the log or the schedule.
+type FetchedRecord struct {
+	Place keyindex.Place
+	// Key is the hash of the record's key. It is arbitrary for a record without a key.
+	Key uint64
+	// Delay is how long to hold the record in memory before delivering it. For a long delay the caller sets Due
+	// instead, and the record is moved to the schedule until that time (Q5).
+	Delay time.Duration
+	Due   ident.Timestamp
+	// Epoch and Hidden are the values for a cursor positioned just before the record.
+	Epoch  ident.Epoch
+	Hidden uint64
+}
+
+// FetchResult is the result of one read from the topic.
+type FetchResult struct {
+	Records []FetchedRecord
+	// Start is the cursor before the first record, and From is its encoded form. Next is the cursor after the
+	// last record.
+	Start cursors.Cursor
+	From  string
+	Next  cursors.Cursor
+	// AtEnd is true if the read reached the end of the topic.
+	AtEnd bool
+	// Lost is the number of records that were removed from the log before this read could return them; see
+	// State.Lost.
+	Lost uint64
+}
+
+// Claimable reports whether t would be ready immediately if it were ingested now.
+func (s *State) Claimable(t *FetchedRecord) bool {
+	return t.Delay == 0 && t.Due == 0 && (!s.Ordered || s.keyChains[t.Key].n == 0)
+}
+
+// Ingest adds the records of a read that started at the cursor returned by ReadFrom, and advances the cursor.
+func (s *State) Ingest(now time.Duration, read FetchResult) {
+	share := len(s.lagging) > 0
+	switch {
+	case share && s.readingLagging && read.AtEnd:
+		s.clearLagging(read.Next)
+	case !share && len(read.Records) > 0:
+		s.checkpointRead(read.From)
+	}
+	lag, left := map[uint64]cursors.Place{}, 0
+	for i := range read.Records {
+		t := &read.Records[i]
+		if s.deferRecord(t, lag) {
+			left++
+			continue
+		}
+		r := &record{place: t.Place, key: t.Key, due: t.Due}
+		if r.due > 0 {
+			r.phase = parking
+		}
+		s.add(r, now, t.Delay)
+	}
+	next := read.Next
+	if share {
+		next = s.cursor.With(next)
+	}
+	s.cursor = next
+	if s.markLagging(lag); len(s.lagging) > 0 {
+		s.Pin()
+	}
+	s.updateDeferredCount(&read, share, left)
+}
+
+// DrainParking returns the records that have been marked for the schedule since the last call. Each stays open
+// until the caller has copied it there and calls MarkParked.
+func (s *State) DrainParking() []keyindex.Place { return s.drainOpen(&s.parking) }
+
+// ParksUntil returns the due time of a record that is waiting to be copied to the schedule, and 0 for any other
+// record.
+func (s *State) ParksUntil(p keyindex.Place) ident.Timestamp {
+	if r := s.records[p]; r != nil && r.phase == parking {
+		return r.due
+	}
+	return 0
+}
+
+// MarkParked removes a record from the window after it has been copied to the schedule.
+func (s *State) MarkParked(p keyindex.Place) {
+	if r := s.records[p]; r != nil && r.phase == parking {
+		s.remove(r)
+		s.Scheduled++
+	}
+}
+
+// IngestDue adds scheduled records that have become due. They also remain in the schedule until they are
+// settled.
+func (s *State) IngestDue(now time.Duration, due []FetchedRecord) {
+	for i := range due {
+		if s.records[due[i].Place] == nil {
+			s.checkpoints = nil // rewinding the cursor would not bring this record back
+			s.add(&record{place: due[i].Place, key: due[i].Key, due: due[i].Due}, now, 0)
+			s.Scheduled -= min(s.Scheduled, 1)
+		}
+	}
+}
+
+// Due returns the scheduled time of an open record that came from the schedule, and 0 for any other record.
+func (s *State) Due(p keyindex.Place) ident.Timestamp {
+	if r := s.records[p]; r != nil && r.phase != parking {
+		return r.due
+	}
+	return 0
+}
+
+// add appends r to the open records and queues it according to its phase.
+func (s *State) add(r *record, now, delay time.Duration) {
+	s.lastSeq++
+	r.seq, r.prev = s.lastSeq, s.last
+	if s.last != nil {
+		s.last.next = r
+	} else {
+		s.first = r
+	}
+	s.last, s.records[r.place] = r, r
+	if s.Ordered && r.phase != parking { // a scheduled record does not block its key
+		l := s.keyChains[r.key]
+		if r.prevInKey = l.last; r.prevInKey != nil {
+			r.prevInKey.nextInKey = r
+		}
+		s.keyChains[r.key] = keyChain{r, l.n + 1}
+	}
+	if delay > 0 {
+		r.until = now + delay
+	}
+	switch {
+	case r.phase == parking:
+		s.pinThrough(r)
+		s.parking = append(s.parking, r.place)
+	case r.phase == dying:
+		s.dying = append(s.dying, r.place)
+	case r.prevInKey != nil:
+		r.phase = blocked
+	default:
+		s.makeAvailable(r)
+	}
+}
+
+// makeAvailable moves r to the ready heap, or to the deadline heap if it has a delay.
+func (s *State) makeAvailable(r *record) {
+	if r.until > 0 {
+		r.phase = delayed
+		s.timed.push(r)
+		return
+	}
+	r.phase = ready
+	s.ready.push(r)
+}
+
+// DrainDying returns the records that have been marked for dead-lettering since the last call. Each stays open
+// until the caller has stored its dead letter and calls MarkDeadLettered, so that a crash cannot lose it (Q2).
+func (s *State) DrainDying() []keyindex.Place { return s.drainOpen(&s.dying) }
+
+// drainOpen empties list and returns those of its records that are still open.
+func (s *State) drainOpen(list *[]keyindex.Place) []keyindex.Place {
+	open := slices.DeleteFunc(*list, func(p keyindex.Place) bool { return s.records[p] == nil })
+	*list = nil
+	return open
+}
+
+// Has reports whether the record at p is open.
+func (s *State) Has(p keyindex.Place) bool { return s.records[p] != nil }
+
+// LogLocations returns the locations of the open records that have no copy in the schedule and so depend on the
+// log.
+func (s *State) LogLocations() (places []keyindex.Place) {
+	for r := s.first; r != nil; r = r.next {
+		if r.due == 0 || r.phase == parking {
+			places = append(places, r.place)
+		}
+	}
+	return places
+}
+
+// Oldest returns the location of the earliest ingested open record as a one-element slice, or nil if no record
+// is open.
+func (s *State) Oldest() []keyindex.Place {
+	if s.first == nil {
+		return nil
+	}
+	return []keyindex.Place{s.first.place}
+}
+
+// Attempts returns how many times the open record at p has been delivered.
+func (s *State) Attempts(p keyindex.Place) uint32 {
+	if r := s.records[p]; r != nil {
+		return r.attempts
+	}
+	return 0
+}
+
+// Reason returns the dead-letter reason of a dying record, or "" if it is unknown.
+func (s *State) Reason(p keyindex.Place) string { return s.reasons[p] }
+
+// MarkDeadLettered removes a dying record whose dead letter has been stored. It reports whether the record was
+// still open.
+func (s *State) MarkDeadLettered(p keyindex.Place) bool {
+	r := s.records[p]
+	if r == nil || r.phase != dying {
+		return false
+	}
+	s.remove(r)
+	s.Dead++
+	return true
+}
+
+// Forget removes an open record in any phase, typically because it is no longer in the log.
+func (s *State) Forget(p keyindex.Place) {
+	r := s.records[p]
+	if r == nil {
+		return
+	}
+	switch r.phase {
+	case ready:
+		s.ready.remove(r)
+	case leased, delayed:
+		s.stopTimer(r)
+	}
+	s.remove(r)
+}
+
+// remove deletes r from the queue. r must not be in a heap.
+func (s *State) remove(r *record) {
+	s.unlink(r)
+	if s.Ordered && r.phase != parking {
+		s.unlinkFromKey(r)
+	}
+}
+
+// unlink is like remove but leaves r in its key's chain, where it keeps blocking its successor.
+func (s *State) unlink(r *record) {
+	s.pinThrough(r)
+	delete(s.records, r.place)
+	delete(s.reasons, r.place)
+	if r.prev != nil {
+		r.prev.next = r.next
+	} else {
+		s.first = r.next
+	}
+	if r.next != nil {
+		r.next.prev = r.prev
+	} else {
+		s.last = r.prev
+	}
+}
+
+// unlinkFromKey removes r from its key's chain. If r was the head, its successor becomes available.
+func (s *State) unlinkFromKey(r *record) {
+	l := s.keyChains[r.key]
+	if l.n--; l.n <= 0 {
+		delete(s.keyChains, r.key)
+	} else {
+		if r.nextInKey != nil {
+			r.nextInKey.prevInKey = r.prevInKey
+		} else {
+			l.last = r.prevInKey
+		}
+		s.keyChains[r.key] = l
+	}
+	if r.prevInKey != nil {
+		r.prevInKey.nextInKey = r.nextInKey
+	} else if r.nextInKey != nil {
+		s.makeAvailable(r.nextInKey)
+	}
+}

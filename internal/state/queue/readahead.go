@@ -1,0 +1,69 @@
+package queue
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/format/cursors"
+)
+
+// readCheckpoint marks the start of one read from the log, so that the read can be undone. It holds the encoded
+// cursor before the read and the sequence number of its first record.
+type readCheckpoint struct {
+	from     string
+	firstSeq uint64
+}
+
+// maxReadCheckpoints limits the number of checkpoints. At the limit, every second one is dropped.
+const maxReadCheckpoints = 16
+
+// checkpointRead records that the records ingested next were read from the cursor from.
+func (s *State) checkpointRead(from string) {
+	if len(s.checkpoints) == maxReadCheckpoints {
+		for i := range maxReadCheckpoints / 2 {
+			s.checkpoints[i] = s.checkpoints[2*i]
+		}
+		s.checkpoints = s.checkpoints[:maxReadCheckpoints/2]
+	}
+	s.checkpoints = append(s.checkpoints, readCheckpoint{from, s.lastSeq + 1})
+}
+
+// pinThrough drops the checkpoints up to r, whose state has changed. Neither the read that returned r nor any
+// earlier read can be undone afterwards.
+func (s *State) pinThrough(r *record) {
+	for len(s.checkpoints) > 0 && s.checkpoints[0].firstSeq <= r.seq {
+		s.checkpoints = s.checkpoints[1:]
+	}
+}
+
+// Pin prevents ReleaseReadAhead from undoing any read made so far.
+func (s *State) Pin() { s.checkpoints = nil }
+
+// ReleaseReadAhead frees the memory of an idle queue. It undoes the most recent reads of which no record has
+// been delivered, rewinding the cursor so that those records are read again on demand, and shrinks the maps and
+// heaps to fit.
+func (s *State) ReleaseReadAhead(now time.Duration) error {
+	if len(s.checkpoints) > 0 {
+		first := s.checkpoints[0]
+		from, err := cursors.Decode(first.from)
+		if err != nil {
+			return err
+		}
+		for s.last != nil && s.last.seq >= first.firstSeq {
+			s.Forget(s.last.place)
+		}
+		s.cursor, s.checkpoints = from, nil
+	}
+	s.records, s.keyChains = shrinkMap(s.records), shrinkMap(s.keyChains)
+	s.acks.shrink(now)
+	s.ready, s.timed = slices.Clip(slices.Clone(s.ready)), slices.Clip(slices.Clone(s.timed))
+	return nil
+}
+
+// shrinkMap returns a copy of m without spare capacity.
+func shrinkMap[K comparable, V any](m map[K]V) map[K]V {
+	fresh := make(map[K]V, len(m))
+	maps.Copy(fresh, m)
+	return fresh
+}

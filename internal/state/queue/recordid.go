@@ -1,0 +1,28 @@
+package queue
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/state/keyindex"
+)
+
+// RecordID returns an ID that is unique within the cluster and the same for every delivery of the record, even
+// after a delay, a restart or a split.
+//
+// The ID encodes the record's location and an 8-byte hash of the topic ID and append time. The hash
+// distinguishes the record from those of other clusters, and from a lost record at the same location: a topic
+// that does not sync may lose its tail and reuse the offsets.
+func RecordID(topic ident.TopicID, p keyindex.Place, appended ident.Timestamp) string {
+	var room [2*binary.MaxVarintLen64 + 8]byte
+	b := binary.AppendUvarint(room[:0], uint64(p.Range))
+	b = binary.AppendUvarint(b, uint64(p.Offset))
+	var of [len(topic) + 8]byte
+	copy(of[:], topic[:])
+	binary.LittleEndian.PutUint64(of[len(topic):], uint64(appended))
+	b = binary.LittleEndian.AppendUint64(b, xxh3.Hash(of[:]))
+	return "i" + base64.RawURLEncoding.EncodeToString(b)
+}

@@ -1,0 +1,225 @@
+package queue
+
+import (
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+)
+
+// A busy queue is sharded into parts, at most once in its life. Each part is an independent queue whose cursor
+// covers one key range, so that each can be served by a different broker. The first part is stored where the
+// unsharded queue was, and is the authority for the settings and the deletion of all parts.
+
+// MaxParts is the maximum number of parts of a sharded queue.
+const MaxParts = 8
+
+// Slot is the most significant byte of a key's position. Each part owns a contiguous run of slots, and a
+// receipt carries a slot so that it can be routed to the right part.
+type Slot uint8
+
+const slots, slotShift = 256, 56
+
+// SlotOf returns the slot of a key hash.
+func SlotOf(key uint64) Slot { return Slot(key >> slotShift) }
+
+// Part returns the number of the part that owns s when the queue has the given number of parts.
+func (s Slot) Part(of int) int { return int(s) * of / slots }
+
+// Part identifies one part of a sharded queue. The zero value denotes an unsharded queue.
+type Part struct {
+	// Number is the zero-based index of the part, and Of is the total number of parts.
+	Number, Of int
+}
+
+// IsSharded reports whether the queue has several parts.
+func (p Part) IsSharded() bool { return p.Of > 0 }
+
+// Valid reports whether p is the zero value or has Number and Of within their limits.
+func (p Part) Valid() bool {
+	return p == Part{} || p.Of >= 2 && p.Of <= MaxParts && p.Number >= 0 && p.Number < p.Of
+}
+
+func (p Part) firstSlot() Slot { return Slot((p.Number*slots + p.Of - 1) / p.Of) }
+
+// keyRanges returns the key positions that the part reads. For the last part, the computation of the upper
+// bound deliberately wraps around.
+func (p Part) keyRanges() []keyspace.KeyRange {
+	next := Part{p.Number + 1, p.Of}
+	return []keyspace.KeyRange{{First: ident.Position(p.firstSlot()) << slotShift, Last: ident.Position(next.firstSlot())<<slotShift - 1}}
+}
+
+// share returns this part's share of n when n is divided evenly. The shares of all parts add up to n.
+func (p Part) share(n uint64) uint64 { return (n + uint64(p.Of-1-p.Number)) / uint64(p.Of) }
+
+// Layout is the sharding metadata that is stored with each part.
+type Layout struct {
+	Part
+	// LayoutID distinguishes the parts of this queue from stale parts left behind by a deleted or restored
+	// queue.
+	LayoutID uint64
+	// ByKey is true if the records that were open or scheduled at the time of sharding were distributed by key.
+	// Otherwise they all stayed in the first part.
+	ByKey bool
+	// Revision counts the changes that must be propagated to all parts.
+	Revision uint64
+
+	// Pending is true while some part may not have applied Revision, and Deleting while the queue is being
+	// deleted. Like Seeds, they are set only in the first part.
+	Pending, Deleting bool
+	// Seeds holds the initial states of the other parts until each has stored its own.
+	Seeds [][]byte
+}
+
+// Revise records, in the first part, a change that must be propagated to the other parts.
+func (l *Layout) Revise() {
+	if l.IsSharded() {
+		l.Revision++
+		l.Pending = true
+	}
+}
+
+// MarkPropagated records that all parts have stored their state and applied revision.
+func (l *Layout) MarkPropagated(revision uint64) {
+	l.Seeds, l.Pending = nil, l.Pending && revision != l.Revision
+}
+
+// ScheduleTag returns the tag that this part writes into the records that it schedules. All parts share one
+// schedule, and the tag identifies a record's owner. It is 0 for an unsharded queue.
+func (l *Layout) ScheduleTag() uint32 {
+	if !l.IsSharded() {
+		return 0
+	}
+	return uint32(l.Number) + 1
+}
+
+// OwnsScheduled reports whether this part delivers the scheduled record with the given schedule tag and key
+// hash.
+func (l *Layout) OwnsScheduled(mark uint32, key uint64) bool {
+	switch {
+	case !l.IsSharded():
+		return true
+	case mark > 0:
+		return (mark-1)%uint32(l.Of) == uint32(l.Number) // a restored queue may have been sharded into fewer parts
+	}
+	return l.inherits(key)
+}
+
+// inherits reports whether this part owns a record that was read before the queue was sharded.
+func (l *Layout) inherits(key uint64) bool {
+	if l.ByKey {
+		return SlotOf(key).Part(l.Of) == l.Number
+	}
+	return l.Number == 0
+}
+
+// slot returns the slot to put in r's receipt, so that the receipt reaches r's part even if the queue is
+// sharded during the lease.
+func (s *State) slot(r *record) Slot {
+	switch {
+	case s.IsSharded():
+		return s.firstSlot()
+	case s.Ordered && s.NameSlots:
+		return SlotOf(r.key)
+	}
+	return 0
+}
+
+// CanShard reports whether the queue is unsharded and every outstanding receipt would still be routed to its
+// record after sharding.
+func (s *State) CanShard() bool {
+	for _, r := range s.timed {
+		if s.Ordered && r.phase == leased && !r.slotNamed {
+			return false
+		}
+	}
+	return !s.IsSharded()
+}
+
+// Shard splits the queue into the given number of parts and appends the first part's state to b, in the format
+// of HandOver. The other parts' states are embedded in it as seeds, so a single write shards the queue
+// atomically. s must not be used afterwards.
+func (s *State) Shard(b []byte, now time.Duration, day ident.Timestamp, seal [8]byte, id uint64, parts int) ([]byte, error) {
+	whole := s.HandOver(nil, now, day, seal)
+	var first *State
+	for number := range parts {
+		part, err := Load(whole, now, day)
+		if err != nil {
+			return nil, err
+		}
+		part.narrow(Layout{Part: Part{number, parts}, LayoutID: id, ByKey: s.Ordered})
+		if number == 0 {
+			first = part
+		} else {
+			first.Seeds = append(first.Seeds, part.HandOver(nil, now, day, seal))
+		}
+	}
+	first.Revise()
+	return first.HandOver(b, now, day, seal), nil
+}
+
+// narrow turns a copy of the unsharded queue into the part described by l.
+func (s *State) narrow(l Layout) {
+	s.Layout, s.cursor = l, s.cursor.Share(l.keyRanges())
+	for r := s.last; r != nil; r = r.prev {
+		if !l.inherits(r.key) {
+			s.Forget(r.place)
+		}
+	}
+	switch {
+	case l.ByKey:
+		s.Scheduled = l.share(s.Scheduled) // an estimate, until the part has scanned the whole schedule
+	case l.Number > 0:
+		s.Scheduled = 0
+	}
+	if l.Number > 0 {
+		s.Missed, s.Dead = 0, 0
+	}
+}
+
+// PartState, called on the first part, returns the state from which part number must resume: stored if that
+// belongs to this layout, otherwise the part's seed. It returns nil if there is neither.
+func (s *State) PartState(number int, stored []byte) []byte {
+	// Pass malformed input through so that Load reports it.
+	if l, _, ok := loadLayout(stored); !ok || l.IsSharded() && l.LayoutID == s.LayoutID {
+		return stored
+	}
+	if len(s.Seeds) > 0 {
+		return s.Seeds[number-1]
+	}
+	return nil
+}
+
+// ApplySettings copies the settings of the first part, unless they are older than this part's. A change of
+// Ordered is deferred until no record is open, and no records are ingested in the meantime; see Reorder.
+func (s *State) ApplySettings(first *State) {
+	if first.Revision >= s.Revision {
+		s.Revision, s.MaxAttempts, s.Backoff = first.Revision, first.MaxAttempts, first.Backoff
+		s.reordering = first.Ordered != s.Ordered
+		s.Reorder()
+	}
+}
+
+// Reorder applies a deferred change of Ordered if no record is open, and reports whether it did.
+func (s *State) Reorder() bool {
+	if !s.reordering || s.Open() > 0 {
+		return false
+	}
+	s.Ordered, s.reordering = !s.Ordered, false
+	return true
+}
+
+// Any part can write dead letters, but only the first part redrives or discards them. Its Dead counter can
+// therefore underflow. The counters use arithmetic modulo 2^64, and only their sum is meaningful.
+
+// DeadSettled records that n dead letters were redriven or discarded.
+func (s *State) DeadSettled(n uint64) {
+	if !s.IsSharded() {
+		n = min(n, s.Dead)
+	}
+	s.Dead -= n
+}
+
+// DeadTotal converts the sum of the parts' Dead counters to a number of dead letters, treating a negative sum
+// as 0.
+func DeadTotal(sum uint64) uint64 { return uint64(max(int64(sum), 0)) }

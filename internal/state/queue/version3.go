@@ -1,0 +1,67 @@
+package queue
+
+import (
+	"encoding/binary"
+
+	"github.com/quirelog/quire/internal/base/varint"
+)
+
+// Flags of an encoded Layout.
+const (
+	isByKey = 1 << iota
+	isPending
+	isDeleting
+)
+
+// appendTo appends the version 3 header that precedes the state of a part. It appends nothing for an unsharded
+// queue.
+func (l *Layout) appendTo(b []byte) []byte {
+	if !l.IsSharded() {
+		return b
+	}
+	flags := byte(0)
+	if l.ByKey {
+		flags |= isByKey
+	}
+	if l.Pending {
+		flags |= isPending
+	}
+	if l.Deleting {
+		flags |= isDeleting
+	}
+	b = append(b, version3, flags, byte(l.Number), byte(l.Of), byte(len(l.Seeds)))
+	b = binary.AppendUvarint(binary.AppendUvarint(b, l.LayoutID), l.Revision)
+	for _, seed := range l.Seeds {
+		b = append(binary.AppendUvarint(b, uint64(len(seed))), seed...)
+	}
+	return b
+}
+
+// loadLayout decodes the header written by appendTo and returns the state that follows it. The returned seeds
+// alias b.
+func loadLayout(b []byte) (l Layout, state []byte, ok bool) {
+	if len(b) == 0 || b[0] != version3 {
+		return l, b, true
+	}
+	in := varint.Scanner{Rest: b[1:]}
+	head := in.Take(4)
+	if l.LayoutID, l.Revision = in.Uvarint(), in.Uvarint(); in.Bad {
+		return l, nil, false
+	}
+	flags, seeds := head[0], int(head[3])
+	l.Part = Part{int(head[1]), int(head[2])}
+	l.ByKey, l.Pending, l.Deleting = flags&isByKey != 0, flags&isPending != 0, flags&isDeleting != 0
+	for range seeds {
+		l.Seeds = append(l.Seeds, in.Take(in.Uvarint()))
+	}
+	known := flags&^(isByKey|isPending|isDeleting) == 0
+	return l, in.Rest, !in.Bad && known && l.IsSharded() && l.Valid() && (seeds == 0 || seeds == l.Of-1)
+}
+
+// LayoutOf returns the layout of a stored state, or the zero Layout if the state is unsharded or malformed.
+func LayoutOf(stored []byte) Layout {
+	if l, _, ok := loadLayout(stored); ok {
+		return l
+	}
+	return Layout{}
+}

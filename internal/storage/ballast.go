@@ -1,0 +1,144 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// ballast is a preallocated file that reserves disk space for use when the disk is full (D6). Its target size
+// is the journal's capacity, which replay may have to write to the segment files, plus a reserve.
+//
+// The file is deleted to make space for replay, for the manifest and for critical segments. The remaining space
+// is reserved again immediately, before another program can take it, because the next startup needs some too.
+type ballast struct {
+	fs   vfs.FS
+	path string
+	// min is the space that must stay free besides the ballast. reserve is the ballast's size in addition to
+	// the journal's capacity; a negative value disables the ballast.
+	min, reserve int64
+
+	mu chanMutex // guards reserve and the fields below
+	// size is the target size and held is the space known to be allocated. The file can exist with no space
+	// allocated, for example in a copy of the data directory.
+	size, held int64
+	exists     bool
+	// released is set when the file has been deleted and its space has not been reserved again.
+	released bool
+	// lent is set while a commit round uses the space. The file is not recreated until the round ends.
+	lent bool
+}
+
+func newBallast(fs vfs.FS, path string, minFree, reserve int64) *ballast {
+	return &ballast{fs: fs, path: path, min: max(minFree, 0), reserve: reserve, mu: make(chanMutex, 1)}
+}
+
+// detect records whether a ballast file exists from an earlier run.
+func (b *ballast) detect() {
+	_, err := b.fs.Stat(b.path)
+	b.exists = err == nil
+}
+
+// resize sets the target size for a journal of the given capacity and tries to allocate it. It reports whether
+// the target is met, which is always the case for a disabled ballast.
+func (b *ballast) resize(journal int64) (bool, error) {
+	b.mu.lock()
+	defer b.mu.unlock()
+	b.size = journal + b.reserve
+	err := b.fill()
+	return b.reserve < 0 || b.held >= b.size, err
+}
+
+// restore grows the ballast back to its target size, as far as free space allows.
+func (b *ballast) restore() error {
+	b.mu.lock()
+	defer b.mu.unlock()
+	return b.fill()
+}
+
+// minBallastBytes is the smallest useful ballast: enough for the next manifest.
+const minBallastBytes = 64 << 10
+
+// fill grows the file toward its target size. It normally leaves twice the minimum free space for other writes,
+// but always tries to reserve a small amount, without which the store could not be opened on a full disk. The
+// caller must hold b.mu.
+func (b *ballast) fill() error {
+	if b.reserve < 0 || b.lent || b.held >= b.size {
+		return nil
+	}
+	usage, err := b.fs.GetDiskUsage(b.fs.PathDir(b.path))
+	if err != nil {
+		return fmt.Errorf("make the ballast: %w", err)
+	}
+	free := int64(min(usage.AvailBytes, 1<<62))
+	size := b.held + free - 2*b.min
+	if b.released {
+		size = free // this space belonged to the ballast
+	}
+	size = min(max(size, b.held, min(free/4, 16*minBallastBytes)), b.size)
+	for ; size >= minBallastBytes && size > b.held; size -= max(size/8, minBallastBytes) {
+		if err = b.allocate(size); err == nil {
+			b.held, b.exists, b.released = size, true, false
+			return nil
+		}
+		if errors.Is(err, errors.ErrUnsupported) {
+			b.reserve = -1 // the file system cannot preallocate
+		}
+		if !isNoSpace(err) {
+			return fmt.Errorf("make the ballast: %w", err)
+		}
+	}
+	return nil
+}
+
+// allocate preallocates the file to size bytes. Space that is already allocated is kept if it fails.
+func (b *ballast) allocate(size int64) error {
+	f, err := b.fs.OpenReadWrite(b.path, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	err = f.Preallocate(0, size)
+	if cerr := f.Close(); err == nil {
+		err = cerr
+	}
+	if err != nil && b.held == 0 && !b.exists {
+		_ = b.fs.Remove(b.path) // it may be partly allocated
+	}
+	return err
+}
+
+// release frees the reserved space until the next restore. It reports whether there was a file to delete.
+func (b *ballast) release() bool {
+	b.mu.lock()
+	defer b.mu.unlock()
+	return b.remove()
+}
+
+// lend is like release, but only reclaim reserves the space again; restore has no effect until then.
+func (b *ballast) lend() bool {
+	b.mu.lock()
+	defer b.mu.unlock()
+	if !b.remove() {
+		return false
+	}
+	b.lent = true
+	return true
+}
+
+// reclaim reserves the space that lend freed, as far as it is still available.
+func (b *ballast) reclaim() error {
+	b.mu.lock()
+	defer b.mu.unlock()
+	b.lent = false
+	return b.fill()
+}
+
+// remove deletes the ballast file and reports whether it did. The caller must hold b.mu.
+func (b *ballast) remove() bool {
+	if !b.exists || b.fs.Remove(b.path) != nil {
+		return false
+	}
+	b.exists, b.held, b.released = false, 0, true
+	return true
+}

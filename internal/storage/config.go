@@ -1,0 +1,157 @@
+package storage
+
+import (
+	"fmt"
+	"log/slog"
+	"time"
+)
+
+// Config holds the settings of a store. A zero field selects the default.
+type Config struct {
+	// JournalFileBytes is the size of a journal file. It must be a multiple of 4 KiB between 64 KiB and 1 GiB.
+	// The first file is half this size, and further files are created on demand. Default 32 MiB.
+	JournalFileBytes int64
+	// JournalFiles is the maximum number of journal files, from 1 to 16. When all are full, appends wait for a
+	// checkpoint. Default 4.
+	JournalFiles int
+	// RoundBytes limits the batch bytes in one commit round, although a round always takes at least one batch.
+	// Default 8 MiB, minimum 64 KiB.
+	RoundBytes int
+	// DirectBytes is the threshold at which a segment's writes in one round bypass the journal and are made
+	// durable by syncing the segment file. Default 128 KiB; see docs/decisions/006-commit-rounds-are-serial.md.
+	DirectBytes int
+	// MarkInterval is the longest time before the journal records that earlier writes are durable: with a mark
+	// entry for a direct write, or with a following round for the last journal round. Default 100 ms.
+	MarkInterval time.Duration
+	// MarkBytes limits the directly written bytes that have no mark in the journal yet. Default 64 MiB.
+	MarkBytes int64
+	// QueueBytes limits the bytes queued for writing. It is enforced by [Store.CheckQueueSpace]. Default 256
+	// MiB.
+	QueueBytes int64
+	// TailCacheBytes is the size of the cache of recent batches that serves tailing readers. All segments share
+	// it. Default 64 MiB.
+	TailCacheBytes int64
+	// OpenFiles limits how many segment files are kept open while idle. Default 4,096, minimum 16, capped at
+	// FileLimit.
+	OpenFiles int
+	// FileLimit limits the open segment files, including dirty files whose data is durable only in the journal.
+	// At the limit, dirty files are synced so that they can be closed. The default is half the process's
+	// descriptor limit, which leaves the rest for connections. Minimum 16.
+	FileLimit int
+	// SyncWorkers is the number of segment files that a checkpoint or Open syncs concurrently, which lets one
+	// disk flush cover several files. Default 8.
+	SyncWorkers int
+	// VerifyBytes limits how much data Open reads to verify segments. Open verifies whole segments as long as
+	// they fit, and leaves the rest to scrubs and reads. Default 128 MiB; a negative value disables
+	// verification.
+	VerifyBytes int64
+	// MinFreeBytes is the free disk space below which appends are rejected with disk_full. Default 64 MiB; a
+	// negative value disables the check.
+	MinFreeBytes int64
+	// BallastReserve is the disk space to reserve in addition to the journal's capacity. Default 16 MiB; a
+	// negative value disables the ballast file.
+	BallastReserve int64
+	// Observer receives the store's metrics events. It may be nil.
+	Observer Observer
+	// Log receives log messages. If nil, they are discarded.
+	Log *slog.Logger
+}
+
+// Observer receives metrics events from a store. Its methods are called from the store's goroutines and must
+// return quickly.
+type Observer interface {
+	// Round reports a completed commit round: its appends and bytes, how long the oldest append was queued, and
+	// how long the round took.
+	Round(RoundStats)
+	// Synced reports one fsync or fdatasync of a file.
+	Synced(kind SyncKind, took time.Duration)
+	// Limit reports that a limit was hit: "queue_bytes", "journal_files",
+	// "disk_full", "open_files", "memory".
+	Limit(name string)
+}
+
+// RoundStats describes a commit round.
+type RoundStats struct {
+	Appends int
+	Bytes   int
+	Journal bool
+	Direct  int
+	Queued  time.Duration
+	Took    time.Duration
+}
+
+// SyncKind identifies the purpose of a sync.
+type SyncKind uint8
+
+// The kinds of syncs.
+const (
+	SyncJournal SyncKind = iota
+	SyncDirect
+	SyncCheckpoint
+	SyncMeta
+)
+
+func (k SyncKind) String() string {
+	return [...]string{"journal", "direct", "checkpoint", "meta"}[k]
+}
+
+const (
+	blockSize = 4096
+	// minJournalFileBytes is the minimum size of a journal file.
+	minJournalFileBytes = 64 << 10
+)
+
+func (c Config) withDefaults() (Config, error) {
+	def := func(v *int64, d int64) {
+		if *v == 0 {
+			*v = d
+		}
+	}
+	defInt := func(v *int, d int) {
+		if *v == 0 {
+			*v = d
+		}
+	}
+	def(&c.JournalFileBytes, 32<<20)
+	defInt(&c.JournalFiles, 4)
+	defInt(&c.RoundBytes, 8<<20)
+	defInt(&c.DirectBytes, 128<<10)
+	def(&c.MarkBytes, 64<<20)
+	def(&c.QueueBytes, 256<<20)
+	def(&c.TailCacheBytes, 64<<20)
+	defInt(&c.FileLimit, max(ProcessFiles()/2, 16))
+	defInt(&c.OpenFiles, 4096)
+	c.OpenFiles = min(c.OpenFiles, c.FileLimit)
+	defInt(&c.SyncWorkers, 8)
+	def(&c.VerifyBytes, 128<<20)
+	def(&c.MinFreeBytes, 64<<20)
+	def(&c.BallastReserve, 16<<20)
+	if c.MarkInterval == 0 {
+		c.MarkInterval = 100 * time.Millisecond
+	}
+	if c.Observer == nil {
+		c.Observer = nopObserver{}
+	}
+	if c.Log == nil {
+		c.Log = slog.New(slog.DiscardHandler)
+	}
+	switch {
+	case c.JournalFileBytes < minJournalFileBytes || c.JournalFileBytes > 1<<30 || c.JournalFileBytes%blockSize != 0:
+		return c, fmt.Errorf("journal file size %d: want a multiple of %d from 64 KiB to 1 GiB", c.JournalFileBytes, blockSize)
+	case c.JournalFiles < 1 || c.JournalFiles > 16:
+		return c, fmt.Errorf("journal files %d: want 1 to 16", c.JournalFiles)
+	case c.RoundBytes < 64<<10:
+		return c, fmt.Errorf("round size %d: want at least 64 KiB", c.RoundBytes)
+	case c.SyncWorkers < 1 || c.SyncWorkers > 64:
+		return c, fmt.Errorf("sync workers %d: want 1 to 64", c.SyncWorkers)
+	case c.OpenFiles < 16:
+		return c, fmt.Errorf("open files %d of %d: want at least 16", c.OpenFiles, c.FileLimit)
+	}
+	return c, nil
+}
+
+type nopObserver struct{}
+
+func (nopObserver) Round(RoundStats)               {}
+func (nopObserver) Synced(SyncKind, time.Duration) {}
+func (nopObserver) Limit(string)                   {}

@@ -1,0 +1,248 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quirelog/quire/status"
+)
+
+// makeDurable syncs the round's writes. The files of direct parts are synced concurrently with each other and
+// with the journal.
+//
+// The journal must not describe a direct write as durable before its file is synced. Marks for direct parts are
+// therefore deferred to a later round, and if a direct part seals its segment, the journal write waits for the
+// file syncs.
+func (w *writer) makeDurable(now time.Time, stats *RoundStats) error {
+	files := &errgroup.Group{}
+	files.SetLimit(w.s.cfg.SyncWorkers)
+	sealing := false
+	for _, p := range w.parts {
+		if p.err != nil || !p.direct {
+			continue
+		}
+		stats.Direct++
+		sealing = sealing || p.seal
+		if err := w.syncDirEntry(p.seg); err != nil {
+			return errors.Join(err, files.Wait())
+		}
+		files.Go(func() error { return w.s.openAndSync(p.seg, SyncDirect) })
+	}
+	if sealing {
+		if err := files.Wait(); err != nil {
+			return err
+		}
+	}
+	w.addMarks(now)
+	var journal error
+	if stats.Journal = !w.round.empty(); stats.Journal {
+		journal = w.writeJournal()
+	}
+	if err := errors.Join(journal, files.Wait()); err != nil {
+		return err
+	}
+	for _, p := range w.parts {
+		switch {
+		case p.err != nil || !p.direct:
+		case p.seal:
+			delete(w.unmarked, p.seg)
+		default:
+			w.unmarked[p.seg] = p.end
+			w.noteUnproven(p.bytes)
+		}
+	}
+	return nil
+}
+
+// openAndSync syncs the file of g, opening it if necessary.
+func (s *Store) openAndSync(g *Segment, kind SyncKind) error {
+	f, err := s.handles.get(g)
+	if err != nil {
+		return err
+	}
+	defer s.handles.put(g)
+	if err := s.syncSegment(g, f, kind); err != nil {
+		return fmt.Errorf("segment %v: %w", g.meta.ID, err)
+	}
+	return nil
+}
+
+// syncDirEntry makes the directory entry of g's file durable, creating the file if it does not exist.
+func (w *writer) syncDirEntry(g *Segment) error {
+	if g.syncedDir {
+		return nil
+	}
+	if _, err := w.s.handles.get(g); err != nil {
+		return err
+	}
+	defer w.s.handles.put(g)
+	if err := w.s.syncSegmentDir(); err != nil {
+		return err
+	}
+	g.syncedDir = true
+	return nil
+}
+
+// syncWeak syncs the weak-durability segments whose sync interval has elapsed.
+func (w *writer) syncWeak(now time.Time) error {
+	for g := range w.weak {
+		if now.Sub(g.weakDirty) < g.meta.Durability.Interval {
+			continue
+		}
+		err := w.syncDirEntry(g)
+		if err == nil {
+			err = w.s.checkpointSegment(g, SyncDirect)
+		}
+		if isTransient(err) { // reopening failed, so the file was synced and closed earlier
+			g.weakDirty = now
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		g.weakDirty = time.Time{}
+		delete(w.weak, g)
+		g.mu.Lock()
+		w.unmarked[g] = g.checkpointed.tip
+		g.mu.Unlock()
+		w.noteUnproven(0)
+	}
+	return nil
+}
+
+// writeJournal appends the current round to the journal and syncs it.
+func (w *writer) writeJournal() error {
+	if w.pos+w.round.size() > w.cur.size {
+		return fmt.Errorf("a round of %d bytes does not fit into %s, which was made sure of", w.round.size(), w.cur.name)
+	}
+	b := w.round.finish(w.s.id, w.generation, w.seq)
+	err := w.retryOverwrite(func() error {
+		_, err := w.cur.f.WriteAt(b, w.pos)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("write %s: %w", w.cur.name, err)
+	}
+	began := time.Now()
+	if err := w.cur.f.SyncData(); err != nil {
+		return fmt.Errorf("%s: %w", w.cur.name, asSyncError(err))
+	}
+	w.s.cfg.Observer.Synced(SyncJournal, time.Since(began))
+	w.pos += int64(len(b))
+	w.seq++
+	w.s.written.Store(w.seq)
+	if !w.spareRequested && w.pos >= w.cur.size/16 {
+		w.spareRequested = true
+		w.s.makeSpare()
+	}
+	if w.round.count > 0 {
+		w.noteUnproven(0)
+	}
+	return nil
+}
+
+// closeTimeout is how long a closing store waits for a free journal file.
+const closeTimeout = 10 * time.Second
+
+// reserveJournalSpace ensures that the round will fit in the journal before any of it is written. If necessary
+// it rotates to the next file, waiting for a checkpoint to free one. If no checkpoint can complete, it returns
+// the cause as starved, and the rest of the current file is kept for deletions and critical segments.
+func (w *writer) reserveJournalSpace() (starved, err error) {
+	if w.cur != nil && w.pos+w.maxRoundSize() <= w.cur.size {
+		return nil, nil
+	}
+	err = w.rotate()
+	if errors.Is(err, errStarved) {
+		return err, nil
+	}
+	return nil, err
+}
+
+// maxRoundSize returns an upper bound on the round's size in the journal, excluding marks. Batches take at most
+// half a file, because larger parts are written directly, and queue.dequeue limits the number of other entries.
+func (w *writer) maxRoundSize() int64 {
+	batches, others := int64(0), int64(0)
+	for i := range w.ops {
+		if o := &w.ops[i]; o.kind.structural() {
+			others += maxEntryOverhead
+		} else {
+			batches += int64(len(o.batch)) + maxEntryOverhead
+		}
+	}
+	return min(batches, w.cur.size/2) + others + 2*blockSize
+}
+
+// maxEntryOverhead is an upper bound on the size of a journal entry, excluding its batches.
+const maxEntryOverhead = 128
+
+// rotate switches to a free journal file and requests a checkpoint of the earlier ones. If no file is free, it
+// waits for the checkpoint. It returns errStarved if the checkpoint runs out of resources, or if the store is
+// closing and closeTimeout expires.
+func (w *writer) rotate() error {
+	if w.cur != nil {
+		w.s.checkpoints.request(checkpointRequest{through: w.generation, seq: w.seq})
+	}
+	waited := false
+	closing, giveUp := w.s.closeRequested, (<-chan time.Time)(nil)
+	for {
+		if next := w.files.acquire(w.generation + 1); next != nil {
+			w.generation++
+			w.cur, w.pos, w.firstSeq, w.spareRequested = next, 0, w.seq, false
+			return nil
+		}
+		if !waited {
+			w.s.cfg.Observer.Limit("journal_files")
+			waited = true
+		}
+		select {
+		case <-w.files.freed:
+		case starved := <-w.s.checkpoints.starved:
+			if w.cur != nil && w.s.checkpoints.withdraw(checkpointRequest{through: w.generation - 1, seq: w.firstSeq}) {
+				return starved
+			}
+		case <-w.s.checkpoints.failed:
+			return w.s.checkpoints.err
+		case <-closing:
+			closing, giveUp = nil, time.After(closeTimeout)
+		case <-giveUp:
+			w.pos = w.cur.size // stop using this file: the checkpoint may still finish and free it
+			return status.New(status.DiskFull, "the store is closing: %w", errStarved)
+		}
+	}
+}
+
+// addMarks adds mark entries for segment data that earlier rounds synced directly. It does so only if the round
+// writes to the journal anyway, or if MarkInterval or MarkBytes has been reached.
+func (w *writer) addMarks(now time.Time) {
+	due := !w.unmarkedSince.IsZero() &&
+		(now.Sub(w.unmarkedSince) >= w.s.cfg.MarkInterval || w.unmarkedBytes >= w.s.cfg.MarkBytes)
+	if w.round.empty() && !due {
+		return
+	}
+	if w.round.empty() && w.pos+2*blockSize > w.cur.size {
+		w.unmarkedSince = now // the journal is full; retry later
+		return
+	}
+	w.round.proof = true
+	w.unmarkedSince, w.unmarkedBytes = time.Time{}, 0
+	for g, t := range w.unmarked {
+		if w.pos+w.round.size()+2*blockSize > w.cur.size {
+			w.unmarkedSince = now
+			return
+		}
+		w.round.tip(entryMark, g.instance, &t)
+		delete(w.unmarked, g)
+	}
+}
+
+// noteUnproven records that data is durable although the journal does not prove it yet: either a direct write
+// that has no mark, or a journal round that has no successor. It starts the MarkInterval timer.
+func (w *writer) noteUnproven(bytes int) {
+	w.unmarkedBytes += int64(bytes)
+	if w.unmarkedSince.IsZero() {
+		w.unmarkedSince = time.Now()
+	}
+}

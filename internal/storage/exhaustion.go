@@ -1,0 +1,87 @@
+package storage
+
+import (
+	"errors"
+	"syscall"
+	"time"
+
+	"github.com/quirelog/quire/status"
+)
+
+// isNoSpace reports whether err means that the disk is full or the disk quota is exceeded.
+func isNoSpace(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
+
+// isResourceExhausted reports whether err means that the process or system ran out of file descriptors or
+// memory. The failed operation may have been partly performed.
+func isResourceExhausted(err error) bool {
+	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM)
+}
+
+// isTransient reports whether err is a shortage of space, descriptors or memory, which can end at any time. The
+// operation is rejected or retried and the store keeps running. A failed sync is never transient (D5).
+func isTransient(err error) bool {
+	return (isNoSpace(err) || isResourceExhausted(err)) && !isSyncError(err)
+}
+
+var errNoSpace = errors.New("too little space is left on the disk")
+
+// rejectionError returns the error for an operation on g that had no effect because a resource ran out. For a
+// critical segment the code is always disk_full, which the control plane recognizes as a definite rejection.
+func (g *Segment) rejectionError(what string, cause error) error {
+	if isResourceExhausted(cause) && !g.meta.Critical {
+		return status.New(status.LimitReached, "%s segment %v: the process may have no more files open, or no more memory: %w", what, g.meta.ID, cause)
+	}
+	return status.New(status.DiskFull, "%s segment %v: %w", what, g.meta.ID, cause)
+}
+
+// retryOverwrite is like Store.retryOnExhaustion, for writes that overwrite existing blocks. A copy-on-write
+// file system needs free space even for those, so on a full disk it borrows the ballast and retries.
+func (w *writer) retryOverwrite(f func() error) error {
+	err := w.s.retryOnExhaustion(f)
+	if isNoSpace(err) && !isSyncError(err) && w.borrowBallast() {
+		err = w.s.retryOnExhaustion(f)
+	}
+	return err
+}
+
+// borrowBallast frees the ballast's space for this round, until returnBallast. It reports whether there was a
+// ballast to free.
+func (w *writer) borrowBallast() bool {
+	if !w.s.ballast.lend() {
+		return false
+	}
+	w.borrowed = true
+	return true
+}
+
+// returnBallast reserves again whatever the round has left of the borrowed space.
+func (w *writer) returnBallast() {
+	if !w.borrowed {
+		return
+	}
+	w.borrowed = false
+	if err := w.s.ballast.reclaim(); err != nil {
+		w.s.cfg.Log.Warn("the disk has no ballast", "err", err)
+	}
+}
+
+// retryOnExhaustion calls f, retrying with backoff while it fails for lack of memory or descriptors, until the
+// store closes. It is for idempotent operations that cannot be rejected.
+func (s *Store) retryOnExhaustion(f func() error) error {
+	for pause := time.Millisecond; ; pause = min(2*pause, spaceInterval) {
+		err := f()
+		if !isResourceExhausted(err) || isSyncError(err) {
+			return err
+		}
+		s.cfg.Observer.Limit("memory")
+		t := time.NewTimer(pause)
+		select {
+		case <-t.C:
+		case <-s.closeRequested:
+			t.Stop()
+			return err
+		}
+	}
+}

@@ -1,0 +1,276 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// part is the work of one commit round on one segment.
+type part struct {
+	seg    *Segment
+	ops    []*op
+	start  tip
+	end    tip
+	bytes  int
+	seal   bool
+	direct bool
+	weak   bool
+	// held is set if the segment's file is pinned open for the round to sync.
+	held bool
+	err  error
+}
+
+// checkOp returns an error if the queued op o can no longer run, because the segment has been deleted or
+// sealed, or because an earlier append was rejected.
+func (g *Segment) checkOp(o *op) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch {
+	case g.deleted:
+		return ErrSealed
+	case o.term != g.term && o.kind != opSeal:
+		return errEarlierAppendRejected
+	case g.sealed && o.kind == opAppend:
+		return ErrSealed
+	}
+	return nil
+}
+
+func (w *writer) newPart(g *Segment) *part {
+	var p *part
+	if n := len(w.freeParts); n > 0 {
+		p, w.freeParts = w.freeParts[n-1], w.freeParts[:n-1]
+	} else {
+		p = &part{}
+	}
+	p.seg, p.start, p.end, p.weak = g, g.written, g.written, g.meta.Durability.Weak
+	w.bySeg[g] = p
+	w.parts = append(w.parts, p)
+	return p
+}
+
+// writePart writes a part to its segment file without syncing it. Unless the part is direct or has weak
+// durability, it also copies the batches into the journal round. If space, descriptors or memory run out, it
+// rejects the part and erases any partial write. A returned error is fatal to the store.
+func (w *writer) writePart(p *part) error {
+	g := p.seg
+	if p.bytes > 0 && !g.meta.Critical && w.s.space.low() {
+		return w.rejectPart(p, errNoSpace, nil)
+	}
+	// A seal asserts that the whole segment is durable. A weak-durability segment may have data only in the
+	// page cache, so sealing it requires a direct sync.
+	p.direct = p.weak && p.seal || !p.weak && w.useDirectSync(p)
+	f, err := w.file(g)
+	if isNoSpace(err) && g.meta.Critical && w.borrowBallast() {
+		f, err = w.file(g)
+	}
+	if isTransient(err) {
+		return w.rejectPart(p, err, nil)
+	}
+	if err != nil {
+		return err
+	}
+	if p.held = p.direct; !p.held {
+		defer w.s.handles.put(g)
+	}
+	err = w.writeBatches(f, p)
+	if isNoSpace(err) && g.meta.Critical && w.borrowBallast() {
+		err = w.writeBatches(f, p)
+	}
+	if isTransient(err) {
+		return w.rejectPart(p, err, f)
+	}
+	if err != nil {
+		return fmt.Errorf("write segment %v: %w", g.meta.ID, err)
+	}
+	g.written = p.end
+	switch {
+	case p.direct:
+	case p.weak:
+		g.markDirty(w.generation)
+		if g.meta.Durability.Interval > 0 && g.weakDirty.IsZero() {
+			g.weakDirty = time.Now()
+			w.weak[g] = struct{}{}
+		}
+	default:
+		g.markDirty(w.generation)
+		w.journalBatches(p)
+	}
+	if p.seal {
+		w.round.tip(entrySeal, g.instance, &p.end)
+	}
+	return nil
+}
+
+// file opens the file of g for writing; the caller must release it with handleCache.put. If too many files are
+// open, it first syncs some idle ones so that they can be closed.
+func (w *writer) file(g *Segment) (vfs.File, error) {
+	h := w.s.handles
+	f, err := h.getWithin(g, h.hardLimit)
+	if errors.Is(err, errTooManyOpen) || isResourceExhausted(err) {
+		if err := w.s.syncIdle(); err != nil {
+			return nil, err
+		}
+		f, err = h.get(g)
+	}
+	return f, err
+}
+
+// markDirty records that the segment file has unsynced data from the given journal generation. An earlier dirty
+// generation is kept.
+func (g *Segment) markDirty(generation uint64) { g.dirtyFrom.CompareAndSwap(0, generation) }
+
+// useDirectSync reports whether p should be made durable by syncing its segment file instead of through the
+// journal. That is cheaper for a large part, and it keeps the round within half a journal file.
+func (w *writer) useDirectSync(p *part) bool {
+	return p.bytes >= w.s.cfg.DirectBytes || int64(p.bytes) > w.cur.size/4 ||
+		w.round.size()+int64(p.bytes)+2*blockSize > w.cur.size/2
+}
+
+// writeBatches appends the part's batches to the segment file, followed by the footer if the part seals the
+// segment. Small batches are coalesced into one write, and large ones are written without copying.
+func (w *writer) writeBatches(f writerAt, p *part) error {
+	const large = 128 << 10
+	w.scratch = w.scratch[:0]
+	if p.start.length == headerSize {
+		w.scratch = append(w.scratch, encodeHeader(w.s.id, p.seg.instance, &p.seg.meta)...)
+	}
+	at := p.start.length - int64(len(w.scratch))
+	flush := func() error {
+		if len(w.scratch) == 0 {
+			return nil
+		}
+		_, err := f.WriteAt(w.scratch, at)
+		at += int64(len(w.scratch))
+		w.scratch = w.scratch[:0]
+		return err
+	}
+	for _, o := range p.ops {
+		if o.kind != opAppend {
+			continue
+		}
+		if len(o.batch) < large && len(w.scratch)+len(o.batch) <= 1<<20 {
+			w.scratch = append(w.scratch, o.batch...)
+			continue
+		}
+		if err := flush(); err != nil {
+			return err
+		}
+		if len(o.batch) < large {
+			w.scratch = append(w.scratch, o.batch...)
+			continue
+		}
+		if _, err := f.WriteAt(o.batch, at); err != nil {
+			return err
+		}
+		at += int64(len(o.batch))
+	}
+	if p.seal {
+		g := p.seg
+		w.scratch = append(w.scratch, encodeFooter(w.s.id, g.instance, g.meta.ID, &p.end, g.lost)...)
+	}
+	return flush()
+}
+
+type writerAt interface {
+	WriteAt(p []byte, off int64) (int, error)
+}
+
+func (w *writer) journalBatches(p *part) {
+	if p.bytes == 0 {
+		return // a seal without appends
+	}
+	w.round.data(p.seg.instance, p.start.length, p.bytes)
+	for _, o := range p.ops {
+		if o.kind == opAppend {
+			w.round.appendData(o.batch)
+		}
+	}
+}
+
+// rejectPart fails all ops of a part for lack of space, descriptors or memory. If wrote is not nil, the partial
+// write to that file is first zeroed and synced, because a rejected batch must never appear after a crash.
+func (w *writer) rejectPart(p *part, cause error, wrote vfs.File) error {
+	g := p.seg
+	if wrote != nil {
+		if err := w.wipe(g, wrote, p.start.length, p.end.length+footerSize); err != nil {
+			return fmt.Errorf("cut segment %v after a write that was refused: %w", g.meta.ID, err)
+		}
+	}
+	if isNoSpace(cause) { // only for ENOSPC: otherwise repeated rejections would keep postponing the next space check
+		w.s.space.markFull()
+	}
+	p.err = g.rejectionError("append to", cause)
+	if !isResourceExhausted(cause) {
+		w.s.cfg.Observer.Limit("disk_full")
+	} else if time.Since(w.lastExhaustionLog) > time.Minute {
+		w.lastExhaustionLog = time.Now()
+		w.s.cfg.Log.Warn("appends are refused that need a file or memory; let the process have more (ulimit -n)", "err", p.err)
+	}
+	g.mu.Lock()
+	g.term++
+	g.submitted = p.start
+	g.sealing = false
+	g.mu.Unlock()
+	for _, o := range p.ops {
+		o.err = p.err
+	}
+	return nil
+}
+
+// rejectForFullJournal fails the round's ops when the journal is full and no checkpoint can free it. Only
+// deletions and writes to critical segments, which log the commands that request deletions, still go ahead, and
+// only while they fit in the current journal file.
+func (w *writer) rejectForFullJournal(starved error) {
+	room := w.cur.size - w.pos - 2*blockSize
+	fits := func(bytes int) bool {
+		if int64(bytes) > room {
+			return false
+		}
+		room -= int64(bytes)
+		return true
+	}
+	for i := range w.ops {
+		o := &w.ops[i]
+		switch {
+		case o.kind == opDelete && !fits(entryHeader):
+			o.err = o.seg.rejectionError("delete", starved)
+			o.seg.cancelDelete()
+		case o.kind == opCreate && !(o.seg.meta.Critical && fits(maxEntryOverhead)):
+			o.err = o.seg.rejectionError("create", starved)
+		case o.kind == opTruncate:
+			o.err = o.seg.rejectionError("cut", starved)
+			o.seg.cancelTruncate()
+		}
+	}
+	for _, p := range w.parts {
+		need := maxEntryOverhead
+		if !p.weak && !w.useDirectSync(p) {
+			need += p.bytes
+		}
+		if !p.seg.meta.Critical || !fits(need) {
+			_ = w.rejectPart(p, starved, nil) // cannot fail: nothing has been written
+		}
+	}
+}
+
+var errStarved = errors.New("the journal is full, and no checkpoint can free it")
+
+// wipe zeroes the bytes of g's file f from at to end, or to the end of the file if that comes first, and syncs
+// the file.
+func (w *writer) wipe(g *Segment, f vfs.File, at, end int64) error {
+	err := w.retryOverwrite(func() error {
+		_, err := zeroFrom(f, g.path, at, end)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if err := w.syncDirEntry(g); err != nil {
+		return err
+	}
+	return w.s.syncSegment(g, f, SyncMeta)
+}

@@ -1,0 +1,163 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/internal/format/batch"
+)
+
+// pieceReader returns n bytes of a file starting at pos. It returns fewer at the end of the file, or together
+// with a read error.
+type pieceReader func(pos, n int64) ([]byte, error)
+
+// newPieceReader returns a pieceReader for f. Each result is valid only until the next call.
+func newPieceReader(f io.ReaderAt) pieceReader {
+	var buf []byte
+	return func(pos, n int64) ([]byte, error) {
+		if int64(cap(buf)) < n {
+			buf = make([]byte, n)
+		}
+		got, err := f.ReadAt(buf[:n], pos)
+		if got < int(n) && err != nil && !errors.Is(err, io.EOF) {
+			return buf[:got], err
+		}
+		return buf[:got], nil
+	}
+}
+
+// verify checks the checksums, offsets and chain digest of every batch in a segment up to want. It returns the
+// tip after the last valid batch, and a corruption error if that differs from want.
+func verify(name string, m *Meta, want tip, read pieceReader) (tip, error) {
+	const window = batch.MaxSize + 1<<20
+	good := m.startTip()
+	for good.length < want.length {
+		buf, rerr := read(good.length, min(window, want.length-good.length))
+		if rerr == nil {
+			rerr = io.ErrUnexpectedEOF // the cause to report if buf is too short
+		}
+		used := 0
+		for used < len(buf) {
+			b := buf[used:]
+			h, err := batch.ParseHeader(b)
+			switch {
+			case err != nil && len(b) < batch.HeaderSize && used > 0:
+			case err != nil:
+				return good, corrupt(name, good.length, "%v", err)
+			case int(h.Size) > len(b) && used > 0:
+				err = errShort
+			case int(h.Size) > len(b):
+				return good, corrupt(name, good.length, "the file ends within a batch: %v", rerr)
+			}
+			if err != nil {
+				break
+			}
+			b = b[:h.Size]
+			if _, err := batch.Check(b); err != nil {
+				return good, corrupt(name, good.length, "%v", err)
+			}
+			if !good.continues(m, &h) {
+				return good, corrupt(name, good.length, "a batch at offset %d does not continue the chain at %d", h.Base, good.tail.Base)
+			}
+			good.advance(&h, b)
+			used += len(b)
+		}
+		if used == 0 {
+			return good, corrupt(name, good.length, "it ends before byte %d, through which it was durable: %v", want.length, rerr)
+		}
+	}
+	if want.first == 0 {
+		want.first = good.first // replay did not determine it
+	}
+	if good != want {
+		return good, corrupt(name, good.length, "it ends at offset %d, and offset %d was durable", good.tail.Base, want.tail.Base)
+	}
+	return good, nil
+}
+
+// Scrub verifies every segment up to its durable end and calls report for each one that fails. It reads at most
+// rate bytes per second, or without limit if rate is 0. It returns early if ctx is done or the store closes.
+func (s *Store) Scrub(ctx context.Context, rate int64, report func(error)) error {
+	for _, info := range s.Segments() {
+		g, ok := s.Segment(info.ID)
+		if !ok {
+			continue
+		}
+		if err := g.scrub(newPacer(ctx, s.closeRequested, rate)); err != nil {
+			if ctx.Err() != nil || s.closing() {
+				return ctx.Err()
+			}
+			if _, still := s.Segment(info.ID); still {
+				if errors.As(err, new(*CorruptError)) {
+					g.markDamaged()
+				}
+				report(err)
+			}
+		}
+	}
+	return nil
+}
+
+// scrub verifies one segment up to its current durable end.
+func (g *Segment) scrub(pace func(int64) error) error {
+	g.mu.Lock()
+	want, sealed, lost := g.durable, g.sealed, g.lost
+	g.mu.Unlock()
+	if want.length == headerSize && !sealed {
+		return nil
+	}
+	f, err := g.store.handles.get(g)
+	if err != nil {
+		return err
+	}
+	defer g.store.handles.put(g)
+	header := encodeHeader(g.store.id, g.instance, &g.meta)
+	if err := expect(f, g.path, 0, header, "its header"); err != nil {
+		return err
+	}
+	read := newPieceReader(f)
+	_, err = verify(g.path, &g.meta, want, func(pos, n int64) ([]byte, error) {
+		if err := pace(n); err != nil {
+			return nil, err
+		}
+		return read(pos, n)
+	})
+	if err == nil && sealed {
+		footer := encodeFooter(g.store.id, g.instance, g.meta.ID, &want, lost)
+		err = expect(f, g.path, want.length, footer, "its footer")
+	}
+	return err
+}
+
+// expect returns a corruption error unless f contains want at position at.
+func expect(f vfs.File, name string, at int64, want []byte, what string) error {
+	got := make([]byte, len(want))
+	if n, err := f.ReadAt(got, at); n < len(got) || string(got) != string(want) {
+		return corrupt(name, at, "%s is not the one that was written (%v)", what, err)
+	}
+	return nil
+}
+
+// newPacer returns a function that sleeps for as long as n bytes take at rate bytes per second.
+func newPacer(ctx context.Context, closed <-chan struct{}, rate int64) func(int64) error {
+	return func(n int64) error {
+		if rate <= 0 {
+			return ctx.Err()
+		}
+		t := time.NewTimer(time.Duration(float64(n) / float64(rate) * float64(time.Second)))
+		defer t.Stop()
+		select {
+		case <-t.C:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-closed:
+			return fmt.Errorf("scrub: %w", errClosed)
+		}
+	}
+}

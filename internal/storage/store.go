@@ -1,0 +1,494 @@
+package storage
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/status"
+)
+
+// Store is an open data directory. Create one with [Open] and release it with [Store.Close].
+type Store struct {
+	fs   vfs.FS
+	dir  string
+	cfg  Config
+	id   ident.StoreID
+	lock io.Closer
+	// segDir is the segment directory. It stays open so that it can be synced even when the process has run out
+	// of file descriptors.
+	segDir             vfs.File
+	recovery           Recovery
+	written            atomic.Uint64 // see Written
+	syncedAppendRounds atomic.Uint64
+	commits            savedCommits
+
+	queue       queue
+	handles     *handleCache
+	tail        *tailCache
+	space       *spaceMonitor
+	ballast     *ballast
+	files       *journalFiles
+	writer      *writer
+	checkpoints *checkpointer
+	background  sync.WaitGroup
+
+	manifestMu sync.Mutex
+	// lastCheckpoint is the checkpoint recorded in the current manifest. It is guarded by manifestMu.
+	lastCheckpoint checkpointRequest
+
+	// damages counts the segments found to be corrupt.
+	damages atomic.Uint64
+
+	mu           sync.Mutex
+	segments     map[ident.SegmentID]*Segment
+	nextInstance uint64
+
+	closeOnce      func() error
+	closeRequested chan struct{}
+	writerEnded    chan struct{}
+
+	// broken is set after a fatal write or sync error. No further syncs are attempted.
+	broken   atomic.Bool
+	failOnce sync.Once
+	failed   chan struct{}
+	err      error
+}
+
+// Open opens the data directory dir, creating it if necessary, and recovers from any crash: it replays the
+// journal, keeps every acknowledged batch and discards torn writes.
+//
+// If data that was known to be durable is corrupt, Open returns a data_corrupt error with the file and
+// position, and leaves the damage for [Doctor]. If the directory is already open, it returns data_locked.
+func Open(under vfs.FS, dir string, cfg Config) (*Store, error) {
+	cfg, err := cfg.withDefaults()
+	if err != nil {
+		return nil, err
+	}
+	fsys := &dataFS{FS: under}
+	lock, err := lockDir(fsys, dir)
+	if err != nil {
+		return nil, err
+	}
+	if fsys.files&0o004 != 0 {
+		cfg.Log.Warn("every user of this machine can read the data directory; chmod -R go= takes that away", "dir", dir)
+	}
+	s := &Store{
+		fs: fsys, dir: dir, cfg: cfg, lock: lock,
+		queue:          queue{limit: cfg.QueueBytes, wake: make(chan struct{}, 1)},
+		tail:           &tailCache{limit: cfg.TailCacheBytes},
+		space:          &spaceMonitor{fs: fsys, dir: dir, min: cfg.MinFreeBytes},
+		files:          newJournalFiles(fsys, dir, &cfg),
+		segments:       map[ident.SegmentID]*Segment{},
+		closeRequested: make(chan struct{}), writerEnded: make(chan struct{}), failed: make(chan struct{}),
+	}
+	s.handles = newHandleCache(s, cfg.OpenFiles, cfg.FileLimit)
+	s.ballast = newBallast(fsys, s.path(ballastFile), cfg.MinFreeBytes, cfg.BallastReserve)
+	s.closeOnce = sync.OnceValue(s.close)
+	if err := s.open(); err != nil {
+		if s.segDir != nil {
+			_ = s.segDir.Close()
+		}
+		_ = s.files.close()
+		_ = s.handles.close()
+		_ = lock.Close()
+		return nil, openError(dir, err)
+	}
+	go func() {
+		defer close(s.writerEnded)
+		s.writer.run()
+	}()
+	go s.checkpoints.run()
+	return s, nil
+}
+
+// MakeDir durably creates a directory and any missing parents.
+func MakeDir(fsys vfs.FS, dir string, mode fs.FileMode) error {
+	switch info, err := fsys.Stat(dir); {
+	case err == nil && !info.IsDir():
+		return errors.New("there is a file of this name")
+	case !errors.Is(err, os.ErrNotExist):
+		return err
+	}
+	parent := fsys.PathDir(dir)
+	if parent != dir {
+		if err := MakeDir(fsys, parent, 0o755); err != nil {
+			return err
+		}
+	}
+	if err := fsys.MkdirAll(dir, mode); err != nil {
+		return err
+	}
+	_, err := syncParent(fsys, parent)
+	return err
+}
+
+// syncAncestors syncs the parent directories of dir, which an interrupted earlier attempt may have created.
+func syncAncestors(fsys vfs.FS, dir string) error {
+	parent := fsys.PathDir(dir)
+	if parent == dir {
+		return nil
+	}
+	if synced, err := syncParent(fsys, parent); err != nil || !synced {
+		return err
+	}
+	return syncAncestors(fsys, parent)
+}
+
+// syncParent syncs an ancestor of the data directory. It returns false and no error if the broker may not read
+// that directory, in which case the broker created neither it nor its ancestors. An entry created in it is then
+// only as durable as the file system makes it when the new directory itself is synced.
+func syncParent(fsys vfs.FS, dir string) (synced bool, err error) {
+	err = syncDir(fsys, dir)
+	if errors.Is(err, fs.ErrPermission) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// openError maps an operating system error to a user-facing status code.
+func openError(dir string, err error) error {
+	switch {
+	case status.CodeOf(err) != status.Internal:
+		return err
+	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
+		return status.New(status.DataReadOnly, "the data directory %s cannot be written: %w", dir, err)
+	case isNoSpace(err):
+		return status.New(status.DiskFull, "open %s: %w", dir, err)
+	case isResourceExhausted(err):
+		return status.New(status.LimitReached, "open %s: the process has no more files or no more memory: %w", dir, err)
+	}
+	return fmt.Errorf("open %s: %w", dir, err)
+}
+
+// open reads or creates the store's files and runs recovery.
+func (s *Store) open() error {
+	s.ballast.detect()
+	if err := s.loadIdentity(); err != nil {
+		return err
+	}
+	// A killed process may have left directory entries only in the page cache. Make them durable before relying
+	// on them.
+	if err := syncDir(s.fs, s.dir); err != nil {
+		return err
+	}
+	names, err := s.journalNames()
+	if err != nil {
+		return err
+	}
+	r := &recoverer{s: s}
+	next, err := r.run(names)
+	if err != nil {
+		return err
+	}
+	s.lastCheckpoint = checkpointRequest{through: next.generation - 1, seq: next.seq}
+	s.writer = newWriter(s, s.files, next.generation-1, next.seq)
+	s.written.Store(next.seq)
+	s.checkpoints = newCheckpointer(s, s.files)
+	if s.segDir, err = s.fs.OpenDir(s.path(segmentDir)); err != nil {
+		return err
+	}
+	if _, err := s.ballast.resize(s.files.capacity()); err != nil {
+		s.cfg.Log.Warn("the disk has no ballast", "err", err)
+	}
+	return nil
+}
+
+// findStoreData returns the name of a store file or directory other than STORE, and reports whether any exists.
+func (s *Store) findStoreData() (name string, is bool) {
+	for _, name := range []string{manifestFile, journalDir, segmentDir} {
+		if _, err := s.fs.Stat(s.path(name)); err == nil {
+			return name, true
+		}
+	}
+	return "", false
+}
+
+// loadIdentity reads the store's ID. In a directory that has no store files, it creates a new ID and an empty
+// manifest.
+func (s *Store) loadIdentity() error {
+	id, err := readStoreID(s.fs, s.dir)
+	if errors.Is(err, os.ErrNotExist) {
+		if name, is := s.findStoreData(); is {
+			return corrupt(storeFile, 0, "it is missing, and %s is there", name)
+		}
+		// An earlier attempt may have created the directory and been killed before syncing it.
+		if err := syncAncestors(s.fs, s.dir); err != nil {
+			return err
+		}
+		id = ident.NewIncarnation()
+		err = writeFile(s.fs, s.dir, storeFile, encodeStoreID(id))
+	}
+	if err != nil {
+		return err
+	}
+	s.id = id
+	if _, err := s.fs.Stat(s.path(manifestFile)); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	// A missing manifest is acceptable only if the first startup stopped right after writing STORE.
+	for _, name := range []string{journalDir, segmentDir} {
+		if names, _ := s.fs.List(s.path(name)); len(names) > 0 {
+			return corrupt(manifestFile, 0, "it is missing, and %s is not empty", name)
+		}
+	}
+	if err := s.makeDirs(); err != nil {
+		return err
+	}
+	m := manifest{generation: 1, seq: 1, nextInstance: 1}
+	return writeFile(s.fs, s.dir, manifestFile, m.encode(id))
+}
+
+// makeDirs creates the journal and segment directories if they are missing.
+func (s *Store) makeDirs() error {
+	for _, name := range []string{journalDir, segmentDir} {
+		if err := MakeDir(s.fs, s.path(name), 0o755); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// journalNames returns the sorted paths of the journal files, relative to the data directory.
+func (s *Store) journalNames() ([]string, error) {
+	names, err := s.fs.List(s.path(journalDir))
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("list %s: %w", journalDir, err)
+	}
+	for i, n := range names {
+		names[i] = journalDir + "/" + n
+	}
+	slices.Sort(names)
+	return names, nil
+}
+
+func (s *Store) path(name string) string { return s.fs.PathJoin(s.dir, name) }
+
+// Written returns the sequence number of the next journal round. It counts over the lifetime of the data
+// directory and does not decrease after a crash.
+func (s *Store) Written() uint64 { return s.written.Load() }
+
+// SyncedAppendRounds returns the number of commit rounds so far with appends that had to wait for a sync. It
+// measures producer activity.
+func (s *Store) SyncedAppendRounds() uint64 { return s.syncedAppendRounds.Load() }
+
+// Identity returns the store's random ID.
+func (s *Store) Identity() ident.StoreID { return s.id }
+
+// Recovery returns a summary of the recovery that Open performed.
+func (s *Store) Recovery() Recovery { return s.recovery }
+
+// Create creates a segment and returns once the creation is durable. It fails if the ID is in use.
+func (s *Store) Create(m Meta) (*Segment, error) {
+	s.mu.Lock()
+	if _, ok := s.segments[m.ID]; ok {
+		s.mu.Unlock()
+		return nil, fmt.Errorf("create segment %v: it exists", m.ID)
+	}
+	instance := s.nextInstance
+	s.nextInstance++
+	s.mu.Unlock()
+	g := s.newSegment(instance, m, m.startTip(), false, 0)
+	g.index.whole = true
+	err := s.submitAndWait(func(done func(error)) error {
+		return s.submit(op{kind: opCreate, seg: g, done: done})
+	})
+	if err != nil {
+		return nil, err
+	}
+	return g, nil
+}
+
+func (s *Store) newSegment(instance uint64, m Meta, t tip, sealed bool, lost uint64) *Segment {
+	return &Segment{
+		store: s, meta: m, instance: instance, path: segmentPath(m.ID, instance),
+		submitted: t, durable: t, written: t, checkpointed: checkpointed{t, sealed},
+		sealing: sealed, sealed: sealed, lost: lost, syncMu: make(chanMutex, 1),
+	}
+}
+
+// register adds a new segment to the store. The writer calls it once the creation is durable.
+func (s *Store) register(g *Segment) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.segments[g.meta.ID] = g
+}
+
+// Segment returns the segment with the given ID and reports whether it exists.
+func (s *Store) Segment(id ident.SegmentID) (*Segment, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	g, ok := s.segments[id]
+	return g, ok
+}
+
+// Segments returns the state of all segments, sorted by ID.
+func (s *Store) Segments() []Info { return s.SegmentsFrom(0) }
+
+// SegmentsFrom is like Segments, but omits segments with an ID below first.
+func (s *Store) SegmentsFrom(first ident.SegmentID) []Info {
+	type entry struct {
+		id ident.SegmentID
+		g  *Segment
+	}
+	var all []entry
+	s.mu.Lock()
+	for id, g := range s.segments {
+		if id >= first {
+			all = append(all, entry{id, g})
+		}
+	}
+	s.mu.Unlock()
+	slices.SortFunc(all, func(a, b entry) int { return cmp.Compare(a.id, b.id) })
+	infos := make([]Info, len(all))
+	for i, e := range all {
+		infos[i] = e.g.Info()
+	}
+	return infos
+}
+
+// Len returns the number of segments.
+func (s *Store) Len() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.segments)
+}
+
+// Delete permanently removes segments and returns once the deletion is durable. Unknown IDs are ignored. The
+// caller must delete only segments that a committed catalog command has retired.
+func (s *Store) Delete(ids ...ident.SegmentID) error {
+	var wait []chan error
+	for _, id := range ids {
+		g, ok := s.Segment(id)
+		if !ok {
+			continue
+		}
+		ch := make(chan error, 1)
+		g.mu.Lock()
+		g.deleted, g.sealing = true, true
+		err := s.submit(op{kind: opDelete, seg: g, done: func(err error) { ch <- err }})
+		g.mu.Unlock()
+		if err != nil {
+			return err
+		}
+		wait = append(wait, ch)
+	}
+	var first error
+	for _, ch := range wait {
+		if err := <-ch; err != nil && first == nil {
+			first = err
+		}
+	}
+	s.restoreBallast()
+	return first
+}
+
+// removeSegment unregisters a segment and removes its files, once its deletion is durable in the journal. The
+// next checkpoint syncs the directory before that journal entry is discarded.
+func (s *Store) removeSegment(g *Segment) error {
+	s.mu.Lock()
+	delete(s.segments, g.meta.ID)
+	s.mu.Unlock()
+	g.dirtyFrom.Store(0)
+	g.removed.Store(true)
+	s.handles.drop(g)
+	s.tail.drop(g)
+	for _, path := range []string{s.path(g.path), g.indexPath()} {
+		err := s.retryOnExhaustion(func() error { return s.fs.Remove(path) })
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("remove segment %v: %w", g.meta.ID, err)
+		}
+	}
+	return nil
+}
+
+// Done returns a channel that is closed when the store fails; Err then returns the cause. A failed store
+// completes queued operations with store_failed and accepts no more. Reads continue as long as the disk serves
+// them.
+func (s *Store) Done() <-chan struct{} { return s.failed }
+
+// Err returns the error that stopped the store, or nil if it has not failed.
+func (s *Store) Err() error {
+	select {
+	case <-s.failed:
+		return s.err
+	default:
+		return nil
+	}
+}
+
+// fail stops the store permanently and fails all queued ops.
+func (s *Store) fail(err error) {
+	s.broken.Store(true)
+	s.failOnce.Do(func() {
+		s.err = stoppedError(err)
+		s.cfg.Log.Error("the store has stopped", "dir", s.dir, "err", err)
+		close(s.failed)
+	})
+	for _, o := range s.queue.close(s.err) {
+		if o.done != nil {
+			o.done(s.err)
+		}
+	}
+}
+
+func stoppedError(err error) error {
+	return status.New(status.StoreFailed, "the store has stopped after a failed write: %w", err)
+}
+
+var errBroken = errors.New("an earlier write or sync failed")
+
+var errClosed = status.New(status.Unavailable, "the store is closed")
+
+// closing reports whether Close has been called.
+func (s *Store) closing() bool {
+	select {
+	case <-s.closeRequested:
+		return true
+	default:
+		return false
+	}
+}
+
+// Close commits the queued operations, writes a checkpoint and unlocks the directory. If the store has failed,
+// it returns that error. Repeated calls return the same result.
+func (s *Store) Close() error { return s.closeOnce() }
+
+func (s *Store) close() error {
+	s.queue.mu.Lock()
+	if s.queue.closed == nil {
+		s.queue.closed = errClosed
+	}
+	s.queue.mu.Unlock()
+	close(s.closeRequested)
+	<-s.writerEnded
+	close(s.checkpoints.stop)
+	<-s.checkpoints.ended
+	s.background.Wait()
+	err := s.Err()
+	if err == nil {
+		err = s.checkpoints.checkpointAll(checkpointRequest{through: s.writer.generation, seq: s.writer.seq})
+	}
+	if isTransient(err) {
+		err = status.New(status.DiskFull, "the last checkpoint could not be written; the next start replays the journal: %w", err)
+	}
+	for _, f := range []func() error{s.handles.close, s.files.close, s.segDir.Close, s.lock.Close} {
+		if cerr := f(); err == nil {
+			err = cerr
+		}
+	}
+	return err
+}

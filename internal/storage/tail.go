@@ -1,0 +1,105 @@
+package storage
+
+import (
+	"sort"
+	"sync"
+
+	"github.com/quirelog/quire/internal/base/ident"
+)
+
+// cachedBatch is a batch in the tail cache, with its offset range.
+type cachedBatch struct {
+	base, end ident.Offset
+	batch     []byte
+}
+
+// run is a group of consecutively cached batches of one segment, and the unit of eviction. A single list of all
+// small batches would take milliseconds to copy each time it grew.
+type run struct {
+	seg     *Segment
+	batches []cachedBatch // nil once the run is dropped
+	bytes   int64
+}
+
+// runBytes is the maximum size of a run with more than one batch.
+const runBytes = 32 << 10
+
+// runs is a FIFO queue of runs, oldest first.
+type runs []*run
+
+func (l *runs) shift() *run {
+	oldest := (*l)[0]
+	(*l)[0], *l = nil, (*l)[1:]
+	return oldest
+}
+
+// tailCache caches the newest batches of all segments within one size limit. It evicts the oldest run first,
+// regardless of segment.
+type tailCache struct {
+	limit int64
+
+	mu    sync.Mutex
+	bytes int64
+	all   runs
+}
+
+func (t *tailCache) add(g *Segment, c cachedBatch) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	size := int64(len(c.batch))
+	r := t.runFor(g, size)
+	r.batches, r.bytes = append(r.batches, c), r.bytes+size
+	for t.bytes += size; t.bytes > t.limit; {
+		oldest := t.all.shift()
+		if t.bytes -= oldest.bytes; oldest.batches != nil {
+			oldest.seg.cache.shift()
+		}
+	}
+}
+
+// runFor returns the run for g's next batch of the given size, starting a new run if necessary.
+func (t *tailCache) runFor(g *Segment, size int64) *run {
+	var room int
+	if n := len(g.cache); n > 0 && g.cache[n-1] == t.all[len(t.all)-1] {
+		last := g.cache[n-1]
+		if last.bytes+size <= min(runBytes, t.limit/8) {
+			return last
+		}
+		room = min(len(last.batches), runBytes/int(size)) // expect a similar number of batches
+	}
+	r := &run{seg: g, batches: make([]cachedBatch, 0, room)}
+	g.cache, t.all = append(g.cache, r), append(t.all, r)
+	return r
+}
+
+// drop removes the batches of g from the cache.
+func (t *tailCache) drop(g *Segment) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, r := range g.cache {
+		r.batches = nil
+	}
+	g.cache = nil
+}
+
+// get returns cached batches starting with the one that contains offset from: at least one, and then as many as
+// limit allows, up to offset end. It returns nil on a cache miss.
+func (t *tailCache) get(g *Segment, from, end ident.Offset, limit Limit) (out [][]byte) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	first := sort.Search(len(g.cache), func(i int) bool { return g.cache[i].batches[0].base > from }) - 1
+	if first < 0 {
+		return nil
+	}
+	stop, bytes := from+ident.Offset(limit.Records), 0
+	for _, r := range g.cache[first:] {
+		skip := sort.Search(len(r.batches), func(i int) bool { return r.batches[i].end > from })
+		for _, c := range r.batches[skip:] {
+			if bytes += len(c.batch); c.end > end || len(out) > 0 && (bytes > limit.Bytes || c.base >= stop) {
+				return out
+			}
+			out = append(out, c.batch)
+		}
+	}
+	return out
+}

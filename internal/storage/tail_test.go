@@ -1,0 +1,49 @@
+package storage
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/quirelog/quire/internal/base/ident"
+)
+
+func TestTailCacheKeepsNewestBatches(t *testing.T) {
+	const limit, largest = 64 << 10, 500
+	draw, cache := rand.New(rand.NewPCG(1, 0)), &tailCache{limit: limit}
+	segments := []*Segment{{}, {}, {}}
+	type added struct {
+		seg *Segment
+		cachedBatch
+	}
+	var all []added
+	ends, dropped, g := map[*Segment]ident.Offset{}, map[*Segment]ident.Offset{}, segments[0]
+	for n := range 5000 {
+		if draw.IntN(30) == 0 {
+			g = segments[draw.IntN(len(segments))]
+		}
+		if draw.IntN(400) == 0 {
+			cache.drop(g)
+			dropped[g] = ends[g]
+		}
+		c := cachedBatch{ends[g], ends[g] + 2, make([]byte, 1+draw.IntN(largest))}
+		cache.add(g, c)
+		if all, ends[g] = append(all, added{g, c}), c.end; n%20 > 0 {
+			continue
+		}
+		newer := 0
+		for i := len(all) - 1; i >= 0 && newer < 2*limit; i-- {
+			a := all[i]
+			newer += len(a.batch)
+			got := cache.get(a.seg, a.base+1, ends[a.seg], Limit{Bytes: 1 << 20, Records: 1 << 20})
+			switch {
+			case len(got) == 0 && a.base >= dropped[a.seg] && newer < limit*7/8:
+				t.Fatalf("a batch with %d bytes behind it is gone", newer)
+			case len(got) == 0:
+			case a.base < dropped[a.seg] || newer > limit:
+				t.Fatalf("a batch with %d bytes behind it is kept", newer)
+			case &got[0][0] != &a.batch[0] || len(got) != int(ends[a.seg]-a.base)/2:
+				t.Fatalf("%d batches from offset %d to %d", len(got), a.base, ends[a.seg])
+			}
+		}
+	}
+}

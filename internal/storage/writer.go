@@ -1,0 +1,363 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/status"
+)
+
+// writer implements group commit for all segments of a store.
+//
+// Callers add ops to the queue, and the writer commits them in rounds, one round at a time. There is no
+// batching timer: the ops that arrive during one round's sync form the next round. A single append therefore
+// waits for one sync only, and rounds grow with the load. A round has these steps:
+//
+//  1. Group the ops by segment into parts, and ensure that the journal has space for them.
+//  2. Write each part to its segment file, through the page cache.
+//  3. Make the parts durable, either through the journal or directly.
+//  4. Make the batches visible to readers and run the callbacks in submission order.
+//
+// Step 3 trades syncs against bandwidth. Small parts are copied into the journal, where one sync covers any
+// number of segments, and a later checkpoint syncs their segment files. Large parts are "direct": the writer
+// syncs the segment file itself, so the data is written only once. A later round adds a mark entry with the
+// synced length, which lets recovery distinguish corruption of that data from a torn write. Parts of
+// weak-durability segments skip step 3 and are synced on a timer, by a checkpoint or when sealed.
+//
+// If space, descriptors or memory run out, the affected part is erased and rejected and the round continues.
+// Any other write error, and every sync error, stops the store, and the outcome of the round's ops is unknown.
+//
+// A round runs with roundMu held, either on the writer goroutine or inline in [Store.Lead]. roundMu guards all
+// of the writer's mutable fields.
+type writer struct {
+	s       *Store
+	roundMu chanMutex
+	// wakeAt is when the sleeping writer goroutine's timer fires.
+	wakeAt    time.Time
+	ops       []op
+	parts     []*part
+	bySeg     map[*Segment]*part
+	freeParts []*part
+	round     roundBuilder
+	files     *journalFiles
+	cur       *journalFile
+	pos       int64
+	// spareRequested is set once the current journal file is full enough that a spare has been requested.
+	spareRequested bool
+
+	generation uint64
+	seq        uint64
+	// firstSeq is the sequence number of the first round in the current journal file.
+	firstSeq uint64
+
+	// unmarked holds the synced tips that have no mark in the journal yet. unmarkedBytes and unmarkedSince
+	// determine when the marks are due.
+	unmarked      map[*Segment]tip
+	unmarkedBytes int64
+	unmarkedSince time.Time
+	weak          map[*Segment]struct{}
+	scratch       []byte
+	// borrowed is set while the round is using the ballast's space.
+	borrowed bool
+	// lastExhaustionLog is when a shortage of descriptors or memory was last logged.
+	lastExhaustionLog time.Time
+}
+
+func newWriter(s *Store, files *journalFiles, generation, seq uint64) *writer {
+	return &writer{
+		s: s, roundMu: make(chanMutex, 1), files: files, generation: generation, seq: seq,
+		bySeg: map[*Segment]*part{}, unmarked: map[*Segment]tip{}, weak: map[*Segment]struct{}{},
+	}
+}
+
+// run is the writer goroutine. It commits the rounds that are not committed inline, until the store fails, or
+// is closed and its queue is empty.
+func (w *writer) run() {
+	timer := time.NewTimer(time.Hour)
+	defer timer.Stop()
+	for {
+		rest, ended := w.step()
+		if ended {
+			return
+		}
+		if rest == 0 {
+			continue
+		}
+		timer.Reset(rest)
+		select {
+		case <-w.s.queue.wake:
+		case <-w.s.closeRequested:
+		case <-w.s.failed:
+		case <-timer.C:
+		}
+	}
+}
+
+// step runs a round if there is work. Otherwise it returns how long to sleep, or ended if the writer should
+// exit.
+func (w *writer) step() (rest time.Duration, ended bool) {
+	w.roundMu.lock()
+	defer w.roundMu.unlock()
+	if (!w.s.queue.hasLeader() || w.s.closing()) && w.commitQueued() {
+		return 0, false
+	}
+	if w.s.Err() != nil || w.s.closing() {
+		return 0, true
+	}
+	if rest = w.untilNextTimer(); rest > 0 {
+		w.wakeAt = time.Now().Add(rest)
+		return rest, false
+	}
+	w.runRound()
+	return 0, false
+}
+
+// commitQueued runs a round for the queued ops and reports whether there were any. The caller must hold
+// roundMu.
+func (w *writer) commitQueued() bool {
+	w.ops = w.s.queue.dequeue(w.ops[:0], w.s.cfg.RoundBytes, int(w.files.first/8/maxEntryOverhead))
+	if len(w.ops) == 0 {
+		return false
+	}
+	w.runRound()
+	return true
+}
+
+// runRound commits w.ops and stops the store if that fails.
+func (w *writer) runRound() {
+	err := w.commit()
+	clear(w.ops)
+	w.ops = w.ops[:0]
+	if err != nil {
+		w.s.fail(err)
+	}
+}
+
+// untilNextTimer returns the time until a mark or the sync of a weak-durability segment is due.
+func (w *writer) untilNextTimer() time.Duration {
+	next := time.Hour
+	if !w.unmarkedSince.IsZero() {
+		next = min(next, time.Until(w.unmarkedSince.Add(w.s.cfg.MarkInterval)))
+	}
+	for g := range w.weak {
+		next = min(next, time.Until(g.weakDirty.Add(g.meta.Durability.Interval)))
+	}
+	return max(next, 0)
+}
+
+// commit runs one round: it writes w.ops to the segment files, makes them durable and runs their callbacks. A
+// returned error is fatal, because the state of the disk is then unknown.
+func (w *writer) commit() error {
+	began := time.Now()
+	w.groupBySegment()
+	defer w.release()
+
+	stats := RoundStats{}
+	for i := range w.ops {
+		if o := &w.ops[i]; o.kind == opAppend {
+			stats.Appends++
+			stats.Bytes += len(o.batch)
+			stats.Queued = max(stats.Queued, began.Sub(o.at))
+		}
+	}
+	if slices.ContainsFunc(w.parts, func(p *part) bool { return !p.weak && p.bytes > 0 }) {
+		w.s.syncedAppendRounds.Add(1)
+	}
+	w.round.reset()
+	starved, err := w.reserveJournalSpace()
+	if err != nil {
+		return w.failRound(err)
+	}
+	if starved != nil {
+		w.rejectForFullJournal(starved)
+	}
+	for _, p := range w.parts {
+		if p.err != nil {
+			continue
+		}
+		if err := w.writePart(p); err != nil {
+			return w.failRound(err)
+		}
+	}
+	if err := w.applyStructural(); err != nil {
+		return w.failRound(err)
+	}
+	if err := w.makeDurable(began, &stats); err != nil {
+		return w.failRound(err)
+	}
+	if err := w.syncWeak(began); err != nil {
+		return w.failRound(err)
+	}
+	w.returnBallast() // before the callbacks, after which another program may fill the disk
+	if err := w.publish(); err != nil {
+		return err
+	}
+	stats.Took = time.Since(began)
+	w.s.cfg.Observer.Round(stats)
+	return nil
+}
+
+// failRound completes every op in the round with store_failed, which means that its outcome is unknown. It
+// returns err.
+func (w *writer) failRound(err error) error {
+	w.returnBallast()
+	failed := stoppedError(err)
+	for i := range w.ops {
+		if o := &w.ops[i]; o.done != nil {
+			o.done(failed)
+		}
+	}
+	return err
+}
+
+// groupBySegment groups the round's appends, confirmations and seals into one part per segment.
+func (w *writer) groupBySegment() {
+	for i := range w.ops {
+		o := &w.ops[i]
+		if o.kind != opAppend && o.kind != opConfirm && o.kind != opSeal {
+			continue
+		}
+		if o.err = o.seg.checkOp(o); o.err != nil {
+			continue
+		}
+		p := w.bySeg[o.seg]
+		if p == nil && o.kind == opConfirm {
+			continue // all earlier appends completed in previous rounds
+		}
+		if p == nil {
+			p = w.newPart(o.seg)
+		}
+		p.ops = append(p.ops, o)
+		if o.kind == opConfirm {
+			continue
+		}
+		if o.kind == opSeal {
+			p.seal = true
+			continue
+		}
+		p.bytes += len(o.batch)
+		p.end = o.tip
+	}
+}
+
+var errEarlierAppendRejected = status.New(status.DiskFull, "an append before this one was refused, for lack of space or of files")
+
+func (w *writer) release() {
+	for _, p := range w.parts {
+		if p.held {
+			w.s.handles.put(p.seg)
+		}
+		delete(w.bySeg, p.seg)
+		clear(p.ops)
+		*p = part{ops: p.ops[:0]}
+	}
+	w.freeParts = append(w.freeParts, w.parts...)
+	w.parts = w.parts[:0]
+}
+
+// truncate discards a segment's data from a batch boundary on. To be crash-safe it first syncs a truncate entry
+// to the journal, then zeroes the data, and finally adds a mark that shows recovery that the zeroing finished.
+// A truncation is the only op in its round.
+func (w *writer) truncate(o *op) error {
+	g := o.seg
+	f, err := w.file(g)
+	if isTransient(err) {
+		o.err = g.rejectionError("cut", err)
+		g.cancelTruncate()
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer w.s.handles.put(g)
+	t, err := g.tipAt(o.truncateTo)
+	if isResourceExhausted(err) {
+		err = g.rejectionError("cut", err)
+	}
+	if errors.Is(err, ErrOutOfRange) || isResourceExhausted(err) {
+		o.err = err
+		g.cancelTruncate()
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("cut segment %v: %w", g.meta.ID, err)
+	}
+	// The entry asserts that the remaining data is durable. A weak-durability segment may have it only in the
+	// page cache, so sync first.
+	if g.meta.Durability.Weak {
+		if err := w.syncDirEntry(g); err != nil {
+			return err
+		}
+		if err := w.s.checkpointSegment(g, SyncMeta); err != nil {
+			return err
+		}
+	}
+	w.round.tip(entryTruncate, g.instance, &t)
+	if err := w.writeJournal(); err != nil {
+		return err
+	}
+	if err := w.wipe(g, f, t.length, g.written.length); err != nil {
+		return fmt.Errorf("cut segment %v: %w", g.meta.ID, err)
+	}
+	delete(w.unmarked, g)
+	g.written = t
+	g.applyTruncate(t)
+	w.round.reset()
+	w.round.tip(entryMark, g.instance, &t)
+	return nil
+}
+
+// applyStructural adds the round's creations and deletions to the journal round, and performs its truncation if
+// it has one.
+func (w *writer) applyStructural() error {
+	for i := range w.ops {
+		o := &w.ops[i]
+		if o.err != nil {
+			continue
+		}
+		switch o.kind {
+		case opCreate:
+			w.round.create(o.seg.instance, &o.seg.meta)
+		case opDelete:
+			w.round.delete(o.seg.instance)
+		case opTruncate:
+			if err := w.truncate(o); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// publish makes the round's changes visible and runs its callbacks. A returned error is fatal to the store.
+func (w *writer) publish() (failed error) {
+	for _, p := range w.parts {
+		if p.err == nil {
+			p.seg.publish(p, w.generation)
+		}
+	}
+	for i := range w.ops {
+		o := &w.ops[i]
+		switch o.kind {
+		case opCreate:
+			if o.err == nil {
+				w.s.register(o.seg)
+			}
+		case opDelete:
+			if o.err != nil {
+				break
+			}
+			delete(w.unmarked, o.seg)
+			delete(w.weak, o.seg)
+			if err := w.s.removeSegment(o.seg); err != nil {
+				failed, o.err = err, stoppedError(err)
+			}
+		}
+		if o.done != nil {
+			o.done(o.err)
+		}
+	}
+	return failed
+}

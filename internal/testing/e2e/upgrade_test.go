@@ -1,0 +1,130 @@
+//go:build ci && upgrade
+
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
+)
+
+// This test performs a rolling upgrade under load from the binary in QUIRE_RELEASED to the current build, and
+// then enables TLS between the nodes. New features must be rejected until the last old node is gone.
+func TestReleasedClusterUpgradesUnderLoad(t *testing.T) {
+	released := os.Getenv("QUIRE_RELEASED")
+	if released == "" {
+		t.Fatal("QUIRE_RELEASED does not name the program of a released build")
+	}
+	const secret = "a secret of the tests, long enough"
+	file := filepath.Join(t.TempDir(), "secret")
+	if err := os.WriteFile(file, []byte(secret), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c := &cluster{t: t, dir: t.TempDir()}
+	for i := range 3 {
+		m := c.prepare(fmt.Sprint("n", i+1))
+		m.released, m.extra = released, []string{"--secret-file", file}
+		c.start(m)
+	}
+	c.status("three released nodes", allAlive(3))
+	cl, ctx := c.dial(), t.Context()
+	level := releasedLevel(t, cl)
+	c.create("t", c.nodes[0])
+	for name, typ := range map[string]string{"values": "cache", "sums": "counter", "work": "log"} {
+		if _, err := cl.CreateTopic(ctx, name, client.TopicConfig{Type: typ}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	must := func(what string, err error) {
+		t.Helper()
+		if err != nil {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+	l := write(t, cl, "t", "k")
+	rounds := 0
+	// everybody exercises, through each node, the features that the released build also supports.
+	everybody := func() {
+		t.Helper()
+		rounds++
+		l.awaitProgress()
+		for _, m := range c.nodes {
+			one := c.dial(m)
+			_, err := one.Cache("values").Put(ctx, []byte("key"), fmt.Append(nil, rounds))
+			must("a put by "+m.name, err)
+			got, _, err := one.Cache("values").Get(ctx, []byte("key"))
+			must("a get by "+m.name, err)
+			if string(got.Value) != fmt.Sprint(rounds) {
+				t.Errorf("%s gives the value %q in round %d", m.name, got.Value, rounds)
+			}
+			sum, err := one.Counter("sums").Add(ctx, []byte("key"), 1)
+			must("an add by "+m.name, err)
+			if want := int64(3*(rounds-1) + 1 + indexOf(c, m)); sum != want {
+				t.Errorf("%s counts %d, want %d", m.name, sum, want)
+			}
+			_, err = one.Produce(ctx, "work", record.Record{Key: []byte("key"), Value: []byte(m.name)})
+			must("a record by "+m.name, err)
+			jobs, err := one.Queue("work", "q").Claim(ctx, 1, client.WaitFor(10*time.Second))
+			must("a claim by "+m.name, err)
+			for _, j := range jobs {
+				must("an acknowledgement by "+m.name, one.Queue("work", "q").Ack(ctx, j.Receipt))
+			}
+		}
+		must("a split", cl.SplitTopic(ctx, "t", nil))
+		must("a merge", cl.MergeTopic(ctx, "t"))
+	}
+	message := record.Record{Key: []byte("key"), Headers: []record.Header{record.MessageID("m")}}
+	everybody()
+	for i, m := range c.nodes {
+		if err := m.Stop(waitTimeout); err != nil {
+			t.Fatal(err)
+		}
+		m.released, m.extra = "", []string{"--secret", secret}
+		c.restart(m)
+		everybody()
+		if i == len(c.nodes)-1 || level > 1 { // later releases support the setting and vnodes
+			continue
+		}
+		_, err := c.dial(m).CreateTopic(ctx, "new", client.TopicConfig{Settings: map[string]string{"duplicate-window": "1m"}})
+		if status.CodeOf(err) != status.NotSupported {
+			t.Errorf("a setting that %d old nodes do not know: %v", 2-i, err)
+		}
+		if err := c.dial(m).GrowVnodes(ctx, 4); status.CodeOf(err) != status.NotSupported {
+			t.Errorf("vnodes beside %d old nodes: %v", 2-i, err)
+		}
+	}
+	eventually(t, "what is new is taken", func() bool {
+		_, err := cl.Produce(ctx, "work", message)
+		return err == nil
+	})
+	_, err := cl.AlterTopic(ctx, "t", map[string]string{"duplicate-window": "1m"})
+	must("a new setting", err)
+	must("further vnodes", cl.GrowVnodes(ctx, 4))
+	everybody()
+	// Enable TLS between the nodes with another rolling restart.
+	for _, m := range c.nodes {
+		if err := m.Stop(waitTimeout); err != nil {
+			t.Fatal(err)
+		}
+		m.extra = append(m.extra, "--secure-peers")
+		c.restart(m)
+		everybody()
+	}
+	l.end()
+	l.check(c.dial(c.nodes[0]), c.dial(c.nodes[1]), c.dial(c.nodes[2]))
+}
+
+func indexOf(c *cluster, m *machine) int {
+	for i := range c.nodes {
+		if c.nodes[i] == m {
+			return i
+		}
+	}
+	return -1
+}

@@ -1,0 +1,155 @@
+package repolint
+
+import (
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// maxArchitectureLines is the maximum length of ARCHITECTURE.md, which should stay a quick overview.
+const maxArchitectureLines = 150
+
+func TestReadmeNamesTheTwoCommands(t *testing.T) {
+	readme := string(repository(t).files["README.md"])
+	for _, command := range []string{"go run ./cmd/quire demo", "go test ./..."} {
+		if !strings.Contains(readme, command) {
+			t.Errorf("README.md: does not name %q", command)
+		}
+	}
+}
+
+func TestArchitectureIsShort(t *testing.T) {
+	text := string(repository(t).files["ARCHITECTURE.md"])
+	if n := strings.Count(text, "\n"); n == 0 || n > maxArchitectureLines {
+		t.Errorf("ARCHITECTURE.md: %d lines, want 1 to %d", n, maxArchitectureLines)
+	}
+}
+
+func TestArchitectureListsEveryPackage(t *testing.T) {
+	tree := repository(t)
+	text := string(tree.files["ARCHITECTURE.md"])
+	for pkg := range tree.packages() {
+		if pkg == "." {
+			pkg = "quire"
+		}
+		if !strings.Contains(text, "`"+pkg+"`") {
+			t.Errorf("ARCHITECTURE.md: does not name the package `%s`", pkg)
+		}
+	}
+}
+
+// TestEveryDependencyHasItsReason compares what the sources import with the
+// table of ARCHITECTURE.md, in both directions.
+func TestEveryDependencyHasItsReason(t *testing.T) {
+	report(t, dependencyProblems(repository(t)))
+}
+
+// dependencyRow matches a row of the dependency table: the modules, followed by the reason for using them.
+var (
+	dependencyRow = regexp.MustCompile("(?m)^\\| (`[a-z0-9.]+\\.[a-z]+/[^|]+) \\| *[^ |]")
+	quoted        = regexp.MustCompile("`([^`]+)`")
+)
+
+// requirement matches a required module in go.mod.
+var requirement = regexp.MustCompile(`(?m)^\s*(?:require )?([a-z0-9.]+\.[a-z]+/\S+) v`)
+
+func dependencyProblems(t *tree) (problems []string) {
+	var modules []string
+	for _, m := range requirement.FindAllStringSubmatch(string(t.files["go.mod"]), -1) {
+		modules = append(modules, m[1])
+	}
+	used := map[string]string{}
+	for _, s := range t.ofModule() {
+		for _, imp := range s.imports() {
+			if m := moduleOf(imp, modules); m != "" {
+				used[m] = s.path
+			}
+		}
+	}
+	listed := map[string]bool{}
+	for _, row := range dependencyRow.FindAllStringSubmatch(string(t.files["ARCHITECTURE.md"]), -1) {
+		for _, m := range quoted.FindAllStringSubmatch(row[1], -1) {
+			listed[m[1]] = true
+			if used[m[1]] == "" {
+				problems = append(problems, fmt.Sprintf("ARCHITECTURE.md: lists %s, which nothing imports", m[1]))
+			}
+		}
+	}
+	for m, by := range used {
+		if !listed[m] {
+			problems = append(problems, fmt.Sprintf("ARCHITECTURE.md: has no reason for %s, which %s imports", m, by))
+		}
+	}
+	slices.Sort(problems)
+	return problems
+}
+
+// moduleOf returns the longest module path that contains pkg, or "".
+func moduleOf(pkg string, modules []string) (best string) {
+	for _, m := range modules {
+		if (pkg == m || strings.HasPrefix(pkg, m+"/")) && len(m) > len(best) {
+			best = m
+		}
+	}
+	return best
+}
+
+// link matches a Markdown link to a file in the repository.
+var link = regexp.MustCompile(`\]\(([^)#: ]+)(?:#[^)]*)?\)`)
+
+func TestDocumentLinksResolve(t *testing.T) {
+	report(t, linkProblems(repository(t)))
+}
+
+func linkProblems(t *tree) (problems []string) {
+	for name, content := range t.files {
+		if path.Ext(name) != ".md" {
+			continue
+		}
+		for _, m := range link.FindAllStringSubmatch(string(content), -1) {
+			target := path.Join(path.Dir(name), m[1])
+			if !t.has(target) {
+				problems = append(problems, fmt.Sprintf("%s: links to %s, which does not exist", name, m[1]))
+			}
+		}
+	}
+	return problems
+}
+
+// has reports whether the tree contains a file or directory with the given path.
+func (t *tree) has(name string) bool {
+	for p := range t.files {
+		if p == name || strings.HasPrefix(p, name+"/") {
+			return true
+		}
+	}
+	return false
+}
+
+// documentName matches a reference to a document in a comment.
+var documentName = regexp.MustCompile(`\b(?:docs/[\w./-]+\.md|[A-Z]{4,}\.md)\b`)
+
+func TestCommentsNameDocumentsThatExist(t *testing.T) {
+	report(t, documentNameProblems(repository(t)))
+}
+
+// documentNameProblems finds comments that refer to a missing document. Names are resolved against the
+// repository root and the source file's directory.
+func documentNameProblems(t *tree) (problems []string) {
+	for _, s := range t.ofModule() {
+		if s.generated {
+			continue
+		}
+		for _, group := range s.file.Comments {
+			for _, name := range documentName.FindAllString(group.Text(), -1) {
+				if !t.has(name) && !t.has(path.Join(s.dir, name)) {
+					problems = append(problems, fmt.Sprintf("%s: names %s, which does not exist", t.at(group.Pos()), name))
+				}
+			}
+		}
+	}
+	return problems
+}

@@ -1,0 +1,288 @@
+package repolint
+
+import (
+	"fmt"
+	"go/ast"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const guaranteesPage = "docs/guarantees.md"
+
+// A promise is one section of the guarantees page: a heading that starts with its ID, a statement, and a list
+// of proofs.
+type promise struct {
+	id, sentence string
+	line         int
+	proofs       []proof
+}
+
+// A proof is a test that demonstrates a guarantee. It may name a mutant, a patch that breaks the guarantee and
+// must make the test fail.
+type proof struct {
+	// pkg is the package directory ("." for the root), test is the function name, and sub is an optional
+	// subtest.
+	pkg, test, sub string
+	// unit is set if the test does not go through a user-facing interface.
+	unit   bool
+	mutant string
+	line   int
+}
+
+// blackBoxPackages lists the packages whose tests use the broker as users do. Tests in any other package must
+// be marked as unit tests on the page.
+var blackBoxPackages = []string{".", "client", "internal/cli", "internal/server/daemon", "internal/cli/demo", "internal/server/http", "internal/server/native", "internal/server/redis", "internal/testing/e2e"}
+
+var (
+	promiseHeading = regexp.MustCompile(`^### ([A-Z]+[0-9]+)\b`)
+	proofLine      = regexp.MustCompile("^- `([^`]+)`( \\(unit\\))?(?:, mutant `([^`]+)`)?$")
+	proofName      = regexp.MustCompile(`^([a-z0-9/_.]+)\.((?:Test|Fuzz|Example)\w*)(?:/([\w.-]+))?$`)
+)
+
+// TestEveryGuaranteeHasItsTest checks that every documented guarantee cites an existing test and a mutant.
+func TestEveryGuaranteeHasItsTest(t *testing.T) {
+	report(t, guaranteeProblems(repository(t)))
+}
+
+// ruleID matches the ID of a rule or guarantee. ruleRow matches a table row in docs/rules.md that defines IDs.
+var (
+	ruleID  = regexp.MustCompile(`\b[BCDIKLPQRS][0-9]{1,2}\b`)
+	ruleRow = regexp.MustCompile(`(?m)^\| ([A-Z][0-9]+(?:, [A-Z][0-9]+)*) \|`)
+)
+
+// TestEveryRuleIsDefined checks that every ID cited in a comment or document is defined on the rules page or
+// the guarantees page.
+func TestEveryRuleIsDefined(t *testing.T) {
+	tree := repository(t)
+	defined := map[string]bool{"P50": true, "P99": true} // quantiles
+	for _, row := range ruleRow.FindAllStringSubmatch(string(tree.files["docs/rules.md"]), -1) {
+		for _, id := range strings.Split(row[1], ", ") {
+			defined[id] = true
+		}
+	}
+	promises, _ := parseGuarantees(string(tree.files[guaranteesPage]))
+	for _, p := range promises {
+		defined[p.id] = true
+	}
+	look := func(where, text string) {
+		for _, id := range ruleID.FindAllString(text, -1) {
+			if !defined[id] {
+				t.Errorf("%s names %s, which neither docs/rules.md nor %s defines", where, id, guaranteesPage)
+			}
+		}
+	}
+	for _, s := range tree.ofModule() {
+		for _, group := range s.file.Comments {
+			if !s.generated {
+				look(tree.at(group.Pos()), group.Text())
+			}
+		}
+	}
+	for name, content := range tree.files {
+		if path.Ext(name) == ".md" {
+			look(name, string(content))
+		}
+	}
+}
+
+// TestThreatsNameTheirTests checks that the tests cited in docs/security.md exist.
+func TestThreatsNameTheirTests(t *testing.T) {
+	const page = "docs/security.md"
+	tree := repository(t)
+	there := map[string]bool{}
+	for _, s := range tree.ofModule() {
+		for _, d := range s.file.Decls {
+			if f, ok := d.(*ast.FuncDecl); ok && s.test {
+				there[f.Name.Name] = true
+			}
+		}
+	}
+	named := regexp.MustCompile("`(Test\\w+)").FindAllStringSubmatch(string(tree.files[page]), -1)
+	if len(named) == 0 {
+		t.Errorf("%s names no test", page)
+	}
+	for _, m := range named {
+		if !there[m[1]] {
+			t.Errorf("%s names %s, which is no test", page, m[1])
+		}
+	}
+}
+
+// parseGuarantees parses the guarantees page.
+func parseGuarantees(page string) (promises []promise, problems []string) {
+	var p *promise
+	for i, line := range strings.Split(page, "\n") {
+		n := i + 1
+		switch {
+		case strings.HasPrefix(line, "### "):
+			m := promiseHeading.FindStringSubmatch(line)
+			if m == nil {
+				problems = append(problems, fmt.Sprintf("%s:%d: a promise without an id", guaranteesPage, n))
+				p = nil
+				continue
+			}
+			promises = append(promises, promise{id: m[1], line: n})
+			p = &promises[len(promises)-1]
+		case strings.HasPrefix(line, "#"):
+			p = nil
+		case p != nil && strings.HasPrefix(line, "- "):
+			pr, err := parseProof(line, n)
+			if err != nil {
+				problems = append(problems, err.Error())
+				continue
+			}
+			p.proofs = append(p.proofs, pr)
+		case p != nil && strings.TrimSpace(line) != "":
+			p.sentence += line + " "
+		}
+	}
+	return promises, problems
+}
+
+func parseProof(line string, n int) (proof, error) {
+	m := proofLine.FindStringSubmatch(line)
+	if m == nil {
+		return proof{}, fmt.Errorf("%s:%d: not of the form - `package.Test` (unit), mutant `name`", guaranteesPage, n)
+	}
+	name := proofName.FindStringSubmatch(m[1])
+	if name == nil {
+		return proof{}, fmt.Errorf("%s:%d: %s is not package.Test or package.Test/subtest", guaranteesPage, n, m[1])
+	}
+	pkg := name[1]
+	if pkg == "quire" {
+		pkg = "."
+	}
+	return proof{pkg: pkg, test: name[2], sub: name[3], unit: m[2] != "", mutant: m[3], line: n}, nil
+}
+
+func guaranteeProblems(t *tree) []string {
+	promises, problems := parseGuarantees(string(t.files[guaranteesPage]))
+	bad := func(line int, format string, args ...any) {
+		problems = append(problems, fmt.Sprintf("%s:%d: ", guaranteesPage, line)+fmt.Sprintf(format, args...))
+	}
+	if len(promises) == 0 {
+		bad(1, "no promises")
+	}
+	seen, used := map[string]bool{}, map[string]bool{}
+	for _, p := range promises {
+		var mutants int
+		for _, pr := range p.proofs {
+			if why := t.proofProblem(pr); why != "" {
+				bad(pr.line, "%s: %s", p.id, why)
+			}
+			if pr.unit == slices.Contains(blackBoxPackages, pr.pkg) {
+				bad(pr.line, "%s: a test outside %s is marked (unit), and no other", p.id, strings.Join(blackBoxPackages, ", "))
+			}
+			if pr.mutant == "" {
+				continue
+			}
+			mutants++
+			used[pr.mutant] = true
+			if _, ok := t.files[mutantPath(pr.mutant)]; !ok {
+				bad(pr.line, "%s: there is no mutant %s", p.id, pr.mutant)
+			}
+		}
+		switch {
+		case seen[p.id]:
+			bad(p.line, "%s is promised twice", p.id)
+		case p.sentence == "":
+			bad(p.line, "%s says nothing", p.id)
+		case len(p.proofs) == 0:
+			bad(p.line, "%s names no test", p.id)
+		case mutants == 0:
+			bad(p.line, "%s names no mutant", p.id)
+		}
+		seen[p.id] = true
+	}
+	for name := range t.files {
+		if path.Dir(name) == mutantsDir && !used[strings.TrimSuffix(path.Base(name), ".patch")] {
+			problems = append(problems, name+": no promise names this mutant")
+		}
+	}
+	return problems
+}
+
+// proofProblem returns the reason why p is not a valid proof, or "" if it is valid.
+func (t *tree) proofProblem(p proof) string {
+	for _, s := range t.sources {
+		if s.dir != p.pkg || !s.test {
+			continue
+		}
+		for _, d := range s.file.Decls {
+			f, ok := d.(*ast.FuncDecl)
+			if !ok || f.Recv != nil || f.Name.Name != p.test {
+				continue
+			}
+			switch {
+			case skips(f):
+				return p.test + " can be skipped"
+			case strings.HasPrefix(p.test, "Example") && !s.hasOutput(f):
+				return p.test + " has no Output comment, so it is never run"
+			case constrained(&s):
+				return s.path + " is not always built"
+			case p.sub != "" && !t.hasSubtest(s, p):
+				return fmt.Sprintf("%s has no subtest %s", p.test, p.sub)
+			}
+			return ""
+		}
+	}
+	return fmt.Sprintf("there is no %s in %s", p.test, p.pkg)
+}
+
+func skips(f *ast.FuncDecl) (found bool) {
+	ast.Inspect(f, func(n ast.Node) bool {
+		if sel, ok := n.(*ast.SelectorExpr); ok && isSkip(sel) {
+			found = true
+		}
+		return !found
+	})
+	return found
+}
+
+// hasOutput reports whether example f has an Output comment, without which go test does not run it.
+func (s *source) hasOutput(f *ast.FuncDecl) bool {
+	for _, c := range s.file.Comments {
+		text := strings.ToLower(c.Text())
+		if c.Pos() > f.Pos() && c.End() < f.End() && (strings.HasPrefix(text, "output:") || strings.HasPrefix(text, "unordered output:")) {
+			return true
+		}
+	}
+	return false
+}
+
+// systemFile matches test file names with an OS or architecture suffix.
+var systemFile = regexp.MustCompile(`_(linux|darwin|windows|freebsd|amd64|arm64)_test\.go$`)
+
+// constrained reports whether a build constraint could exclude the file from the builds of .ci/run.
+func constrained(s *source) bool {
+	if systemFile.MatchString(s.path) {
+		return true
+	}
+	for _, c := range s.file.Comments {
+		if c.Pos() > s.file.Package {
+			break
+		}
+		for _, line := range c.List {
+			if strings.HasPrefix(line.Text, "//go:build") && line.Text != "//go:build ci" {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// hasSubtest looks for the subtest as a script under testdata, or as a name in
+// the test's file.
+func (t *tree) hasSubtest(s source, p proof) bool {
+	for name := range t.files {
+		base := strings.TrimSuffix(path.Base(name), path.Ext(name))
+		if strings.HasPrefix(name, path.Join(p.pkg, "testdata")+"/") && base == p.sub {
+			return true
+		}
+	}
+	return strings.Contains(string(s.text), `"`+strings.ReplaceAll(p.sub, "_", " ")+`"`) ||
+		strings.Contains(string(s.text), `"`+p.sub+`"`)
+}

@@ -1,0 +1,125 @@
+//go:build ci
+
+package repolint
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// partVariable is the environment variable that selects a shard of the mutants, such as 2/3 for the second of
+// three. CI rotates through the shards.
+const partVariable = "QUIRE_MUTANTS"
+
+// TestMutantsAreKilled checks that the test cited for each guarantee fails when the guarantee's mutant is
+// applied. Each mutant needs its own build.
+func TestMutantsAreKilled(t *testing.T) {
+	tree := repository(t)
+	promises, _ := parseGuarantees(string(tree.files[guaranteesPage]))
+	part, parts := 1, 1
+	if v := os.Getenv(partVariable); v != "" {
+		if _, err := fmt.Sscanf(v, "%d/%d", &part, &parts); err != nil || part < 1 || part > parts {
+			t.Fatalf("%s is %q, and not as 2/3", partVariable, v)
+		}
+	}
+	n := 0
+	for _, p := range promises {
+		for _, pr := range p.proofs {
+			if pr.mutant == "" {
+				continue
+			}
+			if n++; n%parts != part-1 {
+				continue
+			}
+			t.Run(p.id+"/"+pr.mutant, func(t *testing.T) {
+				t.Parallel() // a build uses only about one CPU
+				kill(t, tree, pr)
+			})
+		}
+	}
+}
+
+// kill runs the proof's test against its mutant and expects it to fail. The mutant is applied through a build
+// overlay, so the working tree is not modified.
+func kill(t *testing.T, tree *tree, p proof) {
+	text, ok := tree.files[mutantPath(p.mutant)]
+	if !ok {
+		t.Fatalf("no mutant %s", p.mutant)
+	}
+	changed, err := mutate(tree, string(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	overlay := writeOverlay(t, changed)
+	pattern := "^" + p.test + "$"
+	if p.sub != "" {
+		pattern += "/^" + p.sub + "$"
+	}
+	args := []string{"test", "-tags=ci", "-overlay=" + overlay, "-count=1", "-vet=off", "-timeout=3m", "-run=" + pattern, "./" + p.pkg}
+	if tree.importedByTests(p.pkg, "pgregory.net/rapid") {
+		// Run enough checks to make a rare failure reliable. The counterexample is not needed, so skip
+		// shrinking.
+		args = append(args, "-rapid.checks=5000", "-rapid.shrinktime=0s", "-rapid.nofailfile")
+	}
+	if p.pkg == "internal/testing/e2e" {
+		// Whether a multi-process test hits the bug can depend on timing, so repeat it.
+		args = append(args, "-count=5", "-failfast")
+	}
+	cmd := exec.CommandContext(t.Context(), "go", args...)
+	cmd.Dir = root()
+	cmd.Env = append(os.Environ(), overlayVariable+"="+overlay)
+	out, err := cmd.CombinedOutput()
+	var exit *exec.ExitError
+	switch {
+	case err == nil:
+		t.Errorf("%s stays green under the mutant %s:\n%s", p.test, p.mutant, out)
+	case !errors.As(err, &exit):
+		t.Fatal(err)
+	case bytes.Contains(out, []byte("[build failed]")) || bytes.Contains(out, []byte("[setup failed]")):
+		t.Errorf("the mutant %s does not build:\n%s", p.mutant, out)
+	case !bytes.Contains(out, []byte("FAIL")):
+		t.Errorf("the test of the mutant %s was not run:\n%s", p.mutant, out)
+	}
+}
+
+// importedByTests reports whether the tests of pkg import the given package.
+func (t *tree) importedByTests(pkg, imported string) bool {
+	return slices.ContainsFunc(t.packages()[pkg], func(s source) bool {
+		return s.test && slices.Contains(s.imports(), imported)
+	})
+}
+
+// writeOverlay writes the changed files and an overlay file for the go command, and returns the overlay's path.
+func writeOverlay(t *testing.T, changed map[string][]byte) string {
+	t.Helper()
+	dir := t.TempDir()
+	base, err := filepath.Abs(root())
+	if err != nil {
+		t.Fatal(err)
+	}
+	replace := map[string]string{}
+	for name, content := range changed {
+		file := filepath.Join(dir, strings.ReplaceAll(name, "/", "_"))
+		if err := os.WriteFile(file, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		replace[filepath.Join(base, filepath.FromSlash(name))] = file
+	}
+	list, err := json.Marshal(map[string]any{"Replace": replace})
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := filepath.Join(dir, "overlay.json")
+	if err := os.WriteFile(file, list, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}

@@ -1,0 +1,121 @@
+package repolint
+
+import (
+	"fmt"
+	"go/ast"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"unicode"
+)
+
+// places lists the terms for internal storage locations. They must not appear in the public API, where clients
+// use only topics, keys and cursors.
+var places = []string{"partition", "offset", "range", "epoch", "segment", "position", "shard", "lineage"}
+
+// operatorTypes lists the client types and protocol messages that may expose storage locations, because they
+// are meant for operators.
+var operatorTypes = []string{
+	"Description", "RangeInfo", "SegmentInfo", // client
+	"Range", "Segment", "DescribeTopicResponse", // proto
+	"TopicHealth", "Vnode", // both
+}
+
+// TestNoDataPlaneNameTellsAPlace checks that names in the public packages and the protocol do not expose
+// storage locations.
+func TestNoDataPlaneNameTellsAPlace(t *testing.T) {
+	report(t, placeProblems(repository(t)))
+}
+
+func placeProblems(t *tree) (problems []string) {
+	for _, s := range t.public() {
+		check := func(n *ast.Ident, owner string) {
+			if word := placeIn(n.Name); n.IsExported() && word != "" && !slices.Contains(operatorTypes, owner) {
+				problems = append(problems, fmt.Sprintf("%s: %s tells of a %s", t.at(n.Pos()), n.Name, word))
+			}
+		}
+		for _, d := range s.file.Decls {
+			switch d := d.(type) {
+			case *ast.FuncDecl:
+				if exported(d) {
+					check(d.Name, "")
+				}
+			case *ast.GenDecl:
+				for _, spec := range d.Specs {
+					checkNames(spec, check)
+				}
+			}
+		}
+	}
+	for name, content := range t.files {
+		if strings.HasPrefix(name, "proto/quire/v1/") && strings.HasSuffix(name, ".proto") {
+			problems = append(problems, messageProblems(name, string(content))...)
+		}
+	}
+	return problems
+}
+
+// checkNames calls check for each name that spec declares, with the name of the type that it belongs to.
+func checkNames(spec ast.Spec, check func(n *ast.Ident, owner string)) {
+	switch spec := spec.(type) {
+	case *ast.TypeSpec:
+		check(spec.Name, spec.Name.Name)
+		st, ok := spec.Type.(*ast.StructType)
+		if !ok || !spec.Name.IsExported() {
+			return
+		}
+		for _, f := range st.Fields.List {
+			for _, n := range f.Names {
+				check(n, spec.Name.Name)
+			}
+		}
+	case *ast.ValueSpec:
+		// RangeMoved is exempt. It is an error code that the client handles by retrying, and identifies no
+		// location.
+		for _, n := range spec.Names {
+			if n.Name != "RangeMoved" {
+				check(n, "")
+			}
+		}
+	}
+}
+
+// message matches the start of a protobuf message, and field matches a field declaration.
+var (
+	message = regexp.MustCompile(`^message (\w+) \{`)
+	field   = regexp.MustCompile(`^\s+(?:repeated |map<[^>]*> )?[\w.]* ?(\w+) = \d+;`)
+)
+
+func messageProblems(name, text string) (problems []string) {
+	var owner string
+	for i, line := range strings.Split(text, "\n") {
+		var n string
+		if m := message.FindStringSubmatch(line); m != nil {
+			owner, n = m[1], m[1]
+		} else if m := field.FindStringSubmatch(line); m != nil {
+			n = m[1]
+		}
+		if word := placeIn(n); word != "" && !slices.Contains(operatorTypes, owner) {
+			problems = append(problems, fmt.Sprintf("%s:%d: %s tells of a %s", name, i+1, n, word))
+		}
+	}
+	return problems
+}
+
+// placeIn returns the entry of places that occurs as a word in a Go or protobuf name, or "".
+func placeIn(name string) string {
+	var words strings.Builder
+	for _, r := range name {
+		if unicode.IsUpper(r) || r == '_' {
+			words.WriteByte(' ')
+		}
+		words.WriteRune(unicode.ToLower(r))
+	}
+	for word := range strings.FieldsSeq(strings.ReplaceAll(words.String(), "_", " ")) {
+		if i := slices.Index(places, strings.TrimSuffix(word, "s")); i >= 0 {
+			return places[i]
+		}
+	}
+	return ""
+}

@@ -1,0 +1,34 @@
+package sim
+
+import (
+	"github.com/quirelog/quire/internal/testing/sim/plane"
+	"github.com/quirelog/quire/internal/testing/sim/world"
+)
+
+// Counts records how often each kind of event occurred, so that tests can check coverage.
+type Counts struct {
+	World   world.Counts
+	Control plane.Counts
+
+	Appended, Repeated, Refused, Unknown    int
+	Claims, Grants, Rolls, Splits, Merges   int
+	MemberChanges, LostDisks, Damaged       int
+	HandOvers                               int
+	Records, Reads, Resumed, Current, Trims int
+	Sessions, Moved, Partial                int
+	Gets, Unmet, Expired, Adds, Copied      int // caches and counters only
+	// Blocked counts the runs that ended without the final checks because a range had lost its majority.
+	Blocked int
+}
+
+// Add adds d to c.
+func (c *Counts) Add(d Counts) { world.Add(c, &d) }
+
+// Missing returns the names of the events that never occurred.
+func (c *Counts) Missing() []string {
+	wanted := *c
+	wanted.Blocked = 1 // runs are not expected to block
+	return world.Missing(&wanted)
+}
+
+func (c Counts) String() string { return world.Text(&c) }
