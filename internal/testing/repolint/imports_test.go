@@ -3,79 +3,149 @@ package repolint
 import (
 	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"strings"
 	"testing"
 )
 
-// importTable defines the package layers. A package may import only from earlier rows, not from its own. An
-// unlisted package fails the test, so that every new package is assigned a layer deliberately. ARCHITECTURE.md
-// describes the rows.
-var importTable = [][]string{
-	{"record", "status", "internal/base/ident", "internal/base/tasks"},
-	{"internal/base/keyspace", "internal/base/varint", "internal/format/jsonl", "internal/testing/faultfs", "internal/metadata/catalog/catalogpb", "internal/format/wire/quirev1", "internal/network/peer/peerpb", "internal/auth/acl", "internal/network/eventloop", "internal/auth/oidc", "internal/auth/readtoken"},
-	{"internal/format/batch", "internal/format/cursors", "internal/auth/quota", "internal/network/tlsconf"},
-	{"internal/metadata/catalog", "internal/state/producers", "internal/format/wire", "internal/storage", "internal/state/keyindex"},
-	{"internal/metadata/multiraft", "internal/replication/quorum", "internal/network/peer", "internal/state/cache", "internal/state/counter", "internal/state/history", "internal/state/group", "internal/state/queue", "internal/state/durablestream", "internal/state/redisstream"},
-	{"internal/metadata/controlplane", "internal/replication/leader", "internal/metadata/planner", "internal/replication/replica", "internal/broker/logreader", "internal/testing/sim/keyhistory", "internal/testing/sim/world"},
-	{"internal/broker/membership", "internal/broker/repair", "internal/broker/metrics", "internal/testing/sim/plane"},
-	{"internal/broker/topics", "internal/testing/sim"},
-	{"internal/broker/kv", "internal/broker/balancer"},
-	{"internal/broker/statestore"},
-	{"internal/broker/node"},
-	{"internal/server/native", "internal/server/http", "internal/server/redis", "internal/broker/coordinator", "internal/server/authz", "client"},
-	{".", "internal/server/daemon", "internal/cli/devcluster"},
-	{"internal/cli/backup", "internal/cli/bench", "internal/cli/demo", "internal/testing/faultnode"},
-	{"internal/cli"},
-	{"cmd/quire", "internal/testing/faultnode/cmd", "internal/testing/sim/cmd", "internal/testing/sim/scale", "internal/testing/e2e"},
-	{"internal/testing/repolint"},
+// A group is a layer of the module.
+type group struct {
+	name string
+	// dirs lists the directories that belong to the group, each with all packages below it.
+	dirs []string
 }
 
-// lastForTests names the highest row that tests in any package may import. Tests should exercise user-facing
-// interfaces, and the highest of those is the embedded broker in the root package. The later rows are programs.
-const lastForTests = "."
-
-// faultPackages maps each fault injection package to its allowed importers. Tests may always import them.
-var faultPackages = map[string][]string{
-	"internal/testing/faultfs":   {"internal/testing/faultnode"},
-	"internal/testing/faultnode": {"internal/testing/faultnode/cmd"},
-	"internal/testing/sim/world": {"internal/testing/sim", "internal/testing/sim/plane"},
-	"internal/testing/sim":       {"internal/testing/sim/cmd"},
+// groups lists the layers from the bottom up. A package may import its own group and earlier ones.
+// ARCHITECTURE.md describes them.
+var groups = []group{
+	{"types", []string{"record", "status"}},
+	{"base", []string{"internal/base"}},
+	{"format", []string{"internal/format"}},
+	{"network", []string{"internal/network"}},
+	{"storage", []string{"internal/storage"}},
+	{"auth", []string{"internal/auth"}},
+	{"state", []string{"internal/state"}},
+	{"metadata", []string{"internal/metadata"}},
+	{"replication", []string{"internal/replication"}},
+	{"broker", []string{"internal/broker"}},
+	{"server", []string{"internal/server"}},
+	{"api", []string{"client", ".", "quiretest"}},
+	{"cli", []string{"internal/cli", "cmd"}},
+	{"testing", []string{"internal/testing"}},
 }
 
-func TestImportsGoOnlyToEarlierRows(t *testing.T) {
+// protocolServers lists the servers that translate a protocol. Code that two of them need belongs in an earlier
+// group.
+var protocolServers = []string{"internal/server/native", "internal/server/http", "internal/server/redis"}
+
+// brokerGroups lists the groups that only a broker needs. A program that imports the client must not link them.
+var brokerGroups = []string{"storage", "metadata", "replication", "broker", "server"}
+
+func TestImportsFollowGroupOrder(t *testing.T) {
 	report(t, importProblems(repository(t)))
 }
 
-func TestNoShippedProgramContainsFaultInjection(t *testing.T) {
+func TestImportsKeepProtocolServersIndependent(t *testing.T) {
+	report(t, serverProblems(repository(t)))
+}
+
+func TestImportsKeepBrokerOutOfClient(t *testing.T) {
+	report(t, clientProblems(repository(t)))
+}
+
+func TestImportsKeepFaultInjectionOutOfShippedCode(t *testing.T) {
 	report(t, faultProblems(repository(t)))
 }
 
-// rowOf returns the row of pkg in importTable, or -1.
-func rowOf(pkg string) int {
-	return slices.IndexFunc(importTable, func(row []string) bool { return slices.Contains(row, pkg) })
+// within reports whether pkg is dir or a package below it.
+func within(pkg, dir string) bool { return pkg == dir || strings.HasPrefix(pkg, dir+"/") }
+
+// groupOf returns the name of the group that contains pkg, or "".
+func groupOf(pkg string) string {
+	for _, g := range groups {
+		if slices.ContainsFunc(g.dirs, func(dir string) bool { return within(pkg, dir) }) {
+			return g.name
+		}
+	}
+	return ""
 }
 
+// rank returns the position of pkg's group in groups.
+func rank(pkg string) int {
+	name := groupOf(pkg)
+	return slices.IndexFunc(groups, func(g group) bool { return g.name == name })
+}
+
+// mayImport reports whether s may import pkg. Besides its own group and earlier ones, a test may use the public
+// API with everything below it, the testing group, and devcluster, which runs brokers as processes.
+func (s *source) mayImport(pkg string) bool {
+	if rank(pkg) <= rank(s.dir) {
+		return true
+	}
+	return s.test && (rank(pkg) <= rank("client") || groupOf(pkg) == "testing" || pkg == "internal/cli/devcluster")
+}
+
+// importProblems finds packages outside any group, and imports from a later group.
 func importProblems(t *tree) (problems []string) {
 	for pkg, sources := range t.packages() {
-		row := rowOf(pkg)
-		if row < 0 {
-			problems = append(problems, pkg+": the package is not in the import table")
+		from := groupOf(pkg)
+		if from == "" {
+			problems = append(problems, pkg+": the package is in no group; move it into one (see ARCHITECTURE.md)")
 			continue
 		}
 		for _, s := range sources {
-			limit := row
-			if s.test {
-				limit = max(row, rowOf(lastForTests)+1)
-			}
 			for _, imp := range s.internalImports() {
-				switch target := rowOf(imp); {
-				case target < 0:
-					problems = append(problems, fmt.Sprintf("%s: imports %s, which is not in the import table", s.path, imp))
-				case target >= limit && imp != pkg && faultPackages[imp] == nil:
-					problems = append(problems, fmt.Sprintf("%s: imports %s (row %d) from row %d", s.path, imp, target, row))
+				switch to := groupOf(imp); {
+				case to == "":
+					problems = append(problems, fmt.Sprintf("%s: imports %s, which is in no group", s.path, imp))
+				case !s.mayImport(imp):
+					problems = append(problems, fmt.Sprintf(
+						"%s: imports %s, but group %s must not import the later group %s", s.path, imp, from, to))
 				}
+			}
+		}
+	}
+	slices.Sort(problems)
+	return problems
+}
+
+// serverProblems finds protocol servers that depend on each other, directly or indirectly.
+func serverProblems(t *tree) (problems []string) {
+	pkgs := t.packages()
+	for _, server := range protocolServers {
+		for _, dep := range reachable(pkgs, server) {
+			for _, other := range protocolServers {
+				if other != server && within(dep, other) {
+					problems = append(problems, fmt.Sprintf(
+						"%s: links %s; move the code that protocol servers share to an earlier group", server, dep))
+				}
+			}
+		}
+	}
+	return problems
+}
+
+// clientProblems finds broker packages that the client depends on.
+func clientProblems(t *tree) (problems []string) {
+	for _, dep := range reachable(t.packages(), "client") {
+		if slices.Contains(brokerGroups, groupOf(dep)) {
+			problems = append(problems, fmt.Sprintf("client: links %s, which is part of the broker", dep))
+		}
+	}
+	return problems
+}
+
+// faultProblems finds programs and public packages that depend on the testing group, which has all fault
+// injection.
+func faultProblems(t *tree) (problems []string) {
+	pkgs := t.packages()
+	for pkg := range pkgs {
+		if within(pkg, "internal") {
+			continue
+		}
+		for _, dep := range reachable(pkgs, pkg) {
+			if groupOf(dep) == "testing" {
+				problems = append(problems, fmt.Sprintf("%s: links %s, which is only for tests", pkg, dep))
 			}
 		}
 	}
@@ -101,37 +171,6 @@ func (s *source) imports() (paths []string) {
 		paths = append(paths, strings.Trim(spec.Path.Value, `"`))
 	}
 	return paths
-}
-
-func faultProblems(t *tree) (problems []string) {
-	pkgs := t.packages()
-	for pkg, sources := range pkgs {
-		if faultPackages[pkg] != nil || pkg == "internal/testing/repolint" {
-			continue
-		}
-		for _, s := range sources {
-			if s.test {
-				continue
-			}
-			for _, imp := range s.internalImports() {
-				if users, fault := faultPackages[imp]; fault && !slices.Contains(users, pkg) {
-					problems = append(problems, fmt.Sprintf("%s: imports %s outside a test", s.path, imp))
-				}
-			}
-		}
-	}
-	for program := range pkgs {
-		if path.Dir(program) != "cmd" {
-			continue
-		}
-		for _, dep := range reachable(pkgs, program) {
-			if faultPackages[dep] != nil {
-				problems = append(problems, fmt.Sprintf("%s: contains %s", program, dep))
-			}
-		}
-	}
-	slices.Sort(problems)
-	return problems
 }
 
 // reachable returns from and its transitive non-test imports within this module.

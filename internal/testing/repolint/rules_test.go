@@ -10,6 +10,8 @@ import (
 // rules maps the names used in testdata/rules to their checks.
 var rules = map[string]func(*tree) []string{
 	"imports":      importProblems,
+	"servers":      serverProblems,
+	"client":       clientProblems,
 	"faults":       faultProblems,
 	"purity":       purityProblems,
 	"randomness":   randomnessProblems,
