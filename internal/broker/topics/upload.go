@@ -109,7 +109,7 @@ func (u *Upload) handleOutcome(p *uploadPart) (retry [][]byte, err error) {
 	switch {
 	case p.err == nil:
 		u.Appended = u.Appended || !p.res.Duplicate
-		u.ShortWindow = leader.Shorter(u.ShortWindow, p.res.ShortWindow)
+		u.ShortWindow = leader.MinShortWindow(u.ShortWindow, p.res.ShortWindow)
 		return nil, nil
 	case refusal == nil:
 		return nil, p.err

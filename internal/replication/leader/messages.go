@@ -163,7 +163,7 @@ func (r *Leader) shortWindow(a *Append, at ident.Timestamp) (covered time.Durati
 		covered = r.producers.ShortAppendWindow(at)
 	}
 	if a.UploadKey != "" {
-		covered = Shorter(covered, r.producers.ShortUploadWindow(at))
+		covered = MinShortWindow(covered, r.producers.ShortUploadWindow(at))
 	}
 	if covered > 0 {
 		r.cfg.Env.Limit("message_ids")
@@ -171,8 +171,8 @@ func (r *Leader) shortWindow(a *Append, at ident.Timestamp) (covered time.Durati
 	return covered
 }
 
-// Shorter combines two values of Result.ShortWindow.
-func Shorter(a, b time.Duration) time.Duration {
+// MinShortWindow returns the smaller of two values of Result.ShortWindow, ignoring a zero, which means unset.
+func MinShortWindow(a, b time.Duration) time.Duration {
 	if a == 0 || b == 0 {
 		return a + b
 	}

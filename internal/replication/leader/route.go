@@ -194,7 +194,7 @@ func (j *splitCompletion) partDone(res Result, err error) {
 	j.mu.Lock()
 	j.left--
 	j.made, j.fresh = j.made || err == nil, j.fresh || !res.Duplicate
-	j.last, j.short = max(j.last, res.AppendTime), Shorter(j.short, res.ShortWindow)
+	j.last, j.short = max(j.last, res.AppendTime), MinShortWindow(j.short, res.ShortWindow)
 	if err != nil && j.first == nil {
 		j.first = err
 	}
