@@ -50,7 +50,7 @@ func (b *backlogCollector) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector. It omits groups and queues that cannot be read within
 // collectTimeout.
 func (b *backlogCollector) Collect(ch chan<- prometheus.Metric) {
-	if !b.c.b.HasLedger(stateTopic) {
+	if !b.c.b.HasStateStore(stateTopic) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(b.c.ctx, collectTimeout)
@@ -77,7 +77,7 @@ type backlogSample struct {
 // collect emits the metrics of all groups or all queues. It batches them by topic so that each topic's end is
 // looked up once.
 func (b *backlogCollector) collect(ctx context.Context, k kind, ch chan<- prometheus.Metric) error {
-	ledger, err := b.c.stateLedger(ctx)
+	store, err := b.c.mainStore(ctx)
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (b *backlogCollector) collect(ctx context.Context, k kind, ch chan<- promet
 	var list []backlogSample
 	total := 0
 	err = b.c.scanStates(ctx, []byte{byte(k)}, func(key, value []byte) error {
-		if len(key) <= 1+len(topic) || !ledger.Home(key).IsZero() {
+		if len(key) <= 1+len(topic) || !store.Home(key).IsZero() {
 			return nil
 		}
 		if id := ident.TopicID(key[1 : 1+len(topic)]); id != topic {

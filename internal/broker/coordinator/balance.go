@@ -10,7 +10,7 @@ import (
 const (
 	// balanceInterval is how often a group checks for lagging members. It must exceed the time that a member
 	// spends between two polls. The interval grows with the group's size, because members without records
-	// report their position late; see stream.Fetch.
+	// report their position late; see logreader.Log.Fetch.
 	balanceInterval = 3 * time.Second
 	// After load has been moved off lagging members, the group returns to equal shares once no member has
 	// lagged for minResetDelay. If members lag again within resetBackoffWindow, the load is inherently skewed,

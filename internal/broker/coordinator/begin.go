@@ -34,7 +34,7 @@ func (c *Coordinator) Begin(m wire.Message) *wire.PendingResponse {
 // and still leads the range of its state.
 func (c *Coordinator) openQueue(m wire.Message) *queue {
 	s, _ := targetOf(m)
-	if !isRoutable(m) || c.ledgers[0].Load() == nil || c.locate(c.ctx, &s) != nil || s.ledger.LeaderEpoch(s.key) == 0 {
+	if !isRoutable(m) || c.stores[0].Load() == nil || c.locate(c.ctx, &s) != nil || s.store.LeaderEpoch(s.key) == 0 {
 		return nil
 	}
 	c.mu.Lock()

@@ -36,8 +36,8 @@ type Broker interface {
 type peers interface {
 	SetCoordinator(node.CoordinatorHooks)
 	Forward(ctx context.Context, to ident.StoreID, part rq.Part, t wire.Type, request wire.Message) (wire.Message, error)
-	Ledger(ctx context.Context, name string) (*statestore.Ledger, error)
-	HasLedger(name string) bool
+	StateStore(ctx context.Context, name string) (*statestore.Store, error)
+	HasStateStore(name string) bool
 }
 
 // nodes provides the cluster information needed to shard a busy queue and place its parts.
@@ -45,7 +45,7 @@ type nodes interface {
 	BusyQueueRate() int
 	NodeCount() int
 	NodeName() string
-	PlanMove(ledgers []string, which int) func(context.Context)
+	PlanMove(stores []string, which int) func(context.Context)
 }
 
 // sources looks up and manages the topics that groups and queues read.

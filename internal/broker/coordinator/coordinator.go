@@ -1,6 +1,6 @@
 // Package coordinator serves consumer groups and queues.
 //
-// The state of each group or queue is the value of a key in an internal cache (a ledger). The broker that leads
+// The state of each group or queue is the value of a key in an internal cache (a state store). The broker that leads
 // the key's range is the coordinator, and other brokers forward requests to it. A busy queue is sharded into
 // parts, each with its own coordinator.
 //
@@ -67,8 +67,8 @@ type Coordinator struct {
 	log *slog.Logger
 	*metrics
 	ahead prefetchBudget
-	// ledgers caches the state stores, indexed by part number.
-	ledgers [rq.MaxParts]atomic.Pointer[statestore.Ledger]
+	// stores caches the state stores, indexed by part number.
+	stores [rq.MaxParts]atomic.Pointer[statestore.Store]
 	// handoverMu serializes handovers.
 	handoverMu sync.Mutex
 
@@ -149,9 +149,9 @@ type requestTarget struct {
 	// group.
 	creates bool
 	start   logreader.Start
-	// ledger and key are where the state is stored. They are set by locate.
-	ledger *statestore.Ledger
-	key    []byte
+	// store and key are where the state is stored. They are set by locate.
+	store *statestore.Store
+	key   []byte
 	// part is the addressed part, or zero if the sender believes the queue to be unsharded.
 	part rq.Part
 }
@@ -194,7 +194,7 @@ func targetOf(m wire.Message) (s requestTarget, ok bool) {
 // maxName is the maximum length of a group, queue or member name in bytes.
 const maxName = 249
 
-// locate validates s.name and sets s.key and s.ledger.
+// locate validates s.name and sets s.key and s.store.
 func (c *Coordinator) locate(ctx context.Context, s *requestTarget) error {
 	if s.name == "" || len(s.name) > maxName {
 		return status.New(status.InvalidArgument, "a name of 1 to %d bytes is needed, not of %d", maxName, len(s.name))
@@ -211,7 +211,7 @@ func (c *Coordinator) locate(ctx context.Context, s *requestTarget) error {
 		return err
 	}
 	s.key = append(prefixOf(s.kind, id), s.name...)
-	s.ledger, err = c.partLedger(ctx, s.part.Number)
+	s.store, err = c.partStore(ctx, s.part.Number)
 	return err
 }
 
@@ -289,7 +289,7 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 
 // send passes a request to its coordinator, local or remote, without retrying.
 func (c *Coordinator) send(ctx context.Context, s *requestTarget, t wire.Type, m wire.Message) (wire.Message, error) {
-	if to := s.ledger.Home(s.key); !to.IsZero() {
+	if to := s.store.Home(s.key); !to.IsZero() {
 		return c.b.Forward(ctx, to, s.part, t, m)
 	}
 	return c.serve(ctx, s, m)
@@ -355,9 +355,9 @@ func (c *Coordinator) session(ctx context.Context, s *requestTarget) (session, e
 	}
 }
 
-// stateLedger returns the store that holds the states of groups, unsharded queues and first parts.
-func (c *Coordinator) stateLedger(ctx context.Context) (*statestore.Ledger, error) {
-	return c.partLedger(ctx, 0)
+// mainStore returns the store that holds the states of groups, unsharded queues and first parts.
+func (c *Coordinator) mainStore(ctx context.Context) (*statestore.Store, error) {
+	return c.partStore(ctx, 0)
 }
 
 // errNotCoordinator means that this broker is not, or is no longer, the coordinator.

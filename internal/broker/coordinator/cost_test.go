@@ -68,7 +68,7 @@ func TestAckWriteStaysSmallWithLongBacklog(t *testing.T) {
 		for range 1000 {
 			d.settle(ack, d.await(1)...)
 		}
-		states, err := d.Ledger(t.Context(), statestore.Readers)
+		states, err := d.StateStore(t.Context(), statestore.Readers)
 		if err != nil {
 			t.Fatal(err)
 		}

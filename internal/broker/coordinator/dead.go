@@ -82,7 +82,7 @@ func (q *queue) writeDeadLetters(places []keyindex.Place) (int, error) {
 		}
 	}
 	scheduled := q.markLeaving(places, later)
-	dead, err := q.c.b.Ledger(q.c.ctx, deadTopic)
+	dead, err := q.c.b.StateStore(q.c.ctx, deadTopic)
 	if err != nil {
 		return 0, err
 	}
@@ -144,11 +144,11 @@ func (q *queue) listDead(ctx context.Context, m *quirev1.ListDeadLettersRequest)
 	} else if elsewhere, err = q.awaitLetters(ctx); err != nil {
 		return nil, err
 	}
-	dead, err := q.c.b.Ledger(ctx, deadTopic)
+	dead, err := q.c.b.StateStore(ctx, deadTopic)
 	if err != nil {
 		return nil, err
 	}
-	list := pageIterator{ledger: dead, prefix: queuePrefix(q.key), after: after}
+	list := pageIterator{store: dead, prefix: queuePrefix(q.key), after: after}
 	out := &quirev1.ListDeadLettersResponse{}
 	for size, more := 0, true; more && len(out.Letters) < limit; {
 		var items []kv.KeyValue
@@ -192,7 +192,7 @@ func (q *queue) awaitLetters(ctx context.Context) (elsewhere uint64, err error) 
 }
 
 // decodeLetter decodes a stored dead letter. It returns nil if the letter was already redriven or discarded.
-func (q *queue) decodeLetter(ctx context.Context, dead *statestore.Ledger, stored *kv.KeyValue) (*quirev1.DeadLetter, error) {
+func (q *queue) decodeLetter(ctx context.Context, dead *statestore.Store, stored *kv.KeyValue) (*quirev1.DeadLetter, error) {
 	letter := &quirev1.DeadLetter{}
 	if err := decodeStored(stored.Value, letter); err != nil {
 		return nil, err
@@ -218,7 +218,7 @@ func (q *queue) settleDead(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 	if len(m.Ids) == 0 || len(m.Ids) > maxClaim {
 		return nil, status.New(status.InvalidArgument, "%d dead letters, at least 1 and at most %d", len(m.Ids), maxClaim)
 	}
-	dead, err := q.c.b.Ledger(ctx, deadTopic)
+	dead, err := q.c.b.StateStore(ctx, deadTopic)
 	if err != nil {
 		return nil, err
 	}
@@ -274,7 +274,7 @@ type storedLetter struct {
 
 // settleLetters redrives or discards dead letters in batches of about maxMoveBytes. It returns the indexes of
 // the IDs that match no dead letter.
-func (q *queue) settleLetters(ctx context.Context, dead *statestore.Ledger, ids []string, redrive bool) (unknown []uint32, err error) {
+func (q *queue) settleLetters(ctx context.Context, dead *statestore.Store, ids []string, redrive bool) (unknown []uint32, err error) {
 	markers, err := q.loadMarkers(ctx, dead)
 	if err != nil {
 		return nil, err
@@ -306,7 +306,7 @@ func (q *queue) settleLetters(ctx context.Context, dead *statestore.Ledger, ids 
 }
 
 // loadLetter returns the dead letter at key, with its record if decode is set, or nil if there is none.
-func (q *queue) loadLetter(ctx context.Context, dead *statestore.Ledger, key []byte, decode bool) (*storedLetter, error) {
+func (q *queue) loadLetter(ctx context.Context, dead *statestore.Store, key []byte, decode bool) (*storedLetter, error) {
 	v, err := dead.Get(ctx, key)
 	if err != nil || !v.Found {
 		return nil, err
@@ -323,7 +323,7 @@ func (q *queue) loadLetter(ctx context.Context, dead *statestore.Ledger, key []b
 }
 
 // settleBatch deletes dead letters, after appending their records again if redrive is set.
-func (q *queue) settleBatch(ctx context.Context, dead *statestore.Ledger, letters []*storedLetter, redrive bool) error {
+func (q *queue) settleBatch(ctx context.Context, dead *statestore.Store, letters []*storedLetter, redrive bool) error {
 	if redrive {
 		if err := q.redrive(ctx, dead, letters); err != nil {
 			return err

@@ -20,12 +20,12 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// faultyBroker is a real broker that can delay a ledger write, and lose an append or its response.
+// faultyBroker is a real broker that can delay a state store write, and lose an append or its response.
 type faultyBroker struct {
 	*node.Broker
 	// skew is added to the coordinator's clock.
 	skew atomic.Int64
-	// holdValue, if set, selects one ledger write by a part of its value. That write fails with an unknown outcome,
+	// holdValue, if set, selects one state store write by a part of its value. That write fails with an unknown outcome,
 	// and held receives a function that applies it.
 	holdValue atomic.Pointer[string]
 	held      chan func()
@@ -63,7 +63,7 @@ func (b *faultyBroker) Produce(req topics.ProduceRequest, done func(leader.Resul
 	}
 }
 
-func (b *faultyBroker) Ledger(ctx context.Context, name string) (*statestore.Ledger, error) {
+func (b *faultyBroker) StateStore(ctx context.Context, name string) (*statestore.Store, error) {
 	own, err := b.OpenInternalCache(ctx, name)
 	return statestore.New(faultyKeys{own, b}), err
 }

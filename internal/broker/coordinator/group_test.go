@@ -81,7 +81,7 @@ func TestLegacyGroupSplitsAreMerged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	states, err := d.Ledger(t.Context(), "_quire.readers")
+	states, err := d.StateStore(t.Context(), "_quire.readers")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -36,10 +36,10 @@ func (c *Coordinator) rangesFor(topic ident.TopicID) (n int, err error) {
 // mergeGroupSplits merges one pair of ranges in each topic that was split for groups and no longer needs to be.
 // sparse records since when each topic has had too many ranges.
 func (c *Coordinator) mergeGroupSplits(sparse map[ident.TopicID]time.Time) error {
-	if !c.b.HasLedger(stateTopic) {
+	if !c.b.HasStateStore(stateTopic) {
 		return nil
 	}
-	ledger, err := c.stateLedger(c.ctx)
+	store, err := c.mainStore(c.ctx)
 	if err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (c *Coordinator) mergeGroupSplits(sparse map[ident.TopicID]time.Time) error
 		id, in := ident.TopicID(key[1:]), varint.Scanner{Rest: value}
 		splits := in.Uvarint()
 		topic := string(in.Rest)
-		if now, err := c.b.TopicID(topic); err != nil || now != id || !ledger.Home(key).IsZero() {
+		if now, err := c.b.TopicID(topic); err != nil || now != id || !store.Home(key).IsZero() {
 			return nil
 		}
 		most, err := c.rangesFor(id)
@@ -73,6 +73,6 @@ func (c *Coordinator) mergeGroupSplits(sparse map[ident.TopicID]time.Time) error
 		if splits > 1 {
 			next.Value = append(binary.AppendUvarint(nil, splits-1), topic...)
 		}
-		return ledger.Write(next)
+		return store.Write(next)
 	})
 }

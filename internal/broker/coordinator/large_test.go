@@ -140,7 +140,7 @@ func TestLargestRecordsCanBeDeadLetteredAndDelayed(t *testing.T) {
 		t.Errorf("%d records are redriven", len(again))
 	}
 	for _, name := range []string{"_quire.dead", "_quire.delayed"} {
-		keys, err := d.Ledger(t.Context(), name)
+		keys, err := d.StateStore(t.Context(), name)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -15,7 +15,7 @@ func (c *Coordinator) list(ctx context.Context, m *quirev1.ListReadersRequest) (
 	if err != nil {
 		return nil, err
 	}
-	ledger, err := c.stateLedger(ctx)
+	store, err := c.mainStore(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -23,7 +23,7 @@ func (c *Coordinator) list(ctx context.Context, m *quirev1.ListReadersRequest) (
 	if m.Queues {
 		prefix = prefixOf(queueKind, id)
 	}
-	names := pageIterator{ledger: ledger, prefix: prefix}
+	names := pageIterator{store: store, prefix: prefix}
 	if m.After != "" {
 		names.after = append(prefix[:len(prefix):len(prefix)], m.After...)
 	}

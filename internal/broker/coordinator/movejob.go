@@ -74,7 +74,7 @@ func (q *queue) submitMove(e *moveJob, places []keyindex.Place) {
 
 // store writes dead letters or entries of the schedule. Once all nodes support it, the write is fenced, so that it
 // cannot revive a settled record if it is applied late.
-func (q *queue) store(l *statestore.Ledger, changes []kv.Change) error {
+func (q *queue) store(l *statestore.Store, changes []kv.Change) error {
 	if q.c.b.Level() < statestore.FencedLevel {
 		return l.Write(changes...)
 	}

@@ -60,7 +60,7 @@ func decodeStored(stored []byte, m message) error {
 
 // loadOverflow sets r.Value from the overflow entry, if stored has one. A missing overflow entry means that a
 // deletion was interrupted; loadOverflow then deletes the main entry and returns false.
-func loadOverflow(ctx context.Context, l *statestore.Ledger, key, stored []byte, r *quirev1.QueueRecord) (bool, error) {
+func loadOverflow(ctx context.Context, l *statestore.Store, key, stored []byte, r *quirev1.QueueRecord) (bool, error) {
 	if !hasOverflow(stored) {
 		return true, nil
 	}

@@ -101,7 +101,7 @@ func (h *ownedState) open() {
 	ctx, cancel := context.WithTimeout(h.c.ctx, coordinatorTimeout)
 	defer cancel()
 	stored, err := h.load(ctx)
-	if err == nil && h.ledger.LeaderEpoch(h.key) == 0 {
+	if err == nil && h.store.LeaderEpoch(h.key) == 0 {
 		// Only the range's leader may rely on a cached state; see confirmOwnership.
 		err = errNotCoordinator
 	}
@@ -146,7 +146,7 @@ func stateOf(value []byte) []byte {
 
 // load reads the stored state and sets h.version and h.term. It returns nil if there is no state.
 func (h *ownedState) load(ctx context.Context) ([]byte, error) {
-	v, err := h.ledger.Get(ctx, h.key)
+	v, err := h.store.Get(ctx, h.key)
 	if err != nil || !v.Found {
 		return nil, err
 	}
@@ -251,8 +251,8 @@ func (h *ownedState) saveOnce() (more bool) {
 		h.size = len(value)
 		version := h.version
 		h.mu.Unlock()
-		leaderEpoch := h.ledger.LeaderEpoch(h.key) // read before the write, whose success then confirms ownership in this epoch
-		version, err := h.ledger.Put(h.c.ctx, h.key, value, version)
+		leaderEpoch := h.store.LeaderEpoch(h.key) // read before the write, whose success then confirms ownership in this epoch
+		version, err := h.store.Put(h.c.ctx, h.key, value, version)
 		h.mu.Lock()
 		switch {
 		case err == nil:
@@ -286,7 +286,7 @@ func (h *ownedState) saveOnce() (more bool) {
 // hasLeaderLease reports whether this broker has led the key's range without interruption since its last write,
 // so that confirmOwnership needs no write. The caller must hold h.mu.
 func (h *ownedState) hasLeaderLease() bool {
-	now := h.ledger.LeaderEpoch(h.key)
+	now := h.store.LeaderEpoch(h.key)
 	return now != 0 && now == h.leaderEpoch
 }
 

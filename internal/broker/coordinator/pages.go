@@ -11,7 +11,7 @@ import (
 // it truncates the page to its size limit, so the iterator starts with a small page and sizes later ones by the
 // values seen.
 type pageIterator struct {
-	ledger *statestore.Ledger
+	store  *statestore.Store
 	prefix []byte
 	// after is the key after which the next page starts. It is nil at the start and at the end of the scan.
 	after    []byte
@@ -29,7 +29,7 @@ func (p *pageIterator) next(ctx context.Context, most int) (items []kv.KeyValue,
 	if p.pageSize == 0 {
 		p.pageSize = firstPageKeys
 	}
-	page, err := p.ledger.Scan(ctx, p.prefix, p.after, min(p.pageSize, most))
+	page, err := p.store.Scan(ctx, p.prefix, p.after, min(p.pageSize, most))
 	if err != nil {
 		return nil, false, err
 	}

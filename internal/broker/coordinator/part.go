@@ -14,7 +14,7 @@ var errNoPart = status.New(status.ReaderNotFound, "the queue has no such part an
 
 // storedPart returns the stored state of a part, or nil if there is none.
 func (c *Coordinator) storedPart(ctx context.Context, key []byte, number int) ([]byte, error) {
-	l, err := c.partLedger(ctx, number)
+	l, err := c.partStore(ctx, number)
 	if err != nil {
 		return nil, err
 	}

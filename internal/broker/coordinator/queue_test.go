@@ -402,12 +402,12 @@ func TestQueueIsDeletedWithTopic(t *testing.T) {
 	d.awaitEmpty("_quire.readers", "_quire.dead", "_quire.delayed")
 }
 
-// awaitEmpty waits until the named ledgers have no keys.
-func (d *session) awaitEmpty(ledgers ...string) {
+// awaitEmpty waits until the named state stores have no keys.
+func (d *session) awaitEmpty(stores ...string) {
 	t := d.t
 	t.Helper()
-	for _, name := range ledgers {
-		keys, err := d.Ledger(t.Context(), name)
+	for _, name := range stores {
+		keys, err := d.StateStore(t.Context(), name)
 		if err != nil {
 			t.Fatal(err)
 		}

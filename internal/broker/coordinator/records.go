@@ -111,7 +111,7 @@ func (q *queue) readFromLog(ctx context.Context, places []keyindex.Place, others
 
 // readFromSchedule returns the scheduled record at key, or nil if there is none.
 func (q *queue) readFromSchedule(ctx context.Context, key []byte) (*quirev1.QueueRecord, error) {
-	schedule, err := q.c.b.Ledger(ctx, scheduleTopic)
+	schedule, err := q.c.b.StateStore(ctx, scheduleTopic)
 	if err != nil {
 		return nil, err
 	}

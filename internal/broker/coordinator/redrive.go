@@ -48,9 +48,9 @@ func (q *queue) markerKey(letterKey []byte) []byte {
 }
 
 // loadMarkers returns the cursors of the queue's interrupted redrives by marker key. There are usually none.
-func (q *queue) loadMarkers(ctx context.Context, dead *statestore.Ledger) (map[string]string, error) {
+func (q *queue) loadMarkers(ctx context.Context, dead *statestore.Store) (map[string]string, error) {
 	markers := map[string]string{}
-	list := pageIterator{ledger: dead, prefix: q.markerPrefix()}
+	list := pageIterator{store: dead, prefix: q.markerPrefix()}
 	for more := q.c.b.Level() >= markerLevel; more; {
 		var items []kv.KeyValue
 		var err error
@@ -65,7 +65,7 @@ func (q *queue) loadMarkers(ctx context.Context, dead *statestore.Ledger) (map[s
 }
 
 // redrive appends the records of letters to the topic, except those that an interrupted redrive has appended.
-func (q *queue) redrive(ctx context.Context, dead *statestore.Ledger, letters []*storedLetter) error {
+func (q *queue) redrive(ctx context.Context, dead *statestore.Store, letters []*storedLetter) error {
 	appended, err := q.findRedriven(ctx, letters)
 	if err != nil {
 		return err
@@ -108,7 +108,7 @@ func (q *queue) redrive(ctx context.Context, dead *statestore.Ledger, letters []
 
 // writeMarkers stores the topic's current end for the letters that have no marker yet. An existing marker is kept,
 // because the append that followed it may still be applied.
-func (q *queue) writeMarkers(ctx context.Context, dead *statestore.Ledger, letters []*storedLetter) error {
+func (q *queue) writeMarkers(ctx context.Context, dead *statestore.Store, letters []*storedLetter) error {
 	if q.c.b.Level() < markerLevel {
 		return nil
 	}

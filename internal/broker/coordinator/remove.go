@@ -58,24 +58,24 @@ func (c *Coordinator) erase(ctx context.Context, key []byte, parts int) error {
 		}
 	}
 	for number := max(parts-1, 0); number >= 0; number-- {
-		ledger, err := c.partLedger(ctx, number)
+		store, err := c.partStore(ctx, number)
 		if err != nil {
 			return err
 		}
-		if err := ledger.Delete(ctx, key); err != nil {
+		if err := store.Delete(ctx, key); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// clear deletes all keys with the given prefix from the named ledger.
+// clear deletes all keys with the given prefix from the named state store.
 func (c *Coordinator) clear(ctx context.Context, name string, prefix []byte) error {
-	ledger, err := c.b.Ledger(ctx, name)
+	store, err := c.b.StateStore(ctx, name)
 	if err != nil {
 		return err
 	}
-	list := pageIterator{ledger: ledger, prefix: prefix}
+	list := pageIterator{store: store, prefix: prefix}
 	for more := true; more; {
 		var items []kv.KeyValue
 		if items, more, err = list.next(ctx, maxPageKeys); err != nil {
@@ -88,7 +88,7 @@ func (c *Coordinator) clear(ctx context.Context, name string, prefix []byte) err
 		for i := range items {
 			gone[i] = items[i].Key
 		}
-		if err := ledger.Delete(ctx, gone...); err != nil {
+		if err := store.Delete(ctx, gone...); err != nil {
 			return err
 		}
 	}
@@ -99,15 +99,15 @@ func (c *Coordinator) clear(ctx context.Context, name string, prefix []byte) err
 // unless a topic has been deleted since the last sweep.
 func (c *Coordinator) sweep() error {
 	deletions := c.b.Deletions()
-	if deletions == c.swept || !c.b.HasLedger(stateTopic) {
+	if deletions == c.swept || !c.b.HasStateStore(stateTopic) {
 		return nil
 	}
-	ledger, err := c.stateLedger(c.ctx)
+	store, err := c.mainStore(c.ctx)
 	if err != nil {
 		return err
 	}
 	err = c.scanStates(c.ctx, nil, func(key, value []byte) error {
-		if !c.b.Deleted(ident.TopicID(key[1:])) || !ledger.Home(key).IsZero() {
+		if !c.b.Deleted(ident.TopicID(key[1:])) || !store.Home(key).IsZero() {
 			return nil
 		}
 		parts := 0

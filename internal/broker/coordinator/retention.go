@@ -43,11 +43,11 @@ func (c *Coordinator) eachState(ctx context.Context, k kind, topic ident.TopicID
 
 // scanStates calls f for each key with the given prefix in the state store.
 func (c *Coordinator) scanStates(ctx context.Context, prefix []byte, f func(key, value []byte) error) error {
-	ledger, err := c.stateLedger(ctx)
+	store, err := c.mainStore(ctx)
 	if err != nil {
 		return err
 	}
-	list := pageIterator{ledger: ledger, prefix: prefix}
+	list := pageIterator{store: store, prefix: prefix}
 	for more := true; more; {
 		var items []kv.KeyValue
 		if items, more, err = list.next(ctx, maxPageKeys); err != nil {

@@ -96,7 +96,7 @@ func (c *Coordinator) forgetRoutes() {
 // callPart sends a request to one part of a queue, without retrying.
 func (c *Coordinator) callPart(ctx context.Context, s requestTarget, part rq.Part, t wire.Type, m wire.Message) (_ wire.Message, err error) {
 	s.part, s.creates = part, false
-	if s.ledger, err = c.partLedger(ctx, part.Number); err != nil {
+	if s.store, err = c.partStore(ctx, part.Number); err != nil {
 		return nil, err
 	}
 	return c.send(ctx, &s, t, m)

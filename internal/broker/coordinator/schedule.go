@@ -60,7 +60,7 @@ func (q *queue) park() {
 
 // copyToSchedule writes a prefix of places to the schedule and returns its length. It is idempotent.
 func (q *queue) copyToSchedule(places []keyindex.Place) (int, error) {
-	schedule, err := q.c.b.Ledger(q.c.ctx, scheduleTopic)
+	schedule, err := q.c.b.StateStore(q.c.ctx, scheduleTopic)
 	if err != nil {
 		return 0, err
 	}
@@ -150,7 +150,7 @@ func (q *queue) pollSchedule() {
 // scanSchedule ingests due records, starting at the due time from. All records that were due earlier are
 // already open or settled.
 func (q *queue) scanSchedule(from ident.Timestamp) error {
-	schedule, err := q.c.b.Ledger(q.c.ctx, scheduleTopic)
+	schedule, err := q.c.b.StateStore(q.c.ctx, scheduleTopic)
 	if err != nil {
 		return err
 	}
@@ -158,7 +158,7 @@ func (q *queue) scanSchedule(from ident.Timestamp) error {
 	known := q.state.Scheduled
 	q.mu.Unlock()
 	prefix := queuePrefix(q.key)
-	list := pageIterator{ledger: schedule, prefix: prefix, after: binary.BigEndian.AppendUint64(slices.Clip(prefix), uint64(from))}
+	list := pageIterator{store: schedule, prefix: prefix, after: binary.BigEndian.AppendUint64(slices.Clip(prefix), uint64(from))}
 	var seen scheduleScan
 	for more := true; more && !seen.over; {
 		var items []kv.KeyValue
@@ -223,7 +223,7 @@ func (q *queue) deleteScheduled(ctx context.Context, keys [][]byte) error {
 	if len(keys) == 0 {
 		return nil
 	}
-	schedule, err := q.c.b.Ledger(ctx, scheduleTopic)
+	schedule, err := q.c.b.StateStore(ctx, scheduleTopic)
 	if err != nil {
 		return err
 	}

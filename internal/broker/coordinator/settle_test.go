@@ -69,7 +69,7 @@ func TestRetriedAckDeletesScheduledRecord(t *testing.T) {
 	d = openAt(t, fs, 25*time.Minute)
 	late := d.await(1)
 	d.want(late, "late/1")
-	schedule, err := d.Ledger(t.Context(), "_quire.delayed")
+	schedule, err := d.StateStore(t.Context(), "_quire.delayed")
 	if err != nil {
 		t.Fatal(err)
 	}

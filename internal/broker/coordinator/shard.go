@@ -10,10 +10,10 @@ import (
 )
 
 // A busy queue is sharded into parts by key range (decision 031). Each part is a session like an unsharded
-// queue. All parts use the same key, but each part number has its own ledger, whose leader serves the part.
+// queue. All parts use the same key, but each part number has its own state store, whose leader serves the part.
 //
 //	shard.go      when and how a queue is sharded
-//	placement.go  spreading the ledgers over the brokers
+//	placement.go  spreading the state stores over the brokers
 //	route.go      routing claims and settle requests to parts
 //	firstpart.go  queue-wide operations, run by the first part
 //	part.go       loading a part and serving requests from other brokers
@@ -59,7 +59,7 @@ func (q *queue) shard(parts int) error {
 	ctx, cancel := context.WithTimeout(q.c.ctx, coordinatorTimeout)
 	defer cancel()
 	for number := range parts {
-		if _, err := q.c.partLedger(ctx, number); err != nil {
+		if _, err := q.c.partStore(ctx, number); err != nil {
 			return err
 		}
 	}
@@ -97,14 +97,14 @@ func (q *queue) encodeSharded(b []byte) []byte {
 	return cut
 }
 
-// partLedger returns the state store for the given part number, which all queues share.
-func (c *Coordinator) partLedger(ctx context.Context, number int) (*statestore.Ledger, error) {
-	if l := c.ledgers[number].Load(); l != nil {
+// partStore returns the state store for the given part number, which all queues share.
+func (c *Coordinator) partStore(ctx context.Context, number int) (*statestore.Store, error) {
+	if l := c.stores[number].Load(); l != nil {
 		return l, nil
 	}
-	l, err := c.b.Ledger(ctx, statestore.StateTopics()[number])
+	l, err := c.b.StateStore(ctx, statestore.StateTopics()[number])
 	if err == nil {
-		c.ledgers[number].Store(l)
+		c.stores[number].Store(l)
 	}
 	return l, err
 }

@@ -196,7 +196,7 @@ func TestDelayedRecordsAreDeliveredOnceAcrossSharding(t *testing.T) {
 		}
 		// The count of delayed records is only an estimate after sharding, so look at the schedule itself.
 		eventually(t, "all in the schedule", func() bool {
-			schedule, err := d.Ledger(t.Context(), "_quire.delayed")
+			schedule, err := d.StateStore(t.Context(), "_quire.delayed")
 			if err != nil || len(d.all()) > 0 {
 				return false
 			}

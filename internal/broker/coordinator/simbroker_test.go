@@ -106,11 +106,11 @@ func (b *simBroker) Forward(ctx context.Context, to ident.StoreID, part rq.Part,
 	return res, err
 }
 
-func (b *simBroker) Ledger(_ context.Context, name string) (*statestore.Ledger, error) {
+func (b *simBroker) StateStore(_ context.Context, name string) (*statestore.Store, error) {
 	return statestore.New(simKeys{b, b.w.caches[name], max(slices.Index(statestore.StateTopics(), name), 0)}), nil
 }
 
-func (b *simBroker) HasLedger(name string) bool { return b.w.caches[name] != nil }
+func (b *simBroker) HasStateStore(name string) bool { return b.w.caches[name] != nil }
 
 // simCache simulates an internal cache.
 type simCache struct {

@@ -24,7 +24,7 @@ func scheduled(t *testing.T, n int) (d *session, keys [][]byte) {
 	eventually(t, "all are in the schedule", func() bool { return d.describe().Delayed == uint64(n) })
 	d.close()
 	d = openAt(t, fs, 25*time.Minute)
-	schedule, err := d.Ledger(t.Context(), "_quire.delayed")
+	schedule, err := d.StateStore(t.Context(), "_quire.delayed")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func scheduled(t *testing.T, n int) (d *session, keys [][]byte) {
 // damage overwrites a scheduled record with bytes that cannot be decoded.
 func (d *session) damage(key []byte) {
 	d.t.Helper()
-	schedule, err := d.Ledger(d.t.Context(), "_quire.delayed")
+	schedule, err := d.StateStore(d.t.Context(), "_quire.delayed")
 	if err == nil {
 		err = schedule.Write(kv.Change{Key: key, Value: []byte{0xff}})
 	}

@@ -36,14 +36,14 @@ func (b *slowFetch) Fetch(ctx context.Context, req logreader.FetchRequest) (logr
 	return b.Broker.Fetch(ctx, req)
 }
 
-func (b *slowFetch) Ledger(ctx context.Context, name string) (*statestore.Ledger, error) {
+func (b *slowFetch) StateStore(ctx context.Context, name string) (*statestore.Store, error) {
 	if name == "_quire.delayed" {
 		select {
 		case <-b.begun:
 		case <-ctx.Done():
 		}
 	}
-	return b.Broker.Ledger(ctx, name)
+	return b.Broker.StateStore(ctx, name)
 }
 
 // delayed appends n records that are due in 20 minutes.

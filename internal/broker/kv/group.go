@@ -12,7 +12,7 @@ import (
 // that cannot take this path, for example because its leader is remote, its condition fails or there is no
 // capacity, completes with unavailable and has no effect. The caller should retry it with WriteKey, which
 // performs it or returns the real error. allDone is called once every write has completed.
-func (k *Keys) WriteGroup(topic string, writes []*leader.GroupWrite, allDone func()) {
+func (k *Store) WriteGroup(topic string, writes []*leader.GroupWrite, allDone func()) {
 	t, err := k.manager.Lookup(topic)
 	if err != nil {
 		leader.FailGroup(writes)
@@ -57,7 +57,7 @@ func (k *Keys) WriteGroup(topic string, writes []*leader.GroupWrite, allDone fun
 
 // completeGroup completes writes that were appended in one batch. It caches the new values, because they are
 // often read next.
-func (k *Keys) completeGroup(r *topics.Range, writes []*leader.GroupWrite, res leader.Result, err error) {
+func (k *Store) completeGroup(r *topics.Range, writes []*leader.GroupWrite, res leader.Result, err error) {
 	for _, w := range writes {
 		if err == nil && w.Change == leader.KeyPut && cache.ShortOf(w.Value, w.Expiry) == 0 { // short values are stored in the index itself
 			id := valueIDOf(r.Topic(), keyspace.PositionOf(w.Key), w.Version)

@@ -17,7 +17,7 @@ import (
 type Change struct{ Key, Value []byte }
 
 // HasInternalCache reports whether the named internal cache exists.
-func (k *Keys) HasInternalCache(name string) bool {
+func (k *Store) HasInternalCache(name string) bool {
 	n, err := catalog.ParseInternalName(name)
 	if err == nil {
 		_, err = k.manager.LookupName(n)
@@ -26,7 +26,7 @@ func (k *Keys) HasInternalCache(name string) bool {
 }
 
 // OpenInternalCache returns the named internal cache, creating its topic if necessary.
-func (k *Keys) OpenInternalCache(ctx context.Context, name string) (*InternalCache, error) {
+func (k *Store) OpenInternalCache(ctx context.Context, name string) (*InternalCache, error) {
 	n, err := catalog.ParseInternalName(name)
 	if err != nil {
 		return nil, err
@@ -48,7 +48,7 @@ func (k *Keys) OpenInternalCache(ctx context.Context, name string) (*InternalCac
 
 // InternalCache is a cache topic in which the brokers store their own state.
 type InternalCache struct {
-	all *Keys
+	all *Store
 	t   *topics.Topic
 }
 

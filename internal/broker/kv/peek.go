@@ -29,7 +29,7 @@ type PeekResult struct {
 
 // Peek looks up at most keyindex.PrefetchKeys keys of a cache in memory. It leaves Known unset for keys that
 // would need the disk or another broker.
-func (k *Keys) Peek(topic string, list []PeekResult) {
+func (k *Store) Peek(topic string, list []PeekResult) {
 	t, err := k.manager.Lookup(topic)
 	if err != nil || t.Info().Type != catalog.Cache {
 		return

@@ -15,7 +15,7 @@ import (
 
 // This file forwards reads and scans to a remote leader, and handles them there.
 
-func (k *Keys) readRemote(ctx context.Context, r *topics.Range, to ident.StoreID, q *KeyRead) (KeyValue, bool, error) {
+func (k *Store) readRemote(ctx context.Context, r *topics.Range, to ident.StoreID, q *KeyRead) (KeyValue, bool, error) {
 	var res peerpb.KeyValue
 	_, err := k.manager.Cluster().Call(ctx, to, peer.Small, membership.TypeReadKey,
 		&peerpb.ReadKeyRequest{Topic: topicIDBytes(r), Range: uint64(r.ID()), Key: q.Key, Version: q.Version, By: uint32(q.By)}, &res)
@@ -27,7 +27,7 @@ func (k *Keys) readRemote(ctx context.Context, r *topics.Range, to ident.StoreID
 	return v, true, nil
 }
 
-func (k *Keys) scanRemote(ctx context.Context, r *topics.Range, to ident.StoreID, q *KeyScan) (page KeyPage, ok bool, err error) {
+func (k *Store) scanRemote(ctx context.Context, r *topics.Range, to ident.StoreID, q *KeyScan) (page KeyPage, ok bool, err error) {
 	var res peerpb.ScanKeysResponse
 	_, err = k.manager.Cluster().Call(ctx, to, peer.Bulk, membership.TypeScanKeys,
 		&peerpb.ScanKeysRequest{Topic: topicIDBytes(r), Range: uint64(r.ID()), Prefix: q.Prefix, After: q.After, Limit: uint32(q.Limit)}, &res)
@@ -43,7 +43,7 @@ func (k *Keys) scanRemote(ctx context.Context, r *topics.Range, to ident.StoreID
 
 // backOffIfTransient waits for one retry interval if err may go away with a new leader, and returns nil so that
 // the caller retries. Other errors are returned unchanged.
-func (k *Keys) backOffIfTransient(ctx context.Context, r *topics.Range, err error) error {
+func (k *Store) backOffIfTransient(ctx context.Context, r *topics.Range, err error) error {
 	switch status.CodeOf(err) {
 	case status.Unavailable, status.Unknown, status.Timeout:
 		return r.WaitForChange(ctx, nil)
@@ -59,7 +59,7 @@ func topicIDBytes(r *topics.Range) []byte {
 
 // HandlePeerRequest handles a key read or scan from another broker, asynchronously. It returns false for other
 // message types. Requests are never forwarded a second time.
-func (k *Keys) HandlePeerRequest(m *peer.Message, answer func(peer.Message, error)) bool {
+func (k *Store) HandlePeerRequest(m *peer.Message, answer func(peer.Message, error)) bool {
 	var serve func(context.Context) (wire.Message, error)
 	switch m.Type {
 	case membership.TypeReadKey:
@@ -88,7 +88,7 @@ func (k *Keys) HandlePeerRequest(m *peer.Message, answer func(peer.Message, erro
 	return true
 }
 
-func (k *Keys) handleRead(ctx context.Context, q *peerpb.ReadKeyRequest) (wire.Message, error) {
+func (k *Store) handleRead(ctx context.Context, q *peerpb.ReadKeyRequest) (wire.Message, error) {
 	r, err := k.manager.ActiveRange(q.Topic, q.Range)
 	if err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func (k *Keys) handleRead(ctx context.Context, q *peerpb.ReadKeyRequest) (wire.M
 	return nil, leader.ErrNotLeader
 }
 
-func (k *Keys) handleScan(ctx context.Context, q *peerpb.ScanKeysRequest) (wire.Message, error) {
+func (k *Store) handleScan(ctx context.Context, q *peerpb.ScanKeysRequest) (wire.Message, error) {
 	r, err := k.manager.ActiveRange(q.Topic, q.Range)
 	if err != nil {
 		return nil, err

@@ -18,7 +18,7 @@ import (
 )
 
 // recordAt reads the value of v.Key from the committed record at p.
-func (k *Keys) recordAt(ctx context.Context, t *topics.Topic, p keyindex.Place, v *KeyValue) error {
+func (k *Store) recordAt(ctx context.Context, t *topics.Topic, p keyindex.Place, v *KeyValue) error {
 	list, err := t.Log().CommittedAt(ctx, p)
 	if err != nil {
 		return err
@@ -54,7 +54,7 @@ func (v *KeyValue) decodeNext(r *batch.Reader) error {
 
 // recordsAt reads the values of the listed keys. It visits them in log order, so that each batch is read only
 // once.
-func (k *Keys) recordsAt(ctx context.Context, t *topics.Topic, items []keyindex.ScanItem) ([]KeyValue, error) {
+func (k *Store) recordsAt(ctx context.Context, t *topics.Topic, items []keyindex.ScanItem) ([]KeyValue, error) {
 	values := make([]KeyValue, len(items))
 	order := make([]int, len(items))
 	for i := range items {
@@ -139,7 +139,7 @@ const (
 
 // ScanKeys lists keys with their values. Within a page, the keys of each range are a consistent snapshot, but
 // different ranges and later pages may reflect later writes. It returns the same errors as ReadKey.
-func (k *Keys) ScanKeys(ctx context.Context, q KeyScan) (KeyPage, error) {
+func (k *Store) ScanKeys(ctx context.Context, q KeyScan) (KeyPage, error) {
 	t, err := k.manager.Lookup(q.Topic)
 	if err != nil {
 		return KeyPage{}, err
@@ -147,7 +147,7 @@ func (k *Keys) ScanKeys(ctx context.Context, q KeyScan) (KeyPage, error) {
 	return k.scan(ctx, t, q)
 }
 
-func (k *Keys) scan(ctx context.Context, t *topics.Topic, q KeyScan) (KeyPage, error) {
+func (k *Store) scan(ctx context.Context, t *topics.Topic, q KeyScan) (KeyPage, error) {
 	of := KeyRead{Topic: q.Topic, Sum: q.Sums}
 	err := of.checkTopic(t.Info())
 	if err == nil && q.Sums {
@@ -174,7 +174,7 @@ func (k *Keys) scan(ctx context.Context, t *topics.Topic, q KeyScan) (KeyPage, e
 
 // scanKeys gets a page from each range and merges them. It returns false if the scan must be retried, for
 // example because a leader changed.
-func (k *Keys) scanKeys(ctx context.Context, t *topics.Topic, q *KeyScan) (page KeyPage, ok bool, err error) {
+func (k *Store) scanKeys(ctx context.Context, t *topics.Topic, q *KeyScan) (page KeyPage, ok bool, err error) {
 	activeRanges := t.ActiveRanges()
 	pages, oks := make([]KeyPage, len(activeRanges)), make([]bool, len(activeRanges))
 	var asked errgroup.Group
@@ -216,7 +216,7 @@ func (k *Keys) scanKeys(ctx context.Context, t *topics.Topic, q *KeyScan) (page 
 }
 
 // scanLocal returns a page of a locally led range. It returns false if the scan must be retried.
-func (k *Keys) scanLocal(ctx context.Context, r *topics.Range, q *KeyScan) (out KeyPage, ok bool, err error) {
+func (k *Store) scanLocal(ctx context.Context, r *topics.Range, q *KeyScan) (out KeyPage, ok bool, err error) {
 	part, err := r.LockForRead(ctx)
 	if part == nil || err != nil {
 		return out, false, err

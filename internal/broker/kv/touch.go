@@ -17,7 +17,7 @@ import (
 const maxTouchBytes = 64 << 20
 
 // touch changes the expiry of a cache key asynchronously.
-func (k *Keys) touch(t *topics.Topic, w leader.KeyWrite, done func(KeyResult, error)) {
+func (k *Store) touch(t *topics.Topic, w leader.KeyWrite, done func(KeyResult, error)) {
 	k.manager.SpawnOr(func() {
 		ctx, cancel := context.WithTimeoutCause(k.manager.Context(), topics.LeaderReadTimeout, leader.ErrNoLeader)
 		defer cancel()
@@ -33,7 +33,7 @@ func (k *Keys) touch(t *topics.Topic, w leader.KeyWrite, done func(KeyResult, er
 
 // rewriteValue writes the key's current value again with the new expiry. If a concurrent write intervenes, it
 // retries, unless the caller specified a version.
-func (k *Keys) rewriteValue(ctx context.Context, t *topics.Topic, w leader.KeyWrite) (KeyResult, error) {
+func (k *Store) rewriteValue(ctx context.Context, t *topics.Topic, w leader.KeyWrite) (KeyResult, error) {
 	for {
 		v, err := k.readKey(ctx, t, KeyRead{Key: w.Key})
 		switch {
@@ -57,7 +57,7 @@ func (k *Keys) rewriteValue(ctx context.Context, t *topics.Topic, w leader.KeyWr
 	}
 }
 
-func (k *Keys) writeAndWait(t *topics.Topic, w leader.KeyWrite) (res KeyResult, err error) {
+func (k *Store) writeAndWait(t *topics.Topic, w leader.KeyWrite) (res KeyResult, err error) {
 	done := make(chan struct{})
 	k.writeKey(t, w, true, func(r KeyResult, e error) {
 		res, err = r, e

@@ -13,7 +13,7 @@ import (
 // In addition to the errors of Produce, it can fail with wrong_topic_type, with condition_failed if a condition
 // does not hold, with sum_overflow if a sum would overflow int64, and with key_not_found for a touch. These
 // errors leave the key unchanged.
-func (k *Keys) WriteKey(w leader.KeyWrite, done func(KeyResult, error)) {
+func (k *Store) WriteKey(w leader.KeyWrite, done func(KeyResult, error)) {
 	t, err := k.manager.Lookup(w.Topic)
 	if err != nil {
 		done(KeyResult{}, err)
@@ -23,7 +23,7 @@ func (k *Keys) WriteKey(w leader.KeyWrite, done func(KeyResult, error)) {
 }
 
 // writeKey implements WriteKey. If cached is set, a value without an expiry is also added to the value cache.
-func (k *Keys) writeKey(t *topics.Topic, w leader.KeyWrite, cached bool, done func(KeyResult, error)) {
+func (k *Store) writeKey(t *topics.Topic, w leader.KeyWrite, cached bool, done func(KeyResult, error)) {
 	info := t.Info()
 	err := w.Check(info.Type, &info.Settings)
 	if what := w.NeedsLevel2(info.Type); err == nil && what != "" {

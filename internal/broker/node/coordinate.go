@@ -87,11 +87,11 @@ func (b *Broker) retentionHolds(ctx context.Context, topic ident.TopicID) ([]cur
 	return h.RetentionHolds(ctx, topic)
 }
 
-// HasLedger reports whether the named ledger exists.
-func (b *Broker) HasLedger(name string) bool { return b.HasInternalCache(name) }
+// HasStateStore reports whether the named state store exists.
+func (b *Broker) HasStateStore(name string) bool { return b.HasInternalCache(name) }
 
-// Ledger returns the named ledger, creating its internal topic if necessary.
-func (b *Broker) Ledger(ctx context.Context, name string) (*statestore.Ledger, error) {
+// StateStore returns the named state store, creating its internal topic if necessary.
+func (b *Broker) StateStore(ctx context.Context, name string) (*statestore.Store, error) {
 	keys, err := b.OpenInternalCache(ctx, name)
 	if err != nil {
 		return nil, err
@@ -122,7 +122,7 @@ func (q peerHandler) Request(from peer.Remote, m peer.Message, answer func(peer.
 		return
 	}
 	if m.Type != membership.TypeCoordinate {
-		if !b.Keys.HandlePeerRequest(&m, answer) {
+		if !b.Store.HandlePeerRequest(&m, answer) {
 			b.Manager.HandlePeerRequest(&m, answer)
 		}
 		return

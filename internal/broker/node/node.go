@@ -146,10 +146,10 @@ func (c Config) withDefaults() Config {
 }
 
 // Broker is the broker of one node. It gets its topic operations from the embedded topics.Manager, and its
-// key-value operations from kv.Keys.
+// key-value operations from kv.Store.
 type Broker struct {
 	*topics.Manager
-	*kv.Keys
+	*kv.Store
 	cfg      Config
 	log      *slog.Logger
 	store    *storage.Store
@@ -197,7 +197,7 @@ func Open(cfg Config) (*Broker, error) {
 		MaxTopics: cfg.MaxTopics, WaitingBytes: cfg.WaitingBytes, SnapshotBytes: cfg.SnapshotBytes,
 		HistoryBytes: cfg.HistoryBytes, KeyIndexBytes: cfg.KeyIndexBytes, CompactRate: cfg.CompactRate, MaintenanceInterval: cfg.MaintenanceInterval,
 	})
-	b.Keys = kv.New(b.Manager, cfg.ValueCacheBytes)
+	b.Store = kv.New(b.Manager, cfg.ValueCacheBytes)
 	controlConfig := controlplane.Config{Clock: cfg.Clock, Log: cfg.Log, Changed: b.catalogChanged, Voters: []ident.StoreID{store.Identity()}}
 	if cfg.Cluster != nil {
 		if b.cluster, err = b.newCluster(*cfg.Cluster); err != nil {

@@ -34,15 +34,15 @@ func IsReservation(value []byte) bool { return bytes.Equal(value, []byte(reserva
 // reservation if there is no value. It then calls confirm, which must return an error unless the caller is still
 // responsible for the keys, and writes each value on condition of its version. A late first step leaves only a
 // reservation, which expires. A late second step fails, because any successful retry has changed the version.
-func (l *Ledger) WriteFenced(ctx context.Context, confirm func(context.Context) error, changes ...kv.Change) error {
+func (s *Store) WriteFenced(ctx context.Context, confirm func(context.Context) error, changes ...kv.Change) error {
 	writes := make([]leader.KeyWrite, len(changes))
 	for i, c := range changes {
 		writes[i] = leader.KeyWrite{Key: c.Key, Value: []byte(reservation), TTL: reservationTTL, IfAbsent: true}
 	}
-	versions, errs := l.writeEach(writes)
+	versions, errs := s.writeEach(writes)
 	for i, c := range changes {
 		if status.CodeOf(errs[i]) == status.ConditionFailed { // an earlier attempt has stored something
-			versions[i], errs[i] = l.currentVersion(ctx, c.Key)
+			versions[i], errs[i] = s.currentVersion(ctx, c.Key)
 		}
 		if errs[i] != nil {
 			return errs[i]
@@ -52,13 +52,13 @@ func (l *Ledger) WriteFenced(ctx context.Context, confirm func(context.Context) 
 	if err := confirm(ctx); err != nil {
 		return err
 	}
-	_, errs = l.writeEach(writes)
+	_, errs = s.writeEach(writes)
 	return cmp.Or(errs...)
 }
 
 // currentVersion returns the version of a key that has a value or a reservation.
-func (l *Ledger) currentVersion(ctx context.Context, key []byte) (string, error) {
-	current, err := l.keys.Value(ctx, key)
+func (s *Store) currentVersion(ctx context.Context, key []byte) (string, error) {
+	current, err := s.keys.Value(ctx, key)
 	if err == nil && !current.Found {
 		err = status.New(status.Unavailable, "the key was deleted while it was being reserved")
 	}
@@ -66,11 +66,11 @@ func (l *Ledger) currentVersion(ctx context.Context, key []byte) (string, error)
 }
 
 // writeEach applies writes together, and returns the new version or the error of each.
-func (l *Ledger) writeEach(writes []leader.KeyWrite) (versions []string, errs []error) {
+func (s *Store) writeEach(writes []leader.KeyWrite) (versions []string, errs []error) {
 	versions, errs = make([]string, len(writes)), make([]error, len(writes))
 	var pending sync.WaitGroup
 	pending.Add(len(writes))
-	l.keys.ChangeEach(writes, func(i int, res kv.KeyResult, err error) {
+	s.keys.ChangeEach(writes, func(i int, res kv.KeyResult, err error) {
 		versions[i], errs[i] = res.Version, err
 		pending.Done()
 	})

@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/storage"
 )
 
-// Host returns the interface through which package stream uses this broker.
+// Host returns the interface through which package logreader uses this broker.
 func (b *Manager) Host() logreader.Host { return host{b} }
 
 // host implements logreader.Host.

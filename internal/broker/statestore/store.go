@@ -18,13 +18,13 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Ledger is a key-value store backed by an internal cache topic.
-type Ledger struct{ keys Keys }
+// Store is a key-value store backed by an internal cache topic.
+type Store struct{ keys Keys }
 
-// New returns a Ledger that stores its data in keys.
-func New(keys Keys) *Ledger { return &Ledger{keys} }
+// New returns a Store that stores its data in keys.
+func New(keys Keys) *Store { return &Store{keys} }
 
-// Keys is the storage under a Ledger, implemented by the broker's internal caches and by simulations. The write
+// Keys is the storage under a Store, implemented by the broker's internal caches and by simulations. The write
 // methods must call done within a bounded time, if necessary with an unknown outcome.
 type Keys interface {
 	Change(w leader.KeyWrite, done func(kv.KeyResult, error))
@@ -35,7 +35,7 @@ type Keys interface {
 	Locator
 }
 
-// Locator finds the coordinator of a key. See Ledger.Home and Ledger.LeaderEpoch.
+// Locator finds the coordinator of a key. See Store.Home and Store.LeaderEpoch.
 type Locator interface {
 	Home(key []byte) ident.StoreID
 	LeaderEpoch(key []byte) ident.Epoch
@@ -51,7 +51,7 @@ var ErrDeposed = errors.New("another broker has taken over")
 // It returns ErrDeposed if another writer has changed the key, and disk_full if there is no space. It returns
 // unknown_outcome if ctx is done, or if another writer changed the key after an ambiguous attempt and may have
 // seen the value. In the latter case the error also wraps ErrDeposed.
-func (l *Ledger) Put(ctx context.Context, key, value []byte, version string) (string, error) {
+func (s *Store) Put(ctx context.Context, key, value []byte, version string) (string, error) {
 	w := leader.KeyWrite{Key: key, Value: value, IfVersion: version, IfAbsent: version == ""}
 	type answer struct {
 		res kv.KeyResult
@@ -59,13 +59,13 @@ func (l *Ledger) Put(ctx context.Context, key, value []byte, version string) (st
 	}
 	for doubtful := false; ; {
 		answered := make(chan answer, 1)
-		l.keys.Change(w, func(res kv.KeyResult, err error) { answered <- answer{res, err} })
+		s.keys.Change(w, func(res kv.KeyResult, err error) { answered <- answer{res, err} })
 		a := <-answered
 		if a.err == nil {
 			return a.res.Version, nil
 		}
 		doubtful = doubtful || status.Lookup(status.CodeOf(a.err)).Outcome == status.Maybe
-		now, err := l.Get(ctx, key)
+		now, err := s.Get(ctx, key)
 		switch {
 		case ctx.Err() != nil:
 			return "", status.New(status.Unknown, "it is not known whether the state is written: %w", a.err)
@@ -86,7 +86,7 @@ func (l *Ledger) Put(ctx context.Context, key, value []byte, version string) (st
 // Write applies changes unconditionally and returns once they are durable. It tries only once, and after an
 // error any subset may have been applied. A caller that may have been deposed must check that before it
 // retries.
-func (l *Ledger) Write(changes ...kv.Change) error {
+func (s *Store) Write(changes ...kv.Change) error {
 	var writing errgroup.Group
 	for len(changes) > 0 {
 		n := 0
@@ -97,7 +97,7 @@ func (l *Ledger) Write(changes ...kv.Change) error {
 		changes = changes[n:]
 		writing.Go(func() error {
 			answered := make(chan error, 1)
-			l.keys.ChangeAll(some, func(err error) { answered <- err })
+			s.keys.ChangeAll(some, func(err error) { answered <- err })
 			return <-answered
 		})
 	}
@@ -105,13 +105,13 @@ func (l *Ledger) Write(changes ...kv.Change) error {
 }
 
 // Delete removes keys unconditionally, retrying transient errors until ctx is done. It is idempotent.
-func (l *Ledger) Delete(ctx context.Context, gone ...[]byte) error {
+func (s *Store) Delete(ctx context.Context, gone ...[]byte) error {
 	changes := make([]kv.Change, len(gone))
 	for i, key := range gone {
 		changes[i].Key = key
 	}
 	for {
-		err := l.Write(changes...)
+		err := s.Write(changes...)
 		if code := status.CodeOf(err); err == nil || !status.Lookup(code).Retryable || code == status.DiskFull {
 			return err
 		}
@@ -123,8 +123,8 @@ func (l *Ledger) Delete(ctx context.Context, gone ...[]byte) error {
 }
 
 // Get returns the value of a key. A reserved key is reported as absent.
-func (l *Ledger) Get(ctx context.Context, key []byte) (kv.KeyValue, error) {
-	v, err := l.keys.Value(ctx, key)
+func (s *Store) Get(ctx context.Context, key []byte) (kv.KeyValue, error) {
+	v, err := s.keys.Value(ctx, key)
 	if IsReservation(v.Value) {
 		v = kv.KeyValue{}
 	}
@@ -132,16 +132,16 @@ func (l *Ledger) Get(ctx context.Context, key []byte) (kv.KeyValue, error) {
 }
 
 // Scan returns one page of the keys with a prefix, omitting reserved keys. See kv.KeyScan for the parameters.
-func (l *Ledger) Scan(ctx context.Context, prefix, after []byte, limit int) (kv.KeyPage, error) {
-	page, err := l.keys.Page(ctx, kv.KeyScan{Prefix: prefix, After: after, Limit: limit})
+func (s *Store) Scan(ctx context.Context, prefix, after []byte, limit int) (kv.KeyPage, error) {
+	page, err := s.keys.Page(ctx, kv.KeyScan{Prefix: prefix, After: after, Limit: limit})
 	page.Items = slices.DeleteFunc(page.Items, func(v kv.KeyValue) bool { return IsReservation(v.Value) })
 	return page, err
 }
 
 // Home returns the store that coordinates a key, which is the leader of the key's range. It returns zero for
 // the local store.
-func (l *Ledger) Home(key []byte) ident.StoreID { return l.keys.Home(key) }
+func (s *Store) Home(key []byte) ident.StoreID { return s.keys.Home(key) }
 
 // LeaderEpoch returns the epoch in which this broker coordinates a key, or 0 if it cannot be sure that it does.
 // As long as the epoch is unchanged, no other broker has coordinated the key.
-func (l *Ledger) LeaderEpoch(key []byte) ident.Epoch { return l.keys.LeaderEpoch(key) }
+func (s *Store) LeaderEpoch(key []byte) ident.Epoch { return s.keys.LeaderEpoch(key) }

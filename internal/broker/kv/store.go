@@ -23,17 +23,17 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Keys provides key-value access to a broker's topics. It is safe for concurrent use.
-type Keys struct {
+// Store provides key-value access to a broker's topics. It is safe for concurrent use.
+type Store struct {
 	manager *topics.Manager
 	values  valueCache
 	// touchSem limits the memory used by concurrent touches.
 	touchSem *semaphore.Weighted
 }
 
-// New returns a Keys that caches up to valueBytes of values in memory.
-func New(base *topics.Manager, valueBytes int64) *Keys {
-	return &Keys{manager: base, values: valueCache{limit: valueBytes}, touchSem: semaphore.NewWeighted(maxTouchBytes)}
+// New returns a Store that caches up to valueBytes of values in memory.
+func New(base *topics.Manager, valueBytes int64) *Store {
+	return &Store{manager: base, values: valueCache{limit: valueBytes}, touchSem: semaphore.NewWeighted(maxTouchBytes)}
 }
 
 // KeyResult is the result of a successful key write.
@@ -98,7 +98,7 @@ func (v *KeyValue) setSum(f *leader.Found) {
 // ReadKey returns the value or sum of a key. Unless q.By is Stale, it reflects all writes acknowledged before
 // the call. The errors are topic_not_found, wrong_topic_type, unavailable, data_corrupt, and canceled if ctx is
 // done.
-func (k *Keys) ReadKey(ctx context.Context, q KeyRead) (KeyValue, error) {
+func (k *Store) ReadKey(ctx context.Context, q KeyRead) (KeyValue, error) {
 	t, err := k.manager.Lookup(q.Topic)
 	if err != nil {
 		return KeyValue{}, err
@@ -106,7 +106,7 @@ func (k *Keys) ReadKey(ctx context.Context, q KeyRead) (KeyValue, error) {
 	return k.readKey(ctx, t, q)
 }
 
-func (k *Keys) readKey(ctx context.Context, t *topics.Topic, q KeyRead) (KeyValue, error) {
+func (k *Store) readKey(ctx context.Context, t *topics.Topic, q KeyRead) (KeyValue, error) {
 	if err := q.checkTopic(t.Info()); err != nil {
 		return KeyValue{}, err
 	}
@@ -148,7 +148,7 @@ func refresh(t *topics.Topic) error {
 }
 
 // TryReadKey is the fast path of ReadKey. It returns false if the read would need the disk or another broker.
-func (k *Keys) TryReadKey(q KeyRead) (KeyValue, bool) {
+func (k *Store) TryReadKey(q KeyRead) (KeyValue, bool) {
 	t, err := k.manager.Lookup(q.Topic)
 	if err != nil || q.Version != "" || q.By != topics.ByLease || q.checkTopic(t.Info()) != nil {
 		return KeyValue{}, false
@@ -180,7 +180,7 @@ func (k *Keys) TryReadKey(q KeyRead) (KeyValue, bool) {
 
 // TryVersion returns the version of a key's newest record, or "" if there is none. It returns false if that
 // would need the disk or another broker.
-func (k *Keys) TryVersion(topic string, key []byte) (version string, ok bool) {
+func (k *Store) TryVersion(topic string, key []byte) (version string, ok bool) {
 	t, err := k.manager.Lookup(topic)
 	if err != nil {
 		return "", false
@@ -199,7 +199,7 @@ func (k *Keys) TryVersion(topic string, key []byte) (version string, ok bool) {
 }
 
 // readStale reads a key from the local follower index. It returns false if that is not possible.
-func (k *Keys) readStale(r *topics.Range, key []byte, version keyindex.Version) (v KeyValue, ok bool) {
+func (k *Store) readStale(r *topics.Range, key []byte, version keyindex.Version) (v KeyValue, ok bool) {
 	v.Key = key
 	f, counts, ok := r.FindStale(key, version)
 	switch {
@@ -224,7 +224,7 @@ func (k *Keys) readStale(r *topics.Range, key []byte, version keyindex.Version) 
 
 // readLocal reads a key of a locally led range. It returns false if the read must be retried, for example
 // because this process is not the leader.
-func (k *Keys) readLocal(ctx context.Context, r *topics.Range, key []byte, version keyindex.Version, by topics.Freshness) (KeyValue, bool, error) {
+func (k *Store) readLocal(ctx context.Context, r *topics.Range, key []byte, version keyindex.Version, by topics.Freshness) (KeyValue, bool, error) {
 	v := KeyValue{Key: key}
 	part, err := r.LockForRead(ctx)
 	if part == nil || err != nil {

@@ -29,17 +29,17 @@ func (b *Broker) NodeName() string {
 	return membership.NameOf(nodes, b.owner.Store)
 }
 
-// PlanMove balances the leadership of ledgers. If this node leads ledgers[which], and another node leads at
-// least two fewer of the ledgers, it returns a function that transfers that ledger there. Otherwise it returns
-// nil.
-func (b *Broker) PlanMove(ledgers []string, which int) func(context.Context) {
-	r := b.ledgerRange(ledgers[which])
+// PlanMove balances the leadership of state stores. If this node leads stores[which], and another node leads at
+// least two fewer of the state stores, it returns a function that transfers leadership to that node. Otherwise it
+// returns nil.
+func (b *Broker) PlanMove(stores []string, which int) func(context.Context) {
+	r := b.stateStoreRange(stores[which])
 	if r == nil || !r.RemoteLeader().IsZero() {
 		return nil
 	}
 	led := map[ident.StoreID]int{}
-	for _, name := range ledgers {
-		if other := b.ledgerRange(name); other != nil {
+	for _, name := range stores {
+		if other := b.stateStoreRange(name); other != nil {
 			led[leader.StoreFor(other.Catalog(), b.members.Alive)]++
 		}
 	}
@@ -51,15 +51,15 @@ func (b *Broker) PlanMove(ledgers []string, which int) func(context.Context) {
 	}
 	return func(ctx context.Context) {
 		if err := r.TransferLeadership(ctx, to); err != nil {
-			b.log.Warn("a range is not handed over", "topic", ledgers[which], "range", r.ID(), "err", err)
+			b.log.Warn("a range is not handed over", "topic", stores[which], "range", r.ID(), "err", err)
 			return
 		}
-		b.log.Info("another node serves a part of the busy queues", "topic", ledgers[which], "node", membership.NameOf(b.Nodes(), to.Store))
+		b.log.Info("another node serves a part of the busy queues", "topic", stores[which], "node", membership.NameOf(b.Nodes(), to.Store))
 	}
 }
 
-// ledgerRange returns the only range of a ledger, or nil if the ledger is not in the local catalog.
-func (b *Broker) ledgerRange(name string) *topics.Range {
+// stateStoreRange returns the only range of a state store, or nil if the state store is not in the local catalog.
+func (b *Broker) stateStoreRange(name string) *topics.Range {
 	n, err := catalog.ParseInternalName(name)
 	known := false
 	if err == nil { // check locally first, since LookupName syncs the catalog on a miss
