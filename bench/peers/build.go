@@ -54,7 +54,7 @@ func build(ctx context.Context, dir string, chosen []comparison) (systems, error
 	}
 	if needs(redisCommand) {
 		if s.redis, err = exec.LookPath(redisServer); err != nil {
-			return s, fmt.Errorf("the comparison with Redis needs %s, a package of Debian for example: %w", redisServer, err)
+			return s, fmt.Errorf("the comparison with Redis requires %s (available as a Debian package): %w", redisServer, err)
 		}
 		version, err := output(ctx, "", s.redis, "--version")
 		if err != nil {

@@ -177,7 +177,7 @@ func result(ctx context.Context, name string, args ...string) (r bench.Result, e
 		return r, fmt.Errorf("%w: %s", err, strings.TrimSpace(said.String()))
 	}
 	if err := json.Unmarshal(out, &r); err != nil {
-		return r, fmt.Errorf("the result is %q: %w", out, err)
+		return r, fmt.Errorf("invalid result %q: %w", out, err)
 	}
 	if r.Errors > 0 || !r.Verified {
 		return r, fmt.Errorf("%d errors, verified: %v", r.Errors, r.Verified)

@@ -282,7 +282,7 @@ func (p *peer) measure(ctx context.Context) (*bench.Result, error) {
 	r.Shape, r.Quantiles = bench.Produce, p.times.Quantiles()
 	var first error
 	if r.Errors, first = p.ledger.Errors(); first != nil {
-		return nil, fmt.Errorf("%d messages failed, the first: %w", r.Errors, first)
+		return nil, fmt.Errorf("%d messages failed; first error: %w", r.Errors, first)
 	}
 	if p.Subscribers == 0 && p.Workers == 0 {
 		if err := p.verify(ctx); err != nil {

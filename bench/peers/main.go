@@ -56,13 +56,13 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	var s settings
 	flags := flag.NewFlagSet("peers", flag.ContinueOnError)
 	flags.SetOutput(stderr)
-	flags.IntVar(&s.alternations, "alternations", 5, "how often each system has its turn")
+	flags.IntVar(&s.alternations, "alternations", 5, "number of runs per system, alternating between systems")
 	flags.DurationVar(&s.duration, "duration", 5*time.Second, "how long each run writes")
-	flags.Uint64Var(&s.records, "records", 0, "how many records each run writes, instead of a duration")
-	flags.IntVar(&s.nodes, "nodes", 1, "brokers of each system; several are a cluster with as many copies")
-	flags.StringVar(&s.only, "only", "", "only the comparisons whose name contains one of these, separated by commas")
-	flags.StringVar(&s.dir, "dir", "", "where to make the temporary directory (default the system's)")
-	flags.StringVar(&s.out, "out", "", "file for the result in JSON; for documents ../results/peers-jetstream.json")
+	flags.Uint64Var(&s.records, "records", 0, "number of records per run; overrides -duration")
+	flags.IntVar(&s.nodes, "nodes", 1, "number of brokers per system; more than one forms a cluster with that many replicas")
+	flags.StringVar(&s.only, "only", "", "run only comparisons whose name contains one of these strings, separated by commas")
+	flags.StringVar(&s.dir, "dir", "", "parent of the temporary directory (default: the system's temporary directory)")
+	flags.StringVar(&s.out, "out", "", "file for the JSON result; the docs use ../results/peers-jetstream.json")
 	flags.BoolVar(&s.list, "list", false, "print the names of the comparisons")
 	if err := flags.Parse(args); err != nil {
 		return err
@@ -78,7 +78,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 		all := len(chosen)
 		chosen = slices.DeleteFunc(chosen, func(c comparison) bool { return c.Peer.system() == rabbitCommand })
 		if left := all - len(chosen); left > 0 {
-			fmt.Fprintf(stderr, "peers: %d comparisons are left out, since they need %s, a package of Debian\n", left, rabbitServer)
+			fmt.Fprintf(stderr, "peers: skipping %d comparisons that require %s (available as a Debian package)\n", left, rabbitServer)
 		}
 	}
 	if s.alternations < 1 || s.nodes < 1 || len(chosen) == 0 {

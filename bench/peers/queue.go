@@ -108,7 +108,7 @@ func dataOf(c *bench.Content, id bench.ID, payload int) []byte {
 // recordOf splits a message body into key and value.
 func recordOf(data []byte) (record.Record, error) {
 	if len(data) < bench.KeySize {
-		return record.Record{}, fmt.Errorf("a message of %d bytes", len(data))
+		return record.Record{}, fmt.Errorf("a message of %d bytes is too short to contain a key", len(data))
 	}
 	return record.Record{Key: data[:bench.KeySize], Value: data[bench.KeySize:]}, nil
 }

@@ -140,7 +140,7 @@ func (j rabbitJob) write(ch *amqp.Channel, load *bench.QueueLoad, i int) error {
 	confirmed := func(n int) error {
 		for _, c := range sent[:n] {
 			if !c.Wait() {
-				return fmt.Errorf("a message was not taken")
+				return fmt.Errorf("RabbitMQ did not confirm a message")
 			}
 		}
 		sent = sent[n:]

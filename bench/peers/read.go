@@ -159,7 +159,7 @@ func (f *follower) await(ctx context.Context) error {
 	case <-f.over:
 		return nil
 	case <-late.C:
-		return fmt.Errorf("subscriber %d has %d of %d messages", f.index, f.gate.Read(f.index), f.target.Load())
+		return fmt.Errorf("subscriber %d received only %d of %d messages", f.index, f.gate.Read(f.index), f.target.Load())
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}

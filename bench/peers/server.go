@@ -147,7 +147,7 @@ func start(ctx context.Context, cmd *exec.Cmd, ready func(line string) string) (
 	case s.url = <-urls:
 		return s, nil
 	case <-s.exited:
-		return nil, fmt.Errorf("%s ended before it was ready", name)
+		return nil, fmt.Errorf("%s exited before it was ready", name)
 	case <-time.After(serverLimit):
 		err = fmt.Errorf("%s was not ready after %s", name, serverLimit)
 	case <-ctx.Done():

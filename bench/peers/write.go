@@ -56,7 +56,7 @@ func (w *writer) run(ctx context.Context) error {
 	case wayFast:
 		return w.fast(ctx)
 	}
-	return fmt.Errorf("there is no way %q", w.Way)
+	return fmt.Errorf("unknown publish mode %q", w.Way)
 }
 
 // next returns the next message and its send time relative to the start of the run. ok is false when the writer
@@ -216,7 +216,7 @@ func (w *writer) fast(ctx context.Context) error {
 		return err
 	}
 	if end.BatchSize < w.sent {
-		return fmt.Errorf("a fast batch of %d messages ended with %d", w.sent, end.BatchSize)
+		return fmt.Errorf("sent a fast batch of %d messages, but the server confirmed %d", w.sent, end.BatchSize)
 	}
 	settle(w.sent)
 	return nil

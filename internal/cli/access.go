@@ -14,9 +14,10 @@ import (
 func (a *app) accessCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "access",
-		Short: "Say who may do what",
-		Long: "Say who may do what. A broker that other hosts can reach wants to know who its\n" +
-			"clients are: each has a URL with a token. What no rule allows is refused.",
+		Short: "Manage identities, roles and permissions",
+		Long: "Manage identities, roles and permissions. A broker that is reachable from other hosts\n" +
+			"requires authentication: each client connects with a URL that contains its token.\n" +
+			"Anything that no rule allows is denied.",
 		Example: "  quire access create shop --allow 'read,write:orders.*'\n  quire access explain shop write orders.eu",
 		GroupID: groupBroker,
 	}
@@ -27,27 +28,32 @@ func (a *app) accessCommand() *cobra.Command {
 	return cmd
 }
 
-const ruleHelp = "RIGHTS:TOPIC, such as read,write:orders.*, several times; the rights are read, write, share (groups and queues) and manage"
+const ruleHelp = "grant a rule RIGHTS:TOPIC, such as read,write:orders.* (repeatable); the permissions are read, " +
+	"write, share (consumer groups and queues) and manage"
 
 func (a *app) accessCreateCommand() *cobra.Command {
 	who := client.Access{}
 	var expires time.Duration
 	cmd := &cobra.Command{
 		Use:   "create NAME",
-		Short: "Print a URL with which somebody logs in",
-		Long: "Print a URL with which somebody logs in: it has a token, and is shown only once.\n" +
-			"For a name that is there it has a further token, so that the old one can be revoked\n" +
-			"when nobody uses it any more. What --allow and --role say takes the place of what the\n" +
-			"name could do before.",
+		Short: "Create an identity or a new token, and print its credential URL",
+		Long: "Create an identity and print its credential URL. The URL contains a token and is shown\n" +
+			"only once.\n\n" +
+			"If the identity exists, this issues an additional token, so that you can revoke the old\n" +
+			"one after all clients have switched. --allow and --role replace the identity's previous\n" +
+			"permissions.",
 		Example: "  quire access create shop --allow 'read,write:orders.*'\n  quire access create ops --role admin",
 		Args:    cobra.ExactArgs(1),
 	}
 	flags := cmd.Flags()
 	flags.StringArrayVar(&who.Allow, "allow", nil, ruleHelp)
-	flags.StringSliceVar(&who.Roles, "role", nil, "admin, monitor (metrics and the state of the cluster), backup (takes backups), or a role created with 'quire access role'")
-	flags.BoolVar(&who.External, "external", false, "no token: a client certificate (serve --tls-client-ca) or an identity provider (--oidc-issuer) says who it is")
-	flags.StringVar(&who.Tenant, "tenant", "", "the tenant that a new name belongs to; its short names of topics are those of that tenant")
-	durationVar(flags, &expires, "expires", 0, "after how long the token ends, such as 90d; 0 is never")
+	flags.StringSliceVar(&who.Roles, "role", nil, "roles to assign: admin, monitor (metrics and cluster status), "+
+		"backup (takes backups), or a role created with 'quire access role'")
+	flags.BoolVar(&who.External, "external", false, "issue no token; authenticate with a client certificate (serve "+
+		"--tls-client-ca) or an identity provider (serve --oidc-issuer)")
+	flags.StringVar(&who.Tenant, "tenant", "",
+		"tenant of a new identity; its short topic names are resolved within this tenant")
+	durationVar(flags, &expires, "expires", 0, "lifetime of the token, such as 90d; 0 means that it never expires")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		who.Name = args[0]
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
@@ -56,7 +62,8 @@ func (a *app) accessCreateCommand() *cobra.Command {
 				return err
 			}
 			if !asked {
-				fmt.Fprintln(a.stderr, "quire: this broker asks nobody who he is, since only its own host reaches it, or it was started with --insecure")
+				fmt.Fprintln(a.stderr, "quire: this broker does not require authentication, because it listens "+
+					"only on loopback or was started with --insecure")
 			}
 			if a.json {
 				return a.printJSON(map[string]any{"name": who.Name, "url": url})
@@ -75,7 +82,7 @@ func (a *app) accessRoleCommand() *cobra.Command {
 	role := client.Access{Role: true}
 	cmd := &cobra.Command{
 		Use:     "role NAME",
-		Short:   "Make or change a role: rules that several names have",
+		Short:   "Create or update a role, a set of rules that identities share",
 		Example: "  quire access role reporting --allow 'read:orders.*' --allow read:customers\n  quire access create bi --role reporting",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -95,7 +102,7 @@ func (a *app) accessRoleCommand() *cobra.Command {
 
 func (a *app) accessListCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list", Short: "List who may do what, and the tokens by their ids", Args: cobra.NoArgs,
+		Use: "list", Short: "List identities and roles with their permissions and token IDs", Args: cobra.NoArgs,
 		Example: "  quire access list",
 	}
 	cmd.RunE = a.run(func(ctx context.Context, _ []string) error {
@@ -180,13 +187,14 @@ func accessOf(who *client.Access) accessOut {
 func (a *app) accessRevokeCommand() *cobra.Command {
 	who := client.Access{}
 	cmd := &cobra.Command{
-		Use:     "revoke NAME [TOKEN]",
-		Short:   "Take a token away, or a name with all that it may do",
-		Long:    "Take a token away by the id that `quire access list` shows, or without one the name with\nall that it may do. Its clients lose their connections within a second.",
+		Use:   "revoke NAME [TOKEN]",
+		Short: "Revoke a token, or delete an identity or role",
+		Long: "Revoke a token by the ID that `quire access list` shows. Without a token ID, delete the\n" +
+			"identity and all its permissions. Affected clients are disconnected within a second.",
 		Example: "  quire access revoke shop 3f1a5cf3",
 		Args:    cobra.RangeArgs(1, 2),
 	}
-	cmd.Flags().BoolVar(&who.Role, "role", false, "the name is that of a role")
+	cmd.Flags().BoolVar(&who.Role, "role", false, "treat NAME as a role")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		who.Name = args[0]
 		token := strings.Join(args[1:], "")
@@ -204,7 +212,7 @@ func (a *app) accessRevokeCommand() *cobra.Command {
 func (a *app) accessExplainCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "explain NAME RIGHT TOPIC",
-		Short:   "Say whether somebody may do something to a topic, and which rule decides",
+		Short:   "Check an identity's permission on a topic and show the deciding rule",
 		Example: "  quire access explain shop write orders.eu",
 		Args:    cobra.ExactArgs(3),
 	}
@@ -227,7 +235,7 @@ func (a *app) accessExplainCommand() *cobra.Command {
 func (a *app) accessCACommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "ca",
-		Short:   "Print the certificate of the cluster's authority, for curl, browsers and other programs",
+		Short:   "Print the cluster's CA certificate for curl, browsers and other TLS clients",
 		Example: "  quire access ca >quire-ca.pem\n  curl --cacert quire-ca.pem https://broker-1:4680/healthz",
 		Args:    cobra.NoArgs,
 	}

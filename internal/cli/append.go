@@ -28,7 +28,8 @@ func (a *app) append(ctx context.Context, topic string, in *input, with *extras,
 		with.add(&it)
 		recs = append(recs, it.rec)
 		if bytes += recordSize(&it.rec); bytes > client.MaxBatchBytes || len(recs) > client.MaxBatchRecords {
-			return status.New(status.BatchTooLarge, "with a condition all records are one batch, of at most %d and %d bytes",
+			return status.New(status.BatchTooLarge,
+				"a conditional write is a single batch and must not exceed %d records or %d bytes",
 				client.MaxBatchRecords, client.MaxBatchBytes)
 		}
 	}

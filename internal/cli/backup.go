@@ -18,9 +18,9 @@ import (
 func (a *app) backupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup",
-		Short: "Back up a cluster into a directory, and restore it",
-		Long: "Back up a cluster into a directory, while it is written to, and restore all of it or\n" +
-			"single topics. Each backup after the first copies only what is new.",
+		Short: "Back up and restore a cluster",
+		Long: "Back up a running cluster to a directory, and restore the whole cluster or single\n" +
+			"topics. Backups are incremental: each one after the first copies only new data.",
 		Example: "  quire backup create /backup/quire --keep 14\n" +
 			"  quire backup verify /backup/quire\n" +
 			"  quire backup restore /backup/quire --data ./quire-data",
@@ -51,7 +51,7 @@ func (a *app) backupCreateCommand() *cobra.Command {
 		Args: cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
 			if cfg.Keep < 0 {
-				return usage("--keep is %d; it must be 0 or more", cfg.Keep)
+				return usage("--keep must not be negative, got %d", cfg.Keep)
 			}
 			var err error
 			if cfg.Rate, err = parseRate(rate); err != nil {
@@ -61,10 +61,10 @@ func (a *app) backupCreateCommand() *cobra.Command {
 		}),
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&rate, "rate", rate, "most bytes that are read of the cluster in a second; 0 is no limit")
-	flags.IntVar(&cfg.Keep, "keep", 0, "how many backups stay, this one included; 0 keeps all")
-	flags.StringSliceVar(&cfg.Without, "without", nil, "topics to leave out, such as those that no reachable node has; each must exist")
-	flags.BoolVar(&cfg.Reread, "reread", false, "read the files that are there, and copy again what is damaged")
+	flags.StringVar(&rate, "rate", rate, "maximum bytes per second to read from the cluster; 0 means no limit")
+	flags.IntVar(&cfg.Keep, "keep", 0, "number of backups to keep, including this one; 0 keeps all")
+	flags.StringSliceVar(&cfg.Without, "without", nil, "topics to exclude, such as unavailable ones; each must exist")
+	flags.BoolVar(&cfg.Reread, "reread", false, "verify the files already in the backup directory and copy damaged ones again")
 	return cmd
 }
 
@@ -100,7 +100,7 @@ func (a *app) backupCreate(ctx context.Context, dir string, cfg backup.Config) e
 	}
 	a.warnBackupCoverage(&done.Summary)
 	for _, l := range done.Lost {
-		fmt.Fprintf(a.stderr, "topic %s: the cluster has lost %d records, which the backup lacks as well\n", l.Topic, l.Records)
+		fmt.Fprintf(a.stderr, "topic %s: the cluster has lost %d records, which are also missing from the backup\n", l.Topic, l.Records)
 	}
 	if a.json {
 		return a.printJSON(struct {
@@ -119,13 +119,15 @@ func (a *app) backupCreate(ctx context.Context, dir string, cfg backup.Config) e
 func explainBackup(dir string, err error) error {
 	switch status.CodeOf(err) {
 	case status.DataCorrupt:
-		return withHint(err, "`quire backup verify %s` names all that is damaged; `quire backup list %s` shows which backups there are", dir, dir)
+		return withHint(err,
+			"`quire backup verify %s` lists all damaged files; `quire backup list %s` shows the available backups", dir, dir)
 	case status.DiskFull:
-		return withHint(err, "free space there, or name another directory; what was copied is not copied again")
+		return withHint(err, "free disk space or choose another directory; data that was already copied is not copied again")
 	case status.Unavailable, status.NoQuorum, status.Timeout:
-		return withHint(err, "see `quire cluster status`; `quire backup create %s --without TOPIC` makes a backup of the others", dir)
+		return withHint(err,
+			"see `quire cluster status`; `quire backup create %s --without TOPIC` backs up the remaining topics", dir)
 	case status.DataReadOnly:
-		return withHint(err, "make the directory writable, or name another one")
+		return withHint(err, "make the directory writable or choose another one")
 	}
 	return err
 }
@@ -186,16 +188,16 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 	var name, keyFile string
 	cmd := &cobra.Command{
 		Use:   "verify DIR",
-		Short: "Read backups, and compare them with their checksums",
-		Long: "Read all that the backups in a directory need, and compare it with their checksums. The\n" +
-			"exit status is 1 when something is missing or was altered.\n\n" +
-			"With a backup key, first check that it decrypts the secrets of the newest backup, or of\n" +
-			"the one that --backup names.",
+		Short: "Verify the checksums of backups",
+		Long: "Read every file that the backups in a directory need and verify its checksums. The exit\n" +
+			"status is 1 if any data is missing or corrupt.\n\n" +
+			"If a backup key is given, first check that it decrypts the secrets of the newest backup,\n" +
+			"or of the one selected with --backup.",
 		Example: "  quire backup verify /backup/quire\n  quire backup verify /backup/quire --backup 2027-01-31T020000Z",
 		Args:    cobra.ExactArgs(1),
 		RunE:    a.run(func(ctx context.Context, args []string) error { return a.backupVerify(ctx, args[0], name, keyFile) }),
 	}
-	cmd.Flags().StringVar(&name, "backup", "", "only the backup of this `NAME`, as quire backup list has it")
+	cmd.Flags().StringVar(&name, "backup", "", "verify only the backup with this `NAME`, as shown by quire backup list")
 	cmd.Flags().StringVar(&keyFile, "key-file", "", backupKeyHelp)
 	return cmd
 }
@@ -242,8 +244,8 @@ func (a *app) backupVerify(ctx context.Context, dir, name, keyFile string) error
 	if err := errors.Join(out...); err != nil || len(v.Problems) == 0 {
 		return err
 	}
-	return withHint(status.New(status.DataCorrupt, "%s has backups that are damaged", dir),
-		"`quire backup create %s --reread` copies again what the cluster still has", dir)
+	return withHint(status.New(status.DataCorrupt, "%s contains damaged backups", dir),
+		"`quire backup create %s --reread` copies the damaged data again if the cluster still has it", dir)
 }
 
 func (a *app) backupRestoreCommand() *cobra.Command {
@@ -252,15 +254,16 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 	rate := backupRate
 	cmd := &cobra.Command{
 		Use:   "restore DIR",
-		Short: "Make a cluster of a backup, or restore topics into one that runs",
-		Long: "With --data, make the data directory of a new cluster: it has all topics, groups and\n" +
-			"queues, and cursors and versions stay valid. `quire serve` opens it, and other nodes can\n" +
-			"join. Tenants, roles, identities and quotas are restored too. Tokens and the certificate\n" +
-			"authority need the backup key; without it, every credential URL, pin and CA file must be\n" +
-			"replaced.\n\n" +
-			"Without --data, append the records of one topic, or of all that are not there, to new topics of\n" +
-			"the cluster at --addr. They are new records: cursors, groups and queues begin anew.\n" +
-			"The cluster keeps its own tenants and identities.",
+		Short: "Restore a backup as a new cluster, or restore topics into a running one",
+		Long: "With --data, create the data directory of a new cluster. It contains all topics,\n" +
+			"consumer groups and queues, and existing cursors and versions stay valid. Start it with\n" +
+			"`quire serve`; other nodes can then join. Tenants, roles, identities and quotas are\n" +
+			"restored too. Tokens and the certificate authority need the backup key; without it,\n" +
+			"every credential URL, pin and CA file must be replaced.\n\n" +
+			"Without --data, restore into the running cluster at --addr: either the topic given with\n" +
+			"--topic, or every topic that the cluster does not have. The records are appended to new\n" +
+			"topics, so old cursors and the progress of groups and queues do not carry over. The\n" +
+			"cluster keeps its own tenants and identities.",
 		Example: "  quire backup restore /backup/quire --data ./quire-data --key-file backup.key\n" +
 			"  quire backup restore /backup/quire --topic orders --as orders-old\n" +
 			"  quire backup restore /backup/quire --backup 2027-01-31T020000Z",
@@ -269,11 +272,11 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 	cmd.RunE = a.run(func(ctx context.Context, args []string) (err error) {
 		switch {
 		case data != "" && into.Topic != "":
-			return usage("--topic is for a cluster that runs, and --data makes a new one of all topics")
+			return usage("--topic cannot be used with --data, which restores all topics into a new cluster")
 		case into.As != "" && into.Topic == "":
-			return usage("--as is the new name of the one topic that --topic names")
+			return usage("--as requires --topic")
 		case data != "" && (cmd.Flags().Changed("rate") || cmd.Flags().Changed("scratch")):
-			return usage("--rate and --scratch are for a cluster that runs")
+			return usage("--rate and --scratch cannot be used with --data: they apply to a restore into a running cluster")
 		case data != "":
 			key, err := a.backupKey(keyFile)
 			if err != nil {
@@ -289,13 +292,15 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 		return a.backupTopics(ctx, args[0], into)
 	})
 	flags := cmd.Flags()
-	flags.StringVar(&data, "data", "", "the data directory of a new cluster, which is made")
+	flags.StringVar(&data, "data", "", "data directory to create for the new cluster")
 	flags.StringVar(&keyFile, "key-file", "", backupKeyHelp)
-	flags.StringVar(&into.Topic, "topic", "", "only this topic")
-	flags.StringVar(&into.As, "as", "", "the name that --topic gets; default is its own")
-	flags.StringVar(&into.Backup, "backup", "", "the backup of this `NAME`, as quire backup list has it; default is the newest")
-	flags.StringVar(&rate, "rate", rate, "most bytes that are written to the cluster in a second; 0 is no limit")
-	flags.StringVar(&into.Scratch, "scratch", "", "where caches and counters are unpacked; default is the system's temporary directory")
+	flags.StringVar(&into.Topic, "topic", "", "restore only this topic")
+	flags.StringVar(&into.As, "as", "", "new name for the topic given with --topic (default: its original name)")
+	flags.StringVar(&into.Backup, "backup", "",
+		"restore the backup with this `NAME`, as shown by quire backup list (default: the newest)")
+	flags.StringVar(&rate, "rate", rate, "maximum bytes per second to write to the cluster; 0 means no limit")
+	flags.StringVar(&into.Scratch, "scratch", "",
+		"directory for unpacking caches and counters (default: the system's temporary directory)")
 	return cmd
 }
 
@@ -317,7 +322,7 @@ func (a *app) backupRestore(ctx context.Context, dir string, to backup.Target) e
 		return explainBackup(dir, err)
 	}
 	for _, name := range b.Without {
-		fmt.Fprintf(a.stderr, "topic %s is not in the backup: it was left out\n", name)
+		fmt.Fprintf(a.stderr, "topic %s is not in the backup: it was excluded with --without\n", name)
 	}
 	a.printDeferredSettings(b.Later)
 	a.warnRestoreCoverage(&b, to.Path)
@@ -333,9 +338,9 @@ func (a *app) backupRestore(ctx context.Context, dir string, to backup.Target) e
 // printDeferredSettings prints the commands that reapply topic settings which the restore left out.
 func (a *app) printDeferredSettings(list []backup.Setting) {
 	for _, s := range list {
-		when := "when there are enough nodes"
+		when := "once the cluster has enough nodes"
 		if s.Name == "retention-age" {
-			when = "to delete what is older than that"
+			when = "to re-enable retention by age"
 		}
 		fmt.Fprintf(a.stderr, "%s: quire topic set %s %s=%s\n", when, s.Topic, s.Name, s.Value)
 	}
@@ -354,7 +359,7 @@ func (a *app) backupTopics(ctx context.Context, dir string, into backup.TopicTar
 		err = explainBackup(dir, err)
 	}
 	for _, name := range done.Deleted {
-		fmt.Fprintf(a.stderr, "%s was left incomplete by a restore that was cut off, and is deleted\n", name)
+		fmt.Fprintf(a.stderr, "deleted topic %s, which an interrupted restore had left incomplete\n", name)
 	}
 	for _, t := range done.Topics {
 		a.printDeferredSettings(t.Later)
@@ -375,7 +380,7 @@ func (a *app) backupTopics(ctx context.Context, dir string, into backup.TopicTar
 		}
 		line := fmt.Sprintf("restored %s as %s: records=%d", t.Topic, t.As, t.Records)
 		if t.There {
-			line = fmt.Sprintf("%s is there already, and stays as it is", t.As)
+			line = fmt.Sprintf("%s already exists and was not changed", t.As)
 		}
 		_, printed := fmt.Fprintln(a.stdout, line)
 		err = errors.Join(err, printed)

@@ -16,7 +16,7 @@ import (
 
 const (
 	backupKeyVariable = "QUIRE_BACKUP_KEY"
-	backupKeyHelp     = "`FILE` that holds the backup key; default is the content of the variable " + backupKeyVariable
+	backupKeyHelp     = "`FILE` that contains the backup key; defaults to the value of the environment variable " + backupKeyVariable
 	// maxBackupKeyBytes limits a key file, so that naming a device or a large file by mistake fails at once.
 	maxBackupKeyBytes = 4 << 10
 )

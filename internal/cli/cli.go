@@ -59,10 +59,11 @@ func Main(
 func (a *app) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "quire",
-		Short: "A durable log that many kinds of reader read",
-		Long: "Quire is one durable, append-only log for streams of records, ordered per key.\n" +
-			"`quire serve` is the broker, `quire demo` shows what it does, and the other\n" +
-			"commands talk to a broker.",
+		Short: "Run and use Quire, a replicated log for streams, queues, caches and counters",
+		Long: "Quire is a durable, replicated, append-only log with per-key ordering. It can be read as\n" +
+			"a stream, a consumer group, a queue, a cache or counters.\n\n" +
+			"`quire serve` runs a broker and `quire demo` gives a short tour. Most other commands are\n" +
+			"clients of a running broker.",
 		Example: "  quire demo\n" +
 			"  quire serve --data ./quire-data\n" +
 			"  quire topic create orders\n" +
@@ -73,15 +74,15 @@ func (a *app) root() *cobra.Command {
 	}
 	flags := root.PersistentFlags()
 	flags.StringVar(&a.addr, "addr", defaultAddr,
-		"address of the broker, HOST:PORT, or @FILE with its URL; also from QUIRE_ADDR")
+		"broker address as HOST:PORT, or @FILE to read its URL from a file; overrides QUIRE_ADDR")
 	if addr := a.getenv("QUIRE_ADDR", ""); addr != "" {
 		a.addr, a.fromEnvironment = addr, addr // not the flag's default, which help would print: it may contain a token
 	}
-	flags.BoolVar(&a.json, "json", false, "print one JSON object a line")
+	flags.BoolVar(&a.json, "json", false, "print one JSON object per line")
 	flags.DurationVar(&a.timeout, "timeout", 30*time.Second,
-		"give up when the broker does not answer for so long; --follow and watches only as they begin")
+		"how long to wait for a response from the broker; for --follow and watches, applies only at startup")
 	root.AddGroup(
-		&cobra.Group{ID: groupBroker, Title: "The broker:"},
+		&cobra.Group{ID: groupBroker, Title: "Broker and cluster:"},
 		&cobra.Group{ID: groupData, Title: "Topics and records:"},
 	)
 	root.AddCommand(
@@ -124,7 +125,7 @@ const (
 func (a *app) run(f func(ctx context.Context, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		if a.timeout <= 0 {
-			return usage("--timeout is %s; it must be more than nothing", a.timeout)
+			return usage("--timeout must be positive, got %s", a.timeout)
 		}
 		ctx, stop := interruptible(cmd.Context())
 		defer stop()

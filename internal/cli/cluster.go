@@ -15,7 +15,7 @@ import (
 func (a *app) clusterCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "cluster",
-		Short:   "Run a cluster on this machine, and look at one",
+		Short:   "Inspect and manage a cluster, or run one locally",
 		Example: "  quire cluster dev --nodes 3 --data ./quire-cluster\n  quire cluster status",
 		GroupID: groupBroker,
 	}
@@ -28,20 +28,21 @@ func (a *app) clusterDevCommand() *cobra.Command {
 	var cfg devcluster.Config
 	cmd := &cobra.Command{
 		Use:   "dev",
-		Short: "Run a cluster of separate processes on this machine",
-		Long: "Run a cluster on this machine until SIGTERM or an interrupt: each node is a process\n" +
-			"of its own, with its data and its log in the directory. They are started and stopped\n" +
-			"together, and have the same ports each time. To see what happens, kill one.",
+		Short: "Run a local development cluster",
+		Long: "Run a cluster on this machine until SIGTERM or an interrupt. Each node is a separate\n" +
+			"process, with its data and log file in the cluster directory. The nodes start and stop\n" +
+			"together and keep their ports across restarts. Kill one to try out failover.",
 		Example: "  quire cluster dev --nodes 3 --data ./quire-cluster\n" +
 			"  quire cluster dev --listen-from 14600 --json",
 		Args: cobra.NoArgs,
 		RunE: a.run(func(ctx context.Context, _ []string) error { return a.clusterDev(ctx, cfg) }),
 	}
 	flags := cmd.Flags()
-	flags.IntVar(&cfg.Nodes, "nodes", 0, fmt.Sprintf("how many nodes; those that the directory has, or %d", devcluster.DefaultNodes))
-	flags.StringVar(&cfg.Dir, "data", "./quire-cluster", "directory of the cluster; made if it is not there")
+	flags.IntVar(&cfg.Nodes, "nodes", 0, fmt.Sprintf("number of nodes (default: as in the existing directory, otherwise %d)", devcluster.DefaultNodes))
+	flags.StringVar(&cfg.Dir, "data", "./quire-cluster", "cluster directory; created if it does not exist")
 	flags.IntVar(&cfg.Port, "listen-from", 0,
-		fmt.Sprintf("native port of the first node, the others follow; that which the directory has, or %d", devcluster.DefaultPort))
+		fmt.Sprintf("native port of the first node; other ports follow it (default: as in the existing directory, "+
+			"otherwise %d)", devcluster.DefaultPort))
 	return cmd
 }
 
@@ -49,12 +50,12 @@ func (a *app) clusterDevCommand() *cobra.Command {
 func (a *app) clusterDev(ctx context.Context, cfg devcluster.Config) error {
 	program, err := os.Executable()
 	if err != nil {
-		return status.New(status.Internal, "cannot find the program to start as a broker: %w", err)
+		return status.New(status.Internal, "locate the quire executable to start a broker: %w", err)
 	}
 	cfg.Program, cfg.Env = []string{program, "serve"}, withoutSettings(a.environ)
 	cfg.Ready = a.printNode
 	cfg.Lost = func(n devcluster.Node, err error) {
-		fmt.Fprintf(a.stderr, "quire: node %s has ended (%v); its log is %s\n", n.Name, err, n.Log)
+		fmt.Fprintf(a.stderr, "quire: node %s exited (%v); its log is %s\n", n.Name, err, n.Log)
 	}
 	ready := false
 	cfg.All = func(nodes []devcluster.Node) error {
@@ -65,9 +66,10 @@ func (a *app) clusterDev(ctx context.Context, cfg devcluster.Config) error {
 	switch {
 	case status.CodeOf(err) != status.Unavailable:
 	case ready:
-		err = withHint(err, "their logs say why; the same command starts them again")
+		err = withHint(err, "check the node logs for the cause; run the same command to restart the nodes")
 	default:
-		err = withHint(err, "stop what uses the ports or the directory, or choose others with --data and --listen-from")
+		err = withHint(err,
+			"stop the process that uses the ports or the directory, or choose others with --data and --listen-from")
 	}
 	return err
 }

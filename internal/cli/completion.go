@@ -47,12 +47,12 @@ func addCompletion(root *cobra.Command) {
 func helpCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "help [COMMAND]",
-		Short:   "Help about any command",
+		Short:   "Show help for a command",
 		Example: "  quire help topic create",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			about, rest, err := cmd.Root().Find(args)
 			if err != nil || len(rest) > 0 {
-				return usage("there is no command %q", strings.Join(args, " "))
+				return usage("unknown command %q", strings.Join(args, " "))
 			}
 			return about.Help()
 		},

@@ -39,34 +39,57 @@ func takesPairs(name string) bool { return name == "attr" || name == "redis-topi
 func serveSettings() []setting {
 	host, _ := os.Hostname()
 	return []setting{
-		{"data", "./quire-data", "directory of the data; made if it is not there"},
-		{"listen", defaultAddr, "address of the native port"},
-		{"http", "127.0.0.1:4680", "address of the HTTP port, which has all that clients do, /healthz, /readyz and /metrics; off for none"},
-		{"redis", "off", "address of the port for Redis clients, such as 127.0.0.1:6379; off for none"},
-		{"redis-topics", "", "topics for keys of Redis clients that begin alike, as prefix=topic separated by commas: a cache for strings, a log with a key index for streams"},
-		{"http-host", "", "further names under which HTTP clients reach this broker, separated by commas, or .example.com for all below that; addresses and localhost are known"},
-		{"http-cors", "", "origins of the web pages that may use the HTTP port, separated by commas, such as https://console.example.com"},
-		{"node", cmp.Or(host, "quire"), "name of this node in logs and answers; in a cluster no other node has it"},
-		{"peer", "127.0.0.1:4601", "address at which the other brokers of a cluster reach this one; needs secret-file"},
-		{"join", "", "peer addresses of the cluster's nodes, separated by commas, the same on every node; if they are all empty, the first one founds the cluster"},
-		{"found-with", "", "how many nodes of join must be up and empty to found a cluster, at least a majority; by default all"},
-		{"secret-file", "", "file with the secret that all brokers of a cluster know, by default the systemd credential secret; without one this broker is alone"},
-		{"attr", "", "attributes of this node, as name=value separated by commas; copies are spread over the values of zone, or of what a topic names"},
-		{"advertise", "", "where clients and other brokers reach this one, HOST or HOST:PORT, if that is not where it listens"},
-		{"tls-cert", "", "file with a certificate of your own for clients that do not come with the URL of the cluster; read again when it changes"},
-		{"tls-key", "", "file with its key"},
-		{"tls-client-ca", "", "file with the authorities of clients that log in by a certificate"},
-		{"oidc-issuer", "", "URL of the identity provider (OpenID Connect) whose tokens say who a client is"},
-		{"oidc-audience", "", "what its tokens have to be for"},
-		{"oidc-claim", "sub", "what its tokens call their holder: a claim, such as email"},
+		{"data", "./quire-data", "data directory; created if it does not exist"},
+		{"listen", defaultAddr, "listen address (HOST:PORT) for the native protocol"},
+		{
+			"http", "127.0.0.1:4680",
+			"listen address (HOST:PORT) for the HTTP API, /healthz, /readyz and /metrics; off disables it",
+		},
+		{"redis", "off", "listen address (HOST:PORT) for Redis clients, such as 127.0.0.1:6379; off disables it"},
+		{"redis-topics", "", "maps Redis key prefixes to topics, as prefix=topic separated by commas; use a cache " +
+			"for strings and a log with a key index for streams"},
+		{"http-host", "", "additional host names accepted in HTTP requests, separated by commas; .example.com " +
+			"matches all subdomains; IP addresses and localhost are always accepted"},
+		{
+			"http-cors", "",
+			"web origins allowed to call the HTTP API (CORS), separated by commas, such as https://console.example.com",
+		},
+		{"node", cmp.Or(host, "quire"), "name of this node in logs and responses; must be unique in the cluster"},
+		{
+			"peer", "127.0.0.1:4601",
+			"listen address (HOST:PORT) for traffic from other brokers of the cluster; requires secret-file",
+		},
+		{"join", "", "peer addresses of the cluster's nodes, separated by commas and the same on every node; if no " +
+			"node has data, the first one bootstraps the cluster"},
+		{"found-with", "", "number of nodes in join that must be running and empty to bootstrap a cluster; at " +
+			"least a majority, by default all"},
+		{"secret-file", "", "file with the shared secret that authenticates the brokers of a cluster, by default " +
+			"the systemd credential named secret; without one the broker runs standalone"},
+		{"attr", "", "attributes of this node, as name=value separated by commas; replicas are spread across the " +
+			"values of zone, or of the attribute that a topic selects"},
+		{"advertise", "", "address (HOST or HOST:PORT) that clients and other brokers use to reach this broker, if " +
+			"it differs from the listen address"},
+		{"tls-cert", "", "TLS certificate file (PEM) for clients that do not connect with the cluster's URL; " +
+			"reloaded when it changes"},
+		{"tls-key", "", "private key file (PEM) for tls-cert"},
+		{"tls-client-ca", "", "CA certificate file (PEM) for authenticating clients by certificate (mutual TLS)"},
+		{"oidc-issuer", "", "URL of the OpenID Connect provider whose tokens authenticate clients"},
+		{"oidc-audience", "", "audience (aud claim) that OpenID Connect tokens must have"},
+		{"oidc-claim", "sub", "OpenID Connect token claim that holds the identity's name, such as email"},
 		{"oidc-assume-email-verified", "false", "with oidc-claim email, accept tokens that have no email_verified claim, such as those of Microsoft Entra ID"},
 		{"oidc-token-file", "", "file with a bearer token for fetching the provider's discovery document and keys, such as a Kubernetes service account token"},
-		{"oidc-ca-file", "", "file with the certificate authorities of the provider; by default those of the system"},
-		{"audit", "", "file of who did what and was refused, by default audit.jsonl in the data directory; off for none"},
-		{"secure", "false", "TLS and logins on loopback as well; other addresses always have them"},
-		{"insecure", "false", "no TLS and no logins, whoever can reach the addresses"},
-		{"log-format", "text", "text or json"},
-		{"log-level", "info", "debug, info, warn or error"},
+		{
+			"oidc-ca-file", "",
+			"CA certificate file (PEM) for verifying the OpenID Connect provider; by default the system's CAs",
+		},
+		{"audit", "", "audit log file, by default audit.jsonl in the data directory; off disables it"},
+		{
+			"secure", "false",
+			"require TLS and authentication on loopback addresses too; other addresses require them by default",
+		},
+		{"insecure", "false", "disable TLS and authentication on all addresses, including those reachable from the network"},
+		{"log-format", "text", "log format: text or json"},
+		{"log-level", "info", "minimum log level: debug, info, warn or error"},
 	}
 }
 
@@ -158,23 +181,23 @@ func parseConfig(k *koanf.Koanf) (cfg serveConfig, err error) {
 		return cfg, err
 	}
 	if cfg.data == "" {
-		return cfg, usage("data names no directory")
+		return cfg, usage("data must not be empty")
 	}
 	if cfg.listen == "" {
-		return cfg, withHint(usage("listen names no address"), "it is HOST:PORT, and %s if it is left out", defaultAddr)
+		return cfg, withHint(usage("listen must not be empty"), "use HOST:PORT, or omit the setting for the default %s", defaultAddr)
 	}
 	cfg.httpHosts, cfg.httpOrigins = commaList(text("http-host")), commaList(text("http-cors"))
 	if cfg.cluster, err = parseCluster(text); err != nil {
 		return cfg, err
 	}
 	if cfg.insecure, err = strconv.ParseBool(text("insecure")); err != nil {
-		return cfg, usage("insecure is %q; it is true or false", text("insecure"))
+		return cfg, usage("insecure must be true or false, got %q", text("insecure"))
 	}
 	if cfg.secure, err = strconv.ParseBool(text("secure")); err != nil {
-		return cfg, usage("secure is %q; it is true or false", text("secure"))
+		return cfg, usage("secure must be true or false, got %q", text("secure"))
 	}
 	if cfg.secure && cfg.insecure {
-		return cfg, usage("secure and insecure exclude each other")
+		return cfg, usage("secure and insecure are mutually exclusive")
 	}
 	cfg.advertise = text("advertise")
 	cfg.provider = oidc.Config{
@@ -192,16 +215,16 @@ func parseConfig(k *koanf.Koanf) (cfg serveConfig, err error) {
 	}
 	cfg.files = tlsconf.Files{Cert: text("tls-cert"), Key: text("tls-key"), ClientCA: text("tls-client-ca")}
 	if (cfg.files.Cert == "") != (cfg.files.Key == "") {
-		return cfg, usage("tls-cert and tls-key go together")
+		return cfg, usage("tls-cert and tls-key must be set together")
 	}
 	if err := cfg.logLevel.UnmarshalText([]byte(text("log-level"))); err != nil {
-		return cfg, usage("log-level is %q; it is debug, info, warn or error", text("log-level"))
+		return cfg, usage("log-level must be debug, info, warn or error, got %q", text("log-level"))
 	}
 	switch format := text("log-format"); format {
 	case "text", "json":
 		cfg.logJSON = format == "json"
 	default:
-		return cfg, usage("log-format is %q; it is text or json", format)
+		return cfg, usage("log-format must be text or json, got %q", format)
 	}
 	return cfg, nil
 }
@@ -211,11 +234,12 @@ func parsePrefixes(text string) (list []redis.Prefix, err error) {
 	for _, part := range commaList(text) {
 		i := strings.LastIndexByte(part, '=')
 		if i < 1 {
-			return nil, withHint(usage("redis-topics has %q; each is PREFIX=TOPIC", part), "session:=sessions has the keys that begin with session: in the topic sessions")
+			return nil, withHint(usage("redis-topics entries must be PREFIX=TOPIC, got %q", part),
+				"for example, session:=sessions stores keys with the prefix session: in the topic sessions")
 		}
 		name, err := catalog.ParseName(part[i+1:])
 		if err != nil {
-			return nil, usage("redis-topics has %q: %w", part, err)
+			return nil, usage("invalid redis-topics entry %q: %w", part, err)
 		}
 		list = append(list, redis.Prefix{Text: part[:i], Topic: name.Short()})
 	}
@@ -239,30 +263,31 @@ func parseCluster(text func(string) string) (*daemon.ClusterConfig, error) {
 	path := text("secret-file")
 	if path == "" {
 		if text("join") != "" {
-			return nil, withHint(usage("join needs a secret-file"), "all brokers of a cluster have a file with the same secret")
+			return nil, withHint(usage("join needs a secret-file"), "give every broker of the cluster a file with the same secret")
 		}
 		if text("found-with") != "" {
-			return nil, withHint(usage("found-with needs a secret-file"), "all brokers of a cluster have a file with the same secret")
+			return nil, withHint(usage("found-with needs a secret-file"), "give every broker of the cluster a file with the same secret")
 		}
 		if text("attr") != "" {
-			return nil, withHint(usage("attr needs a secret-file"), "attributes tell the brokers of a cluster apart; leave them out for one that is alone")
+			return nil, withHint(usage("attr needs a secret-file"),
+				"attributes control replica placement in a cluster; omit them for a standalone broker")
 		}
 		return nil, nil
 	}
 	secret, err := os.ReadFile(path)
 	if err != nil {
-		return nil, withHint(usage("cannot read the secret: %w", err),
-			"all brokers of a cluster have a file with the same secret; openssl rand -hex 32 makes a good one")
+		return nil, withHint(usage("cannot read secret-file: %w", err),
+			"give every broker of the cluster a file with the same secret; generate one with `openssl rand -hex 32`")
 	}
 	secret = bytes.TrimSpace(secret)
 	if len(secret) < 16 || len(secret) > maxSecretBytes {
-		return nil, withHint(usage("the secret in %s has %d bytes; it has 16 to %d", path, len(secret), maxSecretBytes),
-			"openssl rand -hex 32 makes a good one")
+		return nil, withHint(usage("the secret in %s is %d bytes long, but must be between 16 and %d bytes", path, len(secret), maxSecretBytes),
+			"generate one with `openssl rand -hex 32`")
 	}
 	c := &daemon.ClusterConfig{Name: text("node"), Peer: text("peer"), Secret: secret, Attributes: map[string]string{}}
 	for _, addr := range commaList(text("join")) {
 		if _, port, err := net.SplitHostPort(addr); err != nil || port == "" {
-			return nil, withHint(usage("join has %q; an address is HOST:PORT", addr), "name the --peer addresses of brokers that are there")
+			return nil, withHint(usage("join addresses must be HOST:PORT, got %q", addr), "list the --peer addresses of the cluster's brokers")
 		}
 		if !slices.Contains(c.Join, addr) {
 			c.Join = append(c.Join, addr)
@@ -274,7 +299,7 @@ func parseCluster(text func(string) string) (*daemon.ClusterConfig, error) {
 	for _, a := range commaList(text("attr")) {
 		name, value, ok := strings.Cut(a, "=")
 		if !ok || name == "" {
-			return nil, usage("attr has %q; an attribute is name=value", a)
+			return nil, usage("attr entries must be name=value, got %q", a)
 		}
 		c.Attributes[name] = value
 	}
@@ -293,7 +318,7 @@ func parseFoundWith(text string, listed int) (int, error) {
 	n, err := strconv.Atoi(text)
 	if majority := listed/2 + 1; err != nil || n < majority || n > listed {
 		return 0, withHint(usage("found-with must be between %d and %d, got %q", majority, listed, text),
-			"it counts addresses in join; with less than a majority of them, two clusters could be founded")
+			"found-with counts addresses in join; with less than a majority, two separate clusters could be bootstrapped")
 	}
 	return n, nil
 }

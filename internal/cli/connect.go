@@ -28,8 +28,8 @@ func (a *app) getenv(name, fallback string) string {
 func (a *app) address() (string, error) {
 	if !strings.HasPrefix(a.addr, "@") {
 		if a.addr != a.fromEnvironment && strings.HasPrefix(a.addr, tlsconf.Scheme) && strings.Contains(a.addr, "@") {
-			return "", withHint(usage("--addr has a token, which everybody on this host can see now: revoke it"),
-				"put the URL into the variable QUIRE_ADDR, or into a private file and say --addr @FILE")
+			return "", withHint(usage("--addr contains a token, which other users of this host can now see: revoke it"),
+				"put the URL in QUIRE_ADDR, or in a private file and use --addr @FILE")
 		}
 		return a.addr, nil
 	}
@@ -44,7 +44,7 @@ func expandFileArg(text string) (string, error) {
 	}
 	content, err := os.ReadFile(path)
 	if err != nil {
-		return "", usage("cannot read what @FILE names: %w", err)
+		return "", usage("cannot read the file given as @FILE: %w", err)
 	}
 	if text = strings.TrimSpace(string(content)); text == "" {
 		return "", usage("the file %s is empty; it must contain an address, a URL or a token", path)
@@ -79,7 +79,7 @@ func (a *app) connect(ctx context.Context, opts ...client.Option) (*client.Clien
 	c, err := client.Dial(ctx, addr, append(opts, client.OnShortDuplicateWindow(a.warnShortWindow()),
 		client.WithName("quire/"+buildVersion().Version), client.WithDialTimeout(a.timeout))...)
 	if status.CodeOf(err) == status.Unavailable {
-		err = withHint(err, "start one with `quire serve`, or name another address with --addr or QUIRE_ADDR")
+		err = withHint(err, "start a broker with `quire serve`, or set another address with --addr or QUIRE_ADDR")
 	}
 	return c, err
 }

@@ -29,21 +29,21 @@ func (a *app) consumeCommand() *cobra.Command {
 	var f consumeFlags
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC",
-		Short: "Print records, in order per key",
-		Long: "Print the records of a topic. Without --follow it ends when it has printed\n" +
-			"everything that was committed when it began; with --follow it goes on until it\n" +
-			"is interrupted.\n\n" +
-			"The last line on stderr is a cursor: --from continues exactly there. With --json\n" +
-			"the cursor is the last line on stdout, and records that are missing (removed by\n" +
-			"retention, for one) are objects of type gap. With --key each record has its\n" +
-			"version, for `quire produce --if-version`. One that deletes its key in a cache has\n" +
-			"deleted, and a value that ends has expires: `quire produce --format jsonl` copies both.\n\n" +
-			"Of a counter it prints the delta of each add, and =SUM where compaction has replaced\n" +
-			"earlier adds; --json adds the fields delta and sum. On a terminal, control characters\n" +
-			"in keys and values are escaped. A pipe or a file gets the exact bytes.\n\n" +
-			"With --group the readers of that name share the topic, and the broker remembers how\n" +
-			"far they are: each record is printed by one of them. --from counts for a new group.\n" +
-			"What the reader of a pipe has not read, as with `| head`, comes again.",
+		Short: "Read and print the records of a topic",
+		Long: "Print the records of a topic, in order per key. The command exits after the last record\n" +
+			"that was committed when it started. With --follow it waits for new records until it is\n" +
+			"interrupted.\n\n" +
+			"The last line on stderr is a cursor; pass it to --from to resume at that position. With\n" +
+			"--json the cursor is the last line on stdout, and missing records (for example, removed\n" +
+			"by retention) are reported as objects of type gap. With --key each record includes its\n" +
+			"version, for `quire produce --if-version`. A cache tombstone has the field deleted and a\n" +
+			"value with a TTL has the field expires; `quire produce --format jsonl` preserves both.\n\n" +
+			"For a counter topic it prints the delta of each add, and =SUM where compaction has\n" +
+			"replaced earlier adds; --json adds the fields delta and sum. On a terminal, control\n" +
+			"characters in keys and values are escaped. A pipe or a file gets the exact bytes.\n\n" +
+			"With --group the command joins a consumer group. The members share the topic's records\n" +
+			"and the broker stores their progress; --from applies only to a new group. Records that\n" +
+			"the next command in a pipe did not read, as with `| head`, are redelivered.",
 		Example: "  quire consume orders\n" +
 			"  quire consume orders --from 2016-01-01T00:00:00Z --max 10 --json\n" +
 			"  quire consume orders --from 90m --follow\n" +
@@ -52,15 +52,15 @@ func (a *app) consumeCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 	}
 	flags := cmd.Flags()
-	from := flags.String("from", "start", "where to begin: "+positionHelp)
-	flags.Uint64Var(&f.max, "max", 0, "end after so many records; 0 is no limit")
-	flags.BoolVar(&f.follow, "follow", false, "wait for more records at the end")
-	key := flags.String("key", "", "only records with this key")
-	prefix := flags.String("key-prefix", "", "only records whose key begins so")
-	flags.StringVar(&f.format, "format", "value", "value, or kv for key, tab, value")
-	flags.StringVar(&f.group, "group", "", "read as a member of this group")
-	flags.StringVar(&f.member, "member", "", "the name of this member, for people")
-	flags.Uint64Var(&f.every, "commit-every", 0, "commit after at most so many records; 0 is after each batch")
+	from := flags.String("from", "start", "start position: "+positionHelp)
+	flags.Uint64Var(&f.max, "max", 0, "stop after this many records; 0 means no limit")
+	flags.BoolVar(&f.follow, "follow", false, "keep waiting for new records at the end of the topic")
+	key := flags.String("key", "", "print only records with this key")
+	prefix := flags.String("key-prefix", "", "print only records whose key has this prefix")
+	flags.StringVar(&f.format, "format", "value", "output format: value, or kv for key and value separated by a tab")
+	flags.StringVar(&f.group, "group", "", "read as a member of this consumer group")
+	flags.StringVar(&f.member, "member", "", "display name of this group member")
+	flags.Uint64Var(&f.every, "commit-every", 0, "commit after at most this many records; 0 commits after each batch")
 	cmd.MarkFlagsMutuallyExclusive("key", "key-prefix", "group")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if flags.Changed("key") {
@@ -70,12 +70,12 @@ func (a *app) consumeCommand() *cobra.Command {
 			f.prefix = prefix
 		}
 		if f.format != "value" && f.format != "kv" {
-			return usage("--format %q is neither value nor kv", f.format)
+			return usage("--format must be value or kv, got %q", f.format)
 		}
 		consume := a.consume
 		if flags.Changed("group") {
 			if f.group == "" {
-				return usage("--group needs a name")
+				return usage("--group must not be empty")
 			}
 			consume = a.consumeGroup
 		}

@@ -19,7 +19,7 @@ import (
 func (a *app) counterCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "counter",
-		Short:   "Add to counters, get, list and watch their sums",
+		Short:   "Update, read and watch counters",
 		Example: "  quire topic create visits --type counter\n  quire counter add visits /home 1\n  quire counter scan visits",
 		GroupID: groupData,
 	}
@@ -38,28 +38,29 @@ func (a *app) counterAddCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add TOPIC KEY DELTA",
 		Short: "Add to a counter and print the sum",
-		Long: "Add to a counter and print the sum. With --ttl the counter expires so long after this\n" +
-			"add, and begins at 0 again; with --keep-ttl as well, so long after the first one. Without\n" +
-			"--ttl an add changes no expiry.\n\n" +
-			"To add exactly once, however often the command runs, give each add its own --message-id,\n" +
-			"such as an order number. A repeated add prints the sum that the first one printed.\n\n" +
-			"--producer and --sequence are for a single writer that adds in order: its sequences rise\n" +
-			"from 1, and each is used for one key. An add with a lower sequence than an earlier one is\n" +
-			"dropped as a duplicate, without an error, and prints the current sum.",
+		Long: "Add to a counter and print the sum. With --ttl the counter expires that long after this\n" +
+			"add and then restarts at 0. With --keep-ttl as well, the TTL counts from the first add.\n" +
+			"Without --ttl the expiry does not change.\n\n" +
+			"To make the command idempotent, give each add a unique --message-id, such as an order\n" +
+			"number. A duplicate add prints the same sum as the original.\n\n" +
+			"--producer and --sequence are for a single writer that adds in order: its sequence\n" +
+			"numbers increase from 1, and each is used for one key. An add with a lower sequence\n" +
+			"number than an earlier one is dropped as a duplicate, without an error, and prints the\n" +
+			"current sum.",
 		Example: "  quire counter add visits /home 1\n  quire counter add logins ada 1 --ttl 1m --keep-ttl\n" +
 			"  quire counter add stock bolts -5 --message-id delivery-17",
 		Args: cobra.ExactArgs(3),
 	}
-	time.flags(cmd, "how long the counter stays; 0 leaves its expiry as it is", "a counter that is there keeps its expiry")
-	cmd.Flags().StringVar(&producer, "producer", "", "whose add this is: any name")
-	cmd.Flags().Uint64Var(&sequence, "sequence", 0, "which of the producer's adds this is")
+	time.flags(cmd, "time to live of the counter; 0 leaves the expiry unchanged", "keep the expiry of an existing counter")
+	cmd.Flags().StringVar(&producer, "producer", "", "producer name for deduplication with --sequence")
+	cmd.Flags().Uint64Var(&sequence, "sequence", 0, "sequence number of this add within --producer")
 	cmd.MarkFlagsRequiredTogether("producer", "sequence")
 	messageID := messageIDFlag(cmd)
 	cmd.MarkFlagsMutuallyExclusive("message-id", "producer")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		delta, err := strconv.ParseInt(args[2], 10, 64)
 		if err != nil {
-			return usage("%q is no whole number of 64 bits", args[2])
+			return usage("DELTA must be a 64-bit integer, got %q", args[2])
 		}
 		opts := append(time.options(), messageID()...)
 		if cmd.Flags().Changed("producer") {
@@ -127,13 +128,13 @@ func (a *app) counterTouchCommand() *cobra.Command {
 	var ttl time.Duration
 	cmd := &cobra.Command{
 		Use:   "touch TOPIC KEY",
-		Short: "Change how long a counter stays",
-		Long: "Have a counter expire so long from now, or stay for ever with --ttl 0. The exit status\n" +
-			"is 3 if there is none.",
+		Short: "Change the TTL of a counter",
+		Long: "Set a counter to expire after --ttl, or remove its expiry with --ttl 0. The exit status\n" +
+			"is 3 if the counter does not exist.",
 		Example: "  quire counter touch logins ada --ttl 10m",
 		Args:    cobra.ExactArgs(2),
 	}
-	durationVar(cmd.Flags(), &ttl, "ttl", 0, "how long the counter stays from now on; 0 is for ever")
+	durationVar(cmd.Flags(), &ttl, "ttl", 0, "time to live from now; 0 means no expiry")
 	_ = cmd.MarkFlagRequired("ttl")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
@@ -146,8 +147,8 @@ func (a *app) counterTouchCommand() *cobra.Command {
 func (a *app) counterDeleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "delete TOPIC KEY",
-		Short:   "Take a counter away",
-		Long:    "Take a counter away. What is added to its key later begins at 0.",
+		Short:   "Delete a counter",
+		Long:    "Delete a counter. A later add to the same key starts from 0.",
 		Example: "  quire counter delete visits /home",
 		Args:    cobra.ExactArgs(2),
 	}
@@ -171,7 +172,7 @@ func (a *app) counterScanCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "scan TOPIC",
 		Short:   "List counters with their sums",
-		Long:    "List counters in the order of their keys, each with its sum behind a tab." + scanCursor,
+		Long:    "List counters in key order, each as its key, a tab and its sum." + scanCursor,
 		Example: "  quire counter scan visits\n  quire counter scan visits --prefix /shop/ --json",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -192,12 +193,12 @@ func (a *app) counterWatchCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "watch TOPIC",
 		Short: "Print the sums of counters as they change",
-		Long: "Print the sums of counters as they change: a key with its sum behind a tab, or a key alone\n" +
-			"whose counter was deleted.",
+		Long: "Print the sums of counters as they change, each as its key, a tab and its sum. A key\n" +
+			"without a sum means that the counter was deleted.",
 		Example: "  quire counter watch visits --key /home\n  quire counter watch visits --retained",
 		Args:    cobra.ExactArgs(1),
 	}
-	f.add(cmd, "begin with the sums that are there")
+	f.add(cmd, "print the current sums first")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		return a.runUntilInterrupt(ctx, func(ctx context.Context, c *client.Client) error {
 			for sum, err := range c.Counter(args[0]).Watch(ctx, f.config()) {

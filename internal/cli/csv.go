@@ -65,7 +65,7 @@ func (s *csvSource) item() (item, error) {
 	}
 	if at := s.columns.key; at >= 0 {
 		if it.rec.Key = s.text(at); len(it.rec.Key) == 0 {
-			s.warn(emptyKey, "line %d has no text in the field %s, and an empty key", it.line, s.shape.keyField)
+			s.warn(emptyKey, "line %d: field %s is empty, so the record has an empty key", it.line, s.shape.keyField)
 		}
 	}
 	if at := s.columns.id; at >= 0 {
@@ -95,7 +95,7 @@ func (s *csvSource) text(i int) []byte {
 		text = bytes.TrimLeft(text, " ")
 	}
 	if bytes.HasPrefix(text, []byte{' '}) || i == s.columns.key && len(bytes.TrimSpace(text)) < len(text) {
-		s.warn(spaceInField, "line %d: the spaces around %.40q in field %d are stored with it", s.rec.line, text, i+1)
+		s.warn(spaceInField, "line %d: the spaces around %.40q in field %d are stored as part of it", s.rec.line, text, i+1)
 	}
 	return text
 }
@@ -106,18 +106,18 @@ func (s *csvSource) text(i int) []byte {
 func (s *csvSource) checkFieldCount() error {
 	have, want := len(s.rec.ends), len(s.names)
 	if last := s.columns.last(); last >= have {
-		return malformed(s.rec.line, "the record has %d fields, and field %d is asked for", have, last+1)
+		return malformed(s.rec.line, "the record has only %d fields, but field %d is required", have, last+1)
 	}
 	if have == want || want == 0 || have > want && s.rec.countNonBlank(want) == 0 {
 		return nil
 	}
 	if have > want && s.columns.last() > 0 {
-		bad := malformed(s.rec.line, "the record has %d fields, and line %d names %d: which of them is field %d is not certain",
+		bad := malformed(s.rec.line, "the record has %d fields, but the header on line %d has %d, so field %d is ambiguous",
 			have, s.headerLine, want, s.columns.last()+1)
-		bad.hint = "put a field in quotes that has the separator in it, or say --delimiter"
+		bad.hint = "quote fields that contain the delimiter, or set --delimiter"
 		return bad
 	}
-	s.warn(fieldCountMismatch, "line %d has %d fields, and line %d names %d", s.rec.line, have, s.headerLine, want)
+	s.warn(fieldCountMismatch, "line %d has %d fields, but the header on line %d has %d", s.rec.line, have, s.headerLine, want)
 	return nil
 }
 
@@ -145,7 +145,7 @@ func (s *csvSource) scan() error {
 		for {
 			more, ok := r.scan(line, s.in.line)
 			if !ok {
-				return malformed(s.in.line, "field %d goes on after its closing quote; it begins in line %d",
+				return malformed(s.in.line, "unexpected text after the closing quote of field %d, which starts on line %d",
 					len(r.ends)+1, r.quoteLine)
 			}
 			if !more {

@@ -33,7 +33,7 @@ func (s *csvSource) readHeader() error {
 	}
 	if err := s.read(); err != nil {
 		if n := s.shape.header; errors.Is(err, io.EOF) && n != nil && *n > 1 {
-			return usage("--header-line is %d, and there is no such line", *n)
+			return usage("--header-line %d is past the end of the input", *n)
 		}
 		return err
 	}
@@ -92,8 +92,8 @@ func (s *csvSource) rejectTitleLine() error {
 	if !title {
 		return nil
 	}
-	return withHint(status.New(status.InvalidArgument, "line %d: %q looks like a title, and not like the names of the fields", s.headerLine, first),
-		"say in which line the fields are named, with --header-line")
+	return withHint(status.New(status.InvalidArgument, "line %d: %q looks like a title, not a header", s.headerLine, first),
+		"set the line number of the header with --header-line")
 }
 
 // resolveColumns treats the current row as the header, unless the input has none, and looks up the selected
@@ -106,7 +106,7 @@ func (s *csvSource) resolveColumns() error {
 			s.names[i] = string(s.rec.field(i))
 		}
 		if bytes.IndexByte(s.rec.text, '\r') >= 0 && bytes.IndexByte(s.rec.text, '"') < 0 {
-			return malformed(s.headerLine, "the names of the fields have a carriage return in them: a line ends with LF or CRLF")
+			return malformed(s.headerLine, "the header contains a carriage return; lines must end with LF or CRLF")
 		}
 	}
 	for _, c := range []struct {
@@ -122,7 +122,7 @@ func (s *csvSource) resolveColumns() error {
 			continue
 		}
 		if *c.at = s.shape.column(s.names, c.name); *c.at < 0 {
-			return withHint(usage("line %d names no field %q, and has %d fields", s.headerLine, c.name, len(s.names)),
+			return withHint(usage("the header on line %d has no field %q among its %d fields", s.headerLine, c.name, len(s.names)),
 				"the fields are %s", strings.Join(s.names, ", "))
 		}
 	}
@@ -196,8 +196,8 @@ func (s *csvSource) detectSeparator() error {
 	case len(found) == 1 || !s.shape.anyField():
 		s.rec.comma = found[0] // a tie is harmless when no field is selected
 	default:
-		return withHint(status.New(status.InvalidArgument, "line %d: its fields may be separated by %q or by %q", s.in.line+1, found[0], found[1]),
-			"say which it is, with --delimiter")
+		return withHint(status.New(status.InvalidArgument, "line %d: ambiguous delimiter, could be %q or %q", s.in.line+1, found[0], found[1]),
+			"set the delimiter with --delimiter")
 	}
 	return nil
 }

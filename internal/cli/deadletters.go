@@ -16,15 +16,15 @@ func (a *app) queueDeadCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dead",
 		Short: "List, redrive and discard the dead letters of a queue",
-		Long: "List, redrive and discard dead letters: the records that a queue has given up after\n" +
-			"all their attempts, or that were rejected.",
+		Long: "List, redrive and discard dead letters: records that were rejected or that reached the\n" +
+			"queue's maximum number of delivery attempts.",
 		Example: "  quire queue dead list mails sender\n  quire queue dead redrive mails sender --all",
 	}
 	cmd.RunE = needsSubcommand
 	for _, sub := range []*cobra.Command{
 		a.deadListCommand(),
-		a.deadLetterActionCommand("redrive", "Append dead letters to their topic again, each once, for all who read it", (*client.Queue).Redrive),
-		a.deadLetterActionCommand("discard", "Throw dead letters away", (*client.Queue).Discard),
+		a.deadLetterActionCommand("redrive", "Append dead letters to their topic again, once each, visible to all consumers", (*client.Queue).Redrive),
+		a.deadLetterActionCommand("discard", "Delete dead letters", (*client.Queue).Discard),
 	} {
 		cmd.AddCommand(a.withTopicCompletion(sub, cobra.ShellCompDirectiveNoFileComp))
 	}
@@ -34,7 +34,7 @@ func (a *app) queueDeadCommand() *cobra.Command {
 func (a *app) deadListCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list TOPIC QUEUE",
-		Short:   "List the dead letters, each as its id, a tab and its value",
+		Short:   "List dead letters, each as its ID, a tab and its value",
 		Example: "  quire queue dead list mails sender --json",
 		Args:    cobra.ExactArgs(2),
 	}
@@ -76,10 +76,10 @@ func (a *app) deadLetterActionCommand(name, short string, settle func(*client.Qu
 		Example: "  quire queue dead " + name + " mails sender ID\n  quire queue dead " + name + " mails sender --all",
 		Args:    cobra.MinimumNArgs(2),
 	}
-	cmd.Flags().BoolVar(&all, "all", false, "all that there are now")
+	cmd.Flags().BoolVar(&all, "all", false, "apply to all current dead letters")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		if all == (len(args) > 2) {
-			return usage("name dead letters, or say --all")
+			return usage("specify either dead letter IDs or --all")
 		}
 		return a.withQueue(ctx, args, func(ctx context.Context, q *client.Queue) error {
 			ids := args[2:]

@@ -38,7 +38,7 @@ func (d *decoder) Read(p []byte) (int, error) {
 		return n, err
 	case bad.Guess != "":
 		return n, withHint(status.New(status.InvalidArgument, "line 1: %w", err),
-			"say --encoding %s, or --encoding %s for bytes as they are", bad.Guess, binaryEncoding)
+			"use --encoding %s, or --encoding %s to keep the raw bytes", bad.Guess, binaryEncoding)
 	}
 	return n, withHint(status.New(status.InvalidArgument, "%w", err), "export the file again as UTF-8")
 }
@@ -56,8 +56,8 @@ func newDecoder(in io.Reader, name string) (io.Reader, error) {
 	}
 	plain, err := htmlindex.Get(name)
 	if err != nil {
-		return nil, withHint(usage("--encoding %q is not known", name),
-			"it is the name of an encoding, such as utf-8, utf-16le, windows-1252 or shift_jis, or %s", binaryEncoding)
+		return nil, withHint(usage("unknown --encoding %q", name),
+			"use an encoding name such as utf-8, utf-16le, windows-1252 or shift_jis, or %s", binaryEncoding)
 	}
 	return &decoder{in: in, plain: plain}, nil
 }
@@ -89,7 +89,7 @@ func decompress(in io.Reader) (io.Reader, error) {
 	case zstdMagic:
 		out, err = zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxDecompressBytes))
 	case zipMagic, oleMagic:
-		return nil, withHint(status.New(status.InvalidArgument, "the input is a workbook or an archive, and no text"),
+		return nil, withHint(status.New(status.InvalidArgument, "the input is a workbook or an archive, not text"),
 			"save the sheet as CSV UTF-8, or unpack the archive")
 	default:
 		return out, nil
@@ -115,6 +115,6 @@ func (u *decompressReader) Read(p []byte) (int, error) {
 }
 
 func corruptInputError(err error) error {
-	return withHint(status.New(status.InvalidArgument, "the compressed input is damaged or cut off: %w", err),
-		"make or copy the file again")
+	return withHint(status.New(status.InvalidArgument, "the compressed input is corrupt or truncated: %w", err),
+		"recreate the file or copy it again")
 }

@@ -16,10 +16,11 @@ func (a *app) demoCommand() *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "See what Quire does, on real data, in under a minute",
-		Long: "Start a broker, load the 38,094 earthquakes of 2016, read them back and compare\n" +
-			"each, follow the tail, kill the broker in the middle of a load, and show what is\n" +
-			"there afterwards. It uses free ports and a temporary directory, which it removes.",
+		Short: "Run a short tour of Quire on real data",
+		Long: "Start a broker, load 38,094 earthquake records from 2016, and verify them as a stream, a\n" +
+			"cache, counters, a queue and a consumer group. Then kill the broker during a load and\n" +
+			"check that no acknowledged record is lost. The demo uses free ports and a temporary\n" +
+			"directory, which it removes afterwards.",
 		Example: "  quire demo\n  quire demo --data ./demo-data",
 		GroupID: groupBroker,
 		Args:    cobra.NoArgs,
@@ -27,14 +28,14 @@ func (a *app) demoCommand() *cobra.Command {
 			return a.demo(ctx, dir)
 		}),
 	}
-	cmd.Flags().StringVar(&dir, "data", "", "keep the data here, in a directory that is empty or not there")
+	cmd.Flags().StringVar(&dir, "data", "", "keep the data in this directory, which must be empty or not exist")
 	return cmd
 }
 
 func (a *app) demo(ctx context.Context, dir string) error {
 	program, err := os.Executable()
 	if err != nil {
-		return status.New(status.Internal, "cannot find the program to start as a broker: %w", err)
+		return status.New(status.Internal, "locate the quire executable to start a broker: %w", err)
 	}
 	return demo.Run(ctx, demo.Options{
 		Dir:     dir,

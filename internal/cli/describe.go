@@ -77,8 +77,14 @@ func descriptionJSON(d client.Description) descriptionOut {
 
 func (a *app) topicDescribeCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:     "describe NAME",
-		Short:   "Show a topic as an operator sees it: settings, ranges, segments",
+		Use:   "describe NAME",
+		Short: "Show the settings, ranges and segments of a topic",
+		Long: "Show the settings, ranges and segments of a topic.\n\n" +
+			"Rows r1, r2, … are ranges, and the indented rows s1, s2, … are their segments. POSITIONS\n" +
+			"is the part of the keyspace that a range covers. START and END are offsets.\n\n" +
+			"EPOCH identifies a leadership term and increases when a range gets a new leader. It is\n" +
+			"not a count of failovers: a topic's first epoch is derived from a range ID, so a new\n" +
+			"topic can start at a large number such as 327681.",
 		Example: "  quire topic describe orders",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
@@ -124,7 +130,7 @@ func (a *app) printDescription(d descriptionOut, from *client.Description) error
 	}
 	fmt.Fprintln(a.stdout)
 	if last := &from.Ranges[len(from.Ranges)-1]; len(d.Ranges) > 1 || last.Rate > 0 {
-		fmt.Fprintf(a.stdout, "the keyspace, oldest ranges first, = takes records:\n%s\n", drawRanges(from.Ranges))
+		fmt.Fprintf(a.stdout, "keyspace, oldest ranges first (= marks active ranges):\n%s\n", drawRanges(from.Ranges))
 	}
 	rows = rows[:0]
 	for _, r := range d.Ranges {

@@ -17,12 +17,11 @@ func (a *app) doctorCommand() *cobra.Command {
 	var repair bool
 	cmd := &cobra.Command{
 		Use:   "doctor DIR",
-		Short: "Check a data directory that no broker has open",
-		Long: "Check everything in a data directory that no broker has open, and say what is\n" +
-			"wrong, where, and how bad. It changes nothing unless --repair is given, which\n" +
-			"keeps what is good and tells readers what is lost; damaged files are set aside.\n\n" +
-			"The exit status is 0 when the directory is sound, or was made so, and 1 when it\n" +
-			"is damaged.",
+		Short: "Check and repair a data directory offline",
+		Long: "Check a data directory and report each problem with its location and severity. The\n" +
+			"broker must be stopped. Nothing is modified unless --repair is given. A repair keeps the\n" +
+			"intact data and moves damaged files aside; consumers see lost records as gaps.\n\n" +
+			"The exit status is 0 if the directory is intact or was repaired, and 1 if it is damaged.",
 		Example: "  quire doctor ./quire-data\n  quire doctor ./quire-data --repair",
 		GroupID: groupBroker,
 		Args:    cobra.ExactArgs(1),
@@ -30,13 +29,13 @@ func (a *app) doctorCommand() *cobra.Command {
 			return a.doctor(args[0], repair)
 		}),
 	}
-	cmd.Flags().BoolVar(&repair, "repair", false, "fix what can be fixed; make a copy of the directory first")
+	cmd.Flags().BoolVar(&repair, "repair", false, "repair the damage where possible; copy the directory first")
 	return cmd
 }
 
 func (a *app) doctor(dir string, repair bool) error {
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-		return withHint(usage("%s is no directory", dir), "name the directory that `quire serve --data` was given")
+		return withHint(usage("%s is not a directory", dir), "pass the data directory of `quire serve --data`")
 	}
 	report, err := storage.Doctor(vfs.Default, dir, repair)
 	if err != nil {
@@ -59,7 +58,7 @@ func (a *app) doctor(dir string, repair bool) error {
 	}
 	err = status.New(status.DataCorrupt, "%s is damaged", dir)
 	if repair {
-		return withHint(err, "do what stands beside each finding that was not repaired")
+		return withHint(err, "follow the advice printed with each finding that was not repaired")
 	}
 	return withHint(err, "copy the directory, then run `quire doctor %s --repair`", dir)
 }
@@ -71,7 +70,7 @@ func (a *app) printReport(r storage.Report, left int, lost uint64) error {
 		_, err := fmt.Fprintf(a.stdout, format, args...)
 		out = append(out, err)
 	}
-	say("store %s: %d segments, %d records, %d bytes; the next start replays %d journal rounds\n",
+	say("store %s: %d segments, %d records, %d bytes; the next start replays %d journal commits\n",
 		r.Store, r.Segments, r.Records, r.Bytes, r.Rounds)
 	damages := 0
 	for _, f := range r.Findings {

@@ -40,7 +40,7 @@ func withCode(err error) error {
 	case err == nil || isPipe(err) || errors.As(err, &coded):
 		return err
 	case errors.Is(err, context.DeadlineExceeded):
-		return status.New(status.Timeout, "no answer came in time: %w", err)
+		return status.New(status.Timeout, "request timed out: %w", err)
 	case errors.Is(err, context.Canceled):
 		return status.New(status.Canceled, "stopped by a signal")
 	}

@@ -14,14 +14,14 @@ import (
 func (a *app) groupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "group",
-		Short:   "See, move and delete the groups that read a topic together",
-		Long:    "See, move and delete groups. Their members are started with `quire consume --group`.",
+		Short:   "Inspect, reset and delete consumer groups",
+		Long:    "Inspect, reset and delete consumer groups. Start a member with `quire consume --group`.",
 		Example: "  quire consume orders --group billing --follow\n  quire group describe orders billing",
 		GroupID: groupData,
 	}
 	for _, sub := range []*cobra.Command{
 		a.readersCommand("groups", (*client.Client).Groups), a.groupDescribeCommand(), a.groupResetCommand(),
-		a.deleteReaderCommand("GROUP", "Forget a group", func(ctx context.Context, c *client.Client, topic, name string) error {
+		a.deleteReaderCommand("GROUP", "Delete a consumer group", func(ctx context.Context, c *client.Client, topic, name string) error {
 			return c.DeleteGroup(ctx, topic, name)
 		}),
 	} {
@@ -64,7 +64,7 @@ func (a *app) deleteReaderCommand(arg, short string, remove func(context.Context
 	cmd := &cobra.Command{
 		Use:     "delete TOPIC " + arg,
 		Short:   short,
-		Long:    short + ". Whoever uses the name afterwards begins anew.",
+		Long:    short + ".\nUsing the name again creates a new one with no saved progress.",
 		Example: "  quire " + map[string]string{"GROUP": "group delete orders billing", "QUEUE": "queue delete mails sender"}[arg],
 		Args:    cobra.ExactArgs(2),
 	}
@@ -85,7 +85,7 @@ func (a *app) deleteReaderCommand(arg, short string, remove func(context.Context
 func (a *app) groupDescribeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "describe TOPIC GROUP",
-		Short:   "Show the members of a group, and how far they are behind",
+		Short:   "Show the members and lag of a consumer group",
 		Example: "  quire group describe orders billing",
 		Args:    cobra.ExactArgs(2),
 	}
@@ -158,7 +158,7 @@ func (a *app) groupResetCommand() *cobra.Command {
 	var to string
 	cmd := &cobra.Command{
 		Use:     "reset TOPIC GROUP --to PLACE",
-		Short:   "Move a group to another place, forward or back",
+		Short:   "Move a consumer group's position forward or back",
 		Example: "  quire group reset orders billing --to 2016-01-01T00:00:00Z",
 		Args:    cobra.ExactArgs(2),
 	}

@@ -44,7 +44,7 @@ func (a *app) clusterNodesCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "nodes",
 		Short:   "List the nodes of the cluster, sorted by name",
-		Long:    "List the nodes of the cluster, sorted by name. A broker that is alone has none.",
+		Long:    "List the nodes of the cluster, sorted by name. The list is empty for a standalone broker.",
 		Example: "  quire cluster nodes --json",
 		Args:    cobra.NoArgs,
 		RunE:    a.run(func(ctx context.Context, _ []string) error { return a.health(ctx, a.printMembers) }),
@@ -54,12 +54,12 @@ func (a *app) clusterNodesCommand() *cobra.Command {
 func (a *app) clusterStatusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "Say what the cluster lacks: nodes, votes, copies",
-		Long: "Say what the cluster lacks: nodes that are not alive, a leader and votes, and the\n" +
-			"topics with ranges that cannot be written or have fewer copies than they are to\n" +
-			"have. Copies that are missing are made by themselves, where live nodes have the rest.\n\n" +
-			"The exit status is 5 if a range is blocked or the control plane has lost its\n" +
-			"majority, and 0 if the cluster serves, even with fewer copies than it should have.",
+		Short: "Show the health of nodes, the control plane and replicas",
+		Long: "Show the health of the cluster: dead nodes, the leader and voters of the control plane,\n" +
+			"and topics with blocked or under-replicated ranges. Missing replicas are restored\n" +
+			"automatically as long as a live node has the data.\n\n" +
+			"The exit status is 5 if a range is blocked or the control plane has lost its majority.\n" +
+			"It is 0 if the cluster is available, even if it is under-replicated.",
 		Example: "  quire cluster status\n  quire cluster status --json",
 		Args:    cobra.NoArgs,
 		RunE: a.run(func(ctx context.Context, _ []string) error {
@@ -76,9 +76,9 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 // outageOf returns an error if a part of the cluster accepts no writes. An election among enough voters is not an
 // outage.
 func outageOf(s *client.ClusterStatus) error {
-	const hint = "start the nodes that are missing, or free space on full disks"
+	const hint = "start the missing nodes, or free space on full disks"
 	if s.Cluster != "" && len(s.Nodes) == 0 {
-		return withHint(status.New(status.Unavailable, "this node has not joined a cluster yet"), "its log says what it is waiting for")
+		return withHint(status.New(status.Unavailable, "this node has not joined a cluster yet"), "check the node's log to see what it is waiting for")
 	}
 	if len(s.Unhealthy) > 0 && s.Unhealthy[0].Blocked > 0 { // sorted worst first
 		return withHint(status.New(status.Unavailable, "topic %s has blocked ranges", s.Unhealthy[0].Topic), hint)
@@ -93,10 +93,10 @@ func (a *app) clusterRemoveCommand() *cobra.Command {
 	var acceptLoss bool
 	cmd := &cobra.Command{
 		Use:   "remove NODE",
-		Short: "Remove a node that is drained, or dead and will not come back",
-		Long: "Remove a node that was drained; or one that is dead, will not come back, and is replaced by\n" +
-			"no other one: its replicas are made on the nodes that are left. It is refused while the\n" +
-			"node has what no other one has. To replace a dead node, start another one with its name.",
+		Short: "Remove a drained or permanently dead node",
+		Long: "Remove a drained node, or a dead node that will not return or be replaced. Its replicas\n" +
+			"are recreated on the remaining nodes. The command fails if the node holds the only\n" +
+			"replica of any data. To replace a dead node instead, start a new one with the same name.",
 		Example: "  quire cluster remove n3",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
@@ -111,12 +111,14 @@ func (a *app) clusterRemoveCommand() *cobra.Command {
 				if a.json {
 					return a.printJSON(map[string]string{"removed": args[0]})
 				}
-				_, err := fmt.Fprintf(a.stdout, "removed %s: `quire cluster status` says when all topics have their copies\n", args[0])
+				_, err := fmt.Fprintf(a.stdout,
+					"removed %s: `quire cluster status` shows when all topics are fully replicated\n", args[0])
 				return err
 			})
 		}),
 	}
-	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "remove a dead node whatever it has: what no other node has is LOST, acknowledged or not")
+	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false,
+		"remove a dead node even if it holds the only replica; that data is LOST, including acknowledged records")
 	return cmd
 }
 
@@ -163,7 +165,7 @@ func (a *app) printMembers(s *client.ClusterStatus) error {
 		return nil
 	}
 	if s.Cluster == "" {
-		fmt.Fprintln(a.stderr, "quire: this broker is alone")
+		fmt.Fprintln(a.stderr, "quire: this broker is standalone")
 	}
 	return a.table("NODE STATE ROLE LISTEN HTTP PEER ATTRIBUTES", rows)
 }
@@ -220,28 +222,30 @@ func (a *app) printStatus(s *client.ClusterStatus) error {
 // printHealth prints the cluster status as human-readable text.
 func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 	if len(s.Exposed) > 0 {
-		fmt.Fprintf(a.stdout, "INSECURE: whoever reaches %s over the network may do everything\n", strings.Join(s.Exposed, ", "))
+		fmt.Fprintf(a.stdout, "INSECURE: anyone who can reach %s over the network has full access\n", strings.Join(s.Exposed, ", "))
 	}
 	for _, warning := range s.Warnings {
 		fmt.Fprintln(a.stdout, "WARNING: "+printable(warning))
 	}
 	if s.Cluster == "" {
-		_, err := fmt.Fprintf(a.stdout, "this broker is alone: %d topics, internal ones included, each with one copy\n", s.Topics)
+		_, err := fmt.Fprintf(a.stdout, "this broker is standalone: %d topics, internal ones included, each with one replica\n", s.Topics)
 		return err
 	}
 	fmt.Fprintf(a.stdout, "nodes: %d of %d are alive%s\n", out.Nodes-len(out.Dead), out.Nodes, prefixedList("; missing: ", out.Dead))
 	if s.Led {
 		fmt.Fprintf(a.stdout, "control plane: %s leads, %d of %d voters are alive\n", out.Leader, out.Voters, out.VotersWanted)
 	} else {
-		fmt.Fprintf(a.stdout, "control plane: no leader, %d of %d voters are alive; no topic is created or changed until a majority is\n",
+		fmt.Fprintf(a.stdout, "control plane: no leader, %d of %d voters are alive; topics cannot be created or "+
+			"changed without a majority\n",
 			out.Voters, out.VotersWanted)
 	}
 	if s.Led && len(out.Leaderless) > 0 {
-		fmt.Fprintf(a.stdout, "vnodes: %d of %d have no leader, so that their topics are not changed; see `quire cluster vnodes list`\n",
+		fmt.Fprintf(a.stdout,
+			"vnodes: %d of %d have no leader, so their topics cannot be changed; see `quire cluster vnodes list`\n",
 			len(out.Leaderless), len(s.Vnodes))
 	}
 	if full := fullDisks(s); len(full) > 0 {
-		fmt.Fprintf(a.stdout, "disks: no room for records%s; free space, or lower retention\n", prefixedList(" at ", full))
+		fmt.Fprintf(a.stdout, "disks: full%s; free space or lower retention\n", prefixedList(" on ", full))
 	}
 	a.printPlans(s)
 	if s.UnhealthyTopics == 0 {
@@ -250,7 +254,7 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 	}
 	blocked := ""
 	if s.Unhealthy[0].Blocked > 0 { // sorted worst first
-		blocked = "; BLOCKED ranges take no records until more of their nodes are back, or have room"
+		blocked = "; BLOCKED ranges reject writes until more of their nodes are alive and have disk space"
 	}
 	fmt.Fprintf(a.stdout, "topics: %d of %d are not redundant%s\n\n", s.UnhealthyTopics, s.Topics, blocked)
 	var rows [][]string

@@ -44,12 +44,12 @@ func (a *app) input(files []string, f *produceFlags) (*input, error) {
 	}
 	if f.value != nil {
 		if len(files) > 0 || shape.format != "lines" || shape.anyField() {
-			return nil, usage("--value writes one record: it goes with neither FILE, --format nor the names of fields")
+			return nil, usage("--value writes a single record and cannot be used with FILE, --format or the --*-field flags")
 		}
 		return a.singleInput(f)
 	}
 	if f.messageID != nil {
-		return nil, usage("--message-id is for --value: the records of an input have theirs in the field that --id-field names")
+		return nil, usage("--message-id requires --value; use --id-field for records from a file or stdin")
 	}
 	if err := shape.check(); err != nil {
 		return nil, err
@@ -90,7 +90,7 @@ func (a *app) readValue(arg string) ([]byte, error) {
 		return nil, status.New(status.Internal, "cannot read stdin: %w", err)
 	}
 	if len(value) > record.MaxValueBound {
-		return nil, status.New(status.RecordTooLarge, "the value is over %d bytes", record.MaxValueBound)
+		return nil, status.New(status.RecordTooLarge, "the value exceeds %d bytes", record.MaxValueBound)
 	}
 	return value, nil
 }
@@ -98,13 +98,13 @@ func (a *app) readValue(arg string) ([]byte, error) {
 func (a *app) open(files []string) (*input, error) {
 	if len(files) == 0 || files[0] == "-" {
 		if isTerminal(a.stdin) {
-			fmt.Fprintln(a.stderr, "quire: reading stdin, end it with Ctrl-D")
+			fmt.Fprintln(a.stderr, "quire: reading from stdin; press Ctrl-D to finish")
 		}
 		return &input{file: io.NopCloser(a.stdin), reader: a.stdin}, nil
 	}
 	file, err := os.Open(files[0])
 	if err != nil {
-		return nil, withHint(usage("cannot read the input: %w", err), "name a file that exists, or - for stdin")
+		return nil, withHint(usage("cannot read the input: %w", err), "pass an existing file, or - for stdin")
 	}
 	in := &input{file: file, reader: file}
 	if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {

@@ -28,32 +28,33 @@ type inputFormat struct {
 
 // add registers the flags, except for --key.
 func (s *inputFormat) add(flags *pflag.FlagSet) {
-	flags.StringVar(&s.format, "format", "lines", "format of the input: lines, csv or jsonl")
-	flags.StringVar(&s.encoding, "encoding", "", "how text is written that is not UTF-8, such as windows-1252; "+binaryEncoding+" takes the bytes as they are")
-	flags.StringVar(&s.keyField, "key-field", "", "field that is the key: its name, or in a CSV its number from 1")
-	flags.StringVar(&s.valueField, "value-field", "", "field that is the value; without it the whole record is")
-	flags.StringVar(&s.idField, "id-field", "", "field that identifies the record, which the topic takes once: see --message-id")
-	flags.StringVar(&s.timeField, "time-field", "", "field that is the record's time")
-	flags.StringVar((*string)(&s.dates), "date-order", "", "dmy or mdy: what comes first in dates that do not begin with the year")
-	flags.Var((*separator)(&s.comma), "delimiter", "what separates the fields of a CSV, such as ';' or tab; found out if it is left out")
-	flags.Var((*lineNumber)(s), "header-line", "line of a CSV that names its fields, 0 if none does; found out if it is left out")
+	flags.StringVar(&s.format, "format", "lines", "input format: lines, csv or jsonl")
+	flags.StringVar(&s.encoding, "encoding", "", "character encoding of input that is not UTF-8, such as windows-1252; "+binaryEncoding+" keeps the raw bytes")
+	flags.StringVar(&s.keyField, "key-field", "", "field to use as the key: a name, or a CSV column number starting at 1")
+	flags.StringVar(&s.valueField, "value-field", "", "field to use as the value (default: the whole input record)")
+	flags.StringVar(&s.idField, "id-field", "", "field to use as the message ID for deduplication; see --message-id")
+	flags.StringVar(&s.timeField, "time-field", "", "field to use as the record's timestamp")
+	flags.StringVar((*string)(&s.dates), "date-order", "",
+		"order of day and month in dates that do not start with the year: dmy or mdy")
+	flags.Var((*separator)(&s.comma), "delimiter", "CSV field delimiter, such as ';' or tab (default: detected)")
+	flags.Var((*lineNumber)(s), "header-line", "line number of the CSV header, or 0 for no header (default: detected)")
 }
 
 // check rejects invalid combinations of flags.
 func (s *inputFormat) check() error {
 	switch {
 	case s.format != "lines" && s.format != "csv" && s.format != "jsonl":
-		return usage("--format %q is none of lines, csv, jsonl", s.format)
+		return usage("--format must be lines, csv or jsonl, got %q", s.format)
 	case s.format == "lines" && s.anyField():
-		return usage("lines have no fields: --key-field and the like are for --format csv and jsonl")
+		return usage("--key-field and the other field flags require --format csv or jsonl")
 	case s.format != "csv" && (s.comma != 0 || s.header != nil):
-		return usage("--delimiter and --header-line are for --format csv")
+		return usage("--delimiter and --header-line require --format csv")
 	case s.dates != "" && s.dates != jsonl.DayFirst && s.dates != jsonl.MonthFirst:
-		return usage("--date-order %q is neither dmy nor mdy", s.dates)
+		return usage("--date-order must be dmy or mdy, got %q", s.dates)
 	case s.headless() && s.byName():
-		return usage("with --header-line 0 the fields have no names: give their numbers, from 1")
+		return usage("with --header-line 0 the fields have no names: use column numbers, starting at 1")
 	case s.keyField != "" && s.key != nil:
-		return usage("--key and --key-field are two answers to one question")
+		return usage("--key and --key-field are mutually exclusive")
 	}
 	return nil
 }
@@ -93,7 +94,7 @@ func (s *inputFormat) byName() bool {
 // setMessageID adds a message ID header to rec. The ID must not be empty.
 func setMessageID(rec *record.Record, id []byte) error {
 	if len(id) == 0 {
-		return errors.New("the identity of the record is empty")
+		return errors.New("the message ID must not be empty")
 	}
 	rec.Headers = append(rec.Headers, record.MessageID(string(id)))
 	return nil
@@ -118,7 +119,7 @@ func (s *separator) Set(text string) error {
 		text = "\t"
 	}
 	if len(text) != 1 || text[0] >= 0x80 || strings.ContainsAny(text, "\"\r\n ") {
-		return errors.New("it is one character, such as ; or the word tab")
+		return errors.New("must be a single character such as ; or the word tab")
 	}
 	*s = separator(text[0])
 	return nil
@@ -141,7 +142,7 @@ func (l *lineNumber) Type() string { return "line" }
 func (l *lineNumber) Set(text string) error {
 	n, err := strconv.ParseUint(text, 10, 32)
 	if err != nil {
-		return errors.New("it is the number of a line, or 0")
+		return errors.New("must be a line number or 0")
 	}
 	l.header = &n
 	return nil

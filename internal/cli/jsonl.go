@@ -54,13 +54,13 @@ func (s *jsonSource) next() (item, error) {
 func hintJSON(line []byte, err error) string {
 	switch {
 	case line[0] == '[':
-		return "each line is one object: `jq -c '.[]'` makes such lines of an array"
+		return "each line must be one object; convert an array with `jq -c '.[]'`"
 	case errors.Is(err, jsonl.ErrUTF8):
-		return "say with --encoding what it is"
+		return "set the input's encoding with --encoding"
 	case errors.Is(err, jsonl.ErrTruncated) || strings.Contains(err.Error(), "unexpected end of JSON"):
-		return "each line is one whole object: `jq -c .` makes such lines"
+		return "each line must be one complete object; convert the input with `jq -c .`"
 	case errors.Is(err, jsonl.ErrField) || errors.Is(err, jsonl.ErrText):
-		return "name the fields that have the key and the value, with --key-field and --value-field"
+		return "select the key and value fields with --key-field and --value-field"
 	}
 	return ""
 }
@@ -85,7 +85,7 @@ func (s *jsonSource) extractFields(line []byte, it *item) error {
 	get := func(name string) ([]byte, error) {
 		raw, ok := object[name]
 		if !ok {
-			return nil, errors.New("there is no field " + name + " in it, but " + strings.Join(slices.Sorted(maps.Keys(object)), ", "))
+			return nil, errors.New("field " + name + " not found; the object has " + strings.Join(slices.Sorted(maps.Keys(object)), ", "))
 		}
 		return plainText(raw)
 	}
@@ -101,7 +101,7 @@ func (s *jsonSource) extractFields(line []byte, it *item) error {
 			return err
 		}
 		if len(rec.Key) == 0 {
-			s.warn(emptyKey, "line %d has no text in the field %s", it.line, name)
+			s.warn(emptyKey, "line %d: field %s is empty", it.line, name)
 		}
 	}
 	if name := s.shape.idField; name != "" {

@@ -18,7 +18,7 @@ import (
 func (a *app) cacheCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "cache",
-		Short:   "Put, get, touch, delete, list and watch the keys of a cache",
+		Short:   "Read, write and watch the keys of a cache",
 		Example: "  quire topic create sessions --type cache\n  quire cache put sessions ada online --ttl 30m\n  quire cache get sessions ada",
 		GroupID: groupData,
 	}
@@ -35,15 +35,16 @@ func (a *app) cachePutCommand() *cobra.Command {
 	var cond conditionFlags
 	cmd := &cobra.Command{
 		Use:   "put TOPIC KEY VALUE",
-		Short: "Give a key a value",
-		Long: "Give a key a value, which is read from stdin if it is -.\n\n" +
-			"Without --ttl the value stays for ever, also if the one before it was to expire:\n" +
-			"--keep-ttl keeps that. With both, --ttl is for a key that has no value yet.",
+		Short: "Set the value of a key",
+		Long: "Set the value of a key. If VALUE is -, it is read from stdin.\n\n" +
+			"Without --ttl the value never expires, even if the previous value had a TTL. Use\n" +
+			"--keep-ttl to keep the previous expiry. With both flags, --ttl applies only if the key\n" +
+			"has no value yet.",
 		Example: "  quire cache put sessions ada online --ttl 30m\n  quire cache put sessions ada away --keep-ttl\n" +
 			"  quire cache put locks job-7 me --if-absent",
 		Args: cobra.ExactArgs(3),
 	}
-	time.flags(cmd, "how long the value stays; 0 is for ever", "the value expires when the one before it would have")
+	time.flags(cmd, "time to live of the value; 0 means no expiry", "keep the expiry of the previous value")
 	cond.flags(cmd, true)
 	messageID := messageIDFlag(cmd)
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
@@ -89,13 +90,13 @@ func (a *app) cacheTouchCommand() *cobra.Command {
 	var cond conditionFlags
 	cmd := &cobra.Command{
 		Use:   "touch TOPIC KEY",
-		Short: "Change how long the value of a key stays",
-		Long: "Have the value of a key expire so long from now, or stay for ever with --ttl 0. The value\n" +
-			"is the same and has a new version. The exit status is 3 if there is none.",
+		Short: "Change the TTL of a key",
+		Long: "Set a key to expire after --ttl, or remove its expiry with --ttl 0. The value is\n" +
+			"unchanged but gets a new version. The exit status is 3 if the key has no value.",
 		Example: "  quire cache touch sessions ada --ttl 30m",
 		Args:    cobra.ExactArgs(2),
 	}
-	durationVar(cmd.Flags(), &ttl, "ttl", 0, "how long the value stays from now on; 0 is for ever")
+	durationVar(cmd.Flags(), &ttl, "ttl", 0, "time to live from now; 0 means no expiry")
 	_ = cmd.MarkFlagRequired("ttl")
 	cond.flags(cmd, false)
 	messageID := messageIDFlag(cmd)
@@ -121,9 +122,9 @@ type conditionFlags struct {
 func (c *conditionFlags) flags(cmd *cobra.Command, absent bool) {
 	c.changed = cmd.Flags().Changed
 	if absent {
-		cmd.Flags().BoolVar(&c.absent, "if-absent", false, "only if the key has no value")
+		cmd.Flags().BoolVar(&c.absent, "if-absent", false, "write only if the key has no value")
 	}
-	cmd.Flags().StringVar(&c.version, "if-version", "", "only if the key still has the value of this version")
+	cmd.Flags().StringVar(&c.version, "if-version", "", "write only if this is the key's current version (compare-and-set)")
 }
 
 func (c *conditionFlags) options() (opts []client.PutOption) {
@@ -142,7 +143,8 @@ func (c *conditionFlags) options() (opts []client.PutOption) {
 type consistencyFlag string
 
 func (f *consistencyFlag) flag(cmd *cobra.Command) {
-	cmd.Flags().Var(f, "read", "what the answer rests on: lease, quorum (asks a majority of the brokers) or stale-ok (asks nobody else)")
+	cmd.Flags().Var(f, "read", "read consistency: lease (relies on the leader's lease), quorum (confirms with a "+
+		"majority of replicas) or stale-ok (may return stale data)")
 }
 
 func (f *consistencyFlag) String() string { return string(*f) }
@@ -156,7 +158,7 @@ func (f *consistencyFlag) Set(s string) error {
 	case "lease", "quorum", "stale-ok":
 		return nil
 	}
-	return errors.New("it is none of lease, quorum, stale-ok")
+	return errors.New("must be lease, quorum or stale-ok")
 }
 
 func (f *consistencyFlag) options() []client.GetOption {
@@ -187,7 +189,7 @@ func (a *app) cacheGetCommand() *cobra.Command {
 		Example: "  quire cache get sessions ada",
 		Args:    cobra.ExactArgs(2),
 	}
-	cmd.Flags().StringVar(&version, "version", "", "the value that the key had in this version, as long as it is there")
+	cmd.Flags().StringVar(&version, "version", "", "get this version of the value, if it is still retained")
 	by.flag(cmd)
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
@@ -209,7 +211,7 @@ func (a *app) cacheDeleteCommand() *cobra.Command {
 	var cond conditionFlags
 	cmd := &cobra.Command{
 		Use:     "delete TOPIC KEY",
-		Short:   "Take the value of a key away",
+		Short:   "Delete a key",
 		Example: "  quire cache delete sessions ada",
 		Args:    cobra.ExactArgs(2),
 	}
@@ -234,7 +236,7 @@ func (a *app) cacheScanCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "scan TOPIC",
 		Short:   "List the keys of a cache with their values",
-		Long:    "List the keys of a cache in their order, each with its value behind a tab." + scanCursor,
+		Long:    "List the entries of a cache in key order, each as its key, a tab and its value." + scanCursor,
 		Example: "  quire cache scan sessions --prefix a\n  quire cache scan sessions --max 100",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -276,8 +278,8 @@ type watchFlags struct {
 }
 
 func (f *watchFlags) add(cmd *cobra.Command, retained string) {
-	cmd.Flags().StringVar(&f.key, "key", "", "only this key")
-	cmd.Flags().StringVar(&f.prefix, "prefix", "", "only keys that begin with this")
+	cmd.Flags().StringVar(&f.key, "key", "", "watch only this key")
+	cmd.Flags().StringVar(&f.prefix, "prefix", "", "watch only keys with this prefix")
 	cmd.Flags().BoolVar(&f.retained, "retained", false, retained)
 	cmd.MarkFlagsMutuallyExclusive("key", "prefix")
 }
@@ -297,16 +299,17 @@ func (a *app) cacheWatchCommand() *cobra.Command {
 	var f watchFlags
 	cmd := &cobra.Command{
 		Use:   "watch TOPIC",
-		Short: "Print the changes of a cache as they are made",
-		Long: "Print the changes of a cache as they are made: a key with its value behind a tab, or a\n" +
-			"key alone that was deleted. With --json each is an object whose type is put, deleted, or\n" +
-			"resync-begin and resync-end around the values that --retained begins with.\n\n" +
-			"A watch that falls so far behind that changes are missing says so, and goes on with\n" +
-			"all values that are there.",
+		Short: "Print the changes to a cache as they happen",
+		Long: "Print the changes to a cache as they happen, each as its key, a tab and its value. A key\n" +
+			"without a value means that it was deleted. With --json each change is an object of type\n" +
+			"put or deleted; resync-begin and resync-end enclose the snapshot that --retained prints\n" +
+			"first.\n\n" +
+			"If the watch falls so far behind that it misses changes, it reports this and continues\n" +
+			"with a snapshot of all current values.",
 		Example: "  quire cache watch sessions --retained\n  quire cache watch sessions --key ada --json",
 		Args:    cobra.ExactArgs(1),
 	}
-	f.add(cmd, "begin with the values that are there")
+	f.add(cmd, "print the current values first")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		return a.runUntilInterrupt(ctx, func(ctx context.Context, c *client.Client) error {
 			w := f.config()

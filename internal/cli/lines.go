@@ -64,7 +64,7 @@ func (r *lineReader) read(room int) ([]byte, error) {
 	switch {
 	case len(r.long) > room:
 		return nil, status.New(status.RecordTooLarge,
-			"line %d: the record goes on for more than %d bytes", r.line, maxLine)
+			"line %d: the record exceeds %d bytes", r.line, maxLine)
 	case errors.Is(err, io.EOF) && len(r.long) > 0:
 		return r.long, nil
 	case err == nil:

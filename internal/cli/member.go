@@ -83,7 +83,7 @@ func (p *printer) printMember(ctx context.Context, c *client.Client, m *client.M
 				return err
 			}
 			if min(time.Since(last), time.Since(c.ThrottledUntil())) > otherMembersTimeout {
-				_, err = fmt.Fprintf(p.stderr, "%d records are left to other members of the group\n", left)
+				_, err = fmt.Fprintf(p.stderr, "%d remaining records are assigned to other members of the group\n", left)
 				return err
 			}
 			continue
@@ -99,7 +99,7 @@ func (p *printer) printMember(ctx context.Context, c *client.Client, m *client.M
 		err = commit(ctx, f.follow, m.Commit)
 		if f.follow && status.CodeOf(err) == status.MemberFenced {
 			// The records will be redelivered, and this member rejoins on the next poll.
-			_, err = fmt.Fprintf(p.stderr, "quire: the last %d records come again: %s\n", len(recs), oneLine(err.Error()))
+			_, err = fmt.Fprintf(p.stderr, "quire: the last %d records will be redelivered: %s\n", len(recs), oneLine(err.Error()))
 		}
 		if err != nil {
 			return err

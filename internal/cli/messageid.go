@@ -10,7 +10,8 @@ import (
 // corresponding write options.
 func messageIDFlag(cmd *cobra.Command) func() []client.PutOption {
 	id := cmd.Flags().String("message-id", "",
-		"apply the write once, however often the command runs within two hours, or the topic's duplicate-window if that is longer")
+		"make the write idempotent: repeats with this ID are deduplicated for two hours, or for the topic's "+
+			"duplicate-window if that is longer")
 	return func() []client.PutOption {
 		// An empty ID usually comes from an unset shell variable. It is passed on, and the client rejects it.
 		if !cmd.Flags().Changed("message-id") {

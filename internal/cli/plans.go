@@ -21,10 +21,11 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 	var cancel, noWait bool
 	cmd := &cobra.Command{
 		Use:   "drain NODE",
-		Short: "Have a node give away what it leads and holds, before it is removed",
-		Long: "Have other nodes lead what a node leads, and copy what it holds; then `quire cluster\n" +
-			"remove` removes it. It serves all the while. The command waits until that is done. It goes\n" +
-			"on without it, also after restarts, until --cancel ends it; what has moved stays there.",
+		Short: "Move leadership and replicas off a node before removing it",
+		Long: "Move a node's leadership and replicas to other nodes, so that `quire cluster remove` can\n" +
+			"remove it. The node keeps serving requests in the meantime.\n\n" +
+			"The command waits for the drain to finish. The drain continues if the command exits or\n" +
+			"nodes restart. --cancel stops it, but does not move data back.",
 		Example: "  quire cluster drain n3\n  quire cluster drain n3 --cancel",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
@@ -33,14 +34,14 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 					return a.printPlanState(c.CancelDrain(ctx, args[0]), "node", args[0], "stays")
 				}
 				if err := c.DrainNode(ctx, args[0]); err != nil || noWait {
-					return a.printPlanState(err, "node", args[0], "is drained; `quire cluster status` says how far it is")
+					return a.printPlanState(err, "node", args[0], "is draining; `quire cluster status` shows the progress")
 				}
 				return a.printPlanState(a.waitDrained(ctx, c, args[0]), "node", args[0], "is drained: `quire cluster remove "+args[0]+"` removes it")
 			})
 		}),
 	}
-	cmd.Flags().BoolVar(&cancel, "cancel", false, "have the node stay")
-	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait until it is done")
+	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel the drain")
+	cmd.Flags().BoolVar(&noWait, "no-wait", false, "return without waiting for the drain to finish")
 	return cmd
 }
 
@@ -48,10 +49,11 @@ func (a *app) clusterRebalanceCommand() *cobra.Command {
 	var cancel, noWait bool
 	cmd := &cobra.Command{
 		Use:   "rebalance",
-		Short: "Move old segments to nodes that have joined since",
-		Long: "Move sealed segments to where new ones would be, so that nodes which have joined get their\n" +
-			"share of what is stored. New segments need none of it. The command waits until that is done.\n" +
-			"It goes on without it, also after restarts, until --cancel ends it.",
+		Short: "Move existing segments to newly added nodes",
+		Long: "Move sealed segments so that newly added nodes hold their share of the stored data. New\n" +
+			"segments are placed on all nodes without a rebalance.\n\n" +
+			"The command waits for the rebalance to finish. The rebalance continues if the command\n" +
+			"exits or nodes restart. --cancel stops it.",
 		Example: "  quire cluster rebalance",
 		Args:    cobra.NoArgs,
 		RunE: a.run(func(ctx context.Context, _ []string) error {
@@ -60,14 +62,14 @@ func (a *app) clusterRebalanceCommand() *cobra.Command {
 					return a.printPlanState(c.CancelRebalance(ctx), "segments", "", "stay where they are")
 				}
 				if err := c.Rebalance(ctx); err != nil || noWait {
-					return a.printPlanState(err, "segments", "", "are moved; `quire cluster status` says how far it is")
+					return a.printPlanState(err, "segments", "", "are being moved; `quire cluster status` shows the progress")
 				}
 				return a.printPlanState(a.waitRebalanced(ctx, c), "segments", "", "are where they belong")
 			})
 		}),
 	}
-	cmd.Flags().BoolVar(&cancel, "cancel", false, "have segments stay where they are now")
-	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait until it is done")
+	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel the rebalance; segments stay where they are")
+	cmd.Flags().BoolVar(&noWait, "no-wait", false, "return without waiting for the rebalance to finish")
 	return cmd
 }
 
@@ -120,7 +122,7 @@ func (a *app) waitDrained(ctx context.Context, c *client.Client, name string) er
 		}
 		n := &s.Nodes[at]
 		if !n.Draining {
-			return 0, false, status.New(status.Canceled, "somebody else has node %s stay", name)
+			return 0, false, status.New(status.Canceled, "the drain of node %s was canceled by another client", name)
 		}
 		return n.CopyBytes, n.Leads+n.Copies == 0, nil
 	})
@@ -150,12 +152,12 @@ func (a *app) printPlans(s *client.ClusterStatus) {
 		case n.Leads+n.Copies == 0:
 			fmt.Fprintf(a.stdout, "node %s: drained; `quire cluster remove %s` removes it\n", n.Name, n.Name)
 		default:
-			fmt.Fprintf(a.stdout, "node %s: is drained, and still leads %d ranges and holds %d segments with %s\n",
+			fmt.Fprintf(a.stdout, "node %s: draining; still leads %d ranges and holds %d segments with %s\n",
 				n.Name, n.Leads, n.Copies, sizeText(n.CopyBytes))
 		}
 	}
 	if s.Rebalancing {
-		fmt.Fprintln(a.stdout, "rebalance: segments are moved to where new ones would be")
+		fmt.Fprintln(a.stdout, "rebalance: in progress")
 	}
 	if segments, bytes := pendingCopies(s); segments > 0 {
 		fmt.Fprintf(a.stdout, "copies: %d segments with %s are being copied\n", segments, sizeText(bytes))

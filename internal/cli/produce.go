@@ -54,23 +54,24 @@ func (a *app) produceCommand() *cobra.Command {
 		Use:   "produce TOPIC [FILE|-]",
 		Short: "Write records from a file, stdin or the command line",
 		Long: "Write records to a topic. Without FILE, or with -, they are read from stdin.\n\n" +
-			"  --format lines   each line is a value (a line ends with LF or CRLF)\n" +
-			"  --format csv     the first line names the fields, and each further record is a\n" +
-			"                   value, as it stands, without its line end; empty ones are none\n" +
-			"  --format jsonl   each line is an object with key, value, headers, time, as\n" +
-			"                   `quire consume --json` prints it; or any object, if --key-field,\n" +
-			"                   --value-field, --id-field or --time-field says what it has\n\n" +
-			"Text is UTF-8, or UTF-16 with a byte order mark, and may be packed by gzip or zstd. A\n" +
-			"time that names no zone is in UTC. What cannot be told for certain of an input is\n" +
-			"refused, with the flag that says it.\n\n" +
-			"The last line on stdout is produced=N bytes=N seconds=S: what was acknowledged,\n" +
-			"and its bytes in keys, values and headers. What was not is named on stderr, and\n" +
-			"the exit status is then 1.\n\n" +
+			"  --format lines   each line is a value (lines end with LF or CRLF)\n" +
+			"  --format csv     the first line is the header; each following row is a value,\n" +
+			"                   unchanged except for its line ending; empty rows are skipped\n" +
+			"  --format jsonl   each line is an object with key, value, headers and time, as\n" +
+			"                   printed by `quire consume --json`; or any object, with fields\n" +
+			"                   selected by --key-field, --value-field, --id-field or --time-field\n\n" +
+			"Input is UTF-8, or UTF-16 with a byte order mark, and may be compressed with gzip or\n" +
+			"zstd. Times without a time zone are UTC. Ambiguous input is rejected, and the error\n" +
+			"names the flag that resolves it.\n\n" +
+			"The last line on stdout is produced=N bytes=N seconds=S: the number of acknowledged\n" +
+			"records and the size of their keys, values and headers. Unacknowledged records are\n" +
+			"reported on stderr, and the exit status is then 1.\n\n" +
 			fmt.Sprintf("With --id-field or --message-id, a record with the same key and ID is stored once within\n"+
 				"the topic's duplicate-window (2 minutes by default), even if the input is loaded again.\n"+
 				"A range keeps %d IDs; the command warns when it has to drop some early.\n\n", producers.MaxMessages) +
-			"With --if-absent or --if-version the records, which have one key, are one batch,\n" +
-			"and the last line ends with version=V. The topic needs --key-index.",
+			"With --if-absent or --if-version, all records must have the same key and are written as\n" +
+			"one atomic batch, and the last line ends with version=V. The topic must have been\n" +
+			"created with --key-index.",
 		Example: "  quire produce orders --key alice --value 'two apples'\n" +
 			"  quire produce quakes earthquakes.csv --format csv --key-field Source\n" +
 			"  quire produce orders orders.csv.gz --format csv --key-field customer --id-field number\n" +
@@ -81,15 +82,17 @@ func (a *app) produceCommand() *cobra.Command {
 		Args:    cobra.RangeArgs(1, 2),
 	}
 	flags := cmd.Flags()
-	key := flags.String("key", "", "key of all records that do not bring their own")
+	key := flags.String("key", "", "key for records that do not have their own")
 	value := flags.String("value", "", "write one record with this value; - reads the value from stdin")
 	flags.StringArrayVar(&f.headers, "header", nil, "add a header k=v to all records; may be repeated")
 	f.shape.add(flags)
-	id := flags.String("message-id", "", "identity of the record that --value writes: the topic takes it once within its duplicate-window")
-	durationVar(flags, &f.delay, "delay", 0, "queues hand the records out after so long; other readers see them at once")
+	id := flags.String("message-id", "",
+		"message ID of the --value record; repeats are deduplicated within the topic's duplicate-window")
+	durationVar(flags, &f.delay, "delay", 0,
+		"delay delivery by queues for this long; other consumers see the records immediately")
 	f.cond.changed = flags.Changed
-	flags.BoolVar(&f.cond.absent, "if-absent", false, "write all, or none if the key has a record")
-	flags.StringVar(&f.cond.version, "if-version", "", "write all, or none if the key's newest record is not of this version")
+	flags.BoolVar(&f.cond.absent, "if-absent", false, "write the records only if the key has no record yet")
+	flags.StringVar(&f.cond.version, "if-version", "", "write the records only if the key's newest record has this version")
 	cmd.MarkFlagsMutuallyExclusive("if-absent", "if-version")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if flags.Changed("key") {
@@ -150,7 +153,7 @@ func (a *app) lookUp(ctx context.Context, c *client.Client, topic string) (clien
 	defer cancel()
 	d, err := c.DescribeTopic(ctx, topic)
 	if err == nil && d.Type == "counter" {
-		err = withHint(status.New(status.WrongTopicType, "topic %q is a counter, and records do not change its sums", topic),
+		err = withHint(status.New(status.WrongTopicType, "cannot produce records to topic %q: it is a counter", topic),
 			"use `quire counter add %s KEY DELTA`", topic)
 	}
 	return d.Topic, err
@@ -173,7 +176,7 @@ func parseHeaders(pairs []string) ([]record.Header, error) {
 	for _, pair := range pairs {
 		k, v, ok := strings.Cut(pair, "=")
 		if !ok || k == "" {
-			return nil, usage("--header %q is not of the form k=v", pair)
+			return nil, usage("--header must be k=v, got %q", pair)
 		}
 		headers = append(headers, record.Header{Key: k, Value: []byte(v)})
 	}

@@ -144,7 +144,7 @@ func (p *produceRun) send(ctx context.Context, it item) error {
 	size := recordSize(&rec)
 	var err error
 	if uint64(len(rec.Value)) > p.maxValue {
-		err = status.New(status.RecordTooLarge, "the value has %d bytes, the topic takes %d", len(rec.Value), p.maxValue)
+		err = status.New(status.RecordTooLarge, "the value is %d bytes, which exceeds the topic's limit of %d", len(rec.Value), p.maxValue)
 	} else {
 		err = p.producer.Send(ctx, rec, func(err error) { p.recordOutcome(it.line, size, err) })
 	}

@@ -19,20 +19,20 @@ import (
 func (a *app) queueCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "queue",
-		Short: "Work on a topic's records one by one: claim, ack, dead letters",
-		Long: "Work on a topic's records one by one. A queue hands each record to one consumer at a\n" +
-			"time, until one has acknowledged it. It exists from its first use on, and begins with\n" +
-			"the oldest record; a topic may have any number of them.",
+		Short: "Claim and acknowledge records as a work queue",
+		Long: "Consume a topic as a work queue. A queue delivers each record to one consumer at a time\n" +
+			"until it is acknowledged. A queue is created on first use and starts at the oldest\n" +
+			"record. A topic can have several independent queues.",
 		Example: "  quire queue claim mails sender --max 10 --wait 20s\n  quire queue ack mails sender RECEIPT",
 		GroupID: groupData,
 	}
 	for _, sub := range []*cobra.Command{
 		a.queueClaimCommand(),
-		a.receiptCommand("ack", "Settle records for good", "  quire queue ack mails sender RECEIPT", nil, (*client.Queue).Ack),
+		a.receiptCommand("ack", "Acknowledge records as processed", "  quire queue ack mails sender RECEIPT", nil, (*client.Queue).Ack),
 		a.queueNackCommand(), a.queueExtendCommand(),
 		a.queueRejectCommand(),
 		a.readersCommand("queues", (*client.Client).Queues), a.queueDescribeCommand(), a.queueSetCommand(),
-		a.deleteReaderCommand("QUEUE", "Forget a queue and its dead letters", func(ctx context.Context, c *client.Client, topic, name string) error {
+		a.deleteReaderCommand("QUEUE", "Delete a queue and its dead letters", func(ctx context.Context, c *client.Client, topic, name string) error {
 			return c.Queue(topic, name).Delete(ctx)
 		}),
 	} {
@@ -52,15 +52,15 @@ func (a *app) queueClaimCommand() *cobra.Command {
 	var lease, wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "claim TOPIC QUEUE",
-		Short: "Take records to work on",
-		Long: "Take records to work on. Each is printed as its receipt, a tab and its value, and is\n" +
-			"yours until the lease ends: acknowledge it by then, extend the lease, or give it back.",
+		Short: "Claim records for processing",
+		Long: "Claim records for processing. Each is printed as its receipt, a tab and its value. Ack\n" +
+			"it, nack it or extend its lease before the lease expires; otherwise it is redelivered.",
 		Example: "  quire queue claim mails sender\n  quire queue claim mails sender --max 100 --lease 5m --wait 20s --json",
 		Args:    cobra.ExactArgs(2),
 	}
-	cmd.Flags().IntVar(&most, "max", 1, "take at most so many")
-	durationVar(cmd.Flags(), &lease, "lease", 30*time.Second, "how long they are yours, 1s to 12h")
-	durationVar(cmd.Flags(), &wait, "wait", 0, "how long to wait for a first one")
+	cmd.Flags().IntVar(&most, "max", 1, "maximum number of records to claim")
+	durationVar(cmd.Flags(), &lease, "lease", 30*time.Second, "lease duration, from 1s to 12h")
+	durationVar(cmd.Flags(), &wait, "wait", 0, "how long to wait if no record is available")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		return a.withClientWait(ctx, wait, func(ctx context.Context, c *client.Client) error {
 			jobs, err := c.Queue(args[0], args[1]).Claim(ctx, most, client.Lease(lease), client.WaitFor(wait))
@@ -97,8 +97,9 @@ func (a *app) receiptCommand(
 	cmd := &cobra.Command{
 		Use:   name + " TOPIC QUEUE RECEIPT...",
 		Short: short,
-		Long: short + ". Each receipt is looked at by itself: those whose lease has ended are refused\n" +
-			"and named, and the exit status is 4 then.",
+		Long: short + ".\n\n" +
+			"Each receipt is handled separately. Receipts whose lease has expired are rejected and\n" +
+			"listed, and the exit status is then 4.",
 		Example: example,
 		Args:    cobra.MinimumNArgs(3),
 	}
@@ -128,10 +129,10 @@ func (a *app) receiptCommand(
 func (a *app) queueNackCommand() *cobra.Command {
 	var delay time.Duration
 	var reason string
-	return a.receiptCommand("nack", "Give records back to be handed out again",
+	return a.receiptCommand("nack", "Release records for redelivery",
 		"  quire queue nack mails sender RECEIPT --delay 1m --reason 'the server is down'",
 		func(cmd *cobra.Command) {
-			durationVar(cmd.Flags(), &delay, "delay", 0, "how long they are not to be handed out")
+			durationVar(cmd.Flags(), &delay, "delay", 0, "how long to wait before redelivery")
 			reasonVar(cmd, &reason)
 		},
 		func(q *client.Queue, ctx context.Context, receipts ...string) error {
@@ -141,7 +142,7 @@ func (a *app) queueNackCommand() *cobra.Command {
 
 func (a *app) queueRejectCommand() *cobra.Command {
 	var reason string
-	return a.receiptCommand("reject", "Make dead letters of records", "  quire queue reject mails sender RECEIPT --reason 'no such address'",
+	return a.receiptCommand("reject", "Move records to the dead letters", "  quire queue reject mails sender RECEIPT --reason 'no such address'",
 		func(cmd *cobra.Command) { reasonVar(cmd, &reason) },
 		func(q *client.Queue, ctx context.Context, receipts ...string) error {
 			return q.RejectWithReason(ctx, reason, receipts...)
@@ -149,14 +150,14 @@ func (a *app) queueRejectCommand() *cobra.Command {
 }
 
 func reasonVar(cmd *cobra.Command, reason *string) {
-	cmd.Flags().StringVar(reason, "reason", "", "why, for those that become dead letters")
+	cmd.Flags().StringVar(reason, "reason", "", "reason to store with records that become dead letters")
 }
 
 func (a *app) queueExtendCommand() *cobra.Command {
 	var lease time.Duration
-	return a.receiptCommand("extend", "Keep records for longer", "  quire queue extend mails sender RECEIPT --lease 10m",
+	return a.receiptCommand("extend", "Extend the lease on claimed records", "  quire queue extend mails sender RECEIPT --lease 10m",
 		func(cmd *cobra.Command) {
-			durationVar(cmd.Flags(), &lease, "lease", 30*time.Second, "how long they are yours from now on, 1s to 12h")
+			durationVar(cmd.Flags(), &lease, "lease", 30*time.Second, "new lease duration from now, from 1s to 12h")
 		},
 		func(q *client.Queue, ctx context.Context, receipts ...string) error {
 			return q.Extend(ctx, lease, receipts...)
@@ -166,7 +167,7 @@ func (a *app) queueExtendCommand() *cobra.Command {
 func (a *app) queueDescribeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "describe TOPIC QUEUE",
-		Short:   "Show how a queue is doing",
+		Short:   "Show the depth, in-flight records and settings of a queue",
 		Example: "  quire queue describe mails sender",
 		Args:    cobra.ExactArgs(2),
 	}
@@ -210,11 +211,12 @@ func (a *app) queueSetCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set TOPIC QUEUE KEY=VALUE...",
 		Short: "Change settings of a queue",
-		Long: "Change settings of a queue: max-attempts is how often a record is handed out before it\n" +
-			"becomes a dead letter (5; 0 is no limit), order is key to hand out at most one record\n" +
-			"of a key at a time, in their order, or none. backoff is how long a record that was not\n" +
-			"settled waits after its first attempt, twice as long after each other one and an hour at\n" +
-			"most (0).",
+		Long: "Change settings of a queue:\n\n" +
+			"  max-attempts  number of deliveries before a record becomes a dead letter\n" +
+			"                (default 5; 0 means no limit)\n" +
+			"  order         none, or key to deliver the records of each key in order, one at a time\n" +
+			"  backoff       delay before an unacknowledged record is redelivered; doubles with\n" +
+			"                each attempt, up to one hour (default 0)",
 		Example: "  quire queue set mails sender max-attempts=10 order=key\n  quire queue set mails sender backoff=10s",
 		Args:    cobra.MinimumNArgs(3),
 	}

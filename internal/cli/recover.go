@@ -16,21 +16,23 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 	var acceptLoss bool
 	cmd := &cobra.Command{
 		Use:   "recover DIR --lost NODE,… --accept-loss",
-		Short: "Go on without most of the nodes, which are gone for ever",
-		Long: "Have a cluster go on that has lost a majority of its nodes for ever, with what is in the\n" +
-			"data directory DIR of one that is left. No broker may have it open. What only the lost nodes\n" +
-			"had is LOST, acknowledged or not: readers are told how much, as far as it is known.\n\n" +
-			"Take the directory of which `quire doctor --json` says that it has written most, and start its\n" +
-			"broker first, then the other ones that are left. Never start one of the lost nodes again.",
+		Short: "Recover a cluster after the permanent loss of a majority of nodes",
+		Long: "Recover a cluster that has permanently lost a majority of its nodes, using the data\n" +
+			"directory DIR of a surviving node. That node must be stopped. Data that only the lost\n" +
+			"nodes had is LOST, including acknowledged records. Consumers see a gap where the loss is\n" +
+			"known.\n\n" +
+			"Choose the directory for which `quire doctor --json` reports the highest value of\n" +
+			"written. Start its broker first, then the other surviving nodes. Never restart a lost\n" +
+			"node.",
 		Example: "  quire cluster recover /var/lib/quire --lost n2,n3 --accept-loss",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(_ context.Context, args []string) error {
 			if len(lost) == 0 {
-				return withHint(usage("it is not said which nodes are lost"), "name them all, with --lost")
+				return withHint(usage("--lost is required"), "list all lost nodes with --lost, separated by commas")
 			}
 			if !acceptLoss {
-				return withHint(usage("records that were acknowledged may be lost by this"),
-					"start the nodes again if there is any way; else say --accept-loss")
+				return withHint(usage("recovery may lose acknowledged records"),
+					"restart the lost nodes if at all possible; otherwise pass --accept-loss")
 			}
 			out, err := node.Recover(vfs.Default, args[0], lost)
 			if err != nil {
@@ -39,8 +41,8 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 			return a.printRecovered(args[0], &out)
 		}),
 	}
-	cmd.Flags().StringSliceVar(&lost, "lost", nil, "names of the nodes that are gone for ever, separated by commas")
-	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "lose what only those nodes had")
+	cmd.Flags().StringSliceVar(&lost, "lost", nil, "names of the permanently lost nodes, separated by commas")
+	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "accept the loss of data that only the lost nodes had")
 	return cmd
 }
 
@@ -58,7 +60,7 @@ func (a *app) printRecovered(dir string, r *node.RecoveryReport) error {
 		out.Left, out.Topics = append(out.Left, r.Left...), append(out.Topics, r.Topics...)
 		return a.printJSON(out)
 	}
-	fmt.Fprintf(a.stdout, "the cluster goes on with node %s, without %s\n", r.Node, strings.Join(r.Lost, ", "))
+	fmt.Fprintf(a.stdout, "recovered the cluster on node %s, without %s\n", r.Node, strings.Join(r.Lost, ", "))
 	fmt.Fprintf(a.stdout, "start it now with `quire serve --data %s`%s\n", dir, prefixedList(", and then ", r.Left))
 	if len(r.Topics) == 0 {
 		return nil

@@ -15,13 +15,13 @@ func (a *app) topicSplitCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "split NAME",
 		Short: "Split a range of a topic in two",
-		Long: "Split a range of a topic in two: the largest, where that halves what was written to\n" +
-			"it last, or the one of a key at its position.\n" +
-			"Writers and readers go on; cursors and the order of each key stay.",
+		Long: "Split a range of a topic in two. By default the largest range is split at the point that\n" +
+			"halves its recent writes. With --at-key, the key's range is split at that key.\n\n" +
+			"Producers and consumers keep running; cursors and per-key order are preserved.",
 		Example: "  quire topic split orders\n  quire topic split orders --at-key customer-4711",
 		Args:    cobra.ExactArgs(1),
 	}
-	cmd.Flags().StringVar(&key, "at-key", "", "split the range of this key, at its position")
+	cmd.Flags().StringVar(&key, "at-key", "", "split the range that contains this key, at the key's position")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var at []byte
 		if cmd.Flags().Changed("at-key") {
@@ -39,9 +39,9 @@ func (a *app) topicSplitCommand() *cobra.Command {
 func (a *app) topicMergeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "merge NAME",
-		Short: "Merge the two neighbouring ranges of a topic that have least",
-		Long: "Merge the two neighbouring ranges of a topic that have least.\n" +
-			"Writers and readers go on; cursors and the order of each key stay.",
+		Short: "Merge the two smallest adjacent ranges of a topic",
+		Long: "Merge the two smallest adjacent ranges of a topic.\n\n" +
+			"Producers and consumers keep running; cursors and per-key order are preserved.",
 		Example: "  quire topic merge orders",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
@@ -56,10 +56,10 @@ func (a *app) topicReassignCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "reassign NAME",
 		Aliases: []string{"restripe"}, // the command's former name
-		Short:   "Assign the replicas of a topic's new segments anew",
-		Long: "Begin a new segment in each active range of a topic, on the nodes that are chosen for\n" +
-			"it now. What is stored stays where it is.\n" +
-			"Writers and readers go on; cursors and the order of each key stay.",
+		Short:   "Reassign the replicas for a topic's new segments",
+		Long: "Start a new segment in each active range of a topic, on a newly chosen set of nodes.\n" +
+			"Existing segments are not moved.\n\n" +
+			"Producers and consumers keep running; cursors and per-key order are preserved.",
 		Example: "  quire topic reassign orders",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
@@ -74,10 +74,10 @@ func (a *app) topicCompactCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "compact NAME",
 		Short: "Compact a cache or a counter now",
-		Long: "Compact a cache or a counter now: what newer values of the same keys have replaced\n" +
-			"gives its space back. Brokers do that by themselves when more of a log is dead than\n" +
-			"alive. The command returns when it has begun; `quire topic describe` shows the rest.\n" +
-			"Writers and readers go on.",
+		Long: "Compact a cache or a counter now, to reclaim the space of overwritten values. Brokers\n" +
+			"compact automatically when a log has more dead bytes than live bytes.\n\n" +
+			"The command returns once compaction has started; `quire topic describe` shows the\n" +
+			"progress. Producers and consumers keep running.",
 		Example: "  quire topic compact sessions",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
@@ -120,7 +120,7 @@ func (a *app) reshape(
 		if a.json {
 			return a.printJSON(map[string]any{done: name, "ranges": n})
 		}
-		_, err = fmt.Fprintf(a.stdout, "%s %s: %d ranges take records\n", done, name, n)
+		_, err = fmt.Fprintf(a.stdout, "%s %s: %d active ranges\n", done, name, n)
 		return err
 	})
 }
@@ -184,7 +184,7 @@ func formatRate(r *client.RangeInfo) string {
 
 // formatHotKey describes the key that receives most of a range's writes.
 func formatHotKey(r *client.RangeInfo) string {
-	return fmt.Sprintf("%d%% of it under the key %q, which no split relieves", r.HotPercent, r.HotKey)
+	return fmt.Sprintf("%d%% of it to the hot key %q, which a split cannot spread", r.HotPercent, r.HotKey)
 }
 
 // column maps a keyspace position to a column of the diagram.

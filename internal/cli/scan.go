@@ -11,9 +11,8 @@ import (
 )
 
 // scanCursor is the help text about resuming a scan.
-const scanCursor = " If --max\n" +
-	"leaves some out, the last line on stderr is a cursor: --from continues there. With\n" +
-	"--json it is the last line on stdout."
+const scanCursor = "\n\nIf --max cuts the list short, the last line on stderr is a cursor; pass it to --from to\n" +
+	"continue. With --json the cursor is the last line on stdout."
 
 // scanFlags holds the flags shared by `cache scan` and `counter scan`.
 type scanFlags struct {
@@ -22,9 +21,9 @@ type scanFlags struct {
 }
 
 func (f *scanFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.prefix, "prefix", "", "only keys that begin with this")
-	cmd.Flags().StringVar(&f.from, "from", "", "where to go on: the cursor that the scan before has printed")
-	cmd.Flags().UintVar(&f.maxKeys, "max", 0, "end after so many keys; 0 is no limit")
+	cmd.Flags().StringVar(&f.prefix, "prefix", "", "list only keys with this prefix")
+	cmd.Flags().StringVar(&f.from, "from", "", "continue from the cursor that a previous scan printed")
+	cmd.Flags().UintVar(&f.maxKeys, "max", 0, "stop after this many keys; 0 means no limit")
 }
 
 // scan fetches and prints keys page by page, up to --max. If more keys remain, it prints the cursor from which

@@ -20,20 +20,21 @@ func (a *app) serveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run a broker",
-		Long: "Run a broker until SIGTERM or an interrupt, which drain what is under way for\n" +
-			"at most 10 seconds and stop cleanly; a second one stops at once. When it is\n" +
-			"ready it says so on stderr: quire ready listen=… http=…; with --log-format json that\n" +
-			"is the msg of an object, which has listen and http, and every other line is one too.\n\n" +
-			"Each flag can also be a QUIRE_… variable (QUIRE_DATA, QUIRE_LOG_LEVEL) or a line\n" +
-			"of the file that --config names. Flags win over variables, variables over the\n" +
-			"file.",
+		Long: "Run a broker. On SIGTERM or an interrupt it drains in-flight requests for up to 10\n" +
+			"seconds and shuts down cleanly; a second signal stops it immediately.\n\n" +
+			"When it is ready, it prints `quire ready listen=… http=…` on stderr. With --log-format\n" +
+			"json every line is a JSON object, and this one has that text as msg, plus the fields\n" +
+			"listen and http.\n\n" +
+			"Each flag can also be set as a QUIRE_… environment variable (QUIRE_DATA,\n" +
+			"QUIRE_LOG_LEVEL) or in the --config file. Flags override variables, and variables\n" +
+			"override the file.",
 		Example: "  quire serve --data ./quire-data\n" +
 			"  quire serve --config /etc/quire/quire.yaml --log-format json",
 		GroupID: groupBroker,
 		Args:    cobra.NoArgs,
 	}
 	flags := cmd.Flags()
-	flags.String("config", "", "file with settings, in YAML")
+	flags.String("config", "", "YAML configuration file")
 	for _, s := range serveSettings() {
 		if s.fallback == "false" {
 			flags.Bool(s.name, false, s.usage)
@@ -98,7 +99,7 @@ func (a *app) serve(ctx context.Context, cfg serveConfig) error {
 func explainServe(err error) error {
 	var sys *net.OpError
 	if status.CodeOf(err) == status.Unavailable && errors.As(err, &sys) {
-		return withHint(err, "stop what uses the address, or choose another with --listen, --http or --redis")
+		return withHint(err, "stop the process that uses the address, or choose another with --listen, --http or --redis")
 	}
 	return err
 }

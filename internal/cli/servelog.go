@@ -79,25 +79,26 @@ const adminFile = "admin-url"
 func (l *serveLog) firstAdmin(dir, url string) (func(), error) {
 	path := filepath.Join(dir, adminFile)
 	if err := os.WriteFile(path, []byte(url+"\n"), 0o600); err != nil {
-		return nil, status.New(status.DataReadOnly, "cannot keep the URL of the first administrator: %w", err)
+		return nil, status.New(status.DataReadOnly, "save the first administrator's URL: %w", err)
 	}
 	return func() {
 		if l.json {
-			l.logAlways(slog.LevelWarn, "the first administrator logs in with the URL in a file", "file", path)
+			l.logAlways(slog.LevelWarn, "saved the first administrator's credential URL to a file", "file", path)
 			return
 		}
 		if !isTerminal(l.out) {
-			fmt.Fprintf(l.out, "quire: the first administrator logs in with the URL in a file: quire --addr @%s\n", path)
+			fmt.Fprintf(l.out, "quire: saved the first administrator's credential URL; connect with: quire --addr @%s\n", path)
 			return
 		}
-		fmt.Fprintf(l.out, "quire: the first administrator logs in with this, which is shown only once:\n\n    export QUIRE_ADDR='%s'\n\n", url)
+		fmt.Fprintf(l.out, "quire: the first administrator's credential URL is shown only once:\n\n    export QUIRE_ADDR='%s'\n\n", url)
 		_ = os.Remove(path) // best effort: read access to the directory already grants full access
 	}, nil
 }
 
 // warnExposed prints a warning for each non-loopback address that --insecure leaves unprotected.
 func (l *serveLog) warnExposed(addrs ...string) {
-	const danger = "open to the network, without TLS or authentication: whoever reaches it can read, write and delete everything"
+	const danger = "open to the network, without TLS or authentication: anyone who can reach it can read, write " +
+		"and delete everything"
 	for _, addr := range addrs {
 		if private, err := node.IsLoopback(addr); err != nil || private {
 			continue

@@ -18,18 +18,18 @@ import (
 func settingsFile(path string, known map[string]any) (map[string]any, error) {
 	content, err := os.ReadFile(path)
 	if err != nil {
-		return nil, withHint(usage("cannot read the configuration: %w", err), "name a file that exists with --config")
+		return nil, withHint(usage("cannot read the configuration: %w", err), "pass an existing file to --config")
 	}
 	refuse := func(format string, args ...any) error {
 		return withHint(usage("the configuration %s %s", path, fmt.Sprintf(format, args...)),
-			"it is YAML with one `name: value` a line, as packaging/quire.yaml shows")
+			"use YAML with one `name: value` per line, as in packaging/quire.yaml")
 	}
 	var doc, more yaml.Node
 	in := yaml.NewDecoder(bytes.NewReader(content))
 	if err := in.Decode(&doc); errors.Is(err, io.EOF) {
 		return nil, nil
 	} else if err != nil {
-		return nil, refuse("is no YAML: %s", strings.TrimPrefix(err.Error(), "yaml: "))
+		return nil, refuse("is not valid YAML: %s", strings.TrimPrefix(err.Error(), "yaml: "))
 	}
 	if err := in.Decode(&more); !errors.Is(err, io.EOF) {
 		return nil, refuse("has more than one document")
@@ -39,7 +39,7 @@ func settingsFile(path string, known map[string]any) (map[string]any, error) {
 		if root.Tag == "!!null" {
 			return nil, nil
 		}
-		return nil, refuse("has no names in line %d", root.Line)
+		return nil, refuse("is not a mapping of names to values in line %d", root.Line)
 	}
 	settings := map[string]any{}
 	for i := 0; i < len(root.Content); i += 2 {
@@ -47,10 +47,10 @@ func settingsFile(path string, known map[string]any) (map[string]any, error) {
 		name := strings.ReplaceAll(strings.TrimSpace(key.Value), "_", "-")
 		if _, ok := known[name]; !ok {
 			return nil, withHint(usage("the configuration %s has the unknown key %q in line %d", path, key.Value, key.Line),
-				"the keys are %s", strings.Join(slices.Sorted(maps.Keys(known)), ", "))
+				"the valid keys are %s", strings.Join(slices.Sorted(maps.Keys(known)), ", "))
 		}
 		if _, twice := settings[name]; twice {
-			return nil, refuse("has %s a second time in line %d", name, key.Line)
+			return nil, refuse("has the duplicate key %s in line %d", name, key.Line)
 		}
 		text, problem := settingText(name, value)
 		if problem != "" {

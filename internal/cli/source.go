@@ -34,7 +34,7 @@ func (s *lineSource) next() (item, error) {
 	}
 	it := item{rec: record.Record{Key: s.key, Value: append([]byte{}, chomp(line)...)}, line: s.in.line}
 	if it.line == 1 && !s.binary && bytes.IndexByte(it.rec.Value, '\r') >= 0 {
-		s.warn(carriageReturn, "line 1 has carriage returns in it: a line ends with LF or CRLF")
+		s.warn(carriageReturn, "line 1 contains carriage returns; lines must end with LF or CRLF")
 	}
 	s.checkText(it.line, it.rec.Value)
 	it.warning = s.drain()

@@ -26,8 +26,8 @@ func (a *stdoutWriter) Write(p []byte) (int, error) {
 	case errors.Is(err, syscall.EPIPE) || errors.Is(err, io.ErrClosedPipe):
 		return n, errPipe
 	}
-	err = status.New(status.Internal, "cannot write the answer: %w", err)
-	return n, withHint(err, "see where stdout goes")
+	err = status.New(status.Internal, "write to stdout: %w", err)
+	return n, withHint(err, "check the file or device that stdout is redirected to")
 }
 
 // fileOf returns the file underlying stdout, or nil if it is not a file.

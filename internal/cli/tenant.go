@@ -17,9 +17,10 @@ import (
 func (a *app) tenantCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "tenant",
-		Short: "Keep teams or customers apart, and limit what they use",
-		Long: "A tenant has topics, named TENANT/NAMESPACE/TOPIC, and identities that see no others.\n" +
-			"For an identity of the tenant acme, orders is short for acme/default/orders.",
+		Short: "Manage tenants and their quotas",
+		Long: "Manage tenants, which isolate teams or customers. A tenant owns topics, named\n" +
+			"TENANT/NAMESPACE/TOPIC, and identities that can see only those topics. For an identity\n" +
+			"of the tenant acme, orders is short for acme/default/orders.",
 		Example: "  quire tenant create acme storage=10GiB\n  quire access create acme/shop --tenant acme --allow 'write,share,manage:*'",
 		GroupID: groupBroker,
 	}
@@ -29,7 +30,7 @@ func (a *app) tenantCommand() *cobra.Command {
 			Example: "  quire tenant create acme storage=10GiB topics=100",
 		}),
 		a.quotaCommand((*client.Client).SetTenantQuota, &cobra.Command{
-			Use: "set NAME QUOTA=VALUE...", Short: "Change the quotas that the identities of a tenant share", Args: cobra.MinimumNArgs(2),
+			Use: "set NAME QUOTA=VALUE...", Short: "Change the quotas of a tenant, shared by all its identities", Args: cobra.MinimumNArgs(2),
 			Example: "  quire tenant set acme write-bytes=5MiB topics=0",
 		}),
 		a.tenantListCommand(), a.tenantDeleteCommand(),
@@ -46,14 +47,14 @@ func (a *app) accessQuotaCommand() *cobra.Command {
 
 const quotaHelp = `.
 
-  storage        bytes in topics, of one copy
+  storage        bytes stored in topics, counting one replica
   topics         number of topics
-  connections    connections and running HTTP requests, at each broker
-  write-records  records written a second, at each broker
-  write-bytes    bytes written a second, at each broker
-  read-bytes     bytes read a second, at each broker
+  connections    connections and active HTTP requests, per broker
+  write-records  records written per second, per broker
+  write-bytes    bytes written per second, per broker
+  read-bytes     bytes read per second, per broker
 
-0 is no limit, which is the default.`
+0 means no limit, which is the default.`
 
 // quotaCommand fills in the help and RunE of cmd, whose arguments are a name followed by quotas.
 func (a *app) quotaCommand(put func(*client.Client, context.Context, string, client.Quota) (bool, error), cmd *cobra.Command) *cobra.Command {
@@ -69,7 +70,8 @@ func (a *app) quotaCommand(put func(*client.Client, context.Context, string, cli
 				return err
 			}
 			if !asked {
-				fmt.Fprintln(a.stderr, "quire: this broker has no logins, so its clients see all tenants and have no quota; see `quire serve --secure`")
+				fmt.Fprintln(a.stderr, "quire: this broker does not require authentication, so its clients see all "+
+					"tenants and quotas do not apply to them; see `quire serve --secure`")
 			}
 			if a.json {
 				return a.printJSON(map[string]any{"name": args[0], "quota": quota})
@@ -86,7 +88,8 @@ func parseQuota(args []string) (client.Quota, error) {
 		name, value, _ := strings.Cut(arg, "=")
 		n, err := catalog.ParseSize(value)
 		if err != nil {
-			return nil, status.New(status.UsageError, "%q is no QUOTA=VALUE, such as topics=100 or storage=10GiB", arg)
+			return nil, status.New(status.UsageError,
+				"a quota must be QUOTA=VALUE, such as topics=100 or storage=10GiB, got %q", arg)
 		}
 		quota[name] = n
 	}
@@ -114,7 +117,7 @@ type tenantOut struct {
 
 func (a *app) tenantListCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list", Short: "List the tenants, what they store, and their quotas", Args: cobra.NoArgs,
+		Use: "list", Short: "List tenants with their usage and quotas", Args: cobra.NoArgs,
 		Example: "  quire tenant list",
 	}
 	cmd.RunE = a.run(func(ctx context.Context, _ []string) error {

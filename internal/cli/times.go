@@ -13,7 +13,7 @@ import (
 )
 
 // errOrder is jsonl.ErrDateOrder with the flag that resolves it.
-var errOrder = errors.New("its first number may be the day or the month: say which with --date-order dmy or mdy")
+var errOrder = errors.New("day and month are ambiguous: set --date-order to dmy or mdy")
 
 // readTime is jsonl.ParseTimeWithOrder with errors that name the flags of the command line.
 func readTime(text string, order jsonl.DateOrder) (t time.Time, local bool, err error) {
@@ -25,7 +25,7 @@ func readTime(text string, order jsonl.DateOrder) (t time.Time, local bool, err 
 }
 
 // positionHelp lists the accepted forms of a position in a topic, for help texts and hints.
-const positionHelp = "start, end, a time such as 2026-12-24T07:00Z, a day (UTC), how long ago (90m, 7d), or a cursor"
+const positionHelp = "start, end, a time such as 2026-12-24T07:00Z, a date (UTC), an age (90m, 7d), or a cursor"
 
 // parsePosition parses the position at which to start reading. See positionHelp for the accepted forms.
 func (a *app) parsePosition(text string) (client.From, error) {
@@ -49,7 +49,7 @@ func (a *app) parsePosition(text string) (client.From, error) {
 			"use the cursor exactly as it was printed, or "+positionHelp)
 	}
 	if _, offset := t.Local().Zone(); local && offset != 0 && len(text) > len(time.DateOnly) {
-		fmt.Fprintf(a.stderr, "quire: %s is taken as UTC, since it names no zone\n", text)
+		fmt.Fprintf(a.stderr, "quire: %s has no time zone, assuming UTC\n", text)
 	}
 	return client.At(t), nil
 }

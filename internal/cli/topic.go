@@ -40,10 +40,10 @@ func needsSubcommand(cmd *cobra.Command, args []string) error {
 		names = append(names, c.Name())
 	}
 	if len(args) > 0 {
-		return fmt.Errorf("unknown command %q for %q: it has %s",
+		return fmt.Errorf("unknown command %q for %q; available commands: %s",
 			args[0], cmd.CommandPath(), strings.Join(names, ", "))
 	}
-	return fmt.Errorf("%q needs one of %s", cmd.CommandPath(), strings.Join(names, ", "))
+	return fmt.Errorf("%q requires a subcommand: %s", cmd.CommandPath(), strings.Join(names, ", "))
 }
 
 // maxInitialRanges is the maximum value of `topic create --ranges`.
@@ -63,9 +63,11 @@ func (a *app) topicCreateCommand() *cobra.Command {
 		Args: cobra.ExactArgs(1),
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&topicType, "type", "log", "what compaction may drop: log (nothing), cache or counter")
-	flags.BoolVar(&keyIndex, "key-index", false, "a log finds its keys: for produce --if-version, and fast reads of one key")
-	flags.IntVar(&ranges, "ranges", 1, "into how many ranges to split it at once, for a load that is known; they stay. Else brokers split it as they need")
+	flags.StringVar(&topicType, "type", "log",
+		"topic type: log (keeps every record), cache (latest value per key) or counter (sum per key)")
+	flags.BoolVar(&keyIndex, "key-index", false, "index a log by key, for produce --if-version and fast reads of one key")
+	flags.IntVar(&ranges, "ranges", 1,
+		"initial number of ranges, which are not merged automatically; brokers split ranges further as load grows")
 	// The flags come from the settings table, so that none can be missing. The broker validates the values.
 	settings := slices.DeleteFunc(catalog.SettingsTable(), func(s catalog.Setting) bool { return s.Name == "key-index" })
 	for _, s := range settings {
@@ -82,7 +84,7 @@ func (a *app) topicCreateCommand() *cobra.Command {
 			cfg.Settings["key-index"] = "true"
 		}
 		if ranges < 1 || ranges > maxInitialRanges {
-			return usage("--ranges=%d is not allowed, allowed: 1 to %d", ranges, maxInitialRanges)
+			return usage("--ranges must be between 1 and %d, got %d", maxInitialRanges, ranges)
 		}
 		return a.run(func(ctx context.Context, args []string) error {
 			return a.runTopicRequest(ctx, "created", func(ctx context.Context, c *client.Client) (client.Topic, error) {
@@ -90,7 +92,7 @@ func (a *app) topicCreateCommand() *cobra.Command {
 				for n := 1; n < ranges && err == nil; n++ {
 					// Each call splits the widest range, which keeps the ranges similar in width.
 					if err = c.SplitTopic(ctx, args[0], nil); err != nil {
-						err = fmt.Errorf("the topic is there with %d ranges, `quire topic split` makes more: %w", n, err)
+						err = fmt.Errorf("the topic was created with only %d ranges; add more with `quire topic split`: %w", n, err)
 					}
 				}
 				return t, explainReplicas(err, cfg.Settings)
@@ -104,7 +106,7 @@ func (a *app) topicSetCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "set NAME key=value …",
 		Short:   "Change settings of a topic",
-		Long:    "Change settings of a topic. The keys are those that `quire topic describe` prints.",
+		Long:    "Change settings of a topic. `quire topic describe` lists the available keys.",
 		Example: "  quire topic set orders retention-age=168h segment-bytes=67108864",
 		Args:    cobra.MinimumNArgs(2),
 		RunE: a.run(func(ctx context.Context, args []string) error {
@@ -123,7 +125,7 @@ func (a *app) topicSetCommand() *cobra.Command {
 // explainReplicas adds a hint if the cluster has too few nodes for the requested number of replicas.
 func explainReplicas(err error, settings map[string]string) error {
 	if _, asked := settings["replicas"]; asked && status.CodeOf(err) == status.NotSupported {
-		return withHint(err, "start more brokers first, with `quire serve --join`, or leave it at replicas=auto")
+		return withHint(err, "add brokers with `quire serve --join` first, or keep replicas=auto")
 	}
 	return err
 }
@@ -135,10 +137,10 @@ func parseSettings(args []string) (map[string]string, error) {
 		key, value, ok := strings.Cut(arg, "=")
 		key = strings.ReplaceAll(key, "_", "-")
 		if !ok || key == "" {
-			return nil, usage("%q is not of the form key=value", arg)
+			return nil, usage("a setting must be key=value, got %q", arg)
 		}
 		if _, twice := changes[key]; twice {
-			return nil, usage("%s is there twice", key)
+			return nil, usage("setting %s is given twice", key)
 		}
 		changes[key] = value
 	}
@@ -214,7 +216,7 @@ func (a *app) topicListCommand() *cobra.Command {
 			return a.table("NAME TYPE REPLICAS ACK FSYNC CREATED", rows)
 		}),
 	}
-	cmd.Flags().BoolVar(&internal, "internal", false, "list the broker's own topics too")
+	cmd.Flags().BoolVar(&internal, "internal", false, "include internal topics")
 	return cmd
 }
 

@@ -18,9 +18,9 @@ func (a *app) clusterVnodesCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "vnodes",
 		Short: "List and split the shards of the catalog",
-		Long: "The catalog is sharded by the names of topics. Each shard, a vnode, is a Raft group with a\n" +
-			"leader of its own. One with 25,000 topics or a snapshot of 64 MiB is split automatically.\n" +
-			"Vnodes are never merged.",
+		Long: "The catalog is sharded by topic name. Each shard, called a vnode, is a Raft group with\n" +
+			"its own leader. A vnode is split automatically when it reaches 25,000 topics or a\n" +
+			"snapshot of 64 MiB. Vnodes are never merged.",
 		Example: "  quire cluster vnodes list",
 	}
 	cmd.AddCommand(&cobra.Command{
@@ -36,13 +36,13 @@ func (a *app) clusterVnodesCommand() *cobra.Command {
 func (a *app) splitVnodeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "split VNODE",
-		Short:   "Have a new vnode take half of the topics of one",
+		Short:   "Split a vnode, moving half of its topics to a new one",
 		Example: "  quire cluster vnodes split 0",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
 			number, err := strconv.Atoi(args[0])
 			if err != nil {
-				return status.New(status.UsageError, "%q is not the number of a vnode: see `quire cluster vnodes list`", args[0])
+				return status.New(status.UsageError, "invalid vnode number %q: see `quire cluster vnodes list`", args[0])
 			}
 			return a.addVnodes(ctx, (*client.Client).SplitVnode, number)
 		}),
@@ -53,19 +53,20 @@ func (a *app) growVnodesCommand() *cobra.Command {
 	var to int
 	cmd := &cobra.Command{
 		Use:   "grow --to N",
-		Short: "Split the largest vnodes until there are so many",
-		Long: "Split the largest vnodes until there are so many, at most 64. Producers and readers go on.\n" +
-			"The command waits until that is done. It goes on without it, also after restarts.",
+		Short: "Split the largest vnodes until there are N",
+		Long: "Split the largest vnodes until there are N, at most 64. Producers and consumers keep\n" +
+			"running. The command waits for the splits to finish. They continue if the command exits\n" +
+			"or nodes restart.",
 		Example: "  quire cluster vnodes grow --to 16",
 		Args:    cobra.NoArgs,
 		RunE: a.run(func(ctx context.Context, _ []string) error {
 			if to == 0 {
-				return status.New(status.UsageError, "say how many vnodes there are to be, with --to")
+				return status.New(status.UsageError, "--to is required: set it to the target number of vnodes")
 			}
 			return a.addVnodes(ctx, (*client.Client).GrowVnodes, to)
 		}),
 	}
-	cmd.Flags().IntVar(&to, "to", 0, "how many vnodes there are to be")
+	cmd.Flags().IntVar(&to, "to", 0, "target number of vnodes")
 	return cmd
 }
 
@@ -79,7 +80,7 @@ func (a *app) addVnodes(ctx context.Context, add func(*client.Client, context.Co
 
 func (a *app) printVnodes(s *client.ClusterStatus) error {
 	if len(s.Vnodes) == 0 {
-		return status.New(status.NotSupported, "this broker does not know vnodes: upgrade it")
+		return status.New(status.NotSupported, "this broker does not support vnodes: upgrade it")
 	}
 	var rows [][]string
 	for _, v := range s.Vnodes {

@@ -52,7 +52,8 @@ func (r *inputWarnings) drain() string {
 // checkText warns if value is not valid UTF-8.
 func (r *inputWarnings) checkText(line uint64, value []byte) {
 	if !r.reported[notUTF8] && !r.binary && !utf8.Valid(value) {
-		r.warn(notUTF8, "line %d is not UTF-8, and is taken as it stands: --encoding says what it is, such as windows-1252", line)
+		r.warn(notUTF8,
+			"line %d is not valid UTF-8 and is stored unchanged; set --encoding, such as windows-1252, to convert it", line)
 	}
 }
 
@@ -64,10 +65,10 @@ func (r *inputWarnings) parseTime(line uint64, text string) (time.Time, error) {
 	}
 	t, local, err := readTime(text, r.order)
 	if err != nil {
-		return t, fmt.Errorf("the time %q: %w", text, err)
+		return t, fmt.Errorf("invalid time %q: %w", text, err)
 	}
 	if local {
-		r.warn(noZone, "line %d: the time %q names no zone, and is taken as UTC", line, text)
+		r.warn(noZone, "line %d: the time %q has no time zone, assuming UTC", line, text)
 	}
 	return t, nil
 }

@@ -48,24 +48,24 @@ func (a *app) whyCommand() *cobra.Command {
 	var from string
 	cmd := &cobra.Command{
 		Use:   "why TOPIC",
-		Short: "Say why a reader gets nothing, and what to do",
-		Long: "Say why a reader of a topic gets nothing: the one cause, and what to do about it.\n" +
-			"Give it the reader's cursor and filter, or the name of its group or queue.",
+		Short: "Diagnose why a consumer receives no records",
+		Long: "Diagnose why a consumer of a topic receives no records, and suggest a fix. Pass the\n" +
+			"consumer's cursor and filter, or the name of its consumer group or queue.",
 		Example: "  quire why orders --from end\n  quire why orders --group billing\n  quire why mails --queue sender\n  quire why orders --from CURSOR --key alice --json",
 		GroupID: groupData,
 		Args:    cobra.ExactArgs(1),
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&from, "from", "start", "where the reader is: "+positionHelp)
-	key := flags.String("key", "", "the key that the reader asks for")
-	prefix := flags.String("key-prefix", "", "the prefix of the keys that the reader asks for")
-	group := flags.String("group", "", "the group whose members get nothing")
-	queue := flags.String("queue", "", "the queue whose consumers get nothing")
+	flags.StringVar(&from, "from", "start", "position of the consumer: "+positionHelp)
+	key := flags.String("key", "", "key that the consumer filters on")
+	prefix := flags.String("key-prefix", "", "key prefix that the consumer filters on")
+	group := flags.String("group", "", "consumer group to diagnose")
+	queue := flags.String("queue", "", "queue to diagnose")
 	cmd.MarkFlagsMutuallyExclusive("key", "key-prefix", "group", "queue")
 	cmd.MarkFlagsMutuallyExclusive("from", "group", "queue")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if flags.Changed("group") && *group == "" || flags.Changed("queue") && *queue == "" {
-			return usage("--group and --queue need a name")
+			return usage("--group and --queue must not be empty")
 		}
 		var filter *client.FilterOption
 		switch {
@@ -124,7 +124,7 @@ func hotKeys(ctx context.Context, c *client.Client, topic string) string {
 	var hot []string
 	for i := range d.Ranges {
 		if r := &d.Ranges[i]; r.HotKey != nil && len(r.Children) == 0 {
-			hot = append(hot, fmt.Sprintf("%s are written to a range, %s", formatRate(r), formatHotKey(r)))
+			hot = append(hot, fmt.Sprintf("one range receives %s, %s", formatRate(r), formatHotKey(r)))
 		}
 	}
 	return strings.Join(hot, "; ")
@@ -158,17 +158,18 @@ func why(ctx context.Context, c *client.Client, topic string, from client.From, 
 	case next.Gap != nil:
 		r.Cause = causeGap
 		r.What = fmt.Sprintf("records are missing before the next one: %v", &client.GapError{Gap: *next.Gap})
-		r.Do = "go on with the cursor behind the gap; keep more with `quire topic set " + topic + " retention-age=…` if readers are that late"
+		r.Do = "continue from the cursor after the gap; if consumers often lag this far, raise retention with " +
+			"`quire topic set " + topic + " retention-age=…`"
 		if next.Gap.Reason == "compaction" {
-			r.Do = "go on with the cursor behind the gap: what is still the newest of its key follows"
+			r.Do = "continue from the cursor after the gap; the latest record of each key is still available"
 		}
 		return r, nil
 	case len(next.Records) == 0:
 		return diagnoseAtEnd(ctx, c, r)
 	case filter == nil:
 		r.Cause = causeNothing
-		r.What = fmt.Sprintf("the next record was appended at %s and waits to be read", jsonTime(next.Records[0].AppendTime))
-		r.Do = "look at the reader: it does not ask, its window is shut, or it waits for something else"
+		r.What = fmt.Sprintf("the next record was appended at %s and is ready to be read", jsonTime(next.Records[0].AppendTime))
+		r.Do = "check the consumer: it is not fetching, its flow control window is full, or it is blocked"
 		return r, nil
 	}
 	return diagnoseFilter(ctx, c, r, from, *filter)
@@ -199,8 +200,8 @@ func diagnoseBlocked(ctx context.Context, c *client.Client, r *reason) (bool, er
 	for _, h := range s.Unhealthy {
 		if h.Topic == r.Topic && h.Blocked > 0 && len(fullDisks(&s)) == 0 {
 			r.Cause = causeBlocked
-			r.What = fmt.Sprintf("too few copies are alive of %d of the topic's %d ranges, which take no records", h.Blocked, h.Ranges)
-			r.Do = "start the nodes that `quire cluster status` misses; readers and writers then go on by themselves"
+			r.What = fmt.Sprintf("%d of the topic's %d ranges have too few live replicas and reject writes", h.Blocked, h.Ranges)
+			r.Do = "start the nodes that `quire cluster status` reports as missing; clients then resume automatically"
 			return true, nil
 		}
 	}
@@ -215,8 +216,8 @@ func diagnoseAtEnd(ctx context.Context, c *client.Client, r reason) (reason, err
 	}
 	if full := fullDisks(&s); len(full) > 0 {
 		r.Cause = causeNoSpace
-		r.What = "everything was read, and writers may be refused: the disks of these nodes have no room" + prefixedList(": ", full)
-		r.Do = "free space on them, or lower retention; writers then go on by themselves"
+		r.What = "all records were read, and writes may be rejected because these nodes have full disks" + prefixedList(": ", full)
+		r.Do = "free disk space or lower retention; producers then resume automatically"
 		return r, nil
 	}
 	d, err := c.DescribeTopic(ctx, r.Topic)
@@ -227,15 +228,15 @@ func diagnoseAtEnd(ctx context.Context, c *client.Client, r reason) (reason, err
 	copies := d.Keys != nil && d.Keys.Live > 0
 	if d.Records() == 0 && !copies {
 		r.Cause, r.What = causeEmpty, "the topic has no records"
-		r.Do = "write some with `quire produce " + r.Topic + "`; if there were some, retention has removed them"
+		r.Do = "write records with `quire produce " + r.Topic + "`; any earlier records were removed by retention"
 		return r, nil
 	}
 	r.Cause = causeAtEnd
-	r.What = fmt.Sprintf("the reader has read all %d records that are there", d.Records())
+	r.What = fmt.Sprintf("the consumer has read all %d records", d.Records())
 	if copies {
-		r.What = "the reader has read all that is there"
+		r.What = "the consumer has read all records"
 	}
-	r.Do = "wait for more: look at whoever writes to the topic"
+	r.Do = "wait for new records, or check the topic's producers"
 	return r, nil
 }
 
@@ -252,12 +253,12 @@ func diagnoseFilter(
 			return r, err
 		}
 		r.Cause = causeNothing
-		r.What = fmt.Sprintf("a record that the filter picks was appended at %s and waits to be read", jsonTime(rec.AppendTime))
-		r.Do = "look at the reader: it does not ask, its window is shut, or it waits for something else"
+		r.What = fmt.Sprintf("a record that matches the filter was appended at %s and is ready to be read", jsonTime(rec.AppendTime))
+		r.Do = "check the consumer: it is not fetching, its flow control window is full, or it is blocked"
 		return r, nil
 	}
 	r.Cause = causeFiltered
-	r.What = "there are records to come, and none that the filter picks"
-	r.Do = "check the key or the prefix; without it the reader gets the others"
+	r.What = "there are unread records, but none matches the filter"
+	r.Do = "check the key or prefix, or remove the filter to read the other records"
 	return r, nil
 }

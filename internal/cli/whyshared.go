@@ -29,19 +29,20 @@ func whyGroup(ctx context.Context, c *client.Client, topic, group string) (reaso
 	case err != nil:
 		return r, err
 	case len(info.Members) == 0:
-		r.Cause, r.What = causeNoMembers, fmt.Sprintf("the group has no members, and %d records to read", info.Lag.Records)
-		r.Do = "start some with `quire consume " + topic + " --group " + group + " --follow`"
+		r.Cause, r.What = causeNoMembers, fmt.Sprintf("the group has no members and a lag of %d records", info.Lag.Records)
+		r.Do = "start a member with `quire consume " + topic + " --group " + group + " --follow`"
 	case info.Lag.Records == 0:
-		r.Cause, r.What = causeAtEnd, "the group has read all that is there"
-		r.Do = "wait for more: look at whoever writes to the topic"
+		r.Cause, r.What = causeAtEnd, "the group has read all records"
+		r.Do = "wait for new records, or check the topic's producers"
 	case idle > 0:
 		r.Cause = causeIdle
 		r.What = fmt.Sprintf("%d of %d members have nothing to read yet", idle, len(info.Members))
-		r.Do = "wait until the others are done with the records that they have in hand; while a cluster has nodes of the first release, each range has one reader"
+		r.Do = "wait for the other members to finish their current records; while any node runs the first release, " +
+			"each range has only one consumer"
 	default:
 		r.Cause = causeNothing
-		r.What = fmt.Sprintf("%d records wait to be read by %d members", info.Lag.Records, len(info.Members))
-		r.Do = "see `quire group describe " + topic + " " + group + "` for who is behind, and look at that member"
+		r.What = fmt.Sprintf("%d records are ready to be read by %d members", info.Lag.Records, len(info.Members))
+		r.Do = "run `quire group describe " + topic + " " + group + "` to find the lagging member, and check it"
 	}
 	return r, nil
 }
@@ -60,28 +61,29 @@ func whyQueue(ctx context.Context, c *client.Client, topic, queue string) (reaso
 	case err != nil:
 		return r, err
 	case info.Depth == 0 && info.Dead > 0:
-		r.Cause, r.What = causeAtEnd, fmt.Sprintf("all records are settled, %d of them as dead letters", info.Dead)
-		r.Do = "see `quire queue dead list " + topic + " " + queue + "`; those that are redriven are handed out again"
+		r.Cause, r.What = causeAtEnd, fmt.Sprintf("no records are pending, and %d are dead letters", info.Dead)
+		r.Do = "see `quire queue dead list " + topic + " " + queue + "`; redrive them to deliver them again"
 	case info.Depth == 0:
-		r.Cause, r.What = causeAtEnd, "all records are settled"
-		r.Do = "wait for more: look at whoever writes to the topic"
+		r.Cause, r.What = causeAtEnd, "no records are pending"
+		r.Do = "wait for new records, or check the topic's producers"
 	case info.InFlight == info.Depth:
-		r.Cause, r.What = causeHeld, fmt.Sprintf("consumers have all %d records that are not settled", info.Depth)
-		r.Do = "wait: what they do not settle is handed out again when its lease is over"
+		r.Cause, r.What = causeHeld, fmt.Sprintf("all %d pending records are claimed by consumers", info.Depth)
+		r.Do = "wait: unacknowledged records are redelivered when their leases expire"
 	case info.InFlight+info.Delayed == info.Depth:
-		r.Cause, r.What = causeDelayed, fmt.Sprintf("%d records are not to be handed out yet, and consumers have %d", info.Delayed, info.InFlight)
-		r.Do = "wait for their time"
+		r.Cause, r.What = causeDelayed, fmt.Sprintf("%d records are delayed and %d are claimed by consumers", info.Delayed, info.InFlight)
+		r.Do = "wait for the delays to expire"
 	case info.Full:
-		r.Cause, r.What = causeFull, fmt.Sprintf("too many records are open: consumers have %d", info.InFlight)
-		r.Do = "settle what was claimed; a queue of order=key also counts what waits for an earlier record of its key"
+		r.Cause, r.What = causeFull, fmt.Sprintf("the queue has reached its limit of outstanding records: %d are "+
+			"claimed by consumers", info.InFlight)
+		r.Do = "ack or reject claimed records; with order=key, records waiting for an earlier record of their key also count"
 	case info.Settings["order"] == "key" && info.InFlight > 0:
 		r.Cause = causeHeld
-		r.What = fmt.Sprintf("consumers have %d records, and in a queue of order=key others of the same keys wait for them", info.InFlight)
-		r.Do = "settle those; the keys of which consumers have none can be claimed"
+		r.What = fmt.Sprintf("%d records are claimed, and with order=key they block later records with the same keys", info.InFlight)
+		r.Do = "ack or reject the claimed records; records with other keys can still be claimed"
 	default:
 		r.Cause = causeNothing
-		r.What = fmt.Sprintf("%d records wait to be claimed", info.Depth-info.InFlight-info.Delayed)
-		r.Do = "claim them, or look at the consumers"
+		r.What = fmt.Sprintf("%d records are ready to be claimed", info.Depth-info.InFlight-info.Delayed)
+		r.Do = "claim them, or check the consumers"
 	}
 	return r, nil
 }

@@ -107,7 +107,7 @@ func checkFreeSpace(fsys vfs.FS, path string, bytes uint64) error {
 		return err
 	}
 	if need := bytes + reservedBytes; usage.AvailBytes < need {
-		return status.New(status.DiskFull, "%s has %s free, and %s are needed", path, formatBytes(usage.AvailBytes), formatBytes(need))
+		return status.New(status.DiskFull, "%s has %s free, but %s are needed", path, formatBytes(usage.AvailBytes), formatBytes(need))
 	}
 	return nil
 }

@@ -64,7 +64,7 @@ func (c *backupJob) copyTopic(ctx context.Context, state *catalog.State, name ca
 			return err
 		}
 	}
-	return status.New(status.Overloaded, "its log changes faster than it is copied: raise --rate")
+	return status.New(status.Overloaded, "the log changes faster than it can be copied: raise --rate")
 }
 
 // copyRange copies a range's segments, newest first. If retention removes the oldest ones meanwhile, the backup
@@ -136,7 +136,8 @@ func (c *backupJob) copySegment(
 		return seal, fmt.Errorf("segment %v: %w", open.ID, err)
 	}
 	if sealed != nil && (seal.End != sealed.End || seal.Digest != sealed.Digest) {
-		return seal, status.New(status.DataCorrupt, "segment %v ends at %d with digest %016x, and was sealed at %d with %016x",
+		return seal, status.New(status.DataCorrupt,
+			"segment %v ends at %d with digest %016x, but was sealed at %d with digest %016x",
 			open.ID, seal.End, seal.Digest, sealed.End, sealed.Digest)
 	}
 	return seal, nil
@@ -154,7 +155,8 @@ func (c *backupJob) matchesStored(g *catalog.SealedSegment) bool {
 // happens if the cluster was rolled back, for example to a disk snapshot, and continued from there.
 func (c *backupJob) rolledBackError(id ident.SegmentID) error {
 	return status.New(status.InvalidArgument,
-		"%s has backups of a time that the cluster has forgotten: it was set back, and segment %v is another one now. Choose another directory", c.path, id)
+		"%s has backups from before the cluster was rolled back, and segment %v now has different contents: choose "+
+			"another directory", c.path, id)
 }
 
 // has reports whether the segment is already stored up to end. The file's size alone is not proof, because an
@@ -203,7 +205,7 @@ func (c *backupJob) progress(bytes uint64) {
 }
 
 // errLost means that the tail of a segment was abandoned by a repair or lost in a power failure.
-var errLost = errors.New("no broker has the end of the segment")
+var errLost = errors.New("the end of the segment is missing on all brokers")
 
 // fetch copies the missing part of a segment to its file and syncs it. If it returns errLost, the file holds
 // everything that still exists.

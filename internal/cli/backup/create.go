@@ -62,11 +62,12 @@ func (d *Dir) Create(ctx context.Context, from Source, cfg Config) (Created, err
 		cfg.Clock = time.Now
 	}
 	if _, err := d.fs.Stat(d.at("STORE")); err == nil {
-		return Created{}, status.New(status.InvalidArgument, "%s is the data directory of a broker: a backup needs one of its own", d.path)
+		return Created{}, status.New(status.InvalidArgument,
+			"%s is a broker's data directory: choose a separate directory for backups", d.path)
 	}
 	for _, part := range []string{manifestDir, segmentDir} {
 		if err := makeDir(d.fs, d.at(part)); err != nil {
-			return Created{}, wrapOSError("make "+d.at(part), err)
+			return Created{}, wrapOSError("create "+d.at(part), err)
 		}
 	}
 	lock, err := d.fs.Lock(d.at(lockFile))
@@ -174,10 +175,10 @@ func resolveWithout(state *catalog.State, names []string) (short []string, err e
 			return nil, fmt.Errorf("--without: %w", err)
 		}
 		if name.IsInternal() {
-			return nil, status.New(status.InvalidArgument, "%s is the broker's own, and cannot be left out", text)
+			return nil, status.New(status.InvalidArgument, "%s is an internal topic and cannot be excluded", text)
 		}
 		if _, ok := state.Lookup(name); !ok {
-			return nil, status.New(status.TopicNotFound, "--without: there is no topic %q, so no backup was taken", text)
+			return nil, status.New(status.TopicNotFound, "--without: topic %q not found, so no backup was taken", text)
 		}
 		if !slices.Contains(short, name.Short()) {
 			short = append(short, name.Short())
@@ -247,7 +248,7 @@ func (c *backupJob) finish(ctx context.Context) (Created, error) {
 	}
 	removed, err := c.prune()
 	if err != nil {
-		err = fmt.Errorf("backup %s is whole, but old ones are not removed: %w", a.Name, err)
+		err = fmt.Errorf("backup %s is complete, but removing old backups failed: %w", a.Name, err)
 	}
 	return Created{Summary: a, Copied: c.copied, Removed: removed}, err
 }
@@ -263,7 +264,7 @@ func (c *backupJob) name() (string, error) {
 	if n := len(names); n > 0 && name <= names[n-1] {
 		last, err := time.Parse(nameLayout, names[n-1])
 		if err != nil {
-			return "", status.New(status.InvalidArgument, "%s is not named as a backup is: move it elsewhere", c.at(manifestDir, names[n-1]+manifestSuffix))
+			return "", status.New(status.InvalidArgument, "%s does not have a valid backup name: move it out of the directory", c.at(manifestDir, names[n-1]+manifestSuffix))
 		}
 		name = last.Add(time.Second).Format(nameLayout)
 	}

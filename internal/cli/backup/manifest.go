@@ -100,31 +100,31 @@ func appendPart(b, part []byte) []byte {
 func decodeManifest(b []byte) (a Summary, state *catalog.State, err error) {
 	head := len(manifestMagic) + 4
 	if len(b) < head+4+8 || string(b[:len(manifestMagic)]) != manifestMagic {
-		return a, nil, errors.New("it is no manifest, or cut off")
+		return a, nil, errors.New("manifest is truncated or has an invalid header")
 	}
 	if v := binary.LittleEndian.Uint32(b[len(manifestMagic):]); v != manifestVersion {
-		return a, nil, status.New(status.DataNewer, "it has version %d, and this program knows %d", v, manifestVersion)
+		return a, nil, status.New(status.DataNewer, "manifest has version %d, but this program supports version %d", v, manifestVersion)
 	}
 	body, sum := b[:len(b)-8], binary.LittleEndian.Uint64(b[len(b)-8:])
 	if xxh3.Hash(body) != sum {
-		return a, nil, errors.New("its checksum does not match: it is cut off, or was altered")
+		return a, nil, errors.New("manifest checksum mismatch: the file is truncated or was modified")
 	}
 	var parts [][]byte
 	for rest := body[head:]; ; {
 		if len(rest) < 4 {
-			return a, nil, errors.New("it ends within a part")
+			return a, nil, errors.New("manifest is truncated within a section")
 		}
 		n := binary.LittleEndian.Uint32(rest)
 		if rest = rest[4:]; n == 0 && len(rest) == 0 {
 			break
 		}
 		if n == 0 || uint64(n) > uint64(len(rest)) {
-			return a, nil, errors.New("it has a part of a wrong length")
+			return a, nil, errors.New("manifest has a section with an invalid length")
 		}
 		parts, rest = append(parts, rest[:n]), rest[n:]
 	}
 	if len(parts) == 0 {
-		return a, nil, errors.New("it is empty")
+		return a, nil, errors.New("manifest is empty")
 	}
 	if err := json.Unmarshal(parts[0], &a); err != nil {
 		return a, nil, err
@@ -167,7 +167,8 @@ func (d *Dir) load(name string) (Summary, *catalog.State, error) {
 	path := d.at(manifestDir, name+manifestSuffix)
 	b, err := d.readFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return Summary{}, nil, status.New(status.InvalidArgument, "%s has no backup %q; `quire backup list` shows those that there are", d.path, name)
+		return Summary{}, nil, status.New(status.InvalidArgument,
+			"%s has no backup %q; `quire backup list` shows the available backups", d.path, name)
 	}
 	if err != nil {
 		return Summary{}, nil, wrapOSError("read "+path, err)
@@ -191,7 +192,7 @@ func (d *Dir) readFile(path string) ([]byte, error) {
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxManifest+1))
 	if err == nil && len(b) > maxManifest {
-		err = status.New(status.DataCorrupt, "%s has more than %d bytes", path, maxManifest)
+		err = status.New(status.DataCorrupt, "%s exceeds %d bytes", path, maxManifest)
 	}
 	return b, err
 }
@@ -242,5 +243,5 @@ func (d *Dir) pick(name string) (Summary, *catalog.State, error) {
 
 func (d *Dir) errNoBackups() error {
 	return status.New(status.InvalidArgument,
-		"%s has no finished backup: one that was cut off has no manifest, and `quire backup create` goes on with it", d.path)
+		"%s has no finished backup; if one was interrupted, run `quire backup create` to resume it", d.path)
 }

@@ -129,7 +129,7 @@ func (l *rangeReader) advance() (bool, error) {
 	}
 }
 
-var errStopped = errors.New("nobody reads on")
+var errStopped = errors.New("iteration stopped by the caller")
 
 // batches iterates over the stored batches of a range.
 func (d *Dir) batches(a *Summary, r *catalog.Range) iter.Seq2[[]byte, error] {

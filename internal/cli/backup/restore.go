@@ -188,7 +188,7 @@ func (r *restoreJob) reserve() (whole bool, err error) {
 	}
 	if has("STORE") || has("MANIFEST") || has("journal") || len(segments) > 0 {
 		return false, status.New(status.InvalidArgument,
-			"%s has the data of a broker, which stays as it is: name a new directory, or an empty one", r.to.Path)
+			"%s already contains the data of a broker and was not changed: choose a new or empty directory", r.to.Path)
 	}
 	if err := makeDir(r.to.FS, r.to.Path); err != nil { // created separately, because makeDir does not make parents private
 		return false, err

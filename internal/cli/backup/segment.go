@@ -30,7 +30,7 @@ type walker struct {
 func walk(g *catalog.OpenSegment) walker { return walker{epoch: g.Epoch, end: g.Base, chain: g.Chain} }
 
 // errChain means that an intact batch does not follow from the previous one.
-var errChain = errors.New("a batch does not continue the one before")
+var errChain = errors.New("batch does not follow from the previous batch")
 
 // next verifies and consumes the first batch in b, and returns its size.
 func (w *walker) next(b []byte) (int, error) {
@@ -95,9 +95,9 @@ func (w *walker) batches(r io.Reader, f func(b []byte) error) error {
 
 var (
 	// errStopWalk is returned by a callback to stop reading early.
-	errStopWalk = errors.New("all that is wanted is read")
+	errStopWalk = errors.New("segment walk stopped early")
 	// errIncomplete means that a file holds only a prefix of its segment.
-	errIncomplete = errors.New("it ends before the segment does")
+	errIncomplete = errors.New("file is shorter than the segment")
 )
 
 // read calls f for each batch of g, which must be as returned by Summary.stored, and verifies that the file
@@ -121,11 +121,11 @@ func (d *Dir) read(g *catalog.SealedSegment, f func(b []byte) error) error {
 	})
 	switch {
 	case err != nil && !errors.Is(err, errStopWalk):
-		return fmt.Errorf("%s, behind byte %d: %w", path, w.bytes, err)
+		return fmt.Errorf("%s, after byte %d: %w", path, w.bytes, err)
 	case w.end < g.End:
 		return fmt.Errorf("%s: %w", path, errIncomplete)
 	case w.end != g.End || w.chain != g.Digest:
-		return fmt.Errorf("%s is not what was sealed", path)
+		return fmt.Errorf("%s does not match the end offset or digest of the sealed segment", path)
 	}
 	return nil
 }

@@ -87,7 +87,7 @@ func (d *Dir) check(uses []segmentUse) (bad []Problem) {
 		h, err := batch.ParseHeader(b)
 		for err == nil && len(uses) > 0 && h.End() >= uses[0].segment.End {
 			if g := uses[0].segment; h.End() != g.End || batch.NextChain(b) != g.Digest {
-				bad = append(bad, Problem{uses[0].backup, uses[0].topic, fmt.Errorf("segment %v is not what was sealed", g.ID)})
+				bad = append(bad, Problem{uses[0].backup, uses[0].topic, fmt.Errorf("segment %v does not match its sealed end offset or digest", g.ID)})
 			}
 			uses = uses[1:]
 		}

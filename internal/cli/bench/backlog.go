@@ -39,19 +39,19 @@ func (r *run) backlog(ctx context.Context) error {
 			return err
 		}
 	}
-	r.progressf("one member works")
+	r.progressf("consuming with one member")
 	alone := &workers{run: r, group: readerName + "-alone", members: 1, polls: NewLatencies(), limit: singleMemberDuration}
 	if err := alone.work(ctx); err != nil {
 		return err
 	}
-	r.progressf("%d members join, and work on all of it", r.Members)
+	r.progressf("consuming all records with %d members", r.Members)
 	all := &workers{run: r, group: readerName, members: r.Members, polls: NewLatencies()}
 	spent, err := r.measureUsage(ctx, func() error { return all.work(ctx) })
 	if err != nil {
 		return err
 	}
 	r.count(all.done, all.over.Sub(all.began))
-	r.result.Latency = "of a poll, the commit of the one before included"
+	r.result.Latency = "per poll, including the commit of the previous poll"
 	r.result.Quantiles = all.polls.Quantiles()
 	one := float64(alone.done) / alone.over.Sub(alone.began).Seconds()
 	r.result.BacklogTimes = &BacklogTimes{
@@ -120,7 +120,7 @@ func (w *workers) member(ctx context.Context, i int) error {
 		}
 		if len(recs) == 0 {
 			if time.Since(got) > stallTimeout && w.idle() > stallTimeout {
-				return status.New(status.Unavailable, "the group has given nothing for %s", stallTimeout)
+				return status.New(status.Unavailable, "the group delivered no records for %s", stallTimeout)
 			}
 			continue
 		}
@@ -172,12 +172,12 @@ func (w *workers) take(rec record.Record) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.seen[id.Worker].has(id.N) {
-		return violation("record %d of worker %d was given to two members", id.N, id.Worker)
+		return violation("record %d of worker %d was delivered to two members", id.N, id.Worker)
 	}
 	w.seen[id.Worker].set(id.N)
 	if !w.Keyless {
 		if id.N < w.last[string(rec.Key)] {
-			return violation("record %d of worker %d came behind a later one of its key", id.N, id.Worker)
+			return violation("record %d of worker %d was delivered after a later record with the same key", id.N, id.Worker)
 		}
 		w.last[string(rec.Key)] = id.N + 1
 	}

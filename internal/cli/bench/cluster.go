@@ -27,7 +27,7 @@ func (r *run) startCluster(ctx context.Context) error {
 			Dir: r.data, Nodes: r.Nodes, Port: port, Program: r.Program, Env: r.Env,
 			Ready: func(devcluster.Node) error { return nil },
 			All:   func(nodes []devcluster.Node) error { all <- nodes; return nil },
-			Lost:  func(n devcluster.Node, err error) { r.progressf("node %s has ended: %v", n.Name, err) },
+			Lost:  func(n devcluster.Node, err error) { r.progressf("node %s exited: %v", n.Name, err) },
 		})
 	}()
 	stop := func() error { cancel(); return <-ended }

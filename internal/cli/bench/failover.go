@@ -42,7 +42,7 @@ func (r *run) failover(ctx context.Context) error {
 	for i := range o.first {
 		d := time.Duration(o.first[i].Load())
 		if d == 0 {
-			return status.New(status.Unavailable, "topic %d took no record after the kill", i)
+			return status.New(status.Unavailable, "topic %d accepted no writes after the kill", i)
 		}
 		first.Add(i, d)
 	}

@@ -26,7 +26,7 @@ func (r *run) fanout(ctx context.Context) error {
 	}
 	r.result.Errors, _ = r.ledger.Errors()
 	r.count(f.gate.Total(), f.over.Sub(f.began))
-	r.result.Latency = "from sending a record until a subscriber has it, every 8th"
+	r.result.Latency = "from sending a record until a subscriber receives it, sampled every 8th record"
 	r.result.Quantiles = f.times.Quantiles()
 	spent()
 	if err := r.floorAfter(ctx); err != nil {

@@ -61,7 +61,7 @@ func (r *run) fetch(ctx context.Context) error {
 // restart restarts the broker to empty its caches. It does nothing for an external broker.
 func (r *run) restart(ctx context.Context) error {
 	if !r.OwnBroker {
-		r.progressf("the broker is not this run's own: it goes on, with what it has in memory")
+		r.progressf("not restarting the external broker, so reads may be served from its memory")
 		return nil
 	}
 	r.disconnect()
@@ -130,7 +130,7 @@ func (rd *reader) readTopics(ctx context.Context) error {
 
 // probe times sequential fetches from randomly chosen cursors.
 func (r *run) probe(ctx context.Context, rd *reader) error {
-	r.result.Latency = "one fetch of at most probe_bytes from a random place, one in flight"
+	r.result.Latency = "one fetch of at most probe_bytes from a random position, one in flight"
 	if r.Probes == 0 || len(rd.places) == 0 {
 		return nil
 	}
@@ -155,7 +155,7 @@ func (r *run) allRead(readers []*reader) error {
 	for _, rd := range readers {
 		if !r.Verify {
 			if rd.read != r.ledger.Acked() {
-				return status.New(status.DataCorrupt, "%d records were read, %d were acknowledged", rd.read, r.ledger.Acked())
+				return status.New(status.DataCorrupt, "read %d records, but %d were acknowledged", rd.read, r.ledger.Acked())
 			}
 			continue
 		}

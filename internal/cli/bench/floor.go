@@ -282,7 +282,7 @@ func withFile(dir string, use func(vfs.File) error) error {
 		}
 	}
 	if err != nil && !errors.Is(err, context.Canceled) {
-		return status.New(status.Internal, "cannot measure the floor: %w", err)
+		return status.New(status.Internal, "measure the disk baseline: %w", err)
 	}
 	return err
 }
@@ -306,7 +306,7 @@ func roundTrips(l *Latencies, work func() error, more func() bool) error {
 func overLoopback(first, second func(net.Conn) error) error {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		return status.New(status.Internal, "cannot measure the loopback: %w", err)
+		return status.New(status.Internal, "measure loopback latency: %w", err)
 	}
 	defer ln.Close()
 	served := make(chan error, 1)
@@ -329,7 +329,7 @@ func overLoopback(first, second func(net.Conn) error) error {
 		err = e
 	}
 	if err != nil {
-		return status.New(status.Internal, "cannot measure the loopback: %w", err)
+		return status.New(status.Internal, "measure loopback latency: %w", err)
 	}
 	return nil
 }

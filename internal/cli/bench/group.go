@@ -36,7 +36,7 @@ func (r *run) group(ctx context.Context) error {
 	}
 	r.result.Errors, _ = r.ledger.Errors()
 	r.count(g.read.Load(), took)
-	r.result.Latency = "of a poll, the wait for a first record included"
+	r.result.Latency = "per poll, including the wait for the first record"
 	r.result.Quantiles = g.polls.Quantiles()
 	r.result.GroupTimes = g.times()
 	spent()
@@ -117,7 +117,7 @@ func (s *groupRun) follow(ctx context.Context) (time.Duration, error) {
 	ctx, s.cancel = context.WithCancelCause(ctx)
 	defer s.cancel(nil)
 	defer s.reading.Wait() // by then all records are read or ctx is canceled
-	s.progressf("%d members join", s.Members)
+	s.progressf("starting %d members", s.Members)
 	for range s.Members + 1 {
 		if _, err := s.dial(ctx); err != nil {
 			return 0, err
@@ -135,7 +135,7 @@ func (s *groupRun) follow(ctx context.Context) (time.Duration, error) {
 		s.cancel(err)
 		return 0, err
 	}
-	s.progressf("writing, with %d members, and %d joins", s.Members, s.Joins)
+	s.progressf("writing with %d members and %d joins", s.Members, s.Joins)
 	began := time.Now()
 	writing, stop := context.WithCancel(ctx)
 	var coming sync.WaitGroup
@@ -313,7 +313,7 @@ func (s *groupRun) awaitAssignment(ctx context.Context, members int) (map[string
 			return nil, context.Cause(ctx)
 		}
 	}
-	return nil, status.New(status.Unavailable, "%d members had no shares after %s", members, stallTimeout)
+	return nil, status.New(status.Unavailable, "the group of %d members did not finish rebalancing within %s", members, stallTimeout)
 }
 
 // times summarizes the measurements.

@@ -20,7 +20,7 @@ func (r *run) groups(ctx context.Context) error {
 	}
 	c := &groupsRun{run: r, times: NewLatencies(), polls: NewLatencies(), commits: NewLatencies()}
 	for i := range r.Alternations {
-		r.progressf("writing without groups, and then with %d, %d of %d", r.Groups, i+1, r.Alternations)
+		r.progressf("writing without groups, then with %d groups (round %d of %d)", r.Groups, i+1, r.Alternations)
 		if err := c.alternate(ctx, i); err != nil {
 			return err
 		}

@@ -34,7 +34,7 @@ const (
 
 // idleTopics writes one record to each of many topics, and then measures their cost while idle.
 func (r *run) idleTopics(ctx context.Context) error {
-	r.progressf("writing a record to each")
+	r.progressf("writing one record to each topic")
 	began, value, first := time.Now(), make([]byte, r.Payload), NewLatencies()
 	write := func(ctx context.Context, name string) error {
 		sent := time.Now()
@@ -88,7 +88,7 @@ func (r *run) probeTopics(ctx context.Context, times *TopicsTimes) error {
 			_, err := c.DescribeTopic(ctx, name)
 			return err
 		}},
-		{"pages of a listing", &times.ListP99, func(string) error {
+		{"list pages", &times.ListP99, func(string) error {
 			for _, err := range c.Topics(ctx) {
 				return err // the first topic requires fetching a whole page
 			}
@@ -115,7 +115,7 @@ func (r *run) probeTopics(ctx context.Context, times *TopicsTimes) error {
 
 // restartTopics measures the startup time after a clean stop and after a kill.
 func (r *run) restartTopics(ctx context.Context, times *TopicsTimes) error {
-	r.progressf("starting again after a stop, then after kill -9")
+	r.progressf("restarting after a clean stop, then after kill -9")
 	r.disconnect()
 	if err := r.stop(); err != nil {
 		return err
@@ -138,7 +138,7 @@ func (r *run) restartTopics(ctx context.Context, times *TopicsTimes) error {
 	last := r.names[len(r.names)-1]
 	got, err := r.clients[0].Fetch(ctx, last, client.Start())
 	if err == nil && len(got.Records) != 1 {
-		err = status.New(status.DataCorrupt, "topic %s has %d records after the starts", last, len(got.Records))
+		err = status.New(status.DataCorrupt, "topic %s has %d records after the restarts, want 1", last, len(got.Records))
 	}
 	return err
 }

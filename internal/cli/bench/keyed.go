@@ -25,7 +25,7 @@ func (r *run) keyed(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.progressf("reading, and comparing")
+	r.progressf("reading and verifying")
 	var reads *Latencies
 	var read uint64
 	spent, err := r.measureUsage(ctx, func() (err error) {
@@ -36,7 +36,7 @@ func (r *run) keyed(ctx context.Context) error {
 		return err
 	}
 	r.result.KeyedTimes = NewKeyedTimes(writes, wrote, r.Duration)
-	r.result.Latency = "of a read"
+	r.result.Latency = "per read"
 	r.result.Quantiles = reads.Quantiles()
 	r.count(read, r.Duration)
 	r.result.Verified = true
@@ -181,7 +181,7 @@ func (l *KeyedLoad) get(ctx context.Context, s KeyStore, _, at int) error {
 	}
 	want := l.last[at].Load()
 	if (value != nil) != (want != 0) || value != nil && !l.content.isValue(value, want) {
-		return status.New(status.DataCorrupt, "key %x has not the value that was put last", l.content.keys[at])
+		return status.New(status.DataCorrupt, "key %x does not have the last value written", l.content.keys[at])
 	}
 	return nil
 }
@@ -198,7 +198,7 @@ func (l *KeyedLoad) add(ctx context.Context, s KeyStore, worker, at int) error {
 func (l *KeyedLoad) sum(ctx context.Context, s KeyStore, _, at int) error {
 	sum, err := s.Sum(ctx, l.content.keys[at])
 	if err == nil && sum != l.sums[at].Load() {
-		err = status.New(status.DataCorrupt, "key %x has the sum %d, and not %d", l.content.keys[at], sum, l.sums[at].Load())
+		err = status.New(status.DataCorrupt, "key %x has the sum %d, want %d", l.content.keys[at], sum, l.sums[at].Load())
 	}
 	return err
 }

@@ -75,7 +75,7 @@ func (l *badLogins) readRefusal() error {
 		return err
 	}
 	if res.StatusCode != http.StatusUnauthorized {
-		err = status.New(status.Internal, "a wrong token is answered with %s", res.Status)
+		err = status.New(status.Internal, "an invalid token got the response %s, want 401", res.Status)
 	}
 	return errors.Join(err, res.Body.Close())
 }

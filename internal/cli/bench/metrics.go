@@ -44,7 +44,7 @@ func scrapeOne(ctx context.Context, addr string) (metricValues, error) {
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/metrics", nil)
 	if err != nil {
-		return nil, status.New(status.UsageError, "the address of the metrics: %w", err)
+		return nil, status.New(status.UsageError, "invalid --metrics address: %w", err)
 	}
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
@@ -69,7 +69,7 @@ func parseMetrics(r io.Reader) (metricValues, error) {
 		}
 		value, err := strconv.ParseFloat(line[at+1:], 64)
 		if err != nil {
-			return nil, status.New(status.Internal, "the broker's metrics have the line %q", line)
+			return nil, status.New(status.Internal, "invalid line in the broker's metrics: %q", line)
 		}
 		m[line[:at]] = value
 	}

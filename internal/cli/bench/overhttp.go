@@ -68,11 +68,12 @@ type HTTPCosts struct {
 // HTTP starts a broker and benchmarks its HTTP server. It returns an error if any record is missing.
 func HTTP(ctx context.Context, s HTTPSettings, opts Options) (_ *HTTPResult, err error) {
 	if s.Payload < 20 || s.Connections < 1 || s.Records < 1 || s.Streams < 1 || s.Rate < 1 || s.Duration <= 0 {
-		return nil, status.New(status.UsageError, "each number is to be at least 1, and a value has at least 20 bytes")
+		return nil, status.New(status.UsageError,
+			"all counts and --duration must be positive, and --payload must be at least 20 bytes")
 	}
 	home, err := os.MkdirTemp(opts.Dir, "quire-bench-")
 	if err != nil {
-		return nil, status.New(status.UsageError, "cannot make a directory for the run: %w", err)
+		return nil, status.New(status.UsageError, "create the benchmark directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(home)) }()
 	line := append(opts.Program[:len(opts.Program):len(opts.Program)], "--data", filepath.Join(home, "data"), "--http", "127.0.0.1:0", "--log-level", "warn")
@@ -86,8 +87,8 @@ func HTTP(ctx context.Context, s HTTPSettings, opts Options) (_ *HTTPResult, err
 		what string
 		run  func(context.Context) error
 	}{
-		{"appending one record a request", h.appends},
-		{"writing and reading lines", h.lines},
+		{"appending one record per request", h.appends},
+		{"writing and reading JSON Lines", h.lines},
 		{"following events", h.events},
 	} {
 		if opts.Tell != nil {
@@ -258,7 +259,7 @@ func (h *overHTTP) readAll(ctx context.Context, path string) error {
 		}
 		some := bytes.Count(answer, []byte{'\n'}) - 1 // the last line is the cursor
 		if cursor = resp.Header.Get("Quire-Cursor"); some == 0 {
-			return status.New(status.Internal, "only %d of %d records came back", n, h.Records)
+			return status.New(status.Internal, "read back only %d of %d records", n, h.Records)
 		}
 		n += some
 	}

@@ -157,7 +157,7 @@ func (l *QueueLoad) Times() *QueueTimes {
 func (l *QueueLoad) checkDepth(ctx context.Context) error {
 	depth, err := l.Queues[0].Depth(ctx)
 	if want := l.Ledger.Acked() - l.Acked(); err == nil && depth != want {
-		err = violation("the queue has %d records, and not %d", depth, want)
+		err = violation("the queue has %d records, want %d", depth, want)
 	}
 	return err
 }
@@ -178,7 +178,7 @@ func (l *QueueLoad) work(ctx context.Context, worker int) error {
 		}
 		if len(recs) == 0 { // other workers hold the last records, or the queue is stuck
 			if time.Since(got) > stallTimeout {
-				return status.New(status.Unavailable, "the queue has handed out nothing for %s", stallTimeout)
+				return status.New(status.Unavailable, "the queue delivered no records for %s", stallTimeout)
 			}
 			time.Sleep(time.Millisecond)
 			continue
@@ -220,9 +220,9 @@ func (l *QueueLoad) take(recs []record.Record) ([]ID, error) {
 	for _, id := range ids {
 		switch {
 		case l.acked[id.Worker].has(id.N):
-			return nil, violation("record %d of worker %d was handed out after it was acknowledged", id.N, id.Worker)
+			return nil, violation("record %d of worker %d was delivered after it was acknowledged", id.N, id.Worker)
 		case l.delivered[id.Worker].has(id.N):
-			return nil, violation("record %d of worker %d was handed out to two", id.N, id.Worker)
+			return nil, violation("record %d of worker %d was delivered to two consumers", id.N, id.Worker)
 		}
 		l.delivered[id.Worker].set(id.N)
 		l.nDelivered++

@@ -41,7 +41,7 @@ func (r *run) rebuild(ctx context.Context) error {
 		}
 	}
 	us := micros(took)
-	r.result.Latency = "until a value was read after the kill, or on one node after the next start; once"
+	r.result.Latency = "from the kill (on a single node, from the restart) to the first successful read, measured once"
 	r.result.Quantiles = Quantiles{us, us, us, us}
 	r.count(uint64(r.Keys), took)
 	r.result.Verified = true
@@ -56,7 +56,7 @@ func (r *run) hasKey(ctx context.Context, i int) error {
 	c := r.clients[len(r.clients)-1] // in a cluster, a client not connected to the killed node
 	item, found, err := c.Cache(r.names[0]).Get(ctx, r.content.keys[i])
 	if err == nil && (!found || !r.isValueOf(i, item.Value)) {
-		err = status.New(status.DataCorrupt, "key %x has not the value that was put", r.content.keys[i])
+		err = status.New(status.DataCorrupt, "key %x does not have the value that was written", r.content.keys[i])
 	}
 	return err
 }

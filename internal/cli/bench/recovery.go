@@ -24,7 +24,7 @@ func (r *run) recovery(ctx context.Context) error {
 			return err
 		}
 	}
-	r.progressf("starting again")
+	r.progressf("restarting the broker")
 	if err := r.start(ctx); err != nil {
 		return err
 	}
@@ -34,7 +34,7 @@ func (r *run) recovery(ctx context.Context) error {
 		return err
 	}
 	if len(first.Records) == 0 && times.Acknowledged > 0 {
-		return status.New(status.DataCorrupt, "the first topic is empty after the start")
+		return status.New(status.DataCorrupt, "the first topic is empty after the restart")
 	}
 	now, err := scrape(ctx, r.metricsAddrs)
 	if err != nil {
@@ -43,7 +43,7 @@ func (r *run) recovery(ctx context.Context) error {
 	times.Ready, times.First = micros(r.broker.Recovery), micros(took)
 	times.Replay = now["quire_recovery_seconds"] * 1e6
 	us := micros(took)
-	r.result.Latency = "from the start of the process to the first record fetched, once"
+	r.result.Latency = "from process start to the first fetched record, measured once"
 	r.result.Quantiles = Quantiles{us, us, us, us}
 	r.result.RecoveryTimes = times
 	r.count(times.Acknowledged, took)

@@ -33,7 +33,7 @@ func sliceAt(at time.Duration) int { return int(at/sliceTime) % sliceKinds }
 
 // refusals measures how a flood of failed logins affects the latency of writers.
 func (r *run) refusals(ctx context.Context, b *devcluster.Broker, url string, times *SecureTimes) error {
-	r.progressf("writing beside %d bad logins a second, and without", r.Logins)
+	r.progressf("writing with and without %d failed logins per second", r.Logins)
 	least, leastPin, err := r.launchRefuser(ctx)
 	if err != nil {
 		return err

@@ -83,10 +83,10 @@ func newRun(shape string, s Settings, opts Options) (*run, error) {
 	}
 	plan := s.plan()
 	if plan.Workers > maxWorkers {
-		return nil, status.New(status.UsageError, "%d writers are too many", plan.Workers)
+		return nil, status.New(status.UsageError, "too many writers: %d", plan.Workers)
 	}
 	if opts.FloorTime < 0 {
-		return nil, status.New(status.UsageError, "the floor cannot be measured for %s", opts.FloorTime)
+		return nil, status.New(status.UsageError, "--floor-time must not be negative, got %s", opts.FloorTime)
 	}
 	opts.FloorTime = cmp.Or(opts.FloorTime, time.Second)
 	return &run{
@@ -138,23 +138,23 @@ func (r *run) failures() error {
 		return nil
 	}
 	_, first := r.ledger.Errors()
-	return fmt.Errorf("%d records were not acknowledged, the first: %w", r.result.Errors, first)
+	return fmt.Errorf("%d records were not acknowledged; first error: %w", r.result.Errors, first)
 }
 
 // prepare creates the run's temporary directory and returns a function that removes it.
 func (r *run) prepare() (remove func() error, err error) {
 	r.home, err = os.MkdirTemp(r.Dir, "quire-bench-")
 	if err != nil {
-		return nil, status.New(status.UsageError, "cannot make a directory for the run: %w", err)
+		return nil, status.New(status.UsageError, "create the benchmark directory: %w", err)
 	}
 	r.data = filepath.Join(r.home, "data")
 	r.result.Machine = MachineOf(r.home)
 	if r.OwnBroker && r.durable() && r.result.Machine.Filesystem == "tmpfs" {
-		r.progressf("the data is on a tmpfs, which is memory: name a directory on a disk with --dir")
+		r.progressf("the data is on an in-memory tmpfs; use --dir to choose a directory on a disk")
 	}
 	return func() error {
 		if err := os.RemoveAll(r.home); err != nil {
-			return status.New(status.Internal, "cannot remove the run's data: %w", err)
+			return status.New(status.Internal, "remove the benchmark directory: %w", err)
 		}
 		return nil
 	}, nil
@@ -259,7 +259,7 @@ func (r *run) explain(err error) error {
 		return err
 	}
 	if said := r.broker.LogTail(logTailLines); said != "" {
-		return fmt.Errorf("%w; the broker said last: %s", err, said)
+		return fmt.Errorf("%w; last lines of the broker's log: %s", err, said)
 	}
 	return err
 }
@@ -303,7 +303,7 @@ func (r *run) floorBefore(ctx context.Context) error {
 	if !r.durable() || r.shape.name == Fetch || !r.hasDisk() {
 		return nil
 	}
-	r.progressf("measuring the floor: small syncs, alone and as answers, a growing file, the loopback")
+	r.progressf("measuring the floor: small syncs, synced round trips, sequential writes and loopback latency")
 	r.result.Floor = &Floor{}
 	return r.smallSyncs(ctx)
 }

@@ -39,16 +39,16 @@ func (r *run) secure(ctx context.Context) (err error) {
 	if err := r.refusals(ctx, b, url, times); err != nil {
 		return err
 	}
-	r.progressf("writing one record at a time, without TLS and with it")
+	r.progressf("writing one record at a time, with and without TLS")
 	lone := r.Settings
 	lone.Batched, lone.InFlight, lone.Fsync = false, 1, "never"
 	if times.LoneRecord, err = r.pairs(ctx, url, lone, func(plain, secure *Result) float64 { return secure.P50 - plain.P50 }); err != nil {
 		return err
 	}
-	r.progressf("the same with batches")
+	r.progressf("writing batches, with and without TLS")
 	times.Batches, err = r.pairs(ctx, url, r.Settings, func(plain, secure *Result) float64 {
 		r.count(secure.Operations, time.Duration(secure.Seconds*float64(time.Second)))
-		r.result.Latency, r.result.Quantiles = "of batched records over TLS, in the last turn", secure.Quantiles
+		r.result.Latency, r.result.Quantiles = "per batched record over TLS, in the last round", secure.Quantiles
 		return secure.PerSecond / plain.PerSecond
 	})
 	r.result.SecureTimes, r.result.Verified = times, err == nil && r.Verify

@@ -182,14 +182,14 @@ func (s *Settings) complete(x *workload) error {
 		{"bytes", s.Bytes, 0, maxBytes},
 	} {
 		if b.value < b.least || b.value > b.top {
-			return status.New(status.UsageError, "--%s is %d, allowed are %d to %d", b.name, b.value, b.least, b.top)
+			return status.New(status.UsageError, "--%s must be between %d and %d, got %d", b.name, b.least, b.top, b.value)
 		}
 	}
 	if _, err := compressionOf(s.Compression); err != nil {
 		return err
 	}
 	if s.Rate < 0 || math.IsNaN(s.Rate) || math.IsInf(s.Rate, 0) {
-		return status.New(status.UsageError, "--rate is %g; it is how many records a second, or 0", s.Rate)
+		return status.New(status.UsageError, "--rate must be a finite, non-negative number of records per second, got %g", s.Rate)
 	}
 	if err := s.completeShape(x); err != nil {
 		return err
@@ -207,7 +207,7 @@ func (s *Settings) topInFlight() int64 {
 
 func (s *Settings) completeShape(x *workload) error {
 	if s.Nodes > 1 && !s.OwnBroker {
-		return status.New(status.UsageError, "--nodes starts a cluster, so it goes without --addr")
+		return status.New(status.UsageError, "--nodes starts its own cluster and cannot be used with --addr")
 	}
 	if err := x.check(s); err != nil {
 		return err
@@ -221,7 +221,7 @@ func (s *Settings) completeShape(x *workload) error {
 		return nil // uses both Records and Duration
 	}
 	if s.Records == 0 && s.Duration == 0 {
-		return status.New(status.UsageError, "say how much to write, with --records or --duration")
+		return status.New(status.UsageError, "--records or --duration is required")
 	}
 	if s.Records > 0 {
 		s.Duration = 0
@@ -249,7 +249,7 @@ func compressionOf(name string) (client.Compression, error) {
 			return c, nil
 		}
 	}
-	return 0, status.New(status.UsageError, "--compression %q is none of none, s2, zstd", name)
+	return 0, status.New(status.UsageError, "--compression must be none, s2 or zstd, got %q", name)
 }
 
 // copies returns the number of replicas of each record.

@@ -21,7 +21,7 @@ func (r *run) split(ctx context.Context) error {
 	if err := r.floorBefore(ctx); err != nil {
 		return err
 	}
-	r.progressf("writing, with a reader, and %d splits", r.Splits)
+	r.progressf("writing with one reader and %d splits", r.Splits)
 	x := &splitter{fan: f, calls: NewLatencies(), watched: []*pauses{f.acked, f.took}}
 	if r.Mixed {
 		a, err := r.attach(ctx)
@@ -47,7 +47,7 @@ func (r *run) split(ctx context.Context) error {
 	}
 	r.result.Errors, _ = r.ledger.Errors()
 	r.count(r.ledger.Acked(), f.over.Sub(f.began))
-	r.result.Latency = "from sending a record until the reader has it, every 8th"
+	r.result.Latency = "from sending a record until the reader receives it, sampled every 8th record"
 	r.result.Quantiles = f.times.Quantiles()
 	r.result.SplitTimes = x.times()
 	spent()

@@ -16,7 +16,7 @@ const createConcurrency = 64
 
 // createTopics creates the topics. Their names include the seed, to avoid collisions with other runs.
 func (r *run) createTopics(ctx context.Context) error {
-	r.progressf("making %d topic(s)", r.Topics)
+	r.progressf("creating %d topic(s)", r.Topics)
 	r.names = make([]string, r.Topics)
 	for i := range r.names {
 		r.names[i] = fmt.Sprintf("bench-%x-%d", r.Seed, i)
@@ -81,7 +81,7 @@ func (r *run) verify(ctx context.Context) (there uint64, err error) {
 	if !r.Verify {
 		return 0, nil
 	}
-	r.progressf("reading back and comparing")
+	r.progressf("reading back and verifying")
 	v := NewVerifier(r.content, r.ledger)
 	began := time.Now()
 	for i, name := range r.names {
@@ -93,7 +93,7 @@ func (r *run) verify(ctx context.Context) (there uint64, err error) {
 	if err := v.Complete(); err != nil {
 		return v.Read(), err
 	}
-	r.progressf("%d records compared in %s", v.Read(), time.Since(began).Round(time.Millisecond))
+	r.progressf("verified %d records in %s", v.Read(), time.Since(began).Round(time.Millisecond))
 	r.result.Verified = true
 	return v.Read(), nil
 }

@@ -42,11 +42,11 @@ func (v *Verifier) Check(key, value []byte) error {
 		return err
 	}
 	if v.content.plan.Topic(id.Worker, id.N) != v.topic {
-		return violation("record %d of worker %d came from another topic", id.N, id.Worker)
+		return violation("record %d of worker %d was read from the wrong topic", id.N, id.Worker)
 	}
 	last := &v.last[v.content.lane(id.Worker, k)]
 	if id.N < *last {
-		return violation("record %d of worker %d came again or too late: record %d of the same key came before it",
+		return violation("record %d of worker %d is duplicated or out of order: it follows record %d with the same key",
 			id.N, id.Worker, *last-1)
 	}
 	*last = id.N + 1
@@ -58,18 +58,18 @@ func (v *Verifier) Check(key, value []byte) error {
 // recognize verifies that key and value match a record that was sent, and returns its ID and key index.
 func recognize(c *Content, l *Ledger, key, value []byte) (id ID, k int, err error) {
 	if len(value) != c.payload {
-		return id, 0, violation("a record of %d bytes came, %d were written", len(value), c.payload)
+		return id, 0, violation("read a record of %d bytes, want %d", len(value), c.payload)
 	}
 	id, x := c.identify(value)
 	if id.Worker >= c.plan.Workers || id.N >= l.sent[id.Worker].Load() {
-		return id, 0, violation("a record came that was not written")
+		return id, 0, violation("read a record that was never written")
 	}
 	k = c.key(id.Worker, x)
 	switch {
 	case !matchesFill(value[MinPayload:], x):
-		err = violation("record %d of worker %d came with another value", id.N, id.Worker)
+		err = violation("record %d of worker %d has the wrong value", id.N, id.Worker)
 	case string(key) != string(c.keys[k]):
-		err = violation("record %d of worker %d came with another key", id.N, id.Worker)
+		err = violation("record %d of worker %d has the wrong key", id.N, id.Worker)
 	}
 	return id, k, err
 }
@@ -104,7 +104,7 @@ func (v *Verifier) checkRejected() error {
 	defer v.ledger.mu.Unlock()
 	for id, outcome := range v.ledger.failed {
 		if outcome == status.No && v.seen[id.Worker].has(id.N) {
-			return violation("record %d of worker %d was refused and is there", id.N, id.Worker)
+			return violation("record %d of worker %d was stored although its write was rejected", id.N, id.Worker)
 		}
 	}
 	return nil

@@ -48,14 +48,14 @@ func (r *run) vnodes(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	r.progressf("the same while the catalog grows to %d vnodes", grownVnodes)
+	r.progressf("repeating while the catalog grows to %d vnodes", grownVnodes)
 	times.Growing, err = r.vnodePhase(ctx, func() error {
 		began := time.Now()
 		defer func() { times.Growth = micros(time.Since(began)) }()
 		return r.clients[0].GrowVnodes(ctx, grownVnodes)
 	})
 	r.result.VnodeTimes, r.result.Verified = times, err == nil
-	r.result.Latency, r.result.Quantiles = "of an append while the vnodes grow", times.Growing.Produce
+	r.result.Latency, r.result.Quantiles = "per append while the vnodes grow", times.Growing.Produce
 	return err
 }
 
@@ -80,7 +80,8 @@ func (r *run) vnodePhase(ctx context.Context, f func() error) (VnodePhase, error
 				produce.Add(i, acked.Sub(sent))
 				fetch.Add(i, time.Since(acked))
 				if err == nil && (len(got.Records) != 1 || !bytes.Equal(got.Records[0].Key, key)) {
-					err = status.New(status.DataCorrupt, "topic %s gives %d records, and not the one that was appended", name, len(got.Records))
+					err = status.New(status.DataCorrupt,
+						"topic %s returned %d records, want exactly the one that was appended", name, len(got.Records))
 				}
 			}
 			return err

@@ -33,7 +33,7 @@ func (r *run) watch(ctx context.Context) error {
 		return err
 	}
 	r.result.WatchTimes = &WatchTimes{Join: micros(joined)}
-	r.result.Latency = "from the put of a value to each of its watchers"
+	r.result.Latency = "from a put until each watcher receives it"
 	r.result.Quantiles = deliveries.Quantiles()
 	r.count(seen, r.Duration)
 	r.result.Verified = true
@@ -84,14 +84,14 @@ func (r *run) join(ctx context.Context) (took time.Duration, err error) {
 			return 0, err
 		case change.Kind == client.ResyncEnd:
 			if took = time.Since(began); told != r.Keys {
-				return 0, status.New(status.DataCorrupt, "a watch was told %d keys, there are %d", told, r.Keys)
+				return 0, status.New(status.DataCorrupt, "the watch snapshot has %d keys, want %d", told, r.Keys)
 			}
 			return took, nil
 		case change.Kind == client.ValuePut:
 			told++
 		}
 	}
-	return 0, status.New(status.Unavailable, "a watch ended before it was told all values")
+	return 0, status.New(status.Unavailable, "the watch ended before its snapshot was complete")
 }
 
 // watchOne writes one key at the configured rate while all subscribers watch it. It returns the total number of

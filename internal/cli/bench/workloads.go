@@ -66,7 +66,7 @@ func workloads() []workload {
 				s.Nodes >= 3 && s.Duration > 0 && s.Ranges == 1 && s.Batched
 		}},
 		{name: Cache, run: (*run).keyed, topic: "cache", defaults: keyedDefaults, needs: func(s *Settings) (string, bool) {
-			return "one topic, a --duration, --writers of at least 1, and as many --keys, since each writer has keys of its own",
+			return "one topic, a --duration, --writers of at least 1, and at least as many --keys as writers",
 				s.Writers > 0 && s.Keys >= s.Writers && s.Topics == 1 && s.Duration > 0
 		}, exchanges: func(r *run, f *Floor, measure measureExchange) {
 			f.AnsweredRate = measure(r.InFlight, request{requestBytes: r.KeySize, responseBytes: r.Payload})
@@ -81,13 +81,13 @@ func workloads() []workload {
 		{name: Watch, run: (*run).watch, topic: "cache", defaults: func(s *Settings) {
 			s.Connections, s.Keys, s.Subscribers, s.Rate = 10, 100_000, 1000, 10
 		}, needs: func(s *Settings) (string, bool) {
-			return "--subscribers, a --rate, a --duration, and a --payload above the least",
+			return "--subscribers, a --rate, a --duration, and a --payload above the minimum",
 				s.Subscribers > 0 && s.Rate > 0 && s.Duration > 0 && s.Payload > MinPayload
 		}},
 		{name: Vnodes, run: (*run).vnodes, needsOwnBroker: true, defaults: func(s *Settings) {
 			s.Nodes, s.Topics, s.Connections, s.Duration = 3, 20_000, 3, 3*time.Second
 		}, needs: func(s *Settings) (string, bool) {
-			return "--topics of 8 to 24000, since more split a vnode by themselves", s.Topics >= usedTopics && s.Topics <= 24_000
+			return "--topics between 8 and 24000, because more topics trigger an automatic vnode split", s.Topics >= usedTopics && s.Topics <= 24_000
 		}},
 		{name: Secure, run: (*run).secure, defaults: func(s *Settings) {
 			s.Logins, s.Writers, s.Alternations, s.Duration = 1000, 1, 15, time.Second
@@ -142,13 +142,13 @@ func workloadByName(name string) (workload, error) {
 	if i := slices.IndexFunc(all, func(s workload) bool { return s.name == name }); i >= 0 {
 		return all[i], nil
 	}
-	return workload{}, status.New(status.UsageError, "there is no shape %q", name)
+	return workload{}, status.New(status.UsageError, "unknown workload %q", name)
 }
 
 // check returns an error if the settings are invalid for this workload.
 func (x *workload) check(s *Settings) error {
 	if x.needsOwnBroker && !s.OwnBroker {
-		return status.New(status.UsageError, "%s kills the broker, so it runs on one of its own, without --addr", x.name)
+		return status.New(status.UsageError, "%s kills its broker and cannot be used with --addr", x.name)
 	}
 	if x.needs == nil {
 		return nil

@@ -40,10 +40,10 @@ func (r *run) share(ctx context.Context) (s Step, err error) {
 	}
 	grouped := time.Since(begin)
 	total := len(r.quakes.records)
-	s = Step{Name: "share", Title: "7  Share the work: a queue with 8 workers, and a group of three readers"}
-	s.addLine("the queue: %s records in %s, each acknowledged durably and handed out once", count(total-1), formatDuration(queued))
-	s.addLine("one failed %d times and is a dead letter now, which stops nobody: %.40s...", poison.Attempts, poison.Value)
-	s.addLine("the group: %s, %s and %s records in %s, in order per key, and over a split",
+	s = Step{Name: "share", Title: "7  Share the work: a queue with 8 workers, and a consumer group with 3 members"}
+	s.addLine("queue: %s records in %s, each delivered once and durably acknowledged", count(total-1), formatDuration(queued))
+	s.addLine("one record failed %d times and became a dead letter without blocking the rest: %.40s...", poison.Attempts, poison.Value)
+	s.addLine("consumer group: %s, %s and %s records in %s, in order per key, across a split",
 		count(parts[0]), count(parts[1]), count(parts[2]), formatDuration(grouped))
 	s.Facts = map[string]any{
 		"records": total, "queue_us": micros(queued), "attempts": poison.Attempts, "group_us": micros(grouped), "parts": parts,
@@ -95,7 +95,7 @@ func (r *run) drainQueue(ctx context.Context) (dead client.DeadLetter, err error
 	}
 	for value, n := range left {
 		if n != 0 {
-			return dead, violation("%q was to be handed out %d times more", value, n)
+			return dead, violation("record %q has the wrong delivery count: expected minus actual is %d", value, n)
 		}
 	}
 	return r.awaitDeadLetter(ctx, queue, poison)
@@ -108,7 +108,7 @@ func (r *run) awaitDeadLetter(ctx context.Context, queue *client.Queue, poison [
 	for {
 		for letter, err := range queue.DeadLetters(ctx) {
 			if err == nil && !bytes.Equal(letter.Value, poison) {
-				err = violation("%q is a dead letter", letter.Value)
+				err = violation("unexpected dead letter %q", letter.Value)
 			}
 			return letter, err
 		}

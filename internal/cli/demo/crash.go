@@ -72,8 +72,8 @@ func (r *run) crash(ctx context.Context) (s Step, err error) {
 	}
 	_ = r.client.Close()
 
-	s = Step{Name: "kill", Title: "8  Load them again into another topic, and kill the broker half-way (kill -9)"}
-	s.addLine("pid %d is gone: %s records were acknowledged, %s were on their way, the rest not sent",
+	s = Step{Name: "kill", Title: "8  Load the records into another topic, and kill the broker halfway (kill -9)"}
+	s.addLine("killed pid %d: %s records were acknowledged, %s were in flight, the rest were not sent",
 		pid, count(len(r.lost.acked)), count(len(r.lost.unknown)))
 	s.Facts = map[string]any{"pid": pid, "acknowledged": len(r.lost.acked), "unknown": len(r.lost.unknown)}
 	return s, nil
@@ -98,16 +98,16 @@ func (r *run) recover(ctx context.Context) (s Step, err error) {
 	}
 	for _, i := range r.lost.acked {
 		if !there.has(i) {
-			return s, violation("record %d was acknowledged before the kill and is not there", i)
+			return s, violation("record %d was acknowledged before the kill but is missing", i)
 		}
 	}
 	sent := len(r.lost.acked) + len(r.lost.unknown)
 	if there.read > sent {
-		return s, violation("%d records are there, %d were sent", there.read, sent)
+		return s, violation("found %d records, but only %d were sent", there.read, sent)
 	}
-	s = Step{Name: "recover", Title: "9  Start it again on the same directory"}
-	s.addLine("ready after %s, the first record read after %s", formatDuration(r.broker.Recovery), formatDuration(first))
-	s.addLine("all %s that were acknowledged are there, in order, and %s of the %s that were on their way",
+	s = Step{Name: "recover", Title: "9  Restart the broker on the same directory"}
+	s.addLine("ready after %s, first record read after %s", formatDuration(r.broker.Recovery), formatDuration(first))
+	s.addLine("all %s acknowledged records survived, in order, as did %s of the %s in flight",
 		count(len(r.lost.acked)), count(there.read-len(r.lost.acked)), count(len(r.lost.unknown)))
 	s.Facts = map[string]any{
 		"ready_us": micros(r.broker.Recovery), "first_record_us": micros(first), "there": there.read,
@@ -123,11 +123,11 @@ func (r *run) resume(ctx context.Context) (s Step, err error) {
 		return s, err
 	}
 	if seen.read != len(r.quakes.records) {
-		return s, violation("the cursor led to %d records, %d were left",
+		return s, violation("read %d records from the cursor, want %d",
 			seen.read-cursorAfter, len(r.quakes.records)-cursorAfter)
 	}
-	s = Step{Name: "resume", Title: "10 Continue with the cursor that a reader kept in step 3"}
-	s.addLine("it was taken after %s records: it leads to record %s, and from there to the end",
+	s = Step{Name: "resume", Title: "10 Resume from a cursor saved in step 3"}
+	s.addLine("the cursor was saved after %s records: reading resumes at record %s and continues to the end",
 		count(cursorAfter), count(cursorAfter+1))
 	s.Facts = map[string]any{"after": cursorAfter, "records": seen.read - cursorAfter}
 	return s, nil

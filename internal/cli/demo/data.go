@@ -56,7 +56,7 @@ func parse(text []byte) (*quakes, error) {
 	}
 	source, magnitude := slices.Index(rows[0], "Source"), slices.Index(rows[0], "Magnitude")
 	if source < 0 || magnitude < 0 {
-		return nil, fmt.Errorf("embedded data: no field Source, or none Magnitude")
+		return nil, fmt.Errorf("embedded data: field Source or Magnitude is missing")
 	}
 	q := &quakes{perKey: map[string][]int{}}
 	for i, line := range lines[1:] {
@@ -66,7 +66,7 @@ func parse(text []byte) (*quakes, error) {
 		q.bytes += len(key) + len(line)
 		m, err := strconv.ParseFloat(rows[i+1][magnitude], 64)
 		if err != nil {
-			return nil, fmt.Errorf("embedded data: the magnitude of row %d: %w", i+1, err)
+			return nil, fmt.Errorf("embedded data: invalid magnitude in row %d: %w", i+1, err)
 		}
 		q.classes = append(q.classes, int(m))
 	}

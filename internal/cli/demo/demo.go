@@ -89,7 +89,7 @@ func Run(ctx context.Context, opts Options) (err error) {
 	defer func() {
 		r.stop()
 		if e := remove(); err == nil && e != nil {
-			err = status.New(status.Internal, "cannot remove the data: %w", e)
+			err = status.New(status.Internal, "remove the demo data: %w", e)
 		}
 	}()
 	for _, step := range []func(context.Context) (Step, error){
@@ -113,11 +113,11 @@ func (r *run) prepare() (remove func() error, err error) {
 	case err != nil:
 		return nil, status.New(status.UsageError, "cannot use the directory: %w", err)
 	case len(entries) > 0:
-		return nil, status.New(status.UsageError, "%s is not empty, and the demo changes nothing that is there", r.Dir)
+		return nil, status.New(status.UsageError, "%s is not empty; the demo needs an empty or new directory", r.Dir)
 	}
 	home, err := os.MkdirTemp("", "quire-demo-")
 	if err != nil {
-		return nil, status.New(status.Internal, "cannot make a directory: %w", err)
+		return nil, status.New(status.Internal, "create a temporary directory: %w", err)
 	}
 	r.log = filepath.Join(home, "log")
 	if r.Dir == "" {
@@ -142,7 +142,7 @@ func (r *run) explain(ctx context.Context, err error) error {
 		return err
 	}
 	if said := r.broker.LogTail(4); said != "" {
-		err = &status.Error{Code: status.CodeOf(err), Message: err.Error() + "; the broker said last: " + said, Err: err}
+		err = &status.Error{Code: status.CodeOf(err), Message: err.Error() + "; last lines of the broker's log: " + said, Err: err}
 	}
 	return err
 }

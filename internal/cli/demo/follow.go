@@ -58,9 +58,9 @@ func (r *run) follow(ctx context.Context) (s Step, err error) {
 		delivered = append(delivered, a.at.Sub(sent))
 		bar.Set(int64(len(acked)))
 	}
-	s = Step{Name: "follow", Title: "4  Follow the tail while more arrive, one at a time"}
-	s.addLine("%s records written, each seen by the reader: none missing, none twice", count(seen.read))
-	s.addLine("half were acknowledged within %s and in the reader's hands within %s; 99 of 100 within %s",
+	s = Step{Name: "follow", Title: "4  Follow the tail while new records are written one at a time"}
+	s.addLine("%s records written and received: none missing, no duplicates", count(seen.read))
+	s.addLine("median latency %s to acknowledgement and %s to delivery; p99 delivery %s",
 		formatDuration(quantile(acked, 0.5)), formatDuration(quantile(delivered, 0.5)), formatDuration(quantile(delivered, 0.99)))
 	s.Facts = map[string]any{
 		"records": seen.read, "acknowledged_p50_us": micros(quantile(acked, 0.5)),

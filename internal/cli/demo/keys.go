@@ -63,11 +63,11 @@ func (r *run) readByKey(ctx context.Context) (s Step, err error) {
 	if err := <-followed; err != nil {
 		return s, err
 	}
-	s = Step{Name: "keys", Title: "5  Read by key: the latest earthquake of each network, and how many of each magnitude"}
-	s.addLine("a cache took %s records and has the last one of each of %d keys; half were read within %s",
+	s = Step{Name: "keys", Title: "5  Read by key: the latest earthquake per network, and counts per magnitude"}
+	s.addLine("a cache received %s records and holds the latest for each of %d keys; median read latency %s",
 		count(len(r.quakes.records)), len(gets), formatDuration(quantile(gets, 0.5)))
-	s.addLine("%s adds in %s, each synced: %s", count(adds), formatDuration(took), classes)
-	s.addLine("a stream followed the cache meanwhile, and has seen every change")
+	s.addLine("%s counter adds in %s, each synced: %s", count(adds), formatDuration(took), classes)
+	s.addLine("a subscriber followed the cache meanwhile and received every change")
 	s.Facts = map[string]any{
 		"keys": len(gets), "get_p50_us": micros(quantile(gets, 0.5)), "adds": adds, "adds_us": micros(took),
 	}
@@ -99,7 +99,7 @@ func (r *run) checkLatest(ctx context.Context) (took []time.Duration, err error)
 		}
 		took = append(took, time.Since(begin))
 		if last := r.quakes.records[quakes[len(quakes)-1]]; !found || !bytes.Equal(item.Value, last.Value) {
-			return nil, violation("the cache has %q as the last of %s, which is %q", item.Value, key, last.Value)
+			return nil, violation("the cache returned %q for key %s, want %q", item.Value, key, last.Value)
 		}
 	}
 	return took, nil
@@ -133,7 +133,7 @@ func (r *run) countClasses(ctx context.Context) (adds int, told string, err erro
 			return adds, "", err
 		}
 		if sum != int64(want[class]) {
-			return adds, "", violation("%d earthquakes of magnitude %d were counted, there were %d", sum, class, want[class])
+			return adds, "", violation("counted %d earthquakes of magnitude %d, want %d", sum, class, want[class])
 		}
 		classes = append(classes, fmt.Sprintf("%s of magnitude %d", count(int(sum)), class))
 	}

@@ -63,7 +63,7 @@ func rate(n int, d time.Duration) string {
 	if per > 10_000 {
 		per = float64(int(per/1000) * 1000)
 	}
-	return count(int(per)) + " a second"
+	return count(int(per)) + " per second"
 }
 
 // size formats a byte count in MiB.

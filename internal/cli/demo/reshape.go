@@ -17,7 +17,7 @@ const earlyRecords = 5_000
 // before the splits.
 func (r *run) reshape(ctx context.Context) (s Step, err error) {
 	all := r.quakes.records
-	bar := r.meter("writing while it is split", len(all))
+	bar := r.meter("writing during splits", len(all))
 	defer bar.End()
 	first := len(all) / 4
 	producer := r.client.NewProducer(rangesTopic, client.BatchRecords(500))
@@ -72,11 +72,11 @@ func (r *run) reshape(ctx context.Context) (s Step, err error) {
 		}
 	}
 	if seen.read != len(all) {
-		return s, violation("%d records were read before and after the splits, %d were written", seen.read, len(all))
+		return s, violation("read %d records across the splits, want %d", seen.read, len(all))
 	}
-	s = Step{Name: "reshape", Title: "6  Split the topic twice and merge it once, while it is written"}
+	s = Step{Name: "reshape", Title: "6  Split the topic twice and merge it once, during writes"}
 	s.addLine("the splits took %s and %s, the merge %s; no write failed", formatDuration(pauses[0]), formatDuration(pauses[1]), formatDuration(pauses[2]))
-	s.addLine("the cursor from before, after %s records, goes on: %s more, each once, in order per key",
+	s.addLine("a cursor saved after %s records is still valid: %s more, each once, in order per key",
 		count(earlyRecords), count(len(all)-earlyRecords))
 	s.Facts = map[string]any{
 		"records": len(all), "split_us": []int64{micros(pauses[0]), micros(pauses[1])}, "merge_us": micros(pauses[2]),

@@ -24,9 +24,9 @@ func (r *run) start(ctx context.Context) (s Step, err error) {
 			return s, err
 		}
 	}
-	s = Step{Name: "start", Title: "1  A broker, as a process of its own"}
+	s = Step{Name: "start", Title: "1  Start a broker in a separate process"}
 	s.addLine("pid %d at %s, ready after %s", r.broker.PID(), r.broker.Addr, formatDuration(r.broker.Recovery))
-	s.addLine("nothing was configured: every write is on stable storage before it is acknowledged")
+	s.addLine("default settings: every write is on stable storage before it is acknowledged")
 	s.Facts = map[string]any{"pid": r.broker.PID(), "ready_us": micros(r.broker.Recovery)}
 	return s, nil
 }
@@ -65,7 +65,7 @@ func (r *run) load(ctx context.Context) (s Step, err error) {
 		return s, err
 	}
 	took := time.Since(begin)
-	s = Step{Name: "load", Title: "2  Load the earthquakes of 2016; the key is the network that reported each"}
+	s = Step{Name: "load", Title: "2  Load the earthquakes of 2016, keyed by the reporting network"}
 	s.addLine("%s records, %s, acknowledged in %s: %s", count(len(q.records)), size(q.bytes), formatDuration(took),
 		rate(len(q.records), took))
 	s.Facts = map[string]any{"records": len(q.records), "bytes": q.bytes, "us": micros(took)}
@@ -99,9 +99,9 @@ func (r *run) readBack(ctx context.Context) (s Step, err error) {
 	}
 	took := time.Since(begin)
 	if seen.read != len(r.quakes.records) {
-		return s, violation("%d records were read, %d were written", seen.read, len(r.quakes.records))
+		return s, violation("read %d records, want %d", seen.read, len(r.quakes.records))
 	}
-	s = Step{Name: "read", Title: "3  Read them back and compare each"}
+	s = Step{Name: "read", Title: "3  Read the records back and verify them"}
 	s.addLine("%s records in %s: each once, byte for byte, in order within each of %d keys",
 		count(seen.read), formatDuration(took), len(r.quakes.perKey))
 	s.addLine("one key has %s", r.largestKeys())
@@ -120,13 +120,13 @@ func (r *run) largestKeys() string {
 	})
 	largest := keys[0]
 	n := len(r.quakes.perKey[largest])
-	return fmt.Sprintf("a third of the load, as in life: %s of the records are of %q", count(n), largest)
+	return fmt.Sprintf("a third of the load: %s records have the key %q", count(n), largest)
 }
 
 // end returns the closing step.
 func (r *run) end() Step {
 	took := time.Since(r.started)
-	s := Step{Name: "end", Title: "All of it held, in " + formatDuration(took)}
+	s := Step{Name: "end", Title: "All checks passed in " + formatDuration(took)}
 	s.addLine("data: %s", Source)
 	s.addLine("next: `quire serve`, then `quire topic create orders`, `quire produce orders` and `quire consume orders`")
 	s.Facts = map[string]any{"us": micros(took), "source": Source}

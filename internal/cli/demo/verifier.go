@@ -30,7 +30,7 @@ func (l *verifier) check(rec record.Record) error {
 		return violation("record %d of key %q was never written: %q", n+1, key, rec.Value)
 	}
 	if want := l.quakes.records[indices[n]].Value; !bytes.Equal(rec.Value, want) {
-		return violation("record %d of key %q is %q, written was %q", n+1, key, rec.Value, want)
+		return violation("record %d of key %q is %q, want %q", n+1, key, rec.Value, want)
 	}
 	l.next[key] = n + 1
 	l.read++

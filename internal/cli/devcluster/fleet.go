@@ -157,7 +157,7 @@ func (r *run) watch(ctx context.Context) error {
 			r.cfg.Lost(r.nodes[i], r.processes[i].Err())
 		}
 	}
-	return status.New(status.Unavailable, "all nodes have ended")
+	return status.New(status.Unavailable, "all nodes have exited")
 }
 
 // stop stops all processes concurrently and waits for them.

@@ -54,7 +54,7 @@ func readLayout(dir string, nodes, first int) (*layout, error) {
 		}
 		l.First, l.Nodes = first, nodes
 	case err != nil:
-		return nil, status.New(status.Internal, "read the layout of the cluster: %w", err)
+		return nil, status.New(status.Internal, "read the cluster layout: %w", err)
 	default:
 		if err := json.Unmarshal(text, l); err != nil {
 			return nil, status.New(status.DataCorrupt, "%s: %w", filepath.Join(dir, portsFile), err)
@@ -64,15 +64,16 @@ func readLayout(dir string, nodes, first int) (*layout, error) {
 		}
 		if first != 0 && first != l.First {
 			return nil, status.New(status.InvalidArgument,
-				"the cluster in %s has the ports from %d on, where its nodes know each other", dir, l.First)
+				"the cluster in %s already has the ports starting at %d, and they cannot be changed", dir, l.First)
 		}
 		if nodes != 0 && nodes < l.Nodes {
-			return nil, status.New(status.InvalidArgument, "the cluster in %s has %d nodes already", dir, l.Nodes)
+			return nil, status.New(status.InvalidArgument, "the cluster in %s already has %d nodes and cannot shrink", dir, l.Nodes)
 		}
 		l.Nodes = max(l.Nodes, nodes)
 	}
 	if l.Nodes > MaxNodes || l.Nodes < 1 || l.First < 1 || l.port(l.Nodes, 0) > 1<<16 {
-		return nil, status.New(status.InvalidArgument, "a cluster of %d nodes, with ports from %d on; it has 1 to %d nodes",
+		return nil, status.New(status.InvalidArgument, "invalid cluster of %d nodes starting at port %d: it must "+
+			"have 1 to %d nodes, and ports between 1 and 65535",
 			l.Nodes, l.First, MaxNodes)
 	}
 	return l, nil
@@ -100,7 +101,7 @@ func (l *layout) hasData() bool {
 // write creates the cluster directory, the ports file and, if it is missing, the secret.
 func (l *layout) write() error {
 	if err := os.MkdirAll(l.dir, 0o700); err != nil {
-		return status.New(status.Internal, "make the directory of the cluster: %w", err)
+		return status.New(status.Internal, "create the cluster directory: %w", err)
 	}
 	text, err := json.Marshal(l)
 	if err != nil {
@@ -125,7 +126,7 @@ func (l *layout) replace(name string, content []byte) error {
 		err = os.Rename(path+".new", path)
 	}
 	if err != nil {
-		return status.New(status.Internal, "write the layout of the cluster: %w", err)
+		return status.New(status.Internal, "write the cluster layout: %w", err)
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ func FreePort(nodes int) (int, error) {
 			return l.First, nil
 		}
 	}
-	return 0, status.New(status.Unavailable, "no ports are free for %d nodes", nodes)
+	return 0, status.New(status.Unavailable, "not enough free ports for %d nodes", nodes)
 }
 
 // tryPorts tries to listen on the first kinds ports of each node, and returns an error for the first one in

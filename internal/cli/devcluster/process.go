@@ -129,7 +129,7 @@ func (p *Process) Ready(ctx context.Context) (map[string]string, error) {
 			return facts, nil
 		}
 		if over {
-			return nil, status.New(status.Unavailable, "the broker ended before it was ready: %s", logTail(said, 3))
+			return nil, status.New(status.Unavailable, "the broker exited before it was ready: %s", logTail(said, 3))
 		}
 	}
 }
