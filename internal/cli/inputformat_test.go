@@ -96,37 +96,37 @@ func TestCSVTitleIsNotHeaderOrRecord(t *testing.T) {
 			checkParse(t, inputFormat{format: "csv", keyField: "1", header: line(uint64(strings.Count(title, "\n") + 1))}, title+table, "NC=NC,1.2,1.5")
 			for _, s := range []inputFormat{{format: "csv"}, {format: "csv", keyField: "1"}} {
 				if !s.anyField() && !strings.ContainsAny(title, ",#") {
-					checkParse(t, s, title+table, "remark: line 3 has 3 fields, and line 1 names 1", "=Source,Depth,Magnitude", "=NC,1.2,1.5")
+					checkParse(t, s, title+table, "remark: line 3 has 3 fields, but the header on line 1 has 1", "=Source,Depth,Magnitude", "=NC,1.2,1.5")
 					continue
 				}
 				first, _, _ := strings.Cut(strings.TrimRight(strings.SplitN(title, "\n", 2)[0], ","), "\n")
 				checkParse(t, s, title+table,
-					fmt.Sprintf("refused: line 1: %q looks like a title, and not like the names of the fields (invalid_argument)", first),
-					"hint: say in which line the fields are named, with --header-line")
+					fmt.Sprintf("refused: line 1: %q looks like a title, not a header (invalid_argument)", first),
+					"hint: set the line number of the header with --header-line")
 			}
 		})
 	}
 	checkParse(t, inputFormat{format: "csv", keyField: "1", header: line(0)}, "nc,1\nus,2\n", "nc=nc,1", "us=us,2")
 	checkParse(t, inputFormat{format: "csv", keyField: "1", header: line(1)}, "Source,,\nnc,1,2\n", "nc=nc,1,2")
-	checkParse(t, inputFormat{format: "csv", header: line(9)}, "Source\nnc\n", "refused: --header-line is 9, and there is no such line (usage)", "hint: ")
+	checkParse(t, inputFormat{format: "csv", header: line(9)}, "Source\nnc\n", "refused: --header-line 9 is past the end of the input (usage)", "hint: ")
 }
 
 func TestCSVRejectsAmbiguousInput(t *testing.T) {
 	csv := func(key string) inputFormat { return inputFormat{format: "csv", keyField: key} }
 	const both = "Name;Size (m, wide);Year\nAnn;1,5;2016\n"
-	checkParse(t, csv("1"), both, `refused: line 1: its fields may be separated by ',' or by ';' (invalid_argument)`, "hint: say which it is, with --delimiter")
+	checkParse(t, csv("1"), both, `refused: line 1: ambiguous delimiter, could be ',' or ';' (invalid_argument)`, "hint: set the delimiter with --delimiter")
 	checkParse(t, csv("Year"), both, "2016=Ann;1,5;2016")
 	checkParse(t, csv(""), both, "=Ann;1,5;2016")
 	checkParse(t, inputFormat{format: "csv", keyField: "1", comma: ';'}, both, "Ann=Ann;1,5;2016")
 
 	const amount = "id,amount,Source\n1,12,nc\n2,12,50,us\n"
 	checkParse(t, csv("Source"), amount, "nc=1,12,nc",
-		"refused: line 3: the record has 4 fields, and line 1 names 3: which of them is field 3 is not certain (invalid_argument)",
-		"hint: put a field in quotes that has the separator in it, or say --delimiter")
-	checkParse(t, csv("id"), amount, "1=1,12,nc", "remark: line 3 has 4 fields, and line 1 names 3", "2=2,12,50,us")
-	checkParse(t, csv("id"), "id,Source\n1,nc\nTotal: 1\n", "1=1,nc", "remark: line 3 has 1 fields, and line 1 names 2", "Total: 1=Total: 1")
+		"refused: line 3: the record has 4 fields, but the header on line 1 has 3, so field 3 is ambiguous (invalid_argument)",
+		"hint: quote fields that contain the delimiter, or set --delimiter")
+	checkParse(t, csv("id"), amount, "1=1,12,nc", "remark: line 3 has 4 fields, but the header on line 1 has 3", "2=2,12,50,us")
+	checkParse(t, csv("id"), "id,Source\n1,nc\nTotal: 1\n", "1=1,nc", "remark: line 3 has 1 fields, but the header on line 1 has 2", "Total: 1=Total: 1")
 	checkParse(t, csv("Source"), "id,Source\n1,nc\nTotal,\n,\n2,\n", "nc=1,nc",
-		"remark: line 3 has no text in the field Source, and an empty key", "=Total,", "=2,")
+		"remark: line 3: field Source is empty, so the record has an empty key", "=Total,", "=2,")
 }
 
 func TestCSVSingleColumnKeepsSeparators(t *testing.T) {
@@ -143,7 +143,7 @@ func TestCSVSingleColumnKeepsSeparators(t *testing.T) {
 
 func TestCSVKeepsSpacesInValuesButNotNames(t *testing.T) {
 	const input = "id, name ,when\n1, ann, 2016-01-03T04:34:59Z\n2,bob \t,\n3, \"eve \" ,\n"
-	want := []string{`remark: line 2: the spaces around " ann" in field 2 are stored with it`, " ann=1", "bob \t=2", "eve =3"}
+	want := []string{`remark: line 2: the spaces around " ann" in field 2 are stored as part of it`, " ann=1", "bob \t=2", "eve =3"}
 	for _, name := range []string{"name", " name ", "Name", "2"} {
 		checkParse(t, inputFormat{format: "csv", keyField: name, valueField: "id", timeField: "when"}, input, want...)
 	}
@@ -153,10 +153,10 @@ func TestCSVKeepsSpacesInValuesButNotNames(t *testing.T) {
 func TestCSVPaddingAfterEverySeparatorIsSkipped(t *testing.T) {
 	const input = "id, name, note\n1, Ann, \" door, ring twice\"\n2,   Bob, none\n3, Eve , x\n"
 	checkParse(t, inputFormat{format: "csv", keyField: "name", valueField: "note"}, input,
-		"Ann= door, ring twice", "Bob=none", `remark: line 4: the spaces around "Eve " in field 2 are stored with it`, "Eve =x")
+		"Ann= door, ring twice", "Bob=none", `remark: line 4: the spaces around "Eve " in field 2 are stored as part of it`, "Eve =x")
 	checkParse(t, inputFormat{format: "csv", keyField: "2"}, "id; name\n1; Ann\n", "Ann=1; Ann")
 	checkParse(t, inputFormat{format: "csv", keyField: "2", header: line(0)}, "1, Ann\n",
-		`remark: line 1: the spaces around " Ann" in field 2 are stored with it`, " Ann=1, Ann")
+		`remark: line 1: the spaces around " Ann" in field 2 are stored as part of it`, " Ann=1, Ann")
 }
 
 func TestCSVUnclosedQuoteReportsLine(t *testing.T) {
@@ -165,7 +165,7 @@ func TestCSVUnclosedQuoteReportsLine(t *testing.T) {
 		"refused: line 3: the quote that opens field 2 is never closed (invalid_argument)",
 		"hint: correct the input, or choose its format with --format")
 	checkParse(t, inputFormat{format: "csv"}, "id,size,text\n2,\"15 inch,wide\n3,4,\"ok\"\n",
-		"refused: line 3: field 2 goes on after its closing quote; it begins in line 2 (invalid_argument)",
+		"refused: line 3: unexpected text after the closing quote of field 2, which starts on line 2 (invalid_argument)",
 		"hint: correct the input, or choose its format with --format")
 }
 
@@ -213,33 +213,33 @@ func TestInputDecodesEncodingsAndGzip(t *testing.T) {
 func TestBinaryInputIsReportedOrPassedThrough(t *testing.T) {
 	lines, binary := inputFormat{format: "lines"}, inputFormat{format: "lines", encoding: binaryEncoding}
 	checkParse(t, lines, "one\nM\xfcller\nM\xfcller\n", "=one",
-		"remark: line 2 is not UTF-8, and is taken as it stands: --encoding says what it is, such as windows-1252", "=M\xfcller", "=M\xfcller")
+		"remark: line 2 is not valid UTF-8 and is stored unchanged; set --encoding, such as windows-1252, to convert it", "=M\xfcller", "=M\xfcller")
 	checkParse(t, binary, "\xff\xfeM\xfcller\n", "=\xff\xfeM\xfcller")
 	checkParse(t, lines, "o\x00n\x00e\x00\n\x00", "refused: line 1: the input looks like UTF-16 without a byte order mark (invalid_argument)",
-		"hint: say --encoding utf-16le, or --encoding binary for bytes as they are")
-	checkParse(t, lines, "PK\x03\x04 xl/workbook.xml", "refused: the input is a workbook or an archive, and no text (invalid_argument)",
+		"hint: use --encoding utf-16le, or --encoding binary to keep the raw bytes")
+	checkParse(t, lines, "PK\x03\x04 xl/workbook.xml", "refused: the input is a workbook or an archive, not text (invalid_argument)",
 		"hint: save the sheet as CSV UTF-8, or unpack the archive")
-	checkParse(t, lines, "one\rtwo\r", "remark: line 1 has carriage returns in it: a line ends with LF or CRLF", "=one\rtwo")
-	checkParse(t, lines, "\x1f\x8b", "refused: the compressed input is damaged or cut off: unexpected EOF (invalid_argument)", "hint: make or copy the file again")
+	checkParse(t, lines, "one\rtwo\r", "remark: line 1 contains carriage returns; lines must end with LF or CRLF", "=one\rtwo")
+	checkParse(t, lines, "\x1f\x8b", "refused: the compressed input is corrupt or truncated: unexpected EOF (invalid_argument)", "hint: recreate the file or copy it again")
 }
 
 func TestJSONLinesFieldSelection(t *testing.T) {
 	events := inputFormat{format: "jsonl", keyField: "user"}
 	checkParse(t, events, `{"user":"ada","n":1}`+"\n"+` {"user":7, "n":[2]} `+"\n"+`{"user":null}`,
-		`ada={"user":"ada","n":1}`, `7={"user":7, "n":[2]}`, "remark: line 3 has no text in the field user", `={"user":null}`)
-	checkParse(t, events, `{"usr":"ada","n":1}`, "refused: line 1: there is no field user in it, but n, usr (invalid_argument)",
+		`ada={"user":"ada","n":1}`, `7={"user":7, "n":[2]}`, "remark: line 3: field user is empty", `={"user":null}`)
+	checkParse(t, events, `{"usr":"ada","n":1}`, "refused: line 1: field user not found; the object has n, usr (invalid_argument)",
 		"hint: correct the input, or choose its format with --format")
 	events.valueField = "n"
 	checkParse(t, events, `{"user":"ada","n":1.50}`+"\n"+`{"user":"ada","n":{"a": "b"}}`+"\n"+`{"user":"ada","n":"text"}`+"\n"+`{"user":"ada","n":{"base64":"/w=="}}`,
 		"ada=1.50", `ada={"a": "b"}`, "ada=text", "ada=\xff")
 
-	const unnamed = "hint: name the fields that have the key and the value, with --key-field and --value-field"
+	const unnamed = "hint: select the key and value fields with --key-field and --value-field"
 	plain := inputFormat{format: "jsonl"}
 	checkParse(t, plain, `{"user":"ada"}`, `refused: line 1: json: unknown field "user" (invalid_argument)`, unnamed)
 	checkParse(t, plain, `{"value":{"a":1}}`, `refused: line 1: keys and values are strings or {"base64": "…"} (invalid_argument)`, unnamed)
 	for input, hint := range map[string]string{
-		`[{"value":"a"},`: "hint: each line is one object: `jq -c '.[]'` makes such lines of an array",
-		"{\n":             "hint: each line is one whole object: `jq -c .` makes such lines",
+		`[{"value":"a"},`: "hint: each line must be one object; convert an array with `jq -c '.[]'`",
+		"{\n":             "hint: each line must be one complete object; convert the input with `jq -c .`",
 	} {
 		if got := parseInput(t, plain, input); got[len(got)-1] != hint {
 			t.Errorf("%s: %q", input, got)
@@ -267,10 +267,10 @@ func TestInputFieldsSetTimeAndMessageID(t *testing.T) {
 		}
 	}
 	checkParse(t, inputFormat{format: "csv", idField: "order"}, "n,order\n1,\n",
-		"refused: line 2: the identity of the record is empty (invalid_argument)",
+		"refused: line 2: the message ID must not be empty (invalid_argument)",
 		"hint: correct the input, or choose its format with --format")
 	checkParse(t, inputFormat{format: "csv", timeField: "when"}, "when,n\n03.01.2016,1\n",
-		`refused: line 2: the time "03.01.2016": its first number may be the day or the month: say which with --date-order dmy or mdy (invalid_argument)`,
+		`refused: line 2: invalid time "03.01.2016": day and month are ambiguous: set --date-order to dmy or mdy (invalid_argument)`,
 		"hint: correct the input, or choose its format with --format")
 }
 

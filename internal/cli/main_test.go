@@ -29,7 +29,7 @@ func TestStdoutErrorFailsExceptForClosedPipe(t *testing.T) {
 		exit int
 		said string
 	}{
-		{syscall.ENOSPC, 1, "quire: cannot write the answer: no space left on device (internal)\n"},
+		{syscall.ENOSPC, 1, "quire: write to stdout: no space left on device (internal)\n"},
 		{syscall.EPIPE, 0, ""},
 		{io.ErrClosedPipe, 0, ""},
 	} {

@@ -84,11 +84,11 @@ func TestSettingsFileErrorsNameLine(t *testing.T) {
 		"join: {a: b}\n":          "it takes a list, or values separated by commas",
 		"http-host: ['a,b']\n":    `the item "a,b" contains a comma`,
 		"http-host: [[a]]\n":      "each item must be a single value",
-		"node: a\nnode: b\n":      "has node a second time in line 2",
-		"data: x\n\tnode: y\n":    "is no YAML: line 2",
+		"node: a\nnode: b\n":      "has the duplicate key node in line 2",
+		"data: x\n\tnode: y\n":    "is not valid YAML: line 2",
 		"data: x\n---\nnode: y\n": "has more than one document",
-		"data\n":                  "has no names in line 1",
-		"```yaml\nnode: y\n```\n": "is no YAML",
+		"data\n":                  "is not a mapping of names to values in line 1",
+		"```yaml\nnode: y\n```\n": "is not valid YAML",
 	} {
 		got, err := settings(t, content)
 		if err == nil || !strings.Contains(err.Error(), want) {

@@ -80,7 +80,7 @@ func TestInvalidSettingsAreRejected(t *testing.T) {
 		{Produce, func(s *Settings) { s.Topics = 0 }, "--topics"},
 		{Produce, func(s *Settings) { s.Compression = "gzip" }, "--compression"},
 		{Produce, func(s *Settings) { s.Rate = -1 }, "--rate"},
-		{Produce, func(s *Settings) { s.Duration = 0 }, "how much to write"},
+		{Produce, func(s *Settings) { s.Duration = 0 }, "--records or --duration is required"},
 		{Fetch, func(s *Settings) { s.Readers = 0 }, "--readers"},
 		{Fetch, func(s *Settings) { s.Cold, s.OwnBroker = true, false }, "--cold"},
 		{Fanout, func(s *Settings) { s.Subscribers = 0 }, "--subscribers"},

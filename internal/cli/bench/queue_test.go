@@ -50,9 +50,9 @@ func TestQueueLoadDetectsViolations(t *testing.T) {
 	}{
 		{"nothing", func(*fakeQueue) {}, ""},
 		{"a record comes after its ack", func(q *fakeQueue) { q.records = slices.Insert(q.records, 10, q.records[3]) }, "after it was acknowledged"},
-		{"a record is given to two", func(q *fakeQueue) { q.records = slices.Insert(q.records, 10, q.records[10]) }, "handed out to two"},
-		{"a record is lost", func(q *fakeQueue) { q.records = q.records[1:] }, "handed out nothing"},
-		{"a record was lost before", func(q *fakeQueue) { q.depth-- }, "the queue has 199 records, and not 200"},
+		{"a record is given to two", func(q *fakeQueue) { q.records = slices.Insert(q.records, 10, q.records[10]) }, "delivered to two consumers"},
+		{"a record is lost", func(q *fakeQueue) { q.records = q.records[1:] }, "delivered no records"},
+		{"a record was lost before", func(q *fakeQueue) { q.depth-- }, "the queue has 199 records, want 200"},
 		{"a value is another", func(q *fakeQueue) { q.records[7].Value[63]++ }, "another value"},
 	}
 	for _, tt := range tests {

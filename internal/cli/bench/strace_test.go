@@ -32,7 +32,7 @@ func TestSyncsAreThoseThatStraceSees(t *testing.T) {
 			switch what {
 			case "writing":
 				began = time.Now()
-			case "reading back and comparing":
+			case "reading back and verifying":
 				ended = time.Now()
 			}
 		},

@@ -71,13 +71,13 @@ func TestVerifierDetectsViolations(t *testing.T) {
 		},
 		{"the last record is lost", func(w *written) { w.records = w.records[:199] }, "the first is number 99 of 100"},
 		{"all are lost", func(w *written) { w.records = nil }, "100 acknowledged records of worker 0 are lost"},
-		{"a record comes twice", func(w *written) { w.records = append(w.records, w.records[199]) }, "came again or too late"},
-		{"two records of a key are exchanged", func(w *written) { w.swap(50) }, "came again or too late"},
-		{"a byte of a value is another", func(w *written) { w.records[7].value[63]++ }, "came with another value"},
-		{"a key is another", func(w *written) { w.records[7].key[0]++ }, "came with another key"},
+		{"a record comes twice", func(w *written) { w.records = append(w.records, w.records[199]) }, "is duplicated or out of order"},
+		{"two records of a key are exchanged", func(w *written) { w.swap(50) }, "is duplicated or out of order"},
+		{"a byte of a value is another", func(w *written) { w.records[7].value[63]++ }, "has the wrong value"},
+		{"a key is another", func(w *written) { w.records[7].key[0]++ }, "has the wrong key"},
 		{"a value is shorter", func(w *written) { w.records[7].value = w.records[7].value[:63] }, "a record of 63 bytes"},
-		{"a record that nobody wrote", func(w *written) { w.records = append(w.records, w.make(ID{1, 100})) }, "was not written"},
-		{"random bytes", func(w *written) { fill(w.records[3].value, 12) }, "was not written"},
+		{"a record that nobody wrote", func(w *written) { w.records = append(w.records, w.make(ID{1, 100})) }, "was never written"},
+		{"random bytes", func(w *written) { fill(w.records[3].value, 12) }, "was never written"},
 		{"a record that failed is not there", func(w *written) {
 			w.ledger.Failed(w.ledger.Sending(0), overloaded)
 			w.ledger.Failed(w.ledger.Sending(1), unknown)
@@ -91,7 +91,7 @@ func TestVerifierDetectsViolations(t *testing.T) {
 			id := w.ledger.Sending(0)
 			w.ledger.Failed(id, overloaded)
 			w.records = append(w.records, w.make(id))
-		}, "record 100 of worker 0 was refused and is there"},
+		}, "record 100 of worker 0 was stored although its write was rejected"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -117,7 +117,7 @@ func TestVerifierDetectsWrongTopic(t *testing.T) {
 	value := make([]byte, 32)
 	key := c.Record(l.Sending(0), value)
 	v.Topic(1)
-	if err := v.Check(key, value); err == nil || !strings.Contains(err.Error(), "from another topic") {
+	if err := v.Check(key, value); err == nil || !strings.Contains(err.Error(), "from the wrong topic") {
 		t.Errorf("%v, want a record from another topic", err)
 	}
 	v.Topic(0)
