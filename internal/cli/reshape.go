@@ -120,7 +120,7 @@ func (a *app) reshape(
 		if a.json {
 			return a.printJSON(map[string]any{done: name, "ranges": n})
 		}
-		_, err = fmt.Fprintf(a.stdout, "%s %s: %d active ranges\n", done, name, n)
+		_, err = fmt.Fprintf(a.stdout, "%s %s: %d ranges take records\n", done, name, n)
 		return err
 	})
 }
