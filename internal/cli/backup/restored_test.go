@@ -188,7 +188,7 @@ func TestRolledBackClusterIsRejected(t *testing.T) {
 	}
 	c.dir = earlier
 	c.open()
-	if err := create(); status.CodeOf(err) != status.InvalidArgument || !strings.Contains(err.Error(), "set back") {
+	if err := create(); status.CodeOf(err) != status.InvalidArgument || !strings.Contains(err.Error(), "rolled back") {
 		t.Errorf("after the disk was set back: %v", err)
 	}
 	if got, err := dir.Verify(t.Context(), "", nil); err != nil || got.Backups != 3 || len(got.Problems) > 0 {

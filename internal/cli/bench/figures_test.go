@@ -85,7 +85,7 @@ func TestInvalidSettingsAreRejected(t *testing.T) {
 		{Fetch, func(s *Settings) { s.Cold, s.OwnBroker = true, false }, "--cold"},
 		{Fanout, func(s *Settings) { s.Subscribers = 0 }, "--subscribers"},
 		{Fanout, func(s *Settings) { s.Topics = 2 }, "one topic"},
-		{Recovery, func(s *Settings) { s.OwnBroker = false }, "without --addr"},
+		{Recovery, func(s *Settings) { s.OwnBroker = false }, "cannot be used with --addr"},
 		{Queue, func(s *Settings) { s.Batch = 1001 }, "--batch"},
 		{Queue, func(s *Settings) { s.Records = 0 }, "--records"},
 		{Group, func(s *Settings) { s.Members = 0 }, "--members"},

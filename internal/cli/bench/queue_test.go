@@ -53,7 +53,7 @@ func TestQueueLoadDetectsViolations(t *testing.T) {
 		{"a record is given to two", func(q *fakeQueue) { q.records = slices.Insert(q.records, 10, q.records[10]) }, "delivered to two consumers"},
 		{"a record is lost", func(q *fakeQueue) { q.records = q.records[1:] }, "delivered no records"},
 		{"a record was lost before", func(q *fakeQueue) { q.depth-- }, "the queue has 199 records, want 200"},
-		{"a value is another", func(q *fakeQueue) { q.records[7].Value[63]++ }, "another value"},
+		{"a value is another", func(q *fakeQueue) { q.records[7].Value[63]++ }, "has the wrong value"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

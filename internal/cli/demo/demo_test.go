@@ -79,7 +79,7 @@ func TestNumberFormatting(t *testing.T) {
 		count(7): "7", count(999): "999", count(38_094): "38,094", count(1_234_567): "1,234,567",
 		formatDuration(1500 * time.Millisecond): "1.50 s", formatDuration(250 * time.Millisecond): "250 ms",
 		formatDuration(12_340 * time.Microsecond): "12.3 ms", formatDuration(420 * time.Microsecond): "0.42 ms",
-		rate(38_094, 200*time.Millisecond): "190,000 a second",
+		rate(38_094, 200*time.Millisecond): "190,000 per second",
 	} {
 		if got != want {
 			t.Errorf("%q, want %q", got, want)
