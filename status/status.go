@@ -80,10 +80,21 @@ type Outcome uint8
 
 // The possible outcomes of a failed request.
 const (
-	// No means that the request had no effect.
-	No Outcome = iota
-	// Maybe means that the request may have taken effect.
-	Maybe
+	// NotApplied means that the request had no effect.
+	NotApplied Outcome = iota
+	// MaybeApplied means that the request may have taken effect.
+	MaybeApplied
+)
+
+const (
+	// No is the former name of [NotApplied].
+	//
+	// Deprecated: Use [NotApplied].
+	No = NotApplied
+	// Maybe is the former name of [MaybeApplied].
+	//
+	// Deprecated: Use [MaybeApplied].
+	Maybe = MaybeApplied
 )
 
 // Row describes an error code.
@@ -96,72 +107,83 @@ type Row struct {
 	// Exit is the exit status of the command line: 1 for a general failure, 2 for a usage error, 3 for not
 	// found, 4 for a failed condition, and 5 for unavailable.
 	Exit int
-	// What describes the error, as a sentence without a final period.
+	// What holds the description.
+	//
+	// Deprecated: Use [Row.Description].
 	What string
-	// Do suggests a remedy, as a sentence without a final period.
+	// Do holds the remedy.
+	//
+	// Deprecated: Use [Row.Remedy].
 	Do string
 }
+
+// Description returns the meaning of the code, as a sentence without a final period.
+func (r Row) Description() string { return r.What }
+
+// Remedy returns the default advice for the code, as a sentence without a final period. It applies to every
+// operation that can fail with the code.
+func (r Row) Remedy() string { return r.Do }
 
 // Table returns one row for each code, in documentation order. The caller must not modify the result.
 func Table() []Row { return table }
 
 var table = []Row{
-	{Internal, false, Maybe, 1, "the broker met an error of its own", "report it with the broker's log; a write may or may not have been applied"},
-	{Unavailable, true, No, 5, "no broker answered", "check the address and that the broker runs, and in a cluster what `quire cluster status` misses, then try again"},
-	{Overloaded, true, No, 5, "the broker has as much work waiting as it may hold", "slow down and try again"},
-	{Timeout, true, Maybe, 5, "no answer came in time", "see `quire cluster status` for what is missing, and try again; a write may have been applied"},
-	{Canceled, false, Maybe, 1, "the caller gave up", "nothing, if that was meant; a write may have been applied"},
-	{Unknown, true, Maybe, 1, "the connection broke before the answer", "read back, or retry and accept that the write may be there twice"},
-	{NoQuorum, true, Maybe, 5, "too few replicas answered in time", "see `quire cluster status`; writes go on by themselves when a majority is back, and this one may be applied then"},
-	{InvalidArgument, false, No, 2, "the request is not well formed", "correct what the message names"},
-	{InvalidName, false, No, 2, "the name is not allowed", "use 1 to 249 of a-z A-Z 0-9 . _ - that are not . or .. and do not begin with _quire"},
-	{TopicNotFound, false, No, 3, "there is no such topic", "create it, or look for the right name with `quire topic list`"},
-	{TopicExists, false, No, 4, "a topic of this name exists", "choose another name, or use the one that is there"},
-	{TenantNotFound, false, No, 3, "there is no such tenant", "create it with `quire tenant create`, or look for the right name with `quire tenant list`"},
-	{WrongTopicType, false, No, 1, "the topic is of another type", "use a topic of the type that the operation needs"},
-	{NoKeyIndex, false, No, 1, "the topic does not find its keys", "create a topic with --key-index, and write to that one"},
-	{KeyNotFound, false, No, 3, "the key has no value", "put one, or look for the right key with `quire cache scan`"},
-	{NodeExists, false, No, 4, "another node has this name", "choose another name; this one is free a second after the node that has it has died"},
-	{NodeLost, false, No, 4, "the node was removed, or another one has taken its place", "start it with an empty data directory, as a new node"},
-	{NodeNeeded, false, No, 4, "the node is alive, or has what no other node has", "drain a live node (`quire cluster drain`), and remove it when that has ended; start a dead one again, or delete the topic that the message names"},
-	{TooFewZones, false, No, 4, "the nodes are in fewer zones than the topic is to be in", "start nodes in other zones (`quire serve --attr zone=NAME`), see `quire cluster nodes`, or ask for fewer with spread-min, or for what there is with spread-mode=soft"},
-	{CursorInvalid, false, No, 1, "the cursor is not one that this topic issued", "use the cursor exactly as it was printed, on the topic that issued it, or begin at start, end or a time"},
-	{CursorTopicGone, false, No, 1, "the topic that issued the cursor was deleted", "begin the topic that has the name now at start"},
-	{RecordTooLarge, false, No, 1, "a record is over its limit", "make the record smaller: a key has at most 4096 bytes, a value what the topic's max-value-bytes says"},
-	{BatchTooLarge, false, No, 1, "the batch is over its limit", "send fewer records at once"},
-	{BatchCorrupt, false, No, 1, "the batch is damaged or malformed", "encode it again; if it repeats, look for a fault on the way"},
-	{NotAtomic, false, No, 1, "these records cannot be written all or none", "write records of one key per request"},
-	{RangeMoved, true, No, 1, "the keys have moved", "look the topic up again and retry"},
-	{DiskFull, true, No, 5, "the disk has no space left for appends; reads go on", "free space, or lower retention; writes resume by themselves"},
-	{StoreFailed, false, Maybe, 5, "the disk failed a write or a sync, and the store stopped for ever", "check the disk, then restart the broker: it recovers what was acknowledged"},
-	{DataCorrupt, false, No, 1, "stored bytes are damaged", "stop the broker and run `quire doctor` on its data directory"},
-	{DataLocked, false, No, 5, "the data directory is in use by another broker or a doctor", "stop that one, or use another directory"},
-	{DataOutdated, false, No, 5, "the data directory is older than its cluster has seen it: what was acknowledged since is missing", "use the newest one; without it start the node with an empty directory: the others make its copies again"},
-	{DataNewer, false, No, 1, "the data directory was written by a newer version", "use that version or a later one; nothing was changed"},
-	{DataReadOnly, false, No, 1, "the data directory cannot be written", "give the broker write access, or use another directory"},
-	{SlowConsumer, true, No, 1, "the subscriber was too slow and asked to be disconnected then", "subscribe again from the last cursor"},
-	{LimitReached, true, No, 5, "a limit is reached", "wait, close what is not needed, or raise the limit that the message names"},
-	{Quota, true, No, 5, "a quota of the tenant or the identity is used up", "do what the message says, or ask an administrator for a higher quota"},
-	{ConditionFailed, false, No, 4, "the condition does not hold", "read the present state and decide again"},
-	{SumOverflow, false, No, 4, "the sum would not fit into 64 bits", "add less; nothing was changed"},
-	{ReaderNotFound, false, No, 3, "the topic has no such group or queue", "look for the right name with `quire group list` or `quire queue list`; the first consumer makes one"},
-	{StaleReceipt, false, No, 4, "the receipt names no lease of the queue that goes on", "leave the record: it was settled, or it is handed out again, to whoever claims it. Leases end with their time, and when the broker that coordinates the queue is restarted or replaced"},
-	{DeadLetterNotFound, false, No, 3, "the queue has no such dead letter", "look at `quire queue dead list`; what was redriven or discarded is gone from there"},
-	{MemberFenced, false, No, 4, "the group has given to others what this member read", "join again; what was read and not committed comes again, to whoever reads it now"},
-	{ProducerFenced, false, No, 4, "a newer session of this producer has taken over", "stop this one; if it is the one that is meant, begin a new session"},
-	{PartialDuplicate, false, No, 1, "some of the records were appended before", "send again only those that were not"},
-	{OutOfOrder, true, No, 1, "an earlier record of this producer has not arrived", "send that one first, or say that it is settled, and retry"},
-	{WindowFull, true, No, 1, "the producer has too many records beyond those that it has settled", "wait for answers before sending more, or send fewer records at once"},
-	{ProtocolViolation, false, No, 1, "the peer does not speak this protocol", "check that the address is Quire's native port"},
-	{FrameTooLarge, false, No, 1, "a frame is over its limit", "send less at once"},
-	{VersionMismatch, false, No, 1, "the versions of client and broker do not fit", "bring both to versions that overlap"},
-	{NotSupported, false, No, 1, "this version cannot do that, or not in this cluster yet", "do what the message says, or use a version that can"},
-	{Unauthorized, false, No, 1, "the other side does not have the same secret", "give all nodes of the cluster the same secret"},
-	{LoginNeeded, false, No, 1, "the broker does not know who you are", "give QUIRE_ADDR the URL that `quire access create` has printed; an administrator makes a new one"},
-	{NotPermitted, false, No, 1, "your rights do not cover this", "ask an administrator; `quire access explain` says which rule decides"},
-	{Untrusted, false, No, 1, "the other side's certificate is not trusted", "use the URL that `quire access create` has printed for this cluster, and compare the clocks"},
-	{InsecureListen, false, No, 2, "a listener that is not on loopback needs TLS and authentication", "listen on 127.0.0.1, or say --insecure if the network is trusted"},
-	{UsageError, false, No, 2, "the command is not well formed", "see --help"},
+	{Internal, false, MaybeApplied, 1, "an internal error occurred", "report it with the broker's log; the request may have been processed"},
+	{Unavailable, true, NotApplied, 5, "the broker is unavailable", "check the address and that the broker is running (for a cluster, run `quire cluster status`), then retry"},
+	{Overloaded, true, NotApplied, 5, "the broker is overloaded", "reduce the request rate and retry"},
+	{Timeout, true, MaybeApplied, 5, "the request timed out", "check `quire cluster status` and retry; the request may have been processed"},
+	{Canceled, false, MaybeApplied, 1, "the request was canceled", "retry if the cancellation was not intended; the request may have been processed"},
+	{Unknown, true, MaybeApplied, 1, "the connection was lost before the response arrived", "the request may have been processed: retry if it is safe to repeat, or check its result first"},
+	{NoQuorum, true, MaybeApplied, 5, "too few replicas responded in time", "check `quire cluster status` and restart the nodes that are down; the request may still complete once a majority is back"},
+	{InvalidArgument, false, NotApplied, 2, "the request is invalid", "correct the argument named in the message"},
+	{InvalidName, false, NotApplied, 2, "the name is invalid", "choose another name; a topic name has 1 to 249 characters from a-z A-Z 0-9 . _ - and must not be . or .. or start with _quire"},
+	{TopicNotFound, false, NotApplied, 3, "the topic does not exist", "create it, or check the name with `quire topic list`"},
+	{TopicExists, false, NotApplied, 4, "the topic already exists", "choose another name, or use the existing topic"},
+	{TenantNotFound, false, NotApplied, 3, "the tenant does not exist", "create it with `quire tenant create`, or check the name with `quire tenant list`"},
+	{WrongTopicType, false, NotApplied, 1, "the operation is not supported for this topic type", "check the topic's type with `quire topic describe`, and use a topic of the required type"},
+	{NoKeyIndex, false, NotApplied, 1, "the topic has no key index", "use a topic that was created with --key-index"},
+	{KeyNotFound, false, NotApplied, 3, "the key has no value", "check the key with `quire cache scan`; it may have expired or been deleted"},
+	{NodeExists, false, NotApplied, 4, "another node already has this name", "choose another name, or stop the other node and wait a second for the name to be released"},
+	{NodeLost, false, NotApplied, 4, "the node was removed or replaced", "start it as a new node with an empty data directory"},
+	{NodeNeeded, false, NotApplied, 4, "the node is still alive, or holds the only copy of some data", "if the node is alive, run `quire cluster drain` and remove it when the drain completes; if it is dead, restart it or delete the topic named in the message"},
+	{TooFewZones, false, NotApplied, 4, "the cluster has fewer zones than the topic requires", "check `quire cluster nodes` and add nodes in other zones (`quire serve --attr zone=NAME`), lower spread-min, or set spread-mode=soft"},
+	{CursorInvalid, false, NotApplied, 1, "the cursor is not valid for this topic", "pass the cursor unmodified to the topic that issued it, or read from start, end or a time"},
+	{CursorTopicGone, false, NotApplied, 1, "the topic that issued the cursor was deleted", "discard the cursor and read the new topic from start"},
+	{RecordTooLarge, false, NotApplied, 1, "the record exceeds the size limit", "keep the key within 4096 bytes and the value within the topic's max-value-bytes"},
+	{BatchTooLarge, false, NotApplied, 1, "the batch exceeds the size limit", "send fewer records per request"},
+	{BatchCorrupt, false, NotApplied, 1, "the batch is corrupt or malformed", "encode the batch again and retry; if the error persists, check the client and the network"},
+	{NotAtomic, false, NotApplied, 1, "the records cannot be written atomically", "write records for only one key per request"},
+	{RangeMoved, true, NotApplied, 1, "the key range has moved", "refresh the topic's metadata and retry"},
+	{DiskFull, true, NotApplied, 5, "the disk is full; reads are still served", "free disk space or lower retention; writes resume automatically"},
+	{StoreFailed, false, MaybeApplied, 5, "the store stopped after a disk write or sync failed", "check the disk, then restart the broker to recover all acknowledged data"},
+	{DataCorrupt, false, NotApplied, 1, "stored data is corrupt", "stop the broker and run `quire doctor` on its data directory"},
+	{DataLocked, false, NotApplied, 5, "the data directory is in use by another broker or by quire doctor", "stop the other process, or use another directory"},
+	{DataOutdated, false, NotApplied, 5, "the data directory is an outdated copy that lacks acknowledged writes", "use the node's latest data directory, or start it with an empty one so that the other nodes restore its replicas"},
+	{DataNewer, false, NotApplied, 1, "the data was written by a newer version of Quire", "upgrade to that version or a later one; the data was not modified"},
+	{DataReadOnly, false, NotApplied, 1, "the data directory is not writable", "give the broker write access, or use another directory"},
+	{SlowConsumer, true, NotApplied, 1, "the subscriber fell too far behind and was disconnected", "subscribe again from the last cursor"},
+	{LimitReached, true, NotApplied, 5, "a limit was reached", "reduce usage of the resource named in the message, then retry; only some limits are configurable (see docs/limits.md)"},
+	{Quota, true, NotApplied, 5, "a tenant or identity quota was exceeded", "reduce usage, or ask an administrator to raise the quota"},
+	{ConditionFailed, false, NotApplied, 4, "a precondition failed", "check the current state, and retry if the request still applies"},
+	{SumOverflow, false, NotApplied, 4, "the sum would overflow 64 bits", "use a smaller delta; the counter was not changed"},
+	{ReaderNotFound, false, NotApplied, 3, "the group or queue does not exist", "check the name with `quire group list` or `quire queue list`; a group or queue is created by its first consumer"},
+	{StaleReceipt, false, NotApplied, 4, "the receipt does not match an active lease", "stop processing the record: it was already acknowledged or will be redelivered. A lease ends when it expires, or when the queue's coordinator restarts or changes"},
+	{DeadLetterNotFound, false, NotApplied, 3, "the dead letter does not exist", "check the ID with `quire queue dead list`; it may already have been redriven or discarded"},
+	{MemberFenced, false, NotApplied, 4, "the group reassigned this member's keys", "rejoin the group; uncommitted records are redelivered to the members that now own their keys"},
+	{ProducerFenced, false, NotApplied, 4, "the producer was fenced by a newer session", "stop this producer, or start a new session to take over again"},
+	{PartialDuplicate, false, NotApplied, 1, "some of the records were already appended", "resend only the records that were not appended"},
+	{OutOfOrder, true, NotApplied, 1, "an earlier record from this producer is missing", "send the earlier record first, or mark its sequence number as settled, then retry"},
+	{WindowFull, true, NotApplied, 1, "the producer has too many unacknowledged records", "wait for acknowledgements before sending more, or send smaller batches"},
+	{ProtocolViolation, false, NotApplied, 1, "the peer violated the protocol", "check that the address is Quire's native port"},
+	{FrameTooLarge, false, NotApplied, 1, "the frame exceeds the size limit", "send less data per request"},
+	{VersionMismatch, false, NotApplied, 1, "the protocol or format versions are incompatible", "upgrade the older client or broker"},
+	{NotSupported, false, NotApplied, 1, "the operation is not supported by this version or configuration", "see the message for the requirement; new features are available only after all nodes are upgraded"},
+	{Unauthorized, false, NotApplied, 1, "the cluster secrets do not match", "configure the same secret on all nodes of the cluster"},
+	{LoginNeeded, false, NotApplied, 1, "authentication is required", "use the credentials printed by `quire access create` (on the command line, set QUIRE_ADDR to the URL), or ask an administrator for new ones"},
+	{NotPermitted, false, NotApplied, 1, "permission was denied", "ask an administrator for access; `quire access explain` shows which rule applies"},
+	{Untrusted, false, NotApplied, 1, "the peer's TLS certificate is not trusted", "use the URL that `quire access create` printed for this cluster, and check the clocks on both hosts"},
+	{InsecureListen, false, NotApplied, 2, "a non-loopback listener requires TLS and authentication", "listen on 127.0.0.1, or pass --insecure if the network is trusted"},
+	{UsageError, false, NotApplied, 2, "the command line is invalid", "see --help"},
 }
 
 // Lookup returns the row for c. For an unknown code, it returns the row of [Internal] with Code set to c.
@@ -227,7 +249,7 @@ func IsPermanent(err error) bool {
 }
 
 // Hint returns the suggested remedy for the error's code, as a sentence without a final period.
-func (e *Error) Hint() string { return Lookup(e.Code).Do }
+func (e *Error) Hint() string { return Lookup(e.Code).Remedy() }
 
 // CodeOf returns the code of the first [Error] in err's chain. It returns [Internal] if there is none, and ""
 // if err is nil.

@@ -14,7 +14,7 @@ import (
 
 func newHits() *prometheus.CounterVec {
 	return prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "quire_quota_hits_total", Help: "Requests that a quota of a tenant or of one of its identities has slowed or refused.",
+		Name: "quire_quota_hits_total", Help: "Requests throttled or rejected by a tenant or identity quota.",
 	}, []string{"tenant", "quota", "outcome"})
 }
 

@@ -133,7 +133,7 @@ func (a *Audit) logEvent(e Event, err error) {
 	err = a.write(append(line, '\n'))
 	a.backlog.add(line)
 	if err != nil && !a.failed {
-		a.log.Error("the audit log cannot be written", "file", a.path, "err", err)
+		a.log.Error("failed to write audit log", "file", a.path, "err", err)
 	}
 	a.failed = err != nil
 }

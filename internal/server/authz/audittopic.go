@@ -76,7 +76,7 @@ func (a *Audit) publish(running context.Context, write func(context.Context, [][
 		}
 		err := write(ctx, lines)
 		if err != nil && !failed {
-			a.log.Warn("the audit topic cannot be written for now; the file goes on", "err", err)
+			a.log.Warn("failed to write audit topic; events are still written to the audit file", "err", err)
 		}
 		if failed = err != nil; !failed {
 			lines = nil

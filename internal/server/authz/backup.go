@@ -24,7 +24,7 @@ func (l *Broker) requireBackupRole() error {
 }
 
 func errNoBackupRole(who *acl.Principal) error {
-	return status.New(status.NotPermitted, "%s may not take backups: that needs the built-in role backup or admin", who.Name)
+	return status.New(status.NotPermitted, "%s does not have permission to take backups: the built-in backup or admin role is required", who.Name)
 }
 
 // export returns the page of access entries that starts after the given name. A nil identity is authorized.
@@ -79,7 +79,7 @@ func (b *aclSnapshot) checkRoleName(q *quirev1.AccessRequest) error {
 	}
 	for _, e := range b.entries {
 		if e.principal != nil && e.principal.Backup {
-			return status.New(status.InvalidArgument, "backup is a built-in role that %s has: choose another name for the new role", e.principal.Name)
+			return status.New(status.InvalidArgument, "role name backup is taken by the built-in role, which is assigned to %s: choose another name", e.principal.Name)
 		}
 	}
 	return nil

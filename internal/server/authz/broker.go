@@ -54,7 +54,7 @@ func (l *Broker) Authorize(right acl.Rights, topic string) error {
 	}
 	err := l.resolveVisible(&topic)
 	if err == nil {
-		err = status.New(status.NotPermitted, "%s has no right to %s topic %q", l.principal.Name, right, topic)
+		err = status.New(status.NotPermitted, "%s does not have permission to %s topic %q", l.principal.Name, right, topic)
 	}
 	return l.audit(right.String(), topic, err)
 }
@@ -97,7 +97,7 @@ func (l *Broker) requireAdmin() error {
 	if l.principal.Admin {
 		return nil
 	}
-	return l.audit("administer", "", status.New(status.NotPermitted, "%s may not do this to the cluster: it is for the role admin", l.principal.Name))
+	return l.audit("administer", "", status.New(status.NotPermitted, "%s does not have permission for this cluster operation: the admin role is required", l.principal.Name))
 }
 
 func (l *Broker) Ready() error { return l.b.Ready() }
@@ -207,7 +207,7 @@ func (l *Broker) CloseProducer(topic string, id batch.ProducerID, session uint64
 
 func (l *Broker) CreateTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (topics.TopicInfo, error) {
 	if err := l.authorizeAndResolve(acl.Manage, &name); status.CodeOf(err) == status.TopicNotFound {
-		return topics.TopicInfo{}, status.New(status.NotPermitted, "%s has no right to manage a topic of this name", l.principal.Name)
+		return topics.TopicInfo{}, status.New(status.NotPermitted, "%s does not have permission to manage a topic with this name", l.principal.Name)
 	} else if err != nil {
 		return topics.TopicInfo{}, err
 	}
@@ -218,7 +218,7 @@ func (l *Broker) CreateTopic(ctx context.Context, name string, typ catalog.Topic
 	})
 	if status.CodeOf(err) == status.Quota {
 		if _, missing := l.b.Lookup(name); missing == nil { // applications often create their topics on every start
-			err = status.New(status.TopicExists, "topic %s exists", name)
+			err = status.New(status.TopicExists, "topic %s already exists", name)
 		}
 	}
 	return t, l.audit("create topic", name, err)

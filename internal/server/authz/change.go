@@ -28,7 +28,7 @@ func (g *Guard) updateEntry(ctx context.Context, f func(*aclSnapshot) (catalog.A
 			return err
 		}
 		if err := b.unreadable[entry.Name]; err != nil {
-			return status.New(status.DataNewer, "what is stored of %s cannot be read here: %w", entry.Name, err)
+			return status.New(status.DataNewer, "decode access entry %s: %w", entry.Name, err)
 		}
 		if entry.Name == "" {
 			g.reload()
@@ -105,7 +105,7 @@ func isPermanentAdmin(i *acl.Identity) bool {
 // non-expiring token. A nil next means deletion.
 func (b *aclSnapshot) checkKeepsAdmin(name string, next *acl.Identity) error {
 	if e := b.entries[name]; e != nil && e.isPermanentAdmin() && b.admins() == 1 && (next == nil || !isPermanentAdmin(next)) {
-		return status.New(status.ConditionFailed, "%s is the last administrator whose token does not expire: make another one first, with `quire access create NAME --role admin`",
+		return status.New(status.ConditionFailed, "%s is the last administrator with a non-expiring token: create another one first with `quire access create NAME --role admin`",
 			strings.TrimPrefix(name, identityPrefix))
 	}
 	return nil
@@ -119,7 +119,7 @@ func (g *Guard) HandleAccess(ctx context.Context, who *acl.Principal, q *quirev1
 	}
 	own := who != nil && q.Action == quirev1.AccessRequest_ACTION_EXPLAIN && (q.Name == "" || q.Name == who.Name)
 	if who != nil && !who.Admin && !own && q.Action != quirev1.AccessRequest_ACTION_LIST_TENANTS {
-		return nil, status.New(status.NotPermitted, "only administrators may see and change who may do what")
+		return nil, status.New(status.NotPermitted, "the admin role is required to view or change access control")
 	}
 	if own && q.Name == "" {
 		q.Name = who.Name
@@ -154,7 +154,7 @@ func (g *Guard) HandleAccess(ctx context.Context, who *acl.Principal, q *quirev1
 		answer.Tenants = g.listTenants(ctx, who)
 		return answer, nil
 	}
-	return nil, status.New(status.NotSupported, "this broker does not know action %d about access: upgrade it", q.Action)
+	return nil, status.New(status.NotSupported, "this broker does not support access action %d: upgrade the broker", q.Action)
 }
 
 // auditAction returns the audit action of q, or "" if q changes nothing.
@@ -171,7 +171,7 @@ func auditAction(q *quirev1.AccessRequest) string {
 }
 
 func errNoSuchName(name string) error {
-	return status.New(status.InvalidArgument, "there is no %q: see `quire access list`", acl.Redact(name))
+	return status.New(status.InvalidArgument, "identity or role %q not found: see `quire access list`", acl.Redact(name))
 }
 
 func entryName(q *quirev1.AccessRequest) string {
@@ -186,7 +186,7 @@ func (g *Guard) create(ctx context.Context, q *quirev1.AccessRequest, answer *qu
 		return err
 	}
 	if q.Role && (q.Name == acl.RoleAdmin || q.Name == acl.RoleMonitor) {
-		return status.New(status.InvalidArgument, "the role %s is always there, and means the same everywhere", q.Name)
+		return status.New(status.InvalidArgument, "built-in role %s cannot be redefined", q.Name)
 	}
 	var rules []acl.Rule
 	for _, text := range q.Allow {
@@ -213,12 +213,12 @@ func (g *Guard) create(ctx context.Context, q *quirev1.AccessRequest, answer *qu
 			return catalog.Access{}, err
 		}
 		if len(next.Rules)+len(next.Roles) == 0 {
-			return catalog.Access{}, status.New(status.InvalidArgument, "%s may do nothing yet: say what it may do, such as --allow read,write:orders.*", q.Name)
+			return catalog.Access{}, status.New(status.InvalidArgument, "%s has no permissions: grant at least one, such as --allow read,write:orders.*", q.Name)
 		}
 		for _, role := range next.Roles {
 			builtIn := role == acl.RoleAdmin || role == acl.RoleMonitor || role == acl.RoleBackup && next.Backup
 			if !builtIn && b.role(role) == nil {
-				return catalog.Access{}, status.New(status.InvalidArgument, "there is no role %q: the roles are admin, monitor, backup, and those that `quire access role` has made", role)
+				return catalog.Access{}, status.New(status.InvalidArgument, "role %q not found: use admin, monitor, backup, or a role created with `quire access role`", role)
 			}
 		}
 		if next.External = next.External || q.External; !q.Role && !q.External {
@@ -266,7 +266,7 @@ func (g *Guard) explain(q *quirev1.AccessRequest, answer *quirev1.AccessResponse
 	}
 	e := g.acl.Load().entries[identityPrefix+q.Name]
 	if e == nil {
-		answer.Why = "there is nobody of that name"
+		answer.Why = "identity not found"
 		return nil
 	}
 	answer.Allowed, answer.Why = e.principal.Explain(right, q.Topic)

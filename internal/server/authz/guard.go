@@ -314,7 +314,7 @@ func buildSnapshot(old *aclSnapshot, entries []*catalog.Access, token ident.Inca
 		if a.Name == authorityEntry {
 			authority, err := tlsconf.DecodeAuthority(a.Value)
 			if err != nil {
-				log.Error("the authority of the cluster cannot be read", "err", err)
+				log.Error("failed to load cluster certificate authority", "err", err)
 				b.unreadable[a.Name] = err
 			}
 			b.authority = authority
@@ -326,7 +326,7 @@ func buildSnapshot(old *aclSnapshot, entries []*catalog.Access, token ident.Inca
 		}
 		identity, err := acl.Decode(a.Value)
 		if err != nil {
-			log.Error("what a name may do cannot be read, so it may do nothing", "name", a.Name, "err", err)
+			log.Error("failed to decode access entry; it grants no permissions", "name", a.Name, "err", err)
 			b.unreadable[a.Name] = err
 			continue
 		}

@@ -18,7 +18,7 @@ import (
 // readTokenKey returns the key that signs read tokens.
 func (b *aclSnapshot) readTokenKey() ([]byte, error) {
 	if b.authority == nil {
-		return nil, status.New(status.Unavailable, "this node does not know the cluster's certificate authority yet")
+		return nil, status.New(status.Unavailable, "this node has not loaded the cluster's certificate authority yet")
 	}
 	return b.authority.DeriveKey("quire read token")
 }
@@ -42,7 +42,7 @@ func (s *Session) NewReadToken(scope readtoken.Scope, ttl time.Duration) (token 
 			return "", expires, err
 		}
 		if !reader.Allows(acl.Read, topic) {
-			return "", expires, status.New(status.InvalidArgument, "a read token is limited to tenant %s, and topic %q is in another one", who.Tenant, topic)
+			return "", expires, status.New(status.InvalidArgument, "a read token is limited to tenant %s, but topic %q belongs to another tenant", who.Tenant, topic)
 		}
 	}
 	expires = earliest(g.clock().Add(ttl), s.expires).Truncate(time.Millisecond)

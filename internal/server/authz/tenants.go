@@ -19,7 +19,7 @@ func (b *aclSnapshot) hasTenant(name string) bool {
 }
 
 func errNoTenant(name string) error {
-	return status.New(status.TenantNotFound, "there is no tenant %q", name)
+	return status.New(status.TenantNotFound, "tenant %q not found", name)
 }
 
 // encodeEntry validates an identity, role or tenant and encodes it as a catalog entry. It fails if some nodes
@@ -30,14 +30,14 @@ func (g *Guard) encodeEntry(name string, i *acl.Identity) (catalog.Access, error
 		err = i.CheckScope()
 	}
 	if err == nil && i.Backup {
-		err = g.catalog.RequireFeatureLevel(backupLevel, "the role backup")
+		err = g.catalog.RequireFeatureLevel(backupLevel, "the backup role")
 	}
 	if err == nil && (i.Version() > 1 || strings.HasPrefix(name, tenantPrefix)) {
 		err = g.catalog.RequireFeatureLevel(tenantLevel, "a tenant, a namespace or a quota")
 	}
 	value := i.Encode()
 	if err == nil && len(value) > catalog.MaxAccessValue {
-		err = status.New(status.LimitReached, "the rules have %d bytes, at most %d: move some to a role", len(value), catalog.MaxAccessValue)
+		err = status.New(status.LimitReached, "access rules take %d bytes, which exceeds the limit of %d: move some rules to a role", len(value), catalog.MaxAccessValue)
 	}
 	return catalog.Access{Name: name, Value: value}, err
 }
@@ -69,7 +69,7 @@ func (g *Guard) createTenant(ctx context.Context, q *quirev1.AccessRequest) erro
 	}
 	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
 		if b.hasTenant(q.Name) {
-			return catalog.Access{}, status.New(status.ConditionFailed, "the tenant %s exists: change it with `quire tenant set`", q.Name)
+			return catalog.Access{}, status.New(status.ConditionFailed, "tenant %s already exists: change it with `quire tenant set`", q.Name)
 		}
 		return g.withQuota(b, tenantPrefix+q.Name, q.Quota)
 	})
@@ -88,7 +88,7 @@ func (g *Guard) setTenantQuota(ctx context.Context, q *quirev1.AccessRequest) er
 // same name inherits nothing.
 func (g *Guard) deleteTenant(ctx context.Context, name string) error {
 	if name == acl.DefaultTenant {
-		return status.New(status.InvalidArgument, "the tenant default cannot be deleted")
+		return status.New(status.InvalidArgument, "the default tenant cannot be deleted")
 	}
 	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
 		if !b.hasTenant(name) {
@@ -96,11 +96,11 @@ func (g *Guard) deleteTenant(ctx context.Context, name string) error {
 		}
 		for _, e := range b.entries {
 			if e.principal != nil && e.principal.Tenant == name {
-				return catalog.Access{}, status.New(status.ConditionFailed, "the tenant %s has identities, such as %s: revoke them first", name, e.principal.Name)
+				return catalog.Access{}, status.New(status.ConditionFailed, "tenant %s still has identities, such as %s: revoke them first", name, e.principal.Name)
 			}
 		}
 		if left := g.catalog.TopicsOf(name); len(left) > 0 {
-			return catalog.Access{}, status.New(status.ConditionFailed, "the tenant %s has topics, such as %s: delete them first", name, left[0].Name)
+			return catalog.Access{}, status.New(status.ConditionFailed, "tenant %s still has topics, such as %s: delete them first", name, left[0].Name)
 		}
 		return catalog.Access{Name: tenantPrefix + name}, nil
 	})
@@ -141,12 +141,12 @@ func (b *aclSnapshot) tenants() []string {
 func (b *aclSnapshot) assignTenant(next *acl.Identity, q *quirev1.AccessRequest) error {
 	switch e := b.entries[entryName(q)]; {
 	case q.Role && (q.Tenant != "" || len(q.Quota) > 0):
-		return status.New(status.InvalidArgument, "a role has no tenant and no quota: its rules count in the tenant of whoever has it")
+		return status.New(status.InvalidArgument, "a role cannot have a tenant or a quota: its rules apply in the tenant of each identity that has the role")
 	case q.Tenant == "":
 	case !b.hasTenant(q.Tenant):
 		return errNoTenant(q.Tenant)
 	case e != nil && e.principal.Tenant != q.Tenant:
-		return status.New(status.ConditionFailed, "%s belongs to the tenant %s: choose another name, such as %s/%[1]s", q.Name, e.principal.Tenant, q.Tenant)
+		return status.New(status.ConditionFailed, "%s already belongs to tenant %s: choose another name, such as %s/%[1]s", q.Name, e.principal.Tenant, q.Tenant)
 	case q.Tenant != acl.DefaultTenant:
 		next.Tenant = q.Tenant
 	}

@@ -39,14 +39,14 @@ func (d *daemon) initTLS(ctx context.Context) error {
 		return err
 	}
 	if !d.authRequired {
-		d.cfg.Node.Log.Warn("no address speaks TLS, so that the certificates are not used")
+		d.cfg.Node.Log.Warn("TLS certificates are unused because no listener uses TLS")
 	}
 	d.workers.Go(func() { d.certs.Watch(ctx, files, d.cfg.Node.Log) })
 	if files.Cert == "" {
 		return nil // exporting a zero expiry time would trigger alerts
 	}
 	return d.cfg.Node.Registry.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "quire_certificate_expiry_timestamp_seconds", Help: "When the certificate of tls-cert ends.",
+		Name: "quire_certificate_expiry_timestamp_seconds", Help: "Expiry time of the tls-cert certificate, in seconds since the Unix epoch.",
 	}, func() float64 { return float64(d.certs.Expires().Unix()) }))
 }
 
@@ -76,7 +76,7 @@ func (d *daemon) bootstrapAccess(ctx context.Context) error {
 		case status.CodeOf(err) == status.Internal, status.CodeOf(err) == status.UsageError:
 			return err
 		case tried%40 == 0:
-			d.cfg.Node.Log.Warn("clients cannot log in yet", "err", err)
+			d.cfg.Node.Log.Warn("client authentication is not available yet", "err", err)
 		}
 		tasks.Pause(ctx, bootstrapRetryInterval)
 	}

@@ -22,7 +22,7 @@ func checkAddresses(cfg Config) error {
 		return err
 	}
 	if host, _, err := net.SplitHostPort(cfg.Advertise); cfg.Advertise != "" && err == nil && host == "" {
-		return status.New(status.UsageError, "advertise is %q, which names no host", cfg.Advertise)
+		return status.New(status.UsageError, "advertise must include a host, got %q", cfg.Advertise)
 	}
 	if cfg.Cluster != nil {
 		_, err = needsTLS(&cfg, cfg.Cluster.Peer)
@@ -65,7 +65,7 @@ func reportExposure(cfg *Config) error {
 		open = open || !local && cfg.Insecure
 	}
 	gauge := prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "quire_insecure", Help: "1 if others reach the broker without TLS and without a login.",
+		Name: "quire_insecure", Help: "1 if the broker accepts remote connections without TLS or authentication.",
 	})
 	if err := cfg.Node.Registry.Register(gauge); err != nil {
 		return err

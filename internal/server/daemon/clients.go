@@ -30,7 +30,7 @@ type authenticator struct {
 // errStarting rejects logins after a restart until the catalog is current. The stored catalog may be
 // arbitrarily old, and would accept tokens that were revoked while the node was down.
 var errStarting = status.New(status.Unavailable,
-	"the broker is starting, and accepts logins once it has reached a majority of the cluster")
+	"the broker is starting and cannot authenticate clients until it reaches a majority of the cluster")
 
 // ready returns an error unless the broker serves and clients can log in.
 func (c authenticator) ready() error {

@@ -162,15 +162,15 @@ func (d *daemon) stop() {
 	}
 	if d.redis != nil {
 		if err := d.redis.Shutdown(ctx); err != nil {
-			d.cfg.Node.Log.Warn("commands of Redis clients were cut off", "err", err)
+			d.cfg.Node.Log.Warn("aborted in-flight redis commands at shutdown", "err", err)
 		}
 	}
 	if err := d.native.Shutdown(ctx); err != nil {
-		d.cfg.Node.Log.Warn("requests were cut off", "err", err)
+		d.cfg.Node.Log.Warn("aborted in-flight native requests at shutdown", "err", err)
 	}
 	if d.http != nil {
 		if err := d.http.Shutdown(ctx); err != nil {
-			d.cfg.Node.Log.Warn("http requests were cut off", "err", err)
+			d.cfg.Node.Log.Warn("aborted in-flight http requests at shutdown", "err", err)
 		}
 	}
 	d.guard.Close()

@@ -29,7 +29,7 @@ func (q *request) append() error {
 	}
 	info := t.Info()
 	if info.Type == catalog.Counter {
-		return status.New(status.WrongTopicType, "topic %q is a counter, and records do not change its sums: add to its keys", q.topic)
+		return status.New(status.WrongTopicType, "cannot append records to counter topic %q: use the add operation on its keys", q.topic)
 	}
 	if isLines(q.Header.Get("Content-Type")) {
 		return q.appendLines(info)
@@ -116,13 +116,13 @@ func (q *request) parseRecordParams(rec *record.Record) (err error) {
 	for _, pair := range q.query["header"] {
 		name, value, ok := strings.Cut(pair, "=")
 		if !ok || name == "" {
-			return invalid("header is %q, and has to be name=value", pair)
+			return invalid("header parameter must have the form name=value, got %q", pair)
 		}
 		rec.Headers = append(rec.Headers, record.Header{Key: name, Value: []byte(value)})
 	}
 	if text := q.query.Get("time"); text != "" {
 		if rec.Time, err = jsonl.ParseTime(text); err != nil {
-			return invalid("time is %q: %w", text, err)
+			return invalid("invalid time %q: %w", text, err)
 		}
 	}
 	delay, err := q.duration("delay", 0)
@@ -138,7 +138,7 @@ func (q *request) readBody(maxBytes int) (value []byte, release func(), err erro
 	if err := q.rejectCompressed(); err != nil {
 		return nil, nil, err
 	}
-	tooLarge := status.New(status.RecordTooLarge, "the value has more than the %d bytes that the topic takes", maxBytes)
+	tooLarge := status.New(status.RecordTooLarge, "value exceeds the topic's limit of %d bytes", maxBytes)
 	if q.ContentLength > int64(maxBytes) {
 		return nil, nil, tooLarge
 	}
@@ -174,8 +174,8 @@ func (q *request) readBody(maxBytes int) (value []byte, release func(), err erro
 func (q *request) rejectCompressed() error {
 	if coding := q.Header.Get("Content-Encoding"); coding != "" && coding != "identity" {
 		return &httpError{
-			status: http.StatusUnsupportedMediaType, err: invalid("the body is compressed (%s)", coding),
-			hint: "send it as it is, without Content-Encoding",
+			status: http.StatusUnsupportedMediaType, err: invalid("Content-Encoding %s is not supported", coding),
+			hint: "send the body uncompressed, without Content-Encoding",
 		}
 	}
 	return nil
@@ -187,7 +187,7 @@ func bodyReadError(err error) error {
 	if coded := (*status.Error)(nil); errors.As(err, &coded) {
 		return err
 	}
-	return &httpError{err: invalid("the body was cut off: %w", err), hint: "send it again"}
+	return &httpError{err: invalid("request body is incomplete: %w", err), hint: "retry the request"}
 }
 
 // produce submits a batch and waits for the result or for the request to be canceled.

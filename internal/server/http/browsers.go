@@ -32,14 +32,14 @@ func newBrowserGuard(hosts, origins []string) (*browserGuard, error) {
 	b := &browserGuard{cross: http.NewCrossOriginProtection(), origins: origins}
 	for _, h := range hosts {
 		if strings.ContainsAny(h, "/*") || h == "" {
-			return nil, status.New(status.UsageError, "http-host has %q, which is no host name such as broker-1.example.com", h)
+			return nil, status.New(status.UsageError, "http-host must be a host name such as broker-1.example.com, got %q", h)
 		}
 		b.hosts = append(b.hosts, strings.ToLower(hostOf(h)))
 	}
 	for _, o := range origins {
 		u, err := url.Parse(o)
 		if err != nil || u.Host == "" || o != u.Scheme+"://"+u.Host || strings.Contains(o, "*") || b.cross.AddTrustedOrigin(o) != nil {
-			return nil, status.New(status.UsageError, "http-cors has %q, which is no origin such as https://console.example.com", o)
+			return nil, status.New(status.UsageError, "http-cors must be an origin such as https://console.example.com, got %q", o)
 		}
 	}
 	b.cross.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { writeError(w, r, errOrigin) }))
@@ -48,12 +48,12 @@ func newBrowserGuard(hosts, origins []string) (*browserGuard, error) {
 
 var (
 	errOrigin = &httpError{
-		status: http.StatusForbidden, err: status.New(status.InvalidArgument, "the request comes from a web page of another origin"),
-		hint: "start the broker with --http-cors ORIGIN if that page is yours",
+		status: http.StatusForbidden, err: status.New(status.InvalidArgument, "cross-origin request from an origin that is not allowed"),
+		hint: "to allow this origin, start the broker with --http-cors ORIGIN",
 	}
 	errHost = &httpError{
-		status: http.StatusForbidden, err: status.New(status.InvalidArgument, "the request names a host that this broker does not know as its own"),
-		hint: "use its address, or start the broker with --http-host NAME",
+		status: http.StatusForbidden, err: status.New(status.InvalidArgument, "the Host header is not an allowed host name for this broker"),
+		hint: "use the broker's IP address, or start the broker with --http-host NAME",
 	}
 )
 

@@ -80,7 +80,7 @@ func (q *request) growVnodes() error {
 func (q *request) splitVnode() error {
 	number, err := strconv.Atoi(q.pathValue("vnode"))
 	if err != nil {
-		return status.New(status.InvalidArgument, "%q is not the number of a vnode: /v1/cluster lists them", q.pathValue("vnode"))
+		return status.New(status.InvalidArgument, "invalid vnode number %q: GET /v1/cluster lists the vnodes", q.pathValue("vnode"))
 	}
 	return q.noContent(q.broker.SplitVnode(q.Context(), number))
 }

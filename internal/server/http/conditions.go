@@ -42,8 +42,8 @@ var (
 func preconditionFailed() error {
 	return &httpError{
 		status: http.StatusPreconditionFailed,
-		err:    status.New(status.ConditionFailed, "the condition in If-Match or If-None-Match does not hold"),
-		hint:   "read the current state and decide again; only keys and streams have an ETag",
+		err:    status.New(status.ConditionFailed, "If-Match or If-None-Match precondition failed"),
+		hint:   "read the current ETag and retry if the change still applies; only keys and streams have an ETag",
 	}
 }
 
@@ -54,7 +54,7 @@ func parsePreconditions(h http.Header) (p preconditions, err error) {
 		return p, err
 	}
 	if len(h["If-Unmodified-Since"]) > 0 && !p.match.present {
-		return p, &httpError{err: invalid("If-Unmodified-Since is not supported: nothing here has a Last-Modified date"), hint: "use If-Match with an ETag"}
+		return p, &httpError{err: invalid("If-Unmodified-Since is not supported: resources do not have a Last-Modified date"), hint: "use If-Match with an ETag"}
 	}
 	p.noneMatch, err = parseTagList(h, "If-None-Match")
 	return p, err

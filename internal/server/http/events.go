@@ -185,7 +185,7 @@ func (q *request) endEvents(ctx context.Context, send sender, err error) error {
 	return nil
 }
 
-var errGone = status.New(status.Canceled, "the client takes nothing more")
+var errGone = status.New(status.Canceled, "the client is no longer reading the response")
 
 // forwardDeliveries sends the feed's deliveries to the client until the context is done or an error occurs.
 func (q *request) forwardDeliveries(

@@ -45,7 +45,7 @@ func (q *request) next() error {
 		return err
 	}
 	if t.Max < 1 || t.Max > maxRead {
-		return invalid("max is %d, and has to be from 1 to %d", t.Max, maxRead)
+		return invalid("max must be between 1 and %d, got %d", maxRead, t.Max)
 	}
 	ctx, cancel := q.waitContext()
 	defer cancel()
@@ -233,7 +233,7 @@ func (q *request) resetGroup() error {
 		return err
 	}
 	if p.To == "" {
-		return invalid("the body does not say where the group is to go on: to is start, end, a time or a cursor")
+		return invalid(`field "to" is required: use start, end, a time or a cursor`)
 	}
 	start, err := parseGroupStart(p.To)
 	if err != nil {

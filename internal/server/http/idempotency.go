@@ -31,10 +31,10 @@ const maxIDBytes = producers.MaxMessageIDBytes
 func (q *request) idempotencyKey() (string, error) {
 	id := strings.Trim(q.Header.Get("Idempotency-Key"), `"`)
 	if len(id) > maxIDBytes {
-		return "", invalid("Idempotency-Key has %d bytes, and at most %d are allowed", len(id), maxIDBytes)
+		return "", invalid("Idempotency-Key must be at most %d bytes, got %d", maxIDBytes, len(id))
 	}
 	if id != "" && q.Header.Get("Producer-Id") != "" {
-		return "", invalid("the request has an Idempotency-Key and a Producer-Id, and one of them is enough")
+		return "", invalid("Idempotency-Key and Producer-Id cannot be used together")
 	}
 	return id, nil
 }
@@ -47,7 +47,7 @@ func (q *request) producer() (*batch.Producer, error) {
 		return nil, nil
 	}
 	if id == "" || len(id) > maxIDBytes || seq == "" {
-		return nil, invalid("a producer has a Producer-Id of 1 to %d bytes and a Producer-Seq, and may have a Producer-Epoch", maxIDBytes)
+		return nil, invalid("producer headers must include a Producer-Id of 1 to %d bytes and a Producer-Seq; Producer-Epoch is optional", maxIDBytes)
 	}
 	session, err := ordinal("Producer-Epoch", epoch)
 	if err != nil {
@@ -68,7 +68,7 @@ func ordinal(name, text string) (uint64, error) {
 	}
 	n, err := strconv.ParseUint(text, 10, 63)
 	if err != nil {
-		return 0, invalid("%s is %q, and has to be a whole number from 0 on", name, text)
+		return 0, invalid("%s must be a non-negative integer, got %q", name, text)
 	}
 	return n + 1, nil
 }

@@ -109,7 +109,7 @@ func (q *request) freshness() (topics.Freshness, error) {
 	case "stale-ok":
 		return topics.Stale, nil
 	default:
-		return 0, invalid("read is %q, and has to be lease, quorum or stale-ok", by)
+		return 0, invalid("read must be lease, quorum or stale-ok, got %q", by)
 	}
 }
 
@@ -158,7 +158,7 @@ func (q *request) remove() error {
 func (q *request) touch() error {
 	ttl, err := q.duration("ttl", -1)
 	if ttl < 0 && err == nil {
-		err = invalid("ttl is missing: say how long the key stays from now on, and 0 for ever")
+		err = invalid("ttl is required: use a duration such as 30m, or 0 for no expiry")
 	}
 	if err != nil {
 		return err
@@ -176,7 +176,7 @@ func (q *request) add() error {
 	var err error
 	if text := q.query.Get("delta"); text != "" {
 		if w.Delta, err = strconv.ParseInt(text, 10, 64); err != nil {
-			return invalid("delta is %q, and has to be a whole number from %d to %d", text, math.MinInt64, math.MaxInt64)
+			return invalid("delta must be an integer between %d and %d, got %q", math.MinInt64, math.MaxInt64, text)
 		}
 	}
 	if w.TTL, err = q.duration("ttl", 0); err != nil {
@@ -298,5 +298,5 @@ func parseScanCursor(s *kv.KeyScan, cursor string) ([]byte, error) {
 	if err == nil && len(b) >= 4 && scanCursor(s, b[:len(b)-4]) == cursor {
 		return b[:len(b)-4], nil
 	}
-	return nil, status.New(status.CursorInvalid, "%q is no cursor of this scan of topic %q", cursor, s.Topic)
+	return nil, status.New(status.CursorInvalid, "%q is not a valid cursor for this scan of topic %q", cursor, s.Topic)
 }

@@ -62,7 +62,7 @@ func (l *lineWriter) delivery(d *logreader.Delivery) error {
 	if l.ids && len(d.Slices) > 0 {
 		var err error
 		if begin, err = cursors.Decode(d.Start); err != nil {
-			return status.New(status.Internal, "a cursor of the broker's: %w", err)
+			return status.New(status.Internal, "invalid broker-issued cursor: %w", err)
 		}
 	}
 	return d.Each(&l.reader, func(v *batch.View, entry int) error {
@@ -119,7 +119,7 @@ func (l *lineWriter) endLine() {
 func (l *lineWriter) flush() error {
 	if l.err == nil && len(l.buf) > 0 {
 		if _, err := l.w.Write(l.buf); err != nil {
-			l.err = status.New(status.Canceled, "the client does not take the answer: %w", err)
+			l.err = status.New(status.Canceled, "write response: %w", err)
 		}
 	}
 	l.buf = l.buf[:0]

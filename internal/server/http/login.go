@@ -36,12 +36,12 @@ type Login struct {
 }
 
 var (
-	errPermissionsChanged = status.New(status.Unavailable, "the client's rights have changed")
+	errPermissionsChanged = status.New(status.Unavailable, "the client's permissions have changed")
 	errPlain              = &httpError{
-		status: http.StatusBadRequest, err: status.New(status.LoginNeeded, "this port speaks HTTPS, and the request came without TLS"),
-		hint: "begin the URL with https://, and give the client the authority of the cluster, see `quire access ca`. If a token was sent, revoke it",
+		status: http.StatusBadRequest, err: status.New(status.LoginNeeded, "plain HTTP request sent to an HTTPS port"),
+		hint: "use an https:// URL and trust the CA certificate from `quire access ca`. If the request contained a token, revoke it",
 	}
-	errOperator = status.New(status.NotPermitted, "this is for those who have the role monitor or admin")
+	errOperator = status.New(status.NotPermitted, "this endpoint requires the monitor or admin role")
 )
 
 // login authenticates the request and restricts q to the client's permissions. The request's context is

@@ -12,7 +12,7 @@ func loopbackOnly(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
 		if local == nil || !isLoopback(local.String()) || !isLoopback(r.RemoteAddr) || !isLoopback(r.Host) {
-			http.Error(w, "profiles are served to this host only, over loopback", http.StatusForbidden)
+			http.Error(w, "profiles are available only over loopback", http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)

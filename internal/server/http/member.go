@@ -48,8 +48,8 @@ func (m *member) token() string {
 }
 
 var errToken = &httpError{
-	err:  status.New(status.CursorInvalid, "done is not what the last answer of the group had as its cursor"),
-	hint: "give it back exactly as it was, or leave it out to join the group",
+	err:  status.New(status.CursorInvalid, `field "done" must be the cursor from the group's previous response`),
+	hint: "send the cursor unchanged, or omit it to join the group",
 }
 
 // parseMember decodes the output of token.
@@ -211,7 +211,7 @@ func fenced(err error) error {
 	if errors.As(err, &coded) && coded.Code == status.MemberFenced {
 		return &httpError{
 			err:  coded,
-			hint: "leave done out to join again; what was read and not committed comes again. A longer session leaves more time for the work",
+			hint: `omit "done" to rejoin; uncommitted records are redelivered. Use a longer session if processing needs more time`,
 		}
 	}
 	return err

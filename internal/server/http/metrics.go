@@ -8,7 +8,7 @@ import (
 
 func newMetrics() *prometheus.CounterVec {
 	return prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "quire_http_requests_total", Help: "Clients' requests over HTTP that have ended, by route and by code, ok for success.",
+		Name: "quire_http_requests_total", Help: "Completed HTTP client requests, by route and error code (ok for success).",
 	}, []string{"method", "route", "code"})
 }
 

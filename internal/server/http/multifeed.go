@@ -38,7 +38,7 @@ type arrival struct {
 func (q *request) followSeveral() error {
 	names := q.query["topic"]
 	if len(names) == 0 || len(names) > maxFollowed {
-		return invalid("the query names %d topics, and has to name 1 to %d", len(names), maxFollowed)
+		return invalid("number of topic parameters must be between 1 and %d, got %d", maxFollowed, len(names))
 	}
 	start, err := logreader.Start{}, error(nil)
 	if from := q.query.Get("from"); from != "" {
@@ -59,7 +59,7 @@ func (q *request) followSeveral() error {
 			return err
 		}
 		if slices.Contains(m.names, name) {
-			return invalid("the query names the topic %s twice", name)
+			return invalid("topic %s is specified more than once", name)
 		}
 		if err := q.permit(reads, name); err != nil {
 			return err

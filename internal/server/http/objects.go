@@ -33,17 +33,17 @@ func (q *request) decodeJSON(into any) error {
 	dec.DisallowUnknownFields()
 	if err = dec.Decode(into); err == nil {
 		if _, more := dec.Token(); !errors.Is(more, io.EOF) {
-			err = errors.New("there is more than one JSON value in it")
+			err = errors.New("expected a single JSON value")
 		}
 	}
 	if err == nil {
 		err = checkDuplicateFields(json.NewDecoder(bytes.NewReader(body)))
 	}
 	if wrong := (*json.UnmarshalTypeError)(nil); errors.As(err, &wrong) && wrong.Field != "" {
-		err = fmt.Errorf("%q is a %s, and has to be %s", wrong.Field, wrong.Value, kindOf(wrong.Type))
+		err = fmt.Errorf("field %q must be %s, got %s", wrong.Field, kindOf(wrong.Type), wrong.Value)
 	}
 	if err != nil {
-		return invalid("the body is not as it has to be: %w", err)
+		return invalid("invalid request body: %w", err)
 	}
 	return nil
 }
@@ -77,7 +77,7 @@ func checkDuplicateFields(dec *json.Decoder) error {
 			}
 			folded := strings.ToLower(name.(string))
 			if seen[folded] {
-				return fmt.Errorf("the field %q is there twice", name)
+				return fmt.Errorf("duplicate field %q", name)
 			}
 			seen[folded] = true
 		}

@@ -15,9 +15,9 @@ import (
 type mediaType struct{ contentType, what string }
 
 var (
-	anyValue = mediaType{"application/octet-stream", "A value, byte for byte. Any other type of content is taken as well, and not looked at."}
-	lineOf   = mediaType{linesType, "An object in each line."}
-	eventOf  = mediaType{"text/event-stream", "Server-sent events, whose data are the same objects."}
+	anyValue = mediaType{"application/octet-stream", "The raw bytes of a value. Any other content type is also accepted and ignored."}
+	lineOf   = mediaType{linesType, "One JSON object per line."}
+	eventOf  = mediaType{"text/event-stream", "Server-sent events. The data of each event is a JSON object."}
 )
 
 // These types only provide OpenAPI schemas for responses that are encoded by hand.
@@ -65,7 +65,7 @@ func document(routes []route) []byte {
 		"security":   security("bearer", "basic"),
 	}, "", " ")
 	if err != nil {
-		panic("httpfront: the table of routes: " + err.Error())
+		panic("http: invalid route table: " + err.Error())
 	}
 	return append(text, '\n')
 }
@@ -73,7 +73,7 @@ func document(routes []route) []byte {
 func securitySchemes() object {
 	return object{
 		"bearer":    object{"type": "http", "scheme": "bearer", "description": "NAME.TOKEN as `quire access create` prints it, or a token of the identity provider."},
-		"basic":     object{"type": "http", "scheme": "basic", "description": "The name of an identity as the user and its token as the password."},
+		"basic":     object{"type": "http", "scheme": "basic", "description": "The identity name as the user name and its token as the password."},
 		"readToken": object{"type": "apiKey", "in": "query", "name": accessTokenParameter, "description": "A token from POST /v1/read-tokens."},
 	}
 }
@@ -101,10 +101,10 @@ func (r *route) operation() object {
 	if r.deduplicates() {
 		success["headers"] = object{
 			"Quire-Repeated":         stringField("true if the request was a duplicate."),
-			"Quire-Duplicate-Window": stringField("The seconds for which IDs are still remembered, if a range had to drop some early."),
+			"Quire-Duplicate-Window": stringField("The remaining deduplication window in seconds. Set only if a range had to drop message IDs early."),
 		}
 	}
-	refused := object{"description": "Refused, with why and what to do.", "content": object{
+	refused := object{"description": "An error, with its cause and a suggested remedy.", "content": object{
 		"application/problem+json": object{"schema": object{"$ref": "#/components/schemas/Problem"}},
 	}}
 	op := object{
@@ -145,12 +145,12 @@ func (r *route) parameters() []object {
 	}
 	if r.deduplicates() {
 		for _, p := range []param{
-			{name: "Idempotency-Key", description: "the message ID of the write, or of the whole upload"},
-			{name: "Producer-Id", description: "the name of a producer that numbers its writes"},
-			{name: "Producer-Seq", description: "the sequence of the write, or of the first line of an upload"},
-			{name: "Producer-Epoch", description: "a higher epoch fences the earlier ones of this producer"},
-			{name: "If-Match", description: "write only if the key has one of these ETags, or any for *"},
-			{name: "If-None-Match", description: "write only if the key has none of these ETags, or does not exist for *"},
+			{name: "Idempotency-Key", description: "message ID that deduplicates the write, or the whole upload"},
+			{name: "Producer-Id", description: "name of an idempotent producer"},
+			{name: "Producer-Seq", description: "sequence number of the write, or of the first line of an upload"},
+			{name: "Producer-Epoch", description: "producer epoch; a higher epoch fences all lower ones"},
+			{name: "If-Match", description: "write only if the key has one of these ETags; * matches any existing key"},
+			{name: "If-None-Match", description: "write only if the key has none of these ETags; * requires that the key does not exist"},
 		} {
 			header := stringField(p.description + ".")
 			header["name"], header["in"] = p.name, "header"
@@ -238,8 +238,8 @@ func problemSchema() object {
 			"code":    object{"type": "string", "enum": codes},
 			"outcome": object{"type": "string", "enum": []string{"none", "unknown"}, "description": "Whether a write may have been applied."},
 			"again":   object{"type": "boolean", "description": "Whether the same request may succeed later."},
-			"line":    object{"type": "integer", "description": "Of a body of many records: the line that is refused."},
-			"records": object{"type": "integer", "description": "How many of its records are there all the same."},
+			"line":    object{"type": "integer", "description": "For an upload: the number of the rejected line."},
+			"records": object{"type": "integer", "description": "For an upload: the number of records that were stored despite the error."},
 		},
 	}
 }

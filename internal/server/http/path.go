@@ -17,13 +17,13 @@ func split(escaped string) ([]string, error) {
 	for i, part := range parts {
 		if part == "" || part == "." || part == ".." {
 			return nil, &httpError{
-				err:  invalid("the path has an empty part, or . or .. as one, which proxies take out"),
-				hint: "name such a key with ?key= instead, or with ?key64= and its base64",
+				err:  invalid(`path must not contain an empty, "." or ".." segment, because proxies remove them`),
+				hint: "pass such a key in ?key=, or base64-encoded in ?key64=",
 			}
 		}
 		text, err := url.PathUnescape(part)
 		if err != nil {
-			return nil, invalid("the path has %q, whose escapes are not right", part)
+			return nil, invalid("invalid percent-encoding in path segment %q", part)
 		}
 		parts[i] = text
 	}
@@ -72,11 +72,11 @@ func (s *Server) find(method string, parts []string) (*route, error) {
 	}
 	if len(others) > 0 {
 		return nil, &httpError{
-			status: http.StatusMethodNotAllowed, err: invalid("there is no %s of /%s", method, strings.Join(parts, "/")),
-			hint: "it has " + strings.Join(others, ", "), allow: strings.Join(others, ", "),
+			status: http.StatusMethodNotAllowed, err: invalid("method %s is not allowed for /%s", method, strings.Join(parts, "/")),
+			hint: "allowed methods: " + strings.Join(others, ", "), allow: strings.Join(others, ", "),
 		}
 	}
 	return nil, &httpError{
-		status: http.StatusNotFound, err: invalid("there is no route /%s", strings.Join(parts, "/")), hint: "see /v1/openapi.json for those that there are",
+		status: http.StatusNotFound, err: invalid("route /%s not found", strings.Join(parts, "/")), hint: "see /v1/openapi.json for the available routes",
 	}
 }

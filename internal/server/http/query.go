@@ -29,12 +29,12 @@ func (r *route) check(query url.Values) error {
 				names[i] = p.name
 			}
 			if len(names) == 0 {
-				return invalid("the query has %q, and this route takes nothing there", name)
+				return invalid("unknown query parameter %q: this route takes no parameters", name)
 			}
-			return invalid("the query has %q, and this route knows %s", name, strings.Join(names, ", "))
+			return invalid("unknown query parameter %q: this route accepts %s", name, strings.Join(names, ", "))
 		}
 		if len(values) > 1 && !r.query[i].repeatable {
-			return invalid("the query has %q twice", name)
+			return invalid("duplicate query parameter %q", name)
 		}
 	}
 	return nil
@@ -52,7 +52,7 @@ func (q *request) duration(name string, fallback time.Duration) (time.Duration, 
 func durationOf(name, text string) (time.Duration, error) {
 	d, err := catalog.ParseDuration(text)
 	if err != nil {
-		return 0, invalid("%s is %q: %w", name, text, err)
+		return 0, invalid("invalid %s %q: %w", name, text, err)
 	}
 	return d, nil
 }
@@ -65,7 +65,7 @@ func (q *request) number(name string, fallback, maxValue int) (int, error) {
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 1 || n > maxValue {
-		return 0, invalid("%s is %q, and has to be a whole number from 1 to %d", name, text, maxValue)
+		return 0, invalid("%s must be an integer between 1 and %d, got %q", name, maxValue, text)
 	}
 	return n, nil
 }
@@ -81,7 +81,7 @@ func (q *request) flag(name string) (bool, error) {
 	case "false", "0":
 		return false, nil
 	default:
-		return false, invalid("%s is %q, and has to be true or false", name, text)
+		return false, invalid("%s must be true or false, got %q", name, text)
 	}
 }
 
@@ -91,7 +91,7 @@ func (q *request) key() ([]byte, error) {
 	plain, coded, inPath := q.query.Has("key"), q.query.Has("key64"), q.pathValue("key")
 	switch {
 	case plain && coded, inPath != "" && (plain || coded):
-		return nil, invalid("the request names two keys")
+		return nil, invalid("key is specified more than once: use only one of the path, ?key= and ?key64=")
 	case inPath != "":
 		return keyOf([]byte(inPath))
 	case plain:
@@ -100,7 +100,7 @@ func (q *request) key() ([]byte, error) {
 		text := strings.TrimRight(strings.NewReplacer("-", "+", "_", "/", " ", "+").Replace(q.query.Get("key64")), "=")
 		key, err := base64.RawStdEncoding.DecodeString(text)
 		if err != nil {
-			return nil, invalid("key64 is no base64: %w", err)
+			return nil, invalid("key64 is not valid base64: %w", err)
 		}
 		return keyOf(key)
 	}
@@ -109,7 +109,7 @@ func (q *request) key() ([]byte, error) {
 
 func keyOf(key []byte) ([]byte, error) {
 	if len(key) > record.MaxKey {
-		return nil, status.New(status.RecordTooLarge, "the key has %d bytes, and at most %d are allowed", len(key), record.MaxKey)
+		return nil, status.New(status.RecordTooLarge, "key must be at most %d bytes, got %d", record.MaxKey, len(key))
 	}
 	return key, nil
 }
@@ -118,7 +118,7 @@ func keyOf(key []byte) ([]byte, error) {
 func (q *request) requiredKey() ([]byte, error) {
 	key, err := q.key()
 	if key == nil && err == nil {
-		err = invalid("the request names no key: put it into the path, or say ?key= or ?key64=")
+		err = invalid("key is required: pass it in the path, in ?key= or in ?key64=")
 	}
 	return key, err
 }
@@ -130,7 +130,7 @@ func (q *request) filter() (logreader.Filter, error) {
 		return logreader.Filter{Key: key}, err
 	}
 	if key != nil {
-		return logreader.Filter{}, invalid("a filter is a key or a key-prefix, not both")
+		return logreader.Filter{}, invalid("key and key-prefix cannot be used together")
 	}
 	return logreader.Filter{Prefix: []byte(q.query.Get("key-prefix"))}, nil
 }
@@ -166,7 +166,7 @@ func parseStart(text string) (logreader.Start, error) {
 	if err != nil {
 		return logreader.Start{}, &httpError{
 			err:  status.New(status.CursorInvalid, "%q is neither a cursor nor a time", text),
-			hint: "say start, end, a time such as 2026-12-24T07:00:00Z, how long ago (90m, 7d), or a cursor as it was given",
+			hint: "use start, end, a time such as 2026-12-24T07:00:00Z, an age such as 90m or 7d, or an unmodified cursor",
 		}
 	}
 	return logreader.Start{Kind: logreader.StartTime, Time: ident.TimestampOf(at)}, nil

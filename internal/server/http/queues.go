@@ -135,11 +135,11 @@ func (q *request) settle() error {
 		return settledSoFar(unknown, n)
 	case len(refused) > 0:
 		return &httpError{
-			err:   status.New(status.StaleReceipt, "%d of %d receipts name no lease that goes on; the others are settled", len(refused), n+len(refused)),
+			err:   status.New(status.StaleReceipt, "%d of %d receipts do not match an active lease; the others were applied", len(refused), n+len(refused)),
 			extra: map[string]any{"refused": refused, "settled": n},
 		}
 	case n == 0:
-		return invalid("the body names no receipts: it has lists of them as ack, nack, reject or extend")
+		return invalid("request body has no receipts: list them in ack, nack, reject or extend")
 	}
 	return q.writeJSON(settleResponse{n})
 }
@@ -298,7 +298,7 @@ func (q *request) settleLetters(redrive bool) error {
 		unknown = append(unknown, l.IDs[i])
 	}
 	return &httpError{
-		err:   status.New(status.DeadLetterNotFound, "%d of %d ids name no dead letter; the others are settled", len(unknown), len(l.IDs)),
+		err:   status.New(status.DeadLetterNotFound, "%d of %d dead letters were not found; the others were processed", len(unknown), len(l.IDs)),
 		extra: map[string]any{"refused": unknown, "settled": n},
 	}
 }

@@ -87,7 +87,7 @@ func (q *request) parseFetchRequest() (req logreader.FetchRequest, err error) {
 
 // startAfterVersion returns the start position for the records of key that follow the given version.
 func (q *request) startAfterVersion(key []byte, version string) (logreader.Start, error) {
-	if err := q.broker.RequireFeatureLevel(2, "to read from a version on"); err != nil {
+	if err := q.broker.RequireFeatureLevel(2, "reading from a key version"); err != nil {
 		return logreader.Start{}, err
 	}
 	v, err := leader.ParseVersion(version)

@@ -78,7 +78,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if q.w.started {
-		s.log.Debug("an answer was cut off", "path", r.URL.Path, "error", err)
+		s.log.Debug("response aborted", "path", r.URL.Path, "error", err)
 		panic(http.ErrAbortHandler) // abort, so that the client does not mistake the response for a complete one
 	}
 	writeError(q.w, r, err)
@@ -110,7 +110,7 @@ func (q *request) resolve() (err error) {
 		return err
 	}
 	if q.query, err = url.ParseQuery(q.URL.RawQuery); err != nil {
-		return invalid("the query is not well formed: %w", err)
+		return invalid("invalid query string: %w", err)
 	}
 	q.query.Del(accessTokenParameter) // login has used it
 	if err = q.route.check(q.query); err != nil {
@@ -153,15 +153,15 @@ func (q *request) permit(does action, topic string) error {
 		return errLocal
 	case q.s.open.Load() > int64(q.s.connections):
 		q.w.Header().Set("Connection", "close")
-		return status.New(status.LimitReached, "the broker has %d HTTP connections, which is the most", q.s.connections)
+		return status.New(status.LimitReached, "the broker has reached its limit of %d HTTP connections", q.s.connections)
 	}
 	q.s.log.Debug("request", "method", q.Method, "path", q.route.path, "does", does, "topic", topic)
 	return q.checkReadScope(topic)
 }
 
 var errLocal = &httpError{
-	status: http.StatusForbidden, err: status.New(status.InsecureListen, "only clients of this host may use the broker"),
-	hint: "have --listen name an address that others reach as well, if the network is trusted",
+	status: http.StatusForbidden, err: status.New(status.InsecureListen, "this broker accepts only loopback clients"),
+	hint: "to allow remote clients on a trusted network, also set --listen to a non-loopback address",
 }
 
 // pathValue returns the value of a path variable, or "" if the route has no such variable.
@@ -192,7 +192,7 @@ func causeIfDone(ctx context.Context, err error) error {
 
 // clientGoneError returns the error for a request whose client disconnected before the response.
 func (q *request) clientGoneError() error {
-	return status.New(status.Canceled, "the client has left: %w", context.Cause(q.Context()))
+	return status.New(status.Canceled, "the client disconnected: %w", context.Cause(q.Context()))
 }
 
 // memoryTimeout is how long a request waits for a memory reservation.
@@ -206,7 +206,7 @@ func (q *request) reserveMemory(n int64) (func(), error) {
 		ctx, cancel := context.WithTimeout(q.Context(), memoryTimeout)
 		defer cancel()
 		if q.s.memory.Acquire(ctx, n) != nil {
-			return nil, status.New(status.Overloaded, "other requests have all the memory that is for them")
+			return nil, status.New(status.Overloaded, "request memory limit reached")
 		}
 	}
 	return func() { q.s.memory.Release(n) }, nil

@@ -43,11 +43,11 @@ func (q *request) forkConfig(c *durablestream.Config) error {
 	case from == "" && c.FromOffset == "" && next == "":
 		return nil
 	case from == "":
-		return invalid("Stream-Forked-From is missing: say of which stream this is a fork")
+		return invalid("Stream-Forked-From is required to create a fork")
 	case err != nil || name == "" || !strings.HasPrefix(from, streamPath):
-		return invalid("Stream-Forked-From is %q, and has to be the path of a stream, such as %schat-1", from, streamPath)
+		return invalid("Stream-Forked-From must be a stream path such as %schat-1, got %q", streamPath, from)
 	case !ok:
-		return invalid("Stream-Fork-Sub-Offset is %q, and has to be a whole number", next)
+		return invalid("Stream-Fork-Sub-Offset must be a non-negative integer, got %q", next)
 	}
 	c.From = name
 	return nil
@@ -66,7 +66,7 @@ func (q *request) fork(s *storedStream, c *durablestream.Config, body []byte) (*
 	if c.FromOffset != "" {
 		ok := false
 		if at, ok = durablestream.ParseOffset(c.FromOffset); !ok || at.Compare(source.End()) > 0 {
-			return nil, invalid("Stream-Fork-Offset is %q, and has to be an offset of stream %q, which ends at %s", c.FromOffset, c.From, source.End())
+			return nil, invalid("Stream-Fork-Offset %q is not an offset in stream %q, which ends at %s", c.FromOffset, c.From, source.End())
 		}
 	}
 	data, err := q.inherited(source, at, c.FromNext)
@@ -104,7 +104,7 @@ func (q *request) inherited(source *storedStream, at durablestream.Offset, n int
 	} else if n <= int64(len(data)) {
 		return data[:n], nil
 	}
-	return nil, invalid("Stream-Fork-Sub-Offset is %d, and less was appended to stream %q behind offset %s", n, source.Name, at)
+	return nil, invalid("Stream-Fork-Sub-Offset %d exceeds the data appended to stream %q after offset %s", n, source.Name, at)
 }
 
 // registerFork adds the request's stream to the fork list of source. If the list is full, it first drops forks
@@ -123,7 +123,7 @@ func (q *request) registerFork(source *storedStream) error {
 			}
 		}
 		if len(list.Forks) >= maxForks {
-			return status.NewPermanent(status.LimitReached, "the stream %q has %d forks, which is the most", source.Name, len(list.Forks))
+			return status.NewPermanent(status.LimitReached, "stream %q has reached the limit of %d forks", source.Name, len(list.Forks))
 		}
 		list.Forks = append(list.Forks, name)
 		if _, err = q.writeState(forksOf(source.Name), version, nil, list); status.CodeOf(err) != status.ConditionFailed {

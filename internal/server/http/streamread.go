@@ -43,11 +43,11 @@ func (q *request) readStream() error {
 	live, offsets := q.query.Get("live"), q.query["offset"]
 	switch {
 	case len(offsets) > 1:
-		return invalid("the query has offset twice")
+		return invalid(`duplicate query parameter "offset"`)
 	case live != "" && live != "long-poll" && live != "sse":
-		return invalid("live is %q, and has to be long-poll or sse", live)
+		return invalid("live must be long-poll or sse, got %q", live)
 	case live != "" && len(offsets) == 0:
-		return invalid("offset is missing: say where to begin, -1 for the start or now for the end")
+		return invalid("offset is required: use -1 for the start of the stream or now for the end")
 	}
 	err := error(nil)
 	if r.storedStream, err = q.liveStream(); err != nil {
@@ -69,10 +69,10 @@ func (q *request) readStream() error {
 		if now = offsets[0] == "now"; now {
 			r.at = r.End()
 		} else if r.at, ok = durablestream.ParseOffset(offsets[0]); !ok {
-			return invalid("offset is %q, and has to be a Stream-Next-Offset as it was given, -1 or now", offsets[0])
+			return invalid("offset must be an unmodified Stream-Next-Offset, -1 or now, got %q", offsets[0])
 		}
 		if r.at.Compare(r.End()) > 0 {
-			return invalid("offset %s is behind the end of the stream, which is %s", r.at, r.End())
+			return invalid("offset %s is past the end of the stream (%s)", r.at, r.End())
 		}
 	}
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
@@ -211,7 +211,7 @@ func (r *streamReader) next(ctx context.Context) (data [][]byte, release func(),
 }
 
 // errStopRead stops the iteration over a delivery once enough has been read.
-var errStopRead = errors.New("enough is read")
+var errStopRead = errors.New("read limit reached")
 
 func (r *streamReader) read(ctx context.Context) (data [][]byte, err error) {
 	left := readBytes
@@ -244,7 +244,7 @@ func (r *streamReader) readPart(ctx context.Context, p *durablestream.Part, maxB
 		if d.Gap != nil {
 			d.Release()
 			return nil, &httpError{
-				status: http.StatusGone, hint: "read from now on, with offset=now",
+				status: http.StatusGone, hint: "use offset=now to continue from the end of the stream",
 				err: status.New(status.CursorInvalid, "the data after offset %s is no longer in the log, or the offset is newer than the backup that this cluster was restored from", r.at),
 			}
 		}

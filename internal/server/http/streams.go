@@ -112,13 +112,13 @@ func (q *request) streamConfig() (c durablestream.Config, err error) {
 	ttl := q.Header.Get("Stream-TTL")
 	switch _, err := time.Parse(time.RFC3339, c.ExpiresAt); {
 	case ttl != "" && c.ExpiresAt != "":
-		return c, invalid("the stream has a Stream-TTL and a Stream-Expires-At: say one of them")
+		return c, invalid("Stream-TTL and Stream-Expires-At cannot be used together")
 	case c.ExpiresAt != "" && err != nil:
-		return c, invalid("Stream-Expires-At is %q, and has to be a time such as 2026-12-24T07:00:00Z", c.ExpiresAt)
+		return c, invalid("Stream-Expires-At must be a time such as 2026-12-24T07:00:00Z, got %q", c.ExpiresAt)
 	}
 	ok := false
 	if c.TTL, ok = numberOf(ttl); !ok || ttl == "0" {
-		return c, invalid("Stream-TTL is %q, and must be a whole number of seconds from 1 to 2^53-1", ttl)
+		return c, invalid("Stream-TTL must be a whole number of seconds between 1 and 2^53-1, got %q", ttl)
 	}
 	if err := q.forkConfig(&c); c.From != "" || err != nil {
 		return c, err
@@ -168,7 +168,7 @@ func recordsOf(contentType string, body []byte) (data [][]byte, err error) {
 		data = slices.Collect(slices.Chunk(body, record.MaxValue))
 	}
 	if len(data) >= batch.MaxRecords {
-		return nil, status.New(status.BatchTooLarge, "the body has %d messages, and at most %d are appended at once", len(data), batch.MaxRecords-1)
+		return nil, status.New(status.BatchTooLarge, "request body has %d messages, which exceeds the limit of %d per append", len(data), batch.MaxRecords-1)
 	}
 	return data, nil
 }
@@ -178,13 +178,13 @@ func messages(body []byte) ([][]byte, error) {
 	body = bytes.TrimSpace(body)
 	if !bytes.HasPrefix(body, []byte{'['}) {
 		if !json.Valid(body) {
-			return nil, invalid("the body is no JSON")
+			return nil, invalid("request body is not valid JSON")
 		}
 		return [][]byte{body}, nil
 	}
 	var elements []json.RawMessage
 	if err := json.Unmarshal(body, &elements); err != nil {
-		return nil, invalid("the body is no JSON: %w", err)
+		return nil, invalid("request body is not valid JSON: %w", err)
 	}
 	list := make([][]byte, len(elements))
 	for i, e := range elements {
@@ -197,7 +197,7 @@ func messages(body []byte) ([][]byte, error) {
 func (q *request) appendToStream() error {
 	a := durablestream.Append{ContentType: q.Header.Get("Content-Type"), Close: q.closes(), Sequence: q.Header.Get("Stream-Seq")}
 	if len(a.Sequence) > maxName {
-		return invalid("Stream-Seq has %d bytes, and at most %d are allowed", len(a.Sequence), maxName)
+		return invalid("Stream-Seq must be at most %d bytes, got %d", maxName, len(a.Sequence))
 	}
 	err := error(nil)
 	if a.Producer, err = q.streamProducer(); err != nil {
@@ -217,9 +217,9 @@ func (q *request) appendToStream() error {
 	s, err := q.changeStream(q.liveStream, func(s *storedStream) (*change, error) {
 		switch {
 		case a.Data == 0 && !a.Close:
-			return nil, invalid("the body is empty: append something, or close the stream with Stream-Closed: true")
+			return nil, invalid("request body is empty: send data, or close the stream with Stream-Closed: true")
 		case a.Data > 0 && a.ContentType == "":
-			return nil, invalid("Content-Type is missing: the stream has %s", s.ContentType)
+			return nil, invalid("Content-Type is required and must match the stream's type, %s", s.ContentType)
 		}
 		next, known, err := s.Append(&a, time.Now())
 		if repeated = known; known || err != nil {
@@ -260,7 +260,7 @@ func (q *request) streamProducer() (*durablestream.Producer, error) {
 	n, err := strconv.ParseUint(epoch, 10, 53)
 	m, wrong := strconv.ParseUint(sequence, 10, 53)
 	if len(id) != 1 || id[0] == "" || len(id[0]) > maxName || err != nil || wrong != nil {
-		return nil, invalid("Producer-Id, Producer-Epoch and Producer-Seq belong together: a name of up to %d bytes, and two whole numbers below 2^53", maxName)
+		return nil, invalid("Producer-Id (up to %d bytes), Producer-Epoch and Producer-Seq (non-negative integers below 2^53) must be sent together", maxName)
 	}
 	return &durablestream.Producer{ID: id[0], Epoch: int64(n), Sequence: int64(m)}, nil
 }

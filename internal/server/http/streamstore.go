@@ -50,8 +50,8 @@ func (q *request) readState(key string, state any) (version string, err error) {
 	}
 	if err := json.Unmarshal(v.Value, state); err != nil {
 		return "", &httpError{
-			status: http.StatusConflict, err: invalid("the key %q of topic %q has records that are no stream", key, q.topic),
-			hint: "take another name for the stream",
+			status: http.StatusConflict, err: invalid("key %q of topic %q already has records that do not belong to a stream", key, q.topic),
+			hint: "choose another name for the stream",
 		}
 	}
 	return v.Version, nil
@@ -60,7 +60,7 @@ func (q *request) readState(key string, state any) (version string, err error) {
 // loadStream reads the named stream. A missing stream is not an error; its Live method returns false.
 func (q *request) loadStream(name string) (s *storedStream, err error) {
 	if !utf8.ValidString(name) || strings.Contains(name, "\x00") || len(name) > record.MaxKey/2 {
-		return nil, invalid("the name of a stream is text of up to %d bytes", record.MaxKey/2)
+		return nil, invalid("stream name must be valid text of at most %d bytes", record.MaxKey/2)
 	}
 	s = &storedStream{Stream: durablestream.Stream{Name: name}}
 	if s.version, err = q.readState(name, &s.State); err != nil {
@@ -89,7 +89,7 @@ func (q *request) missingStreamError(s *storedStream, forkedStatus int) error {
 	if err := q.checkNameFree(s, forkedStatus); err != nil {
 		return err
 	}
-	return &httpError{status: http.StatusNotFound, err: status.New(status.KeyNotFound, "there is no stream %q", s.Name), hint: "create it with PUT"}
+	return &httpError{status: http.StatusNotFound, err: status.New(status.KeyNotFound, "stream %q not found", s.Name), hint: "create it with PUT"}
 }
 
 // checkNameFree returns an error with the HTTP status forkedStatus if the deleted or expired stream s still has
@@ -98,8 +98,8 @@ func (q *request) checkNameFree(s *storedStream, forkedStatus int) error {
 	held, err := q.hasLiveForks(s, durablestream.MaxParts)
 	if held {
 		err = &httpError{
-			status: forkedStatus, err: status.New(status.KeyNotFound, "the stream %q is deleted, and forks of it are there", s.Name),
-			hint: "its name is free when the last fork is deleted",
+			status: forkedStatus, err: status.New(status.KeyNotFound, "stream %q was deleted but still has forks", s.Name),
+			hint: "the name can be reused after the last fork is deleted",
 		}
 	}
 	return err
@@ -147,7 +147,7 @@ func (q *request) changeStream(find func() (*storedStream, error), decide func(*
 // writeStream writes c on the condition that the stream is unchanged, and updates s on success.
 func (q *request) writeStream(s *storedStream, c *change) error {
 	if end := s.End(); end.Epoch >= durablestream.MaxNumber || end.Offset >= durablestream.MaxNumber {
-		return status.NewPermanent(status.LimitReached, "the offsets of the stream have no more digits: begin another one")
+		return status.NewPermanent(status.LimitReached, "the stream has reached its maximum offset: create a new stream")
 	}
 	version, err := q.writeState(s.Name, s.version, c.data, c.next)
 	if err == nil {

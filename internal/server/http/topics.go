@@ -144,7 +144,7 @@ func (q *request) confirmTopic(typ catalog.TopicType, settings map[string]string
 	case !q.conditions.hold(err == nil, ""):
 		return preconditionFailed()
 	case !q.topicMatches(typ, settings):
-		return status.New(status.TopicExists, "topic %q exists with another type or other settings", q.topic)
+		return status.New(status.TopicExists, "topic %q already exists with a different type or settings", q.topic)
 	}
 	return q.writeJSON(infoOf(&d.TopicInfo))
 }
@@ -166,7 +166,7 @@ func (q *request) alterTopic() error {
 		return err
 	}
 	if len(c.Settings) == 0 {
-		return invalid(`the body names no settings: it is like {"settings":{"retention-age":"7d"}}`)
+		return invalid(`request body has no settings: expected an object such as {"settings":{"retention-age":"7d"}}`)
 	}
 	t, err := q.broker.AlterTopic(q.Context(), q.topic, fromJSONNames(c.Settings))
 	if err != nil {
@@ -180,8 +180,8 @@ func (q *request) alterTopic() error {
 func (q *request) deleteTopic() error {
 	if confirmed := q.query.Get("confirm"); confirmed != q.pathValue("topic") && confirmed != q.topic {
 		return &httpError{
-			err:  invalid("topic %q and its records are deleted only with ?confirm=%s", q.topic, q.pathValue("topic")),
-			hint: "add the parameter if you mean the topic, and name a key with ?key= if you mean that",
+			err:  invalid("deleting topic %q and its records requires ?confirm=%s", q.topic, q.pathValue("topic")),
+			hint: "add the parameter to delete the topic; to delete a key, pass it in ?key=",
 		}
 	}
 	return q.noContent(q.broker.DeleteTopic(q.Context(), q.topic))
@@ -218,7 +218,7 @@ func (q *request) describeError() error {
 	code := status.Code(q.pathValue("code"))
 	row := status.Lookup(code)
 	if code != status.Internal && row.What == status.Lookup(status.Internal).What {
-		return &httpError{status: http.StatusNotFound, err: invalid("there is no code %q", code), hint: "the codes are those of the errors that the broker gives"}
+		return &httpError{status: http.StatusNotFound, err: invalid("unknown error code %q", code), hint: `use the "code" field of an error response`}
 	}
 	_, body := problem(status.New(code, "%s", row.What), &httpError{})
 	delete(body, "type")

@@ -101,11 +101,11 @@ func (q *request) appendLines(topic *catalog.Topic) error {
 func (q *request) newUpload(topic *catalog.Topic) (*upload, error) {
 	for _, name := range []string{"key", "key64", "header", "time", "delay"} {
 		if q.query.Has(name) {
-			return nil, invalid("%s is for a single value: each line has its own", name)
+			return nil, invalid("query parameter %s is not allowed in an upload: set it on each line instead", name)
 		}
 	}
 	if q.conditions.present() {
-		return nil, invalid("If-Match and If-None-Match are for a single value, not for an upload")
+		return nil, invalid("If-Match and If-None-Match are not supported for uploads")
 	}
 	key, err := q.idempotencyKey()
 	if err != nil {
@@ -156,7 +156,7 @@ func (u *upload) toHTTPError(err error) error {
 	}
 	own := &httpError{}
 	if !errors.As(err, &own) && coded == errPermissionsChanged {
-		own.hint = "send the upload again; it gets 401 or 403 if the identity may no longer write"
+		own.hint = "retry the upload; it fails with 401 or 403 if the identity no longer has write permission"
 	}
 	return &httpError{
 		err: status.New(coded.Code, "line %d: %s", at.line, coded.Message), hint: own.hint, status: own.status,
@@ -203,7 +203,7 @@ func (u *upload) next(in *bufio.Reader) ([]byte, error) {
 	}
 	switch {
 	case len(line) > maxLine:
-		return nil, status.New(status.RecordTooLarge, "the record goes on for more than %d bytes", maxLine)
+		return nil, status.New(status.RecordTooLarge, "record exceeds the line limit of %d bytes", maxLine)
 	case errors.As(err, new(*jsonl.EncodingError)):
 		return nil, invalid("%w", err)
 	case err != nil && !errors.Is(err, io.EOF):
@@ -250,7 +250,7 @@ func (u *upload) add(line []byte) error {
 		return invalid("%w", err)
 	}
 	if len(rec.Value) > u.maxValue {
-		return status.New(status.RecordTooLarge, "the value has %d bytes, and the topic takes %d", len(rec.Value), u.maxValue)
+		return status.New(status.RecordTooLarge, "value of %d bytes exceeds the topic's limit of %d", len(rec.Value), u.maxValue)
 	}
 	if rec.Time.IsZero() {
 		rec.Time = time.Now()

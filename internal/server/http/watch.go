@@ -33,7 +33,7 @@ func (q *request) watch() error {
 	}
 	w := &watch{q: q, sums: t.Info().Type == catalog.Counter}
 	if t.Info().Type == catalog.Log {
-		return invalid("topic %q is a log, whose records are followed, and not its keys: GET /v1/topics/%s/records", q.topic, q.topic)
+		return invalid("cannot watch keys of log topic %q: follow its records with GET /v1/topics/%s/records", q.topic, q.topic)
 	}
 	if w.filter.Key, err = q.key(); err != nil {
 		return err

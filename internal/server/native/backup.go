@@ -23,5 +23,5 @@ func backup(ctx context.Context, b Backups, m wire.Message) (wire.Message, error
 	case *quirev1.BackupRecordsRequest:
 		return b.BackupRecords(ctx, m)
 	}
-	panic("native: a request type without its case")
+	panic("native: unhandled backup request type")
 }

@@ -85,7 +85,7 @@ func bound[T ~int | ~int64](name string, field *T, fallback, low, high T) error 
 		*field = fallback
 	}
 	if *field < low || *field > high {
-		return fmt.Errorf("native front: %s is %v, want %v to %v", name, *field, low, high)
+		return fmt.Errorf("native server: %s must be between %v and %v, got %v", name, low, high, *field)
 	}
 	return nil
 }

@@ -160,7 +160,7 @@ func (c *conn) setReadTimeout(d time.Duration) {
 // cancelCause returns the error for waiting requests when the reader stops with err.
 func cancelCause(err error) error {
 	if status.CodeOf(err) == status.Internal {
-		return status.New(status.Canceled, "the connection ended: %w", err)
+		return status.New(status.Canceled, "connection closed: %w", err)
 	}
 	return err
 }
@@ -194,7 +194,7 @@ func (c *conn) reportReadError(err error) bool {
 		return true
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		log.Debug("connection too slow", "error", err)
-		c.sendError(0, status.New(status.Timeout, "what was begun did not arrive in time"))
+		c.sendError(0, status.New(status.Timeout, "timed out waiting for the client to finish sending"))
 		return true
 	}
 	log.Debug("connection lost", "error", err)

@@ -57,7 +57,7 @@ func subscribeRequest(m *quirev1.SubscribeRequest) (logreader.SubscribeRequest, 
 	case quirev1.Overflow_OVERFLOW_DISCONNECT:
 		req.Overflow = logreader.OverflowDisconnect
 	default:
-		return req, status.New(status.InvalidArgument, "overflow policy %d is not one of this broker", m.Overflow)
+		return req, status.New(status.InvalidArgument, "unknown overflow policy %d", m.Overflow)
 	}
 	return req, nil
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // errWrongProtocol indicates that the client speaks another protocol, so no error frame should be sent.
-var errWrongProtocol = errors.New("not Quire's protocol")
+var errWrongProtocol = errors.New("client is not using the Quire native protocol")
 
 // handshake reads the preface and the HelloRequest, authenticates the client and responds.
 func (c *conn) handshake() error {
@@ -27,7 +27,7 @@ func (c *conn) handshake() error {
 		return c.slowHandshake(c.readError(f.ID, err))
 	}
 	if f.Type != wire.TypeHelloRequest {
-		return &violation{f.ID, status.New(status.ProtocolViolation, "%v came before HelloRequest", f.Type)}
+		return &violation{f.ID, status.New(status.ProtocolViolation, "received %v before HelloRequest", f.Type)}
 	}
 	var hello quirev1.HelloRequest
 	if err := f.Unmarshal(&hello); err != nil {
@@ -35,7 +35,7 @@ func (c *conn) handshake() error {
 	}
 	if hello.MinVersion > wire.Version || hello.MaxVersion < wire.Version {
 		return &violation{f.ID, status.New(status.VersionMismatch,
-			"the client speaks versions %d to %d of the protocol, this broker version %d",
+			"the client supports protocol versions %d to %d, but this broker requires version %d",
 			hello.MinVersion, hello.MaxVersion, wire.Version)}
 	}
 	if err := c.login(hello.Login); err != nil {
@@ -66,7 +66,7 @@ func (c *conn) handleBadPreface(err error) error {
 	case errors.Is(err, wire.ErrTLS):
 		// Log only once, because a misconfigured client keeps reconnecting.
 		c.srv.warnTLS.Do(func() {
-			c.srv.cfg.Log.Warn("a client speaks TLS on the native port, which has none",
+			c.srv.cfg.Log.Warn("client attempted TLS on a plaintext native port",
 				"client", c.nc.RemoteAddr().String())
 		})
 		return errWrongProtocol

@@ -21,7 +21,7 @@ const (
 )
 
 // errReaderReplaced stops a reader goroutine after another one has taken over the connection.
-var errReaderReplaced = errors.New("another goroutine reads the connection")
+var errReaderReplaced = errors.New("another goroutine took over reading the connection")
 
 // shouldCommitInline reports whether the reader should commit the write f itself. This applies to a client that
 // sends only small writes, while no other write is in flight on the server. Such a client is waiting for the

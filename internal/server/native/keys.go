@@ -110,7 +110,7 @@ func keyWrite(m *quirev1.WriteKeyRequest, value []byte, number *batch.Producer) 
 	case quirev1.WriteKeyRequest_CHANGE_TOUCH:
 		w.Change = leader.KeyTouch
 	default:
-		return w, status.New(status.NotSupported, "this broker does not know change %d of a key: upgrade it", m.Change)
+		return w, status.New(status.NotSupported, "this broker does not support key operation %d: upgrade the broker", m.Change)
 	}
 	if len(m.MessageId) > 0 {
 		if m.Number != nil {
@@ -133,7 +133,7 @@ func keyWrite(m *quirev1.WriteKeyRequest, value []byte, number *batch.Producer) 
 // producerOf parses a producer ID.
 func producerOf(b []byte) (id batch.ProducerID, err error) {
 	if len(b) != len(id) {
-		return id, status.New(status.InvalidArgument, "a producer is named by %d bytes, not by %d", len(id), len(b))
+		return id, status.New(status.InvalidArgument, "producer ID must be %d bytes, got %d", len(id), len(b))
 	}
 	return batch.ProducerID(b), nil
 }

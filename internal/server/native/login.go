@@ -26,10 +26,10 @@ type Login struct {
 const permissionGrace = 500 * time.Millisecond
 
 // errPermissionsChanged makes the client reconnect and authenticate again.
-var errPermissionsChanged = status.New(status.Unavailable, "the client's rights have changed")
+var errPermissionsChanged = status.New(status.Unavailable, "the client's permissions have changed")
 
 // errPlain is returned to a plaintext client on a listener that requires TLS.
-var errPlain = status.New(status.LoginNeeded, "this broker speaks TLS, and wants to know who you are")
+var errPlain = status.New(status.LoginNeeded, "this broker requires TLS and authentication")
 
 // login authenticates the client and installs its view of the broker. It arranges for the connection to close
 // when the client's permissions change.

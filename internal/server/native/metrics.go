@@ -40,7 +40,7 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 			Name: "quire_native_accepted_total", Help: "Connections that the native port has accepted.",
 		}),
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "quire_native_requests_total", Help: "Requests that have ended, by type and by code, ok for success.",
+			Name: "quire_native_requests_total", Help: "Completed native requests, by type and error code (ok for success).",
 		}, []string{"type", "code"}),
 		bytesIn: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "quire_native_received_bytes_total", Help: "Bytes of frames received on the native port.",
@@ -49,7 +49,7 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 			Name: "quire_native_sent_bytes_total", Help: "Bytes sent on the native port.",
 		}),
 		limits: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "quire_native_limit_hits_total", Help: "How often a limit of the native port was hit.",
+			Name: "quire_native_limit_hits_total", Help: "Number of times a limit of the native port was reached.",
 		}, []string{"limit"}),
 		succeeded: map[wire.Type]prometheus.Counter{},
 	}

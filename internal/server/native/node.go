@@ -19,7 +19,7 @@ type nodeBroker struct {
 
 // Access always fails, because an embedded broker has no access control.
 func (n nodeBroker) Access(context.Context, *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
-	return nil, status.New(status.NotSupported, "this broker is part of a program, which says who may use it")
+	return nil, status.New(status.NotSupported, "access control is not available on an embedded broker")
 }
 
 // Subscribe adapts the node's subscription to the Subscription interface.

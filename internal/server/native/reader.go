@@ -144,12 +144,12 @@ func checkHeader(h wire.Header) error {
 	case !known:
 		return status.New(status.ProtocolViolation, "%v is not a request", h.Type)
 	case h.ID == 0:
-		return status.New(status.ProtocolViolation, "%v has the id 0, which is not one for requests", h.Type)
+		return status.New(status.ProtocolViolation, "%v uses request id 0, which is reserved", h.Type)
 	case h.Message > maxMessage:
 		return status.New(status.FrameTooLarge,
-			"%v of %d bytes is over the limit of %d", h.Type, h.Message, maxMessage)
+			"%v of %d bytes exceeds the limit of %d", h.Type, h.Message, maxMessage)
 	case h.Payload > 0 && !h.Type.HasPayload():
-		return status.New(status.ProtocolViolation, "%v has a payload and may have none", h.Type)
+		return status.New(status.ProtocolViolation, "%v must not have a payload", h.Type)
 	}
 	return nil
 }
@@ -264,7 +264,7 @@ func (c *conn) credit(f wire.Frame) error {
 	switch {
 	case r == nil:
 	case r.window == nil:
-		return status.New(status.ProtocolViolation, "request %d is no subscription and takes no credit", f.ID)
+		return status.New(status.ProtocolViolation, "cannot grant credit to request %d, which is not a subscription", f.ID)
 	default:
 		r.window.grant(m.Records, m.Bytes)
 	}

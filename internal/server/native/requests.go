@@ -38,7 +38,7 @@ func (r *requests) begin(id uint64, req *request) error {
 		return status.New(status.ProtocolViolation, "request id %d is in use", id)
 	}
 	if len(r.open) >= r.limit {
-		return status.New(status.LimitReached, "the connection has %d requests in flight, which is the most", r.limit)
+		return status.New(status.LimitReached, "the connection has reached its limit of %d requests in flight", r.limit)
 	}
 	if r.open == nil {
 		r.open = map[uint64]*request{}

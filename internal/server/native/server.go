@@ -96,7 +96,7 @@ func (s *Server) admit(nc net.Conn) {
 	}
 	if n := len(s.conns); n >= s.cfg.MaxConnections {
 		s.metrics.limit(limitConnections)
-		s.reject(nc, status.New(status.LimitReached, "the broker has %d connections, which is the most", n))
+		s.reject(nc, status.New(status.LimitReached, "the broker has reached its limit of %d connections", n))
 		return
 	}
 	c := newConn(s, nc)

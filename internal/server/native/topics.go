@@ -112,7 +112,7 @@ func plan(ctx context.Context, b Topics, m *quirev1.PlanRequest) error {
 	case quirev1.PlanRequest_PLAN_SPLIT_VNODE:
 		return b.SplitVnode(ctx, int(m.Number))
 	}
-	return status.New(status.NotSupported, "this broker does not know the plan %v", m.Plan)
+	return status.New(status.NotSupported, "this broker does not support plan %v", m.Plan)
 }
 
 func closeProducer(b Topics, m *quirev1.CloseProducerRequest) (wire.Message, error) {

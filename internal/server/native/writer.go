@@ -106,5 +106,5 @@ func (c *conn) checkStall(stalled time.Duration) error {
 		return nil
 	}
 	c.srv.metrics.limit(limitWriteStall)
-	return status.New(status.SlowConsumer, "the client took nothing for %v", stalled)
+	return status.New(status.SlowConsumer, "the client has not read any data for %v", stalled)
 }

@@ -151,9 +151,9 @@ func (c *conn) reportFatal(err error) {
 		return
 	}
 	if errors.Is(err, errHTTPRequest) {
-		c.s.cfg.Log.Warn("a request of HTTP came to the port of Redis clients, and was refused", "from", c.nc.RemoteAddr())
+		c.s.cfg.Log.Warn("rejected http request on redis port", "from", c.nc.RemoteAddr())
 	} else if !errors.Is(err, io.EOF) {
-		c.s.cfg.Log.Debug("a connection of a Redis client ended", "error", err)
+		c.s.cfg.Log.Debug("redis connection closed", "error", err)
 	}
 }
 

@@ -293,7 +293,7 @@ func (at *keyQueue) onWrite(version keyindex.Version, err error) {
 		at.known = false
 		at.run()
 	case code == status.ConditionFailed:
-		at.fail(status.New(status.Overloaded, "the key is changed all the time"))
+		at.fail(status.New(status.Overloaded, "too many concurrent changes to the key"))
 	default:
 		at.fail(err)
 	}

@@ -40,7 +40,7 @@ func (c *conn) startAuth() error {
 		return nil
 	}
 	if _, plain := c.nc.(*tlsconf.Plain); plain {
-		return protocolError("this port speaks TLS: begin the URL with rediss://")
+		return protocolError("this port requires TLS: use a rediss:// URL")
 	}
 	if secure, ok := c.nc.(*tls.Conn); ok {
 		state := secure.ConnectionState()
@@ -144,11 +144,11 @@ func (c *conn) permit(does action, topic string) error {
 	case c.s.cfg.Login == nil:
 		return nil
 	case c.authorize == nil:
-		return status.New(status.LoginNeeded, "AUTH comes first")
+		return status.New(status.LoginNeeded, "authentication required: send AUTH first")
 	}
 	err := c.authorize(does == writes, topic)
 	if status.CodeOf(err) == status.TopicNotFound { // a client without permission gets this code even if the topic exists
-		err = status.New(status.NotPermitted, "no right to %s this key", does)
+		err = status.New(status.NotPermitted, "no permission to %s this key", does)
 	}
 	if err != nil {
 		return err

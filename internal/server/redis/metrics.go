@@ -11,13 +11,13 @@ type metrics struct {
 func newMetrics(r prometheus.Registerer) (*metrics, error) {
 	m := &metrics{
 		commands: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "quire_redis_commands_total", Help: "Commands of Redis clients, by name and whether they were answered with an error.",
+			Name: "quire_redis_commands_total", Help: "Redis commands, by name and by whether they returned an error.",
 		}, []string{"command", "outcome"}),
 		connections: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "quire_redis_connections", Help: "Open connections of Redis clients.",
+			Name: "quire_redis_connections", Help: "Open Redis client connections.",
 		}),
 		refused: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "quire_redis_refused_connections_total", Help: "Connections of Redis clients that were refused because there were too many.",
+			Name: "quire_redis_refused_connections_total", Help: "Redis client connections rejected because of the connection limit.",
 		}),
 	}
 	if r == nil {

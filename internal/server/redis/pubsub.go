@@ -164,7 +164,7 @@ func (c *conn) push(kind string, pattern, channel, message []byte) {
 	r.bulk(channel)
 	r.bulk(message)
 	if s.queue = r.buf; len(s.queue) > maxQueueBytes {
-		c.s.cfg.Log.Warn("a subscriber did not take its messages, and was cut off", "client", c.nc.RemoteAddr())
+		c.s.cfg.Log.Warn("disconnected slow redis subscriber", "client", c.nc.RemoteAddr())
 		s.queue = nil
 		_ = c.nc.Close()
 	}

@@ -33,7 +33,7 @@ func (e protocolError) Error() string { return "Protocol error: " + string(e) }
 
 // errHTTPRequest reports an HTTP request on the Redis port. A web page can make a browser send one to smuggle
 // in commands.
-var errHTTPRequest = errors.New("a request of HTTP, not of Redis")
+var errHTTPRequest = errors.New("received an HTTP request on the Redis port")
 
 // span is the position of an argument, relative to the start of its command.
 type span struct{ from, to int }
@@ -89,7 +89,7 @@ func (r *reader) fill() error {
 			return protocolError("the command is too large")
 		}
 		if !r.reserve(len(r.buf)) {
-			return protocolError("the commands of all clients take too much memory: send less at once")
+			return protocolError("command memory limit reached across all clients: send smaller commands or shorter pipelines")
 		}
 		r.buf = slices.Concat(r.buf, make([]byte, len(r.buf)))
 	}

@@ -182,7 +182,7 @@ func (s *Server) prepare() {
 		if s.serving.Err() != nil {
 			return
 		}
-		s.cfg.Log.Warn("the topics of Redis clients are not there yet", "error", err, "retry_in", pause)
+		s.cfg.Log.Warn("redis topics are not available yet", "error", err, "retry_in", pause)
 		tasks.Pause(s.serving, pause)
 	}
 }

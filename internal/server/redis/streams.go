@@ -360,7 +360,7 @@ func (k *streamKey) checkNotString() error {
 	defer cancel()
 	v, err := k.all.broker.ReadKey(ctx, kv.KeyRead{Topic: stringTopic, Key: k.key})
 	if err == nil && v.Found {
-		return status.New(status.WrongTopicType, "the key has a string")
+		return status.New(status.WrongTopicType, "the key holds a string")
 	}
 	return err
 }

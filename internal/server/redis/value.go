@@ -61,7 +61,7 @@ const (
 	errWrongType  = "WRONGTYPE Operation against a key holding the wrong kind of value"
 	errNotFinite  = "ERR increment would produce NaN or Infinity"
 	errDecrement  = "ERR decrement would overflow"
-	errStreamTTL  = "ERR a stream has no time to live"
+	errStreamTTL  = "ERR expiry is not supported for streams"
 	errExpiryMode = "ERR NX and XX, GT or LT options at the same time are not compatible"
 	errGTandLT    = "ERR GT and LT options at the same time are not compatible"
 )

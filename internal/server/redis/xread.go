@@ -42,7 +42,7 @@ func (t *streamTxn) entries(from, to redisstream.ID, count int64, back bool) (n 
 		each(from, to, func(id redisstream.ID, e *redisstream.Entry) bool {
 			t.entry(id, e)
 			if n++; len(list.buf) > maxReplyBytes {
-				t.fault = status.New(status.InvalidArgument, "the entries take more than %d MiB: ask for fewer with COUNT", maxReplyBytes>>20)
+				t.fault = status.New(status.InvalidArgument, "reply exceeds the limit of %d MiB: request fewer entries with COUNT", maxReplyBytes>>20)
 			}
 			return n < count && t.fault == nil
 		})
