@@ -87,7 +87,7 @@ func (l *Broker) audit(action, about string, err error) error {
 // original names the topic that issued the cursor, which the client may not be allowed to see.
 func (l *Broker) redactCursorError(err error) error {
 	if code := status.CodeOf(err); !l.principal.Admin && (code == status.CursorInvalid || code == status.CursorTopicGone) {
-		return status.New(code, "%s", status.Lookup(code).What)
+		return status.New(code, "%s", status.Lookup(code).Description())
 	}
 	return err
 }

@@ -97,7 +97,7 @@ func (s *site) wire(text string) reply {
 func TestTruncatedBodyIsRejected(t *testing.T) {
 	s := open(t)
 	const head = "POST /v1/topics/log/records HTTP/1.1\r\nHost: localhost\r\n"
-	if r := s.wire(head + "Content-Length: 10\r\n\r\nhalf"); r.StatusCode != http.StatusBadRequest || !strings.Contains(r.text, "cut off") {
+	if r := s.wire(head + "Content-Length: 10\r\n\r\nhalf"); r.StatusCode != http.StatusBadRequest || !strings.Contains(r.text, "body is incomplete") {
 		t.Errorf("a value: %d %s", r.StatusCode, r.text)
 	}
 	// Of a truncated upload, only the complete lines are appended.
@@ -108,7 +108,7 @@ func TestTruncatedBodyIsRejected(t *testing.T) {
 	} {
 		from := s.must("GET", "/v1/topics/log/records?from=end", "").Header.Get("Quire-Cursor")
 		r := s.wire(head + "Content-Type: application/x-ndjson\r\n" + body)
-		if r.StatusCode != http.StatusBadRequest || !strings.Contains(r.text, "cut off") || !strings.Contains(r.text, `"records":2`) {
+		if r.StatusCode != http.StatusBadRequest || !strings.Contains(r.text, "body is incomplete") || !strings.Contains(r.text, `"records":2`) {
 			t.Errorf("%s: %d %s", what, r.StatusCode, r.text)
 		}
 		if values, _ := s.must("GET", "/v1/topics/log/records?from="+from, "").values(t); len(values) != 2 {

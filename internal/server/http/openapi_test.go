@@ -47,13 +47,13 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 	fill := strings.NewReplacer("{topic}", "log", "{key}", "k", "{queue}", "q", "{group}", "g", "{node}", "n", "{code}", "internal")
 	for _, r := range routes {
 		got := s.do(r.method, fill.Replace(r.path), "")
-		if strings.Contains(got.text, "there is no route") || got.StatusCode == 405 || got.StatusCode == 500 {
+		if strings.Contains(got.text, "for the available routes") || got.StatusCode == 405 || got.StatusCode == 500 {
 			t.Errorf("%s %s: %d %s", r.method, r.path, got.StatusCode, got.text)
 		}
 		// The route must accept every documented parameter.
 		for _, p := range r.query {
 			got := s.do(r.method, fill.Replace(r.path)+"?"+p.name+"=", "")
-			if strings.Contains(got.text, "this route knows") {
+			if strings.Contains(got.text, "this route accepts") {
 				t.Errorf("%s %s?%s: %s", r.method, r.path, p.name, got.text)
 			}
 		}

@@ -94,14 +94,14 @@ func problem(err error, own *httpError) (code int, body map[string]any) {
 	}
 	hint := own.hint
 	if hint == "" {
-		hint = row.Do
+		hint = row.Remedy()
 	}
 	outcome := "none"
-	if row.Outcome == status.Maybe {
+	if row.Outcome == status.MaybeApplied {
 		outcome = "unknown"
 	}
 	body = map[string]any{
-		"type": "/v1/errors/" + string(known.Code), "title": row.What, "status": code, "code": known.Code,
+		"type": "/v1/errors/" + string(known.Code), "title": row.Description(), "status": code, "code": known.Code,
 		"detail": known.Message, "hint": hint, "outcome": outcome, "again": again,
 	}
 	for name, value := range own.extra {

@@ -132,7 +132,7 @@ func TestGroupMembersShareTopicAndCommit(t *testing.T) {
 	}
 	s.must("POST", group+"/leave", fmt.Sprintf(`{"done":%q}`, a.done))
 	p := s.expectProblem(409, "member_fenced", "POST", group+"/next", fmt.Sprintf(`{"done":%q}`, a.done))
-	if !strings.Contains(p["hint"].(string), "leave done out") {
+	if !strings.Contains(p["hint"].(string), `omit "done" to rejoin`) {
 		t.Errorf("the hint is %s", p["hint"])
 	}
 	b := &testMember{s: s}

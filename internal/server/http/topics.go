@@ -217,10 +217,10 @@ func (q *request) compactTopic() error {
 func (q *request) describeError() error {
 	code := status.Code(q.pathValue("code"))
 	row := status.Lookup(code)
-	if code != status.Internal && row.What == status.Lookup(status.Internal).What {
+	if code != status.Internal && row.Description() == status.Lookup(status.Internal).Description() {
 		return &httpError{status: http.StatusNotFound, err: invalid("unknown error code %q", code), hint: `use the "code" field of an error response`}
 	}
-	_, body := problem(status.New(code, "%s", row.What), &httpError{})
+	_, body := problem(status.New(code, "%s", row.Description()), &httpError{})
 	delete(body, "type")
 	delete(body, "detail")
 	return q.writeJSON(body)

@@ -69,7 +69,7 @@ func (w *writer) produce(part []*leader.GroupWrite, end func()) {
 	w.broker.Produce(topics.ProduceRequest{Topic: part[0].Topic, Batch: b.Finish()}, func(res leader.Result, err error) {
 		w.sequencer.complete(by, as.First)
 		end()
-		if err != nil && status.Lookup(status.CodeOf(err)).Outcome == status.No {
+		if err != nil && status.Lookup(status.CodeOf(err)).Outcome == status.NotApplied {
 			leader.FailGroup(part)
 			return
 		}

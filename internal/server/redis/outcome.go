@@ -34,7 +34,9 @@ func (o *outcome) error() error {
 }
 
 // isAmbiguous reports whether a write that failed with err may have been applied.
-func isAmbiguous(err error) bool { return status.Lookup(status.CodeOf(err)).Outcome == status.Maybe }
+func isAmbiguous(err error) bool {
+	return status.Lookup(status.CodeOf(err)).Outcome == status.MaybeApplied
+}
 
 // partialError is the error of a command that failed for one key after it had changed another.
 type partialError struct{ cause error }

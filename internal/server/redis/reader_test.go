@@ -106,7 +106,7 @@ func TestLargeCommandsReleaseMemory(t *testing.T) {
 			err = r.fill()
 		}
 	}
-	if !strings.Contains(err.Error(), "too much memory") {
+	if !strings.Contains(err.Error(), "command memory limit reached") {
 		t.Errorf("without memory: %v", err)
 	}
 }

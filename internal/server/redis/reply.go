@@ -118,11 +118,11 @@ func (r *reply) brokerError(err error) {
 		prefix = "NOPERM "
 	case code == status.DiskFull, code == status.Quota && status.RetryAfterOf(err) == 0:
 		prefix = "OOM "
-	case row.Retryable && row.Outcome == status.No:
+	case row.Retryable && row.Outcome == status.NotApplied:
 		prefix = "TRYAGAIN "
 	}
-	text := prefix + err.Error() + "; " + row.Do
-	if row.Outcome == status.Maybe && !strings.Contains(row.Do, " may ") {
+	text := prefix + err.Error() + "; " + row.Remedy()
+	if row.Outcome == status.MaybeApplied && !strings.Contains(row.Remedy(), " may ") {
 		text += "; a write may have been applied"
 	}
 	r.fail(text)

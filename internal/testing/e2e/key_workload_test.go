@@ -168,7 +168,7 @@ func (k *keyClient) note(q *keyRequest, from time.Duration, a *reply, err error)
 			return
 		case code == status.ConditionFailed:
 			a.outcome = no
-		case status.Lookup(code).Outcome == status.Maybe:
+		case status.Lookup(code).Outcome == status.MaybeApplied:
 			a.outcome = unknown
 		default:
 			return

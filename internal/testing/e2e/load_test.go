@@ -103,7 +103,7 @@ func (l *load) settle(key string, n int, err error) {
 	defer l.mu.Unlock()
 	o := yes
 	if err != nil {
-		if l.errs = append(l.errs, err); status.Lookup(status.CodeOf(err)).Outcome == status.Maybe {
+		if l.errs = append(l.errs, err); status.Lookup(status.CodeOf(err)).Outcome == status.MaybeApplied {
 			o = unknown
 		} else {
 			o = no

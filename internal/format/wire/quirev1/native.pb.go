@@ -4,9 +4,8 @@
 // 	protoc        (unknown)
 // source: quire/v1/native.proto
 
-// The messages of Quire's native protocol. A frame carries one message and,
-// for Produce and Delivery, raw batches behind it; docs/native-protocol.md
-// has the frame.
+// The messages of Quire's native protocol. A frame carries one message, followed by raw batches for
+// Produce and Delivery. docs/native-protocol.md describes the frame format.
 
 package quirev1
 
@@ -25,7 +24,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// GapReason says why records are missing.
+// GapReason is the reason why records are missing.
 type GapReason int32
 
 const (
@@ -33,8 +32,8 @@ const (
 	GapReason_GAP_REASON_RETENTION   GapReason = 1
 	GapReason_GAP_REASON_OVERFLOW    GapReason = 2
 	GapReason_GAP_REASON_LOST        GapReason = 3
-	// Newer values of the same keys have taken their place. Copies of those that are still
-	// the newest follow.
+	// The records were superseded by newer values of the same keys. Those that are still current were
+	// rewritten later in the log.
 	GapReason_GAP_REASON_COMPACTION GapReason = 4
 )
 
@@ -83,7 +82,7 @@ func (GapReason) EnumDescriptor() ([]byte, []int) {
 	return file_quire_v1_native_proto_rawDescGZIP(), []int{0}
 }
 
-// Overflow says what becomes of a slow subscriber.
+// Overflow is the policy for a slow subscriber.
 type Overflow int32
 
 const (
@@ -139,16 +138,17 @@ func (Overflow) EnumDescriptor() ([]byte, []int) {
 	return file_quire_v1_native_proto_rawDescGZIP(), []int{1}
 }
 
-// ReadBy says what the answer to a read rests on.
+// ReadBy is the consistency mode of a read.
 type ReadBy int32
 
 const (
-	// A lease: all that was acknowledged before is seen, as long as the clocks of brokers run
-	// about equally fast.
+	// Lease read: sees all acknowledged writes, provided that the brokers' clocks run at about the
+	// same rate.
 	ReadBy_READ_BY_UNSPECIFIED ReadBy = 0
-	// A majority was asked. It takes a round trip, and no clock matters.
+	// Quorum read: confirms leadership with a majority. It takes a round trip and does not depend on
+	// clocks.
 	ReadBy_READ_BY_QUORUM ReadBy = 1
-	// What the broker that is asked has: it may lack the newest writes.
+	// Stale read: uses the broker's local state, which may lack the latest writes.
 	ReadBy_READ_BY_ANY ReadBy = 2
 )
 
@@ -199,7 +199,7 @@ const (
 	PlanRequest_PLAN_UNSPECIFIED PlanRequest_Plan = 0
 	PlanRequest_PLAN_DRAIN       PlanRequest_Plan = 1
 	PlanRequest_PLAN_REBALANCE   PlanRequest_Plan = 2
-	// From level 3 on. They cannot be canceled.
+	// The vnode plans require level 3 and cannot be canceled.
 	PlanRequest_PLAN_GROW_VNODES PlanRequest_Plan = 3
 	PlanRequest_PLAN_SPLIT_VNODE PlanRequest_Plan = 4
 )
@@ -253,17 +253,17 @@ type AccessRequest_Action int32
 
 const (
 	AccessRequest_ACTION_UNSPECIFIED AccessRequest_Action = 0
-	// Make a name, or a further token of one that is there. Rules and roles that are named take the
-	// place of those that it has.
+	// Create an identity, or add a token to an existing one. Any rules and roles in the request
+	// replace the existing ones.
 	AccessRequest_ACTION_CREATE AccessRequest_Action = 1
-	// Take a token away, or all that a name has.
+	// Revoke one token, or the whole identity.
 	AccessRequest_ACTION_REVOKE AccessRequest_Action = 2
 	AccessRequest_ACTION_LIST   AccessRequest_Action = 3
-	// Say whether a name may do something to a topic, and why.
+	// Report whether an identity has a permission on a topic, and why.
 	AccessRequest_ACTION_EXPLAIN AccessRequest_Action = 4
-	// The others are of level 3. Change the quota of an identity.
+	// Change the quota of an identity. This and the tenant actions require level 3.
 	AccessRequest_ACTION_SET_QUOTA AccessRequest_Action = 5
-	// With these the name is that of a tenant.
+	// For the tenant actions, `name` is the tenant's name.
 	AccessRequest_ACTION_CREATE_TENANT    AccessRequest_Action = 6
 	AccessRequest_ACTION_SET_TENANT_QUOTA AccessRequest_Action = 7
 	AccessRequest_ACTION_DELETE_TENANT    AccessRequest_Action = 8
@@ -341,7 +341,7 @@ const (
 	WriteKeyRequest_CHANGE_PUT         WriteKeyRequest_Change = 1
 	WriteKeyRequest_CHANGE_DELETE      WriteKeyRequest_Change = 2
 	WriteKeyRequest_CHANGE_ADD         WriteKeyRequest_Change = 3
-	// Level 2: changes when the value expires, and nothing else.
+	// Level 2: changes only the expiry time.
 	WriteKeyRequest_CHANGE_TOUCH WriteKeyRequest_Change = 4
 )
 
@@ -394,13 +394,13 @@ type SettleRequest_Verdict int32
 
 const (
 	SettleRequest_VERDICT_UNSPECIFIED SettleRequest_Verdict = 0
-	// It is done, and never handed out again.
+	// The record was processed and is never redelivered.
 	SettleRequest_VERDICT_ACK SettleRequest_Verdict = 1
-	// It is to be handed out again, after a delay.
+	// Redeliver the record after a delay.
 	SettleRequest_VERDICT_NACK SettleRequest_Verdict = 2
-	// It is to be a dead letter.
+	// Dead-letter the record.
 	SettleRequest_VERDICT_REJECT SettleRequest_Verdict = 3
-	// The lease goes on.
+	// Extend the lease.
 	SettleRequest_VERDICT_EXTEND SettleRequest_Verdict = 4
 )
 
@@ -452,14 +452,14 @@ func (SettleRequest_Verdict) EnumDescriptor() ([]byte, []int) {
 // HelloRequest is the first frame of a connection, from the client.
 type HelloRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Lowest and highest protocol version that the client speaks.
+	// The lowest and highest protocol versions that the client supports.
 	MinVersion uint32 `protobuf:"varint,1,opt,name=min_version,json=minVersion,proto3" json:"min_version,omitempty"`
 	MaxVersion uint32 `protobuf:"varint,2,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`
 	// Name and version of the client, for the broker's log.
 	Client string `protobuf:"bytes,3,opt,name=client,proto3" json:"client,omitempty"`
-	// The client takes frames that it has not asked for: Brokers, and PingResponse.
+	// The client accepts unsolicited frames: Brokers and PingResponse.
 	Notices bool `protobuf:"varint,4,opt,name=notices,proto3" json:"notices,omitempty"`
-	// Who the client is, NAME.TOKEN; empty if it has not been told. It is sent over TLS only.
+	// The client's credentials as NAME.TOKEN, or empty if it has none. Sent only over TLS.
 	Login         string `protobuf:"bytes,5,opt,name=login,proto3" json:"login,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -530,7 +530,7 @@ func (x *HelloRequest) GetLogin() string {
 	return ""
 }
 
-// HelloResponse answers it and states the connection's limits.
+// HelloResponse completes the handshake and reports the connection's limits.
 type HelloResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -538,12 +538,12 @@ type HelloResponse struct {
 	MaxFrameBytes uint32                 `protobuf:"varint,3,opt,name=max_frame_bytes,json=maxFrameBytes,proto3" json:"max_frame_bytes,omitempty"`
 	MaxInFlight   uint32                 `protobuf:"varint,4,opt,name=max_in_flight,json=maxInFlight,proto3" json:"max_in_flight,omitempty"`
 	MaxBatchBytes uint64                 `protobuf:"varint,5,opt,name=max_batch_bytes,json=maxBatchBytes,proto3" json:"max_batch_bytes,omitempty"`
-	// The broker answers PingRequest.
+	// The broker supports PingRequest.
 	Pings bool `protobuf:"varint,6,opt,name=pings,proto3" json:"pings,omitempty"`
-	// Unset for a broker that is alone.
+	// Unset for a single-node broker.
 	Brokers *Brokers `protobuf:"bytes,7,opt,name=brokers,proto3" json:"brokers,omitempty"`
-	// The newest level of requests that this broker knows, see "Levels" in
-	// docs/native-protocol.md; 0 means 1. It would pass over what a later one added.
+	// The highest request level that this broker supports; 0 means 1. The broker ignores fields added
+	// by later levels. See "Levels" in docs/native-protocol.md.
 	Level         uint32 `protobuf:"varint,8,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -635,15 +635,15 @@ func (x *HelloResponse) GetLevel() uint32 {
 	return 0
 }
 
-// Brokers says where clients reach the brokers of a cluster. It comes in the
-// HelloResponse, and by itself when it has changed.
+// Brokers lists the client addresses of a cluster's brokers. It is sent in HelloResponse, and as a
+// separate frame whenever it changes.
 type Brokers struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which cluster that is. An address that leads to another one is wrong.
+	// The cluster ID. An address that leads to a different cluster must not be used.
 	Cluster string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	// Of the broker that says this, as host:port; empty if it does not know.
+	// The sending broker's address as host:port, or empty if unknown.
 	Self string `protobuf:"bytes,2,opt,name=self,proto3" json:"self,omitempty"`
-	// Of the others, at most 64.
+	// The addresses of the other brokers, at most 64.
 	Others        []string `protobuf:"bytes,3,rep,name=others,proto3" json:"others,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -700,8 +700,8 @@ func (x *Brokers) GetOthers() []string {
 	return nil
 }
 
-// PingRequest asks for a sign of life. The broker answers at once, whatever else
-// it is busy with.
+// PingRequest checks liveness. The broker responds immediately, even while other requests are in
+// flight.
 type PingRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -777,15 +777,14 @@ func (*PingResponse) Descriptor() ([]byte, []int) {
 // Error ends a request.
 type Error struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A code of the status table.
+	// An error code from package status.
 	Code    string `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// With range_moved: where to cut, as in ProduceResponse.
+	// For range_moved: the batch boundaries, as in ProduceResponse.
 	Cuts []uint64 `protobuf:"fixed64,3,rep,packed,name=cuts,proto3" json:"cuts,omitempty"`
-	// With partial_duplicate: the sequences of the batch that need not be sent
-	// again.
+	// For partial_duplicate: the sequence numbers in the batch that do not need to be resent.
 	Appended []uint64 `protobuf:"varint,4,rep,packed,name=appended,proto3" json:"appended,omitempty"`
-	// With quota: when to try again; 0 if waiting does not help.
+	// For quota: how long to wait before retrying; 0 if waiting does not help.
 	RetryAfterMs uint64 `protobuf:"varint,5,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
 	// The same request cannot succeed by waiting, although its code is retryable.
 	Permanent     bool `protobuf:"varint,6,opt,name=permanent,proto3" json:"permanent,omitempty"`
@@ -865,7 +864,7 @@ func (x *Error) GetPermanent() bool {
 	return false
 }
 
-// TopicSettings are the settings of a topic by their names, as text.
+// TopicSettings maps setting names to their values as text.
 type TopicSettings struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Values        map[string]string      `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -910,14 +909,14 @@ func (x *TopicSettings) GetValues() map[string]string {
 	return nil
 }
 
-// Topic is what anyone may know of a topic.
+// Topic is the public description of a topic.
 type Topic struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Type      string                 `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
 	Settings  *TopicSettings         `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"`
 	CreatedUs int64                  `protobuf:"varint,4,opt,name=created_us,json=createdUs,proto3" json:"created_us,omitempty"`
-	// Identity of this incarnation of the name, in hexadecimal.
+	// The topic ID in hexadecimal. A topic recreated with the same name has a new ID.
 	Id            string `protobuf:"bytes,5,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1096,11 +1095,11 @@ func (x *CreateTopicResponse) GetTopic() *Topic {
 type ListTopicsRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Internal bool                   `protobuf:"varint,1,opt,name=internal,proto3" json:"internal,omitempty"`
-	// Names after this one, in order; empty begins.
+	// List names that sort after this one; empty starts at the first.
 	After string `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`
-	// At most so many; 0 is 1,000, which is also the most.
+	// The maximum number of topics. The default (0) and the upper limit are 1,000.
 	Limit uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
-	// A topic may come without settings if it has those of the one before it in the answer.
+	// The response may omit a topic's settings if they equal those of the preceding topic.
 	SharedSettings bool `protobuf:"varint,4,opt,name=shared_settings,json=sharedSettings,proto3" json:"shared_settings,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -1264,7 +1263,7 @@ type DescribeTopicResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Topic  *Topic                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Ranges []*Range               `protobuf:"bytes,2,rep,name=ranges,proto3" json:"ranges,omitempty"`
-	// Only of a cache or a counter whose primaries have answered.
+	// Set only for a cache or counter, and only if its range leaders responded.
 	KeyUsage      *KeyUsage `protobuf:"bytes,3,opt,name=key_usage,json=keyUsage,proto3" json:"key_usage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1321,12 +1320,12 @@ func (x *DescribeTopicResponse) GetKeyUsage() *KeyUsage {
 	return nil
 }
 
-// KeyUsage says what the bytes of a log that is read by key are worth.
+// KeyUsage reports the live and dead bytes of a keyed topic.
 type KeyUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What is still needed, about.
+	// The approximate size of the data that is still needed.
 	LiveBytes uint64 `protobuf:"varint,1,opt,name=live_bytes,json=liveBytes,proto3" json:"live_bytes,omitempty"`
-	// The rest, and how much of that is in sealed segments.
+	// The remaining bytes, and the part of them that is in sealed segments.
 	DeadBytes        uint64 `protobuf:"varint,2,opt,name=dead_bytes,json=deadBytes,proto3" json:"dead_bytes,omitempty"`
 	ReclaimableBytes uint64 `protobuf:"varint,3,opt,name=reclaimable_bytes,json=reclaimableBytes,proto3" json:"reclaimable_bytes,omitempty"`
 	unknownFields    protoimpl.UnknownFields
@@ -1384,7 +1383,7 @@ func (x *KeyUsage) GetReclaimableBytes() uint64 {
 	return 0
 }
 
-// Range is a range in an operator's view.
+// Range describes a range for operators.
 type Range struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1396,14 +1395,15 @@ type Range struct {
 	Records       uint64                 `protobuf:"varint,7,opt,name=records,proto3" json:"records,omitempty"`
 	Bytes         uint64                 `protobuf:"varint,8,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Segments      []*Segment             `protobuf:"bytes,9,rep,name=segments,proto3" json:"segments,omitempty"`
-	// The ranges that this one continues, and those that continue it.
+	// The parent and child ranges.
 	Parents  []uint64 `protobuf:"varint,10,rep,packed,name=parents,proto3" json:"parents,omitempty"`
 	Children []uint64 `protobuf:"varint,11,rep,packed,name=children,proto3" json:"children,omitempty"`
-	// The broker has split the topic where the range begins, since much was written there.
+	// The broker created the range's lower boundary by an automatic, load-based split.
 	ByLoad bool `protobuf:"varint,12,opt,name=by_load,json=byLoad,proto3" json:"by_load,omitempty"`
-	// What is written to it each second, in bytes.
+	// The write rate in bytes per second.
 	Rate uint64 `protobuf:"varint,13,opt,name=rate,proto3" json:"rate,omitempty"`
-	// The key that has so much of that, in percent, that a split would not help. Absent if none has.
+	// A key that receives so many of the writes that a split would not help, and its share in
+	// percent. Absent if there is no such key.
 	HotKey        []byte `protobuf:"bytes,14,opt,name=hot_key,json=hotKey,proto3,oneof" json:"hot_key,omitempty"`
 	HotPercent    uint32 `protobuf:"varint,15,opt,name=hot_percent,json=hotPercent,proto3" json:"hot_percent,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1545,7 +1545,7 @@ func (x *Range) GetHotPercent() uint32 {
 	return 0
 }
 
-// Segment is a segment in an operator's view.
+// Segment describes a segment for operators.
 type Segment struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Id          uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1554,7 +1554,7 @@ type Segment struct {
 	EndOffset   uint64                 `protobuf:"varint,4,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
 	Sealed      bool                   `protobuf:"varint,5,opt,name=sealed,proto3" json:"sealed,omitempty"`
 	Bytes       uint64                 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// The nodes that have all of it, as far as somebody has looked.
+	// The nodes known to have a complete replica.
 	Nodes         []string `protobuf:"bytes,7,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1816,8 +1816,8 @@ func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
 	return file_quire_v1_native_proto_rawDescGZIP(), []int{20}
 }
 
-// SplitTopicRequest splits a range of a topic in two: where the key is, or the
-// largest where that halves what was written to it last.
+// SplitTopicRequest splits a range in two at the given key. Without a key, it splits the largest
+// range at the point that halves its recent writes.
 type SplitTopicRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1906,7 +1906,7 @@ func (*SplitTopicResponse) Descriptor() ([]byte, []int) {
 	return file_quire_v1_native_proto_rawDescGZIP(), []int{22}
 }
 
-// MergeTopicRequest merges the two neighbouring ranges that have least.
+// MergeTopicRequest merges the smallest pair of adjacent ranges.
 type MergeTopicRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1987,7 +1987,7 @@ func (*MergeTopicResponse) Descriptor() ([]byte, []int) {
 	return file_quire_v1_native_proto_rawDescGZIP(), []int{24}
 }
 
-// RestripeTopicRequest begins new segments where segments are placed today.
+// RestripeTopicRequest starts new segments on the nodes that the current placement selects.
 type RestripeTopicRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -2068,8 +2068,8 @@ func (*RestripeTopicResponse) Descriptor() ([]byte, []int) {
 	return file_quire_v1_native_proto_rawDescGZIP(), []int{26}
 }
 
-// CompactTopicRequest has a cache or a counter compacted now. It is answered when that has
-// begun.
+// CompactTopicRequest compacts a cache or counter now. The response is sent once compaction has
+// started.
 type CompactTopicRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -2150,11 +2150,11 @@ func (*CompactTopicResponse) Descriptor() ([]byte, []int) {
 	return file_quire_v1_native_proto_rawDescGZIP(), []int{28}
 }
 
-// RemoveNodeRequest gives up a node that is dead and will not come back. It is of level 2.
+// RemoveNodeRequest permanently removes a dead node. Requires level 2.
 type RemoveNodeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Whatever it has: what no other node has is lost.
+	// Remove the node even if it holds the only copy of some data, which is then lost.
 	AcceptLoss    bool `protobuf:"varint,2,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2240,15 +2240,15 @@ func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
 	return file_quire_v1_native_proto_rawDescGZIP(), []int{30}
 }
 
-// PlanRequest has a node give away what it leads and holds, or all sealed segments moved to
-// where new ones would be, or ends that; or has the catalog split. It is of level 2.
+// PlanRequest starts or cancels a node drain or a rebalance of sealed segments, or splits the
+// catalog. Requires level 2.
 type PlanRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Plan  PlanRequest_Plan       `protobuf:"varint,1,opt,name=plan,proto3,enum=quire.v1.PlanRequest_Plan" json:"plan,omitempty"`
-	// The node that is drained.
+	// The node to drain.
 	Node   string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
 	Cancel bool   `protobuf:"varint,3,opt,name=cancel,proto3" json:"cancel,omitempty"`
-	// How many vnodes there are to be, or the one that is split.
+	// The target number of vnodes, or the number of the vnode to split.
 	Number        int64 `protobuf:"varint,4,opt,name=number,proto3" json:"number,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2348,24 +2348,26 @@ func (*PlanResponse) Descriptor() ([]byte, []int) {
 	return file_quire_v1_native_proto_rawDescGZIP(), []int{32}
 }
 
-// AccessRequest is about who may do what. It is of level 2.
+// AccessRequest reads or changes access control. Requires level 2.
 type AccessRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Action AccessRequest_Action   `protobuf:"varint,1,opt,name=action,proto3,enum=quire.v1.AccessRequest_Action" json:"action,omitempty"`
 	Name   string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Of a role: it has no tokens, and others get what it allows.
+	// `name` is a role. A role has no tokens, and grants its permissions to the identities that have
+	// it.
 	Role bool `protobuf:"varint,3,opt,name=role,proto3" json:"role,omitempty"`
 	// Rules, such as read,write:orders.*
 	Allow []string `protobuf:"bytes,4,rep,name=allow,proto3" json:"allow,omitempty"`
 	Roles []string `protobuf:"bytes,5,rep,name=roles,proto3" json:"roles,omitempty"`
-	// After how long the new token expires; 0 is never.
+	// The lifetime of the new token; 0 means no expiry.
 	ExpiresS uint64 `protobuf:"varint,6,opt,name=expires_s,json=expiresS,proto3" json:"expires_s,omitempty"`
-	// The id of the token that is revoked, empty for everything.
+	// The ID of the token to revoke; empty revokes the whole identity.
 	Token string `protobuf:"bytes,7,opt,name=token,proto3" json:"token,omitempty"`
-	// What is asked about: one right, and a topic.
+	// The permission and the topic to explain.
 	Right string `protobuf:"bytes,8,opt,name=right,proto3" json:"right,omitempty"`
 	Topic string `protobuf:"bytes,9,opt,name=topic,proto3" json:"topic,omitempty"`
-	// Somebody else says who this is, such as the authority of a certificate: there is no token.
+	// The identity is authenticated externally, for example by a client certificate, and has no
+	// token.
 	External bool `protobuf:"varint,10,opt,name=external,proto3" json:"external,omitempty"`
 	// Level 3: the tenant of a new identity; empty is the default one.
 	Tenant string `protobuf:"bytes,11,opt,name=tenant,proto3" json:"tenant,omitempty"`
@@ -2500,14 +2502,14 @@ func (x *AccessRequest) GetBackupKey() []byte {
 
 type AccessResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// NAME.TOKEN of a new token, which is told only once.
+	// NAME.TOKEN of a new token. It is returned only once.
 	Login string `protobuf:"bytes,1,opt,name=login,proto3" json:"login,omitempty"`
-	// Of the authority that the cluster's certificates are of.
+	// The pin of the cluster's certificate authority.
 	Pin        string      `protobuf:"bytes,2,opt,name=pin,proto3" json:"pin,omitempty"`
 	Identities []*Identity `protobuf:"bytes,3,rep,name=identities,proto3" json:"identities,omitempty"`
 	Allowed    bool        `protobuf:"varint,4,opt,name=allowed,proto3" json:"allowed,omitempty"`
 	Why        string      `protobuf:"bytes,5,opt,name=why,proto3" json:"why,omitempty"`
-	// The broker asks its clients who they are.
+	// The broker requires authentication.
 	Asked   bool      `protobuf:"varint,6,opt,name=asked,proto3" json:"asked,omitempty"`
 	Tenants []*Tenant `protobuf:"bytes,7,rep,name=tenants,proto3" json:"tenants,omitempty"`
 	// One page of an export, as described in internal/cli/backup/FORMAT.md.
@@ -2617,7 +2619,7 @@ type Tenant struct {
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Quota  map[string]uint64      `protobuf:"bytes,2,rep,name=quota,proto3" json:"quota,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	Topics uint64                 `protobuf:"varint,3,opt,name=topics,proto3" json:"topics,omitempty"`
-	// Of one copy of its topics.
+	// The size of one replica of the tenant's topics.
 	StoredBytes   uint64 `protobuf:"varint,4,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2681,7 +2683,7 @@ func (x *Tenant) GetStoredBytes() uint64 {
 	return 0
 }
 
-// Identity is somebody who may do something, or a role.
+// Identity is a principal or a role.
 type Identity struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -2690,7 +2692,7 @@ type Identity struct {
 	Roles    []string               `protobuf:"bytes,4,rep,name=roles,proto3" json:"roles,omitempty"`
 	Tokens   []*Token               `protobuf:"bytes,5,rep,name=tokens,proto3" json:"tokens,omitempty"`
 	External bool                   `protobuf:"varint,6,opt,name=external,proto3" json:"external,omitempty"`
-	// Empty for the default one.
+	// Empty for the default tenant.
 	Tenant        string            `protobuf:"bytes,7,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	Quota         map[string]uint64 `protobuf:"bytes,8,rep,name=quota,proto3" json:"quota,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
@@ -2787,9 +2789,9 @@ type Token struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Id        string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	CreatedUs int64                  `protobuf:"varint,2,opt,name=created_us,json=createdUs,proto3" json:"created_us,omitempty"`
-	// 0 is never.
+	// 0 means no expiry.
 	ExpiresUs int64 `protobuf:"varint,3,opt,name=expires_us,json=expiresUs,proto3" json:"expires_us,omitempty"`
-	// When it was used last, to the day; 0 is never.
+	// The day of last use; 0 if the token was never used.
 	UsedUs        int64 `protobuf:"varint,4,opt,name=used_us,json=usedUs,proto3" json:"used_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2853,13 +2855,13 @@ func (x *Token) GetUsedUs() int64 {
 	return 0
 }
 
-// BackupCatalogRequest asks what the catalog has of topics, internal ones too, as it is at
-// the question. It is of level 2.
+// BackupCatalogRequest reads the current catalog entries of topics, including internal ones.
+// Requires level 2.
 type BackupCatalogRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// This topic alone, and none if it is gone.
+	// Return only this topic, or nothing if it was deleted.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// Or those whose names come after this one, in order; empty begins.
+	// Otherwise, return topics whose names sort after this one; empty starts at the first.
 	After         string `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2911,12 +2913,12 @@ func (x *BackupCatalogRequest) GetAfter() string {
 
 type BackupCatalogResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A snapshot of the catalog that has these topics only, each chunk compressed with zstd. Its
-	// bytes are the broker's matter, see internal/metadata/catalog/FORMAT.md.
+	// A catalog snapshot with only these topics, each chunk compressed with zstd. The format is
+	// internal to the broker; see internal/metadata/catalog/FORMAT.md.
 	Chunks [][]byte `protobuf:"bytes,1,rep,name=chunks,proto3" json:"chunks,omitempty"`
-	// There are more, after this name; empty for none.
+	// The `after` for the next page; empty after the last page.
 	More string `protobuf:"bytes,2,opt,name=more,proto3" json:"more,omitempty"`
-	// Identity of the data directory of the broker that answers: 16 bytes.
+	// The 16-byte ID of the responding broker's data directory.
 	Store         []byte `protobuf:"bytes,3,opt,name=store,proto3" json:"store,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2973,8 +2975,8 @@ func (x *BackupCatalogResponse) GetStore() []byte {
 	return nil
 }
 
-// BackupRecordsRequest reads what is stored of a topic, as far as it is committed. It is of
-// level 2. The numbers are those of the catalog, see BackupCatalogResponse.
+// BackupRecordsRequest reads a topic's committed batches as stored. Requires level 2. The log and
+// file numbers come from the catalog; see BackupCatalogResponse.
 type BackupRecordsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 16 bytes.
@@ -2982,7 +2984,8 @@ type BackupRecordsRequest struct {
 	Log   uint64 `protobuf:"varint,2,opt,name=log,proto3" json:"log,omitempty"`
 	File  uint64 `protobuf:"varint,3,opt,name=file,proto3" json:"file,omitempty"`
 	From  uint64 `protobuf:"varint,4,opt,name=from,proto3" json:"from,omitempty"`
-	// What an earlier answer said; 0 asks how far all goes that was acknowledged before.
+	// The `end` of an earlier response. 0 requests an end offset that covers all writes acknowledged
+	// so far.
 	End           uint64 `protobuf:"varint,5,opt,name=end,proto3" json:"end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3055,12 +3058,12 @@ func (x *BackupRecordsRequest) GetEnd() uint64 {
 
 type BackupRecordsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The catalog does not have the file any more.
+	// The file is no longer in the catalog.
 	Gone bool   `protobuf:"varint,1,opt,name=gone,proto3" json:"gone,omitempty"`
 	End  uint64 `protobuf:"varint,2,opt,name=end,proto3" json:"end,omitempty"`
-	// About 4 MiB of whole batches, one behind the other.
+	// About 4 MiB of whole batches, concatenated.
 	Batches []byte `protobuf:"bytes,3,opt,name=batches,proto3" json:"batches,omitempty"`
-	// No broker has the records from here to the end any more.
+	// The records from here to the end are lost on all brokers.
 	Lost          bool `protobuf:"varint,4,opt,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3124,7 +3127,7 @@ func (x *BackupRecordsResponse) GetLost() bool {
 	return false
 }
 
-// ClusterStatusRequest asks how the nodes are, and the copies of all topics.
+// ClusterStatusRequest requests the state of the nodes and of all topic replicas.
 type ClusterStatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -3163,21 +3166,21 @@ func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
 
 type ClusterStatusResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As in Brokers; empty for a broker that is alone.
+	// As in Brokers; empty for a single-node broker.
 	Cluster string  `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	Nodes   []*Node `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	// The nodes have a leader, so that topics can be created and changed.
+	// The control plane has a leader, so topics can be created and changed.
 	Led bool `protobuf:"varint,3,opt,name=led,proto3" json:"led,omitempty"`
-	// How many nodes should vote on such changes.
+	// The target number of control plane voters.
 	VotersWanted uint32 `protobuf:"varint,4,opt,name=voters_wanted,json=votersWanted,proto3" json:"voters_wanted,omitempty"`
-	// All topics, internal ones too.
+	// The number of topics, including internal ones.
 	Topics uint32 `protobuf:"varint,5,opt,name=topics,proto3" json:"topics,omitempty"`
-	// How many of them lack something, and the worst 1,000 of those.
+	// The number of unhealthy topics, and the worst 1,000 of them.
 	AilingTopics uint32         `protobuf:"varint,6,opt,name=ailing_topics,json=ailingTopics,proto3" json:"ailing_topics,omitempty"`
 	Ailing       []*TopicHealth `protobuf:"bytes,7,rep,name=ailing,proto3" json:"ailing,omitempty"`
-	// Sealed segments are moved to where new ones would be.
+	// Sealed segments are being rebalanced.
 	Rebalancing bool `protobuf:"varint,8,opt,name=rebalancing,proto3" json:"rebalancing,omitempty"`
-	// Nodes that others reach without TLS and without a login.
+	// Nodes that accept remote connections without TLS or authentication.
 	Exposed []string `protobuf:"bytes,9,rep,name=exposed,proto3" json:"exposed,omitempty"`
 	// The shards of the catalog, by number.
 	Vnodes []*Vnode `protobuf:"bytes,10,rep,name=vnodes,proto3" json:"vnodes,omitempty"`
@@ -3294,15 +3297,15 @@ func (x *ClusterStatusResponse) GetWarnings() []string {
 	return nil
 }
 
-// Vnode is a shard of the catalog in an operator's view.
+// Vnode describes a catalog shard for operators.
 type Vnode struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Number uint32                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
-	// It has one of so many equal parts of all names.
+	// The vnode owns 1/parts of all topic names.
 	Parts  uint32 `protobuf:"varint,2,opt,name=parts,proto3" json:"parts,omitempty"`
 	Topics uint32 `protobuf:"varint,3,opt,name=topics,proto3" json:"topics,omitempty"`
 	Ranges uint32 `protobuf:"varint,4,opt,name=ranges,proto3" json:"ranges,omitempty"`
-	// A majority of its voters answers.
+	// A majority of its voters is responding.
 	Led       bool `protobuf:"varint,5,opt,name=led,proto3" json:"led,omitempty"`
 	Splitting bool `protobuf:"varint,6,opt,name=splitting,proto3" json:"splitting,omitempty"`
 	// Names of nodes.
@@ -3398,11 +3401,11 @@ func (x *Vnode) GetVoters() []string {
 	return nil
 }
 
-// Node is a node of a cluster in an operator's view. Addresses are host:port.
+// Node describes a cluster node for operators. Addresses are host:port.
 type Node struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Identity of its data directory, in hexadecimal.
+	// The ID of its data directory, in hexadecimal.
 	Store      string            `protobuf:"bytes,2,opt,name=store,proto3" json:"store,omitempty"`
 	Listen     string            `protobuf:"bytes,3,opt,name=listen,proto3" json:"listen,omitempty"`
 	Http       string            `protobuf:"bytes,4,opt,name=http,proto3" json:"http,omitempty"`
@@ -3411,18 +3414,19 @@ type Node struct {
 	Alive      bool              `protobuf:"varint,7,opt,name=alive,proto3" json:"alive,omitempty"`
 	// leader, voter, learner, or none for one that is not a member yet.
 	Role string `protobuf:"bytes,8,opt,name=role,proto3" json:"role,omitempty"`
-	// Its disk has no room for appends.
+	// Its disk has no space for appends.
 	DiskFull bool `protobuf:"varint,9,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
-	// It gives away what it leads and holds.
+	// Its leadership and replicas are being moved to other nodes.
 	Draining bool `protobuf:"varint,10,opt,name=draining,proto3" json:"draining,omitempty"`
-	// Ranges that it leads, and copies of pieces of logs that it is to hold; of those the ones
-	// that it has yet to make.
+	// The number of ranges that it leads, the segment replicas assigned to it, and the assigned
+	// replicas that it does not have yet.
 	Leads        uint64 `protobuf:"varint,11,opt,name=leads,proto3" json:"leads,omitempty"`
 	Copies       uint64 `protobuf:"varint,12,opt,name=copies,proto3" json:"copies,omitempty"`
 	CopyBytes    uint64 `protobuf:"varint,13,opt,name=copy_bytes,json=copyBytes,proto3" json:"copy_bytes,omitempty"`
 	Missing      uint64 `protobuf:"varint,14,opt,name=missing,proto3" json:"missing,omitempty"`
 	MissingBytes uint64 `protobuf:"varint,15,opt,name=missing_bytes,json=missingBytes,proto3" json:"missing_bytes,omitempty"`
-	// How far its data directory has written: of two copies the one with more is newer.
+	// The write position of its data directory. Of two copies of a directory, the one with the higher
+	// position is newer.
 	Written       uint64 `protobuf:"varint,16,opt,name=written,proto3" json:"written,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3570,23 +3574,23 @@ func (x *Node) GetWritten() uint64 {
 	return 0
 }
 
-// TopicHealth counts what a topic lacks, in an operator's view.
+// TopicHealth describes the replication health of a topic for operators.
 type TopicHealth struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// Ranges that take records; of those, the ones that cannot because too few of their
-	// copies are alive, and the ones with fewer live copies than the topic is to have.
+	// The number of writable ranges, how many of them are blocked because too few replicas are alive,
+	// and how many are under-replicated.
 	Ranges        uint32 `protobuf:"varint,2,opt,name=ranges,proto3" json:"ranges,omitempty"`
 	BlockedRanges uint32 `protobuf:"varint,3,opt,name=blocked_ranges,json=blockedRanges,proto3" json:"blocked_ranges,omitempty"`
 	ThinRanges    uint32 `protobuf:"varint,4,opt,name=thin_ranges,json=thinRanges,proto3" json:"thin_ranges,omitempty"`
-	// Sealed segments, and those of them with fewer live copies than that.
+	// The number of sealed segments, and how many of them are under-replicated.
 	Segments     uint32 `protobuf:"varint,5,opt,name=segments,proto3" json:"segments,omitempty"`
 	ThinSegments uint32 `protobuf:"varint,6,opt,name=thin_segments,json=thinSegments,proto3" json:"thin_segments,omitempty"`
-	// The fewest live copies that any of them has, and how many are to be.
+	// The lowest number of live replicas of any range or segment, and the target number.
 	Copies       uint32 `protobuf:"varint,7,opt,name=copies,proto3" json:"copies,omitempty"`
 	CopiesWanted uint32 `protobuf:"varint,8,opt,name=copies_wanted,json=copiesWanted,proto3" json:"copies_wanted,omitempty"`
-	// Ranges whose live copies are in fewer zones than the topic asks for; the fewest zones
-	// of any range, and how many are to be, both 0 if it asks for none.
+	// The number of ranges whose live replicas span too few zones, the lowest zone count of any
+	// range, and the target count. The last two are 0 if the topic has no zone requirement.
 	NarrowRanges  uint32 `protobuf:"varint,9,opt,name=narrow_ranges,json=narrowRanges,proto3" json:"narrow_ranges,omitempty"`
 	Zones         uint32 `protobuf:"varint,10,opt,name=zones,proto3" json:"zones,omitempty"`
 	ZonesWanted   uint32 `protobuf:"varint,11,opt,name=zones_wanted,json=zonesWanted,proto3" json:"zones_wanted,omitempty"`
@@ -3705,11 +3709,12 @@ func (x *TopicHealth) GetZonesWanted() uint32 {
 type ProduceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// Into how many bands the client cuts what it writes to the topic; 0 if it
-	// wants no hints. The broker takes batches that are cut otherwise.
+	// The number of key bands into which the client splits its batches for this topic; 0 disables
+	// hints. The broker also accepts batches that are split differently.
 	Bands uint32 `protobuf:"varint,2,opt,name=bands,proto3" json:"bands,omitempty"`
-	// At most one, of a log with a key index: no record has the key that all records
-	// of the batch have, or the newest one has this version.
+	// At most one condition, for a log with a key index. All records in the batch must have the same
+	// key. if_absent requires that the key has no records, and if_version that its latest record has
+	// this version.
 	IfAbsent      bool   `protobuf:"varint,3,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"`
 	IfVersion     string `protobuf:"bytes,4,opt,name=if_version,json=ifVersion,proto3" json:"if_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3777,17 +3782,17 @@ func (x *ProduceRequest) GetIfVersion() string {
 type ProduceResponse struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	AppendTimeUs int64                  `protobuf:"varint,1,opt,name=append_time_us,json=appendTimeUs,proto3" json:"append_time_us,omitempty"`
-	// Where to cut from now on, by the xxh3_64 of the keys, if bands was another
-	// number or the batch went over a cut: the lowest value after each cut, or a
-	// lone 0 for none. They are hints.
+	// A hint for splitting future batches by the xxh3_64 of their keys: the lowest hash after each
+	// boundary, or a single 0 for no boundaries. Set if `bands` was out of date or the batch crossed
+	// a boundary.
 	Cuts []uint64 `protobuf:"fixed64,2,rep,packed,name=cuts,proto3" json:"cuts,omitempty"`
-	// The records had been appended before, by an earlier try. The append time is
-	// that of then, and 0 if it is forgotten.
+	// The batch is a duplicate of an earlier attempt. The append time is that of the original, or 0
+	// if it is no longer known.
 	Repeated bool `protobuf:"varint,3,opt,name=repeated,proto3" json:"repeated,omitempty"`
-	// Of the last record, if the request had a condition.
+	// The version of the last record, if the request had a condition.
 	Version string `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
-	// A topic that is read by key wants batches of at most so many bytes, since a batch is
-	// read whole for one value; 0 if this one was no larger. It is a hint.
+	// A hint: the preferred maximum batch size of a keyed topic, which reads a whole batch to return
+	// one value. 0 if this batch was within that size.
 	BatchBytes uint32 `protobuf:"varint,5,opt,name=batch_bytes,json=batchBytes,proto3" json:"batch_bytes,omitempty"`
 	// Set if the range had to drop message IDs early: the time that its IDs still cover, which is
 	// shorter than the duplicate window.
@@ -3868,7 +3873,7 @@ func (x *ProduceResponse) GetShortWindowUs() uint64 {
 	return 0
 }
 
-// OpenProducerRequest begins a session of a producer with a name.
+// OpenProducerRequest starts a session for a named producer.
 type OpenProducerRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -3974,11 +3979,11 @@ func (x *OpenProducerResponse) GetSession() uint64 {
 	return 0
 }
 
-// CloseProducerRequest says that a producer sends nothing more.
+// CloseProducerRequest ends a producer's session.
 type CloseProducerRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// As in its batches: 16 bytes.
+	// The 16-byte producer ID, as in its batches.
 	Producer      []byte `protobuf:"bytes,2,opt,name=producer,proto3" json:"producer,omitempty"`
 	Session       uint64 `protobuf:"varint,3,opt,name=session,proto3" json:"session,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4072,7 +4077,7 @@ func (*CloseProducerResponse) Descriptor() ([]byte, []int) {
 	return file_quire_v1_native_proto_rawDescGZIP(), []int{52}
 }
 
-// Start says where a reading begins.
+// Start is the position at which a read starts.
 type Start struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to At:
@@ -4187,7 +4192,7 @@ func (*Start_TimeUs) isStart_At() {}
 
 func (*Start_Cursor) isStart_At() {}
 
-// Filter picks records by key; unset picks all.
+// Filter selects records by key; unset selects all records.
 type Filter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to By:
@@ -4354,8 +4359,8 @@ func (x *FetchRequest) GetWaitMs() uint32 {
 	return 0
 }
 
-// Delivery answers a fetch, and is pushed to a subscription. The batches
-// follow it, one behind the other.
+// Delivery is the response to a fetch, and is also pushed to subscriptions. The concatenated
+// batches follow it.
 type Delivery struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Slices        []*Slice               `protobuf:"bytes,1,rep,name=slices,proto3" json:"slices,omitempty"`
@@ -4432,7 +4437,7 @@ func (x *Delivery) GetAtEnd() bool {
 	return false
 }
 
-// Slice is one of the batches: its size, and which of its records are meant.
+// Slice describes one batch of a Delivery: its size, and which of its records to deliver.
 type Slice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Size  uint32                 `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`
@@ -4502,12 +4507,12 @@ func (x *Slice) GetEntry() uint32 {
 	return 0
 }
 
-// Gap is a stretch of records that the reader does not get.
+// Gap is a span of records that the reader will not receive.
 type Gap struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Reason GapReason              `protobuf:"varint,1,opt,name=reason,proto3,enum=quire.v1.GapReason" json:"reason,omitempty"`
-	// How many; if that is not known the most that it can be, and 0 without even
-	// that.
+	// The number of missing records. If `known` is false, it is an upper bound, or 0 if there is no
+	// bound.
 	Records       uint64 `protobuf:"varint,2,opt,name=records,proto3" json:"records,omitempty"`
 	Known         bool   `protobuf:"varint,3,opt,name=known,proto3" json:"known,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4572,7 +4577,7 @@ type SubscribeRequest struct {
 	Filter       *Filter                `protobuf:"bytes,3,opt,name=filter,proto3" json:"filter,omitempty"`
 	Overflow     Overflow               `protobuf:"varint,4,opt,name=overflow,proto3,enum=quire.v1.Overflow" json:"overflow,omitempty"`
 	QueueRecords uint32                 `protobuf:"varint,5,opt,name=queue_records,json=queueRecords,proto3" json:"queue_records,omitempty"`
-	// The first credit.
+	// The initial credit.
 	Credit        *Credit `protobuf:"bytes,6,opt,name=credit,proto3" json:"credit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4650,7 +4655,7 @@ func (x *SubscribeRequest) GetCredit() *Credit {
 	return nil
 }
 
-// Credit lets the broker push more to a subscription; it adds up.
+// Credit allows the broker to push more data to a subscription. Credits accumulate.
 type Credit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Records       uint64                 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"`
@@ -4747,17 +4752,16 @@ type WriteKeyRequest struct {
 	Topic  string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Key    []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Change WriteKeyRequest_Change `protobuf:"varint,3,opt,name=change,proto3,enum=quire.v1.WriteKeyRequest_Change" json:"change,omitempty"`
-	// Of a put: how long the value stays; 0 is for ever.
+	// For a put: the time to live; 0 means no expiry.
 	TtlUs uint64 `protobuf:"varint,4,opt,name=ttl_us,json=ttlUs,proto3" json:"ttl_us,omitempty"`
-	// Of a put or a delete, at most one: the key has no value, or that of a version.
+	// For a put or delete, at most one condition: the key has no value, or has this version.
 	IfAbsent  bool   `protobuf:"varint,5,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"`
 	IfVersion string `protobuf:"bytes,6,opt,name=if_version,json=ifVersion,proto3" json:"if_version,omitempty"`
-	// Of an add.
+	// For an add: the amount.
 	Delta int64 `protobuf:"zigzag64,7,opt,name=delta,proto3" json:"delta,omitempty"`
-	// By which the broker recognizes the request when it is sent again. Absent, it may be
-	// made twice.
+	// Lets the broker deduplicate retries. Without it, a retry may be applied twice.
 	Number *WriteNumber `protobuf:"bytes,8,opt,name=number,proto3" json:"number,omitempty"`
-	// Level 2: the key keeps the expiry that it has.
+	// Level 2: keep the key's current expiry time.
 	KeepTtl bool `protobuf:"varint,9,opt,name=keep_ttl,json=keepTtl,proto3" json:"keep_ttl,omitempty"`
 	// Level 4: a write with the same key, change and message ID is a duplicate. At most 255 bytes.
 	// It replaces number.
@@ -4866,14 +4870,14 @@ func (x *WriteKeyRequest) GetMessageId() []byte {
 	return nil
 }
 
-// WriteNumber is the identity of a write, as a batch has it.
+// WriteNumber identifies an idempotent write, with the same fields as a batch.
 type WriteNumber struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 16 bytes.
 	Producer []byte `protobuf:"bytes,1,opt,name=producer,proto3" json:"producer,omitempty"`
 	Session  uint64 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
 	Sequence uint64 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	// All sequences up to it have an outcome, or are given up.
+	// All sequence numbers up to this one have completed or were abandoned.
 	Floor         uint64 `protobuf:"varint,4,opt,name=floor,proto3" json:"floor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4940,7 +4944,7 @@ func (x *WriteNumber) GetFloor() uint64 {
 type WriteKeyResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Version string                 `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
-	// The sum with the delta in it.
+	// The sum after adding the delta.
 	Sum int64 `protobuf:"zigzag64,2,opt,name=sum,proto3" json:"sum,omitempty"`
 	// The write is a duplicate, and the other fields are the result of the first one.
 	Repeated bool `protobuf:"varint,3,opt,name=repeated,proto3" json:"repeated,omitempty"`
@@ -5012,11 +5016,11 @@ type ReadKeyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Key   []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// That value of a cache, as long as it is there; empty is the newest.
+	// The version of a cache value to read, if it is still retained; empty reads the latest.
 	Version string `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
-	// The sum of a counter is wanted, and not the value of a cache.
+	// Read the sum of a counter instead of the value of a cache.
 	Sum bool `protobuf:"varint,4,opt,name=sum,proto3" json:"sum,omitempty"`
-	// What the answer rests on.
+	// The read consistency.
 	By            ReadBy `protobuf:"varint,5,opt,name=by,proto3,enum=quire.v1.ReadBy" json:"by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5093,7 +5097,7 @@ type ReadKeyResponse struct {
 	Found   bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
 	Version string                 `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
 	Sum     int64                  `protobuf:"zigzag64,3,opt,name=sum,proto3" json:"sum,omitempty"`
-	// 0 for none.
+	// 0 means no expiry.
 	ExpiryUs      int64 `protobuf:"varint,4,opt,name=expiry_us,json=expiryUs,proto3" json:"expiry_us,omitempty"`
 	WrittenUs     int64 `protobuf:"varint,5,opt,name=written_us,json=writtenUs,proto3" json:"written_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -5165,16 +5169,16 @@ func (x *ReadKeyResponse) GetWrittenUs() int64 {
 	return 0
 }
 
-// ScanKeysRequest lists the keys of a cache or a counter in their order.
+// ScanKeysRequest lists the keys of a cache or counter in key order.
 type ScanKeysRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Topic  string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Prefix []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// The next of the page before.
+	// The `next` of the previous page.
 	After []byte `protobuf:"bytes,3,opt,name=after,proto3,oneof" json:"after,omitempty"`
-	// At most so many; 0 is 1,000, which is also the most.
+	// The maximum number of keys. The default (0) and the upper limit are 1,000.
 	Limit uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Level 2: the sums of counters are wanted, and not the values of a cache.
+	// Level 2: read the sums of a counter instead of the values of a cache.
 	Sum           bool `protobuf:"varint,5,opt,name=sum,proto3" json:"sum,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5247,7 +5251,7 @@ func (x *ScanKeysRequest) GetSum() bool {
 
 type ScanKeysResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// There may be few or none, also if there are more.
+	// A page may be short or empty even if more pages follow.
 	Items []*KeyValue `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
 	// Where the next page begins; absent at the end.
 	Next          []byte `protobuf:"bytes,2,opt,name=next,proto3,oneof" json:"next,omitempty"`
@@ -5306,7 +5310,7 @@ type KeyValue struct {
 	Version   string                 `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
 	ExpiryUs  int64                  `protobuf:"varint,4,opt,name=expiry_us,json=expiryUs,proto3" json:"expiry_us,omitempty"`
 	WrittenUs int64                  `protobuf:"varint,5,opt,name=written_us,json=writtenUs,proto3" json:"written_us,omitempty"`
-	// The sum, of a counter.
+	// The sum, for a counter.
 	Sum           int64 `protobuf:"zigzag64,6,opt,name=sum,proto3" json:"sum,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5437,21 +5441,21 @@ func (x *Header) GetValue() []byte {
 	return nil
 }
 
-// QueueRecord is a record as a queue hands it out.
+// QueueRecord is a record delivered by a queue.
 type QueueRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Names the lease. Absent in a dead letter.
+	// Identifies the lease. Absent in a dead letter.
 	Receipt string `protobuf:"bytes,1,opt,name=receipt,proto3" json:"receipt,omitempty"`
 	// Counts from 1.
 	Attempt uint32 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	// An absent key is none, an empty one is a key.
+	// Absent if the record has no key. An empty key is a valid key.
 	Key     []byte    `protobuf:"bytes,3,opt,name=key,proto3,oneof" json:"key,omitempty"`
 	Value   []byte    `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
 	Headers []*Header `protobuf:"bytes,5,rep,name=headers,proto3" json:"headers,omitempty"`
-	// The producer's time, and that of the append.
+	// The event time set by the producer, and the append time.
 	TimeUs       int64 `protobuf:"varint,6,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`
 	AppendTimeUs int64 `protobuf:"varint,7,opt,name=append_time_us,json=appendTimeUs,proto3" json:"append_time_us,omitempty"`
-	// Names the record in its topic, the same each time that it is handed out.
+	// Identifies the record within its topic. It is the same in every delivery.
 	Id            string `protobuf:"bytes,8,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5543,16 +5547,16 @@ func (x *QueueRecord) GetId() string {
 	return ""
 }
 
-// ClaimRequest hands out records of a queue, which exists from its first use on.
+// ClaimRequest leases records from a queue. The queue is created on first use.
 type ClaimRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Queue string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
-	// At most so many; 0 is 1. The most is 1,000.
+	// The maximum number of records, up to 1,000; 0 means 1.
 	Max uint32 `protobuf:"varint,3,opt,name=max,proto3" json:"max,omitempty"`
-	// For how long; 0 is 30 s. At least 1 s and at most 12 h.
+	// The lease duration, from 1 s to 12 h; 0 means 30 s.
 	LeaseMs uint64 `protobuf:"varint,4,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
-	// How long to wait for a first record.
+	// How long to wait for the first record.
 	WaitMs        uint32 `protobuf:"varint,5,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5667,7 +5671,7 @@ func (x *ClaimResponse) GetRecords() []*QueueRecord {
 	return nil
 }
 
-// SettleRequest says what became of records that were claimed.
+// SettleRequest acknowledges, rejects or extends claimed records.
 type SettleRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Topic   string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -5675,11 +5679,11 @@ type SettleRequest struct {
 	Verdict SettleRequest_Verdict  `protobuf:"varint,3,opt,name=verdict,proto3,enum=quire.v1.SettleRequest_Verdict" json:"verdict,omitempty"`
 	// At most 1,000.
 	Receipts []string `protobuf:"bytes,4,rep,name=receipts,proto3" json:"receipts,omitempty"`
-	// With nack.
+	// For a nack: the delay before redelivery.
 	DelayMs uint64 `protobuf:"varint,5,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
-	// With extend, as in ClaimRequest.
+	// For an extend: the new lease duration, as in ClaimRequest.
 	LeaseMs uint64 `protobuf:"varint,6,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
-	// Why a record is given back or rejected. Its dead letter says it.
+	// The reason for a nack or reject. It is stored in the dead letter.
 	Reason        string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5764,10 +5768,10 @@ func (x *SettleRequest) GetReason() string {
 	return ""
 }
 
-// SettleResponse is sent when the rest is durable.
+// SettleResponse is sent once the accepted receipts are durable.
 type SettleResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which of the receipts are refused, counted from 0: their leases have ended.
+	// The zero-based indexes of the receipts that were rejected because their leases had ended.
 	Refused       []uint32 `protobuf:"varint,1,rep,packed,name=refused,proto3" json:"refused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5810,7 +5814,7 @@ func (x *SettleResponse) GetRefused() []uint32 {
 	return nil
 }
 
-// QueueSettings are the settings of a queue by their names, as text.
+// QueueSettings maps setting names to their values as text.
 type QueueSettings struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Values        map[string]string      `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -5910,19 +5914,18 @@ func (x *DescribeQueueRequest) GetQueue() string {
 type DescribeQueueResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Settings *QueueSettings         `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
-	// Records that are not settled: all, those that consumers have, and those that wait for a
-	// time.
+	// Unacknowledged records: the total, those leased to consumers, and those that are delayed.
 	Depth    uint64 `protobuf:"varint,2,opt,name=depth,proto3" json:"depth,omitempty"`
 	InFlight uint64 `protobuf:"varint,3,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
 	Delayed  uint64 `protobuf:"varint,4,opt,name=delayed,proto3" json:"delayed,omitempty"`
 	Dead     uint64 `protobuf:"varint,5,opt,name=dead,proto3" json:"dead,omitempty"`
-	// When the oldest record that is not settled was appended; 0 if there is none.
+	// The append time of the oldest unacknowledged record; 0 if there is none.
 	OldestUs int64 `protobuf:"varint,6,opt,name=oldest_us,json=oldestUs,proto3" json:"oldest_us,omitempty"`
-	// Records that retention has taken before they were settled.
+	// Records that retention deleted before they were acknowledged.
 	Missed uint64 `protobuf:"varint,7,opt,name=missed,proto3" json:"missed,omitempty"`
-	// So many records are open that no new ones are handed out until some are settled.
+	// The limit of open records is reached, so no new ones are delivered until some are acknowledged.
 	Full bool `protobuf:"varint,8,opt,name=full,proto3" json:"full,omitempty"`
-	// For operators: the node that serves each part of the queue. Empty without a cluster.
+	// For operators: the node that serves each shard of the queue. Empty for a single-node broker.
 	Brokers       []string `protobuf:"bytes,9,rep,name=brokers,proto3" json:"brokers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6126,14 +6129,14 @@ func (x *AlterQueueResponse) GetSettings() *QueueSettings {
 	return nil
 }
 
-// DeadLetter is a record that a queue has given up. Its record has no receipt.
+// DeadLetter is a record that a queue no longer delivers. Its record has no receipt.
 type DeadLetter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Names it in its queue.
+	// Identifies the dead letter within its queue.
 	Id     string       `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Record *QueueRecord `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"`
 	DiedUs int64        `protobuf:"varint,3,opt,name=died_us,json=diedUs,proto3" json:"died_us,omitempty"`
-	// What the last consumer said of it, or that its lease ended.
+	// The reason given by the last consumer, or a note that the lease expired.
 	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6201,9 +6204,9 @@ type ListDeadLettersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Queue string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
-	// The last id of the page before; empty begins.
+	// The last ID of the previous page; empty starts at the first.
 	After string `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
-	// At most so many; 0 is 100. The most is 1,000.
+	// The maximum number of dead letters, up to 1,000; 0 means 100.
 	Limit         uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6269,9 +6272,9 @@ func (x *ListDeadLettersRequest) GetLimit() uint32 {
 
 type ListDeadLettersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// There may be few or none, also if there are more.
+	// A page may be short or empty even if more pages follow.
 	Letters []*DeadLetter `protobuf:"bytes,1,rep,name=letters,proto3" json:"letters,omitempty"`
-	// The after of the next page; empty at the end.
+	// The `after` for the next page; empty after the last page.
 	Next          string `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6321,14 +6324,14 @@ func (x *ListDeadLettersResponse) GetNext() string {
 	return ""
 }
 
-// SettleDeadLettersRequest appends dead letters to their topic again, or throws them away.
+// SettleDeadLettersRequest redrives or discards dead letters.
 type SettleDeadLettersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Queue string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
 	// At most 1,000.
 	Ids []string `protobuf:"bytes,3,rep,name=ids,proto3" json:"ids,omitempty"`
-	// They are appended again, each once.
+	// Append each dead letter to the topic again, once, instead of discarding it.
 	Redrive       bool `protobuf:"varint,4,opt,name=redrive,proto3" json:"redrive,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6394,7 +6397,7 @@ func (x *SettleDeadLettersRequest) GetRedrive() bool {
 
 type SettleDeadLettersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which of the ids name no dead letter, counted from 0.
+	// The zero-based indexes of the IDs that were not found.
 	Unknown       []uint32 `protobuf:"varint,1,rep,packed,name=unknown,proto3" json:"unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6437,27 +6440,28 @@ func (x *SettleDeadLettersResponse) GetUnknown() []uint32 {
 	return nil
 }
 
-// SyncGroupRequest is all that a member of a group says: that it joins, lives, has read so
-// far, has done what was wanted of it, or leaves.
+// SyncGroupRequest is the only request of a group member. It is used to join, send heartbeats,
+// commit, confirm an assignment and leave.
 type SyncGroupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Group string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
-	// A number that the member has drawn, and another one each time that it joins.
+	// A random member ID, chosen anew for each join.
 	Member uint64 `protobuf:"varint,3,opt,name=member,proto3" json:"member,omitempty"`
-	// The last turn that the member has followed, and the last one that it has heard of.
+	// The last generation (turn) that the member has applied, and the last one that it has received.
 	Turn      uint64 `protobuf:"varint,4,opt,name=turn,proto3" json:"turn,omitempty"`
 	HeardTurn uint64 `protobuf:"varint,11,opt,name=heard_turn,json=heardTurn,proto3" json:"heard_turn,omitempty"`
-	// How far it is in what it reads; empty commits nothing.
+	// The position to commit; empty commits nothing.
 	Cursor string `protobuf:"bytes,5,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	// The member has let go of what the cursor has, before it has followed the turn that wants that.
+	// The member has released the key ranges in `cursor` before applying the generation that revokes
+	// them.
 	LetsGo bool `protobuf:"varint,13,opt,name=lets_go,json=letsGo,proto3" json:"lets_go,omitempty"`
 	Leave  bool `protobuf:"varint,6,opt,name=leave,proto3" json:"leave,omitempty"`
-	// How long to wait for another turn than the one that was heard of.
+	// How long to wait for a generation other than heard_turn.
 	WaitMs uint32 `protobuf:"varint,7,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	Join   bool   `protobuf:"varint,12,opt,name=join,proto3" json:"join,omitempty"`
-	// The rest counts when a member joins: what people see of it, for how long it may say
-	// nothing (0 is 10 s), and where the group begins if there is none yet.
+	// The remaining fields apply only to a join: the display name, the session timeout (0 means 10
+	// s), and the start position if the group does not exist yet.
 	Name          string `protobuf:"bytes,8,opt,name=name,proto3" json:"name,omitempty"`
 	SessionMs     uint32 `protobuf:"varint,9,opt,name=session_ms,json=sessionMs,proto3" json:"session_ms,omitempty"`
 	Start         *Start `protobuf:"bytes,10,opt,name=start,proto3" json:"start,omitempty"`
@@ -6586,16 +6590,16 @@ func (x *SyncGroupRequest) GetStart() *Start {
 	return nil
 }
 
-// SyncGroupResponse is sent when what the member has said is durable.
+// SyncGroupResponse is sent once the effects of the request are durable.
 type SyncGroupResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Turn  uint64                 `protobuf:"varint,1,opt,name=turn,proto3" json:"turn,omitempty"`
-	// What the member is to read from this turn on, and from where in what is new to it. What it
-	// reads and is not in there it is to give up. Unset if it has heard of this turn.
-	// The response to a request that the member has already overtaken has the turn from that request
+	// The member's assignment in this generation, with start positions for newly assigned key ranges.
+	// The member must release any key range that is not included. Unset if the member has already
+	// received this generation. The response to a superseded request has that request's generation
 	// and the member's committed cursor.
 	Cursor string `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	// The member may let go of a part of that before it has followed this turn, see lets_go.
+	// The member may release key ranges before it applies this generation; see lets_go.
 	MayLetGo      bool `protobuf:"varint,3,opt,name=may_let_go,json=mayLetGo,proto3" json:"may_let_go,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6652,12 +6656,12 @@ func (x *SyncGroupResponse) GetMayLetGo() bool {
 	return false
 }
 
-// ListReadersRequest lists the groups or the queues of a topic by their names.
+// ListReadersRequest lists the names of a topic's groups or queues.
 type ListReadersRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Topic  string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Queues bool                   `protobuf:"varint,2,opt,name=queues,proto3" json:"queues,omitempty"`
-	// Names after this one; empty begins.
+	// List names that sort after this one; empty starts at the first.
 	After         string `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6820,7 +6824,7 @@ func (x *DescribeGroupRequest) GetGroup() string {
 
 type DescribeGroupResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Where the group is as a whole.
+	// The position of the whole group.
 	Cursor        string         `protobuf:"bytes,1,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	Lag           *Lag           `protobuf:"bytes,2,opt,name=lag,proto3" json:"lag,omitempty"`
 	Members       []*GroupMember `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
@@ -6883,7 +6887,7 @@ func (x *DescribeGroupResponse) GetMembers() []*GroupMember {
 type Lag struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records uint64                 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"`
-	// When the oldest of them was appended; 0 if there is none.
+	// The append time of the oldest unread record; 0 if there is none.
 	OldestUs      int64 `protobuf:"varint,2,opt,name=oldest_us,json=oldestUs,proto3" json:"oldest_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6937,7 +6941,7 @@ type GroupMember struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Member uint64                 `protobuf:"varint,1,opt,name=member,proto3" json:"member,omitempty"`
 	Name   string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// In how many parts of the topic it reads.
+	// The number of parts of the topic assigned to the member.
 	Parts         uint32 `protobuf:"varint,3,opt,name=parts,proto3" json:"parts,omitempty"`
 	Lag           *Lag   `protobuf:"bytes,4,opt,name=lag,proto3" json:"lag,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -7002,7 +7006,7 @@ func (x *GroupMember) GetLag() *Lag {
 	return nil
 }
 
-// ResetGroupRequest moves a group to another place. Its members have to join again.
+// ResetGroupRequest moves a group to another position. Its members must rejoin.
 type ResetGroupRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -7107,11 +7111,11 @@ func (x *ResetGroupResponse) GetCursor() string {
 	return ""
 }
 
-// DeleteReaderRequest forgets a group or a queue, with its dead letters.
+// DeleteReaderRequest deletes a group, or a queue and its dead letters.
 type DeleteReaderRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// One of the two.
+	// Set exactly one of group and queue.
 	Group         string `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
 	Queue         string `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
 	unknownFields protoimpl.UnknownFields

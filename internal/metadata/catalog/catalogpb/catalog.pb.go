@@ -4,10 +4,9 @@
 // 	protoc        (unknown)
 // source: quire/catalog/v1/catalog.proto
 
-// The stored form of the catalog: commands as they stand in the command log,
-// and snapshots. internal/metadata/catalog/FORMAT.md has the rules. Identities are 16
-// bytes, times are microseconds since the Unix epoch. A change of any message
-// here raises the version in Command or SnapshotHeader.
+// The stored form of the catalog: log commands and snapshots. internal/metadata/catalog/FORMAT.md
+// specifies the format. IDs are 16 bytes, and times are microseconds since the Unix epoch. Any
+// change to these messages requires a new version in Command or SnapshotHeader.
 
 package catalogpb
 
@@ -133,7 +132,7 @@ const (
 	Fsync_FSYNC_UNSPECIFIED Fsync = 0
 	Fsync_FSYNC_ALWAYS      Fsync = 1
 	Fsync_FSYNC_NEVER       Fsync = 2
-	// Each fsync_interval_ms.
+	// Sync every fsync_interval_ms.
 	Fsync_FSYNC_INTERVAL Fsync = 3
 )
 
@@ -180,7 +179,7 @@ func (Fsync) EnumDescriptor() ([]byte, []int) {
 	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{2}
 }
 
-// Command is one change of the catalog.
+// Command is one change to the catalog.
 type Command struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -478,7 +477,7 @@ type Command_ConfirmRetired struct {
 }
 
 type Command_Split struct {
-	// From version 2 on.
+	// Since version 2.
 	Split *Split `protobuf:"bytes,9,opt,name=split,proto3,oneof"`
 }
 
@@ -487,12 +486,12 @@ type Command_Merge struct {
 }
 
 type Command_OpenSession struct {
-	// From version 3 on.
+	// Since version 3.
 	OpenSession *OpenSession `protobuf:"bytes,11,opt,name=open_session,json=openSession,proto3,oneof"`
 }
 
 type Command_FoundCluster struct {
-	// From version 4 on.
+	// Since version 4.
 	FoundCluster *FoundCluster `protobuf:"bytes,12,opt,name=found_cluster,json=foundCluster,proto3,oneof"`
 }
 
@@ -501,7 +500,7 @@ type Command_PutNode struct {
 }
 
 type Command_AssignReplicas struct {
-	// From version 6 on.
+	// Since version 6.
 	AssignReplicas *AssignReplicas `protobuf:"bytes,14,opt,name=assign_replicas,json=assignReplicas,proto3,oneof"`
 }
 
@@ -526,7 +525,7 @@ type Command_PutAccess struct {
 }
 
 type Command_AddVnodes struct {
-	// From version 7 on.
+	// Since version 7.
 	AddVnodes *AddVnodes `protobuf:"bytes,20,opt,name=add_vnodes,json=addVnodes,proto3,oneof"`
 }
 
@@ -580,8 +579,7 @@ func (*Command_SplitVnode) isCommand_Command() {}
 
 func (*Command_NoteLoss) isCommand_Command() {}
 
-// SnapshotChunk is a piece of a snapshot: its number, from 0, and some of the
-// items in their order.
+// SnapshotChunk is one part of a snapshot: its zero-based index and a run of consecutive items.
 type SnapshotChunk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -634,10 +632,9 @@ func (x *SnapshotChunk) GetItems() []*SnapshotItem {
 	return nil
 }
 
-// SnapshotItem is one of the things that a snapshot consists of. A header
-// comes first, then the namespaces, then the nodes, then who may do what, then each topic, followed by
-// each of its ranges, followed by that range's sealed segments, then the retired
-// segments, then the tombstones; the footer is alone in the last chunk.
+// SnapshotItem is one entry of a snapshot. The order is: header, namespaces, nodes, access entries,
+// topics, retired segments, tombstones. Each topic is followed by its ranges, and each range by its
+// sealed segments. The footer is alone in the last chunk.
 type SnapshotItem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Item:
@@ -821,12 +818,12 @@ type SnapshotItem_Footer struct {
 }
 
 type SnapshotItem_Node struct {
-	// From version 4 on.
+	// Since version 4.
 	Node *Node `protobuf:"bytes,9,opt,name=node,proto3,oneof"`
 }
 
 type SnapshotItem_Access struct {
-	// From version 6 on.
+	// Since version 6.
 	Access *Access `protobuf:"bytes,10,opt,name=access,proto3,oneof"`
 }
 
@@ -850,25 +847,25 @@ func (*SnapshotItem_Node) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_Access) isSnapshotItem_Item() {}
 
-// SnapshotHeader begins a snapshot.
+// SnapshotHeader is the first item of a snapshot.
 type SnapshotHeader struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Version     uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	NextRange   uint64                 `protobuf:"varint,2,opt,name=next_range,json=nextRange,proto3" json:"next_range,omitempty"`
 	NextSegment uint64                 `protobuf:"varint,3,opt,name=next_segment,json=nextSegment,proto3" json:"next_segment,omitempty"`
 	Deletions   uint64                 `protobuf:"varint,4,opt,name=deletions,proto3" json:"deletions,omitempty"`
-	// From version 4 on: the identity of the cluster, empty before it has one.
+	// Since version 4: the cluster ID, or empty before one is assigned.
 	Cluster []byte `protobuf:"bytes,5,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	// From version 6 on: sealed segments below this one are to be on the nodes of today.
+	// Since version 6: sealed segments with lower IDs are being rebalanced onto the current nodes.
 	Rebalance uint64 `protobuf:"varint,6,opt,name=rebalance,proto3" json:"rebalance,omitempty"`
-	// From version 6 on: the token of the last PutAccess.
+	// Since version 6: the token of the last PutAccess.
 	Access []byte `protobuf:"bytes,7,opt,name=access,proto3" json:"access,omitempty"`
-	// From version 7 on: the vnode has the names whose hash, modulo 2^depth, is its number.
+	// Since version 7: the vnode owns the names whose hash modulo 2^depth equals this number.
 	Vnode uint32 `protobuf:"varint,8,opt,name=vnode,proto3" json:"vnode,omitempty"`
 	Depth uint32 `protobuf:"varint,9,opt,name=depth,proto3" json:"depth,omitempty"`
-	// From version 7 on, in the root: the other vnodes that there are to be, in rising order.
+	// Since version 7, in the root only: the other vnodes that should exist, in ascending order.
 	Table []uint32 `protobuf:"varint,10,rep,packed,name=table,proto3" json:"table,omitempty"`
-	// From version 7 on: the nodes that are lost, in the order in which the root has said so.
+	// Since version 7: the lost nodes, in the order in which the root recorded them.
 	Losses        []*Loss `protobuf:"bytes,11,rep,name=losses,proto3" json:"losses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -981,8 +978,8 @@ func (x *SnapshotHeader) GetLosses() []*Loss {
 	return nil
 }
 
-// SnapshotFooter ends a snapshot: how many items came before it, and the
-// xxh3_64 of the bytes of all chunks before it.
+// SnapshotFooter is the last item of a snapshot. It has the number of preceding items and the
+// xxh3_64 of all preceding chunks.
 type SnapshotFooter struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Items         uint64                 `protobuf:"varint,1,opt,name=items,proto3" json:"items,omitempty"`
@@ -1044,12 +1041,13 @@ type CreateTopic struct {
 	CreatedUs int64                  `protobuf:"varint,5,opt,name=created_us,json=createdUs,proto3" json:"created_us,omitempty"`
 	Owner     *Owner                 `protobuf:"bytes,6,opt,name=owner,proto3" json:"owner,omitempty"`
 	Deletions uint64                 `protobuf:"varint,7,opt,name=deletions,proto3" json:"deletions,omitempty"`
-	// From version 4 on: the slots of the segment that is opened, a vacant one
-	// empty. None stands for the owner's store alone.
+	// Since version 4: the replica slots of the first segment; a vacant slot is empty. No slots means
+	// a single replica on the owner's store.
 	Replicas [][]byte `protobuf:"bytes,8,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	// From version 6 on: no other topic has its epochs. Without, they begin with 1.
+	// Since version 6: the topic's epochs are unique across topics. Otherwise they start at 1.
 	OwnEpochs bool `protobuf:"varint,9,opt,name=own_epochs,json=ownEpochs,proto3" json:"own_epochs,omitempty"`
-	// From version 7 on: the name may have any tenant and namespace. Without, only the default ones.
+	// Since version 7: the name may have any tenant and namespace. Otherwise only the defaults are
+	// allowed.
 	AnyNamespace  bool `protobuf:"varint,10,opt,name=any_namespace,json=anyNamespace,proto3" json:"any_namespace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1284,7 +1282,7 @@ type Grant struct {
 	Open    uint64                 `protobuf:"varint,5,opt,name=open,proto3" json:"open,omitempty"`
 	Seal    *Seal                  `protobuf:"bytes,6,opt,name=seal,proto3" json:"seal,omitempty"`
 	Owner   *Owner                 `protobuf:"bytes,7,opt,name=owner,proto3" json:"owner,omitempty"`
-	// From version 4 on, as in CreateTopic.
+	// Since version 4, as in CreateTopic.
 	Replicas      [][]byte `protobuf:"bytes,8,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1384,7 +1382,7 @@ type Roll struct {
 	Version uint64                 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
 	Open    uint64                 `protobuf:"varint,5,opt,name=open,proto3" json:"open,omitempty"`
 	Seal    *Seal                  `protobuf:"bytes,6,opt,name=seal,proto3" json:"seal,omitempty"`
-	// From version 4 on, as in CreateTopic.
+	// Since version 4, as in CreateTopic.
 	Replicas      [][]byte `protobuf:"bytes,7,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1469,7 +1467,7 @@ func (x *Roll) GetReplicas() [][]byte {
 	return nil
 }
 
-// Ending seals a range for ever.
+// Ending seals a range permanently.
 type Ending struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Range         uint64                 `protobuf:"varint,1,opt,name=range,proto3" json:"range,omitempty"`
@@ -1551,10 +1549,10 @@ type Split struct {
 	Topic  []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Ending *Ending                `protobuf:"bytes,2,opt,name=ending,proto3" json:"ending,omitempty"`
 	At     uint64                 `protobuf:"fixed64,3,opt,name=at,proto3" json:"at,omitempty"`
-	// From version 4 on, as in CreateTopic.
+	// Since version 4, as in CreateTopic.
 	Below [][]byte `protobuf:"bytes,4,rep,name=below,proto3" json:"below,omitempty"`
 	Above [][]byte `protobuf:"bytes,5,rep,name=above,proto3" json:"above,omitempty"`
-	// From version 6 on: the broker has decided it.
+	// Since version 6: the split was automatic.
 	ByLoad        bool `protobuf:"varint,6,opt,name=by_load,json=byLoad,proto3" json:"by_load,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1637,7 +1635,7 @@ type Merge struct {
 	Topic []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Left  *Ending                `protobuf:"bytes,2,opt,name=left,proto3" json:"left,omitempty"`
 	Right *Ending                `protobuf:"bytes,3,opt,name=right,proto3" json:"right,omitempty"`
-	// From version 4 on, as in CreateTopic.
+	// Since version 4, as in CreateTopic.
 	Replicas      [][]byte `protobuf:"bytes,4,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1753,7 +1751,7 @@ func (x *OpenSession) GetSessions() uint64 {
 	return 0
 }
 
-// FoundCluster gives the cluster its identity.
+// FoundCluster assigns the cluster ID.
 type FoundCluster struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1798,7 +1796,7 @@ func (x *FoundCluster) GetId() []byte {
 	return nil
 }
 
-// PutNode registers a process of a node.
+// PutNode registers a node's current process.
 type PutNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          *Node                  `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -1859,12 +1857,12 @@ func (x *PutNode) GetReplaces() []byte {
 	return nil
 }
 
-// RemoveNode gives up a node for ever.
+// RemoveNode permanently removes a node.
 type RemoveNode struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Store   []byte                 `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
 	Process []byte                 `protobuf:"bytes,2,opt,name=process,proto3" json:"process,omitempty"`
-	// Ranges that have no majority without it go on with what is left.
+	// Ranges that have no majority without the node continue with their remaining replicas.
 	AcceptLoss    bool `protobuf:"varint,3,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1921,7 +1919,7 @@ func (x *RemoveNode) GetAcceptLoss() bool {
 	return false
 }
 
-// DrainNode has a node give away what it leads and holds, or ends that.
+// DrainNode starts or stops moving leadership and replicas off a node.
 type DrainNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Store         []byte                 `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
@@ -1974,7 +1972,7 @@ func (x *DrainNode) GetDrain() bool {
 	return false
 }
 
-// Rebalance has the sealed segments below one moved to the nodes of today; 0 ends that.
+// Rebalance starts moving sealed segments below the given ID onto the current nodes; 0 stops it.
 type Rebalance struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Before        uint64                 `protobuf:"varint,1,opt,name=before,proto3" json:"before,omitempty"`
@@ -2019,7 +2017,7 @@ func (x *Rebalance) GetBefore() uint64 {
 	return 0
 }
 
-// NoteWritten notes how far stores have written.
+// NoteWritten records the write positions of stores.
 type NoteWritten struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stores        []*Written             `protobuf:"bytes,1,rep,name=stores,proto3" json:"stores,omitempty"`
@@ -2116,11 +2114,11 @@ func (x *Written) GetRounds() uint64 {
 	return 0
 }
 
-// PutAccess changes an entry of who may do what. One without a value goes.
+// PutAccess sets an access control entry, or deletes it if the value is empty.
 type PutAccess struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Entry *Access                `protobuf:"bytes,1,opt,name=entry,proto3" json:"entry,omitempty"`
-	// The token of the change before, of whichever entry; empty for the first.
+	// The token of the previous change to any entry; empty for the first change.
 	Before        []byte `protobuf:"bytes,2,opt,name=before,proto3" json:"before,omitempty"`
 	Token         []byte `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2178,7 +2176,7 @@ func (x *PutAccess) GetToken() []byte {
 	return nil
 }
 
-// Access is an entry of who may do what. internal/auth/acl knows what is in it.
+// Access is an access control entry. internal/auth/acl defines its contents.
 type Access struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -2231,7 +2229,7 @@ func (x *Access) GetValue() []byte {
 	return nil
 }
 
-// AddVnodes enters vnodes into the root's table.
+// AddVnodes adds vnodes to the root's table.
 type AddVnodes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Vnodes        []uint32               `protobuf:"varint,1,rep,packed,name=vnodes,proto3" json:"vnodes,omitempty"`
@@ -2276,7 +2274,7 @@ func (x *AddVnodes) GetVnodes() []uint32 {
 	return nil
 }
 
-// SplitVnode has a vnode give half of its names to its next child.
+// SplitVnode moves half of a vnode's names to its next child.
 type SplitVnode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Child         uint32                 `protobuf:"varint,1,opt,name=child,proto3" json:"child,omitempty"`
@@ -2321,11 +2319,11 @@ func (x *SplitVnode) GetChild() uint32 {
 	return 0
 }
 
-// NoteLoss tells a vnode of a node that the root has given up.
+// NoteLoss notifies a vnode that the root has removed a node.
 type NoteLoss struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Vnode uint32                 `protobuf:"varint,1,opt,name=vnode,proto3" json:"vnode,omitempty"`
-	// How many losses the vnode knows of.
+	// The number of losses that the vnode has already recorded.
 	Before        uint32 `protobuf:"varint,2,opt,name=before,proto3" json:"before,omitempty"`
 	Loss          *Loss  `protobuf:"bytes,3,opt,name=loss,proto3" json:"loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2387,7 +2385,8 @@ type Loss struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Store   []byte                 `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
 	Process []byte                 `protobuf:"bytes,2,opt,name=process,proto3" json:"process,omitempty"`
-	// Ranges that have no majority without it go on with what is left, or at the heir.
+	// Ranges that have no majority without the node continue with their remaining replicas, or on the
+	// replacement node.
 	Accepted      bool   `protobuf:"varint,3,opt,name=accepted,proto3" json:"accepted,omitempty"`
 	Heir          []byte `protobuf:"bytes,4,opt,name=heir,proto3" json:"heir,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2693,7 +2692,7 @@ func (x *Namespace) GetNamespace() string {
 	return ""
 }
 
-// Node is a store and the process that has it.
+// Node is a store and the process that runs it.
 type Node struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Store   []byte                 `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
@@ -2703,11 +2702,11 @@ type Node struct {
 	Peer   string `protobuf:"bytes,4,opt,name=peer,proto3" json:"peer,omitempty"`
 	Listen string `protobuf:"bytes,5,opt,name=listen,proto3" json:"listen,omitempty"`
 	Http   string `protobuf:"bytes,6,opt,name=http,proto3" json:"http,omitempty"`
-	// In the order of their names.
+	// Sorted by name.
 	Attributes []*Attribute `protobuf:"bytes,7,rep,name=attributes,proto3" json:"attributes,omitempty"`
 	JoinedUs   int64        `protobuf:"varint,8,opt,name=joined_us,json=joinedUs,proto3" json:"joined_us,omitempty"`
 	Lost       bool         `protobuf:"varint,9,opt,name=lost,proto3" json:"lost,omitempty"`
-	// From version 6 on.
+	// Since version 6.
 	Draining      bool   `protobuf:"varint,10,opt,name=draining,proto3" json:"draining,omitempty"`
 	Written       uint64 `protobuf:"varint,11,opt,name=written,proto3" json:"written,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2945,19 +2944,19 @@ type Settings struct {
 	RetentionBytes uint64 `protobuf:"varint,7,opt,name=retention_bytes,json=retentionBytes,proto3" json:"retention_bytes,omitempty"`
 	RetentionAgeMs int64  `protobuf:"varint,8,opt,name=retention_age_ms,json=retentionAgeMs,proto3" json:"retention_age_ms,omitempty"`
 	MaxValueBytes  uint64 `protobuf:"varint,9,opt,name=max_value_bytes,json=maxValueBytes,proto3" json:"max_value_bytes,omitempty"`
-	// From version 3 on; 0 is 512.
+	// Since version 3; 0 is 512.
 	MaxRanges uint32 `protobuf:"varint,10,opt,name=max_ranges,json=maxRanges,proto3" json:"max_ranges,omitempty"`
 	KeyIndex  bool   `protobuf:"varint,11,opt,name=key_index,json=keyIndex,proto3" json:"key_index,omitempty"`
-	// From version 5 on; an empty spread is "zone".
+	// Since version 5; an empty spread is "zone".
 	Spread             string `protobuf:"bytes,12,opt,name=spread,proto3" json:"spread,omitempty"`
 	SpreadMin          uint32 `protobuf:"varint,13,opt,name=spread_min,json=spreadMin,proto3" json:"spread_min,omitempty"`
 	SpreadSoft         bool   `protobuf:"varint,14,opt,name=spread_soft,json=spreadSoft,proto3" json:"spread_soft,omitempty"`
 	RetentionHoldBytes uint64 `protobuf:"varint,15,opt,name=retention_hold_bytes,json=retentionHoldBytes,proto3" json:"retention_hold_bytes,omitempty"`
-	// From version 6 on; 0 is two minutes, -1 is none.
+	// Since version 6; 0 is two minutes, -1 is none.
 	DuplicateWindowMs int64 `protobuf:"varint,16,opt,name=duplicate_window_ms,json=duplicateWindowMs,proto3" json:"duplicate_window_ms,omitempty"`
-	// From version 6 on; 0 is 32 MiB, -1 is none.
+	// Since version 6; 0 is 32 MiB, -1 is none.
 	SplitRate int64 `protobuf:"varint,17,opt,name=split_rate,json=splitRate,proto3" json:"split_rate,omitempty"`
-	// From version 7 on; 0 is 64 GiB, -1 is none.
+	// Since version 7; 0 is 64 GiB, -1 is none.
 	SplitBytes    int64 `protobuf:"varint,18,opt,name=split_bytes,json=splitBytes,proto3" json:"split_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3181,7 +3180,7 @@ type Topic struct {
 	// Empty in the first version.
 	Token     []byte `protobuf:"bytes,6,opt,name=token,proto3" json:"token,omitempty"`
 	CreatedUs int64  `protobuf:"varint,7,opt,name=created_us,json=createdUs,proto3" json:"created_us,omitempty"`
-	// From version 3 on.
+	// Since version 3.
 	Sessions      uint64 `protobuf:"varint,8,opt,name=sessions,proto3" json:"sessions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3283,15 +3282,14 @@ type Range struct {
 	Version       uint64                 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`
 	Start         uint64                 `protobuf:"varint,7,opt,name=start,proto3" json:"start,omitempty"`
 	UserBefore    uint64                 `protobuf:"varint,8,opt,name=user_before,json=userBefore,proto3" json:"user_before,omitempty"`
-	// Append time of the last batch that was sealed.
+	// The append time of the last sealed batch.
 	LastTimeUs int64 `protobuf:"varint,9,opt,name=last_time_us,json=lastTimeUs,proto3" json:"last_time_us,omitempty"`
 	// Unset in a sealed range.
 	Open *OpenSegment `protobuf:"bytes,10,opt,name=open,proto3" json:"open,omitempty"`
-	// From version 2 on: the ranges that this one continues, and those that
-	// continue it.
+	// Since version 2: the parent and child ranges.
 	Parents  []uint64 `protobuf:"varint,11,rep,packed,name=parents,proto3" json:"parents,omitempty"`
 	Children []uint64 `protobuf:"varint,12,rep,packed,name=children,proto3" json:"children,omitempty"`
-	// From version 6 on: a broker has split the topic where the range begins.
+	// Since version 6: the range's lower boundary was created by an automatic split.
 	ByLoad        bool `protobuf:"varint,13,opt,name=by_load,json=byLoad,proto3" json:"by_load,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3425,9 +3423,9 @@ type OpenSegment struct {
 	Base       uint64                 `protobuf:"varint,3,opt,name=base,proto3" json:"base,omitempty"`
 	UserBefore uint64                 `protobuf:"varint,4,opt,name=user_before,json=userBefore,proto3" json:"user_before,omitempty"`
 	Chain      uint64                 `protobuf:"fixed64,5,opt,name=chain,proto3" json:"chain,omitempty"`
-	// The only slot of a segment that has one.
+	// The store of a segment with a single replica.
 	Store []byte `protobuf:"bytes,6,opt,name=store,proto3" json:"store,omitempty"`
-	// From version 4 on: the slots of one that has more, a vacant one empty.
+	// Since version 4: the replica slots of a segment with several replicas; a vacant slot is empty.
 	Replicas      [][]byte `protobuf:"bytes,7,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3701,7 +3699,7 @@ func (x *Retired) GetStore() []byte {
 	return nil
 }
 
-// Tombstone remembers a deleted topic.
+// Tombstone records a deleted topic.
 type Tombstone struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`

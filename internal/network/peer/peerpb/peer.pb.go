@@ -4,9 +4,9 @@
 // 	protoc        (unknown)
 // source: quire/peer/v1/peer.proto
 
-// What brokers of a cluster ask each other. The messages travel in the frames of
-// internal/network/peer; raft's and those of the replication have bytes of their own.
-// Identities are 16 bytes, times are microseconds since the Unix epoch.
+// Requests between the brokers of a cluster. The messages are sent in the frames of
+// internal/network/peer; Raft and replication messages have their own encodings. IDs are 16 bytes,
+// and times are microseconds since the Unix epoch.
 
 package peerpb
 
@@ -81,16 +81,16 @@ type QueuePartRequest_Kind int32
 
 const (
 	QueuePartRequest_KIND_UNSPECIFIED QueuePartRequest_Kind = 0
-	// Answer when a record can be claimed, or after some seconds.
+	// Respond when a record can be claimed, or after a few seconds.
 	QueuePartRequest_KIND_WAIT QueuePartRequest_Kind = 1
-	// Read the state of the first part, and take its settings or its deletion over.
+	// Read the state of the first shard, and adopt its settings or its deletion.
 	QueuePartRequest_KIND_FOLLOW   QueuePartRequest_Kind = 2
 	QueuePartRequest_KIND_DESCRIBE QueuePartRequest_Kind = 3
 	// Fail if a record is open, so that the order cannot be changed.
 	QueuePartRequest_KIND_CHECK_EMPTY QueuePartRequest_Kind = 4
-	// Write the dead letters that wait, and count all.
+	// Write the pending dead letters, and count all dead letters.
 	QueuePartRequest_KIND_COUNT_DEAD QueuePartRequest_Kind = 5
-	// Make it durable that the records of dead_letters have left the queue.
+	// Durably record that the records in dead_letters have left the queue.
 	QueuePartRequest_KIND_RELEASE_DEAD QueuePartRequest_Kind = 6
 )
 
@@ -143,12 +143,12 @@ func (QueuePartRequest_Kind) EnumDescriptor() ([]byte, []int) {
 	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{31, 0}
 }
 
-// ProduceRequest hands a batch to the primary of its range. The batch is the payload.
+// ProduceRequest forwards a batch to the leader of its range. The batch is the payload.
 type ProduceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Range uint64                 `protobuf:"varint,2,opt,name=range,proto3" json:"range,omitempty"`
-	// The condition of an append, at most one.
+	// At most one append condition.
 	IfAbsent  bool   `protobuf:"varint,3,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"`
 	IfVersion string `protobuf:"bytes,4,opt,name=if_version,json=ifVersion,proto3" json:"if_version,omitempty"`
 	// Level 4: instead of appending a batch, fence this producer's sessions before fence_session.
@@ -243,12 +243,12 @@ type ProduceResponse struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	AppendTimeUs int64                  `protobuf:"varint,1,opt,name=append_time_us,json=appendTimeUs,proto3" json:"append_time_us,omitempty"`
 	Repeated     bool                   `protobuf:"varint,2,opt,name=repeated,proto3" json:"repeated,omitempty"`
-	// A refusal that has more to say than its code.
+	// A rejection that carries details in addition to its code.
 	Code     string   `protobuf:"bytes,3,opt,name=code,proto3" json:"code,omitempty"`
 	Message  string   `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
 	Cuts     []uint64 `protobuf:"fixed64,5,rep,packed,name=cuts,proto3" json:"cuts,omitempty"`
 	Appended []uint64 `protobuf:"varint,6,rep,packed,name=appended,proto3" json:"appended,omitempty"`
-	// Of the last record.
+	// The position of the last record.
 	Epoch  uint64 `protobuf:"varint,7,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Offset uint64 `protobuf:"varint,8,opt,name=offset,proto3" json:"offset,omitempty"`
 	// Set if the range had to drop message IDs early: the time that its IDs still cover.
@@ -350,25 +350,25 @@ func (x *ProduceResponse) GetShortWindowUs() int64 {
 	return 0
 }
 
-// WriteKeyRequest hands a change of a key to the primary of its range.
+// WriteKeyRequest forwards a key change to the leader of its range.
 type WriteKeyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Range uint64                 `protobuf:"varint,2,opt,name=range,proto3" json:"range,omitempty"`
 	Key   []byte                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
-	// 0 puts, 1 deletes, 2 adds.
+	// 0 for put, 1 for delete, 2 for add.
 	Change    uint32 `protobuf:"varint,4,opt,name=change,proto3" json:"change,omitempty"`
 	Value     []byte `protobuf:"bytes,5,opt,name=value,proto3" json:"value,omitempty"`
 	TtlUs     int64  `protobuf:"varint,6,opt,name=ttl_us,json=ttlUs,proto3" json:"ttl_us,omitempty"`
 	IfAbsent  bool   `protobuf:"varint,7,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"`
 	IfVersion string `protobuf:"bytes,8,opt,name=if_version,json=ifVersion,proto3" json:"if_version,omitempty"`
 	Delta     int64  `protobuf:"zigzag64,9,opt,name=delta,proto3" json:"delta,omitempty"`
-	// The identity of the write; no producer for none.
+	// Identifies an idempotent write. The producer is empty otherwise.
 	Producer []byte `protobuf:"bytes,10,opt,name=producer,proto3" json:"producer,omitempty"`
 	Session  uint64 `protobuf:"varint,11,opt,name=session,proto3" json:"session,omitempty"`
 	Sequence uint64 `protobuf:"varint,12,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	Floor    uint64 `protobuf:"varint,13,opt,name=floor,proto3" json:"floor,omitempty"`
-	// Sent only where all nodes have level 2.
+	// Sent only if all nodes support level 2.
 	KeepTtl bool `protobuf:"varint,14,opt,name=keep_ttl,json=keepTtl,proto3" json:"keep_ttl,omitempty"`
 	// The 16-byte digest of the write's message ID. A node below level 4 uses the producer instead.
 	MessageId     []byte `protobuf:"bytes,15,opt,name=message_id,json=messageId,proto3" json:"message_id,omitempty"`
@@ -588,14 +588,14 @@ func (x *WriteKeyResponse) GetShortWindowUs() int64 {
 	return 0
 }
 
-// ReadKeyRequest asks the primary of a range for the value of a key.
+// ReadKeyRequest reads a key from the leader of its range.
 type ReadKeyRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Topic   []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Range   uint64                 `protobuf:"varint,2,opt,name=range,proto3" json:"range,omitempty"`
 	Key     []byte                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	Version string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
-	// What the answer rests on: 0 a lease, 1 a quorum.
+	// The read consistency: 0 for lease, 1 for quorum.
 	By            uint32 `protobuf:"varint,5,opt,name=by,proto3" json:"by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -759,7 +759,7 @@ func (x *KeyValue) GetWrittenUs() int64 {
 	return 0
 }
 
-// ScanKeysRequest asks the primary of a range for a page of its keys.
+// ScanKeysRequest reads a page of keys from the leader of a range.
 type ScanKeysRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -888,8 +888,8 @@ func (x *ScanKeysResponse) GetNext() []byte {
 	return nil
 }
 
-// ReachRequest asks how far the open segment of a range may be read. With wait_ms it
-// waits so long for more than the asker knows.
+// ReachRequest requests the readable end offset of a range's open segment. With wait_ms, it waits
+// up to that long for the offset to pass the one that the caller knows.
 type ReachRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -972,9 +972,9 @@ type ReachResponse struct {
 	End     uint64                 `protobuf:"varint,2,opt,name=end,proto3" json:"end,omitempty"`
 	Users   uint64                 `protobuf:"varint,3,opt,name=users,proto3" json:"users,omitempty"`
 	Bytes   uint64                 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// What the range knows of producers stands in that segment.
+	// The segment contains the range's producer state.
 	Carried bool `protobuf:"varint,5,opt,name=carried,proto3" json:"carried,omitempty"`
-	// What is written to the range each second, in bytes, and the key that has nearly all of it, if one has; none from older nodes.
+	// The range's write rate in bytes per second, and its hot key, if any. Older nodes send neither.
 	Rate          uint64 `protobuf:"varint,6,opt,name=rate,proto3" json:"rate,omitempty"`
 	HotKey        []byte `protobuf:"bytes,7,opt,name=hot_key,json=hotKey,proto3" json:"hot_key,omitempty"`
 	HotPercent    uint32 `protobuf:"varint,8,opt,name=hot_percent,json=hotPercent,proto3" json:"hot_percent,omitempty"`
@@ -1068,7 +1068,7 @@ func (x *ReachResponse) GetHotPercent() uint32 {
 	return 0
 }
 
-// ReadRequest asks for batches of a segment; they are the payload of the answer.
+// ReadRequest reads batches from a segment. They are the payload of the response.
 type ReadRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Segment       uint64                 `protobuf:"varint,1,opt,name=segment,proto3" json:"segment,omitempty"`
@@ -1137,8 +1137,8 @@ func (x *ReadRequest) GetMaxRecords() uint32 {
 	return 0
 }
 
-// SeekRequest asks for the first record that was appended at or after a time, of a copy
-// that has all before end.
+// SeekRequest finds the first record appended at or after a time, on a replica that has all records
+// before `end`.
 type SeekRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Segment       uint64                 `protobuf:"varint,1,opt,name=segment,proto3" json:"segment,omitempty"`
@@ -1243,7 +1243,7 @@ func (x *SeekResponse) GetOffset() uint64 {
 	return 0
 }
 
-// CountRequest asks how many records of users the range has before an offset.
+// CountRequest counts a range's user records before an offset.
 type CountRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Segment       uint64                 `protobuf:"varint,1,opt,name=segment,proto3" json:"segment,omitempty"`
@@ -1340,8 +1340,7 @@ func (x *CountResponse) GetUsers() uint64 {
 	return 0
 }
 
-// ReshapeRequest has the primary of a range split it, merge it or begin another
-// segment.
+// ReshapeRequest asks the leader of a range to split it, merge it or roll its segment.
 type ReshapeRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Topic  string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -1411,15 +1410,15 @@ func (x *ReshapeRequest) GetRange() uint64 {
 	return 0
 }
 
-// CompactRequest asks the primary of a range how much of its log it needs.
+// CompactRequest asks the leader of a range how much of its log is still needed.
 type CompactRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Range uint64                 `protobuf:"varint,2,opt,name=range,proto3" json:"range,omitempty"`
-	// It is to compact the range now.
+	// Compact the range now.
 	Begin bool `protobuf:"varint,3,opt,name=begin,proto3" json:"begin,omitempty"`
-	// A range that it continues, and an offset there: if it needs something before that, it is
-	// to copy it.
+	// An ancestor range and an offset in it. The range must rewrite any data that it still needs from
+	// before that offset.
 	Ancestor      uint64 `protobuf:"varint,4,opt,name=ancestor,proto3" json:"ancestor,omitempty"`
 	Offset        uint64 `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1496,7 +1495,7 @@ type CompactResponse struct {
 	LiveBytes uint64                 `protobuf:"varint,1,opt,name=live_bytes,json=liveBytes,proto3" json:"live_bytes,omitempty"`
 	// Dead bytes of the open segment.
 	OpenDeadBytes uint64 `protobuf:"varint,2,opt,name=open_dead_bytes,json=openDeadBytes,proto3" json:"open_dead_bytes,omitempty"`
-	// What is before this offset of the ancestor is not needed.
+	// The ancestor's data before this offset is no longer needed.
 	Free          uint64 `protobuf:"varint,3,opt,name=free,proto3" json:"free,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1553,7 +1552,7 @@ func (x *CompactResponse) GetFree() uint64 {
 	return 0
 }
 
-// TakeRequest asks a broker to become the primary of a range whose primary gives it up.
+// TakeRequest asks a broker to take over leadership of a range from its current leader.
 type TakeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -1606,7 +1605,7 @@ func (x *TakeRequest) GetRange() uint64 {
 	return 0
 }
 
-// CloseProducerRequest says that a producer sends nothing more.
+// CloseProducerRequest ends a producer's session.
 type CloseProducerRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -1675,7 +1674,7 @@ func (x *CloseProducerRequest) GetSession() uint64 {
 	return 0
 }
 
-// Done answers what has nothing else to say.
+// Done is an empty response.
 type Done struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1712,12 +1711,12 @@ func (*Done) Descriptor() ([]byte, []int) {
 	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
-// ProposeRequest hands a command to the leader of the control plane.
+// ProposeRequest forwards a command to the leader of the control plane.
 type ProposeRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Token   []byte                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	Command []byte                 `protobuf:"bytes,2,opt,name=command,proto3" json:"command,omitempty"`
-	// From level 3 on.
+	// Since level 3.
 	Vnode         uint32 `protobuf:"varint,3,opt,name=vnode,proto3" json:"vnode,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1774,7 +1773,7 @@ func (x *ProposeRequest) GetVnode() uint32 {
 	return 0
 }
 
-// Node is a broker that joins, or its next process.
+// Node describes a joining or restarted broker.
 type Node struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Store         []byte                 `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
@@ -1914,7 +1913,7 @@ func (x *JoinRequest) GetNode() *Node {
 
 type JoinResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whom to talk to until the catalog has arrived.
+	// The nodes to contact until the catalog has been received.
 	Nodes         []*Node `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2011,7 +2010,7 @@ func (x *FoundingResponse) GetFounder() string {
 	return ""
 }
 
-// Presence is who the leader of the control plane takes to be alive.
+// Presence lists the nodes that the control plane leader considers alive.
 type Presence struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
@@ -2064,18 +2063,18 @@ func (x *Presence) GetLive() [][]byte {
 	return nil
 }
 
-// Renewal and Grant are those of the leases.
+// Renewal requests a lease renewal, and Grant is the response.
 type Renewal struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Sent    int64                  `protobuf:"varint,1,opt,name=sent,proto3" json:"sent,omitempty"`
 	Dropped []*Exception           `protobuf:"bytes,2,rep,name=dropped,proto3" json:"dropped,omitempty"`
-	// The sender's time of day; 0 from older nodes.
+	// The sender's wall clock time; 0 from older nodes.
 	ClockUs int64 `protobuf:"varint,3,opt,name=clock_us,json=clockUs,proto3" json:"clock_us,omitempty"`
-	// The disk of who asks has no room for appends.
+	// The sender's disk has no space for appends.
 	DiskFull bool `protobuf:"varint,4,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
-	// How far its store has written; 0 from older nodes.
+	// The write position of the sender's store; 0 from older nodes.
 	Written uint64 `protobuf:"varint,5,opt,name=written,proto3" json:"written,omitempty"`
-	// What is written each second to the ranges that its process leads, in bytes; 0 from older nodes.
+	// The write rate of the ranges that the sender leads, in bytes per second; 0 from older nodes.
 	Load          uint64 `protobuf:"varint,6,opt,name=load,proto3" json:"load,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2257,14 +2256,15 @@ func (x *Exception) GetEpoch() uint64 {
 	return 0
 }
 
-// CoordinateRequest has the broker that coordinates a group or a queue answer what a client
-// has asked another one. The answer is that of the client's request.
+// CoordinateRequest forwards a client request to the coordinator of a group or queue. The response
+// is the response to the client request.
 type CoordinateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The type of the message in the native protocol, or 0 for a QueuePartRequest.
 	Type    uint32 `protobuf:"varint,1,opt,name=type,proto3" json:"type,omitempty"`
 	Message []byte `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// From level 3 on, for a queue that is cut: which part is asked, counted from 0, of how many.
+	// Since level 3, for a sharded queue: the zero-based index of the shard, and the number of
+	// shards.
 	Part          uint32 `protobuf:"varint,3,opt,name=part,proto3" json:"part,omitempty"`
 	Parts         uint32 `protobuf:"varint,4,opt,name=parts,proto3" json:"parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2329,7 +2329,7 @@ func (x *CoordinateRequest) GetParts() uint32 {
 	return 0
 }
 
-// QueuePartRequest is what only brokers ask a part of a queue. From level 3 on.
+// QueuePartRequest is an internal request to a queue shard. Requires level 3.
 type QueuePartRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -2400,7 +2400,7 @@ func (x *QueuePartRequest) GetDeadLetters() []string {
 
 type QueuePartResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A DescribeQueueResponse about the records before the cursor, and that cursor.
+	// A DescribeQueueResponse for the records before the cursor, and that cursor.
 	Description   []byte `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
 	Cursor        string `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	Dead          uint64 `protobuf:"varint,3,opt,name=dead,proto3" json:"dead,omitempty"`
