@@ -31,7 +31,7 @@ func outcomeOf(err error) outcome {
 		return done
 	case errors.Is(err, storage.ErrOutOfRange):
 		return lockError // a truncation at an offset whose append was rejected
-	case status.Lookup(status.CodeOf(err)).Outcome == status.No:
+	case status.Lookup(status.CodeOf(err)).Outcome == status.NotApplied:
 		return lockError
 	default:
 		return unknown

@@ -121,7 +121,7 @@ func (h *memberHistory) tell(ctx context.Context, name string, at, other *cluste
 	case err == nil:
 		h.met.add("acknowledged")
 		h.sure[name] = true
-	case status.Lookup(code).Outcome == status.Maybe:
+	case status.Lookup(code).Outcome == status.MaybeApplied:
 		h.met.add("unknown")
 	default:
 		h.met.add("refused")

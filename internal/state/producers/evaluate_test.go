@@ -390,7 +390,7 @@ func TestRejectionCodesAreRegistered(t *testing.T) {
 	for _, c := range []status.Code{
 		status.ProducerFenced, status.PartialDuplicate, status.OutOfOrder, status.WindowFull, status.LimitReached,
 	} {
-		if r := status.Lookup(c); r.Code != c || r.Outcome != status.No || r.What == status.Lookup(status.Internal).What {
+		if r := status.Lookup(c); r.Code != c || r.Outcome != status.NotApplied || r.Description() == status.Lookup(status.Internal).Description() {
 			t.Errorf("%+v", r)
 		}
 	}
