@@ -1,16 +1,15 @@
-# Alarms for Prometheus, for the metrics of `quire serve` at /metrics. Change the numbers to what you
-# expect of your topics.
+# Prometheus alert rules for the metrics of `quire serve`. Adjust the thresholds to your workload.
 groups:
   - name: quire
     rules:
       - alert: QuireIsDown
         expr: up{job="quire"} == 0
         for: 1m
-        annotations: {summary: "{{ $labels.instance }} does not answer"}
+        annotations: {summary: "{{ $labels.instance }} does not respond"}
       - alert: QuireDiskFillsUp
         expr: quire_disk_free_bytes < 10e9
         for: 5m
-        annotations: {summary: "{{ $labels.instance }} refuses appends when less than 64 MiB are free"}
+        annotations: {summary: "{{ $labels.instance }} is low on disk space; it rejects appends below 64 MiB"}
       - alert: QuireRefusesAppends
         expr: rate(quire_produce_errors_total[5m]) > 0
         for: 5m
@@ -25,7 +24,7 @@ groups:
       - alert: QuireLacksCopies
         expr: quire_missing_copies > 0 and delta(quire_missing_copies_bytes[15m]) >= 0
         for: 15m
-        annotations: {summary: "{{ $labels.instance }} does not get the copies that it lacks: see `quire cluster status`, and its log"}
+        annotations: {summary: "{{ $labels.instance }} is not catching up on its missing replicas: see `quire cluster status`, and its log"}
       - alert: QuireGroupFallsBehind
         expr: quire_group_lag_records > 10000 and delta(quire_group_lag_records[15m]) > 0
         for: 15m
@@ -36,14 +35,14 @@ groups:
         annotations: {summary: "Queue {{ $labels.queue }} of {{ $labels.topic }} does not keep up: see `quire why`"}
       - alert: QuireHasDeadLetters
         expr: quire_queue_dead_letters > 0
-        annotations: {summary: "Queue {{ $labels.queue }} of {{ $labels.topic }} has given records up: see `quire queue dead list`"}
+        annotations: {summary: "Queue {{ $labels.queue }} of {{ $labels.topic }} has dead letters: see `quire queue dead list`"}
       - alert: QuireCertificateEnds
         expr: quire_certificate_expiry_timestamp_seconds - time() < 7 * 86400
-        annotations: {summary: "The certificate in tls-cert of {{ $labels.instance }} ends in a week: renew the file"}
+        annotations: {summary: "The certificate in tls-cert of {{ $labels.instance }} expires within a week: renew the file"}
       - alert: QuireIsOpen
         expr: quire_insecure > 0
         for: 1d
-        annotations: {summary: "Whoever reaches {{ $labels.instance }} may do everything: leave --insecure out"}
+        annotations: {summary: "{{ $labels.instance }} accepts remote clients without authentication: remove --insecure"}
       - alert: QuireHasTwoClusters
         expr: increase(quire_peer_foreign_cluster_total[5m]) > 0
         annotations: {summary: "{{ $labels.instance }} meets a node of another cluster at a peer address: see its log"}

@@ -1,39 +1,38 @@
-# Configuration of `quire serve`, read with --config. Each line is also a flag
-# (--data) and a variable of the environment (QUIRE_DATA); flags win over
-# variables, variables over this file. A key that is not known is an error.
-# A setting with several values takes commas or a YAML list.
+# Configuration of `quire serve`, read with --config. Each key is also a flag (--data) and an
+# environment variable (QUIRE_DATA). Flags override variables, and variables override this file.
+# An unknown key is an error. A setting with several values takes commas or a YAML list.
 
-# Directory of the data. One broker at a time uses it.
+# Data directory. Only one broker can use it at a time.
 data: /var/lib/quire
 
-# Address of the native port, and of the HTTP port for programs in any language, health and
-# metrics (off for none). On others than loopback clients speak TLS and say who they are; the URL of
-# the first administrator is in the file admin-url in the data directory then.
+# Addresses of the native port, and of the HTTP port for clients, health checks and metrics ("off"
+# disables it). On an address other than loopback, clients must use TLS and authenticate. The first
+# administrator's URL is then written to the file admin-url in the data directory.
 listen: 127.0.0.1:4600
 http: 127.0.0.1:4680
 
-# Address of the port for Redis clients. Without it there is none.
-# Keys that begin alike can be those of other topics: a cache has strings, a log with a key index
-# has streams.
+# Address of the port for Redis clients, which is off by default. redis-topics maps key prefixes to
+# topics: a cache for strings, a log with a key index for streams.
 # redis: 127.0.0.1:6379
 # redis-topics: session:=sessions,order:=orders
-# Where others reach this broker, HOST or HOST:PORT, if that is not where it listens.
+
+# The HOST or HOST:PORT at which clients and other nodes reach this broker, if it differs from the
+# listen address.
 # advertise: quire-1.example.com
 
-# Further names under which HTTP clients reach this broker, and the origins of web pages that may
-# use it. Addresses and localhost are known, and pages of other origins are refused.
+# Additional host names that the HTTP port accepts, besides IP addresses and localhost, and the web
+# origins that may use it. Pages from other origins are rejected.
 # http-host: quire-1.example.com,.quire.svc
 # http-cors: https://console.example.com
 
-# Name of this node in logs and answers; the host's name if it is left out. In a
-# cluster no other node has it.
+# Name of this node, unique in its cluster. The default is the host name.
 # node: quire-1
 
 # To run a cluster, give all nodes the same secret (`openssl rand -hex 32` makes a good
 # one) and the same `join` list with the peer addresses of three or five of them. When all
 # listed nodes are up and empty, the first one founds the cluster. A node that has lost its
-# disk rejoins with the same settings. The unit quire.service finds the secret in
-# /etc/quire/secret by itself.
+# disk rejoins with the same settings. The unit quire.service passes /etc/quire/secret to the
+# broker, so set secret-file only if you do not use it.
 # secret-file: /etc/quire/secret
 # peer: 0.0.0.0:4601
 # join: [quire-1:4601, quire-2:4601, quire-3:4601]
@@ -42,9 +41,23 @@ http: 127.0.0.1:4680
 # all of them, is the safest: a node that does not respond may have the data.
 # found-with: 3
 
-# Copies are spread over the values of the attribute zone. A topic can demand a minimum
+# Replicas are spread over the values of the attribute zone. A topic can require a minimum
 # number of zones (spread-min).
 # attr: zone=a
+
+# secure requires TLS and authentication on loopback too. insecure disables both on all addresses,
+# so that anyone who reaches the broker has full access.
+# secure: false
+# insecure: false
+
+# Your own certificate and key, for clients whose URL does not pin the cluster's CA. The files are
+# reloaded when they change. tls-client-ca has the CAs of clients that log in with a certificate.
+# tls-cert: /etc/quire/tls.crt
+# tls-key: /etc/quire/tls.key
+# tls-client-ca: /etc/quire/client-ca.pem
+
+# Audit log, written when clients must authenticate ("off" disables it).
+# audit: /var/lib/quire/audit.jsonl
 
 # Logins through an OpenID Connect provider. The token file and the CA file are for a provider
 # that rejects anonymous discovery or has a private CA, such as a Kubernetes API server.
@@ -55,6 +68,6 @@ http: 127.0.0.1:4680
 # oidc-token-file: /etc/quire/oidc-token
 # oidc-ca-file: /etc/quire/oidc-ca.pem
 
-# text or json; debug, info, warn or error.
+# The log format is text or json. The level is debug, info, warn or error.
 log-format: json
 log-level: info

@@ -5,7 +5,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// rule identifies a safety rule from docs/rules.md or docs/guarantees.md, or part of one, that a simulation can
+// rule identifies a safety rule from docs/rules.md or the guarantee index, or part of one, that a simulation can
 // disable. Production code always uses ruleNone.
 type rule uint8
 

@@ -1,6 +1,6 @@
-// Package repolint enforces the repository's rules as tests, so that `go test ./...` runs all of them: formatting,
-// vet, staticcheck, the import table, the purity of the core packages, package comments, the guarantees page
-// and the tables in the documents. Builds for other platforms are checked in crossbuild.
+// Package repolint enforces the repository's rules as tests, so that `go test ./...` runs them: formatting, the
+// order of imports, the purity of the core packages, package comments, the guarantee index in GUARANTEES.md, and
+// the generated tables and command output in the documents. The build tag ci adds vet, staticcheck and the mutants.
 //
 // The package contains only tests, and nothing imports it. Each rule is a function from the file tree to a list
 // of problems. For each way to break a rule, testdata/rules has a small tree, which shows that the rule still

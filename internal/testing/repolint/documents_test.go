@@ -12,11 +12,11 @@ import (
 // maxArchitectureLines is the maximum length of ARCHITECTURE.md, which should stay a quick overview.
 const maxArchitectureLines = 150
 
-func TestReadmeNamesTheTwoCommands(t *testing.T) {
+func TestReadmeHasDemoAndTestCommands(t *testing.T) {
 	readme := string(repository(t).files["README.md"])
 	for _, command := range []string{"go run ./cmd/quire demo", "go test ./..."} {
 		if !strings.Contains(readme, command) {
-			t.Errorf("README.md: does not name %q", command)
+			t.Errorf("README.md: does not mention %q", command)
 		}
 	}
 }
@@ -28,22 +28,27 @@ func TestArchitectureIsShort(t *testing.T) {
 	}
 }
 
+// TestArchitectureListsEveryPackage checks that the table row of each group lists all of its packages.
 func TestArchitectureListsEveryPackage(t *testing.T) {
 	tree := repository(t)
 	text := string(tree.files["ARCHITECTURE.md"])
 	for pkg := range tree.packages() {
+		group := groupOf(pkg)
+		_, row, _ := strings.Cut(text, "\n| **"+group+"** |")
+		row, _, _ = strings.Cut(row, "\n")
+		name := strings.TrimPrefix(pkg, "internal/"+group+"/")
 		if pkg == "." {
-			pkg = "quire"
+			name = "quire"
 		}
-		if !strings.Contains(text, "`"+pkg+"`") {
-			t.Errorf("ARCHITECTURE.md: does not name the package `%s`", pkg)
+		if !strings.Contains(row, "`"+name+"`") {
+			t.Errorf("ARCHITECTURE.md: the row of the group %s does not list `%s`", group, name)
 		}
 	}
 }
 
-// TestEveryDependencyHasItsReason compares what the sources import with the
-// table of ARCHITECTURE.md, in both directions.
-func TestEveryDependencyHasItsReason(t *testing.T) {
+// TestDependenciesAreDocumented compares what the sources import with the
+// table of CONTRIBUTING.md, in both directions.
+func TestDependenciesAreDocumented(t *testing.T) {
 	report(t, dependencyProblems(repository(t)))
 }
 
@@ -70,17 +75,17 @@ func dependencyProblems(t *tree) (problems []string) {
 		}
 	}
 	listed := map[string]bool{}
-	for _, row := range dependencyRow.FindAllStringSubmatch(string(t.files["ARCHITECTURE.md"]), -1) {
+	for _, row := range dependencyRow.FindAllStringSubmatch(string(t.files["CONTRIBUTING.md"]), -1) {
 		for _, m := range quoted.FindAllStringSubmatch(row[1], -1) {
 			listed[m[1]] = true
 			if used[m[1]] == "" {
-				problems = append(problems, fmt.Sprintf("ARCHITECTURE.md: lists %s, which nothing imports", m[1]))
+				problems = append(problems, fmt.Sprintf("CONTRIBUTING.md: lists %s, which nothing imports", m[1]))
 			}
 		}
 	}
 	for m, by := range used {
 		if !listed[m] {
-			problems = append(problems, fmt.Sprintf("ARCHITECTURE.md: has no reason for %s, which %s imports", m, by))
+			problems = append(problems, fmt.Sprintf("CONTRIBUTING.md: the dependency table lacks %s, which %s imports", m, by))
 		}
 	}
 	slices.Sort(problems)
@@ -132,7 +137,7 @@ func (t *tree) has(name string) bool {
 // documentName matches a reference to a document in a comment.
 var documentName = regexp.MustCompile(`\b(?:docs/[\w./-]+\.md|[A-Z]{4,}\.md)\b`)
 
-func TestCommentsNameDocumentsThatExist(t *testing.T) {
+func TestDocumentsCitedInCommentsExist(t *testing.T) {
 	report(t, documentNameProblems(repository(t)))
 }
 
@@ -146,7 +151,7 @@ func documentNameProblems(t *tree) (problems []string) {
 		for _, group := range s.file.Comments {
 			for _, name := range documentName.FindAllString(group.Text(), -1) {
 				if !t.has(name) && !t.has(path.Join(s.dir, name)) {
-					problems = append(problems, fmt.Sprintf("%s: names %s, which does not exist", t.at(group.Pos()), name))
+					problems = append(problems, fmt.Sprintf("%s: refers to %s, which does not exist", t.at(group.Pos()), name))
 				}
 			}
 		}

@@ -32,25 +32,25 @@ type figure struct {
 
 // figures lists the rows in table order. Adjacent rows with the same command share their runs.
 var figures = []figure{
-	{"write one record at a time, p50", "produce --unbatched --duration 3s", "p50_us", duration, "p50_to_answered_sync", "a sync that is answered over TCP"},
+	{"write one record at a time, p50", "produce --unbatched --duration 3s", "p50_us", duration, "p50_to_answered_sync", "a sync acknowledged over TCP"},
 	{"write, 64 in flight", "produce --unbatched --in-flight 64 --duration 3s", "per_second", rate, "rate_to_answered", "a minimal server"},
 	{"write batches, 256 B", "produce --duration 3s", "per_second", rate, "", ""},
 	{"write batches, 4 KiB", "produce --payload 4KiB --duration 3s", "bytes_per_second", bandwidth, "bytes_to_received", "receiving and syncing the same bytes"},
 	{"write batches to three nodes on one disk", "produce --nodes 3 --duration 3s", "per_second", rate, "", ""},
 	{"read old records", "fetch", "bytes_per_second", bandwidth, "bytes_to_floor", "a plain stream of the file"},
-	{"ten readers at the tail, all together", "fanout --duration 3s", "per_second", rate, "", ""},
+	{"ten readers at the tail, combined", "fanout --duration 3s", "per_second", rate, "", ""},
 	{"get from a cache", "cache --duration 3s", "per_second", rate, "rate_to_answered", "a minimal server"},
 	{"put into a cache", "cache --duration 3s", "writes_per_second", rate, "writes_to_answered", "a minimal server"},
 	{"add to a counter", "counter --duration 3s", "writes_per_second", rate, "writes_to_answered", "a minimal server"},
-	{"a change until 1,000 watchers have it, p99", "watch --duration 3s", "p99_us", duration, "", ""},
+	{"deliver a change to 1,000 watchers, p99", "watch --duration 3s", "p99_us", duration, "", ""},
 	{"a queue, record by record", "queue --records 100000 --duration 3s", "per_second", rate, "rate_to_answered", "a minimal server"},
 	{"a queue, 100 at a time", "queue --batch 100 --duration 3s", "per_second", rate, "", ""},
-	{"commit of a group's member, p99", "group --duration 5s --joins 10", "commit_p99_us", duration, "", ""},
+	{"commit in a consumer group, p99", "group --duration 5s --joins 10", "commit_p99_us", duration, "", ""},
 	{"pause of writers when a topic splits, p99", "split --duration 5s --splits 25", "writer_pause_p99_us", duration, "", ""},
-	{"append one record a request over HTTP", "http", "appends_per_second", rate, "", ""},
-	{"write lines of JSON over HTTP", "http", "records_in_per_second", rate, "", ""},
-	{"read lines of JSON over HTTP", "http", "records_out_per_second", rate, "", ""},
-	{"a leader is killed, until writes go on, p99", "failover --duration 8s", "first_ack_p99_us", duration, "", ""},
+	{"append over HTTP, one record per request", "http", "appends_per_second", rate, "", ""},
+	{"write JSON lines over HTTP", "http", "records_in_per_second", rate, "", ""},
+	{"read JSON lines over HTTP", "http", "records_out_per_second", rate, "", ""},
+	{"failover after a leader is killed, p99", "failover --duration 8s", "first_ack_p99_us", duration, "", ""},
 	{"start after kill -9 with 2 GiB, to the first record", "recovery --bytes 2GiB --cold", "first_record_us", duration, "", ""},
 }
 
@@ -60,7 +60,7 @@ type measurement struct {
 	Result  map[string]any `json:"result"`
 }
 
-func TestPerformancePageHasTheFigures(t *testing.T) {
+func TestPerformancePageMatchesResults(t *testing.T) {
 	if os.Getenv(measureVariable) != "" {
 		measureFigures(t)
 	}
@@ -77,11 +77,11 @@ func TestPerformancePageHasTheFigures(t *testing.T) {
 		results[m.Command] = append(results[m.Command], m.Result)
 	}
 	var b strings.Builder
-	b.WriteString("| what | `quire bench …` | measured | of its baseline |\n|---|---|---|---|\n")
+	b.WriteString("| workload | `quire bench …` | result | ratio to its baseline |\n|---|---|---|---|\n")
 	for _, f := range figures {
 		measured := results[f.command]
 		if len(measured) == 0 {
-			t.Fatalf("%s has nothing of %q; %s=1 measures it", figuresFile, f.command, measureVariable)
+			t.Fatalf("%s has no results for %q; set %s=1 to measure them", figuresFile, f.command, measureVariable)
 		}
 		ratio := ""
 		if f.ratio != "" {

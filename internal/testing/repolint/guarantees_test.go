@@ -10,14 +10,14 @@ import (
 	"testing"
 )
 
-const guaranteesPage = "docs/guarantees.md"
+const guaranteesIndex = "internal/testing/repolint/GUARANTEES.md"
 
-// A promise is one section of the guarantees page: a heading that starts with its ID, a statement, and a list
+// A guarantee is one section of the guarantee index: a heading that starts with its ID, a statement, and a list
 // of proofs.
-type promise struct {
-	id, sentence string
-	line         int
-	proofs       []proof
+type guarantee struct {
+	id, statement string
+	line          int
+	proofs        []proof
 }
 
 // A proof is a test that demonstrates a guarantee. It may name a mutant, a patch that breaks the guarantee and
@@ -37,13 +37,13 @@ type proof struct {
 var blackBoxPackages = []string{".", "client", "internal/cli", "internal/server/daemon", "internal/cli/demo", "internal/server/http", "internal/server/native", "internal/server/redis", "internal/testing/e2e"}
 
 var (
-	promiseHeading = regexp.MustCompile(`^### ([A-Z]+[0-9]+)\b`)
-	proofLine      = regexp.MustCompile("^- `([^`]+)`( \\(unit\\))?(?:, mutant `([^`]+)`)?$")
-	proofName      = regexp.MustCompile(`^([a-z0-9/_.]+)\.((?:Test|Fuzz|Example)\w*)(?:/([\w.-]+))?$`)
+	guaranteeHeading = regexp.MustCompile(`^### ([A-Z]+[0-9]+)\b`)
+	proofLine        = regexp.MustCompile("^- `([^`]+)`( \\(unit\\))?(?:, mutant `([^`]+)`)?$")
+	proofName        = regexp.MustCompile(`^([a-z0-9/_.]+)\.((?:Test|Fuzz|Example)\w*)(?:/([\w.-]+))?$`)
 )
 
-// TestEveryGuaranteeHasItsTest checks that every documented guarantee cites an existing test and a mutant.
-func TestEveryGuaranteeHasItsTest(t *testing.T) {
+// TestGuaranteesHaveTestsAndMutants checks that every documented guarantee cites an existing test and a mutant.
+func TestGuaranteesHaveTestsAndMutants(t *testing.T) {
 	report(t, guaranteeProblems(repository(t)))
 }
 
@@ -53,9 +53,9 @@ var (
 	ruleRow = regexp.MustCompile(`(?m)^\| ([A-Z][0-9]+(?:, [A-Z][0-9]+)*) \|`)
 )
 
-// TestEveryRuleIsDefined checks that every ID cited in a comment or document is defined on the rules page or
-// the guarantees page.
-func TestEveryRuleIsDefined(t *testing.T) {
+// TestCitedRuleIDsAreDefined checks that every ID cited in a comment or document is defined on the rules page or
+// the guarantee index.
+func TestCitedRuleIDsAreDefined(t *testing.T) {
 	tree := repository(t)
 	defined := map[string]bool{"P50": true, "P99": true} // quantiles
 	for _, row := range ruleRow.FindAllStringSubmatch(string(tree.files["docs/rules.md"]), -1) {
@@ -63,69 +63,69 @@ func TestEveryRuleIsDefined(t *testing.T) {
 			defined[id] = true
 		}
 	}
-	promises, _ := parseGuarantees(string(tree.files[guaranteesPage]))
-	for _, p := range promises {
+	guarantees, _ := parseGuarantees(string(tree.files[guaranteesIndex]))
+	for _, p := range guarantees {
 		defined[p.id] = true
 	}
-	look := func(where, text string) {
+	check := func(where, text string) {
 		for _, id := range ruleID.FindAllString(text, -1) {
 			if !defined[id] {
-				t.Errorf("%s names %s, which neither docs/rules.md nor %s defines", where, id, guaranteesPage)
+				t.Errorf("%s cites %s, which is defined in neither docs/rules.md nor %s", where, id, guaranteesIndex)
 			}
 		}
 	}
 	for _, s := range tree.ofModule() {
 		for _, group := range s.file.Comments {
 			if !s.generated {
-				look(tree.at(group.Pos()), group.Text())
+				check(tree.at(group.Pos()), group.Text())
 			}
 		}
 	}
 	for name, content := range tree.files {
 		if path.Ext(name) == ".md" {
-			look(name, string(content))
+			check(name, string(content))
 		}
 	}
 }
 
-// TestThreatsNameTheirTests checks that the tests cited in docs/security.md exist.
-func TestThreatsNameTheirTests(t *testing.T) {
+// TestSecurityPageCitesExistingTests checks that the tests cited in docs/security.md exist.
+func TestSecurityPageCitesExistingTests(t *testing.T) {
 	const page = "docs/security.md"
 	tree := repository(t)
-	there := map[string]bool{}
+	exists := map[string]bool{}
 	for _, s := range tree.ofModule() {
 		for _, d := range s.file.Decls {
 			if f, ok := d.(*ast.FuncDecl); ok && s.test {
-				there[f.Name.Name] = true
+				exists[f.Name.Name] = true
 			}
 		}
 	}
 	named := regexp.MustCompile("`(Test\\w+)").FindAllStringSubmatch(string(tree.files[page]), -1)
 	if len(named) == 0 {
-		t.Errorf("%s names no test", page)
+		t.Errorf("%s cites no test", page)
 	}
 	for _, m := range named {
-		if !there[m[1]] {
-			t.Errorf("%s names %s, which is no test", page, m[1])
+		if !exists[m[1]] {
+			t.Errorf("%s cites the test %s, which does not exist", page, m[1])
 		}
 	}
 }
 
-// parseGuarantees parses the guarantees page.
-func parseGuarantees(page string) (promises []promise, problems []string) {
-	var p *promise
+// parseGuarantees parses the guarantee index.
+func parseGuarantees(page string) (guarantees []guarantee, problems []string) {
+	var p *guarantee
 	for i, line := range strings.Split(page, "\n") {
 		n := i + 1
 		switch {
 		case strings.HasPrefix(line, "### "):
-			m := promiseHeading.FindStringSubmatch(line)
+			m := guaranteeHeading.FindStringSubmatch(line)
 			if m == nil {
-				problems = append(problems, fmt.Sprintf("%s:%d: a promise without an id", guaranteesPage, n))
+				problems = append(problems, fmt.Sprintf("%s:%d: the heading does not start with an id", guaranteesIndex, n))
 				p = nil
 				continue
 			}
-			promises = append(promises, promise{id: m[1], line: n})
-			p = &promises[len(promises)-1]
+			guarantees = append(guarantees, guarantee{id: m[1], line: n})
+			p = &guarantees[len(guarantees)-1]
 		case strings.HasPrefix(line, "#"):
 			p = nil
 		case p != nil && strings.HasPrefix(line, "- "):
@@ -136,20 +136,20 @@ func parseGuarantees(page string) (promises []promise, problems []string) {
 			}
 			p.proofs = append(p.proofs, pr)
 		case p != nil && strings.TrimSpace(line) != "":
-			p.sentence += line + " "
+			p.statement += line + " "
 		}
 	}
-	return promises, problems
+	return guarantees, problems
 }
 
 func parseProof(line string, n int) (proof, error) {
 	m := proofLine.FindStringSubmatch(line)
 	if m == nil {
-		return proof{}, fmt.Errorf("%s:%d: not of the form - `package.Test` (unit), mutant `name`", guaranteesPage, n)
+		return proof{}, fmt.Errorf("%s:%d: the line must have the form - `package.Test` (unit), mutant `name`", guaranteesIndex, n)
 	}
 	name := proofName.FindStringSubmatch(m[1])
 	if name == nil {
-		return proof{}, fmt.Errorf("%s:%d: %s is not package.Test or package.Test/subtest", guaranteesPage, n, m[1])
+		return proof{}, fmt.Errorf("%s:%d: %s is not package.Test or package.Test/subtest", guaranteesIndex, n, m[1])
 	}
 	pkg := name[1]
 	if pkg == "quire" {
@@ -159,22 +159,22 @@ func parseProof(line string, n int) (proof, error) {
 }
 
 func guaranteeProblems(t *tree) []string {
-	promises, problems := parseGuarantees(string(t.files[guaranteesPage]))
+	guarantees, problems := parseGuarantees(string(t.files[guaranteesIndex]))
 	bad := func(line int, format string, args ...any) {
-		problems = append(problems, fmt.Sprintf("%s:%d: ", guaranteesPage, line)+fmt.Sprintf(format, args...))
+		problems = append(problems, fmt.Sprintf("%s:%d: ", guaranteesIndex, line)+fmt.Sprintf(format, args...))
 	}
-	if len(promises) == 0 {
-		bad(1, "no promises")
+	if len(guarantees) == 0 {
+		bad(1, "the index has no guarantees")
 	}
 	seen, used := map[string]bool{}, map[string]bool{}
-	for _, p := range promises {
+	for _, p := range guarantees {
 		var mutants int
 		for _, pr := range p.proofs {
 			if why := t.proofProblem(pr); why != "" {
 				bad(pr.line, "%s: %s", p.id, why)
 			}
 			if pr.unit == slices.Contains(blackBoxPackages, pr.pkg) {
-				bad(pr.line, "%s: a test outside %s is marked (unit), and no other", p.id, strings.Join(blackBoxPackages, ", "))
+				bad(pr.line, "%s: a test must be marked (unit) if and only if it is outside %s", p.id, strings.Join(blackBoxPackages, ", "))
 			}
 			if pr.mutant == "" {
 				continue
@@ -187,19 +187,19 @@ func guaranteeProblems(t *tree) []string {
 		}
 		switch {
 		case seen[p.id]:
-			bad(p.line, "%s is promised twice", p.id)
-		case p.sentence == "":
-			bad(p.line, "%s says nothing", p.id)
+			bad(p.line, "%s is defined twice", p.id)
+		case p.statement == "":
+			bad(p.line, "%s has no statement", p.id)
 		case len(p.proofs) == 0:
-			bad(p.line, "%s names no test", p.id)
+			bad(p.line, "%s cites no test", p.id)
 		case mutants == 0:
-			bad(p.line, "%s names no mutant", p.id)
+			bad(p.line, "%s cites no mutant", p.id)
 		}
 		seen[p.id] = true
 	}
 	for name := range t.files {
 		if path.Dir(name) == mutantsDir && !used[strings.TrimSuffix(path.Base(name), ".patch")] {
-			problems = append(problems, name+": no promise names this mutant")
+			problems = append(problems, name+": no guarantee cites this mutant")
 		}
 	}
 	return problems
@@ -222,7 +222,7 @@ func (t *tree) proofProblem(p proof) string {
 			case strings.HasPrefix(p.test, "Example") && !s.hasOutput(f):
 				return p.test + " has no Output comment, so it is never run"
 			case constrained(&s):
-				return s.path + " is not always built"
+				return s.path + " has a build constraint, so it may not run"
 			case p.sub != "" && !t.hasSubtest(s, p):
 				return fmt.Sprintf("%s has no subtest %s", p.test, p.sub)
 			}

@@ -15,23 +15,23 @@ import (
 	"testing"
 )
 
-// partVariable is the environment variable that selects a shard of the mutants, such as 2/3 for the second of
+// shardVariable is the environment variable that selects a shard of the mutants, such as 2/3 for the second of
 // three. CI rotates through the shards.
-const partVariable = "QUIRE_MUTANTS"
+const shardVariable = "QUIRE_MUTANTS"
 
 // TestMutantsAreKilled checks that the test cited for each guarantee fails when the guarantee's mutant is
 // applied. Each mutant needs its own build.
 func TestMutantsAreKilled(t *testing.T) {
 	tree := repository(t)
-	promises, _ := parseGuarantees(string(tree.files[guaranteesPage]))
+	guarantees, _ := parseGuarantees(string(tree.files[guaranteesIndex]))
 	part, parts := 1, 1
-	if v := os.Getenv(partVariable); v != "" {
+	if v := os.Getenv(shardVariable); v != "" {
 		if _, err := fmt.Sscanf(v, "%d/%d", &part, &parts); err != nil || part < 1 || part > parts {
-			t.Fatalf("%s is %q, and not as 2/3", partVariable, v)
+			t.Fatalf("%s must name a shard such as 2/3, got %q", shardVariable, v)
 		}
 	}
 	n := 0
-	for _, p := range promises {
+	for _, p := range guarantees {
 		for _, pr := range p.proofs {
 			if pr.mutant == "" {
 				continue
@@ -63,7 +63,10 @@ func kill(t *testing.T, tree *tree, p proof) {
 	if p.sub != "" {
 		pattern += "/^" + p.sub + "$"
 	}
-	args := []string{"test", "-tags=ci", "-overlay=" + overlay, "-count=1", "-vet=off", "-timeout=3m", "-run=" + pattern, "./" + p.pkg}
+	args := []string{
+		"test", "-tags=ci", "-overlay=" + overlay, "-count=1", "-failfast", "-vet=off", "-timeout=3m",
+		"-run=" + pattern, "./" + p.pkg,
+	}
 	if tree.importedByTests(p.pkg, "pgregory.net/rapid") {
 		// Run enough checks to make a rare failure reliable. The counterexample is not needed, so skip
 		// shrinking.
@@ -71,16 +74,16 @@ func kill(t *testing.T, tree *tree, p proof) {
 	}
 	if p.pkg == "internal/testing/e2e" {
 		// Whether a multi-process test hits the bug can depend on timing, so repeat it.
-		args = append(args, "-count=5", "-failfast")
+		args = append(args, "-count=5")
 	}
 	cmd := exec.CommandContext(t.Context(), "go", args...)
 	cmd.Dir = root()
-	cmd.Env = append(os.Environ(), overlayVariable+"="+overlay)
+	cmd.Env = append(os.Environ(), overlayVariable+"="+overlay, "QUIRE_LONG=1")
 	out, err := cmd.CombinedOutput()
 	var exit *exec.ExitError
 	switch {
 	case err == nil:
-		t.Errorf("%s stays green under the mutant %s:\n%s", p.test, p.mutant, out)
+		t.Errorf("%s still passes with the mutant %s:\n%s", p.test, p.mutant, out)
 	case !errors.As(err, &exit):
 		t.Fatal(err)
 	case bytes.Contains(out, []byte("[build failed]")) || bytes.Contains(out, []byte("[setup failed]")):

@@ -106,19 +106,19 @@ func TestModelPageHasEverySwitch(t *testing.T) {
 	listed := map[string]bool{}
 	for _, c := range checks {
 		if listed[c.name] {
-			t.Errorf("%s: %s is there twice", modelPage, c.name)
+			t.Errorf("%s: %s is listed twice", modelPage, c.name)
 		}
 		listed[c.name] = true
 		if c.kind != modelHolds && !used[c.name] {
 			t.Errorf("%s: no model has the switch %s", modelPage, c.name)
 		}
 		if !tree.has("model/" + c.model) {
-			t.Errorf("%s: %s is of %s, which does not exist", modelPage, c.name, c.model)
+			t.Errorf("%s: %s refers to %s, which does not exist", modelPage, c.name, c.model)
 		}
 	}
 	for _, s := range slices.Sorted(maps.Keys(used)) {
 		if !listed[s] {
-			t.Errorf("%s: does not say what breaks with %s", modelPage, s)
+			t.Errorf("%s: has no row for the switch %s", modelPage, s)
 		}
 	}
 }
@@ -150,15 +150,15 @@ func TestModel(t *testing.T) {
 }
 
 var (
-	modelBroken = regexp.MustCompile(`assertion violated \(+(\w+).*\(at depth (\d+)\)`)
-	modelStates = regexp.MustCompile(`(\d+) states, stored`)
+	modelViolation = regexp.MustCompile(`assertion violated \(+(\w+).*\(at depth (\d+)\)`)
+	modelStates    = regexp.MustCompile(`(\d+) states, stored`)
 )
 
 // checkModel runs one row and returns the number for its last column.
 func checkModel(t *testing.T, tree *tree, c modelCheck) (number string) {
 	t.Helper()
 	out := runModel(t, tree, c)
-	broken := modelBroken.FindStringSubmatch(out)
+	broken := modelViolation.FindStringSubmatch(out)
 	states := modelStates.FindStringSubmatch(out)
 	switch {
 	case states == nil || strings.Contains(out, "max search depth too small"):
@@ -175,7 +175,7 @@ func checkModel(t *testing.T, tree *tree, c modelCheck) (number string) {
 		number = broken[2]
 	}
 	if number != c.number && !*update {
-		t.Errorf("%s says %s, it is %s", modelPage, c.number, number)
+		t.Errorf("%s has %s, but the run gave %s; rerun with -update", modelPage, c.number, number)
 	}
 	t.Logf("%s states", grouped(states[1]))
 	return number

@@ -39,7 +39,7 @@ func mutate(t *tree, text string) (map[string][]byte, error) {
 	}
 	for name, content := range changed {
 		if strings.HasSuffix(name, "_test.go") {
-			return nil, fmt.Errorf("%s: a mutant changes what is tested, not the test", name)
+			return nil, fmt.Errorf("%s: a mutant must not change a test file", name)
 		}
 		if _, err := parser.ParseFile(token.NewFileSet(), name, content, 0); err != nil {
 			return nil, err

@@ -35,7 +35,7 @@ func parsePatch(text string) (patch, error) {
 			inHunk = false
 		case strings.HasPrefix(bare, "@@"):
 			if len(p) == 0 {
-				return nil, fmt.Errorf("line %d: a hunk before its file", i+1)
+				return nil, fmt.Errorf("line %d: the hunk has no file header", i+1)
 			}
 			f := &p[len(p)-1]
 			f.hunks = append(f.hunks, hunk{})
@@ -55,7 +55,7 @@ func parsePatch(text string) (patch, error) {
 				h.before += line
 				h.after += line
 			default:
-				return nil, fmt.Errorf("line %d: %q is no line of a hunk", i+1, bare)
+				return nil, fmt.Errorf("line %d: %q is not a valid hunk line", i+1, bare)
 			}
 		}
 	}
@@ -80,9 +80,9 @@ func (p patch) apply(files map[string][]byte) (map[string][]byte, error) {
 		for i, h := range f.hunks {
 			switch n := strings.Count(text, h.before); {
 			case h.before == "" || n == 0:
-				return nil, fmt.Errorf("%s: the lines of hunk %d are not there", f.path, i+1)
+				return nil, fmt.Errorf("%s: hunk %d does not match the file", f.path, i+1)
 			case n > 1:
-				return nil, fmt.Errorf("%s: the lines of hunk %d are there %d times; give it more context", f.path, i+1, n)
+				return nil, fmt.Errorf("%s: hunk %d matches %d times; add context lines", f.path, i+1, n)
 			case h.before == h.after:
 				return nil, fmt.Errorf("%s: hunk %d changes nothing", f.path, i+1)
 			}
@@ -100,7 +100,7 @@ func TestPatchesApplyByContent(t *testing.T) {
 @@ -100,3 +100,3 @@ func f
  two
 -three
-+drei
++THREE
 
 `
 	files := map[string][]byte{"x/f.go": []byte("one\ntwo\nthree\n\nfour\n")}
@@ -112,7 +112,7 @@ func TestPatchesApplyByContent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := "one\ntwo\ndrei\n\nfour\n"; string(got["x/f.go"]) != want {
+	if want := "one\ntwo\nTHREE\n\nfour\n"; string(got["x/f.go"]) != want {
 		t.Errorf("got %q, want %q", got["x/f.go"], want)
 	}
 	if string(files["x/f.go"]) != "one\ntwo\nthree\n\nfour\n" {
@@ -122,13 +122,13 @@ func TestPatchesApplyByContent(t *testing.T) {
 
 func TestInvalidPatchesAreRejected(t *testing.T) {
 	for name, tc := range map[string]struct{ text, file, want string }{
-		"gone":      {"+++ b/f\n@@\n-two\n+zwei\n", "one\n", "not there"},
-		"ambiguous": {"+++ b/f\n@@\n-two\n+zwei\n", "two\ntwo\n", "2 times"},
+		"gone":      {"+++ b/f\n@@\n-two\n+TWO\n", "one\n", "does not match"},
+		"ambiguous": {"+++ b/f\n@@\n-two\n+TWO\n", "two\ntwo\n", "2 times"},
 		"idle":      {"+++ b/f\n@@\n two\n", "two\n", "changes nothing"},
-		"no file":   {"+++ b/g\n@@\n-two\n+zwei\n", "two\n", "no such file"},
+		"no file":   {"+++ b/g\n@@\n-two\n+TWO\n", "two\n", "no such file"},
 		"no hunk":   {"+++ b/f\n", "two\n", "nothing to change"},
 		"no patch":  {"only a remark\n", "two\n", "no file in the patch"},
-		"garbage":   {"+++ b/f\n@@\n?two\n", "two\n", "no line of a hunk"},
+		"garbage":   {"+++ b/f\n@@\n?two\n", "two\n", "not a valid hunk line"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, err := parsePatch(tc.text)

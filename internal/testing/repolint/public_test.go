@@ -11,7 +11,7 @@ func TestPublicNamesAreDocumented(t *testing.T) {
 	report(t, documentedProblems(repository(t)))
 }
 
-func TestPublicSignaturesNameNoInternalType(t *testing.T) {
+func TestPublicSignaturesHideInternalTypes(t *testing.T) {
 	report(t, signatureProblems(repository(t)))
 }
 
@@ -99,7 +99,7 @@ func signatureProblems(t *tree) (problems []string) {
 					return true
 				}
 				if pkg, name, _ := s.qualified(sel); strings.HasPrefix(pkg, module+"/internal/") {
-					problems = append(problems, fmt.Sprintf("%s: %s names the internal %s.%s",
+					problems = append(problems, fmt.Sprintf("%s: %s exposes the internal type %s.%s",
 						t.at(sel.Pos()), what, strings.TrimPrefix(pkg, module+"/"), name))
 				}
 				return true

@@ -53,7 +53,7 @@ func purityProblems(t *tree) (problems []string) {
 		}
 		for _, dir := range s.internalImports() {
 			if dir != "internal/base/ident" && !slices.Contains(pureCores, dir) {
-				problems = append(problems, fmt.Sprintf("%s: a core imports %s, which is no core", s.path, dir))
+				problems = append(problems, fmt.Sprintf("%s: a core imports %s, which is not a core", s.path, dir))
 			}
 		}
 		ast.Inspect(s.file, func(n ast.Node) bool {
@@ -80,15 +80,15 @@ func impure(imp string) bool {
 	})
 }
 
-// jitterers lists the packages that may use the global random source. They use it only for retry jitter.
-var jitterers = []string{"client"}
+// jitterPackages lists the packages that may use the global random source. They use it only for retry jitter.
+var jitterPackages = []string{"client"}
 
 // randomnessProblems finds random sources that a test cannot seed. crypto/rand is allowed, because it generates
 // identifiers.
 func randomnessProblems(t *tree) (problems []string) {
 	for _, s := range t.ofModule() {
 		if slices.Contains(s.imports(), "math/rand") {
-			problems = append(problems, s.path+": imports math/rand; use math/rand/v2 with a source of your own")
+			problems = append(problems, s.path+": imports math/rand; use math/rand/v2 with a seeded source")
 		}
 		ast.Inspect(s.file, func(n ast.Node) bool {
 			sel, ok := n.(*ast.SelectorExpr)
@@ -97,8 +97,8 @@ func randomnessProblems(t *tree) (problems []string) {
 			}
 			pkg, name, ok := s.qualified(sel)
 			if ok && pkg == "math/rand/v2" && !strings.HasPrefix(name, "New") && !randTypes[name] &&
-				(s.test || !slices.Contains(jitterers, s.dir)) {
-				problems = append(problems, fmt.Sprintf("%s: rand.%s draws from the global source", t.at(n.Pos()), name))
+				(s.test || !slices.Contains(jitterPackages, s.dir)) {
+				problems = append(problems, fmt.Sprintf("%s: rand.%s uses the global source, which a test cannot seed", t.at(n.Pos()), name))
 			}
 			return true
 		})

@@ -17,7 +17,7 @@ var rules = map[string]func(*tree) []string{
 	"randomness":   randomnessProblems,
 	"comments":     packageCommentProblems,
 	"init":         initProblems,
-	"habits":       testHabitProblems,
+	"sleep":        sleepAndSkipProblems,
 	"text":         textProblems,
 	"documented":   documentedProblems,
 	"signatures":   signatureProblems,
@@ -25,7 +25,7 @@ var rules = map[string]func(*tree) []string{
 	"dependencies": dependencyProblems,
 	"links":        linkProblems,
 	"names":        documentNameProblems,
-	"places":       placeProblems,
+	"locations":    locationProblems,
 }
 
 // TestRulesDetectViolations runs each rule on fixtures that break it. An archive starts with the rule's name,
@@ -63,7 +63,7 @@ func TestRulesDetectViolations(t *testing.T) {
 	}
 	for name := range rules {
 		if !tried[name] {
-			t.Errorf("no archive breaks the rule %q", name)
+			t.Errorf("no fixture violates the rule %q", name)
 		}
 	}
 }

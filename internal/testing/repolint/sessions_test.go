@@ -126,7 +126,7 @@ func TestGoInDocumentsIsTested(t *testing.T) {
 		}
 		for _, block := range regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(content), -1) {
 			if !strings.Contains(block[1], "package main") && !strings.Contains(tests.String(), strings.Join(strings.Fields(block[1]), " ")) {
-				t.Errorf("%s: no test has\n%s", name, block[1])
+				t.Errorf("%s: this Go snippet is neither a program nor an excerpt from a test:\n%s", name, block[1])
 			}
 		}
 	}
@@ -192,13 +192,13 @@ func (r *sessionRunner) do(s *step) {
 	case background && strings.HasPrefix(command, "./quire cluster dev"):
 		got = r.cluster(command)
 	case background:
-		r.t.Fatalf("%s: $ %s runs in the background, and this test does not know how", r.page, s.command)
+		r.t.Fatalf("%s: $ %s is not a background command that this test supports", r.page, s.command)
 	default:
 		got = r.shell(s.command)
 	}
-	same := slices.EqualFunc(got, s.output, func(got, want string) bool { return steady(got) == steady(want) })
+	same := slices.EqualFunc(got, s.output, func(got, want string) bool { return maskVariableOutput(got) == maskVariableOutput(want) })
 	if !same && !*update {
-		r.t.Fatalf("%s: $ %s\nprints\n%s\nand not\n%s", r.page, s.command, strings.Join(got, "\n"), strings.Join(s.output, "\n"))
+		r.t.Fatalf("%s: $ %s\ngot:\n%s\nwant:\n%s", r.page, s.command, strings.Join(got, "\n"), strings.Join(s.output, "\n"))
 	}
 	for i, want := range s.output {
 		if c := opaque.FindString(want); c != "" && i < len(got) {
@@ -229,20 +229,20 @@ func (r *sessionRunner) start(args ...string) *bufio.Scanner {
 // serve starts the broker and returns its ready line.
 func (r *sessionRunner) serve(command string) []string {
 	lines := r.start(strings.Fields(command)...)
-	var said []string
+	var output []string
 	for lines.Scan() {
 		if _, rest, ok := strings.Cut(lines.Text(), "quire ready listen="); ok {
 			r.address, _, _ = strings.Cut(rest, " ")
 			return []string{lines.Text()}
 		}
-		said = append(said, lines.Text())
+		output = append(output, lines.Text())
 	}
-	r.t.Fatalf("the broker is not ready: %v\n%s", lines.Err(), strings.Join(said, "\n"))
+	r.t.Fatalf("the broker is not ready: %v\n%s", lines.Err(), strings.Join(output, "\n"))
 	return nil
 }
 
 // cluster starts a three-process cluster on free ports and returns one output line per broker.
-func (r *sessionRunner) cluster(command string) (said []string) {
+func (r *sessionRunner) cluster(command string) (output []string) {
 	args := append(strings.Fields(command), "--listen-from", fmt.Sprint(freePorts(r.t, 30)))
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir = r.dir
@@ -254,16 +254,16 @@ func (r *sessionRunner) cluster(command string) (said []string) {
 		r.t.Fatal(err)
 	}
 	r.background = append(r.background, cmd)
-	for lines := bufio.NewScanner(stdout); len(said) < 3 && lines.Scan(); {
-		said = append(said, lines.Text())
+	for lines := bufio.NewScanner(stdout); len(output) < 3 && lines.Scan(); {
+		output = append(output, lines.Text())
 	}
-	if len(said) < 3 {
-		r.t.Fatalf("the cluster does not start: %v", said)
+	if len(output) < 3 {
+		r.t.Fatalf("the cluster did not start: %v", output)
 	}
-	slices.Sort(said)
-	_, rest, _ := strings.Cut(said[0], "listen=")
+	slices.Sort(output)
+	_, rest, _ := strings.Cut(output[0], "listen=")
 	r.address, _, _ = strings.Cut(rest, " ")
-	return said
+	return output
 }
 
 // freePorts returns the first of n consecutive free ports.
@@ -281,7 +281,7 @@ func freePorts(t *testing.T, n int) int {
 			return first
 		}
 	}
-	t.Fatal("there are no ports")
+	t.Fatal("found no free ports")
 	return 0
 }
 
@@ -336,7 +336,7 @@ func (r *sessionRunner) shell(command string) []string {
 // opaque matches a printed cursor or receipt.
 var opaque = regexp.MustCompile(`\b(c[A-Za-z0-9_-]{30,}|r[A-Za-z0-9_-]{14,})`)
 
-// unsteady matches output that varies between runs.
-var unsteady = regexp.MustCompile(opaque.String() + `|127\.0\.0\.1:\d+|pid=\d+|seconds=[0-9.]+|\d{4}-\d\d-\d\dT[0-9:.]+Z|\b[0-9a-f]{32}\b| \d+\.\d$`)
+// variableOutput matches output that varies between runs.
+var variableOutput = regexp.MustCompile(opaque.String() + `|127\.0\.0\.1:\d+|pid=\d+|seconds=[0-9.]+|\d{4}-\d\d-\d\dT[0-9:.]+Z|\b[0-9a-f]{32}\b| \d+\.\d$`)
 
-func steady(line string) string { return unsteady.ReplaceAllString(line, "…") }
+func maskVariableOutput(line string) string { return variableOutput.ReplaceAllString(line, "…") }

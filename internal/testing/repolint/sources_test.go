@@ -11,7 +11,7 @@ import (
 // maxLines is the maximum length of a handwritten source file.
 const maxLines = 700
 
-func TestEveryPackageHasItsComment(t *testing.T) {
+func TestPackagesHaveComments(t *testing.T) {
 	report(t, packageCommentProblems(repository(t)))
 }
 
@@ -42,7 +42,7 @@ func packageCommentProblems(t *tree) (problems []string) {
 				continue
 			}
 			if found = true; !strings.HasPrefix(strings.ReplaceAll(s.file.Doc.Text(), "\n", " "), want) {
-				problems = append(problems, fmt.Sprintf("%s: the package comment does not begin %q", s.path, want))
+				problems = append(problems, fmt.Sprintf("%s: the package comment must begin with %q", s.path, want))
 			}
 		}
 		if code && !found {
@@ -57,7 +57,7 @@ func initProblems(t *tree) (problems []string) {
 	for _, s := range t.ofModule() {
 		for _, d := range s.file.Decls {
 			if f, ok := d.(*ast.FuncDecl); ok && f.Recv == nil && f.Name.Name == "init" && !s.generated {
-				problems = append(problems, t.at(f.Pos())+": an init function")
+				problems = append(problems, t.at(f.Pos())+": init functions are not allowed; initialize from main or a constructor")
 			}
 		}
 	}
@@ -75,7 +75,7 @@ var machinePath = regexp.MustCompile(`(?:^|[^A-Za-z0-9_.])(/(?:wo` + `rk|ro` + `
 func textProblems(t *tree) (problems []string) {
 	for _, s := range t.ofModule() {
 		if n := strings.Count(string(s.text), "\n"); n > maxLines && !s.generated {
-			problems = append(problems, fmt.Sprintf("%s: %d lines: is this still one idea?", s.path, n))
+			problems = append(problems, fmt.Sprintf("%s: %d lines, the limit is %d; split the file", s.path, n, maxLines))
 		}
 	}
 	for p, content := range t.files {
@@ -84,10 +84,10 @@ func textProblems(t *tree) (problems []string) {
 		}
 		for i, line := range strings.Split(string(content), "\n") {
 			if m := unfinished.FindString(line); m != "" {
-				problems = append(problems, fmt.Sprintf("%s:%d: %s left lying", p, i+1, m))
+				problems = append(problems, fmt.Sprintf("%s:%d: %s marks unfinished work", p, i+1, m))
 			}
 			if m := machinePath.FindStringSubmatch(line); m != nil {
-				problems = append(problems, fmt.Sprintf("%s:%d: a path of one machine: %s", p, i+1, m[1]))
+				problems = append(problems, fmt.Sprintf("%s:%d: machine-specific path: %s", p, i+1, m[1]))
 			}
 		}
 	}

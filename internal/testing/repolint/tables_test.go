@@ -19,9 +19,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-var update = flag.Bool("update", false, "write the tables of the documents anew")
+var update = flag.Bool("update", false, "regenerate the tables and command output in the documents")
 
-func TestErrorsPageIsTheStatusTable(t *testing.T) {
+func TestErrorsPageMatchesStatusTable(t *testing.T) {
 	checkTable(t, "docs/errors.md", "codes", errorTable(status.Table()))
 }
 
@@ -51,7 +51,7 @@ func TestCommandLinePageListsAllCommands(t *testing.T) {
 	checkTable(t, "docs/command-line.md", "commands", b.String())
 }
 
-func TestLimitsPageHasTheSettings(t *testing.T) {
+func TestLimitsPageListsTopicSettings(t *testing.T) {
 	checkTable(t, "docs/limits.md", "settings", settingsTable(catalog.SettingsTable()))
 }
 
@@ -65,14 +65,14 @@ func settingsTable(rows []catalog.Setting) string {
 	return b.String()
 }
 
-func TestLimitsPageHasTheBoundsOfRecords(t *testing.T) {
+func TestLimitsPageListsRecordLimits(t *testing.T) {
 	checkTable(t, "docs/limits.md", "records", recordTable())
 }
 
 // recordTable renders the limits on records and batches.
 func recordTable() string {
 	var b strings.Builder
-	b.WriteString("| what | limit | beyond it |\n|---|---|---|\n")
+	b.WriteString("| resource | limit | when exceeded |\n|---|---|---|\n")
 	row := func(what, limit string, code status.Code) {
 		fmt.Fprintf(&b, "| %s | %s | `%s` |\n", what, limit, code)
 	}
@@ -85,27 +85,27 @@ func recordTable() string {
 	return b.String()
 }
 
-func TestLimitsPageHasTheBoundsOfConnections(t *testing.T) {
+func TestLimitsPageListsConnectionLimits(t *testing.T) {
 	checkTable(t, "docs/limits.md", "connections", connectionTable())
 }
 
 // connectionTable renders the limits that a client can hit, using the constants that enforce them.
 func connectionTable() string {
 	var b strings.Builder
-	b.WriteString("| what | limit | beyond it |\n|---|---|---|\n")
+	b.WriteString("| resource | limit | when exceeded |\n|---|---|---|\n")
 	row := func(what, limit, beyond string) { fmt.Fprintf(&b, "| %s | %s | %s |\n", what, limit, beyond) }
 	row("frame", size(wire.MaxFrame)+", "+size(wire.MaxHandshakeFrame)+" before the handshake",
 		"`"+string(status.FrameTooLarge)+"`")
 	row("requests in flight on a connection", fmt.Sprint(wire.MaxInFlight), "`"+string(status.LimitReached)+"`")
-	row("wait of a fetch", logreader.MaxWait.String(), "it waits so long and no longer")
+	row("wait time of a fetch", logreader.MaxWait.String(), "the wait is capped")
 	row("cursor", fmt.Sprintf("%d characters", cursors.MaxToken), "`"+string(status.CursorInvalid)+"`")
 	row("vnodes", fmt.Sprint(catalog.MaxVnodes), "`"+string(status.LimitReached)+"`")
 	row("topics", fmt.Sprint(catalog.MaxTopics), "`"+string(status.LimitReached)+"`")
-	row("ranges of a topic that take records", fmt.Sprint(catalog.MaxRanges), "`"+string(status.LimitReached)+"`")
-	row("ranges of a topic that are remembered without records", fmt.Sprint(catalog.MaxStubs),
-		"the oldest is forgotten; a cursor in it is told a gap")
-	row("sealed segments of a range", fmt.Sprint(catalog.MaxSegments), "`"+string(status.LimitReached)+"`")
-	row("drain of a stopping broker", daemon.DrainTimeout.String(), "what is left is cut")
+	row("active ranges per topic", fmt.Sprint(catalog.MaxRanges), "`"+string(status.LimitReached)+"`")
+	row("ended ranges per topic that are kept for old cursors", fmt.Sprint(catalog.MaxStubs),
+		"the oldest is forgotten; a cursor in it gets a gap")
+	row("sealed segments per range", fmt.Sprint(catalog.MaxSegments), "`"+string(status.LimitReached)+"`")
+	row("drain time of a stopping broker", daemon.DrainTimeout.String(), "remaining connections are closed")
 	return b.String()
 }
 
@@ -134,13 +134,13 @@ func checkTable(t *testing.T, document, name, want string) {
 	head, rest, ok1 := strings.Cut(text, begin)
 	got, tail, ok2 := strings.Cut(rest, end)
 	if !ok1 || !ok2 {
-		t.Fatalf("%s: has no part %q", document, name)
+		t.Fatalf("%s: has no begin and end markers for the table %q", document, name)
 	}
 	if got == want {
 		return
 	}
 	if !*update {
-		t.Fatalf("%s: the part %q is not what the code says; run `go test ./internal/testing/repolint -update`", document, name)
+		t.Fatalf("%s: the table %q is out of date; run `go test ./internal/testing/repolint -update`", document, name)
 	}
 	text = head + begin + want + end + tail
 	if err := os.WriteFile(file, []byte(text), 0o644); err != nil {

@@ -133,7 +133,7 @@ var readRepository = sync.OnceValues(func() (*tree, error) {
 
 // overlayVariable is the environment variable with the path of a mutant's build overlay. It lets the rules,
 // which read files from disk, see the same sources as the compiler.
-const overlayVariable = "QUIRE_GATE_OVERLAY"
+const overlayVariable = "QUIRE_REPOLINT_OVERLAY"
 
 // applyOverlay replaces entries in files with their versions from the overlay, if there is one.
 func applyOverlay(files map[string][]byte) error {

@@ -10,19 +10,19 @@ import (
 	"testing"
 )
 
-func TestTestsNeitherSleepNorSkip(t *testing.T) {
-	report(t, testHabitProblems(repository(t)))
+func TestTestsDoNotSleepOrSkip(t *testing.T) {
+	report(t, sleepAndSkipProblems(repository(t)))
 }
 
-// scriptHabit matches testscript lines that sleep, skip or stop. The built-in stop command passes the test
+// scriptSleepOrSkip matches testscript lines that sleep, skip or stop. The built-in stop command passes the test
 // without running the rest of the script.
-var scriptHabit = regexp.MustCompile(`(?m)^\s*(\[[^]]*\]\s*)*(exec\s+sleep|skip|stop)\b`)
+var scriptSleepOrSkip = regexp.MustCompile(`(?m)^\s*(\[[^]]*\]\s*)*(exec\s+sleep|skip|stop)\b`)
 
-// testHabitProblems finds tests that sleep or can be skipped. Sleeping is allowed inside a testing/synctest
+// sleepAndSkipProblems finds tests that sleep or can be skipped. Sleeping is allowed inside a testing/synctest
 // bubble, where it only advances a fake clock, and in functions used only from bubbles.
-func testHabitProblems(t *tree) (problems []string) {
+func sleepAndSkipProblems(t *tree) (problems []string) {
 	for _, sources := range t.packages() {
-		h := &habits{t: t, uses: map[string][]use{}}
+		h := &sleepScanner{t: t, uses: map[string][]use{}}
 		for _, s := range sources {
 			if s.test {
 				h.read(s)
@@ -31,7 +31,7 @@ func testHabitProblems(t *tree) (problems []string) {
 		problems = append(problems, h.problems...)
 		for _, sleep := range h.sleeps {
 			if !sleep.bubble && !h.inBubbles(sleep.in, nil) {
-				problems = append(problems, t.at(sleep.at)+": a test that sleeps")
+				problems = append(problems, t.at(sleep.at)+": the test sleeps; use testing/synctest or wait on a channel")
 			}
 		}
 	}
@@ -40,15 +40,15 @@ func testHabitProblems(t *tree) (problems []string) {
 			continue
 		}
 		script, _, _ := strings.Cut(string(content), "\n-- ")
-		if m := scriptHabit.FindString(script); m != "" {
-			problems = append(problems, fmt.Sprintf("%s: a script with %s, which waits or leaves the rest untried", p, m))
+		if m := scriptSleepOrSkip.FindString(script); m != "" {
+			problems = append(problems, fmt.Sprintf("%s: the script uses %s, but scripts must not sleep, skip or stop early", p, m))
 		}
 	}
 	return problems
 }
 
-// habits collects the sleeps, skips and function references in one package's tests.
-type habits struct {
+// sleepScanner collects the sleeps, skips and function references in one package's tests.
+type sleepScanner struct {
 	t        *tree
 	problems []string
 	sleeps   []use
@@ -64,7 +64,7 @@ type use struct {
 }
 
 // read scans the functions of a test file.
-func (h *habits) read(s source) {
+func (h *sleepScanner) read(s source) {
 	for _, d := range s.file.Decls {
 		f, ok := d.(*ast.FuncDecl)
 		if !ok || f.Body == nil {
@@ -87,13 +87,13 @@ func (h *habits) read(s source) {
 						return false
 					}
 					if isSkip(sel) && !covers(properties, sel.Pos()) {
-						h.problems = append(h.problems, h.t.at(n.Pos())+": a test that can be skipped")
+						h.problems = append(h.problems, h.t.at(n.Pos())+": the test can be skipped")
 					}
 				case *ast.SelectorExpr:
 					if pkg, name, _ := s.qualified(n); pkg == "time" && name == "Sleep" {
 						h.sleeps = append(h.sleeps, use{f.Name.Name, n.Pos(), bubble})
 					} else if pkg == "testing" && name == "Short" {
-						h.problems = append(h.problems, h.t.at(n.Pos())+": a test that can be shortened")
+						h.problems = append(h.problems, h.t.at(n.Pos())+": the test depends on -short")
 					}
 				case *ast.Ident:
 					h.uses[n.Name] = append(h.uses[n.Name], use{f.Name.Name, n.Pos(), bubble})
@@ -106,7 +106,7 @@ func (h *habits) read(s source) {
 }
 
 // inBubbles reports whether function is used at least once, and only from synctest bubbles.
-func (h *habits) inBubbles(function string, callers []string) bool {
+func (h *sleepScanner) inBubbles(function string, callers []string) bool {
 	if slices.Contains(callers, function) {
 		return true
 	}

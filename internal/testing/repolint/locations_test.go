@@ -10,9 +10,9 @@ import (
 	"unicode"
 )
 
-// places lists the terms for internal storage locations. They must not appear in the public API, where clients
+// locationTerms lists the terms for internal storage locations. They must not appear in the public API, where clients
 // use only topics, keys and cursors.
-var places = []string{"partition", "offset", "range", "epoch", "segment", "position", "shard", "lineage"}
+var locationTerms = []string{"partition", "offset", "range", "epoch", "segment", "position", "shard", "lineage"}
 
 // operatorTypes lists the client types and protocol messages that may expose storage locations, because they
 // are meant for operators.
@@ -22,17 +22,17 @@ var operatorTypes = []string{
 	"TopicHealth", "Vnode", // both
 }
 
-// TestNoDataPlaneNameTellsAPlace checks that names in the public packages and the protocol do not expose
+// TestPublicNamesHideStorageLocations checks that names in the public packages and the protocol do not expose
 // storage locations.
-func TestNoDataPlaneNameTellsAPlace(t *testing.T) {
-	report(t, placeProblems(repository(t)))
+func TestPublicNamesHideStorageLocations(t *testing.T) {
+	report(t, locationProblems(repository(t)))
 }
 
-func placeProblems(t *tree) (problems []string) {
+func locationProblems(t *tree) (problems []string) {
 	for _, s := range t.public() {
 		check := func(n *ast.Ident, owner string) {
-			if word := placeIn(n.Name); n.IsExported() && word != "" && !slices.Contains(operatorTypes, owner) {
-				problems = append(problems, fmt.Sprintf("%s: %s tells of a %s", t.at(n.Pos()), n.Name, word))
+			if word := locationTermIn(n.Name); n.IsExported() && word != "" && !slices.Contains(operatorTypes, owner) {
+				problems = append(problems, fmt.Sprintf("%s: %s exposes a storage location (%s)", t.at(n.Pos()), n.Name, word))
 			}
 		}
 		for _, d := range s.file.Decls {
@@ -96,15 +96,15 @@ func messageProblems(name, text string) (problems []string) {
 		} else if m := field.FindStringSubmatch(line); m != nil {
 			n = m[1]
 		}
-		if word := placeIn(n); word != "" && !slices.Contains(operatorTypes, owner) {
-			problems = append(problems, fmt.Sprintf("%s:%d: %s tells of a %s", name, i+1, n, word))
+		if word := locationTermIn(n); word != "" && !slices.Contains(operatorTypes, owner) {
+			problems = append(problems, fmt.Sprintf("%s:%d: %s exposes a storage location (%s)", name, i+1, n, word))
 		}
 	}
 	return problems
 }
 
-// placeIn returns the entry of places that occurs as a word in a Go or protobuf name, or "".
-func placeIn(name string) string {
+// locationTermIn returns the entry of locationTerms that occurs as a word in a Go or protobuf name, or "".
+func locationTermIn(name string) string {
 	var words strings.Builder
 	for _, r := range name {
 		if unicode.IsUpper(r) || r == '_' {
@@ -113,8 +113,8 @@ func placeIn(name string) string {
 		words.WriteRune(unicode.ToLower(r))
 	}
 	for word := range strings.FieldsSeq(strings.ReplaceAll(words.String(), "_", " ")) {
-		if i := slices.Index(places, strings.TrimSuffix(word, "s")); i >= 0 {
-			return places[i]
+		if i := slices.Index(locationTerms, strings.TrimSuffix(word, "s")); i >= 0 {
+			return locationTerms[i]
 		}
 	}
 	return ""
