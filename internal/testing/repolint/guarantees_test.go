@@ -34,7 +34,10 @@ type proof struct {
 
 // blackBoxPackages lists the packages whose tests use the broker as users do. Tests in any other package must
 // be marked as unit tests on the page.
-var blackBoxPackages = []string{".", "client", "internal/cli", "internal/server/daemon", "internal/cli/demo", "internal/server/http", "internal/server/native", "internal/server/redis", "internal/testing/e2e"}
+var blackBoxPackages = []string{
+	".", "client", "internal/cli", "internal/server/daemon", "internal/cli/demo", "internal/server/http",
+	"internal/server/native", "internal/server/redis", "internal/testing/e2e",
+}
 
 var (
 	guaranteeHeading = regexp.MustCompile(`^### ([A-Z]+[0-9]+)\b`)

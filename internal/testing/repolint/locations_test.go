@@ -10,8 +10,8 @@ import (
 	"unicode"
 )
 
-// locationTerms lists the terms for internal storage locations. They must not appear in the public API, where clients
-// use only topics, keys and cursors.
+// locationTerms lists the terms for internal storage locations. They must not appear in the public API, where
+// clients use only topics, keys and cursors.
 var locationTerms = []string{"partition", "offset", "range", "epoch", "segment", "position", "shard", "lineage"}
 
 // operatorTypes lists the client types and protocol messages that may expose storage locations, because they

@@ -12,10 +12,12 @@ import (
 // goroutines or use clocks, files, sockets, random sources or the environment, so that a whole cluster can be
 // simulated from one seed.
 var pureCores = []string{
-	"record", "status", "internal/base/keyspace", "internal/base/varint", "internal/format/batch", "internal/format/cursors", "internal/metadata/catalog",
-	"internal/metadata/catalog/catalogpb", "internal/state/producers", "internal/metadata/multiraft", "internal/replication/quorum", "internal/metadata/planner", "internal/replication/leader",
-	"internal/state/keyindex", "internal/state/cache", "internal/state/counter", "internal/state/history", "internal/state/group", "internal/state/queue", "internal/state/durablestream",
-	"internal/state/redisstream", "internal/auth/acl", "internal/auth/readtoken",
+	"record", "status", "internal/base/keyspace", "internal/base/varint", "internal/format/batch",
+	"internal/format/cursors", "internal/metadata/catalog", "internal/metadata/catalog/catalogpb",
+	"internal/state/producers", "internal/metadata/multiraft", "internal/replication/quorum",
+	"internal/metadata/planner", "internal/replication/leader", "internal/state/keyindex", "internal/state/cache",
+	"internal/state/counter", "internal/state/history", "internal/state/group", "internal/state/queue",
+	"internal/state/durablestream", "internal/state/redisstream", "internal/auth/acl", "internal/auth/readtoken",
 }
 
 // impureImports lists the packages that a core must not import. An entry that ends in a slash matches all

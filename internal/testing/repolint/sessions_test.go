@@ -196,7 +196,9 @@ func (r *sessionRunner) do(s *step) {
 	default:
 		got = r.shell(s.command)
 	}
-	same := slices.EqualFunc(got, s.output, func(got, want string) bool { return maskVariableOutput(got) == maskVariableOutput(want) })
+	same := slices.EqualFunc(got, s.output, func(got, want string) bool {
+		return maskVariableOutput(got) == maskVariableOutput(want)
+	})
 	if !same && !*update {
 		r.t.Fatalf("%s: $ %s\ngot:\n%s\nwant:\n%s", r.page, s.command, strings.Join(got, "\n"), strings.Join(s.output, "\n"))
 	}
