@@ -73,10 +73,12 @@ func New(cfg Config) *Balancer {
 	b := &Balancer{
 		cfg: cfg, topics: map[*topics.Topic]struct{}{}, loads: map[ident.RangeID]planner.Load{}, cooldown: map[ident.RangeID]int{},
 		changes: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "quire_balance_total", Help: "What was done about the load of ranges: split, merge, and leader for a range that another node leads since.",
+			Name: "quire_balance_total",
+			Help: "Total number of load balancing actions by type: split, merge, or leader (leadership transfer).",
 		}, []string{"change"}),
 		hot: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "quire_hot_keys", Help: "Ranges that this node leads and that are written to more than split-rate, nearly all of it under one key.",
+			Name: "quire_hot_keys",
+			Help: "Number of ranges led by this node whose write rate exceeds split-rate, mostly because of a single key.",
 		}),
 	}
 	cfg.Registry.MustRegister(b.changes, b.hot)
@@ -117,9 +119,9 @@ func (b *Balancer) tick(ctx context.Context) {
 		switch {
 		case l.topic.Info().Name.IsInternal() || b.cfg.Topics.Level() < level:
 		case l.load.Busy >= busySamples:
-			changed = (l.load.Busy-busySamples)%splitRetrySamples == 0 && b.split(ctx, l, "much is written to it") || changed
+			changed = (l.load.Busy-busySamples)%splitRetrySamples == 0 && b.split(ctx, l, "high write rate") || changed
 		case b.samples%splitRetrySamples == 0 && l.load.Rate > 0 && planner.Large(&l.topic.Info().Settings, l.r.Catalog()):
-			changed = b.split(ctx, l, "it is large") || changed
+			changed = b.split(ctx, l, "size limit exceeded") || changed
 		case l.load.Quiet >= quietSamples && !planner.TooLargeToMerge(l.topic.Info()):
 			changed = b.merge(ctx, l) || changed
 		}
@@ -209,7 +211,7 @@ func (b *Balancer) split(ctx context.Context, l ledRange, why string) bool {
 	key, percent, err := l.topic.SplitByLoad(ctx, l.r)
 	switch {
 	case err != nil:
-		b.cfg.Log.Warn("a range is not split yet, though "+why, "topic", l.topic.Name(), "range", l.r.ID(), "err", err)
+		b.cfg.Log.Warn("failed to split range: "+why, "topic", l.topic.Name(), "range", l.r.ID(), "err", err)
 		return false
 	case key != nil:
 		if l.load.Busy > 0 {
@@ -217,7 +219,7 @@ func (b *Balancer) split(ctx context.Context, l ledRange, why string) bool {
 		}
 		return false
 	}
-	b.recordChange("split", "a range was split, since "+why, l)
+	b.recordChange("split", "split range: "+why, l)
 	return true
 }
 
@@ -239,10 +241,10 @@ func (b *Balancer) merge(ctx context.Context, l ledRange) bool {
 		return false
 	}
 	if err := l.topic.MergeWithNext(ctx, l.before); err != nil {
-		b.cfg.Log.Warn("a range that was split for its load is not merged yet", "topic", l.topic.Name(), "range", l.r.ID(), "err", err)
+		b.cfg.Log.Warn("failed to merge range after load dropped", "topic", l.topic.Name(), "range", l.r.ID(), "err", err)
 		return false
 	}
-	b.recordChange("merge", "a range was merged again, since little is written to it", l)
+	b.recordChange("merge", "merged range: low write rate", l)
 	return true
 }
 
@@ -265,11 +267,11 @@ func (b *Balancer) relieve(ctx context.Context, list []ledRange) {
 	l := ranges[cr.ID]
 	b.cooldown[cr.ID] = cooldownSamples
 	if err := l.r.TransferLeadership(ctx, to); err != nil {
-		b.cfg.Log.Warn("a range is not handed over", "topic", l.topic.Name(), "range", cr.ID, "err", err)
+		b.cfg.Log.Warn("failed to transfer leadership", "topic", l.topic.Name(), "range", cr.ID, "err", err)
 		return
 	}
 	m.SetLoad(to.Store, m.Load(to.Store)+l.load.Rate) // an estimate until the target reports its own load
-	b.recordChange("leader", "another node leads a range, since this one has more to do", l, "node", membership.NameOf(b.cfg.Topics.Nodes(), to.Store))
+	b.recordChange("leader", "transferred leadership to a less loaded node", l, "node", membership.NameOf(b.cfg.Topics.Nodes(), to.Store))
 }
 
 func (b *Balancer) recordChange(change, what string, l ledRange, more ...any) {

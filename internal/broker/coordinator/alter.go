@@ -80,7 +80,8 @@ func (q *queue) changedSettings(values map[string]string) (rq.Settings, error) {
 	}
 	switch {
 	case next.Backoff > 0 && q.c.b.Level() < 2:
-		return next, status.New(status.NotSupported, "older nodes of the cluster know no %s: upgrade all nodes first, see `quire cluster nodes`", backoff)
+		return next, status.New(status.NotSupported,
+			"queue setting %s requires a newer version on all nodes: finish the upgrade, see `quire cluster nodes`", backoff)
 	case next.Ordered != q.state.Ordered:
 		return next, q.checkEmpty()
 	}
@@ -96,10 +97,10 @@ func (q *queue) checkEmpty() error {
 		}
 	}
 	if q.state.Open() > 0 {
-		return status.New(status.ConditionFailed, "the order of a queue can only be changed while none of its records is open")
+		return status.New(status.ConditionFailed, "cannot change the order setting while the queue has open (unacknowledged) records")
 	}
 	if s := q.state; s.IsSharded() && s.Number == 0 && !s.ByKey && s.Scheduled > 0 { // their keys may belong to other parts
-		return status.New(status.ConditionFailed, "the order of a queue that several brokers serve can only be changed while none of its records is delayed")
+		return status.New(status.ConditionFailed, "cannot change the order setting of a sharded queue while it has delayed records")
 	}
 	return nil
 }
@@ -110,22 +111,25 @@ func applySetting(s *rq.Settings, name, value string) error {
 	case maxAttempts:
 		n, err := strconv.ParseUint(value, 10, 32)
 		if err != nil {
-			return status.New(status.InvalidArgument, "%s is a number from 0 on, which is for ever, not %q", maxAttempts, value)
+			return status.New(status.InvalidArgument,
+				"%s must be a non-negative integer (0 means unlimited), got %q", maxAttempts, value)
 		}
 		s.MaxAttempts = uint32(n)
 	case order:
 		if value != "key" && value != "none" {
-			return status.New(status.InvalidArgument, "%s is key or none, not %q", order, value)
+			return status.New(status.InvalidArgument, "%s must be key or none, got %q", order, value)
 		}
 		s.Ordered = value == "key"
 	case backoff:
 		d, err := catalog.ParseDuration(value)
 		if err != nil || d > rq.MaxBackoff {
-			return status.New(status.InvalidArgument, "%s is 0, or a time from 1ms to %s, not %q", backoff, formatDuration(rq.MaxBackoff), value)
+			return status.New(status.InvalidArgument,
+				"%s must be 0 or a duration between 1ms and %s, got %q", backoff, formatDuration(rq.MaxBackoff), value)
 		}
 		s.Backoff = d
 	default:
-		return status.New(status.InvalidArgument, "a queue has no setting %q, but %s, %s and %s", name, maxAttempts, order, backoff)
+		return status.New(status.InvalidArgument,
+			"unknown queue setting %q: valid settings are %s, %s and %s", name, maxAttempts, order, backoff)
 	}
 	return nil
 }

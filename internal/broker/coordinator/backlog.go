@@ -34,9 +34,10 @@ func newBacklogCollector(c *Coordinator) *backlogCollector {
 		return prometheus.NewDesc(name, help, []string{"topic", reader}, nil)
 	}
 	return &backlogCollector{
-		c: c, lag: desc("quire_group_lag_records", "Records that a group has not committed.", "group"),
-		unsettled: desc("quire_queue_unsettled_records", "Records of a queue that are not settled.", "queue"),
-		dead:      desc("quire_queue_dead_letters", "Dead letters of a queue.", "queue"),
+		c: c, lag: desc("quire_group_lag_records", "Number of records that the consumer group has not yet committed.", "group"),
+		unsettled: desc("quire_queue_unsettled_records",
+			"Number of records in the queue that have not yet been acknowledged or dead-lettered.", "queue"),
+		dead: desc("quire_queue_dead_letters", "Number of dead letters in the queue.", "queue"),
 	}
 }
 
@@ -57,13 +58,13 @@ func (b *backlogCollector) Collect(ch chan<- prometheus.Metric) {
 	defer cancel()
 	for _, k := range []kind{groupKind, queueKind} {
 		if err := b.collect(ctx, k, ch); err != nil && !errors.Is(err, errMeasureLimit) {
-			b.c.log.Debug("some groups or queues have no metrics", "err", err)
+			b.c.log.Debug("failed to collect metrics for some groups or queues", "err", err)
 		}
 	}
 }
 
 // errMeasureLimit stops the scan at maxMeasuredReaders.
-var errMeasureLimit = errors.New("enough was measured")
+var errMeasureLimit = errors.New("reached the limit of groups and queues to measure")
 
 // backlogSample is the stored position of one group or queue.
 type backlogSample struct {

@@ -34,7 +34,7 @@ func leaseDuration(ms uint64) (time.Duration, error) {
 	}
 	d := time.Duration(min(ms, 1<<40)) * time.Millisecond
 	if d < minLease || d > maxLease {
-		return 0, status.New(status.InvalidArgument, "a lease of %v, at least %v and at most %v", d, minLease, maxLease)
+		return 0, status.New(status.InvalidArgument, "lease must be between %v and %v, got %v", minLease, maxLease, d)
 	}
 	return d, nil
 }
@@ -42,7 +42,7 @@ func leaseDuration(ms uint64) (time.Duration, error) {
 // parseClaim validates m and returns the number of records and the lease duration that it requests.
 func parseClaim(m *quirev1.ClaimRequest) (n int, lease time.Duration, err error) {
 	if m.Max > maxClaim {
-		return 0, 0, status.New(status.InvalidArgument, "a claim of %d records, at most %d", m.Max, maxClaim)
+		return 0, 0, status.New(status.InvalidArgument, "claim size must be at most %d, got %d", maxClaim, m.Max)
 	}
 	lease, err = leaseDuration(m.LeaseMs)
 	return int(max(m.Max, 1)), lease, err
@@ -167,7 +167,7 @@ func (q *queue) deliver(ctx context.Context, leases []rq.Lease, out []*quirev1.Q
 	}
 	unreadable := status.CodeOf(err) == status.DataCorrupt
 	if unreadable {
-		q.c.log.Error("a record cannot be read, and is not handed out", "topic", q.topic, "queue", q.name, "record", leases[0].Place, "err", err)
+		q.c.log.Error("cannot deliver unreadable record", "topic", q.topic, "queue", q.name, "record", leases[0].Place, "err", err)
 		err = nil
 	}
 	answer := q.claimResponse(leases, out)

@@ -197,10 +197,10 @@ const maxName = 249
 // locate validates s.name and sets s.key and s.store.
 func (c *Coordinator) locate(ctx context.Context, s *requestTarget) error {
 	if s.name == "" || len(s.name) > maxName {
-		return status.New(status.InvalidArgument, "a name of 1 to %d bytes is needed, not of %d", maxName, len(s.name))
+		return status.New(status.InvalidArgument, "group or queue name must be between 1 and %d bytes, got %d", maxName, len(s.name))
 	}
 	if !utf8.ValidString(s.name) || strings.ContainsFunc(s.name, unicode.IsControl) {
-		return status.New(status.InvalidArgument, "the name %q has characters that cannot be printed", s.name)
+		return status.New(status.InvalidArgument, "group or queue name must be valid UTF-8 without control characters, got %q", s.name)
 	}
 	topic := c.b.TopicID
 	if s.kind == queueKind {
@@ -228,7 +228,7 @@ const (
 	maxLongPoll = 5 * time.Second
 )
 
-var errNoCoordinator = status.New(status.Unavailable, "no broker coordinates the group or queue: too few of its replicas can be reached")
+var errNoCoordinator = status.New(status.Unavailable, "the group or queue has no coordinator: too few replicas are reachable")
 
 // Handle serves the request m of type t, locally or by forwarding it to the coordinator. While no coordinator
 // is available, it retries for up to coordinatorTimeout.
@@ -295,7 +295,7 @@ func (c *Coordinator) send(ctx context.Context, s *requestTarget, t wire.Type, m
 	return c.serve(ctx, s, m)
 }
 
-var errUnexpectedRequest = status.New(status.ProtocolViolation, "a request that nobody coordinates")
+var errUnexpectedRequest = status.New(status.ProtocolViolation, "unexpected request type for a coordinator")
 
 // handleForwarded serves a request that another broker has forwarded.
 func (c *Coordinator) handleForwarded(ctx context.Context, part rq.Part, m wire.Message) (wire.Message, error) {
@@ -361,7 +361,7 @@ func (c *Coordinator) mainStore(ctx context.Context) (*statestore.Store, error) 
 }
 
 // errNotCoordinator means that this broker is not, or is no longer, the coordinator.
-var errNotCoordinator = status.New(status.Unavailable, "another broker coordinates the group or queue")
+var errNotCoordinator = status.New(status.Unavailable, "this broker is not the coordinator of the group or queue")
 
 // await blocks until wake fires or the duration long has elapsed. It returns an error if ctx is canceled or the
 // coordinator is closed.

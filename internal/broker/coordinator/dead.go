@@ -138,7 +138,7 @@ func (q *queue) listDead(ctx context.Context, m *quirev1.ListDeadLettersRequest)
 	if m.After != "" {
 		key, ok := q.letterKey(m.After)
 		if !ok {
-			return nil, status.New(status.InvalidArgument, "%q is not the id of a dead letter", m.After)
+			return nil, status.New(status.InvalidArgument, "invalid dead letter ID %q", m.After)
 		}
 		after = key
 	} else if elsewhere, err = q.awaitLetters(ctx); err != nil {
@@ -216,7 +216,8 @@ func (q *queue) setDeadCount(n uint64) {
 // settleDead redrives or discards dead letters.
 func (q *queue) settleDead(ctx context.Context, m *quirev1.SettleDeadLettersRequest) (*quirev1.SettleDeadLettersResponse, error) {
 	if len(m.Ids) == 0 || len(m.Ids) > maxClaim {
-		return nil, status.New(status.InvalidArgument, "%d dead letters, at least 1 and at most %d", len(m.Ids), maxClaim)
+		return nil, status.New(status.InvalidArgument,
+			"number of dead letter IDs must be between 1 and %d, got %d", maxClaim, len(m.Ids))
 	}
 	dead, err := q.c.b.StateStore(ctx, deadTopic)
 	if err != nil {
@@ -251,7 +252,7 @@ func (q *queue) ensureDeadLettered(ctx context.Context, ids []string) error {
 	for _, id := range ids {
 		if key, ok := q.letterKey(id); ok && q.state.Has(placeOf(key)) {
 			q.mu.Unlock()
-			return status.New(status.Unavailable, "dead letter %s is being written", id)
+			return status.New(status.Unavailable, "dead letter %s is still being written", id)
 		}
 	}
 	done := q.save()
@@ -351,7 +352,7 @@ func (q *queue) settleBatch(ctx context.Context, dead *statestore.Store, letters
 	q.mu.Unlock()
 	// A marker must outlive its letter. A leftover marker is harmless and is deleted with the queue.
 	if err := dead.Delete(ctx, markers...); err != nil {
-		q.c.log.Warn("redrive markers were not deleted", "topic", q.topic, "queue", q.name, "err", err)
+		q.c.log.Warn("failed to delete redrive markers", "topic", q.topic, "queue", q.name, "err", err)
 	}
 	return nil
 }

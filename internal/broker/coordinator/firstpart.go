@@ -33,7 +33,7 @@ func (q *queue) callOtherParts(ctx context.Context, m *peerpb.QueuePartRequest) 
 			case code == status.ReaderNotFound && m.Kind == peerpb.QueuePartRequest_KIND_FOLLOW:
 				return nil // the part has already seen the deletion
 			case code == status.ReaderNotFound || code == status.Unknown:
-				return status.New(status.Unavailable, "a part of the queue does not answer: %w", err)
+				return status.New(status.Unavailable, "a queue shard is unavailable: %w", err)
 			}
 			return err
 		})
@@ -74,7 +74,7 @@ func (q *queue) resume() {
 			}
 		}
 		if isPermanent(err) && q.c.ctx.Err() == nil {
-			q.c.log.Warn("not all parts of a queue have followed a change yet", "topic", q.topic, "queue", q.name, "err", err)
+			q.c.log.Warn("failed to propagate change to all queue shards", "topic", q.topic, "queue", q.name, "err", err)
 		}
 		q.mu.Lock()
 		defer q.mu.Unlock()
@@ -99,7 +99,7 @@ func (q *queue) deleteParts(ctx context.Context) error {
 		err := q.c.await(ctx, changed, pollInterval)
 		q.mu.Lock()
 		if err != nil {
-			return status.New(status.Unknown, "the queue is deleted as soon as all its brokers answer: %w", err)
+			return status.New(status.Unknown, "queue deletion is pending until all of its brokers respond: %w", err)
 		}
 	}
 	if q.closedErr != error(errDeleted) {

@@ -172,15 +172,15 @@ func (g *group) join(m *quirev1.SyncGroupRequest) error {
 	}
 	switch {
 	case session < minSession || session > maxSession:
-		return status.New(status.InvalidArgument, "a session of %v, at least %v and at most %v", session, minSession, maxSession)
+		return status.New(status.InvalidArgument, "session timeout must be between %v and %v, got %v", minSession, maxSession, session)
 	case !utf8.ValidString(m.Name):
-		return status.New(status.InvalidArgument, "the name of a member is not UTF-8: choose one in letters, digits or other text")
+		return status.New(status.InvalidArgument, "member name must be valid UTF-8")
 	case len(m.Name) > maxName:
-		return status.New(status.InvalidArgument, "the name of a member has %d bytes, at most %d", len(m.Name), maxName)
+		return status.New(status.InvalidArgument, "member name must be at most %d bytes, got %d", maxName, len(m.Name))
 	case strings.ContainsFunc(m.Name, unicode.IsControl):
 		return status.New(status.InvalidArgument, "a member name must not contain control characters, got %q", m.Name)
 	case m.Member == 0:
-		return status.New(status.InvalidArgument, "a member needs an identity that is not 0")
+		return status.New(status.InvalidArgument, "member ID must not be 0")
 	}
 	if _, err := g.state.Join(g.now(), m.Member, m.Name, session); err != nil {
 		return status.New(status.LimitReached, "%w", err)

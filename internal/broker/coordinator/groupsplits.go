@@ -68,7 +68,7 @@ func (c *Coordinator) mergeGroupSplits(sparse map[ident.TopicID]time.Time) error
 		if err := c.b.MergeTopic(c.ctx, topic); err != nil {
 			return err
 		}
-		c.log.Info("a topic was merged that was split for a group", "topic", topic, "ranges", ranges-1)
+		c.log.Info("merged topic that was split for a consumer group", "topic", topic, "ranges", ranges-1)
 		next := kv.Change{Key: key}
 		if splits > 1 {
 			next.Value = append(binary.AppendUvarint(nil, splits-1), topic...)

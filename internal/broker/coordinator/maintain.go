@@ -43,10 +43,10 @@ func (c *Coordinator) maintainTopics() {
 		}
 		c.forgetRoutes()
 		if err := c.sweep(); err != nil && c.ctx.Err() == nil {
-			c.log.Warn("groups and queues of deleted topics are not removed yet", "err", err)
+			c.log.Warn("failed to remove groups and queues of deleted topics", "err", err)
 		}
 		if err := c.mergeGroupSplits(sparse); err != nil && c.ctx.Err() == nil {
-			c.log.Warn("a topic that was split for a group is not merged yet", "err", err)
+			c.log.Warn("failed to merge topic that was split for a consumer group", "err", err)
 		}
 	}
 }

@@ -17,11 +17,11 @@ func newMetrics(r prometheus.Registerer, c *Coordinator) *metrics {
 	m := &metrics{
 		records: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "quire_queue_records_total",
-			Help: "Records of queues that were claimed, acked, nacked, rejected or extended, that became dead letters, that retention " +
-				"took before, and whose receipts were refused.",
+			Help: "Total number of queue records by event: claimed, acked, nacked, rejected, extended, dead-lettered, " +
+				"removed by retention, or presented with a stale receipt.",
 		}, []string{"event"}),
 		writes: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "quire_reader_writes_total", Help: "Times that the state of a group or a queue was written.",
+			Name: "quire_reader_writes_total", Help: "Total number of writes of group and queue state.",
 		}),
 	}
 	gauge := func(name, help string, f func(session) int) prometheus.Collector {
@@ -39,22 +39,23 @@ func newMetrics(r prometheus.Registerer, c *Coordinator) *metrics {
 	}
 	r.MustRegister(
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "quire_queue_read_ahead_bytes", Help: "Memory of records that queues have read before anybody claims them.",
+			Name: "quire_queue_read_ahead_bytes", Help: "Memory used by records that queues have prefetched, in bytes.",
 		}, func() float64 { return float64(c.ahead.used.Load()) }),
 		m.records, m.writes, newBacklogCollector(c),
-		gauge("quire_readers", "Groups and queues that this broker coordinates.", func(session) int { return 1 }),
-		gauge("quire_group_members", "Members of the groups that this broker coordinates.", func(d session) int {
+		gauge("quire_readers", "Number of groups and queues coordinated by this broker.", func(session) int { return 1 }),
+		gauge("quire_group_members", "Number of members in the groups coordinated by this broker.", func(d session) int {
 			if g, ok := d.(*group); ok {
 				return len(g.state.Members())
 			}
 			return 0
 		}),
-		gauge("quire_queue_open_records", "Records that queues of this broker have read, and that are not settled.", func(d session) int {
-			if q, ok := d.(*queue); ok {
-				return q.state.Open()
-			}
-			return 0
-		}),
+		gauge("quire_queue_open_records",
+			"Number of records that queues on this broker have read and that are not yet acknowledged.", func(d session) int {
+				if q, ok := d.(*queue); ok {
+					return q.state.Open()
+				}
+				return 0
+			}),
 	)
 	return m
 }

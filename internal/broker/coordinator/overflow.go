@@ -53,7 +53,7 @@ func decodeStored(stored []byte, m message) error {
 		stored = stored[1:]
 	}
 	if err := m.UnmarshalVT(stored); err != nil {
-		return status.New(status.DataCorrupt, "a stored record cannot be read: %w", err)
+		return status.New(status.DataCorrupt, "decode stored queue record: %w", err)
 	}
 	return nil
 }

@@ -154,7 +154,7 @@ func (h *ownedState) load(ctx context.Context) ([]byte, error) {
 	h.version, h.term = v.Version, in.Uvarint()
 	in.Uvarint() // skip the previous owner's serial
 	if in.Bad {
-		return nil, status.New(status.DataCorrupt, "the state of %q, a reader of topic %q, cannot be read", h.name, h.topic)
+		return nil, status.New(status.DataCorrupt, "stored state of group or queue %q on topic %q is corrupt", h.name, h.topic)
 	}
 	return in.Rest, nil
 }
@@ -210,9 +210,9 @@ func (h *ownedState) awaitSave(ctx context.Context, done <-chan error) error {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		unknown = status.New(status.Unknown, "it is not known whether the state is written: %w", ctx.Err())
+		unknown = status.New(status.Unknown, "outcome of the state write is unknown: %w", ctx.Err())
 	case <-h.c.ctx.Done():
-		unknown = status.New(status.Unknown, "the broker is closing")
+		unknown = status.New(status.Unknown, "the broker is shutting down")
 	}
 	select {
 	case err := <-done: // prefer a result that arrived at the same time

@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-var errNoPart = status.New(status.ReaderNotFound, "the queue has no such part any more")
+var errNoPart = status.New(status.ReaderNotFound, "the queue shard no longer exists")
 
 // storedPart returns the stored state of a part, or nil if there is none.
 func (c *Coordinator) storedPart(ctx context.Context, key []byte, number int) ([]byte, error) {
@@ -74,7 +74,7 @@ func (q *queue) partState(ctx context.Context, stored []byte) ([]byte, error) {
 		return nil, errNotCoordinator // another broker has initialized the part from its seed in the meantime
 	}
 	return nil, status.New(status.DataCorrupt,
-		"a part of queue %q is missing, as in a backup that was made while it was deleted: `quire queue delete %s %s`", q.name, q.topic, q.name)
+		"a shard of queue %q is missing, possibly because a backup was taken during its deletion: run `quire queue delete %s %s`", q.name, q.topic, q.name)
 }
 
 // onTakeover makes a part apply the first part's settings before it serves requests. It reads them after its

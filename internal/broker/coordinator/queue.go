@@ -70,7 +70,7 @@ func newQueue(memory *prefetchBudget) session {
 		leaving: map[keyindex.Place]ident.Timestamp{}, overflowed: map[keyindex.Place]bool{},
 	}
 	q.deadLetterJob = moveJob{failureMessage: "dead letters are not written yet", moveBatch: q.writeDeadLetters}
-	q.scheduleJob = moveJob{failureMessage: "records are not in the schedule yet", moveBatch: q.copyToSchedule}
+	q.scheduleJob = moveJob{failureMessage: "failed to write delayed records to the schedule", moveBatch: q.copyToSchedule}
 	_, _ = rand.Read(q.nonce[:]) // never fails
 	return q
 }

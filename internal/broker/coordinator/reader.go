@@ -195,7 +195,7 @@ func (q *queue) maintainReader() {
 		return
 	}
 	if err := q.releaseReadAhead(); err != nil {
-		q.c.log.Error("a queue keeps what it has read ahead", "topic", q.topic, "queue", q.name, "err", err)
+		q.c.log.Error("failed to release prefetched queue records", "topic", q.topic, "queue", q.name, "err", err)
 	}
 }
 

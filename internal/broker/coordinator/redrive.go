@@ -102,7 +102,7 @@ func (q *queue) redrive(ctx context.Context, dead *statestore.Store, letters []*
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		return status.New(status.Unknown, "it is not known whether the records were appended again")
+		return status.New(status.Unknown, "redrive outcome is unknown: the records may have been appended")
 	}
 }
 
@@ -153,7 +153,7 @@ func (q *queue) searchMessages(ctx context.Context, cursor string, wanted, found
 	var r batch.Reader
 	for searched := 0; len(wanted) > 0; {
 		if searched > maxSearchBytes {
-			q.c.log.Warn("the records of an interrupted redrive were not found, and are appended now",
+			q.c.log.Warn("records of an interrupted redrive not found, appending them again",
 				"topic", q.topic, "queue", q.name, "records", len(wanted), "searched_bytes", searched)
 			return nil
 		}
@@ -181,7 +181,7 @@ func (q *queue) searchMessages(ctx context.Context, cursor string, wanted, found
 			return err
 		}
 		if d.Cursor == cursor {
-			return status.New(status.Unavailable, "topic %q cannot be read to its end at the moment", q.topic)
+			return status.New(status.Unavailable, "cannot read to the end of topic %q right now", q.topic)
 		}
 		cursor = d.Cursor
 	}

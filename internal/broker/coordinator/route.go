@@ -42,7 +42,7 @@ type partHint struct {
 	err     error
 }
 
-var errRerouted = status.New(status.Unavailable, "the queue was cut or deleted a moment ago")
+var errRerouted = status.New(status.Unavailable, "the queue was just sharded or deleted")
 
 // isRoutable reports whether m can be served by any part. All other requests go to the first part.
 func isRoutable(m wire.Message) bool {
@@ -238,7 +238,7 @@ func (r *route) settle(ctx context.Context, m *quirev1.SettleRequest) (wire.Mess
 	case status.CodeOf(err) == status.InvalidArgument: // every part rejects it in the same way
 		return nil, err
 	case err != nil:
-		unknown := status.New(status.Unknown, "only some of the records may be settled: %w", err)
+		unknown := status.New(status.Unknown, "some of the records may not have been acknowledged: %w", err)
 		unknown.Permanent = !transient.Load()
 		return nil, unknown
 	}

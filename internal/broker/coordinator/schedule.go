@@ -139,7 +139,7 @@ func (q *queue) pollSchedule() {
 		q.scanning = false
 		maps.DeleteFunc(q.leaving, func(_ keyindex.Place, due ident.Timestamp) bool { return due == 0 })
 		if err != nil && q.c.ctx.Err() == nil {
-			q.c.log.Warn("the schedule cannot be read", "topic", q.topic, "queue", q.name, "err", err)
+			q.c.log.Warn("failed to read the schedule of delayed records", "topic", q.topic, "queue", q.name, "err", err)
 			q.lowerNextDue(from)
 			q.retryScanAt = time.Now().Add(scheduleRetryInterval)
 		}

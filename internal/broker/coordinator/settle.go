@@ -84,7 +84,8 @@ func (q *queue) finishSettle(ctx context.Context, m *quirev1.SettleRequest, s *p
 		err = q.awaitSettled(ctx, s.saved, s.scheduled)
 	}
 	if err == nil && s.unknown > 0 {
-		err = status.NewPermanent(status.Unknown, "%d of %d receipts are of leases that ended with a broker, which may have settled their records",
+		err = status.NewPermanent(status.Unknown,
+			"%d of %d receipts belong to leases that ended with a broker restart or failover; their records may already be acknowledged",
 			s.unknown, len(m.Receipts))
 	}
 	if err != nil {
@@ -95,7 +96,7 @@ func (q *queue) finishSettle(ctx context.Context, m *quirev1.SettleRequest, s *p
 
 func checkReceipts(m *quirev1.SettleRequest) error {
 	if len(m.Receipts) == 0 || len(m.Receipts) > maxClaim {
-		return status.New(status.InvalidArgument, "%d receipts, at least 1 and at most %d", len(m.Receipts), maxClaim)
+		return status.New(status.InvalidArgument, "number of receipts must be between 1 and %d, got %d", maxClaim, len(m.Receipts))
 	}
 	return nil
 }
@@ -111,7 +112,7 @@ func (q *queue) awaitSettled(ctx context.Context, saved <-chan error, scheduled 
 		err = q.confirmOwnership(ctx)
 	}
 	if err != nil {
-		return status.New(status.Unknown, "it is not known whether the records are settled: %w", err)
+		return status.New(status.Unknown, "outcome of the acknowledgement is unknown: %w", err)
 	}
 	return nil
 }
@@ -136,7 +137,7 @@ func (q *queue) settleFunc(m *quirev1.SettleRequest) (func(time.Duration, rq.Lea
 			return rq.AckIgnored
 		}, err
 	}
-	return nil, status.New(status.InvalidArgument, "no verdict about the records")
+	return nil, status.New(status.InvalidArgument, "the request must specify ack, nack, reject or extend")
 }
 
 func (q *queue) ack(now time.Duration, l rq.Lease) rq.AckResult { return q.state.Ack(now, l) }

@@ -45,7 +45,7 @@ func (q *queue) shardIfBusy() {
 	q.sharding = true
 	q.c.tasks.Go(func() {
 		if err := q.shard(parts); err != nil && q.c.ctx.Err() == nil {
-			q.c.log.Warn("a busy queue is not cut yet", "topic", q.topic, "queue", q.name, "err", err)
+			q.c.log.Warn("failed to shard busy queue", "topic", q.topic, "queue", q.name, "err", err)
 		}
 		q.mu.Lock()
 		defer q.mu.Unlock()
@@ -82,7 +82,7 @@ func (q *queue) shard(parts int) error {
 	if err := q.awaitSave(ctx, done); err != nil {
 		return err
 	}
-	q.c.log.Info("a busy queue was cut into parts", "topic", q.topic, "queue", q.name, "parts", parts)
+	q.c.log.Info("sharded busy queue", "topic", q.topic, "queue", q.name, "parts", parts)
 	return nil
 }
 
@@ -91,7 +91,7 @@ func (q *queue) encodeSharded(b []byte) []byte {
 	id := binary.LittleEndian.Uint64(q.nonce[:]) ^ q.serial // both are random
 	cut, err := q.state.Shard(b, q.now(), q.c.b.Now(), q.nonce, id, q.shardCount)
 	if err != nil {
-		q.c.log.Error("a queue cannot be cut, and stays whole", "topic", q.topic, "queue", q.name, "err", err)
+		q.c.log.Error("failed to shard queue, leaving it unsharded", "topic", q.topic, "queue", q.name, "err", err)
 		return q.state.Store(b, q.now(), q.c.b.Now(), shardingLevel)
 	}
 	return cut

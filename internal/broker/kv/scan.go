@@ -151,7 +151,7 @@ func (k *Store) scan(ctx context.Context, t *topics.Topic, q KeyScan) (KeyPage, 
 	of := KeyRead{Topic: q.Topic, Sum: q.Sums}
 	err := of.checkTopic(t.Info())
 	if err == nil && q.Sums {
-		err = k.manager.RequireFeatureLevel(2, "to list counters")
+		err = k.manager.RequireFeatureLevel(2, "listing counters")
 	}
 	if err != nil {
 		return KeyPage{}, err

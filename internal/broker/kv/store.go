@@ -65,7 +65,7 @@ func (q *KeyRead) check(typ catalog.TopicType) error {
 	if q.Sum == (typ == catalog.Counter) && typ != catalog.Log {
 		return nil
 	}
-	return status.New(status.WrongTopicType, "topic %q is of type %v", q.Topic, typ)
+	return status.New(status.WrongTopicType, "topic %q is a %v topic, which does not support this operation", q.Topic, typ)
 }
 
 // checkTopic is like check, but also accepts a log with a key index, where a read returns the key's newest

@@ -23,7 +23,7 @@ func (k *Store) touch(t *topics.Topic, w leader.KeyWrite, done func(KeyResult, e
 		defer cancel()
 		size, room := int64(t.Info().Settings.MaxValueBytes), k.touchSem
 		if room.Acquire(ctx, size) != nil {
-			done(KeyResult{}, status.New(status.Overloaded, "too many values are written again"))
+			done(KeyResult{}, status.New(status.Overloaded, "too many concurrent TTL updates"))
 			return
 		}
 		defer room.Release(size)
@@ -40,7 +40,7 @@ func (k *Store) rewriteValue(ctx context.Context, t *topics.Topic, w leader.KeyW
 		case err != nil:
 			return KeyResult{}, err
 		case !v.Found:
-			return KeyResult{}, status.New(status.KeyNotFound, "key %q has no value", w.Key)
+			return KeyResult{}, status.New(status.KeyNotFound, "key %q not found", w.Key)
 		}
 		put := w
 		put.Change, put.Value = leader.KeyPut, v.Value
@@ -52,7 +52,7 @@ func (k *Store) rewriteValue(ctx context.Context, t *topics.Topic, w leader.KeyW
 		case status.CodeOf(err) != status.ConditionFailed || w.IfVersion != "":
 			return res, err
 		case ctx.Err() != nil:
-			return res, status.New(status.Overloaded, "the value of key %q changes all the time", w.Key)
+			return res, status.New(status.Overloaded, "cannot update the TTL of key %q: its value keeps changing", w.Key)
 		}
 	}
 }

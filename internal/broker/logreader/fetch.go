@@ -23,7 +23,7 @@ func (f Filter) match() matcher {
 
 func (f Filter) check() error {
 	if f.Key != nil && f.Prefix != nil {
-		return status.New(status.InvalidArgument, "a filter is by key or by prefix, not both")
+		return status.New(status.InvalidArgument, "a filter cannot have both a key and a prefix")
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 
 // ErrCompacted means that a record was trimmed after its location was looked up. If it was still live,
 // compaction has copied it, and the caller should look it up again.
-var ErrCompacted = errors.New("the place of a key has left the log")
+var ErrCompacted = errors.New("the record was moved or removed by compaction")
 
 // BatchAt reads the batch that contains the record at p. The result is empty if p is beyond the known high
 // watermark.
@@ -51,7 +51,7 @@ func (l *Log) CommittedAt(ctx context.Context, p keyindex.Place) (storage.Batche
 // ReadAt positions r so that its next record is the one at p, which must be in the first batch of list.
 func ReadAt(r *batch.Reader, list storage.Batches, p keyindex.Place) error {
 	if len(list.List) == 0 {
-		return status.New(status.DataCorrupt, "the record of a key is missing at %v of range %v", p.Offset, p.Range)
+		return status.New(status.DataCorrupt, "indexed record is missing at offset %v of range %v", p.Offset, p.Range)
 	}
 	if err := r.Reset(list.List[0]); err != nil {
 		return err
@@ -89,7 +89,7 @@ func (l *Log) RecordsAt(ctx context.Context, places []keyindex.Place, f func(i i
 func (l *Log) existingBatchAt(ctx context.Context, p keyindex.Place) (storage.Batches, error) {
 	list, err := l.CommittedAt(ctx, p)
 	if errors.Is(err, ErrCompacted) && !l.Trimmed(p.Range, p.Offset) {
-		err = status.New(status.Unavailable, "the record at %v of range %v cannot be reached", p.Offset, p.Range)
+		err = status.New(status.Unavailable, "the record at offset %v of range %v is unavailable", p.Offset, p.Range)
 	}
 	return list, err
 }

@@ -34,7 +34,7 @@ func (l *Log) resolve(ctx context.Context, s Start) (cursors.Cursor, *Gap, error
 	case StartCursor:
 		return l.resolveCursor(ctx, s.Cursor)
 	}
-	return cursors.Cursor{}, nil, status.New(status.InvalidArgument, "unknown way to begin: %d", s.Kind)
+	return cursors.Cursor{}, nil, status.New(status.InvalidArgument, "unknown start position kind %d", s.Kind)
 }
 
 // resolveTime returns the cursor before the first records appended at or after a time. Without the
@@ -227,7 +227,8 @@ func (l *Log) validateCursor(c cursors.Cursor) (cursors.Cursor, *Gap, error) {
 	c.Entries = slices.Clone(c.Entries)
 	state := l.topic.State()
 	if state.Graph.Behind(c) {
-		return c, nil, status.New(status.CursorInvalid, "the cursor names a place that topic %q never had", l.name.Short())
+		return c, nil, status.New(status.CursorInvalid,
+			"the cursor refers to a position that never existed in topic %q", l.name.Short())
 	}
 	var gap *Gap
 	for i := range c.Entries {
@@ -249,7 +250,7 @@ func (l *Log) validateCursor(c cursors.Cursor) (cursors.Cursor, *Gap, error) {
 // lost in a crash, it moves the entry back to the end of its epoch and returns the gap.
 func (l *Log) validatePlace(cr *catalog.Range, e *cursors.Entry) (*Gap, error) {
 	if both, ok := e.KeyRange.Intersect(cr.KeyRange); !ok || both != e.KeyRange {
-		return nil, status.New(status.CursorInvalid, "the cursor names a place that topic %q never had", l.name.Short())
+		return nil, status.New(status.CursorInvalid, "the cursor refers to a position that never existed in topic %q", l.name.Short())
 	}
 	end := l.Committed(cr)
 	at := e.Place
@@ -258,7 +259,7 @@ func (l *Log) validatePlace(cr *catalog.Range, e *cursors.Entry) (*Gap, error) {
 	case at.Epoch < end.Epoch:
 		sealed = sealedBelow(cr, at)
 	case at.Epoch > end.Epoch || at.Offset > end.Offset:
-		return nil, status.New(status.CursorInvalid, "the cursor is ahead of everything that topic %q has", l.name.Short())
+		return nil, status.New(status.CursorInvalid, "the cursor is beyond the end of topic %q", l.name.Short())
 	}
 	if sealed >= at.Offset {
 		return nil, nil
@@ -280,7 +281,7 @@ func sealedBelow(cr *catalog.Range, at cursors.Place) ident.Offset {
 func decodeCursor(token string) (cursors.Cursor, error) {
 	c, err := cursors.Decode(token)
 	if errors.Is(err, cursors.ErrMalformed) {
-		return c, status.New(status.CursorInvalid, "the cursor is not one that a broker issued: %w", err)
+		return c, status.New(status.CursorInvalid, "invalid cursor: %w", err)
 	}
 	return c, err
 }
@@ -298,14 +299,14 @@ func foreignCursorError(host Host, id ident.TopicID, name catalog.Name) error {
 	})
 	switch {
 	case other != nil:
-		return status.New(status.CursorInvalid, "the cursor is of topic %q, not of %q", other.Name.Short(), name.Short())
+		return status.New(status.CursorInvalid, "the cursor belongs to topic %q, not %q", other.Name.Short(), name.Short())
 	case gone:
-		return status.New(status.CursorTopicGone, "the cursor is of a topic %q that was deleted at %s",
+		return status.New(status.CursorTopicGone, "the cursor belongs to topic %q, which was deleted at %s",
 			grave.Name.Short(), grave.Deleted.Time().Format("2006-01-02T15:04:05Z"))
 	case forgetful:
-		return status.New(status.CursorTopicGone, "the cursor is of a topic that is not there any more")
+		return status.New(status.CursorTopicGone, "the cursor belongs to a topic that no longer exists")
 	}
-	return status.New(status.CursorInvalid, "the cursor is of a topic that this broker never had")
+	return status.New(status.CursorInvalid, "the cursor belongs to a topic that is unknown to this broker")
 }
 
 // RefineNotFound replaces a topic_not_found error with cursor_topic_gone if s is a cursor of a deleted topic.

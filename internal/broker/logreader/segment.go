@@ -78,7 +78,7 @@ func (r *Segment) UserBefore(at ident.Offset) (n uint64, err error) {
 }
 
 // ErrShortReplica means that a replica ends before the requested offset.
-var ErrShortReplica = errors.New("the copy of the segment ends before that")
+var ErrShortReplica = errors.New("the segment replica ends before the requested offset")
 
 // tryReplicas calls f for one replica after another until it succeeds: first the local one, then the live
 // remote ones in round-robin order. The error wraps errLost if all replicas are too short or permanently lost.
@@ -118,10 +118,10 @@ func (r *Segment) tryReplicas(f func(Replica) error) error {
 }
 
 // errLost means that no replica has the requested records any more.
-var errLost = errors.New("no copy has what was sealed")
+var errLost = errors.New("sealed records are missing from all replicas")
 
 func errNoReplica(id ident.SegmentID) *status.Error {
-	return status.New(status.Unavailable, "no store that has segment %v can be reached", id)
+	return status.New(status.Unavailable, "no replica of segment %v is reachable", id)
 }
 
 // Scan iterates over the batches that contain the offsets [from, to). A batch is valid only during its

@@ -143,7 +143,7 @@ func (s *Subscription) onStall() error {
 	}
 	s.stalled = true
 	if s.overflow == OverflowDisconnect && s.backlog() > s.maxBacklog {
-		return status.New(status.SlowConsumer, "more than %d records waited for the subscriber", s.maxBacklog)
+		return status.New(status.SlowConsumer, "the subscriber fell more than %d records behind", s.maxBacklog)
 	}
 	return nil
 }

@@ -103,7 +103,7 @@ func (d *Delivery) Release() {
 // Each decodes the delivery with r and calls f for each record, with the index of the start cursor's entry that
 // the record advances.
 func (d *Delivery) Each(r *batch.Reader, f func(v *batch.View, entry int) error) error {
-	damaged := func(err error) error { return status.New(status.DataCorrupt, "a batch is damaged: %w", err) }
+	damaged := func(err error) error { return status.New(status.DataCorrupt, "corrupt batch: %w", err) }
 	for i := range d.Slices {
 		s := &d.Slices[i]
 		if err := r.Reset(s.Batch); err != nil {

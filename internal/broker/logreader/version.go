@@ -44,7 +44,7 @@ func (l *Log) resolveVersion(ctx context.Context, at ident.Position, v keyindex.
 }
 
 func (l *Log) versionAhead() error {
-	return status.New(status.CursorInvalid, "the version is ahead of everything that topic %q has", l.name.Short())
+	return status.New(status.CursorInvalid, "the version is beyond the end of topic %q", l.name.Short())
 }
 
 // offsetOfVersion returns the offset in cr at which a read from v begins. If cr has no such place in

@@ -44,7 +44,7 @@ const (
 	typeInvite
 )
 
-var errAlone = status.New(status.Unavailable, "this broker is alone")
+var errAlone = status.New(status.Unavailable, "this broker is not part of a cluster")
 
 // Marshal encodes a message.
 func Marshal(m wire.Message) ([]byte, error) {

@@ -124,7 +124,7 @@ func New(b Broker, cfg Config, changed func()) (*Cluster, error) {
 	}
 	c.id.Store(&ident.Incarnation{})
 	if len(cfg.Attributes) >= catalog.MaxAttributes {
-		b.Log.Warn("the node has no room to say its level, so the cluster does without what new versions added: give it fewer attributes",
+		b.Log.Warn("too many node attributes to advertise the feature level; newer features stay disabled until one is removed",
 			"attributes", len(cfg.Attributes), "most", catalog.MaxAttributes-1)
 	}
 	var err error
@@ -191,7 +191,7 @@ func (c *Cluster) Run() {
 	c.sightings.last = time.Now()
 	c.serving.Go(func() {
 		if err := c.mesh.Serve(c.cfg.Listener); err != nil {
-			c.Log.Error("no connections of other brokers are taken any more", "err", err)
+			c.Log.Error("stopped accepting peer connections", "err", err)
 		}
 	})
 	c.Go(c.joinLoop)
@@ -244,7 +244,7 @@ func (c *Cluster) joinLoop() {
 			c.Log.Info(err.Error(), "wait", c.cfg.FoundAfter)
 		} else if !watching && time.Since(warned) >= notJoinedLogInterval {
 			warned = time.Now()
-			c.Log.Warn("this node is not in its cluster yet", "err", err)
+			c.Log.Warn("node has not joined the cluster yet", "err", err)
 		}
 		switch code := status.CodeOf(err); {
 		case code == status.NodeLost, errors.Is(err, errForeign), errors.Is(err, errClusterExists):
@@ -304,7 +304,7 @@ func (c *Cluster) tryJoin(ctx context.Context) error {
 // join asks the nodes of the join list and of the last invitation to add this one, and waits for the catalog. It returns
 // the most informative of their errors: one node with a wrong secret must not stop a node that the others accept.
 func (c *Cluster) join(ctx context.Context) error {
-	last := error(status.New(status.Unavailable, "this store is in no cluster, and no broker is named that would take it in"))
+	last := error(status.New(status.Unavailable, "this node is not in a cluster and has no address to join"))
 	var fromMember, fromEmpty, wrongSecret error
 	for _, addr := range slices.Concat(c.cfg.Join, c.sightings.invitations()) {
 		res, id, err := requestJoin(ctx, c.peerConfig(), addr, &peerpb.JoinRequest{Node: nodeToPB(ptr(c.self()))})
@@ -312,7 +312,7 @@ func (c *Cluster) join(ctx context.Context) error {
 			c.sightings.saw(addr)
 		}
 		if err != nil {
-			switch err = fmt.Errorf("join by %s: %w", addr, err); {
+			switch err = fmt.Errorf("join via %s: %w", addr, err); {
 			case !id.IsZero():
 				fromMember = err
 			case status.CodeOf(err) == status.Unauthorized:
@@ -433,11 +433,11 @@ func (c *Cluster) change(v controlplane.Vnode, change multiraft.Change) {
 	defer cancel()
 	err := v.ChangeMembers(ctx, change)
 	if err != nil && status.CodeOf(err) != status.ConditionFailed {
-		c.Log.Warn("the members of the control plane are not changed yet", "vnode", v.Number, "err", err)
+		c.Log.Warn("failed to change control plane membership", "vnode", v.Number, "err", err)
 		return
 	}
 	if err == nil {
-		c.Log.Info("the members of the control plane change", "vnode", v.Number,
+		c.Log.Info("changing control plane membership", "vnode", v.Number,
 			"voters", len(change.Voters), "learners", len(change.Learners), "removed", len(change.Remove))
 	}
 }

@@ -70,8 +70,8 @@ func (c *Cluster) joinOrFound(ctx context.Context) error {
 }
 
 var (
-	errNotFounder = errors.New("another node founds the cluster")
-	errWatching   = errors.New("checking that no existing cluster dials this node before it founds one")
+	errNotFounder = errors.New("another node is responsible for founding the cluster")
+	errWatching   = errors.New("waiting for contact from an existing cluster before founding a new one")
 )
 
 // checkSeeds returns an error unless the join list allows this node to found a cluster. It returns the client
@@ -113,7 +113,7 @@ func (c *Cluster) probe(ctx context.Context, addr string) (seed planner.Seed, cl
 // confirmEmpty responds to the probe of another node.
 func (c *Cluster) confirmEmpty() (wire.Message, error) {
 	if _, exists := c.sightings.cluster(); exists || !c.empty() {
-		return nil, status.New(status.ConditionFailed, "node %s belongs to a cluster or has seen one", c.cfg.Name)
+		return nil, status.New(status.ConditionFailed, "node %s belongs to a cluster or has detected one", c.cfg.Name)
 	}
 	res := &peerpb.FoundingResponse{Node: nodeToPB(ptr(c.self()))}
 	if len(c.cfg.Join) > 0 {
@@ -139,5 +139,5 @@ func (c *Cluster) Ready() error {
 			return nil
 		}
 	}
-	return status.New(status.Unavailable, "node %s has not joined a cluster yet: its log says why", c.cfg.Name)
+	return status.New(status.Unavailable, "node %s has not joined a cluster yet: see its log for the reason", c.cfg.Name)
 }

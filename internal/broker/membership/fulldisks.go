@@ -71,7 +71,8 @@ func (m *Members) CheckSpace(nodes []*catalog.Node, open *catalog.OpenSegment) e
 	if room > len(open.Replicas)/2 || len(names) == 0 || m.nodesWithSpace(nodes) > len(open.Replicas)/2 {
 		return nil
 	}
-	return status.New(status.DiskFull, "a majority of the copies is needed, and the disks of these nodes have too little space: %s", strings.Join(names, ", "))
+	return status.New(status.DiskFull,
+		"cannot write to a majority of replicas: these nodes are low on disk space: %s", strings.Join(names, ", "))
 }
 
 // nodesWithSpace returns the number of live nodes with free disk space, which could hold the next segment.

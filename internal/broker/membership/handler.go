@@ -33,7 +33,7 @@ func (c handler) Message(from peer.Remote, m peer.Message) {
 		err = c.Requests.Message(from, &m)
 	}
 	if err != nil {
-		c.Log.Warn("a message of another broker is dropped", "node", from.Name, "type", m.Type, "err", err)
+		c.Log.Warn("dropped peer message", "node", from.Name, "type", m.Type, "err", err)
 	}
 }
 
@@ -43,7 +43,7 @@ func (c *Cluster) replica(from peer.Remote, m *peer.Message) error {
 		return err
 	}
 	if q.From != from.Store || q.To != c.Owner.Store {
-		return status.New(status.ProtocolViolation, "store %v sent a message from %v to %v", from.Store, q.From, q.To)
+		return status.New(status.ProtocolViolation, "store %v sent a misaddressed message (from %v to %v)", from.Store, q.From, q.To)
 	}
 	c.replicas.Receive(&q)
 	return nil
@@ -64,14 +64,14 @@ func (c *Cluster) presence(m *peer.Message) error {
 
 // Up implements peer.Handler.
 func (c handler) Up(r peer.Remote) {
-	c.Log.Info("another broker is connected", "node", r.Name, "store", r.Store)
+	c.Log.Info("peer connected", "node", r.Name, "store", r.Store)
 	c.locked.Store(0)
 	c.Go(func() { c.replicas.Connected(r.Store) })
 }
 
 // Down implements peer.Handler.
 func (c handler) Down(s ident.StoreID) {
-	c.Log.Info("another broker is not connected any more", "store", s)
+	c.Log.Info("peer disconnected", "store", s)
 	c.progress.disconnected(s)
 	c.Requests.Down(s)
 }
@@ -81,7 +81,7 @@ func (c handler) Request(from peer.Remote, m peer.Message, answer func(peer.Mess
 	aboutJoining := m.Type == typeJoin || m.Type == typeFounding || m.Type == typeInvite
 	switch {
 	case from.Joining && !aboutJoining:
-		answer(peer.Message{}, status.New(status.ProtocolViolation, "a node that is in no cluster asks for more than to join"))
+		answer(peer.Message{}, status.New(status.ProtocolViolation, "a node must join the cluster before sending other requests"))
 	case aboutJoining, m.Type == typePropose:
 		c.Go(func() {
 			res, err := c.serve(from, &m)
@@ -127,11 +127,12 @@ func (c *Cluster) serve(from peer.Remote, m *peer.Message) (wire.Message, error)
 // request, because the proposal is forwarded to the leader.
 func (c *Cluster) admit(ctx context.Context, from peer.Remote, q *peerpb.JoinRequest) (wire.Message, error) {
 	if c.id.Load().IsZero() {
-		return nil, status.New(status.Unavailable, "node %s is in no cluster yet that could be joined", c.cfg.Name)
+		return nil, status.New(status.Unavailable, "node %s cannot accept joins: it is not in a cluster yet", c.cfg.Name)
 	}
 	node := nodeFromPB(q.Node)
 	if node.Store != from.Store {
-		return nil, status.New(status.ProtocolViolation, "store %v wants to join as %v", from.Store, node.Store)
+		return nil, status.New(status.ProtocolViolation,
+			"store %v tried to join with a different store ID, %v", from.Store, node.Store)
 	}
 	var known *catalog.Node
 	var holder *catalog.Node
@@ -147,7 +148,8 @@ func (c *Cluster) admit(ctx context.Context, from peer.Remote, q *peerpb.JoinReq
 		return nil, known.LostError()
 	}
 	if len(c.control.Vnodes()) > 1 && node.Level() < catalog.VnodeLevel {
-		return nil, status.New(status.NotSupported, "node %s is of a version without vnodes, which this cluster has: upgrade it", node.Name)
+		return nil, status.New(status.NotSupported,
+			"node %s runs a version without vnode support, which this cluster requires: upgrade it", node.Name)
 	}
 	put := catalog.PutNode{Node: node}
 	put.Node.Joined = c.Clock.Timestamp()

@@ -15,13 +15,13 @@ import (
 // reveal: that it belongs to the wrong cluster, or that it has been removed.
 
 // errForeign means that the store belongs to a different cluster than the one that it is configured to join.
-var errForeign = errors.New("this data directory has a cluster of its own: join with an empty one, or keep it and leave join out")
+var errForeign = errors.New("this data directory belongs to a different cluster: join with an empty directory, or remove the join setting")
 
 // StandaloneError returns the error for opening a cluster member's store as a standalone broker. Such a broker
 // could not reach a quorum, so it could never write.
 func StandaloneError(members int) error {
 	return status.New(status.InvalidArgument,
-		"this data directory is of a cluster with %d members: start it with the cluster's secret-file", members)
+		"this data directory belongs to a cluster with %d members: start the node with the cluster's secret-file", members)
 }
 
 // requestJoin asks the broker at addr to admit this node. It returns that broker's cluster ID even if the
@@ -53,7 +53,7 @@ func (c *Cluster) checkSameCluster(ctx context.Context, id ident.Incarnation) er
 	for _, addr := range c.cfg.Join {
 		// An empty join request is always rejected, so it has no side effects.
 		if _, theirs, _ := requestJoin(ctx, cfg, addr, &peerpb.JoinRequest{}); !theirs.IsZero() && theirs != id {
-			return status.New(status.InvalidArgument, "join by %s: %w", addr, errForeign)
+			return status.New(status.InvalidArgument, "join via %s: %w", addr, errForeign)
 		}
 	}
 	return nil

@@ -41,10 +41,11 @@ func (h *writeProgress) admit(r peer.Remote) error {
 	switch {
 	case k == nil || k.process == r.Process:
 	case r.Written > 0 && r.Written < k.written:
-		return status.New(status.DataOutdated, "the data directory of node %s was at %d when its cluster heard of it last, and is at %d now",
+		return status.New(status.DataOutdated,
+			"the data directory of node %s is outdated: the cluster last saw it at write position %d, but it is now at %d",
 			r.Name, k.written, r.Written)
 	case time.Since(k.heard) < inUseTimeout:
-		return status.New(status.DataLocked, "another process uses the data directory of node %s, or a copy of it", r.Name)
+		return status.New(status.DataLocked, "another process is using the data directory of node %s, or a copy of it", r.Name)
 	}
 	h.note(r.Store, r.Process, r.Written)
 	return nil

@@ -61,34 +61,38 @@ func New(r *prometheus.Registry, log *slog.Logger) *Metrics {
 	m := &Metrics{
 		registry:        r,
 		log:             log,
-		Produce:         histogram("quire_produce_seconds", "Time from a produce request to its answer.", seconds),
-		ProduceRecords:  counter("quire_produce_records_total", "Records acknowledged."),
-		ProduceBytes:    counter("quire_produce_bytes_total", "Bytes of batches acknowledged."),
-		ProduceErrors:   counter("quire_produce_errors_total", "Produce requests refused or failed."),
-		ProduceRepeated: counter("quire_produce_repeated_total", "Batches that an earlier try of their producer had appended."),
+		Produce:         histogram("quire_produce_seconds", "Latency of produce requests in seconds.", seconds),
+		ProduceRecords:  counter("quire_produce_records_total", "Total number of produced records acknowledged."),
+		ProduceBytes:    counter("quire_produce_bytes_total", "Total bytes of produced batches acknowledged."),
+		ProduceErrors:   counter("quire_produce_errors_total", "Total number of produce requests that were rejected or failed."),
+		ProduceRepeated: counter("quire_produce_repeated_total", "Total number of retried batches that were deduplicated."),
 		Stream: logreader.Metrics{
-			Fetch:   histogram("quire_fetch_seconds", "Time that a fetch or delivery took, without waiting for records.", seconds),
-			Records: counter("quire_fetch_records_total", "Records delivered to fetches and subscriptions."),
-			Bytes:   counter("quire_fetch_bytes_total", "Bytes of batches delivered."),
-			Scanned: counter("quire_fetch_scanned_bytes_total", "Bytes that readers went through, also what a filter left out."),
-			Gaps:    vec("quire_gap_records_total", "Records that readers were told they do not get.", "reason"),
+			Fetch: histogram("quire_fetch_seconds",
+				"Latency of fetches and deliveries in seconds, excluding time spent waiting for records.", seconds),
+			Records: counter("quire_fetch_records_total", "Total number of records delivered to fetches and subscriptions."),
+			Bytes:   counter("quire_fetch_bytes_total", "Total bytes of batches delivered to fetches and subscriptions."),
+			Scanned: counter("quire_fetch_scanned_bytes_total",
+				"Total bytes scanned by readers, including records excluded by filters."),
+			Gaps: vec("quire_gap_records_total", "Total number of records reported to readers as gaps, by reason.", "reason"),
 		},
-		queued: histogram("quire_append_queued_seconds", "Longest wait of a commit round's appends in the queue.", seconds),
-		round:  histogram("quire_commit_round_seconds", "Time of a commit round, its sync included.", seconds),
-		roundAppends: histogram("quire_commit_round_appends", "Appends made durable by one commit round.",
+		queued: histogram("quire_append_queued_seconds",
+			"Longest time that an append was queued before each group commit, in seconds.", seconds),
+		round: histogram("quire_commit_round_seconds", "Duration of group commits in seconds, including fsync.", seconds),
+		roundAppends: histogram("quire_commit_round_appends", "Number of appends per group commit.",
 			prometheus.ExponentialBuckets(1, 2, 14)),
-		limits:         vec("quire_limit_hits_total", "Times that a limit was hit.", "limit"),
-		Compacted:      counter("quire_compaction_bytes_total", "Bytes of logs that were read to compact them."),
-		ReclaimedBytes: counter("quire_compaction_freed_bytes_total", "Bytes of segments that left the logs of caches and counters, on one store."),
+		limits:    vec("quire_limit_hits_total", "Total number of times a limit was reached, by limit.", "limit"),
+		Compacted: counter("quire_compaction_bytes_total", "Total bytes read by compaction."),
+		ReclaimedBytes: counter("quire_compaction_freed_bytes_total",
+			"Total bytes of segments freed in cache and counter topics, counting one replica."),
 		KeyIndexRecoveries: vec("quire_key_recalls_total",
-			"Times that a new leader learned the keys of a range: from memory, or by reading its log.", "from"),
-		damage:    counter("quire_scrub_damage_total", "Damages that scrubs found."),
+			"Total number of key index recoveries by new leaders, by source (memory or log).", "from"),
+		damage:    counter("quire_scrub_damage_total", "Total number of corruptions found by scrubbing."),
 		syncs:     map[storage.SyncKind]prometheus.Observer{},
-		KeyMemory: prometheus.NewGauge(prometheus.GaugeOpts{Name: "quire_key_index_bytes", Help: "Memory of the indexes of keys, about."}),
+		KeyMemory: prometheus.NewGauge(prometheus.GaugeOpts{Name: "quire_key_index_bytes", Help: "Approximate memory used by key indexes, in bytes."}),
 	}
 	r.MustRegister(m.KeyMemory)
 	syncs := prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "quire_fsync_seconds", Help: "Time of one fsync or fdatasync.", Buckets: seconds,
+		Name: "quire_fsync_seconds", Help: "Duration of fsync and fdatasync calls in seconds.", Buckets: seconds,
 	}, []string{"kind"})
 	r.MustRegister(syncs)
 	for _, k := range []storage.SyncKind{storage.SyncJournal, storage.SyncDirect, storage.SyncCheckpoint, storage.SyncMeta} {
@@ -102,26 +106,26 @@ func (m *Metrics) RegisterGauges(store *storage.Store, topics func() int) {
 	gauge := func(name, help string, f func() float64) {
 		m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, f))
 	}
-	gauge("quire_topics", "Topics that this broker serves.", func() float64 { return float64(topics()) })
-	gauge("quire_segments", "Segments in the store.", func() float64 { return float64(store.Len()) })
-	gauge("quire_segment_bytes", "Bytes in the store's segments.", func() float64 {
+	gauge("quire_topics", "Number of topics served by this broker.", func() float64 { return float64(topics()) })
+	gauge("quire_segments", "Number of segments stored on this broker.", func() float64 { return float64(store.Len()) })
+	gauge("quire_segment_bytes", "Total size of the segments stored on this broker, in bytes.", func() float64 {
 		sum := int64(0)
 		for _, s := range store.Segments() {
 			sum += s.Bytes
 		}
 		return float64(sum)
 	})
-	gauge("quire_disk_free_bytes", "Space that the disk of the data directory has left.", func() float64 {
+	gauge("quire_disk_free_bytes", "Free space on the disk of the data directory, in bytes.", func() float64 {
 		free, err := store.Free()
 		if err != nil {
 			return math.NaN()
 		}
 		return float64(free)
 	})
-	gauge("quire_recovery_seconds", "Time that the recovery at the start took.", func() float64 {
+	gauge("quire_recovery_seconds", "Duration of recovery at startup, in seconds.", func() float64 {
 		return store.Recovery().Took.Seconds()
 	})
-	gauge("quire_recovery_torn_bytes", "Bytes above the durable mark that the recovery dropped.", func() float64 {
+	gauge("quire_recovery_torn_bytes", "Bytes of incomplete writes discarded by recovery at startup.", func() float64 {
 		return float64(store.Recovery().Torn)
 	})
 }
@@ -146,6 +150,6 @@ func (m *Metrics) Limit(name string) {
 	m.limits.WithLabelValues(name).Inc()
 	now, last := time.Now().Unix(), m.lastDiskFullLog.Load()
 	if name == "disk_full" && now-last >= 60 && m.lastDiskFullLog.CompareAndSwap(last, now) {
-		m.log.Error("the disk is full: appends that need it are refused until there is room")
+		m.log.Error("disk is full, rejecting appends until space is freed")
 	}
 }

@@ -19,7 +19,7 @@ func (b *Broker) AccessEntries() (entries []*catalog.Access, token ident.Incarna
 // PutAccess changes an access control entry. It fails with catalog.ErrConflict unless before is the token of
 // the last change.
 func (b *Broker) PutAccess(ctx context.Context, entry catalog.Access, before ident.Incarnation) error {
-	if err := b.RequireFeatureLevel(2, "who may do what"); err != nil {
+	if err := b.RequireFeatureLevel(2, "access control"); err != nil {
 		return err
 	}
 	_, err := b.Propose(ctx, catalog.PutAccess{Entry: entry, Before: before, Token: ident.NewIncarnation()})

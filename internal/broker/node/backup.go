@@ -67,7 +67,7 @@ func (b *Broker) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequ
 func (b *Broker) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRequest) (*quirev1.BackupRecordsResponse, error) {
 	var id ident.TopicID
 	if len(q.Topic) != len(id) {
-		return nil, status.New(status.InvalidArgument, "a topic has an identity of %d bytes, not %d", len(id), len(q.Topic))
+		return nil, status.New(status.InvalidArgument, "topic ID must be %d bytes, got %d", len(id), len(q.Topic))
 	}
 	copy(id[:], q.Topic)
 	var info *catalog.Topic

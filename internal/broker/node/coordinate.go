@@ -76,7 +76,7 @@ func (b *Broker) handleCoordinate(ctx context.Context, q *peerpb.CoordinateReque
 	return h.Handle(ctx, queue.Part{Number: int(q.Part), Of: int(q.Parts)}, request)
 }
 
-var errNoCoordinator = errors.New("this broker does not know its groups and queues yet")
+var errNoCoordinator = errors.New("the group and queue coordinator has not started yet")
 
 // retentionHolds is the broker's topics.RetentionHoldFunc. It fails until a coordinator is installed.
 func (b *Broker) retentionHolds(ctx context.Context, topic ident.TopicID) ([]cursors.Cursor, []keyindex.Place, error) {
@@ -105,7 +105,7 @@ type peerHandler struct{ b *Broker }
 // Message handles a one-way message. The only valid kind cancels a forwarded request.
 func (q peerHandler) Message(from peer.Remote, m *peer.Message) error {
 	if m.Type != membership.TypeGiveUp {
-		return status.New(status.ProtocolViolation, "a message of type %d", m.Type)
+		return status.New(status.ProtocolViolation, "unexpected peer message type %d", m.Type)
 	}
 	q.b.forwarded.cancelFrom(from.Store, m.Body)
 	return nil

@@ -35,7 +35,7 @@ func (b *Broker) DrainNode(ctx context.Context, name string, drain bool) error {
 		return n.Name != name && !n.Draining && b.members.Alive(n.Store)
 	})
 	if drain && !others {
-		return status.New(status.NodeNeeded, "no other node is alive that could take what %s has", name)
+		return status.New(status.NodeNeeded, "cannot drain node %s: no other live node can take over its data", name)
 	}
 	_, err := b.Propose(ctx, catalog.DrainNode{Store: nodes[at].Store, Drain: drain})
 	return err
@@ -47,7 +47,7 @@ func (b *Broker) Rebalance(ctx context.Context, begin bool) error {
 	if b.cluster == nil {
 		return errNoNodes
 	}
-	if err := b.RequireFeatureLevel(2, "a rebalance"); err != nil {
+	if err := b.RequireFeatureLevel(2, "rebalancing"); err != nil {
 		return err
 	}
 	if err := b.control.Barrier(ctx); err != nil {
@@ -61,10 +61,10 @@ func (b *Broker) Rebalance(ctx context.Context, begin bool) error {
 	return err
 }
 
-var errNoNodes = status.New(status.NotSupported, "this broker is alone and has no nodes")
+var errNoNodes = status.New(status.NotSupported, "this broker is not part of a cluster")
 
 func noNode(name string) error {
-	return status.New(status.InvalidArgument, "there is no node %q: see `quire cluster nodes`", name)
+	return status.New(status.InvalidArgument, "node %q not found: see `quire cluster nodes`", name)
 }
 
 // drainLoop keeps transferring this node's ranges to other nodes while the node is marked as draining.

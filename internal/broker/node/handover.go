@@ -40,7 +40,7 @@ func (b *Broker) transferAll(ctx context.Context) {
 		}
 	}
 	moved := b.transferRanges(ctx, own) + b.transferRanges(ctx, others)
-	b.log.Info("other nodes lead the ranges of this one", "ranges", moved, "left", len(own)+len(others)-moved)
+	b.log.Info("transferred range leadership to other nodes", "ranges", moved, "left", len(own)+len(others)-moved)
 }
 
 // transferRanges transfers leadership of the ranges concurrently and returns how many were transferred.
@@ -56,7 +56,7 @@ func (b *Broker) transferRanges(ctx context.Context, ranges []*topics.Range) int
 		}
 		moving.Go(func() error {
 			if err := r.TransferLeadership(ctx, heir); err != nil {
-				b.log.Warn("a range is not handed over", "topic", r.Topic().Name(), "range", r.ID(), "err", err)
+				b.log.Warn("failed to transfer leadership", "topic", r.Topic().Name(), "range", r.ID(), "err", err)
 				return nil // continue with the other ranges
 			}
 			moved.Add(1)

@@ -14,7 +14,7 @@ func CheckListen(addr string, insecure bool) error {
 	private, err := IsLoopback(addr)
 	if err == nil && !private && !insecure {
 		err = status.New(status.InsecureListen,
-			"%s can be reached from outside this host, and there is neither TLS nor a login there", addr)
+			"%s is reachable from other hosts but has neither TLS nor authentication", addr)
 	}
 	return err
 }
@@ -24,10 +24,10 @@ func CheckListen(addr string, insecure bool) error {
 func IsLoopback(addr string) (bool, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || port == "" {
-		return false, status.New(status.UsageError, "the address %q is not of the form HOST:PORT", addr)
+		return false, status.New(status.UsageError, "address must have the form HOST:PORT, got %q", addr)
 	}
 	if _, err := net.LookupPort("tcp", port); err != nil {
-		return false, status.New(status.UsageError, "the address %q has no valid port", addr)
+		return false, status.New(status.UsageError, "invalid port in address %q", addr)
 	}
 	if host == "" {
 		return false, nil
@@ -36,7 +36,7 @@ func IsLoopback(addr string) (bool, error) {
 	defer cancel()
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil {
-		return false, status.New(status.UsageError, "cannot resolve the address %q: %w", addr, err)
+		return false, status.New(status.UsageError, "cannot resolve address %q: %w", addr, err)
 	}
 	for _, ip := range ips {
 		if !ip.Unmap().IsLoopback() {

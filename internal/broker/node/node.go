@@ -355,7 +355,7 @@ func (b *Broker) scrub() {
 		}
 		_ = b.store.Scrub(b.Context(), b.cfg.ScrubRate, func(err error) {
 			b.metrics.Damaged()
-			b.log.Error("stored bytes are damaged", "err", err)
+			b.log.Error("scrub found corrupt data", "err", err)
 		})
 		timer.Reset(b.cfg.ScrubInterval)
 	}

@@ -23,7 +23,7 @@ func (b *Broker) QueueTopic(name string) (ident.TopicID, error) {
 		return ident.TopicID{}, err
 	}
 	if typ := t.Info().Type; typ != catalog.Log {
-		return t.ID(), status.New(status.WrongTopicType, "topic %q is of type %v, and only logs are read as queues", name, typ)
+		return t.ID(), status.New(status.WrongTopicType, "topic %q is a %v topic, but queues require a log topic", name, typ)
 	}
 	return t.ID(), nil
 }

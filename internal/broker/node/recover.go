@@ -98,14 +98,15 @@ func checkLost(store *storage.Store, lost []string) (map[ident.StoreID]bool, err
 	}
 	switch least := planner.VoterCount(len(names))/2 + 1; {
 	case len(names) < 2:
-		return nil, status.New(status.InvalidArgument, "this data directory is not that of a cluster of several nodes")
+		return nil, status.New(status.InvalidArgument, "this data directory does not belong to a multi-node cluster")
 	case len(stores) < len(lost):
-		return nil, status.New(status.InvalidArgument, "the nodes of this cluster are %s", strings.Join(names, ", "))
+		return nil, status.New(status.InvalidArgument,
+			"unknown or repeated name among the lost nodes: the nodes of this cluster are %s", strings.Join(names, ", "))
 	case stores[store.Identity()]:
-		return nil, status.New(status.InvalidArgument, "this is the data directory of a node that is named as lost")
+		return nil, status.New(status.InvalidArgument, "this data directory belongs to a node that is listed as lost")
 	case len(stores) < least:
 		return nil, status.New(status.InvalidArgument,
-			"with %d of %d nodes lost a majority may be left: start the others, and remove the lost ones with `quire cluster remove`", len(stores), len(names))
+			"with %d of %d nodes lost, a majority may remain: start the other nodes, then remove the lost ones with `quire cluster remove`", len(stores), len(names))
 	}
 	return stores, nil
 }

@@ -42,13 +42,14 @@ func (b *Broker) removeNode(ctx context.Context, name string, acceptLoss bool) e
 	case !nodes[at].Draining:
 		return status.New(status.NodeNeeded, "node %s is alive: drain it first, with `quire cluster drain %s`", name, name)
 	case b.hasAssignedSegments(nodes[at].Store):
-		return status.New(status.NodeNeeded, "node %s has not given away yet all that it has: `quire cluster status` says what is left", name)
+		return status.New(status.NodeNeeded, "node %s has not finished draining: see `quire cluster status` for progress", name)
 	}
-	if err := b.RequireFeatureLevel(2, "the removal of a node"); err != nil {
+	if err := b.RequireFeatureLevel(2, "removing a node"); err != nil {
 		return err
 	}
 	if topic := b.topicDependingOn(ctx, nodes, nodes[at].Store); topic != "" && !acceptLoss {
-		return status.New(status.NodeNeeded, "topic %s needs node %s: the live nodes lack some of its records, or a majority of its replicas",
+		return status.New(status.NodeNeeded,
+			"topic %s depends on node %s: the live nodes lack some of its records or a majority of its replicas",
 			topic, name)
 	}
 	if _, err := b.Propose(ctx, catalog.RemoveNode{Store: nodes[at].Store, Process: nodes[at].Process, AcceptLoss: acceptLoss}); err != nil {

@@ -22,11 +22,12 @@ func (b *Broker) startRepairer() {
 	gauge := func(name, help string, f func() float64) {
 		b.cfg.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, f))
 	}
-	gauge("quire_missing_copies", "Sealed segments that this node is to hold and lacks: they are copied from others.", func() float64 {
-		segments, _ := b.repairer.Backlog()
-		return float64(segments)
-	})
-	gauge("quire_missing_copies_bytes", "Their bytes.", func() float64 {
+	gauge("quire_missing_copies",
+		"Number of sealed segments assigned to this node that it has yet to copy from other replicas.", func() float64 {
+			segments, _ := b.repairer.Backlog()
+			return float64(segments)
+		})
+	gauge("quire_missing_copies_bytes", "Total size of the sealed segments that this node has yet to copy, in bytes.", func() float64 {
 		_, bytes := b.repairer.Backlog()
 		return float64(bytes)
 	})

@@ -51,10 +51,10 @@ func (b *Broker) PlanMove(stores []string, which int) func(context.Context) {
 	}
 	return func(ctx context.Context) {
 		if err := r.TransferLeadership(ctx, to); err != nil {
-			b.log.Warn("a range is not handed over", "topic", stores[which], "range", r.ID(), "err", err)
+			b.log.Warn("failed to transfer leadership", "topic", stores[which], "range", r.ID(), "err", err)
 			return
 		}
-		b.log.Info("another node serves a part of the busy queues", "topic", stores[which], "node", membership.NameOf(b.Nodes(), to.Store))
+		b.log.Info("moved queue shards to another node", "topic", stores[which], "node", membership.NameOf(b.Nodes(), to.Store))
 	}
 }
 

@@ -22,7 +22,7 @@ func (b *Broker) CreateTopic(ctx context.Context, name string, typ catalog.Topic
 }
 
 func (b *Broker) checkTenant(ctx context.Context, tenant string) error {
-	if err := b.RequireFeatureLevel(3, "a topic of another tenant or namespace"); err != nil || tenant == catalog.DefaultTenant {
+	if err := b.RequireFeatureLevel(3, "creating a topic in a non-default tenant or namespace"); err != nil || tenant == catalog.DefaultTenant {
 		return err
 	}
 	if err := b.SyncCatalog(ctx); err != nil {

@@ -70,7 +70,8 @@ func (b *Broker) vnodeStatuses(ctx context.Context) (list []VnodeStatus) {
 func (b *Broker) GrowVnodes(ctx context.Context, to int) error {
 	return b.addVnodes(ctx, func(t catalog.Table) ([]catalog.Vnode, error) {
 		if to < t.Len() || to > catalog.MaxVnodes {
-			return nil, status.New(status.InvalidArgument, "there can be %d to %d vnodes, not %d: they are never merged", t.Len(), catalog.MaxVnodes, to)
+			return nil, status.New(status.InvalidArgument,
+				"vnode count must be between %d and %d, got %d: vnodes cannot be merged", t.Len(), catalog.MaxVnodes, to)
 		}
 		return t.Lacking(to), nil
 	})
@@ -81,11 +82,12 @@ func (b *Broker) GrowVnodes(ctx context.Context, to int) error {
 func (b *Broker) SplitVnode(ctx context.Context, number int) error {
 	return b.addVnodes(ctx, func(t catalog.Table) ([]catalog.Vnode, error) {
 		if number < 0 || number >= catalog.MaxVnodes || !t.Has(catalog.Vnode(number)) {
-			return nil, status.New(status.InvalidArgument, "there is no vnode %d: see `quire cluster vnodes list`", number)
+			return nil, status.New(status.InvalidArgument, "vnode %d not found: see `quire cluster vnodes list`", number)
 		}
 		child, ok := t.Child(catalog.Vnode(number))
 		if !ok {
-			return nil, status.New(status.LimitReached, "vnode %d has 1/%d of all names, which is the least", number, catalog.MaxVnodes)
+			return nil, status.New(status.LimitReached,
+				"cannot split vnode %d: it already has the minimum size, 1/%d of all topic names", number, catalog.MaxVnodes)
 		}
 		return []catalog.Vnode{child}, nil
 	})
@@ -105,26 +107,27 @@ func (b *Broker) addVnodes(ctx context.Context, choose func(catalog.Table) ([]ca
 	if _, err := b.Propose(ctx, catalog.AddVnodes{Vnodes: vnodes}); err != nil {
 		return err
 	}
-	b.log.Info("the catalog gets further vnodes", "vnodes", vnodes)
+	b.log.Info("adding vnodes to the catalog", "vnodes", vnodes)
 	if err := b.control.Follow(ctx); err != nil {
-		return status.New(status.Unknown, "the split is stored and goes on by itself, see `quire cluster vnodes list`: %w", err)
+		return status.New(status.Unknown,
+			"the split was committed and continues in the background, see `quire cluster vnodes list`: %w", err)
 	}
 	return nil
 }
 
 // checkCanAddVnodes returns an error if the feature level is too low, a disk is full, or a vnode has no leader.
 func (b *Broker) checkCanAddVnodes(ctx context.Context) error {
-	if err := b.RequireFeatureLevel(catalog.VnodeLevel, "a further vnode"); err != nil {
+	if err := b.RequireFeatureLevel(catalog.VnodeLevel, "adding a vnode"); err != nil {
 		return err
 	}
 	if b.store.Full() || slices.ContainsFunc(b.Nodes(), func(n *catalog.Node) bool { return b.members.Alive(n.Store) && b.members.Full(n.Store) }) {
-		return status.New(status.DiskFull, "no vnode is split while a disk is full: every node stores the new one")
+		return status.New(status.DiskFull, "cannot split a vnode while any node's disk is full: every node must store the new vnode")
 	}
 	ctx, cancel := context.WithTimeout(ctx, membership.CutOffAfter)
 	defer cancel()
 	for _, v := range b.vnodeStatuses(ctx) {
 		if !v.Led {
-			return status.New(status.Unavailable, "no vnode is split while vnode %d has no leader: it needs a majority of %s",
+			return status.New(status.Unavailable, "cannot split a vnode while vnode %d has no leader: it needs a majority of %s",
 				v.Number, strings.Join(v.Voters, ", "))
 		}
 	}
@@ -148,7 +151,7 @@ func (b *Broker) maintainVnodes() {
 				continue
 			}
 			if err := v.Follow(ctx); err != nil {
-				b.log.Warn("a vnode has not followed the root yet", "err", err)
+				b.log.Warn("failed to sync vnode with the root vnode", "err", err)
 			}
 		}
 		var add []catalog.Vnode
@@ -162,7 +165,7 @@ func (b *Broker) maintainVnodes() {
 			continue
 		}
 		if err := b.addVnodes(ctx, func(catalog.Table) ([]catalog.Vnode, error) { return add, nil }); err != nil {
-			b.log.Debug("large vnodes are not split yet", "err", err)
+			b.log.Debug("failed to split large vnodes", "err", err)
 		}
 	}
 }

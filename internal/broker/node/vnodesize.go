@@ -29,10 +29,11 @@ type vnodeSizes struct {
 func (s *vnodeSizes) register(registry prometheus.Registerer, limit int64) {
 	registry.MustRegister(
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "quire_vnode_snapshot_bytes", Help: "Estimated size of the snapshot of the largest vnode of the catalog.",
+			Name: "quire_vnode_snapshot_bytes", Help: "Estimated snapshot size of the largest catalog vnode, in bytes.",
 		}, func() float64 { return float64(s.largestBytes.Load()) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "quire_vnode_snapshot_limit_bytes", Help: "Size above which a new or lagging node cannot receive the snapshot of a vnode.",
+			Name: "quire_vnode_snapshot_limit_bytes",
+			Help: "Maximum size of a vnode snapshot that a new or lagging node can receive, in bytes.",
 		}, func() float64 { return float64(limit) }),
 	)
 }

@@ -67,13 +67,13 @@ func (r *Repairer) assign(ctx context.Context) {
 	list := slices.Concat(urgent[:]...)
 	for _, c := range list[:min(len(list), maxAssignments)] {
 		if _, err := r.cfg.Propose(ctx, c); err != nil && !errors.Is(err, catalog.ErrConflict) {
-			r.cfg.Log.Warn("a segment gets no other replicas yet", "segment", c.Segment, "err", err)
+			r.cfg.Log.Warn("failed to reassign segment replicas", "segment", c.Segment, "err", err)
 			return
 		}
 	}
 	if rebalance > 0 && !moving {
 		if _, err := r.cfg.Propose(ctx, catalog.Rebalance{}); err == nil {
-			r.cfg.Log.Info("all sealed segments are where they belong")
+			r.cfg.Log.Info("segment rebalance complete")
 		}
 	}
 }

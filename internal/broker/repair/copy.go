@@ -16,10 +16,10 @@ import (
 )
 
 // errDiffers means that the other replicas' data does not match the segment's seal in the catalog.
-var errDiffers = errors.New("the copies of other nodes are not what was sealed")
+var errDiffers = errors.New("the other replicas do not match the segment's seal in the catalog")
 
 // errNotServed means that the topic has been deleted, or is too new to be served here.
-var errNotServed = errors.New("this node does not serve the topic now")
+var errNotServed = errors.New("this node is not currently serving the topic")
 
 // copySegment completes the local replica of a segment from other nodes and seals it. A sealed local replica
 // that is damaged or truncated is replaced, but only after the other replicas have been verified.
@@ -31,7 +31,7 @@ func (r *Repairer) copySegment(ctx context.Context, x *copyJob) error {
 	seg, ok := r.cfg.Store.Segment(g.ID)
 	if ok && seg.Info().Sealed {
 		if err := r.verifyOthers(x); err != nil {
-			return fmt.Errorf("the copy of this node is damaged and kept, for others do not have all of it: %w", err)
+			return fmt.Errorf("keeping the corrupt local replica because the other replicas are incomplete: %w", err)
 		}
 		r.cfg.Forget(g.ID)
 		if err := r.cfg.Store.Delete(g.ID); err != nil {

@@ -91,7 +91,7 @@ func decodeMissing(b []byte) (map[ident.SegmentID]bool, error) {
 	for len(b) > 0 {
 		id, n := binary.Uvarint(b)
 		if n <= 0 {
-			return nil, status.New(status.ProtocolViolation, "a list of segments that cannot be read")
+			return nil, status.New(status.ProtocolViolation, "malformed segment list")
 		}
 		missing[ident.SegmentID(id)] = true
 		b = b[n:]

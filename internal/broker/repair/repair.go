@@ -115,10 +115,10 @@ func (r *Repairer) repair(ctx context.Context, x *copyJob) {
 	members := r.cfg.Members.Generation()
 	if err := r.copySegment(ctx, x); err != nil {
 		r.scheduleRetry(x.seg.ID, members)
-		r.cfg.Log.Warn("a segment that this node lacks is not copied yet", "topic", x.topic.Name.Short(), "segment", x.seg.ID, "err", err)
+		r.cfg.Log.Warn("failed to copy missing segment", "topic", x.topic.Name.Short(), "segment", x.seg.ID, "err", err)
 		return
 	}
-	r.cfg.Log.Info("a segment that this node lacked was copied", "topic", x.topic.Name.Short(), "segment", x.seg.ID, "bytes", x.seg.Bytes)
+	r.cfg.Log.Info("copied missing segment", "topic", x.topic.Name.Short(), "segment", x.seg.ID, "bytes", x.seg.Bytes)
 }
 
 // compare refreshes the set of missing segments and returns those that are due to be copied.

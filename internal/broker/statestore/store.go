@@ -42,7 +42,7 @@ type Locator interface {
 }
 
 // ErrDeposed means that another writer has changed the key, so the caller is no longer its coordinator.
-var ErrDeposed = errors.New("another broker has taken over")
+var ErrDeposed = errors.New("another broker has taken over as coordinator")
 
 // Put is a compare-and-set. It stores value if the key is at the given version, or absent if version is empty,
 // and returns the new version. After a failed attempt it reads the key back and compares the value, so
@@ -68,12 +68,12 @@ func (s *Store) Put(ctx context.Context, key, value []byte, version string) (str
 		now, err := s.Get(ctx, key)
 		switch {
 		case ctx.Err() != nil:
-			return "", status.New(status.Unknown, "it is not known whether the state is written: %w", a.err)
+			return "", status.New(status.Unknown, "outcome of the state write is unknown: %w", a.err)
 		case err != nil:
 		case now.Found && bytes.Equal(now.Value, value):
 			return now.Version, nil
 		case now.Version != version && doubtful:
-			return "", status.New(status.Unknown, "it is not known whether the state was written: %w", ErrDeposed)
+			return "", status.New(status.Unknown, "outcome of the state write is unknown: %w", ErrDeposed)
 		case now.Version != version:
 			return "", ErrDeposed
 		case status.CodeOf(a.err) == status.DiskFull:
@@ -116,7 +116,7 @@ func (s *Store) Delete(ctx context.Context, gone ...[]byte) error {
 			return err
 		}
 		if ctx.Err() != nil {
-			return status.New(status.Unknown, "it is not known whether the state has changed: %w", err)
+			return status.New(status.Unknown, "outcome of the state change is unknown: %w", err)
 		}
 		tasks.Pause(ctx, leader.RetryInterval)
 	}

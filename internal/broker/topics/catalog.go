@@ -91,7 +91,7 @@ func (c catalogAdapter) Propose(ctx context.Context, id ident.RangeID, p quorum.
 	case errors.Is(err, catalog.ErrConflict), status.CodeOf(err) == status.TopicNotFound, status.CodeOf(err) == status.LimitReached:
 		o.Status = quorum.ProposalRejected
 	default:
-		c.b.log.Warn("it is not known whether a segment is sealed", "topic", topic.Name, "range", id, "err", err)
+		c.b.log.Warn("outcome of sealing a segment is unknown", "topic", topic.Name, "range", id, "err", err)
 		return o
 	}
 	o.View = c.localView(id)

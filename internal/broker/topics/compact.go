@@ -151,7 +151,7 @@ func (r *Range) runCompactionJob(work func(context.Context) error) {
 			r.t.gone.Load() != nil || r.b.ctx.Err() != nil
 		if !expected && time.Since(r.compaction.lastWarning) > time.Minute {
 			r.compaction.lastWarning = time.Now()
-			r.b.log.Warn("a log is not compacted yet", "topic", r.t.name, "range", r.id, "err", err)
+			r.b.log.Warn("compaction failed", "topic", r.t.name, "range", r.id, "err", err)
 		}
 	})
 }

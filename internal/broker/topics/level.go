@@ -14,5 +14,6 @@ func (b *Manager) RequireFeatureLevel(level int, what string) error {
 	if b.Level() >= level {
 		return nil
 	}
-	return status.New(status.NotSupported, "%s needs a newer version on all nodes: finish the upgrade, see `quire cluster nodes`", what)
+	return status.New(status.NotSupported,
+		"%s requires a newer version on all nodes: finish the upgrade, see `quire cluster nodes`", what)
 }

@@ -343,7 +343,7 @@ func (b *Manager) deleteRetired() {
 				continue
 			}
 			if err := b.deleteSegments(list[:min(len(list), catalog.MaxConfirm)]); err != nil {
-				b.log.Warn("segments are not deleted yet", "segments", len(list), "err", err)
+				b.log.Warn("failed to delete segments", "segments", len(list), "err", err)
 				continue
 			}
 			deleted = true

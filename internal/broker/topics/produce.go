@@ -65,7 +65,7 @@ func (t *Topic) Accept(raw []byte, done func(leader.Result, error)) (leader.Appe
 	state := t.state.Load()
 	a, err := leader.Accept(state.Info, len(state.activeRanges) > 1, raw, t.b.replicas.Now(), done)
 	if err == nil && a.HasMessageIDs() {
-		err = t.b.RequireFeatureLevel(2, "a message with an identity")
+		err = t.b.RequireFeatureLevel(2, "setting a message ID")
 	}
 	return a, err
 }
@@ -204,6 +204,6 @@ func waitFor(ctx context.Context, done <-chan error) error {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		return status.New(status.Canceled, "waiting for the log was canceled: %w", ctx.Err())
+		return status.New(status.Canceled, "the append was canceled while waiting for its result: %w", ctx.Err())
 	}
 }

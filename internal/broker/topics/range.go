@@ -138,7 +138,7 @@ func (s leaderEnv) RoomForKeys() error {
 	}
 	b.metrics.Limit("key_index_bytes")
 	return status.New(status.LimitReached,
-		"the indexes of this broker's keys take %d bytes, which is the most: no new key is taken", b.keyMemory.Load())
+		"key indexes use %d bytes and have reached this broker's memory limit: delete keys before adding new ones", b.keyMemory.Load())
 }
 
 // Outdated reports whether a local segment's fsync policy differs from the topic's current setting.

@@ -25,7 +25,7 @@ func (r *Range) recover(epoch ident.Epoch) {
 			r.t.Refresh() // include the segment that was just sealed
 			known, err := r.recoverState()
 			if err != nil && attempt == 0 {
-				r.b.log.Error("a range takes no appends until its log can be read", "topic", r.t.name, "range", r.id, "err", err)
+				r.b.log.Error("failed to recover range, appends are blocked until its log is readable", "topic", r.t.name, "range", r.id, "err", err)
 			}
 			part := r.lock()
 			over := r.Recovered(epoch, known, err)

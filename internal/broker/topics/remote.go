@@ -203,7 +203,7 @@ func (c *remoteReplica) Read(from ident.Offset, l storage.Limit) (storage.Batche
 	for len(payload) > 0 {
 		h, err := batch.ParseHeader(payload)
 		if err != nil || int(h.Size) > len(payload) {
-			return storage.Batches{}, status.New(status.ProtocolViolation, "store %v sent what is no batch: %w", c.store, err)
+			return storage.Batches{}, status.New(status.ProtocolViolation, "store %v sent an invalid batch: %w", c.store, err)
 		}
 		out.List = append(out.List, payload[:h.Size:h.Size])
 		payload = payload[h.Size:]

@@ -67,7 +67,7 @@ func (t *Topic) splitAt(ctx context.Context, where func(*topicState) (*Range, id
 		}
 		if keyRange := ranges[0].KeyRange; at <= keyRange.First || at > keyRange.Last {
 			return nil, status.New(status.InvalidArgument,
-				"topic %q cannot be split there: the key begins its range", t.name.Short())
+				"cannot split topic %q at this key: the key is already at the start of a range", t.name.Short())
 		}
 		return catalog.Split{
 			Topic: t.id, Ending: ends[0], At: at,
@@ -95,7 +95,7 @@ func (t *Topic) merge(ctx context.Context) error { return t.mergePair(ctx, (*top
 func (t *Topic) mergePair(ctx context.Context, pair func(*topicState) []*Range) error {
 	return t.splitOrMerge(ctx, func(state *topicState) ([]*Range, error) {
 		if len(state.activeRanges) == 1 {
-			return nil, status.New(status.InvalidArgument, "topic %q has one range: there is nothing to merge", t.name.Short())
+			return nil, status.New(status.InvalidArgument, "topic %q has only one range: there is nothing to merge", t.name.Short())
 		}
 		if ranges := pair(state); ranges != nil {
 			return ranges, nil
@@ -164,7 +164,7 @@ func (b *Manager) handleReshape(ctx context.Context, q *peerpb.ReshapeRequest) e
 		}
 		return nil // the range was replaced, and its children have new segments
 	}
-	return status.New(status.ProtocolViolation, "a change of ranges of kind %d", q.Change)
+	return status.New(status.ProtocolViolation, "unknown range change kind %d", q.Change)
 }
 
 // rollNow acquires leadership if necessary, rolls the open segment, and waits until the new one is open.
@@ -333,7 +333,7 @@ func (r *Range) freeze(ctx context.Context) (p quorum.Proposal, err error) {
 		}
 	case <-ctx.Done():
 		r.thaw()
-		return p, status.New(status.Canceled, "the change of the topic's ranges was canceled: %w", ctx.Err())
+		return p, status.New(status.Canceled, "the split or merge was canceled: %w", ctx.Err())
 	case <-r.b.ctx.Done():
 		return p, errClosed
 	}

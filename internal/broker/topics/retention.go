@@ -134,7 +134,7 @@ func (t *Topic) trim(info *catalog.Topic, now ident.Timestamp, clockOK bool) {
 		if hold := info.Settings.RetentionHoldBytes; hold > 0 {
 			var err error
 			if gone, err = t.applyRetentionHolds(info, gone, planner.Expired(info, catalog.Settings{RetentionBytes: hold}, kept, now, clockOK)); err != nil {
-				t.b.log.Warn("retention waits until it is known what groups and queues need", "topic", info.Name.Short(), "err", err)
+				t.b.log.Warn("retention postponed: failed to read the positions of groups and queues", "topic", info.Name.Short(), "err", err)
 				return
 			}
 		}
@@ -151,7 +151,7 @@ func (t *Topic) trim(info *catalog.Topic, now ident.Timestamp, clockOK bool) {
 			case errors.Is(err, catalog.ErrConflict):
 				return
 			default:
-				t.b.log.Warn("retention could not trim", "topic", info.Name.Short(), "err", err)
+				t.b.log.Warn("retention failed to trim topic", "topic", info.Name.Short(), "err", err)
 				return
 			}
 		}

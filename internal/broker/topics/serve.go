@@ -112,7 +112,7 @@ func (b *Manager) handleBlockingRequest(ctx context.Context, m *peer.Message) (w
 			return &peerpb.Done{}, err
 		})
 	}
-	return nil, nil, status.New(status.ProtocolViolation, "a request of type %d", m.Type)
+	return nil, nil, status.New(status.ProtocolViolation, "unexpected peer request type %d", m.Type)
 }
 
 // decodeAndHandle decodes the body of m into q and passes it to f.
@@ -204,7 +204,7 @@ func (r *Range) hasSnapshot() bool {
 func (b *Manager) segment(id uint64) (*storage.Segment, error) {
 	seg, ok := b.store.Segment(ident.SegmentID(id))
 	if !ok {
-		return nil, status.New(status.Unavailable, "segment %d is not on this store", id)
+		return nil, status.New(status.Unavailable, "segment %d not found on this node", id)
 	}
 	return seg, nil
 }

@@ -22,7 +22,8 @@ func (b *Manager) OpenProducer(topic, name string) (id batch.ProducerID, session
 		return id, 0, err
 	}
 	if name == "" || len(name) > MaxProducerName {
-		return id, 0, status.New(status.InvalidName, "the name of a producer has 1 to %d bytes, not %d", MaxProducerName, len(name))
+		return id, 0, status.New(status.InvalidName,
+			"producer name must be between 1 and %d bytes, got %d", MaxProducerName, len(name))
 	}
 	id = producers.NamedID(xxh3.HashString128(name).Bytes())
 	if session, err = t.nextSession(); err != nil {
@@ -54,7 +55,7 @@ func (t *Topic) nextSession() (session uint64, err error) {
 			return 0, err
 		}
 	}
-	return 0, status.New(status.Unavailable, "too many producers begin: %w", err)
+	return 0, status.New(status.Unavailable, "too many producer sessions are starting concurrently: %w", err)
 }
 
 // MaxProducerName is the maximum length of a producer's name, in bytes.

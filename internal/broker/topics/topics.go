@@ -141,7 +141,8 @@ func (b *Manager) Create(ctx context.Context, n catalog.Name, typ catalog.TopicT
 	b.control.View(func(s *catalog.Catalog) { cmd.Deletions, topics = s.Of(n).Deletions(), s.Len() })
 	if topics >= b.cfg.MaxTopics {
 		b.metrics.Limit("topics")
-		return TopicInfo{}, status.NewPermanent(status.LimitReached, "there are %d topics, which is the most", topics)
+		return TopicInfo{}, status.NewPermanent(status.LimitReached,
+			"topic limit reached (%d topics): delete unused topics first", topics)
 	}
 	res, err := b.Propose(ctx, cmd)
 	if err != nil {
@@ -153,17 +154,17 @@ func (b *Manager) Create(ctx context.Context, n catalog.Name, typ catalog.TopicT
 
 // validateSettings rejects settings that the cluster cannot provide or that are invalid for the topic's type.
 func (b *Manager) validateSettings(typ catalog.TopicType, s catalog.Settings) error {
-	if err := b.RequireFeatureLevel(s.Level(), "the setting duplicate-window, split-rate or split-bytes"); err != nil {
+	if err := b.RequireFeatureLevel(s.Level(), "setting duplicate-window, split-rate or split-bytes"); err != nil {
 		return err
 	}
 	if typ == catalog.Counter && (s.RetentionAge > 0 || s.RetentionBytes > 0) {
 		return status.New(status.InvalidArgument,
-			"a counter has no retention: it would forget what was added long ago; compaction gives its space back")
+			"counter topics do not support retention, which would drop old increments; compaction reclaims their space")
 	}
 	nodes := max(len(b.Nodes()), 1)
 	if need := int(s.Replicas)/2 + 1; need > nodes {
 		return status.New(status.NotSupported,
-			"replicas=%d needs at least %d nodes, and there are %d: such a topic could not be written; use auto", s.Replicas, need, nodes)
+			"replicas=%d requires at least %d nodes to accept writes, but the cluster has %d: use replicas=auto", s.Replicas, need, nodes)
 	}
 	return nil
 }
@@ -176,7 +177,7 @@ func (b *Manager) DescribeTopic(ctx context.Context, name string) (TopicDescript
 		return TopicDescription{}, err
 	}
 	if err := t.syncWatermarks(ctx); err != nil {
-		b.log.Warn("a topic is described as far as this broker knows", "topic", t.name, "err", err)
+		b.log.Warn("failed to sync high watermarks, topic description may be stale", "topic", t.name, "err", err)
 	}
 	d := TopicDescription{TopicInfo: t.describe(), Ranges: t.describeRanges()}
 	d.Keys = t.keyUsage(ctx, d.Bytes())
@@ -187,7 +188,7 @@ func (b *Manager) DescribeTopic(ctx context.Context, name string) (TopicDescript
 // applies from the next segment, which is opened at once.
 func (b *Manager) AlterTopic(ctx context.Context, name string, changes map[string]string) (TopicInfo, error) {
 	if len(changes) == 0 {
-		return TopicInfo{}, status.New(status.InvalidArgument, "no setting is named")
+		return TopicInfo{}, status.New(status.InvalidArgument, "no settings to change were specified")
 	}
 	// The command conflicts if the topic changes after it was read. Read it again and retry.
 	const attempts = 10
@@ -220,7 +221,7 @@ func (b *Manager) AlterTopic(ctx context.Context, name string, changes map[strin
 		}
 		t.Refresh()
 	}
-	return TopicInfo{}, status.New(status.Overloaded, "topic %q keeps changing: %w", name, err)
+	return TopicInfo{}, status.New(status.Overloaded, "too many concurrent changes to topic %q: %w", name, err)
 }
 
 // Refresh reloads the topic from the local catalog and reports whether it changed. After a split or merge, it

@@ -119,7 +119,8 @@ func (b *Manager) CompactTopic(ctx context.Context, name string) error {
 		return err
 	}
 	if typ := t.Info().Type; !typ.Compacts() {
-		return status.New(status.WrongTopicType, "topic %q is of type %v, and only caches and counters are compacted", name, typ)
+		return status.New(status.WrongTopicType,
+			"topic %q is a %v topic, but only cache and counter topics can be compacted", name, typ)
 	}
 	for _, r := range t.state.Load().activeRanges {
 		if _, err := r.requestCompaction(ctx, &peerpb.CompactRequest{Begin: true}); err != nil && !errors.Is(err, leader.ErrMoved) {

@@ -52,7 +52,7 @@ func (u *Upload) Append(b []byte) error {
 	stored := false
 	for round := 0; len(parts) > 0 && err == nil; round++ {
 		if round == maxUploadRounds {
-			err = status.New(status.Unavailable, "the ranges of the topic keep changing")
+			err = status.New(status.Unavailable, "the topic's ranges keep changing")
 			break
 		}
 		sent := u.send(parts)

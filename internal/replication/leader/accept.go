@@ -49,13 +49,13 @@ func InvalidBatch(err error) error {
 	case status.CodeOf(err) != status.Internal:
 		return err
 	case errors.Is(err, batch.ErrTooLarge):
-		return status.New(status.BatchTooLarge, "the batch is refused: %w", err)
+		return status.New(status.BatchTooLarge, "batch rejected: %w", err)
 	case errors.Is(err, batch.ErrVersion):
-		return status.New(status.VersionMismatch, "the batch is refused: %w", err)
+		return status.New(status.VersionMismatch, "batch rejected: %w", err)
 	case errors.Is(err, batch.ErrNoKey):
-		return status.New(status.InvalidArgument, "nobody could look it up in a cache: %w", err)
+		return status.New(status.InvalidArgument, "cache topics require a key: %w", err)
 	}
-	return status.New(status.BatchCorrupt, "the batch is refused: %w", err)
+	return status.New(status.BatchCorrupt, "batch rejected: %w", err)
 }
 
 // Condition is a precondition on a key, for an append to a log with a key index. At most one field may be set.
@@ -80,15 +80,16 @@ type condition struct {
 func (a *Append) SetCondition(t *catalog.Topic, c Condition) error {
 	switch {
 	case t.Type == catalog.Counter:
-		return status.New(status.WrongTopicType, "topic %q is a counter, and records do not change its sums: add to it", t.Name.Short())
+		return status.New(status.WrongTopicType, "cannot append records to counter topic %q: use an add operation", t.Name.Short())
 	case c == (Condition{}):
 		return nil
 	case t.Type != catalog.Log:
-		return status.New(status.WrongTopicType, "topic %q is of type %v, whose conditions are those of puts", t.Name.Short(), t.Type)
+		return status.New(status.WrongTopicType,
+			"topic %q is a %v topic, which does not support conditional appends: use a conditional put", t.Name.Short(), t.Type)
 	case !t.Settings.KeyIndex:
-		return status.New(status.NoKeyIndex, "topic %q has no key index, which a condition needs", t.Name.Short())
+		return status.New(status.NoKeyIndex, "topic %q has no key index, which conditional appends require", t.Name.Short())
 	case c.IfAbsent && c.IfVersion != "":
-		return status.New(status.InvalidArgument, "an append has one condition, not two")
+		return status.New(status.InvalidArgument, "an append cannot have both an if-absent and an if-version condition")
 	}
 	version, err := ParseVersion(c.IfVersion)
 	if err != nil {
@@ -113,11 +114,12 @@ func onlyKey(b []byte) (key []byte, err error) {
 	for first := true; r.Next(); first = false {
 		switch k := r.Record().Key; {
 		case k == nil:
-			return nil, status.New(status.InvalidArgument, "a record without a key has no condition")
+			return nil, status.New(status.InvalidArgument, "every record in a conditional append must have a key")
 		case first:
 			key = bytes.Clone(k)
 		case !bytes.Equal(k, key):
-			return nil, status.New(status.NotAtomic, "an append with a condition has records of one key, not of %q and %q", key, k)
+			return nil, status.New(status.NotAtomic,
+				"all records in a conditional append must have the same key, got %q and %q", key, k)
 		}
 	}
 	return key, r.Err()
@@ -144,7 +146,7 @@ func (r *Leader) checkCondition(c *condition) error {
 	case current == keyindex.Version{}:
 		return status.New(status.ConditionFailed, "key %q has no record", c.key)
 	}
-	return status.New(status.ConditionFailed, "the newest record of key %q has version %s", c.key, current)
+	return status.New(status.ConditionFailed, "the latest record of key %q has version %s", c.key, current)
 }
 
 // retained reports whether the record at a location is still in the log.

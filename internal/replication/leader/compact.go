@@ -28,7 +28,7 @@ const (
 
 // ErrInterrupted means that a compaction stopped because the range changed. A later compaction, possibly on
 // another leader, continues the work.
-var ErrInterrupted = errors.New("the range has changed while it was compacted")
+var ErrInterrupted = errors.New("the range changed during compaction")
 
 // Usage is the size of a range's log, including the logs of its ancestors. All is the total in bytes, and Live
 // is the part that the index still needs.
@@ -228,7 +228,7 @@ func (c *Compaction) Next() (Step, error) {
 		return Step{}, nil
 	}
 	if e.Range == c.from.Range && e.Base == c.from.Base {
-		return Step{}, fmt.Errorf("segment at %d of range %v keeps %d keys", e.Base, e.Range, e.Keys)
+		return Step{}, fmt.Errorf("segment at offset %d of range %v still has %d live keys after compaction", e.Base, e.Range, e.Keys)
 	}
 	c.from, c.at, c.held = e, e.Base, false
 	return Step{Do: Copy, Range: e.Range, Base: e.Base, From: e.Base, To: e.End}, nil

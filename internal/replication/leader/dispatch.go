@@ -11,10 +11,10 @@ import (
 )
 
 // ErrNoLeader is the error for an append that found no leader in time. The append had no effect.
-var ErrNoLeader = status.New(status.Unavailable, "the range has no leader: too few of its replicas can be reached")
+var ErrNoLeader = status.New(status.Unavailable, "the range has no leader: too few replicas are reachable")
 
 // errNoQuorum is the error for an append that was not committed in time. It may still commit.
-var errNoQuorum = status.New(status.NoQuorum, "too few replicas of the range have answered in time")
+var errNoQuorum = status.New(status.NoQuorum, "timed out waiting for a quorum of the range's replicas")
 
 // StoreFor returns the store that should lead a range: the current owner if it is alive, and otherwise the
 // first live replica of the open segment. It returns zero if there is none.
@@ -91,7 +91,7 @@ func (r *Leader) AcquireLeadership() {
 		return
 	}
 	if err := r.log.AcquireLeadership(quorum.View{Range: cr}); err != nil {
-		r.cfg.Env.Fault("a range cannot be claimed", err)
+		r.cfg.Env.Fault("failed to acquire range leadership", err)
 	}
 }
 

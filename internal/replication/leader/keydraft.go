@@ -43,7 +43,7 @@ func (r *Leader) draft(w *KeyWrite, version keyindex.Version, at ident.Timestamp
 		d.current = now.Current
 		d.rejection = status.New(status.ConditionFailed, "the key has no value")
 		if now.Current.Epoch != 0 {
-			d.rejection = status.New(status.ConditionFailed, "the key has a value of version %s", now.Current.String())
+			d.rejection = status.New(status.ConditionFailed, "the key's current value has version %s", now.Current.String())
 		}
 		return d, nil
 	}
@@ -98,7 +98,7 @@ func (r *Leader) draftCount(d *draft, w *KeyWrite) (err error) {
 		if r.keys.Counter.LatestSum(w.Key, 0).Found {
 			err = r.appendTimeRecord(rec.Time)
 		}
-		d.rejection = status.New(status.KeyNotFound, "there is no counter %q", w.Key)
+		d.rejection = status.New(status.KeyNotFound, "counter %q not found", w.Key)
 		return err
 	}
 	if d.sum, d.rejection = now.Plus(w.Delta); d.rejection != nil {

@@ -75,21 +75,22 @@ func (w *KeyWrite) Check(typ catalog.TopicType, settings *catalog.Settings) erro
 	conditional, counts := w.IfAbsent || w.IfVersion != "", typ == catalog.Counter
 	switch {
 	case typ == catalog.Log, w.Change == KeyAdd && !counts, w.Change == KeyPut && counts:
-		return status.New(status.WrongTopicType, "topic %q is of type %v", w.Topic, typ)
+		return status.New(status.WrongTopicType, "topic %q is a %v topic, which does not support this operation", w.Topic, typ)
 	case len(w.Key) > record.MaxKey:
-		return status.New(status.RecordTooLarge, "the key has %d bytes, at most %d", len(w.Key), record.MaxKey)
+		return status.New(status.RecordTooLarge, "key must be at most %d bytes, got %d", record.MaxKey, len(w.Key))
 	case uint64(len(w.Value)) > settings.MaxValueBytes:
-		return status.New(status.RecordTooLarge, "the value has %d bytes, at most %d", len(w.Value), settings.MaxValueBytes)
+		return status.New(status.RecordTooLarge, "value must be at most %d bytes, got %d", settings.MaxValueBytes, len(w.Value))
 	case w.TTL < 0:
-		return status.New(status.InvalidArgument, "a time to live of %v", w.TTL)
+		return status.New(status.InvalidArgument, "TTL must not be negative, got %v", w.TTL)
 	case w.IfAbsent && w.IfVersion != "":
-		return status.New(status.InvalidArgument, "a key cannot be absent and have a version")
+		return status.New(status.InvalidArgument, "a write cannot have both an if-absent and an if-version condition")
 	case w.Change == KeyDelete && (w.TTL > 0 || w.KeepTTL):
-		return status.New(status.InvalidArgument, "a delete has no time to live: put the value with one")
+		return status.New(status.InvalidArgument, "a delete cannot set or keep a TTL")
 	case w.Change == KeyTouch && (w.IfAbsent || w.KeepTTL):
-		return status.New(status.InvalidArgument, "a touch gives a key that is there another time to live")
+		return status.New(status.InvalidArgument,
+			"a touch sets a new TTL on an existing key and cannot be combined with if-absent or keep-TTL")
 	case counts && conditional:
-		return status.New(status.InvalidArgument, "a change of a counter has no condition")
+		return status.New(status.InvalidArgument, "counter updates cannot be conditional")
 	}
 	_, err := ParseVersion(w.IfVersion)
 	return err
@@ -99,11 +100,11 @@ func (w *KeyWrite) Check(typ catalog.TopicType, settings *catalog.Settings) erro
 func (w *KeyWrite) NeedsLevel2(typ catalog.TopicType) string {
 	switch {
 	case w.KeepTTL:
-		return "to keep the time to live"
+		return "keeping a key's TTL"
 	case typ == catalog.Counter && w.Change == KeyDelete:
-		return "to delete a counter"
+		return "deleting a counter"
 	case typ == catalog.Counter && (w.Change == KeyTouch || w.TTL > 0):
-		return "a counter that expires"
+		return "setting a TTL on a counter"
 	}
 	return ""
 }

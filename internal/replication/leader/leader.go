@@ -185,7 +185,7 @@ func New(cfg Config) *Leader { return &Leader{cfg: cfg} }
 func (r *Leader) Attach(log Log) { r.log = log }
 
 // ErrMoved means that the range was split or merged, and its appends must go to its children.
-var ErrMoved = errors.New("the range has moved")
+var ErrMoved = errors.New("the range was split or merged")
 
 // Timeouts and intervals.
 const (

@@ -71,7 +71,8 @@ func (r *Leader) outcomeError(res quorum.Result) error {
 	if r.log.State() == quorum.Stopped {
 		return r.cfg.Env.Failure()
 	}
-	return status.New(status.Unknown, "the range has lost its leader before it was known whether the append is in the log")
+	return status.New(status.Unknown,
+		"the range lost its leader before the append was confirmed; it may or may not have been committed")
 }
 
 // requeue puts an append that the log returned back in the queue, to be validated again. It goes after earlier

@@ -93,7 +93,7 @@ func (x *Recovery) producersIn(cr *catalog.Range, g *catalog.OpenSegment) (*prod
 		}
 		state, err := x.replayProducers(cr, g, from, end)
 		if err != nil {
-			return nil, fmt.Errorf("recover the producers of range %v: %w", cr.ID, err)
+			return nil, fmt.Errorf("recover producer state of range %v: %w", cr.ID, err)
 		}
 		if state.Complete() {
 			return state, nil

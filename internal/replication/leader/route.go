@@ -204,7 +204,7 @@ func (j *splitCompletion) partDone(res Result, err error) {
 		return
 	}
 	if j.first != nil && j.made {
-		j.first = UnknownOutcome("a part of the batch is in the log, and another one was refused", j.first)
+		j.first = UnknownOutcome("part of the batch was appended and another part was rejected", j.first)
 	}
 	if j.first != nil {
 		j.done(Result{}, j.first)
@@ -224,7 +224,7 @@ func (a *Append) markAmbiguous(err error) error {
 		// outdated version never matches again, not even for an earlier attempt that arrives late.
 		return err
 	}
-	return UnknownOutcome("an earlier try had no answer, and then", err)
+	return UnknownOutcome("an earlier attempt got no response, and the retry failed", err)
 }
 
 func (a *Append) ifVersion() bool {

@@ -94,7 +94,7 @@ func (r *Rejection) Unwrap() error { return r.Err }
 // moved returns the error for an idempotent batch that spans several ranges. The producer must split it.
 func moved(t *catalog.Topic) *Rejection {
 	return &Rejection{
-		Err:  status.New(status.RangeMoved, "the records of the batch belong to several ranges; its producer has to cut it"),
+		Err:  status.New(status.RangeMoved, "the batch spans several ranges and must be split by the producer"),
 		Cuts: Cuts(t),
 	}
 }
@@ -156,7 +156,7 @@ func (r *Leader) recordSequences(n *sequenced, base ident.Offset, at ident.Times
 		return
 	}
 	// The batch has just passed the same checks, so this is a bug. Rebuild the state from the log.
-	r.cfg.Env.Fault("the state of producers is read again", err)
+	r.cfg.Env.Fault("failed to update producer state, rebuilding it from the log", err)
 	r.reloadState()
 }
 

@@ -63,7 +63,7 @@ func (r *Leader) Recovered(epoch ident.Epoch, known RecoveredState, err error) b
 func (r *Leader) resume() {
 	r.snapshot, r.end = snapshot{}, r.log.Tail().End
 	if err := r.beginKeys(); err != nil {
-		r.cfg.Env.Fault("a range cannot be read by key", err)
+		r.cfg.Env.Fault("failed to start the range's key index", err)
 		r.reloadState()
 		return
 	}

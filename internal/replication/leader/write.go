@@ -145,7 +145,7 @@ func (r *Leader) appendToLog(b []byte, records int, at ident.Timestamp, p pendin
 	r.addPending(&p)
 	if r.keys != nil {
 		if err := r.keys.append(r.cfg.Maps, b); err != nil {
-			r.cfg.Env.Fault("the keys of a range are read again", err)
+			r.cfg.Env.Fault("failed to update the key index, rebuilding it from the log", err)
 			r.reloadState()
 		}
 	}
@@ -201,7 +201,7 @@ func (r *Leader) handleAppendError(a *Append, err error) bool {
 		err = r.diskFullError()
 	case errors.Is(err, quorum.ErrOverloaded):
 		r.cfg.Env.Limit("uncommitted_bytes")
-		err = status.New(status.Overloaded, "too much waits for the replicas of the range: %w", err)
+		err = status.New(status.Overloaded, "the range's replication backlog is full: %w", err)
 	case errors.Is(err, quorum.ErrFailed):
 		err = r.cfg.Env.Failure()
 	}
@@ -215,14 +215,14 @@ func (r *Leader) diskFullError() error {
 	if err := r.cfg.Env.Refusal(); status.CodeOf(err) == status.LimitReached {
 		return err
 	}
-	return status.New(status.DiskFull, "the disk has too little space for the append")
+	return status.New(status.DiskFull, "not enough disk space for the append")
 }
 
 // enqueue queues an append and looks for a leader. It fails if the queue budget is exhausted.
 func (r *Leader) enqueue(a Append) error {
 	if !r.cfg.QueueBudget.tryAcquire(a.Size()) {
 		r.cfg.Env.Limit("waiting_bytes")
-		return status.New(status.Overloaded, "too many batches wait for a segment to be opened")
+		return status.New(status.Overloaded, "too many batches are waiting for a new segment")
 	}
 	r.queue = append(r.queue, a)
 	r.DispatchQueued()

@@ -16,16 +16,16 @@ import (
 func DecodeMessage(body, payload []byte) (Message, error) {
 	if len(body) > 0 && body[0] > FrameVersion {
 		return Message{}, status.New(status.VersionMismatch,
-			"a message between replicas of version %d, this program knows version %d", body[0], FrameVersion)
+			"unsupported replication message version %d, this broker supports version %d", body[0], FrameVersion)
 	}
 	if len(body) < 3 || body[0] != FrameVersion {
-		return Message{}, status.New(status.ProtocolViolation, "%d bytes are no message between replicas", len(body))
+		return Message{}, status.New(status.ProtocolViolation, "invalid replication message header (message has %d bytes)", len(body))
 	}
 	r := frameReader{Scanner: varint.Scanner{Rest: body[3:]}}
 	m := Message{Kind: Kind(body[1])}
 	r.message(&m, parts(body[2]), payload)
 	if r.Bad || len(r.Rest) > 0 || m.parts() != parts(body[2]) || m.Kind == 0 || m.Kind > Sealed || m.Rejection > Closed {
-		return Message{}, status.New(status.ProtocolViolation, "a malformed message between replicas")
+		return Message{}, status.New(status.ProtocolViolation, "malformed replication message")
 	}
 	return m, nil
 }

@@ -23,7 +23,7 @@ type pendingProposal struct {
 func (r *Range) Roll(now Instant) error {
 	r.advanceClock(now)
 	if r.state != Serving {
-		return fmt.Errorf("quorum: roll of range %v, which is %v here", r.cfg.Range, r.state)
+		return fmt.Errorf("quorum: cannot roll range %v in state %v", r.cfg.Range, r.state)
 	}
 	r.changeState(freezing, NoReason)
 	r.propose(r.rollKind(r.freezePoint()), r.freezePoint())
@@ -43,7 +43,7 @@ func (r *Range) Regrant(now Instant) error {
 func (r *Range) TransferLeadership(now Instant, to catalog.Owner) error {
 	r.advanceClock(now)
 	if r.state != Serving {
-		return fmt.Errorf("quorum: hand over range %v, which is %v here", r.cfg.Range, r.state)
+		return fmt.Errorf("quorum: cannot transfer leadership of range %v in state %v", r.cfg.Range, r.state)
 	}
 	r.changeState(freezing, NoReason)
 	r.transferTarget = to
@@ -56,7 +56,7 @@ func (r *Range) TransferLeadership(now Instant, to catalog.Owner) error {
 func (r *Range) End(now Instant) error {
 	r.advanceClock(now)
 	if r.state != Serving {
-		return fmt.Errorf("quorum: end of range %v, which is %v here", r.cfg.Range, r.state)
+		return fmt.Errorf("quorum: cannot end range %v in state %v", r.cfg.Range, r.state)
 	}
 	r.changeState(freezing, NoReason)
 	r.propose(ProposeEnd, r.freezePoint())

@@ -112,7 +112,7 @@ func NewLeases(now Instant, cfg LeaseConfig) (*Leases, error) {
 		cfg.Margin = cfg.Duration / 10
 	}
 	if cfg.Duration < 0 || cfg.Margin < 0 || cfg.Margin >= cfg.Duration {
-		return nil, fmt.Errorf("quorum: a lease of %v with a margin of %v", cfg.Duration, cfg.Margin)
+		return nil, fmt.Errorf("quorum: lease margin must be non-negative and less than the duration, got duration %v and margin %v", cfg.Duration, cfg.Margin)
 	}
 	return &Leases{
 		cfg: cfg, started: now, granted: map[catalog.Owner]*grant{}, held: map[ident.StoreID]*heldLease{},

@@ -132,7 +132,7 @@ func (c *Config) applyDefaults() error {
 			*d.value = d.std
 		}
 		if *d.value < 0 {
-			return fmt.Errorf("quorum: %s are %d, at least 1", d.name, *d.value)
+			return fmt.Errorf("quorum: limit on %s must be at least 1, got %d", d.name, *d.value)
 		}
 	}
 	if c.Heartbeat == 0 {
@@ -143,9 +143,9 @@ func (c *Config) applyDefaults() error {
 	}
 	switch {
 	case c.Heartbeat < 0 || c.Retry < c.Heartbeat:
-		return fmt.Errorf("quorum: a retry after %v and a heartbeat after %v", c.Retry, c.Heartbeat)
+		return fmt.Errorf("quorum: heartbeat interval must be between 0 and the retry interval %v, got %v", c.Retry, c.Heartbeat)
 	case c.Range == 0 || c.Self.Store.IsZero() || c.Self.Process.IsZero():
-		return fmt.Errorf("quorum: a range needs its id, its store and its process")
+		return fmt.Errorf("quorum: range, store and process IDs are required")
 	}
 	return nil
 }

@@ -15,9 +15,9 @@ var (
 	// any Returned appends.
 	ErrFrozen = errors.New("the range is frozen")
 	// ErrOverloaded means that there are too many uncommitted bytes or pending reads.
-	ErrOverloaded = errors.New("too many bytes are not committed yet")
+	ErrOverloaded = errors.New("too many uncommitted bytes")
 	// ErrDiskFull means that the only replica of the open segment is out of disk space.
-	ErrDiskFull = errors.New("the disk has no room")
+	ErrDiskFull = errors.New("the disk is full")
 	// ErrFailed means that the store has failed permanently.
 	ErrFailed = errors.New("the store has failed")
 )

@@ -86,7 +86,7 @@ func (s State) transition(e event) State {
 	case s == Frozen && e == opened:
 		return Serving
 	}
-	panic(fmt.Sprintf("quorum: event %d in state %v", e, s))
+	panic(fmt.Sprintf("quorum: unexpected event %d in state %v", e, s))
 }
 
 // changeState applies an event and reports any state change in the next Ready.

@@ -96,7 +96,7 @@ func (r *Driver) processReady() {
 			r.h.tasks.Go(r.readCatalog)
 		}
 		for _, id := range rd.Faults {
-			r.h.cfg.Log.Error("this store cannot vouch for its copy of a segment", "range", r.id, "segment", id)
+			r.h.cfg.Log.Error("local segment replica is damaged", "range", r.id, "segment", id)
 		}
 		if r.primary != nil {
 			r.notifyPrimary(&rd)

@@ -154,7 +154,7 @@ func (r *Driver) load(l quorum.Load) {
 	if seg, ok := r.h.cfg.Store.Segment(l.Segment); ok {
 		b, err := seg.Read(l.From, storage.Limit{Bytes: l.MaxBytes, Records: 1 << 30})
 		if err != nil {
-			r.h.cfg.Log.Warn("a segment cannot be read for another store", "range", r.id, "segment", l.Segment, "err", err)
+			r.h.cfg.Log.Warn("failed to read segment for another replica", "range", r.id, "segment", l.Segment, "err", err)
 		}
 		list = b.List // not released, because messages retain the batches
 	}

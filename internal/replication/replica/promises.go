@@ -70,7 +70,7 @@ func (p *promises) read(info *storage.Info) error {
 		for r.Next() {
 			v := r.Record().Value
 			if len(v) != promiseSize {
-				return status.New(status.DataCorrupt, "a promise of %d bytes", len(v))
+				return status.New(status.DataCorrupt, "corrupt election promise record: unexpected size of %d bytes", len(v))
 			}
 			id, e := ident.RangeID(binary.LittleEndian.Uint64(v)), ident.Epoch(binary.LittleEndian.Uint64(v[8:]))
 			p.epochs[id] = max(p.epochs[id], e)

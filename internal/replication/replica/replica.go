@@ -92,7 +92,7 @@ func Open(cfg Config) (*Host, error) {
 		return nil, err
 	}
 	if h.promises, err = openPromises(cfg.Store, cfg.Clock); err != nil {
-		return nil, fmt.Errorf("read the promises of the store: %w", err)
+		return nil, fmt.Errorf("read election promises: %w", err)
 	}
 	for _, info := range cfg.Store.Segments() {
 		if !info.Sealed && info.Range != 0 {
