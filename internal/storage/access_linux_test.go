@@ -74,7 +74,7 @@ func TestFilesInheritDirectoryPermissions(t *testing.T) {
 		if err != nil || seen < 6 {
 			t.Errorf("%s: %d files, %v", c.what, seen, err)
 		}
-		if got := strings.Contains(log.String(), "every user of this machine"); got != c.warned {
+		if got := strings.Contains(log.String(), "data directory is world-readable"); got != c.warned {
 			t.Errorf("%s: warned is %v", c.what, got)
 		}
 	}

@@ -69,7 +69,7 @@ func (b *ballast) fill() error {
 	}
 	usage, err := b.fs.GetDiskUsage(b.fs.PathDir(b.path))
 	if err != nil {
-		return fmt.Errorf("make the ballast: %w", err)
+		return fmt.Errorf("reserve disk space: %w", err)
 	}
 	free := int64(min(usage.AvailBytes, 1<<62))
 	size := b.held + free - 2*b.min
@@ -86,7 +86,7 @@ func (b *ballast) fill() error {
 			b.reserve = -1 // the file system cannot preallocate
 		}
 		if !isNoSpace(err) {
-			return fmt.Errorf("make the ballast: %w", err)
+			return fmt.Errorf("reserve disk space: %w", err)
 		}
 	}
 	return nil

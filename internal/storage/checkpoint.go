@@ -164,7 +164,7 @@ func (c *checkpointer) checkpointAll(r checkpointRequest) error {
 }
 
 // errStopped aborts a checkpoint when the store is closing.
-var errStopped = errors.New("the store closes")
+var errStopped = errors.New("the store is closing")
 
 // checkpointSegments syncs the segment files that have unsynced data from journal generations up to and
 // including through.
@@ -390,7 +390,7 @@ func (s *Store) storeManifest(m *manifest) error {
 // restoreBallast grows the ballast back to its target size and logs any failure.
 func (s *Store) restoreBallast() {
 	if err := s.ballast.restore(); err != nil {
-		s.cfg.Log.Warn("the disk has no ballast", "err", err)
+		s.cfg.Log.Warn("cannot reserve disk space", "err", err)
 	}
 }
 
@@ -405,7 +405,7 @@ func (s *Store) makeSpare() {
 			return
 		}
 		if covered, err := s.ballast.resize(s.files.capacity() + s.cfg.JournalFileBytes); !covered {
-			s.cfg.Log.Debug("the journal does not grow: the disk has too little space for its ballast", "err", err)
+			s.cfg.Log.Debug("cannot grow the journal: not enough disk space to reserve", "err", err)
 			return
 		}
 		jf, err := s.files.makeFile(s.cfg.JournalFileBytes)
@@ -422,7 +422,7 @@ func (s *Store) makeSpare() {
 			s.fail(err)
 		case errors.Is(err, os.ErrClosed):
 		default:
-			s.cfg.Log.Warn("no spare journal file", "err", err)
+			s.cfg.Log.Warn("cannot create a spare journal file", "err", err)
 		}
 	})
 }

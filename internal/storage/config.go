@@ -137,15 +137,15 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	switch {
 	case c.JournalFileBytes < minJournalFileBytes || c.JournalFileBytes > 1<<30 || c.JournalFileBytes%blockSize != 0:
-		return c, fmt.Errorf("journal file size %d: want a multiple of %d from 64 KiB to 1 GiB", c.JournalFileBytes, blockSize)
+		return c, fmt.Errorf("journal file size must be a multiple of %d between 64 KiB and 1 GiB, got %d", blockSize, c.JournalFileBytes)
 	case c.JournalFiles < 1 || c.JournalFiles > 16:
-		return c, fmt.Errorf("journal files %d: want 1 to 16", c.JournalFiles)
+		return c, fmt.Errorf("journal file count must be between 1 and 16, got %d", c.JournalFiles)
 	case c.RoundBytes < 64<<10:
-		return c, fmt.Errorf("round size %d: want at least 64 KiB", c.RoundBytes)
+		return c, fmt.Errorf("group commit size must be at least 64 KiB, got %d", c.RoundBytes)
 	case c.SyncWorkers < 1 || c.SyncWorkers > 64:
-		return c, fmt.Errorf("sync workers %d: want 1 to 64", c.SyncWorkers)
+		return c, fmt.Errorf("sync worker count must be between 1 and 64, got %d", c.SyncWorkers)
 	case c.OpenFiles < 16:
-		return c, fmt.Errorf("open files %d of %d: want at least 16", c.OpenFiles, c.FileLimit)
+		return c, fmt.Errorf("open segment file limit must be at least 16, got %d (process limit %d)", c.OpenFiles, c.FileLimit)
 	}
 	return c, nil
 }

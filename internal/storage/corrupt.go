@@ -29,9 +29,9 @@ func corrupt(file string, offset int64, format string, args ...any) error {
 // memory or file descriptors.
 func unreadable(file string, offset int64, err error) error {
 	if isResourceExhausted(err) {
-		return status.New(status.LimitReached, "%s cannot be read now: %w", file, err)
+		return status.New(status.LimitReached, "%s is temporarily unreadable: %w", file, err)
 	}
-	return corrupt(file, offset, "it cannot be read: %v", err)
+	return corrupt(file, offset, "read failed: %v", err)
 }
 
 // markDamaged flags the segment as corrupt and reports whether this is the first time.

@@ -76,14 +76,14 @@ func Doctor(under vfs.FS, dir string, repair bool) (Report, error) {
 	}
 	if _, remains := d.s.findStoreData(); !remains {
 		if _, err := fsys.Stat(d.s.path(storeFile)); errors.Is(err, os.ErrNotExist) {
-			return Report{}, status.New(status.InvalidArgument, "%s has none of the files of a data directory", dir)
+			return Report{}, status.New(status.InvalidArgument, "%s is not a data directory: it contains no store files", dir)
 		}
 	}
 	lock, err := lockDir(fsys, dir)
 	if status.CodeOf(err) == status.DataReadOnly && !repair {
 		d.report.Findings = append(d.report.Findings, Finding{
-			File: lockFile, What: "the directory can only be read, so nothing keeps a broker from changing it meanwhile",
-			Remedy: "if a broker has it open, stop that first: what it is writing looks like damage",
+			File: lockFile, What: "the directory is read-only and cannot be locked, so a broker could change it during the check",
+			Remedy: "stop any broker that uses the directory first: writes in progress look like damage",
 		})
 		err := d.run()
 		return d.report, err
@@ -113,7 +113,7 @@ func (d *doctor) run() error {
 	}
 	id, err := readStoreID(d.s.fs, d.s.dir)
 	if errors.Is(err, os.ErrNotExist) {
-		return d.noteCorruption(corrupt(storeFile, 0, "it is missing"), "restore the file from a backup of the directory")
+		return d.noteCorruption(corrupt(storeFile, 0, "the file is missing"), "restore the file from a backup of the directory")
 	}
 	if err != nil {
 		return d.noteCorruption(err, "restore the file from a backup of the directory")
@@ -145,7 +145,7 @@ func (d *doctor) run() error {
 	}
 	defer d.r.close()
 	for _, hole := range d.r.holes {
-		d.add(hole, "run doctor with --repair: what the other rounds hold is kept")
+		d.add(hole, "run doctor with --repair: the other journal commits are kept")
 	}
 	d.adoptOrphans()
 	if err := d.r.replay(); err != nil {
@@ -235,7 +235,7 @@ func (d *doctor) examine(g *recoveredSegment) error {
 	if !errors.As(err, &c) {
 		return err
 	}
-	f := d.add(c, "run doctor with --repair: the segment is kept up to here, and readers are told what is lost")
+	f := d.add(c, "run doctor with --repair: the segment is truncated here, and readers are notified of the lost records")
 	f.Lost = uint64(g.tip.tail.Base-good.tail.Base) + g.lost
 	if otherwise := beyondRepair(g); otherwise != "" {
 		f.Remedy, d.repair = otherwise, false // do not repair the remaining segments either
@@ -262,7 +262,7 @@ func (d *doctor) verify(g *recoveredSegment) (tip, error) {
 		return start, fmt.Errorf("open %s: %w", g.path, err)
 	}
 	if err != nil && len(g.patches) == 0 {
-		return start, corrupt(g.path, 0, "it is missing")
+		return start, corrupt(g.path, 0, "the file is missing")
 	}
 	read := func(int64, int64) ([]byte, error) { return nil, nil }
 	if f != nil {
@@ -272,7 +272,7 @@ func (d *doctor) verify(g *recoveredSegment) (tip, error) {
 	laid := g.overlay(read)
 	header, err := laid(0, headerSize)
 	if string(header) != string(encodeHeader(d.s.id, g.instance, &g.meta)) && !g.fresh {
-		return start, corrupt(g.path, 0, "its header is not the one it was made with (%v)", err)
+		return start, corrupt(g.path, 0, "the segment header does not match the manifest (%v)", err)
 	}
 	good, err := verify(g.path, &g.meta, g.tip, laid)
 	if err != nil || !g.sealed || g.touched {
@@ -281,7 +281,7 @@ func (d *doctor) verify(g *recoveredSegment) (tip, error) {
 	footer := encodeFooter(d.s.id, g.instance, g.meta.ID, &g.tip, g.lost)
 	got, _ := laid(g.tip.length, footerSize)
 	if string(got) != string(footer) {
-		return good, corrupt(g.path, g.tip.length, "its footer is not the one it was sealed with")
+		return good, corrupt(g.path, g.tip.length, "the footer does not match the sealed segment")
 	}
 	return good, nil
 }
@@ -315,14 +315,14 @@ func (d *doctor) checkTail(g *recoveredSegment) error {
 	if err := d.readTail(g); !errors.As(err, &c) {
 		return err
 	}
-	f := d.add(c, "run doctor with --repair: it is given up, and the newest records may be missing")
+	f := d.add(c, "run doctor with --repair: the segment is dropped, and the newest records may be missing")
 	if g.meta.Critical {
 		g.lost = max(g.lost, 1) // treat it like a hole in the journal
 	}
 	if !d.repair {
 		return nil
 	}
-	f.Repaired, f.Remedy = true, "it is given up, and the newest records may be missing; the file is kept in "+damagedDir
+	f.Repaired, f.Remedy = true, "the segment was dropped, and the newest records may be missing; the file is kept in "+damagedDir
 	return d.replaceFile(g, c.Offset, false)
 }
 
@@ -365,7 +365,7 @@ func (d *doctor) checkIndex(g *recoveredSegment) error {
 	}
 	f := Finding{
 		File: path, Offset: good, What: "the saved index is stale or damaged from here on",
-		Remedy: "nothing: it is made again when it is needed",
+		Remedy: "no action needed: the index is rebuilt on demand",
 	}
 	if d.repair {
 		if err := d.s.fs.Remove(d.s.path(path)); err != nil {
@@ -389,7 +389,7 @@ func (d *doctor) reportOrphans() {
 	for _, n := range names {
 		if path := segmentDir + "/" + n; !known[path] {
 			d.report.Findings = append(d.report.Findings, Finding{
-				File: path, What: "no segment has this file", Remedy: "nothing: it is not read; remove it if you know what it is",
+				File: path, What: "the file belongs to no segment", Remedy: "no action needed: the file is ignored; remove it if you do not need it",
 			})
 		}
 	}
@@ -412,7 +412,7 @@ func (d *doctor) finish(names []string) error {
 	}
 	for i := range d.report.Findings {
 		if f := &d.report.Findings[i]; strings.HasPrefix(f.File, journalDir) {
-			f.Repaired, f.Remedy = true, "what the other rounds hold is kept; the newest records may be missing"
+			f.Repaired, f.Remedy = true, "the other journal commits were kept; the newest records may be missing"
 		}
 	}
 	return d.s.files.close()

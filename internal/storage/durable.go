@@ -116,7 +116,7 @@ func (w *writer) syncWeak(now time.Time) error {
 // writeJournal appends the current round to the journal and syncs it.
 func (w *writer) writeJournal() error {
 	if w.pos+w.round.size() > w.cur.size {
-		return fmt.Errorf("a round of %d bytes does not fit into %s, which was made sure of", w.round.size(), w.cur.name)
+		return fmt.Errorf("group commit of %d bytes unexpectedly does not fit in journal file %s", w.round.size(), w.cur.name)
 	}
 	b := w.round.finish(w.s.id, w.generation, w.seq)
 	err := w.retryOverwrite(func() error {

@@ -14,7 +14,7 @@ var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
 )
 
-var errShort = errors.New("the piece ends early")
+var errShort = errors.New("unexpected end of data")
 
 // encoder appends fixed-size little-endian values to a buffer.
 type encoder struct{ b []byte }

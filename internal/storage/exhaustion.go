@@ -25,13 +25,13 @@ func isTransient(err error) bool {
 	return (isNoSpace(err) || isResourceExhausted(err)) && !isSyncError(err)
 }
 
-var errNoSpace = errors.New("too little space is left on the disk")
+var errNoSpace = errors.New("not enough free disk space")
 
 // rejectionError returns the error for an operation on g that had no effect because a resource ran out. For a
 // critical segment the code is always disk_full, which the control plane recognizes as a definite rejection.
 func (g *Segment) rejectionError(what string, cause error) error {
 	if isResourceExhausted(cause) && !g.meta.Critical {
-		return status.New(status.LimitReached, "%s segment %v: the process may have no more files open, or no more memory: %w", what, g.meta.ID, cause)
+		return status.New(status.LimitReached, "%s segment %v: the process is out of file descriptors or memory: %w", what, g.meta.ID, cause)
 	}
 	return status.New(status.DiskFull, "%s segment %v: %w", what, g.meta.ID, cause)
 }
@@ -63,7 +63,7 @@ func (w *writer) returnBallast() {
 	}
 	w.borrowed = false
 	if err := w.s.ballast.reclaim(); err != nil {
-		w.s.cfg.Log.Warn("the disk has no ballast", "err", err)
+		w.s.cfg.Log.Warn("cannot reserve disk space", "err", err)
 	}
 }
 

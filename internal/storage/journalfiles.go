@@ -165,7 +165,7 @@ func (j *journalFiles) makeFile(size int64) (*journalFile, error) {
 		if !isSyncError(err) {
 			_ = j.fs.Remove(path)
 		}
-		return nil, fmt.Errorf("make %s: %w", jf.name, err)
+		return nil, fmt.Errorf("initialize %s: %w", jf.name, err)
 	}
 	j.mu.Lock()
 	j.all = append(j.all, jf)

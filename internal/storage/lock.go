@@ -19,7 +19,7 @@ func lockDir(fsys *dataFS, dir string) (io.Closer, error) {
 		d, err = fsys.OpenDir(dir)
 	}
 	if err != nil {
-		return nil, lockError(err, status.DataReadOnly, "the data directory %s cannot be made or opened", dir)
+		return nil, lockError(err, status.DataReadOnly, "cannot create or open the data directory %s", dir)
 	}
 	if d.Fd() != vfs.InvalidFd {
 		names, err := fsys.List(dir)
@@ -27,7 +27,7 @@ func lockDir(fsys *dataFS, dir string) (io.Closer, error) {
 	}
 	lock, err := lockDirAndFile(fsys, d, fsys.PathJoin(dir, lockFile))
 	if err != nil {
-		return nil, lockError(err, status.DataLocked, "the data directory %s is in use by another broker, or a doctor", dir)
+		return nil, lockError(err, status.DataLocked, "the data directory %s is in use by another broker or by quire doctor", dir)
 	}
 	return lock, nil
 }

@@ -116,7 +116,7 @@ func readStoreID(fs vfs.FS, dir string) (ident.StoreID, error) {
 	}
 	body, ok := stripChecksum(b)
 	if !ok || len(body) != 8+16 {
-		return ident.StoreID{}, corrupt(storeFile, 0, "its checksum does not match")
+		return ident.StoreID{}, corrupt(storeFile, 0, "checksum mismatch")
 	}
 	d := decoder{b: body[8:]}
 	return d.id(), nil
@@ -135,13 +135,13 @@ func encodeStoreID(id ident.StoreID) []byte {
 // version, and data_corrupt for any other mismatch.
 func checkVersion(name string, b []byte, magic, version uint32) error {
 	if len(b) < 8 || le.Uint32(b) != magic {
-		return corrupt(name, 0, "it does not begin as such a file does")
+		return corrupt(name, 0, "invalid magic number")
 	}
 	if v := le.Uint32(b[4:]); v != version {
 		if _, whole := stripChecksum(b); whole && v > version {
-			return status.New(status.DataNewer, "%s has format version %d; this program knows %d", name, v, version)
+			return status.New(status.DataNewer, "%s has format version %d, but this program supports only version %d", name, v, version)
 		}
-		return corrupt(name, 4, "version %d", v)
+		return corrupt(name, 4, "invalid format version %d", v)
 	}
 	return nil
 }
@@ -206,7 +206,7 @@ func (m *manifest) encode(store ident.StoreID) []byte {
 func readManifest(fs vfs.FS, dir string, store ident.StoreID) (manifest, error) {
 	b, err := readFile(fs, dir, manifestFile)
 	if errors.Is(err, os.ErrNotExist) {
-		return manifest{}, corrupt(manifestFile, 0, "it is missing")
+		return manifest{}, corrupt(manifestFile, 0, "the file is missing")
 	}
 	if err != nil {
 		return manifest{}, err
@@ -216,11 +216,11 @@ func readManifest(fs vfs.FS, dir string, store ident.StoreID) (manifest, error) 
 	}
 	body, ok := stripChecksum(b)
 	if !ok {
-		return manifest{}, corrupt(manifestFile, 0, "its checksum does not match")
+		return manifest{}, corrupt(manifestFile, 0, "checksum mismatch")
 	}
 	d := decoder{b: body[8:]}
 	if id := d.id(); id != store {
-		return manifest{}, corrupt(manifestFile, 8, "it belongs to store %v, not %v", id, store)
+		return manifest{}, corrupt(manifestFile, 8, "the manifest belongs to store %v, expected %v", id, store)
 	}
 	m := manifest{generation: d.u64(), seq: d.u64(), nextInstance: d.u64()}
 	for n := d.u32(); n > 0 && d.err == nil; n-- {
@@ -233,7 +233,7 @@ func readManifest(fs vfs.FS, dir string, store ident.StoreID) (manifest, error) 
 		})
 	}
 	if d.err != nil || len(d.b) != 0 {
-		return manifest{}, corrupt(manifestFile, 0, "its length does not match its count")
+		return manifest{}, corrupt(manifestFile, 0, "the manifest length does not match its entry count")
 	}
 	return m, nil
 }

@@ -197,7 +197,7 @@ func (w *writer) rejectPart(p *part, cause error, wrote vfs.File) error {
 	g := p.seg
 	if wrote != nil {
 		if err := w.wipe(g, wrote, p.start.length, p.end.length+footerSize); err != nil {
-			return fmt.Errorf("cut segment %v after a write that was refused: %w", g.meta.ID, err)
+			return fmt.Errorf("truncate segment %v after a failed write: %w", g.meta.ID, err)
 		}
 	}
 	if isNoSpace(cause) { // only for ENOSPC: otherwise repeated rejections would keep postponing the next space check
@@ -208,7 +208,7 @@ func (w *writer) rejectPart(p *part, cause error, wrote vfs.File) error {
 		w.s.cfg.Observer.Limit("disk_full")
 	} else if time.Since(w.lastExhaustionLog) > time.Minute {
 		w.lastExhaustionLog = time.Now()
-		w.s.cfg.Log.Warn("appends are refused that need a file or memory; let the process have more (ulimit -n)", "err", p.err)
+		w.s.cfg.Log.Warn("rejecting appends: out of file descriptors or memory; raise the limit (ulimit -n)", "err", p.err)
 	}
 	g.mu.Lock()
 	g.term++
@@ -242,7 +242,7 @@ func (w *writer) rejectForFullJournal(starved error) {
 		case o.kind == opCreate && !(o.seg.meta.Critical && fits(maxEntryOverhead)):
 			o.err = o.seg.rejectionError("create", starved)
 		case o.kind == opTruncate:
-			o.err = o.seg.rejectionError("cut", starved)
+			o.err = o.seg.rejectionError("truncate", starved)
 			o.seg.cancelTruncate()
 		}
 	}

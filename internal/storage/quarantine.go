@@ -41,11 +41,11 @@ func (d *doctor) replaceFile(g *recoveredSegment, keep int64, keepSize bool) err
 	}
 	next := d.s.path(g.path + tempSuffix)
 	if err := copyReadable(d.s.fs, f, next, keep, size); err != nil {
-		return fmt.Errorf("copy what is good of %s: %w", g.path, err)
+		return fmt.Errorf("copy the intact part of %s: %w", g.path, err)
 	}
 	if info.Size() > 0 && !g.quarantined {
 		if err := d.quarantine(f, g.path, info.Size()); err != nil {
-			return fmt.Errorf("set %s aside: %w", g.path, err)
+			return fmt.Errorf("quarantine %s: %w", g.path, err)
 		}
 		g.quarantined = true
 	}

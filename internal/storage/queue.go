@@ -62,7 +62,7 @@ func (s *Store) CheckQueueSpace(bytes int) error {
 	}
 	if q.bytes+int64(bytes) > q.limit {
 		s.cfg.Observer.Limit("queue_bytes")
-		return status.New(status.Overloaded, "%d bytes wait for the disk, at most %d may", q.bytes, q.limit)
+		return status.New(status.Overloaded, "the disk write queue is full: %d bytes queued, limit is %d", q.bytes, q.limit)
 	}
 	return nil
 }

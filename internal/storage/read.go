@@ -55,7 +55,7 @@ func (g *Segment) Read(from ident.Offset, limit Limit) (Batches, error) {
 	c := collector{g: g, f: f, from: from, limit: limit}
 	if err := c.collect(pos, durable.length); err != nil {
 		if errors.As(err, new(*CorruptError)) && g.markDamaged() {
-			g.store.cfg.Log.Error("a read found damaged bytes", "err", err)
+			g.store.cfg.Log.Error("read found corrupt data", "err", err)
 		}
 		if len(c.out.List) == 0 {
 			return Batches{}, err
@@ -149,7 +149,7 @@ func (c *collector) collect(pos, end int64) error {
 		pos += int64(used)
 	}
 	if len(c.out.List) == 0 {
-		return corrupt(c.g.path, pos, "offset %d is not where the index says", c.from)
+		return corrupt(c.g.path, pos, "offset %d not found at its indexed position", c.from)
 	}
 	c.g.noteEnd(c.next, pos)
 	return nil
@@ -167,7 +167,7 @@ func (c *collector) chunkSize(pos, end int64) (int, error) {
 		return 0, corrupt(c.g.path, pos, "%v", err)
 	}
 	if int64(h.Size) > end-pos {
-		return 0, corrupt(c.g.path, pos, "a batch reaches past the durable end")
+		return 0, corrupt(c.g.path, pos, "batch extends past the durable end of the segment")
 	}
 	return int(min(max(int64(h.Size), least), end-pos)), nil
 }
@@ -186,7 +186,7 @@ func (c *collector) consume(buf []byte, pos int64) (int, error) {
 		switch {
 		case size > len(buf)-used:
 			if used == 0 {
-				return 0, corrupt(c.g.path, at, "a batch changes its size while it is read")
+				return 0, corrupt(c.g.path, at, "batch size changed during the read")
 			}
 			return used, nil
 		case len(c.out.List) > 0 && c.bytes+size > c.limit.Bytes:
@@ -206,9 +206,9 @@ func (c *collector) consume(buf []byte, pos int64) (int, error) {
 func (c *collector) pick(h *batch.Header, b []byte, pos int64) error {
 	switch {
 	case len(c.out.List) > 0 && h.Base != c.next:
-		return corrupt(c.g.path, pos, "a batch begins at offset %d, expected %d", h.Base, c.next)
+		return corrupt(c.g.path, pos, "batch starts at offset %d, expected %d", h.Base, c.next)
 	case len(c.out.List) == 0 && h.Base > c.from:
-		return corrupt(c.g.path, pos, "a batch begins at offset %d, expected %d or before", h.Base, c.from)
+		return corrupt(c.g.path, pos, "batch starts at offset %d, expected %d or lower", h.Base, c.from)
 	}
 	if _, err := batch.Check(b); err != nil {
 		return corrupt(c.g.path, pos, "%v", err)
@@ -229,7 +229,7 @@ func readInto(b []byte, f vfs.File, name string, pos int64) error {
 		return nil
 	}
 	if err == nil || errors.Is(err, io.EOF) {
-		return corrupt(name, pos+int64(got), "the file ends before its %d bytes", pos+int64(len(b)))
+		return corrupt(name, pos+int64(got), "the file is truncated, expected at least %d bytes", pos+int64(len(b)))
 	}
 	return unreadable(name, pos+int64(got), err)
 }
@@ -252,7 +252,7 @@ func (g *Segment) walk(f vfs.File, pos, end int64, fn func(h *batch.Header, pos 
 		if pos < at || pos+batch.HeaderSize > at+int64(len(buf)) {
 			n := min(window, end-pos)
 			if n < batch.HeaderSize {
-				return corrupt(g.path, pos, "%d bytes are no batch", n)
+				return corrupt(g.path, pos, "batch header is truncated to %d bytes", n)
 			}
 			var err error
 			if buf, err = readFull(f, g.path, pos, n); err != nil {
@@ -393,7 +393,7 @@ func (g *Segment) tipAt(o ident.Offset) (tip, error) {
 		return true
 	})
 	if err == nil && !found {
-		err = fmt.Errorf("%w: no batch begins at %d", ErrOutOfRange, o)
+		err = fmt.Errorf("%w: offset %d is not a batch boundary", ErrOutOfRange, o)
 	}
 	return t, err
 }

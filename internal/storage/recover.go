@@ -178,11 +178,11 @@ func (r *recoverer) checkJournalFile(j manifestJournal) error {
 	info, err := r.s.fs.Stat(r.s.path(j.name))
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		return r.noteHole(corrupt(j.name, 0, "it is missing"))
+		return r.noteHole(corrupt(j.name, 0, "the file is missing"))
 	case err != nil:
 		return fmt.Errorf("stat %s: %w", j.name, err)
 	case info.Size() < j.size:
-		return r.noteHole(corrupt(j.name, info.Size(), "it ends here, and had %d bytes", j.size))
+		return r.noteHole(corrupt(j.name, info.Size(), "the file is truncated, expected %d bytes", j.size))
 	}
 	return nil
 }
@@ -226,7 +226,7 @@ func (r *recoverer) findRounds(names []string) error {
 			if i > 0 && r.rounds[i-1].generation == ref.generation {
 				at = r.rounds[i-1].at + r.rounds[i-1].size
 			}
-			err := corrupt(file, at, "round %d is missing, and round %d proves that it was durable", want, ref.seq)
+			err := corrupt(file, at, "journal commit %d is missing, but commit %d shows that it was durable", want, ref.seq)
 			if err := r.noteHole(err); err != nil {
 				return err
 			}
@@ -277,7 +277,7 @@ func (r *recoverer) write(g *recoveredSegment, b []byte, at int64) error {
 		}
 	}
 	if errors.Is(err, syscall.EIO) {
-		return corrupt(g.path, at, "it cannot be written: %v", err)
+		return corrupt(g.path, at, "write failed: %v", err)
 	}
 	if err != nil {
 		return fmt.Errorf("write %s: %w", g.path, err)

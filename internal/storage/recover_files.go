@@ -63,13 +63,13 @@ func (r *recoverer) finishSegment(g *recoveredSegment) (kept, torn int64, err er
 	case !errors.Is(err, os.ErrNotExist):
 		return 0, 0, fmt.Errorf("stat %s: %w", g.path, err)
 	case g.tip.length > headerSize && !g.touched:
-		return 0, 0, corrupt(g.path, 0, "it is missing")
+		return 0, 0, corrupt(g.path, 0, "the file is missing")
 	}
 	if size < headerSize && g.tip.length == headerSize && !g.sealed {
 		return 0, 0, nil // created, but its header was never fully written
 	}
 	if size < g.tip.length {
-		return 0, 0, corrupt(g.path, size, "it ends before byte %d, through which it was durable", g.tip.length)
+		return 0, 0, corrupt(g.path, size, "the file is truncated, expected %d durable bytes", g.tip.length)
 	}
 	if _, err := r.file(g); err != nil {
 		return 0, 0, err
@@ -124,7 +124,7 @@ func (r *recoverer) recoverHeader(g *recoveredSegment) error {
 	if err := checkVersion(g.path, got, headerMagic, fileVersion); err != nil {
 		return err
 	}
-	return corrupt(g.path, 0, "its header is not the one it was made with")
+	return corrupt(g.path, 0, "the segment header does not match the manifest")
 }
 
 // recoverFooter checks a sealed segment's footer, or rewrites it if recovery has modified the segment.
@@ -135,7 +135,7 @@ func (r *recoverer) recoverFooter(g *recoveredSegment) error {
 	}
 	got := make([]byte, footerSize)
 	if n, _ := g.f.ReadAt(got, g.tip.length); n < footerSize || string(got) != string(want) {
-		return corrupt(g.path, g.tip.length, "its footer is not the one it was sealed with")
+		return corrupt(g.path, g.tip.length, "the footer does not match the sealed segment")
 	}
 	return nil
 }
@@ -178,7 +178,7 @@ func (r *recoverer) recoverTail(g *recoveredSegment, size int64) (kept, torn int
 			torn = n
 		}
 		if err != nil {
-			return kept, torn, fmt.Errorf("wipe the torn tail of %s: %w", g.path, err)
+			return kept, torn, fmt.Errorf("erase the torn tail of %s: %w", g.path, err)
 		}
 	}
 	return kept, torn, nil

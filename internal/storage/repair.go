@@ -32,7 +32,7 @@ func (d *doctor) repairFile(name string) (bool, error) {
 	} else if at, ok = batch.FlipBack(body, differs); !ok {
 		return false, nil
 	}
-	d.reportLossless(name, int64(at), "a bit is flipped", "the checksum of the file says which")
+	d.reportLossless(name, int64(at), "a bit is flipped", "the file checksum identifies the bit")
 	if !d.repair {
 		return true, nil
 	}
@@ -59,7 +59,7 @@ func (d *doctor) repairRounds() (filled int, err error) {
 				return nil
 			}
 			filled++
-			d.reportLossless(hole.File, hole.Offset+int64(at), "a bit is flipped", "the checksum of its round says which")
+			d.reportLossless(hole.File, hole.Offset+int64(at), "a bit is flipped", "the journal commit checksum identifies the bit")
 			if !d.repair {
 				return nil
 			}
@@ -115,7 +115,7 @@ func (d *doctor) repairHeader(g *recoveredSegment) error {
 	if err := checkVersion(g.path, got, headerMagic, fileVersion); status.CodeOf(err) == status.DataNewer {
 		return err
 	}
-	d.reportLossless(g.path, 0, "its header is not the one it was made with", "it is written again")
+	d.reportLossless(g.path, 0, "the segment header does not match the manifest", "the header is rewritten")
 	return d.r.write(g, want, 0)
 }
 
@@ -150,7 +150,7 @@ func (d *doctor) repairFooter(g *recoveredSegment) error {
 	if err := unreadable(g.path, at, err); !errors.As(err, &c) {
 		return err
 	}
-	d.reportLossless(g.path, at, c.What, "the journal has the footer that belongs there")
+	d.reportLossless(g.path, at, c.What, "the footer is restored from the journal")
 	return nil
 }
 
@@ -170,7 +170,7 @@ func (d *doctor) repairBatch(g *recoveredSegment, good tip, damage error) (bool,
 	if err != nil || !good.continues(&g.meta, &h) {
 		return false, nil
 	}
-	d.reportLossless(g.path, good.length+int64(at), "a bit is flipped", "the checksum of its batch says which")
+	d.reportLossless(g.path, good.length+int64(at), "a bit is flipped", "the batch checksum identifies the bit")
 	return true, d.r.write(g, b[:h.Size], good.length)
 }
 
@@ -208,8 +208,8 @@ func (d *doctor) adoptOrphans() {
 		d.r.segs[m.instance] = &recoveredSegment{manifestSegment: m, path: path}
 		d.r.manifest.nextInstance = max(d.r.manifest.nextInstance, m.instance+1)
 		d.report.Findings = append(d.report.Findings, Finding{
-			File: path, What: "what the journal had of this segment is lost, and its file is whole",
-			Remedy: "it is taken in as it is", Repaired: d.repair,
+			File: path, What: "the journal entries for this segment are lost, but its file is intact",
+			Remedy: "the segment is recovered from its file", Repaired: d.repair,
 		})
 	}
 }
@@ -243,6 +243,6 @@ func beyondRepair(g *recoveredSegment) string {
 	if !g.meta.Critical {
 		return ""
 	}
-	return fmt.Sprintf("restore %s from a backup, or in a cluster begin this node anew: it says what topics "+
-		"there are, so that a repair would lose those whose records are whole", g.path)
+	return fmt.Sprintf("restore %s from a backup or, in a cluster, restart this node with an empty data directory: "+
+		"the file holds the topic metadata, so a repair would lose topics whose records are intact", g.path)
 }

@@ -78,7 +78,7 @@ func (r *recoverer) forEachEntry(fn func(*entry, int) error) error {
 		}
 		rd, ok, err := j.round(ref.at)
 		if err != nil || !ok {
-			return errors.Join(corrupt(ref.file, ref.at, "a round changed while it was read"), err)
+			return errors.Join(corrupt(ref.file, ref.at, "a journal commit changed during replay"), err)
 		}
 		for i := range rd.entries {
 			if err := fn(&rd.entries[i], n); err != nil {
@@ -170,7 +170,7 @@ func (r *recoverer) replayData(g *recoveredSegment, e *entry, n int) error {
 	for len(b) > 0 {
 		h, err := batch.ParseHeader(b)
 		if err != nil || int(h.Size) > len(b) {
-			return corrupt(g.path, at.length, "the journal holds no batch for it: %v", err)
+			return corrupt(g.path, at.length, "invalid batch in the journal: %v", err)
 		}
 		if at.tail.Base == 0 {
 			at.tail.UserBefore = h.UserBefore
@@ -200,7 +200,7 @@ func (r *recoverer) checkFileReaches(g *recoveredSegment, pos int64) error {
 		size = max(size, p.at+int64(len(p.b)))
 	}
 	if size < pos {
-		return corrupt(g.path, size, "it ends before byte %d, through which it was durable", pos)
+		return corrupt(g.path, size, "the file is truncated, expected %d durable bytes", pos)
 	}
 	return nil
 }

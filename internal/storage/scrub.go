@@ -52,7 +52,7 @@ func verify(name string, m *Meta, want tip, read pieceReader) (tip, error) {
 			case int(h.Size) > len(b) && used > 0:
 				err = errShort
 			case int(h.Size) > len(b):
-				return good, corrupt(name, good.length, "the file ends within a batch: %v", rerr)
+				return good, corrupt(name, good.length, "the file ends in the middle of a batch: %v", rerr)
 			}
 			if err != nil {
 				break
@@ -62,20 +62,20 @@ func verify(name string, m *Meta, want tip, read pieceReader) (tip, error) {
 				return good, corrupt(name, good.length, "%v", err)
 			}
 			if !good.continues(m, &h) {
-				return good, corrupt(name, good.length, "a batch at offset %d does not continue the chain at %d", h.Base, good.tail.Base)
+				return good, corrupt(name, good.length, "batch at offset %d does not follow the previous batch, which ends at %d", h.Base, good.tail.Base)
 			}
 			good.advance(&h, b)
 			used += len(b)
 		}
 		if used == 0 {
-			return good, corrupt(name, good.length, "it ends before byte %d, through which it was durable: %v", want.length, rerr)
+			return good, corrupt(name, good.length, "the file is truncated, expected %d durable bytes: %v", want.length, rerr)
 		}
 	}
 	if want.first == 0 {
 		want.first = good.first // replay did not determine it
 	}
 	if good != want {
-		return good, corrupt(name, good.length, "it ends at offset %d, and offset %d was durable", good.tail.Base, want.tail.Base)
+		return good, corrupt(name, good.length, "the segment ends at offset %d, expected durable offset %d", good.tail.Base, want.tail.Base)
 	}
 	return good, nil
 }
@@ -117,7 +117,7 @@ func (g *Segment) scrub(pace func(int64) error) error {
 	}
 	defer g.store.handles.put(g)
 	header := encodeHeader(g.store.id, g.instance, &g.meta)
-	if err := expect(f, g.path, 0, header, "its header"); err != nil {
+	if err := expect(f, g.path, 0, header, "the segment header"); err != nil {
 		return err
 	}
 	read := newPieceReader(f)
@@ -129,7 +129,7 @@ func (g *Segment) scrub(pace func(int64) error) error {
 	})
 	if err == nil && sealed {
 		footer := encodeFooter(g.store.id, g.instance, g.meta.ID, &want, lost)
-		err = expect(f, g.path, want.length, footer, "its footer")
+		err = expect(f, g.path, want.length, footer, "the segment footer")
 	}
 	return err
 }
@@ -138,7 +138,7 @@ func (g *Segment) scrub(pace func(int64) error) error {
 func expect(f vfs.File, name string, at int64, want []byte, what string) error {
 	got := make([]byte, len(want))
 	if n, err := f.ReadAt(got, at); n < len(got) || string(got) != string(want) {
-		return corrupt(name, at, "%s is not the one that was written (%v)", what, err)
+		return corrupt(name, at, "%s differs from what was written (%v)", what, err)
 	}
 	return nil
 }

@@ -177,7 +177,7 @@ type checkpointed struct {
 }
 
 // ErrNotAtTail is returned for an append that does not start at the end of the segment.
-var ErrNotAtTail = status.New(status.RangeMoved, "the batch does not continue the segment's tail")
+var ErrNotAtTail = status.New(status.RangeMoved, "the batch does not start at the end of the segment")
 
 // ErrSealed is returned for an append to a sealed or deleted segment.
 var ErrSealed = status.New(status.RangeMoved, "the segment is sealed")

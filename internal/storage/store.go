@@ -81,7 +81,7 @@ func Open(under vfs.FS, dir string, cfg Config) (*Store, error) {
 		return nil, err
 	}
 	if fsys.files&0o004 != 0 {
-		cfg.Log.Warn("every user of this machine can read the data directory; chmod -R go= takes that away", "dir", dir)
+		cfg.Log.Warn("data directory is world-readable; restrict it with chmod -R go=", "dir", dir)
 	}
 	s := &Store{
 		fs: fsys, dir: dir, cfg: cfg, lock: lock,
@@ -116,7 +116,7 @@ func Open(under vfs.FS, dir string, cfg Config) (*Store, error) {
 func MakeDir(fsys vfs.FS, dir string, mode fs.FileMode) error {
 	switch info, err := fsys.Stat(dir); {
 	case err == nil && !info.IsDir():
-		return errors.New("there is a file of this name")
+		return errors.New("the path exists and is not a directory")
 	case !errors.Is(err, os.ErrNotExist):
 		return err
 	}
@@ -166,7 +166,7 @@ func openError(dir string, err error) error {
 	case isNoSpace(err):
 		return status.New(status.DiskFull, "open %s: %w", dir, err)
 	case isResourceExhausted(err):
-		return status.New(status.LimitReached, "open %s: the process has no more files or no more memory: %w", dir, err)
+		return status.New(status.LimitReached, "open %s: the process is out of file descriptors or memory: %w", dir, err)
 	}
 	return fmt.Errorf("open %s: %w", dir, err)
 }
@@ -199,7 +199,7 @@ func (s *Store) open() error {
 		return err
 	}
 	if _, err := s.ballast.resize(s.files.capacity()); err != nil {
-		s.cfg.Log.Warn("the disk has no ballast", "err", err)
+		s.cfg.Log.Warn("cannot reserve disk space", "err", err)
 	}
 	return nil
 }
@@ -220,7 +220,7 @@ func (s *Store) loadIdentity() error {
 	id, err := readStoreID(s.fs, s.dir)
 	if errors.Is(err, os.ErrNotExist) {
 		if name, is := s.findStoreData(); is {
-			return corrupt(storeFile, 0, "it is missing, and %s is there", name)
+			return corrupt(storeFile, 0, "the file is missing, but %s exists", name)
 		}
 		// An earlier attempt may have created the directory and been killed before syncing it.
 		if err := syncAncestors(s.fs, s.dir); err != nil {
@@ -239,7 +239,7 @@ func (s *Store) loadIdentity() error {
 	// A missing manifest is acceptable only if the first startup stopped right after writing STORE.
 	for _, name := range []string{journalDir, segmentDir} {
 		if names, _ := s.fs.List(s.path(name)); len(names) > 0 {
-			return corrupt(manifestFile, 0, "it is missing, and %s is not empty", name)
+			return corrupt(manifestFile, 0, "the file is missing, but %s is not empty", name)
 		}
 	}
 	if err := s.makeDirs(); err != nil {
@@ -296,7 +296,7 @@ func (s *Store) Create(m Meta) (*Segment, error) {
 	s.mu.Lock()
 	if _, ok := s.segments[m.ID]; ok {
 		s.mu.Unlock()
-		return nil, fmt.Errorf("create segment %v: it exists", m.ID)
+		return nil, fmt.Errorf("create segment %v: already exists", m.ID)
 	}
 	instance := s.nextInstance
 	s.nextInstance++

@@ -242,7 +242,7 @@ func (w *writer) groupBySegment() {
 	}
 }
 
-var errEarlierAppendRejected = status.New(status.DiskFull, "an append before this one was refused, for lack of space or of files")
+var errEarlierAppendRejected = status.New(status.DiskFull, "an earlier append was rejected for lack of disk space or file descriptors")
 
 func (w *writer) release() {
 	for _, p := range w.parts {
@@ -264,7 +264,7 @@ func (w *writer) truncate(o *op) error {
 	g := o.seg
 	f, err := w.file(g)
 	if isTransient(err) {
-		o.err = g.rejectionError("cut", err)
+		o.err = g.rejectionError("truncate", err)
 		g.cancelTruncate()
 		return nil
 	}
@@ -274,7 +274,7 @@ func (w *writer) truncate(o *op) error {
 	defer w.s.handles.put(g)
 	t, err := g.tipAt(o.truncateTo)
 	if isResourceExhausted(err) {
-		err = g.rejectionError("cut", err)
+		err = g.rejectionError("truncate", err)
 	}
 	if errors.Is(err, ErrOutOfRange) || isResourceExhausted(err) {
 		o.err = err
@@ -282,7 +282,7 @@ func (w *writer) truncate(o *op) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("cut segment %v: %w", g.meta.ID, err)
+		return fmt.Errorf("truncate segment %v: %w", g.meta.ID, err)
 	}
 	// The entry asserts that the remaining data is durable. A weak-durability segment may have it only in the
 	// page cache, so sync first.
@@ -299,7 +299,7 @@ func (w *writer) truncate(o *op) error {
 		return err
 	}
 	if err := w.wipe(g, f, t.length, g.written.length); err != nil {
-		return fmt.Errorf("cut segment %v: %w", g.meta.ID, err)
+		return fmt.Errorf("truncate segment %v: %w", g.meta.ID, err)
 	}
 	delete(w.unmarked, g)
 	g.written = t

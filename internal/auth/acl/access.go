@@ -59,7 +59,7 @@ func ParseRights(text string) (Rights, error) {
 			return n.name == strings.TrimSpace(name)
 		})
 		if i < 0 {
-			return 0, status.New(status.InvalidArgument, "%q is no right; the rights are read, write, share and manage", name)
+			return 0, status.New(status.InvalidArgument, "unknown permission %q: must be read, write, share or manage", name)
 		}
 		all |= rightNames[i].right
 	}
@@ -78,7 +78,7 @@ type Rule struct {
 func ParseRule(text string) (Rule, error) {
 	rights, topic, ok := strings.Cut(text, ":")
 	if !ok {
-		return Rule{}, status.New(status.InvalidArgument, "%q is no rule; one is RIGHTS:TOPIC, such as read,write:orders.*", text)
+		return Rule{}, status.New(status.InvalidArgument, "invalid rule %q: expected RIGHTS:TOPIC, such as read,write:orders.*", text)
 	}
 	r, err := ParseRights(rights)
 	if err != nil {
@@ -86,7 +86,7 @@ func ParseRule(text string) (Rule, error) {
 	}
 	if !isPattern(topic) {
 		return Rule{}, status.New(status.InvalidArgument,
-			"%q is neither a topic nor the beginning of names with a * at its end, such as orders.* or acme/eu/*", topic)
+			"invalid topic pattern %q: expected a topic name or a prefix followed by *, such as orders.* or acme/eu/*", topic)
 	}
 	return Rule{r, topic}, nil
 }
@@ -206,7 +206,7 @@ func (w *Principal) Explain(right Rights, topic string) (bool, string) {
 	}
 	topic, own := relativeToTenant(w.Tenant, topic)
 	if !own {
-		return false, "the topic is not one of the tenant " + w.Tenant
+		return false, "the topic does not belong to the tenant " + w.Tenant
 	}
 	for i := range w.grants {
 		g := &w.grants[i]

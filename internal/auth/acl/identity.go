@@ -59,7 +59,7 @@ type Token struct {
 // CheckName returns an error if name is not a valid name for an identity or role.
 func CheckName(name string) error {
 	if name == "" || len(name) > MaxName || !isWord(name, "._-:@/+") {
-		return status.New(status.InvalidArgument, "%q is no name for somebody: one has 1 to %d letters, digits and . _ - : @ / +", name, MaxName)
+		return status.New(status.InvalidArgument, "invalid identity name %q: must be 1 to %d letters, digits or . _ - : @ / +", name, MaxName)
 	}
 	return nil
 }
@@ -68,11 +68,11 @@ func CheckName(name string) error {
 func (i *Identity) Check() error {
 	switch {
 	case len(i.Rules) > MaxRules:
-		return status.New(status.LimitReached, "%d rules, at most %d: a rule may be about all topics whose names begin alike", len(i.Rules), MaxRules)
+		return status.New(status.LimitReached, "%d rules exceed the limit of %d: use a prefix such as orders.* to cover several topics with one rule", len(i.Rules), MaxRules)
 	case len(i.Roles) > MaxRules:
-		return status.New(status.LimitReached, "%d roles, at most %d", len(i.Roles), MaxRules)
+		return status.New(status.LimitReached, "%d roles exceed the limit of %d", len(i.Roles), MaxRules)
 	case len(i.Tokens) > MaxTokens:
-		return status.New(status.LimitReached, "%d tokens, at most %d: revoke those that are not used any more", len(i.Tokens), MaxTokens)
+		return status.New(status.LimitReached, "%d tokens exceed the limit of %d: revoke unused tokens", len(i.Tokens), MaxTokens)
 	}
 	return nil
 }
@@ -83,17 +83,17 @@ func (i *Identity) CheckScope() error {
 	tenant := cmp.Or(i.Tenant, DefaultTenant)
 	for _, r := range i.Rules {
 		if _, own := relativeToTenant(tenant, r.Topic); !own {
-			return status.New(status.InvalidArgument, "the rule %s is about another tenant than %s: create an identity there, with --tenant", r, tenant)
+			return status.New(status.InvalidArgument, "rule %s refers to a topic outside tenant %s: create an identity in that tenant with --tenant", r, tenant)
 		}
 	}
 	admin := slices.Contains(i.Roles, RoleAdmin)
 	switch {
 	case i.Tenant != "" && (admin || slices.Contains(i.Roles, RoleMonitor)):
-		return status.New(status.InvalidArgument, "the roles admin and monitor see all tenants: for all rights in one, say --allow 'write,share,manage:*'")
+		return status.New(status.InvalidArgument, "the roles admin and monitor span all tenants: to grant all permissions in one tenant, use --allow 'write,share,manage:*'")
 	case i.Tenant != "" && i.Backup:
 		return status.New(status.InvalidArgument, "the role backup reads all tenants, so an identity of the tenant %s cannot have it", tenant)
 	case admin && i.Quota != Quota{}:
-		return status.New(status.InvalidArgument, "an administrator cannot have a quota, which might lock everybody out")
+		return status.New(status.InvalidArgument, "an administrator cannot have a quota, because it could lock everyone out")
 	}
 	return nil
 }
@@ -172,10 +172,10 @@ func Decode(b []byte) (*Identity, error) {
 	in := json.NewDecoder(bytes.NewReader(b))
 	in.DisallowUnknownFields()
 	if err := in.Decode(&s); err != nil {
-		return nil, fmt.Errorf("stored rights: %w", err)
+		return nil, fmt.Errorf("decode stored identity: %w", err)
 	}
 	if s.Version < 1 || s.Version > 3 {
-		return nil, status.New(status.DataNewer, "stored rights of version %d, this program knows version 3", s.Version)
+		return nil, status.New(status.DataNewer, "stored identity has version %d, but this program supports versions 1 to 3", s.Version)
 	}
 	quota, err := Quota{}.With(s.Quota)
 	if err != nil {
@@ -192,7 +192,7 @@ func Decode(b []byte) (*Identity, error) {
 	for _, t := range s.Tokens {
 		one := Token{Created: time.Unix(t.Created, 0)}
 		if n, err := hex.Decode(one.Hash[:], []byte(t.Hash[:min(len(t.Hash), 2*len(one.Hash))])); err != nil || n != len(one.Hash) {
-			return nil, errors.New("stored rights: a token whose hash is none")
+			return nil, errors.New("stored identity has an invalid token hash")
 		}
 		if t.Expires != 0 {
 			one.Expires = time.Unix(t.Expires, 0)

@@ -38,10 +38,10 @@ func (q Quota) With(changes map[string]uint64) (Quota, error) {
 	for _, name := range slices.Sorted(maps.Keys(changes)) {
 		l := slices.Index(limitNames[:], name)
 		if l < 0 {
-			return q, status.New(status.InvalidArgument, "%q is no quota; the quotas are %s", name, strings.Join(limitNames[:], ", "))
+			return q, status.New(status.InvalidArgument, "unknown quota %q: must be one of %s", name, strings.Join(limitNames[:], ", "))
 		}
 		if q[l] = changes[name]; q[l] > maxLimit {
-			return q, status.New(status.InvalidArgument, "%s=%d is too large; 0 is no limit", name, q[l])
+			return q, status.New(status.InvalidArgument, "quota %s=%d is too large; use 0 for no limit", name, q[l])
 		}
 	}
 	return q, nil

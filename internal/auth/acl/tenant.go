@@ -18,7 +18,7 @@ const (
 // CheckTenant returns an error if name is not a valid tenant name.
 func CheckTenant(name string) error {
 	if !isPart(name) || name == "." || name == ".." || isInternalTopic(name) {
-		return status.New(status.InvalidName, "%q is no name for a tenant", name)
+		return status.New(status.InvalidName, "invalid tenant name %q", name)
 	}
 	return nil
 }

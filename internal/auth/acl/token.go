@@ -55,23 +55,23 @@ func Credential(name, token string) string { return name + "." + token }
 
 // ErrLogin is returned for both an unknown name and an invalid token, so that it does not reveal which names
 // exist.
-var ErrLogin = status.New(status.LoginNeeded, "the name or the token is not known here, or has expired or been revoked")
+var ErrLogin = status.New(status.LoginNeeded, "the name or token is unknown, or the token has expired or been revoked")
 
 // ParseCredential splits NAME.TOKEN and verifies the token's checksum. Its errors describe only the input's
 // format, so they reveal nothing about stored identities. A slash in the name may be escaped as %2F, because
 // users copy credentials from URLs.
 func ParseCredential(text string) (name, token string, err error) {
 	if text == "" {
-		return "", "", status.New(status.LoginNeeded, "this broker wants to know who you are")
+		return "", "", status.New(status.LoginNeeded, "authentication required")
 	}
 	i := strings.LastIndexByte(text, '.')
 	if len(text) > maxCredential || i < 0 || !strings.HasPrefix(text[i+1:], tokenPrefix) {
-		return "", "", status.New(status.LoginNeeded, "what came as a login is none; one is NAME.TOKEN, as `quire access create` prints it")
+		return "", "", status.New(status.LoginNeeded, "malformed credentials: expected NAME.TOKEN, as printed by `quire access create`")
 	}
 	name, token = strings.ReplaceAll(text[:i], "%2F", "/"), text[i+1:]
 	b, err := tokenEncoding.DecodeString(token[len(tokenPrefix):])
 	if err != nil || len(b) != secretSize+4 || binary.BigEndian.Uint32(b[secretSize:]) != crc32.ChecksumIEEE(b[:secretSize]) {
-		return "", "", status.New(status.LoginNeeded, "the token is damaged or was cut short: it has %d characters, and should have %d", len(token), tokenSize)
+		return "", "", status.New(status.LoginNeeded, "the token is damaged or truncated: got %d characters, expected %d", len(token), tokenSize)
 	}
 	return name, token, nil
 }

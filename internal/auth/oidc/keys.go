@@ -87,7 +87,7 @@ func (c *keyCache) refresh(ctx context.Context) (*keySet, error) {
 	}
 }
 
-var errRateLimited = errors.New("the identity provider was asked a moment ago")
+var errRateLimited = errors.New("key refresh is rate limited: the identity provider was queried recently")
 
 // update replaces the cached keys, or marks expired ones as stale if the fetch fails.
 func (c *keyCache) update() (any, error) {

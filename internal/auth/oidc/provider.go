@@ -55,10 +55,10 @@ type Provider struct {
 // New validates cfg and returns a Provider. It does not contact the identity provider.
 func New(cfg Config) (*Provider, error) {
 	if !isPrivate(cfg.Issuer) {
-		return nil, status.New(status.UsageError, "oidc-issuer is %q; it is a URL that begins with https://", cfg.Issuer)
+		return nil, status.New(status.UsageError, "oidc-issuer must be a URL that starts with https://, got %q", cfg.Issuer)
 	}
 	if cfg.Audience == "" {
-		return nil, status.New(status.UsageError, "oidc-issuer needs an oidc-audience: tokens for other services would count here otherwise")
+		return nil, status.New(status.UsageError, "oidc-issuer requires oidc-audience: without it, tokens issued for other services would be accepted")
 	}
 	if cfg.Claim == "" {
 		cfg.Claim = "sub"
@@ -81,7 +81,7 @@ func IsToken(login string) bool {
 // Verify validates a token and returns its holder's name and its expiry, extended by the tolerated clock skew.
 func (p *Provider) Verify(ctx context.Context, token string) (name string, ends time.Time, err error) {
 	if len(token) > maxTokenBytes {
-		return "", ends, status.New(status.LoginNeeded, "a token of %d bytes, at most %d", len(token), maxTokenBytes)
+		return "", ends, status.New(status.LoginNeeded, "token of %d bytes exceeds the limit of %d", len(token), maxTokenBytes)
 	}
 	keys, err := p.keys.current(ctx)
 	if err != nil {
@@ -94,18 +94,18 @@ func (p *Provider) Verify(ctx context.Context, token string) (name string, ends 
 	}).Verify(ctx, token)
 	// The token may be valid, and a client does not retry after login_needed.
 	if check.fetchErr != nil {
-		return "", ends, status.New(status.Unavailable, "the key of the token is not known, and the identity provider cannot be asked: %w", check.fetchErr)
+		return "", ends, status.New(status.Unavailable, "the token's signing key is unknown, and fetching keys from the identity provider failed: %w", check.fetchErr)
 	}
 	if err != nil {
-		return "", ends, status.New(status.LoginNeeded, "the token is not taken: %w", err)
+		return "", ends, status.New(status.LoginNeeded, "invalid token: %w", err)
 	}
 	var claims map[string]any
 	if err := id.Claims(&claims); err != nil {
-		return "", ends, status.New(status.LoginNeeded, "the token is not taken: %w", err)
+		return "", ends, status.New(status.LoginNeeded, "invalid token: %w", err)
 	}
 	name, ok := claims[p.cfg.Claim].(string)
 	if !ok || name == "" {
-		return "", ends, status.New(status.LoginNeeded, "the token has no text as its claim %s", p.cfg.Claim)
+		return "", ends, status.New(status.LoginNeeded, "token claim %s must be a non-empty string", p.cfg.Claim)
 	}
 	if p.cfg.Claim == "email" {
 		if err := p.checkEmailVerified(claims["email_verified"]); err != nil {

@@ -17,7 +17,7 @@ var (
 	// ErrVersion means that the batch has an unsupported format version.
 	ErrVersion = errors.New("unknown batch version")
 	// ErrTooLarge means that a batch, a record or a field of a record exceeds its limit.
-	ErrTooLarge = errors.New("over the limit")
+	ErrTooLarge = errors.New("exceeds the size limit")
 	// ErrRecordTooLarge is an ErrTooLarge for a record that cannot fit in any batch.
 	ErrRecordTooLarge = fmt.Errorf("record %w", ErrTooLarge)
 	// ErrFull is an ErrTooLarge for a record that would fit in an empty batch. Call Finish and add the record
@@ -26,11 +26,11 @@ var (
 	// ErrMalformed means that a record passed to a Builder cannot be encoded.
 	ErrMalformed = errors.New("malformed record")
 	// ErrKind means that producers may not write this kind of batch or record.
-	ErrKind = errors.New("kind not allowed")
+	ErrKind = errors.New("batch or record kind is not allowed")
 	// ErrNoKey means that a record lacks a required key.
 	ErrNoKey = errors.New("the record has no key")
 	// ErrHeaderName means that a header name is not valid UTF-8, which many clients could not read.
-	ErrHeaderName = errors.New("the name of a header is not UTF-8")
+	ErrHeaderName = errors.New("header name is not valid UTF-8")
 )
 
 const (

@@ -150,7 +150,7 @@ func (b *Builder) prepareDeltas(r *Record) error {
 		b.first, b.enc.skipped, b.enc.baseTime = r.Sequence, 0, r.Time
 	case !b.enc.producer:
 	case r.Sequence <= b.last:
-		return fmt.Errorf("%w: sequence %d after %d", ErrMalformed, r.Sequence, b.last)
+		return fmt.Errorf("%w: sequence %d must be greater than the previous sequence %d", ErrMalformed, r.Sequence, b.last)
 	default:
 		b.enc.skipped = r.Sequence - b.last - 1
 	}
@@ -159,9 +159,9 @@ func (b *Builder) prepareDeltas(r *Record) error {
 
 func (b *Builder) sizeError(whole int) error {
 	if b.payloadAt()+whole > MaxSize {
-		return fmt.Errorf("%w: %d bytes, at most %d in a batch", ErrRecordTooLarge, whole, MaxSize)
+		return fmt.Errorf("%w: %d bytes do not fit in a batch of at most %d bytes", ErrRecordTooLarge, whole, MaxSize)
 	}
-	return fmt.Errorf("%w: no room for %d bytes behind %d records in %d", ErrFull, whole, b.count, b.Size())
+	return fmt.Errorf("%w: cannot add %d bytes to a batch of %d records and %d bytes", ErrFull, whole, b.count, b.Size())
 }
 
 // Finish returns the records added since the last Finish as a newly allocated batch, and starts the next batch.

@@ -59,10 +59,10 @@ func decompress(c Compression, scratch, b []byte) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("%w: payload: %w", ErrCorrupt, err)
+		return fmt.Errorf("%w: decompress payload: %w", ErrCorrupt, err)
 	}
 	if len(out) != len(scratch) || &out[0] != &scratch[0] {
-		return fmt.Errorf("%w: payload does not expand to the %d bytes that the header says", ErrCorrupt, len(scratch))
+		return fmt.Errorf("%w: payload does not decompress to the %d bytes declared in the header", ErrCorrupt, len(scratch))
 	}
 	return nil
 }

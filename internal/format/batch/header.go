@@ -122,17 +122,17 @@ func (h *Header) PayloadAt() int {
 // It needs only the first HeaderSize bytes; use Check to verify the payload too.
 func ParseHeader(b []byte) (Header, error) {
 	if len(b) < HeaderSize {
-		return Header{}, fmt.Errorf("%w: %d bytes are no header", ErrCorrupt, len(b))
+		return Header{}, fmt.Errorf("%w: header is truncated to %d bytes", ErrCorrupt, len(b))
 	}
 	le := binary.LittleEndian
 	if m := le.Uint32(b[atMagic:]); m != magic {
-		return Header{}, fmt.Errorf("%w: magic %08x is not a batch's", ErrCorrupt, m)
+		return Header{}, fmt.Errorf("%w: invalid magic number %08x", ErrCorrupt, m)
 	}
 	if v := b[atVersion]; v != Version {
-		return Header{}, fmt.Errorf("%w: batch version %d, this program knows %d", ErrVersion, v, Version)
+		return Header{}, fmt.Errorf("%w: got version %d, supported version is %d", ErrVersion, v, Version)
 	}
 	if got, want := headerCRC(b), le.Uint32(b[atHeaderCRC:]); got != want {
-		return Header{}, fmt.Errorf("%w: header checksum %08x, computed %08x", ErrCorrupt, want, got)
+		return Header{}, fmt.Errorf("%w: header checksum mismatch: stored %08x, computed %08x", ErrCorrupt, want, got)
 	}
 	attr := le.Uint16(b[atAttributes:])
 	h := Header{
@@ -188,20 +188,20 @@ func (h *Header) check(attr uint16, b []byte) error {
 	case h.Kind > Restated:
 		return fmt.Errorf("%w: unknown kind %d", ErrCorrupt, h.Kind)
 	case h.Count == 0:
-		return fmt.Errorf("%w: no records", ErrCorrupt)
+		return fmt.Errorf("%w: record count is zero", ErrCorrupt)
 	case h.Count > MaxRecords:
-		return fmt.Errorf("%w: %d records, at most %d", ErrTooLarge, h.Count, MaxRecords)
+		return fmt.Errorf("%w: batch has %d records, maximum is %d", ErrTooLarge, h.Count, MaxRecords)
 	case h.Size > h.maxSize() || h.RawSize > h.maxSize()-uint32(h.PayloadAt()):
-		return fmt.Errorf("%w: %d bytes (payload of %d uncompressed), at most %d",
+		return fmt.Errorf("%w: batch has %d bytes (uncompressed payload %d), maximum is %d",
 			ErrTooLarge, h.Size, h.RawSize, h.maxSize())
 	case h.RawSize < h.Count*minRecord:
-		return fmt.Errorf("%w: %d records in %d bytes", ErrCorrupt, h.Count, h.RawSize)
+		return fmt.Errorf("%w: %d records cannot fit in a payload of %d bytes", ErrCorrupt, h.Count, h.RawSize)
 	case int(h.Size) < h.PayloadAt():
-		return fmt.Errorf("%w: size %d is below the header's", ErrCorrupt, h.Size)
+		return fmt.Errorf("%w: batch size %d is smaller than the header", ErrCorrupt, h.Size)
 	case h.Compression == None && int(h.RawSize) != int(h.Size)-h.PayloadAt():
-		return fmt.Errorf("%w: uncompressed size %d in a batch of %d", ErrCorrupt, h.RawSize, h.Size)
+		return fmt.Errorf("%w: uncompressed payload size %d does not match batch size %d", ErrCorrupt, h.RawSize, h.Size)
 	case h.Base+ident.Offset(h.Count) < h.Base:
-		return fmt.Errorf("%w: offsets overflow", ErrCorrupt)
+		return fmt.Errorf("%w: base offset plus record count overflows", ErrCorrupt)
 	}
 	return nil
 }
@@ -214,10 +214,10 @@ func Check(b []byte) (Header, error) {
 		return Header{}, err
 	}
 	if int(h.Size) != len(b) {
-		return Header{}, fmt.Errorf("%w: size %d in %d bytes", ErrCorrupt, h.Size, len(b))
+		return Header{}, fmt.Errorf("%w: header declares %d bytes, got %d", ErrCorrupt, h.Size, len(b))
 	}
 	if got := payloadCRC(b); got != h.PayloadCRC {
-		return Header{}, fmt.Errorf("%w: payload checksum %08x, computed %08x", ErrCorrupt, h.PayloadCRC, got)
+		return Header{}, fmt.Errorf("%w: payload checksum mismatch: stored %08x, computed %08x", ErrCorrupt, h.PayloadCRC, got)
 	}
 	return h, nil
 }

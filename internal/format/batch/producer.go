@@ -46,7 +46,7 @@ type Producer struct {
 // ProducerOf decodes the producer fields of b, whose header must have HasProducer set.
 func ProducerOf(b []byte) (Producer, error) {
 	if len(b) < HeaderSize {
-		return Producer{}, fmt.Errorf("%w: %d bytes are no header", ErrCorrupt, len(b))
+		return Producer{}, fmt.Errorf("%w: header is truncated to %d bytes", ErrCorrupt, len(b))
 	}
 	return parseProducer(b[HeaderSize:])
 }
@@ -64,7 +64,7 @@ func (p *Producer) Rewrite(b []byte) error {
 	case err != nil:
 		return err
 	case !h.HasProducer || before.First != p.First:
-		return fmt.Errorf("%w: producer fields for sequence %d on a batch that begins with %d", ErrMalformed, p.First, before.First)
+		return fmt.Errorf("%w: producer fields start at sequence %d, but the batch starts at %d", ErrMalformed, p.First, before.First)
 	}
 	const end = HeaderSize + ProducerSize
 	was := crc32.Checksum(b[atAttributes:end], castagnoli)
@@ -90,7 +90,7 @@ func (p *Producer) put(b []byte) {
 // parseProducer decodes and validates the producer fields. Every valid batch has Floor ≤ Prev < First.
 func parseProducer(b []byte) (Producer, error) {
 	if len(b) < ProducerSize {
-		return Producer{}, fmt.Errorf("%w: %d bytes of producer fields", ErrCorrupt, len(b))
+		return Producer{}, fmt.Errorf("%w: producer fields are truncated to %d bytes", ErrCorrupt, len(b))
 	}
 	le := binary.LittleEndian
 	p := Producer{
@@ -109,10 +109,10 @@ func parseProducer(b []byte) (Producer, error) {
 
 func (p *Producer) check() error {
 	if !p.KeyRange.Valid() {
-		return fmt.Errorf("%w: producer's key range %s", ErrCorrupt, p.KeyRange)
+		return fmt.Errorf("%w: invalid producer key range %s", ErrCorrupt, p.KeyRange)
 	}
 	if p.Floor > p.Prev || p.Prev >= p.First {
-		return fmt.Errorf("%w: producer's floor %d, prev %d, first %d", ErrCorrupt, p.Floor, p.Prev, p.First)
+		return fmt.Errorf("%w: producer sequences must satisfy floor <= prev < first, got %d, %d, %d", ErrCorrupt, p.Floor, p.Prev, p.First)
 	}
 	return nil
 }

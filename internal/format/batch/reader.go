@@ -98,7 +98,7 @@ func (r *Reader) Next() bool {
 		return r.fail("is malformed")
 	}
 	if r.left--; r.left == 0 && len(r.data) > 0 {
-		return r.fail("is the last and not the end")
+		return r.fail("is followed by trailing bytes")
 	}
 	return true
 }
@@ -114,7 +114,7 @@ func (r *Reader) Skip(n int) {
 			return
 		}
 		if r.left--; r.left == 0 && len(r.data) > 0 {
-			r.fail("is the last and not the end")
+			r.fail("is followed by trailing bytes")
 		}
 	}
 }

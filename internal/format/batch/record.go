@@ -62,9 +62,9 @@ func (r *Record) checkEncodable(k Kind) error {
 	case r.Kind > Checkpoint:
 		return fmt.Errorf("%w: unknown kind %d", ErrMalformed, r.Kind)
 	case r.Kind == Tombstone && (r.Key == nil || len(r.Value) > 0):
-		return fmt.Errorf("%w: a tombstone has a key and no value", ErrMalformed)
+		return fmt.Errorf("%w: a tombstone must have a key and no value", ErrMalformed)
 	case r.Original != Original{} && (k != Restated || r.Original.Epoch == 0):
-		return fmt.Errorf("%w: an original place, outside of a restated batch or without epoch", ErrMalformed)
+		return fmt.Errorf("%w: an original position requires a restated batch and a nonzero epoch", ErrMalformed)
 	}
 	return nil
 }
@@ -73,18 +73,18 @@ func (r *Record) checkEncodable(k Kind) error {
 func (r *Record) checkLimits(maxValue int) error {
 	switch {
 	case len(r.Key) > record.MaxKey:
-		return fmt.Errorf("%w: key of %d bytes, at most %d", ErrRecordTooLarge, len(r.Key), record.MaxKey)
+		return fmt.Errorf("%w: key has %d bytes, maximum is %d", ErrRecordTooLarge, len(r.Key), record.MaxKey)
 	case len(r.Value) > maxValue:
-		return fmt.Errorf("%w: value of %d bytes, at most %d", ErrRecordTooLarge, len(r.Value), maxValue)
+		return fmt.Errorf("%w: value has %d bytes, maximum is %d", ErrRecordTooLarge, len(r.Value), maxValue)
 	case len(r.Headers) > record.MaxHeaders:
-		return fmt.Errorf("%w: %d headers, at most %d", ErrRecordTooLarge, len(r.Headers), record.MaxHeaders)
+		return fmt.Errorf("%w: record has %d headers, maximum is %d", ErrRecordTooLarge, len(r.Headers), record.MaxHeaders)
 	}
 	n := 0
 	for i := range r.Headers {
 		n += len(r.Headers[i].Key) + len(r.Headers[i].Value)
 	}
 	if n > record.MaxHeaderBytes {
-		return fmt.Errorf("%w: headers of %d bytes, at most %d", ErrRecordTooLarge, n, record.MaxHeaderBytes)
+		return fmt.Errorf("%w: headers have %d bytes, maximum is %d", ErrRecordTooLarge, n, record.MaxHeaderBytes)
 	}
 	return nil
 }

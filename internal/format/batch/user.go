@@ -66,7 +66,7 @@ func (r *Record) fromUser(u *record.Record) error {
 
 func (r *Record) fromUserDeletion(u *record.Record) error {
 	if u.Key == nil || !u.Expires.IsZero() {
-		return fmt.Errorf("%w: one that deletes has a key and no expiry", ErrMalformed)
+		return fmt.Errorf("%w: a delete must have a key and no expiry", ErrMalformed)
 	}
 	r.Kind = Tombstone
 	return nil
@@ -83,14 +83,14 @@ const (
 // comes from treating milliseconds as seconds.
 func checkTime(what string, t time.Time) error {
 	if s := t.Unix(); s < firstSecond || s > lastSecond {
-		return fmt.Errorf("%w: its %s is in the year %d, and has to be in 0 to 9999: are milliseconds taken for seconds?",
+		return fmt.Errorf("%w: %s is in the year %d, must be between 0 and 9999 (were milliseconds passed as seconds?)",
 			ErrMalformed, what, t.UTC().Year())
 	}
 	return nil
 }
 
 func badName(name string) error {
-	return fmt.Errorf("%w: %q: write it in UTF-8, and other bytes into the header's value", ErrHeaderName, name)
+	return fmt.Errorf("%w: %q: use a UTF-8 name and put binary data in the header value", ErrHeaderName, name)
 }
 
 // Bare returns the record without its headers. Its key and value alias the View's bytes.

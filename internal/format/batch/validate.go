@@ -37,7 +37,7 @@ func Validate(b []byte, lim Limits) (Header, error) {
 		return Header{}, err
 	}
 	if h.Kind != Data || h.Sparse {
-		return Header{}, fmt.Errorf("%w: a producer's batch is of kind data and not sparse", ErrKind)
+		return Header{}, fmt.Errorf("%w: producers may write only non-sparse data batches", ErrKind)
 	}
 	if lim.MaxValue <= 0 {
 		lim.MaxValue = record.MaxValue
@@ -83,17 +83,17 @@ func recordError(i, n int, err error) error {
 func (v *View) checkLimits(lim *Limits) error {
 	switch {
 	case v.Kind == Checkpoint:
-		return fmt.Errorf("%w: a producer writes no checkpoints", ErrKind)
+		return fmt.Errorf("%w: producers may not write checkpoint records", ErrKind)
 	case lim.Keyed && v.Key == nil:
 		return ErrNoKey
 	case len(v.Key) > record.MaxKey:
-		return fmt.Errorf("%w: key of %d bytes, at most %d", ErrRecordTooLarge, len(v.Key), record.MaxKey)
+		return fmt.Errorf("%w: key has %d bytes, maximum is %d", ErrRecordTooLarge, len(v.Key), record.MaxKey)
 	case len(v.Value) > lim.MaxValue:
-		return fmt.Errorf("%w: value of %d bytes, at most %d", ErrRecordTooLarge, len(v.Value), lim.MaxValue)
+		return fmt.Errorf("%w: value has %d bytes, maximum is %d", ErrRecordTooLarge, len(v.Value), lim.MaxValue)
 	case v.numHeaders > record.MaxHeaders:
-		return fmt.Errorf("%w: %d headers, at most %d", ErrRecordTooLarge, v.numHeaders, record.MaxHeaders)
+		return fmt.Errorf("%w: record has %d headers, maximum is %d", ErrRecordTooLarge, v.numHeaders, record.MaxHeaders)
 	case v.headerBytes > record.MaxHeaderBytes:
-		return fmt.Errorf("%w: headers of %d bytes, at most %d",
+		return fmt.Errorf("%w: headers have %d bytes, maximum is %d",
 			ErrRecordTooLarge, v.headerBytes, record.MaxHeaderBytes)
 	}
 	if v.numHeaders > 0 {

@@ -12,7 +12,7 @@ import (
 
 // ErrAhead means that a cursor refers to a range newer than the graph. Either the caller's view of the catalog
 // is stale or the cursor is invalid. The wrapping error names the range.
-var ErrAhead = errors.New("cursor from a later state of its topic")
+var ErrAhead = errors.New("cursor is newer than the known topic metadata")
 
 // Range holds the metadata of a range that determines the reading order.
 type Range struct {
@@ -163,7 +163,7 @@ func (g *Graph) children(r *Range, keyRange keyspace.KeyRange) ([]Entry, error) 
 	for _, id := range r.Children {
 		child, ok := g.Find(id)
 		if !ok {
-			return nil, fmt.Errorf("range %v has forgotten its child %v", r.ID, id)
+			return nil, fmt.Errorf("child range %v of range %v is missing from the topic", id, r.ID)
 		}
 		if both, ok := keyRange.Intersect(child.KeyRange); ok {
 			entries = append(entries, Entry{both, child.beginning()})

@@ -66,7 +66,7 @@ func (g Gap) with(h *Gap) Gap {
 
 func (g *Gap) check() error {
 	if !g.KeyRange.Valid() || g.To == 0 {
-		return fmt.Errorf("%w: a gap in %v up to range %v", ErrMalformed, g.KeyRange, g.To)
+		return fmt.Errorf("%w: invalid gap with key range %v and target range %v", ErrMalformed, g.KeyRange, g.To)
 	}
 	return nil
 }
@@ -98,7 +98,7 @@ func nextGap(s *varint.Scanner) Gap {
 func nextGaps(s *varint.Scanner) ([]Gap, error) {
 	n := s.Uvarint()
 	if n == 0 || n > MaxGaps || n > uint64(len(s.Rest)/minGap) {
-		return nil, fmt.Errorf("%w: %d gaps in %d bytes", ErrMalformed, n, len(s.Rest))
+		return nil, fmt.Errorf("%w: invalid gap count %d with %d bytes remaining", ErrMalformed, n, len(s.Rest))
 	}
 	gaps := make([]Gap, n)
 	for i := range gaps {

@@ -53,27 +53,27 @@ type Cursor struct {
 // Check returns an error wrapping ErrMalformed if the cursor is invalid.
 func (c Cursor) Check() error {
 	if n := len(c.Entries); n == 0 || n > MaxEntries {
-		return fmt.Errorf("%w: %d entries, at least 1 and at most %d", ErrMalformed, n, MaxEntries)
+		return fmt.Errorf("%w: entry count must be between 1 and %d, got %d", ErrMalformed, MaxEntries, n)
 	}
 	next := ident.Position(0)
 	for i := range c.Entries {
 		e := &c.Entries[i]
 		if e.Place.Range == 0 && (e.Place != Place{} || i > 0 && c.Entries[i-1].Place.Range == 0) {
-			return fmt.Errorf("%w: entry %d names no range", ErrMalformed, i)
+			return fmt.Errorf("%w: entry %d has no range ID", ErrMalformed, i)
 		}
 		if e.KeyRange.First != next || !e.KeyRange.Valid() || i > 0 && next == 0 {
-			return fmt.Errorf("%w: the key ranges do not tile the keyspace at entry %d", ErrMalformed, i)
+			return fmt.Errorf("%w: key ranges are not contiguous at entry %d", ErrMalformed, i)
 		}
 		if e.Place.Hidden > uint64(e.Place.Offset) {
-			return fmt.Errorf("%w: entry %d hides %d of %d records", ErrMalformed, i, e.Place.Hidden, e.Place.Offset)
+			return fmt.Errorf("%w: entry %d has %d hidden records, more than its offset %d", ErrMalformed, i, e.Place.Hidden, e.Place.Offset)
 		}
 		next = e.KeyRange.Last + 1
 	}
 	if next != 0 {
-		return fmt.Errorf("%w: the key ranges end at %016x", ErrMalformed, uint64(next))
+		return fmt.Errorf("%w: key ranges cover the keyspace only up to %016x", ErrMalformed, uint64(next))
 	}
 	if len(c.Gaps) > MaxGaps {
-		return fmt.Errorf("%w: %d gaps, at most %d", ErrMalformed, len(c.Gaps), MaxGaps)
+		return fmt.Errorf("%w: gap count %d exceeds the limit of %d", ErrMalformed, len(c.Gaps), MaxGaps)
 	}
 	for i := range c.Gaps {
 		if err := c.Gaps[i].check(); err != nil {

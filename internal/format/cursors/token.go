@@ -49,7 +49,7 @@ func (c Cursor) Encode() string {
 
 func (c Cursor) encode(version byte) string {
 	if err := c.Check(); err != nil {
-		panic("lineage: encode: " + err.Error())
+		panic("cursors: encode invalid cursor: " + err.Error())
 	}
 	b := make([]byte, 0, fixedSize+binary.MaxVarintLen32+len(c.Entries)*7)
 	b = append(b, version)
@@ -86,7 +86,7 @@ func Decode(token string) (Cursor, error) {
 	s := varint.Scanner{Rest: b[len(c.Topic):]}
 	n := s.Uvarint()
 	if n == 0 || n > MaxEntries || n > uint64(len(s.Rest)/minEntry) {
-		return Cursor{}, fmt.Errorf("%w: %d entries in %d bytes", ErrMalformed, n, len(s.Rest))
+		return Cursor{}, fmt.Errorf("%w: invalid entry count %d with %d bytes remaining", ErrMalformed, n, len(s.Rest))
 	}
 	c.Entries = make([]Entry, n)
 	d := delta{version: version}
@@ -99,7 +99,7 @@ func Decode(token string) (Cursor, error) {
 		}
 	}
 	if s.Bad || len(s.Rest) > 0 {
-		return Cursor{}, fmt.Errorf("%w: the entries are not what the length says", ErrMalformed)
+		return Cursor{}, fmt.Errorf("%w: entries are truncated or followed by trailing bytes", ErrMalformed)
 	}
 	if err := c.Check(); err != nil {
 		return Cursor{}, err
@@ -110,26 +110,26 @@ func Decode(token string) (Cursor, error) {
 // open decodes a token's base64, verifies its version and checksum, and returns the bytes between them.
 func open(token string) (version byte, body []byte, err error) {
 	if len(token) > MaxToken {
-		return 0, nil, fmt.Errorf("%w: %d characters, at most %d", ErrMalformed, len(token), MaxToken)
+		return 0, nil, fmt.Errorf("%w: length of %d characters exceeds the limit of %d", ErrMalformed, len(token), MaxToken)
 	}
 	// The base64 decoder would silently skip line breaks.
 	if strings.ContainsAny(token, "\r\n") {
-		return 0, nil, fmt.Errorf("%w: it has more than one line", ErrMalformed)
+		return 0, nil, fmt.Errorf("%w: contains a line break", ErrMalformed)
 	}
 	b, err := alphabet.DecodeString(token)
 	if err != nil {
 		return 0, nil, fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
 	if len(b) < fixedSize {
-		return 0, nil, fmt.Errorf("%w: %d characters are too few", ErrMalformed, len(token))
+		return 0, nil, fmt.Errorf("%w: too short (%d characters)", ErrMalformed, len(token))
 	}
 	if b[0] < version1 || b[0] > version3 {
-		return 0, nil, fmt.Errorf("%w: it begins with %#02x, this program knows %#02x to %#02x",
+		return 0, nil, fmt.Errorf("%w: unsupported version %#02x, expected %#02x to %#02x",
 			ErrMalformed, b[0], version1, version3)
 	}
 	end := len(b) - sumSize
 	if crc32.Checksum(b[:end], castagnoli) != binary.LittleEndian.Uint32(b[end:]) {
-		return 0, nil, fmt.Errorf("%w: the checksum does not match", ErrMalformed)
+		return 0, nil, fmt.Errorf("%w: checksum mismatch", ErrMalformed)
 	}
 	return b[0], b[1:end], nil
 }

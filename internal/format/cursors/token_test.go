@@ -105,7 +105,7 @@ func TestLargestCursorFitsItsLimitAndOneMoreEntryDoesNot(t *testing.T) {
 		t.Fatal("one entry more was taken")
 	}
 	long := token + strings.Repeat("A", MaxToken+1-len(token))
-	if _, err := Decode(long); !errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(), "at most") {
+	if _, err := Decode(long); !errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(), "exceeds the limit") {
 		t.Fatalf("a token over the limit: %v", err)
 	}
 }

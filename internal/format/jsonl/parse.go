@@ -18,13 +18,13 @@ import (
 // Parse errors that callers may want to handle specially.
 var (
 	// ErrText reports a key or value that is neither a string nor {"base64":"…"}.
-	ErrText = errors.New(`keys and values are strings or {"base64": "…"}`)
+	ErrText = errors.New(`keys and values must be strings or {"base64": "…"}`)
 	// ErrField reports an unknown field.
 	ErrField = errors.New("json: unknown field")
 	// ErrUTF8 reports a line that is not valid UTF-8.
-	ErrUTF8 = errors.New(`it is not UTF-8: write other bytes as {"base64": "…"}`)
+	ErrUTF8 = errors.New(`invalid UTF-8: write binary data as {"base64": "…"}`)
 	// ErrNotRecord reports a gap or cursor object, which can appear between records in the output of a read.
-	ErrNotRecord = errors.New("it is no record")
+	ErrNotRecord = errors.New("object is not a record")
 	// ErrTruncated reports an incomplete JSON object.
 	ErrTruncated = fmt.Errorf("unexpected end of JSON: %w", io.ErrUnexpectedEOF)
 )
@@ -71,7 +71,7 @@ func parse(line []byte, rec *record.Record, parseTime func(string) (time.Time, e
 			return fmt.Errorf("%w %q", ErrField, name)
 		}
 		if seen&(1<<field) != 0 {
-			return fmt.Errorf("the field %q is there twice", fields[field])
+			return fmt.Errorf("duplicate field %q", fields[field])
 		}
 		seen |= 1 << field
 		if err := set(rec, fields[field], value, parseTime); err != nil {
@@ -79,13 +79,13 @@ func parse(line []byte, rec *record.Record, parseTime func(string) (time.Time, e
 		}
 	}
 	if len(s.trim()) > 0 {
-		return errors.New("there is more than one JSON value in it")
+		return errors.New("unexpected data after the JSON object")
 	}
 	if err := checkDerived(seen); err != nil {
 		return err
 	}
 	if rec.Deleted && (rec.Key == nil || len(rec.Value) > 0) {
-		return errors.New(`a record that is "deleted" has a key, and no value`)
+		return errors.New(`a "deleted" record must have a key and no value`)
 	}
 	return nil
 }
@@ -139,15 +139,15 @@ func set(rec *record.Record, field string, raw []byte, parseTime func(string) (t
 		rec.Expires, err = parseTimeField(raw, parseTime)
 	case "deleted":
 		if err = json.Unmarshal(raw, &rec.Deleted); err != nil {
-			err = errors.New(`"deleted" is true or false`)
+			err = errors.New(`"deleted" must be true or false`)
 		}
 	case "type":
 		if kind, e := Text(raw); e != nil || len(kind) > 0 && string(kind) != "record" {
-			err = errors.New(`"type" is not "record"`)
+			err = errors.New(`"type" must be "record"`)
 		}
 	default:
 		if !json.Valid(raw) {
-			err = fmt.Errorf("%q has no JSON value", field)
+			err = fmt.Errorf("field %q is not valid JSON", field)
 		}
 	}
 	return err
@@ -180,7 +180,7 @@ func Text(raw []byte) ([]byte, error) {
 			return nil, err
 		}
 		if hasLoneSurrogate(s, raw) {
-			return nil, errors.New(`half of a surrogate pair stands for no character: write such bytes as {"base64": "…"}`)
+			return nil, errors.New(`string contains an unpaired surrogate: write binary data as {"base64": "…"}`)
 		}
 		return []byte(s), nil
 	}
@@ -208,7 +208,7 @@ func hasLoneSurrogate(s string, b []byte) bool {
 func parseHeaders(raw []byte) (headers []record.Header, err error) {
 	s := scanner{rest: raw}
 	if raw[0] != '{' {
-		return nil, errors.New(`"headers" is not an object`)
+		return nil, errors.New(`"headers" must be an object`)
 	}
 	_ = s.skip('{')
 	for first := true; !s.skip('}'); first = false {

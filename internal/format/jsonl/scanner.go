@@ -33,13 +33,13 @@ func (s *scanner) expect(c byte) error {
 	case len(s.rest) == 0:
 		return ErrTruncated
 	}
-	return fmt.Errorf("%q stands where %q is to be", s.rest[0], c)
+	return fmt.Errorf("unexpected %q, expected %q", s.rest[0], c)
 }
 
 // member returns the decoded name and the raw value of the next member.
 func (s *scanner) member() (name, value []byte, err error) {
 	if rest := s.trim(); len(rest) > 0 && rest[0] != '"' {
-		return nil, nil, fmt.Errorf("%q stands where the name of a field is to be", rest[0])
+		return nil, nil, fmt.Errorf("unexpected %q, expected a field name", rest[0])
 	}
 	if name, err = s.value(); err == nil {
 		name, err = Text(name)
@@ -66,7 +66,7 @@ func (s *scanner) value() (value []byte, err error) {
 		n, err = nestedEnd(rest)
 	default:
 		if n = wordEnd(rest); n == 0 {
-			err = fmt.Errorf("%q stands where a value is to be", rest[0])
+			err = fmt.Errorf("unexpected %q, expected a value", rest[0])
 		}
 	}
 	s.rest = rest[n:]
@@ -106,7 +106,7 @@ func stringEnd(b []byte) (int, error) {
 		case '\\':
 			i++
 		default:
-			return 0, errors.New("a string has a control character, which is to be escaped")
+			return 0, errors.New("string contains an unescaped control character")
 		}
 	}
 	return 0, ErrTruncated

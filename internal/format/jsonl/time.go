@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-var errTime = errors.New("a time is written as 2026-12-24T07:00:00Z or 2026-12-24 07:00, or as seconds or milliseconds since 1970")
+var errTime = errors.New("expected a time like 2026-12-24T07:00:00Z or 2026-12-24 07:00, or seconds or milliseconds since 1970")
 
 // ErrDateOrder is returned for a date such as 01/02/2026 when the order of day and month is not known.
-var ErrDateOrder = errors.New("its first number may be the day or the month; write the year first, as in 2026-12-24")
+var ErrDateOrder = errors.New("the order of day and month is ambiguous; write the year first, as in 2026-12-24")
 
 // DateOrder is the order of day and month in a date that ends with the year. The zero value is unknown.
 type DateOrder string

@@ -24,7 +24,7 @@ func AppendFrame(dst []byte, t Type, id uint64, m Message, payload int) ([]byte,
 	size := m.SizeVT()
 	length := HeaderSize - lengthSize + size + payload
 	if length > MaxFrame {
-		return dst, status.New(status.FrameTooLarge, "%v of %d bytes is over the limit of %d", t, length, MaxFrame)
+		return dst, status.New(status.FrameTooLarge, "%v frame of %d bytes exceeds the limit of %d", t, length, MaxFrame)
 	}
 	start := len(dst)
 	out := slices.Grow(dst, HeaderSize+size)[:start+HeaderSize+size]

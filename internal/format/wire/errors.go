@@ -37,7 +37,7 @@ func asStatus(err error) *status.Error {
 	case errors.Is(err, context.Canceled):
 		return status.New(status.Canceled, "the request was canceled")
 	case errors.Is(err, context.DeadlineExceeded):
-		return status.New(status.Timeout, "the request ran out of time")
+		return status.New(status.Timeout, "the request timed out")
 	}
 	return &status.Error{Code: status.Internal, Message: err.Error(), Err: err}
 }

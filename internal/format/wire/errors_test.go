@@ -21,7 +21,7 @@ func TestErrorsKeepCodeAndTextOverTheWire(t *testing.T) {
 		{status.New(status.TopicNotFound, "no topic %q", "orders"), status.TopicNotFound, `no topic "orders"`},
 		{fmt.Errorf("describe: %w", status.New(status.DiskFull, "full")), status.DiskFull, "full"},
 		{context.Canceled, status.Canceled, "the request was canceled"},
-		{fmt.Errorf("wait: %w", context.DeadlineExceeded), status.Timeout, "the request ran out of time"},
+		{fmt.Errorf("wait: %w", context.DeadlineExceeded), status.Timeout, "the request timed out"},
 		{errors.New("broken"), status.Internal, "broken"},
 	} {
 		encoded, err := ErrorMessage(tc.err).MarshalVT()

@@ -16,10 +16,10 @@ const Preface = "QUIRE\x00\x00\x01"
 // These errors identify protocols that are often sent to the wrong port. They are wrapped in a *status.Error;
 // test for them with errors.Is.
 var (
-	ErrTLS  = errors.New("TLS on a port without it")
+	ErrTLS  = errors.New("TLS mismatch between client and server")
 	ErrHTTP = errors.New("HTTP on the native port")
 	// ErrPeer means that the response came from a node-to-node port.
-	ErrPeer = errors.New("not the native port but that for nodes")
+	ErrPeer = errors.New("connected to the peer port instead of the native port")
 )
 
 // A TLS record starts with its content type, followed by the major version.
@@ -55,19 +55,19 @@ func (r *Reader) ReadPreface() error {
 // prefaceError returns an error that describes what was received instead of the preface.
 func prefaceError(b []byte) error {
 	if len(b) >= 2 && b[0] == tlsHandshake && b[1] == tlsMajor {
-		return violation(ErrTLS, "the client speaks TLS, and this port does not: connect without it")
+		return violation(ErrTLS, "the client uses TLS, but this port does not: connect without TLS")
 	}
 	for _, m := range methods {
 		if n := min(len(m), len(b)); n >= 3 && string(b[:n]) == m[:n] {
-			return violation(ErrHTTP, "the client speaks HTTP, and this is the native port: use the HTTP port")
+			return violation(ErrHTTP, "received an HTTP request on the native port: use the HTTP port")
 		}
 	}
 	n := len(Preface)
 	if len(b) == n && bytes.Equal(b[:n-1], []byte(Preface[:n-1])) {
 		return status.New(status.VersionMismatch,
-			"the client frames its messages by version %d, this port by version %d", b[n-1], Preface[n-1])
+			"the client uses framing version %d, but this port uses version %d", b[n-1], Preface[n-1])
 	}
-	return violation(nil, "the connection began with %q and not with Quire's preface", b)
+	return violation(nil, "expected the Quire protocol preface, got %q", b)
 }
 
 // violation returns a status.ProtocolViolation error that wraps cause without including it in the message.

@@ -123,7 +123,7 @@ func (r *Reader) Peek() (h Header, whole bool) {
 // shortHeaderError returns the error for a stream that ended after the partial header b.
 func (r *Reader) shortHeaderError(b []byte, err error) error {
 	if !r.started && len(b) >= 2 && b[0] == tlsAlert && b[1] == tlsMajor {
-		return violation(ErrTLS, "the answer is TLS, and this connection is not")
+		return violation(ErrTLS, "the server responded with TLS on a plaintext connection")
 	}
 	return unexpected(err)
 }
@@ -139,15 +139,15 @@ func parseHeader(b []byte, limit int) (Header, error) {
 	switch {
 	case string(b[:4]) == "HTTP":
 		// As a length, these bytes exceed every limit, so no valid frame starts with them.
-		return Header{}, violation(ErrHTTP, "the answer is HTTP: this is not a native port")
+		return Header{}, violation(ErrHTTP, "the server responded with HTTP: this is not a native port")
 	case string(b[:len(peerPreface)]) == peerPreface:
-		return Header{}, violation(ErrPeer, "the answer is from a port for nodes (--peer): this is not a native port")
+		return Header{}, violation(ErrPeer, "the server responded from its peer port (--peer): this is not a native port")
 	case le.Uint16(b[6:]) != 0:
-		return Header{}, violation(nil, "bytes that are no frame: the reserved field is not zero")
+		return Header{}, violation(nil, "invalid frame: the reserved field is not zero")
 	case length > int64(limit):
-		return h, status.New(status.FrameTooLarge, "a frame of %d bytes is over the limit of %d", length, limit)
+		return h, status.New(status.FrameTooLarge, "frame of %d bytes exceeds the limit of %d", length, limit)
 	case length < HeaderSize-lengthSize+message:
-		return h, violation(nil, "a frame of %d bytes cannot hold a message of %d", length, message)
+		return h, violation(nil, "frame of %d bytes is too short for its message of %d bytes", length, message)
 	}
 	h.Message = int(message)
 	h.Payload = int(length - (HeaderSize - lengthSize) - message)

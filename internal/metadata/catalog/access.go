@@ -44,7 +44,7 @@ func (c PutAccess) apply(s *State) (Result, error) {
 		return Result{}, fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
 	if c.Token.IsZero() || c.Token == c.Before {
-		return Result{}, fmt.Errorf("%w: a change of access %v after %v", ErrMalformed, c.Token, c.Before)
+		return Result{}, fmt.Errorf("%w: ACL change token %v must be nonzero and differ from the previous token %v", ErrMalformed, c.Token, c.Before)
 	}
 	i, found := slices.BinarySearchFunc(s.access, c.Entry.Name, func(a *Access, name string) int { return strings.Compare(a.Name, name) })
 	remove := len(c.Entry.Value) == 0
@@ -52,11 +52,11 @@ func (c PutAccess) apply(s *State) (Result, error) {
 	case s.accessToken == c.Token:
 		return Result{Repeated: true}, nil
 	case s.accessToken != c.Before:
-		return Result{}, fmt.Errorf("%w: the last change of access is %v, not %v", ErrConflict, s.accessToken, c.Before)
+		return Result{}, fmt.Errorf("%w: the last ACL change is %v, expected %v", ErrConflict, s.accessToken, c.Before)
 	case !found && !remove && len(s.access) >= MaxAccess:
-		return Result{}, status.New(status.LimitReached, "there are %d names with rights, which is the most", len(s.access))
+		return Result{}, status.New(status.LimitReached, "reached the limit of %d ACL entries", len(s.access))
 	case !remove && s.accessBytes()+len(c.Entry.Value) > MaxAccessBytes:
-		return Result{}, status.New(status.LimitReached, "all rights together have %d MiB, which is the most", MaxAccessBytes>>20)
+		return Result{}, status.New(status.LimitReached, "ACL entries would exceed the total size limit of %d MiB", MaxAccessBytes>>20)
 	}
 	// Copy on write: a snapshot in progress may still be reading the old slice.
 	next := slices.Clone(s.access)
@@ -82,7 +82,7 @@ func (s *State) accessBytes() (n int) {
 
 func (a *Access) check() error {
 	if a.Name == "" || len(a.Name) > 2*MaxNamePart || len(a.Value) > MaxAccessValue {
-		return fmt.Errorf("the entry of access %s has a name of %d bytes and a value of %d", quote(a.Name), len(a.Name), len(a.Value))
+		return fmt.Errorf("ACL entry %s has an invalid size: name of %d bytes, value of %d bytes", quote(a.Name), len(a.Name), len(a.Value))
 	}
 	return nil
 }
@@ -90,14 +90,14 @@ func (a *Access) check() error {
 // checkAccess verifies that the access entries are valid, sorted and unique by name.
 func (s *State) checkAccess() error {
 	if len(s.access) > MaxAccess || len(s.access) > 0 && s.accessToken.IsZero() {
-		return fmt.Errorf("%d entries of access, at most %d, with the token %v", len(s.access), MaxAccess, s.accessToken)
+		return fmt.Errorf("too many ACL entries (%d, maximum %d) or missing change token (%v)", len(s.access), MaxAccess, s.accessToken)
 	}
 	for i, a := range s.access {
 		if err := a.check(); err != nil {
 			return err
 		}
 		if len(a.Value) == 0 || i > 0 && s.access[i-1].Name >= a.Name {
-			return fmt.Errorf("the entry of access %s is empty or out of order", quote(a.Name))
+			return fmt.Errorf("ACL entry %s is empty or out of order", quote(a.Name))
 		}
 	}
 	return nil

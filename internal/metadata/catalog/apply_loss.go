@@ -22,11 +22,11 @@ type Loss struct {
 func (c NoteLoss) apply(s *State) (Result, error) {
 	switch {
 	case c.Vnode != s.vnode || c.Vnode == Root || c.Before >= MaxNodes || c.Loss.Store.IsZero() || c.Loss.Process.IsZero():
-		return Result{}, fmt.Errorf("%w: vnode %d is told %+v", ErrMalformed, s.vnode, c)
+		return Result{}, fmt.Errorf("%w: invalid node loss command for vnode %d: %+v", ErrMalformed, s.vnode, c)
 	case int(c.Before) < len(s.losses):
 		return Result{Repeated: true}, nil
 	case int(c.Before) > len(s.losses):
-		return Result{}, fmt.Errorf("%w: vnode %d knows of %d lost nodes, not %d", ErrConflict, s.vnode, len(s.losses), c.Before)
+		return Result{}, fmt.Errorf("%w: vnode %d has recorded %d lost nodes, expected %d", ErrConflict, s.vnode, len(s.losses), c.Before)
 	}
 	s.applyLoss(c.Loss)
 	return Result{}, nil

@@ -10,11 +10,11 @@ import (
 func (c FoundCluster) apply(s *State) (Result, error) {
 	switch {
 	case c.ID.IsZero():
-		return Result{}, fmt.Errorf("%w: a cluster without identity", ErrMalformed)
+		return Result{}, fmt.Errorf("%w: missing cluster ID", ErrMalformed)
 	case s.cluster == c.ID:
 		return Result{Repeated: true}, nil
 	case !s.cluster.IsZero():
-		return Result{}, fmt.Errorf("%w: this is cluster %v, not %v", ErrConflict, s.cluster, c.ID)
+		return Result{}, fmt.Errorf("%w: the cluster ID is already %v, cannot set it to %v", ErrConflict, s.cluster, c.ID)
 	}
 	s.cluster = c.ID
 	return Result{}, nil
@@ -34,13 +34,13 @@ func (c PutNode) apply(s *State) (Result, error) {
 	case known.Process == c.Node.Process:
 		return Result{Repeated: true}, nil
 	case known.Process != c.Before:
-		return Result{}, fmt.Errorf("%w: store %v has process %v, not %v", ErrConflict, c.Node.Store, known.Process, c.Before)
+		return Result{}, fmt.Errorf("%w: store %v has process %v, expected %v", ErrConflict, c.Node.Store, known.Process, c.Before)
 	case !found && len(s.nodes) >= MaxNodes:
-		return Result{}, status.New(status.LimitReached, "there are %d nodes, the most that a cluster remembers", len(s.nodes))
+		return Result{}, status.New(status.LimitReached, "the cluster has reached the limit of %d registered nodes", len(s.nodes))
 	}
 	if holder, ok := s.named(c.Node.Name); ok && holder.Store != c.Node.Store {
 		if holder.Store != c.Replaces {
-			return Result{}, status.New(status.NodeExists, "node %s exists, with store %v", holder.Name, holder.Store)
+			return Result{}, status.New(status.NodeExists, "node %s already exists with store %v", holder.Name, holder.Store)
 		}
 		s.markLost(holder, false)
 	}
@@ -58,7 +58,7 @@ func (c RemoveNode) apply(s *State) (Result, error) {
 	case n.Lost:
 		return Result{Repeated: true}, nil
 	case n.Process != c.Process:
-		return Result{}, fmt.Errorf("%w: store %v has process %v, not %v", ErrConflict, c.Store, n.Process, c.Process)
+		return Result{}, fmt.Errorf("%w: store %v has process %v, expected %v", ErrConflict, c.Store, n.Process, c.Process)
 	}
 	s.markLost(n, c.AcceptLoss)
 	return Result{}, nil
@@ -81,7 +81,7 @@ func (c DrainNode) apply(s *State) (Result, error) {
 func (c Rebalance) apply(s *State) (Result, error) {
 	switch {
 	case c.Before > s.nextSegment && !s.sharded():
-		return Result{}, fmt.Errorf("%w: there is no %v yet", ErrMalformed, c.Before)
+		return Result{}, fmt.Errorf("%w: segment %v has not been allocated yet", ErrMalformed, c.Before)
 	case c.Before == s.rebalance:
 		return Result{Repeated: true}, nil
 	}
@@ -91,7 +91,7 @@ func (c Rebalance) apply(s *State) (Result, error) {
 
 func (c NoteWritten) apply(s *State) (Result, error) {
 	if len(c.Stores) > MaxNodes {
-		return Result{}, fmt.Errorf("%w: %d stores, at most %d", ErrMalformed, len(c.Stores), MaxNodes)
+		return Result{}, fmt.Errorf("%w: %d stores exceed the limit of %d", ErrMalformed, len(c.Stores), MaxNodes)
 	}
 	repeated := true
 	for _, w := range c.Stores {
@@ -109,7 +109,7 @@ func (c NoteWritten) apply(s *State) (Result, error) {
 
 func (c PutNode) check() error {
 	if c.Node.Store.IsZero() || c.Node.Process.IsZero() || c.Node.Process == c.Before || c.Node.Lost || c.Node.Draining || c.Node.Written > 0 {
-		return fmt.Errorf("%w: node %s with store %v, process %v after %v, lost %v",
+		return fmt.Errorf("%w: invalid registration of node %s (store %v, process %v, previous process %v, lost %v)",
 			ErrMalformed, quote(c.Node.Name), c.Node.Store, c.Node.Process, c.Before, c.Node.Lost)
 	}
 	return c.Node.check()

@@ -11,7 +11,7 @@ import (
 
 func (c Grant) apply(s *State) (Result, error) {
 	if c.Owner.Store.IsZero() || c.Owner.Process.IsZero() {
-		return Result{}, fmt.Errorf("%w: grant of %v: no owner", ErrMalformed, c.Range)
+		return Result{}, fmt.Errorf("%w: grant of range %v has no owner", ErrMalformed, c.Range)
 	}
 	t, r, err := s.findOpen(c.Topic, c.Range)
 	if err != nil {
@@ -64,7 +64,7 @@ func (c Roll) apply(s *State) (Result, error) {
 		return Result{}, err
 	}
 	if c.Seal.End == r.Open.Base {
-		return Result{}, fmt.Errorf("%w: roll of %v: %v is empty", ErrMalformed, r.ID, r.Open.ID)
+		return Result{}, fmt.Errorf("%w: cannot roll range %v: segment %v is empty", ErrMalformed, r.ID, r.Open.ID)
 	}
 	if err := r.checkSegmentLimit(MaxSegments); err != nil {
 		return Result{}, err
@@ -116,7 +116,7 @@ func (c Trim) apply(s *State) (Result, error) {
 		return Result{}, fmt.Errorf("%w: range %v has no sealed segment %v", ErrConflict, r.ID, c.Through)
 	}
 	if t.Version != c.TopicVersion {
-		return Result{}, fmt.Errorf("%w: topic %s has version %d, not %d",
+		return Result{}, fmt.Errorf("%w: topic %s has version %d, expected %d",
 			ErrConflict, t.Name, t.Version, c.TopicVersion)
 	}
 	var retired []Retired
@@ -139,18 +139,18 @@ func (c Trim) apply(s *State) (Result, error) {
 
 func (c ConfirmRetired) apply(s *State) (Result, error) {
 	if len(c.Retired) > MaxConfirm {
-		return Result{}, fmt.Errorf("%w: %d segments confirmed at once, at most %d",
+		return Result{}, fmt.Errorf("%w: cannot confirm %d segment deletions at once, maximum is %d",
 			ErrMalformed, len(c.Retired), MaxConfirm)
 	}
 	for _, r := range c.Retired {
 		topic, isRetired := s.retired[retiredCopy{r.Segment, r.Store}]
 		if isRetired && topic != r.Topic {
-			return Result{}, fmt.Errorf("%w: retired %v is of topic %v, not of %v", ErrConflict, r.Segment, topic, r.Topic)
+			return Result{}, fmt.Errorf("%w: retired segment %v belongs to topic %v, not %v", ErrConflict, r.Segment, topic, r.Topic)
 		}
 		// Reject a confirmation that comes before the segment is retired. If it were ignored, a duplicate of
 		// this command could later remove the retired entry, and the file would never be deleted.
 		if t, ok := s.byID[r.Topic]; r.Segment >= s.nextSegment || ok && !isRetired && t.has(r.Segment) {
-			return Result{}, fmt.Errorf("%w: %v of topic %v is not retired", ErrConflict, r.Segment, r.Topic)
+			return Result{}, fmt.Errorf("%w: segment %v of topic %v is not retired", ErrConflict, r.Segment, r.Topic)
 		}
 	}
 	before := len(s.retired)
@@ -181,11 +181,11 @@ func (s *State) findOpen(topic ident.TopicID, id ident.RangeID) (*Topic, *Range,
 func (r *Range) compare(epoch ident.Epoch, version uint64, open ident.SegmentID) error {
 	switch {
 	case r.Epoch != epoch:
-		return fmt.Errorf("%w: range %v has epoch %d, not %d", ErrConflict, r.ID, r.Epoch, epoch)
+		return fmt.Errorf("%w: range %v has epoch %d, expected %d", ErrConflict, r.ID, r.Epoch, epoch)
 	case r.Open.ID != open:
-		return fmt.Errorf("%w: the open segment of range %v is %v, not %v", ErrConflict, r.ID, r.Open.ID, open)
+		return fmt.Errorf("%w: the open segment of range %v is %v, expected %v", ErrConflict, r.ID, r.Open.ID, open)
 	case r.Version != version:
-		return fmt.Errorf("%w: range %v has version %d, not %d", ErrConflict, r.ID, r.Version, version)
+		return fmt.Errorf("%w: range %v has version %d, expected %d", ErrConflict, r.ID, r.Version, version)
 	}
 	return nil
 }
@@ -193,19 +193,19 @@ func (r *Range) compare(epoch ident.Epoch, version uint64, open ident.SegmentID)
 // checkSeal returns an error wrapping ErrMalformed if seal is not a possible end of the open segment.
 func (r *Range) checkSeal(seal Seal) error {
 	malformed := func(format string, args ...any) error {
-		return fmt.Errorf("%w: seal of %v: %s", ErrMalformed, r.Open.ID, fmt.Sprintf(format, args...))
+		return fmt.Errorf("%w: seal segment %v: %s", ErrMalformed, r.Open.ID, fmt.Sprintf(format, args...))
 	}
 	switch {
 	case seal.End < r.Open.Base:
-		return malformed("end %d before base %d", seal.End, r.Open.Base)
+		return malformed("end offset %d is before base offset %d", seal.End, r.Open.Base)
 	case seal.End > counterBound:
-		return malformed("end %d", seal.End)
+		return malformed("end offset %d is out of range", seal.End)
 	case seal.End == r.Open.Base && seal != EmptySeal(*r.Open):
-		return malformed("no records, but %+v", seal)
+		return malformed("the segment is empty, but its seal is not: %+v", seal)
 	case seal.Users > uint64(seal.End-r.Open.Base):
-		return malformed("%d user records in %d", seal.Users, seal.End-r.Open.Base)
+		return malformed("user record count %d exceeds total record count %d", seal.Users, seal.End-r.Open.Base)
 	case seal.End != r.Open.Base && seal.LastTime < r.LastTime:
-		return malformed("append time runs back from %s to %s", formatTime(r.LastTime), formatTime(seal.LastTime))
+		return malformed("append time goes backwards from %s to %s", formatTime(r.LastTime), formatTime(seal.LastTime))
 	}
 	return nil
 }
@@ -239,7 +239,7 @@ func (r *Range) firstKept() ident.SegmentID {
 
 func (r *Range) checkSegmentLimit(limit int) error {
 	if len(r.Segments) >= limit {
-		return status.New(status.LimitReached, "range %v has %d sealed segments, the most that it may have",
+		return status.New(status.LimitReached, "range %v has reached the limit of %d sealed segments",
 			r.ID, len(r.Segments))
 	}
 	return nil
@@ -247,7 +247,7 @@ func (r *Range) checkSegmentLimit(limit int) error {
 
 func (s *State) checkRetiredLimit(n int) error {
 	if len(s.retired)+n > MaxRetired {
-		return status.New(status.LimitReached, "%d copies of segments wait to be deleted, and %d more are over the limit of %d",
+		return status.New(status.LimitReached, "%d segment replicas are pending deletion; %d more would exceed the limit of %d",
 			len(s.retired), n, MaxRetired)
 	}
 	return nil

@@ -24,11 +24,11 @@ func (c AssignReplicas) apply(s *State) (Result, error) {
 	case slices.Equal(r.Segments[i].Replicas, c.After):
 		return Result{Repeated: true, Topic: t}, nil
 	case !slices.Equal(r.Segments[i].Replicas, c.Before):
-		return Result{}, fmt.Errorf("%w: %v has other replicas", ErrConflict, c.Segment)
+		return Result{}, fmt.Errorf("%w: the replicas of segment %v have changed", ErrConflict, c.Segment)
 	}
 	for _, store := range c.After {
 		if _, leaves := s.retired[retiredCopy{c.Segment, store}]; leaves {
-			return Result{}, fmt.Errorf("%w: store %v has yet to delete its old copy of %v", ErrConflict, store, c.Segment)
+			return Result{}, fmt.Errorf("%w: store %v has not yet deleted its old replica of segment %v", ErrConflict, store, c.Segment)
 		}
 	}
 	var retired []Retired
@@ -42,7 +42,7 @@ func (c AssignReplicas) apply(s *State) (Result, error) {
 		// has had the chance to copy the whole segment.
 		for _, store := range c.After {
 			if !slices.Contains(c.Before, store) {
-				return Result{}, fmt.Errorf("%w: store %v gets %v, while others that are not lost give it up", ErrMalformed, store, c.Segment)
+				return Result{}, fmt.Errorf("%w: cannot add store %v to segment %v while removing replicas that are not lost", ErrMalformed, store, c.Segment)
 			}
 		}
 		if err := s.checkRetiredLimit(len(retired)); err != nil {

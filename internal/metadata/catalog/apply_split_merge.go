@@ -25,7 +25,7 @@ func (c Split) apply(s *State) (Result, error) {
 		return Result{}, fmt.Errorf("%w: range %v is sealed", ErrConflict, r.ID)
 	}
 	if c.At <= r.KeyRange.First || c.At > r.KeyRange.Last {
-		return Result{}, fmt.Errorf("%w: split of %v %v at %016x", ErrMalformed, r.ID, r.KeyRange, uint64(c.At))
+		return Result{}, fmt.Errorf("%w: cannot split range %v %v at %016x: position is outside the key range", ErrMalformed, r.ID, r.KeyRange, uint64(c.At))
 	}
 	if err := t.CheckCanSplit(); err != nil {
 		return Result{}, err
@@ -56,7 +56,7 @@ func (c Split) apply(s *State) (Result, error) {
 // CheckCanSplit returns an error if the topic has reached its max-ranges setting.
 func (t *Topic) CheckCanSplit() error {
 	if n := t.ActiveRanges(); n >= int(t.Settings.MaxRanges) {
-		return status.NewPermanent(status.LimitReached, "topic %s has %d ranges, and max-ranges=%d", t.Name.Short(), n, t.Settings.MaxRanges)
+		return status.NewPermanent(status.LimitReached, "topic %s has %d ranges and has reached its limit max-ranges=%d", t.Name.Short(), n, t.Settings.MaxRanges)
 	}
 	return nil
 }
@@ -81,10 +81,10 @@ func (c Merge) apply(s *State) (Result, error) {
 	case left.Sealed() || right.Sealed():
 		return Result{}, fmt.Errorf("%w: range %v or %v is sealed", ErrConflict, left.ID, right.ID)
 	case left.KeyRange.Last+1 != right.KeyRange.First || right.KeyRange.First == 0:
-		return Result{}, fmt.Errorf("%w: merge of %v %v and %v %v, which are no neighbours",
+		return Result{}, fmt.Errorf("%w: cannot merge ranges %v %v and %v %v: not adjacent",
 			ErrMalformed, left.ID, left.KeyRange, right.ID, right.KeyRange)
 	case left.Owner != right.Owner:
-		return Result{}, fmt.Errorf("%w: ranges %v and %v are not under one leader", ErrConflict, left.ID, right.ID)
+		return Result{}, fmt.Errorf("%w: ranges %v and %v have different leaders", ErrConflict, left.ID, right.ID)
 	}
 	slots, err := slotsFor(left.Owner.Store, c.Replicas, left.Open.Replicas)
 	if err != nil {

@@ -15,11 +15,11 @@ func (c CreateTopic) apply(s *State) (Result, error) {
 		return Result{}, err
 	}
 	if !s.owns(c.Name.hash()) {
-		return Result{}, fmt.Errorf("%w: the name %s is not of vnode %d", ErrConflict, c.Name, s.vnode)
+		return Result{}, fmt.Errorf("%w: topic name %s does not belong to vnode %d", ErrConflict, c.Name, s.vnode)
 	}
 	if t, ok := s.byID[c.ID]; ok {
 		if t.Name != c.Name {
-			return Result{}, fmt.Errorf("%w: topic %v is %s, not %s", ErrConflict, c.ID, t.Name, c.Name)
+			return Result{}, fmt.Errorf("%w: topic %v is named %s, not %s", ErrConflict, c.ID, t.Name, c.Name)
 		}
 		res := Result{Repeated: true, Topic: t}
 		if open := t.Ranges[0].Open; open != nil {
@@ -28,14 +28,14 @@ func (c CreateTopic) apply(s *State) (Result, error) {
 		return res, nil
 	}
 	if d, ok := s.tombstonesByID[c.ID]; ok {
-		return Result{}, fmt.Errorf("%w: topic %s %v was created and has been deleted", ErrConflict, d.Name, c.ID)
+		return Result{}, fmt.Errorf("%w: topic %s %v was already created and deleted", ErrConflict, d.Name, c.ID)
 	}
 	if forgotten := s.deletions - uint64(len(s.tombstones)); c.Deletions < forgotten || c.Deletions > s.deletions {
-		return Result{}, fmt.Errorf("%w: name %s was free at deletion %d, remembered are %d to %d",
+		return Result{}, fmt.Errorf("%w: name %s was checked at deletion count %d, outside the retained history of %d to %d",
 			ErrConflict, c.Name, c.Deletions, forgotten, s.deletions)
 	}
 	if _, ok := s.byName[c.Name]; ok {
-		return Result{}, status.New(status.TopicExists, "topic %s exists", c.Name.Short())
+		return Result{}, status.New(status.TopicExists, "topic %s already exists", c.Name.Short())
 	}
 	scope, ok := s.namespace(c.Name)
 	switch {
@@ -44,10 +44,10 @@ func (c CreateTopic) apply(s *State) (Result, error) {
 		scope = Namespace{strings.Clone(c.Name.Tenant), strings.Clone(c.Name.Namespace)}
 	default:
 		return Result{}, status.New(status.NotSupported,
-			"there is no namespace %s/%s, and this version cannot create one", c.Name.Tenant, c.Name.Namespace)
+			"namespace %s/%s does not exist, and this version cannot create it", c.Name.Tenant, c.Name.Namespace)
 	}
 	if s.Len() >= MaxVnodeTopics {
-		return Result{}, status.New(status.LimitReached, "there are %d topics, the most that a vnode holds", s.Len())
+		return Result{}, status.New(status.LimitReached, "the vnode has reached the limit of %d topics", s.Len())
 	}
 
 	slots, err := slotsFor(c.Owner.Store, c.Replicas, nil)
@@ -86,11 +86,11 @@ func firstEpoch(id ident.RangeID) ident.Epoch { return ident.Epoch(id)<<16 | 1 }
 func (c CreateTopic) check() error {
 	switch {
 	case c.ID.IsZero():
-		return fmt.Errorf("%w: create %s: no topic id", ErrMalformed, c.Name)
+		return fmt.Errorf("%w: create %s: missing topic ID", ErrMalformed, c.Name)
 	case c.Owner.Store.IsZero() || c.Owner.Process.IsZero():
-		return fmt.Errorf("%w: create %s: no owner", ErrMalformed, c.Name)
+		return fmt.Errorf("%w: create %s: missing owner", ErrMalformed, c.Name)
 	case !c.Type.Valid():
-		return fmt.Errorf("%w: create %s: topic type %d", ErrMalformed, c.Name, c.Type)
+		return fmt.Errorf("%w: create %s: invalid topic type %d", ErrMalformed, c.Name, c.Type)
 	}
 	if err := c.Name.check(); err != nil {
 		return err
@@ -104,18 +104,18 @@ func checkSettings(t TopicType, settings Settings) error {
 		return err
 	}
 	if t != Log && settings.Weak() {
-		return status.New(status.InvalidArgument, "a %v topic needs ack=quorum and fsync=always, not ack=%v and fsync=%v",
+		return status.New(status.InvalidArgument, "a %v topic requires ack=quorum and fsync=always, got ack=%v and fsync=%v",
 			t, settings.Ack, settings.Fsync)
 	}
 	if t != Log && settings.KeyIndex {
-		return status.New(status.InvalidArgument, "a %v topic is read by key anyway: key-index is for logs", t)
+		return status.New(status.InvalidArgument, "key-index applies only to log topics: a %v topic is always indexed by key", t)
 	}
 	copies := settings.Replicas
 	if copies == 0 {
 		copies = AutoReplicas
 	}
 	if settings.SpreadMin > copies {
-		return status.New(status.InvalidArgument, "spread-min=%d needs as many copies: say replicas=%d as well",
+		return status.New(status.InvalidArgument, "spread-min=%d requires at least that many replicas: also set replicas=%d",
 			settings.SpreadMin, settings.SpreadMin)
 	}
 	return nil
@@ -140,13 +140,13 @@ func (s *State) checkSpread(settings Settings, counts func(*Node) bool) error {
 	if s.vnode != Root || settings.SpreadSoft || zones >= int(settings.SpreadMin) {
 		return nil
 	}
-	return status.New(status.TooFewZones, "spread-min=%d asks for as many values of the attribute %s, and the nodes have %d",
+	return status.New(status.TooFewZones, "spread-min=%d requires that many distinct values of the node attribute %s, but the nodes have %d",
 		settings.SpreadMin, quote(settings.Spread), zones)
 }
 
 func (c AlterTopic) apply(s *State) (Result, error) {
 	if c.Token.IsZero() {
-		return Result{}, fmt.Errorf("%w: alter topic %v: no token", ErrMalformed, c.Topic)
+		return Result{}, fmt.Errorf("%w: alter topic %v: missing token", ErrMalformed, c.Topic)
 	}
 	t, err := s.find(c.Topic)
 	if err != nil {
@@ -156,13 +156,13 @@ func (c AlterTopic) apply(s *State) (Result, error) {
 		return Result{Repeated: true, Topic: t}, nil
 	}
 	if t.Version != c.Version {
-		return Result{}, fmt.Errorf("%w: topic %s has version %d, not %d", ErrConflict, t.Name, t.Version, c.Version)
+		return Result{}, fmt.Errorf("%w: topic %s has version %d, expected %d", ErrConflict, t.Name, t.Version, c.Version)
 	}
 	if err := checkSettings(t.Type, c.Settings); err != nil {
 		return Result{}, err
 	}
 	if c.Settings.KeyIndex != t.Settings.KeyIndex {
-		return Result{}, status.New(status.InvalidArgument, "the key-index of a topic is fixed when it is created")
+		return Result{}, status.New(status.InvalidArgument, "key-index cannot be changed after the topic is created")
 	}
 	if err := c.checkSpread(s, t); err != nil {
 		return Result{}, err
@@ -179,7 +179,7 @@ func (c OpenSession) apply(s *State) (Result, error) {
 		return Result{}, err
 	}
 	if t.Sessions != c.Sessions {
-		return Result{}, fmt.Errorf("%w: topic %s has had %d sessions, not %d", ErrConflict, t.Name, t.Sessions, c.Sessions)
+		return Result{}, fmt.Errorf("%w: topic %s has session count %d, expected %d", ErrConflict, t.Name, t.Sessions, c.Sessions)
 	}
 	next := *t
 	next.Sessions++
@@ -221,5 +221,5 @@ func (s *State) find(id ident.TopicID) (*Topic, error) {
 	if d, ok := s.tombstonesByID[id]; ok {
 		return nil, status.New(status.TopicNotFound, "topic %s was deleted at %s", d.Name.Short(), formatTime(d.Deleted))
 	}
-	return nil, status.New(status.TopicNotFound, "there is no topic of identity %v", id)
+	return nil, status.New(status.TopicNotFound, "topic with ID %v not found", id)
 }

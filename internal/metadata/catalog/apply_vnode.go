@@ -33,11 +33,11 @@ func (c AddVnodes) apply(s *State) (Result, error) {
 func (c SplitVnode) apply(s *State) (Result, error) {
 	switch {
 	case c.Child == Root || c.Child >= MaxVnodes || c.Child.Parent() != s.vnode:
-		return Result{}, fmt.Errorf("%w: no split of vnode %d makes vnode %d", ErrMalformed, s.vnode, c.Child)
+		return Result{}, fmt.Errorf("%w: splitting vnode %d cannot produce vnode %d", ErrMalformed, s.vnode, c.Child)
 	case c.Child < s.child():
 		return Result{Repeated: true}, nil
 	case c.Child > s.child() || s.vnode == Root && !s.table.Has(c.Child):
-		return Result{}, fmt.Errorf("%w: it is not the turn of vnode %d", ErrConflict, c.Child)
+		return Result{}, fmt.Errorf("%w: vnode %d is not the next to be split off", ErrConflict, c.Child)
 	}
 	return Result{Child: s.splitOffChild()}, nil
 }

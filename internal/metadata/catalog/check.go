@@ -55,24 +55,24 @@ func (s *State) checkNamespaces() error {
 		}
 	}
 	if _, ok := s.namespace(Name{Tenant: DefaultTenant, Namespace: DefaultNamespace}); !ok {
-		return fmt.Errorf("there is no namespace %s/%s", DefaultTenant, DefaultNamespace)
+		return fmt.Errorf("default namespace %s/%s is missing", DefaultTenant, DefaultNamespace)
 	}
 	return nil
 }
 
 func (s *State) checkNodes() error {
 	if len(s.nodes) > MaxNodes {
-		return fmt.Errorf("%d nodes, at most %d", len(s.nodes), MaxNodes)
+		return fmt.Errorf("%d nodes exceed the limit of %d", len(s.nodes), MaxNodes)
 	}
 	for i, n := range s.nodes {
 		if err := n.check(); err != nil {
 			return err
 		}
 		if n.Store.IsZero() || n.Process.IsZero() || i > 0 && slices.Compare(s.nodes[i-1].Store[:], n.Store[:]) >= 0 {
-			return fmt.Errorf("node %s with store %v and process %v is out of order", n.Name, n.Store, n.Process)
+			return fmt.Errorf("node %s (store %v, process %v) has a zero ID or is out of order", n.Name, n.Store, n.Process)
 		}
 		if holder, ok := s.named(n.Name); ok && holder != n && !n.Lost {
-			return fmt.Errorf("node %s has the stores %v and %v", n.Name, holder.Store, n.Store)
+			return fmt.Errorf("node name %s is used by both store %v and store %v", n.Name, holder.Store, n.Store)
 		}
 	}
 	return nil
@@ -80,11 +80,11 @@ func (s *State) checkNodes() error {
 
 func (s *State) checkTopics(used *usedIDs) error {
 	if n := len(s.ordered); n != len(s.byID) || n != len(s.byName) || n > MaxVnodes*MaxVnodeTopics {
-		return fmt.Errorf("%d topics, %d names, %d ids, at most %d", n, len(s.byName), len(s.byID), MaxVnodes*MaxVnodeTopics)
+		return fmt.Errorf("topic counts are inconsistent or too large: %d listed, %d by name, %d by ID, maximum %d", n, len(s.byName), len(s.byID), MaxVnodes*MaxVnodeTopics)
 	}
 	for i, t := range s.ordered {
 		if s.byID[t.ID] != t || s.byName[t.Name] != t {
-			return fmt.Errorf("topic %s: the indexes differ", t.Name)
+			return fmt.Errorf("topic %s: the name and ID indexes disagree", t.Name)
 		}
 		if i > 0 && s.ordered[i-1].Name.Compare(t.Name) >= 0 {
 			return fmt.Errorf("topic %s is out of order", t.Name)
@@ -97,7 +97,7 @@ func (s *State) checkTopics(used *usedIDs) error {
 		}
 	}
 	if len(s.rangeTopics) != len(used.ranges) {
-		return fmt.Errorf("%d ranges have a topic, there are %d", len(s.rangeTopics), len(used.ranges))
+		return fmt.Errorf("the range index has %d entries, but there are %d ranges", len(s.rangeTopics), len(used.ranges))
 	}
 	return nil
 }
@@ -108,13 +108,13 @@ func (t *Topic) check() error {
 	}
 	switch {
 	case t.ID.IsZero():
-		return errors.New("no id")
+		return errors.New("missing topic ID")
 	case !t.Type.Valid():
-		return fmt.Errorf("type %d", t.Type)
+		return fmt.Errorf("invalid topic type %d", t.Type)
 	case t.Version < 1 || t.Version > counterBound:
-		return fmt.Errorf("version %d", t.Version)
+		return fmt.Errorf("topic version %d is out of range", t.Version)
 	case t.Token.IsZero() != (t.Version == 1):
-		return fmt.Errorf("version %d with token %v", t.Version, t.Token)
+		return fmt.Errorf("topic version %d is inconsistent with token %v", t.Version, t.Token)
 	}
 	if err := checkSettings(t.Type, t.Settings); err != nil {
 		return err
@@ -141,18 +141,18 @@ func (t *Topic) checkLineage() error {
 			case !ok || id <= r.ID:
 				return fmt.Errorf("range %v has no child %v", r.ID, id)
 			case child.Epoch <= r.Epoch || child.LastTime < r.LastTime:
-				return fmt.Errorf("range %v of epoch %d runs back behind its parent %v of epoch %d", id, child.Epoch, r.ID, r.Epoch)
+				return fmt.Errorf("range %v (epoch %d) has an epoch or append time that does not follow its parent %v (epoch %d)", id, child.Epoch, r.ID, r.Epoch)
 			case !slices.Contains(child.Parents, r.ID):
-				return fmt.Errorf("range %v does not know its parent %v", id, r.ID)
+				return fmt.Errorf("range %v does not list its parent %v", id, r.ID)
 			case len(r.Children) > 1 && child.KeyRange.First != next:
-				return fmt.Errorf("the children of %v do not meet at %v", r.ID, id)
+				return fmt.Errorf("the children of range %v are not contiguous at %v", r.ID, id)
 			case len(r.Children) == 1 && (child.KeyRange.First > r.KeyRange.First || child.KeyRange.Last < r.KeyRange.Last):
 				return fmt.Errorf("range %v %v does not cover %v %v", id, child.KeyRange, r.ID, r.KeyRange)
 			}
 			next = child.KeyRange.Last + 1
 		}
 		if len(r.Children) > 2 || len(r.Children) > 1 && next != r.KeyRange.Last+1 {
-			return fmt.Errorf("%d children of %v end before %016x", len(r.Children), r.ID, uint64(next))
+			return fmt.Errorf("the %d children of range %v do not partition it: they end before %016x", len(r.Children), r.ID, uint64(next))
 		}
 		for _, id := range r.Parents {
 			if parent, ok := t.Range(id); !ok || !slices.Contains(parent.Children, r.ID) {
@@ -177,7 +177,7 @@ func (t *Topic) checkTiling() error {
 	}
 	for i := 1; i < len(keyRanges); i++ {
 		if keyRanges[i].First != keyRanges[i-1].Last+1 {
-			return fmt.Errorf("key ranges %v and %v do not meet", keyRanges[i-1], keyRanges[i])
+			return fmt.Errorf("key ranges %v and %v are not adjacent", keyRanges[i-1], keyRanges[i])
 		}
 	}
 	return nil
@@ -191,7 +191,7 @@ type usedIDs struct {
 
 func (u *usedIDs) segment(id, next ident.SegmentID) error {
 	if id < 1 || id >= next || u.segments[id] {
-		return fmt.Errorf("segment %v is there twice, or not below the counter %d", id, next)
+		return fmt.Errorf("segment ID %v is a duplicate or out of range (next ID is %d)", id, next)
 	}
 	u.segments[id] = true
 	return nil
@@ -200,10 +200,10 @@ func (u *usedIDs) segment(id, next ident.SegmentID) error {
 func (s *State) checkIDs(t *Topic, used *usedIDs) error {
 	for i, r := range t.Ranges {
 		if r.ID < 1 || r.ID >= s.nextRange || used.ranges[r.ID] || i > 0 && t.Ranges[i-1].ID >= r.ID {
-			return fmt.Errorf("range %v is there twice, out of order, or not below the counter %d", r.ID, s.nextRange)
+			return fmt.Errorf("range ID %v is a duplicate, out of order or out of range (next ID is %d)", r.ID, s.nextRange)
 		}
 		if s.rangeTopics[r.ID] != t.ID {
-			return fmt.Errorf("range %v is of topic %v, not %v", r.ID, s.rangeTopics[r.ID], t.ID)
+			return fmt.Errorf("range %v is indexed under topic %v, expected %v", r.ID, s.rangeTopics[r.ID], t.ID)
 		}
 		used.ranges[r.ID] = true
 		for j := range r.Segments {
@@ -222,13 +222,13 @@ func (s *State) checkIDs(t *Topic, used *usedIDs) error {
 
 func (s *State) checkRetired(used *usedIDs) error {
 	if len(s.retired) > MaxRetired {
-		return fmt.Errorf("%d retired copies, at most %d", len(s.retired), MaxRetired)
+		return fmt.Errorf("%d retired replicas exceed the limit of %d", len(s.retired), MaxRetired)
 	}
 	var last Retired
 	for _, r := range s.retiredInOrder() {
 		t, live := s.byID[r.Topic]
 		if live && t.holds(r.Segment, r.Store) {
-			return fmt.Errorf("segment %v of topic %v is retired on store %v, which is to hold it", r.Segment, r.Topic, r.Store)
+			return fmt.Errorf("segment %v of topic %v is both retired from and assigned to store %v", r.Segment, r.Topic, r.Store)
 		}
 		if same := r.Segment == last.Segment && r.Topic == last.Topic; !same && !(live && t.has(r.Segment)) {
 			if err := used.segment(r.Segment, s.nextSegment); err != nil {
@@ -237,13 +237,13 @@ func (s *State) checkRetired(used *usedIDs) error {
 		}
 		last = r
 		if s.lost(r.Store) {
-			return fmt.Errorf("retired segment %v waits for the lost store %v", r.Segment, r.Store)
+			return fmt.Errorf("retired segment %v is pending deletion on lost store %v", r.Segment, r.Store)
 		}
 		_, gone := s.tombstonesByID[r.Topic]
 		// A topic that is neither live nor tombstoned is valid only if tombstones have been dropped.
 		forgotten := s.deletions > uint64(len(s.tombstones))
 		if r.Topic.IsZero() || r.Store.IsZero() || !live && !gone && !forgotten {
-			return fmt.Errorf("retired segment %v of topic %v on store %v", r.Segment, r.Topic, r.Store)
+			return fmt.Errorf("invalid retired segment %v of topic %v on store %v", r.Segment, r.Topic, r.Store)
 		}
 	}
 	return nil
@@ -252,7 +252,7 @@ func (s *State) checkRetired(used *usedIDs) error {
 func (s *State) checkTombstones() error {
 	n := len(s.tombstones)
 	if n != len(s.tombstonesByID) || uint64(n) != min(s.deletions, MaxTombstones) {
-		return fmt.Errorf("%d tombstones of %d ids after %d deletions, at most %d",
+		return fmt.Errorf("inconsistent tombstone count: %d listed, %d by ID, %d deletions, maximum %d",
 			n, len(s.tombstonesByID), s.deletions, MaxTombstones)
 	}
 	for _, t := range s.tombstones {
@@ -260,7 +260,7 @@ func (s *State) checkTombstones() error {
 			return fmt.Errorf("tombstone: %w", err)
 		}
 		if _, live := s.byID[t.ID]; live || t.ID.IsZero() || s.tombstonesByID[t.ID] != t {
-			return fmt.Errorf("tombstone of topic %s: id %v", t.Name, t.ID)
+			return fmt.Errorf("tombstone of topic %s has a zero, duplicate or live ID %v", t.Name, t.ID)
 		}
 	}
 	return nil

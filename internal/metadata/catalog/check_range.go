@@ -10,17 +10,17 @@ import (
 func (r *Range) check() error {
 	switch {
 	case !r.KeyRange.Valid():
-		return fmt.Errorf("key range %v", r.KeyRange)
+		return fmt.Errorf("invalid key range %v", r.KeyRange)
 	case r.Epoch < 1 || r.Epoch > counterBound:
-		return fmt.Errorf("epoch %d", r.Epoch)
+		return fmt.Errorf("epoch %d is out of range", r.Epoch)
 	case r.Version < 1 || r.Version > counterBound:
-		return fmt.Errorf("version %d", r.Version)
+		return fmt.Errorf("version %d is out of range", r.Version)
 	case r.Owner.Store.IsZero() || r.Owner.Process.IsZero():
-		return errors.New("no owner")
+		return errors.New("missing owner")
 	case r.Start > counterBound || r.UserBefore > uint64(r.Start):
-		return fmt.Errorf("%d user records before start %d", r.UserBefore, r.Start)
+		return fmt.Errorf("invalid start: %d user records before offset %d", r.UserBefore, r.Start)
 	case len(r.Segments) > MaxSegments+grantReserve:
-		return fmt.Errorf("%d segments, at most %d", len(r.Segments), MaxSegments+grantReserve)
+		return fmt.Errorf("%d segments exceed the limit of %d", len(r.Segments), MaxSegments+grantReserve)
 	}
 	due := OpenSegment{Base: r.Start, UserBefore: r.UserBefore}
 	for i := range r.Segments {
@@ -32,7 +32,7 @@ func (r *Range) check() error {
 			return err
 		}
 		if i > 0 && g.LastTime < r.Segments[i-1].LastTime {
-			return fmt.Errorf("append time runs back in segment %v", g.ID)
+			return fmt.Errorf("append time goes backwards in segment %v", g.ID)
 		}
 		due = OpenSegment{
 			ID: g.ID + 1, Epoch: g.Epoch, Base: g.End, UserBefore: g.UserBefore + g.Users, Chain: g.Digest,
@@ -40,14 +40,14 @@ func (r *Range) check() error {
 	}
 	n := len(r.Segments)
 	if r.LastTime < 0 || n > 0 && r.LastTime != r.Segments[n-1].LastTime || due.Base == 0 && r.LastTime != 0 && r.Epoch == 1 {
-		return fmt.Errorf("append time %s is not that of its last sealed segment", formatTime(r.LastTime))
+		return fmt.Errorf("append time %s does not match the last sealed segment", formatTime(r.LastTime))
 	}
 	if (r.Open == nil) != (len(r.Children) > 0) {
-		return fmt.Errorf("sealed %v with %d children", r.Open == nil, len(r.Children))
+		return fmt.Errorf("sealed=%v is inconsistent with %d child ranges", r.Open == nil, len(r.Children))
 	}
 	if r.Open == nil {
 		if due.Epoch > r.Epoch {
-			return fmt.Errorf("epoch %d below its last segment's %d", r.Epoch, due.Epoch)
+			return fmt.Errorf("epoch %d is lower than the last segment's epoch %d", r.Epoch, due.Epoch)
 		}
 		return nil
 	}
@@ -55,7 +55,7 @@ func (r *Range) check() error {
 		return err
 	}
 	if r.Open.Epoch != r.Epoch || !r.Open.On(r.Owner.Store) {
-		return fmt.Errorf("segment %v is open in epoch %d on stores %v, the grant is %d of store %v",
+		return fmt.Errorf("open segment %v has epoch %d and stores %v, but the range has epoch %d and owner %v",
 			r.Open.ID, r.Open.Epoch, r.Open.Replicas, r.Epoch, r.Owner.Store)
 	}
 	return nil
@@ -67,12 +67,12 @@ func (r *Range) check() error {
 func (s *OpenSegment) follows(due OpenSegment, anyChain bool) error {
 	switch {
 	case s.ID < due.ID || s.Epoch < due.Epoch || s.Epoch < 1:
-		return fmt.Errorf("segment %v of epoch %d, due is %v or above of epoch %d or above", s.ID, s.Epoch, due.ID, due.Epoch)
+		return fmt.Errorf("segment %v has epoch %d, expected an ID of at least %v and an epoch of at least %d", s.ID, s.Epoch, due.ID, due.Epoch)
 	case s.Base != due.Base || s.UserBefore != due.UserBefore:
-		return fmt.Errorf("segment %v begins at %d with %d user records before, due is %d with %d",
+		return fmt.Errorf("segment %v starts at offset %d after %d user records, expected offset %d after %d",
 			s.ID, s.Base, s.UserBefore, due.Base, due.UserBefore)
 	case s.Chain != due.Chain && !anyChain:
-		return fmt.Errorf("segment %v has chain %016x, due is %016x", s.ID, s.Chain, due.Chain)
+		return fmt.Errorf("segment %v has chain hash %016x, expected %016x", s.ID, s.Chain, due.Chain)
 	}
 	if err := checkSlots(s.Replicas); err != nil {
 		return fmt.Errorf("segment %v: %w", s.ID, err)
@@ -83,9 +83,9 @@ func (s *OpenSegment) follows(due OpenSegment, anyChain bool) error {
 func (s *SealedSegment) checkEnd() error {
 	switch {
 	case s.End <= s.Base || s.End > counterBound:
-		return fmt.Errorf("segment %v has the offsets %d to %d", s.ID, s.Base, s.End)
+		return fmt.Errorf("segment %v has an invalid offset range %d to %d", s.ID, s.Base, s.End)
 	case s.Users > uint64(s.End-s.Base):
-		return fmt.Errorf("segment %v has %d user records in %d", s.ID, s.Users, s.End-s.Base)
+		return fmt.Errorf("segment %v has %d user records, but only %d records in total", s.ID, s.Users, s.End-s.Base)
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ const releasedVersion = 5
 const MaxCommand = 64 << 10
 
 // errUnknownFields means that a message decodes, but has unknown fields or a non-canonical encoding.
-var errUnknownFields = errors.New("it has parts that this version does not know, or not in the canonical form")
+var errUnknownFields = errors.New("unknown fields or non-canonical encoding")
 
 // MarshalCommand encodes a command deterministically. It returns an error wrapping ErrMalformed if the format
 // cannot represent the command.
@@ -31,7 +31,7 @@ func MarshalCommand(c Command) ([]byte, error) {
 
 func marshalCommand(c Command, version uint32) ([]byte, error) {
 	if version < minCommandVersion(c) {
-		return nil, fmt.Errorf("%w: version %d has no %T", ErrMalformed, version, c)
+		return nil, fmt.Errorf("%w: command version %d does not support %T", ErrMalformed, version, c)
 	}
 	m, err := commandToPB(c)
 	if err != nil {
@@ -39,11 +39,11 @@ func marshalCommand(c Command, version uint32) ([]byte, error) {
 	}
 	m.Version = version
 	if n := m.SizeVT(); n > MaxCommand {
-		return nil, fmt.Errorf("%w: a %T of %d bytes, at most %d", ErrMalformed, c, n, MaxCommand)
+		return nil, fmt.Errorf("%w: %T of %d bytes exceeds the limit of %d", ErrMalformed, c, n, MaxCommand)
 	}
 	b, err := m.MarshalVT()
 	if err != nil {
-		return nil, fmt.Errorf("encode a %T: %w", c, err)
+		return nil, fmt.Errorf("encode %T: %w", c, err)
 	}
 	return b, nil
 }
@@ -53,25 +53,25 @@ func marshalCommand(c Command, version uint32) ([]byte, error) {
 // It does not retain b.
 func UnmarshalCommand(b []byte) (Command, error) {
 	if len(b) > MaxCommand {
-		return nil, status.New(status.DataCorrupt, "catalog command of %d bytes, at most %d", len(b), MaxCommand)
+		return nil, status.New(status.DataCorrupt, "catalog command of %d bytes exceeds the limit of %d", len(b), MaxCommand)
 	}
 	var m pb.Command
 	if err := m.UnmarshalVT(b); err != nil {
-		return nil, status.New(status.DataCorrupt, "catalog command: %w", err)
+		return nil, status.New(status.DataCorrupt, "decode catalog command: %w", err)
 	}
 	if err := checkVersion("command", m.Version, CommandVersion); err != nil {
 		return nil, err
 	}
 	c, err := commandFromPB(&m)
 	if err != nil {
-		return nil, status.New(status.DataCorrupt, "catalog command: %w", err)
+		return nil, status.New(status.DataCorrupt, "decode catalog command: %w", err)
 	}
 	again, err := marshalCommand(c, m.Version)
 	if err != nil {
-		return nil, status.New(status.DataCorrupt, "catalog command: %w", err)
+		return nil, status.New(status.DataCorrupt, "decode catalog command: %w", err)
 	}
 	if !bytes.Equal(again, b) {
-		return nil, status.New(status.DataCorrupt, "catalog command: %w", errUnknownFields)
+		return nil, status.New(status.DataCorrupt, "decode catalog command: %w", errUnknownFields)
 	}
 	return c, nil
 }
@@ -79,9 +79,9 @@ func UnmarshalCommand(b []byte) (Command, error) {
 func checkVersion(what string, got, known uint32) error {
 	switch {
 	case got == 0:
-		return status.New(status.DataCorrupt, "catalog %s without a version", what)
+		return status.New(status.DataCorrupt, "catalog %s has no version", what)
 	case got > known:
-		return status.New(status.DataNewer, "catalog %s of version %d, this program knows version %d", what, got, known)
+		return status.New(status.DataNewer, "catalog %s has version %d, but this program supports up to version %d", what, got, known)
 	}
 	return nil
 }
@@ -225,7 +225,7 @@ func commandToPB(c Command) (*pb.Command, error) {
 	case NoteLoss:
 		m.Command = &pb.Command_NoteLoss{NoteLoss: &pb.NoteLoss{Vnode: uint32(c.Vnode), Before: c.Before, Loss: lossToPB(c.Loss)}}
 	default:
-		return nil, fmt.Errorf("%w: a %T is no command", ErrMalformed, c)
+		return nil, fmt.Errorf("%w: unknown command type %T", ErrMalformed, c)
 	}
 	return m, nil
 }
@@ -316,7 +316,7 @@ func commandFromPB(m *pb.Command) (Command, error) {
 	case *pb.Command_NoteLoss:
 		c = NoteLoss{Vnode: Vnode(m.NoteLoss.Vnode), Before: m.NoteLoss.Before, Loss: d.loss(m.NoteLoss.Loss)}
 	default:
-		return nil, errors.New("it has no kind that this version knows")
+		return nil, errors.New("unknown command kind")
 	}
 	return c, d.err
 }

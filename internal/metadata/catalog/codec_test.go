@@ -122,18 +122,18 @@ func TestUnmarshalRejectsInvalidCommands(t *testing.T) {
 		says string
 		code status.Code
 	}{
-		{"nothing", nil, "without a version", status.DataCorrupt},
-		{"newer", bytesOf(newer), "catalog command of version 8, this program knows version 7", status.DataNewer},
-		{"no version", bytesOf(noVersion), "without a version", status.DataCorrupt},
-		{"no kind", bytesOf(noKind), "no kind", status.DataCorrupt},
-		{"unknown kind", withField99(bytesOf(noKind)), "no kind", status.DataCorrupt},
-		{"unknown field", withField99(good), "does not know", status.DataCorrupt},
-		{"short id", bytesOf(shortID), "an identity of 5 bytes", status.DataCorrupt},
+		{"nothing", nil, "has no version", status.DataCorrupt},
+		{"newer", bytesOf(newer), "catalog command has version 8, but this program supports up to version 7", status.DataNewer},
+		{"no version", bytesOf(noVersion), "has no version", status.DataCorrupt},
+		{"no kind", bytesOf(noKind), "unknown command kind", status.DataCorrupt},
+		{"unknown kind", withField99(bytesOf(noKind)), "unknown command kind", status.DataCorrupt},
+		{"unknown field", withField99(good), "unknown fields", status.DataCorrupt},
+		{"short id", bytesOf(shortID), "invalid ID length of 5 bytes", status.DataCorrupt},
 		{"long zero", bytesOf(zeroID), "canonical", status.DataCorrupt},
 		{"wide number", bytesOf(wide), "canonical", status.DataCorrupt},
 		{"truncated", good[:len(good)-1], "EOF", status.DataCorrupt},
 		{"garbage", []byte("GET / HTTP/1.1\r\n"), "catalog command", status.DataCorrupt},
-		{"huge", make([]byte, MaxCommand+1), "at most 65536", status.DataCorrupt},
+		{"huge", make([]byte, MaxCommand+1), "exceeds the limit of 65536", status.DataCorrupt},
 	} {
 		c, err := UnmarshalCommand(tc.b)
 		if status.CodeOf(err) != tc.code || !strings.Contains(message(err), tc.says) || c != nil {

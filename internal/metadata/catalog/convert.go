@@ -20,7 +20,7 @@ type decoder struct{ err error }
 // id decodes an ID. An empty slice yields the zero ID.
 func (d *decoder) id(b []byte) (id ident.Incarnation) {
 	if len(b) != 0 && len(b) != len(id) && d.err == nil {
-		d.err = fmt.Errorf("an identity of %d bytes", len(b))
+		d.err = fmt.Errorf("invalid ID length of %d bytes", len(b))
 	}
 	copy(id[:], b)
 	return id

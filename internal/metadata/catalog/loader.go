@@ -44,7 +44,7 @@ const (
 	atEnd
 )
 
-var errOrder = errors.New("it is out of order")
+var errOrder = errors.New("item is out of order")
 
 // NewLoader returns a Loader that expects the first chunk of a snapshot.
 func NewLoader() *Loader { return &Loader{state: empty()} }
@@ -52,7 +52,7 @@ func NewLoader() *Loader { return &Loader{state: empty()} }
 // Add loads the next chunk. It does not retain b.
 func (l *Loader) Add(b []byte) error {
 	if len(b) > MaxChunk {
-		return status.New(status.DataCorrupt, "catalog snapshot: a chunk of %d bytes, at most %d", len(b), MaxChunk)
+		return status.New(status.DataCorrupt, "catalog snapshot: chunk of %d bytes exceeds the limit of %d", len(b), MaxChunk)
 	}
 	var chunk pb.SnapshotChunk
 	if err := chunk.UnmarshalVT(b); err != nil {
@@ -77,7 +77,7 @@ func (l *Loader) Add(b []byte) error {
 // State returns the loaded state, after verifying that the snapshot is complete and satisfies all invariants.
 func (l *Loader) State() (*State, error) {
 	if l.stage != atEnd {
-		return nil, status.New(status.DataCorrupt, "catalog snapshot: it ends after %d chunks without a footer", l.next)
+		return nil, status.New(status.DataCorrupt, "catalog snapshot: missing footer after %d chunks", l.next)
 	}
 	if err := l.state.Check(); err != nil {
 		return nil, status.New(status.DataCorrupt, "catalog snapshot: %w", err)
@@ -88,11 +88,11 @@ func (l *Loader) State() (*State, error) {
 func (l *Loader) addChunk(chunk *pb.SnapshotChunk, b []byte) error {
 	switch {
 	case l.stage == atEnd:
-		return errors.New("it follows the footer")
+		return errors.New("unexpected chunk after the footer")
 	case chunk.Index != l.next:
-		return fmt.Errorf("chunk %d comes in its place", chunk.Index)
+		return fmt.Errorf("unexpected chunk index %d", chunk.Index)
 	case len(chunk.Items) == 0:
-		return errors.New("it is empty")
+		return errors.New("empty chunk")
 	}
 	again := pb.SnapshotChunk{Index: chunk.Index}
 	for _, item := range chunk.Items {
@@ -104,7 +104,7 @@ func (l *Loader) addChunk(chunk *pb.SnapshotChunk, b []byte) error {
 		l.items++
 	}
 	if l.stage == atEnd && len(chunk.Items) != 1 {
-		return errors.New("the footer is not alone")
+		return errors.New("the footer must be the only item in its chunk")
 	}
 	encoded, err := again.MarshalVT()
 	if err != nil {
@@ -167,7 +167,7 @@ func (l *Loader) addItem(item *pb.SnapshotItem) (*pb.SnapshotItem, error) {
 		err = l.addFooter(m.Footer)
 		again = footerItem(m.Footer.Items, m.Footer.Digest)
 	default:
-		err = errors.New("it has no kind that this version knows")
+		err = errors.New("unknown item kind")
 	}
 	if d.err != nil {
 		return nil, d.err
@@ -229,10 +229,10 @@ func (l *Loader) addTopic(t *Topic) error {
 		return fmt.Errorf("topic %s has no namespace", t.Name)
 	}
 	if t.Sessions > 0 && l.version < 3 {
-		return fmt.Errorf("topic %s has sessions, which version %d has not", t.Name, l.version)
+		return fmt.Errorf("topic %s has sessions, which snapshot version %d does not support", t.Name, l.version)
 	}
 	if l.version < minSettingsVersion(t.Settings) {
-		return fmt.Errorf("topic %s has settings which version %d has not", t.Name, l.version)
+		return fmt.Errorf("topic %s has settings that snapshot version %d does not support", t.Name, l.version)
 	}
 	l.topic, l.rng = t, nil
 	l.state.ordered = append(l.state.ordered, t)
@@ -270,7 +270,7 @@ func (l *Loader) addSegment(g SealedSegment) error {
 // checkSlots rejects a segment with several replicas in a snapshot older than version 4.
 func (l *Loader) checkSlots(s *OpenSegment) error {
 	if l.version < 4 && len(s.Replicas) > 1 {
-		return fmt.Errorf("segment %v has %d slots, which version %d has not", s.ID, len(s.Replicas), l.version)
+		return fmt.Errorf("segment %v has %d replica slots, which snapshot version %d does not support", s.ID, len(s.Replicas), l.version)
 	}
 	return nil
 }
@@ -304,7 +304,7 @@ func (l *Loader) addFooter(f *pb.SnapshotFooter) error {
 		return err
 	}
 	if f.Items != l.items || f.Digest != l.digest.Sum64() {
-		return fmt.Errorf("the footer ends %d items with digest %016x, here are %d with %016x",
+		return fmt.Errorf("the footer declares %d items with digest %016x, got %d with %016x",
 			f.Items, f.Digest, l.items, l.digest.Sum64())
 	}
 	return nil

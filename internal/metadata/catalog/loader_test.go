@@ -63,17 +63,17 @@ func TestLoaderRejectsInvalidSnapshots(t *testing.T) {
 		chunks [][]byte
 		says   string
 	}{
-		{"nothing", nil, "without a footer"},
-		{"no footer", good[:1], "without a footer"},
-		{"only a footer", good[1:], "chunk 1 comes in its place"},
-		{"a chunk twice", [][]byte{good[0], good[0]}, "chunk 0 comes in its place"},
-		{"a chunk after the footer", append(slices.Clone(good), marshalChunk(t, 2)), "follows the footer"},
-		{"an empty chunk", [][]byte{good[0], marshalChunk(t, 1)}, "it is empty"},
-		{"a footer in company", [][]byte{marshalChunk(t, 0, append(items, footer(xxh3.Hash(nil)))...)}, "not alone"},
-		{"a wrong count", [][]byte{good[0], marshalChunk(t, 1, footerItem(1, xxh3.Hash(good[0])))}, "ends 1 items"},
-		{"a wrong digest", [][]byte{good[0], marshalChunk(t, 1, footer(1))}, "the footer ends"},
-		{"a newer version", forge(t, newer), "catalog snapshot of version 8, this program knows version 7"},
-		{"no version", forge(t, versionless), "without a version"},
+		{"nothing", nil, "missing footer"},
+		{"no footer", good[:1], "missing footer"},
+		{"only a footer", good[1:], "unexpected chunk index 1"},
+		{"a chunk twice", [][]byte{good[0], good[0]}, "unexpected chunk index 0"},
+		{"a chunk after the footer", append(slices.Clone(good), marshalChunk(t, 2)), "chunk after the footer"},
+		{"an empty chunk", [][]byte{good[0], marshalChunk(t, 1)}, "empty chunk"},
+		{"a footer in company", [][]byte{marshalChunk(t, 0, append(items, footer(xxh3.Hash(nil)))...)}, "must be the only item"},
+		{"a wrong count", [][]byte{good[0], marshalChunk(t, 1, footerItem(1, xxh3.Hash(good[0])))}, "declares 1 items"},
+		{"a wrong digest", [][]byte{good[0], marshalChunk(t, 1, footer(1))}, "the footer declares"},
+		{"a newer version", forge(t, newer), "catalog snapshot has version 8, but this program supports up to version 7"},
+		{"no version", forge(t, versionless), "has no version"},
 		{"no header", forge(t, without(0)...), "out of order"},
 		{"two headers", forge(t, append([]*pb.SnapshotItem{items[0]}, items...)...), "out of order"},
 		{"a namespace late", forge(t, swapped(firstTopic-1)...), "out of order"},
@@ -83,15 +83,15 @@ func TestLoaderRejectsInvalidSnapshots(t *testing.T) {
 		{"retired out of order", forge(t, swapped(firstRetired)...), "out of order"},
 		{"a tombstone early", forge(t, swapped(firstTombstone-1)...), "out of order"},
 		{"a tombstone less", forge(t, without(firstTombstone)...), "0 tombstones"},
-		{"no kind", forge(t, append(slices.Clone(items), &pb.SnapshotItem{})...), "no kind"},
+		{"no kind", forge(t, append(slices.Clone(items), &pb.SnapshotItem{})...), "unknown item kind"},
 		{"a segment less", forge(t, without(firstRange+1)...), "range r1"},
 		{"a short id", forge(t, append(slices.Clone(items), &pb.SnapshotItem{Item: &pb.SnapshotItem_Tombstone{
 			Tombstone: &pb.Tombstone{Id: []byte("x"), Name: &pb.Name{}},
-		}})...), "an identity of 1 bytes"},
+		}})...), "invalid ID length of 1 bytes"},
 		{"a name not there", forge(t, append(slices.Clone(items), &pb.SnapshotItem{Item: &pb.SnapshotItem_Tombstone{
 			Tombstone: &pb.Tombstone{},
 		}})...), "canonical"},
-		{"a huge chunk", [][]byte{make([]byte, MaxChunk+1)}, "at most 262144"},
+		{"a huge chunk", [][]byte{make([]byte, MaxChunk+1)}, "exceeds the limit of 262144"},
 		{"garbage", [][]byte{[]byte("GET / HTTP/1.1\r\n")}, "chunk 0"},
 	} {
 		_, err := load(tc.chunks)

@@ -33,7 +33,7 @@ func ParseName(s string) (Name, error) {
 	}
 	for _, p := range n.parts() {
 		if strings.HasPrefix(p.text, reserved) {
-			return Name{}, status.New(status.InvalidName, "%s name %s begins with %s, which is kept for internal topics",
+			return Name{}, status.New(status.InvalidName, "%s name %s starts with %s, which is reserved for internal topics",
 				p.what, quote(p.text), reserved)
 		}
 	}
@@ -53,7 +53,7 @@ func ParseInternalName(s string) (Name, error) {
 		n = Name{parts[0], parts[1], parts[2]}
 	default:
 		return Name{}, status.New(status.InvalidName,
-			"topic name %s is neither NAME nor TENANT/NAMESPACE/NAME", quote(s))
+			"topic name %s must be NAME or TENANT/NAMESPACE/NAME", quote(s))
 	}
 	if err := n.check(); err != nil {
 		return Name{}, err
@@ -114,14 +114,14 @@ func (p namePart) check() error {
 	case p.text == "":
 		return status.New(status.InvalidName, "the %s name is empty", p.what)
 	case len(p.text) > MaxNamePart:
-		return status.New(status.InvalidName, "%s name %s has %d bytes, at most %d are allowed",
+		return status.New(status.InvalidName, "%s name %s has %d bytes, maximum is %d",
 			p.what, quote(p.text), len(p.text), MaxNamePart)
 	case p.text == "." || p.text == "..":
 		return status.New(status.InvalidName, "%s name %s is not allowed", p.what, quote(p.text))
 	}
 	for i, r := range p.text {
 		if !allowed(r) {
-			return status.New(status.InvalidName, "%s name %s has %q at byte %d, allowed are a-z A-Z 0-9 . _ -",
+			return status.New(status.InvalidName, "%s name %s has invalid character %q at byte %d: use only a-z A-Z 0-9 . _ -",
 				p.what, quote(p.text), r, i)
 		}
 	}

@@ -33,7 +33,7 @@ type Node struct {
 
 // LostError returns the error with which a lost node is rejected.
 func (n *Node) LostError() error {
-	return status.New(status.NodeLost, "node %s, store %v, was removed, or replaced by another one", n.Name, n.Store)
+	return status.New(status.NodeLost, "node %s (store %v) was removed or replaced", n.Name, n.Store)
 }
 
 // Cluster returns the cluster ID, or zero before the cluster is bootstrapped.
@@ -108,14 +108,14 @@ func (n *Node) check() error {
 		}
 	}
 	if len(n.Attrs) > MaxAttributes {
-		return status.New(status.InvalidArgument, "node %s has %d attributes, at most %d", n.Name, len(n.Attrs), MaxAttributes)
+		return status.New(status.InvalidArgument, "node %s has %d attributes, maximum is %d", n.Name, len(n.Attrs), MaxAttributes)
 	}
 	for _, key := range slices.Sorted(maps.Keys(n.Attrs)) {
 		if err := (namePart{"attribute", key}).check(); err != nil {
 			return err
 		}
 		if value := n.Attrs[key]; !isWord(value) {
-			return status.New(status.InvalidArgument, "attribute %s of node %s is %s, allowed are 1 to %d printable characters without spaces",
+			return status.New(status.InvalidArgument, "attribute %s of node %s is %s, must be 1 to %d printable characters without spaces",
 				key, n.Name, quote(value), MaxNamePart)
 		}
 	}

@@ -102,7 +102,7 @@ var defaultSettings = func() Settings {
 	for i := range settingsTable {
 		row := &settingsTable[i]
 		if err := row.set(&s, row.Default); err != nil {
-			panic("catalog: the default of " + row.Name + " is out of its own bounds")
+			panic("catalog: the default of " + row.Name + " is out of range")
 		}
 	}
 	return s
@@ -122,7 +122,7 @@ func (s Settings) With(changes map[string]string) (Settings, error) {
 			return Settings{}, err
 		}
 		if err := row.set(&s, changes[name]); err != nil {
-			return Settings{}, status.New(status.InvalidArgument, "setting %s: %s is not allowed (%w), allowed: %s",
+			return Settings{}, status.New(status.InvalidArgument, "setting %s: invalid value %s (%w), allowed: %s",
 				name, quote(changes[name]), err, row.Allowed)
 		}
 	}
@@ -158,7 +158,7 @@ func (s Settings) Check() error {
 		row := &settingsTable[i]
 		text, scratch := row.get(&s), s
 		if err := row.set(&scratch, text); err != nil {
-			return status.New(status.InvalidArgument, "setting %s: %s is not allowed, allowed: %s",
+			return status.New(status.InvalidArgument, "setting %s: invalid value %s, allowed: %s",
 				row.Name, quote(text), row.Allowed)
 		}
 	}
@@ -169,7 +169,7 @@ func (s Settings) Check() error {
 func lookupSetting(name string) (*Setting, error) {
 	switch name {
 	case "type", "name":
-		return nil, status.New(status.InvalidArgument, "the %s of a topic is fixed when it is created", name)
+		return nil, status.New(status.InvalidArgument, "the %s of a topic cannot be changed after it is created", name)
 	}
 	names := make([]string, 0, len(settingsTable))
 	for i := range settingsTable {
@@ -178,6 +178,6 @@ func lookupSetting(name string) (*Setting, error) {
 		}
 		names = append(names, settingsTable[i].Name)
 	}
-	return nil, status.New(status.InvalidArgument, "there is no setting %s, the settings are %s",
+	return nil, status.New(status.InvalidArgument, "unknown setting %s, valid settings are %s",
 		quote(name), strings.Join(names, ", "))
 }

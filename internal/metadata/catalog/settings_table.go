@@ -45,79 +45,79 @@ const day = 24 * time.Hour
 var settingsTable = []Setting{
 	{
 		Name: "ack", Default: "quorum", Allowed: "quorum, primary",
-		Meaning: "which stores must have a batch before it is acknowledged: a majority of its replicas, or the " +
-			"leader's alone",
+		Meaning: "which replicas must have a batch before it is acknowledged: a majority, or only the " +
+			"leader",
 		get: func(s *Settings) string { return s.Ack.String() }, set: setAck,
 	},
 	{
 		Name: "fsync", Default: "always", Allowed: "always, never, or an interval from 1ms to 1h",
-		Meaning: "when a batch is forced to stable storage: before it is acknowledged, when the system likes, " +
-			"or each interval",
+		Meaning: "when a batch is synced to disk: before it is acknowledged, when the operating system decides, " +
+			"or at an interval",
 		get: func(s *Settings) string { return s.Fsync.String() }, set: setFsync,
 	},
 	{
 		Name: "replicas", Default: "auto", Allowed: "auto, or a number from 1 to " + strconv.Itoa(MaxReplicas),
-		Meaning: "how many stores hold each segment; auto is three, or as many as there are nodes",
+		Meaning: "the number of replicas of each segment; auto is three, or the number of nodes if there are fewer",
 		get:     getReplicas, set: setReplicas,
 	},
 	{
-		Name: "spread", Default: defaultSpread, Allowed: "the name of an attribute of nodes",
-		Meaning: "nodes with the same value of this attribute fail together and are one zone; copies are spread over " +
-			"as many as there are",
+		Name: "spread", Default: defaultSpread, Allowed: "the name of a node attribute",
+		Meaning: "the node attribute that defines zones (failure domains); replicas are spread over " +
+			"as many zones as possible",
 		get: func(s *Settings) string { return s.Spread }, set: setSpread,
 	},
 	{
 		Name: "spread-min", Default: "0", Allowed: "0, or a number from 2 to " + strconv.Itoa(MaxReplicas),
-		Meaning: "in how many zones each segment is to be; 0 takes what there is",
+		Meaning: "the minimum number of zones for the replicas of each segment; 0 uses the available zones",
 		get:     func(s *Settings) string { return strconv.Itoa(int(s.SpreadMin)) }, set: setSpreadMin,
 	},
 	{
 		Name: "spread-mode", Default: "hard", Allowed: "hard, soft",
-		Meaning: "what a zone lacks that is missing for spread-min: hard leaves its copy out until there is one, soft " +
-			"makes it in another zone",
+		Meaning: "what happens with fewer zones than spread-min: hard omits the replica until a zone is available, soft " +
+			"places it in another zone",
 		get: getSpreadMode, set: setSpreadMode,
 	},
 	sizeSetting("segment-bytes", "1GiB", 64<<10, 16<<30, false,
-		"an open segment is sealed and the next one opened when it has this size",
+		"the size at which the open segment is sealed and a new one is started",
 		func(s *Settings) *uint64 { return &s.SegmentBytes }),
 	durationSetting("segment-age", "1h", time.Second, 30*day, false,
-		"an open segment that is not empty is sealed and the next one opened at this age",
+		"the age at which a non-empty open segment is sealed and a new one is started",
 		func(s *Settings) *time.Duration { return &s.SegmentAge }),
 	sizeSetting("retention-bytes", "0", 1, 1<<50, true,
-		"a topic's oldest sealed segment is deleted while the others still hold this much, "+
-			"in a cache with the values that were written longest ago; 0 keeps everything; not for counters",
+		"the oldest sealed segment is deleted as long as the rest of the topic is at least this large, "+
+			"which in a cache drops the least recently written values; 0 keeps everything; not for counters",
 		func(s *Settings) *uint64 { return &s.RetentionBytes }),
 	durationSetting("retention-age", "0", time.Second, 36_500*day, true,
 		"sealed segments are deleted when their newest record is older than this, "+
-			"in a cache with their values; 0 keeps everything; not for counters",
+			"which in a cache drops their values; 0 keeps everything; not for counters",
 		func(s *Settings) *time.Duration { return &s.RetentionAge }),
 	sizeSetting("retention-hold-bytes", "0", 1, 1<<50, true,
-		"what retention would delete and groups or queues still need is kept while the topic holds no more "+
-			"than this; 0 keeps nothing for them",
+		"records that groups or queues still need are kept past retention while the topic is no larger "+
+			"than this; 0 disables the hold",
 		func(s *Settings) *uint64 { return &s.RetentionHoldBytes }),
 	sizeSetting("max-value-bytes", "1MiB", 1, record.MaxValueBound, false,
-		"the most bytes that a record's value may have",
+		"the maximum size of a record's value",
 		func(s *Settings) *uint64 { return &s.MaxValueBytes }),
 	{
 		Name: "max-ranges", Default: strconv.Itoa(defaultMaxRanges), Allowed: "1 to " + strconv.Itoa(MaxRanges),
-		Meaning: "the most ranges that take records; a topic that has more keeps them",
+		Meaning: "the maximum number of writable ranges; a topic that already has more keeps them",
 		get:     func(s *Settings) string { return strconv.FormatUint(uint64(s.MaxRanges), 10) }, set: setMaxRanges,
 	},
 	sizeSetting("split-rate", "32MiB", 64<<10, 1<<40, true,
-		"a range to which this much is written each second is split, and merged again when little is written; 0 leaves "+
-			"the ranges as they are",
+		"the write rate per second at which a range is split; ranges merge again when the rate is low; 0 disables "+
+			"automatic splits and merges",
 		func(s *Settings) *uint64 { return &s.SplitRate }),
 	sizeSetting("split-bytes", "64GiB", 64<<10, 1<<50, true,
-		"a range whose sealed segments have this much is split, unless split-rate is 0; 0 is never",
+		"the total size of sealed segments at which a range is split, unless split-rate is 0; 0 disables splits by size",
 		func(s *Settings) *uint64 { return &s.SplitBytes }),
 	durationSetting("duplicate-window", "2m", time.Second, 7*24*time.Hour, true,
 		"how long a record with the same key and message ID (the header "+record.MessageIDHeader+
-			") is a duplicate; 0 stores every record. Puts, deletes and adds have at least 2h",
+			") is treated as a duplicate; 0 stores every record. Puts, deletes and adds use at least 2h",
 		func(s *Settings) *time.Duration { return &s.DuplicateWindow }),
 	{
 		Name: "key-index", Default: "false", Allowed: "true, false",
-		Meaning: "a log finds its keys: an append may have a condition, and the records of one key are read " +
-			"without the others; fixed when the topic is created",
+		Meaning: "index a log by key, which allows conditional appends and reading the records of " +
+			"a single key; fixed when the topic is created",
 		get: func(s *Settings) string { return strconv.FormatBool(s.KeyIndex) }, set: setKeyIndex,
 	},
 }
@@ -185,8 +185,8 @@ func durationSetting(name, def string, low, high time.Duration, orZero bool, mea
 }
 
 var (
-	errBounds = errors.New("it is out of bounds")
-	errChoice = errors.New("it is none of the choices")
+	errBounds = errors.New("out of range")
+	errChoice = errors.New("unknown option")
 )
 
 func setAck(s *Settings, text string) error {
@@ -240,7 +240,7 @@ func setReplicas(s *Settings, text string) error {
 
 func setSpread(s *Settings, text string) error {
 	if (namePart{"attribute", text}).check() != nil {
-		return errors.New("it is no name")
+		return errors.New("not a valid name")
 	}
 	s.Spread = text
 	return nil
@@ -299,7 +299,7 @@ func parseCount(text string, limit uint64) (uint64, error) {
 	case errors.Is(err, strconv.ErrRange):
 		return 0, errBounds
 	case err != nil:
-		return 0, errors.New("it is no number")
+		return 0, errors.New("not a number")
 	case n < 1 || n > limit:
 		return 0, errBounds
 	}

@@ -160,24 +160,24 @@ func TestSettingErrorMessages(t *testing.T) {
 	for _, tc := range []struct{ name, value, says string }{
 		{
 			"segment-bytes", "1KiB",
-			`setting segment-bytes: "1KiB" is not allowed (it is out of bounds), ` +
+			`setting segment-bytes: invalid value "1KiB" (out of range), ` +
 				`allowed: 64KiB to 16GiB, in bytes or with KiB, MiB, GiB or TiB`,
 		},
 		{
 			"retention-age", "5",
-			`setting retention-age: "5" is not allowed (a duration is like 500ms, 90s, 1h30m or 7d), ` +
+			`setting retention-age: invalid value "5" (expected a duration like 500ms, 90s, 1h30m or 7d), ` +
 				`allowed: 0, or 1s to 36500d`,
 		},
-		{"ack", "all", `setting ack: "all" is not allowed (it is none of the choices), allowed: quorum, primary`},
+		{"ack", "all", `setting ack: invalid value "all" (unknown option), allowed: quorum, primary`},
 		{
 			"replicas", "9",
-			`setting replicas: "9" is not allowed (it is out of bounds), allowed: auto, or a number from 1 to 7`,
+			`setting replicas: invalid value "9" (out of range), allowed: auto, or a number from 1 to 7`,
 		},
-		{"type", "cache", `the type of a topic is fixed when it is created`},
-		{"name", "x", `the name of a topic is fixed when it is created`},
+		{"type", "cache", `the type of a topic cannot be changed after it is created`},
+		{"name", "x", `the name of a topic cannot be changed after it is created`},
 		{
 			"color", "red",
-			`there is no setting "color", the settings are ack, fsync, replicas, spread, spread-min, spread-mode, ` +
+			`unknown setting "color", valid settings are ack, fsync, replicas, spread, spread-min, spread-mode, ` +
 				`segment-bytes, segment-age, retention-bytes, retention-age, retention-hold-bytes, max-value-bytes, max-ranges, split-rate, split-bytes, duplicate-window, key-index`,
 		},
 	} {

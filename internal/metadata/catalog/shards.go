@@ -58,7 +58,7 @@ func (c *Catalog) Restore(s *State) {
 func (c *Catalog) Apply(v Vnode, cmd Command) (Result, error) {
 	s := c.State(v)
 	if s == nil {
-		return Result{}, fmt.Errorf("%w: there is no vnode %d", ErrMalformed, v)
+		return Result{}, fmt.Errorf("%w: vnode %d does not exist", ErrMalformed, v)
 	}
 	res, err := s.Apply(cmd)
 	if res.Child != nil {

@@ -28,7 +28,7 @@ func slotsFor(writer ident.StoreID, chosen, present []ident.StoreID) ([]ident.St
 		chosen = []ident.StoreID{writer}
 	}
 	if !slices.Contains(chosen, writer) {
-		return nil, fmt.Errorf("%w: a segment that is not on its writer's store %v", ErrMalformed, writer)
+		return nil, fmt.Errorf("%w: segment replicas must include the leader's store %v", ErrMalformed, writer)
 	}
 	if err := checkSlots(chosen); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
@@ -47,7 +47,7 @@ func sharedSlots(chosen, present []ident.StoreID) []ident.StoreID {
 // checkSlots verifies that slots holds at least one store and no store twice. Vacant slots are allowed.
 func checkSlots(slots []ident.StoreID) error {
 	if len(slots) > MaxSlots {
-		return fmt.Errorf("a segment with %d slots, at most %d", len(slots), MaxSlots)
+		return fmt.Errorf("segment has %d replica slots, maximum is %d", len(slots), MaxSlots)
 	}
 	stores := 0
 	for i, store := range slots {
@@ -55,12 +55,12 @@ func checkSlots(slots []ident.StoreID) error {
 			continue
 		}
 		if slices.Contains(slots[:i], store) {
-			return fmt.Errorf("a segment that is on store %v twice", store)
+			return fmt.Errorf("segment lists store %v twice", store)
 		}
 		stores++
 	}
 	if stores == 0 {
-		return fmt.Errorf("a segment on no store, with %d vacant slots", len(slots))
+		return fmt.Errorf("segment has no replicas, only %d vacant slots", len(slots))
 	}
 	return nil
 }

@@ -200,7 +200,7 @@ func (w *chunkWriter) add(item *pb.SnapshotItem) bool {
 func (w *chunkWriter) flush() bool {
 	b, err := w.chunk.MarshalVT()
 	if err != nil {
-		panic("catalog: a snapshot's message does not encode: " + err.Error())
+		panic("catalog: encode snapshot: " + err.Error())
 	}
 	clear(w.chunk.Items)
 	w.chunk.Items, w.size = w.chunk.Items[:0], 0

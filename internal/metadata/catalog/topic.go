@@ -46,7 +46,7 @@ func (t *Topic) find(id ident.RangeID) (int, bool) {
 func (t *Topic) must(id ident.RangeID) *Range {
 	r, ok := t.Range(id)
 	if !ok {
-		panic("catalog: topic " + t.Name.String() + " lost " + id.String())
+		panic("catalog: topic " + t.Name.String() + " is missing range " + id.String())
 	}
 	return r
 }

@@ -20,7 +20,7 @@ func ParseTopicType(s string) (TopicType, error) {
 			return t, nil
 		}
 	}
-	return 0, status.New(status.InvalidArgument, "topic type %s is not allowed, allowed are log, cache, counter", quote(s))
+	return 0, status.New(status.InvalidArgument, "invalid topic type %s: must be log, cache or counter", quote(s))
 }
 
 // Valid reports whether t is a known topic type.

@@ -14,9 +14,9 @@ var sizeUnits = []struct {
 }{{"TiB", 40}, {"GiB", 30}, {"MiB", 20}, {"KiB", 10}}
 
 var (
-	errSize     = errors.New("a size is a whole number of bytes, or one with KiB, MiB, GiB or TiB")
-	errDuration = errors.New("a duration is like 500ms, 90s, 1h30m or 7d")
-	errMillis   = errors.New("a duration is a whole number of milliseconds")
+	errSize     = errors.New("a size must be a whole number, optionally followed by KiB, MiB, GiB or TiB")
+	errDuration = errors.New("expected a duration like 500ms, 90s, 1h30m or 7d")
+	errMillis   = errors.New("a duration must be a whole number of milliseconds")
 )
 
 // ParseSize parses a byte count with an optional suffix KiB, MiB, GiB or TiB.
@@ -50,7 +50,7 @@ func FormatSize(n uint64) string {
 func canonicalSize(text string) string {
 	n, err := ParseSize(text)
 	if err != nil {
-		panic("catalog: size " + text)
+		panic("catalog: invalid size " + text)
 	}
 	return strconv.FormatUint(n, 10)
 }

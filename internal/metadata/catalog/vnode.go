@@ -84,7 +84,7 @@ func (t Table) with(vnodes []Vnode) (Table, error) {
 			continue
 		}
 		if child, ok := next.Child(v.Parent()); !next.Has(v.Parent()) || !ok || child != v {
-			return nil, fmt.Errorf("no split of the vnodes %v makes vnode %d", next, v)
+			return nil, fmt.Errorf("no split of the vnodes %v produces vnode %d", next, v)
 		}
 		next = append(next, v)
 	}
@@ -115,19 +115,19 @@ func (s *State) sharded() bool { return s.depth > 0 || len(s.table) > 0 }
 func (s *State) checkVnode() error {
 	switch table, err := Table(nil).with(s.table); {
 	case s.depth > maxDepth || s.depth < s.vnode.firstDepth():
-		return fmt.Errorf("vnode %d of depth %d", s.vnode, s.depth)
+		return fmt.Errorf("vnode %d has invalid depth %d", s.vnode, s.depth)
 	case err != nil || !slices.Equal(table, s.table):
-		return fmt.Errorf("the vnode table %v", s.table)
+		return fmt.Errorf("invalid vnode table %v", s.table)
 	case !s.owns(uint64(s.nextRange)) || !s.owns(uint64(s.nextSegment)):
-		return fmt.Errorf("vnode %d of depth %d would give out %v and %v", s.vnode, s.depth, s.nextRange, s.nextSegment)
+		return fmt.Errorf("vnode %d at depth %d does not own its next range ID %v or segment ID %v", s.vnode, s.depth, s.nextRange, s.nextSegment)
 	case s.vnode != Root && len(s.table)+len(s.nodes)+len(s.access) > 0:
-		return fmt.Errorf("vnode %d has what only the root has", s.vnode)
+		return fmt.Errorf("vnode %d has a vnode table, nodes or ACL entries, which only the root may have", s.vnode)
 	case len(s.losses) > MaxNodes || len(s.losses) > 0 && !s.sharded():
-		return fmt.Errorf("%d losses of nodes", len(s.losses))
+		return fmt.Errorf("invalid lost node count %d", len(s.losses))
 	}
 	for _, t := range s.ordered {
 		if !s.owns(t.Name.hash()) {
-			return fmt.Errorf("topic %s is not of vnode %d", t.Name, s.vnode)
+			return fmt.Errorf("topic %s does not belong to vnode %d", t.Name, s.vnode)
 		}
 	}
 	return nil

@@ -38,7 +38,7 @@ func (d *Driver) Barrier(ctx context.Context, id multiraft.GroupID) error {
 	case <-l.done:
 		return l.err
 	case <-ctx.Done():
-		return status.New(status.Unavailable, "%s: no leader said in time what is committed: %w", id, ctx.Err())
+		return status.New(status.Unavailable, "%s: timed out waiting for a leader to confirm the commit index: %w", id, ctx.Err())
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 // Bootstrap writes state as the initial catalog of a store that has none, and returns once it is durable.
 func Bootstrap(store *storage.Store, clock func() time.Time, state *catalog.State) error {
 	if len(logSegments(store)) > 0 {
-		return errors.New("the store has a catalog")
+		return errors.New("the store already has a catalog")
 	}
 	s := &shards{catalog: catalog.NewCatalog(state)}
 	d, err := OpenDriver(store, Config{

@@ -48,7 +48,7 @@ func (c *Control) Propose(ctx context.Context, cmd catalog.Command) (catalog.Res
 func (v Vnode) Forwarded(ctx context.Context, token multiraft.Token, command []byte) error {
 	// An undecodable command must never enter the log, because it would stop every member.
 	if _, err := catalog.UnmarshalCommand(command); err != nil {
-		return status.New(status.InvalidArgument, "a forwarded command: %w", err)
+		return status.New(status.InvalidArgument, "invalid forwarded command: %w", err)
 	}
 	_, err := v.c.driver.propose(ctx, v.group(), &proposal{token: token, data: command})
 	if errors.Is(err, ErrRepeated) {
@@ -99,9 +99,9 @@ func (v Vnode) command(ctx context.Context, token multiraft.Token, b []byte) (an
 		}
 	}
 	if ambiguous != nil {
-		return nil, status.New(status.Unknown, "it is not known in time whether the command is applied: %w", ambiguous)
+		return nil, status.New(status.Unknown, "timed out; the command may or may not have been applied: %w", ambiguous)
 	}
-	return nil, status.New(status.Unavailable, "nobody took the command in time: %w", cmp.Or(last, ctx.Err()))
+	return nil, status.New(status.Unavailable, "timed out waiting for a leader to accept the command: %w", cmp.Or(last, ctx.Err()))
 }
 
 // isAmbiguous reports whether an operation that failed with err may still have taken effect.

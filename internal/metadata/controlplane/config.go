@@ -76,7 +76,7 @@ const maxProposalBytes = 4 << 20
 
 func (c *Config) fill(store *storage.Store) error {
 	if c.Host.MaxProposalBytes > maxProposalBytes {
-		return fmt.Errorf("control: proposals of %d bytes, at most %d", c.Host.MaxProposalBytes, maxProposalBytes)
+		return fmt.Errorf("controlplane: proposal size limit of %d bytes exceeds the maximum of %d", c.Host.MaxProposalBytes, maxProposalBytes)
 	}
 	if c.Tick == 0 {
 		c.Tick = 50 * time.Millisecond

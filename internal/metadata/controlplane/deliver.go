@@ -45,13 +45,13 @@ func outcomeError(o multiraft.Outcome) error {
 	case multiraft.Decided:
 		return nil
 	case multiraft.Rejected:
-		return status.New(status.Unavailable, "%s: the command was not taken", o.Group)
+		return status.New(status.Unavailable, "%s: the command was rejected", o.Group)
 	}
 	return errUnknown(o.Group)
 }
 
 func errUnknown(id multiraft.GroupID) error {
-	return status.New(status.Unknown, "%s: the leadership was lost before it was known whether the command is committed", id)
+	return status.New(status.Unknown, "%s: lost leadership; the command may or may not have been committed", id)
 }
 
 // apply applies a group's committed entries to its state machine.
@@ -130,7 +130,7 @@ func (d *Driver) offerSnapshot(id multiraft.GroupID) {
 		}
 		d.inbox.post(func() {
 			if err := d.host.OfferSnapshot(id, index, b); err != nil {
-				d.cfg.Log.Warn("a member that is behind gets no snapshot", "group", id, "err", err)
+				d.cfg.Log.Warn("cannot send snapshot to lagging member", "group", id, "err", err)
 			}
 		})
 	})
@@ -150,7 +150,7 @@ func (d *Driver) maybeJoin(s multiraft.UnknownPeer) {
 		d.drop(s.Group)
 	}
 	if err := d.host.Join(s.Group, s.Self); err != nil {
-		d.cfg.Log.Warn("cannot join a group", "group", s.Group, "err", err)
+		d.cfg.Log.Warn("cannot join raft group", "group", s.Group, "err", err)
 		return
 	}
 	d.add(newReplica(s.Group, s.Self, d.cfg.Machine(s.Group)))
@@ -168,7 +168,7 @@ func (d *Driver) add(p *replica) {
 func (d *Driver) drop(id multiraft.GroupID) {
 	p := d.replicas[id]
 	p.endAll(errUnknown(id), errClosed)
-	p.read.end(status.New(status.Unavailable, "%s is not on this store any more", id))
+	p.read.end(status.New(status.Unavailable, "%s is no longer hosted on this store", id))
 	d.board.publish(id, groupStatus{})
 	delete(d.replicas, id)
 	d.order = slices.DeleteFunc(d.order, func(o multiraft.GroupID) bool { return o == id })

@@ -27,7 +27,7 @@ func (d *Driver) restartHost() {
 	if d.err != nil {
 		return
 	}
-	d.cfg.Log.Warn("the disk is full: the control plane's log took no record", "err", why)
+	d.cfg.Log.Warn("cannot append to the control plane log: disk is full", "err", why)
 	host, err := multiraft.New(d.cfg.Host)
 	d.must(err)
 	for _, id := range d.order {

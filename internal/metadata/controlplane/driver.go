@@ -88,7 +88,7 @@ func OpenDriver(store *storage.Store, cfg Config) (*Driver, error) {
 	go d.run()
 	if err := <-d.opened; err != nil {
 		d.Close()
-		return nil, fmt.Errorf("begin to lead: %w", err)
+		return nil, fmt.Errorf("acquire leadership: %w", err)
 	}
 	return d, nil
 }
@@ -216,7 +216,7 @@ func (d *Driver) fail(err error) {
 	}
 	d.err = err
 	d.failed.Store(&err)
-	d.cfg.Log.Error("the control plane of this store has stopped", "err", err)
+	d.cfg.Log.Error("control plane stopped", "err", err)
 	d.failAll(err)
 	d.checkOpened()
 }

@@ -42,7 +42,7 @@ func Inspect(store *storage.Store) (*catalog.State, error) {
 	}
 	for _, v := range s.catalog.Vnodes() {
 		if !there[GroupOf(v.Vnode())] {
-			return nil, status.New(status.InvalidArgument, "this data directory has not got vnode %d of the catalog: take that of another node", v.Vnode())
+			return nil, status.New(status.InvalidArgument, "this data directory does not contain catalog vnode %d: use the data directory of another node", v.Vnode())
 		}
 	}
 	return s.catalog.Root(), nil

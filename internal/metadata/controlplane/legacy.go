@@ -34,7 +34,7 @@ type loader struct {
 
 func (l *loader) entry(v []byte) error {
 	if len(v) == 0 {
-		return status.New(status.DataCorrupt, "an empty entry")
+		return status.New(status.DataCorrupt, "empty catalog log entry")
 	}
 	switch v[0] {
 	case entrySnapshot:
@@ -50,7 +50,7 @@ func (l *loader) entry(v []byte) error {
 		_, _ = l.state.Apply(cmd)
 		return nil
 	default:
-		return status.New(status.DataNewer, "an entry of kind %q, which this program does not know", v[0])
+		return status.New(status.DataNewer, "unknown catalog log entry kind %q", v[0])
 	}
 }
 

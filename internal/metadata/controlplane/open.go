@@ -63,7 +63,7 @@ func (d *Driver) newest() (info storage.Info, h *history, err error) {
 		case logs[i].Lost > 0:
 			// The repair may have removed the rest of the head and everything acknowledged since, so the
 			// previous log cannot be trusted.
-			return info, nil, status.New(status.DataCorrupt, "the control plane's log %v lost its beginning in a repair: %w", logs[i].ID, err)
+			return info, nil, status.New(status.DataCorrupt, "a repair removed the start of control plane log %v: %w", logs[i].ID, err)
 		}
 	}
 	return info, nil, nil
@@ -74,7 +74,7 @@ func (d *Driver) newest() (info storage.Info, h *history, err error) {
 func (d *Driver) found(voters []ident.StoreID) error {
 	head, err := newHead(d.store, d.cfg.Clock)
 	if err != nil {
-		return fmt.Errorf("begin the raft log: %w", err)
+		return fmt.Errorf("create the raft log: %w", err)
 	}
 	states := map[multiraft.GroupID]multiraft.State{}
 	for _, id := range d.cfg.Groups {
@@ -93,7 +93,7 @@ func (d *Driver) found(voters []ident.StoreID) error {
 		d.add(p)
 	}
 	if err := head.finish(); err != nil {
-		return head.discard(fmt.Errorf("begin the raft log: %w", err))
+		return head.discard(fmt.Errorf("create the raft log: %w", err))
 	}
 	d.useLog(head.log, head.log.bytes)
 	return d.restore(states)
@@ -106,7 +106,7 @@ func (d *Driver) resume(info storage.Info, h *history) error {
 	for id, g := range h.groups {
 		if info.Lost > 0 && len(g.Meta.Membership.Members) != 1 {
 			return status.New(status.DataCorrupt,
-				"%s: the log lost its end in a repair, and with it what this store promised the other members; it can only come back as a new store", id)
+				"%s: a repair truncated the raft log, so votes and acknowledged entries may be lost; this node can only rejoin as a new store", id)
 		}
 		if d.cfg.Alone {
 			g.State = multiraft.ForceSingleMember(g.State, d.store.Identity())
@@ -114,7 +114,7 @@ func (d *Driver) resume(info storage.Info, h *history) error {
 		p := newReplica(id, g.Self, d.cfg.Machine(id))
 		if g.Meta.Index > 0 {
 			if err := p.restore(g.Meta, g.payload); err != nil {
-				return fmt.Errorf("%s: the snapshot at %d: %w", id, g.Meta.Index, err)
+				return fmt.Errorf("%s: restore snapshot at index %d: %w", id, g.Meta.Index, err)
 			}
 		}
 		states[id] = g.State
@@ -123,7 +123,7 @@ func (d *Driver) resume(info storage.Info, h *history) error {
 	if !info.Sealed && info.Lost == 0 && !d.cfg.Alone {
 		seg, ok := d.store.Segment(info.ID)
 		if !ok {
-			return fmt.Errorf("segment %v is gone", info.ID)
+			return fmt.Errorf("segment %v not found", info.ID)
 		}
 		d.useLog(newLog(seg, d.cfg.Clock), h.head)
 		d.log.bytes, d.rollAt = h.bytes, d.rollAt+h.head
@@ -131,7 +131,7 @@ func (d *Driver) resume(info storage.Info, h *history) error {
 	}
 	head, err := newHead(d.store, d.cfg.Clock)
 	if err != nil {
-		return fmt.Errorf("begin the next raft log: %w", err)
+		return fmt.Errorf("roll the raft log: %w", err)
 	}
 	for _, id := range d.order {
 		s, g := states[id], h.groups[id]
@@ -139,7 +139,7 @@ func (d *Driver) resume(info storage.Info, h *history) error {
 		head.rest(id, s.Hard, s.Entries)
 	}
 	if err := head.finish(); err != nil {
-		return head.discard(fmt.Errorf("begin the next raft log: %w", err))
+		return head.discard(fmt.Errorf("roll the raft log: %w", err))
 	}
 	d.useLog(head.log, head.log.bytes)
 	return d.restore(states)
@@ -186,7 +186,7 @@ func (d *Driver) deleteOthers() error {
 	}
 	err := d.store.Delete(old...)
 	if status.CodeOf(err) == status.DiskFull {
-		d.cfg.Log.Warn("old logs of the control plane are not deleted yet", "err", err)
+		d.cfg.Log.Warn("cannot delete old control plane logs yet", "err", err)
 		return nil
 	}
 	return err

@@ -76,21 +76,21 @@ func payload(t *tokens, m Machine) iter.Seq[[]byte] {
 func openPayload(b []byte, m Machine) (tokens, error) {
 	t := newTokens()
 	if len(b) > 0 && b[0] > payloadVersion {
-		return t, status.New(status.DataNewer, "a snapshot of version %d, this program knows version %d", b[0], payloadVersion)
+		return t, status.New(status.DataNewer, "snapshot has version %d, but this program supports up to version %d", b[0], payloadVersion)
 	}
 	if len(b) == 0 || b[0] == 0 {
-		return t, status.New(status.DataCorrupt, "%d bytes are no snapshot of a group", len(b))
+		return t, status.New(status.DataCorrupt, "raft snapshot of %d bytes has no valid version", len(b))
 	}
 	s := varint.Scanner{Rest: b[1:]}
 	n := s.Uvarint()
 	if n > maxTokens {
-		return t, status.New(status.DataCorrupt, "a snapshot has %d tokens, at most %d", n, maxTokens)
+		return t, status.New(status.DataCorrupt, "snapshot has %d tokens, maximum is %d", n, maxTokens)
 	}
 	for range n {
 		var k multiraft.Token
 		copy(k[:], s.Take(uint64(len(k))))
 		if s.Bad || t.seen[k] {
-			return t, status.New(status.DataCorrupt, "a snapshot's tokens are not in order")
+			return t, status.New(status.DataCorrupt, "snapshot tokens are truncated or duplicated")
 		}
 		t.add(k)
 	}
@@ -102,7 +102,7 @@ func openPayload(b []byte, m Machine) (tokens, error) {
 		}
 	})
 	if err == nil && s.Bad {
-		err = status.New(status.DataCorrupt, "a snapshot ends before its last chunk does")
+		err = status.New(status.DataCorrupt, "snapshot ends in the middle of a chunk")
 	}
 	return t, err
 }

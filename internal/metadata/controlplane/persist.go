@@ -115,7 +115,7 @@ func (d *Driver) storedAfterPending(batch uint64) {
 	d.must(d.host.Stored(batch))
 }
 
-var errDropped = status.New(status.DiskFull, "a record of the control plane's log was refused because the disk is full")
+var errDropped = status.New(status.DiskFull, "cannot append to the control plane log: the disk is full")
 
 // write encodes one group's part of a Ready.
 func (d *Driver) write(w *recordWriter, p *multiraft.Persist) {

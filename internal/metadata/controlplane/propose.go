@@ -64,7 +64,7 @@ func (d *Driver) withdraw(id multiraft.GroupID, p *proposal, why error) {
 	}
 	if i := slices.Index(r.queue, p); i >= 0 {
 		r.queue = slices.Delete(r.queue, i, i+1)
-		p.err = status.New(status.Unavailable, "%s: the command was not taken in time: %w", id, why)
+		p.err = status.New(status.Unavailable, "%s: the command was not accepted in time: %w", id, why)
 		close(p.done)
 	}
 	if i := slices.Index(r.waiting[p.token], p); i >= 0 {
@@ -82,9 +82,9 @@ func (d *Driver) enqueue(id multiraft.GroupID, p *proposal) {
 	case d.closing:
 		p.err = errClosed
 	case r == nil:
-		p.err = status.New(status.Unavailable, "%s is not on this store", id)
+		p.err = status.New(status.Unavailable, "%s is not hosted on this store", id)
 	case len(r.queue) >= maxQueue:
-		p.err = status.New(status.Overloaded, "%s: %d commands wait, at most %d may", id, len(r.queue), maxQueue)
+		p.err = status.New(status.Overloaded, "%s: the command queue is full: %d queued, limit is %d", id, len(r.queue), maxQueue)
 	default:
 		r.queue = append(r.queue, p)
 		return
@@ -137,7 +137,7 @@ func (d *Driver) Receive(from ident.StoreID, frame []byte) error {
 		return err
 	}
 	if m.From != from || m.To != d.cfg.Host.Store || from == m.To {
-		return status.New(status.ProtocolViolation, "store %s sent a frame from %s to %s to %s", from, m.From, m.To, d.cfg.Host.Store)
+		return status.New(status.ProtocolViolation, "store %s sent a misaddressed frame (from %s, to %s) to store %s", from, m.From, m.To, d.cfg.Host.Store)
 	}
 	d.inbox.postFrame(len(frame), func() {
 		if d.err == nil {

@@ -169,11 +169,11 @@ func raftIsEmpty(h raftpb.HardState) bool { return h == raftpb.HardState{} }
 func scanRecord(v []byte, f func(part) error) (flags byte, err error) {
 	switch {
 	case len(v) < recordHead || v[0] != entryRaft:
-		return 0, status.New(status.DataCorrupt, "%d bytes are no record of a raft log", len(v))
+		return 0, status.New(status.DataCorrupt, "raft log record of %d bytes has an invalid header", len(v))
 	case v[1] > RecordVersion:
-		return 0, status.New(status.DataNewer, "a record of version %d, this program knows version %d", v[1], RecordVersion)
+		return 0, status.New(status.DataNewer, "raft log record has version %d, but this program supports up to version %d", v[1], RecordVersion)
 	case v[1] == 0 || v[2]&^(flagContinues|flagMore) != 0:
-		return 0, status.New(status.DataCorrupt, "a record of version %d with the flags %#x", v[1], v[2])
+		return 0, status.New(status.DataCorrupt, "raft log record has invalid version %d or flags %#x", v[1], v[2])
 	}
 	s := varint.Scanner{Rest: v[recordHead:]}
 	for len(s.Rest) > 0 {
@@ -191,13 +191,13 @@ func scanRecord(v []byte, f func(part) error) (flags byte, err error) {
 	return v[2], nil
 }
 
-var errPart = status.New(status.DataCorrupt, "a part of a record is empty, or ends before its bytes")
+var errPart = status.New(status.DataCorrupt, "raft log record has an empty or truncated part")
 
 func scanPart(s *varint.Scanner) (p part, err error) {
 	p.tag = tag(s.Take(1)[0])
 	p.group = multiraft.GroupID(s.Uvarint())
 	if (p.group == 0) != (p.tag == tagHeadComplete) {
-		return p, status.New(status.DataCorrupt, "part %d of a record names group %d", p.tag, p.group)
+		return p, status.New(status.DataCorrupt, "raft log record part %d has invalid group %d", p.tag, p.group)
 	}
 	switch p.tag {
 	case tagSelf:
@@ -220,10 +220,10 @@ func scanPart(s *varint.Scanner) (p part, err error) {
 		}
 	case tagForget, tagHeadComplete:
 	default:
-		err = status.New(status.DataCorrupt, "a record has a part %d, which there is not", p.tag)
+		err = status.New(status.DataCorrupt, "raft log record has unknown part type %d", p.tag)
 	}
 	if err != nil && status.CodeOf(err) != status.DataCorrupt {
-		err = status.New(status.DataCorrupt, "part %d of a record: %w", p.tag, err)
+		err = status.New(status.DataCorrupt, "decode raft log record part %d: %w", p.tag, err)
 	}
 	return p, err
 }

@@ -14,9 +14,9 @@ import (
 
 var (
 	// errUnfinished means that a log's head is incomplete, so the previous log is still authoritative.
-	errUnfinished = errors.New("the log has no whole beginning")
+	errUnfinished = errors.New("the head of the log is incomplete")
 	// errBeforeRaft means that a log has the legacy format from before the catalog used Raft.
-	errBeforeRaft = errors.New("the log is of before Raft")
+	errBeforeRaft = errors.New("the log has the legacy pre-Raft format")
 )
 
 // history is the state reconstructed by replaying a log.
@@ -55,7 +55,7 @@ func replay(store *storage.Store, info storage.Info) (*history, error) {
 func eachRecord(store *storage.Store, info storage.Info, f func(v []byte) error) error {
 	log, ok := store.Segment(info.ID)
 	if !ok {
-		return fmt.Errorf("segment %v is gone", info.ID)
+		return fmt.Errorf("segment %v not found", info.ID)
 	}
 	var r batch.Reader
 	for b, err := range log.Scan(info.Base, info.Tail.Base) {
@@ -111,7 +111,7 @@ func (h *history) apply(p *part) error {
 	g := h.groups[p.group]
 	if g == nil && p.tag != tagHeadComplete && p.tag != tagForget {
 		if p.tag != tagSelf {
-			return status.New(status.DataCorrupt, "%s begins with part %d", p.group, p.tag)
+			return status.New(status.DataCorrupt, "%s: log starts with unexpected part type %d", p.group, p.tag)
 		}
 		g = &groupHistory{}
 		h.groups[p.group] = g
@@ -123,7 +123,7 @@ func (h *history) apply(p *part) error {
 		g.pieces = append(g.pieces, p.piece...)
 	case tagSnapshot:
 		if uint64(len(g.pieces)) != p.total || xxh3.Hash(g.pieces) != p.sum {
-			return status.New(status.DataCorrupt, "%s: a snapshot of %d bytes has another checksum, or is not of %d", p.group, len(g.pieces), p.total)
+			return status.New(status.DataCorrupt, "%s: snapshot checksum or size mismatch: got %d bytes, expected %d", p.group, len(g.pieces), p.total)
 		}
 		g.Meta, g.payload, g.pieces, g.Entries = p.meta, g.pieces, nil, nil
 	case tagEntries:
@@ -149,7 +149,7 @@ func (g *groupHistory) append(p *part) error {
 	}
 	keep := es[0].Index - g.Meta.Index - 1
 	if keep > uint64(len(g.Entries)) {
-		return status.New(status.DataCorrupt, "%s: entry %d follows %d", p.group, es[0].Index, g.Meta.Index+uint64(len(g.Entries)))
+		return status.New(status.DataCorrupt, "%s: gap in the raft log: entry %d follows %d", p.group, es[0].Index, g.Meta.Index+uint64(len(g.Entries)))
 	}
 	g.Entries = append(g.Entries[:keep], es...)
 	return nil

@@ -111,7 +111,7 @@ func (d *Driver) abandonRoll() {
 // endRoll ends an unsuccessful roll and schedules a retry. Any leftover log is deleted at the next startup.
 func (d *Driver) endRoll(err error) {
 	if err != nil {
-		d.cfg.Log.Warn("the control plane's log is not rolled yet", "bytes", d.log.bytes, "err", err)
+		d.cfg.Log.Warn("cannot roll the control plane log yet", "bytes", d.log.bytes, "err", err)
 	}
 	d.rolling = nil
 	d.rollAt = d.log.bytes + rollRetryBytes
@@ -163,10 +163,10 @@ func (d *Driver) rolled(snapshots int64, err error) {
 	d.waitingBatch = 0
 	clear(d.lazy) // the new log already has these hard states, from host.Durable
 	d.rolling = nil
-	d.cfg.Log.Debug("the control plane's log is rolled", "bytes", d.log.bytes)
+	d.cfg.Log.Debug("rolled the control plane log", "bytes", d.log.bytes)
 	d.tasks.Go(func() {
 		if err := d.store.Delete(old); err != nil {
-			d.cfg.Log.Warn("an old log of the control plane is not deleted yet", "err", err)
+			d.cfg.Log.Warn("cannot delete old control plane log yet", "err", err)
 		}
 	})
 }

@@ -115,7 +115,7 @@ func (m machine) Restore(chunks iter.Seq[[]byte]) error {
 		return err
 	}
 	if state.Vnode() != m.vnode {
-		return status.New(status.DataCorrupt, "a snapshot of vnode %d stands for vnode %d", state.Vnode(), m.vnode)
+		return status.New(status.DataCorrupt, "snapshot belongs to vnode %d, expected vnode %d", state.Vnode(), m.vnode)
 	}
 	m.set(state)
 	m.notify(Change{All: true})

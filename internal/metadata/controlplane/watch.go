@@ -36,7 +36,7 @@ func (w *watch) wait(ctx context.Context) (any, error) {
 	}
 }
 
-var errResultUnknown = status.New(status.Unknown, "the command is committed, but this store has not heard in time what came of it")
+var errResultUnknown = status.New(status.Unknown, "the command is committed, but this store timed out waiting for its result")
 
 // result returns the outcome of a completed watch. If an earlier attempt was ambiguous, it reports any failure
 // as ambiguous too, because the command may still be applied on other members.
@@ -68,7 +68,7 @@ func (ws watches) endAll(err error) {
 func (ws watches) failSnapshotted(applied *tokens) {
 	for t := range ws {
 		if applied.seen[t] {
-			ws.end(t, nil, status.New(status.Unknown, "the command is applied, but what came of it arrived here only within a snapshot"))
+			ws.end(t, nil, status.New(status.Unknown, "the command was applied, but its result is unknown because this store caught up from a snapshot"))
 		}
 	}
 }

@@ -124,21 +124,21 @@ func (c *Config) applyDefaults() error {
 			*d.value = d.std
 		}
 		if *d.value < 0 {
-			return fmt.Errorf("consensus: %s is %d, at least 1", d.name, *d.value)
+			return fmt.Errorf("multiraft: %s must be at least 1, got %d", d.name, *d.value)
 		}
 	}
 	if c.Parent == nil {
 		c.Parent = func(GroupID) GroupID { return 0 }
 	}
 	if c.Store.IsZero() || c.Random == nil {
-		return fmt.Errorf("consensus: a host needs a store and a random source")
+		return fmt.Errorf("multiraft: a host requires a store ID and a random source")
 	}
 	if c.ElectionTicks <= c.HeartbeatTicks {
-		return fmt.Errorf("consensus: %d election ticks, more than the %d heartbeat ticks", c.ElectionTicks, c.HeartbeatTicks)
+		return fmt.Errorf("multiraft: election ticks (%d) must be greater than heartbeat ticks (%d)", c.ElectionTicks, c.HeartbeatTicks)
 	}
 	const slack = 1 << 20 // allowance for headers, members and read contexts
 	if n := c.MaxMessageBytes + max(c.MaxProposalBytes, c.MaxChunkBytes) + slack; n > MaxFrame {
-		return fmt.Errorf("consensus: a message could have %d bytes, and a frame holds %d", n, MaxFrame)
+		return fmt.Errorf("multiraft: maximum message size of %d bytes exceeds the frame limit of %d", n, MaxFrame)
 	}
 	return nil
 }

@@ -133,7 +133,7 @@ func (h *Host) TransferLeader(id GroupID, to PeerID) error {
 		return err
 	}
 	if !g.membership().Voter(to) {
-		return invalid(id, "peer %d does not vote", to)
+		return invalid(id, "peer %d is not a voter", to)
 	}
 	g.rn.TransferLeader(uint64(to))
 	g.observe()

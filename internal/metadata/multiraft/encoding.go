@@ -24,8 +24,8 @@ const (
 )
 
 var (
-	errMeta    = errors.New("the members of a group are not in order")
-	errEntries = errors.New("entries are not in order")
+	errMeta    = errors.New("group members are out of order")
+	errEntries = errors.New("raft entries are out of order")
 )
 
 // AppendMeta appends the encoding of m to b.
@@ -34,7 +34,7 @@ func AppendMeta(b []byte, m Meta) []byte {
 	b = binary.AppendUvarint(b, m.Term)
 	state, err := m.Membership.State.Marshal()
 	if err != nil {
-		panic("consensus: a configuration does not encode: " + err.Error())
+		panic("multiraft: encode configuration: " + err.Error())
 	}
 	b = binary.AppendUvarint(b, uint64(len(state)))
 	b = append(b, state...)

@@ -62,13 +62,13 @@ func DecodeMessage(b []byte) (Message, error) {
 	switch {
 	case len(b) > 0 && b[0] > FrameVersion:
 		return Message{}, status.New(status.VersionMismatch,
-			"a frame of version %d between stores, this program knows version %d", b[0], FrameVersion)
+			"raft frame has version %d, but this program supports up to version %d", b[0], FrameVersion)
 	case len(b) < frameHead+frameTail || len(b) > MaxFrame || b[0] == 0:
-		return Message{}, status.New(status.ProtocolViolation, "%d bytes are no frame between stores", len(b))
+		return Message{}, status.New(status.ProtocolViolation, "raft frame of %d bytes has an invalid size or version", len(b))
 	}
 	body := b[:len(b)-frameTail]
 	if binary.LittleEndian.Uint64(b[len(body):]) != xxh3.Hash(body) {
-		return Message{}, status.New(status.ProtocolViolation, "a frame between stores has another checksum")
+		return Message{}, status.New(status.ProtocolViolation, "raft frame checksum mismatch")
 	}
 	d := frameDecoder{Scanner: varint.Scanner{Rest: body[1:]}, entries: maxScannedEntries}
 	m := d.message()
@@ -76,12 +76,12 @@ func DecodeMessage(b []byte) (Message, error) {
 		d.err = errFrame
 	}
 	if d.err != nil {
-		return Message{}, status.New(status.ProtocolViolation, "a frame between stores: %w", d.err)
+		return Message{}, status.New(status.ProtocolViolation, "decode raft frame: %w", d.err)
 	}
 	return m, nil
 }
 
-var errFrame = errors.New("it does not end where its parts do")
+var errFrame = errors.New("frame length does not match its contents")
 
 type frameDecoder struct {
 	varint.Scanner
@@ -113,7 +113,7 @@ func (d *frameDecoder) flag() bool {
 func (d *frameDecoder) number() int {
 	n := d.Uvarint()
 	if n > 1<<40 {
-		d.err = fmt.Errorf("a length of %d bytes", n)
+		d.err = fmt.Errorf("length of %d bytes is out of range", n)
 		return 0
 	}
 	return int(n)
@@ -173,7 +173,7 @@ func (g *GroupMessage) encode(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(n))
 	b = append(b, make([]byte, n)...)
 	if _, err := envelope.MarshalToSizedBuffer(b[len(b)-n:]); err != nil {
-		panic("consensus: a message does not encode: " + err.Error())
+		panic("multiraft: encode message: " + err.Error())
 	}
 	return AppendEntries(b, g.Message.Entries)
 }
@@ -182,7 +182,7 @@ func (d *frameDecoder) raft() (g GroupMessage) {
 	g.Group = GroupID(d.Uvarint())
 	n := d.Uvarint()
 	if n > maxEnvelope {
-		d.err = fmt.Errorf("a message of %d bytes beside its entries", n)
+		d.err = fmt.Errorf("message envelope of %d bytes is too large", n)
 		return g
 	}
 	envelope := d.Take(n)
@@ -190,7 +190,7 @@ func (d *frameDecoder) raft() (g GroupMessage) {
 		return g
 	}
 	if again, err := g.Message.Marshal(); err != nil || len(g.Message.Entries) > 0 || !bytes.Equal(again, envelope) {
-		d.err = errors.New("a message is not in its one form")
+		d.err = errors.New("non-canonical message encoding")
 		return g
 	}
 	var es []raftpb.Entry

@@ -346,7 +346,7 @@ func (g *group) apply(m raftpb.Message) {
 		case len(e.Data) > 0:
 			token, data, err := decodeEntry(e.Data)
 			if err != nil {
-				panic("a committed entry cannot be read: " + err.Error())
+				panic("multiraft: read committed entry: " + err.Error())
 			}
 			out.Kind, out.Token, out.Data = Command, token, data
 		}

@@ -62,7 +62,7 @@ func New(cfg Config) (*Host, error) {
 // the same set. A store that was already a member must use Restore instead, or it would forget its votes.
 func (h *Host) Bootstrap(id GroupID, voters []ident.StoreID) error {
 	if len(voters) > h.cfg.MaxMembers {
-		return status.New(status.LimitReached, "group %s: %d voters, at most %d", id, len(voters), h.cfg.MaxMembers)
+		return status.New(status.LimitReached, "group %s: %d voters exceed the limit of %d", id, len(voters), h.cfg.MaxMembers)
 	}
 	s, err := BootstrapState(h.cfg.Store, voters)
 	if err != nil {
@@ -81,17 +81,17 @@ func (h *Host) Bootstrap(id GroupID, voters []ident.StoreID) error {
 // initial state machine and pass it to Restore, instead of calling Bootstrap.
 func BootstrapState(store ident.StoreID, voters []ident.StoreID) (State, error) {
 	if len(voters) == 0 {
-		return State{}, status.New(status.InvalidArgument, "a group is founded without voters")
+		return State{}, status.New(status.InvalidArgument, "a new group must have at least one voter")
 	}
 	m := initialMembership(voters)
 	for i := 1; i < len(m.Members); i++ {
 		if m.Members[i].Store == m.Members[i-1].Store {
-			return State{}, status.New(status.InvalidArgument, "a group is founded with store %s twice", m.Members[i].Store)
+			return State{}, status.New(status.InvalidArgument, "a new group lists store %s twice", m.Members[i].Store)
 		}
 	}
 	self, ok := m.Find(store)
 	if !ok {
-		return State{}, status.New(status.InvalidArgument, "store %s founds a group and is not one of its voters", store)
+		return State{}, status.New(status.InvalidArgument, "store %s must be a voter in the group that it creates", store)
 	}
 	// The log starts after an entry that no member has. A member that joins later must therefore get a
 	// snapshot, from which it learns the membership.
@@ -158,7 +158,7 @@ func (h *Host) Restore(id GroupID, s State) error {
 	last := s.Meta.Index
 	for i := range s.Entries {
 		if last++; s.Entries[i].Index != last {
-			return status.New(status.DataCorrupt, "group %s: entry %d where %d should be", id, s.Entries[i].Index, last)
+			return status.New(status.DataCorrupt, "group %s: found entry %d, expected %d", id, s.Entries[i].Index, last)
 		}
 	}
 	if s.Hard.Commit > last {
@@ -174,11 +174,11 @@ func (h *Host) Restore(id GroupID, s State) error {
 func (h *Host) add(id GroupID, s State) (*group, error) {
 	switch {
 	case id == 0 || s.Self == 0:
-		return nil, status.New(status.InvalidArgument, "group %s: peer %d, neither may be zero", id, s.Self)
+		return nil, status.New(status.InvalidArgument, "group ID and peer ID must be nonzero, got group %s and peer %d", id, s.Self)
 	case h.groups[id] != nil:
-		return nil, status.New(status.ConditionFailed, "group %s is here already", id)
+		return nil, status.New(status.ConditionFailed, "group %s already exists on this store", id)
 	case len(h.groups) >= h.cfg.MaxGroups:
-		return nil, status.New(status.LimitReached, "this store hosts %d groups, its limit", len(h.groups))
+		return nil, status.New(status.LimitReached, "this store has reached the limit of %d raft groups", len(h.groups))
 	}
 	g := &group{h: h, id: id, self: s.Self, tokens: map[Token]bool{}, unwritten: s.Forked, unstored: s.Forked}
 	g.log = &entryLog{hard: s.Hard, state: s.Meta.Membership.State}
@@ -199,7 +199,7 @@ func (h *Host) add(id GroupID, s State) (*group, error) {
 		StepDownOnRemoval: false,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("consensus: group %s: %w", id, err)
+		return nil, fmt.Errorf("multiraft: group %s: %w", id, err)
 	}
 	g.rn = rn
 	g.seen = rn.BasicStatus()
@@ -235,7 +235,7 @@ func (h *Host) find(id GroupID) (*group, error) {
 	if g := h.groups[id]; g != nil {
 		return g, nil
 	}
-	return nil, status.New(status.Unavailable, "group %s is not on this store", id)
+	return nil, status.New(status.Unavailable, "group %s is not hosted on this store", id)
 }
 
 // Tick advances the clock of every group by one tick.
@@ -249,7 +249,7 @@ func (h *Host) Tick() {
 // tolerates like any message loss. It returns an error if the message as a whole is misaddressed.
 func (h *Host) Step(m Message) error {
 	if m.To != h.cfg.Store || m.From == m.To || m.From.IsZero() {
-		return status.New(status.ProtocolViolation, "a message from store %s to %s came to %s", m.From, m.To, h.cfg.Store)
+		return status.New(status.ProtocolViolation, "misaddressed message (from store %s, to %s) received by store %s", m.From, m.To, h.cfg.Store)
 	}
 	for _, b := range m.Heartbeats {
 		h.deliver(m.From, b.Group, b.message())
@@ -297,7 +297,7 @@ func (h *Host) receiver(store ident.StoreID, id GroupID, from, to PeerID) *group
 // them had Ready.Sync set.
 func (h *Host) Stored(batch uint64) error {
 	if batch > h.batch {
-		return fmt.Errorf("consensus: batch %d is stored, but the last was %d", batch, h.batch)
+		return fmt.Errorf("multiraft: batch %d was reported as stored, but the last batch issued is %d", batch, h.batch)
 	}
 	h.stored = max(h.stored, batch)
 	for len(h.queue) > 0 && h.queue[0].number <= batch {
@@ -318,7 +318,7 @@ func (h *Host) Applied(id GroupID, index uint64) error {
 		return err
 	}
 	if index > g.delivered {
-		return fmt.Errorf("consensus: group %s: applied %d, but only %d was handed out", id, index, g.delivered)
+		return fmt.Errorf("multiraft: group %s: applied index %d exceeds delivered index %d", id, index, g.delivered)
 	}
 	g.appliedTo(index)
 	return nil

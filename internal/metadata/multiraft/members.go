@@ -39,7 +39,7 @@ func (h *Host) ChangeMembers(id GroupID, token Token, c Change) error {
 	}
 	if m := g.membership(); slices.Contains(c.Remove, h.cfg.Store) && len(m.State.Voters) > 1 {
 		g.transferToBestVoter()
-		return status.New(status.ConditionFailed, "group %s: another member leads before this one leaves", id)
+		return status.New(status.ConditionFailed, "group %s: leadership must be transferred before the leader is removed", id)
 	}
 	cc, rows, err := g.plan(c)
 	if err != nil {
@@ -51,7 +51,7 @@ func (h *Host) ChangeMembers(id GroupID, token Token, c Change) error {
 	cc.Context = encodeAddedMembers(token, rows)
 	data, err := cc.Marshal()
 	if err != nil {
-		return status.New(status.Internal, "group %s: a change of members: %w", id, err)
+		return status.New(status.Internal, "group %s: change membership: %w", id, err)
 	}
 	return g.propose(token, raftpb.Entry{Type: raftpb.EntryConfChangeV2, Data: data})
 }
@@ -100,7 +100,7 @@ func (g *group) plan(c Change) (cc raftpb.ConfChangeV2, added []Member, err erro
 	}
 	for _, s := range slices.Concat(c.Voters, c.Learners, c.Remove) {
 		if s.IsZero() || named[s] {
-			return cc, nil, invalid(g.id, "store %s is named twice in a change of members, or is none", s)
+			return cc, nil, invalid(g.id, "store ID %s is zero or appears twice in the membership change", s)
 		}
 		named[s] = true
 	}
@@ -116,7 +116,7 @@ func (g *group) plan(c Change) (cc raftpb.ConfChangeV2, added []Member, err erro
 	for _, s := range c.Learners {
 		id, known := peer(s)
 		if known && m.Voter(id) {
-			return cc, nil, invalid(g.id, "store %s votes; it leaves before it can learn", s)
+			return cc, nil, invalid(g.id, "store %s is a voter and must be removed before it can become a learner", s)
 		}
 		if !known {
 			add(raftpb.ConfChangeAddLearnerNode, id)
@@ -131,11 +131,11 @@ func (g *group) plan(c Change) (cc raftpb.ConfChangeV2, added []Member, err erro
 	}
 	switch {
 	case len(cc.Changes) == 0:
-		return cc, nil, status.New(status.ConditionFailed, "group %s: its members are as they should be", g.id)
+		return cc, nil, status.New(status.ConditionFailed, "group %s: the membership change has no effect", g.id)
 	case len(voters) == 0:
-		return cc, nil, invalid(g.id, "the change leaves nobody to vote")
+		return cc, nil, invalid(g.id, "the membership change would leave no voters")
 	case members > g.h.cfg.MaxMembers:
-		return cc, nil, status.New(status.LimitReached, "group %s: %d members, at most %d", g.id, members, g.h.cfg.MaxMembers)
+		return cc, nil, status.New(status.LimitReached, "group %s: %d members exceed the limit of %d", g.id, members, g.h.cfg.MaxMembers)
 	}
 	return cc, added, nil
 }
@@ -144,11 +144,11 @@ func (g *group) plan(c Change) (cc raftpb.ConfChangeV2, added []Member, err erro
 func (g *group) applyConfChange(e raftpb.Entry) {
 	var cc raftpb.ConfChangeV2
 	if err := cc.Unmarshal(e.Data); err != nil {
-		panic("a committed change of members cannot be read: " + err.Error())
+		panic("multiraft: decode committed membership change: " + err.Error())
 	}
 	_, rows, err := decodeAddedMembers(cc.Context)
 	if err != nil {
-		panic("a committed change of members cannot be read: " + err.Error())
+		panic("multiraft: decode committed membership change: " + err.Error())
 	}
 	before := g.membership()
 	state := g.rn.ApplyConfChange(cc)

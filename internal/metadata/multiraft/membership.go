@@ -108,7 +108,7 @@ const (
 	memberBytes  = 8 + 16
 )
 
-var errEntry = errors.New("consensus: an entry that no version up to 1 wrote")
+var errEntry = errors.New("multiraft: malformed entry or unsupported entry version")
 
 // encodeEntry returns an entry's payload: version (1 byte), token (16 bytes) and data.
 func encodeEntry(t Token, data []byte) []byte {

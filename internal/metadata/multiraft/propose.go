@@ -27,7 +27,7 @@ type NotLeaderError struct {
 
 func (e *NotLeaderError) Error() string {
 	if e.Leader.IsZero() {
-		return fmt.Sprintf("group %s has no leader that is known here", e.Group)
+		return fmt.Sprintf("group %s has no known leader", e.Group)
 	}
 	return fmt.Sprintf("group %s is led by store %s", e.Group, e.Leader)
 }
@@ -58,7 +58,7 @@ func (h *Host) Propose(id GroupID, token Token, data []byte) error {
 	case err != nil:
 		return err
 	case len(data) > h.cfg.MaxProposalBytes:
-		return status.New(status.LimitReached, "group %s: a proposal of %d bytes, at most %d", id, len(data), h.cfg.MaxProposalBytes)
+		return status.New(status.LimitReached, "group %s: proposal of %d bytes exceeds the limit of %d", id, len(data), h.cfg.MaxProposalBytes)
 	case g.tokens[token]:
 		return nil
 	}
@@ -69,11 +69,11 @@ func (g *group) propose(token Token, e raftpb.Entry) error {
 	cfg := &g.h.cfg
 	switch {
 	case len(g.inflight) >= cfg.MaxInflight:
-		return status.New(status.Overloaded, "group %s: %d proposals in flight, the limit", g.id, len(g.inflight))
+		return status.New(status.Overloaded, "group %s: reached the limit of %d proposals in flight", g.id, len(g.inflight))
 	case g.inflightBytes+len(e.Data) > cfg.MaxInflightBytes && len(g.inflight) > 0:
-		return status.New(status.Overloaded, "group %s: %d bytes of proposals in flight, at most %d", g.id, g.inflightBytes, cfg.MaxInflightBytes)
+		return status.New(status.Overloaded, "group %s: too many proposal bytes in flight: %d, limit is %d", g.id, g.inflightBytes, cfg.MaxInflightBytes)
 	case g.log.bytes > cfg.MaxLogBytes:
-		return status.New(status.Overloaded, "group %s: a log of %d bytes, at most %d; it must be compacted", g.id, g.log.bytes, cfg.MaxLogBytes)
+		return status.New(status.Overloaded, "group %s: log of %d bytes exceeds the limit of %d and must be compacted", g.id, g.log.bytes, cfg.MaxLogBytes)
 	}
 	// Raft writes the term and index into this slice. It replaces a membership change that it cannot accept now
 	// with an empty entry.
@@ -82,11 +82,11 @@ func (g *group) propose(token Token, e raftpb.Entry) error {
 	g.observe()
 	switch {
 	case errors.Is(err, raft.ErrProposalDropped):
-		return status.New(status.Unavailable, "group %s is handing over its leadership", g.id)
+		return status.New(status.Unavailable, "group %s is transferring leadership", g.id)
 	case err != nil:
 		return status.New(status.Internal, "group %s: propose: %w", g.id, err)
 	case es[0].Type != e.Type:
-		return status.New(status.ConditionFailed, "group %s: another change of members is not finished", g.id)
+		return status.New(status.ConditionFailed, "group %s: another membership change is in progress", g.id)
 	}
 	g.inflight = append(g.inflight, proposal{token: token, index: es[0].Index, term: es[0].Term, bytes: len(e.Data)})
 	g.inflightBytes += len(e.Data)
@@ -105,7 +105,7 @@ func (g *group) completeProposal(e raftpb.Entry) {
 	g.inflightBytes -= p.bytes
 	delete(g.tokens, p.token)
 	if p.term != e.Term {
-		panic("two entries at one index in one leadership")
+		panic("multiraft: two entries with the same index during one leadership term")
 	}
 	g.outcome(p, Decided, e.Index)
 }

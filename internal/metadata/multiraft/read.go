@@ -31,7 +31,7 @@ func (h *Host) ReadIndex(group GroupID, id uint64) error {
 	case g.seen.Lead == raft.None:
 		return g.notLeader()
 	case len(g.reads) >= h.cfg.MaxReads:
-		return status.New(status.Overloaded, "group %s: %d reads wait, the limit", group, len(g.reads))
+		return status.New(status.Overloaded, "group %s: reached the limit of %d pending reads", group, len(g.reads))
 	}
 	h.reads++
 	g.reads = append(g.reads, read{number: h.reads, id: id})
@@ -115,7 +115,7 @@ func (g *group) endReads(which func(read) bool) {
 		if !which(r) {
 			return false
 		}
-		err := status.New(status.Unavailable, "group %s: the read was not answered", g.id)
+		err := status.New(status.Unavailable, "group %s: no response to the read index request", g.id)
 		g.h.next.Reads = append(g.h.next.Reads, Read{Group: g.id, ID: r.id, Err: err})
 		return true
 	})

@@ -45,7 +45,7 @@ func (g *group) meta(index uint64) (Meta, error) {
 		term, err = g.lastSnapshot.Term, nil
 	}
 	if err != nil || index > g.applied || index < g.history[0].index {
-		return Meta{}, invalid(g.id, "index %d, from %d to %d", index, g.history[0].index, g.applied)
+		return Meta{}, invalid(g.id, "index %d is outside the applied range %d to %d", index, g.history[0].index, g.applied)
 	}
 	m := Meta{Index: index, Term: term}
 	for _, c := range g.history {
@@ -109,7 +109,7 @@ func (h *Host) Durable(id GroupID, index uint64) (State, error) {
 	}
 	term, err := g.log.Term(index)
 	if err != nil {
-		return State{}, invalid(id, "index %d, and the log has those from %d to %d", index, g.log.base.Index, g.log.last())
+		return State{}, invalid(id, "index %d is outside the log range %d to %d", index, g.log.base.Index, g.log.last())
 	}
 	return State{
 		Self: g.self, Meta: Meta{Index: index, Term: term}, Hard: g.log.hard, Forked: g.unstored,
@@ -125,7 +125,7 @@ func (h *Host) OfferSnapshot(id GroupID, index uint64, data []byte) error {
 		return err
 	}
 	if len(data) > h.cfg.MaxSnapshotBytes {
-		return status.New(status.LimitReached, "group %s: a snapshot of %d bytes, at most %d", id, len(data), h.cfg.MaxSnapshotBytes)
+		return status.New(status.LimitReached, "group %s: snapshot of %d bytes exceeds the limit of %d", id, len(data), h.cfg.MaxSnapshotBytes)
 	}
 	m, err := g.meta(index)
 	if err != nil {

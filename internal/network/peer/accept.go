@@ -81,7 +81,7 @@ func (m *Mesh) serve(nc net.Conn) {
 		c.abort(err)
 	}
 	c.run()
-	m.cfg.Log.Debug("a node is gone", "name", theirs.Name, "error", c.closeCause())
+	m.cfg.Log.Debug("peer disconnected", "name", theirs.Name, "error", c.closeCause())
 }
 
 // registerInbound registers the connection of an authenticated node. It first closes the node's previous
@@ -134,5 +134,5 @@ func (m *Mesh) reportRejected(nc net.Conn, err error) {
 	}
 	m.lastRejection = code
 	m.mu.Unlock()
-	log("a connection to the port for nodes was refused", "from", nc.RemoteAddr().String(), "error", err)
+	log("rejected peer connection", "from", nc.RemoteAddr().String(), "error", err)
 }

@@ -76,9 +76,9 @@ func (c *conn) call(ctx context.Context, msg Message, more [][]byte) (Message, e
 
 func contextError(ctx context.Context, name string) error {
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return status.New(status.Timeout, "node %s did not answer in time", name)
+		return status.New(status.Timeout, "request to node %s timed out", name)
 	}
-	return status.New(status.Canceled, "a question to node %s was given up", name)
+	return status.New(status.Canceled, "request to node %s was canceled", name)
 }
 
 // start sends a request and returns its ID.
@@ -86,7 +86,7 @@ func (c *conn) start(msg Message, more [][]byte, done func(Message, error)) uint
 	k := &call{done: done}
 	if limit := c.mesh.cfg.MaxCalls; c.node.calls.Add(1) > int64(limit) {
 		c.node.calls.Add(-1)
-		done(Message{}, status.New(status.Overloaded, "%d calls to node %s wait for their answers, which is the most", limit, c.remote.Name))
+		done(Message{}, status.New(status.Overloaded, "reached the limit of %d in-flight requests to node %s", limit, c.remote.Name))
 		return 0
 	}
 	c.mu.Lock()
@@ -106,7 +106,7 @@ func (c *conn) start(msg Message, more [][]byte, done func(Message, error)) uint
 		case errors.Is(err, errBroken):
 			err = c.lost(false)
 		case errors.Is(err, errFull):
-			err = status.New(status.Overloaded, "too much waits to be sent to node %s", c.remote.Name)
+			err = status.New(status.Overloaded, "the send queue for node %s is full", c.remote.Name)
 		}
 		done(Message{}, err)
 	}
@@ -132,8 +132,8 @@ func (c *conn) send(f *frame, more [][]byte, k *call) error {
 		size += len(b)
 	}
 	if size > MaxFrame {
-		c.mesh.cfg.Log.Error("a message to another node is too large", "type", f.Type, "bytes", size, "most", MaxFrame)
-		return status.New(status.FrameTooLarge, "a message of %d bytes to node %s, at most %d", size, c.remote.Name, MaxFrame)
+		c.mesh.cfg.Log.Error("peer message is too large", "type", f.Type, "bytes", size, "most", MaxFrame)
+		return status.New(status.FrameTooLarge, "message of %d bytes to node %s exceeds the limit of %d", size, c.remote.Name, MaxFrame)
 	}
 	err := c.out.add(f, more, k)
 	if err == nil {
@@ -149,11 +149,11 @@ func (c *conn) respond(id uint64, m Message, err error) {
 		if err == nil || errors.Is(err, errBroken) {
 			return
 		}
-		err = status.New(status.Unknown, "the answer could not be sent: %v", err)
+		err = status.New(status.Unknown, "send response: %v", err)
 	}
 	body, err := wire.ErrorMessage(err).MarshalVT()
 	if err != nil {
-		panic("peer: an error does not encode: " + err.Error())
+		panic("peer: encode error response: " + err.Error())
 	}
 	_ = c.send(&frame{kind: rejection, id: id, Message: Message{Body: body}}, nil, nil) // on a broken connection the caller's side fails the call itself
 }
@@ -170,7 +170,7 @@ func decodeResponse(f *frame) (Message, error) {
 func decodeRejection(b []byte) error {
 	var e quirev1.Error
 	if err := e.UnmarshalVT(b); err != nil {
-		return status.New(status.ProtocolViolation, "a malformed refusal: %w", err)
+		return status.New(status.ProtocolViolation, "malformed error response: %w", err)
 	}
 	return wire.StatusError(&e)
 }

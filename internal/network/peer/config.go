@@ -134,13 +134,13 @@ func (c Config) withDefaults() (Config, error) {
 	case err != nil:
 		return c, err
 	case c.Self.Store.IsZero() || c.Self.Process.IsZero():
-		return c, status.New(status.InvalidArgument, "a node without an identity cannot talk to others")
+		return c, status.New(status.InvalidArgument, "peer configuration requires a store ID and a process ID")
 	case len(c.Self.Name) > maxName:
-		return c, status.New(status.InvalidArgument, "the name of a node has %d bytes, at most %d", len(c.Self.Name), maxName)
+		return c, status.New(status.InvalidArgument, "node name has %d bytes, maximum is %d", len(c.Self.Name), maxName)
 	case len(c.Secret) == 0:
-		return c, status.New(status.InvalidArgument, "the nodes of a cluster need a secret")
+		return c, status.New(status.InvalidArgument, "a cluster secret is required")
 	case c.Handler == nil:
-		return c, status.New(status.InvalidArgument, "nobody takes what other nodes send")
+		return c, status.New(status.InvalidArgument, "peer configuration requires a message handler")
 	}
 	return c, nil
 }
@@ -151,7 +151,7 @@ func bound[T ~int | ~int64](name string, field *T, fallback, low, high T) error 
 		*field = fallback
 	}
 	if *field < low || *field > high {
-		return status.New(status.InvalidArgument, "between nodes: %s is %v, want %v to %v", name, *field, low, high)
+		return status.New(status.InvalidArgument, "peer setting %s must be between %v and %v, got %v", name, low, high, *field)
 	}
 	return nil
 }

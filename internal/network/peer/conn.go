@@ -118,9 +118,9 @@ func (c *conn) closeCause() error {
 // unknown.
 func (c *conn) lost(sent bool) error {
 	if sent {
-		return status.New(status.Unknown, "the connection to node %s broke before it answered: %v", c.remote.Name, c.closeCause())
+		return status.New(status.Unknown, "lost the connection to node %s before it responded: %v", c.remote.Name, c.closeCause())
 	}
-	return status.New(status.Unavailable, "the connection to node %s broke: %v", c.remote.Name, c.closeCause())
+	return status.New(status.Unavailable, "lost the connection to node %s: %v", c.remote.Name, c.closeCause())
 }
 
 func (c *conn) dispatch(f *frame) error {
@@ -140,7 +140,7 @@ func (c *conn) dispatch(f *frame) error {
 	case !c.dialed && f.kind == message && !c.remote.Joining:
 		c.mesh.cfg.Handler.Message(c.remote, f.Message)
 	default:
-		return status.New(status.ProtocolViolation, "node %s sent a frame of kind %d, which is not its part", c.remote.Name, f.kind)
+		return status.New(status.ProtocolViolation, "node %s sent an unexpected frame of kind %d", c.remote.Name, f.kind)
 	}
 	return nil
 }
@@ -148,7 +148,7 @@ func (c *conn) dispatch(f *frame) error {
 // check closes the connection if it has been silent for too long, and sends a ping if it is idle.
 func (c *conn) check(now time.Duration) {
 	if silent := now - time.Duration(c.heard.Load()); silent >= c.mesh.cfg.MaxSilence {
-		c.abort(status.New(status.Unavailable, "nothing came from node %s for %v", c.remote.Name, silent))
+		c.abort(status.New(status.Unavailable, "received nothing from node %s for %v", c.remote.Name, silent))
 		return
 	}
 	every := c.mesh.cfg.PingEvery

@@ -19,7 +19,7 @@ import (
 // a reply the vacant node sends plain hellos, so that they can join it, and every silent close counts.
 
 // ErrSelf matches the error of Join for an address that leads to the calling process.
-var ErrSelf = errors.New("an address of another node is its own")
+var ErrSelf = errors.New("the peer address points to this node")
 
 func (m *Mesh) selfError() error {
 	return status.New(status.InvalidArgument, "node %s connected to itself: %w", m.cfg.Self.Name, ErrSelf)

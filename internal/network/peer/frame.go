@@ -93,14 +93,14 @@ func readFrame(r *bufio.Reader) (frame, error) {
 	body, payload, sum := le.Uint32(b), le.Uint32(b[4:]), le.Uint32(b[20:])
 	if le.Uint32(b[24:]) != uint32(xxh3.Hash(b[:24])) || f.kind == 0 || f.kind > rejection || b[18] != 0 || b[19] != 0 ||
 		uint64(body)+uint64(payload) > MaxFrame {
-		return frame{}, status.New(status.ProtocolViolation, "%x is no head of a frame between nodes", b)
+		return frame{}, status.New(status.ProtocolViolation, "invalid peer frame header %x", b)
 	}
 	_, _ = r.Discard(headSize) // cannot fail after Peek
 	if f.Body, err = readBytes(r, body); err != nil {
 		return frame{}, err
 	}
 	if uint32(xxh3.Hash(f.Body)) != sum {
-		return frame{}, status.New(status.ProtocolViolation, "a message between nodes has another checksum")
+		return frame{}, status.New(status.ProtocolViolation, "peer message checksum mismatch")
 	}
 	f.Payload, err = readBytes(r, payload)
 	return f, err

@@ -29,7 +29,7 @@ const (
 	maxRejectionBytes = 8 << 10
 )
 
-var errSecret = status.New(status.Unauthorized, "the other node has another cluster secret")
+var errSecret = status.New(status.Unauthorized, "the other node has a different cluster secret")
 
 // dialerHandshake performs the dialer's side of the handshake. expected is the store that must be at the other
 // end, or zero for any.
@@ -48,7 +48,7 @@ func (m *Mesh) dialerHandshake(nc net.Conn, l Lane, expected ident.StoreID) (net
 	if m.isForeign(theirs) {
 		m.reportForeign(nc, theirs) // the handshake continues until it is rejected, so that both sides log it
 	} else if !expected.IsZero() && theirs.Store != expected {
-		return nil, nil, status.New(status.Unavailable, "node %s with store %v answers there, not store %v", theirs.Name, theirs.Store, expected)
+		return nil, nil, status.New(status.Unavailable, "the address belongs to node %s with store %v, expected store %v", theirs.Name, theirs.Store, expected)
 	}
 	second := m.hello(l).encode()
 	if _, err := nc.Write(append(second[:len(second):len(second)], m.proof(byDialer, first, second, binding)...)); err != nil {

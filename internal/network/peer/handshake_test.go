@@ -30,7 +30,7 @@ func TestIncompatibleNodesReportReason(t *testing.T) {
 			status.InvalidArgument,
 			[]string{cluster.String(), other.String()},
 		},
-		"a copied store": {func(c *Config) { c.Self.Store = ident.StoreID{1} }, status.InvalidArgument, []string{"both have the store"}},
+		"a copied store": {func(c *Config) { c.Self.Store = ident.StoreID{1} }, status.InvalidArgument, []string{"have the same store ID"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

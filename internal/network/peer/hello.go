@@ -83,14 +83,14 @@ func readIntroduction(r io.Reader) ([]byte, error) {
 	}
 	if !bytes.HasPrefix(b, []byte(preface)) {
 		return nil, status.New(status.ProtocolViolation,
-			"the connection began with %q: this port is for the nodes of a cluster, and no node is there", b[:len(preface)])
+			"expected the peer protocol preface, got %q: the peer port is only for connections between cluster nodes", b[:len(preface)])
 	}
 	if _, err := io.ReadFull(r, b[len(preface):]); err != nil {
 		return nil, unexpected(err)
 	}
 	n := int(binary.LittleEndian.Uint16(b[len(preface)+1:]))
 	if n > maxHello {
-		return nil, status.New(status.ProtocolViolation, "a node presented itself in %d bytes, at most %d", n, maxHello)
+		return nil, status.New(status.ProtocolViolation, "peer hello of %d bytes exceeds the limit of %d", n, maxHello)
 	}
 	b = b[:prefaceSize+n]
 	if _, err := io.ReadFull(r, b[prefaceSize:]); err != nil {
@@ -102,7 +102,7 @@ func readIntroduction(r io.Reader) ([]byte, error) {
 func parseIntroduction(b []byte) (*hello, error) {
 	if v := b[len(preface)]; v != Version {
 		return nil, status.New(status.VersionMismatch,
-			"the other node speaks version %d of the protocol between nodes, this one version %d", v, Version)
+			"the other node uses peer protocol version %d, but this node uses version %d", v, Version)
 	}
 	return parseHello(b[prefaceSize:])
 }
@@ -110,7 +110,7 @@ func parseIntroduction(b []byte) (*hello, error) {
 func parseHello(b []byte) (*hello, error) {
 	const fixed = 2 + 3*16 + nonceSize
 	if len(b) < fixed || len(b) > fixed+maxName || b[0] >= byte(lanes) || b[1] > 1 {
-		return nil, status.New(status.ProtocolViolation, "a node presented itself in a way that has no meaning")
+		return nil, status.New(status.ProtocolViolation, "malformed peer hello")
 	}
 	h := &hello{lane: Lane(b[0]), Remote: Remote{Joining: b[1] == 1, Name: string(b[fixed:])}}
 	b = b[2:]
@@ -121,7 +121,7 @@ func parseHello(b []byte) (*hello, error) {
 		h.Written = binary.LittleEndian.Uint64(at)
 	}
 	if h.Store.IsZero() || h.Process.IsZero() {
-		return nil, status.New(status.ProtocolViolation, "a node presented itself without an identity")
+		return nil, status.New(status.ProtocolViolation, "peer hello has no store ID or process ID")
 	}
 	return h, nil
 }
@@ -151,10 +151,10 @@ func (m *Mesh) checkRemote(theirs *hello) error {
 	case theirs.Process == self.Process:
 		return m.selfError()
 	case theirs.Store == self.Store:
-		return status.New(status.InvalidArgument, "nodes %s and %s both have the store %v: a data directory was copied, or serves two",
+		return status.New(status.InvalidArgument, "nodes %s and %s have the same store ID %v: a data directory was copied or is shared",
 			theirs.Name, self.Name, self.Store)
 	case !theirs.cluster.IsZero() && !ours.IsZero() && theirs.cluster != ours:
-		return status.New(status.InvalidArgument, "node %s is of cluster %v and node %s of cluster %v",
+		return status.New(status.InvalidArgument, "node %s belongs to cluster %v, but node %s belongs to cluster %v",
 			theirs.Name, theirs.cluster, self.Name, ours)
 	}
 	return m.cfg.Admit(theirs.Remote)

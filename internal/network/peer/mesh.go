@@ -159,10 +159,10 @@ func (m *Mesh) unreachable(to ident.StoreID) error {
 	m.mu.RUnlock()
 	if n != nil {
 		if err := n.lastErr.Load(); err != nil {
-			return status.New(status.Unavailable, "the node with store %v cannot be reached: %v", to, *err)
+			return status.New(status.Unavailable, "the node with store %v is unreachable: %v", to, *err)
 		}
 	}
-	return status.New(status.Unavailable, "there is no connection to the node with store %v", to)
+	return status.New(status.Unavailable, "not connected to the node with store %v", to)
 }
 
 // Silence returns the time since anything, including a ping, was received from a node. For a node that has

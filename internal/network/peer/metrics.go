@@ -27,13 +27,13 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 		all = append(all, c)
 		return c
 	}
-	sent := counter("quire_peer_sent_messages_total", "Messages, questions and answers for other nodes that were taken, by lane.")
-	received := counter("quire_peer_received_messages_total", "Messages, questions and answers of other nodes, by lane.")
+	sent := counter("quire_peer_sent_messages_total", "Messages, requests and responses queued for sending to other nodes, by lane.")
+	received := counter("quire_peer_received_messages_total", "Messages, requests and responses received from other nodes, by lane.")
 	dropped := counter("quire_peer_dropped_messages_total", "Messages for other nodes that were dropped, by lane.")
 	sentBytes := counter("quire_peer_sent_bytes_total", "Bytes sent to other nodes, by lane.")
 	receivedBytes := counter("quire_peer_received_bytes_total", "Bytes received from other nodes, by lane.")
 	m := &metrics{refused: prometheus.NewCounter(prometheus.CounterOpts{
-		Name: "quire_peer_refused_total", Help: "Connections to the port for nodes that were refused.",
+		Name: "quire_peer_refused_total", Help: "Rejected connections to the peer port.",
 	})}
 	m.foreign = prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "quire_peer_foreign_cluster_total", Help: "Connections between this node and a node of another cluster.",

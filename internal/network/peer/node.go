@@ -96,7 +96,7 @@ func (n *node) reportFailure(addr string, err error) {
 	if last := n.lastErr.Swap(&err); last != nil && status.CodeOf(*last) == status.CodeOf(err) {
 		log = n.mesh.cfg.Log.Debug
 	}
-	log("no connection to a node", "address", addr, "store", n.store.String(), "error", err)
+	log("cannot connect to peer", "address", addr, "store", n.store.String(), "error", err)
 }
 
 // session connects both lanes and serves them until one breaks.
@@ -108,7 +108,7 @@ func (n *node) session(ctx context.Context, addr string) error {
 	bulk, err := n.connect(ctx, addr, Bulk)
 	if err == nil && bulk.remote.Process != small.remote.Process {
 		_ = bulk.nc.Close()
-		err = status.New(status.Unavailable, "node %s started again", bulk.remote.Name)
+		err = status.New(status.Unavailable, "node %s restarted", bulk.remote.Name)
 	}
 	if err != nil {
 		_ = small.nc.Close()
@@ -122,7 +122,7 @@ func (n *node) session(ctx context.Context, addr string) error {
 		defer end()
 	}
 	n.lastErr.Store(nil)
-	m.cfg.Log.Info("connected to a node", "address", addr, "name", small.remote.Name, "store", n.store.String())
+	m.cfg.Log.Info("connected to peer", "address", addr, "name", small.remote.Name, "store", n.store.String())
 	m.cfg.Handler.Up(small.remote)
 	readers.Go(func() {
 		bulk.run()
@@ -170,7 +170,7 @@ func handshakeError(addr string, err error) error {
 	if errors.As(err, &e) {
 		return e
 	}
-	return status.New(status.Unavailable, "no node at %s: %w", addr, noResponse{err})
+	return status.New(status.Unavailable, "handshake with %s failed: %w", addr, noResponse{err})
 }
 
 // ErrNoResponse matches the errors of connections that ended before the other side accepted or rejected the handshake.
@@ -182,6 +182,6 @@ type noResponse struct{ error }
 func (e noResponse) Unwrap() []error { return []error{e.error, ErrNoResponse} }
 
 var (
-	errClosed   = status.New(status.Unavailable, "this node let go of the connection")
-	errReplaced = status.New(status.Unavailable, "the other node connected again")
+	errClosed   = status.New(status.Unavailable, "this node closed the connection")
+	errReplaced = status.New(status.Unavailable, "the other node reconnected")
 )

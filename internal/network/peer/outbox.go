@@ -24,7 +24,7 @@ const (
 // Errors returned by outbox.add.
 var (
 	errBroken = errors.New("the connection is broken")
-	errFull   = errors.New("too much waits to be written")
+	errFull   = errors.New("the send queue is full")
 )
 
 // outbox is the send queue of a connection. It coalesces queued frames into a single write. Its writer

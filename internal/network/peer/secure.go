@@ -37,8 +37,8 @@ const (
 )
 
 var (
-	errNoTLS = status.New(status.InsecureListen, "the other node does not speak TLS: upgrade it, and start this one with --insecure until that is done")
-	errPlain = status.New(status.InsecureListen, "a node came without TLS: it is of an earlier version")
+	errNoTLS = status.New(status.InsecureListen, "the other node does not support TLS: upgrade it, and run this node with --insecure until then")
+	errPlain = status.New(status.InsecureListen, "a node running an older version connected without TLS")
 )
 
 // ephemeralTLSConfig returns a TLS configuration with a new self-signed certificate, for both dialing and
@@ -62,7 +62,7 @@ func ephemeralTLSConfig() (*tls.Config, error) {
 // completeTLS completes the TLS handshake and returns the channel binding.
 func completeTLS(c *tls.Conn) (binding []byte, err error) {
 	if err := c.Handshake(); err != nil { // bounded by the connection's deadline
-		return nil, status.New(status.Unavailable, "TLS between nodes: %w", err)
+		return nil, status.New(status.Unavailable, "peer TLS handshake: %w", err)
 	}
 	state := c.ConnectionState()
 	return state.ExportKeyingMaterial(bindingLabel, nil, bindingSize)

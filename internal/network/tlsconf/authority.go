@@ -89,19 +89,19 @@ func DecodeAuthority(b []byte) (*Authority, error) {
 	first, rest := pem.Decode(b)
 	second, _ := pem.Decode(rest)
 	if first == nil || second == nil || first.Type != blockCertificate || second.Type != blockKey {
-		return nil, errors.New("the cluster's authority is not a certificate with its key")
+		return nil, errors.New("the cluster CA must be a PEM certificate followed by its private key")
 	}
 	cert, err := x509.ParseCertificate(first.Bytes)
 	if err != nil {
-		return nil, fmt.Errorf("the cluster's authority: %w", err)
+		return nil, fmt.Errorf("parse cluster CA certificate: %w", err)
 	}
 	key, err := x509.ParsePKCS8PrivateKey(second.Bytes)
 	if err != nil {
-		return nil, fmt.Errorf("the cluster's authority: %w", err)
+		return nil, fmt.Errorf("parse cluster CA key: %w", err)
 	}
 	own, ok := key.(*ecdsa.PrivateKey)
 	if !ok || !own.PublicKey.Equal(cert.PublicKey) {
-		return nil, errors.New("the cluster's authority has the key of another one")
+		return nil, errors.New("the cluster CA key does not match its certificate")
 	}
 	return &Authority{cert, own}, nil
 }

@@ -62,7 +62,7 @@ func (c *Certificates) Config() *tls.Config {
 	}
 }
 
-var errNoAuthority = errors.New("the cluster has no authority yet")
+var errNoAuthority = errors.New("the cluster has no certificate authority yet")
 
 func (c *Certificates) get(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if own := c.external.Load(); own != nil && !slices.Contains(hello.SupportedProtos, protocol) {

@@ -43,7 +43,7 @@ func (c *Certificates) Load(f Files) error {
 			return status.New(status.UsageError, "cannot read tls-client-ca: %w", err)
 		}
 		if !pool.AppendCertsFromPEM(text) {
-			return status.New(status.UsageError, "tls-client-ca %s has no certificate in PEM", f.ClientCA)
+			return status.New(status.UsageError, "tls-client-ca %s contains no certificate in PEM format", f.ClientCA)
 		}
 		cfg := c.Config()
 		cfg.GetConfigForClient, cfg.ClientCAs, cfg.ClientAuth = nil, pool, tls.VerifyClientCertIfGiven
@@ -66,7 +66,7 @@ func (c *Certificates) Load(f Files) error {
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
-		return status.New(status.UsageError, "tls-cert %s and tls-key %s do not fit: %w", f.Cert, f.Key, err)
+		return status.New(status.UsageError, "tls-cert %s and tls-key %s are not a valid key pair: %w", f.Cert, f.Key, err)
 	}
 	c.external.Store(&externalCert{pair, read})
 	return nil
@@ -86,11 +86,11 @@ func (c *Certificates) validityWarning() string {
 	switch own, now := c.external.Load(), c.clock(); {
 	case own == nil:
 	case now.Before(own.Leaf.NotBefore):
-		return "the certificate is not valid yet, and clients refuse it"
+		return "TLS certificate is not valid yet; clients will reject it"
 	case now.After(own.Leaf.NotAfter):
-		return "the certificate has expired, and clients refuse it"
+		return "TLS certificate has expired; clients will reject it"
 	case now.Add(expiryWarningPeriod).After(own.Leaf.NotAfter):
-		return "the certificate ends soon, and clients will not take it any more"
+		return "TLS certificate expires soon"
 	}
 	return ""
 }
@@ -116,10 +116,10 @@ func (c *Certificates) Watch(ctx context.Context, f Files, log *slog.Logger) {
 		switch {
 		case err != nil && err.Error() != told:
 			told = err.Error()
-			log.Warn("the certificates of today stay in use", "err", err)
+			log.Warn("cannot reload TLS certificates; keeping the current ones", "err", err)
 		case err == nil && c.external.Load() != before:
 			told = ""
-			log.Info("there is a new certificate", "file", f.Cert, "ends", c.Expires())
+			log.Info("reloaded TLS certificate", "file", f.Cert, "ends", c.Expires())
 		}
 	}
 }

@@ -139,7 +139,7 @@ func (l *listener) forget(nc net.Conn) {
 	l.unauthenticated = slices.DeleteFunc(l.unauthenticated, func(c net.Conn) bool { return c == nc })
 }
 
-var errSlow = errors.New("too many logins from this host were refused")
+var errSlow = errors.New("too many failed logins from this host")
 
 func (l *listener) handshake(nc net.Conn) (net.Conn, error) {
 	if d := l.slow.Delay(nc.RemoteAddr().String(), time.Now()); d > HandshakeTimeout {

@@ -82,10 +82,10 @@ func TestTrustRejectsForeignCertificates(t *testing.T) {
 	}{
 		"its own":               {of(a, 0), ""},
 		"a client's slow clock": {of(a, 23*time.Hour), ""},
-		"another cluster":       {of(other, 0), "of another cluster, or somebody stands between"},
-		"expired":               {of(a, -31*24*time.Hour), "is valid from"},
-		"not valid yet":         {of(a, 48*time.Hour), "is valid from"},
-		"self-signed":           {self, "is not taken"},
+		"another cluster":       {of(other, 0), "belongs to another cluster, or the connection is intercepted"},
+		"expired":               {of(a, -31*24*time.Hour), "is only valid from"},
+		"not valid yet":         {of(a, 48*time.Hour), "is only valid from"},
+		"self-signed":           {self, "cannot verify"},
 	} {
 		err := shake(t, tt.server, Trust(a.Pin(), at(0)))
 		switch {

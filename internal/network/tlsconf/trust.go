@@ -24,7 +24,7 @@ func URL(login, addrs, pin string) string {
 // CheckPin returns an error if pin is not a well-formed CA fingerprint.
 func CheckPin(pin string) error {
 	if b, err := base64.RawURLEncoding.DecodeString(pin); err != nil || len(b) != 32 {
-		return status.New(status.InvalidArgument, "the pin of a URL is damaged or was cut short: it has %d characters, and should have 43", len(pin))
+		return status.New(status.InvalidArgument, "the certificate pin in the URL is invalid or truncated: expected 43 base64url characters, got %d", len(pin))
 	}
 	return nil
 }
@@ -51,7 +51,7 @@ func Trust(pin string, clock func() time.Time) *tls.Config {
 func verify(chain []*x509.Certificate, pin string, now time.Time) error {
 	at := slices.IndexFunc(chain, func(c *x509.Certificate) bool { return Pin(c) == pin })
 	if at < 0 {
-		return status.New(status.Untrusted, "the server has no certificate of the authority that the URL names: it is of another cluster, or somebody stands between")
+		return status.New(status.Untrusted, "the server's certificate is not from the CA pinned in the URL: the server belongs to another cluster, or the connection is intercepted")
 	}
 	roots, between := x509.NewCertPool(), x509.NewCertPool()
 	roots.AddCert(chain[at])
@@ -72,10 +72,10 @@ func Explain(err error) error {
 	)
 	switch {
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return status.New(status.Untrusted, "the server's certificate is valid from %s to %s: one of the clocks is wrong, or the certificate was not renewed",
+		return status.New(status.Untrusted, "the server's certificate is only valid from %s to %s: a clock is wrong, or the certificate was not renewed",
 			invalid.Cert.NotBefore.UTC().Format(time.DateTime), invalid.Cert.NotAfter.UTC().Format(time.DateTime))
 	case errors.As(err, &name), errors.As(err, &authority), errors.As(err, &invalid):
-		return status.New(status.Untrusted, "the server's certificate is not taken: %w", err)
+		return status.New(status.Untrusted, "cannot verify the server's certificate: %w", err)
 	}
 	return err
 }

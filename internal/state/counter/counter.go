@@ -117,7 +117,7 @@ func (s State) Sum(key []byte, delta int64) (int64, error) {
 
 func plus(sum, delta int64) (int64, error) {
 	if delta > 0 && sum > math.MaxInt64-delta || delta < 0 && sum < math.MinInt64-delta {
-		return 0, status.New(status.SumOverflow, "%d and %d do not fit into 64 bits", sum, delta)
+		return 0, status.New(status.SumOverflow, "the sum of %d and %d overflows a 64-bit integer", sum, delta)
 	}
 	return sum + delta, nil
 }
@@ -134,7 +134,7 @@ func (s State) Evaluate(r *batch.Reader) ([]int64, error) {
 		v := r.Record()
 		delta, ok := ParseNumber(v.Value)
 		if v.Kind != batch.Delta || v.Key == nil || !ok {
-			return nil, status.New(status.InvalidArgument, "record %d is no delta of a key", len(sums)+1)
+			return nil, status.New(status.InvalidArgument, "record %d is not a counter delta with a key", len(sums)+1)
 		}
 		sum, ok := here[string(v.Key)]
 		if !ok {

@@ -50,15 +50,15 @@ type Rejection struct {
 
 func (r *Rejection) Error() string {
 	return map[Reason]string{
-		ConfigMismatch: "the stream exists with another configuration",
+		ConfigMismatch: "the stream already exists with a different configuration",
 		Closed:         "the stream is closed",
-		TypeMismatch:   "the stream has another content type",
-		OldSequence:    "Stream-Seq is not greater than the last one of the stream",
-		Fenced:         "the producer has begun a newer epoch",
-		EpochStart:     "a new epoch of a producer begins with Producer-Seq 0",
-		SequenceGap:    "requests of the producer are missing before this one",
+		TypeMismatch:   "the stream has a different content type",
+		OldSequence:    "Stream-Seq must be greater than the stream's last Stream-Seq",
+		Fenced:         "the producer was fenced by a newer epoch",
+		EpochStart:     "a new producer epoch must start with Producer-Seq 0",
+		SequenceGap:    "gap in Producer-Seq: earlier requests from this producer are missing",
 
-		TooManyParts: "the stream is a fork of a fork, and so on, more often than is allowed",
+		TooManyParts: "the chain of forks exceeds the maximum depth",
 	}[r.Reason]
 }
 

@@ -47,7 +47,7 @@ func (o Offset) MarshalText() ([]byte, error) { return []byte(o.String()), nil }
 func (o *Offset) UnmarshalText(text []byte) error {
 	read, ok := ParseOffset(string(text))
 	if !ok {
-		return fmt.Errorf("%q is no offset of a stream", text)
+		return fmt.Errorf("invalid stream offset %q", text)
 	}
 	*o = read
 	return nil

@@ -15,7 +15,7 @@ import (
 )
 
 // ErrCorrupt is wrapped by the errors that Load returns for malformed input.
-var ErrCorrupt = errors.New("corrupt state of a group")
+var ErrCorrupt = errors.New("corrupt consumer group state")
 
 // version1 and version2 are the format versions, stored in the first byte of a state and described in
 // FORMAT.md. The first release reads only version 1, which does not support members that share a range.
@@ -76,7 +76,7 @@ func Load(b []byte, now time.Duration) (*State, error) {
 	in := varint.Scanner{Rest: b}
 	v := in.Take(1)
 	if in.Bad || v[0] != version1 && v[0] != version2 {
-		return nil, fmt.Errorf("%w: its version", ErrCorrupt)
+		return nil, fmt.Errorf("%w: truncated header or unsupported version", ErrCorrupt)
 	}
 	version := v[0]
 	token := in.Take(in.Uvarint())
@@ -98,7 +98,7 @@ func Load(b []byte, now time.Duration) (*State, error) {
 		s.parts = int(min(in.Uvarint(), cursors.MaxEntries))
 	}
 	if in.Bad || len(in.Rest) > 0 || s.parts&(s.parts-1) != 0 {
-		return nil, fmt.Errorf("%w: its members", ErrCorrupt)
+		return nil, fmt.Errorf("%w: invalid member list", ErrCorrupt)
 	}
 	return s, nil
 }

@@ -50,7 +50,7 @@ const MaxMembers = 10_000
 
 // ErrFenced is returned if the member is no longer in the group, or commits progress for keys that it does not
 // own.
-var ErrFenced = errors.New("another member may read what this one did")
+var ErrFenced = errors.New("the member was fenced: its assignment may belong to another member")
 
 // ErrFull is returned by Join if the group already has MaxMembers members.
 var ErrFull = errors.New("the group is full")
@@ -186,7 +186,7 @@ func (s *State) Assignment(m *Member) cursors.Cursor { return s.cursor.Share(m.a
 // ErrFenced if share is ahead in a key range that the member does not own.
 func (s *State) Commit(m *Member, share cursors.Cursor) error {
 	if share.Topic != s.cursor.Topic {
-		return fmt.Errorf("%w: it has read another topic", ErrFenced)
+		return fmt.Errorf("%w: the cursor belongs to a different topic", ErrFenced)
 	}
 	behind, ahead := compare(share, s.cursor)
 	for _, b := range ahead {

@@ -41,7 +41,7 @@ func (x *Index) BeginExtent(e Extent) error {
 		n--
 	}
 	if len(x.tail.batches) > 0 || n > 0 && x.extents[n-1].compare(&e) >= 0 {
-		return fmt.Errorf("%w: a segment at %d of %v", ErrLog, e.Base, e.Range)
+		return fmt.Errorf("%w: unexpected segment at offset %d of range %v", ErrLog, e.Base, e.Range)
 	}
 	x.extents = x.extents[:n]
 	x.extents = append(x.extents, Extent{Range: e.Range, KeyRange: e.KeyRange, Epoch: e.Epoch, Base: e.Base, End: e.Base})
@@ -57,10 +57,10 @@ func (e *Extent) compare(f *Extent) int {
 func (x *Index) checkContiguous(h *batch.Header) error {
 	n := len(x.extents)
 	if n == 0 || x.extents[n-1].Epoch != h.Epoch || x.End() != h.Base {
-		return fmt.Errorf("%w: a batch of epoch %d at %d behind %d", ErrLog, h.Epoch, h.Base, x.End())
+		return fmt.Errorf("%w: batch of epoch %d at offset %d does not follow the indexed end %d", ErrLog, h.Epoch, h.Base, x.End())
 	}
 	if h.End()-x.extents[n-1].Base > 1<<32-1 {
-		return fmt.Errorf("%w: a segment of more than 2^32 records", ErrLog)
+		return fmt.Errorf("%w: segment has more than 2^32 records", ErrLog)
 	}
 	return nil
 }

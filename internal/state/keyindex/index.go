@@ -106,7 +106,7 @@ func (x *Index) Append(r *batch.Reader) error {
 func (x *Index) Replay(r *batch.Reader) error {
 	h := r.Header()
 	if len(x.tail.batches) > 0 {
-		return fmt.Errorf("%w: a committed batch at %d behind others that are not", ErrLog, h.Base)
+		return fmt.Errorf("%w: committed batch at offset %d follows uncommitted batches", ErrLog, h.Base)
 	}
 	if err := x.checkContiguous(h); err != nil {
 		return err

@@ -29,7 +29,7 @@ import (
 )
 
 // ErrLog is wrapped by the errors returned when batches or segments are skipped, repeated or out of order.
-var ErrLog = errors.New("the log is not read in its order")
+var ErrLog = errors.New("log applied to the key index out of order")
 
 // Version permanently identifies one record of a key. A key's version increases with each change, even across
 // splits and merges, because a child's first epoch is higher than its parents' epochs (K1).

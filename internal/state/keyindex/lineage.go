@@ -13,7 +13,7 @@ import (
 // no uncommitted batches.
 func (x *Index) Child(id ident.RangeID, keyRange keyspace.KeyRange) (*Index, error) {
 	if both, some := x.keyRange.Intersect(keyRange); !some || both != keyRange || len(x.tail.batches) > 0 {
-		return nil, fmt.Errorf("a child of the index of %s for %s: outside, or the log has no end yet", x.keyRange, keyRange)
+		return nil, fmt.Errorf("cannot narrow the index of %s to %s: not a subrange, or the index has uncommitted batches", x.keyRange, keyRange)
 	}
 	c := &Index{
 		id: id, keyRange: keyRange, semantics: x.semantics, table: x.table.Clone(), extents: x.sealed(), dropped: x.dropped,
@@ -65,7 +65,7 @@ func (x *Index) Sweep(steps int) bool {
 // uncommitted batches.
 func Merge(lower, upper *Index, id ident.RangeID) (*Index, error) {
 	if lower.keyRange.Last+1 != upper.keyRange.First || upper.keyRange.First == 0 || len(lower.tail.batches)+len(upper.tail.batches) > 0 {
-		return nil, fmt.Errorf("merge the indexes of %s and %s: no neighbours, or a log has no end yet", lower.keyRange, upper.keyRange)
+		return nil, fmt.Errorf("cannot merge the indexes of %s and %s: not adjacent, or one has uncommitted batches", lower.keyRange, upper.keyRange)
 	}
 	for lower.Sweep(1<<20) || upper.Sweep(1<<20) {
 	}

@@ -18,7 +18,7 @@ func (s *State) Accept(h *batch.Producer, records []Record, epoch ident.Epoch, b
 	}
 	p := s.live(h.ID, now)
 	if p != nil && h.Session < p.session {
-		return fmt.Errorf("%w: session %d of producer %x after %d", ErrLog, h.Session, h.ID, p.session)
+		return fmt.Errorf("%w: stale session %d of producer %x follows session %d", ErrLog, h.Session, h.ID, p.session)
 	}
 	place := Place{Range: s.id, Epoch: epoch, Offset: base, AppendTime: now}
 	if p.continuedBy(h, records) {
@@ -33,7 +33,7 @@ func (s *State) Accept(h *batch.Producer, records []Record, epoch ident.Epoch, b
 	case now >= crowdedExpiry(h.ID, p.last), p.isUpload():
 		p = nil // the leader that appended the batch had evicted the producer
 	default:
-		return fmt.Errorf("%w: %d records of producer %x from sequence %d are there twice", ErrLog, known, h.ID, h.First)
+		return fmt.Errorf("%w: %d duplicate records from producer %x starting at sequence %d", ErrLog, known, h.ID, h.First)
 	}
 	entries := s.next(p, h)
 	for i := range entries {

@@ -82,20 +82,20 @@ func (s *State) Evaluate(h *batch.Producer, records []Record, now ident.Timestam
 	case known == len(records):
 		return Evaluation{Decision: Duplicate, Results: j.results}
 	case known > 0:
-		v := reject(status.PartialDuplicate, "%d of %d records were appended before", known, len(records))
+		v := reject(status.PartialDuplicate, "%d of %d records were already appended", known, len(records))
 		v.Results = j.results
 		return v
 	}
 	before := len(j.entries)
 	j = evaluator{entries: s.next(p, h)}
 	if n := len(j.entries); n > before && n > MaxEntries {
-		return reject(status.WindowFull, "the producer would have %d key ranges with a floor of their own, at most %d", n, MaxEntries)
+		return reject(status.WindowFull, "the producer's deduplication state would track %d key ranges, maximum is %d", n, MaxEntries)
 	}
 	if size := j.window(records); size > MaxWindow {
-		return reject(status.WindowFull, "the sequences above %d would take %d bytes, at most %d", h.Floor, size, MaxWindow)
+		return reject(status.WindowFull, "the deduplication window above sequence %d would need %d bytes, maximum is %d", h.Floor, size, MaxWindow)
 	}
 	if !j.continues(h) {
-		return reject(status.OutOfOrder, "sequence %d comes before %d, and is not in the log", h.Prev, h.First)
+		return reject(status.OutOfOrder, "sequence %d is missing from the log and must be appended before %d", h.Prev, h.First)
 	}
 	return Evaluation{Decision: Append}
 }
@@ -194,6 +194,6 @@ const (
 
 func (s *State) mustBeComplete() {
 	if s.pending != nil {
-		panic(fmt.Sprintf("producers: a state is asked of which only %d parts are folded", s.pending.parts))
+		panic(fmt.Sprintf("producers: state used after loading only %d parts of a snapshot", s.pending.parts))
 	}
 }

@@ -31,7 +31,7 @@ func (s *State) checkSession(p *producer, session uint64, now ident.Timestamp) *
 		return status.New(status.ProducerFenced, "the producer was fenced by a later session or epoch of the same name")
 	case p == nil && session != UploadSession && !s.hasCapacity(now):
 		return status.New(status.LimitReached,
-			"the range has %d producers, which is the maximum; give a single write a message ID instead of a producer of its own", MaxProducers)
+			"the range has reached the limit of %d producers; for single writes, use a message ID instead of a new producer", MaxProducers)
 	}
 	return nil
 }
@@ -73,10 +73,10 @@ func (s *State) parseSession(what string, value []byte) (id batch.ProducerID, se
 	copy(id[:], in.Take(uint64(len(id))))
 	session = in.Uvarint()
 	if in.Bad || len(in.Rest) > 0 || v[0] == 0 || v[0] > version {
-		return id, 0, fmt.Errorf("%w: a %s of %d bytes", ErrCorrupt, what, len(value))
+		return id, 0, fmt.Errorf("%w: invalid %s of %d bytes", ErrCorrupt, what, len(value))
 	}
 	if s.pending != nil {
-		return id, 0, fmt.Errorf("%w: a %s after %d parts of a state", ErrLog, what, s.pending.parts)
+		return id, 0, fmt.Errorf("%w: %s interrupts a snapshot after %d parts", ErrLog, what, s.pending.parts)
 	}
 	s.loading = nil
 	return id, session, nil

@@ -121,7 +121,7 @@ func (l *idLoader) done() bool { return l.appends+l.keyWrites == 0 }
 // replayIDs reads one part of the scoped IDs. Part 0 abandons a snapshot that a crash cut short.
 func (s *State) replayIDs(value []byte) error {
 	if len(value) == 0 || value[0] != idsVersion {
-		return fmt.Errorf("%w: unknown version of message IDs", ErrCorrupt)
+		return fmt.Errorf("%w: unsupported message ID snapshot version", ErrCorrupt)
 	}
 	in := varint.Scanner{Rest: value[1:]}
 	index := in.Uvarint()
@@ -132,7 +132,7 @@ func (s *State) replayIDs(value []byte) error {
 		l.keyWrites, m.keyWrites.droppedUntil = in.Uvarint(), ident.Timestamp(in.Uvarint())
 		m.uploadsDroppedUntil = ident.Timestamp(in.Uvarint())
 		if l.appends > MaxMessages || l.keyWrites > MaxMessages {
-			return fmt.Errorf("%w: %d and %d message IDs, at most %d each", ErrCorrupt, l.appends, l.keyWrites, MaxMessages)
+			return fmt.Errorf("%w: snapshot has %d append IDs and %d key write IDs, maximum is %d each", ErrCorrupt, l.appends, l.keyWrites, MaxMessages)
 		}
 		m.appends.resize(int(l.appends))
 		m.keyWrites.resize(int(l.keyWrites))
@@ -140,7 +140,7 @@ func (s *State) replayIDs(value []byte) error {
 	}
 	l := s.loading
 	if l == nil || index != l.parts {
-		return fmt.Errorf("%w: part %d of the message IDs is out of order", ErrCorrupt, index)
+		return fmt.Errorf("%w: message ID snapshot part %d is out of order", ErrCorrupt, index)
 	}
 	l.parts++
 	for len(in.Rest) > 0 && !in.Bad && !l.done() {
@@ -153,7 +153,7 @@ func (s *State) replayIDs(value []byte) error {
 		*left--
 	}
 	if in.Bad || len(in.Rest) > 0 {
-		return fmt.Errorf("%w: part %d of the message IDs", ErrCorrupt, index)
+		return fmt.Errorf("%w: message ID snapshot part %d is malformed", ErrCorrupt, index)
 	}
 	return nil
 }
@@ -181,13 +181,13 @@ func (s *State) snapshotUnscoped() (r batch.Record, ok bool) {
 
 func (s *State) replayUnscoped(value []byte) error {
 	if len(value) == 0 || value[0] != messagesVersion {
-		return fmt.Errorf("%w: unknown version of unscoped message IDs", ErrCorrupt)
+		return fmt.Errorf("%w: unsupported version of the legacy message ID snapshot", ErrCorrupt)
 	}
 	var table idTable
 	var e idEntry
 	for in := (varint.Scanner{Rest: value[1:]}); len(in.Rest) > 0; {
 		if e.scan(&in, false); in.Bad {
-			return fmt.Errorf("%w: unscoped message IDs", ErrCorrupt)
+			return fmt.Errorf("%w: legacy message ID snapshot is malformed", ErrCorrupt)
 		}
 		table.push(&e, maxUnscoped)
 	}

@@ -54,7 +54,7 @@ const (
 
 // ErrLog is wrapped by errors about a log that violates the deduplication rules: a batch was appended without
 // being evaluated, or was replayed twice.
-var ErrLog = errors.New("the log breaks the rules of producers")
+var ErrLog = errors.New("the log violates producer deduplication rules")
 
 // State is the deduplication state of one range. It is not safe for concurrent use.
 type State struct {
@@ -275,17 +275,17 @@ func (s *State) next(p *producer, h *batch.Producer) []entry {
 // check returns an error if a batch's producer fields and records are inconsistent.
 func (s *State) check(h *batch.Producer, records []Record) error {
 	if len(records) == 0 || records[0].Sequence != h.First {
-		return fmt.Errorf("the records do not begin with sequence %d", h.First)
+		return fmt.Errorf("the first record must have sequence %d", h.First)
 	}
 	if h.Floor > h.Prev || h.Prev >= h.First {
-		return fmt.Errorf("floor %d, prev %d, first %d do not follow each other", h.Floor, h.Prev, h.First)
+		return fmt.Errorf("producer sequences must satisfy floor <= prev < first, got %d, %d, %d", h.Floor, h.Prev, h.First)
 	}
 	for i, r := range records {
 		if i > 0 && r.Sequence <= records[i-1].Sequence {
-			return fmt.Errorf("sequence %d comes after %d", r.Sequence, records[i-1].Sequence)
+			return fmt.Errorf("sequence %d must be greater than the previous sequence %d", r.Sequence, records[i-1].Sequence)
 		}
 		if !s.keyRange.Contains(r.Position) || !h.KeyRange.Contains(r.Position) {
-			return fmt.Errorf("sequence %d has position %016x outside of the key range %s, or of the range's, %s",
+			return fmt.Errorf("record with sequence %d has key position %016x, which must be within both producer key range %s and range %s",
 				r.Sequence, uint64(r.Position), h.KeyRange, s.keyRange)
 		}
 	}

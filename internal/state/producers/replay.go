@@ -13,7 +13,7 @@ import (
 func (s *State) Replay(stored []byte) error {
 	var r batch.Reader
 	if err := r.Reset(stored); err != nil {
-		return fmt.Errorf("fold producers: %w", err)
+		return fmt.Errorf("replay producer state: %w", err)
 	}
 	h := r.Header()
 	if h.Kind == batch.Data {
@@ -31,14 +31,14 @@ func (s *State) Replay(stored []byte) error {
 		s.Remember(messages, h.Epoch, h.Base, h.AppendTime)
 	}
 	if err != nil {
-		return fmt.Errorf("fold producers at offset %d: %w", h.Base, err)
+		return fmt.Errorf("replay producer state at offset %d: %w", h.Base, err)
 	}
 	return nil
 }
 
 func (s *State) replayData(r *batch.Reader, p *batch.Producer) error {
 	if s.pending != nil {
-		return fmt.Errorf("%w: records behind %d parts of a state", ErrLog, s.pending.parts)
+		return fmt.Errorf("%w: records interrupt a snapshot after %d parts", ErrLog, s.pending.parts)
 	}
 	h := r.Header()
 	records, messages, err := readRecords(r)

@@ -103,7 +103,7 @@ func appendRuns(b []byte, floor uint64, expect Place, runs []run) set {
 func (b set) decode(floor uint64) []run {
 	runs, ok := b.parse(floor, runBits)
 	if !ok {
-		panic("producers: a set in memory is malformed")
+		panic("producers: malformed in-memory sequence set")
 	}
 	return runs
 }
@@ -126,7 +126,7 @@ func (b set) parse(floor uint64, bits uint) ([]run, bool) {
 func (b set) above(floor, higher uint64) set {
 	for w := (runScanner{in: varint.Scanner{Rest: b}, bits: runBits, floor: floor}); ; {
 		if more, ok := w.next(); !ok || !more {
-			panic("producers: a set in memory is malformed")
+			panic("producers: malformed in-memory sequence set")
 		}
 		if w.run.end() > higher {
 			first := w.run

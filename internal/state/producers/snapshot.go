@@ -13,7 +13,7 @@ import (
 )
 
 // ErrCorrupt is wrapped by errors about malformed control records.
-var ErrCorrupt = errors.New("corrupt state of producers")
+var ErrCorrupt = errors.New("corrupt producer state")
 
 // SnapshotKey and CloseKey are the keys of snapshot and close records. FORMAT.md describes their values.
 const (
@@ -136,11 +136,11 @@ func (s *State) replayPart(value []byte) error {
 	index := in.Uvarint()
 	switch {
 	case in.Bad:
-		return fmt.Errorf("%w: %d bytes", ErrCorrupt, len(value))
+		return fmt.Errorf("%w: snapshot header is truncated to %d bytes", ErrCorrupt, len(value))
 	case head[0] == 0 || head[0] > version:
-		return fmt.Errorf("%w: version %d, this program knows up to %d", ErrCorrupt, head[0], version)
+		return fmt.Errorf("%w: unsupported snapshot version %d, latest supported is %d", ErrCorrupt, head[0], version)
 	case head[1]&^lastPart != 0:
-		return fmt.Errorf("%w: unknown flags", ErrCorrupt)
+		return fmt.Errorf("%w: unknown snapshot flags", ErrCorrupt)
 	}
 	c := s.pending
 	if index == 0 {
@@ -148,7 +148,7 @@ func (s *State) replayPart(value []byte) error {
 		c.state.Policy, c.state.messages = s.Policy, s.takeLoaded()
 	}
 	if c == nil || index != c.parts {
-		return fmt.Errorf("%w: part %d does not follow", ErrCorrupt, index)
+		return fmt.Errorf("%w: snapshot part %d is out of order", ErrCorrupt, index)
 	}
 	c.version = head[0]
 	if err := c.part(in.Rest); err != nil {
@@ -159,7 +159,7 @@ func (s *State) replayPart(value []byte) error {
 		return nil
 	}
 	if c.left > 0 {
-		return fmt.Errorf("%w: it ends within a producer", ErrCorrupt)
+		return fmt.Errorf("%w: snapshot ends in the middle of a producer", ErrCorrupt)
 	}
 	*s = *c.state
 	return nil
@@ -169,7 +169,7 @@ func (s *State) replayPart(value []byte) error {
 func (c *snapshotParts) part(b []byte) error {
 	in := varint.Scanner{Rest: b}
 	if c.parts > 0 && len(b) == 0 {
-		return fmt.Errorf("%w: an empty part", ErrCorrupt)
+		return fmt.Errorf("%w: empty snapshot part", ErrCorrupt)
 	}
 	for items := 1; len(in.Rest) > 0; items++ {
 		if err := c.item(&in); err != nil {
@@ -177,10 +177,10 @@ func (c *snapshotParts) part(b []byte) error {
 		}
 		size := len(b) - len(in.Rest)
 		if items == 1 && c.parts > 0 && c.size+size <= partSize {
-			return fmt.Errorf("%w: part %d was not full", ErrCorrupt, c.parts-1)
+			return fmt.Errorf("%w: snapshot part %d is not full, but is not the last", ErrCorrupt, c.parts-1)
 		}
 		if items > 1 && size > partSize {
-			return fmt.Errorf("%w: a part of %d bytes", ErrCorrupt, len(b))
+			return fmt.Errorf("%w: snapshot part of %d bytes is too large", ErrCorrupt, len(b))
 		}
 	}
 	c.size = len(b)
@@ -214,7 +214,7 @@ func (c *snapshotParts) item(in *varint.Scanner) error {
 		e.setRuns(runs)
 	}
 	if in.Bad || !ok || !e.keyRange.Valid() || c.left > 0 && e.keyRange.Last >= c.state.keyRange.Last {
-		return fmt.Errorf("%w: an entry of producer %x", ErrCorrupt, c.id)
+		return fmt.Errorf("%w: invalid entry for producer %x", ErrCorrupt, c.id)
 	}
 	c.open.entries = append(c.open.entries, e)
 	if c.left == 0 {
@@ -231,7 +231,7 @@ func (c *snapshotParts) producer(in *varint.Scanner) error {
 	last := ident.Timestamp(in.Difference(uint64(c.last)))
 	more := in.Uvarint()
 	if in.Bad || more == ^uint64(0) || c.some && bytes.Compare(id, c.id[:]) <= 0 {
-		return fmt.Errorf("%w: a producer after %x", ErrCorrupt, c.id)
+		return fmt.Errorf("%w: malformed or out-of-order producer after %x", ErrCorrupt, c.id)
 	}
 	c.id, c.last, c.some, c.left = batch.ProducerID(id), last, true, more+1
 	c.open = producer{session: session, last: last}

@@ -13,7 +13,7 @@ import (
 // Each gets the parent's entries, restricted to its key range. s is not modified.
 func (s *State) Split(at ident.Position, lower, upper ident.RangeID) (*State, *State, error) {
 	if at <= s.keyRange.First || at > s.keyRange.Last {
-		return nil, nil, fmt.Errorf("split the producers of %s at %016x: outside", s.keyRange, uint64(at))
+		return nil, nil, fmt.Errorf("cannot split the producer state of %s at %016x: position is outside the key range", s.keyRange, uint64(at))
 	}
 	l, err := s.Child(lower, keyspace.KeyRange{First: s.keyRange.First, Last: at - 1})
 	if err != nil {
@@ -28,7 +28,7 @@ func (s *State) Split(at ident.Position, lower, upper ident.RangeID) (*State, *S
 func (s *State) Child(id ident.RangeID, keyRange keyspace.KeyRange) (*State, error) {
 	s.mustBeComplete()
 	if both, some := s.keyRange.Intersect(keyRange); !some || both != keyRange {
-		return nil, fmt.Errorf("a child of the producers of %s for %s, which is outside", s.keyRange, keyRange)
+		return nil, fmt.Errorf("cannot narrow the producer state of %s to %s: not a subrange", s.keyRange, keyRange)
 	}
 	c := New(id, keyRange)
 	for producerID, p := range s.producers {
@@ -52,7 +52,7 @@ func Merge(lower, upper *State, id ident.RangeID, now ident.Timestamp) (*State, 
 	lower.mustBeComplete()
 	upper.mustBeComplete()
 	if lower.keyRange.Last+1 != upper.keyRange.First || upper.keyRange.First == 0 {
-		return nil, fmt.Errorf("merge the producers of %s and %s: not neighbours", lower.keyRange, upper.keyRange)
+		return nil, fmt.Errorf("cannot merge the producer states of %s and %s: key ranges are not adjacent", lower.keyRange, upper.keyRange)
 	}
 	m := New(id, keyspace.KeyRange{First: lower.keyRange.First, Last: upper.keyRange.Last})
 	for producerID := range lower.producers {

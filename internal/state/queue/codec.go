@@ -13,7 +13,7 @@ import (
 )
 
 // ErrCorrupt is wrapped by the errors that Load returns for malformed input.
-var ErrCorrupt = errors.New("corrupt state of a queue")
+var ErrCorrupt = errors.New("corrupt queue state")
 
 // Format versions, stored in the first byte of a state. FORMAT.md describes the encodings.
 const (
@@ -146,7 +146,7 @@ func (r *record) append(b []byte, now time.Duration, day ident.Timestamp) []byte
 func Load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 	layout, b, ok := loadLayout(b)
 	if !ok {
-		return nil, fmt.Errorf("%w: its layout", ErrCorrupt)
+		return nil, fmt.Errorf("%w: invalid layout", ErrCorrupt)
 	}
 	s, err := load(b, now, day)
 	if err == nil {
@@ -165,7 +165,7 @@ func load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 	token := in.Take(in.Uvarint())
 	n := in.Uvarint()
 	if in.Bad || head[0] < version1 || head[0] > version2 || head[1]&^(isOrdered|hasLeases) != 0 || attempts > 1<<32-1 || n > maxLoadedRecords {
-		return nil, fmt.Errorf("%w: its head", ErrCorrupt)
+		return nil, fmt.Errorf("%w: invalid header", ErrCorrupt)
 	}
 	at, err := cursors.Decode(string(token))
 	if err != nil {
@@ -217,7 +217,7 @@ func load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 		s.add(r, now, late[i])
 	}
 	if in.Bad || uint64(len(s.records)) != n {
-		return nil, fmt.Errorf("%w: its records", ErrCorrupt)
+		return nil, fmt.Errorf("%w: invalid record list", ErrCorrupt)
 	}
 	if head[0] >= version2 {
 		s.loadV2(&in, now)
@@ -226,10 +226,10 @@ func load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 		s.loadLeases(&in, now)
 	}
 	if in.Bad {
-		return nil, fmt.Errorf("%w: what version 2 adds", ErrCorrupt)
+		return nil, fmt.Errorf("%w: invalid version 2 fields", ErrCorrupt)
 	}
 	if len(in.Rest) > 0 {
-		return nil, fmt.Errorf("%w: %d bytes behind it", ErrCorrupt, len(in.Rest))
+		return nil, fmt.Errorf("%w: %d trailing bytes", ErrCorrupt, len(in.Rest))
 	}
 	return s, nil
 }
