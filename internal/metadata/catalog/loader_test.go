@@ -82,7 +82,7 @@ func TestLoaderRejectsInvalidSnapshots(t *testing.T) {
 		{"a retired segment early", forge(t, swapped(firstRetired-1)...), "out of order"},
 		{"retired out of order", forge(t, swapped(firstRetired)...), "out of order"},
 		{"a tombstone early", forge(t, swapped(firstTombstone-1)...), "out of order"},
-		{"a tombstone less", forge(t, without(firstTombstone)...), "0 tombstones"},
+		{"a tombstone less", forge(t, without(firstTombstone)...), "tombstone count: 0 listed"},
 		{"no kind", forge(t, append(slices.Clone(items), &pb.SnapshotItem{})...), "unknown item kind"},
 		{"a segment less", forge(t, without(firstRange+1)...), "range r1"},
 		{"a short id", forge(t, append(slices.Clone(items), &pb.SnapshotItem{Item: &pb.SnapshotItem_Tombstone{
