@@ -31,7 +31,7 @@ func (b *Broker) checkTenant(ctx context.Context, tenant string) error {
 	entries, _, _ := b.AccessEntries()
 	name := acl.TenantEntry + tenant
 	if !slices.ContainsFunc(entries, func(e *catalog.Access) bool { return e.Name == name }) {
-		return status.New(status.TenantNotFound, "there is no tenant %q", tenant)
+		return status.New(status.TenantNotFound, "tenant %q not found", tenant)
 	}
 	return nil
 }
