@@ -18,7 +18,7 @@ type Config struct {
 	// Default 8 MiB, minimum 64 KiB.
 	RoundBytes int
 	// DirectBytes is the threshold at which a segment's writes in one round bypass the journal and are made
-	// durable by syncing the segment file. Default 128 KiB; see docs/decisions/006-commit-rounds-are-serial.md.
+	// durable by syncing the segment file. Default 128 KiB; see docs/decisions/006-one-journal-with-serial-group-commits.md.
 	DirectBytes int
 	// MarkInterval is the longest time before the journal records that earlier writes are durable: with a mark
 	// entry for a direct write, or with a following round for the last journal round. Default 100 ms.

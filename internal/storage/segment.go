@@ -6,7 +6,7 @@
 // the disk fills up. FORMAT.md describes the files. The comments on writer, checkpointer and recoverer explain
 // group commit, checkpoints and crash recovery.
 //
-// The store guarantees the following (see D1 to D7 in docs/guarantees.md):
+// The store guarantees the following (see D1 to D7 in internal/testing/repolint/GUARANTEES.md):
 //
 //   - An acknowledged batch is read back unchanged after any crash, unless its segment has weak durability.
 //   - A rejected batch never appears.
