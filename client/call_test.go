@@ -426,7 +426,7 @@ func TestOversizedBatchIsRejectedLocally(t *testing.T) {
 			{
 				"key",
 				[]record.Record{{Key: make([]byte, record.MaxKey+1)}},
-				status.RecordTooLarge, "key of 4097 bytes, at most 4096",
+				status.RecordTooLarge, "key has 4097 bytes, maximum is 4096",
 			},
 			{
 				"value of the second",
@@ -436,7 +436,7 @@ func TestOversizedBatchIsRejectedLocally(t *testing.T) {
 			{
 				"headers",
 				[]record.Record{{Headers: make([]record.Header, record.MaxHeaders+1)}},
-				status.RecordTooLarge, "65 headers, at most 64",
+				status.RecordTooLarge, "65 headers, maximum is 64",
 			},
 			{"records", make([]record.Record, MaxBatchRecords+1), status.BatchTooLarge, "at most 16384"},
 			{

@@ -236,7 +236,7 @@ func TestJSONLinesFieldSelection(t *testing.T) {
 	const unnamed = "hint: select the key and value fields with --key-field and --value-field"
 	plain := inputFormat{format: "jsonl"}
 	checkParse(t, plain, `{"user":"ada"}`, `refused: line 1: json: unknown field "user" (invalid_argument)`, unnamed)
-	checkParse(t, plain, `{"value":{"a":1}}`, `refused: line 1: keys and values are strings or {"base64": "…"} (invalid_argument)`, unnamed)
+	checkParse(t, plain, `{"value":{"a":1}}`, `refused: line 1: keys and values must be strings or {"base64": "…"} (invalid_argument)`, unnamed)
 	for input, hint := range map[string]string{
 		`[{"value":"a"},`: "hint: each line must be one object; convert an array with `jq -c '.[]'`",
 		"{\n":             "hint: each line must be one complete object; convert the input with `jq -c .`",

@@ -134,13 +134,13 @@ func TestMalformedInputReportsLine(t *testing.T) {
 		{"a field number too high", "csv", "3", "a,b\n1,2\n", `has no field "3"`, status.UsageError},
 		{"names that end with CR alone", "csv", "", "a,b\r1,2\r3,4\n", "must end with LF or CRLF", status.InvalidArgument},
 		{"no JSON", "jsonl", "", "{}\nhello\n", "line 2: ", status.InvalidArgument},
-		{"two objects", "jsonl", "", "{} {}\n", "more than one JSON value", status.InvalidArgument},
+		{"two objects", "jsonl", "", "{} {}\n", "unexpected data after the JSON object", status.InvalidArgument},
 		{"a name that nobody knows", "jsonl", "", `{"vlaue":"x"}`, `unknown field "vlaue"`, status.InvalidArgument},
 		{"a value that is no text", "jsonl", "", `{"value":1}`, "strings or", status.InvalidArgument},
 		{"bytes that are no text", "jsonl", "", "{\"value\":\"\xff\"}", "base64", status.InvalidArgument},
 		{"half of a character", "jsonl", "", `{"value":"\ud83d!"}`, "surrogate", status.InvalidArgument},
-		{"headers that are no object", "jsonl", "", `{"headers":[]}`, "not an object", status.InvalidArgument},
-		{"another type", "jsonl", "", `{"type":"node"}`, `not "record"`, status.InvalidArgument},
+		{"headers that are no object", "jsonl", "", `{"headers":[]}`, "must be an object", status.InvalidArgument},
+		{"another type", "jsonl", "", `{"type":"node"}`, `must be "record"`, status.InvalidArgument},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
