@@ -2,12 +2,10 @@ package redisstream
 
 import (
 	"bytes"
-	"maps"
 	"slices"
 	"strconv"
 	"time"
 
-	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/record"
 )
 
@@ -130,43 +128,6 @@ func Acknowledge(group string, list []ID) Event {
 	return Event{Name: acknowledge, Args: ids([][]byte{text(group)}, list)}
 }
 
-// maxClaims limits the number of claims in one checkpoint event.
-const maxClaims = 10_000
-
-// Checkpoint returns events that recreate the stream's metadata, groups, consumers and pending lists, but not
-// its entries. Applying them to a state built from the complete log changes nothing.
-func (s *Stream) Checkpoint() (events []Event) {
-	if !s.Exists {
-		return nil
-	}
-	events = append(events, SetLast(s.Last, s.Deleted, s.Added))
-	for _, name := range slices.Sorted(maps.Keys(s.groups)) {
-		g := s.groups[name]
-		events = append(events, SetGroup(name, g.Last, g.Read))
-		for _, consumer := range slices.Sorted(maps.Keys(g.consumers)) {
-			events = append(events, AddConsumer(name, consumer, g.consumers[consumer].Seen))
-		}
-		var list []Claim
-		var of Pending
-		end := func() {
-			if len(list) > 0 {
-				events = append(events, Assign(name, of.Consumer, of.Delivered, list))
-				list = nil
-			}
-		}
-		g.EachPending(ID{}, MaxID, func(id ID, p *Pending) bool {
-			if p.Consumer != of.Consumer || p.Delivered != of.Delivered || len(list) == maxClaims {
-				end()
-				of = *p
-			}
-			list = append(list, Claim{id, p.Count})
-			return true
-		})
-		end()
-	}
-	return events
-}
-
 // Record encodes the event as a log record with the given key.
 func (e *Event) Record(key []byte, now time.Time) record.Record {
 	r := record.Record{Key: key, Time: now, Value: e.Fields}
@@ -240,62 +201,4 @@ func length(b []byte, kind byte) (n int, rest []byte, ok bool) {
 	}
 	n, err := strconv.Atoi(string(line[1:]))
 	return n, rest, err == nil && n >= 0
-}
-
-// Replay applies and commits one record of the stream's key, given its version and append time.
-func (s *Stream) Replay(r *record.Record, at keyindex.Version, appended time.Time) {
-	defer s.Commit()
-	name, marked := []byte(nil), false
-	for _, h := range r.Headers {
-		if h.Key == Header {
-			name, marked = h.Value, true
-		}
-	}
-	if !marked && r.Deleted {
-		name, marked = []byte(drop), true
-	}
-	if !marked {
-		s.addForeign(r, at, appended)
-		return
-	}
-	whole, fields := bytes.CutSuffix(name, []byte{'*'})
-	if id, ok := ParseID(whole, 0); ok && len(whole) > 0 {
-		e := Add(id, FieldsOf(r.Value, !fields))
-		s.Apply(&e, at)
-		return
-	}
-	if args, ok := ParseStrings(r.Value); ok || r.Deleted {
-		s.Apply(&Event{Name: string(name), Args: args}, at)
-	}
-}
-
-// FieldsOf returns the encoded fields of an entry from its record's value. If plain is set, the value becomes
-// the only field; otherwise it already is the encoding.
-func FieldsOf(value []byte, plain bool) []byte {
-	if plain {
-		return AppendStrings(nil, []byte(valueField), value)
-	}
-	return value
-}
-
-// addForeign adds a record written through another protocol as an entry. Its value and headers become the
-// fields, and its append time determines the ID.
-func (s *Stream) addForeign(r *record.Record, at keyindex.Version, appended time.Time) {
-	id := ID{Ms: uint64(max(appended.UnixMilli(), 0))}
-	fields := [][]byte{[]byte(valueField), r.Value}
-	for _, h := range r.Headers {
-		if h.Key == TimeHeader {
-			if ms, err := strconv.ParseUint(string(h.Value), 10, 64); err == nil {
-				id.Ms = min(id.Ms, ms)
-				continue
-			}
-		}
-		fields = append(fields, []byte(h.Key), h.Value)
-	}
-	if id.Compare(s.Last) <= 0 {
-		id, _ = s.Last.Next()
-	}
-	e := Add(id, AppendStrings(nil, fields...))
-	e.foreign = true
-	s.Apply(&e, at)
 }

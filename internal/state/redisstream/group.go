@@ -1,0 +1,99 @@
+package redisstream
+
+// Group is a consumer group of a stream.
+type Group struct {
+	// Last is the last delivered ID. Read is the number of entries up to and including it, or negative if
+	// unknown.
+	Last ID
+	Read int64
+
+	pending   sorted[Pending]
+	consumers map[string]*Consumer
+}
+
+// Consumer is a member of a group.
+type Consumer struct {
+	// Seen is the time of the consumer's last request, and Active the time of its last delivery. Both are in
+	// Unix milliseconds, and 0 means never.
+	Seen, Active int64
+	// Pending is the number of entries that the consumer has not acknowledged.
+	Pending int
+}
+
+// Pending describes an entry that was delivered to a consumer and not yet acknowledged.
+type Pending struct {
+	Consumer string
+	// Delivered is the time of the last delivery in Unix milliseconds, and Count is the number of deliveries.
+	Delivered int64
+	Count     int64
+}
+
+// Group returns the named group, or nil.
+func (s *Stream) Group(name string) *Group { return s.groups[name] }
+
+// Groups returns all groups by name. The caller must not modify the map.
+func (s *Stream) Groups() map[string]*Group { return s.groups }
+
+// Pending returns the pending entry with the given ID, or nil.
+func (g *Group) Pending(id ID) *Pending { return g.pending.get(id) }
+
+// PendingLen returns the number of pending entries.
+func (g *Group) PendingLen() int { return g.pending.len() }
+
+// EachPending calls f in ascending order for the pending entries with IDs in [from, to], until f returns false.
+func (g *Group) EachPending(from, to ID, f func(ID, *Pending) bool) { g.pending.each(from, to, f) }
+
+// Consumer returns the named consumer, or nil.
+func (g *Group) Consumer(name string) *Consumer { return g.consumers[name] }
+
+// Consumers returns all consumers by name. The caller must not modify the map.
+func (g *Group) Consumers() map[string]*Consumer { return g.consumers }
+
+// removedAfter reports whether a non-empty stream has a deleted entry at or after id, which makes read counters
+// unreliable.
+func (s *Stream) removedAfter(id ID) bool {
+	return s.Len() > 0 && s.Deleted != ID{} && id.Compare(s.Deleted) <= 0
+}
+
+// CountTo returns the number of entries ever added up to and including id, or -1 if that cannot be determined.
+func (s *Stream) CountTo(id ID) int64 {
+	added, first := int64(s.Added), s.First()
+	switch order := id.Compare(s.Last); {
+	case added == 0:
+		return 0
+	case s.Len() == 0 && order <= 0, order == 0:
+		return added
+	case order > 0:
+		return -1
+	case s.Deleted != ID{} && s.Deleted.Compare(first) >= 0:
+		return -1
+	case id.Compare(first) < 0:
+		return added - int64(s.Len())
+	case id == first:
+		return added - int64(s.Len()) + 1
+	}
+	return -1
+}
+
+// Lag returns the number of entries not yet delivered to g, or -1 if that cannot be determined.
+func (s *Stream) Lag(g *Group) int64 {
+	if s.Added == 0 {
+		return 0
+	}
+	read := g.Read
+	if read < 0 || s.removedAfter(g.Last) {
+		if read = s.CountTo(g.Last); read < 0 {
+			return -1
+		}
+	}
+	return int64(s.Added) - read
+}
+
+// CountWith returns the value of g.Read after id is delivered as the group's next entry, or -1 if it is
+// unknown.
+func (s *Stream) CountWith(g *Group, id ID) int64 {
+	if g.Read >= 0 && !s.removedAfter(id) {
+		return g.Read + 1
+	}
+	return s.CountTo(id)
+}
