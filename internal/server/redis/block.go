@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/tasks"
-	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/status"
 )
 
@@ -141,16 +139,18 @@ func (c *conn) block(k *call, r *xreadArgs) {
 	c.db.blocked.Add(1)
 	defer c.db.blocked.Add(-1)
 	c.whileConnected(r.block, func(ctx context.Context) {
+		woken, unwatch := c.db.watch(r.keys)
+		defer unwatch()
 		for expired := false; ; {
-			news, unwatch := c.db.watch(r.keys)
 			k.readAndWait(r)
 			if expired || !k.foundNothing() {
-				unwatch()
 				return
 			}
 			r.waited = true
-			news(ctx)
-			unwatch()
+			select {
+			case <-woken:
+			case <-ctx.Done():
+			}
 			// After the timeout the streams are read once more. Without that, a broker that could not
 			// follow the log would report that there are no entries.
 			if expired = errors.Is(ctx.Err(), context.DeadlineExceeded); ctx.Err() != nil && !expired {
@@ -202,94 +202,65 @@ func (c *conn) whileConnected(ms int64, f func(context.Context)) {
 	_ = c.nc.SetReadDeadline(time.Time{})
 }
 
-// watch subscribes to changes of the given streams. wait blocks until one of them may have new entries or its
-// context is done; it also sees changes made between the calls to watch and wait. The caller must call unwatch.
-func (s *database) watch(keys [][]byte) (wait func(context.Context), unwatch func()) {
-	woken := make(chan struct{}, 1)
-	ctx, cancel := context.WithCancel(s.serving)
-	for _, key := range keys {
+// watch returns a channel that receives a value when one of the streams may have new entries. The caller must
+// call unwatch.
+func (s *database) watch(keys [][]byte) (woken <-chan struct{}, unwatch func()) {
+	wake := make(chan struct{}, 1)
+	watched := make([]*streamKey, len(keys))
+	for i, key := range keys {
 		at := s.locate(key)
-		k := s.streams.getOrCreate(at.streams, at.key)
-		news := k.watch()
-		for news == nil { // the stream was evicted in the meantime
-			k = s.streams.getOrCreate(at.streams, at.key)
-			news = k.watch()
+		for watched[i] == nil || !watched[i].addReader(wake) {
+			watched[i] = s.streams.getOrCreate(at.streams, at.key)
 		}
-		go func() {
-			defer k.removeWatcher()
-			select {
-			case <-news:
-				select {
-				case woken <- struct{}{}:
-				default:
-				}
-			case <-ctx.Done():
-			}
-		}()
 	}
-	return func(ctx context.Context) {
-		select {
-		case <-woken:
-		case <-ctx.Done():
+	return wake, func() {
+		for _, k := range watched {
+			k.removeReader(wake)
 		}
-	}, cancel
+	}
 }
 
-// watch registers a watcher and returns a channel that is closed when the stream has new entries, or nil if the
-// stream was evicted. While there are watchers, a goroutine tails the log to detect appends through other
-// brokers.
-func (k *streamKey) watch() <-chan struct{} {
+// addReader registers a blocked reader. It returns false if the stream has been evicted.
+func (k *streamKey) addReader(wake chan<- struct{}) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.notify == nil {
-		return nil
+	if k.evicted {
+		return false
 	}
-	if k.watchers++; k.watchers == 1 && k.unwatch == nil {
-		ctx, cancel := context.WithCancel(k.all.serving)
-		k.unwatch = cancel
-		go k.follow(ctx)
+	if k.readers == nil {
+		k.readers, k.unfollow = map[chan<- struct{}]struct{}{}, k.all.followers.add(k)
 	}
-	return k.notify
+	k.readers[wake] = struct{}{}
+	return true
 }
 
-func (k *streamKey) removeWatcher() {
+func (k *streamKey) removeReader(wake chan<- struct{}) {
 	k.mu.Lock()
-	k.watchers--
-	last := k.watchers == 0
+	delete(k.readers, wake)
+	last := k.readers != nil && len(k.readers) == 0
 	if last {
-		k.unwatch()
-		k.unwatch = nil
+		k.unfollow()
+		k.readers, k.unfollow = nil, nil
 	}
 	k.mu.Unlock()
 	if last {
-		k.refresh() // evicts the state if the stream does not exist
+		k.all.accountAndEvict(k)
+	}
+}
+
+// wakeReaders wakes all readers that are blocked on the stream.
+func (k *streamKey) wakeReaders() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for wake := range k.readers {
+		select {
+		case wake <- struct{}{}:
+		default:
+		}
 	}
 }
 
 // refresh queues an empty operation, which brings the state up to date with the log.
 func (k *streamKey) refresh() {
 	k.all.submit(k.topic, k.key, &streamOp{run: func(*streamTxn) {}, out: &reply{}, anyType: true})
-}
-
-// follow tails the log and refreshes the state whenever the stream has new records, until ctx is done.
-func (k *streamKey) follow(ctx context.Context) {
-	// The first fetch only finds the end of the log, and one refresh covers all earlier records. After that,
-	// each fetch that returns records triggers a refresh.
-	from, wait := logreader.Start{Kind: logreader.StartEnd}, time.Duration(0)
-	for ctx.Err() == nil {
-		d, err := k.all.broker.Fetch(ctx, logreader.FetchRequest{
-			Topic: k.topic, Start: from, Filter: logreader.Filter{Key: k.key}, Wait: wait, MaxRecords: 1000,
-		})
-		if err != nil {
-			// The cursor may belong to a deleted topic, so start again at the end.
-			from, wait = logreader.Start{Kind: logreader.StartEnd}, 0
-			tasks.Pause(ctx, 100*time.Millisecond)
-			continue
-		}
-		if d.Records() > 0 || wait == 0 {
-			k.refresh()
-		}
-		from, wait = logreader.Start{Kind: logreader.StartCursor, Cursor: d.Cursor}, logreader.MaxWait
-		d.Release()
-	}
 }

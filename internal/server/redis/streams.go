@@ -29,6 +29,8 @@ type streams struct {
 	broker  Broker
 	writer  *writer
 	serving context.Context
+	// followers refreshes the streams that have blocked readers.
+	followers followers
 
 	mu   sync.Mutex
 	keys map[string]*streamKey
@@ -102,11 +104,10 @@ type streamKey struct {
 	waiting []*streamOp
 	running bool
 	used    time.Time
-	// notify is closed and replaced to wake blocked readers, and is nil once the stream has been evicted.
-	// watchers counts those readers, and unwatch stops the goroutine that tails the log for them.
-	notify   chan struct{}
-	watchers int
-	unwatch  context.CancelFunc
+	evicted bool
+	// readers has the wake-up channel of each blocked reader, and unfollow stops following the log for them.
+	readers  map[chan<- struct{}]struct{}
+	unfollow func()
 
 	// The following fields belong to the goroutine that runs the queue. version identifies the last record
 	// applied to state, and cursor is where the next replay starts.
@@ -137,7 +138,7 @@ func (s *streams) getOrCreate(topic string, key []byte) *streamKey {
 	defer s.mu.Unlock()
 	k := s.keys[string(name)]
 	if k == nil {
-		k = &streamKey{all: s, topic: topic, key: append([]byte{}, key...), notify: make(chan struct{})}
+		k = &streamKey{all: s, topic: topic, key: append([]byte{}, key...)}
 		s.keys[string(name)] = k
 	}
 	return k
@@ -154,7 +155,7 @@ func (s *streams) submit(topic string, key []byte, o *streamOp) {
 func (k *streamKey) enqueue(o *streamOp) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.notify == nil {
+	if k.evicted {
 		return false
 	}
 	k.waiting = append(k.waiting, o)
@@ -213,12 +214,12 @@ func (s *streams) accountAndEvict(k *streamKey) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	k.mu.Lock()
-	if !k.running && k.watchers == 0 && !k.state.Exists && k.notify != nil {
-		k.notify = nil // marks k as evicted, so the next command creates a new entry
+	if !k.running && len(k.readers) == 0 && !k.state.Exists && !k.evicted {
+		k.evicted = true // the next command creates a new entry
 		delete(s.keys, k.topic+"\x00"+string(k.key))
 		s.bytes.Add(-k.size)
 		k.size = 0
-	} else if !k.running && k.notify != nil {
+	} else if !k.running && !k.evicted {
 		size := k.state.Size()
 		s.bytes.Add(size - k.size)
 		k.size = size
@@ -229,8 +230,8 @@ func (s *streams) accountAndEvict(k *streamKey) {
 	}
 	for name, k := range s.keys {
 		k.mu.Lock()
-		if !k.running && k.watchers == 0 && time.Since(k.used) > time.Second {
-			k.notify = nil
+		if !k.running && len(k.readers) == 0 && time.Since(k.used) > time.Second {
+			k.evicted = true
 			delete(s.keys, name)
 			s.bytes.Add(-k.size)
 		}
@@ -432,14 +433,6 @@ func (k *streamKey) append(events []redisstream.Event) error {
 		k.wakeReaders()
 	}
 	return nil
-}
-
-// wakeReaders wakes all readers that are blocked on the stream.
-func (k *streamKey) wakeReaders() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	close(k.notify)
-	k.notify = make(chan struct{})
 }
 
 // reset discards the state, so that the next load rebuilds it from the log.
