@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"crypto/tls"
+	"iter"
 	"time"
 
 	"github.com/quirelog/quire/internal/format/wire"
@@ -31,7 +32,7 @@ type Access struct {
 	Quota Quota
 }
 
-// AccessToken is the metadata of a login token. The token itself is returned only once, by [Client.Grant].
+// AccessToken is the metadata of a login token. The token itself is returned only once, by [Admin.Grant].
 type AccessToken struct {
 	ID      string
 	Created time.Time
@@ -41,39 +42,48 @@ type AccessToken struct {
 	Used time.Time
 }
 
-// Grant creates an identity or a role, or issues an additional token for an existing identity. It returns a URL
-// for [Dial] that contains the token, which cannot be retrieved again. The token expires after life, or never
-// if life is 0. If a.Allow or a.Roles is set, it replaces the current value. The URL is empty for roles and
-// external identities.
-//
-// The second result reports whether the broker requires authentication. A broker that is reachable only from
-// its own host does not.
-//
-// The URL lists this client's addresses and the addresses of other nodes, so it keeps working while a node is
-// down.
-func (c *Client) Grant(ctx context.Context, a Access, life time.Duration) (url string, authRequired bool, err error) {
-	m, err := c.access(ctx, &quirev1.AccessRequest{
-		Action: quirev1.AccessRequest_ACTION_CREATE, Name: a.Name, Role: a.Role, Allow: a.Allow, Roles: a.Roles, External: a.External,
-		ExpiresS: uint64(max(life, 0) / time.Second), Tenant: a.Tenant, Quota: a.Quota,
-	}, "creating "+a.Name)
-	if err != nil || a.Role || a.External {
-		return "", m.GetAsked(), err
+// GrantResult is the result of [Admin.Grant].
+type GrantResult struct {
+	// URL is an address for [Dial] that contains the new token, which cannot be retrieved again. It lists this
+	// client's addresses and those of other nodes, so it keeps working while a node is down. It is empty for roles
+	// and external identities.
+	URL string
+	// AuthRequired reports whether the broker requires authentication. A broker that is reachable only from its
+	// own host does not.
+	AuthRequired bool
+}
+
+// Grant creates an identity or a role, or issues an additional token for an existing identity. The token expires
+// after life, or never if life is 0. If who.Allow or who.Roles is set, it replaces the current value.
+func (a *Admin) Grant(ctx context.Context, who Access, life time.Duration) (GrantResult, error) {
+	m, err := a.access(ctx, &quirev1.AccessRequest{
+		Action: quirev1.AccessRequest_ACTION_CREATE, Name: who.Name, Role: who.Role, Allow: who.Allow, Roles: who.Roles, External: who.External,
+		ExpiresS: uint64(max(life, 0) / time.Second), Tenant: who.Tenant, Quota: who.Quota,
+	}, "creating "+who.Name)
+	if err != nil || who.Role || who.External {
+		return GrantResult{AuthRequired: m.GetAsked()}, err
 	}
-	return tlsconf.URL(m.Login, tlsconf.AddressList(c.cfg.addrs, c.link.known()), m.Pin), m.Asked, nil
+	url := tlsconf.URL(m.Login, tlsconf.AddressList(a.c.cfg.addrs, a.c.link.known()), m.Pin)
+	return GrantResult{URL: url, AuthRequired: m.Asked}, nil
 }
 
 // Revoke revokes the token with the given ID. If token is empty, it deletes the identity or role and all its
 // permissions. Affected clients are disconnected within a second.
-func (c *Client) Revoke(ctx context.Context, a Access, token string) error {
-	_, err := c.access(ctx, &quirev1.AccessRequest{
-		Action: quirev1.AccessRequest_ACTION_REVOKE, Name: a.Name, Role: a.Role, Token: token,
-	}, "revoking "+a.Name)
+func (a *Admin) Revoke(ctx context.Context, who Access, token string) error {
+	_, err := a.access(ctx, &quirev1.AccessRequest{
+		Action: quirev1.AccessRequest_ACTION_REVOKE, Name: who.Name, Role: who.Role, Token: token,
+	}, "revoking "+who.Name)
 	return err
 }
 
-// ListAccess returns the identities and roles with their permissions.
-func (c *Client) ListAccess(ctx context.Context) ([]Access, error) {
-	m, err := c.access(ctx, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_LIST}, "listing who may do what")
+// Identities returns an iterator over the identities and roles, with their permissions. The iteration stops after
+// an error.
+func (a *Admin) Identities(ctx context.Context) iter.Seq2[Access, error] {
+	return onePage(ctx, a.listIdentities)
+}
+
+func (a *Admin) listIdentities(ctx context.Context) ([]Access, error) {
+	m, err := a.access(ctx, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_LIST}, "listing who may do what")
 	if err != nil {
 		return nil, err
 	}
@@ -96,8 +106,8 @@ func (c *Client) ListAccess(ctx context.Context) ([]Access, error) {
 
 // ExplainAccess reports whether the named identity has a permission on a topic, and which rule decides it. An
 // empty name means the client's own identity.
-func (c *Client) ExplainAccess(ctx context.Context, name, right, topic string) (allowed bool, why string, err error) {
-	m, err := c.access(ctx, &quirev1.AccessRequest{
+func (a *Admin) ExplainAccess(ctx context.Context, name, right, topic string) (allowed bool, why string, err error) {
+	m, err := a.access(ctx, &quirev1.AccessRequest{
 		Action: quirev1.AccessRequest_ACTION_EXPLAIN, Name: name, Right: right, Topic: topic,
 	}, "explaining what "+name+" may do")
 	return m.GetAllowed(), m.GetWhy(), err
@@ -105,9 +115,9 @@ func (c *Client) ExplainAccess(ctx context.Context, name, right, topic string) (
 
 // Authority returns the cluster's CA certificate in PEM format, for programs that need it as a file. It fails
 // with [status.NotSupported] if the connection does not use TLS.
-func (c *Client) Authority(ctx context.Context) ([]byte, error) {
+func (a *Admin) Authority(ctx context.Context) ([]byte, error) {
 	p := newRetryState(ctx)
-	cn, err := c.link.get(ctx, &p)
+	cn, err := a.c.link.get(ctx, &p)
 	if err != nil {
 		return nil, err
 	}
@@ -119,12 +129,12 @@ func (c *Client) Authority(ctx context.Context) ([]byte, error) {
 	return tlsconf.PEM(chain[len(chain)-1]), nil
 }
 
-func (c *Client) access(ctx context.Context, req *quirev1.AccessRequest, doing string) (*quirev1.AccessResponse, error) {
+func (a *Admin) access(ctx context.Context, req *quirev1.AccessRequest, doing string) (*quirev1.AccessResponse, error) {
 	resp, level := new(quirev1.AccessResponse), uint32(2)
 	if req.Action >= quirev1.AccessRequest_ACTION_SET_QUOTA || req.Tenant != "" || len(req.Quota) > 0 {
 		level = 3
 	}
-	_, err := c.do(ctx, call{
+	_, err := a.c.do(ctx, call{
 		typ: wire.TypeAccessRequest, req: req, want: wire.TypeAccessResponse, resp: resp, level: level, op: doing,
 	})
 	return resp, err

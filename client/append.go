@@ -9,15 +9,15 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// Append atomically writes records that share one key, provided that the condition [IfAbsent] or [IfVersion]
+// AppendIf atomically writes records that share one key, provided that the condition [IfAbsent] or [IfVersion]
 // holds for that key. It returns the version of the last record.
 //
-// This is the "expected version" check of event sourcing: read the key's history (see [Key] and
-// [Reading.Version]), make a decision, and append the resulting events. If another writer appended first,
-// Append fails with [status.ConditionFailed] and the error message contains the current version.
+// This is the "expected version" check of event sourcing: read the key's history (see [FilterKey] and
+// [Reader.Version]), make a decision, and append the resulting events. If another writer appended first,
+// AppendIf fails with [status.ConditionFailed] and the error message contains the current version.
 //
 // The topic must be a log with the key-index setting. The limits of [Client.Produce] apply.
-func (c *Client) Append(ctx context.Context, topic string, recs []record.Record, condition PutOption) (version string, err error) {
+func (c *Client) AppendIf(ctx context.Context, topic string, recs []record.Record, condition WriteOption) (version string, err error) {
 	p := put{m: &quirev1.WriteKeyRequest{}}
 	if condition != nil {
 		condition(&p)

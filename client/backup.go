@@ -24,10 +24,10 @@ type BackupCatalog struct {
 const maxBackupChunk = 1 << 20
 
 // BackupCatalog returns the metadata of one topic or, if topic is empty, of the topics whose names sort after
-// the given name. Like [Client.BackupRecords], it is intended for `quire backup`.
-func (c *Client) BackupCatalog(ctx context.Context, topic, after string) (BackupCatalog, error) {
+// the given name. Like [Admin.BackupRecords], it is intended for `quire backup`.
+func (a *Admin) BackupCatalog(ctx context.Context, topic, after string) (BackupCatalog, error) {
 	var resp quirev1.BackupCatalogResponse
-	_, err := c.do(ctx, call{
+	_, err := a.c.do(ctx, call{
 		typ:     wire.TypeBackupCatalogRequest,
 		req:     &quirev1.BackupCatalogRequest{Topic: topic, After: after},
 		want:    wire.TypeBackupCatalogResponse,
@@ -72,9 +72,9 @@ type BackupRecords struct {
 }
 
 // BackupRecords reads stored batches from the span p.
-func (c *Client) BackupRecords(ctx context.Context, p BackupPart) (BackupRecords, error) {
+func (a *Admin) BackupRecords(ctx context.Context, p BackupPart) (BackupRecords, error) {
 	var resp quirev1.BackupRecordsResponse
-	_, err := c.do(ctx, call{
+	_, err := a.c.do(ctx, call{
 		typ:     wire.TypeBackupRecordsRequest,
 		req:     &quirev1.BackupRecordsRequest{Topic: p.Topic, Log: p.Log, File: p.File, From: p.From, End: p.End},
 		want:    wire.TypeBackupRecordsResponse,
@@ -88,10 +88,10 @@ func (c *Client) BackupRecords(ctx context.Context, p BackupPart) (BackupRecords
 
 // BackupAccess returns one page of the cluster's tenants, roles and identities, in a format that `quire backup` stores.
 // Pass "" for the first page and next for each further one; next is empty after the last page. Secrets are included only
-// if [Client.SetBackupKey] has set a key, and then only encrypted.
-func (c *Client) BackupAccess(ctx context.Context, after string) (page []byte, next string, err error) {
+// if [Admin.SetBackupKey] has set a key, and then only encrypted.
+func (a *Admin) BackupAccess(ctx context.Context, after string) (page []byte, next string, err error) {
 	var resp quirev1.AccessResponse
-	_, err = c.do(ctx, call{
+	_, err = a.c.do(ctx, call{
 		typ:     wire.TypeAccessRequest,
 		req:     &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_EXPORT, Name: after},
 		want:    wire.TypeAccessResponse,
@@ -106,22 +106,22 @@ func (c *Client) BackupAccess(ctx context.Context, after string) (page []byte, n
 // SetBackupKey makes later backups include token hashes and the certificate authority, encrypted with a key that is
 // derived from secret. The secret must have at least 32 bytes, and a restore needs it again. SetBackupKey replaces any
 // earlier key and returns the public ID of the new one. It needs the admin role.
-func (c *Client) SetBackupKey(ctx context.Context, secret string) (id string, err error) {
+func (a *Admin) SetBackupKey(ctx context.Context, secret string) (id string, err error) {
 	key, err := acl.DeriveBackupKey(secret)
 	if err != nil {
 		return "", err
 	}
-	if err := c.putBackupKey(ctx, key[:]); err != nil {
+	if err := a.putBackupKey(ctx, key[:]); err != nil {
 		return "", err
 	}
 	return key.ID(), nil
 }
 
 // RemoveBackupKey makes later backups omit token hashes and the certificate authority. It needs the admin role.
-func (c *Client) RemoveBackupKey(ctx context.Context) error { return c.putBackupKey(ctx, nil) }
+func (a *Admin) RemoveBackupKey(ctx context.Context) error { return a.putBackupKey(ctx, nil) }
 
-func (c *Client) putBackupKey(ctx context.Context, key []byte) error {
-	_, err := c.do(ctx, call{
+func (a *Admin) putBackupKey(ctx context.Context, key []byte) error {
+	_, err := a.c.do(ctx, call{
 		typ:   wire.TypeAccessRequest,
 		req:   &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_SET_BACKUP_KEY, BackupKey: key},
 		want:  wire.TypeAccessResponse,

@@ -46,9 +46,9 @@ type WatchConfig struct {
 func (w *WatchConfig) options() []SubscribeOption {
 	switch {
 	case w.Key != nil:
-		return []SubscribeOption{Key(w.Key)}
+		return []SubscribeOption{FilterKey(w.Key)}
 	case w.Prefix != nil:
-		return []SubscribeOption{KeyPrefix(w.Prefix)}
+		return []SubscribeOption{FilterKeyPrefix(w.Prefix)}
 	}
 	return nil
 }
@@ -63,7 +63,7 @@ func (k *Cache) Watch(ctx context.Context, w WatchConfig) iter.Seq2[Change, erro
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		// Subscribe before listing the values, so that no change in between is missed.
-		sub, err := k.c.Subscribe(ctx, k.topic, End(), w.options()...)
+		sub, err := k.c.Subscribe(ctx, k.topic, FromEnd(), w.options()...)
 		if err != nil {
 			yield(Change{}, err)
 			return

@@ -26,7 +26,7 @@ func TestLongPollDoesNotBlockOtherRequests(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
 		poll := background(func() error {
-			got, err := c.Fetch(t.Context(), "orders", End(), Wait(time.Minute))
+			got, err := c.Fetch(t.Context(), "orders", FromEnd(), FetchMaxWait(time.Minute))
 			if err == nil && string(got.Records[0].Value) != "late" {
 				t.Errorf("fetched %q", got.Records[0].Value)
 			}
@@ -81,7 +81,7 @@ func TestLongPollCancellationReachesBroker(t *testing.T) {
 		c := n.client()
 		ctx, cancel := context.WithCancel(t.Context())
 		poll := background(func() error {
-			_, err := c.Fetch(ctx, "orders", End(), Wait(time.Minute))
+			_, err := c.Fetch(ctx, "orders", FromEnd(), FetchMaxWait(time.Minute))
 			return err
 		})
 		p := n.accept()
@@ -97,7 +97,7 @@ func TestLongPollCancellationReachesBroker(t *testing.T) {
 		}
 		p.refuse(id, status.Canceled, "canceled")
 		// The connection is still usable.
-		again := background(func() error { return c.DeleteTopic(t.Context(), "orders") })
+		again := background(func() error { return c.Admin().DeleteTopic(t.Context(), "orders") })
 		p.send(wire.TypeDeleteTopicResponse, p.next(wire.TypeDeleteTopicRequest).ID, &quirev1.DeleteTopicResponse{})
 		if err := <-again; err != nil {
 			t.Fatal(err)
@@ -129,7 +129,7 @@ func TestReadIsRetriedAfterDisconnect(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
 		read := background(func() error {
-			_, err := c.Fetch(t.Context(), "orders", Start())
+			_, err := c.Fetch(t.Context(), "orders", FromStart())
 			return err
 		})
 		p := n.accept()
@@ -271,7 +271,7 @@ func TestUnavailableBrokerIsRetriedUntilReady(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
 		read := background(func() error {
-			_, err := c.Fetch(t.Context(), "orders", Start())
+			_, err := c.Fetch(t.Context(), "orders", FromStart())
 			return err
 		})
 		p := n.accept()
@@ -293,7 +293,7 @@ func TestPermanentRejectionsAreNotRetried(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
 		read := background(func() error {
-			_, err := c.Fetch(t.Context(), "orders", Start())
+			_, err := c.Fetch(t.Context(), "orders", FromStart())
 			return err
 		})
 		p := n.accept()
@@ -313,7 +313,7 @@ func TestInFlightLimitIsRespected(t *testing.T) {
 		var polls []<-chan error
 		for range 3 {
 			polls = append(polls, background(func() error {
-				_, err := c.Fetch(t.Context(), "orders", End(), Wait(time.Minute))
+				_, err := c.Fetch(t.Context(), "orders", FromEnd(), FetchMaxWait(time.Minute))
 				return err
 			}))
 		}

@@ -58,7 +58,7 @@ func TestDialTriesEachAddress(t *testing.T) {
 			return nil
 		}
 		done := background(func() error {
-			_, err := c.Fetch(t.Context(), "orders", Start())
+			_, err := c.Fetch(t.Context(), "orders", FromStart())
 			return err
 		})
 		b = n.accept()
@@ -166,7 +166,7 @@ func TestZeroReconnectTimeoutDefersToContext(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		begin := time.Now()
-		_, err := c.Fetch(ctx, "orders", Start())
+		_, err := c.Fetch(ctx, "orders", FromStart())
 		wantCode(t, err, status.Timeout)
 		want(t, time.Since(begin), time.Hour)
 	})
@@ -179,7 +179,7 @@ func TestIdleClientDoesNotDial(t *testing.T) {
 		time.Sleep(time.Hour)
 		want(t, len(n.dials), 0)
 		done := background(func() error {
-			_, err := c.Fetch(t.Context(), "orders", Start())
+			_, err := c.Fetch(t.Context(), "orders", FromStart())
 			return err
 		})
 		b := n.accept()
@@ -203,7 +203,7 @@ func TestCloseFailsPendingAndLaterRequests(t *testing.T) {
 			return err
 		})
 		read := background(func() error {
-			_, err := c.Fetch(t.Context(), "orders", End(), Wait(time.Minute))
+			_, err := c.Fetch(t.Context(), "orders", FromEnd(), FetchMaxWait(time.Minute))
 			return err
 		})
 		b := n.accept()
@@ -240,7 +240,7 @@ func TestCloseAbortsBlockedDial(t *testing.T) {
 			t.Fatal(err)
 		}
 		read := background(func() error {
-			_, err := c.Fetch(t.Context(), "orders", Start())
+			_, err := c.Fetch(t.Context(), "orders", FromStart())
 			return err
 		})
 		synctest.Wait()

@@ -15,7 +15,7 @@ import (
 func TestProducerCloseTimesOutWithoutBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStation(t)
-		p := s.n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(1))
+		p := s.n.client().NewProducer("orders", ProducerBatchRecords(1), ProducerMaxInFlight(1))
 		var o outcomes
 		o.send(t, p, "1", "2")
 		b := s.n.accept()
@@ -40,7 +40,7 @@ func TestProducerCloseTimesOutWithoutBroker(t *testing.T) {
 func TestProducerCloseWaitsWhileMakingProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(1))
+		p := n.client().NewProducer("orders", ProducerBatchRecords(1), ProducerMaxInFlight(1))
 		var o outcomes
 		o.send(t, p, "1", string(make([]byte, 2<<20)), "3", "4")
 		closed := background(func() error { return p.Close(context.Background()) })

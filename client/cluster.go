@@ -20,7 +20,7 @@ type ClusterStatus struct {
 	// topics, and Unhealthy lists the worst 1,000 of them.
 	Topics, UnhealthyTopics int
 	Unhealthy               []TopicHealth
-	// Rebalancing indicates that a rebalance is in progress. See [Client.Rebalance].
+	// Rebalancing indicates that a rebalance is in progress. See [Admin.Rebalance].
 	Rebalancing bool
 	// Exposed lists the nodes that are reachable from other hosts without TLS or authentication.
 	Exposed []string
@@ -82,20 +82,20 @@ type TopicHealth struct {
 // RemoveNode removes a drained or permanently dead node from the cluster. Its replicas are rebuilt on other
 // nodes. RemoveNode fails with [status.NodeNeeded] if the node is alive and not drained, or if it holds the
 // only copy of some data.
-func (c *Client) RemoveNode(ctx context.Context, name string) error {
-	return c.removeNode(ctx, &quirev1.RemoveNodeRequest{Name: name})
+func (a *Admin) RemoveNode(ctx context.Context, name string) error {
+	return a.removeNode(ctx, &quirev1.RemoveNodeRequest{Name: name})
 }
 
-// RemoveNodeAndLose removes a dead node even if that loses data. Records stored only on that node are lost,
+// ForceRemoveNode removes a dead node even if that loses data. Records stored only on that node are lost,
 // including acknowledged ones, and readers are notified of the loss. Topics that had no quorum without the node
 // accept writes again.
-func (c *Client) RemoveNodeAndLose(ctx context.Context, name string) error {
-	return c.removeNode(ctx, &quirev1.RemoveNodeRequest{Name: name, AcceptLoss: true})
+func (a *Admin) ForceRemoveNode(ctx context.Context, name string) error {
+	return a.removeNode(ctx, &quirev1.RemoveNodeRequest{Name: name, AcceptLoss: true})
 }
 
-func (c *Client) removeNode(ctx context.Context, req *quirev1.RemoveNodeRequest) error {
+func (a *Admin) removeNode(ctx context.Context, req *quirev1.RemoveNodeRequest) error {
 	var resp quirev1.RemoveNodeResponse
-	_, err := c.do(ctx, call{
+	_, err := a.c.do(ctx, call{
 		typ:     wire.TypeRemoveNodeRequest,
 		req:     req,
 		want:    wire.TypeRemoveNodeResponse,
@@ -108,39 +108,39 @@ func (c *Client) removeNode(ctx context.Context, req *quirev1.RemoveNodeRequest)
 }
 
 // DrainNode starts moving a node's leaderships and replicas to other nodes, so that it can be removed. Use
-// [Client.ClusterStatus] to follow the progress and [Client.CancelDrain] to stop it.
-func (c *Client) DrainNode(ctx context.Context, name string) error {
-	return c.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_DRAIN, Node: name}, "draining node "+name)
+// [Admin.ClusterStatus] to follow the progress and [Admin.CancelDrain] to stop it.
+func (a *Admin) DrainNode(ctx context.Context, name string) error {
+	return a.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_DRAIN, Node: name}, "draining node "+name)
 }
 
 // CancelDrain stops draining a node. Data that has already moved is not moved back.
-func (c *Client) CancelDrain(ctx context.Context, name string) error {
-	return c.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_DRAIN, Node: name, Cancel: true}, "keeping node "+name)
+func (a *Admin) CancelDrain(ctx context.Context, name string) error {
+	return a.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_DRAIN, Node: name, Cancel: true}, "keeping node "+name)
 }
 
 // Rebalance starts redistributing sealed segments according to the current placement, so that newly added nodes
-// get their share. Use [Client.ClusterStatus] to see when it is done and [Client.CancelRebalance] to stop it.
-func (c *Client) Rebalance(ctx context.Context) error {
-	return c.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_REBALANCE}, "rebalancing")
+// get their share. Use [Admin.ClusterStatus] to see when it is done and [Admin.CancelRebalance] to stop it.
+func (a *Admin) Rebalance(ctx context.Context) error {
+	return a.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_REBALANCE}, "rebalancing")
 }
 
 // CancelRebalance stops a rebalance and leaves sealed segments where they are.
-func (c *Client) CancelRebalance(ctx context.Context) error {
-	return c.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_REBALANCE, Cancel: true}, "ending a rebalance")
+func (a *Admin) CancelRebalance(ctx context.Context) error {
+	return a.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_REBALANCE, Cancel: true}, "ending a rebalance")
 }
 
-func (c *Client) plan(ctx context.Context, req *quirev1.PlanRequest, doing string) error {
+func (a *Admin) plan(ctx context.Context, req *quirev1.PlanRequest, doing string) error {
 	var resp quirev1.PlanResponse
-	_, err := c.do(ctx, call{
+	_, err := a.c.do(ctx, call{
 		typ: wire.TypePlanRequest, req: req, want: wire.TypePlanResponse, resp: &resp, level: 2, retries: unlimitedRetries, op: doing,
 	})
 	return err
 }
 
 // ClusterStatus returns the state of the nodes and the replication health of the topics.
-func (c *Client) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
+func (a *Admin) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	var m quirev1.ClusterStatusResponse
-	_, err := c.do(ctx, call{
+	_, err := a.c.do(ctx, call{
 		typ:     wire.TypeClusterStatusRequest,
 		req:     &quirev1.ClusterStatusRequest{},
 		want:    wire.TypeClusterStatusResponse,

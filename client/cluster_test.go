@@ -52,7 +52,7 @@ func (r *reach) all() []string {
 // reads starts a read in the background.
 func reads(t *testing.T, c *Client) <-chan error {
 	return background(func() error {
-		_, err := c.Fetch(t.Context(), "orders", Start())
+		_, err := c.Fetch(t.Context(), "orders", FromStart())
 		return err
 	})
 }
@@ -214,7 +214,7 @@ func TestLongPollSurvivesWhilePingsSucceed(t *testing.T) {
 		n.hello.Pings = true
 		c := n.client()
 		poll := background(func() error {
-			_, err := c.Fetch(t.Context(), "orders", End(), Wait(time.Minute))
+			_, err := c.Fetch(t.Context(), "orders", FromEnd(), FetchMaxWait(time.Minute))
 			return err
 		})
 		p := n.accept()
@@ -362,7 +362,7 @@ func TestUnknownOutcomeIsRetriedWhenSafe(t *testing.T) {
 		}
 
 		alter := background(func() error {
-			_, err := c.AlterTopic(t.Context(), "orders", map[string]string{"ack": "quorum"})
+			_, err := c.Admin().AlterTopic(t.Context(), "orders", map[string]string{"ack": "quorum"})
 			return err
 		})
 		p.refuse(p.next(wire.TypeAlterTopicRequest).ID, status.Unknown, "no majority answered")

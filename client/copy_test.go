@@ -15,13 +15,13 @@ func TestCacheCanBeCopiedFromStream(t *testing.T) {
 	c, stop := open(ctx, "orders")
 	defer stop()
 	for _, name := range []string{"from", "to"} {
-		if _, err := c.CreateTopic(ctx, name, client.TopicConfig{Type: "cache"}); err != nil {
+		if _, err := c.Admin().CreateTopic(ctx, name, client.TopicConfig{Type: "cache"}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	from, to := c.Cache("from"), c.Cache("to")
 	for _, key := range []string{"deleted", "empty", "short"} {
-		var opts []client.PutOption
+		var opts []client.WriteOption
 		if key == "short" {
 			opts = append(opts, client.TTL(time.Hour))
 		}
@@ -36,7 +36,7 @@ func TestCacheCanBeCopiedFromStream(t *testing.T) {
 	if _, err := c.Produce(ctx, "from", first); err != nil {
 		t.Fatal(err)
 	}
-	r, err := c.Read(ctx, "from", client.Start())
+	r, err := c.Read(ctx, "from", client.FromStart())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -39,7 +39,7 @@ type Sum struct {
 //
 // With [TTL], the counter expires that long after this add and then restarts at 0. With both TTL and [KeepTTL],
 // the time counts from the first add. Without TTL, the expiry is unchanged.
-func (k *Counter) Add(ctx context.Context, key []byte, delta int64, opts ...PutOption) (sum int64, err error) {
+func (k *Counter) Add(ctx context.Context, key []byte, delta int64, opts ...WriteOption) (sum int64, err error) {
 	_, sum, err = k.c.writeKey(ctx, keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_ADD, delta: delta}, opts)
 	return sum, err
 }
@@ -47,7 +47,7 @@ func (k *Counter) Add(ctx context.Context, key []byte, delta int64, opts ...PutO
 // Touch sets the counter to expire after ttl, or removes its expiry if ttl is 0. It fails with
 // [github.com/quirelog/quire/status.KeyNotFound] if the counter does not exist.
 func (k *Counter) Touch(ctx context.Context, key []byte, ttl time.Duration) error {
-	_, _, err := k.c.writeKey(ctx, keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_TOUCH}, []PutOption{TTL(ttl)})
+	_, _, err := k.c.writeKey(ctx, keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_TOUCH}, []WriteOption{TTL(ttl)})
 	return err
 }
 
@@ -58,7 +58,7 @@ func (k *Counter) Delete(ctx context.Context, key []byte) error {
 }
 
 // DeleteWith is like [Counter.Delete] but accepts the option [MessageID] or [Sequence].
-func (k *Counter) DeleteWith(ctx context.Context, key []byte, opts ...PutOption) error {
+func (k *Counter) DeleteWith(ctx context.Context, key []byte, opts ...WriteOption) error {
 	_, _, err := k.c.writeKey(ctx, keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_DELETE}, opts)
 	return err
 }

@@ -17,7 +17,7 @@ func ExampleKeepTTL() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	if _, err := c.CreateTopic(ctx, "logins", client.TopicConfig{Type: "counter"}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "logins", client.TopicConfig{Type: "counter"}); err != nil {
 		log.Fatal(err)
 	}
 	for range 4 {
@@ -39,7 +39,7 @@ func ExampleCache_Touch() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	if _, err := c.CreateTopic(ctx, "sessions", client.TopicConfig{Type: "cache"}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "sessions", client.TopicConfig{Type: "cache"}); err != nil {
 		log.Fatal(err)
 	}
 	sessions, ada := c.Cache("sessions"), []byte("ada")
@@ -60,7 +60,7 @@ func ExampleCache_Touch() {
 func TestCounterWatchStartsWithCurrentSums(t *testing.T) {
 	c, stop := open(t.Context(), "orders")
 	defer stop()
-	if _, err := c.CreateTopic(t.Context(), "n", client.TopicConfig{Type: "counter"}); err != nil {
+	if _, err := c.Admin().CreateTopic(t.Context(), "n", client.TopicConfig{Type: "counter"}); err != nil {
 		t.Fatal(err)
 	}
 	n := c.Counter("n")

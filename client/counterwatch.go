@@ -21,7 +21,7 @@ func (k *Counter) Watch(ctx context.Context, w WatchConfig) iter.Seq2[Sum, error
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		// Subscribe before listing the sums, so that no change in between is missed.
-		sub, err := k.c.Subscribe(ctx, k.topic, End(), w.options()...)
+		sub, err := k.c.Subscribe(ctx, k.topic, FromEnd(), w.options()...)
 		if err != nil {
 			yield(Sum{}, err)
 			return

@@ -93,7 +93,7 @@ var shortReadings = map[string]func(context.Context, *client.Client, client.From
 		return r.Cursor(), err
 	},
 	"fetch": func(ctx context.Context, c *client.Client, from client.From, y *tally) (string, error) {
-		f, err := c.Fetch(ctx, "numbers", from, client.MaxRecords(y.few()))
+		f, err := c.Fetch(ctx, "numbers", from, client.FetchMaxRecords(y.few()))
 		for _, rec := range f.Records {
 			if err == nil {
 				err = y.take(rec)
@@ -120,10 +120,10 @@ var shortReadings = map[string]func(context.Context, *client.Client, client.From
 func TestShortReadingsCrossSplitsAndMerges(t *testing.T) {
 	for name, read := range shortReadings {
 		t.Run(name, func(t *testing.T) {
-			from := client.Start()
+			from := client.FromStart()
 			crossing(t, (*restartable).splitOrMerge, func(ctx context.Context, c *client.Client, y *tally) error {
 				next, err := read(ctx, c, from, y)
-				from = client.Cursor(next)
+				from = client.FromCursor(next)
 				return err
 			})
 		})
@@ -148,7 +148,7 @@ func TestGroupCrossesSplitsAndMerges(t *testing.T) {
 
 // member joins a group and reads for a while.
 func (y *tally) member(ctx context.Context, c *client.Client) error {
-	m, err := c.Join(ctx, "numbers", "g", client.PollWait(50*time.Millisecond))
+	m, err := c.Group("numbers", "g").Join(ctx, client.PollMaxWait(50*time.Millisecond))
 	if err != nil {
 		return err
 	}
@@ -174,7 +174,7 @@ func TestQueueCrossesSplitsAndMerges(t *testing.T) {
 	crossing(t, (*restartable).splitOrMerge, func(ctx context.Context, c *client.Client, y *tally) error {
 		y.unordered = true
 		q := c.Queue("numbers", "q")
-		jobs, err := q.Claim(ctx, y.few(), client.WaitFor(50*time.Millisecond))
+		jobs, err := q.Claim(ctx, y.few(), client.ClaimMaxWait(50*time.Millisecond))
 		receipts := make([]string, len(jobs))
 		for i, job := range jobs {
 			if receipts[i] = job.Receipt; err == nil {
@@ -193,7 +193,7 @@ func TestQueueCrossesSplitsAndMerges(t *testing.T) {
 func crossing(t *testing.T, befall func(r *restartable, round int), read func(context.Context, *client.Client, *tally) error) {
 	r := startBroker(t)
 	c := r.client()
-	if _, err := c.CreateTopic(t.Context(), "numbers", client.TopicConfig{}); err != nil {
+	if _, err := c.Admin().CreateTopic(t.Context(), "numbers", client.TopicConfig{}); err != nil {
 		t.Fatal(err)
 	}
 	l := &load{acks: make(chan int)}
@@ -201,7 +201,7 @@ func crossing(t *testing.T, befall func(r *restartable, round int), read func(co
 	var running sync.WaitGroup
 	defer running.Wait()
 	running.Go(func() {
-		p := r.client().NewProducer("numbers", client.BatchRecords(20), client.MaxBuffered(32<<10))
+		p := r.client().NewProducer("numbers", client.ProducerBatchRecords(20), client.ProducerMaxBuffered(32<<10))
 		l.run(t, p, stop)
 		if err := p.Close(t.Context()); err != nil {
 			t.Error(err)

@@ -14,7 +14,7 @@ import (
 type Gap struct {
 	// Reason is one of:
 	//   - "retention": the records were removed before the reader reached them.
-	//   - "overflow": a slow subscriber skipped them, as configured by [WithOverflow].
+	//   - "overflow": a slow subscriber skipped them, as configured by [SubscribeOverflow].
 	//   - "lost": a topic that does not sync every write lost its tail in a crash.
 	//   - "compaction": in a cache or counter topic, newer values replaced them.
 	//     The values that are still current follow.

@@ -9,14 +9,17 @@
 // that you can store anywhere and later use to resume at exactly that position.
 //
 // When several programs share a topic, the broker tracks their progress. The members of a consumer group
-// ([Client.Join]) divide the keys among themselves and read each key in order. A [Queue] delivers records
-// individually, under leases.
+// ([Group]) divide the keys among themselves and read each key in order. A [Queue] delivers records
+// individually, under leases. [Cache] and [Counter] read and write by key.
+//
+// [Client.Admin] manages topics, nodes, identities, tenants and backups. For tests, package
+// [github.com/quirelog/quire/quiretest] provides an in-memory broker.
 //
 // # Outages
 //
 // Long-running operations survive outages and run until you stop them. These are a [Producer] (including
-// [Producer.Flush]), a [Subscription], [Member.Poll], [Queue.Process], [Cache.Watch] and [Counter.Watch]. While
-// no broker is available, they wait for as long as their contexts allow.
+// [Producer.Flush]), a [Subscription], [Member.Poll], [Group.Process], [Queue.Process], [Cache.Watch] and
+// [Counter.Watch]. While no broker is available, they wait for as long as their contexts allow.
 //
 // Single calls fail after 15 seconds without a broker. So does [Producer.Close] if its context has no deadline,
 // so that a program does not hang on exit. [WithReconnectTimeout] sets one timeout for both kinds of operation.
@@ -28,12 +31,12 @@
 // [status.Canceled] for a request in flight, mean that the write may have been applied.
 //
 // A [Producer] retries unacknowledged batches and the broker deduplicates them, so each record is stored once
-// and in order for its key. [Client.Append] and the writes of a [Cache] or [Counter] are also retried and
+// and in order for its key. [Client.AppendIf] and the writes of a [Cache] or [Counter] are also retried and
 // deduplicated. [Client.Produce] does not retry after an ambiguous failure unless you set [WithProduceRetries],
 // which makes it at-least-once. Reads are always retried.
 //
 // Groups and queues deliver at least once. A processed record is redelivered if the program or its connection
-// fails before the broker has recorded the commit or acknowledgement. Use [Member.ID] or [Job.ID] to detect
+// fails before the broker has recorded the commit or acknowledgement. Use [Member.RecordID] or [Job.ID] to detect
 // redeliveries.
 //
 // # Goroutines and memory

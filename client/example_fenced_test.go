@@ -15,7 +15,7 @@ func ExampleOnFenced() {
 	c, stop := open(ctx, "orders", order("ann", "1 book"), order("bob", "2 pens"))
 	defer stop()
 
-	m, err := c.Join(ctx, "orders", "billing", client.OnFenced(func(f client.Fenced) {
+	m, err := c.Group("orders", "billing").Join(ctx, client.OnFenced(func(f client.Fenced) {
 		fmt.Printf("fenced: %d records were not committed\n", f.Uncommitted)
 	}))
 	if err != nil {
@@ -31,7 +31,7 @@ func ExampleOnFenced() {
 	}
 
 	poll()
-	if _, err := c.ResetGroup(ctx, "orders", "billing", client.Start()); err != nil {
+	if _, err := c.Group("orders", "billing").Reset(ctx, client.FromStart()); err != nil {
 		log.Fatal(err)
 	}
 	poll()

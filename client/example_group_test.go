@@ -21,7 +21,7 @@ func ExampleClient_Join() {
 	work := func(most int) error {
 		ctx, interrupt := signal.NotifyContext(background, syscall.SIGINT, syscall.SIGTERM)
 		defer interrupt()
-		m, err := c.Join(ctx, "orders", "billing")
+		m, err := c.Group("orders", "billing").Join(ctx)
 		if err != nil {
 			return err
 		}
@@ -66,7 +66,7 @@ func ExampleMember_ID() {
 	defer stop()
 	paid := map[string]bool{} // in practice a table, updated in the same transaction as the work
 	for range 2 {
-		m, err := c.Join(ctx, "orders", "billing")
+		m, err := c.Group("orders", "billing").Join(ctx)
 		if err != nil {
 			log.Fatal(err)
 		}
@@ -75,7 +75,7 @@ func ExampleMember_ID() {
 			log.Fatal(err)
 		}
 		for i, rec := range recs {
-			if id := m.ID(i); paid[id] {
+			if id := m.RecordID(i); paid[id] {
 				fmt.Printf("%s was paid for\n", rec.Value)
 			} else {
 				fmt.Printf("pay for %s\n", rec.Value)
@@ -95,7 +95,7 @@ func ExampleCache_Watch() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	if _, err := c.CreateTopic(ctx, "sessions", client.TopicConfig{Type: "cache"}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "sessions", client.TopicConfig{Type: "cache"}); err != nil {
 		log.Fatal(err)
 	}
 	sessions := c.Cache("sessions")

@@ -15,7 +15,7 @@ func ExampleClient_Cache() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	if _, err := c.CreateTopic(ctx, "sessions", client.TopicConfig{Type: "cache"}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "sessions", client.TopicConfig{Type: "cache"}); err != nil {
 		log.Fatal(err)
 	}
 	sessions, ada := c.Cache("sessions"), []byte("ada")
@@ -43,7 +43,7 @@ func ExamplePutOption() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	if _, err := c.CreateTopic(ctx, "sessions", client.TopicConfig{Type: "cache"}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "sessions", client.TopicConfig{Type: "cache"}); err != nil {
 		log.Fatal(err)
 	}
 	sessions, ada := c.Cache("sessions"), []byte("ada")
@@ -65,7 +65,7 @@ func ExampleClient_Counter() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	if _, err := c.CreateTopic(ctx, "visits", client.TopicConfig{Type: "counter"}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "visits", client.TopicConfig{Type: "counter"}); err != nil {
 		log.Fatal(err)
 	}
 	visits := c.Counter("visits")
@@ -85,28 +85,28 @@ func ExampleClient_Append() {
 	c, stop := open(ctx, "orders")
 	defer stop()
 	indexed := client.TopicConfig{Settings: map[string]string{"key-index": "true"}}
-	if _, err := c.CreateTopic(ctx, "accounts", indexed); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "accounts", indexed); err != nil {
 		log.Fatal(err)
 	}
 	event := func(what string) []record.Record {
 		return []record.Record{{Key: []byte("ada"), Value: []byte(what)}}
 	}
-	known, err := c.Append(ctx, "accounts", event("opened"), client.IfAbsent())
+	known, err := c.AppendIf(ctx, "accounts", event("opened"), client.IfAbsent())
 	if err != nil {
 		log.Fatal(err)
 	}
-	_, first := c.Append(ctx, "accounts", event("credited 10"), client.IfVersion(known))
-	_, second := c.Append(ctx, "accounts", event("closed"), client.IfVersion(known))
+	_, first := c.AppendIf(ctx, "accounts", event("credited 10"), client.IfVersion(known))
+	_, second := c.AppendIf(ctx, "accounts", event("closed"), client.IfVersion(known))
 	fmt.Println(first, status.CodeOf(second))
 
-	history, err := c.Fetch(ctx, "accounts", client.Start(), client.Key([]byte("ada")))
+	history, err := c.Fetch(ctx, "accounts", client.FromStart(), client.FilterKey([]byte("ada")))
 	if err != nil {
 		log.Fatal(err)
 	}
 	for _, rec := range history.Records {
 		fmt.Printf("%s\n", rec.Value)
 	}
-	_, err = c.Append(ctx, "accounts", event("debited 10"), client.IfVersion(history.Version))
+	_, err = c.AppendIf(ctx, "accounts", event("debited 10"), client.IfVersion(history.Version))
 	fmt.Println(err)
 	// Output:
 	// <nil> condition_failed

@@ -23,13 +23,13 @@ func ExampleMessageID() {
 	defer stop()
 	c, end := open(ctx, "orders", order("ada", "1200"), order("bob", "500"))
 	defer end()
-	if _, err := c.CreateTopic(ctx, "revenue", client.TopicConfig{Type: "counter"}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "revenue", client.TopicConfig{Type: "counter"}); err != nil {
 		log.Fatal(err)
 	}
 	revenue := c.Counter("revenue")
 
 	// A first worker adds an order, and fails before it acknowledges the job.
-	jobs, err := c.Queue("orders", "billing").Claim(ctx, 1, client.WaitFor(time.Minute))
+	jobs, err := c.Queue("orders", "billing").Claim(ctx, 1, client.ClaimMaxWait(time.Minute))
 	if err == nil {
 		_, err = revenue.Add(ctx, []byte("total"), price(jobs[0]), client.MessageID(jobs[0].ID))
 	}

@@ -41,7 +41,7 @@ func ExampleQueue_Claim() {
 	c, end := open(ctx, "mails", order("ada", "welcome"))
 	defer end()
 	mails := c.Queue("mails", "sender")
-	jobs, err := mails.Claim(ctx, 10, client.Lease(time.Minute), client.WaitFor(time.Second))
+	jobs, err := mails.Claim(ctx, 10, client.ClaimLease(time.Minute), client.ClaimMaxWait(time.Second))
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -22,7 +22,7 @@ func ExampleQueue_Redrive() {
 	}
 
 	mail := c.Queue("orders", "mail")
-	jobs, err := mail.Claim(ctx, 1, client.WaitFor(time.Minute))
+	jobs, err := mail.Claim(ctx, 1, client.ClaimMaxWait(time.Minute))
 	check(err)
 	check(mail.Reject(ctx, jobs[0].Receipt))
 	for letter, err := range mail.DeadLetters(ctx) {
@@ -30,7 +30,7 @@ func ExampleQueue_Redrive() {
 		check(mail.Redrive(ctx, letter.ID))
 	}
 
-	jobs, err = c.Queue("orders", "billing").Claim(ctx, 10, client.WaitFor(time.Minute))
+	jobs, err = c.Queue("orders", "billing").Claim(ctx, 10, client.ClaimMaxWait(time.Minute))
 	check(err)
 	billed := map[string]bool{}
 	for _, job := range jobs {

@@ -28,7 +28,7 @@ func open(ctx context.Context, topic string, recs ...record.Record) (c *client.C
 	if c, err = broker.Client(ctx); err != nil {
 		log.Fatal(err)
 	}
-	if _, err := c.CreateTopic(ctx, topic, client.TopicConfig{}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, topic, client.TopicConfig{}); err != nil {
 		log.Fatal(err)
 	}
 	if len(recs) > 0 {
@@ -62,7 +62,7 @@ func ExampleClient_CreateTopic() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	topic, err := c.CreateTopic(ctx, "payments", client.TopicConfig{
+	topic, err := c.Admin().CreateTopic(ctx, "payments", client.TopicConfig{
 		Settings: map[string]string{"retention-age": "168h"},
 	})
 	if err != nil {
@@ -70,7 +70,7 @@ func ExampleClient_CreateTopic() {
 	}
 	fmt.Println(topic.Name, topic.Type, topic.Settings["ack"])
 
-	_, err = c.CreateTopic(ctx, "payments", client.TopicConfig{})
+	_, err = c.Admin().CreateTopic(ctx, "payments", client.TopicConfig{})
 	if errors.Is(err, &status.Error{Code: status.TopicExists}) {
 		fmt.Println("it was there")
 	}
@@ -83,7 +83,7 @@ func ExampleClient_Topics() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	for topic, err := range c.Topics(ctx) {
+	for topic, err := range c.Admin().Topics(ctx) {
 		if err != nil {
 			log.Fatal(err)
 		}
@@ -96,7 +96,7 @@ func ExampleClient_DescribeTopic() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders", order("ann", "1 book"), order("bob", "2 pens"))
 	defer stop()
-	d, err := c.DescribeTopic(ctx, "orders")
+	d, err := c.Admin().DescribeTopic(ctx, "orders")
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -108,7 +108,7 @@ func ExampleClient_AlterTopic() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	topic, err := c.AlterTopic(ctx, "orders", map[string]string{"retention-bytes": "1000000"})
+	topic, err := c.Admin().AlterTopic(ctx, "orders", map[string]string{"retention-bytes": "1000000"})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -120,8 +120,8 @@ func ExampleClient_DeleteTopic() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	fmt.Println(c.DeleteTopic(ctx, "orders"))
-	fmt.Println(status.CodeOf(c.DeleteTopic(ctx, "orders")))
+	fmt.Println(c.Admin().DeleteTopic(ctx, "orders"))
+	fmt.Println(status.CodeOf(c.Admin().DeleteTopic(ctx, "orders")))
 	// Output:
 	// <nil>
 	// topic_not_found
@@ -154,7 +154,7 @@ func ExampleClient_NewProducer() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	p := c.NewProducer("orders", client.WithCompression(client.CompressionZstd))
+	p := c.NewProducer("orders", client.ProducerCompression(client.CompressionZstd))
 	for i := range 10_000 {
 		err := p.Send(ctx, order("ann", fmt.Sprint(i)), func(err error) {
 			if err != nil {
@@ -169,7 +169,7 @@ func ExampleClient_NewProducer() {
 	if err := p.Close(ctx); err != nil {
 		log.Fatal(err)
 	}
-	d, err := c.DescribeTopic(ctx, "orders")
+	d, err := c.Admin().DescribeTopic(ctx, "orders")
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -181,7 +181,7 @@ func ExampleProducer_Flush() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	p := c.NewProducer("nowhere", client.Linger(time.Second))
+	p := c.NewProducer("nowhere", client.ProducerLinger(time.Second))
 	defer p.Close(ctx)
 	for range 3 {
 		if err := p.Send(ctx, order("ann", "1 book"), nil); err != nil {
@@ -200,9 +200,9 @@ func ExampleClient_Fetch() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders", order("ann", "1 book"), order("bob", "2 pens"), order("ann", "3 cups"))
 	defer stop()
-	from := client.Start()
+	from := client.FromStart()
 	for {
-		got, err := c.Fetch(ctx, "orders", from, client.MaxRecords(2), client.Wait(10*time.Millisecond))
+		got, err := c.Fetch(ctx, "orders", from, client.FetchMaxRecords(2), client.FetchMaxWait(10*time.Millisecond))
 		if err != nil {
 			log.Fatal(err)
 		}
@@ -210,7 +210,7 @@ func ExampleClient_Fetch() {
 			fmt.Printf("%s: %s\n", rec.Key, rec.Value)
 		}
 		// Store the cursor anywhere to resume at exactly this position.
-		from = client.Cursor(got.Cursor)
+		from = client.FromCursor(got.Cursor)
 		if got.AtEnd {
 			break
 		}
@@ -225,7 +225,7 @@ func ExampleClient_Read() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders", order("ann", "1 book"), order("bob", "2 pens"), order("ann", "3 cups"))
 	defer stop()
-	r, err := c.Read(ctx, "orders", client.Start(), client.Key([]byte("ann")))
+	r, err := c.Read(ctx, "orders", client.FromStart(), client.FilterKey([]byte("ann")))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -244,7 +244,7 @@ func ExampleClient_Subscribe() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders", order("ann", "1 book"), order("bob", "2 pens"))
 	defer stop()
-	sub, err := c.Subscribe(ctx, "orders", client.Start(), client.Window(1000, 1<<20))
+	sub, err := c.Subscribe(ctx, "orders", client.FromStart(), client.SubscribeWindow(1000, 1<<20))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -269,7 +269,7 @@ func ExampleClient_Subscribe() {
 	if _, err := c.Produce(ctx, "orders", order("ann", "3 cups")); err != nil {
 		log.Fatal(err)
 	}
-	r, err := c.Read(ctx, "orders", client.Cursor(cursor))
+	r, err := c.Read(ctx, "orders", client.FromCursor(cursor))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -287,7 +287,7 @@ func ExampleClient_Subscribe() {
 
 func ExampleFrom() {
 	for _, from := range []client.From{
-		client.Start(), client.End(), client.At(time.Date(2016, 1, 1, 0, 0, 0, 0, time.UTC)), client.Cursor("cQ1"),
+		client.FromStart(), client.FromEnd(), client.FromTime(time.Date(2016, 1, 1, 0, 0, 0, 0, time.UTC)), client.FromCursor("cQ1"),
 	} {
 		fmt.Println(from)
 	}
@@ -303,7 +303,7 @@ func ExampleAt() {
 	c, stop := open(ctx, "orders", order("ann", "1 book"))
 	defer stop()
 	hour := time.Now().Add(-time.Hour)
-	got, err := c.Fetch(ctx, "orders", client.At(hour))
+	got, err := c.Fetch(ctx, "orders", client.FromTime(hour))
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -21,7 +21,7 @@ func TestOnFencedReportsEachLostMembershipOnce(t *testing.T) {
 	defer m.Close()
 	fence := func() {
 		t.Helper()
-		if _, err := c.ResetGroup(t.Context(), "t", "g", client.Start()); err != nil {
+		if _, err := c.Group("t", "g").Reset(t.Context(), client.FromStart()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -55,7 +55,7 @@ func TestOnFencedReportsEachLostMembershipOnce(t *testing.T) {
 func TestMemberNameRejectsControlCharacters(t *testing.T) {
 	c := shared(t)
 	for _, name := range []string{"w\x1b[2J", "w\nforged", "w\t1", "w\u009b2J", "w\x00", "w\x7f"} {
-		if _, err := c.Join(t.Context(), "t", "g", client.MemberName(name)); status.CodeOf(err) != status.InvalidArgument {
+		if _, err := c.Group("t", "g").Join(t.Context(), client.MemberName(name)); status.CodeOf(err) != status.InvalidArgument {
 			t.Errorf("name %q: %v", name, err)
 		}
 	}

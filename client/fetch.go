@@ -12,8 +12,8 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// Fetched is the result of [Client.Fetch].
-type Fetched struct {
+// FetchResult is the result of [Client.Fetch].
+type FetchResult struct {
 	// Records holds the records in order. With a filter, it may be empty even though the end was not reached.
 	Records []record.Record
 	// Cursor is the position after the last record.
@@ -24,29 +24,29 @@ type Fetched struct {
 	// before the call. It is false if the broker could not confirm that.
 	AtEnd bool
 	// Version is the version of the last record, or empty if there are no records. For a fetch of a single
-	// [Key], it can be passed to [IfVersion].
+	// [FilterKey], it can be passed to [IfVersion].
 	Version string
 }
 
-// Fetch reads the next records of a topic in a single request. To continue, call it again with the [Cursor] of
-// the result. Fetch retries if the connection fails.
-func (c *Client) Fetch(ctx context.Context, topic string, from From, opts ...FetchOption) (Fetched, error) {
+// Fetch reads the next records of a topic in a single request. To continue, call it again with [FromCursor] and
+// the cursor of the result. Fetch retries if the connection fails.
+func (c *Client) Fetch(ctx context.Context, topic string, from From, opts ...FetchOption) (FetchResult, error) {
 	var cfg fetchConfig
 	for _, opt := range opts {
 		opt.setFetch(&cfg)
 	}
 	if err := cfg.check(); err != nil {
-		return Fetched{}, err
+		return FetchResult{}, err
 	}
 	d, err := c.fetch(ctx, topic, from, cfg)
 	if err != nil {
-		return Fetched{}, err
+		return FetchResult{}, err
 	}
 	recs, last, err := d.all(topic)
 	if err != nil {
-		return Fetched{}, err
+		return FetchResult{}, err
 	}
-	return Fetched{Records: recs, Cursor: d.cursor, Gap: d.gap, AtEnd: d.atEnd, Version: versionAt(last)}, nil
+	return FetchResult{Records: recs, Cursor: d.cursor, Gap: d.gap, AtEnd: d.atEnd, Version: versionAt(last)}, nil
 }
 
 func (c *Client) fetch(ctx context.Context, topic string, from From, cfg fetchConfig) (delivery, error) {
@@ -68,7 +68,7 @@ const endTimeout = time.Second
 // instead of waiting through an outage.
 func (c *Client) fetchEnd(ctx context.Context, topic string, optional bool) (delivery, error) {
 	var resp quirev1.Delivery
-	call := fetchCall(topic, End(), fetchConfig{maxRecords: 1, maxBytes: 1}, &resp)
+	call := fetchCall(topic, FromEnd(), fetchConfig{maxRecords: 1, maxBytes: 1}, &resp)
 	if optional {
 		call.unavailable = func(waited time.Duration) error {
 			if waited < endTimeout {

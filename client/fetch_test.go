@@ -57,9 +57,9 @@ func TestFetchReturnsProducedRecords(t *testing.T) {
 				payload = append(payload, one...)
 				d.Slices = append(d.Slices, &quirev1.Slice{Size: uint32(len(one)), Take: uint32(len(recs))})
 			}
-			var got Fetched
+			var got FetchResult
 			fetched := background(func() (err error) {
-				got, err = c.Fetch(t.Context(), "orders", Start())
+				got, err = c.Fetch(t.Context(), "orders", FromStart())
 				return err
 			})
 			p := n.accept()
@@ -89,9 +89,9 @@ func TestFetchedRecordsDoNotShareCapacity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
-		var got Fetched
+		var got FetchResult
 		fetched := background(func() (err error) {
-			got, err = c.Fetch(t.Context(), "orders", Start())
+			got, err = c.Fetch(t.Context(), "orders", FromStart())
 			return err
 		})
 		p := n.accept()
@@ -125,18 +125,18 @@ func TestFetchSendsOptions(t *testing.T) {
 			}
 			return req
 		}
-		req := ask(Start())
+		req := ask(FromStart())
 		if !req.Start.GetBeginning() || req.Filter != nil || req.MaxRecords != 0 || req.MaxBytes != 0 || req.WaitMs != 0 {
 			t.Errorf("without options: %v", req)
 		}
-		want(t, ask(End()).Start.GetEnd(), true)
-		want(t, ask(At(at)).Start.GetTimeUs(), int64(3_000_004))
-		want(t, ask(Cursor("c1")).Start.GetCursor(), "c1")
-		req = ask(Start(), MaxRecords(7), MaxBytes(8), Wait(1500*time.Microsecond), Key([]byte("x")))
+		want(t, ask(FromEnd()).Start.GetEnd(), true)
+		want(t, ask(FromTime(at)).Start.GetTimeUs(), int64(3_000_004))
+		want(t, ask(FromCursor("c1")).Start.GetCursor(), "c1")
+		req = ask(FromStart(), FetchMaxRecords(7), FetchMaxBytes(8), FetchMaxWait(1500*time.Microsecond), FilterKey([]byte("x")))
 		want(t, []uint32{req.MaxRecords, req.MaxBytes, req.WaitMs}, []uint32{7, 8, 2})
 		want(t, string(req.Filter.GetKey()), "x")
-		want(t, string(ask(Start(), KeyPrefix([]byte("p"))).Filter.GetKeyPrefix()), "p")
-		if _, ok := ask(Start(), Key(nil)).Filter.GetBy().(*quirev1.Filter_Key); !ok {
+		want(t, string(ask(FromStart(), FilterKeyPrefix([]byte("p"))).Filter.GetKeyPrefix()), "p")
+		if _, ok := ask(FromStart(), FilterKey(nil)).Filter.GetBy().(*quirev1.Filter_Key); !ok {
 			t.Error("an empty key is no filter")
 		}
 	})
@@ -145,10 +145,10 @@ func TestFetchSendsOptions(t *testing.T) {
 func TestFetchRejectsInvalidOptions(t *testing.T) {
 	c := newNetwork(t).client() // no broker accepts the connection
 	for _, opt := range []FetchOption{
-		MaxRecords(MaxFetchRecords + 1), MaxRecords(-1), MaxBytes(MaxFetchBytes + 1), Wait(MaxWait + 1), Wait(-1),
-		Key(make([]byte, record.MaxKey+1)), KeyPrefix(make([]byte, record.MaxKey+1)),
+		FetchMaxRecords(MaxFetchRecords + 1), FetchMaxRecords(-1), FetchMaxBytes(MaxFetchBytes + 1), FetchMaxWait(MaxFetchWait + 1), FetchMaxWait(-1),
+		FilterKey(make([]byte, record.MaxKey+1)), FilterKeyPrefix(make([]byte, record.MaxKey+1)),
 	} {
-		_, err := c.Fetch(t.Context(), "orders", Start(), opt)
+		_, err := c.Fetch(t.Context(), "orders", FromStart(), opt)
 		wantCode(t, err, status.InvalidArgument)
 	}
 }
@@ -158,13 +158,13 @@ func TestOversizedNameFailsOnlyItsRequest(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
 		done := background(func() error {
-			_, err := c.Fetch(t.Context(), strings.Repeat("x", maxMessage), Start())
+			_, err := c.Fetch(t.Context(), strings.Repeat("x", maxMessage), FromStart())
 			return err
 		})
 		b := n.accept()
 		wantCode(t, <-done, status.FrameTooLarge)
 		done = background(func() error {
-			_, err := c.Fetch(t.Context(), "orders", Start())
+			_, err := c.Fetch(t.Context(), "orders", FromStart())
 			return err
 		})
 		id, _ := b.fetch()

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// From is the position at which a reader starts. The zero value is [Start].
+// From is the position at which a reader starts. The zero value is [FromStart].
 type From struct {
 	kind   fromKind
 	time   time.Time
@@ -21,17 +21,17 @@ const (
 	fromCursor
 )
 
-// Start returns the position of the oldest retained record.
-func Start() From { return From{} }
+// FromStart returns the position of the oldest retained record.
+func FromStart() From { return From{} }
 
-// End returns the position after the newest record, so that only new records are read.
-func End() From { return From{kind: fromEnd} }
+// FromEnd returns the position after the newest record, so that only new records are read.
+func FromEnd() From { return From{kind: fromEnd} }
 
-// At returns the position of the first record that the broker appended at or after t.
-func At(t time.Time) From { return From{kind: fromTime, time: t} }
+// FromTime returns the position of the first record that the broker appended at or after t.
+func FromTime(t time.Time) From { return From{kind: fromTime, time: t} }
 
-// Cursor returns the position saved in cursor, to resume exactly where an earlier reader stopped.
-func Cursor(cursor string) From { return From{kind: fromCursor, cursor: cursor} }
+// FromCursor returns the position saved in cursor, to resume exactly where an earlier reader stopped.
+func FromCursor(cursor string) From { return From{kind: fromCursor, cursor: cursor} }
 
 // String describes f for logging.
 func (f From) String() string {

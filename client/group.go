@@ -18,10 +18,10 @@ import (
 // same key go to the same member, in order, until the key is reassigned. The broker stores the group's
 // progress.
 //
-// Create a Member with [Client.Join] and poll it from one goroutine. Close may be called from any goroutine.
+// Create a Member with [Group.Join] and poll it from one goroutine. Close may be called from any goroutine.
 //
 // Delivery is at least once. Records that were polled but not committed are redelivered if the member closes or
-// dies, or its session expires. Use [Member.ID] to detect redeliveries.
+// dies, or its session expires. Use [Member.RecordID] to detect redeliveries.
 type Member struct {
 	c            *Client
 	topic, group string
@@ -71,44 +71,48 @@ type memberConfig struct {
 	blocking bool // polls block until there are records
 	wait     time.Duration
 
-	onFenced *func(Fenced) // a pointer keeps the struct comparable
+	// Pointers keep the struct comparable.
+	onFenced *func(Fenced)
+	onGap    *func(Gap)
 }
 
 // defaultSession matches the broker's default session timeout.
 const defaultSession = 10 * time.Second
 
-// MemberOption configures [Client.Join].
+// MemberOption configures [Group.Join] and [Group.Process].
 type MemberOption func(*memberConfig)
 
 // MemberName sets the name that `quire group describe` shows for the member. It must be at most 249 bytes of
 // UTF-8, without control characters.
 func MemberName(name string) MemberOption { return func(cfg *memberConfig) { cfg.name = name } }
 
-// Session sets the session timeout: the time without a heartbeat after which the member's keys are reassigned.
+// MemberSessionTimeout sets the session timeout: the time without a heartbeat after which the member's keys are reassigned.
 // It must be between one second and one hour, and defaults to 10 seconds. Heartbeats are sent in the
 // background, so slow processing does not expire the session.
-func Session(d time.Duration) MemberOption { return func(cfg *memberConfig) { cfg.session = d } }
+func MemberSessionTimeout(d time.Duration) MemberOption {
+	return func(cfg *memberConfig) { cfg.session = d }
+}
 
-// BeginAt sets the starting position of the group if Join creates it. The default is the start of the topic.
-func BeginAt(from From) MemberOption { return func(cfg *memberConfig) { cfg.from = from } }
+// StartAt sets the starting position of the group if Join creates it. The default is the start of the topic.
+func StartAt(from From) MemberOption { return func(cfg *memberConfig) { cfg.from = from } }
 
-// PollWait makes [Member.Poll] return an empty result if no records arrive within d, even if the reason is that
+// PollMaxWait makes [Member.Poll] return an empty result if no records arrive within d, even if the reason is that
 // no broker is reachable. By default, Poll waits indefinitely. A poll that has records to commit waits for the
-// commit for as long as its context allows.
-func PollWait(d time.Duration) MemberOption {
+// commit for as long as its context allows. [Group.Process] ignores this option.
+func PollMaxWait(d time.Duration) MemberOption {
 	return func(cfg *memberConfig) { cfg.blocking, cfg.wait = false, max(d, 0) }
 }
 
-// Join joins a consumer group on the topic, creating the group if it does not exist.
-func (c *Client) Join(ctx context.Context, topic, group string, opts ...MemberOption) (*Member, error) {
-	m := &Member{c: c, topic: topic, group: group, cfg: memberConfig{blocking: true}, changed: make(chan struct{})}
+// Join adds a member to the group, creating the group if it does not exist. Close the member when done.
+func (g *Group) Join(ctx context.Context, opts ...MemberOption) (*Member, error) {
+	m := &Member{c: g.c, topic: g.topic, group: g.name, cfg: memberConfig{blocking: true}, changed: make(chan struct{})}
 	for _, o := range opts {
 		o(&m.cfg)
 	}
 	if err := m.join(ctx); err != nil {
 		return nil, err
 	}
-	m.alive, m.stop = context.WithCancel(c.ctx)
+	m.alive, m.stop = context.WithCancel(g.c.ctx)
 	m.wg.Go(m.heartbeatLoop)
 	return m, nil
 }

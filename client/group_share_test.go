@@ -34,7 +34,7 @@ func TestGroupLagReachesZero(t *testing.T) {
 		}
 	}
 	for began := time.Now(); ; {
-		info, err := c.DescribeGroup(t.Context(), "t", "g")
+		info, err := c.Group("t", "g").Describe(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -56,14 +56,14 @@ func TestBusyMemberReleasesOtherKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	slow := join(t, c, client.PollWait(20*time.Millisecond))
+	slow := join(t, c, client.PollMaxWait(20*time.Millisecond))
 	defer slow.Close()
 	first, err := slow.PollMax(t.Context(), 1)
 	if err != nil {
 		t.Fatal(err)
 	}
 	seen := map[string]int{}
-	other := join(t, c, client.PollWait(20*time.Millisecond))
+	other := join(t, c, client.PollMaxWait(20*time.Millisecond))
 	defer other.Close()
 	for len(seen) < keys*8/10 {
 		recs, err := other.Poll(t.Context())

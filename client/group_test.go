@@ -29,7 +29,7 @@ type groupChecker struct {
 
 func (g *groupChecker) join(ctx context.Context, name string, opts ...client.MemberOption) {
 	g.t.Helper()
-	m, err := g.c.Join(g.t.Context(), "t", "g", append(opts, client.MemberName(name))...)
+	m, err := g.c.Group("t", "g").Join(g.t.Context(), append(opts, client.MemberName(name))...)
 	if err != nil {
 		g.t.Fatal(err)
 	}
@@ -86,7 +86,7 @@ func shared(t *testing.T) *client.Client {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	if _, err := c.CreateTopic(t.Context(), "t", client.TopicConfig{}); err != nil {
+	if _, err := c.Admin().CreateTopic(t.Context(), "t", client.TopicConfig{}); err != nil {
 		t.Fatal(err)
 	}
 	return c
@@ -109,13 +109,13 @@ func TestGroupMembersShareTopic(t *testing.T) {
 		case 4:
 			g.join(some, "leaves")
 		case 2, 5, 6:
-			if err := c.SplitTopic(t.Context(), "t", nil); err != nil {
+			if err := c.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 				t.Fatal(err)
 			}
 		case 8:
 			leave()
 		case 7, 9:
-			if err := c.MergeTopic(t.Context(), "t"); err != nil {
+			if err := c.Admin().MergeTopic(t.Context(), "t"); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -138,9 +138,9 @@ func TestGroupMembersShareTopic(t *testing.T) {
 	for g.count() < written {
 		select {
 		case <-deadline:
-			info, err := c.DescribeGroup(t.Context(), "t", "g")
+			info, err := c.Group("t", "g").Describe(t.Context())
 			at, _ := cursors.Decode(info.Cursor)
-			d, _ := c.DescribeTopic(t.Context(), "t")
+			d, _ := c.Admin().DescribeTopic(t.Context(), "t")
 			for _, e := range at.Entries {
 				t.Logf("%x-%x at %+v", e.KeyRange.First, e.KeyRange.Last, e.Place)
 			}
@@ -165,7 +165,7 @@ func TestRejectedCommitStaysRejected(t *testing.T) {
 	if _, err := c.Produce(t.Context(), "t", record.Record{Value: []byte("v")}); err != nil {
 		t.Fatal(err)
 	}
-	m, err := c.Join(t.Context(), "t", "g")
+	m, err := c.Group("t", "g").Join(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -177,7 +177,7 @@ func TestRejectedCommitStaysRejected(t *testing.T) {
 		if round == 1 {
 			break
 		}
-		if _, err := c.ResetGroup(t.Context(), "t", "g", client.Start()); err != nil {
+		if _, err := c.Group("t", "g").Reset(t.Context(), client.FromStart()); err != nil {
 			t.Fatal(err)
 		}
 		for range 2 {

@@ -10,6 +10,18 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
+// Group is a handle to a consumer group on a topic. The members of a group divide the topic's keys among
+// themselves and read each key in order, and the broker stores their progress. Use [Group.Process] to handle one
+// record at a time, or [Group.Join] to poll for batches. A Group is safe for concurrent use.
+type Group struct {
+	c           *Client
+	topic, name string
+}
+
+// Group returns a handle to the named consumer group of a topic. It does not contact the broker; the group is
+// created when its first member joins.
+func (c *Client) Group(topic, name string) *Group { return &Group{c, topic, name} }
+
 // Lag describes how far a reader is behind the end of a topic.
 type Lag struct {
 	Records uint64
@@ -24,8 +36,8 @@ func lagOf(m *quirev1.Lag) Lag {
 	return Lag{m.Records, ident.Timestamp(m.OldestUs).Time()}
 }
 
-// GroupInfo describes a consumer group.
-type GroupInfo struct {
+// GroupDescription describes a consumer group.
+type GroupDescription struct {
 	// Cursor is the group's committed position. It can be used like any other cursor.
 	Cursor  string
 	Lag     Lag
@@ -41,34 +53,34 @@ type MemberInfo struct {
 	Lag   Lag
 }
 
-// DescribeGroup returns the members of a group and their lag.
-func (c *Client) DescribeGroup(ctx context.Context, topic, group string) (GroupInfo, error) {
+// Describe returns the members of the group and their lag.
+func (g *Group) Describe(ctx context.Context) (GroupDescription, error) {
 	var res quirev1.DescribeGroupResponse
-	_, err := c.do(ctx, call{
-		typ: wire.TypeDescribeGroupRequest, req: &quirev1.DescribeGroupRequest{Topic: topic, Group: group},
-		want: wire.TypeDescribeGroupResponse, resp: &res, retries: unlimitedRetries, op: "describing group " + group + " of " + topic,
+	_, err := g.c.do(ctx, call{
+		typ: wire.TypeDescribeGroupRequest, req: &quirev1.DescribeGroupRequest{Topic: g.topic, Group: g.name},
+		want: wire.TypeDescribeGroupResponse, resp: &res, retries: unlimitedRetries, op: "describing group " + g.name + " of " + g.topic,
 	})
-	info := GroupInfo{Cursor: res.Cursor, Lag: lagOf(res.Lag)}
+	info := GroupDescription{Cursor: res.Cursor, Lag: lagOf(res.Lag)}
 	for _, m := range res.Members {
 		info.Members = append(info.Members, MemberInfo{m.Member, m.Name, int(m.Parts), lagOf(m.Lag)})
 	}
 	return info, err
 }
 
-// ResetGroup moves a group forward or backward to the given position and returns the new cursor. The members
+// Reset moves the group forward or backward to the given position and returns the new cursor. The members
 // continue from there.
-func (c *Client) ResetGroup(ctx context.Context, topic, group string, to From) (cursor string, err error) {
+func (g *Group) Reset(ctx context.Context, to From) (cursor string, err error) {
 	var res quirev1.ResetGroupResponse
-	_, err = c.do(ctx, call{
-		typ: wire.TypeResetGroupRequest, req: &quirev1.ResetGroupRequest{Topic: topic, Group: group, Start: startOf(to)},
-		want: wire.TypeResetGroupResponse, resp: &res, retries: unlimitedRetries, op: "resetting group " + group + " of " + topic,
+	_, err = g.c.do(ctx, call{
+		typ: wire.TypeResetGroupRequest, req: &quirev1.ResetGroupRequest{Topic: g.topic, Group: g.name, Start: startOf(to)},
+		want: wire.TypeResetGroupResponse, resp: &res, retries: unlimitedRetries, op: "resetting group " + g.name + " of " + g.topic,
 	})
 	return res.Cursor, err
 }
 
-// DeleteGroup deletes a group and its position. A later Join creates a new group.
-func (c *Client) DeleteGroup(ctx context.Context, topic, group string) error {
-	return c.deleteReader(ctx, &quirev1.DeleteReaderRequest{Topic: topic, Group: group})
+// Delete deletes the group and its position. A later Join creates a new group.
+func (g *Group) Delete(ctx context.Context) error {
+	return g.c.deleteReader(ctx, &quirev1.DeleteReaderRequest{Topic: g.topic, Group: g.name})
 }
 
 // Delete deletes the queue and its dead letters. Using the queue afterwards creates a new one.
@@ -86,21 +98,21 @@ func (c *Client) deleteReader(ctx context.Context, m *quirev1.DeleteReaderReques
 }
 
 // Groups returns an iterator over the names of a topic's groups. The iteration stops after an error.
-func (c *Client) Groups(ctx context.Context, topic string) iter.Seq2[string, error] {
-	return c.readers(ctx, topic, false)
+func (a *Admin) Groups(ctx context.Context, topic string) iter.Seq2[string, error] {
+	return a.readers(ctx, topic, false)
 }
 
 // Queues returns an iterator over the names of a topic's queues. The iteration stops after an error.
-func (c *Client) Queues(ctx context.Context, topic string) iter.Seq2[string, error] {
-	return c.readers(ctx, topic, true)
+func (a *Admin) Queues(ctx context.Context, topic string) iter.Seq2[string, error] {
+	return a.readers(ctx, topic, true)
 }
 
-func (c *Client) readers(ctx context.Context, topic string, queues bool) iter.Seq2[string, error] {
+func (a *Admin) readers(ctx context.Context, topic string, queues bool) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		after := ""
 		for more := true; more; {
 			var res quirev1.ListReadersResponse
-			_, err := c.do(ctx, call{
+			_, err := a.c.do(ctx, call{
 				typ: wire.TypeListReadersRequest, req: &quirev1.ListReadersRequest{Topic: topic, Queues: queues, After: after},
 				want: wire.TypeListReadersResponse, resp: &res, retries: unlimitedRetries, op: "listing the readers of " + topic,
 			})

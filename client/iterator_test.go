@@ -20,7 +20,7 @@ func TestSubscriptionReportsInitialGap(t *testing.T) {
 		c := n.client()
 		var s *Subscription
 		made := background(func() (err error) {
-			s, err = c.Subscribe(t.Context(), "orders", Cursor(tokenAt(2)))
+			s, err = c.Subscribe(t.Context(), "orders", FromCursor(tokenAt(2)))
 			return err
 		})
 		b := n.accept()

@@ -37,7 +37,7 @@ type Item struct {
 //
 // The value does not expire unless [TTL] is given. Put clears any previous expiry; use [KeepTTL] to preserve
 // it. If the error is [github.com/quirelog/quire/status.Unknown], the value may have been stored.
-func (k *Cache) Put(ctx context.Context, key, value []byte, opts ...PutOption) (version string, err error) {
+func (k *Cache) Put(ctx context.Context, key, value []byte, opts ...WriteOption) (version string, err error) {
 	version, _, err = k.c.writeKey(ctx, keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_PUT, value: value}, opts)
 	return version, err
 }
@@ -45,14 +45,14 @@ func (k *Cache) Put(ctx context.Context, key, value []byte, opts ...PutOption) (
 // Touch sets the value of key to expire after ttl, or removes its expiry if ttl is 0. It atomically rewrites
 // the current value and returns the new version. It fails with [github.com/quirelog/quire/status.KeyNotFound]
 // if the key has no value. [IfVersion] makes it conditional.
-func (k *Cache) Touch(ctx context.Context, key []byte, ttl time.Duration, opts ...PutOption) (version string, err error) {
+func (k *Cache) Touch(ctx context.Context, key []byte, ttl time.Duration, opts ...WriteOption) (version string, err error) {
 	touch := keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_TOUCH}
 	version, _, err = k.c.writeKey(ctx, touch, append(opts[:len(opts):len(opts)], TTL(ttl)))
 	return version, err
 }
 
 // Delete removes the value of key. Deleting a missing key is not an error.
-func (k *Cache) Delete(ctx context.Context, key []byte, opts ...PutOption) error {
+func (k *Cache) Delete(ctx context.Context, key []byte, opts ...WriteOption) error {
 	_, _, err := k.c.writeKey(ctx, keyChange{topic: k.topic, key: key, how: quirev1.WriteKeyRequest_CHANGE_DELETE}, opts)
 	return err
 }

@@ -28,7 +28,7 @@ type keyWrite struct {
 var spareKeyWrites = sync.Pool{New: func() any { return new(keyWrite) }}
 
 // writeKey applies change and returns the key's new version and, for a counter, its sum.
-func (c *Client) writeKey(ctx context.Context, change keyChange, opts []PutOption) (version string, sum int64, err error) {
+func (c *Client) writeKey(ctx context.Context, change keyChange, opts []WriteOption) (version string, sum int64, err error) {
 	w := spareKeyWrites.Get().(*keyWrite)
 	defer func() {
 		*w = keyWrite{}

@@ -15,7 +15,7 @@ func TestLongPollsLeaveCapacityForOtherRequests(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
 		poll := func(ctx context.Context) {
-			go func() { _, _ = c.Fetch(ctx, "orders", End(), Wait(time.Minute)) }()
+			go func() { _, _ = c.Fetch(ctx, "orders", FromEnd(), FetchMaxWait(time.Minute)) }()
 		}
 		waiting, stop := context.WithCancel(t.Context())
 		// fill accepts the next connection and reads a full load of long polls without responding.
@@ -32,7 +32,7 @@ func TestLongPollsLeaveCapacityForOtherRequests(t *testing.T) {
 		first := fill()
 		second := fill()
 
-		got := background(func() error { return c.DeleteTopic(t.Context(), "old") })
+		got := background(func() error { return c.Admin().DeleteTopic(t.Context(), "old") })
 		first.send(wire.TypeDeleteTopicResponse, first.next(wire.TypeDeleteTopicRequest).ID, &quirev1.DeleteTopicResponse{})
 		want(t, <-got, nil)
 
@@ -63,7 +63,7 @@ func TestClosedSubscriptionReleasesSlot(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
 		opened := background(func() error {
-			sub, err := c.Subscribe(t.Context(), "orders", End())
+			sub, err := c.Subscribe(t.Context(), "orders", FromEnd())
 			if err == nil {
 				want(t, c.longPolls.taken[0], 1)
 				err = sub.Close()

@@ -14,7 +14,7 @@ import (
 
 func join(t *testing.T, c *client.Client, opts ...client.MemberOption) *client.Member {
 	t.Helper()
-	m, err := c.Join(t.Context(), "t", "g", opts...)
+	m, err := c.Group("t", "g").Join(t.Context(), opts...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +64,7 @@ func TestClosedMemberLeavesGroup(t *testing.T) {
 	if err := m.Commit(t.Context()); !errors.Is(err, client.ErrClosed) {
 		t.Errorf("a commit after the close: %v", err)
 	}
-	if info, err := c.DescribeGroup(t.Context(), "t", "g"); err != nil || len(info.Members) > 0 || info.Lag.Records != 2 {
+	if info, err := c.Group("t", "g").Describe(t.Context()); err != nil || len(info.Members) > 0 || info.Lag.Records != 2 {
 		t.Errorf("%+v, %v", info, err)
 	}
 	next := join(t, c)
@@ -93,7 +93,7 @@ func TestMemberCloseEndsBlockedPoll(t *testing.T) {
 	}()
 	<-polled
 	for { // wait for the next poll, which commits
-		if info, err := c.DescribeGroup(t.Context(), "t", "g"); err != nil {
+		if info, err := c.Group("t", "g").Describe(t.Context()); err != nil {
 			t.Fatal(err)
 		} else if info.Lag.Records == 0 {
 			break
@@ -114,7 +114,7 @@ func TestMemberCloseCommitsAfterInterrupt(t *testing.T) {
 	c := shared(t)
 	write(t, c, "abc")
 	ctx, interrupt := context.WithCancel(t.Context())
-	m, err := c.Join(ctx, "t", "g")
+	m, err := c.Group("t", "g").Join(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,7 +128,7 @@ func TestMemberCloseCommitsAfterInterrupt(t *testing.T) {
 	if err := m.Close(); err != nil {
 		t.Error(err)
 	}
-	if info, err := c.DescribeGroup(t.Context(), "t", "g"); err != nil || info.Lag.Records > 0 {
+	if info, err := c.Group("t", "g").Describe(t.Context()); err != nil || info.Lag.Records > 0 {
 		t.Errorf("%+v, %v", info, err)
 	}
 }
@@ -152,7 +152,7 @@ func TestPollFailsAfterGroupDeletion(t *testing.T) {
 			if values == "" {
 				go poll()
 			}
-			if err := c.DeleteGroup(t.Context(), "t", "g"); err != nil {
+			if err := c.Group("t", "g").Delete(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if values != "" {

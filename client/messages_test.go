@@ -15,7 +15,7 @@ import (
 func TestMessageIDDeduplicatesAcrossRestarts(t *testing.T) {
 	b := startBroker(t)
 	ctx, c := t.Context(), b.client()
-	if _, err := c.CreateTopic(ctx, "t", client.TopicConfig{}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "t", client.TopicConfig{}); err != nil {
 		t.Fatal(err)
 	}
 	message := func(n int) record.Record {
@@ -37,7 +37,7 @@ func TestMessageIDDeduplicatesAcrossRestarts(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 2 {
-			if err := c.SplitTopic(ctx, "t", nil); err != nil {
+			if err := c.Admin().SplitTopic(ctx, "t", nil); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -45,7 +45,7 @@ func TestMessageIDDeduplicatesAcrossRestarts(t *testing.T) {
 	if _, err := c.Produce(ctx, "t", message(7), message(8)); err != nil {
 		t.Fatal(err)
 	}
-	reading, err := c.Read(ctx, "t", client.Start())
+	reading, err := c.Read(ctx, "t", client.FromStart())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func TestMessageIDDeduplicatesAcrossRestarts(t *testing.T) {
 func TestMessageIDDeduplicatesAcrossClients(t *testing.T) {
 	b := startBroker(t)
 	ctx := t.Context()
-	if _, err := b.client().CreateTopic(ctx, "n", client.TopicConfig{Type: "counter"}); err != nil {
+	if _, err := b.client().Admin().CreateTopic(ctx, "n", client.TopicConfig{Type: "counter"}); err != nil {
 		t.Fatal(err)
 	}
 	for _, step := range []struct {
@@ -76,7 +76,7 @@ func TestMessageIDDeduplicatesAcrossClients(t *testing.T) {
 			t.Errorf("add %q returns %d, %v, want %d", step.id, sum, err, step.sum)
 		}
 	}
-	for _, opts := range [][]client.PutOption{{client.MessageID("")}, {client.MessageID("d"), client.Sequence("p", 1)}} {
+	for _, opts := range [][]client.WriteOption{{client.MessageID("")}, {client.MessageID("d"), client.Sequence("p", 1)}} {
 		if _, err := b.client().Counter("n").Add(ctx, []byte("total"), 5, opts...); status.CodeOf(err) != status.InvalidArgument {
 			t.Errorf("invalid options return %v", err)
 		}

@@ -15,7 +15,7 @@ func TestReadYieldsRecordsWhileEndIsUnknown(t *testing.T) {
 		go func() {
 			var got []string
 			defer func() { done <- got }()
-			r, err := c.Read(t.Context(), "orders", Start())
+			r, err := c.Read(t.Context(), "orders", FromStart())
 			if err != nil {
 				t.Error(err)
 				return

@@ -99,7 +99,7 @@ func (s *outageBroker) deliver(p *peer, id uint64, cursor string, wait time.Dura
 func TestLongRunningOperationsSurviveOutage(t *testing.T) {
 	for name, begin := range map[string]func(t *testing.T, c *Client, got func(string)) error{
 		"a member": func(t *testing.T, c *Client, got func(string)) error {
-			m, err := c.Join(t.Context(), "orders", "g")
+			m, err := c.Group("orders", "g").Join(t.Context())
 			for err == nil {
 				var recs []record.Record
 				recs, err = m.Poll(t.Context())
@@ -110,7 +110,7 @@ func TestLongRunningOperationsSurviveOutage(t *testing.T) {
 			return err
 		},
 		"a subscription": func(t *testing.T, c *Client, got func(string)) error {
-			sub, err := c.Subscribe(t.Context(), "orders", Start())
+			sub, err := c.Subscribe(t.Context(), "orders", FromStart())
 			if err != nil {
 				return err
 			}
@@ -171,14 +171,14 @@ func TestOutageFailsOperationsWithTimeout(t *testing.T) {
 		s := newStation(t)
 		s.away.Store(true)
 		begin := time.Now()
-		_, err := s.n.client().Fetch(t.Context(), "orders", Start())
+		_, err := s.n.client().Fetch(t.Context(), "orders", FromStart())
 		wantCode(t, err, status.Unavailable)
 		want(t, time.Since(begin), DefaultReconnectTimeout)
 
 		s.away.Store(false)
 		c := s.n.client(WithReconnectTimeout(3 * time.Second))
 		polled := background(func() error {
-			m, err := c.Join(t.Context(), "orders", "g")
+			m, err := c.Group("orders", "g").Join(t.Context())
 			if err == nil {
 				_, err = m.Poll(t.Context())
 			}
@@ -209,7 +209,7 @@ func pollsWithoutABroker(t *testing.T, wait time.Duration) {
 	s.end.Store(1)
 	joined := make(chan *Member)
 	go func() {
-		m, err := s.n.client().Join(t.Context(), "orders", "g", PollWait(wait))
+		m, err := s.n.client().Group("orders", "g").Join(t.Context(), PollMaxWait(wait))
 		if err != nil {
 			t.Error(err)
 		}
@@ -263,7 +263,7 @@ func TestPollCommitsAfterContextIsCanceled(t *testing.T) {
 		c := s.n.client()
 		ctx, interrupt := context.WithCancel(t.Context())
 		polled := background(func() error {
-			m, err := c.Join(ctx, "orders", "g")
+			m, err := c.Group("orders", "g").Join(ctx)
 			if err == nil {
 				_, err = m.Poll(ctx)
 			}
@@ -314,7 +314,7 @@ func TestUnacknowledgedBatchFailsAfterOneHour(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		n.hello.Pings = true
-		p := n.client().NewProducer("orders", MaxInFlight(1), BatchRecords(1))
+		p := n.client().NewProducer("orders", ProducerMaxInFlight(1), ProducerBatchRecords(1))
 		defer closeNow(t, p)
 		var o outcomes
 		begin := time.Now()
@@ -336,7 +336,7 @@ func TestUnacknowledgedBatchFailsAfterOneHour(t *testing.T) {
 func TestProducerCloseFlushesAfterInterrupt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", Linger(time.Minute))
+		p := n.client().NewProducer("orders", ProducerLinger(time.Minute))
 		var o outcomes
 		o.send(t, p, "1", "2")
 		ctx, interrupt := context.WithCancel(t.Context())
@@ -359,7 +359,7 @@ func TestSubscriptionClosesDuringOutage(t *testing.T) {
 		c := s.n.client()
 		opened := make(chan *Subscription, 1)
 		ended := background(func() error {
-			sub, err := c.Subscribe(context.Background(), "orders", Start())
+			sub, err := c.Subscribe(context.Background(), "orders", FromStart())
 			if err != nil {
 				return err
 			}

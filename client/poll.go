@@ -189,7 +189,7 @@ func (m *Member) fetch(ctx context.Context, changed <-chan struct{}, cfg fetchCo
 		case <-ended:
 		}
 	}()
-	d, err := m.c.fetch(waiting, m.topic, Cursor(m.at.Encode()), cfg)
+	d, err := m.c.fetch(waiting, m.topic, FromCursor(m.at.Encode()), cfg)
 	if err != nil {
 		if ctx.Err() == nil && waiting.Err() != nil {
 			return nil, nil

@@ -41,7 +41,7 @@ func TestPartitionedBrokerTriggersFailover(t *testing.T) {
 		n.hello.Brokers = clusterOf("a:1", "b:2")
 		c := n.client()
 		sub := background(func() error {
-			s, err := c.Subscribe(t.Context(), "orders", End())
+			s, err := c.Subscribe(t.Context(), "orders", FromEnd())
 			if err == nil {
 				for _, err = range s.All() {
 					break
@@ -126,7 +126,7 @@ func TestIdleBrokerIsProbedRarely(t *testing.T) {
 		n.hello.Brokers = clusterOf("a:1", "b:2")
 		c := n.client()
 		poll := background(func() error {
-			_, err := c.Fetch(t.Context(), "orders", End(), Wait(MaxWait))
+			_, err := c.Fetch(t.Context(), "orders", FromEnd(), FetchMaxWait(MaxFetchWait))
 			return err
 		})
 		p := n.accept()
@@ -159,7 +159,7 @@ func TestProbeIgnoresDeadNodeWithSharedAddress(t *testing.T) {
 				n.hello.Brokers = clusterOf(addr, "b:2")
 				c := n.client()
 				poll := background(func() error {
-					_, err := c.Fetch(t.Context(), "orders", End(), Wait(MaxWait))
+					_, err := c.Fetch(t.Context(), "orders", FromEnd(), FetchMaxWait(MaxFetchWait))
 					return err
 				})
 				p := n.accept()

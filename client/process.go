@@ -5,18 +5,15 @@ import (
 	"errors"
 	"sync"
 	"time"
-
-	"github.com/quirelog/quire/internal/base/tasks"
-	"github.com/quirelog/quire/status"
 )
 
 // ErrReject can be returned or wrapped by a [Queue.Process] handler to dead-letter the record immediately,
 // without further attempts.
 var ErrReject = errors.New("the record is rejected")
 
-// Workers sets the number of records that [Queue.Process] handles concurrently. The default is 1 and the
-// maximum is [MaxClaim].
-func Workers(n int) ClaimOption { return func(c *claim) { c.workers = n } }
+// ProcessWorkers sets the number of records that [Queue.Process] handles concurrently. The default is 1 and the
+// maximum is [MaxClaim]. [Queue.Claim] ignores this option.
+func ProcessWorkers(n int) ClaimOption { return func(c *claim) { c.workers = n } }
 
 const (
 	defaultLease = 30 * time.Second
@@ -86,7 +83,7 @@ func (p *processor) claim(ctx context.Context, handle func(context.Context, Job)
 			p.free <- struct{}{}
 			n++
 		}
-		jobs, err := p.q.Claim(withLongRunning(ctx, 0), n, Lease(cfg.lease), WaitFor(cfg.wait))
+		jobs, err := p.q.Claim(withLongRunning(ctx, 0), n, ClaimLease(cfg.lease), ClaimMaxWait(cfg.wait))
 		for range n - len(jobs) {
 			<-p.free
 		}
@@ -99,10 +96,8 @@ func (p *processor) claim(ctx context.Context, handle func(context.Context, Job)
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case err != nil && !status.Lookup(status.CodeOf(err)).Retryable && status.CodeOf(err) != status.StoreFailed:
-			return err // StoreFailed is retried, because that broker will be restarted
-		case err != nil:
-			tasks.Pause(ctx, firstBackoff)
+		case err != nil && !pauseToRetry(ctx, err):
+			return unlessDone(ctx, err)
 		}
 	}
 }

@@ -17,14 +17,14 @@ import (
 // Producer writes records to one topic asynchronously, in batches. Records with the same key are stored in Send
 // order. Create one with [Client.NewProducer]. It is safe for concurrent use.
 //
-// Without [Linger], records wait only for the requests already in flight and go out together in the next batch.
+// Without [ProducerLinger], records wait only for the requests already in flight and go out together in the next batch.
 // A single record therefore has low latency, while heavy traffic produces large batches.
 //
 // A Producer is idempotent. It retries unacknowledged batches and the broker deduplicates them by sequence
 // number, across broker restarts, splits and merges. This covers only the retries of one Producer. Records sent
 // again by another Producer, or after the program restarts, count as new.
 //
-// During an outage, records are buffered up to [MaxBuffered], and then Send blocks. A batch that was sent and
+// During an outage, records are buffered up to [ProducerMaxBuffered], and then Send blocks. A batch that was sent and
 // remains unacknowledged for an hour fails with [status.Unknown], and may have been written.
 //
 // When a batch fails, its callbacks receive the error and the producer continues with later batches.
@@ -112,7 +112,7 @@ func (c *Client) NewProducer(topic string, opts ...ProducerOption) *Producer {
 }
 
 // Send copies rec into the producer's buffer and returns without waiting for the write. If the buffer has
-// reached [MaxBuffered], Send blocks until there is space or ctx is done. If rec.Time is zero, the current time
+// reached [ProducerMaxBuffered], Send blocks until there is space or ctx is done. If rec.Time is zero, the current time
 // is used.
 //
 // An error means that the record was not accepted and done will not be called. This happens if the record

@@ -82,7 +82,7 @@ func TestRecordsBatchWhileTwoRequestsAreInFlight(t *testing.T) {
 func TestLingerDelaysPartialBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", Linger(50*time.Millisecond))
+		p := n.client().NewProducer("orders", ProducerLinger(50*time.Millisecond))
 		defer closeNow(t, p)
 		var o outcomes
 		begin := time.Now()
@@ -100,7 +100,7 @@ func TestLingerDelaysPartialBatch(t *testing.T) {
 func TestLingerEndsWhenBatchIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", Linger(time.Minute), BatchRecords(3))
+		p := n.client().NewProducer("orders", ProducerLinger(time.Minute), ProducerBatchRecords(3))
 		defer closeNow(t, p)
 		var o outcomes
 		begin := time.Now()
@@ -116,7 +116,7 @@ func TestLingerEndsWhenBatchIsFull(t *testing.T) {
 func TestFlushEndsLinger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", Linger(time.Minute))
+		p := n.client().NewProducer("orders", ProducerLinger(time.Minute))
 		defer closeNow(t, p)
 		var o outcomes
 		begin := time.Now()
@@ -139,7 +139,7 @@ func TestFlushEndsLinger(t *testing.T) {
 func TestFullBatchesArePipelined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", BatchBytes(1000), MaxInFlight(3))
+		p := n.client().NewProducer("orders", ProducerBatchBytes(1000), ProducerMaxInFlight(3))
 		defer closeNow(t, p)
 		var o outcomes
 		long := strings.Repeat("x", 400)
@@ -162,7 +162,7 @@ func TestFullBatchesArePipelined(t *testing.T) {
 func TestCallbacksRunInSendOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", BatchRecords(2))
+		p := n.client().NewProducer("orders", ProducerBatchRecords(2))
 		defer closeNow(t, p)
 		var o outcomes
 		o.send(t, p, "1", "2", "3", "4", "5", "6")
@@ -210,7 +210,7 @@ func TestFlushReportsFailuresSinceLastFlush(t *testing.T) {
 func TestSendBlocksWhileBufferIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", MaxBuffered(1000))
+		p := n.client().NewProducer("orders", ProducerMaxBuffered(1000))
 		defer closeNow(t, p)
 		var o outcomes
 		o.send(t, p, strings.Repeat("a", 600))
@@ -237,7 +237,7 @@ func TestSendBlocksWhileBufferIsFull(t *testing.T) {
 func TestEmptyBufferAcceptsLargeRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", MaxBuffered(100), BatchBytes(100))
+		p := n.client().NewProducer("orders", ProducerMaxBuffered(100), ProducerBatchBytes(100))
 		defer closeNow(t, p)
 		var o outcomes
 		o.send(t, p, strings.Repeat("a", 600))
@@ -250,7 +250,7 @@ func TestEmptyBufferAcceptsLargeRecord(t *testing.T) {
 func TestSendRejectsOversizedRecordAndContinues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", Linger(time.Second))
+		p := n.client().NewProducer("orders", ProducerLinger(time.Second))
 		defer closeNow(t, p)
 		var o outcomes
 		o.send(t, p, "1")
@@ -269,7 +269,7 @@ func TestSendRejectsOversizedRecordAndContinues(t *testing.T) {
 func TestProducerResendsAfterDisconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(2))
+		p := n.client().NewProducer("orders", ProducerBatchRecords(1), ProducerMaxInFlight(2))
 		defer closeNow(t, p)
 		var o outcomes
 		o.send(t, p, "1", "2", "3", "4")
@@ -299,7 +299,7 @@ func TestProducerResendsAfterDisconnect(t *testing.T) {
 func TestPartiallySentBatchKeepsOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(3))
+		p := n.client().NewProducer("orders", ProducerBatchRecords(1), ProducerMaxInFlight(3))
 		defer closeNow(t, p)
 		var o outcomes
 		o.send(t, p, "1")
@@ -324,7 +324,7 @@ func TestPartiallySentBatchKeepsOrder(t *testing.T) {
 func TestRemainingBatchesAreResentInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(3))
+		p := n.client().NewProducer("orders", ProducerBatchRecords(1), ProducerMaxInFlight(3))
 		defer closeNow(t, p)
 		var o outcomes
 		o.send(t, p, "1", "2", "3", "4")
@@ -352,7 +352,7 @@ func TestRemainingBatchesAreResentInOrder(t *testing.T) {
 func TestRejectedBatchesAreResentInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(3))
+		p := n.client().NewProducer("orders", ProducerBatchRecords(1), ProducerMaxInFlight(3))
 		defer closeNow(t, p)
 		var o outcomes
 		o.send(t, p, "1", "2", "3", "4")
@@ -380,7 +380,7 @@ func TestRejectedBatchesAreResentInOrder(t *testing.T) {
 func TestPersistentOverloadFailsRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client(WithReconnectTimeout(3*time.Second)).NewProducer("orders", MaxInFlight(1))
+		p := n.client(WithReconnectTimeout(3*time.Second)).NewProducer("orders", ProducerMaxInFlight(1))
 		defer closeNow(t, p)
 		var o outcomes
 		o.send(t, p, "1", "2")
@@ -409,7 +409,7 @@ func TestPersistentOverloadFailsRecords(t *testing.T) {
 func TestCallbacksStayOrderedWithReorderedResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(2))
+		p := n.client().NewProducer("orders", ProducerBatchRecords(1), ProducerMaxInFlight(2))
 		defer closeNow(t, p)
 		var o outcomes
 		o.send(t, p, "1", "2")
@@ -471,7 +471,7 @@ func TestRecordsFailAfterReconnectTimeout(t *testing.T) {
 		n := newNetwork(t)
 		n.refuse = func(string) error { return errors.New("connection refused") }
 		c := n.client(WithReconnectTimeout(3 * time.Second))
-		p := c.NewProducer("orders", BatchRecords(2))
+		p := c.NewProducer("orders", ProducerBatchRecords(2))
 		defer closeNow(t, p)
 		var o outcomes
 		begin := time.Now()
@@ -510,7 +510,7 @@ func TestFlushTimeoutKeepsRecordsInFlight(t *testing.T) {
 func TestProducerCloseFlushes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", Linger(time.Minute))
+		p := n.client().NewProducer("orders", ProducerLinger(time.Minute))
 		var o outcomes
 		o.send(t, p, "1", "2")
 		closed := background(func() error { return p.Close(t.Context()) })
@@ -538,7 +538,7 @@ func TestProducerCloseFlushes(t *testing.T) {
 func TestProducerCloseTimeoutFailsRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(1))
+		p := n.client().NewProducer("orders", ProducerBatchRecords(1), ProducerMaxInFlight(1))
 		var o outcomes
 		o.send(t, p, "1", "2")
 		b := n.accept()
@@ -561,7 +561,7 @@ func TestClientCloseAbortsProducers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
-		p := c.NewProducer("orders", BatchRecords(1), MaxInFlight(1), MaxBuffered(1))
+		p := c.NewProducer("orders", ProducerBatchRecords(1), ProducerMaxInFlight(1), ProducerMaxBuffered(1))
 		var o outcomes
 		o.send(t, p, "1")
 		n.accept().produce()
@@ -587,7 +587,7 @@ func TestClientCloseAbortsProducers(t *testing.T) {
 func TestSendIsSafeForConcurrentUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", BatchRecords(7), MaxBuffered(2000))
+		p := n.client().NewProducer("orders", ProducerBatchRecords(7), ProducerMaxBuffered(2000))
 		const senders, each = 8, 100
 		var wg sync.WaitGroup
 		var o outcomes
@@ -629,7 +629,7 @@ func TestSendIsSafeForConcurrentUse(t *testing.T) {
 func TestSendReportsInvalidOption(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newNetwork(t).client()
-		p := c.NewProducer("orders", MaxInFlight(0))
+		p := c.NewProducer("orders", ProducerMaxInFlight(0))
 		err := p.Send(t.Context(), rec("x"), nil)
 		wantCode(t, err, status.InvalidArgument)
 		want(t, err.Error(), "producer option MaxInFlight is 0, allowed are 1 to 256 (invalid_argument)")
@@ -645,7 +645,7 @@ func TestCompressedBatchesArrive(t *testing.T) {
 	for _, comp := range []Compression{CompressionNone, CompressionS2, CompressionZstd} {
 		t.Run(comp.String(), func(t *testing.T) {
 			n := newNetwork(t)
-			p := n.client().NewProducer("orders", WithCompression(comp))
+			p := n.client().NewProducer("orders", ProducerCompression(comp))
 			long := strings.Repeat("abc", 1000)
 			if err := p.Send(t.Context(), rec(long), nil); err != nil {
 				t.Fatal(err)

@@ -35,7 +35,7 @@ func (c Compression) String() string {
 	}
 }
 
-// Defaults and limits for the options [BatchBytes], [MaxInFlight], [MaxBuffered] and [Linger].
+// Defaults and limits for the options [ProducerBatchBytes], [ProducerMaxInFlight], [ProducerMaxBuffered] and [ProducerLinger].
 const (
 	DefaultBatchBytes  = 1 << 20
 	DefaultMaxInFlight = 5
@@ -100,42 +100,42 @@ func (cfg *producerConfig) batchOptions(fields *batch.Producer) batch.Options {
 	return o
 }
 
-// Linger sets how long a partial batch waits for more records before it is sent. The default is 0 and the
+// ProducerLinger sets how long a partial batch waits for more records before it is sent. The default is 0 and the
 // maximum is [MaxLinger]. Even without a linger, a partial batch waits while two requests are in flight: one
 // that the broker is syncing, and one queued after it.
-func Linger(d time.Duration) ProducerOption {
+func ProducerLinger(d time.Duration) ProducerOption {
 	return func(cfg *producerConfig) { cfg.linger = d }
 }
 
-// BatchBytes sets the size at which a batch is full. The default is [DefaultBatchBytes] and the maximum is
+// ProducerBatchBytes sets the size at which a batch is full. The default is [DefaultBatchBytes] and the maximum is
 // [MaxBatchBytes]. A larger record is sent in a batch of its own.
 //
-// The producer uses a smaller size if the open batches would take more than half of [MaxBuffered]. It also does
+// The producer uses a smaller size if the open batches would take more than half of [ProducerMaxBuffered]. It also does
 // so for topics that are read by key, where looking up one value reads a whole batch.
-func BatchBytes(n int) ProducerOption {
+func ProducerBatchBytes(n int) ProducerOption {
 	return func(cfg *producerConfig) { cfg.batchBytes = n }
 }
 
-// BatchRecords sets the number of records at which a batch is full. The default and maximum is
+// ProducerBatchRecords sets the number of records at which a batch is full. The default and maximum is
 // [MaxBatchRecords].
-func BatchRecords(n int) ProducerOption {
+func ProducerBatchRecords(n int) ProducerOption {
 	return func(cfg *producerConfig) { cfg.batchRecords = n }
 }
 
-// MaxInFlight sets the maximum number of batches in flight. The default is [DefaultMaxInFlight] and the maximum
+// ProducerMaxInFlight sets the maximum number of batches in flight. The default is [DefaultMaxInFlight] and the maximum
 // is [MaxMaxInFlight].
-func MaxInFlight(n int) ProducerOption {
+func ProducerMaxInFlight(n int) ProducerOption {
 	return func(cfg *producerConfig) { cfg.maxInFlight = n }
 }
 
-// MaxBuffered limits the total size of unacknowledged records. Send blocks when the limit is reached, but an
+// ProducerMaxBuffered limits the total size of unacknowledged records. Send blocks when the limit is reached, but an
 // empty buffer always accepts one record. The default is [DefaultMaxBuffered].
-func MaxBuffered(bytes int) ProducerOption {
+func ProducerMaxBuffered(bytes int) ProducerOption {
 	return func(cfg *producerConfig) { cfg.maxBuffered = bytes }
 }
 
-// WithCompression sets the compression algorithm for batches. The default is [CompressionNone].
-func WithCompression(c Compression) ProducerOption {
+// ProducerCompression sets the compression algorithm for batches. The default is [CompressionNone].
+func ProducerCompression(c Compression) ProducerOption {
 	return func(cfg *producerConfig) { cfg.compression = c }
 }
 

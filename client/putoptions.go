@@ -10,9 +10,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// PutOption configures a write to a [Cache] or [Counter], or a [Client.Append]. A method returns an error for
+// WriteOption configures a write to a [Cache] or [Counter], or a [Client.AppendIf]. A method returns an error for
 // options that do not apply to it.
-type PutOption func(*put)
+type WriteOption func(*put)
 
 // put is the request that PutOptions modify. An invalid option sets err and fails the call, because ignoring it
 // would make the write do more than the caller intended.
@@ -23,7 +23,7 @@ type put struct {
 
 // TTL makes the value expire after d, rounded up to 100 milliseconds. Zero means no expiry, and a negative d is
 // an error.
-func TTL(d time.Duration) PutOption {
+func TTL(d time.Duration) WriteOption {
 	return func(p *put) {
 		if d < 0 {
 			p.err = status.New(status.InvalidArgument, "a time to live of %v is over already", d)
@@ -39,15 +39,15 @@ func TTL(d time.Duration) PutOption {
 
 // KeepTTL preserves the key's current expiry, or lack of one. If [TTL] is also given, it applies only when the
 // key is new. Use both for a counter that expires at the end of a fixed window.
-func KeepTTL() PutOption { return func(p *put) { p.m.KeepTtl = true } }
+func KeepTTL() WriteOption { return func(p *put) { p.m.KeepTtl = true } }
 
 // IfAbsent applies the write only if the key has no value. Otherwise the write fails with
 // [github.com/quirelog/quire/status.ConditionFailed].
-func IfAbsent() PutOption { return func(p *put) { p.m.IfAbsent = true } }
+func IfAbsent() WriteOption { return func(p *put) { p.m.IfAbsent = true } }
 
 // IfVersion applies the write only if the key's current version is the given one. Otherwise the write fails
 // with [status.ConditionFailed]. An empty version is an error; use [IfAbsent] for a key without a value.
-func IfVersion(version string) PutOption {
+func IfVersion(version string) WriteOption {
 	return func(p *put) {
 		if version == "" {
 			p.err = status.New(status.InvalidArgument, "an empty version is that of no value")
@@ -62,7 +62,7 @@ func IfVersion(version string) PutOption {
 // duplicate and changes nothing. A range keeps 65,536 producers, each for 7 days after its last write.
 //
 // For writes that arrive in any order, such as the jobs of a queue, use [MessageID].
-func Sequence(producer string, sequence uint64) PutOption {
+func Sequence(producer string, sequence uint64) WriteOption {
 	return func(p *put) {
 		if producer == "" || sequence == 0 {
 			p.err = status.New(status.InvalidArgument, "a producer has a name, and its sequences begin with 1")

@@ -26,10 +26,11 @@ type Queue struct {
 // first use.
 func (c *Client) Queue(topic, name string) *Queue { return &Queue{c, topic, name} }
 
-// Job is a record delivered by a queue.
+// Job is a record delivered by a queue. Settle a job from [Queue.Claim] with its methods, or many jobs in one
+// request with the methods of the [Queue]. [Queue.Process] settles its jobs itself.
 type Job struct {
 	record.Record
-	// Receipt identifies the lease. Pass it to Ack, Nack, Reject or Extend.
+	// Receipt identifies the lease. Pass it to [Queue.Ack], [Queue.Nack], [Queue.Reject] or [Queue.Extend].
 	Receipt string
 	// Attempt is the delivery count, starting at 1.
 	Attempt int
@@ -39,6 +40,8 @@ type Job struct {
 	// A processed record is redelivered if the program or a broker fails before the acknowledgement. To process
 	// it only once, store the ID in your database in the same transaction as the results.
 	ID string
+
+	queue *Queue // the queue that delivered the job, or nil
 }
 
 // MaxClaim is the maximum number of records in one [Queue.Claim], and of receipts in one Ack, Nack, Reject or
@@ -53,14 +56,14 @@ type claim struct {
 	workers     int
 }
 
-// Lease sets how long claimed records are reserved for the consumer. Records that are not acknowledged by then
+// ClaimLease sets how long claimed records are reserved for the consumer. Records that are not acknowledged by then
 // are redelivered. It must be between one second and 12 hours, and defaults to 30 seconds.
-func Lease(d time.Duration) ClaimOption {
+func ClaimLease(d time.Duration) ClaimOption {
 	return func(c *claim) { c.lease = d }
 }
 
-// WaitFor sets how long a claim waits for the first record. By default, Claim does not wait.
-func WaitFor(d time.Duration) ClaimOption {
+// ClaimMaxWait sets how long a claim waits for the first record. By default, Claim does not wait.
+func ClaimMaxWait(d time.Duration) ClaimOption {
 	return func(c *claim) { c.wait = d }
 }
 
@@ -111,7 +114,7 @@ func (q *Queue) Claim(ctx context.Context, n int, opts ...ClaimOption) ([]Job, e
 	})
 	jobs := make([]Job, len(res.Records))
 	for i, r := range res.Records {
-		jobs[i] = Job{recordOf(r), r.Receipt, int(r.Attempt), r.Id}
+		jobs[i] = Job{Record: recordOf(r), Receipt: r.Receipt, Attempt: int(r.Attempt), ID: r.Id, queue: q}
 	}
 	return jobs, err
 }
@@ -182,7 +185,7 @@ func (q *Queue) RejectWithReason(ctx context.Context, reason string, receipts ..
 	})
 }
 
-// Extend resets the leases to expire after the given duration, which has the same limits as [Lease]. It returns
+// Extend resets the leases to expire after the given duration, which has the same limits as [ClaimLease]. It returns
 // the same errors as [Queue.Ack].
 func (q *Queue) Extend(ctx context.Context, lease time.Duration, receipts ...string) error {
 	if err := checkLease(lease); err != nil {
@@ -214,9 +217,9 @@ func (q *Queue) settle(ctx context.Context, m *quirev1.SettleRequest) error {
 	return refused
 }
 
-// QueueInfo describes the state of a queue.
-type QueueInfo struct {
-	// Settings holds "max-attempts", "order" and, if set, "backoff". See [Queue.Set].
+// QueueDescription describes the state of a queue.
+type QueueDescription struct {
+	// Settings holds "max-attempts", "order" and, if set, "backoff". See [Queue.Alter].
 	Settings map[string]string
 	// Depth is the number of outstanding records. Of these, InFlight are leased to consumers and Delayed are
 	// waiting for their delivery time.
@@ -235,13 +238,13 @@ type QueueInfo struct {
 }
 
 // Describe returns the state of the queue.
-func (q *Queue) Describe(ctx context.Context) (QueueInfo, error) {
+func (q *Queue) Describe(ctx context.Context) (QueueDescription, error) {
 	var res quirev1.DescribeQueueResponse
 	_, err := q.c.do(ctx, call{
 		typ: wire.TypeDescribeQueueRequest, req: &quirev1.DescribeQueueRequest{Topic: q.topic, Queue: q.name},
 		want: wire.TypeDescribeQueueResponse, resp: &res, retries: unlimitedRetries, op: "describing queue " + q.name + " of " + q.topic,
 	})
-	info := QueueInfo{
+	info := QueueDescription{
 		Settings: res.GetSettings().GetValues(), Depth: res.Depth, InFlight: res.InFlight, Delayed: res.Delayed, Dead: res.Dead, Missed: res.Missed,
 		Full: res.Full, Brokers: res.Brokers,
 	}
@@ -251,7 +254,7 @@ func (q *Queue) Describe(ctx context.Context) (QueueInfo, error) {
 	return info, err
 }
 
-// Set changes the given settings of the queue and returns all its settings:
+// Alter changes the given settings of the queue and returns all its settings:
 //
 //   - "max-attempts" is the number of deliveries before a record becomes a dead
 //     letter. The default is 5, and 0 means no limit.
@@ -259,7 +262,7 @@ func (q *Queue) Describe(ctx context.Context) (QueueInfo, error) {
 //     time and in order.
 //   - "backoff" is the redelivery delay after the first failed attempt, such as
 //     "10s", or "0" for none. It doubles with each attempt, up to one hour.
-func (q *Queue) Set(ctx context.Context, values map[string]string) (map[string]string, error) {
+func (q *Queue) Alter(ctx context.Context, values map[string]string) (map[string]string, error) {
 	var res quirev1.AlterQueueResponse
 	_, err := q.c.do(ctx, call{
 		typ: wire.TypeAlterQueueRequest, want: wire.TypeAlterQueueResponse, resp: &res, retries: unlimitedRetries,

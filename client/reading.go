@@ -10,13 +10,13 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// readStep is the number of bytes that a [Reading] fetches at a time. At this size the current and the
+// readStep is the number of bytes that a [Reader] fetches at a time. At this size the current and the
 // prefetched delivery fit in the CPU cache. Larger deliveries are a third slower.
 const readStep = 1 << 20
 
-// Reading reads a topic up to the end that it had when the Reading was created. Create one with [Client.Read]
-// and iterate over [Reading.All].
-type Reading struct {
+// Reader reads a topic up to the end that it had when the Reader was created. Create one with [Client.Read]
+// and iterate over [Reader.All].
+type Reader struct {
 	c     *Client
 	ctx   context.Context
 	topic string
@@ -37,17 +37,17 @@ type fetched struct {
 	err error
 }
 
-// Read returns a [Reading] of the topic's records from the given position to the current end. Records written
-// later are not included. The Reading prefetches records while the caller consumes them, and ctx applies to its
+// Read returns a [Reader] of the topic's records from the given position to the current end. Records written
+// later are not included. The Reader prefetches records while the caller consumes them, and ctx applies to its
 // whole lifetime.
 //
 // Read fails immediately if the topic does not exist or the cursor belongs to another topic.
 //
-// While a range has no leader, the end of the topic is unknown. The Reading then yields the records that the
+// While a range has no leader, the end of the topic is unknown. The Reader then yields the records that the
 // broker knows to be committed and waits for a leader. It stops at the first end that a leader confirms, or
 // fails with [status.Unavailable].
-func (c *Client) Read(ctx context.Context, topic string, from From, opts ...ReadOption) (*Reading, error) {
-	r := &Reading{c: c, ctx: ctx, topic: topic, recordIterator: recordIterator{walker: walker{topic: topic}}}
+func (c *Client) Read(ctx context.Context, topic string, from From, opts ...ReadOption) (*Reader, error) {
+	r := &Reader{c: c, ctx: ctx, topic: topic, recordIterator: recordIterator{walker: walker{topic: topic}}}
 	for _, opt := range opts {
 		opt.setRead(&r.cfg)
 	}
@@ -80,7 +80,7 @@ func (c *Client) Read(ctx context.Context, topic string, from From, opts ...Read
 // All returns an iterator over the records. If records are missing, it yields a [*GapError] and continues. Any
 // other error ends the iteration. If the caller breaks out of the loop, the next iteration resumes at the same
 // position. Only one iteration may run at a time.
-func (r *Reading) All() iter.Seq2[record.Record, error] {
+func (r *Reader) All() iter.Seq2[record.Record, error] {
 	return func(yield func(record.Record, error) bool) {
 		if !r.busy.CompareAndSwap(false, true) {
 			yield(record.Record{}, invalid("the reading has another iteration running"))
@@ -102,14 +102,14 @@ func (r *Reading) All() iter.Seq2[record.Record, error] {
 
 // Cursor returns the position after the last record yielded, or the end once the iteration has finished. It may
 // be called concurrently with the iteration.
-func (r *Reading) Cursor() string { return r.pos.cursor() }
+func (r *Reader) Cursor() string { return r.pos.cursor() }
 
-// Version returns the version of the last record yielded, or "" before the first. When reading a single [Key],
+// Version returns the version of the last record yielded, or "" before the first. When reading a single [FilterKey],
 // it can be passed to [IfVersion].
-func (r *Reading) Version() string { return r.pos.version() }
+func (r *Reader) Version() string { return r.pos.version() }
 
 // open makes d the current delivery and determines whether it is the last.
-func (r *Reading) open(d *delivery) (err error) {
+func (r *Reader) open(d *delivery) (err error) {
 	r.setDelivery(d)
 	if r.last = d.atEnd; !r.last {
 		r.last, err = r.pos.reachesEnd(d.cursor)
@@ -119,7 +119,7 @@ func (r *Reading) open(d *delivery) (err error) {
 
 // next returns the next record or gap, or errEnd at the end. Any other error is final and is stored in
 // r.failed.
-func (r *Reading) next() (record.Record, error) {
+func (r *Reader) next() (record.Record, error) {
 	for r.failed == nil {
 		if r.over {
 			return record.Record{}, errEnd
@@ -142,7 +142,7 @@ func (r *Reading) next() (record.Record, error) {
 }
 
 // advance moves to the next delivery, or marks the read as finished.
-func (r *Reading) advance() error {
+func (r *Reader) advance() error {
 	if r.last {
 		r.over = true
 		return nil
@@ -166,11 +166,11 @@ func (r *Reading) advance() error {
 
 // fetchAhead starts prefetching the next delivery, unless there is none or a prefetch is running. The goroutine
 // does not leak if the result is never received: it exits when the context is done or the client is closed.
-func (r *Reading) fetchAhead() {
+func (r *Reader) fetchAhead() {
 	if r.over || r.last || r.ahead != nil {
 		return
 	}
-	ahead, from := make(chan fetched, 1), Cursor(r.d.cursor)
+	ahead, from := make(chan fetched, 1), FromCursor(r.d.cursor)
 	fetch := func() {
 		d, err := r.c.fetch(withQuotaWait(r.ctx), r.topic, from, fetchConfig{filter: r.cfg.filter, maxBytes: readStep})
 		ahead <- fetched{d, err}

@@ -11,13 +11,13 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// reading starts a Reading of a topic that ends at the given offset.
-func reading(t *testing.T, n *network, end int, opts ...ReadOption) (*Reading, *peer) {
+// reading starts a Reader of a topic that ends at the given offset.
+func reading(t *testing.T, n *network, end int, opts ...ReadOption) (*Reader, *peer) {
 	t.Helper()
 	c := n.client()
-	var r *Reading
+	var r *Reader
 	made := background(func() (err error) {
-		r, err = c.Read(t.Context(), "orders", Start(), opts...)
+		r, err = c.Read(t.Context(), "orders", FromStart(), opts...)
 		return err
 	})
 	b := n.accept()
@@ -72,7 +72,7 @@ func TestReadingPrefetches(t *testing.T) {
 
 func TestReadingContinuesAfterEmptyFilteredFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, b := reading(t, newNetwork(t), 500, Key([]byte("k")))
+		r, b := reading(t, newNetwork(t), 500, FilterKey([]byte("k")))
 		next := pull(t, r)
 		want(t, next(), "0")
 		id, req := b.fetch()
@@ -140,9 +140,9 @@ func TestReadingFromEndIsEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
-		var r *Reading
+		var r *Reader
 		made := background(func() (err error) {
-			r, err = c.Read(t.Context(), "orders", End())
+			r, err = c.Read(t.Context(), "orders", FromEnd())
 			return err
 		})
 		b := n.accept()
@@ -170,7 +170,7 @@ func TestReadingReportsEarlyFailure(t *testing.T) {
 	})
 }
 
-// The prefetch of an abandoned Reading ends when the client closes.
+// The prefetch of an abandoned Reader ends when the client closes.
 func TestAbandonedReadingDoesNotBlockClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)

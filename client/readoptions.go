@@ -12,16 +12,16 @@ const (
 	// MaxFetchRecords and MaxFetchBytes are the default and maximum size of a fetch.
 	MaxFetchRecords = 10_000
 	MaxFetchBytes   = 8 << 20
-	// MaxWait is the maximum value of [Wait].
-	MaxWait = 5 * time.Minute
-	// DefaultWindowRecords and DefaultWindowBytes are the default [Window] of a subscription. MaxWindowRecords
+	// MaxFetchWait is the maximum value of [FetchMaxWait].
+	MaxFetchWait = 5 * time.Minute
+	// DefaultWindowRecords and DefaultWindowBytes are the default [SubscribeWindow] of a subscription. MaxWindowRecords
 	// and MaxWindowBytes are the maximum.
 	DefaultWindowRecords = 10_000
 	DefaultWindowBytes   = 4 << 20
 	MaxWindowRecords     = 1 << 20
 	MaxWindowBytes       = 16 << 20
-	// MaxWaiting is the default and maximum value of [Waiting].
-	MaxWaiting = 10_000
+	// MaxPendingRecords is the default and maximum value of [MaxPending].
+	MaxPendingRecords = 10_000
 )
 
 // FetchOption configures [Client.Fetch].
@@ -46,8 +46,8 @@ func (cfg *fetchConfig) check() error {
 		return invalid("MaxRecords is %d, allowed are 1 to %d", cfg.maxRecords, MaxFetchRecords)
 	case cfg.maxBytes < 0 || cfg.maxBytes > MaxFetchBytes:
 		return invalid("MaxBytes is %d, allowed are 1 to %d", cfg.maxBytes, MaxFetchBytes)
-	case cfg.wait < 0 || cfg.wait > MaxWait:
-		return invalid("Wait is %v, allowed are 0 to %v", cfg.wait, MaxWait)
+	case cfg.wait < 0 || cfg.wait > MaxFetchWait:
+		return invalid("Wait is %v, allowed are 0 to %v", cfg.wait, MaxFetchWait)
 	}
 	return checkFilter(cfg.filter)
 }
@@ -68,10 +68,10 @@ func (cfg *subscribeConfig) check() error {
 		return invalid("a window of %d records, allowed are 1 to %d", cfg.records, MaxWindowRecords)
 	case cfg.bytes < 1 || cfg.bytes > MaxWindowBytes:
 		return invalid("a window of %d bytes, allowed are 1 to %d", cfg.bytes, MaxWindowBytes)
-	case cfg.overflow > Disconnect:
+	case cfg.overflow > OverflowDisconnect:
 		return invalid("overflow policy %d does not exist", cfg.overflow)
-	case cfg.queueRecords < 0 || cfg.queueRecords > MaxWaiting:
-		return invalid("a queue of %d records, allowed are 1 to %d", cfg.queueRecords, MaxWaiting)
+	case cfg.queueRecords < 0 || cfg.queueRecords > MaxPendingRecords:
+		return invalid("a queue of %d records, allowed are 1 to %d", cfg.queueRecords, MaxPendingRecords)
 	}
 	return checkFilter(cfg.filter)
 }
@@ -87,16 +87,16 @@ func checkFilter(f *quirev1.Filter) error {
 // [Client.Subscribe].
 type FilterOption struct{ filter *quirev1.Filter }
 
-// Key selects the records with exactly this key. If several filters are given, the last one applies.
-func Key(key []byte) FilterOption {
+// FilterKey selects the records with exactly this key. If several filters are given, the last one applies.
+func FilterKey(key []byte) FilterOption {
 	if key == nil {
 		key = []byte{}
 	}
 	return FilterOption{&quirev1.Filter{By: &quirev1.Filter_Key{Key: key}}}
 }
 
-// KeyPrefix selects the records whose keys start with prefix.
-func KeyPrefix(prefix []byte) FilterOption {
+// FilterKeyPrefix selects the records whose keys start with prefix.
+func FilterKeyPrefix(prefix []byte) FilterOption {
 	if prefix == nil {
 		prefix = []byte{}
 	}
@@ -111,20 +111,20 @@ type fetchOption func(*fetchConfig)
 
 func (o fetchOption) setFetch(cfg *fetchConfig) { o(cfg) }
 
-// MaxRecords limits the number of records in a fetch. The default and maximum is [MaxFetchRecords].
-func MaxRecords(n int) FetchOption {
+// FetchMaxRecords limits the number of records in a fetch. The default and maximum is [MaxFetchRecords].
+func FetchMaxRecords(n int) FetchOption {
 	return fetchOption(func(cfg *fetchConfig) { cfg.maxRecords = n })
 }
 
-// MaxBytes limits the size of a fetch on the wire. The default and maximum is [MaxFetchBytes]. The first record
+// FetchMaxBytes limits the size of a fetch on the wire. The default and maximum is [MaxFetchBytes]. The first record
 // is returned regardless of its size. Compressed batches expand to at most 16 MiB.
-func MaxBytes(n int) FetchOption {
+func FetchMaxBytes(n int) FetchOption {
 	return fetchOption(func(cfg *fetchConfig) { cfg.maxBytes = n })
 }
 
-// Wait sets how long a fetch waits for a record if none is available. The default is 0 and the maximum is
-// [MaxWait]. A waiting fetch does not block the client's other requests.
-func Wait(d time.Duration) FetchOption {
+// FetchMaxWait sets how long a fetch waits for a record if none is available. The default is 0 and the maximum is
+// [MaxFetchWait]. A waiting fetch does not block the client's other requests.
+func FetchMaxWait(d time.Duration) FetchOption {
 	return fetchOption(func(cfg *fetchConfig) { cfg.wait = d })
 }
 
@@ -132,36 +132,36 @@ type subscribeOption func(*subscribeConfig)
 
 func (o subscribeOption) setSubscribe(cfg *subscribeConfig) { o(cfg) }
 
-// Window sets a subscription's flow-control window: how much the broker may send ahead of what the application
+// SubscribeWindow sets a subscription's flow-control window: how much the broker may send ahead of what the application
 // has consumed. The defaults are [DefaultWindowRecords] and [DefaultWindowBytes], and the limits are
 // [MaxWindowRecords] and [MaxWindowBytes].
-func Window(records, bytes int) SubscribeOption {
+func SubscribeWindow(records, bytes int) SubscribeOption {
 	return subscribeOption(func(cfg *subscribeConfig) { cfg.records, cfg.bytes = records, bytes })
 }
 
 // Overflow is the policy for a slow subscriber. It applies when the subscription's window is full and its
-// backlog on the broker exceeds the [Waiting] limit.
+// backlog on the broker exceeds the [MaxPending] limit.
 type Overflow uint8
 
 // The overflow policies. Dropped records are always reported by a [*GapError].
 const (
-	// Block drops nothing and lets the subscription fall behind.
-	Block Overflow = iota
-	// DropOldest drops the oldest records of the backlog.
-	DropOldest
-	// DropNewest keeps the backlog and drops the records that arrive while it is full.
-	DropNewest
-	// Disconnect ends the subscription with [status.SlowConsumer].
-	Disconnect
+	// OverflowBlock drops nothing and lets the subscription fall behind.
+	OverflowBlock Overflow = iota
+	// OverflowDropOldest drops the oldest records of the backlog.
+	OverflowDropOldest
+	// OverflowDropNewest keeps the backlog and drops the records that arrive while it is full.
+	OverflowDropNewest
+	// OverflowDisconnect ends the subscription with [status.SlowConsumer].
+	OverflowDisconnect
 )
 
-// WithOverflow sets the overflow policy. The default is [Block].
-func WithOverflow(o Overflow) SubscribeOption {
+// SubscribeOverflow sets the overflow policy. The default is [OverflowBlock].
+func SubscribeOverflow(o Overflow) SubscribeOption {
 	return subscribeOption(func(cfg *subscribeConfig) { cfg.overflow = o })
 }
 
-// Waiting sets the backlog, in records, above which the overflow policy applies. The default and maximum is
-// [MaxWaiting].
-func Waiting(records int) SubscribeOption {
+// MaxPending sets the backlog, in records, above which the overflow policy applies. The default and maximum is
+// [MaxPendingRecords].
+func MaxPending(records int) SubscribeOption {
 	return subscribeOption(func(cfg *subscribeConfig) { cfg.queueRecords = records })
 }

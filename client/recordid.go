@@ -12,13 +12,13 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// ID returns the ID of the record most recently yielded, or "" if there is none. Call it inside the iteration
-// loop. A record has the same ID for every reader, including groups and queues (see [Member.ID] and [Job.ID]).
+// RecordID returns the ID of the record most recently yielded, or "" if there is none. Call it inside the iteration
+// loop. A record has the same ID for every reader, including groups and queues (see [Member.RecordID] and [Job.ID]).
 // A copy made by compaction has a different ID.
-func (r *Reading) ID() string { return r.id() }
+func (r *Reader) RecordID() string { return r.id() }
 
-// ID returns the ID of the record most recently yielded. See [Reading.ID].
-func (s *Subscription) ID() string { return s.id() }
+// RecordID returns the ID of the record most recently yielded. See [Reader.RecordID].
+func (s *Subscription) RecordID() string { return s.id() }
 
 // id computes the record ID on demand from the walker's position.
 func (p *recordIterator) id() string {
@@ -34,17 +34,19 @@ func (p *recordIterator) id() string {
 	return queue.RecordID(begin.Topic, keyindex.Place{Range: begin.Entries[entry].Place.Range, Offset: v.Offset}, v.AppendTime)
 }
 
-// ID returns the ID of record i of the last [Member.Poll]. It must be called before the next poll. A record has
+// RecordID returns the ID of record i of the last [Member.Poll]. It must be called before the next poll. A record has
 // the same ID every time it is read, including by other groups and as [Job.ID] in a queue.
 //
 // A record is redelivered if the program exits or is disconnected between processing and committing it. To
 // detect that, store the IDs in your database in the same transaction as the results.
-func (m *Member) ID(i int) string { return m.polled.id(i) }
+func (m *Member) RecordID(i int) string { return m.polled.id(i) }
 
 // polledRecords holds the log positions of the records returned by a poll.
 type polledRecords struct {
 	begin cursors.Cursor
 	runs  []run
+	// delivery holds the records, so that the position after any of them can be computed.
+	delivery *delivery
 	// busy marks the parts of the keyspace that hold these records, until the application has processed them.
 	busy keyspaceBitmap
 }
@@ -58,7 +60,7 @@ type run struct {
 
 // load returns the records of a delivery and remembers their positions.
 func (g *polledRecords) load(topic string, d *delivery) ([]record.Record, error) {
-	*g = polledRecords{}
+	*g = polledRecords{delivery: d}
 	if d.records == 0 {
 		return nil, nil
 	}

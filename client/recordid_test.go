@@ -22,13 +22,13 @@ func TestRecordIDIsSameForAllReaders(t *testing.T) {
 			t.Fatal(err)
 		}
 		if i%8 == 7 {
-			if err := c.SplitTopic(ctx, "t", nil); err != nil {
+			if err := c.Admin().SplitTopic(ctx, "t", nil); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	ids := map[string]string{} // by value
-	r, err := c.Read(ctx, "t", client.Start())
+	r, err := c.Read(ctx, "t", client.FromStart())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func TestRecordIDIsSameForAllReaders(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		id := r.ID()
+		id := r.RecordID()
 		if id == "" || taken[id] {
 			t.Errorf("record %s has id %q", rec.Value, id)
 		}
@@ -49,7 +49,7 @@ func TestRecordIDIsSameForAllReaders(t *testing.T) {
 			t.Errorf("%s has %q for record %s, want %q", who, id, rec.Value, want)
 		}
 	}
-	sub, err := c.Subscribe(ctx, "t", client.Start())
+	sub, err := c.Subscribe(ctx, "t", client.FromStart())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func TestRecordIDIsSameForAllReaders(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if same("a subscription", &rec, sub.ID()); n == records-1 {
+		if same("a subscription", &rec, sub.RecordID()); n == records-1 {
 			break
 		}
 		n++
@@ -72,9 +72,9 @@ func TestRecordIDIsSameForAllReaders(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := range recs {
-			same("a member", &recs[i], m.ID(i))
+			same("a member", &recs[i], m.RecordID(i))
 		}
-		if n += len(recs); m.ID(-1)+m.ID(len(recs)) != "" {
+		if n += len(recs); m.RecordID(-1)+m.RecordID(len(recs)) != "" {
 			t.Error("there are ids of no records")
 		}
 	}

@@ -178,15 +178,15 @@ func (l *load) run(t *testing.T, p *client.Producer, stop <-chan struct{}) {
 func runWithFaults(t *testing.T, rounds int, befall func(r *restartable, round int)) {
 	r := startBroker(t)
 	c := r.client()
-	if _, err := c.CreateTopic(t.Context(), "numbers", client.TopicConfig{}); err != nil {
+	if _, err := c.Admin().CreateTopic(t.Context(), "numbers", client.TopicConfig{}); err != nil {
 		t.Fatal(err)
 	}
-	sub, err := r.client().Subscribe(t.Context(), "numbers", client.End())
+	sub, err := r.client().Subscribe(t.Context(), "numbers", client.FromEnd())
 	if err != nil {
 		t.Fatal(err)
 	}
 	l := &load{acks: make(chan int)}
-	p := c.NewProducer("numbers", client.BatchRecords(20), client.MaxBuffered(32<<10))
+	p := c.NewProducer("numbers", client.ProducerBatchRecords(20), client.ProducerMaxBuffered(32<<10))
 	stop := make(chan struct{})
 	var sender sync.WaitGroup
 	sender.Go(func() { l.run(t, p, stop) })
@@ -276,7 +276,7 @@ func (r *restartable) splitOrMerge(round int) {
 func TestKeylessRecordsSpreadOverRanges(t *testing.T) {
 	r := startBroker(t)
 	c := r.client()
-	if _, err := c.CreateTopic(t.Context(), "numbers", client.TopicConfig{}); err != nil {
+	if _, err := c.Admin().CreateTopic(t.Context(), "numbers", client.TopicConfig{}); err != nil {
 		t.Fatal(err)
 	}
 	for round := range 3 {
@@ -311,7 +311,7 @@ func TestKeylessRecordsSpreadOverRanges(t *testing.T) {
 func TestNamedProducerIsFencedBySuccessor(t *testing.T) {
 	r := startBroker(t)
 	c := r.client()
-	if _, err := c.CreateTopic(t.Context(), "numbers", client.TopicConfig{}); err != nil {
+	if _, err := c.Admin().CreateTopic(t.Context(), "numbers", client.TopicConfig{}); err != nil {
 		t.Fatal(err)
 	}
 	write := func(p *client.Producer, value string) error {

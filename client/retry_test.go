@@ -42,7 +42,7 @@ func TestTimeoutIncludesLastRejection(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		read := background(func() error {
-			_, err := c.Fetch(ctx, "orders", Start())
+			_, err := c.Fetch(ctx, "orders", FromStart())
 			return err
 		})
 		b := n.accept()

@@ -17,7 +17,7 @@ import (
 func TestOutOfOrderBatchIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(2))
+		p := n.client().NewProducer("orders", ProducerBatchRecords(1), ProducerMaxInFlight(2))
 		defer closeNow(t, p)
 		var o outcomes
 		o.send(t, p, "1", "2")
@@ -42,7 +42,7 @@ func TestOutOfOrderBatchIsRetried(t *testing.T) {
 func TestFailedBatchStaysInPrevUntilFloorPasses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(3))
+		p := n.client().NewProducer("orders", ProducerBatchRecords(1), ProducerMaxInFlight(3))
 		defer closeNow(t, p)
 		var o outcomes
 		o.send(t, p, "1", "2")
@@ -66,7 +66,7 @@ func TestFailedBatchStaysInPrevUntilFloorPasses(t *testing.T) {
 func TestBatchIsDividedAfterSplit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", MaxInFlight(2))
+		p := n.client().NewProducer("orders", ProducerMaxInFlight(2))
 		defer closeNow(t, p)
 		keys, cut := halves()
 		var o outcomes
@@ -124,7 +124,7 @@ func halves() (keys [2][]byte, cut uint64) {
 func TestOldBatchesFinishFirstAfterMerge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		p := n.client().NewProducer("orders", BatchRecords(1), MaxInFlight(5))
+		p := n.client().NewProducer("orders", ProducerBatchRecords(1), ProducerMaxInFlight(5))
 		defer closeNow(t, p)
 		keys, cut := halves()
 		p.mu.Lock()

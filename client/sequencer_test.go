@@ -42,7 +42,7 @@ func TestWriteWithLostResponseIsAppliedOnce(t *testing.T) {
 	for name, cfg := range map[string]client.TopicConfig{
 		"counter": {Type: "counter"}, "cache": {Type: "cache"}, "log": {Settings: map[string]string{"key-index": "true"}},
 	} {
-		if _, err := c.CreateTopic(t.Context(), name, cfg); err != nil {
+		if _, err := c.Admin().CreateTopic(t.Context(), name, cfg); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -60,7 +60,7 @@ func TestWriteWithLostResponseIsAppliedOnce(t *testing.T) {
 		}
 		put = client.IfVersion(version)
 		lost.Store(true)
-		if version, err = c.Append(t.Context(), "log", []record.Record{{Key: key}, {Key: key}}, appended); err != nil {
+		if version, err = c.AppendIf(t.Context(), "log", []record.Record{{Key: key}, {Key: key}}, appended); err != nil {
 			t.Fatalf("append %d: %v", i, err)
 		}
 		appended = client.IfVersion(version)
@@ -118,7 +118,7 @@ func runWritersWithFaults(t *testing.T, r *restartable, writers int, turn func(w
 func TestAddIsCountedOnce(t *testing.T) {
 	r := startBroker(t)
 	c := r.client()
-	if _, err := c.CreateTopic(t.Context(), "numbers", client.TopicConfig{Type: "counter"}); err != nil {
+	if _, err := c.Admin().CreateTopic(t.Context(), "numbers", client.TopicConfig{Type: "counter"}); err != nil {
 		t.Fatal(err)
 	}
 	const writers, keys = 8, 3
@@ -146,7 +146,7 @@ func TestAppendRetryDoesNotConflictWithItself(t *testing.T) {
 	r := startBroker(t)
 	c := r.client()
 	indexed := client.TopicConfig{Settings: map[string]string{"key-index": "true"}}
-	if _, err := c.CreateTopic(t.Context(), "numbers", indexed); err != nil {
+	if _, err := c.Admin().CreateTopic(t.Context(), "numbers", indexed); err != nil {
 		t.Fatal(err)
 	}
 	const writers = 4
@@ -157,13 +157,13 @@ func TestAppendRetryDoesNotConflictWithItself(t *testing.T) {
 			expected = client.IfVersion(versions[w])
 		}
 		rec := record.Record{Key: strconv.AppendInt(nil, int64(w), 10), Value: strconv.AppendInt(nil, int64(counts[w]), 10)}
-		version, err := c.Append(t.Context(), "numbers", []record.Record{rec, rec}, expected)
+		version, err := c.AppendIf(t.Context(), "numbers", []record.Record{rec, rec}, expected)
 		versions[w] = version
 		counts[w]++
 		return err
 	})
 	for w := range writers {
-		reading, err := c.Read(t.Context(), "numbers", client.Start(), client.Key(strconv.AppendInt(nil, int64(w), 10)))
+		reading, err := c.Read(t.Context(), "numbers", client.FromStart(), client.FilterKey(strconv.AppendInt(nil, int64(w), 10)))
 		if err != nil {
 			t.Fatal(err)
 		}

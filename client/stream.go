@@ -118,7 +118,7 @@ func (s *Subscription) subscribe() (*stream, error) {
 func (s *Subscription) request() *quirev1.SubscribeRequest {
 	return &quirev1.SubscribeRequest{
 		Topic:        s.topic,
-		Start:        startOf(Cursor(s.resume)),
+		Start:        startOf(FromCursor(s.resume)),
 		Filter:       s.cfg.filter,
 		Overflow:     quirev1.Overflow(s.cfg.overflow) + quirev1.Overflow_OVERFLOW_BLOCK,
 		QueueRecords: uint32(s.cfg.queueRecords),

@@ -44,7 +44,7 @@ type Subscription struct {
 }
 
 // Subscribe starts streaming the topic's records from the given position. ctx applies to the whole lifetime of
-// the subscription. The broker sends ahead as far as the [Window] allows. If the connection fails, the
+// the subscription. The broker sends ahead as far as the [SubscribeWindow] allows. If the connection fails, the
 // subscription resumes on a new one without losing or duplicating records.
 //
 // Subscribe fails immediately if the topic does not exist or the cursor belongs to another topic.
@@ -58,7 +58,7 @@ func (c *Client) Subscribe(
 	if err := cfg.check(); err != nil {
 		return nil, err
 	}
-	// Resolve the start position to a cursor first, so that End means the end as of this call even if the
+	// Resolve the start position to a cursor first, so that FromEnd means the end as of this call even if the
 	// connection fails before the first record.
 	d, err := c.fetch(ctx, topic, from, fetchConfig{maxRecords: 1, maxBytes: 1})
 	if err != nil {
@@ -117,7 +117,7 @@ func (s *Subscription) All() iter.Seq2[record.Record, error] {
 func (s *Subscription) Cursor() string { return s.pos.cursor() }
 
 // Version returns the version of the last record yielded, or "" before the first. For a subscription to a
-// single [Key], it can be passed to [IfVersion].
+// single [FilterKey], it can be passed to [IfVersion].
 func (s *Subscription) Version() string { return s.pos.version() }
 
 // Close stops the subscription and ends any running iteration. Further calls do nothing.

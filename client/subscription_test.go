@@ -36,7 +36,7 @@ func subscribedBy(t *testing.T, ctx context.Context, n *network, at int, opts ..
 	}
 	done := make(chan made, 1)
 	go func() {
-		s, err := c.Subscribe(ctx, "orders", End(), opts...)
+		s, err := c.Subscribe(ctx, "orders", FromEnd(), opts...)
 		done <- made{s, err}
 	}()
 	b := n.accept()
@@ -179,7 +179,7 @@ func TestSubscriptionContinuesAfterGap(t *testing.T) {
 func TestCreditIsReturnedAsRecordsAreConsumed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		s, b, id := subscribed(t, n, 0, Window(8, 1<<20))
+		s, b, id := subscribed(t, n, 0, SubscribeWindow(8, 1<<20))
 		next := pull(t, s)
 		b.deliver(id, 0, numbered(0, 8)...)
 		var got credit
@@ -281,7 +281,7 @@ func TestCorruptBatchEndsIteration(t *testing.T) {
 
 func TestSlowConsumerErrorFollowsQueuedRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, b, id := subscribed(t, newNetwork(t), 0, WithOverflow(Disconnect), Waiting(5))
+		s, b, id := subscribed(t, newNetwork(t), 0, SubscribeOverflow(OverflowDisconnect), MaxPending(5))
 		b.deliver(id, 0, "0", "1")
 		b.refuse(id, status.SlowConsumer, "too slow")
 		next := pull(t, s)
@@ -361,17 +361,17 @@ func TestSubscribeSendsOptions(t *testing.T) {
 			Overflow: quirev1.Overflow_OVERFLOW_BLOCK,
 			Credit:   &quirev1.Credit{Records: DefaultWindowRecords, Bytes: DefaultWindowBytes},
 		}},
-		{[]SubscribeOption{Window(7, 8), WithOverflow(DropOldest), Waiting(9), Key([]byte("k"))}, &quirev1.SubscribeRequest{
+		{[]SubscribeOption{SubscribeWindow(7, 8), SubscribeOverflow(OverflowDropOldest), MaxPending(9), FilterKey([]byte("k"))}, &quirev1.SubscribeRequest{
 			Overflow: quirev1.Overflow_OVERFLOW_DROP_OLDEST, QueueRecords: 9,
 			Credit: &quirev1.Credit{Records: 7, Bytes: 8},
 			Filter: &quirev1.Filter{By: &quirev1.Filter_Key{Key: []byte("k")}},
 		}},
-		{[]SubscribeOption{WithOverflow(DropNewest), KeyPrefix([]byte("p"))}, &quirev1.SubscribeRequest{
+		{[]SubscribeOption{SubscribeOverflow(OverflowDropNewest), FilterKeyPrefix([]byte("p"))}, &quirev1.SubscribeRequest{
 			Overflow: quirev1.Overflow_OVERFLOW_DROP_NEWEST,
 			Credit:   &quirev1.Credit{Records: DefaultWindowRecords, Bytes: DefaultWindowBytes},
 			Filter:   &quirev1.Filter{By: &quirev1.Filter_KeyPrefix{KeyPrefix: []byte("p")}},
 		}},
-		{[]SubscribeOption{WithOverflow(Disconnect)}, &quirev1.SubscribeRequest{
+		{[]SubscribeOption{SubscribeOverflow(OverflowDisconnect)}, &quirev1.SubscribeRequest{
 			Overflow: quirev1.Overflow_OVERFLOW_DISCONNECT,
 			Credit:   &quirev1.Credit{Records: DefaultWindowRecords, Bytes: DefaultWindowBytes},
 		}},
@@ -381,7 +381,7 @@ func TestSubscribeSendsOptions(t *testing.T) {
 		for _, opt := range test.opts {
 			opt.setSubscribe(&s.cfg)
 		}
-		test.want.Topic, test.want.Start = "orders", startOf(Cursor(tokenAt(5)))
+		test.want.Topic, test.want.Start = "orders", startOf(FromCursor(tokenAt(5)))
 		if got := s.request(); !proto.Equal(got, test.want) {
 			t.Errorf("got %v, want %v", got, test.want)
 		}
@@ -406,15 +406,15 @@ func TestSubscribeFailsFast(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
 		made := background(func() error {
-			_, err := c.Subscribe(t.Context(), "orders", Cursor("nonsense"))
+			_, err := c.Subscribe(t.Context(), "orders", FromCursor("nonsense"))
 			return err
 		})
 		b := n.accept()
 		id, _ := b.fetch()
 		b.refuse(id, status.CursorInvalid, "the cursor is not one of orders")
 		wantCode(t, <-made, status.CursorInvalid)
-		for _, opt := range []SubscribeOption{Window(0, 1), Window(1, MaxWindowBytes+1), Waiting(-1), WithOverflow(9)} {
-			_, err := c.Subscribe(t.Context(), "orders", Start(), opt)
+		for _, opt := range []SubscribeOption{SubscribeWindow(0, 1), SubscribeWindow(1, MaxWindowBytes+1), MaxPending(-1), SubscribeOverflow(9)} {
+			_, err := c.Subscribe(t.Context(), "orders", FromStart(), opt)
 			wantCode(t, err, status.InvalidArgument)
 		}
 	})

@@ -2,17 +2,27 @@ package client
 
 import (
 	"context"
+	"iter"
 
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
-// Quota maps limit names to values. "storage" (in bytes) and "topics" apply to the whole cluster. "connections"
-// and the per-second rates "write-records", "write-bytes" and "read-bytes" apply to each broker. In an update,
-// 0 removes a limit and omitted limits are unchanged.
+// Quota maps limit names, such as [QuotaStorage], to values. In an update, 0 removes a limit and omitted limits
+// are unchanged.
 //
 // A client that exceeds a rate is throttled. A call fails with [github.com/quirelog/quire/status.Quota] if it
 // cannot wait long enough, or if it is a write and the storage quota is exhausted.
 type Quota map[string]uint64
+
+// The limits in a [Quota]. Storage and topics apply to the whole cluster, and the others to each broker.
+const (
+	QuotaStorage      = "storage" // bytes, not counting replication
+	QuotaTopics       = "topics"
+	QuotaConnections  = "connections"
+	QuotaWriteRecords = "write-records" // per second
+	QuotaWriteBytes   = "write-bytes"   // per second
+	QuotaReadBytes    = "read-bytes"    // per second
+)
 
 // Tenant is an isolated set of topics and identities. Its topics are named TENANT/NAMESPACE/TOPIC, and its
 // identities cannot see other tenants' topics.
@@ -23,40 +33,47 @@ type Tenant struct {
 	Topics, StoredBytes uint64
 }
 
-// CreateTenant creates a tenant. The boolean result reports whether the broker requires authentication, without
-// which quotas are not enforced.
-func (c *Client) CreateTenant(ctx context.Context, name string, q Quota) (authRequired bool, err error) {
-	return c.putQuota(ctx, quirev1.AccessRequest_ACTION_CREATE_TENANT, name, q)
+// QuotaResult is the result of setting a quota.
+type QuotaResult struct {
+	// AuthRequired reports whether the broker requires authentication. If it does not, quotas are not enforced.
+	AuthRequired bool
 }
 
-// SetTenantQuota updates the quota shared by a tenant's identities. Their clients reconnect. The boolean result
-// is the same as for [Client.CreateTenant].
-func (c *Client) SetTenantQuota(ctx context.Context, name string, q Quota) (authRequired bool, err error) {
-	return c.putQuota(ctx, quirev1.AccessRequest_ACTION_SET_TENANT_QUOTA, name, q)
+// CreateTenant creates a tenant with the given quota, which may be nil.
+func (a *Admin) CreateTenant(ctx context.Context, name string, q Quota) (QuotaResult, error) {
+	return a.putQuota(ctx, quirev1.AccessRequest_ACTION_CREATE_TENANT, name, q)
 }
 
-// SetQuota updates the quota of an identity. Its clients reconnect. The boolean result is the same as for
-// [Client.CreateTenant].
-func (c *Client) SetQuota(ctx context.Context, name string, q Quota) (authRequired bool, err error) {
-	return c.putQuota(ctx, quirev1.AccessRequest_ACTION_SET_QUOTA, name, q)
+// SetTenantQuota updates the quota shared by a tenant's identities. Their clients reconnect.
+func (a *Admin) SetTenantQuota(ctx context.Context, name string, q Quota) (QuotaResult, error) {
+	return a.putQuota(ctx, quirev1.AccessRequest_ACTION_SET_TENANT_QUOTA, name, q)
 }
 
-func (c *Client) putQuota(ctx context.Context, action quirev1.AccessRequest_Action, name string, q Quota) (authRequired bool, err error) {
-	m, err := c.access(ctx, &quirev1.AccessRequest{Action: action, Name: name, Quota: q}, "changing "+name)
-	return m.GetAsked(), err
+// SetIdentityQuota updates the quota of an identity. Its clients reconnect.
+func (a *Admin) SetIdentityQuota(ctx context.Context, name string, q Quota) (QuotaResult, error) {
+	return a.putQuota(ctx, quirev1.AccessRequest_ACTION_SET_QUOTA, name, q)
+}
+
+func (a *Admin) putQuota(ctx context.Context, action quirev1.AccessRequest_Action, name string, q Quota) (QuotaResult, error) {
+	m, err := a.access(ctx, &quirev1.AccessRequest{Action: action, Name: name, Quota: q}, "changing "+name)
+	return QuotaResult{AuthRequired: m.GetAsked()}, err
 }
 
 // DeleteTenant deletes a tenant. It fails with [github.com/quirelog/quire/status.ConditionFailed] if the tenant
 // still has topics or identities.
-func (c *Client) DeleteTenant(ctx context.Context, name string) error {
-	_, err := c.access(ctx, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_DELETE_TENANT, Name: name}, "deleting "+name)
+func (a *Admin) DeleteTenant(ctx context.Context, name string) error {
+	_, err := a.access(ctx, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_DELETE_TENANT, Name: name}, "deleting "+name)
 	return err
 }
 
-// ListTenants returns all tenants if the caller is an administrator. Other callers get only their own tenant,
-// with counts that cover the topics they have a permission on.
-func (c *Client) ListTenants(ctx context.Context) ([]Tenant, error) {
-	m, err := c.access(ctx, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_LIST_TENANTS}, "listing tenants")
+// Tenants returns an iterator over all tenants if the caller is an administrator. Other callers get only their
+// own tenant, with counts that cover the topics they have a permission on. The iteration stops after an error.
+func (a *Admin) Tenants(ctx context.Context) iter.Seq2[Tenant, error] {
+	return onePage(ctx, a.listTenants)
+}
+
+func (a *Admin) listTenants(ctx context.Context) ([]Tenant, error) {
+	m, err := a.access(ctx, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_LIST_TENANTS}, "listing tenants")
 	if err != nil {
 		return nil, err
 	}

@@ -12,12 +12,22 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
+// The types of topics.
+const (
+	// TopicLog keeps every record until retention removes it.
+	TopicLog = "log"
+	// TopicCache keeps the latest value of each key. See [Cache].
+	TopicCache = "cache"
+	// TopicCounter keeps a running sum for each key. See [Counter].
+	TopicCounter = "counter"
+)
+
 // TopicConfig configures a new topic. The zero value is a durable log with the broker's default settings.
 type TopicConfig struct {
-	// Type is "log", "cache" or "counter". Empty means "log".
+	// Type is [TopicLog], [TopicCache] or [TopicCounter]. Empty means TopicLog.
 	Type string
 	// Settings maps setting names to values, for example "retention-age" to "168h". Omitted settings use their
-	// defaults.
+	// defaults. [TopicSettings] builds the map from typed values.
 	Settings map[string]string
 }
 
@@ -32,8 +42,8 @@ type Topic struct {
 	ID string
 }
 
-// Description is a detailed view of a topic, intended for operators.
-type Description struct {
+// TopicDescription is a detailed view of a topic, intended for operators.
+type TopicDescription struct {
 	Topic
 	Ranges []RangeInfo
 	// Keys is the space usage of a cache or counter topic. It is nil for other topics, or if the leaders did
@@ -86,7 +96,7 @@ type SegmentInfo struct {
 }
 
 // Records returns the total number of records in all ranges.
-func (d *Description) Records() (n uint64) {
+func (d *TopicDescription) Records() (n uint64) {
 	for i := range d.Ranges {
 		n += d.Ranges[i].Records
 	}
@@ -94,7 +104,7 @@ func (d *Description) Records() (n uint64) {
 }
 
 // Bytes returns the total size of all ranges.
-func (d *Description) Bytes() (n uint64) {
+func (d *TopicDescription) Bytes() (n uint64) {
 	for i := range d.Ranges {
 		n += d.Ranges[i].Bytes
 	}
@@ -102,9 +112,9 @@ func (d *Description) Bytes() (n uint64) {
 }
 
 // CreateTopic creates a topic. If the connection fails during the call, the outcome may be unknown.
-func (c *Client) CreateTopic(ctx context.Context, name string, cfg TopicConfig) (Topic, error) {
+func (a *Admin) CreateTopic(ctx context.Context, name string, cfg TopicConfig) (Topic, error) {
 	var resp quirev1.CreateTopicResponse
-	_, err := c.do(ctx, call{
+	_, err := a.c.do(ctx, call{
 		typ:  wire.TypeCreateTopicRequest,
 		req:  &quirev1.CreateTopicRequest{Name: name, Type: cfg.Type, Settings: settings(cfg.Settings)},
 		want: wire.TypeCreateTopicResponse,
@@ -117,20 +127,20 @@ func (c *Client) CreateTopic(ctx context.Context, name string, cfg TopicConfig) 
 // topicPageSize is the number of topics requested per page.
 const topicPageSize = 200
 
-// ListOption configures [Client.Topics].
+// ListOption configures [Admin.Topics].
 type ListOption func(*listConfig)
 
-// listConfig holds the options of Client.Topics.
+// listConfig holds the options of Admin.Topics.
 type listConfig struct{ internal bool }
 
-// Internal includes the broker's internal topics, which are omitted by default.
-func Internal() ListOption {
+// ListInternal includes the broker's internal topics, which are omitted by default.
+func ListInternal() ListOption {
 	return func(l *listConfig) { l.internal = true }
 }
 
 // Topics returns an iterator over the topics, sorted by name. It fetches them in pages, so topics created or
 // deleted concurrently may or may not appear. The iteration stops after an error.
-func (c *Client) Topics(ctx context.Context, opts ...ListOption) iter.Seq2[Topic, error] {
+func (a *Admin) Topics(ctx context.Context, opts ...ListOption) iter.Seq2[Topic, error] {
 	var l listConfig
 	for _, opt := range opts {
 		opt(&l)
@@ -139,7 +149,7 @@ func (c *Client) Topics(ctx context.Context, opts ...ListOption) iter.Seq2[Topic
 		after := ""
 		for more := true; more; {
 			var resp quirev1.ListTopicsResponse
-			_, err := c.do(ctx, call{
+			_, err := a.c.do(ctx, call{
 				typ:     wire.TypeListTopicsRequest,
 				req:     &quirev1.ListTopicsRequest{Internal: l.internal, After: after, Limit: topicPageSize, SharedSettings: true},
 				want:    wire.TypeListTopicsResponse,
@@ -167,9 +177,9 @@ func (c *Client) Topics(ctx context.Context, opts ...ListOption) iter.Seq2[Topic
 }
 
 // DescribeTopic returns the details of a topic, including its ranges and segments.
-func (c *Client) DescribeTopic(ctx context.Context, name string) (Description, error) {
+func (a *Admin) DescribeTopic(ctx context.Context, name string) (TopicDescription, error) {
 	var resp quirev1.DescribeTopicResponse
-	_, err := c.do(ctx, call{
+	_, err := a.c.do(ctx, call{
 		typ:     wire.TypeDescribeTopicRequest,
 		req:     &quirev1.DescribeTopicRequest{Name: name},
 		want:    wire.TypeDescribeTopicResponse,
@@ -178,9 +188,9 @@ func (c *Client) DescribeTopic(ctx context.Context, name string) (Description, e
 		op:      "describing topic " + name,
 	})
 	if err != nil {
-		return Description{}, err
+		return TopicDescription{}, err
 	}
-	d := Description{Topic: topicOf(resp.Topic)}
+	d := TopicDescription{Topic: topicOf(resp.Topic)}
 	if k := resp.KeyUsage; k != nil {
 		d.Keys = &KeyUsage{Live: k.LiveBytes, Dead: k.DeadBytes, Reclaimable: k.ReclaimableBytes}
 	}
@@ -190,10 +200,11 @@ func (c *Client) DescribeTopic(ctx context.Context, name string) (Description, e
 	return d, nil
 }
 
-// AlterTopic changes the given settings of a topic and leaves the others unchanged.
-func (c *Client) AlterTopic(ctx context.Context, name string, changes map[string]string) (Topic, error) {
+// AlterTopic changes the given settings of a topic and leaves the others unchanged. [TopicSettings] builds the
+// changes from typed values.
+func (a *Admin) AlterTopic(ctx context.Context, name string, changes map[string]string) (Topic, error) {
 	var resp quirev1.AlterTopicResponse
-	_, err := c.do(ctx, call{
+	_, err := a.c.do(ctx, call{
 		typ:     wire.TypeAlterTopicRequest,
 		req:     &quirev1.AlterTopicRequest{Name: name, Settings: settings(changes)},
 		want:    wire.TypeAlterTopicResponse,
@@ -206,9 +217,9 @@ func (c *Client) AlterTopic(ctx context.Context, name string, changes map[string
 
 // DeleteTopic deletes a topic and its records. If the connection fails during the call, the outcome may be
 // unknown.
-func (c *Client) DeleteTopic(ctx context.Context, name string) error {
+func (a *Admin) DeleteTopic(ctx context.Context, name string) error {
 	var resp quirev1.DeleteTopicResponse
-	_, err := c.do(ctx, call{
+	_, err := a.c.do(ctx, call{
 		typ:  wire.TypeDeleteTopicRequest,
 		req:  &quirev1.DeleteTopicRequest{Name: name},
 		want: wire.TypeDeleteTopicResponse,
@@ -223,9 +234,9 @@ func (c *Client) DeleteTopic(ctx context.Context, name string) error {
 //
 // Records, cursors and per-key ordering are unaffected. If the connection fails during the call, the outcome
 // may be unknown.
-func (c *Client) SplitTopic(ctx context.Context, name string, key []byte) error {
+func (a *Admin) SplitTopic(ctx context.Context, name string, key []byte) error {
 	var resp quirev1.SplitTopicResponse
-	_, err := c.do(ctx, call{
+	_, err := a.c.do(ctx, call{
 		typ:  wire.TypeSplitTopicRequest,
 		req:  &quirev1.SplitTopicRequest{Name: name, AtKey: key},
 		want: wire.TypeSplitTopicResponse,
@@ -237,9 +248,9 @@ func (c *Client) SplitTopic(ctx context.Context, name string, key []byte) error 
 
 // MergeTopic merges the smallest pair of adjacent ranges of a topic. If the connection fails during the call,
 // the outcome may be unknown.
-func (c *Client) MergeTopic(ctx context.Context, name string) error {
+func (a *Admin) MergeTopic(ctx context.Context, name string) error {
 	var resp quirev1.MergeTopicResponse
-	_, err := c.do(ctx, call{
+	_, err := a.c.do(ctx, call{
 		typ:  wire.TypeMergeTopicRequest,
 		req:  &quirev1.MergeTopicRequest{Name: name},
 		want: wire.TypeMergeTopicResponse,
@@ -249,18 +260,11 @@ func (c *Client) MergeTopic(ctx context.Context, name string) error {
 	return err
 }
 
-// RestripeTopic is the old name of [Client.ReassignTopic].
-//
-// Deprecated: use ReassignTopic.
-func (c *Client) RestripeTopic(ctx context.Context, name string) error {
-	return c.ReassignTopic(ctx, name)
-}
-
 // ReassignTopic starts a new segment in each active range of a topic, with replicas chosen by the current
 // placement. Existing data is not moved.
-func (c *Client) ReassignTopic(ctx context.Context, name string) error {
+func (a *Admin) ReassignTopic(ctx context.Context, name string) error {
 	var resp quirev1.RestripeTopicResponse
-	_, err := c.do(ctx, call{
+	_, err := a.c.do(ctx, call{
 		typ:     wire.TypeRestripeTopicRequest,
 		req:     &quirev1.RestripeTopicRequest{Name: name},
 		want:    wire.TypeRestripeTopicResponse,
@@ -272,11 +276,11 @@ func (c *Client) ReassignTopic(ctx context.Context, name string) error {
 }
 
 // CompactTopic starts compacting a cache or counter topic, however little space that reclaims. It returns once
-// compaction has started; use [Client.DescribeTopic] to follow the progress. Brokers compact automatically when
+// compaction has started; use [Admin.DescribeTopic] to follow the progress. Brokers compact automatically when
 // a log holds more dead than live data.
-func (c *Client) CompactTopic(ctx context.Context, name string) error {
+func (a *Admin) CompactTopic(ctx context.Context, name string) error {
 	var resp quirev1.CompactTopicResponse
-	_, err := c.do(ctx, call{
+	_, err := a.c.do(ctx, call{
 		typ:     wire.TypeCompactTopicRequest,
 		req:     &quirev1.CompactTopicRequest{Name: name},
 		want:    wire.TypeCompactTopicResponse,

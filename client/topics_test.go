@@ -27,7 +27,7 @@ func TestTopicCreateAlterDescribe(t *testing.T) {
 		}
 		results := make(chan Topic, 2)
 		done := background(func() error {
-			got, err := c.CreateTopic(t.Context(), "orders", TopicConfig{Settings: map[string]string{"retention-age": "1h"}})
+			got, err := c.Admin().CreateTopic(t.Context(), "orders", TopicConfig{Settings: map[string]string{"retention-age": "1h"}})
 			results <- got
 			return err
 		})
@@ -43,7 +43,7 @@ func TestTopicCreateAlterDescribe(t *testing.T) {
 		want(t, <-results, wanted)
 
 		done = background(func() error {
-			got, err := c.AlterTopic(t.Context(), "orders", map[string]string{"retention-age": "2h"})
+			got, err := c.Admin().AlterTopic(t.Context(), "orders", map[string]string{"retention-age": "2h"})
 			results <- got
 			return err
 		})
@@ -57,9 +57,9 @@ func TestTopicCreateAlterDescribe(t *testing.T) {
 		want(t, <-done == nil, true)
 		want(t, <-results, wanted)
 
-		described := make(chan Description, 1)
+		described := make(chan TopicDescription, 1)
 		done = background(func() error {
-			d, err := c.DescribeTopic(t.Context(), "orders")
+			d, err := c.Admin().DescribeTopic(t.Context(), "orders")
 			described <- d
 			return err
 		})
@@ -74,7 +74,7 @@ func TestTopicCreateAlterDescribe(t *testing.T) {
 		})
 		want(t, <-done == nil, true)
 		d := <-described
-		want(t, d, Description{Topic: wanted, Ranges: []RangeInfo{
+		want(t, d, TopicDescription{Topic: wanted, Ranges: []RangeInfo{
 			{ID: 1, Last: 9, Epoch: 2, Start: 3, End: 7, Records: 4, Bytes: 50, Segments: []SegmentInfo{
 				{ID: 8, Epoch: 2, Start: 3, End: 7, Sealed: true, Bytes: 50},
 			}},
@@ -90,7 +90,7 @@ func TestTopicsAreListedPageByPage(t *testing.T) {
 		c := n.client()
 		var got []string
 		done := background(func() error {
-			for topic, err := range c.Topics(t.Context(), Internal()) {
+			for topic, err := range c.Admin().Topics(t.Context(), ListInternal()) {
 				if err != nil {
 					return err
 				}
@@ -126,7 +126,7 @@ func TestTopicListingStopsAfterError(t *testing.T) {
 		c := n.client()
 		seen := 0
 		done := background(func() (last error) {
-			for _, err := range c.Topics(t.Context()) {
+			for _, err := range c.Admin().Topics(t.Context()) {
 				seen++
 				last = err
 			}
@@ -145,10 +145,10 @@ func TestTopicChangeWithLostResponseIsUnknown(t *testing.T) {
 		c := n.client()
 		for typ, f := range map[wire.Type]func() error{
 			wire.TypeCreateTopicRequest: func() error {
-				_, err := c.CreateTopic(t.Context(), "orders", TopicConfig{})
+				_, err := c.Admin().CreateTopic(t.Context(), "orders", TopicConfig{})
 				return err
 			},
-			wire.TypeDeleteTopicRequest: func() error { return c.DeleteTopic(t.Context(), "orders") },
+			wire.TypeDeleteTopicRequest: func() error { return c.Admin().DeleteTopic(t.Context(), "orders") },
 		} {
 			done := background(f)
 			b := n.accept()

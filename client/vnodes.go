@@ -30,13 +30,13 @@ func vnodeOf(m *quirev1.Vnode) Vnode {
 
 // GrowVnodes splits the largest vnodes until their number reaches to. Vnodes with many topics are also split
 // automatically.
-func (c *Client) GrowVnodes(ctx context.Context, to int) error {
-	return c.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_GROW_VNODES, Number: int64(to)}, "adding vnodes")
+func (a *Admin) GrowVnodes(ctx context.Context, to int) error {
+	return a.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_GROW_VNODES, Number: int64(to)}, "adding vnodes")
 }
 
 // SplitVnode moves half of a vnode's topics to a new vnode.
-func (c *Client) SplitVnode(ctx context.Context, number int) error {
-	_, err := c.do(ctx, call{
+func (a *Admin) SplitVnode(ctx context.Context, number int) error {
+	_, err := a.c.do(ctx, call{
 		typ: wire.TypePlanRequest, req: &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_SPLIT_VNODE, Number: int64(number)},
 		want: wire.TypePlanResponse, resp: &quirev1.PlanResponse{}, level: 2, op: "splitting a vnode",
 	})

@@ -12,7 +12,7 @@ import (
 func TestWatchYieldsCurrentValueAndChanges(t *testing.T) {
 	c, stop := open(t.Context(), "orders")
 	defer stop()
-	if _, err := c.CreateTopic(t.Context(), "c", client.TopicConfig{Type: "cache"}); err != nil {
+	if _, err := c.Admin().CreateTopic(t.Context(), "c", client.TopicConfig{Type: "cache"}); err != nil {
 		t.Fatal(err)
 	}
 	cache, key := c.Cache("c"), []byte("k")

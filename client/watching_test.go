@@ -13,7 +13,7 @@ import (
 func TestWatchCrossesSplitsAndMerges(t *testing.T) {
 	r := startBroker(t)
 	c := r.client()
-	if _, err := c.CreateTopic(t.Context(), "numbers", client.TopicConfig{Type: "cache"}); err != nil {
+	if _, err := c.Admin().CreateTopic(t.Context(), "numbers", client.TopicConfig{Type: "cache"}); err != nil {
 		t.Fatal(err)
 	}
 	cache := c.Cache("numbers")

@@ -29,6 +29,7 @@ type Record struct {
 	// Value is the payload. Nil and empty values are equivalent.
 	Value []byte
 	// Headers holds metadata, in the order given by the producer. Header keys must be UTF-8 and may repeat.
+	// To pass them on to a different record, use [Record.UserHeaders].
 	Headers []Header
 	// Time is the producer's timestamp. It is stored with microsecond precision and must be in the years 0 to
 	// 9999. If it is zero, the client uses the current time.

@@ -19,3 +19,16 @@ func (r *Record) OriginalID() string {
 	}
 	return ""
 }
+
+// UserHeaders returns a copy of r's headers without those that identify r: its message ID and, if it was redriven,
+// its original IDs. Use it to pass headers on to a new record. With all of r.Headers, the broker could drop the new
+// record as a duplicate, and readers would take it for a redelivery of r.
+func (r *Record) UserHeaders() []Header {
+	var headers []Header
+	for _, h := range r.Headers {
+		if h.Key != MessageIDHeader && h.Key != OriginalIDHeader && h.Key != OriginalMessageIDHeader {
+			headers = append(headers, h)
+		}
+	}
+	return headers
+}

@@ -1,0 +1,185 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
+)
+
+// GroupRecord is a record delivered by [Group.Process].
+type GroupRecord struct {
+	record.Record
+	// ID identifies the record. It is the same for every delivery. See [Member.RecordID].
+	ID string
+}
+
+// OnGap makes [Group.Process] call f and continue when the group has missed records, instead of returning a
+// [*GapError]. It has no effect on [Member.Poll].
+func OnGap(f func(Gap)) MemberOption {
+	return func(cfg *memberConfig) {
+		if cfg.onGap = nil; f != nil {
+			cfg.onGap = &f
+		}
+	}
+}
+
+// Process joins the group and calls handle for each record assigned to this member, until ctx is done. It handles
+// one record at a time, in order for each key. For parallelism, call Process from several goroutines or programs:
+// each call is a member with its own share of the keys.
+//
+// A record is committed only after handle has returned nil for it. If handle returns an error, Process commits the
+// earlier records, leaves the group and returns that error. The group then delivers the failed record again. Retry
+// temporary failures inside handle, and return nil to skip a record.
+//
+// Delivery is at least once. Process commits after each batch, which takes about a second at most unless a single
+// record takes longer. Records handled since then are redelivered if the program crashes or the member is fenced.
+// Use [GroupRecord.ID] to detect redeliveries.
+//
+// The session stays alive however long handle takes. The handler's context is canceled only if the client is
+// closed or the membership is lost, in which case another member may have the record. After a lost membership,
+// Process ignores the handler's error, calls [OnFenced] and rejoins.
+//
+// Process waits through outages. When ctx is done, it waits for the running handler, commits the handled records,
+// leaves the group and returns nil, or an error if that commit fails. It also returns an error if the group or
+// topic is deleted. If records are missing and [OnGap] is not set, it commits the position after the gap and
+// returns a [*GapError].
+func (g *Group) Process(
+	ctx context.Context, handle func(context.Context, GroupRecord) error, opts ...MemberOption,
+) (err error) {
+	opts = append(slices.Clip(opts), func(cfg *memberConfig) { cfg.blocking = true })
+	m, err := g.Join(withLongRunning(ctx, 0), opts...)
+	for pauseToRetry(ctx, err) {
+		m, err = g.Join(withLongRunning(ctx, 0), opts...)
+	}
+	if err != nil {
+		return unlessDone(ctx, err)
+	}
+	defer func() {
+		// A failure to leave matters only if a commit was lost with it.
+		if closeErr := m.Close(); closeErr != nil && m.done != m.committed {
+			err = errors.Join(err, closeErr)
+		}
+	}()
+	return m.process(ctx, handle)
+}
+
+// pauseToRetry reports whether a processing loop should continue after err, and backs off if so. StoreFailed is
+// retried because that broker will be restarted.
+func pauseToRetry(ctx context.Context, err error) bool {
+	code := status.CodeOf(err)
+	if err == nil || ctx.Err() != nil || errors.Is(err, ErrClosed) || !status.Lookup(code).Retryable && code != status.StoreFailed {
+		return false
+	}
+	tasks.Pause(ctx, firstBackoff)
+	return true
+}
+
+// unlessDone returns err, or nil if ctx is done, since that is how a processing loop is stopped.
+func unlessDone(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return nil
+	}
+	return err
+}
+
+// process polls and handles records until ctx is done or an error is final. Each poll commits the previous batch.
+func (m *Member) process(ctx context.Context, handle func(context.Context, GroupRecord) error) error {
+	for ctx.Err() == nil {
+		recs, err := m.Poll(ctx)
+		gap, isGap := errors.AsType[*GapError](err)
+		switch {
+		case isGap && m.cfg.onGap != nil:
+			(*m.cfg.onGap)(gap.Gap)
+		case isGap:
+			if commitErr := m.Commit(ctx); commitErr != nil {
+				return errors.Join(err, commitErr)
+			}
+			return err
+		case pauseToRetry(ctx, err):
+		case err != nil:
+			return unlessDone(ctx, err)
+		default:
+			handled, err := m.handleBatch(ctx, recs, handle)
+			if markErr := m.markProcessed(handled, len(recs)); markErr != nil {
+				return markErr
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// handleBatch calls handle for the records of a poll and returns how many succeeded. It stops early, without an
+// error, if ctx is done or the member may have lost its keys. The next poll finds out what happened.
+func (m *Member) handleBatch(
+	ctx context.Context, recs []record.Record, handle func(context.Context, GroupRecord) error,
+) (handled int, err error) {
+	held, release := m.whileMember(context.WithoutCancel(ctx))
+	defer release()
+	waiting := withLongRunning(ctx, 0)
+	for i := range recs {
+		if ctx.Err() != nil || held.Err() != nil || m.checkMembership(waiting) != nil {
+			return i, nil
+		}
+		if err := handle(held, GroupRecord{recs[i], m.RecordID(i)}); err != nil {
+			return i, unlessDone(held, err)
+		}
+	}
+	return len(recs), nil
+}
+
+// whileMember returns a context that is canceled when the membership ends or the member is closed.
+func (m *Member) whileMember(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		defer cancel()
+		for {
+			m.mu.Lock()
+			lost, changed := m.membershipErr != nil, m.changed
+			m.mu.Unlock()
+			if lost {
+				return
+			}
+			select {
+			case <-changed:
+			case <-m.alive.Done():
+				return
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	return ctx, cancel
+}
+
+// markProcessed marks the first n records of the last poll as processed, for the next poll or Close to commit. It
+// moves the member back to the first unprocessed record, so that the rest are never committed.
+func (m *Member) markProcessed(n, polled int) error {
+	m.polls.RLock()
+	defer m.polls.RUnlock()
+	if n < polled {
+		it := recordIterator{walker: walker{topic: m.topic}}
+		it.setDelivery(m.polled.delivery)
+		for range n {
+			if _, _, err := it.next(); err != nil {
+				return err
+			}
+		}
+		at, err := decodeCursor(it.pos.cursor())
+		if err != nil {
+			return err
+		}
+		// Key ranges without polled records may have been handed back in the meantime; see releaseKeys.
+		m.at = at.Share(m.at.KeyRanges())
+	}
+	if len(m.at.KeyRanges()) > 0 {
+		m.done = m.at.Encode()
+	}
+	return nil
+}

@@ -1,0 +1,121 @@
+package client
+
+import (
+	"maps"
+	"strconv"
+	"time"
+)
+
+// TopicSettings builds topic settings from typed values, for [TopicConfig] and [Admin.AlterTopic]. Each method
+// returns a copy with one setting changed. Settings that are not mentioned keep their default or current values.
+// The broker checks the limits.
+type TopicSettings map[string]string
+
+// AckMode selects which replicas must have a write before it is acknowledged.
+type AckMode string
+
+// The acknowledgement modes.
+const (
+	// AckQuorum waits for a majority of the replicas. It is the default.
+	AckQuorum AckMode = "quorum"
+	// AckPrimary waits only for the leader, so acknowledged writes can be lost with its disk.
+	AckPrimary AckMode = "primary"
+)
+
+// SpreadMode selects whether [TopicSettings.SpreadMin] is a requirement or a preference.
+type SpreadMode string
+
+// The spread modes. The default is SpreadHard.
+const (
+	SpreadHard SpreadMode = "hard"
+	SpreadSoft SpreadMode = "soft"
+)
+
+func (s TopicSettings) with(name, value string) TopicSettings {
+	changed := make(TopicSettings, len(s)+1)
+	maps.Copy(changed, s)
+	changed[name] = value
+	return changed
+}
+
+// Ack sets which replicas must have a write before it is acknowledged.
+func (s TopicSettings) Ack(mode AckMode) TopicSettings { return s.with("ack", string(mode)) }
+
+// FsyncAlways syncs each write to disk before it is acknowledged. This is the default.
+func (s TopicSettings) FsyncAlways() TopicSettings { return s.with("fsync", "always") }
+
+// FsyncEvery syncs to disk at the given interval, so a crash can lose acknowledged writes.
+func (s TopicSettings) FsyncEvery(d time.Duration) TopicSettings { return s.with("fsync", d.String()) }
+
+// FsyncNever leaves syncing to the operating system, so a crash can lose acknowledged writes.
+func (s TopicSettings) FsyncNever() TopicSettings { return s.with("fsync", "never") }
+
+// Replicas sets the replication factor.
+func (s TopicSettings) Replicas(n int) TopicSettings { return s.with("replicas", strconv.Itoa(n)) }
+
+// ReplicasAuto derives the replication factor from the size of the cluster. This is the default.
+func (s TopicSettings) ReplicasAuto() TopicSettings { return s.with("replicas", "auto") }
+
+// Spread sets the node attribute that defines zones, across which replicas are spread.
+func (s TopicSettings) Spread(attribute string) TopicSettings { return s.with("spread", attribute) }
+
+// SpreadMin sets the minimum number of zones that the replicas span. Zero means no minimum.
+func (s TopicSettings) SpreadMin(n int) TopicSettings { return s.with("spread-min", strconv.Itoa(n)) }
+
+// SpreadMode sets whether the minimum number of zones is a requirement or a preference.
+func (s TopicSettings) SpreadMode(mode SpreadMode) TopicSettings {
+	return s.with("spread-mode", string(mode))
+}
+
+// SegmentBytes sets the size at which a segment is sealed.
+func (s TopicSettings) SegmentBytes(n int64) TopicSettings {
+	return s.with("segment-bytes", strconv.FormatInt(n, 10))
+}
+
+// SegmentAge sets the age at which a segment is sealed.
+func (s TopicSettings) SegmentAge(d time.Duration) TopicSettings {
+	return s.with("segment-age", d.String())
+}
+
+// RetentionBytes sets the size beyond which the oldest segments are deleted. Zero means no limit.
+func (s TopicSettings) RetentionBytes(n int64) TopicSettings {
+	return s.with("retention-bytes", strconv.FormatInt(n, 10))
+}
+
+// RetentionAge sets the age beyond which segments are deleted. Zero means no limit.
+func (s TopicSettings) RetentionAge(d time.Duration) TopicSettings {
+	return s.with("retention-age", d.String())
+}
+
+// RetentionHoldBytes sets the topic size up to which segments past retention are kept for groups and queues.
+func (s TopicSettings) RetentionHoldBytes(n int64) TopicSettings {
+	return s.with("retention-hold-bytes", strconv.FormatInt(n, 10))
+}
+
+// MaxValueBytes limits the size of a record's value.
+func (s TopicSettings) MaxValueBytes(n int64) TopicSettings {
+	return s.with("max-value-bytes", strconv.FormatInt(n, 10))
+}
+
+// MaxRanges limits the number of active ranges.
+func (s TopicSettings) MaxRanges(n int) TopicSettings { return s.with("max-ranges", strconv.Itoa(n)) }
+
+// SplitRate sets the write rate, in bytes per second, at which a range is split. Zero means never.
+func (s TopicSettings) SplitRate(n int64) TopicSettings {
+	return s.with("split-rate", strconv.FormatInt(n, 10))
+}
+
+// SplitBytes sets the size at which a range is split. Zero means never.
+func (s TopicSettings) SplitBytes(n int64) TopicSettings {
+	return s.with("split-bytes", strconv.FormatInt(n, 10))
+}
+
+// DuplicateWindow sets how long records are deduplicated by message ID. Zero disables that.
+func (s TopicSettings) DuplicateWindow(d time.Duration) TopicSettings {
+	return s.with("duplicate-window", d.String())
+}
+
+// KeyIndex enables reads by key and [Client.AppendIf] on a log. It can be set only when the topic is created.
+func (s TopicSettings) KeyIndex(on bool) TopicSettings {
+	return s.with("key-index", strconv.FormatBool(on))
+}
