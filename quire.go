@@ -7,26 +7,24 @@
 //	c, err := broker.Client(ctx)
 //
 // [Broker.Client] returns an ordinary [client.Client] that uses in-memory connections. Use [WithListener] to
-// let the command line and other programs connect as well.
+// let the command line and other programs connect as well. For tests, see package
+// [github.com/quirelog/quire/quiretest].
 package quire
 
 import (
 	"context"
+	"errors"
 	"net"
-	"time"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/node"
-	"github.com/quirelog/quire/internal/server/native"
+	"github.com/quirelog/quire/internal/server/embedded"
+	"github.com/quirelog/quire/status"
 )
 
 // Broker is an embedded broker. It is safe for concurrent use.
 type Broker struct {
-	node        *node.Broker
-	coordinator *coordinator.Coordinator
-	server      *native.Server
-	ln          *pipeListener
+	broker *embedded.Broker
 	// outer is the TCP listener, or nil without WithListener.
 	outer net.Listener
 }
@@ -46,33 +44,17 @@ func Open(dir string, opts ...Option) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	b, err := open(dir, &cfg)
+	b, err := embedded.Open(node.Config{Dir: dir, Log: cfg.log})
 	if err != nil {
 		if outer != nil {
 			_ = outer.Close()
 		}
 		return nil, err
 	}
-	go func() { _ = b.server.Serve(b.ln) }() // both Serve calls return on Shutdown
-	if b.outer = outer; outer != nil {
-		go func() { _ = b.server.Serve(outer) }()
+	if outer != nil {
+		b.Serve(outer)
 	}
-	return b, nil
-}
-
-func open(dir string, cfg *config) (*Broker, error) {
-	n, err := node.Open(node.Config{Dir: dir, Log: cfg.log})
-	if err != nil {
-		return nil, err
-	}
-	c := coordinator.New(n, coordinator.Config{})
-	server, err := native.New(native.Node(n, c), native.Config{Log: cfg.log})
-	if err != nil {
-		c.Close()
-		_ = n.Close()
-		return nil, err
-	}
-	return &Broker{node: n, coordinator: c, server: server, ln: newPipeListener()}, nil
+	return &Broker{broker: b, outer: outer}, nil
 }
 
 // Addr returns the address of the broker's network listener, or nil without [WithListener].
@@ -87,26 +69,28 @@ func (b *Broker) Addr() net.Addr {
 // broker is closed, the client's requests fail immediately with an error that wraps [client.ErrClosed]. The
 // client does not reconnect if the directory is opened again.
 func (b *Broker) Client(ctx context.Context, opts ...client.Option) (*client.Client, error) {
-	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return b.ln.dial(ctx) }
-	return client.Dial(ctx, "embedded:0", append([]client.Option{client.WithDialer(dial)}, opts...)...)
+	return client.Dial(ctx, embedded.Addr, append([]client.Option{client.WithDialer(b.dial)}, opts...)...)
+}
+
+// errClosed is the dial error after the broker is closed. It wraps client.ErrClosed so that clients stop
+// reconnecting.
+var errClosed = &status.Error{Code: status.Canceled, Message: "the embedded broker is closed", Err: client.ErrClosed}
+
+func (b *Broker) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+	conn, err := b.broker.Dial(ctx)
+	if errors.Is(err, net.ErrClosed) {
+		return nil, errClosed
+	}
+	return conn, err
 }
 
 // Done returns a channel that is closed if the broker stops because of a disk failure. [Broker.Err] then
 // returns the cause. To recover all acknowledged writes, close the broker and open it again.
-func (b *Broker) Done() <-chan struct{} { return b.node.Done() }
+func (b *Broker) Done() <-chan struct{} { return b.broker.Done() }
 
 // Err returns the error that stopped the broker, or nil while it is running.
-func (b *Broker) Err() error { return b.node.Err() }
-
-// drainTimeout is how long Close waits for requests in flight.
-const drainTimeout = 10 * time.Second
+func (b *Broker) Err() error { return b.broker.Err() }
 
 // Close waits up to 10 seconds for requests in flight, stops the broker and releases the data directory. It is
 // idempotent.
-func (b *Broker) Close() error {
-	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
-	defer cancel()
-	_ = b.server.Shutdown(ctx) // connections that do not drain in time are closed
-	b.coordinator.Close()
-	return b.node.Close()
-}
+func (b *Broker) Close() error { return b.broker.Close() }

@@ -83,7 +83,7 @@ func (a *Admin) Identities(ctx context.Context) iter.Seq2[Access, error] {
 }
 
 func (a *Admin) listIdentities(ctx context.Context) ([]Access, error) {
-	m, err := a.access(ctx, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_LIST}, "listing who may do what")
+	m, err := a.access(ctx, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_LIST}, "listing identities")
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func (a *Admin) listIdentities(ctx context.Context) ([]Access, error) {
 func (a *Admin) ExplainAccess(ctx context.Context, name, right, topic string) (allowed bool, why string, err error) {
 	m, err := a.access(ctx, &quirev1.AccessRequest{
 		Action: quirev1.AccessRequest_ACTION_EXPLAIN, Name: name, Right: right, Topic: topic,
-	}, "explaining what "+name+" may do")
+	}, "checking the permissions of "+name)
 	return m.GetAllowed(), m.GetWhy(), err
 }
 
@@ -123,7 +123,7 @@ func (a *Admin) Authority(ctx context.Context) ([]byte, error) {
 	}
 	secure, ok := cn.nc.(*tls.Conn)
 	if !ok {
-		return nil, status.New(status.NotSupported, "this broker is reached without TLS, and shows no certificate")
+		return nil, status.New(status.NotSupported, "the connection does not use TLS, so the broker has no CA certificate to return")
 	}
 	chain := secure.ConnectionState().PeerCertificates
 	return tlsconf.PEM(chain[len(chain)-1]), nil

@@ -26,9 +26,9 @@ func (c *Client) AppendIf(ctx context.Context, topic string, recs []record.Recor
 	case p.err != nil:
 		return "", p.err
 	case p.m.MessageId != nil:
-		return "", invalid("the option MessageID is for key writes; give a record its ID with the header record.MessageID")
+		return "", invalid("option MessageID applies only to key writes: for records, use the header record.MessageID")
 	case !p.m.IfAbsent && p.m.IfVersion == "", p.m.TtlUs > 0, p.m.Number != nil:
-		return "", invalid("an append has the condition IfAbsent or IfVersion; without one there is Produce")
+		return "", invalid("AppendIf requires the condition IfAbsent or IfVersion: use Produce for an unconditional write")
 	}
 	var resp quirev1.ProduceResponse
 	err = c.write(ctx, topic, len(recs), func(as *batch.Producer) (call, error) {

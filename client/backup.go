@@ -34,7 +34,7 @@ func (a *Admin) BackupCatalog(ctx context.Context, topic, after string) (BackupC
 		resp:    &resp,
 		level:   2,
 		retries: unlimitedRetries,
-		op:      "asking what is to be backed up",
+		op:      "reading topic metadata for a backup",
 	})
 	if err != nil {
 		return BackupCatalog{}, err
@@ -46,7 +46,7 @@ func (a *Admin) BackupCatalog(ctx context.Context, topic, after string) (BackupC
 	defer unpacker.Close()
 	for i := range resp.Chunks {
 		if resp.Chunks[i], err = unpacker.DecodeAll(resp.Chunks[i], nil); err != nil {
-			return BackupCatalog{}, status.New(status.ProtocolViolation, "the catalog of the broker: %w", err)
+			return BackupCatalog{}, status.New(status.ProtocolViolation, "decompress topic metadata from the broker: %w", err)
 		}
 	}
 	return BackupCatalog{resp.Chunks, resp.More, resp.Store}, nil
@@ -81,14 +81,14 @@ func (a *Admin) BackupRecords(ctx context.Context, p BackupPart) (BackupRecords,
 		resp:    &resp,
 		level:   2,
 		retries: unlimitedRetries,
-		op:      "reading what is to be backed up",
+		op:      "reading records for a backup",
 	})
 	return BackupRecords{resp.Gone, resp.End, resp.Batches, resp.Lost}, err
 }
 
-// BackupAccess returns one page of the cluster's tenants, roles and identities, in a format that `quire backup` stores.
-// Pass "" for the first page and next for each further one; next is empty after the last page. Secrets are included only
-// if [Admin.SetBackupKey] has set a key, and then only encrypted.
+// BackupAccess returns one page of the cluster's tenants, roles and identities, in a format that `quire backup`
+// stores. Pass "" for the first page and next for each further one; next is empty after the last page. Secrets
+// are included only if [Admin.SetBackupKey] has set a key, and then only encrypted.
 func (a *Admin) BackupAccess(ctx context.Context, after string) (page []byte, next string, err error) {
 	var resp quirev1.AccessResponse
 	_, err = a.c.do(ctx, call{

@@ -105,7 +105,7 @@ func (k *Cache) retained(ctx context.Context, w *WatchConfig, seen map[string]ke
 	tell := func(item Item) bool {
 		version, err := keyindex.ParseVersion(item.Version)
 		if err != nil {
-			return yield(Change{}, status.New(status.ProtocolViolation, "a version of the broker's: %w", err))
+			return yield(Change{}, status.New(status.ProtocolViolation, "broker sent an invalid version: %w", err))
 		}
 		seen[string(item.Key)] = version
 		return yield(Change{Item: item}, nil)

@@ -385,7 +385,7 @@ func TestUnsolicitedResponseClosesConnection(t *testing.T) {
 		p.ack(id + 7)
 		err := <-write
 		wantCode(t, err, status.Unknown)
-		if !strings.Contains(err.Error(), "which was not made") {
+		if !strings.Contains(err.Error(), "unknown request ID") {
 			t.Errorf("%v does not say why", err)
 		}
 	})
@@ -438,7 +438,7 @@ func TestOversizedBatchIsRejectedLocally(t *testing.T) {
 				[]record.Record{{Headers: make([]record.Header, record.MaxHeaders+1)}},
 				status.RecordTooLarge, "65 headers, maximum is 64",
 			},
-			{"records", make([]record.Record, MaxBatchRecords+1), status.BatchTooLarge, "at most 16384"},
+			{"records", make([]record.Record, MaxBatchRecords+1), status.BatchTooLarge, "the limit is 16384"},
 			{
 				"bytes",
 				[]record.Record{{Value: make([]byte, 5<<20)}, {Value: make([]byte, 5<<20)}},

@@ -77,7 +77,7 @@ func TestDialTimesOutPerAddress(t *testing.T) {
 		begin := time.Now()
 		_, err := Dial(t.Context(), "", WithDialer(n.dial), WithDialTimeout(3*time.Second))
 		wantCode(t, err, status.Unavailable)
-		if !strings.Contains(err.Error(), DefaultAddr+" accepted the connection and did not answer within 3s") {
+		if !strings.Contains(err.Error(), DefaultAddr+" accepted the connection but did not complete the handshake within 3s") {
 			t.Errorf("it says %v", err)
 		}
 		want(t, time.Since(begin), 3*time.Second)

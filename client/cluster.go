@@ -115,7 +115,7 @@ func (a *Admin) DrainNode(ctx context.Context, name string) error {
 
 // CancelDrain stops draining a node. Data that has already moved is not moved back.
 func (a *Admin) CancelDrain(ctx context.Context, name string) error {
-	return a.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_DRAIN, Node: name, Cancel: true}, "keeping node "+name)
+	return a.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_DRAIN, Node: name, Cancel: true}, "canceling the drain of node "+name)
 }
 
 // Rebalance starts redistributing sealed segments according to the current placement, so that newly added nodes
@@ -126,7 +126,7 @@ func (a *Admin) Rebalance(ctx context.Context) error {
 
 // CancelRebalance stops a rebalance and leaves sealed segments where they are.
 func (a *Admin) CancelRebalance(ctx context.Context) error {
-	return a.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_REBALANCE, Cancel: true}, "ending a rebalance")
+	return a.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_REBALANCE, Cancel: true}, "canceling a rebalance")
 }
 
 func (a *Admin) plan(ctx context.Context, req *quirev1.PlanRequest, doing string) error {
@@ -146,7 +146,7 @@ func (a *Admin) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 		want:    wire.TypeClusterStatusResponse,
 		resp:    &m,
 		retries: unlimitedRetries,
-		op:      "asking for the status of the cluster",
+		op:      "reading the cluster status",
 	})
 	s := ClusterStatus{
 		Cluster: m.Cluster, Led: m.Led, VotersWanted: int(m.VotersWanted),

@@ -157,7 +157,7 @@ func (cn *conn) start(
 	}
 	if n := msg.SizeVT(); n > maxMessage {
 		return 0, status.New(status.FrameTooLarge,
-			"the names and cursors of a request have %d bytes, at most %d", n, maxMessage)
+			"request is too large: its names and cursors have %d bytes, the limit is %d", n, maxMessage)
 	}
 	select {
 	case cn.slots <- struct{}{}:
@@ -167,7 +167,7 @@ func (cn *conn) start(
 		case <-cn.ended:
 			return 0, cn.brokenBy(false)
 		case <-ctx.Done():
-			return 0, contextError(ctx, "waiting for one of the requests in flight to end")
+			return 0, contextError(ctx, "waiting for a free request slot")
 		}
 	}
 	if err := cn.out.reserve(ctx, cn.ended, len(payload)); err != nil {
@@ -299,7 +299,7 @@ func (cn *conn) dispatch(f wire.Frame) error {
 		}
 		return err
 	case !known || f.ID == 0:
-		return status.New(status.ProtocolViolation, "the broker answered request %d, which was not made", f.ID)
+		return status.New(status.ProtocolViolation, "broker sent a response for unknown request ID %d", f.ID)
 	}
 	// A late response to a request that has already ended.
 	return nil
@@ -347,7 +347,7 @@ func decodeError(f wire.Frame) error {
 // expect checks the type of a response frame and decodes its message.
 func expect(f wire.Frame, typ wire.Type, into wire.Message) error {
 	if f.Type != typ {
-		return status.New(status.ProtocolViolation, "the broker answered with %v instead of %v", f.Type, typ)
+		return status.New(status.ProtocolViolation, "broker sent a response of type %v, expected %v", f.Type, typ)
 	}
 	return f.Unmarshal(into)
 }

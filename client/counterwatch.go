@@ -65,7 +65,7 @@ func (t seenVersions) note(key []byte, version string) error {
 	}
 	v, err := keyindex.ParseVersion(version)
 	if err != nil {
-		return status.New(status.ProtocolViolation, "a version of the broker's: %w", err)
+		return status.New(status.ProtocolViolation, "broker sent an invalid version: %w", err)
 	}
 	t[string(key)] = v
 	return nil

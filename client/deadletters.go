@@ -74,7 +74,7 @@ func (q *Queue) settleDead(ctx context.Context, redrive bool, ids []string) erro
 	request := call{
 		typ: wire.TypeSettleDeadLettersRequest, want: wire.TypeSettleDeadLettersResponse, resp: &res, retries: settleTries,
 		req: &quirev1.SettleDeadLettersRequest{Topic: q.topic, Queue: q.name, Ids: ids, Redrive: redrive},
-		op:  "settling dead letters of queue " + q.name + " of " + q.topic,
+		op:  "redriving or discarding dead letters of queue " + q.name + " of " + q.topic,
 	}
 	_, err := q.c.doWithRetries(ctx, &request)
 	if request.ambiguous {
@@ -87,10 +87,10 @@ func (q *Queue) settleDead(ctx context.Context, redrive bool, ids []string) erro
 	if !redrive {
 		done = "discarded"
 	}
-	none := counted(len(res.Unknown), "id names no dead letter", "ids name no dead letters")
+	none := counted(len(res.Unknown), "dead letter was not found", "dead letters were not found")
 	if request.ambiguous {
-		return status.New(status.Unknown, "%s any more: an earlier try, which had no answer, may have %s them", none, done)
+		return status.New(status.Unknown, "%s: an earlier attempt got no response and may have %s them", none, done)
 	}
-	return status.New(status.DeadLetterNotFound, "%s, the first is %q; %d of %d are %s",
+	return status.New(status.DeadLetterNotFound, "%s (first missing ID: %q); %d of %d were %s",
 		none, ids[min(int(res.Unknown[0]), len(ids)-1)], len(ids)-len(res.Unknown), len(ids), done)
 }

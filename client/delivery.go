@@ -71,7 +71,7 @@ func deliveryOf(m *quirev1.Delivery, payload []byte) (delivery, error) {
 	for _, s := range m.Slices {
 		if int64(s.Size) > int64(len(payload)) || s.Take > batch.MaxRecords || s.Skip > batch.MaxRecords {
 			return delivery{}, status.New(status.ProtocolViolation,
-				"a slice of %d bytes, records %d to %d, in a delivery with %d bytes left",
+				"broker sent an invalid batch slice: %d bytes, records %d to %d, with %d bytes left in the response",
 				s.Size, s.Skip, uint64(s.Skip)+uint64(s.Take), len(payload))
 		}
 		d.slices = append(d.slices, slice{
@@ -82,7 +82,7 @@ func deliveryOf(m *quirev1.Delivery, payload []byte) (delivery, error) {
 	}
 	if len(payload) > 0 {
 		return delivery{}, status.New(status.ProtocolViolation,
-			"a delivery with %d bytes that belong to no slice", len(payload))
+			"broker sent %d unexpected bytes after the last batch of a response", len(payload))
 	}
 	return d, nil
 }
@@ -182,11 +182,11 @@ func (w *walker) short() error {
 		return w.damaged(err)
 	}
 	return status.New(status.ProtocolViolation,
-		"the broker announced more records than a batch of topic %s has", w.topic)
+		"batch of topic %s has fewer records than the broker announced", w.topic)
 }
 
 func (w *walker) damaged(err error) error {
-	return status.New(status.DataCorrupt, "a batch of topic %s arrived damaged: %w", w.topic, err)
+	return status.New(status.DataCorrupt, "received a corrupt batch of topic %s: %w", w.topic, err)
 }
 
 // record converts v to a Record that aliases its bytes.

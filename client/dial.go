@@ -71,7 +71,7 @@ func (l *link) dialFirst(ctx context.Context, addrs []string) (g *dialedConn, tr
 }
 
 // errNowhere is reported when only advertised addresses were tried and all failed.
-var errNowhere = errors.New("the addresses that a broker has told lead nowhere")
+var errNowhere = errors.New("none of the advertised broker addresses is reachable")
 
 // try dials addr and sends the result on the channel. It closes the connection if the result is no longer
 // needed.
@@ -110,7 +110,7 @@ func (l *link) check(g *dialedConn) error {
 	if l.addrs.isSeed(g.addr) || g.hello.GetBrokers().GetCluster() == l.addrs.cluster {
 		return nil
 	}
-	return status.New(status.Unavailable, "%s is of another cluster", g.addr)
+	return status.New(status.Unavailable, "broker at %s belongs to a different cluster", g.addr)
 }
 
 // adopt starts serving the connection g and deprioritizes the other addresses that were tried.

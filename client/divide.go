@@ -22,7 +22,7 @@ func (p *Producer) divide(k *producerBatch) *producerBatch {
 	}
 	var r batch.Reader
 	if err := r.Reset(k.payload); err != nil {
-		panic("client: a producer cannot read its own batch: " + err.Error())
+		panic("client: decode batch for splitting: " + err.Error())
 	}
 	var parts []*producerBatch
 	byLane := map[int]*producerBatch{}
@@ -38,7 +38,7 @@ func (p *Producer) divide(k *producerBatch) *producerBatch {
 			parts = append(parts, part)
 		}
 		if err := part.builder.AddView(v); err != nil {
-			panic("client: a producer cannot write its own record: " + err.Error())
+			panic("client: copy record into split batch: " + err.Error())
 		}
 		part.adoptRecord(k, len(homes), v.Sequence)
 		homes = append(homes, part)

@@ -27,7 +27,7 @@ type brokenError struct {
 	sent bool
 }
 
-func (e *brokenError) Error() string { return "the connection broke: " + e.cause.Error() }
+func (e *brokenError) Error() string { return "connection lost: " + e.cause.Error() }
 
 func (e *brokenError) Unwrap() error { return e.cause }
 
@@ -64,7 +64,7 @@ func outcome(err error, write bool) error {
 	case !is:
 		return err
 	case broken.sent && write:
-		return unknown("no answer to a request that was sent", broken.cause)
+		return unknown("request was sent but got no response", broken.cause)
 	default:
 		return asStatus(status.Unavailable, broken.cause)
 	}
@@ -80,7 +80,7 @@ func afterUnknown(err error) error {
 	if code := status.CodeOf(err); err == nil || code == status.Unknown || code == status.NoQuorum {
 		return err
 	}
-	return unknown("no answer to a request that was sent, and then", err)
+	return unknown("an earlier attempt got no response, and the retry failed", err)
 }
 
 // explainTimeout converts a timeout that occurred while brokers were rejecting the request into

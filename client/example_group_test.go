@@ -13,7 +13,7 @@ import (
 
 // A worker reads orders as a member of the group "billing" until Ctrl-C. After a restart it resumes from the
 // group's committed position. Several such workers can run at once.
-func ExampleClient_Join() {
+func ExampleGroup_Join() {
 	background := context.Background()
 	c, stop := open(background, "orders", order("ann", "1 book"), order("bob", "2 pens"), order("ann", "3 cups"))
 	defer stop()
@@ -60,7 +60,7 @@ func ExampleClient_Join() {
 }
 
 // Records that were processed but not committed are redelivered. Their IDs reveal the duplicates.
-func ExampleMember_ID() {
+func ExampleMember_RecordID() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders", order("ann", "1 book"))
 	defer stop()
@@ -95,7 +95,7 @@ func ExampleCache_Watch() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	if _, err := c.Admin().CreateTopic(ctx, "sessions", client.TopicConfig{Type: "cache"}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "sessions", client.TopicConfig{Type: client.TopicCache}); err != nil {
 		log.Fatal(err)
 	}
 	sessions := c.Cache("sessions")
@@ -128,4 +128,28 @@ func ExampleCache_Watch() {
 	// resync-end "" ""
 	// put "bob" "online"
 	// deleted "bob" ""
+}
+
+func ExampleGroup_Process() {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	c, stop := open(ctx, "orders", order("ada", "book"), order("bob", "lamp"), order("ada", "pen"))
+	defer stop()
+	billing := c.Group("orders", "billing")
+	err := billing.Process(ctx, func(_ context.Context, rec client.GroupRecord) error {
+		fmt.Printf("%s: %s\n", rec.Key, rec.Value)
+		if string(rec.Value) == "lamp" {
+			cancel() // Process commits this record and returns
+		}
+		return nil
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	d, err := billing.Describe(context.Background())
+	fmt.Println("left:", d.Lag.Records, err)
+	// Output:
+	// ada: book
+	// bob: lamp
+	// left: 1 <nil>
 }

@@ -15,7 +15,7 @@ func ExampleClient_Cache() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	if _, err := c.Admin().CreateTopic(ctx, "sessions", client.TopicConfig{Type: "cache"}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "sessions", client.TopicConfig{Type: client.TopicCache}); err != nil {
 		log.Fatal(err)
 	}
 	sessions, ada := c.Cache("sessions"), []byte("ada")
@@ -39,11 +39,11 @@ func ExampleClient_Cache() {
 
 // An empty version and a negative TTL are errors. Ignoring them would turn a conditional write into an
 // unconditional one, or store a value without an expiry.
-func ExamplePutOption() {
+func ExampleWriteOption() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	if _, err := c.Admin().CreateTopic(ctx, "sessions", client.TopicConfig{Type: "cache"}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "sessions", client.TopicConfig{Type: client.TopicCache}); err != nil {
 		log.Fatal(err)
 	}
 	sessions, ada := c.Cache("sessions"), []byte("ada")
@@ -65,7 +65,7 @@ func ExampleClient_Counter() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	if _, err := c.Admin().CreateTopic(ctx, "visits", client.TopicConfig{Type: "counter"}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "visits", client.TopicConfig{Type: client.TopicCounter}); err != nil {
 		log.Fatal(err)
 	}
 	visits := c.Counter("visits")
@@ -80,11 +80,11 @@ func ExampleClient_Counter() {
 
 // Two clerks read the same account history and both append to it. Only the first succeeds. The second reads the
 // new events and decides again.
-func ExampleClient_Append() {
+func ExampleClient_AppendIf() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	indexed := client.TopicConfig{Settings: map[string]string{"key-index": "true"}}
+	indexed := client.TopicConfig{Settings: client.TopicSettings{}.KeyIndex(true)}
 	if _, err := c.Admin().CreateTopic(ctx, "accounts", indexed); err != nil {
 		log.Fatal(err)
 	}

@@ -23,7 +23,7 @@ func ExampleMessageID() {
 	defer stop()
 	c, end := open(ctx, "orders", order("ada", "1200"), order("bob", "500"))
 	defer end()
-	if _, err := c.Admin().CreateTopic(ctx, "revenue", client.TopicConfig{Type: "counter"}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "revenue", client.TopicConfig{Type: client.TopicCounter}); err != nil {
 		log.Fatal(err)
 	}
 	revenue := c.Counter("revenue")

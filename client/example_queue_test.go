@@ -12,7 +12,7 @@ import (
 
 func send(_ context.Context, job client.Job) error {
 	if len(job.Key) == 0 {
-		return client.ErrReject // to try again would be of no use
+		return client.ErrReject // a retry cannot succeed
 	}
 	fmt.Printf("to %s: %s\n", job.Key, job.Value)
 	return nil
@@ -46,11 +46,11 @@ func ExampleQueue_Claim() {
 		log.Fatal(err)
 	}
 	for _, job := range jobs {
-		fmt.Printf("%s, attempt %d: %v\n", job.Value, job.Attempt, mails.Ack(ctx, job.Receipt))
+		fmt.Printf("%s, attempt %d: %v\n", job.Value, job.Attempt, job.Ack(ctx))
 	}
 	// The error lists the receipts whose leases have already ended.
 	var refused *client.RefusedError
-	fmt.Println(errors.As(mails.Nack(ctx, 0, jobs[0].Receipt), &refused))
+	fmt.Println(errors.As(jobs[0].Nack(ctx, "too late", 0), &refused))
 	// Output:
 	// welcome, attempt 1: <nil>
 	// true

@@ -58,12 +58,12 @@ func ExampleDial() {
 	// Output: unavailable
 }
 
-func ExampleClient_CreateTopic() {
+func ExampleAdmin_CreateTopic() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
 	topic, err := c.Admin().CreateTopic(ctx, "payments", client.TopicConfig{
-		Settings: map[string]string{"retention-age": "168h"},
+		Settings: client.TopicSettings{}.RetentionAge(7 * 24 * time.Hour),
 	})
 	if err != nil {
 		log.Fatal(err)
@@ -79,7 +79,7 @@ func ExampleClient_CreateTopic() {
 	// it was there
 }
 
-func ExampleClient_Topics() {
+func ExampleAdmin_Topics() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
@@ -92,7 +92,7 @@ func ExampleClient_Topics() {
 	// Output: orders log
 }
 
-func ExampleClient_DescribeTopic() {
+func ExampleAdmin_DescribeTopic() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders", order("ann", "1 book"), order("bob", "2 pens"))
 	defer stop()
@@ -104,11 +104,11 @@ func ExampleClient_DescribeTopic() {
 	// Output: orders has 2 records in 1 range
 }
 
-func ExampleClient_AlterTopic() {
+func ExampleAdmin_AlterTopic() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	topic, err := c.Admin().AlterTopic(ctx, "orders", map[string]string{"retention-bytes": "1000000"})
+	topic, err := c.Admin().AlterTopic(ctx, "orders", client.TopicSettings{}.RetentionBytes(1_000_000))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -116,7 +116,7 @@ func ExampleClient_AlterTopic() {
 	// Output: 1000000
 }
 
-func ExampleClient_DeleteTopic() {
+func ExampleAdmin_DeleteTopic() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
@@ -298,7 +298,7 @@ func ExampleFrom() {
 	// cursor cQ1
 }
 
-func ExampleAt() {
+func ExampleFromTime() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders", order("ann", "1 book"))
 	defer stop()

@@ -23,7 +23,7 @@ func (e *ProduceError) Error() string {
 	if e.Failed == 1 {
 		return "1 record was not acknowledged: " + e.First.Error()
 	}
-	return fmt.Sprintf("%d records were not acknowledged; the first: %v", e.Failed, e.First)
+	return fmt.Sprintf("%d records were not acknowledged; first error: %v", e.Failed, e.First)
 }
 
 // Unwrap returns the error of the first failed record.
@@ -148,11 +148,11 @@ func (p *Producer) idleError(idle time.Duration) error {
 		}
 	}
 	if why == nil {
-		why = errors.New("the broker does not answer")
+		why = errors.New("broker is not responding")
 	}
 	return &status.Error{
 		Code:    status.Unavailable,
-		Message: fmt.Sprintf("the producer was closed, and no record was answered for %v: %v", idle, why),
+		Message: fmt.Sprintf("producer closed after waiting %v for an acknowledgement: %v", idle, why),
 		Err:     ErrClosed,
 	}
 }

@@ -86,8 +86,8 @@ type MemberOption func(*memberConfig)
 // UTF-8, without control characters.
 func MemberName(name string) MemberOption { return func(cfg *memberConfig) { cfg.name = name } }
 
-// MemberSessionTimeout sets the session timeout: the time without a heartbeat after which the member's keys are reassigned.
-// It must be between one second and one hour, and defaults to 10 seconds. Heartbeats are sent in the
+// MemberSessionTimeout sets the session timeout: the time without a heartbeat after which the member's keys are
+// reassigned. It must be between one second and one hour, and defaults to 10 seconds. Heartbeats are sent in the
 // background, so slow processing does not expire the session.
 func MemberSessionTimeout(d time.Duration) MemberOption {
 	return func(cfg *memberConfig) { cfg.session = d }

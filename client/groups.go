@@ -114,7 +114,7 @@ func (a *Admin) readers(ctx context.Context, topic string, queues bool) iter.Seq
 			var res quirev1.ListReadersResponse
 			_, err := a.c.do(ctx, call{
 				typ: wire.TypeListReadersRequest, req: &quirev1.ListReadersRequest{Topic: topic, Queues: queues, After: after},
-				want: wire.TypeListReadersResponse, resp: &res, retries: unlimitedRetries, op: "listing the readers of " + topic,
+				want: wire.TypeListReadersResponse, resp: &res, retries: unlimitedRetries, op: "listing the groups or queues of " + topic,
 			})
 			if err != nil {
 				yield("", err)

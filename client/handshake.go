@@ -39,7 +39,7 @@ func dialBroker(ctx context.Context, cfg *config, addr string, timeout time.Dura
 	if cfg.token != nil && cfg.tls != nil { // send the token only over TLS
 		if login, err = cfg.token(ctx); err != nil {
 			_ = nc.Close()
-			return nil, fmt.Errorf("get a token for the login: %w", err)
+			return nil, fmt.Errorf("get authentication token: %w", err)
 		}
 	}
 	// A net.Conn takes no context, so close it to abort the handshake.
@@ -53,7 +53,7 @@ func dialBroker(ctx context.Context, cfg *config, addr string, timeout time.Dura
 	if err != nil {
 		_ = nc.Close()
 		if ctx.Err() != nil {
-			return nil, fmt.Errorf("%s accepted the connection and did not answer within %v",
+			return nil, fmt.Errorf("%s accepted the connection but did not complete the handshake within %v",
 				addr, timeout)
 		}
 		return nil, err
@@ -84,7 +84,7 @@ func handshake(nc net.Conn, r *wire.Reader, name, login string) (*quirev1.HelloR
 		return nil, err
 	}
 	if hello.Version != wire.Version {
-		return nil, status.New(status.VersionMismatch, "the broker chose protocol version %d, this client speaks %d",
+		return nil, status.New(status.VersionMismatch, "broker selected protocol version %d, but this client supports only %d",
 			hello.Version, wire.Version)
 	}
 	return hello, nil

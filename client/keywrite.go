@@ -44,7 +44,7 @@ func (c *Client) writeKey(ctx context.Context, change keyChange, opts []WriteOpt
 	}
 	named := m.Number
 	if named != nil && m.MessageId != nil {
-		return "", 0, invalid("a write may have the option MessageID or Sequence, not both")
+		return "", 0, invalid("options MessageID and Sequence cannot be combined")
 	}
 	err = c.write(ctx, m.Topic, 1, func(as *batch.Producer) (call, error) {
 		if m.Number = named; named == nil && m.MessageId == nil && as != nil {

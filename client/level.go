@@ -13,7 +13,7 @@ func (cn *conn) requireLevel(level uint32) error {
 	if level <= max(cn.level, 1) {
 		return nil
 	}
-	return status.New(status.NotSupported, "the broker at %s is of a version that does not know this: upgrade it", cn.addrs[0])
+	return status.New(status.NotSupported, "broker at %s is too old to support this request: upgrade it", cn.addrs[0])
 }
 
 // levelOf returns the feature level that a key write requires. For example, a broker of the first release would

@@ -103,7 +103,7 @@ func (l *link) get(ctx context.Context, p *retryState) (*conn, error) {
 	defer p.spend(time.Now())
 	timer := p.timer(l.cfg.reconnectTimeout)
 	defer timer.stop()
-	var failure error = status.New(status.Unavailable, "no broker answered at %s in time",
+	var failure error = status.New(status.Unavailable, "timed out connecting to a broker at %s",
 		strings.Join(l.cfg.addrs, ","))
 	for {
 		select {
@@ -158,7 +158,7 @@ func (l *link) abandonIfUnavailable() bool {
 	if !l.conn.persistentlyUnavailable() || !l.addrs.hasOther(l.conn.addrs) {
 		return false
 	}
-	l.conn.end(&abandonedError{status.New(status.Unavailable, "the broker refused everything for %v", failoverAfter)})
+	l.conn.end(&abandonedError{status.New(status.Unavailable, "broker rejected all requests for %v", failoverAfter)})
 	return true
 }
 

@@ -160,7 +160,7 @@ func TestPollFailsAfterGroupDeletion(t *testing.T) {
 			}
 			select {
 			case err := <-ended:
-				if status.CodeOf(err) != status.ReaderNotFound || !strings.Contains(err.Error(), "Join") {
+				if status.CodeOf(err) != status.ReaderNotFound || !strings.Contains(err.Error(), "join again") {
 					t.Error(err)
 				}
 			case <-time.After(30 * time.Second):

@@ -85,7 +85,7 @@ func newConfig(addr string, opts []Option) (*config, error) {
 	if cfg.dial == nil {
 		cfg.dial = defaultDialer().DialContext
 		if slices.ContainsFunc(cfg.addrs, isInvalidAddress) {
-			return nil, invalid("%q is not an address: one is HOST:PORT", redacted(addr))
+			return nil, invalid("invalid address %q: expected HOST:PORT", redacted(addr))
 		}
 	}
 	return cfg, cfg.check(addr)
@@ -94,17 +94,17 @@ func newConfig(addr string, opts []Option) (*config, error) {
 func (cfg *config) check(addr string) error {
 	switch {
 	case len(cfg.addrs) == 0:
-		return invalid("%q has no address in it", redacted(addr))
+		return invalid("address list %q is empty", redacted(addr))
 	case len(cfg.addrs) > MaxAddrs:
-		return invalid("%d addresses, at most %d", len(cfg.addrs), MaxAddrs)
+		return invalid("too many addresses: got %d, the limit is %d", len(cfg.addrs), MaxAddrs)
 	case len(cfg.name) > 256:
-		return invalid("a client name of %d bytes, at most 256", len(cfg.name))
+		return invalid("client name must be at most 256 bytes, got %d", len(cfg.name))
 	case cfg.dialTimeout <= 0:
-		return invalid("a dial timeout of %v, which is not above zero", cfg.dialTimeout)
+		return invalid("dial timeout must be positive, got %v", cfg.dialTimeout)
 	case cfg.reconnectTimeout.call < 0:
-		return invalid("a reconnect timeout of %v", cfg.reconnectTimeout.call)
+		return invalid("reconnect timeout must not be negative, got %v", cfg.reconnectTimeout.call)
 	case cfg.produceRetries < 0:
-		return invalid("%d produce retries", cfg.produceRetries)
+		return invalid("produce retries must not be negative, got %d", cfg.produceRetries)
 	}
 	return nil
 }

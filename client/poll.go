@@ -74,7 +74,7 @@ func (m *Member) PollMax(ctx context.Context, n int) ([]record.Record, error) {
 			// The next iteration rejoins the group.
 		case status.CodeOf(err) == status.ReaderNotFound:
 			return nil, status.New(status.ReaderNotFound,
-				"group %q of topic %q was deleted: Join makes a new one, which begins where that says", m.group, m.topic)
+				"group %q of topic %q was deleted: join again to create a new group", m.group, m.topic)
 		case late && ctx.Err() == nil && status.Lookup(status.CodeOf(err)).Retryable:
 			return nil, nil
 		case len(recs) > 0 || err != nil || late:
@@ -156,7 +156,7 @@ func (m *Member) applyAssignment(ctx context.Context) (<-chan struct{}, error) {
 func decodeCursor(token string) (cursors.Cursor, error) {
 	c, err := cursors.Decode(token)
 	if err != nil {
-		err = status.New(status.ProtocolViolation, "the broker's cursor cannot be read: %w", err)
+		err = status.New(status.ProtocolViolation, "broker sent an invalid cursor: %w", err)
 	}
 	return c, err
 }

@@ -45,7 +45,7 @@ func (p *position) reachesEnd(cursor string) (bool, error) {
 }
 
 func unreadable(err error) error {
-	return status.New(status.ProtocolViolation, "the broker's cursor cannot be read: %w", err)
+	return status.New(status.ProtocolViolation, "broker sent an invalid cursor: %w", err)
 }
 
 // cursor returns the position as a cursor string.

@@ -52,9 +52,9 @@ func (l *link) probe(cn *conn) {
 		return
 	}
 	if other.reportsDead(ctx, cn) && l.replace(cn, other) {
-		cn.end(&abandonedError{status.New(status.Unavailable, "the other brokers have lost the one at %s", cn.addrs[0])})
+		cn.end(&abandonedError{status.New(status.Unavailable, "the cluster reports the broker at %s as down", cn.addrs[0])})
 	} else {
-		other.end(closedError("inquiry"))
+		other.end(closedError("probe connection"))
 	}
 }
 
@@ -64,7 +64,7 @@ func (cn *conn) reportsDead(ctx context.Context, suspect *conn) bool {
 		var m quirev1.ClusterStatusResponse
 		ask := call{
 			typ: wire.TypeClusterStatusRequest, req: &quirev1.ClusterStatusRequest{},
-			want: wire.TypeClusterStatusResponse, resp: &m, cancel: true, op: "asking about another broker",
+			want: wire.TypeClusterStatusResponse, resp: &m, cancel: true, op: "checking the health of another broker",
 		}
 		if _, err := ask.roundTrip(ctx, cn); err != nil {
 			return false

@@ -9,7 +9,7 @@ import (
 
 // ErrReject can be returned or wrapped by a [Queue.Process] handler to dead-letter the record immediately,
 // without further attempts.
-var ErrReject = errors.New("the record is rejected")
+var ErrReject = errors.New("record rejected")
 
 // ProcessWorkers sets the number of records that [Queue.Process] handles concurrently. The default is 1 and the
 // maximum is [MaxClaim]. [Queue.Claim] ignores this option.
@@ -46,7 +46,7 @@ func (q *Queue) Process(ctx context.Context, handle func(context.Context, Job) e
 		o(&cfg)
 	}
 	if cfg.workers < 1 || cfg.workers > MaxClaim {
-		return invalid("%d workers, allowed are 1 to %d", cfg.workers, MaxClaim)
+		return invalid("number of workers must be between 1 and %d, got %d", MaxClaim, cfg.workers)
 	}
 	p := processor{q: q, lease: cfg.lease, running: map[string]context.CancelFunc{}, free: make(chan struct{}, cfg.workers)}
 	stop := make(chan struct{})

@@ -60,7 +60,7 @@ func encode(recs []record.Record, as *batch.Producer) ([]byte, error) {
 	}
 	if len(recs) > MaxBatchRecords {
 		return nil, status.New(status.BatchTooLarge,
-			"%d records in one batch, at most %d", len(recs), MaxBatchRecords)
+			"batch has %d records, the limit is %d", len(recs), MaxBatchRecords)
 	}
 	b := builders.Get().(*batch.Builder)
 	defer builders.Put(b)
@@ -93,7 +93,7 @@ func recordError(i, n int, err error) error {
 		return asStatus(status.RecordTooLarge, err)
 	case errors.Is(err, batch.ErrTooLarge):
 		return status.New(status.BatchTooLarge,
-			"the first %d of %d records fill a batch of %d bytes, which is the most", i, n, MaxBatchBytes)
+			"batch exceeds the limit of %d bytes: only the first %d of %d records fit", MaxBatchBytes, i, n)
 	default:
 		return asStatus(status.InvalidArgument, err)
 	}

@@ -351,8 +351,8 @@ func (p *Producer) waitForSpace(ctx context.Context, size int) error {
 		}
 		p.mu.Lock()
 		if ctx.Err() != nil {
-			return contextError(ctx, fmt.Sprintf("waiting for room in the producer's buffer of %d bytes; "+
-				"the record was not taken", p.cfg.maxBuffered))
+			return contextError(ctx, fmt.Sprintf("waiting for space in the producer's buffer of %d bytes; "+
+				"the record was not accepted", p.cfg.maxBuffered))
 		}
 	}
 }

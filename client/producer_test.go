@@ -177,7 +177,7 @@ func TestCallbacksRunInSendOrder(t *testing.T) {
 		b.ack(first)
 		synctest.Wait()
 		want(t, o.String(), "1:ok 2:ok 3:batch_corrupt 4:batch_corrupt 5:ok 6:ok")
-		want(t, p.Flush(t.Context()).Error(), "2 records were not acknowledged; the first: bad (batch_corrupt)")
+		want(t, p.Flush(t.Context()).Error(), "2 records were not acknowledged; first error: bad (batch_corrupt)")
 	})
 }
 
@@ -632,7 +632,7 @@ func TestSendReportsInvalidOption(t *testing.T) {
 		p := c.NewProducer("orders", ProducerMaxInFlight(0))
 		err := p.Send(t.Context(), rec("x"), nil)
 		wantCode(t, err, status.InvalidArgument)
-		want(t, err.Error(), "producer option MaxInFlight is 0, allowed are 1 to 256 (invalid_argument)")
+		want(t, err.Error(), "option ProducerMaxInFlight must be between 1 and 256, got 0 (invalid_argument)")
 		wantCode(t, p.Flush(t.Context()), status.InvalidArgument)
 		if err := p.Close(t.Context()); err != nil {
 			t.Fatal(err)

@@ -35,7 +35,8 @@ func (c Compression) String() string {
 	}
 }
 
-// Defaults and limits for the options [ProducerBatchBytes], [ProducerMaxInFlight], [ProducerMaxBuffered] and [ProducerLinger].
+// Defaults and limits for the options [ProducerBatchBytes], [ProducerMaxInFlight], [ProducerMaxBuffered] and
+// [ProducerLinger].
 const (
 	DefaultBatchBytes  = 1 << 20
 	DefaultMaxInFlight = 5
@@ -73,16 +74,16 @@ func (cfg *producerConfig) check() error {
 		value, most int
 		least       int
 	}{
-		{"Linger", int(cfg.linger), int(MaxLinger), 0},
-		{"BatchBytes", cfg.batchBytes, MaxBatchBytes, 1},
-		{"BatchRecords", cfg.batchRecords, MaxBatchRecords, 1},
-		{"MaxInFlight", cfg.maxInFlight, MaxMaxInFlight, 1},
-		{"MaxBuffered", cfg.maxBuffered, 1 << 40, 1},
-		{"WithCompression", int(cfg.compression), int(CompressionZstd), 0},
+		{"ProducerLinger", int(cfg.linger), int(MaxLinger), 0},
+		{"ProducerBatchBytes", cfg.batchBytes, MaxBatchBytes, 1},
+		{"ProducerBatchRecords", cfg.batchRecords, MaxBatchRecords, 1},
+		{"ProducerMaxInFlight", cfg.maxInFlight, MaxMaxInFlight, 1},
+		{"ProducerMaxBuffered", cfg.maxBuffered, 1 << 40, 1},
+		{"ProducerCompression", int(cfg.compression), int(CompressionZstd), 0},
 	} {
 		if o.value < o.least || o.value > o.most {
-			return invalid("producer option %s is %d, allowed are %d to %d",
-				o.name, o.value, o.least, o.most)
+			return invalid("option %s must be between %d and %d, got %d",
+				o.name, o.least, o.most, o.value)
 		}
 	}
 	return nil

@@ -55,7 +55,7 @@ func (p *Producer) prepareRetries() (refusal error) {
 		switch {
 		case k.state != batchRetrying:
 		case !k.ambiguousSince.IsZero() && time.Since(k.ambiguousSince) >= retryTime:
-			k.setResult(status.New(status.Unknown, "no answer for %v to a request that was sent", retryTime))
+			k.setResult(status.New(status.Unknown, "request was sent but got no response for %v", retryTime))
 			signal(p.wakeCompleter)
 		case refusal == nil && k.rejection != nil:
 			refusal = k.rejection
@@ -129,7 +129,7 @@ func (p *Producer) end() {
 	p.wakeWaiters()
 	for _, k := range p.pending {
 		if k.state == batchInFlight {
-			k.setResult(unknown("no answer to a request that was sent", closedError("producer")))
+			k.setResult(unknown("request was sent but got no response", closedError("producer")))
 		}
 	}
 	p.inFlight = 0

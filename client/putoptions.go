@@ -26,7 +26,7 @@ type put struct {
 func TTL(d time.Duration) WriteOption {
 	return func(p *put) {
 		if d < 0 {
-			p.err = status.New(status.InvalidArgument, "a time to live of %v is over already", d)
+			p.err = status.New(status.InvalidArgument, "TTL must not be negative, got %v", d)
 			return
 		}
 		us := uint64(d / time.Microsecond)
@@ -50,7 +50,7 @@ func IfAbsent() WriteOption { return func(p *put) { p.m.IfAbsent = true } }
 func IfVersion(version string) WriteOption {
 	return func(p *put) {
 		if version == "" {
-			p.err = status.New(status.InvalidArgument, "an empty version is that of no value")
+			p.err = status.New(status.InvalidArgument, "IfVersion requires a non-empty version: use IfAbsent for a key without a value")
 			return
 		}
 		p.m.IfVersion = version
@@ -65,7 +65,7 @@ func IfVersion(version string) WriteOption {
 func Sequence(producer string, sequence uint64) WriteOption {
 	return func(p *put) {
 		if producer == "" || sequence == 0 {
-			p.err = status.New(status.InvalidArgument, "a producer has a name, and its sequences begin with 1")
+			p.err = status.New(status.InvalidArgument, "Sequence requires a producer name and a sequence of at least 1, got %q and %d", producer, sequence)
 			return
 		}
 		id := producers.NamedID(xxh3.HashString128(producer).Bytes())

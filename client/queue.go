@@ -69,7 +69,7 @@ func ClaimMaxWait(d time.Duration) ClaimOption {
 
 func (c *claim) check() error {
 	if c.wait < 0 {
-		return invalid("a wait of %v", c.wait)
+		return invalid("claim wait must not be negative, got %v", c.wait)
 	}
 	return checkLease(c.lease)
 }
@@ -78,7 +78,7 @@ func (c *claim) check() error {
 // limits.
 func checkLease(d time.Duration) error {
 	if d <= 0 {
-		return invalid("a lease of %v, at least 1s and at most 12h", d)
+		return invalid("lease must be between 1s and 12h, got %v", d)
 	}
 	return nil
 }
@@ -95,7 +95,7 @@ func millis(d time.Duration) uint64 {
 // expire.
 func (q *Queue) Claim(ctx context.Context, n int, opts ...ClaimOption) ([]Job, error) {
 	if n < 1 || n > MaxClaim {
-		return nil, invalid("a claim of %d records, allowed are 1 to %d", n, MaxClaim)
+		return nil, invalid("claim size must be between 1 and %d, got %d", MaxClaim, n)
 	}
 	cfg := claim{lease: defaultLease}
 	for _, o := range opts {
@@ -165,7 +165,7 @@ func (q *Queue) Nack(ctx context.Context, delay time.Duration, receipts ...strin
 // 1,024 bytes, is stored with the dead letter.
 func (q *Queue) NackWithReason(ctx context.Context, reason string, delay time.Duration, receipts ...string) error {
 	if delay < 0 {
-		return invalid("a delay of %v", delay)
+		return invalid("nack delay must not be negative, got %v", delay)
 	}
 	return q.settle(ctx, &quirev1.SettleRequest{
 		Verdict: quirev1.SettleRequest_VERDICT_NACK, DelayMs: millis(delay), Reason: queue.SanitizeReason(reason), Receipts: receipts,

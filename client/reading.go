@@ -83,7 +83,7 @@ func (c *Client) Read(ctx context.Context, topic string, from From, opts ...Read
 func (r *Reader) All() iter.Seq2[record.Record, error] {
 	return func(yield func(record.Record, error) bool) {
 		if !r.busy.CompareAndSwap(false, true) {
-			yield(record.Record{}, invalid("the reading has another iteration running"))
+			yield(record.Record{}, invalid("another iteration of this reader is already running"))
 			return
 		}
 		defer r.busy.Store(false)
@@ -155,7 +155,7 @@ func (r *Reader) advance() error {
 	}
 	if f.d.cursor == r.d.cursor && !f.d.atEnd && f.d.gap == nil {
 		// The fetch made no progress, so retrying would loop forever.
-		return status.New(status.ProtocolViolation, "the broker gives no more of topic %s and does not say why", r.topic)
+		return status.New(status.ProtocolViolation, "broker returned no records of topic %s although the end was not reached", r.topic)
 	}
 	if err := r.open(&f.d); err != nil {
 		return err

@@ -97,7 +97,7 @@ func TestReadingFailsWithoutProgress(t *testing.T) {
 		id, _ := b.fetch()
 		b.send(wire.TypeDelivery, id, &quirev1.Delivery{Cursor: tokenAt(2)})
 		want(t, next(), "1")
-		want(t, next(), "the broker gives no more of topic orders and does not say why (protocol_violation)")
+		want(t, next(), "broker returned no records of topic orders although the end was not reached (protocol_violation)")
 	})
 }
 

@@ -43,11 +43,11 @@ type fetchConfig struct {
 func (cfg *fetchConfig) check() error {
 	switch {
 	case cfg.maxRecords < 0 || cfg.maxRecords > MaxFetchRecords:
-		return invalid("MaxRecords is %d, allowed are 1 to %d", cfg.maxRecords, MaxFetchRecords)
+		return invalid("FetchMaxRecords must be between 1 and %d, got %d", MaxFetchRecords, cfg.maxRecords)
 	case cfg.maxBytes < 0 || cfg.maxBytes > MaxFetchBytes:
-		return invalid("MaxBytes is %d, allowed are 1 to %d", cfg.maxBytes, MaxFetchBytes)
+		return invalid("FetchMaxBytes must be between 1 and %d, got %d", MaxFetchBytes, cfg.maxBytes)
 	case cfg.wait < 0 || cfg.wait > MaxFetchWait:
-		return invalid("Wait is %v, allowed are 0 to %v", cfg.wait, MaxFetchWait)
+		return invalid("FetchMaxWait must be between 0 and %v, got %v", MaxFetchWait, cfg.wait)
 	}
 	return checkFilter(cfg.filter)
 }
@@ -65,20 +65,20 @@ type subscribeConfig struct {
 func (cfg *subscribeConfig) check() error {
 	switch {
 	case cfg.records < 1 || cfg.records > MaxWindowRecords:
-		return invalid("a window of %d records, allowed are 1 to %d", cfg.records, MaxWindowRecords)
+		return invalid("subscription window must be between 1 and %d records, got %d", MaxWindowRecords, cfg.records)
 	case cfg.bytes < 1 || cfg.bytes > MaxWindowBytes:
-		return invalid("a window of %d bytes, allowed are 1 to %d", cfg.bytes, MaxWindowBytes)
+		return invalid("subscription window must be between 1 and %d bytes, got %d", MaxWindowBytes, cfg.bytes)
 	case cfg.overflow > OverflowDisconnect:
-		return invalid("overflow policy %d does not exist", cfg.overflow)
+		return invalid("unknown overflow policy %d", cfg.overflow)
 	case cfg.queueRecords < 0 || cfg.queueRecords > MaxPendingRecords:
-		return invalid("a queue of %d records, allowed are 1 to %d", cfg.queueRecords, MaxPendingRecords)
+		return invalid("MaxPending must be between 1 and %d records, got %d", MaxPendingRecords, cfg.queueRecords)
 	}
 	return checkFilter(cfg.filter)
 }
 
 func checkFilter(f *quirev1.Filter) error {
 	if n := max(len(f.GetKey()), len(f.GetKeyPrefix())); n > record.MaxKey {
-		return invalid("a filter of %d bytes, a key has at most %d", n, record.MaxKey)
+		return invalid("key filter must be at most %d bytes, got %d", record.MaxKey, n)
 	}
 	return nil
 }

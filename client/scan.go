@@ -64,7 +64,7 @@ func (c *Client) scanPage(
 	ctx context.Context, req *quirev1.ScanKeysRequest, cursor string, limit int,
 ) (page *quirev1.ScanKeysResponse, next string, err error) {
 	if limit < 0 || limit > MaxScanPage {
-		return nil, "", invalid("a page of %d keys, allowed are 1 to %d", limit, MaxScanPage)
+		return nil, "", invalid("scan page size must be between 1 and %d, got %d", MaxScanPage, limit)
 	}
 	req.Limit = uint32(limit)
 	if cursor != "" {
@@ -103,5 +103,5 @@ func parseScanCursor(topic string, prefix []byte, cursor string) ([]byte, error)
 	if err == nil && len(b) >= 4 && scanCursor(topic, prefix, b[:len(b)-4]) == cursor {
 		return b[:len(b)-4], nil
 	}
-	return nil, status.New(status.CursorInvalid, "%q is no cursor of this scan of topic %q", cursor, topic)
+	return nil, status.New(status.CursorInvalid, "invalid scan cursor %q: it must come from a scan of topic %q with the same prefix", cursor, topic)
 }

@@ -66,7 +66,7 @@ func (p *Producer) open() (id batch.ProducerID, session uint64, err error) {
 		return id, 0, err
 	}
 	if len(resp.Producer) != len(id) || resp.Session == 0 {
-		return id, 0, status.New(status.ProtocolViolation, "the broker gave no producer")
+		return id, 0, status.New(status.ProtocolViolation, "broker sent an invalid producer ID or session")
 	}
 	return batch.ProducerID(resp.Producer), resp.Session, nil
 }

@@ -97,7 +97,7 @@ func (d *delivery) begin() string {
 func (s *Subscription) All() iter.Seq2[record.Record, error] {
 	return func(yield func(record.Record, error) bool) {
 		if !s.busy.CompareAndSwap(false, true) {
-			yield(record.Record{}, invalid("the subscription has another iteration running"))
+			yield(record.Record{}, invalid("another iteration of this subscription is already running"))
 			return
 		}
 		defer s.busy.Store(false)

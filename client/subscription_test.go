@@ -271,7 +271,7 @@ func TestCorruptBatchEndsIteration(t *testing.T) {
 		b.send(wire.TypeDelivery, id, deliveryFrom(1, "1", "2"), bad)
 		next := pull(t, s)
 		want(t, next(), "0")
-		if err := next(); !strings.Contains(err, "arrived damaged") || !strings.Contains(err, "data_corrupt") {
+		if err := next(); !strings.Contains(err, "received a corrupt batch") || !strings.Contains(err, "data_corrupt") {
 			t.Fatalf("a damaged batch gave %q", err)
 		}
 		want(t, next(), "(end)")

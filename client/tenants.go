@@ -55,7 +55,7 @@ func (a *Admin) SetIdentityQuota(ctx context.Context, name string, q Quota) (Quo
 }
 
 func (a *Admin) putQuota(ctx context.Context, action quirev1.AccessRequest_Action, name string, q Quota) (QuotaResult, error) {
-	m, err := a.access(ctx, &quirev1.AccessRequest{Action: action, Name: name, Quota: q}, "changing "+name)
+	m, err := a.access(ctx, &quirev1.AccessRequest{Action: action, Name: name, Quota: q}, "setting the quota of "+name)
 	return QuotaResult{AuthRequired: m.GetAsked()}, err
 }
 

@@ -24,7 +24,7 @@ func (cfg *config) parseURL(text string) (addrs string, err error) {
 	if i := strings.LastIndexByte(text, '@'); i >= 0 {
 		login, err := url.PathUnescape(text[:i])
 		if err != nil {
-			return "", invalid("the name in the URL is not well formed")
+			return "", invalid("credentials in the URL have invalid percent-encoding")
 		}
 		if _, _, err := acl.ParseCredential(login); err != nil {
 			return "", err
@@ -33,12 +33,12 @@ func (cfg *config) parseURL(text string) (addrs string, err error) {
 	}
 	options, err := url.ParseQuery(query)
 	if err != nil {
-		return "", invalid("what the URL has behind its ? is not well formed")
+		return "", invalid("URL has an invalid query string")
 	}
 	cfg.tls = &tls.Config{MinVersion: tls.VersionTLS12, DynamicRecordSizingDisabled: true}
 	for name, values := range options {
 		if name != "pin" || len(values) != 1 {
-			return "", invalid("the URL has %q behind its ?, which only has one pin", name)
+			return "", invalid("unknown or repeated URL parameter %q: only a single pin is allowed", name)
 		}
 		if err := tlsconf.CheckPin(values[0]); err != nil {
 			return "", err
@@ -70,10 +70,10 @@ func (cfg *config) secure(ctx context.Context, nc net.Conn, addr string) (net.Co
 	_ = nc.Close()
 	var strange tls.RecordHeaderError
 	if errors.As(err, &strange) || errors.Is(err, io.EOF) {
-		return nil, status.New(status.Unavailable, "%s does not speak TLS: a broker that only this host reaches is named by its address alone", addr)
+		return nil, status.New(status.Unavailable, "%s does not use TLS: for a broker without TLS, use HOST:PORT instead of a quire:// URL", addr)
 	}
 	if told := tlsconf.Explain(err); status.CodeOf(told) != status.Internal {
 		return nil, told
 	}
-	return nil, fmt.Errorf("TLS with %s: %w", addr, err)
+	return nil, fmt.Errorf("TLS handshake with %s: %w", addr, err)
 }

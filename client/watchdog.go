@@ -80,14 +80,14 @@ func (cn *conn) monitor(d *probeSchedule) {
 			cn.onSuspect()
 		}
 		if late >= int(retryTime/tickInterval) {
-			cn.end(&abandonedError{status.New(status.Unavailable, "a request had no answer for %v", retryTime)})
+			cn.end(&abandonedError{status.New(status.Unavailable, "request got no response for %v", retryTime)})
 			return
 		}
 		switch quiet {
 		case pingAfter:
 			cn.sendControl(wire.TypePingRequest, helloID, &quirev1.PingRequest{})
 		case disconnectAfter:
-			cn.end(&abandonedError{status.New(status.Unavailable, "the broker said nothing for %v", disconnectAfter*tickInterval)})
+			cn.end(&abandonedError{status.New(status.Unavailable, "broker did not respond for %v", disconnectAfter*tickInterval)})
 		}
 	}
 }

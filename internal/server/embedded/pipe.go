@@ -1,12 +1,9 @@
-package quire
+package embedded
 
 import (
 	"context"
 	"net"
 	"sync"
-
-	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/status"
 )
 
 // pipeListener is a net.Listener for in-memory connections.
@@ -20,17 +17,13 @@ func newPipeListener() *pipeListener {
 	return &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 }
 
-// errClosed is the dial error after the broker is closed. It wraps client.ErrClosed so that clients stop
-// reconnecting.
-var errClosed = &status.Error{Code: status.Canceled, Message: "the embedded broker is closed", Err: client.ErrClosed}
-
 func (l *pipeListener) dial(ctx context.Context) (net.Conn, error) {
 	here, there := net.Pipe()
 	select {
 	case l.conns <- there:
 		return here, nil
 	case <-l.closed:
-		return nil, errClosed
+		return nil, net.ErrClosed
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}

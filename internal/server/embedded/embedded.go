@@ -1,0 +1,68 @@
+// Package embedded runs a standalone broker inside another program, with in-memory connections. The public
+// packages quire and quiretest are built on it.
+package embedded
+
+import (
+	"context"
+	"net"
+	"time"
+
+	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/server/native"
+)
+
+// Addr is a placeholder address for clients that connect through [Broker.Dial].
+const Addr = "embedded:0"
+
+// Broker is a node with its coordinator and a native server. It is safe for concurrent use.
+type Broker struct {
+	node        *node.Broker
+	coordinator *coordinator.Coordinator
+	server      *native.Server
+	pipes       *pipeListener
+}
+
+// Open starts a broker that accepts in-memory connections.
+func Open(cfg node.Config) (*Broker, error) {
+	n, err := node.Open(cfg)
+	if err != nil {
+		return nil, err
+	}
+	c := coordinator.New(n, coordinator.Config{})
+	server, err := native.New(native.Node(n, c), native.Config{Log: cfg.Log})
+	if err != nil {
+		c.Close()
+		_ = n.Close()
+		return nil, err
+	}
+	b := &Broker{node: n, coordinator: c, server: server, pipes: newPipeListener()}
+	b.Serve(b.pipes)
+	return b, nil
+}
+
+// Serve accepts connections from ln in the background, until the broker is closed.
+func (b *Broker) Serve(ln net.Listener) {
+	go func() { _ = b.server.Serve(ln) }() // returns on Shutdown
+}
+
+// Dial opens an in-memory connection. It returns [net.ErrClosed] after the broker is closed.
+func (b *Broker) Dial(ctx context.Context) (net.Conn, error) { return b.pipes.dial(ctx) }
+
+// Done returns a channel that is closed if the broker stops because of a disk failure.
+func (b *Broker) Done() <-chan struct{} { return b.node.Done() }
+
+// Err returns the error that stopped the broker, or nil while it is running.
+func (b *Broker) Err() error { return b.node.Err() }
+
+// drainTimeout is how long Close waits for requests in flight.
+const drainTimeout = 10 * time.Second
+
+// Close waits for requests in flight, stops the broker and releases its data directory. It is idempotent.
+func (b *Broker) Close() error {
+	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
+	defer cancel()
+	_ = b.server.Shutdown(ctx) // connections that do not drain in time are closed
+	b.coordinator.Close()
+	return b.node.Close()
+}
