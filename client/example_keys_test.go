@@ -55,9 +55,9 @@ func ExampleWriteOption() {
 	_, err = sessions.Put(ctx, ada, []byte("online"), client.IfAbsent())
 	fmt.Println(err)
 	// Output:
-	// an empty version is that of no value (invalid_argument)
-	// a time to live of -1s is over already (invalid_argument)
-	// a delete has no time to live: put the value with one (invalid_argument)
+	// IfVersion requires a non-empty version: use IfAbsent for a key without a value (invalid_argument)
+	// TTL must not be negative, got -1s (invalid_argument)
+	// a delete cannot set or keep a TTL (invalid_argument)
 	// <nil>
 }
 

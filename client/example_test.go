@@ -147,7 +147,7 @@ func ExampleClient_Produce() {
 	fmt.Println(err)
 	// Output:
 	// true
-	// record over the limit: key of 5000 bytes, at most 4096 (record_too_large)
+	// record exceeds the size limit: key has 5000 bytes, maximum is 4096 (record_too_large)
 }
 
 func ExampleClient_NewProducer() {
