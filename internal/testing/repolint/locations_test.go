@@ -17,7 +17,7 @@ var locationTerms = []string{"partition", "offset", "range", "epoch", "segment",
 // operatorTypes lists the client types and protocol messages that may expose storage locations, because they
 // are meant for operators.
 var operatorTypes = []string{
-	"Description", "RangeInfo", "SegmentInfo", // client
+	"TopicDescription", "TopicSettings", "RangeInfo", "SegmentInfo", // client
 	"Range", "Segment", "DescribeTopicResponse", // proto
 	"TopicHealth", "Vnode", // both
 }
@@ -39,7 +39,7 @@ func locationProblems(t *tree) (problems []string) {
 			switch d := d.(type) {
 			case *ast.FuncDecl:
 				if exported(d) {
-					check(d.Name, "")
+					check(d.Name, valueReceiver(d))
 				}
 			case *ast.GenDecl:
 				for _, spec := range d.Specs {
@@ -115,6 +115,16 @@ func locationTermIn(name string) string {
 	for word := range strings.FieldsSeq(strings.ReplaceAll(words.String(), "_", " ")) {
 		if i := slices.Index(locationTerms, strings.TrimSuffix(word, "s")); i >= 0 {
 			return locationTerms[i]
+		}
+	}
+	return ""
+}
+
+// valueReceiver returns the type name of a method's value receiver, or "" for other functions.
+func valueReceiver(d *ast.FuncDecl) string {
+	if d.Recv != nil {
+		if name, ok := d.Recv.List[0].Type.(*ast.Ident); ok {
+			return name.Name
 		}
 	}
 	return ""
