@@ -36,7 +36,7 @@ func ExampleWithListener() {
 		log.Fatal(err)
 	}
 	defer inside.Close()
-	if _, err := inside.CreateTopic(ctx, "orders", client.TopicConfig{}); err != nil {
+	if _, err := inside.Admin().CreateTopic(ctx, "orders", client.TopicConfig{}); err != nil {
 		log.Fatal(err)
 	}
 
@@ -45,7 +45,7 @@ func ExampleWithListener() {
 		log.Fatal(err)
 	}
 	defer outside.Close()
-	for topic, err := range outside.Topics(ctx) {
+	for topic, err := range outside.Admin().Topics(ctx) {
 		if err != nil {
 			log.Fatal(err)
 		}

@@ -34,7 +34,7 @@ func Example() {
 	}
 	defer c.Close()
 
-	if _, err := c.CreateTopic(ctx, "orders", client.TopicConfig{}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "orders", client.TopicConfig{}); err != nil {
 		log.Fatal(err)
 	}
 	for _, v := range []string{"placed", "paid", "shipped"} {
@@ -42,7 +42,7 @@ func Example() {
 			log.Fatal(err)
 		}
 	}
-	got, err := c.Fetch(ctx, "orders", client.Start())
+	got, err := c.Fetch(ctx, "orders", client.FromStart())
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -74,7 +74,7 @@ func mustOpen(t *testing.T, dir string) (*quire.Broker, *client.Client) {
 func TestEmbeddedBrokerKeepsRecordsAndCursors(t *testing.T) {
 	dir, ctx := t.TempDir(), context.Background()
 	b, c := mustOpen(t, dir)
-	if _, err := c.CreateTopic(ctx, "t", client.TopicConfig{}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "t", client.TopicConfig{}); err != nil {
 		t.Fatal(err)
 	}
 	write := func(c *client.Client, v string) {
@@ -85,7 +85,7 @@ func TestEmbeddedBrokerKeepsRecordsAndCursors(t *testing.T) {
 	}
 	write(c, "a")
 	write(c, "b")
-	first, err := c.Fetch(ctx, "t", client.Start(), client.MaxRecords(1))
+	first, err := c.Fetch(ctx, "t", client.FromStart(), client.FetchMaxRecords(1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +97,7 @@ func TestEmbeddedBrokerKeepsRecordsAndCursors(t *testing.T) {
 	}
 	_, c = mustOpen(t, dir)
 	write(c, "c")
-	rest, err := c.Fetch(ctx, "t", client.Cursor(first.Cursor))
+	rest, err := c.Fetch(ctx, "t", client.FromCursor(first.Cursor))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,14 +129,14 @@ func TestBrokerCloseEndsClients(t *testing.T) {
 	b, c := mustOpen(t, t.TempDir())
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	if _, err := c.CreateTopic(ctx, "t", client.TopicConfig{}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "t", client.TopicConfig{}); err != nil {
 		t.Fatal(err)
 	}
-	sub, err := c.Subscribe(ctx, "t", client.End())
+	sub, err := c.Subscribe(ctx, "t", client.FromEnd())
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := c.Join(ctx, "t", "g")
+	m, err := c.Group("t", "g").Join(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -167,7 +167,7 @@ func TestBrokerCloseEndsClients(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, err := c.DescribeTopic(ctx, "t"); !errors.Is(err, client.ErrClosed) {
+	if _, err := c.Admin().DescribeTopic(ctx, "t"); !errors.Is(err, client.ErrClosed) {
 		t.Errorf("a request: %v", err)
 	}
 	p := c.NewProducer("t")

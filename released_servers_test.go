@@ -124,7 +124,7 @@ func (b *releasedBroker) expect(what string, got, want any) {
 
 func (b *releasedBroker) values(topic string) (values []string) {
 	b.t.Helper()
-	reading, err := b.Read(b.t.Context(), topic, client.Start())
+	reading, err := b.Read(b.t.Context(), topic, client.FromStart())
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -169,13 +169,13 @@ func TestReleasedDurableStreamsSurviveUpgrade(t *testing.T) {
 
 func TestReleasedTenantsAndIdentitiesSurviveUpgrade(t *testing.T) {
 	b := openReleased(t, "7867cce")
-	tenants, err := b.ListTenants(t.Context())
+	tenants, err := client.Collect(b.Admin().Tenants(t.Context()))
 	if err != nil || len(tenants) != 2 {
 		t.Fatalf("tenants: %v, %v", tenants, err)
 	}
 	b.expect("quota of acme", tenants[0].Quota, client.Quota{"storage": 1 << 30, "topics": 5})
 	b.expect("topic of acme", b.values("acme/default/orders"), []string{"for acme"})
-	list, err := b.ListAccess(t.Context())
+	list, err := client.Collect(b.Admin().Identities(t.Context()))
 	if err != nil || len(list) != 3 || len(list[0].Tokens) != 1 {
 		t.Fatalf("identities: %v, %v", list, err)
 	}
@@ -185,10 +185,10 @@ func TestReleasedTenantsAndIdentitiesSurviveUpgrade(t *testing.T) {
 		{Name: "archiver", Roles: []string{"backup"}, External: true},
 		{Name: "backup", Role: true, Allow: []string{"read:orders"}},
 	})
-	if allowed, why, err := b.ExplainAccess(t.Context(), "archiver", "read", "orders"); err != nil || !allowed {
+	if allowed, why, err := b.Admin().ExplainAccess(t.Context(), "archiver", "read", "orders"); err != nil || !allowed {
 		t.Errorf("the user-defined role backup no longer applies: %s, %v", why, err)
 	}
-	if url, _, err := b.Grant(t.Context(), client.Access{Name: "acme/shop"}, 0); err != nil || !strings.Contains(url, "pin="+b.pin) {
+	if grant, err := b.Admin().Grant(t.Context(), client.Access{Name: "acme/shop"}, 0); err != nil || !strings.Contains(grant.URL, "pin="+b.pin) {
 		t.Errorf("the pin changed: %v", err)
 	}
 }

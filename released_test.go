@@ -39,10 +39,10 @@ func TestDirectoriesOfReleasedBuildsOpenWhole(t *testing.T) {
 				checkReleased(ctx, t, c, cursor, version)
 			})
 			visit(t, filepath.Join(dir, "data"), func(ctx context.Context, c *client.Client) {
-				if err := c.GrowVnodes(ctx, 4); err != nil {
+				if err := c.Admin().GrowVnodes(ctx, 4); err != nil {
 					t.Error(err)
 				}
-				if n := orders(ctx, t, c, client.Start()); n != 81 {
+				if n := orders(ctx, t, c, client.FromStart()); n != 81 {
 					t.Errorf("after another start there are %d orders, want 81", n)
 				}
 			})
@@ -99,12 +99,12 @@ func checkReleased(ctx context.Context, t *testing.T, c *client.Client, cursor, 
 			t.Errorf("%s: %v, want %v, %v", what, got, want, err)
 		}
 	}
-	check("orders", orders(ctx, t, c, client.Start()), 80, nil)
-	check("orders from the cursor on", orders(ctx, t, c, client.Cursor(cursor)), 70, nil)
-	group, err := c.DescribeGroup(ctx, "orders", "billing")
+	check("orders", orders(ctx, t, c, client.FromStart()), 80, nil)
+	check("orders from the cursor on", orders(ctx, t, c, client.FromCursor(cursor)), 70, nil)
+	group, err := c.Group("orders", "billing").Describe(ctx)
 	check("orders that the group has not read", group.Lag.Records, uint64(50), err)
 
-	_, err = c.Append(ctx, "accounts", []record.Record{{Key: []byte("ada"), Value: []byte("closed")}}, client.IfVersion(version))
+	_, err = c.AppendIf(ctx, "accounts", []record.Record{{Key: []byte("ada"), Value: []byte("closed")}}, client.IfVersion(version))
 	check("an append after a known version", 0, 0, err)
 
 	sessions := c.Cache("sessions")

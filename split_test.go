@@ -24,17 +24,17 @@ func TestProducerContinuesDuringSplit(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	if _, err := c.CreateTopic(ctx, "t", client.TopicConfig{}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "t", client.TopicConfig{}); err != nil {
 		t.Fatal(err)
 	}
-	p := c.NewProducer("t", client.BatchRecords(300), client.MaxBuffered(1<<20))
+	p := c.NewProducer("t", client.ProducerBatchRecords(300), client.ProducerMaxBuffered(1<<20))
 	const keys, each, every = 40, 500, 2_000
 	called := 0
 	for i := range keys * each {
 		if i%every == every-1 {
-			change := c.SplitTopic(ctx, "t", nil)
+			change := c.Admin().SplitTopic(ctx, "t", nil)
 			if i/every%4 == 3 {
-				change = c.MergeTopic(ctx, "t")
+				change = c.Admin().MergeTopic(ctx, "t")
 			}
 			if change != nil {
 				t.Fatal(change)
@@ -65,7 +65,7 @@ func TestProducerContinuesDuringSplit(t *testing.T) {
 // compare reads back and checks all records.
 func compare(t *testing.T, c *client.Client, keys, total int) {
 	t.Helper()
-	reading, err := c.Read(context.Background(), "t", client.Start())
+	reading, err := c.Read(context.Background(), "t", client.FromStart())
 	if err != nil {
 		t.Fatal(err)
 	}

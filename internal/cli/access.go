@@ -57,21 +57,21 @@ func (a *app) accessCreateCommand() *cobra.Command {
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		who.Name = args[0]
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-			url, asked, err := c.Grant(ctx, who, expires)
+			grant, err := c.Admin().Grant(ctx, who, expires)
 			if err != nil {
 				return err
 			}
-			if !asked {
+			if !grant.AuthRequired {
 				fmt.Fprintln(a.stderr, "quire: this broker does not require authentication, because it listens "+
 					"only on loopback or was started with --insecure")
 			}
 			if a.json {
-				return a.printJSON(map[string]any{"name": who.Name, "url": url})
+				return a.printJSON(map[string]any{"name": who.Name, "url": grant.URL})
 			}
-			if url == "" {
+			if grant.URL == "" {
 				return nil
 			}
-			_, err = fmt.Fprintln(a.stdout, url)
+			_, err = fmt.Fprintln(a.stdout, grant.URL)
 			return err
 		})
 	})
@@ -90,7 +90,7 @@ func (a *app) accessRoleCommand() *cobra.Command {
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		role.Name = args[0]
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-			_, _, err := c.Grant(ctx, role, 0)
+			_, err := c.Admin().Grant(ctx, role, 0)
 			if err == nil && a.json {
 				return a.printJSON(map[string]any{"role": role.Name, "allow": role.Allow})
 			}
@@ -107,7 +107,7 @@ func (a *app) accessListCommand() *cobra.Command {
 	}
 	cmd.RunE = a.run(func(ctx context.Context, _ []string) error {
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-			list, err := c.ListAccess(ctx)
+			list, err := client.Collect(c.Admin().Identities(ctx))
 			if err != nil {
 				return err
 			}
@@ -199,7 +199,7 @@ func (a *app) accessRevokeCommand() *cobra.Command {
 		who.Name = args[0]
 		token := strings.Join(args[1:], "")
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-			err := c.Revoke(ctx, who, token)
+			err := c.Admin().Revoke(ctx, who, token)
 			if err == nil && a.json {
 				return a.printJSON(map[string]any{"revoked": who.Name})
 			}
@@ -218,7 +218,7 @@ func (a *app) accessExplainCommand() *cobra.Command {
 	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-			allowed, why, err := c.ExplainAccess(ctx, args[0], args[1], args[2])
+			allowed, why, err := c.Admin().ExplainAccess(ctx, args[0], args[1], args[2])
 			if err != nil {
 				return err
 			}
@@ -241,7 +241,7 @@ func (a *app) accessCACommand() *cobra.Command {
 	}
 	cmd.RunE = a.run(func(ctx context.Context, _ []string) error {
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-			text, err := c.Authority(ctx)
+			text, err := c.Admin().Authority(ctx)
 			if err == nil {
 				_, err = a.stdout.Write(text)
 			}

@@ -14,7 +14,7 @@ import (
 
 // append writes the whole input as one conditional batch. The records must share one key, and either all of
 // them are stored or none.
-func (a *app) append(ctx context.Context, topic string, in *input, with *extras, condition client.PutOption) error {
+func (a *app) append(ctx context.Context, topic string, in *input, with *extras, condition client.WriteOption) error {
 	var recs []record.Record
 	var bytes uint64
 	for {
@@ -35,7 +35,7 @@ func (a *app) append(ctx context.Context, topic string, in *input, with *extras,
 	}
 	begin := time.Now()
 	return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-		version, err := c.Append(ctx, topic, recs, condition)
+		version, err := c.AppendIf(ctx, topic, recs, condition)
 		if err != nil {
 			return err
 		}

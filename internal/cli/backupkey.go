@@ -55,7 +55,7 @@ func (a *app) backupKeySetCommand() *cobra.Command {
 				"create one with: head -c 32 /dev/urandom | base64 >backup.key")
 		}
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-			id, err := c.SetBackupKey(ctx, secret)
+			id, err := c.Admin().SetBackupKey(ctx, secret)
 			if err != nil {
 				return err
 			}
@@ -77,7 +77,7 @@ func (a *app) backupKeyRemoveCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: a.run(func(ctx context.Context, _ []string) error {
 			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-				if err := c.RemoveBackupKey(ctx); err != nil {
+				if err := c.Admin().RemoveBackupKey(ctx); err != nil {
 					return err
 				}
 				if a.json {

@@ -137,9 +137,9 @@ func openReader(ctx context.Context, c *client.Client, topic string, f consumeFl
 	filter := func(by client.FilterOption) { reads, subscribes = append(reads, by), append(subscribes, by) }
 	switch {
 	case f.key != nil:
-		filter(client.Key([]byte(*f.key)))
+		filter(client.FilterKey([]byte(*f.key)))
 	case f.prefix != nil:
-		filter(client.KeyPrefix([]byte(*f.prefix)))
+		filter(client.FilterKeyPrefix([]byte(*f.prefix)))
 	}
 	if f.follow {
 		return c.Subscribe(ctx, topic, f.from, subscribes...)

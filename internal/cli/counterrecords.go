@@ -16,7 +16,7 @@ func (a *app) counterDetector(ctx context.Context, c *client.Client, topic strin
 	isCounter := sync.OnceValue(func() bool {
 		ctx, cancel := context.WithTimeout(ctx, a.timeout)
 		defer cancel()
-		d, err := c.DescribeTopic(ctx, topic)
+		d, err := c.Admin().DescribeTopic(ctx, topic)
 		if err != nil {
 			fmt.Fprintf(a.stderr, "quire: values are printed as stored, because the topic's type is unknown: %s\n", oneLine(err.Error()))
 		}

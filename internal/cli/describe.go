@@ -52,7 +52,7 @@ func settingsJSON(values map[string]string) map[string]string {
 	return out
 }
 
-func descriptionJSON(d client.Description) descriptionOut {
+func descriptionJSON(d client.TopicDescription) descriptionOut {
 	out := descriptionOut{topicOut: topicJSON(d.Topic), Ranges: []jsonl.Range{}}
 	if d.Keys != nil {
 		out.Keys = &usageOut{d.Keys.Live, d.Keys.Dead, d.Keys.Reclaimable}
@@ -89,7 +89,7 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
 			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-				d, err := c.DescribeTopic(ctx, args[0])
+				d, err := c.Admin().DescribeTopic(ctx, args[0])
 				if err != nil {
 					return err
 				}
@@ -104,7 +104,7 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 
 // printDescription prints a heading, the settings, and a line for each range
 // and each of its segments.
-func (a *app) printDescription(d descriptionOut, from *client.Description) error {
+func (a *app) printDescription(d descriptionOut, from *client.TopicDescription) error {
 	// Omit the record count for compacted topics. It is misleading, because it excludes records rewritten by
 	// compaction.
 	records := func(n uint64) string {

@@ -69,7 +69,7 @@ func (a *app) printError(err error) int {
 		return 0
 	}
 	row := status.Lookup(coded.Code)
-	hint, exit, told := row.Do, row.Exit, false
+	hint, exit, told := row.Remedy(), row.Exit, false
 	var own *cliError
 	for e := err; errors.As(e, &own); e = own.err {
 		if own.hint != "" {

@@ -20,9 +20,9 @@ func (a *app) groupCommand() *cobra.Command {
 		GroupID: groupData,
 	}
 	for _, sub := range []*cobra.Command{
-		a.readersCommand("groups", (*client.Client).Groups), a.groupDescribeCommand(), a.groupResetCommand(),
+		a.readersCommand("groups", (*client.Admin).Groups), a.groupDescribeCommand(), a.groupResetCommand(),
 		a.deleteReaderCommand("GROUP", "Delete a consumer group", func(ctx context.Context, c *client.Client, topic, name string) error {
-			return c.DeleteGroup(ctx, topic, name)
+			return c.Group(topic, name).Delete(ctx)
 		}),
 	} {
 		cmd.AddCommand(a.withTopicCompletion(sub, cobra.ShellCompDirectiveNoFileComp))
@@ -31,7 +31,7 @@ func (a *app) groupCommand() *cobra.Command {
 }
 
 // readersCommand returns the list subcommand for groups or queues.
-func (a *app) readersCommand(what string, list func(*client.Client, context.Context, string) iter.Seq2[string, error]) *cobra.Command {
+func (a *app) readersCommand(what string, list func(*client.Admin, context.Context, string) iter.Seq2[string, error]) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list TOPIC",
 		Short:   "List the " + what + " of a topic",
@@ -40,7 +40,7 @@ func (a *app) readersCommand(what string, list func(*client.Client, context.Cont
 	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-			for name, err := range list(c, ctx, args[0]) {
+			for name, err := range list(c.Admin(), ctx, args[0]) {
 				if err != nil {
 					return err
 				}
@@ -91,7 +91,7 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-			info, err := c.DescribeGroup(ctx, args[0], args[1])
+			info, err := c.Group(args[0], args[1]).Describe(ctx)
 			if err != nil {
 				return err
 			}
@@ -145,7 +145,7 @@ type groupOut struct {
 	Members []readerOut `json:"members"`
 }
 
-func groupOf(info *client.GroupInfo) groupOut {
+func groupOf(info *client.GroupDescription) groupOut {
 	out := groupOut{lagOut{info.Lag.Records, secondsSince(info.Lag.Oldest)}, info.Cursor, []readerOut{}}
 	for i := range info.Members {
 		m := &info.Members[i]
@@ -170,7 +170,7 @@ func (a *app) groupResetCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			cursor, err := c.ResetGroup(ctx, args[0], args[1], place)
+			cursor, err := c.Group(args[0], args[1]).Reset(ctx, place)
 			if err != nil {
 				return err
 			}

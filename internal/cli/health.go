@@ -101,9 +101,9 @@ func (a *app) clusterRemoveCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
 			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-				remove := c.RemoveNode
+				remove := c.Admin().RemoveNode
 				if acceptLoss {
-					remove = c.RemoveNodeAndLose
+					remove = c.Admin().ForceRemoveNode
 				}
 				if err := remove(ctx, args[0]); err != nil {
 					return err
@@ -124,7 +124,7 @@ func (a *app) clusterRemoveCommand() *cobra.Command {
 
 func (a *app) health(ctx context.Context, show func(*client.ClusterStatus) error) error {
 	return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-		s, err := c.ClusterStatus(ctx)
+		s, err := c.Admin().ClusterStatus(ctx)
 		if err != nil {
 			return err
 		}

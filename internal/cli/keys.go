@@ -75,7 +75,7 @@ func (l *ttlFlags) flags(cmd *cobra.Command, ttl, keep string) {
 	cmd.Flags().BoolVar(&l.keep, "keep-ttl", false, keep)
 }
 
-func (l *ttlFlags) options() (opts []client.PutOption) {
+func (l *ttlFlags) options() (opts []client.WriteOption) {
 	if l.ttl != 0 {
 		opts = append(opts, client.TTL(l.ttl))
 	}
@@ -127,7 +127,7 @@ func (c *conditionFlags) flags(cmd *cobra.Command, absent bool) {
 	cmd.Flags().StringVar(&c.version, "if-version", "", "write only if this is the key's current version (compare-and-set)")
 }
 
-func (c *conditionFlags) options() (opts []client.PutOption) {
+func (c *conditionFlags) options() (opts []client.WriteOption) {
 	if c.absent {
 		opts = append(opts, client.IfAbsent())
 	}

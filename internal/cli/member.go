@@ -21,13 +21,13 @@ func (a *app) consumeGroup(ctx context.Context, topic string, f consumeFlags) er
 		return err
 	}
 	defer c.Close()
-	opts := []client.MemberOption{client.MemberName(f.member), client.BeginAt(f.from)}
+	opts := []client.MemberOption{client.MemberName(f.member), client.StartAt(f.from)}
 	if !f.follow {
-		opts = append(opts, client.PollWait(time.Second))
+		opts = append(opts, client.PollMaxWait(time.Second))
 	}
 	joining, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
-	m, err := c.Join(joining, topic, f.group, opts...)
+	m, err := c.Group(topic, f.group).Join(joining, opts...)
 	if err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func (a *app) consumeGroup(ctx context.Context, topic string, f consumeFlags) er
 		p.reader.idleTimeout = readerIdleTimeout
 	}
 	err = p.printMember(reading, c, m, &f, func() (uint64, error) {
-		info, err := c.DescribeGroup(reading, topic, f.group)
+		info, err := c.Group(topic, f.group).Describe(reading)
 		return info.Lag.Records, err
 	})
 	if e := p.flush(); e != nil {

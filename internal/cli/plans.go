@@ -31,9 +31,9 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 		RunE: a.run(func(ctx context.Context, args []string) error {
 			return a.runUntilInterrupt(ctx, func(ctx context.Context, c *client.Client) error {
 				if cancel {
-					return a.printPlanState(c.CancelDrain(ctx, args[0]), "node", args[0], "stays")
+					return a.printPlanState(c.Admin().CancelDrain(ctx, args[0]), "node", args[0], "stays")
 				}
-				if err := c.DrainNode(ctx, args[0]); err != nil || noWait {
+				if err := c.Admin().DrainNode(ctx, args[0]); err != nil || noWait {
 					return a.printPlanState(err, "node", args[0], "is drained; `quire cluster status` says how far it is")
 				}
 				return a.printPlanState(a.waitDrained(ctx, c, args[0]), "node", args[0], "is drained: `quire cluster remove "+args[0]+"` removes it")
@@ -59,9 +59,9 @@ func (a *app) clusterRebalanceCommand() *cobra.Command {
 		RunE: a.run(func(ctx context.Context, _ []string) error {
 			return a.runUntilInterrupt(ctx, func(ctx context.Context, c *client.Client) error {
 				if cancel {
-					return a.printPlanState(c.CancelRebalance(ctx), "segments", "", "stay where they are")
+					return a.printPlanState(c.Admin().CancelRebalance(ctx), "segments", "", "stay where they are")
 				}
-				if err := c.Rebalance(ctx); err != nil || noWait {
+				if err := c.Admin().Rebalance(ctx); err != nil || noWait {
 					return a.printPlanState(err, "segments", "", "are moved; `quire cluster status` says how far it is")
 				}
 				return a.printPlanState(a.waitRebalanced(ctx, c), "segments", "", "are where they belong")
@@ -97,7 +97,7 @@ func (a *app) pollProgress(
 	meter, most := a.newByteMeter(name, &progress), int64(0)
 	defer func() { meter.End() }()
 	for {
-		s, err := c.ClusterStatus(ctx)
+		s, err := c.Admin().ClusterStatus(ctx)
 		if err != nil {
 			return err
 		}

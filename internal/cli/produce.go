@@ -151,7 +151,7 @@ func (a *app) produce(ctx context.Context, args []string, f produceFlags) error 
 func (a *app) lookUp(ctx context.Context, c *client.Client, topic string) (client.Topic, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
-	d, err := c.DescribeTopic(ctx, topic)
+	d, err := c.Admin().DescribeTopic(ctx, topic)
 	if err == nil && d.Type == "counter" {
 		err = withHint(status.New(status.WrongTopicType, "cannot produce records to topic %q: it is a counter", topic),
 			"use `quire counter add %s KEY DELTA`", topic)

@@ -31,7 +31,7 @@ func (a *app) queueCommand() *cobra.Command {
 		a.receiptCommand("ack", "Acknowledge records as processed", "  quire queue ack mails sender RECEIPT", nil, (*client.Queue).Ack),
 		a.queueNackCommand(), a.queueExtendCommand(),
 		a.queueRejectCommand(),
-		a.readersCommand("queues", (*client.Client).Queues), a.queueDescribeCommand(), a.queueSetCommand(),
+		a.readersCommand("queues", (*client.Admin).Queues), a.queueDescribeCommand(), a.queueSetCommand(),
 		a.deleteReaderCommand("QUEUE", "Delete a queue and its dead letters", func(ctx context.Context, c *client.Client, topic, name string) error {
 			return c.Queue(topic, name).Delete(ctx)
 		}),
@@ -63,7 +63,7 @@ func (a *app) queueClaimCommand() *cobra.Command {
 	durationVar(cmd.Flags(), &wait, "wait", 0, "how long to wait if no record is available")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		return a.withClientWait(ctx, wait, func(ctx context.Context, c *client.Client) error {
-			jobs, err := c.Queue(args[0], args[1]).Claim(ctx, most, client.Lease(lease), client.WaitFor(wait))
+			jobs, err := c.Queue(args[0], args[1]).Claim(ctx, most, client.ClaimLease(lease), client.ClaimMaxWait(wait))
 			if err != nil {
 				return err
 			}
@@ -226,7 +226,7 @@ func (a *app) queueSetCommand() *cobra.Command {
 			return err
 		}
 		return a.withQueue(ctx, args, func(ctx context.Context, q *client.Queue) error {
-			all, err := q.Set(ctx, values)
+			all, err := q.Alter(ctx, values)
 			if err != nil {
 				return err
 			}

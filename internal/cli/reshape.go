@@ -29,7 +29,7 @@ func (a *app) topicSplitCommand() *cobra.Command {
 		}
 		return a.run(func(ctx context.Context, args []string) error {
 			return a.reshape(ctx, "split", args[0], func(ctx context.Context, c *client.Client) error {
-				return c.SplitTopic(ctx, args[0], at)
+				return c.Admin().SplitTopic(ctx, args[0], at)
 			})
 		})(cmd, args)
 	}
@@ -46,7 +46,7 @@ func (a *app) topicMergeCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
 			return a.reshape(ctx, "merged", args[0], func(ctx context.Context, c *client.Client) error {
-				return c.MergeTopic(ctx, args[0])
+				return c.Admin().MergeTopic(ctx, args[0])
 			})
 		}),
 	}
@@ -64,7 +64,7 @@ func (a *app) topicReassignCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
 			return a.reshape(ctx, "reassigned", args[0], func(ctx context.Context, c *client.Client) error {
-				return c.ReassignTopic(ctx, args[0])
+				return c.Admin().ReassignTopic(ctx, args[0])
 			})
 		}),
 	}
@@ -82,9 +82,9 @@ func (a *app) topicCompactCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
 			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-				d, err := c.DescribeTopic(ctx, args[0])
+				d, err := c.Admin().DescribeTopic(ctx, args[0])
 				if err == nil {
-					err = c.CompactTopic(ctx, args[0])
+					err = c.Admin().CompactTopic(ctx, args[0])
 				}
 				if err != nil {
 					return err
@@ -112,7 +112,7 @@ func (a *app) reshape(
 		if err := request(ctx, c); err != nil {
 			return err
 		}
-		d, err := c.DescribeTopic(ctx, name)
+		d, err := c.Admin().DescribeTopic(ctx, name)
 		if err != nil {
 			return err
 		}

@@ -119,7 +119,7 @@ func (l *serveLog) failed(err error) error {
 		return err
 	}
 	err = withCode(err)
-	hint := status.Lookup(status.CodeOf(err)).Do
+	hint := status.Lookup(status.CodeOf(err)).Remedy()
 	if own := (*cliError)(nil); errors.As(err, &own) && own.hint != "" {
 		hint = own.hint
 	}

@@ -25,11 +25,11 @@ func (a *app) tenantCommand() *cobra.Command {
 		GroupID: groupBroker,
 	}
 	cmd.AddCommand(
-		a.quotaCommand((*client.Client).CreateTenant, &cobra.Command{
+		a.quotaCommand((*client.Admin).CreateTenant, &cobra.Command{
 			Use: "create NAME [QUOTA=VALUE...]", Short: "Create a tenant", Args: cobra.MinimumNArgs(1),
 			Example: "  quire tenant create acme storage=10GiB topics=100",
 		}),
-		a.quotaCommand((*client.Client).SetTenantQuota, &cobra.Command{
+		a.quotaCommand((*client.Admin).SetTenantQuota, &cobra.Command{
 			Use: "set NAME QUOTA=VALUE...", Short: "Change the quotas of a tenant, shared by all its identities", Args: cobra.MinimumNArgs(2),
 			Example: "  quire tenant set acme write-bytes=5MiB topics=0",
 		}),
@@ -39,7 +39,7 @@ func (a *app) tenantCommand() *cobra.Command {
 }
 
 func (a *app) accessQuotaCommand() *cobra.Command {
-	return a.quotaCommand((*client.Client).SetQuota, &cobra.Command{
+	return a.quotaCommand((*client.Admin).SetIdentityQuota, &cobra.Command{
 		Use: "quota NAME QUOTA=VALUE...", Short: "Change the quotas of an identity", Args: cobra.MinimumNArgs(2),
 		Example: "  quire access quota shop write-records=1000 connections=20",
 	})
@@ -57,7 +57,9 @@ const quotaHelp = `.
 0 means no limit, which is the default.`
 
 // quotaCommand fills in the help and RunE of cmd, whose arguments are a name followed by quotas.
-func (a *app) quotaCommand(put func(*client.Client, context.Context, string, client.Quota) (bool, error), cmd *cobra.Command) *cobra.Command {
+func (a *app) quotaCommand(
+	put func(*client.Admin, context.Context, string, client.Quota) (client.QuotaResult, error), cmd *cobra.Command,
+) *cobra.Command {
 	cmd.Long = cmd.Short + quotaHelp
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		quota, err := parseQuota(args[1:])
@@ -65,11 +67,11 @@ func (a *app) quotaCommand(put func(*client.Client, context.Context, string, cli
 			return err
 		}
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-			asked, err := put(c, ctx, args[0], quota)
+			result, err := put(c.Admin(), ctx, args[0], quota)
 			if err != nil {
 				return err
 			}
-			if !asked {
+			if !result.AuthRequired {
 				fmt.Fprintln(a.stderr, "quire: this broker does not require authentication, so its clients see all "+
 					"tenants and quotas do not apply to them; see `quire serve --secure`")
 			}
@@ -122,7 +124,7 @@ func (a *app) tenantListCommand() *cobra.Command {
 	}
 	cmd.RunE = a.run(func(ctx context.Context, _ []string) error {
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-			list, err := c.ListTenants(ctx)
+			list, err := client.Collect(c.Admin().Tenants(ctx))
 			var rows [][]string
 			for _, t := range list {
 				rows = append(rows, []string{t.Name, fmt.Sprint(t.Topics), fmt.Sprint(t.StoredBytes), formatQuota(t.Quota)})
@@ -146,7 +148,7 @@ func (a *app) tenantDeleteCommand() *cobra.Command {
 	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-			err := c.DeleteTenant(ctx, args[0])
+			err := c.Admin().DeleteTenant(ctx, args[0])
 			if err == nil && a.json {
 				return a.printJSON(map[string]any{"deleted": args[0]})
 			}

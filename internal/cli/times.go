@@ -32,16 +32,16 @@ func (a *app) parsePosition(text string) (client.From, error) {
 	text = strings.TrimSpace(text)
 	switch strings.ToLower(text) {
 	case "start":
-		return client.Start(), nil
+		return client.FromStart(), nil
 	case "end":
-		return client.End(), nil
+		return client.FromEnd(), nil
 	}
 	// Every cursor starts with "c" and is too long to be a mistyped keyword.
 	if strings.HasPrefix(text, "c") && len(text) > 24 {
-		return client.Cursor(text), nil
+		return client.FromCursor(text), nil
 	}
 	if ago, err := catalog.ParseDuration(text); err == nil && text != "0" {
-		return client.At(time.Now().Add(-ago)), nil
+		return client.FromTime(time.Now().Add(-ago)), nil
 	}
 	t, local, err := readTime(text, "")
 	if err != nil {
@@ -51,5 +51,5 @@ func (a *app) parsePosition(text string) (client.From, error) {
 	if _, offset := t.Local().Zone(); local && offset != 0 && len(text) > len(time.DateOnly) {
 		fmt.Fprintf(a.stderr, "quire: %s has no time zone, assuming UTC\n", text)
 	}
-	return client.At(t), nil
+	return client.FromTime(t), nil
 }

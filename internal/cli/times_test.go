@@ -54,8 +54,8 @@ func TestPositionMustBeTimeOrCursor(t *testing.T) {
 	a := &app{stderr: &stderr}
 	const cursor = "cgCK5icKvT9JyTUidN_O1DwBAgLIBAAqs3Vt"
 	for text, want := range map[string]client.From{
-		"start": client.Start(), "END": client.End(), cursor: client.Cursor(cursor), " " + cursor + "\n": client.Cursor(cursor),
-		"2026-12-24": client.At(time.Date(2026, 12, 24, 0, 0, 0, 0, time.UTC)),
+		"start": client.FromStart(), "END": client.FromEnd(), cursor: client.FromCursor(cursor), " " + cursor + "\n": client.FromCursor(cursor),
+		"2026-12-24": client.FromTime(time.Date(2026, 12, 24, 0, 0, 0, 0, time.UTC)),
 	} {
 		if got, err := a.parsePosition(text); err != nil || got.String() != want.String() {
 			t.Errorf("%q: %s, %v", text, got, err)

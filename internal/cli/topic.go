@@ -88,10 +88,10 @@ func (a *app) topicCreateCommand() *cobra.Command {
 		}
 		return a.run(func(ctx context.Context, args []string) error {
 			return a.runTopicRequest(ctx, "created", func(ctx context.Context, c *client.Client) (client.Topic, error) {
-				t, err := c.CreateTopic(ctx, args[0], cfg)
+				t, err := c.Admin().CreateTopic(ctx, args[0], cfg)
 				for n := 1; n < ranges && err == nil; n++ {
 					// Each call splits the widest range, which keeps the ranges similar in width.
-					if err = c.SplitTopic(ctx, args[0], nil); err != nil {
+					if err = c.Admin().SplitTopic(ctx, args[0], nil); err != nil {
 						err = fmt.Errorf("the topic was created with only %d ranges; add more with `quire topic split`: %w", n, err)
 					}
 				}
@@ -115,7 +115,7 @@ func (a *app) topicSetCommand() *cobra.Command {
 				return err
 			}
 			return a.runTopicRequest(ctx, "changed", func(ctx context.Context, c *client.Client) (client.Topic, error) {
-				t, err := c.AlterTopic(ctx, args[0], changes)
+				t, err := c.Admin().AlterTopic(ctx, args[0], changes)
 				return t, explainReplicas(err, changes)
 			})
 		}),
@@ -172,7 +172,7 @@ func (a *app) topicDeleteCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
 			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-				if err := c.DeleteTopic(ctx, args[0]); err != nil {
+				if err := c.Admin().DeleteTopic(ctx, args[0]); err != nil {
 					return err
 				}
 				if a.json {
@@ -223,10 +223,10 @@ func (a *app) topicListCommand() *cobra.Command {
 func (a *app) listTopics(ctx context.Context, internal bool) (topics []client.Topic, err error) {
 	var opts []client.ListOption
 	if internal {
-		opts = append(opts, client.Internal())
+		opts = append(opts, client.ListInternal())
 	}
 	err = a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-		for t, err := range c.Topics(ctx, opts...) {
+		for t, err := range c.Admin().Topics(ctx, opts...) {
 			if err != nil {
 				return err
 			}

@@ -44,7 +44,7 @@ func (a *app) splitVnodeCommand() *cobra.Command {
 			if err != nil {
 				return status.New(status.UsageError, "invalid vnode number %q: see `quire cluster vnodes list`", args[0])
 			}
-			return a.addVnodes(ctx, (*client.Client).SplitVnode, number)
+			return a.addVnodes(ctx, (*client.Admin).SplitVnode, number)
 		}),
 	}
 }
@@ -63,7 +63,7 @@ func (a *app) growVnodesCommand() *cobra.Command {
 			if to == 0 {
 				return status.New(status.UsageError, "--to is required: set it to the target number of vnodes")
 			}
-			return a.addVnodes(ctx, (*client.Client).GrowVnodes, to)
+			return a.addVnodes(ctx, (*client.Admin).GrowVnodes, to)
 		}),
 	}
 	cmd.Flags().IntVar(&to, "to", 0, "target number of vnodes")
@@ -71,8 +71,8 @@ func (a *app) growVnodesCommand() *cobra.Command {
 }
 
 // addVnodes calls add to create vnodes, and then lists all vnodes.
-func (a *app) addVnodes(ctx context.Context, add func(*client.Client, context.Context, int) error, n int) error {
-	if err := a.runUntilInterrupt(ctx, func(ctx context.Context, c *client.Client) error { return add(c, ctx, n) }); err != nil {
+func (a *app) addVnodes(ctx context.Context, add func(*client.Admin, context.Context, int) error, n int) error {
+	if err := a.runUntilInterrupt(ctx, func(ctx context.Context, c *client.Client) error { return add(c.Admin(), ctx, n) }); err != nil {
 		return err
 	}
 	return a.health(ctx, a.printVnodes)

@@ -35,7 +35,7 @@ func TestWatchResyncsAfterCompactionGap(t *testing.T) {
 		"cache":   {func() error { return put("first") }, func() error { return put("last") }, func() error { return put(large) }, 24, `"resync-end"`, `"value":"last"`},
 		"counter": {func() error { return add(1) }, func() error { return add(41) }, func() error { return add(0) }, 24 * mib / record.MaxKey, `"sum":1}`, `"sum":42`},
 	} {
-		if _, err := c.CreateTopic(t.Context(), typ, client.TopicConfig{Type: typ}); err != nil {
+		if _, err := c.Admin().CreateTopic(t.Context(), typ, client.TopicConfig{Type: typ}); err != nil {
 			t.Fatal(err)
 		}
 		if err := tt.first(); err != nil {
@@ -87,13 +87,13 @@ func supersede(t *testing.T, c *client.Client, topic string, more func() error, 
 		})
 	}
 	writing.Wait()
-	if err := c.CompactTopic(t.Context(), topic); err != nil {
+	if err := c.Admin().CompactTopic(t.Context(), topic); err != nil {
 		t.Error(err)
 	}
 	look := time.NewTicker(10 * time.Millisecond)
 	defer look.Stop()
 	for range 3000 {
-		if d, err := c.DescribeTopic(t.Context(), topic); err == nil && d.Bytes() < 2*mib {
+		if d, err := c.Admin().DescribeTopic(t.Context(), topic); err == nil && d.Bytes() < 2*mib {
 			return
 		}
 		<-look.C

@@ -70,10 +70,10 @@ func (a *app) whyCommand() *cobra.Command {
 		var filter *client.FilterOption
 		switch {
 		case flags.Changed("key"):
-			by := client.Key([]byte(*key))
+			by := client.FilterKey([]byte(*key))
 			filter = &by
 		case flags.Changed("key-prefix"):
-			by := client.KeyPrefix([]byte(*prefix))
+			by := client.FilterKeyPrefix([]byte(*prefix))
 			filter = &by
 		}
 		return a.run(func(ctx context.Context, args []string) error {
@@ -117,7 +117,7 @@ func (a *app) whyCommand() *cobra.Command {
 // hotKeys describes the keys that receive nearly all writes of their range. Such a key limits throughput,
 // because only one worker at a time can process it.
 func hotKeys(ctx context.Context, c *client.Client, topic string) string {
-	d, err := c.DescribeTopic(ctx, topic)
+	d, err := c.Admin().DescribeTopic(ctx, topic)
 	if err != nil {
 		return "" // this information is optional
 	}
@@ -147,11 +147,11 @@ func why(ctx context.Context, c *client.Client, topic string, from client.From, 
 	if is, err := diagnoseBlocked(ctx, c, &r); is || err != nil {
 		return r, err
 	}
-	next, err := c.Fetch(ctx, topic, from, client.MaxRecords(1), client.MaxBytes(1))
+	next, err := c.Fetch(ctx, topic, from, client.FetchMaxRecords(1), client.FetchMaxBytes(1))
 	var coded *status.Error
 	switch {
 	case errors.As(err, &coded) && isCause(coded.Code):
-		r.Cause, r.Code, r.What, r.Do = causeRefused, coded.Code, coded.Message, status.Lookup(coded.Code).Do
+		r.Cause, r.Code, r.What, r.Do = causeRefused, coded.Code, coded.Message, status.Lookup(coded.Code).Remedy()
 		return r, nil
 	case err != nil:
 		return r, err
@@ -186,7 +186,7 @@ func isCause(code status.Code) bool {
 
 // visibleStatus returns the cluster status, or an empty status if the client lacks permission to see it.
 func visibleStatus(ctx context.Context, c *client.Client) (client.ClusterStatus, error) {
-	s, err := c.ClusterStatus(ctx)
+	s, err := c.Admin().ClusterStatus(ctx)
 	if status.CodeOf(err) == status.NotPermitted {
 		return client.ClusterStatus{}, nil
 	}
@@ -220,7 +220,7 @@ func diagnoseAtEnd(ctx context.Context, c *client.Client, r reason) (reason, err
 		r.Do = "free disk space or lower retention; producers then resume automatically"
 		return r, nil
 	}
-	d, err := c.DescribeTopic(ctx, r.Topic)
+	d, err := c.Admin().DescribeTopic(ctx, r.Topic)
 	if err != nil {
 		return r, err
 	}

@@ -23,7 +23,7 @@ func TestWhyReportsGap(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	if _, err := c.CreateTopic(ctx, "t", client.TopicConfig{Settings: map[string]string{"segment-bytes": "64KiB"}}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "t", client.TopicConfig{Settings: map[string]string{"segment-bytes": "64KiB"}}); err != nil {
 		t.Fatal(err)
 	}
 	value := []byte(strings.Repeat("x", 100_000)) // each fills a segment
@@ -32,18 +32,18 @@ func TestWhyReportsGap(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	first, err := c.Fetch(ctx, "t", client.Start(), client.MaxRecords(1))
+	first, err := c.Fetch(ctx, "t", client.FromStart(), client.FetchMaxRecords(1))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.AlterTopic(ctx, "t", map[string]string{"retention-bytes": "100000"}); err != nil {
+	if _, err := c.Admin().AlterTopic(ctx, "t", map[string]string{"retention-bytes": "100000"}); err != nil {
 		t.Fatal(err)
 	}
 	// The broker applies retention once per second.
 	ticks := time.NewTicker(50 * time.Millisecond)
 	defer ticks.Stop()
 	for range 600 {
-		r, err := why(ctx, c, "t", client.Cursor(first.Cursor), nil)
+		r, err := why(ctx, c, "t", client.FromCursor(first.Cursor), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

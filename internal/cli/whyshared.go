@@ -15,7 +15,7 @@ func whyGroup(ctx context.Context, c *client.Client, topic, group string) (reaso
 	if is, err := diagnoseBlocked(ctx, c, &r); is || err != nil {
 		return r, err
 	}
-	info, err := c.DescribeGroup(ctx, topic, group)
+	info, err := c.Group(topic, group).Describe(ctx)
 	if diagnoseRejection(&r, err) {
 		return r, nil
 	}
@@ -94,6 +94,6 @@ func diagnoseRejection(r *reason, err error) bool {
 	if !errors.As(err, &coded) || !isCause(coded.Code) && coded.Code != status.WrongTopicType && coded.Code != status.ReaderNotFound {
 		return false
 	}
-	r.Cause, r.Code, r.What, r.Do = causeRefused, coded.Code, coded.Message, status.Lookup(coded.Code).Do
+	r.Cause, r.Code, r.What, r.Do = causeRefused, coded.Code, coded.Message, status.Lookup(coded.Code).Remedy()
 	return true
 }

@@ -137,7 +137,7 @@ func (m *member) commit() bool {
 		case err == nil:
 			g.committed[r.name] = time.Now()
 			g.w.counts["committed"]++
-		case status.Lookup(status.CodeOf(err)).Outcome == status.Maybe:
+		case status.Lookup(status.CodeOf(err)).Outcome == status.MaybeApplied:
 			g.maybe[r.name] = true
 		}
 	}

@@ -360,7 +360,7 @@ func (q *simQueue) say(u *user, g *grant, verdict quirev1.SettleRequest_Verdict,
 
 // isMaybe says whether a request that ended with err may have had an effect.
 func isMaybe(err error) bool {
-	return err != nil && status.Lookup(status.CodeOf(err)).Outcome == status.Maybe
+	return err != nil && status.Lookup(status.CodeOf(err)).Outcome == status.MaybeApplied
 }
 
 // settleDead redrives or discards dead letters, some of them repeatedly.

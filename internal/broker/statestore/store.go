@@ -64,7 +64,7 @@ func (s *Store) Put(ctx context.Context, key, value []byte, version string) (str
 		if a.err == nil {
 			return a.res.Version, nil
 		}
-		doubtful = doubtful || status.Lookup(status.CodeOf(a.err)).Outcome == status.Maybe
+		doubtful = doubtful || status.Lookup(status.CodeOf(a.err)).Outcome == status.MaybeApplied
 		now, err := s.Get(ctx, key)
 		switch {
 		case ctx.Err() != nil:

@@ -29,7 +29,7 @@ func (b *Manager) OpenProducer(topic, name string) (id batch.ProducerID, session
 	if session, err = t.nextSession(); err != nil {
 		return id, 0, err
 	}
-	if err = t.fence(id, session); err != nil && status.Lookup(status.CodeOf(err)).Outcome != status.No {
+	if err = t.fence(id, session); err != nil && status.Lookup(status.CodeOf(err)).Outcome != status.NotApplied {
 		err = status.New(status.Unavailable, "fence the producer's earlier sessions: %w", err) // no record was written
 	}
 	return id, session, err

@@ -59,7 +59,7 @@ func (u *Upload) Append(b []byte) error {
 		parts = nil
 		for _, p := range sent {
 			retry, failed := u.handleOutcome(&p)
-			stored = stored || p.err == nil || status.Lookup(status.CodeOf(p.err)).Outcome != status.No
+			stored = stored || p.err == nil || status.Lookup(status.CodeOf(p.err)).Outcome != status.NotApplied
 			if parts = append(parts, retry...); err == nil {
 				err = failed
 			}

@@ -29,9 +29,9 @@ func newSecuredCluster(t *testing.T) *securedCluster {
 	t.Helper()
 	c := &securedCluster{server: serve(t, newDisk(), true, 0)}
 	c.admin = dial(t, c.adminURL)
-	_, err := c.admin.CreateTenant(t.Context(), "acme", client.Quota{"topics": 3})
+	_, err := c.admin.Admin().CreateTenant(t.Context(), "acme", client.Quota{"topics": 3})
 	must(t, err)
-	_, err = c.admin.CreateTopic(t.Context(), "acme/default/orders", client.TopicConfig{})
+	_, err = c.admin.Admin().CreateTopic(t.Context(), "acme/default/orders", client.TopicConfig{})
 	must(t, err)
 	grant(t, c.admin, client.Access{Name: "writer", Role: true, Allow: []string{"write:orders"}})
 	c.shopURL = grant(t, c.admin, client.Access{Name: "shop", Tenant: "acme", Roles: []string{"writer"}, Quota: client.Quota{"connections": 9}})
@@ -41,9 +41,9 @@ func newSecuredCluster(t *testing.T) *securedCluster {
 
 func grant(t *testing.T, admin *client.Client, a client.Access) string {
 	t.Helper()
-	url, _, err := admin.Grant(t.Context(), a, 0)
+	grant, err := admin.Admin().Grant(t.Context(), a, 0)
 	must(t, err)
-	return url
+	return grant.URL
 }
 
 // backUp takes a backup with the backup role.
@@ -77,9 +77,9 @@ func compareAccess(t *testing.T, a, b *client.Client) {
 	var tenants [2][]client.Tenant
 	for i, c := range []*client.Client{a, b} {
 		var err error
-		identities[i], err = c.ListAccess(t.Context())
+		identities[i], err = client.Collect(c.Admin().Identities(t.Context()))
 		must(t, err)
-		tenants[i], err = c.ListTenants(t.Context())
+		tenants[i], err = client.Collect(c.Admin().Tenants(t.Context()))
 		must(t, err)
 	}
 	diff := cmp.Diff(identities[0], identities[1], cmpopts.IgnoreFields(client.Access{}, "Tokens")) +
@@ -91,7 +91,7 @@ func compareAccess(t *testing.T, a, b *client.Client) {
 
 func TestRestoreWithKeyKeepsCredentials(t *testing.T) {
 	c := newSecuredCluster(t)
-	id, err := c.admin.SetBackupKey(t.Context(), testSecret)
+	id, err := c.admin.Admin().SetBackupKey(t.Context(), testSecret)
 	must(t, err)
 	key, err := acl.DeriveBackupKey(testSecret)
 	must(t, err)
@@ -107,9 +107,9 @@ func TestRestoreWithKeyKeepsCredentials(t *testing.T) {
 	compareAccess(t, c.admin, admin)
 	_, err = dial(t, c.at(restored, c.shopURL)).Produce(t.Context(), "orders", record.Record{Value: []byte("x")})
 	must(t, err)
-	before, err := c.admin.Authority(t.Context())
+	before, err := c.admin.Admin().Authority(t.Context())
 	must(t, err)
-	if after, err := admin.Authority(t.Context()); err != nil || !bytes.Equal(before, after) {
+	if after, err := admin.Admin().Authority(t.Context()); err != nil || !bytes.Equal(before, after) {
 		t.Errorf("the CA certificate changed: %v", err)
 	}
 	next, err := backup.NewDir(newDisk(), "/b").Create(t.Context(), admin, backup.Config{})
@@ -124,14 +124,14 @@ func TestRestoreWithoutKeyKeepsPermissionsOnly(t *testing.T) {
 	if created.Coverage() != backup.AccessWithoutSecrets {
 		t.Errorf("a backup without a key has coverage %d", created.Coverage())
 	}
-	_, err := c.admin.SetBackupKey(t.Context(), testSecret)
+	_, err := c.admin.Admin().SetBackupKey(t.Context(), testSecret)
 	must(t, err)
 	encrypted, _ := c.backUp()
 	for _, dir := range []*backup.Dir{plain, encrypted} {
 		restored := serve(t, restoreDisk(t, dir, nil, backup.AccessWithoutSecrets), true, 0)
 		admin := dial(t, restored.adminURL)
 		compareAccess(t, c.admin, admin)
-		list, err := admin.ListAccess(t.Context())
+		list, err := client.Collect(admin.Admin().Identities(t.Context()))
 		must(t, err)
 		for _, a := range list {
 			if a.Name != "admin" && len(a.Tokens) > 0 {
@@ -141,7 +141,7 @@ func TestRestoreWithoutKeyKeepsPermissionsOnly(t *testing.T) {
 		_, err = dial(t, grant(t, admin, client.Access{Name: "shop"})).Produce(t.Context(), "orders", record.Record{Value: []byte("x")})
 		must(t, err)
 	}
-	must(t, c.admin.RemoveBackupKey(t.Context()))
+	must(t, c.admin.Admin().RemoveBackupKey(t.Context()))
 	if _, created := c.backUp(); created.Access.KeyID() != "" {
 		t.Error("a backup has secrets after the key was removed")
 	}
@@ -149,7 +149,7 @@ func TestRestoreWithoutKeyKeepsPermissionsOnly(t *testing.T) {
 
 func TestWrongKeyFailsBeforeRestoreWrites(t *testing.T) {
 	c := newSecuredCluster(t)
-	_, err := c.admin.SetBackupKey(t.Context(), testSecret)
+	_, err := c.admin.Admin().SetBackupKey(t.Context(), testSecret)
 	must(t, err)
 	dir, _ := c.backUp()
 	disk := newDisk()
@@ -163,14 +163,14 @@ func TestBackupRoleOnlyTakesBackups(t *testing.T) {
 	c := newSecuredCluster(t)
 	ctx, shop := t.Context(), dial(t, c.shopURL)
 	errs := map[string]error{}
-	_, errs["set the key"] = c.cron.SetBackupKey(ctx, testSecret)
-	errs["remove the key"] = c.cron.RemoveBackupKey(ctx)
-	_, _, errs["grant"] = c.cron.Grant(ctx, client.Access{Name: "cron", Roles: []string{"admin"}}, 0)
-	_, errs["create a topic"] = c.cron.CreateTopic(ctx, "t", client.TopicConfig{})
-	errs["grow vnodes"] = c.cron.GrowVnodes(ctx, 2)
-	_, _, errs["export without the role"] = shop.BackupAccess(ctx, "")
-	_, errs["read the catalog without the role"] = shop.BackupCatalog(ctx, "", "")
-	_, errs["read records without the role"] = shop.BackupRecords(ctx, client.BackupPart{Topic: make([]byte, 16)})
+	_, errs["set the key"] = c.cron.Admin().SetBackupKey(ctx, testSecret)
+	errs["remove the key"] = c.cron.Admin().RemoveBackupKey(ctx)
+	_, errs["grant"] = c.cron.Admin().Grant(ctx, client.Access{Name: "cron", Roles: []string{"admin"}}, 0)
+	_, errs["create a topic"] = c.cron.Admin().CreateTopic(ctx, "t", client.TopicConfig{})
+	errs["grow vnodes"] = c.cron.Admin().GrowVnodes(ctx, 2)
+	_, _, errs["export without the role"] = shop.Admin().BackupAccess(ctx, "")
+	_, errs["read the catalog without the role"] = shop.Admin().BackupCatalog(ctx, "", "")
+	_, errs["read records without the role"] = shop.Admin().BackupRecords(ctx, client.BackupPart{Topic: make([]byte, 16)})
 	for what, err := range errs {
 		if status.CodeOf(err) != status.NotPermitted {
 			t.Errorf("%s: %v", what, err)

@@ -33,7 +33,7 @@ func newCluster(t *testing.T) *cluster {
 	c := &cluster{t: t, dir: t.TempDir()}
 	c.open()
 	t.Cleanup(func() { c.close() })
-	if _, err := c.CreateTopic(t.Context(), "orders", client.TopicConfig{Settings: map[string]string{"segment-bytes": "65536"}}); err != nil {
+	if _, err := c.Admin().CreateTopic(t.Context(), "orders", client.TopicConfig{Settings: map[string]string{"segment-bytes": "65536"}}); err != nil {
 		t.Fatal(err)
 	}
 	return c

@@ -71,12 +71,12 @@ type keyWriter struct {
 }
 
 // write calls f in the background, passing the key's remaining TTL if it has one. Expired keys are skipped.
-func (w *keyWriter) write(size int, expires time.Time, f func(...client.PutOption) error) error {
+func (w *keyWriter) write(size int, expires time.Time, f func(...client.WriteOption) error) error {
 	if err := w.pace.wait(w.ctx, size); err != nil {
 		return err
 	}
 	w.group.Go(func() error {
-		var opts []client.PutOption
+		var opts []client.WriteOption
 		if !expires.IsZero() {
 			left := time.Until(expires)
 			if left <= 0 {
@@ -93,7 +93,7 @@ func (w *keyWriter) write(size int, expires time.Time, f func(...client.PutOptio
 func (w *keyWriter) values(from, to *client.Cache) error {
 	for item, err := range from.Scan(w.ctx, nil) {
 		if err == nil {
-			err = w.write(len(item.Key)+len(item.Value), item.Expires, func(opts ...client.PutOption) error {
+			err = w.write(len(item.Key)+len(item.Value), item.Expires, func(opts ...client.WriteOption) error {
 				_, err := to.Put(w.ctx, item.Key, item.Value, opts...)
 				return err
 			})
@@ -108,7 +108,7 @@ func (w *keyWriter) values(from, to *client.Cache) error {
 func (w *keyWriter) sums(from, to *client.Counter) error {
 	for sum, err := range from.Scan(w.ctx, nil) {
 		if err == nil {
-			err = w.write(len(sum.Key)+8, sum.Expires, func(opts ...client.PutOption) error {
+			err = w.write(len(sum.Key)+8, sum.Expires, func(opts ...client.WriteOption) error {
 				_, err := to.Add(w.ctx, sum.Key, sum.Sum, opts...)
 				return err
 			})

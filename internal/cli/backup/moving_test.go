@@ -31,7 +31,7 @@ func (m *moving) BackupCatalog(ctx context.Context, topic, after string) (client
 			m.seen = true
 		}
 	}
-	return m.cluster.BackupCatalog(ctx, topic, after)
+	return m.cluster.Admin().BackupCatalog(ctx, topic, after)
 }
 
 func (m *moving) BackupRecords(ctx context.Context, p client.BackupPart) (client.BackupRecords, error) {
@@ -42,17 +42,17 @@ func (m *moving) BackupRecords(ctx context.Context, p client.BackupPart) (client
 		m.happen()
 		m.happen = nil
 	}
-	return m.cluster.BackupRecords(ctx, p)
+	return m.cluster.Admin().BackupRecords(ctx, p)
 }
 
 // until waits for the topic's description to satisfy f.
-func (c *cluster) until(what string, f func(*client.Description) bool, topic string) {
+func (c *cluster) until(what string, f func(*client.TopicDescription) bool, topic string) {
 	c.t.Helper()
 	deadline := time.After(time.Minute)
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		d, err := c.DescribeTopic(c.t.Context(), topic)
+		d, err := c.Admin().DescribeTopic(c.t.Context(), topic)
 		if err != nil {
 			c.t.Fatal(err)
 		}
@@ -72,20 +72,20 @@ func TestBackupOmitsSegmentsRemovedByRetention(t *testing.T) {
 	c := newCluster(t)
 	c.produce(5)
 	from := &moving{cluster: c, write: func() { c.produce(25) }, happen: func() {
-		if _, err := c.AlterTopic(t.Context(), "orders", map[string]string{"retention-bytes": "200000"}); err != nil {
+		if _, err := c.Admin().AlterTopic(t.Context(), "orders", map[string]string{"retention-bytes": "200000"}); err != nil {
 			t.Fatal(err)
 		}
-		c.until("retention", func(d *client.Description) bool { return d.Ranges[0].Start > 0 }, "orders")
+		c.until("retention", func(d *client.TopicDescription) bool { return d.Ranges[0].Start > 0 }, "orders")
 	}}
 	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
 	if _, err := dir.Create(t.Context(), from, backup.Config{}); err != nil {
 		t.Fatal(err)
 	}
-	here, err := c.Fetch(t.Context(), "orders", client.Start())
+	here, err := c.Fetch(t.Context(), "orders", client.FromStart())
 	if err != nil {
 		t.Fatal(err)
 	}
-	there, err := c.restored(dir).Fetch(t.Context(), "orders", client.Start())
+	there, err := c.restored(dir).Fetch(t.Context(), "orders", client.FromStart())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +103,7 @@ func TestBackupIncludesValuesMovedByCompaction(t *testing.T) {
 func backUpBesideCompaction(t *testing.T, late bool) {
 	c := newCluster(t)
 	settings := map[string]string{"segment-bytes": "65536"}
-	if _, err := c.CreateTopic(t.Context(), "cache", client.TopicConfig{Type: "cache", Settings: settings}); err != nil {
+	if _, err := c.Admin().CreateTopic(t.Context(), "cache", client.TopicConfig{Type: "cache", Settings: settings}); err != nil {
 		t.Fatal(err)
 	}
 	want := map[string]string{}
@@ -125,10 +125,10 @@ func backUpBesideCompaction(t *testing.T, late bool) {
 	}
 	from := &moving{cluster: c, write: write, late: late, happen: func() {
 		first := uint64(0)
-		c.until("a compaction", func(d *client.Description) bool {
+		c.until("a compaction", func(d *client.TopicDescription) bool {
 			if first == 0 {
 				first = d.Ranges[0].Segments[0].ID
-				if err := c.CompactTopic(t.Context(), "cache"); err != nil {
+				if err := c.Admin().CompactTopic(t.Context(), "cache"); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -64,7 +64,7 @@ func TestBackupToleratesOnlyUnsupportedDirectorySync(t *testing.T) {
 		}
 		_, err := dir.RestoreTopics(t.Context(), backup.TopicTarget{Client: c.Client, Topic: "orders", As: "again"})
 		must(t, err)
-		must(t, c.DeleteTopic(t.Context(), "again"))
+		must(t, c.Admin().DeleteTopic(t.Context(), "again"))
 	}
 	if _, err := backup.NewDir(failingDirSync{newDisk(), syscall.EIO}, "/b").Create(t.Context(), c, backup.Config{}); err == nil {
 		t.Error("an I/O error was ignored")

@@ -21,7 +21,7 @@ func (r *reading) BackupCatalog(ctx context.Context, topic, after string) (clien
 		r.produce(3)
 		r.take(r.member, 3)
 	}
-	return r.cluster.BackupCatalog(ctx, topic, after)
+	return r.cluster.Admin().BackupCatalog(ctx, topic, after)
 }
 
 // take reads and commits n records as the member m.
@@ -45,7 +45,7 @@ func (c *cluster) take(m *client.Member, n int) {
 func TestRestoredGroupIsNotAheadOfTopic(t *testing.T) {
 	c := newCluster(t)
 	c.produce(3)
-	member, err := c.Join(t.Context(), "orders", "g", client.Session(time.Second))
+	member, err := c.Group("orders", "g").Join(t.Context(), client.MemberSessionTimeout(time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,11 +55,11 @@ func TestRestoredGroupIsNotAheadOfTopic(t *testing.T) {
 		t.Fatal(err)
 	}
 	there := &cluster{Client: c.restored(dir), t: t}
-	info, err := there.DescribeGroup(t.Context(), "orders", "g")
+	info, err := there.Group("orders", "g").Describe(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if member, err = there.Join(t.Context(), "orders", "g"); err != nil {
+	if member, err = there.Group("orders", "g").Join(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	there.produce(2)

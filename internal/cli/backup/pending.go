@@ -54,14 +54,14 @@ func (p *pendingRestores) clear(ctx context.Context, c *client.Client) (left []s
 	for _, id := range names {
 		incomplete[id] = id != lockFile
 	}
-	for t, err := range c.Topics(ctx) {
+	for t, err := range c.Admin().Topics(ctx) {
 		if err != nil {
 			return left, err
 		}
 		if !incomplete[t.ID] {
 			continue
 		}
-		if err := c.DeleteTopic(ctx, t.Name); err != nil {
+		if err := c.Admin().DeleteTopic(ctx, t.Name); err != nil {
 			return left, fmt.Errorf("topic %s is incomplete and has to be deleted: %w", t.Name, err)
 		}
 		left = append(left, t.Name)

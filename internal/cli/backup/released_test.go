@@ -22,7 +22,7 @@ func TestReleasedBackupRestores(t *testing.T) {
 	t.Run("new cluster", func(t *testing.T) {
 		s := serve(t, restoreDisk(t, dir, &acl.BackupKey{1}, backup.NoAccess), false, 0)
 		checkReleasedData(s)
-		group, err := dial(t, s.nativeAddr).DescribeGroup(t.Context(), "orders", "billing")
+		group, err := dial(t, s.nativeAddr).Group("orders", "billing").Describe(t.Context())
 		if err != nil || group.Lag.Records != 50 {
 			t.Errorf("the group lags by %d records, want 50: %v", group.Lag.Records, err)
 		}
@@ -30,10 +30,10 @@ func TestReleasedBackupRestores(t *testing.T) {
 	t.Run("running cluster", func(t *testing.T) {
 		s := serve(t, newDisk(), false, 0)
 		c := dial(t, s.nativeAddr)
-		_, err := c.CreateTenant(t.Context(), "acme", nil)
+		_, err := c.Admin().CreateTenant(t.Context(), "acme", nil)
 		must(t, err)
-		must(t, c.DeleteTopic(t.Context(), "redis"))
-		must(t, c.DeleteTopic(t.Context(), "redis.streams"))
+		must(t, c.Admin().DeleteTopic(t.Context(), "redis"))
+		must(t, c.Admin().DeleteTopic(t.Context(), "redis.streams"))
 		_, err = dir.RestoreTopics(t.Context(), backup.TopicTarget{Client: c, Scratch: t.TempDir()})
 		must(t, err)
 		checkReleasedData(s)
@@ -44,7 +44,7 @@ func checkReleasedData(s *server) {
 	t, c := s.t, dial(s.t, s.nativeAddr)
 	t.Helper()
 	for topic, want := range map[string]int{"orders": 80, "acme/default/orders": 1} {
-		reading, err := c.Read(t.Context(), topic, client.Start())
+		reading, err := c.Read(t.Context(), topic, client.FromStart())
 		must(t, err)
 		got := 0
 		for _, err := range reading.All() {

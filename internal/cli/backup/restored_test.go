@@ -57,7 +57,7 @@ func TestRestoreKeepsQueueState(t *testing.T) {
 	queue := c.restored(dir).Queue("orders", "q")
 	var dead, got []string
 	for len(got) < 2 {
-		jobs, err := queue.Claim(t.Context(), 10, client.WaitFor(10*time.Second))
+		jobs, err := queue.Claim(t.Context(), 10, client.ClaimMaxWait(10*time.Second))
 		if err != nil || len(jobs) == 0 {
 			t.Fatalf("after %q: %d records, %v", got, len(jobs), err)
 		}
@@ -90,7 +90,7 @@ func TestRetentionDoesNotDeleteRestoredRecords(t *testing.T) {
 	c := newCluster(t)
 	c.produce(1)
 	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
-	if _, err := c.AlterTopic(t.Context(), "orders", map[string]string{"retention-age": "7d"}); err != nil {
+	if _, err := c.Admin().AlterTopic(t.Context(), "orders", map[string]string{"retention-age": "7d"}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := dir.Create(t.Context(), c, backup.Config{}); err != nil {
@@ -105,7 +105,7 @@ func TestRetentionDoesNotDeleteRestoredRecords(t *testing.T) {
 			t.Fatalf("after %d days: %+v, %v", days, got.Later, err)
 		}
 		there.open()
-		topic, err := there.DescribeTopic(t.Context(), "orders")
+		topic, err := there.Admin().DescribeTopic(t.Context(), "orders")
 		if age := topic.Settings["retention-age"]; err != nil || (age == "7d") != (want == nil) {
 			t.Errorf("after %d days the topic has a retention-age of %q, %v", days, age, err)
 		}
@@ -118,7 +118,7 @@ func TestRetentionDoesNotDeleteRestoredRecords(t *testing.T) {
 func TestCursorsFromAfterBackupAreNotMisread(t *testing.T) {
 	c := newCluster(t)
 	c.produce(5)
-	if _, err := c.CreateTopic(t.Context(), "cache", client.TopicConfig{Type: "cache"}); err != nil {
+	if _, err := c.Admin().CreateTopic(t.Context(), "cache", client.TopicConfig{Type: "cache"}); err != nil {
 		t.Fatal(err)
 	}
 	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
@@ -132,7 +132,7 @@ func TestCursorsFromAfterBackupAreNotMisread(t *testing.T) {
 		}
 		c.produce(1)
 	}
-	seen, err := c.Fetch(t.Context(), "orders", client.Start())
+	seen, err := c.Fetch(t.Context(), "orders", client.FromStart())
 	if err != nil || len(seen.Records) != 8 {
 		t.Fatalf("%d records, %v", len(seen.Records), err)
 	}
@@ -150,7 +150,7 @@ func TestCursorsFromAfterBackupAreNotMisread(t *testing.T) {
 	if _, err := now.Cache("cache").Put(t.Context(), []byte("k"), []byte("new")); err != nil {
 		t.Fatal(err)
 	}
-	got, err := now.Fetch(t.Context(), "orders", client.Cursor(seen.Cursor))
+	got, err := now.Fetch(t.Context(), "orders", client.FromCursor(seen.Cursor))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -138,7 +138,7 @@ func (x *streamIndex) relocate(ctx context.Context, c *client.Client, topic stri
 				return err
 			}
 			rec := record.Record{Key: []byte(name), Value: value, Headers: []record.Header{{Key: durablestream.StateHeader, Value: []byte("state")}}}
-			if _, err := c.Append(ctx, topic, []record.Record{rec}, client.IfVersion(keyindex.Version(x.positions[name].last).String())); err != nil {
+			if _, err := c.AppendIf(ctx, topic, []record.Record{rec}, client.IfVersion(keyindex.Version(x.positions[name].last).String())); err != nil {
 				return fmt.Errorf("update the offsets of stream %q: %w", name, err)
 			}
 			return nil
@@ -149,7 +149,7 @@ func (x *streamIndex) relocate(ctx context.Context, c *client.Client, topic stri
 
 // readRestored reads the restored log to learn the new versions.
 func (x *streamIndex) readRestored(ctx context.Context, c *client.Client, topic string) error {
-	reading, err := c.Read(ctx, topic, client.Start())
+	reading, err := c.Read(ctx, topic, client.FromStart())
 	if err != nil {
 		return err
 	}

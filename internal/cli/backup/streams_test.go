@@ -20,7 +20,7 @@ func reimport(t *testing.T, c *client.Client, topic string) backup.Copy {
 	dir := backup.NewDir(newDisk(), "/b")
 	_, err := dir.Create(t.Context(), c, backup.Config{})
 	must(t, err)
-	must(t, c.DeleteTopic(t.Context(), topic))
+	must(t, c.Admin().DeleteTopic(t.Context(), topic))
 	done, err := dir.RestoreTopics(t.Context(), backup.TopicTarget{Client: c, Topic: "default/default/" + topic})
 	must(t, err)
 	return done.Topics[0]
@@ -35,7 +35,7 @@ func changeStreams(s *server, c *client.Client, rng *rand.Rand, names []string) 
 		var resp streamResponse
 		switch n := rng.IntN(20); {
 		case i == 60:
-			must(s.t, c.SplitTopic(s.t.Context(), "streams", nil))
+			must(s.t, c.Admin().SplitTopic(s.t.Context(), "streams", nil))
 		case i == 0 || n < 1:
 			resp = s.stream("PUT", name, data[:rng.IntN(2)*len(data)])
 		case n < 7:
@@ -105,7 +105,7 @@ func checkStream(s *server, name string, want streamResponse) {
 func TestRestoreNamesStreamsThatLackRecords(t *testing.T) {
 	s := serve(t, newDisk(), false, 0)
 	c := dial(t, s.nativeAddr)
-	_, err := c.CreateTopic(t.Context(), "streams", client.TopicConfig{Settings: map[string]string{"key-index": "true"}})
+	_, err := c.Admin().CreateTopic(t.Context(), "streams", client.TopicConfig{Settings: map[string]string{"key-index": "true"}})
 	must(t, err)
 	// These states refer to records before the start of the log, as they do after retention.
 	const gone = `"0000000000000001_0000000000000000"`
@@ -150,7 +150,7 @@ func TestRestoreIntoRunningBrokerKeepsRedisEntryIDs(t *testing.T) {
 
 	to := serve(t, newDisk(), false, time.Hour)
 	c = dial(t, to.nativeAddr)
-	must(t, c.DeleteTopic(t.Context(), "redis.streams"))
+	must(t, c.Admin().DeleteTopic(t.Context(), "redis.streams"))
 	_, err = dir.RestoreTopics(t.Context(), backup.TopicTarget{Client: c, Topic: "redis.streams"})
 	must(t, err)
 	for _, command := range []string{"XRANGE events - +", "XPENDING events workers", "XREADGROUP GROUP workers bob STREAMS events >"} {

@@ -161,7 +161,7 @@ func (r *topicRestore) fill(ctx context.Context, t *catalog.Topic, c *Copy) (err
 func (r *topicRestore) discard(ctx context.Context, made client.Topic) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
-	if err := r.to.Client.DeleteTopic(ctx, made.Name); err != nil {
+	if err := r.to.Client.Admin().DeleteTopic(ctx, made.Name); err != nil {
 		return fmt.Errorf("topic %s is incomplete and has to be deleted: %w", made.Name, err)
 	}
 	return r.pending.end(made.ID)
@@ -181,7 +181,7 @@ func (r *topicRestore) create(ctx context.Context, t *catalog.Topic, c *Copy) (c
 		}
 	}
 	for {
-		made, err := r.to.Client.CreateTopic(ctx, c.As, client.TopicConfig{Type: t.Type.String(), Settings: settings})
+		made, err := r.to.Client.Admin().CreateTopic(ctx, c.As, client.TopicConfig{Type: t.Type.String(), Settings: settings})
 		if status.CodeOf(err) == status.TopicExists {
 			made, err = r.adoptEmpty(ctx, t, c.As, settings, err)
 		}
@@ -208,11 +208,11 @@ func (r *topicRestore) adoptEmpty(ctx context.Context, t *catalog.Topic, name st
 		return client.Topic{}, exists
 	}
 	c := r.to.Client
-	there, err := c.DescribeTopic(ctx, name)
+	there, err := c.Admin().DescribeTopic(ctx, name)
 	if err != nil {
 		return client.Topic{}, err
 	}
-	first, err := c.Fetch(ctx, name, client.Start(), client.MaxRecords(1))
+	first, err := c.Fetch(ctx, name, client.FromStart(), client.FetchMaxRecords(1))
 	if err != nil {
 		return client.Topic{}, err
 	}
@@ -224,7 +224,7 @@ func (r *topicRestore) adoptEmpty(ctx context.Context, t *catalog.Topic, name st
 	if len(changes) == 0 {
 		return there.Topic, nil
 	}
-	return c.AlterTopic(ctx, name, changes)
+	return c.Admin().AlterTopic(ctx, name, changes)
 }
 
 // nonDefaultSettings returns the settings in s that differ from the defaults.
@@ -245,7 +245,7 @@ func (r *topicRestore) applyFinalSettings(ctx context.Context, t *catalog.Topic,
 	if len(changes) == 0 {
 		return nil
 	}
-	_, err := r.to.Client.AlterTopic(ctx, made.Name, changes)
+	_, err := r.to.Client.Admin().AlterTopic(ctx, made.Name, changes)
 	return err
 }
 

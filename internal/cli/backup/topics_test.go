@@ -20,7 +20,7 @@ import (
 // topics returns the names of the cluster's topics.
 func (c *cluster) topics() (names []string) {
 	c.t.Helper()
-	for t, err := range c.Topics(c.t.Context()) {
+	for t, err := range c.Admin().Topics(c.t.Context()) {
 		if err != nil {
 			c.t.Fatal(err)
 		}
@@ -46,9 +46,9 @@ func TestTopicIsRestoredInAppendOrder(t *testing.T) {
 		want = append(want, r)
 		switch i {
 		case 10, 20, 30:
-			err = c.SplitTopic(t.Context(), "orders", nil)
+			err = c.Admin().SplitTopic(t.Context(), "orders", nil)
 		case 40:
-			err = c.MergeTopic(t.Context(), "orders")
+			err = c.Admin().MergeTopic(t.Context(), "orders")
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -62,7 +62,7 @@ func TestTopicIsRestoredInAppendOrder(t *testing.T) {
 	if err != nil || len(done.Topics) != 1 || done.Topics[0].Records != 60 {
 		t.Fatalf("%+v, %v", done, err)
 	}
-	reading, err := c.Read(t.Context(), "again", client.Start())
+	reading, err := c.Read(t.Context(), "again", client.FromStart())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +100,7 @@ func TestIncompleteTopicIsDeleted(t *testing.T) {
 		t.Errorf("there are %v", got)
 	}
 
-	left, err := c.CreateTopic(t.Context(), "again", client.TopicConfig{})
+	left, err := c.Admin().CreateTopic(t.Context(), "again", client.TopicConfig{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ import (
 
 func TestVersionFromAfterBackupBeginsWithGap(t *testing.T) {
 	split := func(c *cluster) {
-		if err := c.SplitTopic(c.t.Context(), "orders", nil); err != nil {
+		if err := c.Admin().SplitTopic(c.t.Context(), "orders", nil); err != nil {
 			c.t.Fatal(err)
 		}
 	}
@@ -44,9 +44,9 @@ func TestVersionFromAfterBackupBeginsWithGap(t *testing.T) {
 					if _, err := c.Produce(t.Context(), "orders", record.Record{Key: []byte("k"), Value: []byte(value)}); err != nil {
 						t.Fatal(err)
 					}
-					got, err := c.Fetch(t.Context(), "orders", client.Start(), client.Key([]byte("k")))
+					got, err := c.Fetch(t.Context(), "orders", client.FromStart(), client.FilterKey([]byte("k")))
 					for err == nil && (len(got.Records) == 0 || string(got.Records[len(got.Records)-1].Value) != value) {
-						got, err = c.Fetch(t.Context(), "orders", client.Cursor(got.Cursor), client.Key([]byte("k")))
+						got, err = c.Fetch(t.Context(), "orders", client.FromCursor(got.Cursor), client.FilterKey([]byte("k")))
 					}
 					if err != nil {
 						t.Fatal(err)

@@ -39,7 +39,7 @@ func (r *run) attach(ctx context.Context) (*attached, error) {
 		return &follower{pauses: newPauses(), v: NewVerifier(r.content, r.ledger), got: time.Now()}
 	}
 	a := &attached{run: r, group: follow(), queue: follow()}
-	if _, err := r.clients[0].Queue(r.names[0], readerName).Set(ctx, map[string]string{"order": "key"}); err != nil {
+	if _, err := r.clients[0].Queue(r.names[0], readerName).Alter(ctx, map[string]string{"order": "key"}); err != nil {
 		return nil, err
 	}
 	for range attachedReaders {
@@ -56,7 +56,7 @@ func (r *run) attach(ctx context.Context) (*attached, error) {
 
 // poll runs one group member.
 func (a *attached) poll(ctx context.Context, c *client.Client) error {
-	m, err := c.Join(ctx, a.names[0], readerName, client.PollWait(pollWait))
+	m, err := c.Group(a.names[0], readerName).Join(ctx, client.PollMaxWait(pollWait))
 	if err != nil {
 		return err
 	}

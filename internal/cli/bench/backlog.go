@@ -101,7 +101,7 @@ func (w *workers) work(ctx context.Context) error {
 
 // member runs group member i.
 func (w *workers) member(ctx context.Context, i int) error {
-	m, err := w.clients[w.Connections+i].Join(ctx, w.names[0], w.group, client.PollWait(pollWait))
+	m, err := w.clients[w.Connections+i].Group(w.names[0], w.group).Join(ctx, client.PollMaxWait(pollWait))
 	if err != nil {
 		return err
 	}

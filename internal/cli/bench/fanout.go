@@ -81,7 +81,7 @@ func (f *fan) subscribe(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		sub, err := c.Subscribe(ctx, f.names[0], client.Start())
+		sub, err := c.Subscribe(ctx, f.names[0], client.FromStart())
 		if err != nil {
 			return err
 		}

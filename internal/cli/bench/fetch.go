@@ -116,7 +116,7 @@ func (rd *reader) readTopics(ctx context.Context) error {
 	}
 	for i, name := range rd.names {
 		rd.v.Topic(i)
-		at := func(reading *client.Reading) {
+		at := func(reading *client.Reader) {
 			if rd.every > 0 && rd.read%rd.every == 0 {
 				rd.places = append(rd.places, place{name, reading.Cursor()})
 			}
@@ -140,7 +140,7 @@ func (r *run) probe(ctx context.Context, rd *reader) error {
 	for range r.Probes {
 		p := rd.places[random.IntN(len(rd.places))]
 		began := time.Now()
-		_, err := rd.client.Fetch(ctx, p.topic, client.Cursor(p.cursor), client.MaxBytes(r.ProbeBytes))
+		_, err := rd.client.Fetch(ctx, p.topic, client.FromCursor(p.cursor), client.FetchMaxBytes(r.ProbeBytes))
 		if err != nil {
 			return err
 		}

@@ -158,8 +158,8 @@ func (s *groupRun) follow(ctx context.Context) (time.Duration, error) {
 
 // startMember joins member i to the group on its own connection and starts its read loop.
 func (s *groupRun) startMember(ctx context.Context, i int) (*member, error) {
-	joined, err := s.clients[s.Connections+i].Join(ctx, s.names[0], readerName,
-		client.MemberName(strconv.Itoa(i)), client.PollWait(pollWait))
+	joined, err := s.clients[s.Connections+i].Group(s.names[0], readerName).Join(ctx,
+		client.MemberName(strconv.Itoa(i)), client.PollMaxWait(pollWait))
 	if err != nil {
 		return nil, err
 	}
@@ -295,7 +295,7 @@ func (s *groupRun) awaitAssignment(ctx context.Context, members int) (map[string
 	looks := time.NewTicker(time.Millisecond)
 	defer looks.Stop()
 	for since := time.Now(); time.Since(since) < stallTimeout; {
-		info, err := s.clients[0].DescribeGroup(ctx, s.names[0], readerName)
+		info, err := s.clients[0].Group(s.names[0], readerName).Describe(ctx)
 		if err != nil {
 			return nil, err
 		}

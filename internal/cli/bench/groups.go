@@ -104,7 +104,7 @@ func (c *groupsRun) alternate(ctx context.Context, turn int) error {
 		if err := members[i].Close(); err != nil {
 			return err
 		}
-		return c.clients[0].DeleteGroup(ctx, c.names[0], groupName(turn, i))
+		return c.clients[0].Group(c.names[0], groupName(turn, i)).Delete(ctx)
 	})
 }
 
@@ -146,8 +146,8 @@ func groupName(turn, i int) string { return fmt.Sprintf("bench-%d-%d", turn, i) 
 func (c *groupsRun) join(ctx context.Context, turn int) ([]*client.Member, error) {
 	members := make([]*client.Member, c.Groups)
 	err := c.eachGroup(ctx, func(ctx context.Context, i int) (err error) {
-		members[i], err = c.clients[i%len(c.clients)].Join(ctx, c.names[0], groupName(turn, i),
-			client.BeginAt(client.End()), client.PollWait(pollWait))
+		members[i], err = c.clients[i%len(c.clients)].Group(c.names[0], groupName(turn, i)).Join(ctx,
+			client.StartAt(client.FromEnd()), client.PollMaxWait(pollWait))
 		return err
 	})
 	return members, err

@@ -85,17 +85,17 @@ func (r *run) probeTopics(ctx context.Context, times *TopicsTimes) error {
 		ask  func(name string) error
 	}{
 		{"descriptions", &times.DescribeP99, func(name string) error {
-			_, err := c.DescribeTopic(ctx, name)
+			_, err := c.Admin().DescribeTopic(ctx, name)
 			return err
 		}},
 		{"list pages", &times.ListP99, func(string) error {
-			for _, err := range c.Topics(ctx) {
+			for _, err := range c.Admin().Topics(ctx) {
 				return err // the first topic requires fetching a whole page
 			}
 			return nil
 		}},
 		{"creations", &times.CreateP99, func(name string) error {
-			_, err := c.CreateTopic(ctx, name+"-more", client.TopicConfig{Settings: map[string]string{"fsync": r.Fsync}})
+			_, err := c.Admin().CreateTopic(ctx, name+"-more", client.TopicConfig{Settings: map[string]string{"fsync": r.Fsync}})
 			return err
 		}},
 	} {
@@ -136,7 +136,7 @@ func (r *run) restartTopics(ctx context.Context, times *TopicsTimes) error {
 	}
 	times.Killed = micros(r.broker.Recovery)
 	last := r.names[len(r.names)-1]
-	got, err := r.clients[0].Fetch(ctx, last, client.Start())
+	got, err := r.clients[0].Fetch(ctx, last, client.FromStart())
 	if err == nil && len(got.Records) != 1 {
 		err = status.New(status.DataCorrupt, "topic %s has %d records after the restarts, want 1", last, len(got.Records))
 	}

@@ -179,8 +179,8 @@ func (w *worker) recordAck(sent time.Duration) {
 func (w *worker) batched() {
 	compression, _ := compressionOf(w.Compression) // already validated by Settings.complete
 	buffer := max(w.Buffer/w.content.plan.Workers, 1)
-	p := w.client.NewProducer(w.topic(0), client.BatchBytes(w.BatchBytes), client.Linger(w.Linger),
-		client.MaxInFlight(w.InFlight), client.MaxBuffered(buffer), client.WithCompression(compression))
+	p := w.client.NewProducer(w.topic(0), client.ProducerBatchBytes(w.BatchBytes), client.ProducerLinger(w.Linger),
+		client.ProducerMaxInFlight(w.InFlight), client.ProducerMaxBuffered(buffer), client.ProducerCompression(compression))
 
 	// Callbacks run in record order, so a ring buffer is enough for the send times. It is larger than the
 	// producer's buffer, so a slot is always free before it is reused.

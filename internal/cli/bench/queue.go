@@ -26,7 +26,7 @@ func (r *run) queue(ctx context.Context) error {
 	for i := range r.Workers {
 		q.Queues = append(q.Queues, &quireQueue{q: r.clients[i%len(r.clients)].Queue(r.names[0], readerName)})
 	}
-	if _, err := r.clients[0].Queue(r.names[0], readerName).Set(ctx, nil); err != nil { // creates the queue
+	if _, err := r.clients[0].Queue(r.names[0], readerName).Alter(ctx, nil); err != nil { // creates the queue
 		return err
 	}
 	r.progressf("claiming and acknowledging")
@@ -75,7 +75,7 @@ type quireQueue struct {
 }
 
 func (q *quireQueue) Claim(ctx context.Context, n int) ([]record.Record, error) {
-	jobs, err := q.q.Claim(ctx, n, client.WaitFor(q.wait))
+	jobs, err := q.q.Claim(ctx, n, client.ClaimMaxWait(q.wait))
 	q.receipts = q.receipts[:0]
 	recs := make([]record.Record, len(jobs))
 	for i, job := range jobs {

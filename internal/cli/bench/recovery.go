@@ -28,7 +28,7 @@ func (r *run) recovery(ctx context.Context) error {
 	if err := r.start(ctx); err != nil {
 		return err
 	}
-	first, err := r.clients[0].Fetch(ctx, r.names[0], client.Start(), client.MaxRecords(1))
+	first, err := r.clients[0].Fetch(ctx, r.names[0], client.FromStart(), client.FetchMaxRecords(1))
 	took := time.Since(r.broker.Launched)
 	if err != nil {
 		return err

@@ -51,7 +51,7 @@ func (r *run) refusals(ctx context.Context, b *devcluster.Broker, url string, ti
 		return err
 	}
 	defer c.Close()
-	if _, err := c.CreateTopic(ctx, refusalsTopic, client.TopicConfig{Settings: map[string]string{"fsync": r.Fsync}}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, refusalsTopic, client.TopicConfig{Settings: map[string]string{"fsync": r.Fsync}}); err != nil {
 		return err
 	}
 	trying, stop := context.WithCancel(ctx)

@@ -121,7 +121,7 @@ func TestRunsCountAndVerifyRecords(t *testing.T) {
 func topics(t *testing.T, addr string) (names []string) {
 	t.Helper()
 	c := dial(t, addr)
-	for topic, err := range c.Topics(t.Context()) {
+	for topic, err := range c.Admin().Topics(t.Context()) {
 		if err != nil {
 			t.Fatal(err)
 		}

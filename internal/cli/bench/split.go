@@ -108,7 +108,7 @@ const pauseWindow = 30 * time.Millisecond
 func (x *splitter) run(ctx context.Context) error {
 	changes := []func(context.Context, string) error{x.splitOnce}
 	if x.Mixed {
-		changes = append(changes, x.clients[0].ReassignTopic, x.clients[0].MergeTopic)
+		changes = append(changes, x.clients[0].Admin().ReassignTopic, x.clients[0].Admin().MergeTopic)
 	}
 	all := x.Splits * len(changes)
 	began, every := time.Now(), x.Duration/time.Duration(all+1)
@@ -136,7 +136,7 @@ func (x *splitter) run(ctx context.Context) error {
 
 func (x *splitter) splitOnce(ctx context.Context, topic string) error {
 	began := time.Now()
-	if err := x.clients[0].SplitTopic(ctx, topic, nil); err != nil {
+	if err := x.clients[0].Admin().SplitTopic(ctx, topic, nil); err != nil {
 		return err
 	}
 	x.calls.Add(0, time.Since(began))

@@ -27,10 +27,10 @@ func (r *run) createTopics(ctx context.Context) error {
 	}
 	cfg := client.TopicConfig{Settings: settings, Type: r.shape.topic}
 	return r.eachTopic(ctx, func(ctx context.Context, name string) error {
-		_, err := r.clients[0].CreateTopic(ctx, name, cfg)
+		_, err := r.clients[0].Admin().CreateTopic(ctx, name, cfg)
 		// An empty topic is split into equal key ranges.
 		for n := 1; n < r.Ranges && err == nil; n++ {
-			err = r.clients[0].SplitTopic(ctx, name, nil)
+			err = r.clients[0].Admin().SplitTopic(ctx, name, nil)
 		}
 		return err
 	})
@@ -44,7 +44,7 @@ func (r *run) deleteTopics() error {
 	ctx, cancel := context.WithTimeout(context.Background(), stallTimeout)
 	defer cancel()
 	return r.eachTopic(ctx, func(ctx context.Context, name string) error {
-		return r.clients[0].DeleteTopic(ctx, name)
+		return r.clients[0].Admin().DeleteTopic(ctx, name)
 	})
 }
 
@@ -101,9 +101,9 @@ func (r *run) verify(ctx context.Context) (there uint64, err error) {
 // readTopic calls check for each record up to the current end of a topic. at, if not nil, is called after each
 // record and can save the cursor.
 func (r *run) readTopic(
-	ctx context.Context, c *client.Client, name string, check func(key, value []byte) error, at func(*client.Reading),
+	ctx context.Context, c *client.Client, name string, check func(key, value []byte) error, at func(*client.Reader),
 ) error {
-	reading, err := c.Read(ctx, name, client.Start())
+	reading, err := c.Read(ctx, name, client.FromStart())
 	if err != nil {
 		return err
 	}

@@ -103,7 +103,7 @@ func (v *Verifier) checkRejected() error {
 	v.ledger.mu.Lock()
 	defer v.ledger.mu.Unlock()
 	for id, outcome := range v.ledger.failed {
-		if outcome == status.No && v.seen[id.Worker].has(id.N) {
+		if outcome == status.NotApplied && v.seen[id.Worker].has(id.N) {
 			return violation("record %d of worker %d was stored although its write was rejected", id.N, id.Worker)
 		}
 	}

@@ -52,7 +52,7 @@ func (r *run) vnodes(ctx context.Context) (err error) {
 	times.Growing, err = r.vnodePhase(ctx, func() error {
 		began := time.Now()
 		defer func() { times.Growth = micros(time.Since(began)) }()
-		return r.clients[0].GrowVnodes(ctx, grownVnodes)
+		return r.clients[0].Admin().GrowVnodes(ctx, grownVnodes)
 	})
 	r.result.VnodeTimes, r.result.Verified = times, err == nil
 	r.result.Latency, r.result.Quantiles = "per append while the vnodes grow", times.Growing.Produce
@@ -69,14 +69,14 @@ func (r *run) vnodePhase(ctx context.Context, f func() error) (VnodePhase, error
 	for i, name := range r.names[:usedTopics] {
 		load.Go(func() error {
 			c, value := r.clients[i%len(r.clients)], make([]byte, r.Payload)
-			got, err := c.Fetch(ctx, name, client.End())
+			got, err := c.Fetch(ctx, name, client.FromEnd())
 			for err == nil && !over.Load() {
 				key, sent := strconv.AppendUint(nil, records.Add(1), 10), time.Now()
 				if _, err = c.Produce(ctx, name, record.Record{Key: key, Value: value}); err != nil {
 					break
 				}
 				acked := time.Now()
-				got, err = c.Fetch(ctx, name, client.Cursor(got.Cursor))
+				got, err = c.Fetch(ctx, name, client.FromCursor(got.Cursor))
 				produce.Add(i, acked.Sub(sent))
 				fetch.Add(i, time.Since(acked))
 				if err == nil && (len(got.Records) != 1 || !bytes.Equal(got.Records[0].Key, key)) {
@@ -90,9 +90,9 @@ func (r *run) vnodePhase(ctx context.Context, f func() error) (VnodePhase, error
 	load.Go(func() (err error) {
 		for i := 0; err == nil && !over.Load(); i++ {
 			name, sent := fmt.Sprint(r.names[0], "-", i), time.Now()
-			if _, err = r.clients[0].CreateTopic(ctx, name, client.TopicConfig{}); err == nil {
+			if _, err = r.clients[0].Admin().CreateTopic(ctx, name, client.TopicConfig{}); err == nil {
 				create.Add(0, time.Since(sent))
-				err = r.clients[0].DeleteTopic(ctx, name)
+				err = r.clients[0].Admin().DeleteTopic(ctx, name)
 			}
 		}
 		return err

@@ -50,7 +50,7 @@ type WatchTimes struct {
 // fill writes a value for every key of the cache.
 func (r *run) fill(ctx context.Context) error {
 	r.progressf("writing %d keys", r.Keys)
-	p := r.clients[0].NewProducer(r.names[0], client.MaxBuffered(r.Buffer))
+	p := r.clients[0].NewProducer(r.names[0], client.ProducerMaxBuffered(r.Buffer))
 	value := make([]byte, r.Payload)
 	for i, key := range r.content.keys {
 		valueOf(i, value)

@@ -122,11 +122,11 @@ func (r *run) awaitDeadLetter(ctx context.Context, queue *client.Queue, poison [
 
 // loadParts writes the earthquakes to a topic with one range per group member.
 func (r *run) loadParts(ctx context.Context) error {
-	if _, err := r.client.CreateTopic(ctx, sharedTopic, client.TopicConfig{}); err != nil {
+	if _, err := r.client.Admin().CreateTopic(ctx, sharedTopic, client.TopicConfig{}); err != nil {
 		return err
 	}
 	for range members - 1 {
-		if err := r.client.SplitTopic(ctx, sharedTopic, nil); err != nil {
+		if err := r.client.Admin().SplitTopic(ctx, sharedTopic, nil); err != nil {
 			return err
 		}
 	}
@@ -162,7 +162,7 @@ func (r *run) readWithGroup(ctx context.Context) (parts []int, err error) {
 	}
 	all := make([]*client.Member, members)
 	for i := range all {
-		if all[i], err = r.client.Join(ctx, sharedTopic, "observers"); err != nil {
+		if all[i], err = r.client.Group(sharedTopic, "observers").Join(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -181,7 +181,7 @@ func (r *run) readWithGroup(ctx context.Context) (parts []int, err error) {
 			return errors.Join(err, m.Close())
 		})
 	}
-	group.Go(func() error { return r.client.SplitTopic(ctx, sharedTopic, nil) })
+	group.Go(func() error { return r.client.Admin().SplitTopic(ctx, sharedTopic, nil) })
 	err = group.Wait()
 	slices.Sort(parts)
 	slices.Reverse(parts)

@@ -44,7 +44,7 @@ func (r *run) crash(ctx context.Context) (s Step, err error) {
 
 	// Use small batches, so that at the kill some records are acknowledged, some are in flight and some are
 	// unsent.
-	producer := r.client.NewProducer(crashTopic, client.BatchRecords(200), client.MaxBuffered(256<<10))
+	producer := r.client.NewProducer(crashTopic, client.ProducerBatchRecords(200), client.ProducerMaxBuffered(256<<10))
 	sending, giveUp := context.WithCancel(ctx)
 	defer giveUp()
 	var killing sync.WaitGroup
@@ -87,7 +87,7 @@ func (r *run) recover(ctx context.Context) (s Step, err error) {
 	}
 	there := newVerifier(r.quakes)
 	var first time.Duration
-	err = r.readAll(ctx, crashTopic, client.Start(), func(rec record.Record) error {
+	err = r.readAll(ctx, crashTopic, client.FromStart(), func(rec record.Record) error {
 		if first == 0 {
 			first = time.Since(begin)
 		}
@@ -119,7 +119,7 @@ func (r *run) recover(ctx context.Context) (s Step, err error) {
 // resume verifies that the cursor saved before the kill still resumes at the right record.
 func (r *run) resume(ctx context.Context) (s Step, err error) {
 	seen := r.kept.seen
-	if err := r.readAll(ctx, mainTopic, client.Cursor(r.kept.cursor), seen.check); err != nil {
+	if err := r.readAll(ctx, mainTopic, client.FromCursor(r.kept.cursor), seen.check); err != nil {
 		return s, err
 	}
 	if seen.read != len(r.quakes.records) {

@@ -18,7 +18,7 @@ const (
 func (r *run) follow(ctx context.Context) (s Step, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	sub, err := r.client.Subscribe(ctx, liveTopic, client.End())
+	sub, err := r.client.Subscribe(ctx, liveTopic, client.FromEnd())
 	if err != nil {
 		return s, err
 	}

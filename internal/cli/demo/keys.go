@@ -26,11 +26,11 @@ func (r *run) readByKey(ctx context.Context) (s Step, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	for topic, typ := range map[string]string{latestTopic: "cache", classesTopic: "counter"} {
-		if _, err := r.client.CreateTopic(ctx, topic, client.TopicConfig{Type: typ}); err != nil {
+		if _, err := r.client.Admin().CreateTopic(ctx, topic, client.TopicConfig{Type: typ}); err != nil {
 			return s, err
 		}
 	}
-	sub, err := r.client.Subscribe(ctx, latestTopic, client.End())
+	sub, err := r.client.Subscribe(ctx, latestTopic, client.FromEnd())
 	if err != nil {
 		return s, err
 	}

@@ -20,7 +20,7 @@ func (r *run) reshape(ctx context.Context) (s Step, err error) {
 	bar := r.meter("writing during splits", len(all))
 	defer bar.End()
 	first := len(all) / 4
-	producer := r.client.NewProducer(rangesTopic, client.BatchRecords(500))
+	producer := r.client.NewProducer(rangesTopic, client.ProducerBatchRecords(500))
 	var acked atomic.Int64
 	send := func(from, to int) error {
 		for i := from; i < to; i++ {
@@ -46,9 +46,9 @@ func (r *run) reshape(ctx context.Context) (s Step, err error) {
 	go func() { sent <- errors.Join(send(first, len(all)), producer.Close(ctx)) }()
 	var pauses []time.Duration
 	for _, change := range []func(context.Context) error{
-		func(ctx context.Context) error { return r.client.SplitTopic(ctx, rangesTopic, nil) },
-		func(ctx context.Context) error { return r.client.SplitTopic(ctx, rangesTopic, nil) },
-		func(ctx context.Context) error { return r.client.MergeTopic(ctx, rangesTopic) },
+		func(ctx context.Context) error { return r.client.Admin().SplitTopic(ctx, rangesTopic, nil) },
+		func(ctx context.Context) error { return r.client.Admin().SplitTopic(ctx, rangesTopic, nil) },
+		func(ctx context.Context) error { return r.client.Admin().MergeTopic(ctx, rangesTopic) },
 	} {
 		began := time.Now()
 		if err := change(ctx); err != nil {
@@ -59,7 +59,7 @@ func (r *run) reshape(ctx context.Context) (s Step, err error) {
 	if err := <-sent; err != nil {
 		return s, err
 	}
-	reading, err := r.client.Read(ctx, rangesTopic, client.Cursor(cursor))
+	reading, err := r.client.Read(ctx, rangesTopic, client.FromCursor(cursor))
 	if err != nil {
 		return s, err
 	}
@@ -86,7 +86,7 @@ func (r *run) reshape(ctx context.Context) (s Step, err error) {
 
 // readEarly reads the first earlyRecords records and returns the cursor after them.
 func (r *run) readEarly(ctx context.Context) (string, *verifier, error) {
-	reading, err := r.client.Read(ctx, rangesTopic, client.Start())
+	reading, err := r.client.Read(ctx, rangesTopic, client.FromStart())
 	if err != nil {
 		return "", nil, err
 	}

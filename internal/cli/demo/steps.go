@@ -20,7 +20,7 @@ func (r *run) start(ctx context.Context) (s Step, err error) {
 		return s, err
 	}
 	for _, topic := range []string{mainTopic, liveTopic, rangesTopic, crashTopic} {
-		if _, err := r.client.CreateTopic(ctx, topic, client.TopicConfig{}); err != nil {
+		if _, err := r.client.Admin().CreateTopic(ctx, topic, client.TopicConfig{}); err != nil {
 			return s, err
 		}
 	}
@@ -80,7 +80,7 @@ func (r *run) readBack(ctx context.Context) (s Step, err error) {
 	bar := r.meter("reading", len(r.quakes.records))
 	defer bar.End()
 	begin := time.Now()
-	reading, err := r.client.Read(ctx, mainTopic, client.Start())
+	reading, err := r.client.Read(ctx, mainTopic, client.FromStart())
 	if err != nil {
 		return s, err
 	}

@@ -51,7 +51,7 @@ func StatusError(m *quirev1.Error) *status.Error {
 	}
 	text := m.GetMessage()
 	if text == "" {
-		text = status.Lookup(code).What
+		text = status.Lookup(code).Description()
 	}
 	retryAfter := time.Duration(min(m.GetRetryAfterMs(), math.MaxUint32)) * time.Millisecond
 	return &status.Error{Code: code, Message: text, RetryAfter: retryAfter, Permanent: m.GetPermanent()}

@@ -105,7 +105,9 @@ func (v Vnode) command(ctx context.Context, token multiraft.Token, b []byte) (an
 }
 
 // isAmbiguous reports whether an operation that failed with err may still have taken effect.
-func isAmbiguous(err error) bool { return status.Lookup(status.CodeOf(err)).Outcome == status.Maybe }
+func isAmbiguous(err error) bool {
+	return status.Lookup(status.CodeOf(err)).Outcome == status.MaybeApplied
+}
 
 // try makes one attempt to propose a command. It forwards the command if another store is the leader, and
 // otherwise proposes it locally, which fails if the group has no leader.

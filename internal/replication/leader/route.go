@@ -234,7 +234,7 @@ func (a *Append) ifVersion() bool {
 // UnknownOutcome wraps an error that implies "no effect" in unknown_outcome, and returns any other error
 // unchanged.
 func UnknownOutcome(what string, err error) error {
-	if status.Lookup(status.CodeOf(err)).Outcome != status.No {
+	if status.Lookup(status.CodeOf(err)).Outcome != status.NotApplied {
 		return err
 	}
 	return &status.Error{Code: status.Unknown, Message: what + ": " + err.Error(), Err: err}

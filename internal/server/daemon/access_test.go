@@ -48,16 +48,16 @@ func dial(t *testing.T, url string) *client.Client {
 
 func grant(t *testing.T, admin *client.Client, name string, allow ...string) (url string) {
 	t.Helper()
-	url, asked, err := admin.Grant(t.Context(), client.Access{Name: name, Allow: allow}, 0)
-	if err != nil || !asked {
-		t.Fatal(err, asked)
+	g, err := admin.Admin().Grant(t.Context(), client.Access{Name: name, Allow: allow}, 0)
+	if err != nil || !g.AuthRequired {
+		t.Fatal(err, g.AuthRequired)
 	}
-	return url
+	return g.URL
 }
 
 func create(t *testing.T, c *client.Client, name, typ string) {
 	t.Helper()
-	if _, err := c.CreateTopic(t.Context(), name, client.TopicConfig{Type: typ}); err != nil {
+	if _, err := c.Admin().CreateTopic(t.Context(), name, client.TopicConfig{Type: typ}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -78,11 +78,11 @@ func requests() map[string]map[string]func(context.Context, *client.Client, stri
 		},
 		"read": {
 			"fetch": func(ctx context.Context, c *client.Client, topic string) error {
-				_, err := c.Fetch(ctx, topic, client.Start())
+				_, err := c.Fetch(ctx, topic, client.FromStart())
 				return err
 			},
 			"subscribe": func(ctx context.Context, c *client.Client, topic string) error {
-				s, err := c.Subscribe(ctx, topic, client.Start())
+				s, err := c.Subscribe(ctx, topic, client.FromStart())
 				if err != nil {
 					return err
 				}
@@ -103,17 +103,21 @@ func requests() map[string]map[string]func(context.Context, *client.Client, stri
 				return err
 			},
 			"groups": func(ctx context.Context, c *client.Client, topic string) error {
-				for _, err := range c.Groups(ctx, topic) {
+				for _, err := range c.Admin().Groups(ctx, topic) {
 					return err
 				}
 				return nil
 			},
 		},
 		"manage": {
-			"split": func(ctx context.Context, c *client.Client, topic string) error { return c.SplitTopic(ctx, topic, nil) },
-			"merge": func(ctx context.Context, c *client.Client, topic string) error { return c.MergeTopic(ctx, topic) },
+			"split": func(ctx context.Context, c *client.Client, topic string) error {
+				return c.Admin().SplitTopic(ctx, topic, nil)
+			},
+			"merge": func(ctx context.Context, c *client.Client, topic string) error {
+				return c.Admin().MergeTopic(ctx, topic)
+			},
 			"delete group": func(ctx context.Context, c *client.Client, topic string) error {
-				return c.DeleteGroup(ctx, topic, "g")
+				return c.Group(topic, "g").Delete(ctx)
 			},
 		},
 	}
@@ -150,18 +154,18 @@ func TestEveryRequestRequiresPermission(t *testing.T) {
 		}
 	}
 	c := dial(t, grant(t, admin, "lister", "read:m*"))
-	for topic, err := range c.Topics(t.Context()) {
+	for topic, err := range c.Admin().Topics(t.Context()) {
 		if err != nil || topic.Name != "mine" {
 			t.Errorf("the list has %q, %v", topic.Name, err)
 		}
 	}
-	if _, err := c.CreateTopic(t.Context(), "theirs", client.TopicConfig{}); status.CodeOf(err) != status.NotPermitted {
+	if _, err := c.Admin().CreateTopic(t.Context(), "theirs", client.TopicConfig{}); status.CodeOf(err) != status.NotPermitted {
 		t.Errorf("creating a topic of others: %v", err)
 	}
-	if _, err := c.ClusterStatus(t.Context()); status.CodeOf(err) != status.NotPermitted {
+	if _, err := c.Admin().ClusterStatus(t.Context()); status.CodeOf(err) != status.NotPermitted {
 		t.Errorf("the state of the cluster: %v", err)
 	}
-	if err := c.RemoveNode(t.Context(), "n"); status.CodeOf(err) != status.NotPermitted {
+	if err := c.Admin().RemoveNode(t.Context(), "n"); status.CodeOf(err) != status.NotPermitted {
 		t.Errorf("removing a node: %v", err)
 	}
 }
@@ -170,7 +174,7 @@ func TestRevokedClientIsDisconnectedPromptly(t *testing.T) {
 	_, admin := secured(t)
 	create(t, admin, "orders", "log")
 	c := dial(t, grant(t, admin, "shop", "read:orders"))
-	sub, err := c.Subscribe(t.Context(), "orders", client.Start())
+	sub, err := c.Subscribe(t.Context(), "orders", client.FromStart())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -182,7 +186,7 @@ func TestRevokedClientIsDisconnectedPromptly(t *testing.T) {
 	for rec, err := range sub.All() {
 		if err == nil && revoked.IsZero() {
 			revoked = time.Now()
-			if err := admin.Revoke(t.Context(), client.Access{Name: "shop"}, ""); err != nil {
+			if err := admin.Admin().Revoke(t.Context(), client.Access{Name: "shop"}, ""); err != nil {
 				t.Fatal(err)
 			}
 			continue
@@ -201,7 +205,7 @@ func TestHTTPRequiresTLSAndLogin(t *testing.T) {
 	r, admin := secured(t)
 	create(t, admin, "orders", "log")
 	create(t, admin, "secret", "log")
-	authority, err := admin.Authority(t.Context())
+	authority, err := admin.Admin().Authority(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -236,11 +240,11 @@ func TestHTTPRequiresTLSAndLogin(t *testing.T) {
 		return u.User.Username()
 	}
 	shop := loginOf(grant(t, admin, "shop", "read:orders"))
-	watcher, _, err := admin.Grant(t.Context(), client.Access{Name: "prometheus", Roles: []string{"monitor"}}, 0)
+	watcherGrant, err := admin.Admin().Grant(t.Context(), client.Access{Name: "prometheus", Roles: []string{"monitor"}}, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	monitor := loginOf(watcher)
+	monitor := loginOf(watcherGrant.URL)
 	secure, plain := "https://"+r.http, "http://"+r.http
 	for _, tt := range []struct {
 		addr, path, login string
@@ -321,13 +325,13 @@ func TestClusterNodesShareAccessConfiguration(t *testing.T) {
 		if _, err := c.Produce(t.Context(), "orders", record.Record{Value: []byte("x")}); err != nil {
 			t.Errorf("node %d: %v", i+1, err)
 		}
-		if _, err := c.ClusterStatus(t.Context()); status.CodeOf(err) != status.NotPermitted {
+		if _, err := c.Admin().ClusterStatus(t.Context()); status.CodeOf(err) != status.NotPermitted {
 			t.Errorf("node %d: %v", i+1, err)
 		}
 		clients = append(clients, c)
 	}
 	// Each node counts the storage that was written through other nodes.
-	_, err = admin.SetQuota(t.Context(), "shop", client.Quota{"storage": 900_000})
+	_, err = admin.Admin().SetIdentityQuota(t.Context(), "shop", client.Quota{"storage": 900_000})
 	must(t, err)
 	_, err = admin.Produce(t.Context(), "orders", record.Record{Value: make([]byte, 900_000)})
 	must(t, err)
@@ -378,7 +382,7 @@ func TestClientLogsInWithCertificate(t *testing.T) {
 	run(t, cfg)
 	admin := dial(t, first)
 	create(t, admin, "orders", "log")
-	_, _, err = admin.Grant(t.Context(), client.Access{Name: "shop", Allow: []string{"read:orders"}, External: true}, 0)
+	_, err = admin.Admin().Grant(t.Context(), client.Access{Name: "shop", Allow: []string{"read:orders"}, External: true}, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -391,7 +395,7 @@ func TestClientLogsInWithCertificate(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	if _, err := c.Fetch(t.Context(), "orders", client.Start()); err != nil {
+	if _, err := c.Fetch(t.Context(), "orders", client.FromStart()); err != nil {
 		t.Error(err)
 	}
 	if _, err := c.Produce(t.Context(), "orders", record.Record{Value: []byte("x")}); status.CodeOf(err) != status.NotPermitted {

@@ -26,7 +26,7 @@ func work(t *testing.T, c *client.Client, worker int, seen *sync.Map) error {
 	}
 	q := c.Queue("jobs", "q")
 	for range records {
-		jobs, err := q.Claim(t.Context(), 1, client.WaitFor(time.Minute))
+		jobs, err := q.Claim(t.Context(), 1, client.ClaimMaxWait(time.Minute))
 		if len(jobs) != 1 {
 			return errors.Join(errors.New("no record"), err)
 		}

@@ -107,13 +107,13 @@ func TestDaemonStopsCleanlyWhileReadersWait(t *testing.T) {
 		t.Errorf("readyz: %d %s", code, body)
 	}
 	c := d.client(t)
-	if _, err := c.CreateTopic(t.Context(), "t", client.TopicConfig{}); err != nil {
+	if _, err := c.Admin().CreateTopic(t.Context(), "t", client.TopicConfig{}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.Produce(t.Context(), "t", record.Record{Value: []byte("hello")}); err != nil {
 		t.Fatal(err)
 	}
-	sub, err := c.Subscribe(t.Context(), "t", client.Start())
+	sub, err := c.Subscribe(t.Context(), "t", client.FromStart())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -139,7 +139,7 @@ func TestDaemonStopsCleanlyWhileReadersWait(t *testing.T) {
 	<-over
 
 	d = start(t, fs)
-	got, err := d.client(t).Fetch(t.Context(), "t", client.Start())
+	got, err := d.client(t).Fetch(t.Context(), "t", client.FromStart())
 	if err != nil || len(got.Records) != 1 || string(got.Records[0].Value) != "hello" {
 		t.Errorf("after a restart: %v, %v", got.Records, err)
 	}
@@ -149,7 +149,7 @@ func TestDaemonExitsWithErrorOnDiskFailure(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	d := start(t, fs)
 	c := d.client(t)
-	if _, err := c.CreateTopic(t.Context(), "t", client.TopicConfig{}); err != nil {
+	if _, err := c.Admin().CreateTopic(t.Context(), "t", client.TopicConfig{}); err != nil {
 		t.Fatal(err)
 	}
 	fs.SetInjector(func(op faultfs.Op) (f faultfs.Fault) {

@@ -44,7 +44,7 @@ func startHTTPSBroker(t *testing.T) *httpsBroker {
 	cfg.Audit, cfg.Node.Log = filepath.Join(b.logs, "audit"), slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	b.url = "https://" + run(t, cfg).http
 	b.admin = dial(t, adminURL)
-	authority, err := b.admin.Authority(t.Context())
+	authority, err := b.admin.Admin().Authority(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func (b *httpsBroker) login(name string, allow ...string) string {
 }
 
 func (b *httpsBroker) revoke(name string) {
-	if err := b.admin.Revoke(b.t.Context(), client.Access{Name: name}, ""); err != nil {
+	if err := b.admin.Admin().Revoke(b.t.Context(), client.Access{Name: name}, ""); err != nil {
 		b.t.Error(err)
 	}
 }

@@ -23,13 +23,13 @@ func TestReaderBacklogIsExportedAsMetrics(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	_, err := c.CreateTopic(ctx, "orders", client.TopicConfig{})
+	_, err := c.Admin().CreateTopic(ctx, "orders", client.TopicConfig{})
 	must(err)
 	for range 3 {
 		_, err = c.Produce(ctx, "orders", record.Record{Value: []byte("1 book")})
 		must(err)
 	}
-	m, err := c.Join(ctx, "orders", "billing")
+	m, err := c.Group("orders", "billing").Join(ctx)
 	must(err)
 	_, err = m.PollMax(ctx, 1)
 	must(err)

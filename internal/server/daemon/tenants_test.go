@@ -57,7 +57,7 @@ func newUser(t *testing.T, r *running, url string) *user {
 	t.Helper()
 	u := &user{Client: dial(t, url), t: t, at: r, trust: &tls.Config{RootCAs: x509.NewCertPool()}}
 	u.login, _, _ = strings.Cut(strings.TrimPrefix(url, "quire://"), "@")
-	authority, err := u.Authority(t.Context())
+	authority, err := u.Admin().Authority(t.Context())
 	must(t, err)
 	u.trust.RootCAs.AppendCertsFromPEM(authority)
 	return u
@@ -66,11 +66,11 @@ func newUser(t *testing.T, r *running, url string) *user {
 // tenant creates a tenant and an identity of the same name that has all rights in it.
 func (u *user) tenant(name string, q client.Quota) *user {
 	u.t.Helper()
-	_, err := u.CreateTenant(u.t.Context(), name, q)
+	_, err := u.Admin().CreateTenant(u.t.Context(), name, q)
 	must(u.t, err)
-	url, _, err := u.Grant(u.t.Context(), client.Access{Name: name, Tenant: name, Allow: []string{"write,share,manage:*"}}, 0)
+	grant, err := u.Admin().Grant(u.t.Context(), client.Access{Name: name, Tenant: name, Allow: []string{"write,share,manage:*"}}, 0)
 	must(u.t, err)
-	return newUser(u.t, u.at, url)
+	return newUser(u.t, u.at, grant.URL)
 }
 
 func (u *user) http(want int, method, path, body string) (string, http.Header) {
@@ -179,11 +179,11 @@ func TestRedisKeyspaceIsPerTenant(t *testing.T) {
 	other.redis("GET k", "$6 theirs")
 
 	// A new tenant with the same name inherits nothing, not even in-memory state.
-	must(t, admin.Revoke(t.Context(), client.Access{Name: "other"}, ""))
+	must(t, admin.Admin().Revoke(t.Context(), client.Access{Name: "other"}, ""))
 	for _, topic := range []string{"redis", "redis.streams", "redis.messages"} {
-		must(t, admin.DeleteTopic(t.Context(), "other/default/"+topic))
+		must(t, admin.Admin().DeleteTopic(t.Context(), "other/default/"+topic))
 	}
-	must(t, admin.DeleteTenant(t.Context(), "other"))
+	must(t, admin.Admin().DeleteTenant(t.Context(), "other"))
 	admin.tenant("other", nil).redis("XLEN s", ":0")
 }
 
@@ -204,7 +204,7 @@ func TestFullTenantCanStillReadAndDelete(t *testing.T) {
 	acme.redis("DEL a", ":1")
 	acme.http(204, "DELETE", "/v1/topics/redis/keys/b", "")
 	must(t, acme.Cache("redis").Delete(t.Context(), []byte("c")))
-	must(t, acme.DeleteTopic(t.Context(), "big"))
+	must(t, acme.Admin().DeleteTopic(t.Context(), "big"))
 	eventually(t, func() bool { return acme.produce("small", 1) == nil })
 }
 
@@ -217,7 +217,7 @@ func TestTenantWithoutQuotaCanFillDisk(t *testing.T) {
 	create(t, admin.Client, "orders", "log")
 	must(t, acme.produce("big", 1<<20))
 	eventually(t, func() bool { return status.CodeOf(acme.produce("big", 1<<20)) == status.DiskFull })
-	_, err := admin.SetTenantQuota(t.Context(), "acme", client.Quota{"storage": 1 << 20})
+	_, err := admin.Admin().SetTenantQuota(t.Context(), "acme", client.Quota{"storage": 1 << 20})
 	must(t, err)
 	acme.http(200, "GET", "/v1/topics/big/records?max=1", "")
 	acme.http(204, "DELETE", "/v1/topics/big?confirm=big", "")
@@ -246,7 +246,7 @@ func TestEveryServerReturnsRetryAfter(t *testing.T) {
 		u := admin.tenant(name, client.Quota{"write-bytes": 1, "read-bytes": 1})
 		create(t, u.Client, "redis", "cache")
 		use(u)
-		_, read := u.Fetch(t.Context(), "redis", client.Start())
+		_, read := u.Fetch(t.Context(), "redis", client.FromStart())
 		for _, err := range []error{read, u.produce("redis", 1)} {
 			if status.CodeOf(err) != status.Quota || status.RetryAfterOf(err) < time.Hour {
 				t.Errorf("%s: %v", name, err)
@@ -280,7 +280,7 @@ func TestSubscriptionIsThrottled(t *testing.T) {
 	create(t, acme.Client, "orders", "log")
 	must(t, acme.produce("orders", 25_000))
 	began := time.Now()
-	sub, err := acme.Subscribe(t.Context(), "orders", client.Start())
+	sub, err := acme.Subscribe(t.Context(), "orders", client.FromStart())
 	must(t, err)
 	defer sub.Close()
 	for rec, err := range sub.All() {
@@ -298,12 +298,12 @@ func TestOnlyAdministratorsReadAuditTopic(t *testing.T) {
 	admin := administrator(t)
 	shop := newUser(t, admin.at, grant(t, admin.Client, "shop", "read:*", "read:_quire.audit"))
 	shop.http(400, "GET", "/v1/topics/_quire.audit/records", "")
-	if err := admin.produce("_quire.audit", 1); err == nil || admin.DeleteTopic(t.Context(), "_quire.audit") == nil {
+	if err := admin.produce("_quire.audit", 1); err == nil || admin.Admin().DeleteTopic(t.Context(), "_quire.audit") == nil {
 		t.Error("an administrator changes the audit topic")
 	}
 	// Passing the token instead of its ID revokes it without leaking it.
 	_, token, _ := strings.Cut(shop.login, ".")
-	must(t, admin.Revoke(t.Context(), client.Access{Name: "shop"}, token))
+	must(t, admin.Admin().Revoke(t.Context(), client.Access{Name: "shop"}, token))
 	var log string
 	eventually(t, func() bool {
 		log, _ = admin.http(200, "GET", "/v1/topics/_quire.audit/records", "")

@@ -43,7 +43,7 @@ func TestCredentialURLsWorkWhileNodeIsDown(t *testing.T) {
 	admin := dial(t, first) // it names only the first node
 	shop := grant(t, admin, "shop", "read:*")
 	eventually(t, func() bool {
-		s, err := admin.ClusterStatus(t.Context())
+		s, err := admin.Admin().ClusterStatus(t.Context())
 		return err == nil && len(s.Vnodes[0].Voters) == 3
 	})
 	nodes[0].stop()
@@ -77,7 +77,7 @@ func TestRestartedSecureNodeIsNotReadyWithoutMajority(t *testing.T) {
 	}
 	c := dial(t, admin)
 	eventually(t, func() bool {
-		s, err := c.ClusterStatus(t.Context())
+		s, err := c.Admin().ClusterStatus(t.Context())
 		return err == nil && len(s.Vnodes[0].Voters) == 3
 	})
 	for _, n := range nodes {

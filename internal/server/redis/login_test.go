@@ -38,11 +38,11 @@ func TestRedisClientsLogIn(t *testing.T) {
 	// token creates an identity and returns its NAME.TOKEN.
 	token := func(name string, allow ...string) string {
 		t.Helper()
-		text, _, err := admin.Grant(t.Context(), quire.Access{Name: name, Allow: allow}, 0)
+		textGrant, err := admin.Admin().Grant(t.Context(), quire.Access{Name: name, Allow: allow}, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		u, err := url.Parse(text)
+		u, err := url.Parse(textGrant.URL)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -107,7 +107,7 @@ func TestRedisClientsLogIn(t *testing.T) {
 	if got := other.do("get", "k"); !strings.Contains(got, "NOAUTH") {
 		t.Errorf("after a reset: %s", got)
 	}
-	if err := admin.Revoke(t.Context(), quire.Access{Name: "shop"}, ""); err != nil {
+	if err := admin.Admin().Revoke(t.Context(), quire.Access{Name: "shop"}, ""); err != nil {
 		t.Fatal(err)
 	}
 	if text, err := readReply(c.in); err == nil {

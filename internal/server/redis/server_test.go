@@ -113,7 +113,7 @@ func TestPrefixMapsKeysToTopic(t *testing.T) {
 	}
 	defer q.Close()
 	for name, cfg := range map[string]quire.TopicConfig{"sessions": {Type: "cache"}, "orders": {Settings: map[string]string{"key-index": "true"}}} {
-		if _, err := q.CreateTopic(t.Context(), name, cfg); err != nil {
+		if _, err := q.Admin().CreateTopic(t.Context(), name, cfg); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -25,7 +25,7 @@ func TestBackupUnderLoadRestores(t *testing.T) {
 	old := threeNodes(t)
 	cl := old.dial()
 	small := client.TopicConfig{Settings: map[string]string{"segment-bytes": "65536"}}
-	if _, err := cl.CreateTopic(t.Context(), "t", small); err != nil {
+	if _, err := cl.Admin().CreateTopic(t.Context(), "t", small); err != nil {
 		t.Fatal(err)
 	}
 	versions, sums := old.fillKeys()
@@ -36,7 +36,7 @@ func TestBackupUnderLoadRestores(t *testing.T) {
 		g.run()
 		g.awaitProgress()
 	}
-	read, cursor := readToEnd(t, cl, client.Start())
+	read, cursor := readToEnd(t, cl, client.FromStart())
 
 	var before []map[string]bool
 	for _, g := range takers {
@@ -44,7 +44,7 @@ func TestBackupUnderLoadRestores(t *testing.T) {
 	}
 	dir, data := backup.NewDir(vfs.Default, t.TempDir()), filepath.Join(t.TempDir(), "data")
 	for range 2 { // the second backup is incremental
-		if err := cl.SplitTopic(t.Context(), "t", nil); err != nil {
+		if err := cl.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := dir.Create(t.Context(), cl, backup.Config{Keep: 1}); err != nil {
@@ -68,8 +68,8 @@ func TestBackupUnderLoadRestores(t *testing.T) {
 	c.status("three nodes", allAlive(3))
 	cl = c.dial()
 
-	all, _ := readToEnd(t, cl, client.Start())
-	rest, _ := readToEnd(t, cl, client.Cursor(cursor))
+	all, _ := readToEnd(t, cl, client.FromStart())
+	rest, _ := readToEnd(t, cl, client.FromCursor(cursor))
 	for r := range all {
 		if !read[r] && !rest[r] {
 			t.Errorf("the reader lacks %s", r)
@@ -104,7 +104,7 @@ func TestBackupUnderLoadRestores(t *testing.T) {
 	// The nodes that joined after the restore must get replicas of everything.
 	c.status("nothing is missing", func(s *client.ClusterStatus) bool { return s.UnhealthyTopics == 0 })
 	c.nodes[0].Kill()
-	left, _ := readToEnd(t, c.dial(c.nodes[1:]...), client.Start())
+	left, _ := readToEnd(t, c.dial(c.nodes[1:]...), client.FromStart())
 	if !maps.Equal(left, all) {
 		t.Errorf("without the first node there are %d records of %d", len(left), len(all))
 	}
@@ -126,7 +126,7 @@ func (c *cluster) fillKeys() (versions map[string]string, sums map[string]int64)
 	c.t.Helper()
 	cl := c.dial()
 	for _, typ := range []string{"cache", "counter"} {
-		if _, err := cl.CreateTopic(c.t.Context(), typ, client.TopicConfig{Type: typ}); err != nil {
+		if _, err := cl.Admin().CreateTopic(c.t.Context(), typ, client.TopicConfig{Type: typ}); err != nil {
 			c.t.Fatal(err)
 		}
 	}
@@ -186,7 +186,7 @@ type sharedReader struct {
 
 func newGroupReader(t *testing.T, cl *client.Client) *sharedReader {
 	t.Helper()
-	m, err := cl.Join(t.Context(), "t", "g", client.PollWait(50*time.Millisecond))
+	m, err := cl.Group("t", "g").Join(t.Context(), client.PollMaxWait(50*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,7 +200,7 @@ func newGroupReader(t *testing.T, cl *client.Client) *sharedReader {
 			return recs, m.Commit(ctx)
 		},
 		ready: func(ctx context.Context) bool {
-			info, err := cl.DescribeGroup(ctx, "t", "g")
+			info, err := cl.Group("t", "g").Describe(ctx)
 			return err == nil && info.Lag.Records == 0
 		},
 	}
@@ -212,7 +212,7 @@ func newQueueReader(t *testing.T, cl *client.Client) *sharedReader {
 	return &sharedReader{
 		t: t, name: "queue", done: map[string]bool{}, maybe: map[string]bool{},
 		take: func(ctx context.Context) (recs []record.Record, err error) {
-			jobs, err := queue.Claim(ctx, 100, client.Lease(2*time.Second), client.WaitFor(50*time.Millisecond))
+			jobs, err := queue.Claim(ctx, 100, client.ClaimLease(2*time.Second), client.ClaimMaxWait(50*time.Millisecond))
 			var receipts []string
 			for i := range jobs {
 				recs, receipts = append(recs, jobs[i].Record), append(receipts, jobs[i].Receipt)
@@ -305,7 +305,7 @@ func TestBackupFailsOver(t *testing.T) {
 	there := &cluster{t: t, dir: t.TempDir()}
 	there.prepare("m1").data = data
 	there.start(there.nodes...)
-	if got, _ := readToEnd(t, there.dial(), client.Start()); !maps.Equal(got, want) {
+	if got, _ := readToEnd(t, there.dial(), client.FromStart()); !maps.Equal(got, want) {
 		t.Errorf("%d records are restored of %d", len(got), len(want))
 	}
 }
@@ -313,7 +313,7 @@ func TestBackupFailsOver(t *testing.T) {
 // reassign reassigns the topic, which starts new segments.
 func (c *cluster) reassign(topic string) {
 	c.t.Helper()
-	if err := c.dial(c.nodes[1]).ReassignTopic(c.t.Context(), topic); err != nil {
+	if err := c.dial(c.nodes[1]).Admin().ReassignTopic(c.t.Context(), topic); err != nil {
 		c.t.Fatal(err)
 	}
 }

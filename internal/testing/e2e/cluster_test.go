@@ -204,7 +204,7 @@ func (c *cluster) dial(nodes ...*machine) *client.Client {
 // create creates a topic that is led by primary.
 func (c *cluster) create(topic string, primary *machine) {
 	c.t.Helper()
-	if _, err := c.dial(primary).CreateTopic(c.t.Context(), topic, client.TopicConfig{}); err != nil {
+	if _, err := c.dial(primary).Admin().CreateTopic(c.t.Context(), topic, client.TopicConfig{}); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -229,7 +229,7 @@ func (c *cluster) status(what string, f func(*client.ClusterStatus) bool) {
 	c.t.Helper()
 	cl := c.dial()
 	eventually(c.t, what, func() bool {
-		s, err := cl.ClusterStatus(c.t.Context())
+		s, err := cl.Admin().ClusterStatus(c.t.Context())
 		return err == nil && f(&s)
 	})
 }

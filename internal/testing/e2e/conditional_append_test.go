@@ -21,7 +21,7 @@ func TestConditionalAppendsSurviveKills(t *testing.T) {
 	const topic = "accounts"
 	key := []byte("ada")
 	indexed := client.TopicConfig{Settings: map[string]string{"key-index": "true", "segment-bytes": "65536"}}
-	if _, err := c.dial(c.nodes[0]).CreateTopic(t.Context(), topic, indexed); err != nil {
+	if _, err := c.dial(c.nodes[0]).Admin().CreateTopic(t.Context(), topic, indexed); err != nil {
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(t.Context())
@@ -37,7 +37,7 @@ func TestConditionalAppendsSurviveKills(t *testing.T) {
 				if known != "" {
 					expected = client.IfVersion(known)
 				}
-				version, err := cl.Append(ctx, topic, []record.Record{{Key: key, Value: []byte(known)}}, expected)
+				version, err := cl.AppendIf(ctx, topic, []record.Record{{Key: key, Value: []byte(known)}}, expected)
 				if err == nil {
 					known = version
 					written.Add(1)
@@ -68,7 +68,7 @@ func TestConditionalAppendsSurviveKills(t *testing.T) {
 	stop()
 	writing.Wait()
 
-	reading, err := c.dial().Read(t.Context(), topic, client.Start(), client.Key(key))
+	reading, err := c.dial().Read(t.Context(), topic, client.FromStart(), client.FilterKey(key))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,7 +90,7 @@ func TestConditionalAppendsSurviveKills(t *testing.T) {
 
 // newest returns the version of a key's last record.
 func newest(ctx context.Context, cl *client.Client, topic string, key []byte) (version string, err error) {
-	reading, err := cl.Read(ctx, topic, client.Start(), client.Key(key))
+	reading, err := cl.Read(ctx, topic, client.FromStart(), client.FilterKey(key))
 	if err != nil {
 		return "", err
 	}

@@ -62,7 +62,7 @@ type consumers struct {
 func (c *cluster) startSharedTopic(primary *machine) (loads []*load) {
 	c.t.Helper()
 	cfg := client.TopicConfig{Settings: map[string]string{"segment-bytes": "65536"}}
-	if _, err := c.dial(primary).CreateTopic(c.t.Context(), sharedTopic, cfg); err != nil {
+	if _, err := c.dial(primary).Admin().CreateTopic(c.t.Context(), sharedTopic, cfg); err != nil {
 		c.t.Fatal(err)
 	}
 	for _, m := range c.nodes {
@@ -77,7 +77,7 @@ func (c *cluster) consume(coordinator *machine, order string) *consumers {
 	w := &consumers{progress: c.progress(coordinator), order: order, deliveries: map[string][]*delivery{}, terms: map[string]time.Duration{}}
 	// Redeliver records without limit instead of dead-lettering them.
 	forever := map[string]string{"max-attempts": "0", "order": order}
-	if _, err := c.dial(coordinator).Queue(sharedTopic, "q").Set(c.t.Context(), forever); err != nil {
+	if _, err := c.dial(coordinator).Queue(sharedTopic, "q").Alter(c.t.Context(), forever); err != nil {
 		c.t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(c.t.Context())
@@ -107,7 +107,7 @@ func (w *consumer) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		l := delivery{from: time.Since(w.began), lease: time.Second + time.Duration(w.rand.IntN(1000))*time.Millisecond}
 		ask, cancel := context.WithTimeout(w.t.Context(), waitTimeout)
-		jobs, err := w.queue.Claim(ask, w.most, client.Lease(l.lease), client.WaitFor(100*time.Millisecond))
+		jobs, err := w.queue.Claim(ask, w.most, client.ClaimLease(l.lease), client.ClaimMaxWait(100*time.Millisecond))
 		l.to = time.Since(w.began)
 		w.failed("claim", err)
 		says := map[verdict]map[string]*delivery{silent: {}, acked: {}, nacked: {}}
@@ -204,7 +204,7 @@ func (w *consumers) end(cl *client.Client) {
 		l.end()
 	}
 	w.ackAll.Store(true)
-	var info client.QueueInfo
+	var info client.QueueDescription
 	began := time.Now()
 	eventually(w.t, "an empty queue", func() (done bool) {
 		var err error

@@ -29,7 +29,7 @@ func failoverAfterAdds(b *testing.B, adds int) time.Duration {
 	c := newCluster(b, 3)
 	c.status("three nodes", allAlive(3))
 	first, other := c.dial(c.nodes[0]), c.dial(c.nodes[1])
-	if _, err := first.CreateTopic(b.Context(), "n", client.TopicConfig{Type: "counter", Settings: map[string]string{"max-ranges": "1"}}); err != nil {
+	if _, err := first.Admin().CreateTopic(b.Context(), "n", client.TopicConfig{Type: "counter", Settings: map[string]string{"max-ranges": "1"}}); err != nil {
 		b.Fatal(err)
 	}
 	add := func(by *client.Client, id int) (int64, error) {

@@ -113,7 +113,7 @@ func TestTopicsAcceptWritesWithoutControlPlane(t *testing.T) {
 	c := threeNodes(t)
 	cl := c.dial(c.nodes[0])
 	settings := map[string]string{"replicas": "1", "segment-bytes": "65536"}
-	if _, err := cl.CreateTopic(t.Context(), "t", client.TopicConfig{Settings: settings}); err != nil {
+	if _, err := cl.Admin().CreateTopic(t.Context(), "t", client.TopicConfig{Settings: settings}); err != nil {
 		t.Fatal(err)
 	}
 	l := write(t, cl, "t", "k")
@@ -121,7 +121,7 @@ func TestTopicsAcceptWritesWithoutControlPlane(t *testing.T) {
 	c.nodes[1].Kill()
 	c.nodes[2].Kill()
 	size := func() (segments int, bytes uint64) {
-		d, err := cl.DescribeTopic(t.Context(), "t")
+		d, err := cl.Admin().DescribeTopic(t.Context(), "t")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -157,7 +157,7 @@ func TestClusterGrowsFromOneNodeToThree(t *testing.T) {
 		return allAlive(3)(s) && s.UnhealthyTopics == 1 && s.Unhealthy[0].UnderReplicated == 1 && s.Unhealthy[0].CopiesWanted == 3
 	})
 	cl := c.dial()
-	if err := cl.ReassignTopic(t.Context(), "t"); err != nil {
+	if err := cl.Admin().ReassignTopic(t.Context(), "t"); err != nil {
 		t.Fatal(err)
 	}
 	c.status("a topic that is redundant, with what was written before", func(s *client.ClusterStatus) bool {
@@ -190,8 +190,8 @@ func TestSplitsAndMergesAmongKills(t *testing.T) {
 			return err == nil || status.CodeOf(err) == status.InvalidArgument
 		})
 	}
-	split := func() error { return cl.SplitTopic(t.Context(), "t", nil) }
-	merge := func() error { return cl.MergeTopic(t.Context(), "t") }
+	split := func() error { return cl.Admin().SplitTopic(t.Context(), "t", nil) }
+	merge := func() error { return cl.Admin().MergeTopic(t.Context(), "t") }
 	for _, m := range c.nodes {
 		l.awaitProgress()
 		change(split)

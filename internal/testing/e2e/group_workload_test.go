@@ -63,7 +63,7 @@ func (c *cluster) startGroup(coordinator *machine) *groupWorkload {
 		committed: map[string]time.Duration{},
 	}
 	for range 2 {
-		c.reshape(c.dial().SplitTopic)
+		c.reshape(c.dial().Admin().SplitTopic)
 	}
 	for _, m := range append([]*machine{coordinator}, c.nodes...) {
 		g.join(m)
@@ -79,7 +79,7 @@ func (g *groupWorkload) join(m *machine) *groupMember {
 	ctx, cancel := context.WithTimeout(g.t.Context(), waitTimeout)
 	defer cancel()
 	var err error
-	h.member, err = h.client.Join(ctx, sharedTopic, "g", client.MemberName(h.name), client.Session(session), client.PollWait(100*time.Millisecond))
+	h.member, err = h.client.Group(sharedTopic, "g").Join(ctx, client.MemberName(h.name), client.MemberSessionTimeout(session), client.PollMaxWait(100*time.Millisecond))
 	if err != nil {
 		g.t.Fatal(err)
 	}
@@ -214,11 +214,11 @@ func (g *groupWorkload) end(cl *client.Client) {
 	for _, l := range g.loads {
 		l.end()
 	}
-	var info client.GroupInfo
+	var info client.GroupDescription
 	began := time.Now()
 	eventually(g.t, "everything is read", func() bool {
 		var err error
-		info, err = cl.DescribeGroup(g.t.Context(), sharedTopic, "g")
+		info, err = cl.Group(sharedTopic, "g").Describe(g.t.Context())
 		if time.Since(began) > waitTimeout/2 {
 			g.t.Fatalf("not everything is read by all: %+v, %v", info, err)
 		}

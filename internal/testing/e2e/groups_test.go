@@ -100,11 +100,11 @@ func TestGroupsAmongSplits(t *testing.T) {
 	cl := c.dial()
 	for _, m := range c.nodes[:2] {
 		g.awaitProgress()
-		c.reshape(cl.SplitTopic)
-		c.reshape(cl.SplitTopic)
+		c.reshape(cl.Admin().SplitTopic)
+		c.reshape(cl.Admin().SplitTopic)
 		g.awaitProgress()
 		m.Kill()
-		c.reshape(func(ctx context.Context, topic string, _ []byte) error { return cl.MergeTopic(ctx, topic) })
+		c.reshape(func(ctx context.Context, topic string, _ []byte) error { return cl.Admin().MergeTopic(ctx, topic) })
 		g.awaitProgress()
 		c.restart(m)
 	}
@@ -134,7 +134,7 @@ func TestPartitionedMemberGetsNoCommittedRecords(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = cl.Close() })
-		in, err := cl.Join(t.Context(), sharedTopic, "g", client.Session(time.Second), client.PollWait(10*time.Millisecond))
+		in, err := cl.Group(sharedTopic, "g").Join(t.Context(), client.MemberSessionTimeout(time.Second), client.PollMaxWait(10*time.Millisecond))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -187,9 +187,9 @@ func TestGroupsAmongChanges(t *testing.T) {
 		case 0, 1:
 			more = append(more, g.join(c.nodes[i%3]))
 		case 2:
-			c.reshape(cl.SplitTopic)
+			c.reshape(cl.Admin().SplitTopic)
 		case 3:
-			c.reshape(func(ctx context.Context, topic string, _ []byte) error { return cl.MergeTopic(ctx, topic) })
+			c.reshape(func(ctx context.Context, topic string, _ []byte) error { return cl.Admin().MergeTopic(ctx, topic) })
 		default:
 			if len(more) == 0 {
 				continue

@@ -43,7 +43,7 @@ func (c *cluster) startKeyWorkload(primary *machine) *keyWorkload {
 	for _, typ := range []string{cacheTopic, counterTopic} {
 		// Use small segments, so that they roll during the test.
 		cfg := client.TopicConfig{Type: typ, Settings: map[string]string{"segment-bytes": "65536"}}
-		if _, err := cl.CreateTopic(c.t.Context(), typ, cfg); err != nil {
+		if _, err := cl.Admin().CreateTopic(c.t.Context(), typ, cfg); err != nil {
 			c.t.Fatal(err)
 		}
 	}
@@ -126,7 +126,7 @@ func (k *keyClient) nextRequest() keyRequest {
 }
 
 func (k *keyClient) send(ctx context.Context, q *keyRequest) (a reply, err error) {
-	var opts []client.PutOption
+	var opts []client.WriteOption
 	if q.absent {
 		opts = append(opts, client.IfAbsent())
 	}

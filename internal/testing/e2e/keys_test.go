@@ -74,10 +74,10 @@ func TestKeysAreLinearizableAmongSplits(t *testing.T) {
 	w := a.watch(c.dial())
 	since := int64(time.Since(a.began))
 	for _, m := range c.nodes[:2] {
-		a.reshape(cl.SplitTopic)
+		a.reshape(cl.Admin().SplitTopic)
 		a.awaitProgress()
 		m.Kill()
-		a.reshape(func(ctx context.Context, topic string, _ []byte) error { return cl.MergeTopic(ctx, topic) })
+		a.reshape(func(ctx context.Context, topic string, _ []byte) error { return cl.Admin().MergeTopic(ctx, topic) })
 		a.awaitProgress()
 		c.restart(m)
 	}
@@ -100,7 +100,7 @@ func (a *keyWorkload) reshape(change func(context.Context, string, []byte) error
 // A value that was observed as expired must not reappear, even if the next leader's clock is an hour behind.
 func TestExpiredValuesStayExpired(t *testing.T) {
 	c := threeNodes(t)
-	if _, err := c.dial(c.nodes[0]).CreateTopic(t.Context(), "c", client.TopicConfig{Type: "cache"}); err != nil {
+	if _, err := c.dial(c.nodes[0]).Admin().CreateTopic(t.Context(), "c", client.TopicConfig{Type: "cache"}); err != nil {
 		t.Fatal(err)
 	}
 	cache := c.dial(c.nodes[1], c.nodes[2]).Cache("c")
@@ -158,7 +158,7 @@ func TestKeysAreLinearizableAmongCompactions(t *testing.T) {
 		defer next.Stop()
 		for ctx.Err() == nil {
 			for _, topic := range []string{cacheTopic, counterTopic} {
-				_ = cl.CompactTopic(ctx, topic) // fails while there is no leader
+				_ = cl.Admin().CompactTopic(ctx, topic) // fails while there is no leader
 			}
 			select {
 			case <-next.C:
@@ -171,9 +171,9 @@ func TestKeysAreLinearizableAmongCompactions(t *testing.T) {
 		m.Kill()
 		a.awaitProgress()
 		if i == 0 {
-			a.reshape(cl.SplitTopic)
+			a.reshape(cl.Admin().SplitTopic)
 		} else {
-			a.reshape(func(ctx context.Context, topic string, _ []byte) error { return cl.MergeTopic(ctx, topic) })
+			a.reshape(func(ctx context.Context, topic string, _ []byte) error { return cl.Admin().MergeTopic(ctx, topic) })
 		}
 		c.restart(m)
 	}
@@ -182,11 +182,11 @@ func TestKeysAreLinearizableAmongCompactions(t *testing.T) {
 	cancel()
 	<-ended
 	for _, topic := range []string{cacheTopic, counterTopic} {
-		if err := cl.CompactTopic(t.Context(), topic); err != nil {
+		if err := cl.Admin().CompactTopic(t.Context(), topic); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "a compacted "+topic, func() bool {
-			d, err := cl.DescribeTopic(t.Context(), topic)
+			d, err := cl.Admin().DescribeTopic(t.Context(), topic)
 			return err == nil && d.Keys != nil && d.Bytes() < 100<<10 && d.Keys.Reclaimable < 10<<10
 		})
 	}

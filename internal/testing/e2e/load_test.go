@@ -170,7 +170,7 @@ func (l *load) check(clients ...*client.Client) {
 func (l *load) compare(cl *client.Client) error {
 	ctx, cancel := context.WithTimeout(l.t.Context(), waitTimeout)
 	defer cancel()
-	reading, err := cl.Read(ctx, l.topic, client.Start())
+	reading, err := cl.Read(ctx, l.topic, client.FromStart())
 	if err != nil {
 		return err
 	}

@@ -65,7 +65,7 @@ func TestNodeRejoinsWithEmptyDisk(t *testing.T) {
 	c.status("three nodes again", allAlive(3))
 	l.awaitProgress()
 	cl := c.dial()
-	if err := cl.ReassignTopic(t.Context(), "t"); err != nil {
+	if err := cl.Admin().ReassignTopic(t.Context(), "t"); err != nil {
 		t.Fatal(err)
 	}
 	c.status("nothing is missing on the new disk", func(s *client.ClusterStatus) bool {

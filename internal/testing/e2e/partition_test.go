@@ -42,7 +42,7 @@ func TestPartitionedLeaderLosesNoWrites(t *testing.T) {
 		c.heal()
 		c.status("three nodes again", allAlive(3))
 		// Make p the leader again if it lost leadership.
-		if err := c.dial(p).ReassignTopic(t.Context(), "t"); err != nil {
+		if err := c.dial(p).Admin().ReassignTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
 	}

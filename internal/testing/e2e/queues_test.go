@@ -89,11 +89,11 @@ func TestQueuesAmongSplits(t *testing.T) {
 	cl := c.dial()
 	for _, m := range c.nodes {
 		w.awaitProgress()
-		c.reshape(cl.SplitTopic)
-		c.reshape(cl.SplitTopic)
+		c.reshape(cl.Admin().SplitTopic)
+		c.reshape(cl.Admin().SplitTopic)
 		w.awaitProgress()
 		w.during(m.Kill)
-		c.reshape(func(ctx context.Context, topic string, _ []byte) error { return cl.MergeTopic(ctx, topic) })
+		c.reshape(func(ctx context.Context, topic string, _ []byte) error { return cl.Admin().MergeTopic(ctx, topic) })
 		w.awaitProgress()
 		c.restart(m)
 	}
@@ -115,12 +115,12 @@ func (c *cluster) reshape(change func(context.Context, string, []byte) error) {
 func TestDeadLettersAmongKills(t *testing.T) {
 	c := threeNodes(t)
 	cl := c.dial()
-	if _, err := c.dial(c.nodes[0]).CreateTopic(t.Context(), sharedTopic, client.TopicConfig{}); err != nil {
+	if _, err := c.dial(c.nodes[0]).Admin().CreateTopic(t.Context(), sharedTopic, client.TopicConfig{}); err != nil {
 		t.Fatal(err)
 	}
 	queue := cl.Queue(sharedTopic, "q")
 	const attempts, each = 3, 20
-	if _, err := c.dial(c.nodes[0]).Queue(sharedTopic, "q").Set(t.Context(), map[string]string{"max-attempts": fmt.Sprint(attempts)}); err != nil {
+	if _, err := c.dial(c.nodes[0]).Queue(sharedTopic, "q").Alter(t.Context(), map[string]string{"max-attempts": fmt.Sprint(attempts)}); err != nil {
 		t.Fatal(err)
 	}
 	for round, m := range c.nodes[:2] {
@@ -139,7 +139,7 @@ func TestDeadLettersAmongKills(t *testing.T) {
 		spoil := func(until func() bool) {
 			t.Helper()
 			eventually(t, "records are given back", func() bool {
-				jobs, err := queue.Claim(t.Context(), 5, client.Lease(time.Second), client.WaitFor(10*time.Millisecond))
+				jobs, err := queue.Claim(t.Context(), 5, client.ClaimLease(time.Second), client.ClaimMaxWait(10*time.Millisecond))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -171,7 +171,7 @@ func TestDeadLettersAmongKills(t *testing.T) {
 		next := c.nodes[round+1] // the current coordinator
 		c.checkRedrive(queue, want, next)
 		if round == 0 {
-			if err := cl.SplitTopic(t.Context(), sharedTopic, nil); err != nil {
+			if err := cl.Admin().SplitTopic(t.Context(), sharedTopic, nil); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -204,7 +204,7 @@ func (c *cluster) checkRedrive(queue *client.Queue, want map[string]int, kill *m
 	killed.Wait()
 	again := map[string]int{}
 	eventually(t, "what was appended again", func() bool {
-		jobs, err := queue.Claim(t.Context(), 100, client.WaitFor(10*time.Millisecond))
+		jobs, err := queue.Claim(t.Context(), 100, client.ClaimMaxWait(10*time.Millisecond))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -231,7 +231,7 @@ func TestNackDelayToleratesClockSkew(t *testing.T) {
 	c.status("three nodes", allAlive(3))
 	c.create(sharedTopic, c.nodes[0])
 	queue := c.dial().Queue(sharedTopic, "q")
-	if _, err := queue.Set(t.Context(), map[string]string{"max-attempts": "0"}); err != nil {
+	if _, err := queue.Alter(t.Context(), map[string]string{"max-attempts": "0"}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.dial().Produce(t.Context(), sharedTopic, record.Record{Value: []byte("v")}); err != nil {
@@ -239,7 +239,7 @@ func TestNackDelayToleratesClockSkew(t *testing.T) {
 	}
 	claim := func() client.Job {
 		t.Helper()
-		jobs, err := queue.Claim(t.Context(), 1, client.WaitFor(5*time.Second))
+		jobs, err := queue.Claim(t.Context(), 1, client.ClaimMaxWait(5*time.Second))
 		if err != nil || len(jobs) != 1 {
 			info, _ := queue.Describe(t.Context())
 			t.Fatalf("%d records, %v; %+v", len(jobs), err, info)
@@ -268,7 +268,7 @@ func TestLongClaimOnEmptyQueueSucceeds(t *testing.T) {
 		queue := c.dial(m).Queue(sharedTopic, "q")
 		waiting.Go(func() {
 			began := time.Now()
-			jobs, err := queue.Claim(t.Context(), 1, client.WaitFor(11*time.Second))
+			jobs, err := queue.Claim(t.Context(), 1, client.ClaimMaxWait(11*time.Second))
 			if took := time.Since(began); err != nil || len(jobs) > 0 || took < 11*time.Second || took > 20*time.Second {
 				t.Errorf("at %s after %v: %d records, %v", m.name, took, len(jobs), err)
 			}
@@ -286,7 +286,7 @@ func TestCancelledClaimsReceiveNoRecords(t *testing.T) {
 		for _, ends := range []bool{false, true} {
 			cl := c.dial(m)
 			soon, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-			_, err := cl.Queue(sharedTopic, "q").Claim(soon, 1, client.WaitFor(time.Minute))
+			_, err := cl.Queue(sharedTopic, "q").Claim(soon, 1, client.ClaimMaxWait(time.Minute))
 			cancel()
 			if err == nil {
 				t.Fatal("there is a record")
@@ -299,7 +299,7 @@ func TestCancelledClaimsReceiveNoRecords(t *testing.T) {
 			t.Fatal(err)
 		}
 		queue := c.dial(m).Queue(sharedTopic, "q")
-		jobs, err := queue.Claim(t.Context(), 1, client.WaitFor(3*time.Second))
+		jobs, err := queue.Claim(t.Context(), 1, client.ClaimMaxWait(3*time.Second))
 		if err != nil || len(jobs) != 1 || jobs[0].Attempt != 1 {
 			t.Fatalf("at %s: %+v, %v", m.name, jobs, err)
 		}
@@ -390,7 +390,7 @@ func TestScheduledRecordAckCanBeRetried(t *testing.T) {
 	for _, m := range c.nodes {
 		m.fault("clock 2h")
 	}
-	jobs, err := queue.Claim(t.Context(), 1, client.WaitFor(10*time.Second))
+	jobs, err := queue.Claim(t.Context(), 1, client.ClaimMaxWait(10*time.Second))
 	if err != nil || len(jobs) != 1 {
 		t.Fatalf("%d records, %v", len(jobs), err)
 	}
@@ -409,7 +409,7 @@ func TestScheduledRecordAckCanBeRetried(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.nodes[0].Kill()
-	if jobs, err = queue.Claim(t.Context(), 1, client.WaitFor(2*time.Second)); err != nil || len(jobs) > 0 {
+	if jobs, err = queue.Claim(t.Context(), 1, client.ClaimMaxWait(2*time.Second)); err != nil || len(jobs) > 0 {
 		t.Errorf("%+v, %v", jobs, err)
 	}
 }

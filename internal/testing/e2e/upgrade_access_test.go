@@ -20,7 +20,7 @@ import (
 // releasedLevel returns the feature level of the program that QUIRE_RELEASED names. Only the first release lacks tenants.
 func releasedLevel(t *testing.T, cl *client.Client) int {
 	t.Helper()
-	_, err := cl.ListTenants(t.Context())
+	_, err := client.Collect(cl.Admin().Tenants(t.Context()))
 	switch {
 	case status.CodeOf(err) == status.NotSupported:
 		return 1
@@ -100,7 +100,7 @@ func (d *releasedData) round(writer *machine) {
 			}
 		}
 	}
-	if topic, err := d.c.dial(writer).DescribeTopic(t.Context(), "payments"); err != nil || topic.Records() != uint64(d.rounds) {
+	if topic, err := d.c.dial(writer).Admin().DescribeTopic(t.Context(), "payments"); err != nil || topic.Records() != uint64(d.rounds) {
 		t.Errorf("round %s: there are %d payments: %v", count, topic.Records(), err)
 	}
 }
@@ -143,15 +143,15 @@ func TestUpgradedClusterKeepsStreamsTenantsAndIdempotency(t *testing.T) {
 			data.round(m)
 		}
 		if i < len(c.nodes)-1 {
-			_, keyErr := c.dial(m).SetBackupKey(ctx, secret)
-			_, _, roleErr := c.dial(m).Grant(ctx, client.Access{Name: "cron", Roles: []string{"backup"}}, 0)
+			_, keyErr := c.dial(m).Admin().SetBackupKey(ctx, secret)
+			_, roleErr := c.dial(m).Admin().Grant(ctx, client.Access{Name: "cron", Roles: []string{"backup"}}, 0)
 			if status.CodeOf(keyErr) != status.NotSupported || status.CodeOf(roleErr) != status.NotSupported {
 				t.Errorf("beside old nodes, the backup key returns %v and the backup role %v", keyErr, roleErr)
 			}
 		}
 	}
 	eventually(t, "the backup key is accepted", func() bool {
-		_, err := cl.SetBackupKey(ctx, secret)
+		_, err := cl.Admin().SetBackupKey(ctx, secret)
 		return err == nil
 	})
 	if level >= 3 {
@@ -164,10 +164,10 @@ func TestUpgradedClusterKeepsStreamsTenantsAndIdempotency(t *testing.T) {
 func (d *releasedData) prepare(cl *client.Client) {
 	t, first := d.c.t, d.c.nodes[0]
 	t.Helper()
-	_, tenantErr := cl.CreateTenant(t.Context(), "acme", client.Quota{"topics": 3})
-	_, _, grantErr := cl.Grant(t.Context(), client.Access{Name: "shop", Tenant: "acme", Allow: []string{"read:orders"}}, 0)
-	_, sumsErr := cl.CreateTopic(t.Context(), "sums", client.TopicConfig{Type: "counter"})
-	_, logErr := cl.CreateTopic(t.Context(), "payments", client.TopicConfig{Settings: map[string]string{"duplicate-window": "1h"}})
+	_, tenantErr := cl.Admin().CreateTenant(t.Context(), "acme", client.Quota{"topics": 3})
+	_, grantErr := cl.Admin().Grant(t.Context(), client.Access{Name: "shop", Tenant: "acme", Allow: []string{"read:orders"}}, 0)
+	_, sumsErr := cl.Admin().CreateTopic(t.Context(), "sums", client.TopicConfig{Type: "counter"})
+	_, logErr := cl.Admin().CreateTopic(t.Context(), "payments", client.TopicConfig{Settings: map[string]string{"duplicate-window": "1h"}})
 	if err := errors.Join(tenantErr, grantErr, sumsErr, logErr); err != nil {
 		t.Fatal(err)
 	}
@@ -179,10 +179,10 @@ func (d *releasedData) prepare(cl *client.Client) {
 func (d *releasedData) checkAccess(cl *client.Client) {
 	t := d.c.t
 	t.Helper()
-	if tenants, err := cl.ListTenants(t.Context()); err != nil || tenants[0].Name != "acme" || tenants[0].Quota["topics"] != 3 {
+	if tenants, err := client.Collect(cl.Admin().Tenants(t.Context())); err != nil || tenants[0].Name != "acme" || tenants[0].Quota["topics"] != 3 {
 		t.Errorf("tenants are %v: %v", tenants, err)
 	}
-	if allowed, why, err := cl.ExplainAccess(t.Context(), "shop", "read", "acme/default/orders"); err != nil || !allowed {
+	if allowed, why, err := cl.Admin().ExplainAccess(t.Context(), "shop", "read", "acme/default/orders"); err != nil || !allowed {
 		t.Errorf("the identity lost its permission: %s, %v", why, err)
 	}
 }

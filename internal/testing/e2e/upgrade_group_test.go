@@ -30,7 +30,7 @@ func TestGroupSurvivesUpgrade(t *testing.T) {
 	}
 	c.status("three released nodes", allAlive(3))
 	g, cl := c.startGroup(c.nodes[0]), c.dial()
-	merge := func(ctx context.Context, topic string, _ []byte) error { return cl.MergeTopic(ctx, topic) }
+	merge := func(ctx context.Context, topic string, _ []byte) error { return cl.Admin().MergeTopic(ctx, topic) }
 	for _, m := range c.nodes {
 		g.awaitProgress()
 		if err := m.Stop(waitTimeout); err != nil {
@@ -38,7 +38,7 @@ func TestGroupSurvivesUpgrade(t *testing.T) {
 		}
 		m.released, m.extra = "", []string{"--secret", secret}
 		c.restart(m)
-		c.reshape(cl.SplitTopic)
+		c.reshape(cl.Admin().SplitTopic)
 		g.awaitProgress()
 		c.reshape(merge)
 	}

@@ -37,7 +37,7 @@ func TestReleasedClusterUpgradesUnderLoad(t *testing.T) {
 	level := releasedLevel(t, cl)
 	c.create("t", c.nodes[0])
 	for name, typ := range map[string]string{"values": "cache", "sums": "counter", "work": "log"} {
-		if _, err := cl.CreateTopic(ctx, name, client.TopicConfig{Type: typ}); err != nil {
+		if _, err := cl.Admin().CreateTopic(ctx, name, client.TopicConfig{Type: typ}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -70,14 +70,14 @@ func TestReleasedClusterUpgradesUnderLoad(t *testing.T) {
 			}
 			_, err = one.Produce(ctx, "work", record.Record{Key: []byte("key"), Value: []byte(m.name)})
 			must("a record by "+m.name, err)
-			jobs, err := one.Queue("work", "q").Claim(ctx, 1, client.WaitFor(10*time.Second))
+			jobs, err := one.Queue("work", "q").Claim(ctx, 1, client.ClaimMaxWait(10*time.Second))
 			must("a claim by "+m.name, err)
 			for _, j := range jobs {
 				must("an acknowledgement by "+m.name, one.Queue("work", "q").Ack(ctx, j.Receipt))
 			}
 		}
-		must("a split", cl.SplitTopic(ctx, "t", nil))
-		must("a merge", cl.MergeTopic(ctx, "t"))
+		must("a split", cl.Admin().SplitTopic(ctx, "t", nil))
+		must("a merge", cl.Admin().MergeTopic(ctx, "t"))
 	}
 	message := record.Record{Key: []byte("key"), Headers: []record.Header{record.MessageID("m")}}
 	everybody()
@@ -91,11 +91,11 @@ func TestReleasedClusterUpgradesUnderLoad(t *testing.T) {
 		if i == len(c.nodes)-1 || level > 1 { // later releases support the setting and vnodes
 			continue
 		}
-		_, err := c.dial(m).CreateTopic(ctx, "new", client.TopicConfig{Settings: map[string]string{"duplicate-window": "1m"}})
+		_, err := c.dial(m).Admin().CreateTopic(ctx, "new", client.TopicConfig{Settings: map[string]string{"duplicate-window": "1m"}})
 		if status.CodeOf(err) != status.NotSupported {
 			t.Errorf("a setting that %d old nodes do not know: %v", 2-i, err)
 		}
-		if err := c.dial(m).GrowVnodes(ctx, 4); status.CodeOf(err) != status.NotSupported {
+		if err := c.dial(m).Admin().GrowVnodes(ctx, 4); status.CodeOf(err) != status.NotSupported {
 			t.Errorf("vnodes beside %d old nodes: %v", 2-i, err)
 		}
 	}
@@ -103,9 +103,9 @@ func TestReleasedClusterUpgradesUnderLoad(t *testing.T) {
 		_, err := cl.Produce(ctx, "work", message)
 		return err == nil
 	})
-	_, err := cl.AlterTopic(ctx, "t", map[string]string{"duplicate-window": "1m"})
+	_, err := cl.Admin().AlterTopic(ctx, "t", map[string]string{"duplicate-window": "1m"})
 	must("a new setting", err)
-	must("further vnodes", cl.GrowVnodes(ctx, 4))
+	must("further vnodes", cl.Admin().GrowVnodes(ctx, 4))
 	everybody()
 	// Enable TLS between the nodes with another rolling restart.
 	for _, m := range c.nodes {

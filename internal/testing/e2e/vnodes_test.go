@@ -25,9 +25,9 @@ func TestVnodesGrowThroughKillsOfAllNodes(t *testing.T) {
 			want = append(want, name)
 		}
 		var growing sync.WaitGroup
-		growing.Go(func() { _ = cl.GrowVnodes(ctx, to) }) // the result is checked below
+		growing.Go(func() { _ = cl.Admin().GrowVnodes(ctx, to) }) // the result is checked below
 		for began, deadline := false, time.Now().Add(waitTimeout); !began && time.Now().Before(deadline); {
-			s, _ := cl.ClusterStatus(ctx)
+			s, _ := cl.Admin().ClusterStatus(ctx)
 			began = len(s.Vnodes) > to/2
 		}
 		c.killAll()
@@ -35,7 +35,7 @@ func TestVnodesGrowThroughKillsOfAllNodes(t *testing.T) {
 		l.awaitProgress()
 		growing.Wait()
 		eventually(t, "all vnodes", func() bool {
-			s, _ := cl.ClusterStatus(ctx)
+			s, _ := cl.Admin().ClusterStatus(ctx)
 			return len(s.Vnodes) == to && !slices.ContainsFunc(s.Vnodes, func(v client.Vnode) bool { return !v.Led })
 		})
 	}
@@ -45,7 +45,7 @@ func TestVnodesGrowThroughKillsOfAllNodes(t *testing.T) {
 		l.check(one)
 		eventually(t, "each topic once at "+m.name, func() bool {
 			var got []string
-			for topic := range one.Topics(ctx) {
+			for topic := range one.Admin().Topics(ctx) {
 				got = append(got, topic.Name)
 			}
 			return slices.Equal(got, want)

@@ -34,10 +34,10 @@ func errorTable(rows []status.Row) string {
 		if r.Retryable {
 			again = "yes"
 		}
-		if r.Outcome == status.Maybe {
+		if r.Outcome == status.MaybeApplied {
 			outcome = "unknown"
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s | %d |\n", r.Code, r.What, r.Do, again, outcome, r.Exit)
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s | %d |\n", r.Code, r.Description(), r.Remedy(), again, outcome, r.Exit)
 	}
 	return b.String()
 }

@@ -66,7 +66,7 @@ func replyOf(res leader.Result, err error) reply {
 		r.code = fencedOff
 	case code == status.ConditionFailed:
 		r.code = unmet
-	case status.Lookup(code).Outcome == status.No:
+	case status.Lookup(code).Outcome == status.NotApplied:
 		r.code = refused
 	default:
 		r.code = unknown
