@@ -15,7 +15,7 @@ func ExampleClient_Cache() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	if _, err := c.CreateTopic(ctx, "sessions", client.TopicConfig{Type: "cache"}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "sessions", client.TopicConfig{Type: client.TopicCache}); err != nil {
 		log.Fatal(err)
 	}
 	sessions, ada := c.Cache("sessions"), []byte("ada")
@@ -39,11 +39,11 @@ func ExampleClient_Cache() {
 
 // An empty version and a negative TTL are errors. Ignoring them would turn a conditional write into an
 // unconditional one, or store a value without an expiry.
-func ExamplePutOption() {
+func ExampleWriteOption() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	if _, err := c.CreateTopic(ctx, "sessions", client.TopicConfig{Type: "cache"}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "sessions", client.TopicConfig{Type: client.TopicCache}); err != nil {
 		log.Fatal(err)
 	}
 	sessions, ada := c.Cache("sessions"), []byte("ada")
@@ -55,9 +55,9 @@ func ExamplePutOption() {
 	_, err = sessions.Put(ctx, ada, []byte("online"), client.IfAbsent())
 	fmt.Println(err)
 	// Output:
-	// an empty version is that of no value (invalid_argument)
-	// a time to live of -1s is over already (invalid_argument)
-	// a delete has no time to live: put the value with one (invalid_argument)
+	// IfVersion requires a non-empty version: use IfAbsent for a key without a value (invalid_argument)
+	// TTL must not be negative, got -1s (invalid_argument)
+	// a delete cannot set or keep a TTL (invalid_argument)
 	// <nil>
 }
 
@@ -65,7 +65,7 @@ func ExampleClient_Counter() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	if _, err := c.CreateTopic(ctx, "visits", client.TopicConfig{Type: "counter"}); err != nil {
+	if _, err := c.Admin().CreateTopic(ctx, "visits", client.TopicConfig{Type: client.TopicCounter}); err != nil {
 		log.Fatal(err)
 	}
 	visits := c.Counter("visits")
@@ -80,33 +80,33 @@ func ExampleClient_Counter() {
 
 // Two clerks read the same account history and both append to it. Only the first succeeds. The second reads the
 // new events and decides again.
-func ExampleClient_Append() {
+func ExampleClient_AppendIf() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders")
 	defer stop()
-	indexed := client.TopicConfig{Settings: map[string]string{"key-index": "true"}}
-	if _, err := c.CreateTopic(ctx, "accounts", indexed); err != nil {
+	indexed := client.TopicConfig{Settings: client.TopicSettings{}.KeyIndex(true)}
+	if _, err := c.Admin().CreateTopic(ctx, "accounts", indexed); err != nil {
 		log.Fatal(err)
 	}
 	event := func(what string) []record.Record {
 		return []record.Record{{Key: []byte("ada"), Value: []byte(what)}}
 	}
-	known, err := c.Append(ctx, "accounts", event("opened"), client.IfAbsent())
+	known, err := c.AppendIf(ctx, "accounts", event("opened"), client.IfAbsent())
 	if err != nil {
 		log.Fatal(err)
 	}
-	_, first := c.Append(ctx, "accounts", event("credited 10"), client.IfVersion(known))
-	_, second := c.Append(ctx, "accounts", event("closed"), client.IfVersion(known))
+	_, first := c.AppendIf(ctx, "accounts", event("credited 10"), client.IfVersion(known))
+	_, second := c.AppendIf(ctx, "accounts", event("closed"), client.IfVersion(known))
 	fmt.Println(first, status.CodeOf(second))
 
-	history, err := c.Fetch(ctx, "accounts", client.Start(), client.Key([]byte("ada")))
+	history, err := c.Fetch(ctx, "accounts", client.FromStart(), client.FilterKey([]byte("ada")))
 	if err != nil {
 		log.Fatal(err)
 	}
 	for _, rec := range history.Records {
 		fmt.Printf("%s\n", rec.Value)
 	}
-	_, err = c.Append(ctx, "accounts", event("debited 10"), client.IfVersion(history.Version))
+	_, err = c.AppendIf(ctx, "accounts", event("debited 10"), client.IfVersion(history.Version))
 	fmt.Println(err)
 	// Output:
 	// <nil> condition_failed

@@ -28,7 +28,7 @@ type keyWrite struct {
 var spareKeyWrites = sync.Pool{New: func() any { return new(keyWrite) }}
 
 // writeKey applies change and returns the key's new version and, for a counter, its sum.
-func (c *Client) writeKey(ctx context.Context, change keyChange, opts []PutOption) (version string, sum int64, err error) {
+func (c *Client) writeKey(ctx context.Context, change keyChange, opts []WriteOption) (version string, sum int64, err error) {
 	w := spareKeyWrites.Get().(*keyWrite)
 	defer func() {
 		*w = keyWrite{}
@@ -44,7 +44,7 @@ func (c *Client) writeKey(ctx context.Context, change keyChange, opts []PutOptio
 	}
 	named := m.Number
 	if named != nil && m.MessageId != nil {
-		return "", 0, invalid("a write may have the option MessageID or Sequence, not both")
+		return "", 0, invalid("options MessageID and Sequence cannot be combined")
 	}
 	err = c.write(ctx, m.Topic, 1, func(as *batch.Producer) (call, error) {
 		if m.Number = named; named == nil && m.MessageId == nil && as != nil {

@@ -35,7 +35,8 @@ func (c Compression) String() string {
 	}
 }
 
-// Defaults and limits for the options [BatchBytes], [MaxInFlight], [MaxBuffered] and [Linger].
+// Defaults and limits for the options [ProducerBatchBytes], [ProducerMaxInFlight], [ProducerMaxBuffered] and
+// [ProducerLinger].
 const (
 	DefaultBatchBytes  = 1 << 20
 	DefaultMaxInFlight = 5
@@ -73,16 +74,16 @@ func (cfg *producerConfig) check() error {
 		value, most int
 		least       int
 	}{
-		{"Linger", int(cfg.linger), int(MaxLinger), 0},
-		{"BatchBytes", cfg.batchBytes, MaxBatchBytes, 1},
-		{"BatchRecords", cfg.batchRecords, MaxBatchRecords, 1},
-		{"MaxInFlight", cfg.maxInFlight, MaxMaxInFlight, 1},
-		{"MaxBuffered", cfg.maxBuffered, 1 << 40, 1},
-		{"WithCompression", int(cfg.compression), int(CompressionZstd), 0},
+		{"ProducerLinger", int(cfg.linger), int(MaxLinger), 0},
+		{"ProducerBatchBytes", cfg.batchBytes, MaxBatchBytes, 1},
+		{"ProducerBatchRecords", cfg.batchRecords, MaxBatchRecords, 1},
+		{"ProducerMaxInFlight", cfg.maxInFlight, MaxMaxInFlight, 1},
+		{"ProducerMaxBuffered", cfg.maxBuffered, 1 << 40, 1},
+		{"ProducerCompression", int(cfg.compression), int(CompressionZstd), 0},
 	} {
 		if o.value < o.least || o.value > o.most {
-			return invalid("producer option %s is %d, allowed are %d to %d",
-				o.name, o.value, o.least, o.most)
+			return invalid("option %s must be between %d and %d, got %d",
+				o.name, o.least, o.most, o.value)
 		}
 	}
 	return nil
@@ -100,42 +101,42 @@ func (cfg *producerConfig) batchOptions(fields *batch.Producer) batch.Options {
 	return o
 }
 
-// Linger sets how long a partial batch waits for more records before it is sent. The default is 0 and the
+// ProducerLinger sets how long a partial batch waits for more records before it is sent. The default is 0 and the
 // maximum is [MaxLinger]. Even without a linger, a partial batch waits while two requests are in flight: one
 // that the broker is syncing, and one queued after it.
-func Linger(d time.Duration) ProducerOption {
+func ProducerLinger(d time.Duration) ProducerOption {
 	return func(cfg *producerConfig) { cfg.linger = d }
 }
 
-// BatchBytes sets the size at which a batch is full. The default is [DefaultBatchBytes] and the maximum is
+// ProducerBatchBytes sets the size at which a batch is full. The default is [DefaultBatchBytes] and the maximum is
 // [MaxBatchBytes]. A larger record is sent in a batch of its own.
 //
-// The producer uses a smaller size if the open batches would take more than half of [MaxBuffered]. It also does
+// The producer uses a smaller size if the open batches would take more than half of [ProducerMaxBuffered]. It also does
 // so for topics that are read by key, where looking up one value reads a whole batch.
-func BatchBytes(n int) ProducerOption {
+func ProducerBatchBytes(n int) ProducerOption {
 	return func(cfg *producerConfig) { cfg.batchBytes = n }
 }
 
-// BatchRecords sets the number of records at which a batch is full. The default and maximum is
+// ProducerBatchRecords sets the number of records at which a batch is full. The default and maximum is
 // [MaxBatchRecords].
-func BatchRecords(n int) ProducerOption {
+func ProducerBatchRecords(n int) ProducerOption {
 	return func(cfg *producerConfig) { cfg.batchRecords = n }
 }
 
-// MaxInFlight sets the maximum number of batches in flight. The default is [DefaultMaxInFlight] and the maximum
+// ProducerMaxInFlight sets the maximum number of batches in flight. The default is [DefaultMaxInFlight] and the maximum
 // is [MaxMaxInFlight].
-func MaxInFlight(n int) ProducerOption {
+func ProducerMaxInFlight(n int) ProducerOption {
 	return func(cfg *producerConfig) { cfg.maxInFlight = n }
 }
 
-// MaxBuffered limits the total size of unacknowledged records. Send blocks when the limit is reached, but an
+// ProducerMaxBuffered limits the total size of unacknowledged records. Send blocks when the limit is reached, but an
 // empty buffer always accepts one record. The default is [DefaultMaxBuffered].
-func MaxBuffered(bytes int) ProducerOption {
+func ProducerMaxBuffered(bytes int) ProducerOption {
 	return func(cfg *producerConfig) { cfg.maxBuffered = bytes }
 }
 
-// WithCompression sets the compression algorithm for batches. The default is [CompressionNone].
-func WithCompression(c Compression) ProducerOption {
+// ProducerCompression sets the compression algorithm for batches. The default is [CompressionNone].
+func ProducerCompression(c Compression) ProducerOption {
 	return func(cfg *producerConfig) { cfg.compression = c }
 }
 
