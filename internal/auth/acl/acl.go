@@ -3,12 +3,13 @@
 //
 // An identity has rules, both its own and those of its roles. A rule grants some of the rights read, write,
 // share and manage on one topic, or on all topics with a name prefix. Anything that no rule allows is denied.
-// An identity belongs to one tenant, and no rule applies to the topics of another.
+// An identity belongs to one tenant, and can read the topics of another only through a TopicShare.
 package acl
 
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quirelog/quire/status"
 )
@@ -133,8 +134,21 @@ type Principal struct {
 	Admin, Monitor bool
 	// Backup allows taking backups of the whole cluster.
 	Backup bool
+	// TenantAdmin allows managing the identities and shares of the tenant.
+	TenantAdmin bool
+	// Expires is when the session's token expires, or zero for never. It is not a permission.
+	Expires time.Time
 	// grants holds the rules of the identity and of its roles.
 	grants []grant
+	// foreign holds the rules that name other tenants, and shares what those tenants let this one read.
+	foreign, shares []foreignGrant
+}
+
+// Until returns a copy of w for a session whose token expires at the given time.
+func (w *Principal) Until(expires time.Time) *Principal {
+	next := *w
+	next.Expires = expires
+	return &next
 }
 
 type grant struct {
@@ -146,10 +160,13 @@ type grant struct {
 	role          string // empty for one of the identity's own rules
 }
 
-// allow adds a grant for r. It ignores a rule for another tenant, which a role may contain.
+// allow adds a grant for r. A rule for another tenant counts only if it is a rule to read.
 func (w *Principal) allow(r Rule, role string) {
 	pattern, own := relativeToTenant(w.Tenant, r.Topic)
 	if !own {
+		if r.Rights == Read {
+			w.foreign = append(w.foreign, newForeignGrant(r, role))
+		}
 		return
 	}
 	g := grant{pattern, r.Rights, r.Topic == "*" || r.Topic == w.Tenant+"/*", r, role}
@@ -161,14 +178,15 @@ func (w *Principal) allow(r Rule, role string) {
 
 // SameRights reports whether w and o have the same tenant and permissions.
 func (w *Principal) SameRights(o *Principal) bool {
-	return w.Tenant == o.Tenant && w.Admin == o.Admin && w.Monitor == o.Monitor && w.Backup == o.Backup && slices.Equal(w.grants, o.grants)
+	return w.Tenant == o.Tenant && w.Admin == o.Admin && w.Monitor == o.Monitor && w.Backup == o.Backup && w.TenantAdmin == o.TenantAdmin &&
+		slices.Equal(w.grants, o.grants) && slices.Equal(w.foreign, o.foreign) && slices.Equal(w.shares, o.shares)
 }
 
-// Allows reports whether w has all of rights on topic. A short name refers to w's own tenant.
-func (w *Principal) Allows(rights Rights, topic string) bool {
-	topic, own := relativeToTenant(w.Tenant, topic)
+// Allows reports whether w has all of rights on the named topic. A short name refers to w's own tenant.
+func (w *Principal) Allows(rights Rights, name string) bool {
+	topic, own := relativeToTenant(w.Tenant, name)
 	if !own {
-		return w.Admin
+		return w.Admin || rights == Read && w.readsShared(name)
 	}
 	for i := range w.grants {
 		if rights == 0 {
@@ -181,10 +199,13 @@ func (w *Principal) Allows(rights Rights, topic string) bool {
 	return rights == 0 || w.Admin
 }
 
-// CanSee reports whether w has any right on topic, and so may learn that it exists.
-func (w *Principal) CanSee(topic string) bool {
-	topic, own := relativeToTenant(w.Tenant, topic)
-	return w.Admin || own && slices.ContainsFunc(w.grants, func(g grant) bool { return g.covers(topic) })
+// CanSee reports whether w has any right on the named topic, and so may learn that it exists.
+func (w *Principal) CanSee(name string) bool {
+	topic, own := relativeToTenant(w.Tenant, name)
+	if !own {
+		return w.Allows(Read, name)
+	}
+	return w.Admin || slices.ContainsFunc(w.grants, func(g grant) bool { return g.covers(topic) })
 }
 
 // compactPatterns copies all patterns into one contiguous string, so that a check touches fewer cache lines.
@@ -199,26 +220,31 @@ func (w *Principal) compactPatterns() {
 	}
 }
 
-// Explain reports whether w has right on topic, with a human-readable explanation that names the deciding rule.
-func (w *Principal) Explain(right Rights, topic string) (bool, string) {
+// Explain reports whether w has right on the named topic, with an explanation that names the deciding rule.
+func (w *Principal) Explain(right Rights, name string) (bool, string) {
 	if w.Admin {
 		return true, "the role " + RoleAdmin + " may do everything"
 	}
-	topic, own := relativeToTenant(w.Tenant, topic)
+	topic, own := relativeToTenant(w.Tenant, name)
 	if !own {
-		return false, "the topic does not belong to the tenant " + w.Tenant
+		return w.explainShared(right, name)
+	}
+	if w.TenantAdmin && !isInternalTopic(topic) {
+		return true, "the administrator of the tenant " + w.Tenant + " has all permissions on its topics"
 	}
 	for i := range w.grants {
-		g := &w.grants[i]
-		if g.rights&right == 0 || !g.covers(topic) {
-			continue
+		if g := &w.grants[i]; g.rights&right != 0 && g.covers(topic) {
+			return true, g.explain()
 		}
-		if g.role != "" {
-			return true, "the rule " + g.rule.String() + " of the role " + g.role + " allows it"
-		}
-		return true, "the rule " + g.rule.String() + " allows it"
 	}
 	return false, "no rule allows it"
+}
+
+func (g *grant) explain() string {
+	if g.role != "" {
+		return "the rule " + g.rule.String() + " of the role " + g.role + " allows it"
+	}
+	return "the rule " + g.rule.String() + " allows it"
 }
 
 // isWord reports whether text consists only of ASCII letters, digits and the characters in more.

@@ -30,7 +30,7 @@ const (
 )
 
 // Identity is the stored definition of a user or service. The type also represents a role, whose rules apply to
-// all its members, and a tenant, which has only a quota.
+// all its members, and a tenant, which has only a quota and shares.
 type Identity struct {
 	Rules []Rule
 	Roles []string
@@ -44,6 +44,10 @@ type Identity struct {
 	// Tenant is empty for the default tenant.
 	Tenant string
 	Quota  Quota
+	// TenantAdmin makes the identity an administrator of its tenant, with all rights on the tenant's topics.
+	TenantAdmin bool
+	// Shares holds a tenant's rules that let other tenants read its topics.
+	Shares []TopicShare
 }
 
 // Token is the stored metadata of a login token. The secret itself is never stored.
@@ -64,7 +68,7 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Check returns an error if i has too many rules, roles or tokens.
+// Check returns an error if i has too many rules, roles, tokens or shares.
 func (i *Identity) Check() error {
 	switch {
 	case len(i.Rules) > MaxRules:
@@ -73,25 +77,26 @@ func (i *Identity) Check() error {
 		return status.New(status.LimitReached, "%d roles exceed the limit of %d", len(i.Roles), MaxRules)
 	case len(i.Tokens) > MaxTokens:
 		return status.New(status.LimitReached, "%d tokens exceed the limit of %d: revoke unused tokens", len(i.Tokens), MaxTokens)
+	case len(i.Shares) > MaxShares:
+		return status.New(status.LimitReached, "%d shares exceed the limit of %d: use a prefix such as orders.* to share several topics at once", len(i.Shares), MaxShares)
 	}
 	return nil
 }
 
-// CheckScope returns an error if i has rules or roles that extend beyond its tenant, or is an administrator
+// CheckScope returns an error if i has roles that extend beyond its tenant, or is an administrator
 // with a quota. It does not apply to roles, which have no tenant.
 func (i *Identity) CheckScope() error {
 	tenant := cmp.Or(i.Tenant, DefaultTenant)
-	for _, r := range i.Rules {
-		if _, own := relativeToTenant(tenant, r.Topic); !own {
-			return status.New(status.InvalidArgument, "rule %s refers to a topic outside tenant %s: create an identity in that tenant with --tenant", r, tenant)
-		}
-	}
 	admin := slices.Contains(i.Roles, RoleAdmin)
 	switch {
 	case i.Tenant != "" && (admin || slices.Contains(i.Roles, RoleMonitor)):
 		return status.New(status.InvalidArgument, "the roles admin and monitor span all tenants: to grant all permissions in one tenant, use --allow 'write,share,manage:*'")
 	case i.Tenant != "" && i.Backup:
 		return status.New(status.InvalidArgument, "the role backup reads all tenants, so an identity of the tenant %s cannot have it", tenant)
+	case i.TenantAdmin && i.Tenant == "":
+		return status.New(status.InvalidArgument, "the default tenant has no administrators of its own: pass --tenant, or use --role admin")
+	case i.TenantAdmin && i.Quota != Quota{}:
+		return status.New(status.InvalidArgument, "a tenant's administrator cannot have a quota, because it could remove it: set the tenant's quota instead")
 	case admin && i.Quota != Quota{}:
 		return status.New(status.InvalidArgument, "an administrator cannot have a quota, because it could lock everyone out")
 	}
@@ -99,8 +104,11 @@ func (i *Identity) CheckScope() error {
 }
 
 // Version returns the lowest version of the stored format that can represent i. Version 2 adds tenants,
-// namespaces and quotas. Version 3 adds the built-in backup role.
+// namespaces and quotas. Version 3 adds the built-in backup role. Version 4 adds tenant administrators and shares.
 func (i *Identity) Version() int {
+	if i.TenantAdmin || len(i.Shares) > 0 {
+		return 4
+	}
 	if i.Backup {
 		return 3
 	}
@@ -129,14 +137,16 @@ func (t *Token) Expired(now time.Time) bool { return !t.Expires.IsZero() && !now
 
 // storedIdentity is the JSON form of an Identity in the catalog.
 type storedIdentity struct {
-	Version  int               `json:"v"`
-	Rules    []string          `json:"allow,omitempty"`
-	Roles    []string          `json:"roles,omitempty"`
-	Tokens   []storedToken     `json:"tokens,omitempty"`
-	External bool              `json:"external,omitempty"`
-	Tenant   string            `json:"tenant,omitempty"`
-	Quota    map[string]uint64 `json:"quota,omitempty"`
-	Backup   bool              `json:"backup,omitempty"`
+	Version     int               `json:"v"`
+	Rules       []string          `json:"allow,omitempty"`
+	Roles       []string          `json:"roles,omitempty"`
+	Tokens      []storedToken     `json:"tokens,omitempty"`
+	External    bool              `json:"external,omitempty"`
+	Tenant      string            `json:"tenant,omitempty"`
+	Quota       map[string]uint64 `json:"quota,omitempty"`
+	Backup      bool              `json:"backup,omitempty"`
+	TenantAdmin bool              `json:"tenant_admin,omitempty"`
+	Shares      []TopicShare      `json:"shares,omitempty"`
 }
 
 type storedToken struct {
@@ -148,7 +158,10 @@ type storedToken struct {
 
 // Encode returns the stored form of i.
 func (i *Identity) Encode() []byte {
-	s := storedIdentity{Version: i.Version(), Roles: i.Roles, External: i.External, Tenant: i.Tenant, Quota: i.Quota.Values(), Backup: i.Backup}
+	s := storedIdentity{
+		Version: i.Version(), Roles: i.Roles, External: i.External, Tenant: i.Tenant, Quota: i.Quota.Values(), Backup: i.Backup,
+		TenantAdmin: i.TenantAdmin, Shares: i.Shares,
+	}
 	for _, r := range i.Rules {
 		s.Rules = append(s.Rules, r.String())
 	}
@@ -174,14 +187,19 @@ func Decode(b []byte) (*Identity, error) {
 	if err := in.Decode(&s); err != nil {
 		return nil, fmt.Errorf("decode stored identity: %w", err)
 	}
-	if s.Version < 1 || s.Version > 3 {
-		return nil, status.New(status.DataNewer, "stored identity has version %d, but this program supports versions 1 to 3", s.Version)
+	if s.Version < 1 || s.Version > 4 {
+		return nil, status.New(status.DataNewer, "stored identity has version %d, but this program supports versions 1 to 4", s.Version)
 	}
 	quota, err := Quota{}.With(s.Quota)
 	if err != nil {
 		return nil, err
 	}
-	i := &Identity{Roles: s.Roles, External: s.External, Tenant: s.Tenant, Quota: quota, Backup: s.Backup}
+	i := &Identity{Roles: s.Roles, External: s.External, Tenant: s.Tenant, Quota: quota, Backup: s.Backup, TenantAdmin: s.TenantAdmin, Shares: s.Shares}
+	for _, share := range s.Shares {
+		if valid, err := NewShare(DefaultTenant, share.Topic, share.Reader); err != nil || valid != share {
+			return nil, fmt.Errorf("stored tenant has an invalid share of %q with %q", share.Topic, share.Reader)
+		}
+	}
 	for _, text := range s.Rules {
 		r, err := ParseRule(text)
 		if err != nil {
@@ -211,6 +229,10 @@ func (i *Identity) Principal(name string, role func(string) *Identity) *Principa
 	w := &Principal{
 		Name: name, Tenant: cmp.Or(i.Tenant, DefaultTenant),
 		Admin: slices.Contains(i.Roles, RoleAdmin), Monitor: slices.Contains(i.Roles, RoleMonitor), Backup: i.Backup,
+		TenantAdmin: i.TenantAdmin,
+	}
+	if i.TenantAdmin {
+		w.allow(Rule{Any, "*"}, "")
 	}
 	for _, r := range i.Rules {
 		w.allow(r, "")

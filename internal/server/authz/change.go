@@ -117,11 +117,10 @@ func (g *Guard) HandleAccess(ctx context.Context, who *acl.Principal, q *quirev1
 	if q.Action == quirev1.AccessRequest_ACTION_EXPORT {
 		return g.export(ctx, who, q.Name)
 	}
-	own := who != nil && q.Action == quirev1.AccessRequest_ACTION_EXPLAIN && (q.Name == "" || q.Name == who.Name)
-	if who != nil && !who.Admin && !own && q.Action != quirev1.AccessRequest_ACTION_LIST_TENANTS {
-		return nil, status.New(status.NotPermitted, "the admin role is required to view or change access control")
+	if err := checkAction(who, q); err != nil {
+		return nil, err
 	}
-	if own && q.Name == "" {
+	if who != nil && q.Action == quirev1.AccessRequest_ACTION_EXPLAIN && q.Name == "" {
 		q.Name = who.Name
 	}
 	answer := &quirev1.AccessResponse{Asked: g.authRequired}
@@ -132,16 +131,16 @@ func (g *Guard) HandleAccess(ctx context.Context, who *acl.Principal, q *quirev1
 	}
 	switch q.Action {
 	case quirev1.AccessRequest_ACTION_LIST:
-		answer.Identities = g.acl.Load().list()
+		answer.Identities = g.acl.Load().list(who)
 		return answer, nil
 	case quirev1.AccessRequest_ACTION_EXPLAIN:
-		return answer, g.explain(q, answer)
+		return answer, g.explain(who, q, answer)
 	case quirev1.AccessRequest_ACTION_CREATE:
-		return answer, g.create(ctx, q, answer)
+		return answer, g.create(ctx, who, q, answer)
 	case quirev1.AccessRequest_ACTION_REVOKE:
-		return answer, g.revoke(ctx, q)
+		return answer, g.revoke(ctx, who, q)
 	case quirev1.AccessRequest_ACTION_SET_QUOTA:
-		return answer, g.setQuota(ctx, q)
+		return answer, g.setQuota(ctx, who, q)
 	case quirev1.AccessRequest_ACTION_CREATE_TENANT:
 		return answer, g.createTenant(ctx, q)
 	case quirev1.AccessRequest_ACTION_SET_TENANT_QUOTA:
@@ -152,6 +151,11 @@ func (g *Guard) HandleAccess(ctx context.Context, who *acl.Principal, q *quirev1
 		return answer, g.setBackupKey(ctx, q.BackupKey)
 	case quirev1.AccessRequest_ACTION_LIST_TENANTS:
 		answer.Tenants = g.listTenants(ctx, who)
+		return answer, nil
+	case quirev1.AccessRequest_ACTION_SHARE, quirev1.AccessRequest_ACTION_UNSHARE:
+		return answer, g.changeShare(ctx, who, q)
+	case quirev1.AccessRequest_ACTION_LIST_SHARES:
+		answer.Shares = g.acl.Load().listShares(who)
 		return answer, nil
 	}
 	return nil, status.New(status.NotSupported, "this broker does not support access action %d: upgrade the broker", q.Action)
@@ -167,7 +171,17 @@ func auditAction(q *quirev1.AccessRequest) string {
 		quirev1.AccessRequest_ACTION_SET_TENANT_QUOTA: "set tenant quota",
 		quirev1.AccessRequest_ACTION_DELETE_TENANT:    "delete tenant",
 		quirev1.AccessRequest_ACTION_SET_BACKUP_KEY:   "change backup key",
+		quirev1.AccessRequest_ACTION_SHARE:            "share topics",
+		quirev1.AccessRequest_ACTION_UNSHARE:          "unshare topics",
 	}[q.Action]
+}
+
+// AuditObject returns the object of q for the audit log.
+func AuditObject(q *quirev1.AccessRequest) string {
+	if q.Action == quirev1.AccessRequest_ACTION_SHARE || q.Action == quirev1.AccessRequest_ACTION_UNSHARE {
+		return q.Topic + " with " + q.Tenant
+	}
+	return strings.TrimSpace(q.Name + " " + q.Token)
 }
 
 func errNoSuchName(name string) error {
@@ -181,7 +195,7 @@ func entryName(q *quirev1.AccessRequest) string {
 	return identityPrefix + q.Name
 }
 
-func (g *Guard) create(ctx context.Context, q *quirev1.AccessRequest, answer *quirev1.AccessResponse) error {
+func (g *Guard) create(ctx context.Context, who *acl.Principal, q *quirev1.AccessRequest, answer *quirev1.AccessResponse) error {
 	if err := acl.CheckName(q.Name); err != nil {
 		return err
 	}
@@ -201,18 +215,25 @@ func (g *Guard) create(ctx context.Context, q *quirev1.AccessRequest, answer *qu
 	}
 	name := entryName(q)
 	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
-		next := acl.Identity{Rules: rules, Roles: q.Roles, Backup: !q.Role && b.grantsBackup(q.Roles)}
+		next := acl.Identity{Rules: rules, Roles: q.Roles, Backup: !q.Role && b.grantsBackup(q.Roles), TenantAdmin: q.TenantAdmin}
+		if !isClusterAdmin(who) {
+			if err := b.checkDelegatedCreate(who, q); err != nil {
+				return catalog.Access{}, err
+			}
+			next.Tenant = who.Tenant
+		}
+		keptTokens := 0 // the existing tokens, if their permissions stay the same
 		if e := b.entries[name]; e != nil {
 			next.Tokens, next.Tenant, next.Quota = e.identity.Tokens, e.identity.Tenant, e.identity.Quota
-			if len(rules)+len(q.Roles) == 0 {
-				next = *e.identity
+			if len(rules)+len(q.Roles) == 0 && !q.TenantAdmin {
+				next, keptTokens = *e.identity, len(e.identity.Tokens)
 			}
 		}
 		var err error
 		if next.Quota, err = next.Quota.With(q.Quota); err != nil {
 			return catalog.Access{}, err
 		}
-		if len(next.Rules)+len(next.Roles) == 0 {
+		if len(next.Rules)+len(next.Roles) == 0 && !next.TenantAdmin {
 			return catalog.Access{}, status.New(status.InvalidArgument, "%s has no permissions: grant at least one, such as --allow read,write:orders.*", q.Name)
 		}
 		for _, role := range next.Roles {
@@ -228,19 +249,28 @@ func (g *Guard) create(ctx context.Context, q *quirev1.AccessRequest, answer *qu
 		if err := cmp.Or(b.checkRoleName(q), b.assignTenant(&next, q), b.checkKeepsAdmin(name, &next)); err != nil {
 			return catalog.Access{}, err
 		}
-		return g.encodeEntry(name, &next)
+		if !q.Role {
+			if err := acl.CheckRules(cmp.Or(next.Tenant, acl.DefaultTenant), rules, b.sharesOf); err != nil {
+				return catalog.Access{}, err
+			}
+		}
+		stored, err := g.encodeEntry(name, &next)
+		if err == nil && !isClusterAdmin(who) {
+			err = b.checkDelegatedEntry(who, stored, q.Quota, next.Tokens[keptTokens:])
+		}
+		return stored, err
 	})
 }
 
 // maxTokenLifetimeSeconds is 100 years.
 const maxTokenLifetimeSeconds = 100 * 365 * 24 * 3600
 
-func (g *Guard) revoke(ctx context.Context, q *quirev1.AccessRequest) error {
+func (g *Guard) revoke(ctx context.Context, who *acl.Principal, q *quirev1.AccessRequest) error {
 	// A user may pass the token itself instead of its ID. Keep it out of errors and the audit log.
 	q.Token = acl.Redact(q.Token)
 	name := entryName(q)
 	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
-		e := b.entries[name]
+		e := b.visibleEntry(who, name)
 		if e == nil {
 			return catalog.Access{}, errNoSuchName(q.Name)
 		}
@@ -256,7 +286,7 @@ func (g *Guard) revoke(ctx context.Context, q *quirev1.AccessRequest) error {
 	})
 }
 
-func (g *Guard) explain(q *quirev1.AccessRequest, answer *quirev1.AccessResponse) error {
+func (g *Guard) explain(who *acl.Principal, q *quirev1.AccessRequest, answer *quirev1.AccessResponse) error {
 	right, err := acl.ParseRights(q.Right)
 	if err != nil {
 		return err
@@ -264,7 +294,7 @@ func (g *Guard) explain(q *quirev1.AccessRequest, answer *quirev1.AccessResponse
 	if _, err := catalog.ParseName(q.Topic); err != nil {
 		return err
 	}
-	e := g.acl.Load().entries[identityPrefix+q.Name]
+	e := g.acl.Load().visibleEntry(who, identityPrefix+q.Name)
 	if e == nil {
 		answer.Why = "identity not found"
 		return nil
@@ -273,14 +303,17 @@ func (g *Guard) explain(q *quirev1.AccessRequest, answer *quirev1.AccessResponse
 	return nil
 }
 
-func (b *aclSnapshot) list() (all []*quirev1.Identity) {
+func (b *aclSnapshot) list(who *acl.Principal) (all []*quirev1.Identity) {
 	for _, key := range slices.Sorted(maps.Keys(b.entries)) {
 		i := b.entries[key].identity
 		kind, name, _ := strings.Cut(key, "/")
-		if kind+"/" == tenantPrefix {
+		if kind+"/" == tenantPrefix || b.visibleEntry(who, key) == nil {
 			continue
 		}
-		m := &quirev1.Identity{Name: name, Role: kind+"/" == rolePrefix, Roles: i.Roles, External: i.External, Tenant: i.Tenant, Quota: i.Quota.Values()}
+		m := &quirev1.Identity{
+			Name: name, Role: kind+"/" == rolePrefix, Roles: i.Roles, External: i.External, Tenant: i.Tenant, Quota: i.Quota.Values(),
+			TenantAdmin: i.TenantAdmin,
+		}
 		for _, r := range i.Rules {
 			m.Allow = append(m.Allow, r.String())
 		}

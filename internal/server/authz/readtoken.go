@@ -89,13 +89,7 @@ func restrict(who *acl.Principal, scope *readtoken.Scope) *acl.Principal {
 	if scope == nil {
 		return who
 	}
-	reader := acl.Identity{Tenant: who.Tenant}
-	for _, topic := range topicsOf(scope) {
-		if who.Allows(acl.Read, topic) {
-			reader.Rules = append(reader.Rules, acl.Rule{Rights: acl.Read, Topic: topic})
-		}
-	}
-	return reader.Principal(who.Name, nil)
+	return who.ReadOnly(topicsOf(scope))
 }
 
 // topicsOf returns the topics that reading a scope touches. The HTTP server limits a token to its streams within

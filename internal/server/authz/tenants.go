@@ -29,6 +29,9 @@ func (g *Guard) encodeEntry(name string, i *acl.Identity) (catalog.Access, error
 	if err == nil && strings.HasPrefix(name, identityPrefix) {
 		err = i.CheckScope()
 	}
+	if err == nil && (i.TenantAdmin || len(i.Shares) > 0) {
+		err = g.catalog.RequireFeatureLevel(delegationLevel, "a tenant administrator or a shared topic")
+	}
 	if err == nil && i.Backup {
 		err = g.catalog.RequireFeatureLevel(backupLevel, "the backup role")
 	}
@@ -37,7 +40,7 @@ func (g *Guard) encodeEntry(name string, i *acl.Identity) (catalog.Access, error
 	}
 	value := i.Encode()
 	if err == nil && len(value) > catalog.MaxAccessValue {
-		err = status.New(status.LimitReached, "access rules take %d bytes, which exceeds the limit of %d: move some rules to a role", len(value), catalog.MaxAccessValue)
+		err = status.New(status.LimitReached, "access rules take %d bytes, which exceeds the limit of %d: use prefixes such as orders.*, or move some rules to a role", len(value), catalog.MaxAccessValue)
 	}
 	return catalog.Access{Name: name, Value: value}, err
 }
@@ -54,12 +57,17 @@ func (g *Guard) withQuota(b *aclSnapshot, name string, changes map[string]uint64
 	return g.encodeEntry(name, &next)
 }
 
-func (g *Guard) setQuota(ctx context.Context, q *quirev1.AccessRequest) error {
+func (g *Guard) setQuota(ctx context.Context, who *acl.Principal, q *quirev1.AccessRequest) error {
+	name := identityPrefix + q.Name
 	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
-		if b.entries[identityPrefix+q.Name] == nil {
+		if b.visibleEntry(who, name) == nil {
 			return catalog.Access{}, errNoSuchName(q.Name)
 		}
-		return g.withQuota(b, identityPrefix+q.Name, q.Quota)
+		stored, err := g.withQuota(b, name, q.Quota)
+		if err == nil && !isClusterAdmin(who) {
+			err = b.checkDelegatedEntry(who, stored, q.Quota, nil)
+		}
+		return stored, err
 	})
 }
 
@@ -67,7 +75,7 @@ func (g *Guard) createTenant(ctx context.Context, q *quirev1.AccessRequest) erro
 	if err := acl.CheckTenant(q.Name); err != nil {
 		return err
 	}
-	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
+	return g.updateTenant(ctx, q.Name, func(b *aclSnapshot) (catalog.Access, error) {
 		if b.hasTenant(q.Name) {
 			return catalog.Access{}, status.New(status.ConditionFailed, "tenant %s already exists: change it with `quire tenant set`", q.Name)
 		}
@@ -90,7 +98,7 @@ func (g *Guard) deleteTenant(ctx context.Context, name string) error {
 	if name == acl.DefaultTenant {
 		return status.New(status.InvalidArgument, "the default tenant cannot be deleted")
 	}
-	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
+	return g.updateTenant(ctx, name, func(b *aclSnapshot) (catalog.Access, error) {
 		if !b.hasTenant(name) {
 			return catalog.Access{}, errNoTenant(name)
 		}
@@ -109,7 +117,7 @@ func (g *Guard) deleteTenant(ctx context.Context, name string) error {
 // listTenants returns all tenants to an administrator. Other clients get their own tenant, with the usage of
 // only the topics visible to them.
 func (g *Guard) listTenants(ctx context.Context, who *acl.Principal) (list []*quirev1.Tenant) {
-	b, all := g.acl.Load(), who == nil || who.Admin
+	b, all := g.acl.Load(), isClusterAdmin(who)
 	names := b.tenants()
 	if !all {
 		names = []string{who.Tenant}
@@ -140,8 +148,8 @@ func (b *aclSnapshot) tenants() []string {
 // would then grant access to another tenant.
 func (b *aclSnapshot) assignTenant(next *acl.Identity, q *quirev1.AccessRequest) error {
 	switch e := b.entries[entryName(q)]; {
-	case q.Role && (q.Tenant != "" || len(q.Quota) > 0):
-		return status.New(status.InvalidArgument, "a role cannot have a tenant or a quota: its rules apply in the tenant of each identity that has the role")
+	case q.Role && (q.Tenant != "" || len(q.Quota) > 0 || q.TenantAdmin):
+		return status.New(status.InvalidArgument, "a role cannot have a tenant or a quota, or administer a tenant: its rules apply in the tenant of each identity that has the role")
 	case q.Tenant == "":
 	case !b.hasTenant(q.Tenant):
 		return errNoTenant(q.Tenant)

@@ -268,6 +268,10 @@ const (
 	AccessRequest_ACTION_SET_TENANT_QUOTA AccessRequest_Action = 7
 	AccessRequest_ACTION_DELETE_TENANT    AccessRequest_Action = 8
 	AccessRequest_ACTION_LIST_TENANTS     AccessRequest_Action = 9
+	// Level 5: let `tenant` read the topics that match the pattern `topic`, or stop doing so.
+	AccessRequest_ACTION_SHARE       AccessRequest_Action = 10
+	AccessRequest_ACTION_UNSHARE     AccessRequest_Action = 11
+	AccessRequest_ACTION_LIST_SHARES AccessRequest_Action = 12
 	// Export one page of tenants, roles and identities for a backup. `name` is the `next` of the
 	// previous page, and empty for the first. Allowed for the roles admin and backup.
 	AccessRequest_ACTION_EXPORT AccessRequest_Action = 20
@@ -288,6 +292,9 @@ var (
 		7:  "ACTION_SET_TENANT_QUOTA",
 		8:  "ACTION_DELETE_TENANT",
 		9:  "ACTION_LIST_TENANTS",
+		10: "ACTION_SHARE",
+		11: "ACTION_UNSHARE",
+		12: "ACTION_LIST_SHARES",
 		20: "ACTION_EXPORT",
 		21: "ACTION_SET_BACKUP_KEY",
 	}
@@ -302,6 +309,9 @@ var (
 		"ACTION_SET_TENANT_QUOTA": 7,
 		"ACTION_DELETE_TENANT":    8,
 		"ACTION_LIST_TENANTS":     9,
+		"ACTION_SHARE":            10,
+		"ACTION_UNSHARE":          11,
+		"ACTION_LIST_SHARES":      12,
 		"ACTION_EXPORT":           20,
 		"ACTION_SET_BACKUP_KEY":   21,
 	}
@@ -387,7 +397,7 @@ func (x WriteKeyRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WriteKeyRequest_Change.Descriptor instead.
 func (WriteKeyRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{62, 0}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{63, 0}
 }
 
 type SettleRequest_Verdict int32
@@ -446,7 +456,7 @@ func (x SettleRequest_Verdict) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SettleRequest_Verdict.Descriptor instead.
 func (SettleRequest_Verdict) EnumDescriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{74, 0}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{75, 0}
 }
 
 // HelloRequest is the first frame of a connection, from the client.
@@ -2373,6 +2383,8 @@ type AccessRequest struct {
 	Tenant string `protobuf:"bytes,11,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Level 3: the limits that change, by name; 0 removes one.
 	Quota map[string]uint64 `protobuf:"bytes,12,rep,name=quota,proto3" json:"quota,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// Level 5: the identity administers its tenant.
+	TenantAdmin bool `protobuf:"varint,13,opt,name=tenant_admin,json=tenantAdmin,proto3" json:"tenant_admin,omitempty"`
 	// The 32-byte key with which brokers encrypt the secrets in an export.
 	BackupKey     []byte `protobuf:"bytes,20,opt,name=backup_key,json=backupKey,proto3" json:"backup_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2493,6 +2505,13 @@ func (x *AccessRequest) GetQuota() map[string]uint64 {
 	return nil
 }
 
+func (x *AccessRequest) GetTenantAdmin() bool {
+	if x != nil {
+		return x.TenantAdmin
+	}
+	return false
+}
+
 func (x *AccessRequest) GetBackupKey() []byte {
 	if x != nil {
 		return x.BackupKey
@@ -2512,6 +2531,7 @@ type AccessResponse struct {
 	// The broker requires authentication.
 	Asked   bool      `protobuf:"varint,6,opt,name=asked,proto3" json:"asked,omitempty"`
 	Tenants []*Tenant `protobuf:"bytes,7,rep,name=tenants,proto3" json:"tenants,omitempty"`
+	Shares  []*Share  `protobuf:"bytes,8,rep,name=shares,proto3" json:"shares,omitempty"`
 	// One page of an export, as described in internal/cli/backup/FORMAT.md.
 	Export []byte `protobuf:"bytes,20,opt,name=export,proto3" json:"export,omitempty"`
 	// The `name` that requests the next page; empty after the last page.
@@ -2599,6 +2619,13 @@ func (x *AccessResponse) GetTenants() []*Tenant {
 	return nil
 }
 
+func (x *AccessResponse) GetShares() []*Share {
+	if x != nil {
+		return x.Shares
+	}
+	return nil
+}
+
 func (x *AccessResponse) GetExport() []byte {
 	if x != nil {
 		return x.Export
@@ -2619,7 +2646,7 @@ type Tenant struct {
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Quota  map[string]uint64      `protobuf:"bytes,2,rep,name=quota,proto3" json:"quota,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	Topics uint64                 `protobuf:"varint,3,opt,name=topics,proto3" json:"topics,omitempty"`
-	// The size of one replica of the tenant's topics.
+	// The size of one replica of the tenant's topics, with the data of their groups and queues.
 	StoredBytes   uint64 `protobuf:"varint,4,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2695,6 +2722,7 @@ type Identity struct {
 	// Empty for the default tenant.
 	Tenant        string            `protobuf:"bytes,7,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	Quota         map[string]uint64 `protobuf:"bytes,8,rep,name=quota,proto3" json:"quota,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	TenantAdmin   bool              `protobuf:"varint,9,opt,name=tenant_admin,json=tenantAdmin,proto3" json:"tenant_admin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2785,6 +2813,68 @@ func (x *Identity) GetQuota() map[string]uint64 {
 	return nil
 }
 
+func (x *Identity) GetTenantAdmin() bool {
+	if x != nil {
+		return x.TenantAdmin
+	}
+	return false
+}
+
+// A rule by which a tenant lets another one read its topics.
+type Share struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A topic pattern that starts with the owner's name, such as acme/default/orders.*
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// The tenant that may read the topics.
+	Reader        string `protobuf:"bytes,2,opt,name=reader,proto3" json:"reader,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Share) Reset() {
+	*x = Share{}
+	mi := &file_quire_v1_native_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Share) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Share) ProtoMessage() {}
+
+func (x *Share) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_native_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Share.ProtoReflect.Descriptor instead.
+func (*Share) Descriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *Share) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *Share) GetReader() string {
+	if x != nil {
+		return x.Reader
+	}
+	return ""
+}
+
 type Token struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Id        string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2799,7 +2889,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_quire_v1_native_proto_msgTypes[37]
+	mi := &file_quire_v1_native_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2811,7 +2901,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[37]
+	mi := &file_quire_v1_native_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2824,7 +2914,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{37}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Token) GetId() string {
@@ -2869,7 +2959,7 @@ type BackupCatalogRequest struct {
 
 func (x *BackupCatalogRequest) Reset() {
 	*x = BackupCatalogRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[38]
+	mi := &file_quire_v1_native_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2881,7 +2971,7 @@ func (x *BackupCatalogRequest) String() string {
 func (*BackupCatalogRequest) ProtoMessage() {}
 
 func (x *BackupCatalogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[38]
+	mi := &file_quire_v1_native_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2894,7 +2984,7 @@ func (x *BackupCatalogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupCatalogRequest.ProtoReflect.Descriptor instead.
 func (*BackupCatalogRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{38}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BackupCatalogRequest) GetTopic() string {
@@ -2926,7 +3016,7 @@ type BackupCatalogResponse struct {
 
 func (x *BackupCatalogResponse) Reset() {
 	*x = BackupCatalogResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[39]
+	mi := &file_quire_v1_native_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2938,7 +3028,7 @@ func (x *BackupCatalogResponse) String() string {
 func (*BackupCatalogResponse) ProtoMessage() {}
 
 func (x *BackupCatalogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[39]
+	mi := &file_quire_v1_native_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2951,7 +3041,7 @@ func (x *BackupCatalogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupCatalogResponse.ProtoReflect.Descriptor instead.
 func (*BackupCatalogResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{39}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *BackupCatalogResponse) GetChunks() [][]byte {
@@ -2993,7 +3083,7 @@ type BackupRecordsRequest struct {
 
 func (x *BackupRecordsRequest) Reset() {
 	*x = BackupRecordsRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[40]
+	mi := &file_quire_v1_native_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3005,7 +3095,7 @@ func (x *BackupRecordsRequest) String() string {
 func (*BackupRecordsRequest) ProtoMessage() {}
 
 func (x *BackupRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[40]
+	mi := &file_quire_v1_native_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3018,7 +3108,7 @@ func (x *BackupRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecordsRequest.ProtoReflect.Descriptor instead.
 func (*BackupRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{40}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *BackupRecordsRequest) GetTopic() []byte {
@@ -3071,7 +3161,7 @@ type BackupRecordsResponse struct {
 
 func (x *BackupRecordsResponse) Reset() {
 	*x = BackupRecordsResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[41]
+	mi := &file_quire_v1_native_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3083,7 +3173,7 @@ func (x *BackupRecordsResponse) String() string {
 func (*BackupRecordsResponse) ProtoMessage() {}
 
 func (x *BackupRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[41]
+	mi := &file_quire_v1_native_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3096,7 +3186,7 @@ func (x *BackupRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecordsResponse.ProtoReflect.Descriptor instead.
 func (*BackupRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{41}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *BackupRecordsResponse) GetGone() bool {
@@ -3136,7 +3226,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[42]
+	mi := &file_quire_v1_native_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3148,7 +3238,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[42]
+	mi := &file_quire_v1_native_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3161,7 +3251,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{42}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{43}
 }
 
 type ClusterStatusResponse struct {
@@ -3192,7 +3282,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[43]
+	mi := &file_quire_v1_native_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3204,7 +3294,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[43]
+	mi := &file_quire_v1_native_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3217,7 +3307,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{43}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ClusterStatusResponse) GetCluster() string {
@@ -3317,7 +3407,7 @@ type Vnode struct {
 
 func (x *Vnode) Reset() {
 	*x = Vnode{}
-	mi := &file_quire_v1_native_proto_msgTypes[44]
+	mi := &file_quire_v1_native_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3329,7 +3419,7 @@ func (x *Vnode) String() string {
 func (*Vnode) ProtoMessage() {}
 
 func (x *Vnode) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[44]
+	mi := &file_quire_v1_native_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3342,7 +3432,7 @@ func (x *Vnode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Vnode.ProtoReflect.Descriptor instead.
 func (*Vnode) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{44}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Vnode) GetNumber() uint32 {
@@ -3434,7 +3524,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_quire_v1_native_proto_msgTypes[45]
+	mi := &file_quire_v1_native_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3446,7 +3536,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[45]
+	mi := &file_quire_v1_native_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3459,7 +3549,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{45}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Node) GetName() string {
@@ -3600,7 +3690,7 @@ type TopicHealth struct {
 
 func (x *TopicHealth) Reset() {
 	*x = TopicHealth{}
-	mi := &file_quire_v1_native_proto_msgTypes[46]
+	mi := &file_quire_v1_native_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3612,7 +3702,7 @@ func (x *TopicHealth) String() string {
 func (*TopicHealth) ProtoMessage() {}
 
 func (x *TopicHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[46]
+	mi := &file_quire_v1_native_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3625,7 +3715,7 @@ func (x *TopicHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicHealth.ProtoReflect.Descriptor instead.
 func (*TopicHealth) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{46}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TopicHealth) GetTopic() string {
@@ -3723,7 +3813,7 @@ type ProduceRequest struct {
 
 func (x *ProduceRequest) Reset() {
 	*x = ProduceRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[47]
+	mi := &file_quire_v1_native_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3735,7 +3825,7 @@ func (x *ProduceRequest) String() string {
 func (*ProduceRequest) ProtoMessage() {}
 
 func (x *ProduceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[47]
+	mi := &file_quire_v1_native_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3748,7 +3838,7 @@ func (x *ProduceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceRequest.ProtoReflect.Descriptor instead.
 func (*ProduceRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{47}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ProduceRequest) GetTopic() string {
@@ -3803,7 +3893,7 @@ type ProduceResponse struct {
 
 func (x *ProduceResponse) Reset() {
 	*x = ProduceResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[48]
+	mi := &file_quire_v1_native_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3815,7 +3905,7 @@ func (x *ProduceResponse) String() string {
 func (*ProduceResponse) ProtoMessage() {}
 
 func (x *ProduceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[48]
+	mi := &file_quire_v1_native_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3828,7 +3918,7 @@ func (x *ProduceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceResponse.ProtoReflect.Descriptor instead.
 func (*ProduceResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{48}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ProduceResponse) GetAppendTimeUs() int64 {
@@ -3884,7 +3974,7 @@ type OpenProducerRequest struct {
 
 func (x *OpenProducerRequest) Reset() {
 	*x = OpenProducerRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[49]
+	mi := &file_quire_v1_native_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3896,7 +3986,7 @@ func (x *OpenProducerRequest) String() string {
 func (*OpenProducerRequest) ProtoMessage() {}
 
 func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[49]
+	mi := &file_quire_v1_native_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3909,7 +3999,7 @@ func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerRequest.ProtoReflect.Descriptor instead.
 func (*OpenProducerRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{49}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *OpenProducerRequest) GetTopic() string {
@@ -3937,7 +4027,7 @@ type OpenProducerResponse struct {
 
 func (x *OpenProducerResponse) Reset() {
 	*x = OpenProducerResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[50]
+	mi := &file_quire_v1_native_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3949,7 +4039,7 @@ func (x *OpenProducerResponse) String() string {
 func (*OpenProducerResponse) ProtoMessage() {}
 
 func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[50]
+	mi := &file_quire_v1_native_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3962,7 +4052,7 @@ func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerResponse.ProtoReflect.Descriptor instead.
 func (*OpenProducerResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{50}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *OpenProducerResponse) GetProducer() []byte {
@@ -3992,7 +4082,7 @@ type CloseProducerRequest struct {
 
 func (x *CloseProducerRequest) Reset() {
 	*x = CloseProducerRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[51]
+	mi := &file_quire_v1_native_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4004,7 +4094,7 @@ func (x *CloseProducerRequest) String() string {
 func (*CloseProducerRequest) ProtoMessage() {}
 
 func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[51]
+	mi := &file_quire_v1_native_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4017,7 +4107,7 @@ func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseProducerRequest.ProtoReflect.Descriptor instead.
 func (*CloseProducerRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{51}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *CloseProducerRequest) GetTopic() string {
@@ -4049,7 +4139,7 @@ type CloseProducerResponse struct {
 
 func (x *CloseProducerResponse) Reset() {
 	*x = CloseProducerResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[52]
+	mi := &file_quire_v1_native_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4061,7 +4151,7 @@ func (x *CloseProducerResponse) String() string {
 func (*CloseProducerResponse) ProtoMessage() {}
 
 func (x *CloseProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[52]
+	mi := &file_quire_v1_native_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4074,7 +4164,7 @@ func (x *CloseProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseProducerResponse.ProtoReflect.Descriptor instead.
 func (*CloseProducerResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{52}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{53}
 }
 
 // Start is the position at which a read starts.
@@ -4093,7 +4183,7 @@ type Start struct {
 
 func (x *Start) Reset() {
 	*x = Start{}
-	mi := &file_quire_v1_native_proto_msgTypes[53]
+	mi := &file_quire_v1_native_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4105,7 +4195,7 @@ func (x *Start) String() string {
 func (*Start) ProtoMessage() {}
 
 func (x *Start) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[53]
+	mi := &file_quire_v1_native_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4118,7 +4208,7 @@ func (x *Start) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Start.ProtoReflect.Descriptor instead.
 func (*Start) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{53}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Start) GetAt() isStart_At {
@@ -4206,7 +4296,7 @@ type Filter struct {
 
 func (x *Filter) Reset() {
 	*x = Filter{}
-	mi := &file_quire_v1_native_proto_msgTypes[54]
+	mi := &file_quire_v1_native_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4218,7 +4308,7 @@ func (x *Filter) String() string {
 func (*Filter) ProtoMessage() {}
 
 func (x *Filter) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[54]
+	mi := &file_quire_v1_native_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4231,7 +4321,7 @@ func (x *Filter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filter.ProtoReflect.Descriptor instead.
 func (*Filter) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{54}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Filter) GetBy() isFilter_By {
@@ -4289,7 +4379,7 @@ type FetchRequest struct {
 
 func (x *FetchRequest) Reset() {
 	*x = FetchRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[55]
+	mi := &file_quire_v1_native_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4301,7 +4391,7 @@ func (x *FetchRequest) String() string {
 func (*FetchRequest) ProtoMessage() {}
 
 func (x *FetchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[55]
+	mi := &file_quire_v1_native_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4314,7 +4404,7 @@ func (x *FetchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
 func (*FetchRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{55}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *FetchRequest) GetTopic() string {
@@ -4374,7 +4464,7 @@ type Delivery struct {
 
 func (x *Delivery) Reset() {
 	*x = Delivery{}
-	mi := &file_quire_v1_native_proto_msgTypes[56]
+	mi := &file_quire_v1_native_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4386,7 +4476,7 @@ func (x *Delivery) String() string {
 func (*Delivery) ProtoMessage() {}
 
 func (x *Delivery) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[56]
+	mi := &file_quire_v1_native_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4399,7 +4489,7 @@ func (x *Delivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
 func (*Delivery) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{56}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Delivery) GetSlices() []*Slice {
@@ -4451,7 +4541,7 @@ type Slice struct {
 
 func (x *Slice) Reset() {
 	*x = Slice{}
-	mi := &file_quire_v1_native_proto_msgTypes[57]
+	mi := &file_quire_v1_native_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4463,7 +4553,7 @@ func (x *Slice) String() string {
 func (*Slice) ProtoMessage() {}
 
 func (x *Slice) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[57]
+	mi := &file_quire_v1_native_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4476,7 +4566,7 @@ func (x *Slice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Slice.ProtoReflect.Descriptor instead.
 func (*Slice) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{57}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Slice) GetSize() uint32 {
@@ -4521,7 +4611,7 @@ type Gap struct {
 
 func (x *Gap) Reset() {
 	*x = Gap{}
-	mi := &file_quire_v1_native_proto_msgTypes[58]
+	mi := &file_quire_v1_native_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4533,7 +4623,7 @@ func (x *Gap) String() string {
 func (*Gap) ProtoMessage() {}
 
 func (x *Gap) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[58]
+	mi := &file_quire_v1_native_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4546,7 +4636,7 @@ func (x *Gap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gap.ProtoReflect.Descriptor instead.
 func (*Gap) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{58}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Gap) GetReason() GapReason {
@@ -4585,7 +4675,7 @@ type SubscribeRequest struct {
 
 func (x *SubscribeRequest) Reset() {
 	*x = SubscribeRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[59]
+	mi := &file_quire_v1_native_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4597,7 +4687,7 @@ func (x *SubscribeRequest) String() string {
 func (*SubscribeRequest) ProtoMessage() {}
 
 func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[59]
+	mi := &file_quire_v1_native_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4610,7 +4700,7 @@ func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscribeRequest.ProtoReflect.Descriptor instead.
 func (*SubscribeRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{59}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SubscribeRequest) GetTopic() string {
@@ -4666,7 +4756,7 @@ type Credit struct {
 
 func (x *Credit) Reset() {
 	*x = Credit{}
-	mi := &file_quire_v1_native_proto_msgTypes[60]
+	mi := &file_quire_v1_native_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4678,7 +4768,7 @@ func (x *Credit) String() string {
 func (*Credit) ProtoMessage() {}
 
 func (x *Credit) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[60]
+	mi := &file_quire_v1_native_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4691,7 +4781,7 @@ func (x *Credit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credit.ProtoReflect.Descriptor instead.
 func (*Credit) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{60}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Credit) GetRecords() uint64 {
@@ -4717,7 +4807,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_quire_v1_native_proto_msgTypes[61]
+	mi := &file_quire_v1_native_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4729,7 +4819,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[61]
+	mi := &file_quire_v1_native_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4742,7 +4832,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{61}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{62}
 }
 
 // WriteKeyRequest changes one key of a cache or a counter. The value of a put is the
@@ -4772,7 +4862,7 @@ type WriteKeyRequest struct {
 
 func (x *WriteKeyRequest) Reset() {
 	*x = WriteKeyRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[62]
+	mi := &file_quire_v1_native_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4784,7 +4874,7 @@ func (x *WriteKeyRequest) String() string {
 func (*WriteKeyRequest) ProtoMessage() {}
 
 func (x *WriteKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[62]
+	mi := &file_quire_v1_native_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4797,7 +4887,7 @@ func (x *WriteKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteKeyRequest.ProtoReflect.Descriptor instead.
 func (*WriteKeyRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{62}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *WriteKeyRequest) GetTopic() string {
@@ -4885,7 +4975,7 @@ type WriteNumber struct {
 
 func (x *WriteNumber) Reset() {
 	*x = WriteNumber{}
-	mi := &file_quire_v1_native_proto_msgTypes[63]
+	mi := &file_quire_v1_native_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4897,7 +4987,7 @@ func (x *WriteNumber) String() string {
 func (*WriteNumber) ProtoMessage() {}
 
 func (x *WriteNumber) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[63]
+	mi := &file_quire_v1_native_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4910,7 +5000,7 @@ func (x *WriteNumber) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteNumber.ProtoReflect.Descriptor instead.
 func (*WriteNumber) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{63}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *WriteNumber) GetProducer() []byte {
@@ -4956,7 +5046,7 @@ type WriteKeyResponse struct {
 
 func (x *WriteKeyResponse) Reset() {
 	*x = WriteKeyResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[64]
+	mi := &file_quire_v1_native_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4968,7 +5058,7 @@ func (x *WriteKeyResponse) String() string {
 func (*WriteKeyResponse) ProtoMessage() {}
 
 func (x *WriteKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[64]
+	mi := &file_quire_v1_native_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4981,7 +5071,7 @@ func (x *WriteKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteKeyResponse.ProtoReflect.Descriptor instead.
 func (*WriteKeyResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{64}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *WriteKeyResponse) GetVersion() string {
@@ -5028,7 +5118,7 @@ type ReadKeyRequest struct {
 
 func (x *ReadKeyRequest) Reset() {
 	*x = ReadKeyRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[65]
+	mi := &file_quire_v1_native_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5040,7 +5130,7 @@ func (x *ReadKeyRequest) String() string {
 func (*ReadKeyRequest) ProtoMessage() {}
 
 func (x *ReadKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[65]
+	mi := &file_quire_v1_native_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5053,7 +5143,7 @@ func (x *ReadKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadKeyRequest.ProtoReflect.Descriptor instead.
 func (*ReadKeyRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{65}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ReadKeyRequest) GetTopic() string {
@@ -5106,7 +5196,7 @@ type ReadKeyResponse struct {
 
 func (x *ReadKeyResponse) Reset() {
 	*x = ReadKeyResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[66]
+	mi := &file_quire_v1_native_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5118,7 +5208,7 @@ func (x *ReadKeyResponse) String() string {
 func (*ReadKeyResponse) ProtoMessage() {}
 
 func (x *ReadKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[66]
+	mi := &file_quire_v1_native_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5131,7 +5221,7 @@ func (x *ReadKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadKeyResponse.ProtoReflect.Descriptor instead.
 func (*ReadKeyResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{66}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ReadKeyResponse) GetFound() bool {
@@ -5186,7 +5276,7 @@ type ScanKeysRequest struct {
 
 func (x *ScanKeysRequest) Reset() {
 	*x = ScanKeysRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[67]
+	mi := &file_quire_v1_native_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5198,7 +5288,7 @@ func (x *ScanKeysRequest) String() string {
 func (*ScanKeysRequest) ProtoMessage() {}
 
 func (x *ScanKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[67]
+	mi := &file_quire_v1_native_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5211,7 +5301,7 @@ func (x *ScanKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanKeysRequest.ProtoReflect.Descriptor instead.
 func (*ScanKeysRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{67}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ScanKeysRequest) GetTopic() string {
@@ -5261,7 +5351,7 @@ type ScanKeysResponse struct {
 
 func (x *ScanKeysResponse) Reset() {
 	*x = ScanKeysResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[68]
+	mi := &file_quire_v1_native_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5273,7 +5363,7 @@ func (x *ScanKeysResponse) String() string {
 func (*ScanKeysResponse) ProtoMessage() {}
 
 func (x *ScanKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[68]
+	mi := &file_quire_v1_native_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5286,7 +5376,7 @@ func (x *ScanKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanKeysResponse.ProtoReflect.Descriptor instead.
 func (*ScanKeysResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{68}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ScanKeysResponse) GetItems() []*KeyValue {
@@ -5318,7 +5408,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_quire_v1_native_proto_msgTypes[69]
+	mi := &file_quire_v1_native_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5330,7 +5420,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[69]
+	mi := &file_quire_v1_native_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5343,7 +5433,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{69}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *KeyValue) GetKey() []byte {
@@ -5399,7 +5489,7 @@ type Header struct {
 
 func (x *Header) Reset() {
 	*x = Header{}
-	mi := &file_quire_v1_native_proto_msgTypes[70]
+	mi := &file_quire_v1_native_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5411,7 +5501,7 @@ func (x *Header) String() string {
 func (*Header) ProtoMessage() {}
 
 func (x *Header) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[70]
+	mi := &file_quire_v1_native_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5424,7 +5514,7 @@ func (x *Header) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Header.ProtoReflect.Descriptor instead.
 func (*Header) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{70}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Header) GetKey() string {
@@ -5463,7 +5553,7 @@ type QueueRecord struct {
 
 func (x *QueueRecord) Reset() {
 	*x = QueueRecord{}
-	mi := &file_quire_v1_native_proto_msgTypes[71]
+	mi := &file_quire_v1_native_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5475,7 +5565,7 @@ func (x *QueueRecord) String() string {
 func (*QueueRecord) ProtoMessage() {}
 
 func (x *QueueRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[71]
+	mi := &file_quire_v1_native_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5488,7 +5578,7 @@ func (x *QueueRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueRecord.ProtoReflect.Descriptor instead.
 func (*QueueRecord) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{71}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *QueueRecord) GetReceipt() string {
@@ -5564,7 +5654,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[72]
+	mi := &file_quire_v1_native_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5576,7 +5666,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[72]
+	mi := &file_quire_v1_native_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5589,7 +5679,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{72}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ClaimRequest) GetTopic() string {
@@ -5636,7 +5726,7 @@ type ClaimResponse struct {
 
 func (x *ClaimResponse) Reset() {
 	*x = ClaimResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[73]
+	mi := &file_quire_v1_native_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5648,7 +5738,7 @@ func (x *ClaimResponse) String() string {
 func (*ClaimResponse) ProtoMessage() {}
 
 func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[73]
+	mi := &file_quire_v1_native_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5661,7 +5751,7 @@ func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimResponse.ProtoReflect.Descriptor instead.
 func (*ClaimResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{73}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ClaimResponse) GetRecords() []*QueueRecord {
@@ -5691,7 +5781,7 @@ type SettleRequest struct {
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[74]
+	mi := &file_quire_v1_native_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5703,7 +5793,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[74]
+	mi := &file_quire_v1_native_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5716,7 +5806,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{74}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *SettleRequest) GetTopic() string {
@@ -5779,7 +5869,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[75]
+	mi := &file_quire_v1_native_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5791,7 +5881,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[75]
+	mi := &file_quire_v1_native_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5804,7 +5894,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{75}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *SettleResponse) GetRefused() []uint32 {
@@ -5824,7 +5914,7 @@ type QueueSettings struct {
 
 func (x *QueueSettings) Reset() {
 	*x = QueueSettings{}
-	mi := &file_quire_v1_native_proto_msgTypes[76]
+	mi := &file_quire_v1_native_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5836,7 +5926,7 @@ func (x *QueueSettings) String() string {
 func (*QueueSettings) ProtoMessage() {}
 
 func (x *QueueSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[76]
+	mi := &file_quire_v1_native_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5849,7 +5939,7 @@ func (x *QueueSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueSettings.ProtoReflect.Descriptor instead.
 func (*QueueSettings) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{76}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *QueueSettings) GetValues() map[string]string {
@@ -5869,7 +5959,7 @@ type DescribeQueueRequest struct {
 
 func (x *DescribeQueueRequest) Reset() {
 	*x = DescribeQueueRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[77]
+	mi := &file_quire_v1_native_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5881,7 +5971,7 @@ func (x *DescribeQueueRequest) String() string {
 func (*DescribeQueueRequest) ProtoMessage() {}
 
 func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[77]
+	mi := &file_quire_v1_native_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5894,7 +5984,7 @@ func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueRequest.ProtoReflect.Descriptor instead.
 func (*DescribeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{77}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *DescribeQueueRequest) GetTopic() string {
@@ -5926,14 +6016,18 @@ type DescribeQueueResponse struct {
 	// The limit of open records is reached, so no new ones are delivered until some are acknowledged.
 	Full bool `protobuf:"varint,8,opt,name=full,proto3" json:"full,omitempty"`
 	// For operators: the node that serves each shard of the queue. Empty for a single-node broker.
-	Brokers       []string `protobuf:"bytes,9,rep,name=brokers,proto3" json:"brokers,omitempty"`
+	Brokers []string `protobuf:"bytes,9,rep,name=brokers,proto3" json:"brokers,omitempty"`
+	// Records that stay in the queue because a storage quota leaves no space for their dead letters
+	// or scheduled copies, and the message of that quota's error.
+	OverQuota     uint64 `protobuf:"varint,10,opt,name=over_quota,json=overQuota,proto3" json:"over_quota,omitempty"`
+	QuotaError    string `protobuf:"bytes,11,opt,name=quota_error,json=quotaError,proto3" json:"quota_error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DescribeQueueResponse) Reset() {
 	*x = DescribeQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[78]
+	mi := &file_quire_v1_native_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5945,7 +6039,7 @@ func (x *DescribeQueueResponse) String() string {
 func (*DescribeQueueResponse) ProtoMessage() {}
 
 func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[78]
+	mi := &file_quire_v1_native_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5958,7 +6052,7 @@ func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueResponse.ProtoReflect.Descriptor instead.
 func (*DescribeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{78}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *DescribeQueueResponse) GetSettings() *QueueSettings {
@@ -6024,6 +6118,20 @@ func (x *DescribeQueueResponse) GetBrokers() []string {
 	return nil
 }
 
+func (x *DescribeQueueResponse) GetOverQuota() uint64 {
+	if x != nil {
+		return x.OverQuota
+	}
+	return 0
+}
+
+func (x *DescribeQueueResponse) GetQuotaError() string {
+	if x != nil {
+		return x.QuotaError
+	}
+	return ""
+}
+
 // AlterQueueRequest changes the settings that it names.
 type AlterQueueRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6036,7 +6144,7 @@ type AlterQueueRequest struct {
 
 func (x *AlterQueueRequest) Reset() {
 	*x = AlterQueueRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[79]
+	mi := &file_quire_v1_native_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6048,7 +6156,7 @@ func (x *AlterQueueRequest) String() string {
 func (*AlterQueueRequest) ProtoMessage() {}
 
 func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[79]
+	mi := &file_quire_v1_native_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6061,7 +6169,7 @@ func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueRequest.ProtoReflect.Descriptor instead.
 func (*AlterQueueRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{79}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *AlterQueueRequest) GetTopic() string {
@@ -6094,7 +6202,7 @@ type AlterQueueResponse struct {
 
 func (x *AlterQueueResponse) Reset() {
 	*x = AlterQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[80]
+	mi := &file_quire_v1_native_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6106,7 +6214,7 @@ func (x *AlterQueueResponse) String() string {
 func (*AlterQueueResponse) ProtoMessage() {}
 
 func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[80]
+	mi := &file_quire_v1_native_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6119,7 +6227,7 @@ func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueResponse.ProtoReflect.Descriptor instead.
 func (*AlterQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{80}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *AlterQueueResponse) GetSettings() *QueueSettings {
@@ -6144,7 +6252,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6156,7 +6264,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6169,7 +6277,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *DeadLetter) GetId() string {
@@ -6214,7 +6322,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6226,7 +6334,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6239,7 +6347,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ListDeadLettersRequest) GetTopic() string {
@@ -6282,7 +6390,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6294,7 +6402,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6307,7 +6415,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ListDeadLettersResponse) GetLetters() []*DeadLetter {
@@ -6339,7 +6447,7 @@ type SettleDeadLettersRequest struct {
 
 func (x *SettleDeadLettersRequest) Reset() {
 	*x = SettleDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6351,7 +6459,7 @@ func (x *SettleDeadLettersRequest) String() string {
 func (*SettleDeadLettersRequest) ProtoMessage() {}
 
 func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6364,7 +6472,7 @@ func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SettleDeadLettersRequest) GetTopic() string {
@@ -6405,7 +6513,7 @@ type SettleDeadLettersResponse struct {
 
 func (x *SettleDeadLettersResponse) Reset() {
 	*x = SettleDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6417,7 +6525,7 @@ func (x *SettleDeadLettersResponse) String() string {
 func (*SettleDeadLettersResponse) ProtoMessage() {}
 
 func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6430,7 +6538,7 @@ func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SettleDeadLettersResponse) GetUnknown() []uint32 {
@@ -6471,7 +6579,7 @@ type SyncGroupRequest struct {
 
 func (x *SyncGroupRequest) Reset() {
 	*x = SyncGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6483,7 +6591,7 @@ func (x *SyncGroupRequest) String() string {
 func (*SyncGroupRequest) ProtoMessage() {}
 
 func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6496,7 +6604,7 @@ func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupRequest.ProtoReflect.Descriptor instead.
 func (*SyncGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SyncGroupRequest) GetTopic() string {
@@ -6607,7 +6715,7 @@ type SyncGroupResponse struct {
 
 func (x *SyncGroupResponse) Reset() {
 	*x = SyncGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6619,7 +6727,7 @@ func (x *SyncGroupResponse) String() string {
 func (*SyncGroupResponse) ProtoMessage() {}
 
 func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6632,7 +6740,7 @@ func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupResponse.ProtoReflect.Descriptor instead.
 func (*SyncGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SyncGroupResponse) GetTurn() uint64 {
@@ -6669,7 +6777,7 @@ type ListReadersRequest struct {
 
 func (x *ListReadersRequest) Reset() {
 	*x = ListReadersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6681,7 +6789,7 @@ func (x *ListReadersRequest) String() string {
 func (*ListReadersRequest) ProtoMessage() {}
 
 func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6694,7 +6802,7 @@ func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersRequest.ProtoReflect.Descriptor instead.
 func (*ListReadersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ListReadersRequest) GetTopic() string {
@@ -6728,7 +6836,7 @@ type ListReadersResponse struct {
 
 func (x *ListReadersResponse) Reset() {
 	*x = ListReadersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6740,7 +6848,7 @@ func (x *ListReadersResponse) String() string {
 func (*ListReadersResponse) ProtoMessage() {}
 
 func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6753,7 +6861,7 @@ func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersResponse.ProtoReflect.Descriptor instead.
 func (*ListReadersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ListReadersResponse) GetNames() []string {
@@ -6780,7 +6888,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6792,7 +6900,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6805,7 +6913,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *DescribeGroupRequest) GetTopic() string {
@@ -6834,7 +6942,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6846,7 +6954,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6859,7 +6967,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *DescribeGroupResponse) GetCursor() string {
@@ -6895,7 +7003,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6907,7 +7015,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6920,7 +7028,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Lag) GetRecords() uint64 {
@@ -6950,7 +7058,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6962,7 +7070,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6975,7 +7083,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *GroupMember) GetMember() uint64 {
@@ -7018,7 +7126,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7030,7 +7138,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7043,7 +7151,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ResetGroupRequest) GetTopic() string {
@@ -7076,7 +7184,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7088,7 +7196,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7101,7 +7209,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ResetGroupResponse) GetCursor() string {
@@ -7124,7 +7232,7 @@ type DeleteReaderRequest struct {
 
 func (x *DeleteReaderRequest) Reset() {
 	*x = DeleteReaderRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7136,7 +7244,7 @@ func (x *DeleteReaderRequest) String() string {
 func (*DeleteReaderRequest) ProtoMessage() {}
 
 func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7149,7 +7257,7 @@ func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReaderRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *DeleteReaderRequest) GetTopic() string {
@@ -7181,7 +7289,7 @@ type DeleteReaderResponse struct {
 
 func (x *DeleteReaderResponse) Reset() {
 	*x = DeleteReaderResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7193,7 +7301,7 @@ func (x *DeleteReaderResponse) String() string {
 func (*DeleteReaderResponse) ProtoMessage() {}
 
 func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7206,7 +7314,7 @@ func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReaderResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
 }
 
 var File_quire_v1_native_proto protoreflect.FileDescriptor
@@ -7351,7 +7459,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x0ePLAN_REBALANCE\x10\x02\x12\x14\n" +
 	"\x10PLAN_GROW_VNODES\x10\x03\x12\x14\n" +
 	"\x10PLAN_SPLIT_VNODE\x10\x04\"\x0e\n" +
-	"\fPlanResponse\"\xdd\x05\n" +
+	"\fPlanResponse\"\xbe\x06\n" +
 	"\rAccessRequest\x126\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1e.quire.v1.AccessRequest.ActionR\x06action\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -7365,13 +7473,14 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\bexternal\x18\n" +
 	" \x01(\bR\bexternal\x12\x16\n" +
 	"\x06tenant\x18\v \x01(\tR\x06tenant\x128\n" +
-	"\x05quota\x18\f \x03(\v2\".quire.v1.AccessRequest.QuotaEntryR\x05quota\x12\x1d\n" +
+	"\x05quota\x18\f \x03(\v2\".quire.v1.AccessRequest.QuotaEntryR\x05quota\x12!\n" +
+	"\ftenant_admin\x18\r \x01(\bR\vtenantAdmin\x12\x1d\n" +
 	"\n" +
 	"backup_key\x18\x14 \x01(\fR\tbackupKey\x1a8\n" +
 	"\n" +
 	"QuotaEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x99\x02\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xd7\x02\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rACTION_CREATE\x10\x01\x12\x11\n" +
@@ -7382,9 +7491,13 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x14ACTION_CREATE_TENANT\x10\x06\x12\x1b\n" +
 	"\x17ACTION_SET_TENANT_QUOTA\x10\a\x12\x18\n" +
 	"\x14ACTION_DELETE_TENANT\x10\b\x12\x17\n" +
-	"\x13ACTION_LIST_TENANTS\x10\t\x12\x11\n" +
+	"\x13ACTION_LIST_TENANTS\x10\t\x12\x10\n" +
+	"\fACTION_SHARE\x10\n" +
+	"\x12\x12\n" +
+	"\x0eACTION_UNSHARE\x10\v\x12\x16\n" +
+	"\x12ACTION_LIST_SHARES\x10\f\x12\x11\n" +
 	"\rACTION_EXPORT\x10\x14\x12\x19\n" +
-	"\x15ACTION_SET_BACKUP_KEY\x10\x15\"\x86\x02\n" +
+	"\x15ACTION_SET_BACKUP_KEY\x10\x15\"\xaf\x02\n" +
 	"\x0eAccessResponse\x12\x14\n" +
 	"\x05login\x18\x01 \x01(\tR\x05login\x12\x10\n" +
 	"\x03pin\x18\x02 \x01(\tR\x03pin\x122\n" +
@@ -7394,7 +7507,8 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\aallowed\x18\x04 \x01(\bR\aallowed\x12\x10\n" +
 	"\x03why\x18\x05 \x01(\tR\x03why\x12\x14\n" +
 	"\x05asked\x18\x06 \x01(\bR\x05asked\x12*\n" +
-	"\atenants\x18\a \x03(\v2\x10.quire.v1.TenantR\atenants\x12\x16\n" +
+	"\atenants\x18\a \x03(\v2\x10.quire.v1.TenantR\atenants\x12'\n" +
+	"\x06shares\x18\b \x03(\v2\x0f.quire.v1.ShareR\x06shares\x12\x16\n" +
 	"\x06export\x18\x14 \x01(\fR\x06export\x12\x12\n" +
 	"\x04next\x18\x15 \x01(\tR\x04next\"\xc4\x01\n" +
 	"\x06Tenant\x12\x12\n" +
@@ -7405,7 +7519,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\n" +
 	"QuotaEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xaa\x02\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xcd\x02\n" +
 	"\bIdentity\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\bR\x04role\x12\x14\n" +
@@ -7414,11 +7528,15 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x06tokens\x18\x05 \x03(\v2\x0f.quire.v1.TokenR\x06tokens\x12\x1a\n" +
 	"\bexternal\x18\x06 \x01(\bR\bexternal\x12\x16\n" +
 	"\x06tenant\x18\a \x01(\tR\x06tenant\x123\n" +
-	"\x05quota\x18\b \x03(\v2\x1d.quire.v1.Identity.QuotaEntryR\x05quota\x1a8\n" +
+	"\x05quota\x18\b \x03(\v2\x1d.quire.v1.Identity.QuotaEntryR\x05quota\x12!\n" +
+	"\ftenant_admin\x18\t \x01(\bR\vtenantAdmin\x1a8\n" +
 	"\n" +
 	"QuotaEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"n\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"5\n" +
+	"\x05Share\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
+	"\x06reader\x18\x02 \x01(\tR\x06reader\"n\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
@@ -7683,7 +7801,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"B\n" +
 	"\x14DescribeQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
-	"\x05queue\x18\x02 \x01(\tR\x05queue\"\x90\x02\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\"\xd0\x02\n" +
 	"\x15DescribeQueueResponse\x123\n" +
 	"\bsettings\x18\x01 \x01(\v2\x17.quire.v1.QueueSettingsR\bsettings\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\x04R\x05depth\x12\x1b\n" +
@@ -7693,7 +7811,12 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\toldest_us\x18\x06 \x01(\x03R\boldestUs\x12\x16\n" +
 	"\x06missed\x18\a \x01(\x04R\x06missed\x12\x12\n" +
 	"\x04full\x18\b \x01(\bR\x04full\x12\x18\n" +
-	"\abrokers\x18\t \x03(\tR\abrokers\"t\n" +
+	"\abrokers\x18\t \x03(\tR\abrokers\x12\x1d\n" +
+	"\n" +
+	"over_quota\x18\n" +
+	" \x01(\x04R\toverQuota\x12\x1f\n" +
+	"\vquota_error\x18\v \x01(\tR\n" +
+	"quotaError\"t\n" +
 	"\x11AlterQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x123\n" +
@@ -7806,7 +7929,7 @@ func file_quire_v1_native_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_v1_native_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 104)
+var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 105)
 var file_quire_v1_native_proto_goTypes = []any{
 	(GapReason)(0),                    // 0: quire.v1.GapReason
 	(Overflow)(0),                     // 1: quire.v1.Overflow
@@ -7852,77 +7975,78 @@ var file_quire_v1_native_proto_goTypes = []any{
 	(*AccessResponse)(nil),            // 41: quire.v1.AccessResponse
 	(*Tenant)(nil),                    // 42: quire.v1.Tenant
 	(*Identity)(nil),                  // 43: quire.v1.Identity
-	(*Token)(nil),                     // 44: quire.v1.Token
-	(*BackupCatalogRequest)(nil),      // 45: quire.v1.BackupCatalogRequest
-	(*BackupCatalogResponse)(nil),     // 46: quire.v1.BackupCatalogResponse
-	(*BackupRecordsRequest)(nil),      // 47: quire.v1.BackupRecordsRequest
-	(*BackupRecordsResponse)(nil),     // 48: quire.v1.BackupRecordsResponse
-	(*ClusterStatusRequest)(nil),      // 49: quire.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil),     // 50: quire.v1.ClusterStatusResponse
-	(*Vnode)(nil),                     // 51: quire.v1.Vnode
-	(*Node)(nil),                      // 52: quire.v1.Node
-	(*TopicHealth)(nil),               // 53: quire.v1.TopicHealth
-	(*ProduceRequest)(nil),            // 54: quire.v1.ProduceRequest
-	(*ProduceResponse)(nil),           // 55: quire.v1.ProduceResponse
-	(*OpenProducerRequest)(nil),       // 56: quire.v1.OpenProducerRequest
-	(*OpenProducerResponse)(nil),      // 57: quire.v1.OpenProducerResponse
-	(*CloseProducerRequest)(nil),      // 58: quire.v1.CloseProducerRequest
-	(*CloseProducerResponse)(nil),     // 59: quire.v1.CloseProducerResponse
-	(*Start)(nil),                     // 60: quire.v1.Start
-	(*Filter)(nil),                    // 61: quire.v1.Filter
-	(*FetchRequest)(nil),              // 62: quire.v1.FetchRequest
-	(*Delivery)(nil),                  // 63: quire.v1.Delivery
-	(*Slice)(nil),                     // 64: quire.v1.Slice
-	(*Gap)(nil),                       // 65: quire.v1.Gap
-	(*SubscribeRequest)(nil),          // 66: quire.v1.SubscribeRequest
-	(*Credit)(nil),                    // 67: quire.v1.Credit
-	(*Cancel)(nil),                    // 68: quire.v1.Cancel
-	(*WriteKeyRequest)(nil),           // 69: quire.v1.WriteKeyRequest
-	(*WriteNumber)(nil),               // 70: quire.v1.WriteNumber
-	(*WriteKeyResponse)(nil),          // 71: quire.v1.WriteKeyResponse
-	(*ReadKeyRequest)(nil),            // 72: quire.v1.ReadKeyRequest
-	(*ReadKeyResponse)(nil),           // 73: quire.v1.ReadKeyResponse
-	(*ScanKeysRequest)(nil),           // 74: quire.v1.ScanKeysRequest
-	(*ScanKeysResponse)(nil),          // 75: quire.v1.ScanKeysResponse
-	(*KeyValue)(nil),                  // 76: quire.v1.KeyValue
-	(*Header)(nil),                    // 77: quire.v1.Header
-	(*QueueRecord)(nil),               // 78: quire.v1.QueueRecord
-	(*ClaimRequest)(nil),              // 79: quire.v1.ClaimRequest
-	(*ClaimResponse)(nil),             // 80: quire.v1.ClaimResponse
-	(*SettleRequest)(nil),             // 81: quire.v1.SettleRequest
-	(*SettleResponse)(nil),            // 82: quire.v1.SettleResponse
-	(*QueueSettings)(nil),             // 83: quire.v1.QueueSettings
-	(*DescribeQueueRequest)(nil),      // 84: quire.v1.DescribeQueueRequest
-	(*DescribeQueueResponse)(nil),     // 85: quire.v1.DescribeQueueResponse
-	(*AlterQueueRequest)(nil),         // 86: quire.v1.AlterQueueRequest
-	(*AlterQueueResponse)(nil),        // 87: quire.v1.AlterQueueResponse
-	(*DeadLetter)(nil),                // 88: quire.v1.DeadLetter
-	(*ListDeadLettersRequest)(nil),    // 89: quire.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),   // 90: quire.v1.ListDeadLettersResponse
-	(*SettleDeadLettersRequest)(nil),  // 91: quire.v1.SettleDeadLettersRequest
-	(*SettleDeadLettersResponse)(nil), // 92: quire.v1.SettleDeadLettersResponse
-	(*SyncGroupRequest)(nil),          // 93: quire.v1.SyncGroupRequest
-	(*SyncGroupResponse)(nil),         // 94: quire.v1.SyncGroupResponse
-	(*ListReadersRequest)(nil),        // 95: quire.v1.ListReadersRequest
-	(*ListReadersResponse)(nil),       // 96: quire.v1.ListReadersResponse
-	(*DescribeGroupRequest)(nil),      // 97: quire.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),     // 98: quire.v1.DescribeGroupResponse
-	(*Lag)(nil),                       // 99: quire.v1.Lag
-	(*GroupMember)(nil),               // 100: quire.v1.GroupMember
-	(*ResetGroupRequest)(nil),         // 101: quire.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),        // 102: quire.v1.ResetGroupResponse
-	(*DeleteReaderRequest)(nil),       // 103: quire.v1.DeleteReaderRequest
-	(*DeleteReaderResponse)(nil),      // 104: quire.v1.DeleteReaderResponse
-	nil,                               // 105: quire.v1.TopicSettings.ValuesEntry
-	nil,                               // 106: quire.v1.AccessRequest.QuotaEntry
-	nil,                               // 107: quire.v1.Tenant.QuotaEntry
-	nil,                               // 108: quire.v1.Identity.QuotaEntry
-	nil,                               // 109: quire.v1.Node.AttributesEntry
-	nil,                               // 110: quire.v1.QueueSettings.ValuesEntry
+	(*Share)(nil),                     // 44: quire.v1.Share
+	(*Token)(nil),                     // 45: quire.v1.Token
+	(*BackupCatalogRequest)(nil),      // 46: quire.v1.BackupCatalogRequest
+	(*BackupCatalogResponse)(nil),     // 47: quire.v1.BackupCatalogResponse
+	(*BackupRecordsRequest)(nil),      // 48: quire.v1.BackupRecordsRequest
+	(*BackupRecordsResponse)(nil),     // 49: quire.v1.BackupRecordsResponse
+	(*ClusterStatusRequest)(nil),      // 50: quire.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),     // 51: quire.v1.ClusterStatusResponse
+	(*Vnode)(nil),                     // 52: quire.v1.Vnode
+	(*Node)(nil),                      // 53: quire.v1.Node
+	(*TopicHealth)(nil),               // 54: quire.v1.TopicHealth
+	(*ProduceRequest)(nil),            // 55: quire.v1.ProduceRequest
+	(*ProduceResponse)(nil),           // 56: quire.v1.ProduceResponse
+	(*OpenProducerRequest)(nil),       // 57: quire.v1.OpenProducerRequest
+	(*OpenProducerResponse)(nil),      // 58: quire.v1.OpenProducerResponse
+	(*CloseProducerRequest)(nil),      // 59: quire.v1.CloseProducerRequest
+	(*CloseProducerResponse)(nil),     // 60: quire.v1.CloseProducerResponse
+	(*Start)(nil),                     // 61: quire.v1.Start
+	(*Filter)(nil),                    // 62: quire.v1.Filter
+	(*FetchRequest)(nil),              // 63: quire.v1.FetchRequest
+	(*Delivery)(nil),                  // 64: quire.v1.Delivery
+	(*Slice)(nil),                     // 65: quire.v1.Slice
+	(*Gap)(nil),                       // 66: quire.v1.Gap
+	(*SubscribeRequest)(nil),          // 67: quire.v1.SubscribeRequest
+	(*Credit)(nil),                    // 68: quire.v1.Credit
+	(*Cancel)(nil),                    // 69: quire.v1.Cancel
+	(*WriteKeyRequest)(nil),           // 70: quire.v1.WriteKeyRequest
+	(*WriteNumber)(nil),               // 71: quire.v1.WriteNumber
+	(*WriteKeyResponse)(nil),          // 72: quire.v1.WriteKeyResponse
+	(*ReadKeyRequest)(nil),            // 73: quire.v1.ReadKeyRequest
+	(*ReadKeyResponse)(nil),           // 74: quire.v1.ReadKeyResponse
+	(*ScanKeysRequest)(nil),           // 75: quire.v1.ScanKeysRequest
+	(*ScanKeysResponse)(nil),          // 76: quire.v1.ScanKeysResponse
+	(*KeyValue)(nil),                  // 77: quire.v1.KeyValue
+	(*Header)(nil),                    // 78: quire.v1.Header
+	(*QueueRecord)(nil),               // 79: quire.v1.QueueRecord
+	(*ClaimRequest)(nil),              // 80: quire.v1.ClaimRequest
+	(*ClaimResponse)(nil),             // 81: quire.v1.ClaimResponse
+	(*SettleRequest)(nil),             // 82: quire.v1.SettleRequest
+	(*SettleResponse)(nil),            // 83: quire.v1.SettleResponse
+	(*QueueSettings)(nil),             // 84: quire.v1.QueueSettings
+	(*DescribeQueueRequest)(nil),      // 85: quire.v1.DescribeQueueRequest
+	(*DescribeQueueResponse)(nil),     // 86: quire.v1.DescribeQueueResponse
+	(*AlterQueueRequest)(nil),         // 87: quire.v1.AlterQueueRequest
+	(*AlterQueueResponse)(nil),        // 88: quire.v1.AlterQueueResponse
+	(*DeadLetter)(nil),                // 89: quire.v1.DeadLetter
+	(*ListDeadLettersRequest)(nil),    // 90: quire.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),   // 91: quire.v1.ListDeadLettersResponse
+	(*SettleDeadLettersRequest)(nil),  // 92: quire.v1.SettleDeadLettersRequest
+	(*SettleDeadLettersResponse)(nil), // 93: quire.v1.SettleDeadLettersResponse
+	(*SyncGroupRequest)(nil),          // 94: quire.v1.SyncGroupRequest
+	(*SyncGroupResponse)(nil),         // 95: quire.v1.SyncGroupResponse
+	(*ListReadersRequest)(nil),        // 96: quire.v1.ListReadersRequest
+	(*ListReadersResponse)(nil),       // 97: quire.v1.ListReadersResponse
+	(*DescribeGroupRequest)(nil),      // 98: quire.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),     // 99: quire.v1.DescribeGroupResponse
+	(*Lag)(nil),                       // 100: quire.v1.Lag
+	(*GroupMember)(nil),               // 101: quire.v1.GroupMember
+	(*ResetGroupRequest)(nil),         // 102: quire.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),        // 103: quire.v1.ResetGroupResponse
+	(*DeleteReaderRequest)(nil),       // 104: quire.v1.DeleteReaderRequest
+	(*DeleteReaderResponse)(nil),      // 105: quire.v1.DeleteReaderResponse
+	nil,                               // 106: quire.v1.TopicSettings.ValuesEntry
+	nil,                               // 107: quire.v1.AccessRequest.QuotaEntry
+	nil,                               // 108: quire.v1.Tenant.QuotaEntry
+	nil,                               // 109: quire.v1.Identity.QuotaEntry
+	nil,                               // 110: quire.v1.Node.AttributesEntry
+	nil,                               // 111: quire.v1.QueueSettings.ValuesEntry
 }
 var file_quire_v1_native_proto_depIdxs = []int32{
 	9,   // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
-	105, // 1: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
+	106, // 1: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
 	13,  // 2: quire.v1.Topic.settings:type_name -> quire.v1.TopicSettings
 	13,  // 3: quire.v1.CreateTopicRequest.settings:type_name -> quire.v1.TopicSettings
 	14,  // 4: quire.v1.CreateTopicResponse.topic:type_name -> quire.v1.Topic
@@ -7935,48 +8059,49 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	14,  // 11: quire.v1.AlterTopicResponse.topic:type_name -> quire.v1.Topic
 	3,   // 12: quire.v1.PlanRequest.plan:type_name -> quire.v1.PlanRequest.Plan
 	4,   // 13: quire.v1.AccessRequest.action:type_name -> quire.v1.AccessRequest.Action
-	106, // 14: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
+	107, // 14: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
 	43,  // 15: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
 	42,  // 16: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
-	107, // 17: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
-	44,  // 18: quire.v1.Identity.tokens:type_name -> quire.v1.Token
-	108, // 19: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
-	52,  // 20: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
-	53,  // 21: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
-	51,  // 22: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
-	109, // 23: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
-	60,  // 24: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
-	61,  // 25: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
-	64,  // 26: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
-	65,  // 27: quire.v1.Delivery.gap:type_name -> quire.v1.Gap
-	0,   // 28: quire.v1.Gap.reason:type_name -> quire.v1.GapReason
-	60,  // 29: quire.v1.SubscribeRequest.start:type_name -> quire.v1.Start
-	61,  // 30: quire.v1.SubscribeRequest.filter:type_name -> quire.v1.Filter
-	1,   // 31: quire.v1.SubscribeRequest.overflow:type_name -> quire.v1.Overflow
-	67,  // 32: quire.v1.SubscribeRequest.credit:type_name -> quire.v1.Credit
-	5,   // 33: quire.v1.WriteKeyRequest.change:type_name -> quire.v1.WriteKeyRequest.Change
-	70,  // 34: quire.v1.WriteKeyRequest.number:type_name -> quire.v1.WriteNumber
-	2,   // 35: quire.v1.ReadKeyRequest.by:type_name -> quire.v1.ReadBy
-	76,  // 36: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
-	77,  // 37: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
-	78,  // 38: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
-	6,   // 39: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
-	110, // 40: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
-	83,  // 41: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	83,  // 42: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
-	83,  // 43: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	78,  // 44: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
-	88,  // 45: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
-	60,  // 46: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
-	99,  // 47: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
-	100, // 48: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
-	99,  // 49: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
-	60,  // 50: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
-	51,  // [51:51] is the sub-list for method output_type
-	51,  // [51:51] is the sub-list for method input_type
-	51,  // [51:51] is the sub-list for extension type_name
-	51,  // [51:51] is the sub-list for extension extendee
-	0,   // [0:51] is the sub-list for field type_name
+	44,  // 17: quire.v1.AccessResponse.shares:type_name -> quire.v1.Share
+	108, // 18: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
+	45,  // 19: quire.v1.Identity.tokens:type_name -> quire.v1.Token
+	109, // 20: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
+	53,  // 21: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
+	54,  // 22: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
+	52,  // 23: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
+	110, // 24: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
+	61,  // 25: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
+	62,  // 26: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
+	65,  // 27: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
+	66,  // 28: quire.v1.Delivery.gap:type_name -> quire.v1.Gap
+	0,   // 29: quire.v1.Gap.reason:type_name -> quire.v1.GapReason
+	61,  // 30: quire.v1.SubscribeRequest.start:type_name -> quire.v1.Start
+	62,  // 31: quire.v1.SubscribeRequest.filter:type_name -> quire.v1.Filter
+	1,   // 32: quire.v1.SubscribeRequest.overflow:type_name -> quire.v1.Overflow
+	68,  // 33: quire.v1.SubscribeRequest.credit:type_name -> quire.v1.Credit
+	5,   // 34: quire.v1.WriteKeyRequest.change:type_name -> quire.v1.WriteKeyRequest.Change
+	71,  // 35: quire.v1.WriteKeyRequest.number:type_name -> quire.v1.WriteNumber
+	2,   // 36: quire.v1.ReadKeyRequest.by:type_name -> quire.v1.ReadBy
+	77,  // 37: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
+	78,  // 38: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
+	79,  // 39: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
+	6,   // 40: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
+	111, // 41: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
+	84,  // 42: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	84,  // 43: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
+	84,  // 44: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	79,  // 45: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
+	89,  // 46: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
+	61,  // 47: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
+	100, // 48: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
+	101, // 49: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
+	100, // 50: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
+	61,  // 51: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
+	52,  // [52:52] is the sub-list for method output_type
+	52,  // [52:52] is the sub-list for method input_type
+	52,  // [52:52] is the sub-list for extension type_name
+	52,  // [52:52] is the sub-list for extension extendee
+	0,   // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_native_proto_init() }
@@ -7986,26 +8111,26 @@ func file_quire_v1_native_proto_init() {
 	}
 	file_quire_v1_native_proto_msgTypes[15].OneofWrappers = []any{}
 	file_quire_v1_native_proto_msgTypes[21].OneofWrappers = []any{}
-	file_quire_v1_native_proto_msgTypes[53].OneofWrappers = []any{
+	file_quire_v1_native_proto_msgTypes[54].OneofWrappers = []any{
 		(*Start_Beginning)(nil),
 		(*Start_End)(nil),
 		(*Start_TimeUs)(nil),
 		(*Start_Cursor)(nil),
 	}
-	file_quire_v1_native_proto_msgTypes[54].OneofWrappers = []any{
+	file_quire_v1_native_proto_msgTypes[55].OneofWrappers = []any{
 		(*Filter_Key)(nil),
 		(*Filter_KeyPrefix)(nil),
 	}
-	file_quire_v1_native_proto_msgTypes[67].OneofWrappers = []any{}
 	file_quire_v1_native_proto_msgTypes[68].OneofWrappers = []any{}
-	file_quire_v1_native_proto_msgTypes[71].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[69].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[72].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_native_proto_rawDesc), len(file_quire_v1_native_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   104,
+			NumMessages:   105,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,108 @@
+package authz
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/status"
+)
+
+// delegationLevel is the feature level from which all nodes support shares and tenant administrators.
+const delegationLevel = 5
+
+// sharesOf implements acl.SharesOf. Shares are stored in their owner's entry, so they are deleted, backed up and
+// restored with it.
+func (b *aclSnapshot) sharesOf(owner string) []acl.TopicShare {
+	if e := b.entries[tenantPrefix+owner]; e != nil {
+		return e.identity.Shares
+	}
+	return nil
+}
+
+// buildPrincipals computes the effective permissions of all identities.
+func (b *aclSnapshot) buildPrincipals() {
+	for name, e := range b.entries {
+		if name, ok := strings.CutPrefix(name, identityPrefix); ok {
+			e.principal = e.identity.Principal(name, b.role).WithShares(b.sharesOf)
+		}
+	}
+}
+
+// changeShare adds or removes a share.
+func (g *Guard) changeShare(ctx context.Context, who *acl.Principal, q *quirev1.AccessRequest) error {
+	tenant := acl.DefaultTenant
+	if who != nil {
+		tenant = who.Tenant
+	}
+	share, err := acl.NewShare(tenant, q.Topic, q.Tenant)
+	if err != nil {
+		return err
+	}
+	if !isClusterAdmin(who) && share.Owner() != tenant {
+		return status.New(status.NotPermitted, "%s can only share topics of tenant %s", who.Name, tenant)
+	}
+	return g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
+		old := b.sharesOf(share.Owner())
+		switch exists := slices.Contains(old, share); {
+		case !b.hasTenant(share.Owner()):
+			return catalog.Access{}, errNoTenant(share.Owner())
+		case q.Action == quirev1.AccessRequest_ACTION_UNSHARE && !exists:
+			return catalog.Access{}, status.New(status.InvalidArgument, "%s is not shared with tenant %s: see `quire tenant shares`", share.Topic, share.Reader)
+		case q.Action == quirev1.AccessRequest_ACTION_UNSHARE:
+			return g.withShares(b, share.Owner(), slices.DeleteFunc(slices.Clone(old), func(s acl.TopicShare) bool { return s == share }))
+		case exists:
+			return catalog.Access{}, nil
+		case isClusterAdmin(who) && !b.hasTenant(share.Reader): // a tenant must not learn which other tenants exist
+			return catalog.Access{}, errNoTenant(share.Reader)
+		}
+		return g.withShares(b, share.Owner(), append(slices.Clone(old), share))
+	})
+}
+
+// withShares returns the owner's entry with its shares replaced.
+func (g *Guard) withShares(b *aclSnapshot, owner string, shares []acl.TopicShare) (catalog.Access, error) {
+	var next acl.Identity
+	if e := b.entries[tenantPrefix+owner]; e != nil {
+		next = *e.identity
+	}
+	next.Shares = shares
+	return g.encodeEntry(tenantPrefix+owner, &next)
+}
+
+// updateTenant is updateEntry for creating or deleting a tenant. Once f would succeed, it first removes all shares
+// with the tenant's name, so that a new tenant never inherits one.
+func (g *Guard) updateTenant(ctx context.Context, tenant string, f func(*aclSnapshot) (catalog.Access, error)) error {
+	toTenant := func(s acl.TopicShare) bool { return s.Reader == tenant }
+	for {
+		removed := false
+		err := g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
+			entry, err := f(b)
+			for _, owner := range b.tenants() {
+				if removed = err == nil && slices.ContainsFunc(b.sharesOf(owner), toTenant); removed {
+					return g.withShares(b, owner, slices.DeleteFunc(slices.Clone(b.sharesOf(owner)), toTenant))
+				}
+			}
+			return entry, err
+		})
+		if err != nil || !removed {
+			return err
+		}
+	}
+}
+
+// listShares returns all shares to a cluster administrator, and to a tenant's administrator those from and to its
+// tenant.
+func (b *aclSnapshot) listShares(who *acl.Principal) (list []*quirev1.Share) {
+	for _, owner := range b.tenants() {
+		for _, s := range b.sharesOf(owner) {
+			if isClusterAdmin(who) || who.Tenant == owner || who.Tenant == s.Reader {
+				list = append(list, &quirev1.Share{Topic: s.Topic, Reader: s.Reader})
+			}
+		}
+	}
+	return list
+}
