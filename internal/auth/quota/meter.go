@@ -72,9 +72,20 @@ func (m Meter) admit(ctx context.Context, use Use) error {
 }
 
 // CheckStorage returns an error if a storage quota is exhausted. Admit calls it for writes.
-func (m Meter) CheckStorage(ctx context.Context) error {
+func (m Meter) CheckStorage(ctx context.Context) error { return m.ReserveStorage(ctx, 0, false) }
+
+// overdraftFactor is the multiple of its storage quota that an account may use to keep its consumers running.
+const overdraftFactor = 2
+
+// ReserveStorage charges bytes that the broker stores on the accounts' behalf, or returns an error if a storage quota
+// is exhausted. With overdraft, the limit is overdraftFactor times the quota.
+func (m Meter) ReserveStorage(ctx context.Context, bytes int, overdraft bool) error {
+	factor := uint64(1)
+	if overdraft {
+		factor = overdraftFactor
+	}
 	for _, a := range m {
-		if err := a.checkStorage(ctx); err != nil {
+		if err := a.checkStorage(ctx, factor, uint64(bytes)); err != nil {
 			return err
 		}
 	}

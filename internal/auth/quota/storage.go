@@ -31,8 +31,10 @@ type storage struct {
 	measuring chan struct{}
 }
 
-func (a *Account) checkStorage(ctx context.Context) error {
-	most := a.cfg.Quota[acl.Storage]
+// checkStorage returns an error if the account has used factor times its storage quota. Otherwise it adds bytes to
+// the usage in the same step, so that concurrent callers cannot all take the last of the space.
+func (a *Account) checkStorage(ctx context.Context, factor, bytes uint64) error {
+	most := factor * a.cfg.Quota[acl.Storage]
 	if most == 0 {
 		return nil
 	}
@@ -45,16 +47,26 @@ func (a *Account) checkStorage(ctx context.Context) error {
 		case <-ctx.Done():
 		}
 	}
-	if s.estimate() < most {
+	if s.reserve(most, bytes) {
 		return nil
 	}
-	return a.reject(acl.Storage, 0, "delete a topic, lower its retention, or delete keys and compact it")
+	return a.reject(acl.Storage, 0, "delete a topic, lower its retention, discard dead letters, or delete keys and compact their topic")
 }
 
 func (s *storage) estimate() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.measured + s.written.Load() - s.before
+}
+
+func (s *storage) reserve(most, bytes uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.measured+s.written.Load()-s.before >= most {
+		return false
+	}
+	s.written.Add(bytes)
+	return true
 }
 
 // refresh starts a measurement if one is due, and returns the channel of the running measurement, if any. stale

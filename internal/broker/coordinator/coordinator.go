@@ -10,6 +10,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"strings"
@@ -58,6 +59,10 @@ type Config struct {
 	MaxStored int
 	// BusyFor is how long a queue must be busy before it is sharded. Default 10 s.
 	BusyFor time.Duration
+	// MaxReaders limits the groups of a topic, and its queues. Default 10,000.
+	MaxReaders int
+	// MaxWaiting limits the long polls for one group or queue through this broker. Default 20,000.
+	MaxWaiting int
 }
 
 // Coordinator serves the group and queue requests of one broker. It is safe for concurrent use.
@@ -71,10 +76,14 @@ type Coordinator struct {
 	stores [rq.MaxParts]atomic.Pointer[statestore.Store]
 	// handoverMu serializes handovers.
 	handoverMu sync.Mutex
+	quotas     atomic.Pointer[Quotas]
 
 	mu       sync.Mutex
 	sessions map[sessionID]session
 	routes   map[string]*route
+	// readerCounts is indexed by the prefix of the state keys. waiting counts the long polls.
+	readerCounts map[string]readerCount
+	waiting      map[waitKey]int
 	// swept is the broker's count of deleted topics at the last successful sweep.
 	swept uint64
 	// moving is non-nil during a handover and reports whether a part number is affected. No new sessions are
@@ -113,7 +122,11 @@ func New(b Broker, cfg Config) *Coordinator {
 	if cfg.ReadAheadBytes == 0 {
 		cfg.ReadAheadBytes = 64 << 20
 	}
-	c := &Coordinator{cfg: cfg, b: b, log: b.Log(), sessions: map[sessionID]session{}, routes: map[string]*route{}}
+	cfg.MaxReaders, cfg.MaxWaiting = cmp.Or(cfg.MaxReaders, defaultMaxReaders), cmp.Or(cfg.MaxWaiting, defaultMaxWaiting)
+	c := &Coordinator{
+		cfg: cfg, b: b, log: b.Log(), sessions: map[sessionID]session{}, routes: map[string]*route{},
+		readerCounts: map[string]readerCount{}, waiting: map[waitKey]int{},
+	}
 	c.ahead.limit, c.ahead.perQueue = cfg.ReadAheadBytes, cfg.ReadAheadBytes/8
 	c.metrics = newMetrics(b.Registry(), c)
 	c.ctx, c.stop = context.WithCancel(context.Background())
@@ -137,8 +150,8 @@ func (c *Coordinator) Close() {
 type kind byte
 
 const (
-	groupKind kind = 'g'
-	queueKind kind = 'q'
+	groupKind kind = statestore.GroupKind
+	queueKind kind = statestore.QueueKind
 )
 
 // requestTarget identifies the group or queue that a request addresses.
@@ -216,7 +229,7 @@ func (c *Coordinator) locate(ctx context.Context, s *requestTarget) error {
 }
 
 // prefixOf returns the common prefix of the state keys of a topic's groups or queues.
-func prefixOf(k kind, topic ident.TopicID) []byte { return append([]byte{byte(k)}, topic[:]...) }
+func prefixOf(k kind, topic ident.TopicID) []byte { return statestore.StatePrefix(byte(k), topic) }
 
 const (
 	// coordinatorTimeout is how long a request waits for a coordinator to become available.
@@ -239,6 +252,13 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 	s, ok := targetOf(m)
 	if !ok {
 		return nil, errUnexpectedRequest
+	}
+	if poll, ok := m.(interface{ GetWaitMs() uint32 }); ok && poll.GetWaitMs() > 0 {
+		end, err := c.beginWait(&s)
+		if err != nil {
+			return nil, err
+		}
+		defer end()
 	}
 	claim, waits := m.(*quirev1.ClaimRequest)
 	until := time.Now()

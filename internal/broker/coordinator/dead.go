@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -17,16 +16,12 @@ import (
 
 // deadTopic is the internal cache that stores the dead letters of all queues (Q2). A key consists of
 // queuePrefix and the record's location.
-const deadTopic = "_quire.dead"
+const deadTopic = statestore.Dead
 
 // placeSize is the size of an encoded record location in a key.
 const placeSize = 16
 
-// queuePrefix returns the key prefix of a queue's dead letters and scheduled records: the length of the queue's
-// name, followed by its state key.
-func queuePrefix(key []byte) []byte {
-	return append([]byte{byte(len(key) - 1 - len(ident.TopicID{}))}, key...)
-}
+func queuePrefix(key []byte) []byte { return statestore.QueuePrefix(key) }
 
 func (q *queue) deadKey(p keyindex.Place) []byte {
 	b := binary.BigEndian.AppendUint64(queuePrefix(q.key), uint64(p.Range))
@@ -52,7 +47,7 @@ func (q *queue) startDeadLettering() { q.submitMove(&q.deadLetterJob, q.state.Dr
 // writeDeadLetters stores dead letters for a prefix of places, deletes any of those records from the schedule,
 // and returns the length of the prefix. It is safe to retry, because the records stay open until the write is
 // known to be durable.
-func (q *queue) writeDeadLetters(places []keyindex.Place) (int, error) {
+func (q *queue) writeDeadLetters(places []keyindex.Place, reserve reserveFunc) (int, error) {
 	records, err := q.readRecords(q.c.ctx, places, maxMoveBytes)
 	if err != nil {
 		return 0, err
@@ -80,6 +75,9 @@ func (q *queue) writeDeadLetters(places []keyindex.Place) (int, error) {
 		if !ok {
 			later = append(later, places[i])
 		}
+	}
+	if err := reserve(values, changes); err != nil {
+		return 0, err
 	}
 	scheduled := q.markLeaving(places, later)
 	dead, err := q.c.b.StateStore(q.c.ctx, deadTopic)
@@ -219,6 +217,11 @@ func (q *queue) settleDead(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 		return nil, status.New(status.InvalidArgument,
 			"number of dead letter IDs must be between 1 and %d, got %d", maxClaim, len(m.Ids))
 	}
+	if m.Redrive { // nothing is reserved, because each append replaces a dead letter
+		if err := q.c.reserveStorage(ctx, q.topic, 0, false); err != nil {
+			return nil, err
+		}
+	}
 	dead, err := q.c.b.StateStore(ctx, deadTopic)
 	if err != nil {
 		return nil, err
@@ -248,6 +251,9 @@ func (q *queue) settleDead(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 // must not be deleted earlier, or the next coordinator would write them again. It returns a retryable error if
 // one is still being written.
 func (q *queue) ensureDeadLettered(ctx context.Context, ids []string) error {
+	if err := q.finishHeldLetters(ctx, ids); err != nil {
+		return err
+	}
 	q.mu.Lock()
 	for _, id := range ids {
 		if key, ok := q.letterKey(id); ok && q.state.Has(placeOf(key)) {

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/quirelog/quire/internal/format/cursors"
@@ -49,6 +50,7 @@ func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRespons
 	if err := q.confirmOwnership(ctx); err != nil {
 		return nil, at, err
 	}
+	q.describeHeld(out)
 	if name := q.c.b.NodeName(); name != "" && q.c.b.Level() >= shardingLevel {
 		out.Brokers = []string{name}
 	}
@@ -73,6 +75,7 @@ func addPart(sum *quirev1.DescribeQueueResponse, at cursors.Cursor, part *peerpb
 	sum.Delayed += d.Delayed
 	sum.Missed += d.Missed
 	sum.Dead += d.Dead
+	sum.OverQuota, sum.QuotaError = sum.OverQuota+d.OverQuota, cmp.Or(sum.QuotaError, d.QuotaError)
 	sum.Full, sum.OldestUs = sum.Full || d.Full, earlier(sum.OldestUs, d.OldestUs)
 	sum.Brokers = append(sum.Brokers, d.Brokers...)
 	share, err := cursors.Decode(part.Cursor)

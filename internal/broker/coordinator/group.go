@@ -89,6 +89,11 @@ func (g *group) sync(ctx context.Context, m *quirev1.SyncGroupRequest) (*quirev1
 		}
 		share = &at
 	}
+	if m.Join {
+		if err := g.admitMember(ctx, m.Member, m.Name); err != nil {
+			return nil, err
+		}
+	}
 	late := g.staleResponse(m, share)
 	done, err := g.applySync(m, share)
 	if err == nil && done != nil {

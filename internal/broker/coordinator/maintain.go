@@ -42,6 +42,7 @@ func (c *Coordinator) maintainTopics() {
 			return
 		}
 		c.forgetRoutes()
+		c.forgetCounts()
 		if err := c.sweep(); err != nil && c.ctx.Err() == nil {
 			c.log.Warn("failed to remove groups and queues of deleted topics", "err", err)
 		}
@@ -90,6 +91,8 @@ func (q *queue) maintain() {
 	q.state.Expire(q.now())
 	q.startDeadLettering()
 	q.park() // including records that the previous coordinator left unfinished
+	q.retryHeld(&q.deadLetterJob)
+	q.retryHeld(&q.scheduleJob)
 	if q.state.Ready() > ready {
 		q.notify()
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/status"
 )
 
 // moveJob is a background job that moves a queue's records, in batches, to the dead-letter store or the
@@ -16,12 +17,15 @@ type moveJob struct {
 	// failureMessage is logged when a batch fails.
 	failureMessage string
 	// moveBatch moves a prefix of the given records and returns its length.
-	moveBatch func([]keyindex.Place) (int, error)
+	moveBatch func([]keyindex.Place, reserveFunc) (int, error)
 	waiting   []keyindex.Place
 	running   bool
 	// postponed holds records that cannot be stored until all nodes support overflow entries; see encodeStored.
 	postponed []keyindex.Place
-	// submitted counts the records given to the job, and done those that it has moved or postponed.
+	// held holds records for which the storage quota has no space. retrying is true while retryHeld checks them.
+	held     []keyindex.Place
+	retrying bool
+	// submitted counts the records given to the job, and done those that it has moved, postponed or held.
 	submitted, done uint64
 }
 
@@ -113,10 +117,13 @@ func (q *queue) moveAll(e *moveJob, places []keyindex.Place) (left []keyindex.Pl
 	for pause := time.Second; len(places) > 0; {
 		n, err := 0, q.confirmOwnership(q.c.ctx)
 		if err == nil {
-			n, err = e.moveBatch(places[:min(len(places), maxMoveRecords)])
+			n, err = e.moveBatch(places[:min(len(places), maxMoveRecords)], q.reserveFor(e))
+		}
+		q.mu.Lock()
+		if status.CodeOf(err) == status.Quota {
+			e.held, n, err = append(e.held, places...), len(places), nil
 		}
 		places = places[n:]
-		q.mu.Lock()
 		e.done += uint64(n)
 		over := q.closedErr != nil || q.state.Deleting
 		q.notify() // blocked records may have become ready

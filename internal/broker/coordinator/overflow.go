@@ -14,9 +14,7 @@ import (
 // two entries. The record's value goes under a separate overflow key, which is written first and deleted first.
 // The rest goes under the main key, prefixed with a zero byte, which cannot start a protobuf message.
 
-// overflowKey returns the overflow key for the main key, key. Its prefix does not collide with the keys of any
-// queue.
-func overflowKey(key []byte) []byte { return append([]byte{0xff}, key...) }
+func overflowKey(key []byte) []byte { return statestore.OverflowKey(key) }
 
 // message is a dead letter or a scheduled record.
 type message interface {

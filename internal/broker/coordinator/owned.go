@@ -108,6 +108,9 @@ func (h *ownedState) open() {
 	if err == nil && stored == nil && !h.creates && h.part.Number == 0 {
 		err = status.New(status.ReaderNotFound, "topic %q has no group or queue %q", h.topic, h.name)
 	}
+	if err == nil && stored == nil && h.part.Number == 0 {
+		err = h.c.admitReader(ctx, &h.requestTarget)
+	}
 	if err == nil {
 		err = h.session.restore(ctx, stored)
 	}

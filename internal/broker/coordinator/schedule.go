@@ -10,6 +10,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	rq "github.com/quirelog/quire/internal/state/queue"
@@ -20,7 +21,7 @@ import (
 // record's location, so a scan returns records in the order in which they become due.
 
 const (
-	scheduleTopic = "_quire.delayed"
+	scheduleTopic = statestore.Schedule
 	// A record delayed by at most maxInMemoryDelay stays in the queue's window, as long as fewer than
 	// maxInMemoryDelayed records are delayed.
 	maxInMemoryDelay   = 10 * time.Second
@@ -59,7 +60,7 @@ func (q *queue) park() {
 }
 
 // copyToSchedule writes a prefix of places to the schedule and returns its length. It is idempotent.
-func (q *queue) copyToSchedule(places []keyindex.Place) (int, error) {
+func (q *queue) copyToSchedule(places []keyindex.Place, reserve reserveFunc) (int, error) {
 	schedule, err := q.c.b.StateStore(q.c.ctx, scheduleTopic)
 	if err != nil {
 		return 0, err
@@ -88,6 +89,9 @@ func (q *queue) copyToSchedule(places []keyindex.Place) (int, error) {
 		if !ok {
 			later = append(later, places[i])
 		}
+	}
+	if err := reserve(values, changes); err != nil {
+		return 0, err
 	}
 	if err := schedule.Write(values...); err != nil {
 		return 0, err

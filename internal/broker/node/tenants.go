@@ -3,8 +3,13 @@ package node
 import (
 	"context"
 	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
@@ -52,4 +57,42 @@ func (b *Broker) TopicsOf(tenant string) (list []*catalog.Topic) {
 		}
 	})
 	return list
+}
+
+const (
+	// stateBytesTimeout limits the measurement of groups and queues, and stateBytesConcurrency is the number of
+	// topics measured at once.
+	stateBytesTimeout     = 30 * time.Second
+	stateBytesConcurrency = 16
+)
+
+// StoredBytes extends topics.Manager.StoredBytes to include the states, dead letters and scheduled records of the
+// topics' groups and queues. It leaves out those in a state store that does not respond, which accepts no writes
+// either.
+func (b *Broker) StoredBytes(ctx context.Context, list []*catalog.Topic) uint64 {
+	var sum atomic.Uint64
+	sum.Store(b.Manager.StoredBytes(ctx, list))
+	ctx, cancel := context.WithTimeout(ctx, stateBytesTimeout)
+	defer cancel()
+	stores := statestore.Stores{}
+	for _, name := range append(statestore.StateTopics(), statestore.Dead, statestore.Schedule) {
+		if b.HasStateStore(name) {
+			stores[name], _ = b.StateStore(ctx, name) // nil after an error
+		}
+	}
+	var measuring errgroup.Group
+	measuring.SetLimit(stateBytesConcurrency)
+	for _, t := range list {
+		measuring.Go(func() error {
+			n, err := stores.TopicBytes(ctx, t.ID)
+			if sum.Add(n); err != nil {
+				cancel() // the other topics would wait for the same store
+			}
+			return err
+		})
+	}
+	if err := measuring.Wait(); err != nil {
+		b.Log().Debug("failed to measure the storage of groups and queues", "err", err)
+	}
+	return sum.Load()
 }

@@ -40,13 +40,18 @@ func (g *Guard) openAccounts(next, old *aclSnapshot) {
 	}
 }
 
+// tenantOf returns the tenant that the entry of a tenant or an identity belongs to.
+func tenantOf(name string, e *entry) string {
+	if e.principal != nil {
+		return e.principal.Tenant
+	}
+	return strings.TrimPrefix(name, tenantPrefix)
+}
+
 // newAccount creates the account of a tenant or an identity. A tenant's covers all its topics. An identity's
 // counts the topics that it may manage, and the storage of those that it may write.
 func (g *Guard) newAccount(name string, e *entry) *quota.Account {
-	tenant, who := strings.TrimPrefix(name, tenantPrefix), e.principal
-	if who != nil {
-		tenant = who.Tenant
-	}
+	tenant, who := tenantOf(name, e), e.principal
 	topics := func(right acl.Rights) []*catalog.Topic {
 		return slices.DeleteFunc(g.catalog.TopicsOf(tenant), func(t *catalog.Topic) bool {
 			return who != nil && !who.Allows(right, t.Name.Short())
@@ -81,4 +86,24 @@ func (b *aclSnapshot) meter(who *acl.Principal) (m quota.Meter) {
 		m = append(m, e.account)
 	}
 	return m
+}
+
+// ReserveStorage implements coordinator.Quotas. It charges the topic's tenant, and each identity that both writes
+// and consumes the topic. The quota of a pure producer counts this data too, but does not hold up other
+// identities' consumers.
+func (g *Guard) ReserveStorage(ctx context.Context, topic string, bytes int, overdraft bool) error {
+	name, err := catalog.ParseName(topic)
+	if err != nil || !g.authRequired {
+		return err
+	}
+	var m quota.Meter
+	for key, e := range g.acl.Load().entries {
+		if e.identity.Quota[acl.Storage] == 0 || tenantOf(key, e) != name.Tenant {
+			continue
+		}
+		if e.principal == nil || e.principal.Allows(acl.Write|acl.Share, name.Short()) {
+			m = append(m, e.account)
+		}
+	}
+	return m.ReserveStorage(ctx, bytes, overdraft)
 }

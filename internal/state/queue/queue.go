@@ -271,6 +271,29 @@ func (s *State) MarkParked(p keyindex.Place) {
 	}
 }
 
+// Unpark makes a record that is waiting to be copied to the schedule an ordinary open record. The caller uses it for
+// a record that has become due and has no copy.
+func (s *State) Unpark(now time.Duration, p keyindex.Place) {
+	if r := s.records[p]; r != nil && r.phase == parking {
+		s.remove(r)
+		s.Pin() // rewinding the cursor would not bring this record back
+		s.add(&record{place: p, key: r.key}, now, 0)
+	}
+}
+
+// Moving returns the numbers of records that are waiting to be written as dead letters and to the schedule.
+func (s *State) Moving() (toDead, toSchedule int) {
+	for r := s.first; r != nil; r = r.next {
+		switch r.phase {
+		case dying:
+			toDead++
+		case parking:
+			toSchedule++
+		}
+	}
+	return toDead, toSchedule
+}
+
 // IngestDue adds scheduled records that have become due. They also remain in the schedule until they are
 // settled.
 func (s *State) IngestDue(now time.Duration, due []FetchedRecord) {
