@@ -126,6 +126,10 @@ func commands(m *metrics) map[string]*command {
 
 // run validates a command and starts it. The reply may be completed asynchronously.
 func (c *conn) run(k *call) {
+	if len(k.args) == 0 {
+		k.reply.fail("ERR " + c.ahead.rejected.Error())
+		return
+	}
 	if k.command == nil {
 		k.reply.fail(unknownCommandError(k.args))
 		return

@@ -28,6 +28,8 @@ const (
 type conn struct {
 	s  *Server
 	nc net.Conn
+	// tryWriter writes to nc without blocking.
+	tryWriter eventloop.TryWriter
 	// db is the database of the client's tenant. prepared is set once its topics are known to exist.
 	db       *database
 	prepared bool
@@ -39,6 +41,7 @@ type conn struct {
 	// loginTimer closes the connection unless authenticated is set before it fires.
 	loginTimer    *time.Timer
 	authenticated atomic.Bool
+	backlog       backlog
 	in            *reader
 	ahead         lookahead
 	id            int64
@@ -99,9 +102,12 @@ type call struct {
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
-	in := newReader(eventloop.ReaderOf(nc))
-	in.reserve = s.reserve
-	c := &conn{s: s, nc: nc, db: s.main, prepared: true, in: in, id: s.ids.Add(1), roundDone: make(chan struct{}, 1)}
+	c := &conn{
+		s: s, nc: nc, tryWriter: eventloop.TryWriterOf(nc), db: s.main, prepared: true, id: s.ids.Add(1),
+		backlog: backlog{server: s, src: eventloop.ReaderOf(nc)}, roundDone: make(chan struct{}, 1),
+	}
+	c.in = newReader(&c.backlog)
+	c.in.reserve = s.reserve
 	c.open, c.end = context.WithCancel(context.Background())
 	c.startFunc = c.startCommands
 	c.db.clients.Add(1)
@@ -110,7 +116,8 @@ func newConn(s *Server, nc net.Conn) *conn {
 
 // serve runs the connection until the client disconnects or quits, an error occurs, or the server stops.
 func (c *conn) serve() {
-	defer c.nc.Close()
+	defer c.closeGracefully()
+	defer c.backlog.release()
 	defer func() { c.db.clients.Add(-1) }()
 	defer c.in.release()
 	defer c.unsubscribeAll()
@@ -136,16 +143,28 @@ func (c *conn) step() {
 	if err != nil && !c.closing {
 		c.reportFatal(err)
 	}
-	c.closing = c.closing || err != nil || c.s.serving.Err() != nil
+	c.closing = c.closing || err != nil || c.open.Err() != nil
 }
 
-// reportFatal handles an error that ends the connection. It sends a protocol error to the client and logs any
-// other error except io.EOF.
+// kill closes the connection from any goroutine. Commands that have started still complete.
+func (c *conn) kill() {
+	c.end()
+	_ = eventloop.Abort(c.nc)
+}
+
+// logLimit warns that the client has reached a limit, at most once a second for the whole server.
+func (c *conn) logLimit(err error) {
+	if now := time.Now().Unix(); c.s.lastLimitLog.Swap(now) != now {
+		c.s.cfg.Log.Warn("redis client reached a limit", "client", c.nc.RemoteAddr(), "error", err)
+	}
+}
+
+// reportFatal handles an error that ends the connection. It sends a protocol or limit error to the client and
+// logs any other error except io.EOF.
 func (c *conn) reportFatal(err error) {
-	var fault protocolError
-	if errors.As(err, &fault) {
+	if errors.As(err, new(protocolError)) || errors.As(err, new(limitError)) {
 		r := reply{}
-		r.fail("ERR " + fault.Error())
+		r.fail("ERR " + err.Error())
 		c.out = append(c.out, r.buf...)
 		_ = c.flush() // the connection is closing anyway
 		return
@@ -172,7 +191,7 @@ func (c *conn) round() error {
 			if c.used > 0 {
 				return nil
 			}
-			c.setPartial(c.in.start < c.in.end)
+			c.setPartial(c.in.inCommand())
 		}
 		if !m.InLoop() {
 			// Yield first. The next command has often arrived by the time this goroutine runs again, so the
@@ -214,9 +233,7 @@ func (c *conn) setPartial(partial bool) {
 	if partial {
 		until = time.Now().Add(2 * c.s.cfg.Stall)
 	}
-	if c.s.serving.Err() == nil {
-		_ = c.nc.SetReadDeadline(until) // if this fails, so does the next read
-	}
+	_ = c.nc.SetReadDeadline(until) // if this fails, so does the next read
 }
 
 // call returns a reset call for the next command, reusing one from an earlier round if possible.
@@ -241,6 +258,9 @@ const (
 func (c *conn) finishRound() error {
 	c.await()
 	c.write(c.calls[:c.used])
+	if c.in.releaseParsed() {
+		c.calls = nil // they refer to a large buffer or have many operations
+	}
 	if len(c.calls) > maxIdleCalls {
 		clear(c.calls[maxIdleCalls:])
 		c.calls = c.calls[:maxIdleCalls]
@@ -266,7 +286,9 @@ func (c *conn) finishBefore(k *call) {
 	c.write(c.calls[:last])
 	c.calls[0], c.calls[last] = k, c.calls[0]
 	c.used = 1
-	_ = c.flush() // if this fails, so does the next write
+	if c.flush() != nil {
+		c.kill() // later replies must not follow a partial one
+	}
 }
 
 // write appends the replies of completed calls to the output buffer, and updates the read quota and the
@@ -291,33 +313,56 @@ func (c *conn) write(calls []*call) {
 // through.
 func (c *conn) flush() error {
 	if s := c.sub; s != nil {
-		if !s.held {
-			s.writing.Lock()
+		if !s.held && !s.writing.TryLock() {
+			c.readDuring(s.writing.Lock, func() {})
 		}
 		s.held = false
 		defer s.writing.Unlock()
 	}
-	err := c.send(c.out)
+	err := c.sendReplies(c.out)
 	if c.out = c.out[:0]; cap(c.out) > 4*maxIdleBytes {
 		c.out = nil
 	}
 	return err
 }
 
-// send writes b to the client. It must not be called concurrently.
+// sendReplies writes b to the client. If that blocks, it keeps reading the client's commands meanwhile.
+func (c *conn) sendReplies(b []byte) error {
+	if len(b) == 0 {
+		return nil
+	}
+	if err := c.extendWriteDeadline(); err != nil {
+		return err
+	}
+	if n := c.tryWriter.TryWrite(b); n < len(b) {
+		var err error
+		c.readDuring(func() { _, err = c.nc.Write(b[n:]) }, func() {})
+		return err
+	}
+	return nil
+}
+
+// send writes b to the client. It must not be called concurrently with itself or with sendReplies.
 func (c *conn) send(b []byte) error {
 	if len(b) == 0 {
 		return nil
 	}
-	// Setting a deadline is expensive, so extend it only when less than Stall remains.
-	if now := time.Now(); c.writeDeadline.Sub(now) < c.s.cfg.Stall {
-		c.writeDeadline = now.Add(2 * c.s.cfg.Stall)
-		if err := c.nc.SetWriteDeadline(c.writeDeadline); err != nil {
-			return err
-		}
+	if err := c.extendWriteDeadline(); err != nil {
+		return err
 	}
 	_, err := c.nc.Write(b)
 	return err
+}
+
+// extendWriteDeadline leaves at least Stall for the next write. Setting a deadline is expensive, so it sets one
+// twice as far ahead.
+func (c *conn) extendWriteDeadline() error {
+	now := time.Now()
+	if c.writeDeadline.Sub(now) >= c.s.cfg.Stall {
+		return nil
+	}
+	c.writeDeadline = now.Add(2 * c.s.cfg.Stall)
+	return c.nc.SetWriteDeadline(c.writeDeadline)
 }
 
 // begin marks the command as in flight with n asynchronous operations. Each must call completePart.

@@ -78,17 +78,22 @@ func (c *conn) prepare(topic string) error {
 	return err
 }
 
-// createTopics creates the tenant's string, stream and message topics if they do not exist.
+// createTopics creates the tenant's string, stream and message topics if they do not exist. Each is limited to one
+// range, so that one leader orders all of its writes. Operators can raise the limit.
 func (s *database) createTopics() error {
-	if err := s.create(s.stringTopic, catalog.Cache, map[string]string{"max-value-bytes": "8128KiB"}); err != nil {
+	create := func(name string, typ catalog.TopicType, settings map[string]string) error {
+		settings["max-ranges"], settings["max-value-bytes"] = "1", "8128KiB"
+		return s.create(name, typ, settings)
+	}
+	if err := create(s.stringTopic, catalog.Cache, map[string]string{}); err != nil {
 		return err
 	}
-	if err := s.create(s.streamTopic, catalog.Log, map[string]string{"key-index": "true", "max-value-bytes": "8128KiB"}); err != nil {
+	if err := create(s.streamTopic, catalog.Log, map[string]string{"key-index": "true"}); err != nil {
 		return err
 	}
 	// As in Redis, messages are only for current subscribers, so they are acknowledged without a sync and
 	// retained briefly.
-	return s.create(s.hub.topic, catalog.Log, map[string]string{
-		"ack": "primary", "fsync": "never", "retention-age": "10m", "segment-age": "10m", "max-value-bytes": "8128KiB",
+	return create(s.hub.topic, catalog.Log, map[string]string{
+		"ack": "primary", "fsync": "never", "retention-age": "10m", "segment-age": "10m",
 	})
 }

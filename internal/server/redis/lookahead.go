@@ -15,6 +15,8 @@ type lookahead struct {
 	commands  [keyindex.PrefetchKeys]*command
 	next, end int
 	fault     error
+	// rejected is the reason why the parser skipped the last command, which then has no arguments.
+	rejected error
 	// values are the prefetched values for the first len(values) commands.
 	values []kv.PeekResult
 }
@@ -31,10 +33,17 @@ func (c *conn) readAhead() bool {
 	a.forgetValues()
 	for a.end < len(a.args) && a.fault == nil {
 		args, whole, err := c.in.next(a.args[a.end][:0])
-		if a.fault = err; !whole {
+		if !whole {
+			a.fault = err
 			break
 		}
-		if c.setPartial(false); len(args) == 0 {
+		if c.setPartial(false); err != nil {
+			c.logLimit(err)
+			a.args[a.end], a.commands[a.end], a.rejected = nil, nil, err
+			a.end++
+			break
+		}
+		if len(args) == 0 {
 			continue
 		}
 		a.args[a.end], a.commands[a.end] = args, c.find(args[0])

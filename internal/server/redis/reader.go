@@ -5,19 +5,26 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
 )
 
-// Limits on a command. Exceeding one closes the connection, because the parser can no longer find the start of
-// the next command.
+// A command that exceeds one of these limits is skipped as it arrives and gets an error reply.
 const (
-	// maxArguments limits the number of arguments of a command, as Redis does.
-	maxArguments = 1 << 20
-	// maxCommandBytes limits the size of a command, and therefore of each argument. It is far above a topic's
-	// maximum value size, so that an oversized value normally gets an error reply instead of a closed
-	// connection.
+	// maxArgumentBytes is the size of the largest value that a topic accepts.
+	maxArgumentBytes = maxStringBytes
+	// maxCommandBytes limits the size of a whole command.
 	maxCommandBytes = 64 << 20
+	// Running a command takes about argumentOverhead bytes for each argument. That memory is reserved for
+	// argumentsPerReservation arguments at a time, and the first of these groups is free.
+	argumentOverhead        = 256
+	argumentsPerReservation = 256
+)
+
+// Input that exceeds one of these limits is a protocol error, as in Redis.
+const (
+	// maxArguments limits the number of arguments of a command, and maxBulkBytes the length of each.
+	maxArguments = 1 << 20
+	maxBulkBytes = 512 << 20
 	// maxInline limits the length of an inline command or of a RESP length line.
 	maxInline = 64 << 10
 	// maxUnauthArguments and maxUnauthBytes limit the number and size of arguments before authentication.
@@ -30,6 +37,14 @@ const (
 type protocolError string
 
 func (e protocolError) Error() string { return "Protocol error: " + string(e) }
+
+// limitError reports well-formed input that was not run because of its size.
+type limitError string
+
+func (e limitError) Error() string { return string(e) }
+
+const errCommandMemory limitError = "command memory limit reached across all clients: " +
+	"send smaller commands or shorter pipelines"
 
 // errHTTPRequest reports an HTTP request on the Redis port. A web page can make a browser send one to smuggle
 // in commands.
@@ -52,6 +67,13 @@ type reader struct {
 	// of the next one; the last two are -1 until known. spans locates the arguments parsed so far.
 	at, missing, length int
 	spans               []span
+	// rejected is the reason why the current command is being skipped, and skip is the number of bytes of the
+	// current argument that would remain to be dropped.
+	rejected error
+	skip     int
+	// reservedCurrent and reservedParsed are the bytes reserved for the arguments of the current command and of
+	// the commands returned since releaseParsed.
+	reservedCurrent, reservedParsed int
 	// unauthenticated enables the smaller limits that apply before login.
 	unauthenticated bool
 	// reserve accounts for growing the buffer beyond idleBufferBytes, and reports whether the memory is
@@ -68,8 +90,44 @@ func newReader(src io.Reader) *reader {
 
 // release drops the buffer and returns its reserved memory.
 func (r *reader) release() {
-	r.reserve(idleBufferBytes - len(r.buf))
-	r.buf = nil
+	r.reserve(idleBufferBytes - len(r.buf) - r.reservedCurrent - r.reservedParsed)
+	r.buf, r.reservedCurrent, r.reservedParsed = nil, 0, 0
+}
+
+// releaseParsed returns the memory reserved for running the commands parsed so far. It reports whether they may
+// have been large.
+func (r *reader) releaseParsed() (large bool) {
+	if r.reservedParsed == 0 {
+		return len(r.buf) > 4*idleBufferBytes
+	}
+	r.reserve(-r.reservedParsed)
+	r.reservedParsed = 0
+	return true
+}
+
+// inCommand reports whether part of a command has been received.
+func (r *reader) inCommand() bool { return r.start < r.end || r.missing >= 0 }
+
+// reject starts skipping the current command, which must be in array form.
+func (r *reader) reject(reason error) {
+	r.reserve(-r.reservedCurrent)
+	r.rejected, r.spans, r.reservedCurrent = reason, nil, 0
+}
+
+// grow enlarges the full buffer and reports whether the memory was available. It doubles the size, unless less is
+// enough for a large argument.
+func (r *reader) grow() bool {
+	more := len(r.buf)
+	if r.length > len(r.buf)/2 {
+		more = min(more, r.at+r.length+idleBufferBytes-len(r.buf))
+	}
+	if !r.reserve(more) {
+		return false
+	}
+	grown := make([]byte, len(r.buf)+more)
+	copy(grown, r.buf)
+	r.buf = grown
+	return true
 }
 
 // fill reads more input, blocking until some arrives. It invalidates all arguments returned earlier.
@@ -78,20 +136,18 @@ func (r *reader) fill() error {
 	case r.start == r.end && r.at == 0:
 		r.start, r.end = 0, 0
 		if len(r.buf) > 4*idleBufferBytes {
-			r.release()
+			r.reserve(idleBufferBytes - len(r.buf))
 			r.buf = make([]byte, idleBufferBytes)
 		}
 	case r.end == len(r.buf) && r.start > 0:
 		r.end = copy(r.buf, r.buf[r.start:r.end])
 		r.start = 0
-	case r.end == len(r.buf):
-		if r.end >= maxCommandBytes+maxInline {
-			return protocolError("the command is too large")
+	case r.end == len(r.buf) && !r.grow():
+		if r.missing < 0 || r.rejected != nil {
+			return errCommandMemory
 		}
-		if !r.reserve(len(r.buf)) {
-			return protocolError("command memory limit reached across all clients: send smaller commands or shorter pipelines")
-		}
-		r.buf = slices.Concat(r.buf, make([]byte, len(r.buf)))
+		r.reject(errCommandMemory)
+		return nil // the next call to next frees the buffer
 	}
 	n, err := r.src.Read(r.buf[r.end:])
 	r.end += n
@@ -102,12 +158,13 @@ func (r *reader) fill() error {
 }
 
 // next parses the next command and appends its arguments to args. It returns false if the command is
-// incomplete. An empty line, which clients may send, yields a command without arguments.
+// incomplete. An empty line, which clients may send, yields a command without arguments. For a command that was
+// skipped it returns true and a limitError, and parsing can continue.
 func (r *reader) next(args [][]byte) ([][]byte, bool, error) {
 	if r.start == r.end {
 		return args, false, nil
 	}
-	if r.buf[r.start] != '*' {
+	if r.missing < 0 && r.buf[r.start] != '*' {
 		return r.inline(args)
 	}
 	if whole, err := r.array(); !whole || err != nil {
@@ -117,14 +174,16 @@ func (r *reader) next(args [][]byte) ([][]byte, bool, error) {
 	for _, s := range r.spans {
 		args = append(args, command[s.from:s.to:s.to])
 	}
+	rejected := r.rejected
 	r.consume()
-	return args, true, nil
+	return args, true, rejected
 }
 
 // consume advances past the parsed command and resets the parser's state.
 func (r *reader) consume() {
 	r.start += r.at
-	r.at, r.missing, r.length = 0, -1, -1
+	r.at, r.missing, r.length, r.rejected = 0, -1, -1, nil
+	r.reservedParsed, r.reservedCurrent = r.reservedParsed+r.reservedCurrent, 0
 	if r.spans = r.spans[:0]; cap(r.spans) > 1024 {
 		r.spans = nil
 	}
@@ -155,6 +214,9 @@ func (r *reader) array() (whole bool, err error) {
 
 // argument resumes parsing the next bulk string and reports whether it is complete.
 func (r *reader) argument() (whole bool, err error) {
+	if r.rejected != nil {
+		r.start, r.at = r.start+r.at, 0
+	}
 	if r.length < 0 {
 		if r.start+r.at == r.end {
 			return false, nil
@@ -166,12 +228,17 @@ func (r *reader) argument() (whole bool, err error) {
 		switch {
 		case !ok || err != nil:
 			return false, err
-		case n < 0 || r.at+n > maxCommandBytes:
+		case n < 0 || n > maxBulkBytes:
 			return false, protocolError("invalid bulk length")
 		case r.unauthenticated && n > maxUnauthBytes:
 			return false, protocolError("unauthenticated bulk length")
 		}
-		r.length = n
+		if r.length, r.skip = n, n+2; r.rejected == nil {
+			r.checkArgument()
+		}
+	}
+	if r.rejected != nil {
+		return r.skipArgument(), nil
 	}
 	if r.end-r.start < r.at+r.length+2 {
 		return false, nil
@@ -181,6 +248,35 @@ func (r *reader) argument() (whole bool, err error) {
 	r.length = -1
 	r.missing--
 	return true, nil
+}
+
+// checkArgument rejects the command if the argument whose length was just parsed exceeds a limit.
+func (r *reader) checkArgument() {
+	const reservation = argumentsPerReservation * argumentOverhead
+	switch {
+	case r.length > maxArgumentBytes:
+		r.reject(limitError(fmt.Sprintf("string exceeds maximum allowed size (proto-max-bulk-len): "+
+			"an argument has %d bytes, and the limit is %d", r.length, maxArgumentBytes)))
+	case r.at+r.length > maxCommandBytes:
+		r.reject(limitError(fmt.Sprintf("the command is larger than %d MiB: split it", maxCommandBytes>>20)))
+	case len(r.spans) == 0 || len(r.spans)%argumentsPerReservation != 0:
+	case r.reserve(reservation):
+		r.reservedCurrent += reservation
+	default:
+		r.reject(errCommandMemory)
+	}
+}
+
+// skipArgument drops the received part of the current argument and reports whether that was all of it.
+func (r *reader) skipArgument() bool {
+	n := min(r.skip, r.end-r.start-r.at)
+	r.start, r.at, r.skip = r.start+r.at+n, 0, r.skip-n
+	if r.skip > 0 {
+		return false
+	}
+	r.length = -1
+	r.missing--
+	return true
 }
 
 func printable(c byte) string {

@@ -113,7 +113,8 @@ func (s *database) topicsOf(typ string) []string {
 }
 
 // longRunning wraps the handler of a slow command that covers the whole key space. The wrapper checks
-// permissions, sends the replies to earlier commands, and cancels f if the client disconnects.
+// permissions and sends the replies to earlier commands. f runs to its end even if the client disconnects or the
+// server begins to stop, so that FLUSHDB is not left half done.
 func longRunning(f func(context.Context, *call) error) func(*call) {
 	return func(k *call) {
 		c := k.conn
@@ -127,16 +128,11 @@ func longRunning(f func(context.Context, *call) error) func(*call) {
 				return
 			}
 		}
-		for i := range k.args {
-			k.args[i] = bytes.Clone(k.args[i]) // the read buffer is reused while f runs
-		}
 		c.finishBefore(k)
-		c.whileConnected(0, func(ctx context.Context) {
-			if err := f(ctx, k); err != nil {
-				k.reply.buf = k.reply.buf[:0]
-				k.reply.brokerError(err)
-			}
-		})
+		if err := f(c.s.running, k); err != nil {
+			k.reply.buf = k.reply.buf[:0]
+			k.reply.brokerError(err)
+		}
 	}
 }
 

@@ -91,6 +91,9 @@ type Config struct {
 	Login func(tlsconf.Credentials) (Login, error)
 	// MaxConnections limits the number of open connections. The default is 10,000.
 	MaxConnections int
+	// CommandMemory limits the bytes that all connections together may hold for large commands and for pipelined
+	// commands that have not started. One connection's pipeline may use half of it. The default is 1 GiB.
+	CommandMemory int64
 	// Stall is how long a client may stall while reading a reply or sending the rest of a command. It is
 	// disconnected after at most twice this time. The default is 30 seconds.
 	Stall time.Duration
@@ -113,11 +116,14 @@ type Server struct {
 	metrics  *metrics
 	started  time.Time
 	ids      atomic.Int64
-	reserved atomic.Int64 // read buffer memory counted against maxCommandMemory
-	// serving is canceled when the server shuts down.
-	serving context.Context
-	stop    context.CancelFunc
-	tasks   sync.WaitGroup
+	reserved atomic.Int64 // bytes counted against Config.CommandMemory
+	// lastLimitLog is the Unix time, in seconds, of the last warning about a client that reached a limit.
+	lastLimitLog atomic.Int64
+	// serving is canceled when the server begins to shut down, which ends blocked commands. running is canceled
+	// when the other commands have been answered or the time for that has run out.
+	serving, running context.Context
+	stop, abort      context.CancelFunc
+	tasks            sync.WaitGroup
 
 	mu       sync.Mutex
 	closing  bool
@@ -137,6 +143,9 @@ func New(cfg Config) (*Server, error) {
 	if cfg.MaxConnections == 0 {
 		cfg.MaxConnections = 10_000
 	}
+	if cfg.CommandMemory == 0 {
+		cfg.CommandMemory = 1 << 30
+	}
 	if cfg.Stall == 0 {
 		cfg.Stall = 30 * time.Second
 	}
@@ -148,10 +157,11 @@ func New(cfg Config) (*Server, error) {
 		cfg: cfg, broker: cfg.Broker, tenants: map[string]*database{}, metrics: m, started: time.Now(),
 		conns: map[*conn]struct{}{}, ready: make(chan struct{}), table: commandTable(), commands: commands(m),
 	}
-	s.serving, s.stop = context.WithCancel(context.Background())
+	s.running, s.abort = context.WithCancel(context.Background())
+	s.serving, s.stop = context.WithCancel(s.running)
 	s.writers.Commit = s.commit
 	s.main = s.newDatabase(catalog.DefaultTenant)
-	s.streams = newStreams(cfg.Broker, &s.main.keyQueues.writer, s.serving)
+	s.streams = newStreams(cfg.Broker, &s.main.keyQueues.writer, s.running)
 	s.main.keyQueues.streams = s.streams
 	return s, nil
 }
@@ -198,22 +208,14 @@ func (s *Server) create(name string, typ catalog.TopicType, settings map[string]
 	return err
 }
 
-func (s *Server) isReady() bool {
-	select {
-	case <-s.ready:
-		return true
-	default:
-		return false
-	}
-}
+func (s *Server) isReady() bool { return isClosed(s.ready) }
 
-// maxCommandMemory limits the total bytes by which all connections may grow their read buffers for large
-// commands.
-const maxCommandMemory = 1 << 30
+// maxPipelineBytes returns the limit of one connection's backlog.
+func (s *Server) maxPipelineBytes() int { return int(s.cfg.CommandMemory / 2) }
 
-// reserve counts bytes against maxCommandMemory and reports whether they fit. A negative value releases memory.
+// reserve counts bytes against Config.CommandMemory and reports whether they fit. A negative value releases memory.
 func (s *Server) reserve(bytes int) bool {
-	if s.reserved.Add(int64(bytes)) <= maxCommandMemory || bytes < 0 {
+	if bytes == 0 || s.reserved.Add(int64(bytes)) <= s.cfg.CommandMemory || bytes < 0 {
 		return true
 	}
 	s.reserved.Add(-int64(bytes))
@@ -249,9 +251,10 @@ func (s *Server) admit(nc net.Conn) {
 	})
 }
 
-// Shutdown stops accepting connections and commands, and waits for the commands in flight to be answered. If
-// ctx is done first, it closes the remaining connections and returns the context's cause.
+// Shutdown stops accepting connections and commands, and waits until every command that was received in full has
+// been answered. If ctx is done first, it closes the remaining connections and returns the context's cause.
 func (s *Server) Shutdown(ctx context.Context) error {
+	defer s.abort()
 	s.mu.Lock()
 	s.closing = true
 	s.stop()
@@ -259,15 +262,16 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		_ = s.listener.Close()
 	}
 	for c := range s.conns {
-		_ = c.nc.SetReadDeadline(time.Unix(1, 0))
+		c.interruptRead()
 	}
 	s.mu.Unlock()
 	cut := context.AfterFunc(ctx, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for c := range s.conns {
-			_ = c.nc.Close()
+			c.kill()
 		}
+		s.abort()
 	})
 	s.tasks.Wait()
 	if !cut() {

@@ -1,0 +1,206 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/quirelog/quire/internal/network/eventloop"
+)
+
+// backlog holds the input that arrives while a connection cannot run commands, because it is blocked in a write
+// or in a command. Many clients write a whole pipeline before they read a reply, so a server that stopped reading
+// would deadlock with them. Redis buffers the replies instead, but those can be far larger than the commands.
+//
+// The backlog lies between the socket and the parser, so filling it never moves the arguments of a command.
+type backlog struct {
+	server *Server
+	src    io.Reader
+	// chunks holds the unread input, except for the first offset bytes. capacity is the chunks' total capacity.
+	chunks           [][]byte
+	offset, capacity int
+	// err is returned after the chunks. Once it is set, further input is discarded.
+	err error
+	// closed is set once the client has closed its side of the connection, or a read has failed.
+	closed bool
+}
+
+const (
+	// minChunkBytes and maxChunkBytes limit the size of a chunk. Most blocked clients send nothing, so the first
+	// chunk is small.
+	minChunkBytes = 256
+	maxChunkBytes = 64 << 10
+	// fullBacklogTimeout is how long a connection may stay blocked with a full backlog before the rest of its
+	// pipeline is rejected. Until then the client is only slowed down, which is enough if it also reads.
+	fullBacklogTimeout = 5 * time.Second
+	// A closing connection discards input until none arrives for lingerQuietTimeout, for at most lingerTimeout.
+	lingerQuietTimeout = 50 * time.Millisecond
+	lingerTimeout      = 2 * time.Second
+)
+
+var errStopping = errors.New("the server is stopping")
+
+// Read implements io.Reader. After the server has begun to stop, it returns only input that was already received.
+func (b *backlog) Read(p []byte) (int, error) {
+	for len(b.chunks) > 0 {
+		chunk := b.chunks[0]
+		n := copy(p, chunk[b.offset:])
+		if b.offset += n; b.offset == len(chunk) {
+			b.chunks[0], b.chunks, b.offset = nil, b.chunks[1:], 0
+			b.resize(-cap(chunk))
+		}
+		if n > 0 {
+			return n, nil
+		}
+	}
+	switch {
+	case b.err != nil:
+		return 0, b.err
+	case b.server.serving.Err() != nil:
+		return 0, errStopping
+	}
+	return b.src.Read(p)
+}
+
+// resize changes the capacity by delta and reports whether the server's budget allows that. The first
+// idleBufferBytes are free, so that an exhausted budget does not affect ordinary clients.
+func (b *backlog) resize(delta int) bool {
+	if !b.server.reserve(max(b.capacity+delta, idleBufferBytes) - max(b.capacity, idleBufferBytes)) {
+		return false
+	}
+	b.capacity += delta
+	return true
+}
+
+// release drops the unread input.
+func (b *backlog) release() {
+	b.resize(-b.capacity)
+	b.chunks = nil
+}
+
+// tail returns the last chunk, after adding one if it is full. It returns nil if the backlog would exceed limit
+// or the server's budget.
+func (b *backlog) tail(limit int) *[]byte {
+	if n := len(b.chunks); n == 0 || len(b.chunks[n-1]) == cap(b.chunks[n-1]) {
+		size := min(max(b.capacity, minChunkBytes), maxChunkBytes)
+		if b.capacity+size > limit || !b.resize(size) {
+			return nil
+		}
+		b.chunks = append(b.chunks, make([]byte, 0, size))
+	}
+	return &b.chunks[len(b.chunks)-1]
+}
+
+// whileOpen calls f with a context that is canceled when ctx is, or when the client closes the connection, even
+// if it sent more commands first. In that case those commands are not run. The arguments of the current command
+// stay valid.
+func (c *conn) whileOpen(ctx context.Context, f func(context.Context)) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if c.backlog.closed {
+		cancel()
+	}
+	c.readDuring(func() { f(ctx) }, cancel)
+	c.closing = c.closing || c.backlog.closed
+}
+
+// readDuring calls f while another goroutine reads the client's input into the backlog. That goroutine calls
+// onClose if the client closes the connection.
+func (c *conn) readDuring(f, onClose func()) {
+	c.member.Load().Leave()
+	limit := c.s.maxPipelineBytes()
+	if c.unauthenticated() {
+		limit = idleBufferBytes
+	}
+	stop, stopped := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(stopped)
+		if c.fillBacklog(limit, stop); c.backlog.closed {
+			onClose()
+		}
+	}()
+	f()
+	close(stop)
+	c.interruptRead()
+	<-stopped
+	c.partial = false
+	_ = c.nc.SetReadDeadline(time.Time{}) // if this fails, so does the next read
+}
+
+// interruptRead makes the current and all later reads fail until the deadline is set again.
+func (c *conn) interruptRead() { _ = c.nc.SetReadDeadline(time.Unix(1, 0)) }
+
+// fillBacklog reads input until stop is closed or the client closes the connection.
+func (c *conn) fillBacklog(limit int, stop <-chan struct{}) {
+	for b := &c.backlog; !b.closed && !isClosed(stop); {
+		if b.err == nil && c.s.serving.Err() != nil {
+			b.err = errStopping
+		}
+		var err error
+		if b.err != nil {
+			// The client may not read the remaining replies before it has written everything.
+			_, err = io.CopyN(io.Discard, b.src, maxChunkBytes)
+		} else if chunk := b.tail(limit); chunk != nil {
+			err = c.readChunk(chunk)
+		} else {
+			c.awaitFullBacklog(limit, stop)
+		}
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			_ = c.nc.SetReadDeadline(time.Time{}) // the loop checks for both causes of an interrupt
+		} else if b.closed = err != nil; b.err == nil {
+			b.err = err
+		}
+	}
+}
+
+// readChunk reads into the free capacity of chunk. A client that keeps filling whole chunks is not stalled, so it
+// gets more time to read its replies.
+func (c *conn) readChunk(chunk *[]byte) error {
+	n, err := c.backlog.src.Read((*chunk)[len(*chunk):cap(*chunk)])
+	if *chunk = (*chunk)[:len(*chunk)+n]; len(*chunk) == maxChunkBytes {
+		_ = c.nc.SetWriteDeadline(time.Now().Add(2 * c.s.cfg.Stall)) // if this fails, so does the write
+	}
+	return err
+}
+
+// awaitFullBacklog waits for the connection to resume, and rejects the rest of the pipeline if it does not.
+func (c *conn) awaitFullBacklog(limit int, stop <-chan struct{}) {
+	select {
+	case <-stop:
+	case <-c.s.serving.Done():
+	case <-c.open.Done():
+		c.backlog.err = io.ErrClosedPipe
+	case <-time.After(fullBacklogTimeout):
+		c.backlog.err = limitError(fmt.Sprintf("pipeline limit reached with %d bytes of commands waiting "+
+			"(at most %d for one client and %d for all): this and all later commands were not run; "+
+			"send shorter pipelines or read replies while sending", c.backlog.capacity, limit, c.s.cfg.CommandMemory))
+		c.logLimit(c.backlog.err)
+	}
+}
+
+func isClosed(ch <-chan struct{}) bool {
+	select {
+	case <-ch:
+		return true
+	default:
+		return false
+	}
+}
+
+// closeGracefully closes the connection without losing replies. Closing a socket that has unread input resets the
+// connection and drops the output that is still queued, so the input is discarded first.
+func (c *conn) closeGracefully() {
+	defer c.nc.Close()
+	if c.backlog.closed || eventloop.CloseWrite(c.nc) != nil {
+		return
+	}
+	for until := time.Now().Add(lingerTimeout); time.Now().Before(until); {
+		_ = c.nc.SetReadDeadline(time.Now().Add(lingerQuietTimeout)) // if this fails, so does the read
+		if n, err := io.CopyN(io.Discard, c.nc, maxChunkBytes); n == 0 || err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+			return
+		}
+	}
+}
