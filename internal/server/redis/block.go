@@ -43,6 +43,7 @@ func xreadCommand(grouped bool) func(*call) {
 			c.finishBefore(k)
 			k.readAndWait(r)
 		default:
+			c.reads += len(r.keys)
 			k.readStreams(r, r.readStream)
 		}
 	}
@@ -84,6 +85,7 @@ func (k *call) readStreams(r *xreadArgs, operation func(i int) func(*streamTxn))
 
 // joinStreams combines the per-stream results into the reply, omitting streams that returned no entries.
 func (k *call) joinStreams(r *xreadArgs) {
+	defer clear(k.parts) // the call is reused and must not keep large buffers
 	n := 0
 	var all outcome
 	var rejection []byte // a Redis error reply, such as NOGROUP
@@ -92,7 +94,9 @@ func (k *call) joinStreams(r *xreadArgs) {
 		if b := o.out.buf; o.err == nil && len(b) > 0 && b[0] == '-' && rejection == nil {
 			rejection = b
 		}
-		all.add(o.changed, o.err)
+		if o.err == nil || rejection == nil || status.CodeOf(o.err) != status.WrongTopicType { // an earlier rejection wins
+			all.add(o.changed, o.err)
+		}
 		if !o.none {
 			n++
 		}

@@ -58,7 +58,7 @@ func (all *followers) add(k *streamKey) (remove func()) {
 
 func (all *followers) follow(ctx context.Context, f *follower, b Broker, topic string) {
 	end := logreader.Start{Kind: logreader.StartEnd}
-	tail(ctx, b, topic, end, end, func(d *logreader.Delivery, missed bool) {
+	tail(ctx, b, topic, end, func() logreader.Start { return end }, func(d *logreader.Delivery, missed bool) {
 		changed := all.changedStreams(f, d, missed)
 		for _, k := range changed {
 			k.refresh()
@@ -93,7 +93,7 @@ func (all *followers) changedStreams(f *follower, d *logreader.Delivery, missed 
 // tail calls deliver with the records of a topic until ctx is done, and retries after every error. If the topic
 // is deleted or the cursor becomes invalid, it continues at restart. missed is set if the delivery does not
 // continue the previous one; the deletion itself is reported as an empty delivery.
-func tail(ctx context.Context, b Broker, topic string, from, restart logreader.Start,
+func tail(ctx context.Context, b Broker, topic string, from logreader.Start, restart func() logreader.Start,
 	deliver func(d *logreader.Delivery, missed bool),
 ) {
 	for ctx.Err() == nil {
@@ -111,7 +111,7 @@ func tail(ctx context.Context, b Broker, topic string, from, restart logreader.S
 		}
 		switch status.CodeOf(err) {
 		case status.TopicNotFound, status.CursorTopicGone, status.CursorInvalid:
-			if from = restart; continues {
+			if from = restart(); continues {
 				deliver(&logreader.Delivery{}, true)
 			}
 		}

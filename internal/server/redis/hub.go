@@ -3,14 +3,30 @@ package redis
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
+)
+
+// Limits of one tenant's pub/sub on one broker. Every message is matched against every pattern, so the limits on
+// patterns bound the work per message.
+const (
+	maxChannelBytes = record.MaxKey
+	maxPatternBytes = 1 << 10
+	maxPatterns     = 10_000
+	// maxSubscriptionBytes limits the subscriptions, each of which counts as its name plus subscriptionOverhead.
+	maxSubscriptionBytes = 32 << 20
+	subscriptionOverhead = 256
+	// maxTenantQueueBytes limits the undelivered messages of all subscribers. Above it, the subscriber that is
+	// furthest behind is disconnected.
+	maxTenantQueueBytes = 64 << 20
 )
 
 // hub delivers pub/sub messages to one tenant's subscribers on this broker. Each message is appended to a log
@@ -20,15 +36,25 @@ type hub struct {
 	broker  Broker
 	topic   string
 	serving context.Context
+	// queued is the memory used by undelivered messages.
+	queued atomic.Int64
 
+	// mu is held while patterns are matched, so that a tenant uses at most one core for that. It must not be
+	// locked by a goroutine or under a lock that other tenants share.
 	mu       sync.Mutex
 	channels map[string]map[*conn]struct{}
 	patterns map[string]map[*conn]struct{}
-	stop     context.CancelFunc // nil while the log is not being tailed
+	// subscribers has the connections that may have subscriptions or undelivered messages.
+	subscribers map[*conn]struct{}
+	bytes       int                // counted against maxSubscriptionBytes
+	stop        context.CancelFunc // nil while the log is not being tailed
 }
 
 func newHub(b Broker, topic string, serving context.Context) *hub {
-	return &hub{broker: b, topic: topic, serving: serving, channels: map[string]map[*conn]struct{}{}, patterns: map[string]map[*conn]struct{}{}}
+	return &hub{
+		broker: b, topic: topic, serving: serving, subscribers: map[*conn]struct{}{},
+		channels: map[string]map[*conn]struct{}{}, patterns: map[string]map[*conn]struct{}{},
+	}
 }
 
 // subscriptions returns the subscribers by pattern if pattern is set, and by channel otherwise.
@@ -39,10 +65,15 @@ func (h *hub) subscriptions(pattern bool) map[string]map[*conn]struct{} {
 	return h.channels
 }
 
-// subscribe subscribes c to messages published from now on. The first subscription starts tailing the log.
-func (h *hub) subscribe(c *conn, name string, pattern bool) error {
+// subscribe subscribes c to messages published from now on, for all names or none. The first subscription starts
+// tailing the log.
+func (h *hub) subscribe(c *conn, names [][]byte, pattern bool) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	bytes, err := h.checkLimits(c, names, pattern)
+	if err != nil {
+		return err
+	}
 	if h.stop == nil {
 		ctx, cancel := context.WithTimeout(h.serving, commandTimeout)
 		defer cancel()
@@ -51,13 +82,55 @@ func (h *hub) subscribe(c *conn, name string, pattern bool) error {
 			return err
 		}
 		ctx, h.stop = context.WithCancel(h.serving)
-		go h.follow(ctx, d.Cursor)
+		go h.follow(ctx, d.Cursor, h.broker.Now())
 	}
 	list := h.subscriptions(pattern)
-	if list[name] == nil {
-		list[name] = map[*conn]struct{}{}
+	for _, name := range names {
+		if list[string(name)] == nil {
+			list[string(name)] = map[*conn]struct{}{}
+		}
+		list[string(name)][c] = struct{}{}
 	}
-	list[name][c] = struct{}{}
+	h.bytes, h.subscribers[c] = bytes, struct{}{}
+	return nil
+}
+
+// checkLimits returns the value of h.bytes after c has subscribed to names, or an error if that exceeds a limit.
+func (h *hub) checkLimits(c *conn, names [][]byte, pattern bool) (bytes int, err error) {
+	bytes, patterns, seen := h.bytes, len(h.patterns), map[string]bool{}
+	for _, name := range names {
+		if err := checkNameLength(name, pattern); err != nil {
+			return 0, err
+		}
+		list := h.subscriptions(pattern)[string(name)]
+		if _, subscribed := list[c]; subscribed || seen[string(name)] {
+			continue
+		}
+		seen[string(name)] = true
+		if pattern && list == nil {
+			patterns++
+		}
+		if patterns > maxPatterns {
+			return 0, status.New(status.InvalidArgument,
+				"a tenant can have at most %d different patterns at one broker: use fewer patterns, or channels", maxPatterns)
+		}
+		if bytes += len(name) + subscriptionOverhead; bytes > maxSubscriptionBytes {
+			return 0, status.New(status.InvalidArgument,
+				"a tenant's subscriptions at one broker can use at most %d MiB: unsubscribe, or use another broker",
+				maxSubscriptionBytes>>20)
+		}
+	}
+	return bytes, nil
+}
+
+func checkNameLength(name []byte, pattern bool) error {
+	kind, limit := "channel", maxChannelBytes
+	if pattern {
+		kind, limit = "pattern", maxPatternBytes
+	}
+	if len(name) > limit {
+		return status.New(status.InvalidArgument, "%s has %d bytes, maximum is %d", kind, len(name), limit)
+	}
 	return nil
 }
 
@@ -65,65 +138,101 @@ func (h *hub) unsubscribe(c *conn, name string, pattern bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	list := h.subscriptions(pattern)
+	if _, subscribed := list[name][c]; !subscribed {
+		return
+	}
+	h.bytes -= len(name) + subscriptionOverhead
 	if delete(list[name], c); len(list[name]) == 0 {
 		delete(list, name)
 	}
-	if len(h.channels)+len(h.patterns) == 0 && h.stop != nil {
+	if h.bytes == 0 {
 		h.stop()
 		h.stop = nil
 	}
 }
 
-// follow tails the log from cursor and delivers its messages until ctx is done.
-func (h *hub) follow(ctx context.Context, cursor string) {
-	for ctx.Err() == nil {
-		d, err := h.broker.Fetch(ctx, logreader.FetchRequest{
-			Topic: h.topic, Start: logreader.Start{Kind: logreader.StartCursor, Cursor: cursor}, Wait: logreader.MaxWait,
-		})
-		if err != nil {
-			tasks.Pause(ctx, leader.RetryInterval)
-			continue
-		}
-		cursor = d.Cursor
-		h.deliver(&d)
-		d.Release()
-	}
+// forget removes a connection that has no subscriptions and no undelivered messages.
+func (h *hub) forget(c *conn) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(h.subscribers, c)
 }
 
-func (h *hub) deliver(d *logreader.Delivery) {
-	var r batch.Reader
-	_ = d.Each(&r, func(v *batch.View, _ int) error { // the broker reports corrupt data when it reads it
-		h.broadcast(v.Key, v.Value)
-		return nil
+// follow tails the log from cursor, which was its end at the time since, and delivers its messages until ctx is
+// done. If the topic is deleted and created again, it continues with the messages of the new one.
+func (h *hub) follow(ctx context.Context, cursor string, since ident.Timestamp) {
+	from := logreader.Start{Kind: logreader.StartCursor, Cursor: cursor}
+	restart := func() logreader.Start { return logreader.Start{Kind: logreader.StartTime, Time: since} }
+	tail(ctx, h.broker, h.topic, from, restart, func(d *logreader.Delivery, _ bool) {
+		if len(d.Slices) > 0 {
+			since = h.broker.Now()
+		}
+		var r batch.Reader
+		_ = d.Each(&r, func(v *batch.View, _ int) error { // the broker reports corrupt data when it reads it
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			if ctx.Err() == nil { // otherwise the subscribers belong to a later call of follow
+				h.broadcast(v.Key, v.Value)
+			}
+			return ctx.Err()
+		})
 	})
 }
 
-// broadcast queues a message for every subscriber whose channel or pattern matches.
-func (h *hub) broadcast(channel, message []byte) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for c := range h.channels[string(channel)] {
-		c.push("message", nil, channel, message)
+// eachMatch calls f with the subscribers of a channel, and with those of each pattern that matches it. The caller
+// must hold h.mu.
+func (h *hub) eachMatch(channel []byte, f func(list map[*conn]struct{}, pattern *string)) {
+	if list := h.channels[string(channel)]; list != nil {
+		f(list, nil)
 	}
 	for pattern, list := range h.patterns {
 		if matches([]byte(pattern), channel) {
-			for c := range list {
-				c.push("pmessage", []byte(pattern), channel, message)
-			}
+			matched := pattern
+			f(list, &matched)
 		}
 	}
 }
 
-// count returns the number of subscriptions on this broker that match a channel.
-func (h *hub) count(channel []byte) int {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	n := len(h.channels[string(channel)])
-	for pattern, list := range h.patterns {
-		if matches([]byte(pattern), channel) {
-			n += len(list)
+// broadcast queues a message for every subscriber whose channel or pattern matches. The caller must hold h.mu.
+func (h *hub) broadcast(channel, payload []byte) {
+	var m *message
+	h.eachMatch(channel, func(list map[*conn]struct{}, pattern *string) {
+		if m == nil {
+			m = newMessage(h, channel, payload)
+		}
+		for c := range list {
+			c.push(m, pattern)
+		}
+	})
+	if m == nil {
+		return
+	}
+	m.release()
+	for h.queued.Load() > maxTenantQueueBytes && h.dropSlowest() {
+	}
+}
+
+// dropSlowest disconnects the subscriber with the longest queue, and reports whether there was one. The caller
+// must hold h.mu.
+func (h *hub) dropSlowest() bool {
+	var slowest *conn
+	longest := 0
+	for c := range h.subscribers {
+		if n := c.sub.queuedBytes(); n > longest {
+			slowest, longest = c, n
 		}
 	}
+	if slowest != nil {
+		slowest.dropSlowSubscriber()
+	}
+	return slowest != nil
+}
+
+// count returns the number of subscriptions on this broker that match a channel.
+func (h *hub) count(channel []byte) (n int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.eachMatch(channel, func(list map[*conn]struct{}, _ *string) { n += len(list) })
 	return n
 }
 

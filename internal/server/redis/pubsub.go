@@ -4,9 +4,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
-
-	"github.com/quirelog/quire/internal/auth/quota"
 )
 
 func pubsubCommands() []command {
@@ -33,47 +30,22 @@ func publish(k *call) {
 		k.reply.brokerError(err)
 		return
 	}
+	if err := checkNameLength(k.args[1], false); err != nil {
+		k.reply.brokerError(err)
+		return
+	}
+	// The callback runs on a goroutine that completes the writes of all tenants, so patterns are matched here.
+	receivers := c.db.hub.count(k.args[1])
 	k.begin(1)
-	hub := c.db.hub
-	hub.publish(k.args[1], k.args[2], func(err error) {
+	c.db.hub.publish(k.args[1], k.args[2], func(err error) {
 		if err != nil {
 			k.reply.brokerError(err)
 		} else {
-			k.reply.int(int64(hub.count(k.args[1])))
+			k.reply.int(int64(receivers))
 		}
 		k.completePart()
 	})
 }
-
-// subscriber is the pub/sub state of a connection. A separate goroutine writes its messages between command
-// replies.
-type subscriber struct {
-	// channels and patterns are the connection's subscriptions.
-	channels, patterns map[string]struct{}
-	// writing serializes writes to the connection. held is set while the connection's goroutine holds writing
-	// for the rest of a round, so that the reply to SUBSCRIBE precedes any message.
-	writing sync.Mutex
-	held    bool
-
-	mu     sync.Mutex
-	queue  []byte
-	queued chan struct{}
-	resp3  bool
-	meter  quota.Meter
-}
-
-// maxQueueBytes limits the undelivered messages of a subscriber. A client that falls further behind is
-// disconnected.
-const maxQueueBytes = 32 << 20
-
-func (s *subscriber) names(pattern bool) map[string]struct{} {
-	if pattern {
-		return s.patterns
-	}
-	return s.channels
-}
-
-func (s *subscriber) count() int { return len(s.channels) + len(s.patterns) }
 
 // updateSubscriptions adds (if on is set) or removes the subscriptions that k names, and writes one reply for
 // each. Unsubscribing without names removes all channels, or all patterns.
@@ -88,27 +60,31 @@ func (c *conn) updateSubscriptions(k *call, pattern, on bool) {
 	}
 	c.enterPubSub()
 	kind, names := k.command.name, k.args[1:]
-	if len(names) == 0 {
-		for _, name := range slices.Sorted(maps.Keys(c.sub.names(pattern))) {
-			names = append(names, []byte(name))
-		}
-		if len(names) == 0 {
-			k.reply.push(3)
-			k.reply.text(kind)
-			k.reply.null()
-			k.reply.int(int64(c.sub.count()))
+	if on {
+		if err := c.db.hub.subscribe(c, names, pattern); err != nil {
+			k.reply.brokerError(err)
 			return
 		}
+	} else {
+		names = c.unsubscribe(names, pattern)
+		// A client that has seen its last subscription end would take a later message for a reply.
+		queued := c.sub.peek(maxQueueBytes)
+		for _, q := range queued {
+			k.reply.messageHeader(q)
+			k.reply.buf = append(k.reply.buf, q.encoded...)
+		}
+		c.sub.remove(len(queued))
+	}
+	if len(names) == 0 {
+		k.reply.push(3)
+		k.reply.text(kind)
+		k.reply.null()
+		k.reply.int(int64(c.sub.count()))
 	}
 	for _, name := range names {
 		if on {
-			if err := c.db.hub.subscribe(c, string(name), pattern); err != nil {
-				k.reply.brokerError(err)
-				return
-			}
 			c.sub.names(pattern)[string(name)] = struct{}{}
 		} else {
-			c.db.hub.unsubscribe(c, string(name), pattern)
 			delete(c.sub.names(pattern), string(name))
 		}
 		k.reply.push(3)
@@ -116,6 +92,20 @@ func (c *conn) updateSubscriptions(k *call, pattern, on bool) {
 		k.reply.bulk(name)
 		k.reply.int(int64(c.sub.count()))
 	}
+}
+
+// unsubscribe removes subscriptions from the hub and returns their names. No names means all channels, or all
+// patterns.
+func (c *conn) unsubscribe(names [][]byte, pattern bool) [][]byte {
+	if len(names) == 0 {
+		for _, name := range slices.Sorted(maps.Keys(c.sub.names(pattern))) {
+			names = append(names, []byte(name))
+		}
+	}
+	for _, name := range names {
+		c.db.hub.unsubscribe(c, string(name), pattern)
+	}
+	return names
 }
 
 // enterPubSub starts message delivery for the connection if necessary, and holds messages back until the
@@ -134,68 +124,17 @@ func (c *conn) enterPubSub() {
 	c.sub.mu.Unlock()
 }
 
-// unsubscribeAll removes all channel and pattern subscriptions of the connection.
+// unsubscribeAll removes all subscriptions of the connection and discards its undelivered messages.
 func (c *conn) unsubscribeAll() {
 	if c.sub == nil {
 		return
 	}
 	for _, pattern := range []bool{false, true} {
-		for name := range c.sub.names(pattern) {
-			c.db.hub.unsubscribe(c, name, pattern)
-		}
+		c.unsubscribe(nil, pattern)
 		clear(c.sub.names(pattern))
 	}
-}
-
-// push queues a message for the client.
-func (c *conn) push(kind string, pattern, channel, message []byte) {
-	s := c.sub
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	r := reply{buf: s.queue, resp3: s.resp3}
-	if pattern == nil {
-		r.push(3)
-		r.text(kind)
-	} else {
-		r.push(4)
-		r.text(kind)
-		r.bulk(pattern)
-	}
-	r.bulk(channel)
-	r.bulk(message)
-	if s.queue = r.buf; len(s.queue) > maxQueueBytes {
-		c.s.cfg.Log.Warn("disconnected slow redis subscriber", "client", c.nc.RemoteAddr())
-		s.queue = nil
-		_ = c.nc.Close()
-	}
-	select {
-	case s.queued <- struct{}{}:
-	default:
-	}
-}
-
-// writeMessages sends queued messages to the client until the connection closes.
-func (c *conn) writeMessages() {
-	for {
-		select {
-		case <-c.sub.queued:
-		case <-c.open.Done():
-			return
-		}
-		c.sub.writing.Lock()
-		c.sub.mu.Lock()
-		messages, meter := c.sub.queue, c.sub.meter
-		c.sub.queue = nil
-		c.sub.mu.Unlock()
-		err := c.send(messages)
-		c.sub.writing.Unlock()
-		if err != nil {
-			_ = c.nc.Close()
-			return
-		}
-		meter.CountRead(len(messages))
-		meter.Wait(c.open, quota.Read)
-	}
+	c.sub.discard()
+	c.db.hub.forget(c)
 }
 
 // restricted reports whether cmd must be rejected because the connection is subscribed. RESP2 cannot
@@ -211,11 +150,16 @@ func (c *conn) restricted(cmd *command) bool {
 	return true
 }
 
+var pubsubSubcommands = []subcommandUsage{{"channels", -2, "[pattern]"}, {"numsub", -2, "[channel ...]"}, {"numpat", 2, ""}}
+
 // pubsub implements PUBSUB. It reports only the subscriptions on this broker.
 func pubsub(k *call) {
 	h, r := k.conn.db.hub, &k.reply
 	if err := k.conn.permit(reads, k.conn.db.hub.topic); err != nil {
 		r.brokerError(err)
+		return
+	}
+	if !k.checkSubcommand(pubsubSubcommands) {
 		return
 	}
 	h.mu.Lock()
@@ -224,6 +168,10 @@ func pubsub(k *call) {
 	case sub == "channels" && len(k.args) <= 3:
 		names := slices.Sorted(maps.Keys(h.channels))
 		if len(k.args) == 3 {
+			if err := checkNameLength(k.args[2], true); err != nil {
+				r.brokerError(err)
+				return
+			}
 			names = slices.DeleteFunc(names, func(name string) bool { return !matches(k.args[2], []byte(name)) })
 		}
 		r.array(len(names))
@@ -236,9 +184,9 @@ func pubsub(k *call) {
 			r.bulk(name)
 			r.int(int64(len(h.channels[string(name)])))
 		}
-	case sub == "numpat" && len(k.args) == 2:
+	case sub == "numpat":
 		r.int(int64(len(h.patterns)))
 	default:
-		r.fail("ERR unknown subcommand or wrong number of arguments for '" + string(k.args[1]) + "'. Try PUBSUB HELP.")
+		r.fail(subcommandSyntaxError(k.args))
 	}
 }

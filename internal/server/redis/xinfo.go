@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strconv"
@@ -9,31 +10,8 @@ import (
 	"github.com/quirelog/quire/internal/state/redisstream"
 )
 
-// streamCommands returns the commands that operate on streams.
-func streamCommands() []command {
-	one := func(name string, arity int, does action, run func(*streamTxn)) command {
-		return command{name: name, arity: arity, access: does, first: 1, last: 1, step: 1, stream: run}
-	}
-	second := func(name string, arity int, does action, run func(*streamTxn)) command {
-		return command{name: name, arity: arity, access: does, first: 2, last: 2, step: 1, stream: run}
-	}
-	return []command{
-		one("xadd", -5, writes, xadd),
-		one("xlen", 2, reads, xlen),
-		one("xrange", -4, reads, xrange(false)),
-		one("xrevrange", -4, reads, xrange(true)),
-		one("xtrim", -4, writes, xtrim),
-		one("xdel", -3, writes, xdel),
-		one("xsetid", -3, writes, xsetid),
-		one("xack", -4, writes, xack),
-		one("xpending", -3, reads, xpending),
-		one("xclaim", -6, writes, xclaim).revealing(always),
-		one("xautoclaim", -6, writes, xautoclaim).revealing(always),
-		second("xgroup", -3, writes, xgroup),
-		second("xinfo", -3, reads, xinfo),
-		{name: "xread", arity: -4, access: reads, run: xreadCommand(false)},
-		{name: "xreadgroup", arity: -7, access: writes, reveals: always, run: xreadCommand(true)},
-	}
+var xinfoSubcommands = []subcommandUsage{
+	{"stream", -3, "key [FULL [COUNT n]]"}, {"groups", 3, "key"}, {"consumers", 4, "key group"},
 }
 
 func number(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
@@ -43,10 +21,7 @@ func consumersOf(g *redisstream.Group) []string { return slices.Sorted(maps.Keys
 func xinfo(t *streamTxn) {
 	args := t.call.args
 	sub := strings.ToLower(string(args[1]))
-	known := sub == "stream" || sub == "groups" && len(args) == 3 || sub == "consumers" && len(args) == 4
 	switch {
-	case !known:
-		t.out.fail("ERR unknown subcommand or wrong number of arguments for '" + string(args[1]) + "'. Try XINFO HELP.")
 	case !t.Exists:
 		t.out.fail(errNoSuchKey)
 	case sub == "groups":
@@ -96,8 +71,8 @@ func (t *streamTxn) writeFirstEntry(each func(from, to redisstream.ID, f func(re
 	}
 }
 
-func (t *streamTxn) writeIntOrNull(n int64) {
-	if n < 0 {
+func (t *streamTxn) writeIntOrNull(n int64, known bool) {
+	if !known {
 		t.out.null()
 		return
 	}
@@ -109,7 +84,7 @@ func (t *streamTxn) writeProgress(g *redisstream.Group) {
 	t.out.text("last-delivered-id")
 	t.out.id(g.Last)
 	t.out.text("entries-read")
-	t.writeIntOrNull(g.Read)
+	t.writeIntOrNull(g.Read, g.Read >= 0)
 	t.out.text("lag")
 	t.writeIntOrNull(t.Lag(g))
 }
@@ -118,6 +93,9 @@ func (t *streamTxn) groups() {
 	names := slices.Sorted(maps.Keys(t.Groups()))
 	t.out.array(len(names))
 	for _, name := range names {
+		if !t.fits() {
+			return
+		}
 		g := t.Group(name)
 		t.out.mapHeader(6)
 		t.out.text("name")
@@ -131,12 +109,15 @@ func (t *streamTxn) groups() {
 func (t *streamTxn) consumers(group string) {
 	g := t.Group(group)
 	if g == nil {
-		t.out.fail("NOGROUP No such consumer group '" + group + "' for key name '" + string(t.key.key) + "'")
+		t.out.fail("NOGROUP No such consumer group '" + group + "' for key name '" + string(t.call.args[2]) + "'")
 		return
 	}
 	names := consumersOf(g)
 	t.out.array(len(names))
 	for _, name := range names {
+		if !t.fits() {
+			return
+		}
 		c := g.Consumer(name)
 		t.out.mapHeader(4)
 		t.out.text("name")
@@ -165,8 +146,11 @@ func (t *streamTxn) writeFullInfo(args [][]byte) {
 		}
 	}
 	if !ok {
-		t.out.fail(errSyntax)
+		t.out.fail(subcommandSyntaxError(t.call.args))
 		return
+	}
+	if count < 0 {
+		count = 10
 	}
 	t.out.mapHeader(9)
 	t.writeSummary()
@@ -176,6 +160,9 @@ func (t *streamTxn) writeFullInfo(args [][]byte) {
 	names := slices.Sorted(maps.Keys(t.Groups()))
 	t.out.array(len(names))
 	for _, name := range names {
+		if !t.fits() {
+			return
+		}
 		g := t.Group(name)
 		t.out.mapHeader(7)
 		t.out.text("name")
@@ -183,44 +170,51 @@ func (t *streamTxn) writeFullInfo(args [][]byte) {
 		t.writeProgress(g)
 		t.out.intField("pel-count", int64(g.PendingLen()))
 		t.out.text("pending")
-		t.writePending(g, "", count)
-		t.out.text("consumers")
-		consumers := consumersOf(g)
-		t.out.array(len(consumers))
-		for _, name := range consumers {
-			c := g.Consumer(name)
-			t.out.mapHeader(5)
-			t.out.text("name")
-			t.out.text(name)
-			t.out.intField("seen-time", c.Seen)
-			t.out.intField("active-time", c.Active)
-			t.out.intField("pel-count", int64(c.Pending))
-			t.out.text("pending")
-			t.writePending(g, name, count)
-		}
+		t.writePendingAndConsumers(g, count)
 	}
 }
 
-// writePending writes up to count pending entries of a consumer, or of the whole group if consumer is empty.
-func (t *streamTxn) writePending(g *redisstream.Group, consumer string, count int64) {
-	list, n := reply{resp3: t.out.resp3}, int64(0)
+// writePendingAndConsumers writes up to count pending entries of the group, and then each consumer with up to
+// count of its own.
+func (t *streamTxn) writePendingAndConsumers(g *redisstream.Group, count int64) {
+	owned := map[string][]redisstream.ID{}
+	start, n := len(t.out.buf), 0
 	g.EachPending(redisstream.ID{}, redisstream.MaxID, func(id redisstream.ID, p *redisstream.Pending) bool {
-		if consumer != "" && p.Consumer != consumer {
-			return true
+		if count == 0 || int64(len(owned[p.Consumer])) < count {
+			owned[p.Consumer] = append(owned[p.Consumer], id)
 		}
-		if consumer == "" {
-			list.array(4)
-			list.id(id)
-			list.text(p.Consumer)
-		} else {
-			list.array(3)
-			list.id(id)
+		if count == 0 || int64(n) < count {
+			t.out.array(4)
+			t.out.id(id)
+			t.out.text(p.Consumer)
+			t.out.int(p.Delivered)
+			t.out.int(p.Count)
+			n++
 		}
-		list.int(p.Delivered)
-		list.int(p.Count)
-		n++
-		return count == 0 || n < count
+		return t.fits()
 	})
-	t.out.array(int(n))
-	t.out.buf = append(t.out.buf, list.buf...)
+	t.out.insertArray(start, n)
+	t.out.text("consumers")
+	t.out.array(len(g.Consumers()))
+	for _, name := range consumersOf(g) {
+		c := g.Consumer(name)
+		t.out.mapHeader(5)
+		t.out.text("name")
+		t.out.text(name)
+		t.out.intField("seen-time", c.Seen)
+		t.out.intField("active-time", cmp.Or(c.Active, -1))
+		t.out.intField("pel-count", int64(c.Pending))
+		t.out.text("pending")
+		t.out.array(len(owned[name]))
+		for _, id := range owned[name] {
+			p := g.Pending(id)
+			t.out.array(3)
+			t.out.id(id)
+			t.out.int(p.Delivered)
+			t.out.int(p.Count)
+		}
+		if !t.fits() {
+			return
+		}
+	}
 }

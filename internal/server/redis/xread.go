@@ -6,51 +6,64 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/quirelog/quire/internal/state/redisstream"
 	"github.com/quirelog/quire/status"
 )
 
-// entry writes an entry with its fields.
+// Limits of a stream command's reply. A command that the client can continue, such as XREAD, stops adding
+// entries at replyPageBytes. Any other command fails above maxStreamReplyBytes.
+const (
+	replyPageBytes      = 16 << 20
+	maxStreamReplyBytes = 64 << 20
+)
+
+var errStreamReplyTooLarge = status.New(status.InvalidArgument,
+	"reply exceeds the limit of %d MiB: request fewer entries with COUNT", maxStreamReplyBytes>>20)
+
+// fits reports whether the command may add to its reply. It fails the command if the reply is too large.
+func (t *streamTxn) fits() bool {
+	if t.fault == nil && len(t.out.buf) > maxStreamReplyBytes {
+		t.fault = errStreamReplyTooLarge
+	}
+	return t.fault == nil
+}
+
+// insertArray inserts the header of an array of n elements that were written from the offset start onwards.
+func (r *reply) insertArray(start, n int) {
+	var header reply
+	header.array(n)
+	r.buf = slices.Insert(r.buf, start, header.buf...)
+}
+
+// entry writes an entry with its fields, or with null if e is nil.
 func (t *streamTxn) entry(id redisstream.ID, e *redisstream.Entry) {
 	if t.fault != nil {
 		return // the reply will be the error, and each further read could wait for its timeout
 	}
 	t.out.array(2)
 	t.out.id(id)
+	if e == nil {
+		t.out.nullArray()
+		return
+	}
 	t.out.buf = append(t.out.buf, t.fields(e)...)
 }
 
-// maxReplyBytes limits the total size of the entries in one reply.
-const maxReplyBytes = 64 << 20
-
-// entries writes up to count entries of an inclusive ID range and returns how many it wrote. A count of 0 means
-// no limit.
-func (t *streamTxn) entries(from, to redisstream.ID, count int64, back bool) (n int64) {
-	if count <= 0 {
-		count = math.MaxInt64
-	}
-	// The array length precedes the entries, so collect them in a separate buffer.
-	list := reply{resp3: t.out.resp3}
-	out := t.out
-	t.out = &list
+// entries writes up to count entries of an inclusive ID range. A count that is not positive means no limit.
+func (t *streamTxn) entries(from, to redisstream.ID, count int64, back bool) {
 	each := t.Each
 	if back {
 		each = t.EachReverse
 	}
-	if from.Compare(to) <= 0 {
-		each(from, to, func(id redisstream.ID, e *redisstream.Entry) bool {
-			t.entry(id, e)
-			if n++; len(list.buf) > maxReplyBytes {
-				t.fault = status.New(status.InvalidArgument, "reply exceeds the limit of %d MiB: request fewer entries with COUNT", maxReplyBytes>>20)
-			}
-			return n < count && t.fault == nil
-		})
-	}
-	t.out = out
-	out.array(int(n))
-	out.buf = append(out.buf, list.buf...)
-	return n
+	start, n := len(t.out.buf), 0
+	each(from, to, func(id redisstream.ID, e *redisstream.Entry) bool {
+		t.entry(id, e)
+		n++
+		return t.fits() && int64(n) != count
+	})
+	t.out.insertArray(start, n)
 }
 
 func xlen(t *streamTxn) { t.out.int(int64(t.Len())) }
@@ -85,38 +98,48 @@ func parseBound(b []byte, from bool) (id redisstream.ID, fault string) {
 	return id, ""
 }
 
-func xrange(back bool) func(*streamTxn) {
-	return func(t *streamTxn) {
-		args := t.call.args
-		first, last := args[2], args[3]
-		if back {
-			first, last = last, first
-		}
-		from, fault := parseBound(first, true)
-		to, other := parseBound(last, false)
-		if fault = cmp.Or(fault, other); fault != "" {
-			t.out.fail(fault)
-			return
-		}
-		count := int64(-1)
-		for i := 4; i < len(args); i += 2 {
-			ok := strings.EqualFold(string(args[i]), "count") && i+1 < len(args)
-			if !ok {
-				t.out.fail(errSyntax)
-				return
-			}
-			if count, ok = integer(args[i+1]); !ok {
-				t.out.fail(errInteger)
-				return
-			}
-			count = max(count, 0)
-		}
-		if count == 0 {
-			t.out.nullArray()
-			return
-		}
-		t.entries(from, to, count, back)
+// rangeArgs holds an inclusive ID range and the number of entries requested from it.
+type rangeArgs struct {
+	from, to redisstream.ID
+	count    int64
+}
+
+func (r *rangeArgs) parseBounds(first, last []byte) (fault string) {
+	var other string
+	r.from, fault = parseBound(first, true)
+	r.to, other = parseBound(last, false)
+	return cmp.Or(fault, other)
+}
+
+// parseXRange parses XRANGE or XREVRANGE. The count is negative without COUNT.
+func parseXRange(args [][]byte) (r rangeArgs, fault string) {
+	first, last := args[2], args[3]
+	if strings.EqualFold(string(args[0]), "xrevrange") {
+		first, last = last, first
 	}
+	if fault = r.parseBounds(first, last); fault != "" {
+		return r, fault
+	}
+	r.count = -1
+	for i := 4; i < len(args); i += 2 {
+		if !strings.EqualFold(string(args[i]), "count") || i+1 == len(args) {
+			return r, errSyntax
+		}
+		count, ok := integer(args[i+1])
+		if !ok {
+			return r, errInteger
+		}
+		r.count = max(count, 0)
+	}
+	return r, ""
+}
+
+func xrange(t *streamTxn, r rangeArgs) {
+	if r.count == 0 && t.Exists {
+		t.out.nullArray()
+		return
+	}
+	t.entries(r.from, r.to, r.count, t.call.command.name == "xrevrange")
 }
 
 // xreadArgs holds the parsed arguments and the progress of XREAD or XREADGROUP.
@@ -132,6 +155,9 @@ type xreadArgs struct {
 	from []*redisstream.ID
 	// fromEnd marks the streams whose ID is $.
 	fromEnd []bool
+	// sizes holds the bytes read from each stream, and size their sum. The streams are read concurrently.
+	sizes []int
+	size  atomic.Int64
 }
 
 func parseXRead(args [][]byte, grouped bool) (r *xreadArgs, fault string) {
@@ -167,11 +193,15 @@ func parseXRead(args [][]byte, grouped bool) (r *xreadArgs, fault string) {
 			r.noack = true
 		case option == "streams" && more > 0:
 			rest := args[i+1:]
+			if len(rest)%2 != 0 && grouped {
+				return nil, "ERR Unbalanced 'xreadgroup' list of streams: for each stream key an ID or '>' must be specified."
+			}
 			if len(rest)%2 != 0 {
-				return nil, "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified."
+				return nil, "ERR Unbalanced 'xread' list of streams: for each stream key an ID or '$' must be specified."
 			}
 			r.keys, r.ids = rest[:len(rest)/2], rest[len(rest)/2:]
 			r.from, r.fromEnd = make([]*redisstream.ID, len(r.keys)), make([]bool, len(r.keys))
+			r.sizes = make([]int, len(r.keys))
 			if grouped && !r.grouped {
 				return nil, "ERR Missing GROUP option for XREADGROUP"
 			}
@@ -222,14 +252,31 @@ func (r *xreadArgs) readStream(i int) func(*streamTxn) {
 			last := t.Last
 			r.from[i] = &last
 		}
-		from, more := r.from[i].Next()
-		if t.none = !more || t.Last.Compare(from) < 0 || t.Len() == 0; t.none {
-			return
-		}
-		if t.entries(from, redisstream.MaxID, r.count, false) == 0 {
-			t.none, t.out.buf = true, t.out.buf[:0]
-		}
+		r.readAfter(t, i, *r.from[i], r.count)
 	}
+}
+
+// setSize records the size of the i-th stream's part of the reply, and returns the size of the whole reply.
+func (r *xreadArgs) setSize(i, size int) int64 {
+	grown := size - r.sizes[i]
+	r.sizes[i] = size
+	return r.size.Add(int64(grown))
+}
+
+// readAfter writes up to count entries of the i-th stream that follow an ID, and returns their IDs. Once the
+// reply holds a page, each stream adds only one entry, and above the reply limit none.
+func (r *xreadArgs) readAfter(t *streamTxn, i int, after redisstream.ID, count int64) (list []redisstream.ID) {
+	if from, more := after.Next(); r.setSize(i, 0) <= maxStreamReplyBytes && more {
+		t.Each(from, redisstream.MaxID, func(id redisstream.ID, e *redisstream.Entry) bool {
+			t.entry(id, e)
+			list = append(list, id)
+			return r.setSize(i, len(t.out.buf)) < replyPageBytes && int64(len(list)) != count && t.fault == nil
+		})
+	}
+	if t.none = len(list) == 0; !t.none {
+		t.out.insertArray(0, len(list))
+	}
+	return list
 }
 
 // findGroup returns the group in stream number i. If there is none, it writes an error and returns nil.
@@ -257,27 +304,15 @@ func (r *xreadArgs) readGroup(t *streamTxn, i int) {
 		return
 	}
 	if r.from[i] != nil {
-		r.readPending(t, g, *r.from[i])
+		r.readPending(t, i, g)
 		return
 	}
-	var list []redisstream.ID
-	from, more := g.Last.Next()
-	out, entries := t.out, reply{resp3: t.out.resp3}
-	if t.out = &entries; more {
-		t.Each(from, redisstream.MaxID, func(id redisstream.ID, e *redisstream.Entry) bool {
-			t.entry(id, e)
-			list = append(list, id)
-			return int64(len(list)) != r.count && len(list) < maxDelivered && len(entries.buf) < maxReplyBytes/4 && t.fault == nil
-		})
-	}
-	t.out = out
-	if t.none = len(list) == 0; t.none {
+	list := r.readAfter(t, i, g.Last, min(cmp.Or(r.count, maxDelivered), maxDelivered))
+	switch {
+	case t.fault != nil:
+	case t.none:
 		t.touchConsumer(g, r.group, r.consumer)
-		return
-	}
-	out.array(len(list))
-	out.buf = append(out.buf, entries.buf...)
-	if t.fault == nil {
+	default:
 		t.emit(redisstream.Deliver(r.group, r.consumer, t.now, list, !r.noack))
 	}
 }
@@ -295,30 +330,28 @@ func (t *streamTxn) touchConsumer(g *redisstream.Group, group, consumer string) 
 	t.emit(redisstream.AddConsumer(group, consumer, t.now))
 }
 
-// readPending writes the consumer's unacknowledged entries after an ID, including those deleted from the
+// readPending writes the consumer's unacknowledged entries of the i-th stream, including those deleted from the
 // stream. As in Redis, this counts as another delivery of each entry that still exists.
-func (r *xreadArgs) readPending(t *streamTxn, g *redisstream.Group, after redisstream.ID) {
-	var list []redisstream.ID
-	if from, more := after.Next(); more {
+func (r *xreadArgs) readPending(t *streamTxn, i int, g *redisstream.Group) {
+	var claims []redisstream.Claim
+	n, full := 0, r.setSize(i, 0) > maxStreamReplyBytes
+	if from, more := r.from[i].Next(); more {
 		g.EachPending(from, redisstream.MaxID, func(id redisstream.ID, p *redisstream.Pending) bool {
-			if p.Consumer == r.consumer {
-				list = append(list, id)
+			if p.Consumer != r.consumer {
+				return true
 			}
-			return r.count == 0 || int64(len(list)) < r.count
+			if full { // an empty list would mean that no entries are pending
+				t.fault = errStreamReplyTooLarge
+			}
+			e := t.Entry(id)
+			if t.entry(id, e); e != nil {
+				claims = append(claims, redisstream.Claim{ID: id, Count: p.Count + 1})
+			}
+			n++
+			return r.setSize(i, len(t.out.buf)) < replyPageBytes && int64(n) != r.count && t.fault == nil
 		})
 	}
-	t.out.array(len(list))
-	var claims []redisstream.Claim
-	for _, id := range list {
-		if e := t.Entry(id); e != nil {
-			t.entry(id, e)
-			claims = append(claims, redisstream.Claim{ID: id, Count: g.Pending(id).Count + 1})
-			continue
-		}
-		t.out.array(2)
-		t.out.id(id)
-		t.out.nullArray()
-	}
+	t.out.insertArray(0, n)
 	if t.fault != nil {
 		return
 	}

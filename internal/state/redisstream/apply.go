@@ -1,8 +1,6 @@
 package redisstream
 
 import (
-	"maps"
-
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
@@ -161,7 +159,11 @@ func (s *Stream) applyGroup(event string, a *arguments) {
 				s.assign(g, id, Pending{consumer, now, 1})
 			}
 		}
-		c.Active = max(c.Active, now)
+		if event == deliver {
+			active := c.Active
+			s.undo = append(s.undo, func() { c.Active = active })
+			c.Active = max(active, now)
+		}
 	case assign:
 		consumer, delivered := a.text(), a.int()
 		s.consumer(g, consumer, delivered)
@@ -231,8 +233,7 @@ func (s *Stream) dropConsumer(g *Group, name string) {
 	for _, id := range gone {
 		s.acknowledge(g, id)
 	}
-	before := maps.Clone(g.consumers)
-	s.undo = append(s.undo, func() { g.consumers = before })
+	s.undo = append(s.undo, func() { g.consumers[name] = c })
 	delete(g.consumers, name)
 }
 

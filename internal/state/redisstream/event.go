@@ -108,6 +108,11 @@ func Deliver(group, consumer string, now int64, list []ID, pending bool) Event {
 	return Event{Name: name, Args: ids([][]byte{text(group), text(consumer), number(now)}, list)}
 }
 
+// Activate returns an event that sets the time at which a consumer was last active.
+func Activate(group, consumer string, now int64) Event {
+	return Deliver(group, consumer, now, nil, true)
+}
+
 // Claim identifies an entry that is assigned to a consumer, with its new delivery count.
 type Claim struct {
 	ID    ID

@@ -13,8 +13,8 @@ type Group struct {
 
 // Consumer is a member of a group.
 type Consumer struct {
-	// Seen is the time of the consumer's last request, and Active the time of its last delivery. Both are in
-	// Unix milliseconds, and 0 means never.
+	// Seen is the time of the consumer's last request, and Active the last time that it received or claimed
+	// an entry to acknowledge. Both are in Unix milliseconds, and 0 means never.
 	Seen, Active int64
 	// Pending is the number of entries that the consumer has not acknowledged.
 	Pending int
@@ -42,6 +42,19 @@ func (g *Group) PendingLen() int { return g.pending.len() }
 
 // EachPending calls f in ascending order for the pending entries with IDs in [from, to], until f returns false.
 func (g *Group) EachPending(from, to ID, f func(ID, *Pending) bool) { g.pending.each(from, to, f) }
+
+// PendingBounds returns the lowest and the highest pending ID, or zero IDs if no entry is pending.
+func (g *Group) PendingBounds() (first, last ID) {
+	g.pending.each(ID{}, MaxID, func(id ID, _ *Pending) bool {
+		first = id
+		return false
+	})
+	g.pending.eachReverse(ID{}, MaxID, func(id ID, _ *Pending) bool {
+		last = id
+		return false
+	})
+	return first, last
+}
 
 // Consumer returns the named consumer, or nil.
 func (g *Group) Consumer(name string) *Consumer { return g.consumers[name] }
@@ -75,24 +88,25 @@ func (s *Stream) CountTo(id ID) int64 {
 	return -1
 }
 
-// Lag returns the number of entries not yet delivered to g, or -1 if that cannot be determined.
-func (s *Stream) Lag(g *Group) int64 {
-	if s.Added == 0 {
-		return 0
+// Lag returns the number of entries not yet delivered to g, and whether it can be determined.
+func (s *Stream) Lag(g *Group) (lag int64, known bool) {
+	first := s.First()
+	switch {
+	case s.Added == 0 || s.Len() == 0:
+		return 0, true
+	case g.Last.Compare(first) < 0 && s.Deleted.Compare(first) < 0:
+		return int64(s.Len()), true
+	case g.Read >= 0 && !s.removedAfter(g.Last):
+		return int64(s.Added) - g.Read, true
 	}
-	read := g.Read
-	if read < 0 || s.removedAfter(g.Last) {
-		if read = s.CountTo(g.Last); read < 0 {
-			return -1
-		}
-	}
-	return int64(s.Added) - read
+	read := s.CountTo(g.Last)
+	return int64(s.Added) - read, read >= 0
 }
 
 // CountWith returns the value of g.Read after id is delivered as the group's next entry, or -1 if it is
-// unknown.
+// unknown. The counter only advances if no entry between the two was trimmed or deleted.
 func (s *Stream) CountWith(g *Group, id ID) int64 {
-	if g.Read >= 0 && !s.removedAfter(id) {
+	if g.Read >= 0 && g.Last.Compare(s.First()) >= 0 && !s.removedAfter(g.Last) {
 		return g.Read + 1
 	}
 	return s.CountTo(id)
