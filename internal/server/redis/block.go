@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"os"
 	"slices"
 	"time"
 
@@ -36,6 +35,7 @@ func xreadCommand(grouped bool) func(*call) {
 				return
 			}
 		}
+		c.reads = maxRoundReads // the reply may be large, so it is sent before the next command starts
 		switch {
 		case r.block >= 0:
 			c.block(k, r)
@@ -43,7 +43,6 @@ func xreadCommand(grouped bool) func(*call) {
 			c.finishBefore(k)
 			k.readAndWait(r)
 		default:
-			c.reads += len(r.keys)
 			k.readStreams(r, r.readStream)
 		}
 	}
@@ -133,16 +132,22 @@ func (k *call) joinStreams(r *xreadArgs) {
 	}
 }
 
+// maxBlock shortens timeouts that would overflow a time.Duration.
+const maxBlock = 100 * 365 * 24 * time.Hour
+
 // block runs a read with the BLOCK option: it waits until one of the streams has entries or the timeout
 // expires. Replies to earlier commands are sent first, and later commands do not start until it returns.
 func (c *conn) block(k *call, r *xreadArgs) {
-	for i := range r.keys {
-		r.keys[i] = bytes.Clone(r.keys[i]) // the read buffer is reused while the command blocks
-	}
 	c.finishBefore(k)
 	c.db.blocked.Add(1)
 	defer c.db.blocked.Add(-1)
-	c.whileConnected(r.block, func(ctx context.Context) {
+	ctx := c.s.serving
+	if r.block > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Duration(min(r.block, maxBlock.Milliseconds()))*time.Millisecond)
+		defer cancel()
+	}
+	c.whileOpen(ctx, func(ctx context.Context) {
 		woken, unwatch := c.db.watch(r.keys)
 		defer unwatch()
 		for expired := false; ; {
@@ -173,98 +178,4 @@ func (k *call) foundNothing() bool {
 	nothing := reply{resp3: k.reply.resp3}
 	nothing.nullArray()
 	return bytes.Equal(k.reply.buf, nothing.buf)
-}
-
-// whileConnected calls f with a context that is done after ms milliseconds (0 means no timeout), when the
-// client disconnects, or when the server stops. It detects a disconnect by reading from the connection while f
-// runs, so f must not use arguments that point into the read buffer.
-func (c *conn) whileConnected(ms int64, f func(context.Context)) {
-	ctx, cancel := context.WithCancel(c.s.serving)
-	defer cancel()
-	if ms > 0 {
-		ctx, cancel = context.WithTimeout(ctx, time.Duration(min(ms, int64(time.Hour/time.Millisecond)*24*365))*time.Millisecond)
-		defer cancel()
-	}
-	heard := make(chan error, 1)
-	go func() {
-		// Keep reading: a client may send more, such as QUIT, before it closes the connection.
-		err := c.in.fill()
-		for err == nil && c.in.end-c.in.start < maxRoundBytes {
-			err = c.in.fill()
-		}
-		if err != nil {
-			cancel()
-		}
-		heard <- err
-	}()
-	f(ctx)
-	_ = c.nc.SetReadDeadline(time.Unix(1, 0))
-	if err := <-heard; err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-		c.closing = true
-		return
-	}
-	_ = c.nc.SetReadDeadline(time.Time{})
-}
-
-// watch returns a channel that receives a value when one of the streams may have new entries. The caller must
-// call unwatch.
-func (s *database) watch(keys [][]byte) (woken <-chan struct{}, unwatch func()) {
-	wake := make(chan struct{}, 1)
-	watched := make([]*streamKey, len(keys))
-	for i, key := range keys {
-		at := s.locate(key)
-		for watched[i] == nil || !watched[i].addReader(wake) {
-			watched[i] = s.streams.getOrCreate(at.streams, at.key)
-		}
-	}
-	return wake, func() {
-		for _, k := range watched {
-			k.removeReader(wake)
-		}
-	}
-}
-
-// addReader registers a blocked reader. It returns false if the stream has been evicted.
-func (k *streamKey) addReader(wake chan<- struct{}) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.evicted {
-		return false
-	}
-	if k.readers == nil {
-		k.readers, k.unfollow = map[chan<- struct{}]struct{}{}, k.all.followers.add(k)
-	}
-	k.readers[wake] = struct{}{}
-	return true
-}
-
-func (k *streamKey) removeReader(wake chan<- struct{}) {
-	k.mu.Lock()
-	delete(k.readers, wake)
-	last := k.readers != nil && len(k.readers) == 0
-	if last {
-		k.unfollow()
-		k.readers, k.unfollow = nil, nil
-	}
-	k.mu.Unlock()
-	if last {
-		k.all.accountAndEvict(k)
-	}
-}
-
-// wakeReaders wakes all readers that are blocked on the stream.
-func (k *streamKey) wakeReaders() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for wake := range k.readers {
-		select {
-		case wake <- struct{}{}:
-		default:
-		}
-	}
-}
-
-// refresh queues an empty operation, which brings the state up to date with the log.
-func (k *streamKey) refresh() {
-	k.all.submit(k.topic, k.key, &streamOp{run: func(*streamTxn) {}, out: &reply{}, anyType: true})
 }

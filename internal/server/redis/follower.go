@@ -10,8 +10,6 @@ import (
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/batch"
-	"github.com/quirelog/quire/internal/replication/leader"
-	"github.com/quirelog/quire/status"
 )
 
 // followers detects writes through other brokers and protocols to the streams on which readers are blocked. It
@@ -58,7 +56,7 @@ func (all *followers) add(k *streamKey) (remove func()) {
 
 func (all *followers) follow(ctx context.Context, f *follower, b Broker, topic string) {
 	end := logreader.Start{Kind: logreader.StartEnd}
-	tail(ctx, b, topic, end, func() logreader.Start { return end }, func(d *logreader.Delivery, missed bool) {
+	logreader.Tail(ctx, b.Fetch, topic, end, func() logreader.Start { return end }, func(d *logreader.Delivery, missed bool) {
 		changed := all.changedStreams(f, d, missed)
 		for _, k := range changed {
 			k.refresh()
@@ -90,31 +88,65 @@ func (all *followers) changedStreams(f *follower, d *logreader.Delivery, missed 
 	return slices.Collect(maps.Keys(changed))
 }
 
-// tail calls deliver with the records of a topic until ctx is done, and retries after every error. If the topic
-// is deleted or the cursor becomes invalid, it continues at restart. missed is set if the delivery does not
-// continue the previous one; the deletion itself is reported as an empty delivery.
-func tail(ctx context.Context, b Broker, topic string, from logreader.Start, restart func() logreader.Start,
-	deliver func(d *logreader.Delivery, missed bool),
-) {
-	for ctx.Err() == nil {
-		req := logreader.FetchRequest{Topic: topic, Start: from}
-		continues := from.Kind == logreader.StartCursor
-		if continues {
-			req.Wait = logreader.MaxWait
+// watch returns a channel that receives a value when one of the streams may have new entries. The caller must
+// call unwatch.
+func (s *database) watch(keys [][]byte) (woken <-chan struct{}, unwatch func()) {
+	wake := make(chan struct{}, 1)
+	watched := make([]*streamKey, len(keys))
+	for i, key := range keys {
+		at := s.locate(key)
+		for watched[i] == nil || !watched[i].addReader(wake) {
+			watched[i] = s.streams.getOrCreate(at.streams, at.key)
 		}
-		d, err := b.Fetch(ctx, req)
-		if err == nil {
-			from = logreader.Start{Kind: logreader.StartCursor, Cursor: d.Cursor}
-			deliver(&d, !continues || d.Gap != nil)
-			d.Release()
-			continue
-		}
-		switch status.CodeOf(err) {
-		case status.TopicNotFound, status.CursorTopicGone, status.CursorInvalid:
-			if from = restart(); continues {
-				deliver(&logreader.Delivery{}, true)
-			}
-		}
-		tasks.Pause(ctx, leader.RetryInterval)
 	}
+	return wake, func() {
+		for _, k := range watched {
+			k.removeReader(wake)
+		}
+	}
+}
+
+// addReader registers a blocked reader. It returns false if the stream has been evicted.
+func (k *streamKey) addReader(wake chan<- struct{}) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.evicted {
+		return false
+	}
+	if k.readers == nil {
+		k.readers, k.unfollow = map[chan<- struct{}]struct{}{}, k.all.followers.add(k)
+	}
+	k.readers[wake] = struct{}{}
+	return true
+}
+
+func (k *streamKey) removeReader(wake chan<- struct{}) {
+	k.mu.Lock()
+	delete(k.readers, wake)
+	last := k.readers != nil && len(k.readers) == 0
+	if last {
+		k.unfollow()
+		k.readers, k.unfollow = nil, nil
+	}
+	k.mu.Unlock()
+	if last {
+		k.all.accountAndEvict(k)
+	}
+}
+
+// wakeReaders wakes all readers that are blocked on the stream.
+func (k *streamKey) wakeReaders() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for wake := range k.readers {
+		select {
+		case wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// refresh queues an empty operation, which brings the state up to date with the log.
+func (k *streamKey) refresh() {
+	k.all.submit(k.topic, k.key, &streamOp{run: func(*streamTxn) {}, out: &reply{}, anyType: true})
 }

@@ -75,7 +75,7 @@ func TestFollowerCatchesUpAfterOutage(t *testing.T) {
 		writer := newServer(t, Config{Broker: broker})
 		reader, faulty := newFaultyServer(t, broker)
 		reader.send("xread block 0 streams s $")
-		synctest.Wait()
+		<-time.After(time.Second)
 		faulty.setHook(failAlways)
 		writer.expect("xadd other 1-1 f v", "1-1") // ends the fetch that began before the outage
 		<-time.After(time.Second)
@@ -92,7 +92,7 @@ func TestFollowerSurvivesRecreatedTopic(t *testing.T) {
 		writer := newServer(t, Config{Broker: broker})
 		reader, faulty := newFaultyServer(t, broker)
 		reader.send("xread block 0 streams s $")
-		synctest.Wait()
+		<-time.After(time.Second)
 		faulty.setHook(failAlways) // the reader's broker does not see the time without a topic
 		writer.expect("xadd other 1-1 f v", "1-1")
 		<-time.After(time.Second)

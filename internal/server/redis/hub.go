@@ -163,7 +163,7 @@ func (h *hub) forget(c *conn) {
 func (h *hub) follow(ctx context.Context, cursor string, since ident.Timestamp) {
 	from := logreader.Start{Kind: logreader.StartCursor, Cursor: cursor}
 	restart := func() logreader.Start { return logreader.Start{Kind: logreader.StartTime, Time: since} }
-	tail(ctx, h.broker, h.topic, from, restart, func(d *logreader.Delivery, _ bool) {
+	logreader.Tail(ctx, h.broker.Fetch, h.topic, from, restart, func(d *logreader.Delivery, _ bool) {
 		if len(d.Slices) > 0 {
 			since = h.broker.Now()
 		}

@@ -116,7 +116,9 @@ func (c *conn) enterPubSub() {
 		c.s.tasks.Go(c.writeMessages)
 	}
 	if !c.sub.held {
-		c.sub.writing.Lock()
+		if !c.sub.writing.TryLock() {
+			c.readDuring(c.sub.writing.Lock, func() {})
+		}
 		c.sub.held = true
 	}
 	c.sub.mu.Lock()
@@ -150,7 +152,13 @@ func (c *conn) restricted(cmd *command) bool {
 	return true
 }
 
-var pubsubSubcommands = []subcommandUsage{{"channels", -2, "[pattern]"}, {"numsub", -2, "[channel ...]"}, {"numpat", 2, ""}}
+var pubsubSubcommands = []subcommandUsage{
+	{"channels", -2, "[pattern]"},
+	{"numsub", -2, "[channel ...]"},
+	{"numpat", 2, ""},
+	{"shardchannels", -2, "[pattern]"},
+	{"shardnumsub", -2, "[channel ...]"},
+}
 
 // pubsub implements PUBSUB. It reports only the subscriptions on this broker.
 func pubsub(k *call) {
@@ -183,6 +191,14 @@ func pubsub(k *call) {
 		for _, name := range k.args[2:] {
 			r.bulk(name)
 			r.int(int64(len(h.channels[string(name)])))
+		}
+	case sub == "shardchannels" && len(k.args) <= 3: // SSUBSCRIBE is not supported, so there are none
+		r.array(0)
+	case sub == "shardnumsub":
+		r.array(2 * (len(k.args) - 2))
+		for _, name := range k.args[2:] {
+			r.bulk(name)
+			r.int(0)
 		}
 	case sub == "numpat":
 		r.int(int64(len(h.patterns)))

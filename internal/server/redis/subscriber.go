@@ -174,7 +174,7 @@ func (c *conn) dropSlowSubscriber() {
 	c.s.cfg.Log.Warn("disconnected slow redis subscriber", "client", c.nc.RemoteAddr())
 	c.sub.dropped = true
 	c.sub.discard()
-	_ = c.nc.Close()
+	c.kill()
 }
 
 // writeMessages sends queued messages to the client until the connection closes.
@@ -195,7 +195,7 @@ func (c *conn) writeMessages() {
 		s.remove(len(list))
 		s.writing.Unlock()
 		if err != nil {
-			_ = c.nc.Close()
+			c.kill()
 			return
 		}
 		meter.CountRead(n)

@@ -28,7 +28,7 @@ func (s *Stream) Apply(e *Event, at keyindex.Version) {
 		}
 	case remove:
 		for a.more() {
-			s.remove(a.id(), true)
+			s.remove(a.id())
 		}
 	case setLast:
 		s.saveMetadata()
@@ -99,9 +99,8 @@ func (s *Stream) add(id ID, e Entry) {
 	s.entries.put(id, e)
 }
 
-// remove deletes an entry. marked is set for a deletion that may leave a hole, unlike a trim. It advances
-// s.Deleted, because entries can no longer be counted across the hole.
-func (s *Stream) remove(id ID, marked bool) {
+// remove deletes an entry. It advances s.Deleted, because entries can no longer be counted across the hole.
+func (s *Stream) remove(id ID) {
 	e, had := s.entries.remove(id)
 	if !had {
 		return
@@ -112,20 +111,27 @@ func (s *Stream) remove(id ID, marked bool) {
 		s.entries.put(id, e)
 		s.bytes += len(e.Fields)
 	})
-	if marked && id.Compare(s.Deleted) > 0 {
+	if id.Compare(s.Deleted) > 0 {
 		s.Deleted = id
 	}
 }
 
 func (s *Stream) removeTo(to ID) {
-	var gone []ID
-	s.Each(ID{}, to, func(id ID, _ *Entry) bool {
-		gone = append(gone, id)
+	var gone []slot[Entry]
+	s.Each(ID{}, to, func(id ID, e *Entry) bool {
+		gone = append(gone, slot[Entry]{id, *e})
 		return true
 	})
-	for _, id := range gone {
-		s.remove(id, false)
+	for _, e := range gone {
+		s.entries.remove(e.id)
+		s.bytes -= len(e.value.Fields)
 	}
+	s.undo = append(s.undo, func() {
+		for _, e := range gone {
+			s.entries.put(e.id, e.value)
+			s.bytes += len(e.value.Fields)
+		}
+	})
 }
 
 func (s *Stream) applyGroup(event string, a *arguments) {
