@@ -26,6 +26,8 @@ type backlog struct {
 	err error
 	// closed is set once the client has closed its side of the connection, or a read has failed.
 	closed bool
+	// delivered counts the bytes passed to the parser since they were last added to the statistics.
+	delivered int64
 }
 
 const (
@@ -45,6 +47,12 @@ var errStopping = errors.New("the server is stopping")
 
 // Read implements io.Reader. After the server has begun to stop, it returns only input that was already received.
 func (b *backlog) Read(p []byte) (int, error) {
+	n, err := b.read(p)
+	b.delivered += int64(n)
+	return n, err
+}
+
+func (b *backlog) read(p []byte) (int, error) {
 	for len(b.chunks) > 0 {
 		chunk := b.chunks[0]
 		n := copy(p, chunk[b.offset:])
@@ -100,10 +108,14 @@ func (b *backlog) tail(limit int) *[]byte {
 func (c *conn) whileOpen(ctx context.Context, f func(context.Context)) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	defer context.AfterFunc(c.open, cancel)()
 	if c.backlog.closed {
 		cancel()
 	}
+	c.blocked = true
+	c.publishState()
 	c.readDuring(func() { f(ctx) }, cancel)
+	c.blocked, c.timedSince = false, c.s.uptime()
 	c.closing = c.closing || c.backlog.closed
 }
 

@@ -42,6 +42,11 @@ type command struct {
 	// run handles a command that has no keys or that locates its keys itself.
 	run func(*call)
 
+	// unlisted hides the command from COMMAND, because it exists only to fail safely.
+	unlisted bool
+
+	// index is the command's position in the table.
+	index             int
 	succeeded, failed prometheus.Counter
 }
 
@@ -85,16 +90,16 @@ func commandTable() []command {
 		singleKey("psetex", 4, writes, setEX(millis)).blindIf(always).acceptingAnyType(),
 		singleKey("getset", 3, writes, getSet).revealing(always),
 		singleKey("getdel", 2, writes, getDel).revealing(always),
-		singleKey("getex", -2, writes, getEX).revealing(always),
+		singleKey("getex", -2, writes, getEX).revealing(always).acceptingAnyType(),
 		singleKey("append", 3, writes, appendTo),
 		singleKey("strlen", 2, reads, strLen),
-		singleKey("getrange", 4, reads, getRange),
-		singleKey("substr", 4, reads, getRange),
-		singleKey("setrange", 4, writes, setRange),
+		singleKey("getrange", 4, reads, getRange).acceptingAnyType(),
+		singleKey("substr", 4, reads, getRange).acceptingAnyType(),
+		singleKey("setrange", 4, writes, setRange).acceptingAnyType(),
 		singleKey("incr", 2, writes, incr(1)).revealing(always),
 		singleKey("decr", 2, writes, incr(-1)).revealing(always),
-		singleKey("incrby", 3, writes, incrBy(1)).revealing(always),
-		singleKey("decrby", 3, writes, incrBy(-1)).revealing(always),
+		singleKey("incrby", 3, writes, incrBy(1)).revealing(always).acceptingAnyType(),
+		singleKey("decrby", 3, writes, incrBy(-1)).revealing(always).acceptingAnyType(),
 		singleKey("incrbyfloat", 3, writes, incrByFloat).revealing(always),
 		singleKey("expire", -3, writes, expire(seconds)).acceptingAnyType(),
 		singleKey("pexpire", -3, writes, expire(millis)).acceptingAnyType(),
@@ -117,7 +122,8 @@ func commandTable() []command {
 // commands returns the commands indexed by lower-case name, with their metrics attached.
 func commands(m *metrics) map[string]*command {
 	found := map[string]*command{}
-	for _, c := range commandTable() {
+	for i, c := range commandTable() {
+		c.index = i
 		c.succeeded, c.failed = m.commands.WithLabelValues(c.name, "ok"), m.commands.WithLabelValues(c.name, "error")
 		found[c.name] = &c
 	}
@@ -134,15 +140,15 @@ func (c *conn) run(k *call) {
 		k.reply.fail(unknownCommandError(k.args))
 		return
 	}
-	if n := k.command.arity; n > 0 && len(k.args) != n || len(k.args) < -n {
-		k.reply.fail("ERR wrong number of arguments for '" + k.command.name + "' command")
+	if !hasArity(k.args, k.command.arity) {
+		k.reply.fail(arityError(k.command.name))
 		return
 	}
 	if c.unauthenticated() && !k.command.allowedBeforeAuth() {
 		k.reply.fail(errNoAuth)
 		return
 	}
-	if c.inTransaction && !k.command.endsTransaction() {
+	if c.inTransaction && !k.command.runsInTransaction() {
 		k.reply.fail(errTransaction)
 		return
 	}
@@ -204,7 +210,7 @@ func (c *conn) runStringCommand(k *call) {
 	}
 	n := (last-cmd.first)/cmd.step + 1
 	if (len(k.args)-cmd.first)%cmd.step != 0 {
-		k.reply.fail("ERR wrong number of arguments for '" + cmd.name + "' command")
+		k.reply.fail(arityError(cmd.name))
 		return
 	}
 	if !c.s.isReady() {
@@ -271,8 +277,19 @@ func (c *conn) runStreamCommand(k *call) {
 	}
 	k.streamOps = append(k.streamOps[:0], streamOp{call: k, run: k.command.stream, out: &k.reply})
 	k.begin(1)
-	c.reads++
+	if c.reads++; k.command.returnsEntries() {
+		c.reads = maxRoundReads // a round holds at most one such reply
+	}
 	c.s.streams.submit(at.streams, at.key, &k.streamOps[0])
+}
+
+// returnsEntries reports whether the size of a stream command's reply depends on the stream.
+func (c *command) returnsEntries() bool {
+	switch c.name {
+	case "xrange", "xrevrange", "xpending", "xclaim", "xautoclaim", "xinfo":
+		return true
+	}
+	return false
 }
 
 // tryFastRead runs a read-only operation inline and reports whether it did. That requires a value that can be

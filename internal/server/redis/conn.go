@@ -7,6 +7,7 @@ import (
 	"net"
 	"runtime"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -45,13 +46,21 @@ type conn struct {
 	in            *reader
 	ahead         lookahead
 	id            int64
-	name          string
+	user, name    string
 	// libName and libVersion are set by CLIENT SETINFO.
 	libName, libVersion string
 	resp3               bool
 	closing             bool
 	// inTransaction is set between MULTI and EXEC or DISCARD.
 	inTransaction bool
+	// repliesOff and skipReply are set by CLIENT REPLY. blocked is set while a command waits for data.
+	repliesOff, skipReply, blocked bool
+	// created is the server's uptime when the client connected, and timedSince is the uptime from which the running
+	// commands are timed.
+	created, timedSince time.Duration
+	// state is the copy of these fields that other connections read. Only this connection changes it.
+	stateMu sync.Mutex
+	state   clientState
 
 	// sub is nil until the client subscribes to something.
 	sub *subscriber
@@ -92,6 +101,8 @@ type call struct {
 	command *command
 	args    [][]byte
 	reply   reply
+	// silent suppresses the reply.
+	silent bool
 	// ops and streamOps are the command's per-key operations, and parts holds their replies. pending counts the
 	// unfinished operations. join, if not nil, builds the reply from their results.
 	ops       []op
@@ -108,6 +119,8 @@ func newConn(s *Server, nc net.Conn) *conn {
 	}
 	c.in = newReader(&c.backlog)
 	c.in.reserve = s.reserve
+	c.created = s.uptime()
+	c.timedSince = c.created
 	c.open, c.end = context.WithCancel(context.Background())
 	c.startFunc = c.startCommands
 	c.db.clients.Add(1)
@@ -214,7 +227,10 @@ func (c *conn) startCommands() {
 		}
 		k := c.call()
 		c.ahead.pop(k)
-		c.used++
+		k.silent, c.skipReply = c.repliesOff || c.skipReply, false
+		if c.used++; c.used == 1 {
+			c.timedSince = c.s.uptime()
+		}
 		c.run(k)
 		if k.pending.Load() == 0 { // otherwise another goroutine may still be writing the reply
 			c.size += len(k.reply.buf)
@@ -258,6 +274,7 @@ const (
 func (c *conn) finishRound() error {
 	c.await()
 	c.write(c.calls[:c.used])
+	c.publishState()
 	if c.in.releaseParsed() {
 		c.calls = nil // they refer to a large buffer or have many operations
 	}
@@ -289,20 +306,31 @@ func (c *conn) finishBefore(k *call) {
 	if c.flush() != nil {
 		c.kill() // later replies must not follow a partial one
 	}
+	c.timedSince = c.s.uptime()
 }
 
 // write appends the replies of completed calls to the output buffer, and updates the read quota and the
 // metrics.
 func (c *conn) write(calls []*call) {
+	before := len(c.out)
 	for _, k := range calls {
 		if k.join != nil {
 			k.join(k)
 		}
-		c.out = append(c.out, k.reply.buf...)
+		switch {
+		case k.silent && (k.command == nil || !k.command.isSubscription()): // confirmations are push messages
+		case len(c.out) == 0 && len(k.reply.buf) > maxIdleBytes:
+			c.out = k.reply.buf // the call gives up such a buffer below
+		default:
+			c.out = append(c.out, k.reply.buf...)
+		}
 		if c.meter != nil && k.command != nil && k.command.access != "" && k.command.use() == quota.Read {
 			c.meter.CountRead(len(k.reply.buf))
 		}
 		k.count()
+	}
+	c.recordStats(calls, len(c.out)-before)
+	for _, k := range calls {
 		if cap(k.reply.buf) > maxIdleBytes {
 			k.reply.buf = nil
 		}
@@ -396,7 +424,7 @@ func (k *call) count() {
 	if k.command == nil {
 		return
 	}
-	if len(k.reply.buf) > 0 && k.reply.buf[0] == '-' {
+	if k.reply.isError() {
 		k.command.failed.Inc()
 		return
 	}

@@ -18,6 +18,10 @@ type database struct {
 	hub                      *hub
 	// clients counts the tenant's connections, and blocked counts those in a blocking read.
 	clients, blocked atomic.Int64
+	stats            stats
+	keyCount         keyCountCache
+	// lastScanned is the key of the newest SCAN cursor, for strings and for streams.
+	lastScanned [2]atomic.Pointer[[]byte]
 }
 
 // maxCachedDatabases is the number of tenant databases at which those without clients are evicted.
@@ -39,6 +43,7 @@ func (s *Server) newDatabase(tenant string) *database {
 		Server: s, tenant: tenant, stringTopic: topicOf(tenant, StringTopic), streamTopic: topicOf(tenant, StreamTopic),
 		keyQueues: newKeyQueues(s.broker, &s.commitBatch), hub: newHub(s.broker, topicOf(tenant, MessageTopic), s.serving),
 	}
+	db.stats.commands = make([]commandStats, len(s.table))
 	db.keyQueues.streams = s.streams
 	for _, p := range s.cfg.Prefixes {
 		if name, _ := catalog.ParseName(p.Topic); name.Tenant == tenant || s.cfg.Login == nil {

@@ -66,14 +66,14 @@ func setExpiry(o *op, v *value, u timeUnit, arg []byte) (at ident.Timestamp, ok 
 // expire returns the handler of EXPIRE, PEXPIRE, EXPIREAT or PEXPIREAT.
 func expire(u timeUnit) func(*op, *value) {
 	return func(o *op, v *value) {
-		n, ok := integer(o.args[2])
-		if !ok {
-			o.out.fail(errInteger)
-			return
-		}
 		nx, xx, gt, lt, fault := expireFlags(o.args[3:])
 		if fault != "" {
 			o.out.fail(fault)
+			return
+		}
+		n, ok := integer(o.args[2])
+		if !ok {
+			o.out.fail(errInteger)
 			return
 		}
 		at, ok := u.at(n, v.now())

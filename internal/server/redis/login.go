@@ -3,16 +3,18 @@ package redis
 import (
 	"context"
 	"crypto/tls"
+	"slices"
 	"time"
 
 	"github.com/quirelog/quire/internal/auth/quota"
-	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/status"
 )
 
 // Login is the session of an authenticated client.
 type Login struct {
+	// Name is the identity's name, which CLIENT LIST shows.
+	Name string
 	// Tenant owns the client's keys and channels. Meter enforces the client's quotas.
 	Tenant string
 	Meter  quota.Meter
@@ -25,7 +27,7 @@ type Login struct {
 	Done func()
 }
 
-// loginTimeout is how long a new connection may remain unauthenticated.
+// loginTimeout is how long a connection may remain unauthenticated, when it is new or after RESET.
 const loginTimeout = 10 * time.Second
 
 const (
@@ -36,7 +38,9 @@ const (
 // startAuth authenticates a new connection by its TLS client certificate, if it has one, and starts the login
 // timer. It rejects a plaintext connection to a TLS port, and does nothing if authentication is disabled.
 func (c *conn) startAuth() error {
+	defer c.publishState()
 	if c.in.unauthenticated = c.unauthenticated(); !c.in.unauthenticated {
+		c.db.stats.countConnection()
 		return nil
 	}
 	if _, plain := c.nc.(*tlsconf.Plain); plain {
@@ -50,7 +54,7 @@ func (c *conn) startAuth() error {
 	}
 	c.loginTimer = time.AfterFunc(loginTimeout, func() {
 		if !c.authenticated.Load() {
-			_ = eventloop.Abort(c.nc)
+			c.kill()
 		}
 	})
 	return nil
@@ -59,12 +63,16 @@ func (c *conn) startAuth() error {
 // login authenticates the connection with a name and a token. Clients that are configured without a user name
 // send the user "default", in which case the password has the form name.token. login returns the error reply,
 // or "" on success.
-func (c *conn) login(user, password string) (fault string) {
+func (k *call) login(user, password string) (fault string) {
+	c := k.conn
 	if c.s.cfg.Login == nil {
 		if user == "default" {
 			return ""
 		}
 		return errWrongPass
+	}
+	if !c.unauthenticated() {
+		c.finishBefore(k) // earlier commands are charged to the session that may end here
 	}
 	if user != "default" {
 		password = user + "." + password
@@ -92,10 +100,12 @@ func (c *conn) identify(claim tlsconf.Credentials) error {
 		c.unsubscribeAll()
 	}
 	c.selectTenant(l.Tenant)
-	c.meter = l.Meter
+	c.meter, c.user = l.Meter, l.Name
 	c.in.unauthenticated = false
-	c.authenticated.Store(true)
-	stop := context.AfterFunc(l.Over, func() { _ = eventloop.Abort(c.nc) }) // the client reconnects and gets its new permissions
+	if !c.authenticated.Swap(true) {
+		c.db.stats.countConnection()
+	}
+	stop := context.AfterFunc(l.Over, c.kill) // the client reconnects and gets its new permissions
 	c.authorize, c.endSession = l.May, func() {
 		stop()
 		l.Done()
@@ -126,6 +136,13 @@ func (c *command) allowedBeforeAuth() bool {
 
 // unauthenticated reports whether authentication is required and the client has not completed it.
 func (c *conn) unauthenticated() bool { return c.s.cfg.Login != nil && c.authorize == nil }
+
+// isAuthorized reports whether the client may perform the action on all the topics. Unlike permit, it creates none.
+func (c *conn) isAuthorized(does action, topics ...string) bool {
+	return c.s.cfg.Login == nil || !slices.ContainsFunc(topics, func(topic string) bool {
+		return c.authorize(does == writes, topic) != nil
+	})
+}
 
 // permitCall returns an error unless the client has every permission on topic that the command needs.
 func (c *conn) permitCall(k *call, topic string) error {

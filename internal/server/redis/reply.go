@@ -62,6 +62,43 @@ func (r *reply) text(s string) {
 	r.buf = append(r.buf, '\r', '\n')
 }
 
+// texts writes an array of strings.
+func (r *reply) texts(list ...string) {
+	r.array(len(list))
+	for _, s := range list {
+		r.text(s)
+	}
+}
+
+// statusSet writes a set of simple strings.
+func (r *reply) statusSet(list ...string) {
+	if r.resp3 {
+		r.head('~', len(list))
+	} else {
+		r.array(len(list))
+	}
+	for _, s := range list {
+		r.simple(s)
+	}
+}
+
+// verbatim writes text that an interactive client should print without quoting.
+func (r *reply) verbatim(s string) {
+	if !r.resp3 {
+		r.text(s)
+		return
+	}
+	r.head('=', len("txt:")+len(s))
+	r.buf = append(r.buf, "txt:"+s+"\r\n"...)
+}
+
+func (r *reply) isError() bool { return len(r.buf) > 0 && r.buf[0] == '-' }
+
+// isNull reports whether the reply is a missing string.
+func (r *reply) isNull() bool {
+	return len(r.buf) > 1 && (r.buf[0] == '_' || r.buf[0] == '$' && r.buf[1] == '-')
+}
+
 // null writes the reply for a missing string.
 func (r *reply) null() { r.none("$-1\r\n") }
 

@@ -15,14 +15,16 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// SCAN lists keys in sorted order, strings first and then streams. A Redis cursor must be a number, so the
-// cursor is the hash of the last key listed, with the lowest bit set for streams.
+// SCAN lists keys in sorted order, strings first and then streams. A Redis cursor must be a number, and some clients
+// keep it in a float64. So the cursor is 52 bits of the hash of the last key listed, plus a lowest bit that is set
+// for streams.
 
 // cursors is a two-generation cache that maps SCAN cursors back to keys. A cursor that was evicted, or issued
 // by another broker, is resolved by scanning for the key with that hash.
 type cursors struct {
 	mu         sync.Mutex
 	young, old map[scanCursor][]byte
+	youngBytes int
 }
 
 // scanCursor is a SCAN cursor qualified by its tenant.
@@ -31,24 +33,28 @@ type scanCursor struct {
 	number uint64
 }
 
-// maxCursorsPerGeneration is the capacity of each of the cache's two maps.
-const maxCursorsPerGeneration = 10_000
+// maxGenerationBytes limits each of the cache's two maps, in which an entry takes cursorOverhead bytes besides its key.
+const (
+	maxGenerationBytes = 1 << 20
+	cursorOverhead     = 64
+)
 
 func cursorOf(key []byte, streams bool) uint64 {
-	n := xxh3.Hash(key) &^ 1
+	n := max(xxh3.Hash(key)>>12, 1) << 1
 	if streams {
 		n |= 1
 	}
-	return max(n, 2)
+	return n
 }
 
 func (c *cursors) put(cursor scanCursor, key []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.young) >= maxCursorsPerGeneration || c.young == nil {
-		c.old, c.young = c.young, map[scanCursor][]byte{}
+	if c.youngBytes >= maxGenerationBytes || c.young == nil {
+		c.old, c.young, c.youngBytes = c.young, map[scanCursor][]byte{}, 0
 	}
 	c.young[cursor] = key
+	c.youngBytes += len(key) + cursorOverhead
 }
 
 func (c *cursors) get(cursor scanCursor) ([]byte, bool) {
@@ -82,21 +88,44 @@ func (s *database) walk(ctx context.Context, topic string, prefix, after []byte,
 	}
 }
 
+// resolvePageKeys is the page size of the search for a cursor's key.
+const resolvePageKeys = 256
+
 // resolveCursor returns the key that a cursor stands for. If it finds none, it returns nil and the scan
 // restarts, so every key is still returned at least once.
-func (s *database) resolveCursor(ctx context.Context, topic string, cursor uint64) (key []byte, err error) {
+//
+// A client that alternates between brokers is only a few pages past the last cursor that this broker issued, so the
+// search starts there and wraps around.
+func (s *database) resolveCursor(ctx context.Context, topic string, prefix []byte, cursor uint64) (key []byte, err error) {
 	if key, ok := s.cursors.get(scanCursor{s.tenant, cursor}); ok {
 		return key, nil
 	}
-	err = s.walk(ctx, topic, nil, nil, 0, func(page []kv.KeyValue, _ []byte) bool {
-		for i := range page {
-			if cursorOf(page[i].Key, topic == s.streamTopic) == cursor {
-				key = page[i].Key
+	search := func(after, until []byte) error {
+		return s.walk(ctx, topic, prefix, after, resolvePageKeys, func(page []kv.KeyValue, next []byte) bool {
+			for i := range page {
+				if cursorOf(page[i].Key, topic == s.streamTopic) == cursor {
+					key = page[i].Key
+				}
 			}
-		}
-		return key == nil
-	})
+			return key == nil && (until == nil || bytes.Compare(next, until) < 0)
+		})
+	}
+	var last []byte
+	if p := s.lastScanned[cursor&1].Load(); p != nil {
+		last = *p
+	}
+	if err = search(last, nil); err == nil && key == nil && last != nil {
+		err = search(nil, last)
+	}
 	return key, err
+}
+
+// issueCursor returns the cursor that continues a scan of topic after key.
+func (s *database) issueCursor(topic string, key []byte) uint64 {
+	cursor := cursorOf(key, topic == s.streamTopic)
+	s.cursors.put(scanCursor{s.tenant, cursor}, key)
+	s.lastScanned[cursor&1].Store(&key)
+	return cursor
 }
 
 // topicsOf returns the topics that hold keys of the given Redis type, or of all types if typ is empty.
@@ -161,7 +190,7 @@ func scan(k *call) {
 		}
 		switch option {
 		case "match":
-			pattern = bytes.Clone(k.args[i+1])
+			pattern = k.args[i+1]
 		case "count":
 			if count, ok = integer(k.args[i+1]); !ok {
 				k.reply.fail(errInteger)
@@ -190,34 +219,29 @@ func (s *database) scan(ctx context.Context, cursor uint64, pattern []byte, topi
 		topics = topics[1:]
 	}
 	if cursor != 0 && len(topics) > 0 {
-		if after, err = s.resolveCursor(ctx, topics[0], cursor); err != nil {
+		if after, err = s.resolveCursor(ctx, topics[0], literalPrefix(pattern), cursor); err != nil {
 			return err
 		}
 	}
 	var found [][]byte
 	next := uint64(0)
-	for i, topic := range topics {
-		err := s.walk(ctx, topic, literalPrefix(pattern), after, count, func(page []kv.KeyValue, more []byte) bool {
-			for j := range page {
-				if matches(pattern, page[j].Key) {
-					found = append(found, page[j].Key)
+	for _, topic := range topics {
+		err := s.walk(ctx, topic, literalPrefix(pattern), after, max(count, 1), func(page []kv.KeyValue, more []byte) bool {
+			for i := range page {
+				if matches(pattern, page[i].Key) {
+					found = append(found, page[i].Key)
 				}
 			}
-			if more != nil {
-				next = cursorOf(more, topic == s.streamTopic)
-				s.cursors.put(scanCursor{s.tenant, next}, more)
+			// The cursor must stand for a key that exists, or no other broker could resolve it.
+			if count -= len(page); more != nil && len(page) > 0 {
+				next = s.issueCursor(topic, page[len(page)-1].Key)
 			}
-			return false
+			return next == 0
 		})
 		if err != nil {
 			return err
 		}
 		if after = nil; next != 0 {
-			break
-		}
-		if i+1 < len(topics) && len(found) > 0 {
-			next = cursorOf(nil, true) // continue with the first stream
-			s.cursors.put(scanCursor{s.tenant, next}, nil)
 			break
 		}
 	}
@@ -268,12 +292,8 @@ func keysCommand(ctx context.Context, k *call) error {
 }
 
 func dbSize(ctx context.Context, k *call) error {
-	n := 0
-	err := k.conn.db.forEachPage(ctx, nil, func(_ string, page []kv.KeyValue) error {
-		n += len(page)
-		return nil
-	})
-	k.reply.int(int64(n))
+	n, err := k.conn.db.countKeys(ctx)
+	k.reply.int(n.keys)
 	return err
 }
 

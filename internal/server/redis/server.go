@@ -13,6 +13,8 @@ package redis
 
 import (
 	"context"
+	"crypto/rand"
+	"fmt"
 	"log/slog"
 	"net"
 	"sync"
@@ -115,7 +117,9 @@ type Server struct {
 	commands map[string]*command
 	metrics  *metrics
 	started  time.Time
+	runID    string
 	ids      atomic.Int64
+	rejected atomic.Int64 // connections over the limit
 	reserved atomic.Int64 // bytes counted against Config.CommandMemory
 	// lastLimitLog is the Unix time, in seconds, of the last warning about a client that reached a limit.
 	lastLimitLog atomic.Int64
@@ -159,6 +163,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s.running, s.abort = context.WithCancel(context.Background())
 	s.serving, s.stop = context.WithCancel(s.running)
+	s.runID = fmt.Sprintf("%x", rand.Text()[:20])
 	s.writers.Commit = s.commit
 	s.main = s.newDatabase(catalog.DefaultTenant)
 	s.streams = newStreams(cfg.Broker, &s.main.keyQueues.writer, s.running)
@@ -232,6 +237,7 @@ func (s *Server) admit(nc net.Conn) {
 	}
 	if len(s.conns) >= s.cfg.MaxConnections {
 		s.metrics.refused.Inc()
+		s.rejected.Add(1)
 		s.tasks.Go(func() {
 			_ = nc.SetDeadline(time.Now().Add(time.Second))
 			_, _ = nc.Write([]byte("-ERR max number of clients reached\r\n")) // best effort

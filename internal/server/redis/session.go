@@ -1,12 +1,9 @@
 package redis
 
 import (
-	"fmt"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 )
 
 // redisVersion is the Redis version whose commands and replies the server emulates. Some clients check it.
@@ -25,11 +22,14 @@ func sessionCommands() []command {
 		plain("select", 2, selectDB),
 		plain("quit", -1, quit),
 		plain("reset", 1, reset),
-		plain("multi", 1, multi),
-		plain("exec", 1, exec),
-		plain("discard", 1, discard),
-		plain("client", -2, clientCommand),
-		plain("command", -1, commandCommand),
+		{name: "multi", arity: 1, run: multi, unlisted: true},
+		{name: "exec", arity: 1, run: exec, unlisted: true},
+		{name: "discard", arity: 1, run: discard, unlisted: true},
+		plain("client", -2, clientCommand()),
+		plain("command", -1, commandCommand()),
+		plain("config", -2, configCommand()),
+		plain("slowlog", -2, slowlogCommand()),
+		plain("latency", -2, latencyCommand()),
 		plain("info", -1, info),
 		plain("time", 1, timeCommand),
 		plain("cluster", -2, func(k *call) { k.reply.fail("ERR This instance has cluster support disabled") }),
@@ -74,14 +74,14 @@ func hello(k *call) {
 	for len(args) > 0 {
 		switch option := strings.ToLower(string(args[0])); {
 		case option == "auth" && len(args) > 2:
-			if fault := c.login(string(args[1]), string(args[2])); fault != "" {
+			if fault := k.login(string(args[1]), string(args[2])); fault != "" {
 				k.reply.fail(fault)
 				return
 			}
 			args = args[3:]
 		case option == "setname" && len(args) > 1:
-			if !validName(args[1]) {
-				k.reply.fail(errClientName)
+			if fault := checkName("Client names", args[1]); fault != "" {
+				k.reply.fail(fault)
 				return
 			}
 			s := string(args[1])
@@ -130,7 +130,7 @@ func auth(k *call) {
 	switch len(k.args) {
 	case 2:
 		if k.conn.s.cfg.Login != nil {
-			if fault := k.conn.login("default", string(k.args[1])); fault != "" {
+			if fault := k.login("default", string(k.args[1])); fault != "" {
 				k.reply.fail(fault)
 			} else {
 				k.reply.ok()
@@ -144,7 +144,7 @@ func auth(k *call) {
 		k.reply.fail(errSyntax)
 		return
 	}
-	if fault := k.conn.login(string(k.args[1]), string(k.args[2])); fault != "" {
+	if fault := k.login(string(k.args[1]), string(k.args[2])); fault != "" {
 		k.reply.fail(fault)
 		return
 	}
@@ -170,157 +170,15 @@ func quit(k *call) {
 
 func reset(k *call) {
 	c := k.conn
+	c.finishBefore(k) // earlier commands are charged to the session that ends here
 	c.unsubscribeAll()
 	c.logout()
-	c.resp3, c.name, c.inTransaction = false, "", false
-	k.reply.resp3 = false
+	if c.authenticated.Swap(false) { // an unauthenticated client must not extend its time
+		c.loginTimer.Reset(loginTimeout)
+	}
+	c.resp3, c.name, c.inTransaction, c.repliesOff = false, "", false, false
+	k.reply.resp3, k.silent = false, false
 	k.reply.simple("RESET")
-}
-
-const errClientName = "ERR Client names cannot contain spaces, newlines or special characters."
-
-func validName(name []byte) bool {
-	for _, b := range name {
-		if b < '!' || b > '~' {
-			return false
-		}
-	}
-	return true
-}
-
-func clientCommand(k *call) {
-	c, r := k.conn, &k.reply
-	sub := strings.ToLower(string(k.args[1]))
-	switch {
-	case sub == "id" && len(k.args) == 2:
-		r.int(c.id)
-	case sub == "getname" && len(k.args) == 2:
-		if c.name == "" {
-			r.null()
-			return
-		}
-		r.text(c.name)
-	case sub == "setname" && len(k.args) == 3:
-		if !validName(k.args[2]) {
-			r.fail(errClientName)
-			return
-		}
-		c.name = string(k.args[2])
-		r.ok()
-	case sub == "setinfo" && len(k.args) == 4:
-		c.setInfo(r, strings.ToLower(string(k.args[2])), k.args[3])
-	case sub == "info" && len(k.args) == 2:
-		r.text(c.describe() + "\n")
-	default:
-		r.fail("ERR unknown subcommand '" + string(k.args[1]) + "'. Try CLIENT HELP.")
-	}
-}
-
-func (c *conn) setInfo(r *reply, what string, value []byte) {
-	if !validName(value) {
-		r.fail("ERR " + what + " cannot contain spaces, newlines or special characters.")
-		return
-	}
-	switch what {
-	case "lib-name":
-		c.libName = string(value)
-	case "lib-ver":
-		c.libVersion = string(value)
-	default:
-		r.fail("ERR Unrecognized option '" + what + "'")
-		return
-	}
-	r.ok()
-}
-
-func (c *conn) describe() string {
-	protocol := 2
-	if c.resp3 {
-		protocol = 3
-	}
-	return fmt.Sprintf("id=%d addr=%s laddr=%s name=%s db=0 resp=%d lib-name=%s lib-ver=%s",
-		c.id, c.nc.RemoteAddr(), c.nc.LocalAddr(), c.name, protocol, c.libName, c.libVersion)
-}
-
-// commandCommand implements COMMAND, which describes the supported commands.
-func commandCommand(k *call) {
-	r, all := &k.reply, k.conn.s.table
-	if len(k.args) == 1 {
-		r.array(len(all))
-		for i := range all {
-			r.command(&all[i])
-		}
-		return
-	}
-	switch sub := strings.ToLower(string(k.args[1])); sub {
-	case "count":
-		r.int(int64(len(all)))
-	case "docs":
-		r.mapHeader(0) // an interactive client then offers completion without help text
-	case "info":
-		r.array(len(k.args) - 2)
-		for _, name := range k.args[2:] {
-			if cmd := k.conn.find(name); cmd != nil {
-				r.command(cmd)
-			} else {
-				r.nullArray()
-			}
-		}
-	default:
-		r.fail("ERR unknown subcommand '" + string(k.args[1]) + "'. Try COMMAND HELP.")
-	}
-}
-
-func (r *reply) command(c *command) {
-	r.array(6)
-	r.text(c.name)
-	r.int(int64(c.arity))
-	switch c.access {
-	case reads:
-		r.array(1)
-		r.simple("readonly")
-	case writes:
-		r.array(1)
-		r.simple("write")
-	default:
-		r.array(0)
-	}
-	r.int(int64(c.first))
-	r.int(int64(c.last))
-	r.int(int64(c.step))
-}
-
-// info implements INFO, with the fields that clients and monitoring tools read.
-func info(k *call) {
-	s := k.conn.db
-	loading := 1
-	if s.isReady() {
-		loading = 0
-	}
-	up := int64(time.Since(s.started).Seconds())
-	sections := []struct{ name, text string }{
-		{"Server", fmt.Sprintf("redis_version:%s\r\nredis_mode:standalone\r\nquire_version:%s\r\nos:%s %s\r\nuptime_in_seconds:%d\r\nuptime_in_days:%d\r\n",
-			redisVersion, s.cfg.Name, runtime.GOOS, runtime.GOARCH, up, up/86400)},
-		{"Clients", fmt.Sprintf("connected_clients:%d\r\nmaxclients:%d\r\nblocked_clients:%d\r\n", s.clients.Load(), s.cfg.MaxConnections, s.blocked.Load())},
-		{"Persistence", fmt.Sprintf("loading:%d\r\naof_enabled:1\r\n", loading)},
-		{"Replication", "role:master\r\nconnected_slaves:0\r\n"},
-		{"Cluster", "cluster_enabled:0\r\n"},
-	}
-	wanted := map[string]bool{}
-	for _, a := range k.args[1:] {
-		wanted[strings.ToLower(string(a))] = true
-	}
-	every := len(wanted) == 0 || wanted["default"] || wanted["all"] || wanted["everything"]
-	var text strings.Builder
-	for _, section := range sections {
-		if every || wanted[strings.ToLower(section.name)] {
-			if text.Len() > 0 {
-				text.WriteString("\r\n")
-			}
-			text.WriteString("# " + section.name + "\r\n" + section.text)
-		}
-	}
-	k.reply.text(text.String())
 }
 
 func timeCommand(k *call) {

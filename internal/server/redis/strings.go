@@ -37,7 +37,7 @@ func parseSet(options [][]byte) (s setOptions, ok bool) {
 			s.get = true
 		case bytes.EqualFold(option, []byte("keepttl")) && s.expiry == nil:
 			s.keep = true
-		case expires && s.expiry == nil && !s.keep && i+1 < len(options):
+		case expires && (s.expiry == nil || s.unit == u) && !s.keep && i+1 < len(options):
 			i++
 			s.unit, s.expiry = u, options[i]
 		default:
@@ -126,28 +126,42 @@ func getDel(o *op, v *value) {
 	v.remove()
 }
 
-func getEX(o *op, v *value) {
-	options := o.args[2:]
-	if len(options) == 0 {
-		get(o, v)
-		return
+// rejectStream reports whether the key holds a stream, and if so writes the error. Handlers call it when Redis
+// checks their arguments before the key's type.
+func rejectStream(o *op, v *value) bool {
+	if v.stream {
+		o.out.fail(errWrongType)
 	}
-	u, expires := unitOf(options[0])
-	switch {
-	case len(options) == 1 && bytes.EqualFold(options[0], []byte("persist")):
-		get(o, v)
-		if v.found && v.expiry != 0 {
-			v.expire(0)
+	return v.stream
+}
+
+func getEX(o *op, v *value) {
+	var unit timeUnit
+	var expiry []byte
+	persist := false
+	for options := o.args[2:]; len(options) > 0; options = options[1:] {
+		switch u, expires := unitOf(options[0]); {
+		case bytes.EqualFold(options[0], []byte("persist")) && expiry == nil:
+			persist = true
+		case expires && (expiry == nil || unit == u) && !persist && len(options) > 1:
+			options = options[1:]
+			unit, expiry = u, options[0]
+		default:
+			o.out.fail(errSyntax)
+			return
 		}
-	case expires && len(options) == 2:
-		if at, ok := setExpiry(o, v, u, options[1]); ok {
+	}
+	switch {
+	case rejectStream(o, v):
+	case v.found && expiry != nil:
+		if at, ok := setExpiry(o, v, unit, expiry); ok {
 			get(o, v)
-			if v.found {
-				v.expire(at)
-			}
+			v.expire(at)
 		}
 	default:
-		o.out.fail(errSyntax)
+		if get(o, v); persist && v.found && v.expiry != 0 {
+			v.expire(0)
+		}
 	}
 }
 
@@ -169,7 +183,9 @@ func getRange(o *op, v *value) {
 		o.out.fail(errInteger)
 		return
 	}
-	o.out.bulk(slice(v.bytes, from, to))
+	if !rejectStream(o, v) {
+		o.out.bulk(slice(v.bytes, from, to))
+	}
 }
 
 func setRange(o *op, v *value) {
@@ -178,7 +194,9 @@ func setRange(o *op, v *value) {
 		o.out.fail(errInteger)
 		return
 	}
-	v.setRange(offset, o.args[3], o.maxBytes, o.out)
+	if offset < 0 || !rejectStream(o, v) { // setRange reports the negative offset
+		v.setRange(offset, o.args[3], o.maxBytes, o.out)
+	}
 }
 
 func incr(by int64) func(*op, *value) {
@@ -193,7 +211,7 @@ func incrBy(sign int64) func(*op, *value) {
 			o.out.fail(errInteger)
 		case sign < 0 && n == math.MinInt64:
 			o.out.fail(errDecrement)
-		default:
+		case !rejectStream(o, v):
 			v.add(sign*n, o.out)
 		}
 	}

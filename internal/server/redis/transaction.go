@@ -9,6 +9,10 @@ import "strings"
 const errTransaction = "ERR transactions are not supported: send the commands without MULTI"
 
 func multi(k *call) {
+	if k.conn.inTransaction {
+		k.reply.fail("ERR MULTI calls can not be nested")
+		return
+	}
 	k.conn.inTransaction = true
 	k.reply.ok()
 }
@@ -35,10 +39,10 @@ func (k *call) endTransaction() bool {
 	return open
 }
 
-// endsTransaction reports whether the command is run between MULTI and EXEC.
-func (c *command) endsTransaction() bool {
+// runsInTransaction reports whether the command is run between MULTI and EXEC.
+func (c *command) runsInTransaction() bool {
 	switch c.name {
-	case "exec", "discard", "quit", "reset":
+	case "multi", "exec", "discard", "quit", "reset":
 		return true
 	}
 	return false

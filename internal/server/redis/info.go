@@ -1,0 +1,178 @@
+package redis
+
+import (
+	"fmt"
+	"math"
+	"net"
+	"os"
+	"runtime"
+	"runtime/debug"
+	runtimemetrics "runtime/metrics"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// infoText builds the reply to INFO.
+type infoText struct{ strings.Builder }
+
+func (t *infoText) field(name string, value any) { fmt.Fprintf(t, "%s:%v\r\n", name, value) }
+
+// bytes writes a size, followed by its readable form.
+func (t *infoText) bytes(name string, n uint64) {
+	t.field(name, n)
+	t.field(name+"_human", fmt.Sprintf("%.2fM", float64(n)/(1<<20)))
+}
+
+// info implements INFO. It reports the figures of the client's tenant on this broker, and omits fields that have no
+// counterpart here.
+func info(k *call) {
+	c := k.conn
+	c.finishBefore(k)
+	wanted := map[string]bool{"default": len(k.args) == 1}
+	for _, a := range k.args[1:] {
+		wanted[strings.ToLower(string(a))] = true
+	}
+	var text infoText
+	for _, section := range []struct {
+		name  string
+		write func(*infoText)
+	}{
+		{"Server", c.serverInfo},
+		{"Clients", c.clientsInfo},
+		{"Memory", c.memoryInfo},
+		{"Persistence", c.persistenceInfo},
+		{"Stats", c.statsInfo},
+		{"Replication", func(t *infoText) { t.WriteString("role:master\r\nconnected_slaves:0\r\n") }},
+		{"CPU", c.cpuInfo},
+		{"Commandstats", c.commandStatsInfo},
+		{"Cluster", func(t *infoText) { t.field("cluster_enabled", 0) }},
+		{"Keyspace", c.keyspaceInfo},
+	} {
+		name := strings.ToLower(section.name)
+		if wanted[name] || wanted["all"] || wanted["everything"] || wanted["default"] && name != "commandstats" {
+			if text.Len() > 0 {
+				text.WriteString("\r\n")
+			}
+			text.WriteString("# " + section.name + "\r\n")
+			section.write(&text)
+		}
+	}
+	k.reply.verbatim(text.String())
+}
+
+// seesProcess reports whether the client may see figures of the whole process, which reflect other tenants' load.
+func (c *conn) seesProcess() bool { return c.db == c.s.main }
+
+func (c *conn) serverInfo(t *infoText) {
+	t.field("redis_version", redisVersion)
+	t.field("redis_mode", "standalone")
+	t.field("quire_version", c.s.cfg.Name)
+	t.field("os", runtime.GOOS+" "+runtime.GOARCH)
+	t.field("arch_bits", strconv.IntSize)
+	if c.seesProcess() {
+		t.field("process_id", os.Getpid())
+	}
+	t.field("run_id", c.s.runID)
+	if addr, ok := c.nc.LocalAddr().(*net.TCPAddr); ok {
+		t.field("tcp_port", addr.Port)
+	}
+	t.field("server_time_usec", int64(c.s.broker.Now()))
+	up := int64(c.s.uptime().Seconds())
+	t.field("uptime_in_seconds", up)
+	t.field("uptime_in_days", up/86400)
+}
+
+func (c *conn) clientsInfo(t *infoText) {
+	connected := 0
+	c.forEachClient(func(*conn) { connected++ })
+	t.field("connected_clients", connected)
+	t.field("maxclients", c.s.cfg.MaxConnections)
+	t.field("blocked_clients", c.db.blocked.Load())
+}
+
+func (c *conn) memoryInfo(t *infoText) {
+	if c.seesProcess() {
+		heap := []runtimemetrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
+		runtimemetrics.Read(heap)
+		t.bytes("used_memory", heap[0].Value.Uint64())
+		if rss, ok := residentBytes(); ok {
+			t.bytes("used_memory_rss", rss)
+		}
+		t.bytes("maxmemory", memoryLimit())
+	}
+	t.field("maxmemory_policy", "noeviction")
+}
+
+// memoryLimit returns the memory limit of the Go runtime, or 0 if there is none.
+func memoryLimit() uint64 {
+	if limit := debug.SetMemoryLimit(-1); limit != math.MaxInt64 {
+		return uint64(limit)
+	}
+	return 0
+}
+
+// residentBytes returns the resident memory of the process. It is known only on Linux.
+func residentBytes() (bytes uint64, ok bool) {
+	text, err := os.ReadFile("/proc/self/statm")
+	var size, pages uint64
+	if err == nil {
+		_, err = fmt.Sscan(string(text), &size, &pages)
+	}
+	return pages * uint64(os.Getpagesize()), err == nil
+}
+
+func (c *conn) persistenceInfo(t *infoText) {
+	loading := 1
+	if c.s.isReady() {
+		loading = 0
+	}
+	t.field("loading", loading)
+	t.field("aof_enabled", 1)
+}
+
+func (c *conn) statsInfo(t *infoText) {
+	c.db.stats.mu.Lock()
+	n := c.db.stats.counters
+	c.db.stats.mu.Unlock()
+	t.field("total_connections_received", n.connections)
+	t.field("total_commands_processed", n.calls)
+	t.field("total_net_input_bytes", n.inputBytes)
+	t.field("total_net_output_bytes", n.outputBytes)
+	if c.seesProcess() {
+		t.field("rejected_connections", c.s.rejected.Load())
+	}
+	t.field("evicted_keys", 0)
+	t.field("keyspace_hits", n.hits)
+	t.field("keyspace_misses", n.misses)
+	t.field("total_error_replies", n.errors)
+}
+
+func (c *conn) cpuInfo(t *infoText) {
+	if user, system, ok := cpuTime(); ok && c.seesProcess() {
+		t.field("used_cpu_sys", fmt.Sprintf("%.6f", system.Seconds()))
+		t.field("used_cpu_user", fmt.Sprintf("%.6f", user.Seconds()))
+	}
+}
+
+func (c *conn) commandStatsInfo(t *infoText) {
+	c.db.stats.mu.Lock()
+	all := slices.Clone(c.db.stats.commands)
+	c.db.stats.mu.Unlock()
+	for i, n := range all {
+		if n.calls > 0 { // failed_calls includes the calls that Redis would count as rejected
+			fmt.Fprintf(t, "cmdstat_%s:calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=0,failed_calls=%d\r\n", c.s.table[i].name,
+				n.calls, n.duration.Microseconds(), float64(n.duration)/float64(time.Microsecond)/float64(n.calls), n.failed)
+		}
+	}
+}
+
+func (c *conn) keyspaceInfo(t *infoText) {
+	if !c.isAuthorized(reads, c.db.topicsOf("")...) {
+		return
+	}
+	if n := c.db.recentKeyCount(); n.keys > 0 {
+		fmt.Fprintf(t, "db0:keys=%d,expires=%d,avg_ttl=%d\r\n", n.keys, n.expiring, int64(n.ttlMillis/float64(max(n.expiring, 1))))
+	}
+}
