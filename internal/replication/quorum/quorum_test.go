@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/quirelog/quire/internal/testing/testscale"
 )
 
 // seedVariable is the environment variable that selects a single seed, and prints its trace on failure.
@@ -17,10 +19,7 @@ const seedVariable = "QUIRE_QUORUM_SEED"
 // countVariable is the environment variable that overrides the number of seeds.
 const countVariable = "QUIRE_QUORUM_SEEDS"
 
-const (
-	seeds  = 300
-	faulty = 10 * time.Second // simulated time during which faults are injected
-)
+const faulty = 10 * time.Second // simulated time during which faults are injected
 
 // run simulates a period of faults followed by recovery, and returns an error if an invariant is violated.
 func run(seed uint64, broken rule, tracing bool) (c counts, err error) {
@@ -44,7 +43,7 @@ func run(seed uint64, broken rule, tracing bool) (c counts, err error) {
 }
 
 func TestRangeKeepsInvariantsUnderFaults(t *testing.T) {
-	first, last := uint64(1), uint64(seeds)
+	first, last := uint64(1), testscale.Pick[uint64](40, 300)
 	env := os.Getenv(seedVariable)
 	if many := os.Getenv(countVariable); many != "" {
 		n, err := strconv.ParseUint(many, 10, 64)
@@ -69,13 +68,13 @@ func TestRangeKeepsInvariantsUnderFaults(t *testing.T) {
 		sum.add(&c)
 	}
 	t.Logf("%+v", sum)
-	if env != "" {
+	if env != "" || !testscale.Long() {
 		return
 	}
 	v := reflect.ValueOf(sum)
 	for i := range v.NumField() {
 		if v.Field(i).Int() == 0 {
-			t.Errorf("in all the runs there was no %s", v.Type().Field(i).Name)
+			t.Errorf("no run had the event %s", v.Type().Field(i).Name)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func (s *sim) bootstrap() {
 		s.timing = timing{50 * time.Millisecond, 200 * time.Millisecond, 50 * time.Millisecond, 300 * time.Millisecond, time.Second}
 	}
 	s.oracle.rollBytes = uint64(4<<10 + s.Rand.IntN(24<<10))
-	count := []int{1, 3, 3, 3, 4, 5, 5}[s.Rand.IntN(7)]
+	count := s.scenario.sizes[s.Rand.IntN(len(s.scenario.sizes))]
 	for i := range count {
 		s.newNode(string(rune('a' + i)))
 	}
@@ -58,9 +58,9 @@ func (s *sim) bootstrap() {
 	}
 	s.Every(100*time.Millisecond, 300*time.Millisecond, s.create)
 	s.Every(10*time.Millisecond, 50*time.Millisecond, s.readCurrent)
-	pace := s.Between(150*time.Millisecond, 2*time.Second)
+	pace := s.Between(150*time.Millisecond, s.scenario.maxFaultInterval)
 	s.Every(pace/4, 2*pace, s.fault)
-	s.Every(200*time.Millisecond, 3*time.Second, s.change)
+	s.Every(200*time.Millisecond, s.scenario.maxChangeInterval, s.change)
 	s.plan()
 	s.shard()
 	if s.cfg.Type == catalog.Log { // retention would drop live values of caches and counters
@@ -101,37 +101,37 @@ func (s *sim) fault() {
 		return
 	}
 	n := s.nodes[s.Rand.IntN(len(s.nodes))]
-	switch s.Rand.IntN(23) {
-	case 20, 21, 22:
+	switch s.scenario.faults[s.Rand.IntN(len(s.scenario.faults))] {
+	case faultContest:
 		s.contestLeader()
-	case 0, 1:
+	case faultPartition:
 		s.Partition()
-	case 2:
+	case faultLinks:
 		s.PartitionLinks()
-	case 3:
+	case faultIsolate:
 		n.Isolate()
-	case 4, 5, 6, 7:
+	case faultHeal:
 		s.Heal()
-	case 8, 9, 10:
+	case faultCrash:
 		n.Crash("")
-	case 11:
-		for _, n := range s.nodes { // power failure
+	case faultPower:
+		for _, n := range s.nodes {
 			n.Crash("with all others")
 		}
-	case 12, 13:
+	case faultPause:
 		n.Pause(s.Between(20*time.Millisecond, 4*time.Second))
-	case 14:
+	case faultDiskHang:
 		n.Disk.Hang = s.Now.Add(s.Between(10*time.Millisecond, 2*time.Second))
-	case 15:
+	case faultDiskFull:
 		n.Disk.Full = true
 		s.After(s.Between(5*time.Millisecond, time.Second), func() { n.Disk.Full = false })
-	case 16:
+	case faultDiskError:
 		n.Disk.Failing = n.Up
-	case 17:
+	case faultClockJump:
 		n.Wall = ident.Timestamp(s.Rand.Int64N(3600e6)) - 1800e6
-	case 18:
+	case faultDiskLoss:
 		n.loseDisk()
-	case 19:
+	case faultTakeover:
 		if t := n.control.Catalog; n.Up && !n.Paused {
 			if topic, ok := t.Topic(s.topic); ok {
 				id := topic.Ranges[s.Rand.IntN(len(topic.Ranges))].ID

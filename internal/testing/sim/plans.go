@@ -11,7 +11,7 @@ import (
 )
 
 // firstPlanned is the lowest seed whose run includes planned operations (leadership transfers and node drains)
-// and replica repair. Lower seeds omit them, so that the seeds pinned in tests replay unchanged.
+// and replica repair. Lower seeds omit them, which leaves more of the run to unplanned failovers.
 const firstPlanned = 1_000_000
 
 func (s *sim) plan() {

@@ -40,6 +40,8 @@ type Config struct {
 	// Type is the topic's type. Caches and counters get key reads and writes in addition to the normal
 	// workload. The default is the type that the rule in Broken needs, or else a log.
 	Type catalog.TopicType
+	// Scenario selects a mix of faults; see Scenarios. The default mix has every kind of fault.
+	Scenario string
 	// Trace records the most recent events in the Violation.
 	Trace bool
 }
@@ -65,6 +67,7 @@ type timing struct {
 type sim struct {
 	*world.World
 	cfg      Config
+	scenario scenario
 	rule     rule
 	disabled externalRule // the disabled rule, if it belongs to another package
 
@@ -92,6 +95,9 @@ func Run(cfg Config) (Counts, error) {
 	if cfg.Faults == 0 {
 		cfg.Faults = time.Minute
 	}
+	if _, ok := scenarios[cfg.Scenario]; !ok {
+		return Counts{}, fmt.Errorf("scenario must be one of %q, got %q", Scenarios(), cfg.Scenario)
+	}
 	s := newSim(cfg)
 	if err := s.breakRule(cfg.Broken); err != nil {
 		return s.counts, err
@@ -101,7 +107,7 @@ func Run(cfg Config) (Counts, error) {
 }
 
 func newSim(cfg Config) *sim {
-	s := &sim{World: world.New(cfg.Seed), cfg: cfg}
+	s := &sim{World: world.New(cfg.Seed), cfg: cfg, scenario: scenarios[cfg.Scenario]}
 	s.Tracing = cfg.Trace
 	return s
 }

@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/testing/testscale"
 )
 
-// shortFaults is a fault phase short enough to keep the tests under a minute on one core. Use internal/testing/sim/cmd
-// for longer searches.
+// shortFaults is the length of the fault phase in tests. Use internal/testing/sim/cmd for longer searches.
 const shortFaults = 15 * time.Second
 
 func TestClusterKeepsInvariantsUnderFaults(t *testing.T) {
+	t.Parallel()
 	var sum Counts
 	for _, c := range []struct {
 		topic       catalog.TopicType
@@ -25,7 +26,7 @@ func TestClusterKeepsInvariantsUnderFaults(t *testing.T) {
 		{catalog.Cache, firstPlanned, 20},
 		{catalog.Log, firstSharded, 20},
 	} {
-		for seed := c.from; seed < c.from+c.seeds; seed++ {
+		for seed := c.from; seed < c.from+testscale.Pick(c.seeds/10, c.seeds); seed++ {
 			counts, err := Run(Config{Seed: seed, Faults: shortFaults, Type: c.topic})
 			if err != nil {
 				t.Errorf("%v\n\treplay it: go run ./internal/testing/sim/cmd -seeds 1 -from %d -type %v -faults %v -trace", err, seed, c.topic, shortFaults)
@@ -34,13 +35,14 @@ func TestClusterKeepsInvariantsUnderFaults(t *testing.T) {
 		}
 	}
 	t.Log(sum)
-	for _, name := range sum.Missing() {
-		t.Errorf("in all the runs there was no %s", name)
+	if missing := sum.Missing(); testscale.Long() && len(missing) > 0 {
+		t.Errorf("no run had the events %v", missing)
 	}
 }
 
 func TestRunIsDeterministic(t *testing.T) {
-	for seed := uint64(1); seed <= 4; seed++ {
+	t.Parallel()
+	for seed := testscale.Pick[uint64](3, 1); seed <= 4; seed++ {
 		topic := catalog.Log
 		if seed == 4 {
 			topic = catalog.Cache

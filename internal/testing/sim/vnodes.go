@@ -11,8 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/testing/sim/plane"
 )
 
-// firstSharded is the lowest seed whose run splits vnodes. Lower seeds replay unchanged, for the reason given
-// at firstPlanned.
+// firstSharded is the lowest seed whose run splits vnodes.
 const firstSharded = 2_000_000
 
 func (s *sim) sharded() bool { return s.cfg.Seed >= firstSharded }

@@ -24,18 +24,19 @@ type job struct {
 
 func main() {
 	var j job
-	flag.Uint64Var(&j.seeds, "seeds", 100, "how many seeds to run")
-	flag.Uint64Var(&j.from, "from", 1, "the first of them")
-	flag.DurationVar(&j.limit, "for", 0, "begin no seed after so long; 0 is no limit")
-	flag.BoolVar(&j.first, "first", false, "stop at the first seed that breaks a promise")
-	flag.DurationVar(&j.cfg.Faults, "faults", time.Minute, "for how long there are faults, in simulated time")
-	flag.Func("type", "log, cache or counter: what the topic is; default log, or what the broken rule is about", func(s string) (err error) {
+	flag.Uint64Var(&j.seeds, "seeds", 100, "number of seeds to run")
+	flag.Uint64Var(&j.from, "from", 1, "first seed")
+	flag.DurationVar(&j.limit, "for", 0, "start no new seed after this time; 0 means no limit")
+	flag.BoolVar(&j.first, "first", false, "stop at the first failing seed")
+	flag.DurationVar(&j.cfg.Faults, "faults", time.Minute, "length of the fault phase, in simulated time")
+	flag.Func("type", "topic type: log, cache or counter; the default is log, or the type that -broken needs", func(s string) (err error) {
 		j.cfg.Type, err = catalog.ParseTopicType(s)
 		return err
 	})
-	flag.StringVar(&j.cfg.Broken, "broken", "", "a rule that is not kept")
-	flag.BoolVar(&j.cfg.Trace, "trace", false, "print what happened before a promise was broken")
-	rules := flag.Bool("rules", false, "list the rules that -broken knows; those of the replication need go run -tags guards")
+	flag.StringVar(&j.cfg.Broken, "broken", "", "name of a rule to disable")
+	flag.StringVar(&j.cfg.Scenario, "scenario", "", fmt.Sprintf("mix of faults, one of %q; the default has all faults", sim.Scenarios()))
+	flag.BoolVar(&j.cfg.Trace, "trace", false, "print the events before a violation")
+	rules := flag.Bool("rules", false, "list the rules that -broken accepts; replication and leader rules need go run -tags guards")
 	flag.Parse()
 	if *rules {
 		for _, r := range sim.Rules() {
@@ -64,7 +65,7 @@ func (j *job) run() bool {
 		}
 	}
 	took := time.Since(began)
-	fmt.Printf("%d seeds from %d on, %d broke a promise; %v, %v a seed\n%v\n", ran, j.from, failed, took.Round(time.Millisecond),
+	fmt.Printf("%d seeds from %d, %d failed; %v, %v per seed\n%v\n", ran, j.from, failed, took.Round(time.Millisecond),
 		(took / time.Duration(max(ran, 1))).Round(time.Microsecond), sum)
 	return failed == 0
 }
@@ -80,10 +81,13 @@ func (j *job) printFailure(err error) {
 	if sim.NeedsTag(j.cfg.Broken) {
 		tags = "-tags guards "
 	}
-	typ := ""
+	options := ""
 	if j.cfg.Type != 0 {
-		typ = "-type " + j.cfg.Type.String() + " "
+		options = "-type " + j.cfg.Type.String() + " "
+	}
+	if j.cfg.Scenario != "" {
+		options += "-scenario " + j.cfg.Scenario + " "
 	}
 	fmt.Printf("%v\n\treplay it: go run %s./internal/testing/sim/cmd -seeds 1 -from %d %s-faults %v -broken %q -trace\n",
-		err, tags, j.cfg.Seed, typ, j.cfg.Faults, j.cfg.Broken)
+		err, tags, j.cfg.Seed, options, j.cfg.Faults, j.cfg.Broken)
 }
