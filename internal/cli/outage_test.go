@@ -61,6 +61,7 @@ func (l *line) hangUp() {
 }
 
 func TestFollowSurvivesOutageLongerThanTimeout(t *testing.T) {
+	t.Parallel()
 	addr := broker(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

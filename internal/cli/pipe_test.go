@@ -113,6 +113,7 @@ func TestGroupRedeliversRecordsUnreadFromPipe(t *testing.T) {
 
 // consume must not deadlock with a parent that waits for it to exit before reading its output.
 func TestGroupConsumeExitsWithIdlePipeReader(t *testing.T) {
+	t.Parallel()
 	addr := broker(t)
 	quire(t, addr, nil, "topic", "create", "t")
 	var want strings.Builder

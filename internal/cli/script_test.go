@@ -17,9 +17,11 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/quirelog/quire/internal/cli"
+	"github.com/quirelog/quire/internal/testing/testscale"
 )
 
 func TestMain(m *testing.M) {
+	testscale.Overlap(4)
 	testscript.Main(m, map[string]func(){
 		"quire": func() {
 			os.Exit(cli.Main(context.Background(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr, os.Environ()))

@@ -15,6 +15,7 @@ import (
 
 // A watch that is overtaken by compaction reports a gap and continues with the current values.
 func TestWatchResyncsAfterCompactionGap(t *testing.T) {
+	t.Parallel()
 	addr := broker(t)
 	c, err := client.Dial(t.Context(), addr)
 	if err != nil {

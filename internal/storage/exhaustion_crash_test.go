@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/testscale"
 )
 
 // shortages lists the transient faults and the operations that each can affect. EINTR applies only to calls
@@ -27,7 +28,7 @@ var shortages = []struct {
 // QUIRE_CRASH_SITES works as in TestEveryCallSiteMayFail.
 func TestStoreSurvivesTransientErrors(t *testing.T) {
 	oneProcessor(t)
-	stride := int64(env(t, "QUIRE_CRASH_SITES", 7000/usual(1000)))
+	stride := int64(env(t, "QUIRE_CRASH_SITES", testscale.Pick(70, 7)))
 	tally := &tally{counts: map[string]int{}}
 	for seed := range uint64(4) {
 		total, _ := site(t, seed, -1, faultfs.Fault{}, nil, tally)

@@ -13,6 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/testscale"
 )
 
 // TestDamageIsNeverSilent builds stores with every kind of content, corrupts one place in one file at a time,
@@ -131,10 +132,10 @@ func (d *damager) file(f faultfs.FileInfo, every bool) {
 			}
 		}
 	default:
-		for at := range min(f.Size, int64(usual(60))) {
+		for at := range min(f.Size, testscale.Pick[int64](6, 60)) {
 			flip(at, uint(rng.IntN(8)))
 		}
-		for range min(f.Size, int64(usual(40))) {
+		for range min(f.Size, testscale.Pick[int64](4, 40)) {
 			flip(rng.Int64N(f.Size), uint(rng.IntN(8)))
 		}
 	}
@@ -207,7 +208,7 @@ func (d *damager) mustBeSame(path, what string, got map[ident.SegmentID]content)
 func (d *damager) checkDetected() {
 	for _, kind := range []string{"STORE", "MANIFEST", "seg"} {
 		// Replay overwrites corruption in data that the journal still holds.
-		if kind == "seg" && (d.unmarked || d.tried[kind] < usual(200)) {
+		if kind == "seg" && (d.unmarked || d.tried[kind] < testscale.Pick(20, 200)) {
 			continue
 		}
 		if d.noticed[kind] == 0 || kind != "seg" && d.noticed[kind] < d.tried[kind]*9/10 {

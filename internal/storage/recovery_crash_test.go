@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/testscale"
 )
 
 // TestRecoverySurvivesCrashAtEveryStep kills a process after a disk failure, leaving data in the page cache
@@ -21,7 +22,7 @@ func TestRecoverySurvivesCrashAtEveryStep(t *testing.T) {
 	oneProcessor(t)
 	tally := &tally{counts: map[string]int{}}
 	deaths := 0
-	for seed := range uint64(env(t, "QUIRE_CRASH_RECOVERIES", usual(60))) {
+	for seed := range uint64(env(t, "QUIRE_CRASH_RECOVERIES", testscale.Pick(6, 60))) {
 		died, err := crashRecoveries(t, seed, nil, tally)
 		deaths += died
 		if err != nil {

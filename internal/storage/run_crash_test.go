@@ -4,18 +4,18 @@ import (
 	"fmt"
 	"os"
 	"runtime"
-	"runtime/debug"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"github.com/quirelog/quire/internal/testing/testscale"
 )
 
 // TestHistories runs random, seeded histories of a store on a faulty disk. These environment variables control
 // it:
 //
-//	QUIRE_CRASH_SEEDS   number of histories; default 2000, or 200 with the race detector
+//	QUIRE_CRASH_SEEDS   number of histories; default 200, or 2000 with QUIRE_LONG=1
 //	QUIRE_CRASH_FIRST   first seed; default 1
 //	QUIRE_CRASH_TRACE   print the trace of every history, not only of failed ones
 //
@@ -25,7 +25,7 @@ import (
 // A failure prints its seed, its trace and the command to replay it.
 func TestHistories(t *testing.T) {
 	oneProcessor(t)
-	first, n := uint64(env(t, "QUIRE_CRASH_FIRST", 1)), env(t, "QUIRE_CRASH_SEEDS", usual(2000))
+	first, n := uint64(env(t, "QUIRE_CRASH_FIRST", 1)), env(t, "QUIRE_CRASH_SEEDS", testscale.Pick(200, 2000))
 	tally := &tally{counts: map[string]int{}}
 	failures := 0
 	for seed := first; seed < first+uint64(n) && failures < 5; seed++ {
@@ -88,16 +88,6 @@ func (w *world) cleanup() {
 func oneProcessor(t *testing.T) {
 	before := runtime.GOMAXPROCS(1)
 	t.Cleanup(func() { runtime.GOMAXPROCS(before) })
-}
-
-// usual returns the default iteration count n, or n/10 under the race detector, which is about ten times
-// slower.
-func usual(n int) int {
-	info, ok := debug.ReadBuildInfo()
-	if ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		return n / 10
-	}
-	return n
 }
 
 func env(t *testing.T, name string, otherwise int) int {

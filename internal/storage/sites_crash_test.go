@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/testscale"
 )
 
 // siteFaults lists the faults injected at each operation.
@@ -20,11 +21,11 @@ var siteFaults = []faultfs.Fault{
 }
 
 // TestEveryCallSiteMayFail injects each kind of fault at each disk operation of a history's second lifetime,
-// one at a time. By default it tests every 7th operation, and fewer under the race detector.
+// one at a time. By default it tests every 70th operation, or every 7th with QUIRE_LONG=1.
 // QUIRE_CRASH_SITES=N tests every Nth, and uses more histories if N is below 7.
 func TestEveryCallSiteMayFail(t *testing.T) {
 	oneProcessor(t)
-	stride := env(t, "QUIRE_CRASH_SITES", 7000/usual(1000))
+	stride := env(t, "QUIRE_CRASH_SITES", testscale.Pick(70, 7))
 	histories := 4 // two of them with slow syncs
 	if stride < 7 {
 		histories = 20

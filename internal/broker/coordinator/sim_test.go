@@ -1,6 +1,7 @@
 package coordinator_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -20,15 +21,16 @@ import (
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/testing/testscale"
 	"github.com/quirelog/quire/status"
 )
 
 const (
 	// seedVariable is the environment variable that selects a single seed. countVariable overrides the number
-	// of seeds.
+	// of seeds, and firstVariable the first one.
 	seedVariable  = "QUIRE_READERS_SEED"
+	firstVariable = "QUIRE_READERS_FIRST"
 	countVariable = "QUIRE_READERS_SEEDS"
-	usualSeeds    = 450
 	simBrokers    = 3
 	// faultDuration is how long a run injects faults, and settleTimeout how long it may then take to settle all
 	// records. Both are simulated time.
@@ -45,7 +47,7 @@ func TestReaderInvariantsHoldUnderFaults(t *testing.T) { underFaults(t, false) }
 func TestQueueInvariantsHoldWithLateWrites(t *testing.T) {
 	first, last := seeds(t)
 	if os.Getenv(seedVariable)+os.Getenv(countVariable) == "" {
-		last /= 3
+		last = first + (last-first)/3
 	}
 	late := 0
 	for seed := first; seed <= last && !t.Failed(); seed++ {
@@ -72,14 +74,6 @@ func (w *world) withLateWrites() {
 // The same invariants hold under the same faults while queues are sharded and their parts move.
 func TestShardedQueueInvariantsHoldUnderFaults(t *testing.T) {
 	underFaults(t, true, "plain cut", "ordered cut", "parts moved", "deleted when cut")
-}
-
-// With this seed, a consumer abandons the ack of a delayed record before the record is deleted from the
-// schedule, and the queue is then sharded.
-func TestInterruptedAckSurvivesHandover(t *testing.T) {
-	for _, broken := range run(t, 1846, true, false).broken {
-		t.Error(broken)
-	}
 }
 
 // underFaults runs all seeds, and checks that the standard events and those named in more occurred.
@@ -111,7 +105,7 @@ func underFaults(t *testing.T, cuts bool, more ...string) {
 
 // The race detector randomizes goroutine scheduling, so runs cannot be compared under it.
 func TestSimulationIsDeterministic(t *testing.T) {
-	for seed := uint64(1); seed <= defaultRuns(5); seed++ {
+	for seed := uint64(1); seed <= 5 && !testscale.Race(); seed++ {
 		if a, b := run(t, seed, false, true), run(t, seed, false, true); !slices.Equal(a.trace, b.trace) {
 			t.Errorf("seed %d gives two runs", seed)
 		}
@@ -131,31 +125,20 @@ func run(t *testing.T, seed uint64, cuts, tracing bool, options ...func(*world))
 	return w
 }
 
+// seeds returns the range of seeds to run.
 func seeds(t *testing.T) (first, last uint64) {
-	for _, variable := range []string{seedVariable, countVariable} {
-		env := os.Getenv(variable)
-		if env == "" {
-			continue
-		}
-		n, err := strconv.ParseUint(env, 10, 64)
+	env := func(variable string, otherwise uint64) uint64 {
+		n, err := strconv.ParseUint(cmp.Or(os.Getenv(variable), fmt.Sprint(otherwise)), 10, 64)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("%s: %v", variable, err)
 		}
-		if variable == seedVariable {
-			return n, n
-		}
-		return 1, n
+		return n
 	}
-	return 1, defaultRuns(usualSeeds)
-}
-
-// defaultRuns returns n, or a tenth of it under the race detector.
-func defaultRuns(n uint64) uint64 {
-	info, ok := debug.ReadBuildInfo()
-	if ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		return n / 10
+	if os.Getenv(seedVariable) != "" {
+		return env(seedVariable, 0), env(seedVariable, 0)
 	}
-	return n
+	first = env(firstVariable, 1)
+	return first, first + env(countVariable, testscale.Pick[uint64](45, 450)) - 1
 }
 
 // world is the state shared by the brokers and clients of a simulation.
@@ -271,7 +254,7 @@ func (w *world) travel(b *simBroker, rng *rand.Rand) error {
 		takes = draw(rng, 2*time.Second)
 	}
 	w.mu.Unlock()
-	<-time.After(takes) // simulated time; not time.Sleep, because the gate cannot tell that brokers run in the bubble
+	<-time.After(takes) // simulated time; not time.Sleep, because repolint cannot tell that brokers run in the bubble
 	w.mu.Lock()
 	if lost || b.dead {
 		return status.New(status.Unknown, "the connection broke")

@@ -140,6 +140,7 @@ func (c *testCluster) joined(i int) {
 }
 
 func TestWritesAreReadableOnAllBrokers(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	create(t, c.nodes[1].Broker, "t", nil)
 	for i := range 30 {
@@ -207,6 +208,7 @@ func TestAnyBrokerSplitsAndMerges(t *testing.T) {
 
 // With ack=primary, an append is acknowledged once the leader has it on disk, even if no other replica does.
 func TestAckPrimaryNeedsNoFollower(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	create(t, c.nodes[0].Broker, "t", map[string]string{"ack": "primary"})
 	produceAll(t, c.nodes[0].Broker, "t", numbers(0, 10))

@@ -325,6 +325,7 @@ func TestManualCompactionKeepsLiveData(t *testing.T) {
 // A manual compaction succeeds even if the broker's catalog does not yet show the segment that it has just
 // sealed.
 func TestManualCompactionToleratesStaleCatalog(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	for i := range 10 {
 		name := fmt.Sprint("c", i)
@@ -341,6 +342,7 @@ func TestManualCompactionToleratesStaleCatalog(t *testing.T) {
 
 // An uncommitted put that overwrites a record being compacted does not abort the compaction.
 func TestCompactionWaitsForInFlightPuts(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	b := c.nodes[0].Broker
 	createKeyed(t, b, "c", catalog.Cache)

@@ -211,6 +211,7 @@ func withAndWithoutTLS(t *testing.T, f func(t *testing.T, s *site)) {
 }
 
 func TestIdenticalConfigurationFoundsOneCluster(t *testing.T) {
+	t.Parallel()
 	withAndWithoutTLS(t, func(t *testing.T, s *site) {
 		s.join = peers("n1", "n2", "n3")
 		s.start("n3", "n1")

@@ -11,6 +11,7 @@ import (
 // Opening a cluster member's directory as a single node fails with a clear error. Such a broker could not
 // accept any write.
 func TestMemberDirectoryRequiresClusterConfig(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	eventually(t, "three members", func() bool {
 		s, err := c.nodes[2].ClusterStatus(t.Context())

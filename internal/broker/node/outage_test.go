@@ -15,6 +15,7 @@ import (
 
 // A broker that has served no reads yet resolves the same end as the others, and accepts their cursors.
 func TestAllBrokersResolveSameEnd(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	create(t, c.nodes[0].Broker, "t", nil)
 	produceAll(t, c.nodes[0].Broker, "t", numbers(0, 20))

@@ -130,6 +130,7 @@ func TestNewLeaderReusesFollowerIndex(t *testing.T) {
 
 // A quorum read on any broker sees all acknowledged writes.
 func TestQuorumReadIsLinearizable(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	createKeyed(t, c.nodes[0].Broker, "c", catalog.Cache)
 	for i := range 10 {

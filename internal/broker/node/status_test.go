@@ -10,6 +10,7 @@ import (
 // The status reports under-replicated topics as the cluster grows and loses nodes, even without a control plane
 // leader.
 func TestStatusReportsUnderReplication(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	create(t, c.nodes[0].Broker, "t", nil)
 	status := func(i int) node.ClusterStatus {

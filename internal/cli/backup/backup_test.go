@@ -70,6 +70,7 @@ func (c *cluster) produce(records int) {
 // This test simulates a power failure at every disk operation of a backup. Every backup that is listed
 // afterwards must be complete, and so must the next one.
 func TestPowerFailureLeavesNoInvalidBackup(t *testing.T) {
+	t.Parallel()
 	from := newCluster(t)
 	from.produce(8)
 	first := faultfs.New(faultfs.Config{Seed: 1})
@@ -134,6 +135,7 @@ func TestFullDiskIsReported(t *testing.T) {
 // This test repeatedly simulates power failures during a restore. No broker opens the directory until it is
 // complete, and repeating the restore completes it.
 func TestInterruptedRestoreCannotBeOpened(t *testing.T) {
+	t.Parallel()
 	from := newCluster(t)
 	from.produce(8)
 	backups := faultfs.New(faultfs.Config{})

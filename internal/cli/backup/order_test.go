@@ -43,6 +43,7 @@ func (c *cluster) take(m *client.Member, n int) {
 
 // Every record that a group has committed is in the backup, so the restored group resumes with the next record.
 func TestRestoredGroupIsNotAheadOfTopic(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	c.produce(3)
 	member, err := c.Group("orders", "g").Join(t.Context(), client.MemberSessionTimeout(time.Second))

@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/server/daemon"
+	"github.com/quirelog/quire/internal/testing/testscale"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -142,7 +143,7 @@ func dial(t *testing.T, addr string) *client.Client {
 
 func TestDurableWorkloadsReportFloor(t *testing.T) {
 	opts := serve(t)
-	opts.Dir = t.TempDir()
+	opts.Dir, opts.FloorTime = t.TempDir(), testscale.Pick(100*time.Millisecond, time.Second)
 	r, err := Run(t.Context(), Produce, shortSettings(Produce, nil), opts)
 	if err != nil {
 		t.Fatal(err)

@@ -5,7 +5,6 @@ import (
 	"iter"
 	"os"
 	"runtime"
-	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/quirelog/quire/internal/metadata/controlplane"
+	"github.com/quirelog/quire/internal/testing/testscale"
 )
 
 // ledger is a state machine that records its commands in order. Apply returns their count.
@@ -80,29 +80,19 @@ func (t *tally) add(what string) {
 	t.counts[what]++
 }
 
-// seeds returns the range of seeds to run: the first n, or only the one in the given environment variable if
-// that is set.
+// seeds returns the range of seeds to run: the first n in a long run and a tenth of them otherwise, or only the
+// one in the given environment variable if that is set.
 func seeds(t *testing.T, variable string, n uint64) (first, last uint64) {
 	t.Helper()
 	before := runtime.GOMAXPROCS(1) // makes goroutine scheduling reproducible
 	t.Cleanup(func() { runtime.GOMAXPROCS(before) })
 	env := os.Getenv(variable)
 	if env == "" {
-		return 1, usual(n)
+		return 1, testscale.Pick(n/10, n)
 	}
 	one, err := strconv.ParseUint(env, 10, 64)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return one, one
-}
-
-// usual returns the number of histories to run: n, or a tenth of it under the race detector, which is ten times
-// slower.
-func usual(n uint64) uint64 {
-	info, ok := debug.ReadBuildInfo()
-	if ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		return n / 10
-	}
-	return n
 }

@@ -287,6 +287,7 @@ func TestHTTPRequiresTLSAndLogin(t *testing.T) {
 // The nodes of a cluster share one certificate authority, one first administrator and the same permissions, and
 // use TLS between them.
 func TestClusterNodesShareAccessConfiguration(t *testing.T) {
+	t.Parallel()
 	port, err := devcluster.FreePort(1)
 	if err != nil {
 		t.Fatal(err)

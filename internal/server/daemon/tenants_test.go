@@ -188,6 +188,7 @@ func TestRedisKeyspaceIsPerTenant(t *testing.T) {
 }
 
 func TestFullTenantCanStillReadAndDelete(t *testing.T) {
+	t.Parallel()
 	admin := administrator(t)
 	acme, other := admin.tenant("acme", client.Quota{"storage": 100_000}), admin.tenant("other", nil)
 	create(t, acme.Client, "big", "log")
@@ -263,6 +264,7 @@ func TestEveryServerReturnsRetryAfter(t *testing.T) {
 }
 
 func TestProducerWaitsForQuotaAndResumes(t *testing.T) {
+	t.Parallel()
 	acme := administrator(t).tenant("acme", client.Quota{"write-bytes": 10_000})
 	create(t, acme.Client, "orders", "log")
 	began := time.Now()
@@ -276,6 +278,7 @@ func TestProducerWaitsForQuotaAndResumes(t *testing.T) {
 }
 
 func TestSubscriptionIsThrottled(t *testing.T) {
+	t.Parallel()
 	acme := administrator(t).tenant("acme", client.Quota{"read-bytes": 10_000})
 	create(t, acme.Client, "orders", "log")
 	must(t, acme.produce("orders", 25_000))

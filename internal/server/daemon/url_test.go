@@ -15,6 +15,7 @@ import (
 )
 
 func TestCredentialURLsWorkWhileNodeIsDown(t *testing.T) {
+	t.Parallel()
 	port, err := devcluster.FreePort(1)
 	if err != nil {
 		t.Fatal(err)
@@ -59,6 +60,7 @@ func TestCredentialURLsWorkWhileNodeIsDown(t *testing.T) {
 }
 
 func TestRestartedSecureNodeIsNotReadyWithoutMajority(t *testing.T) {
+	t.Parallel()
 	port, err := devcluster.FreePort(2)
 	if err != nil {
 		t.Fatal(err)

@@ -96,6 +96,7 @@ func (c *brokers) do(node int, method, path, body string, headers ...string) str
 // No client state is local to one broker, so each request can go to a different one, even after the previous
 // broker has stopped.
 func TestAnyBrokerServesNextRequest(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	c.do(0, "PUT", "/v1/topics/orders", `{"settings":{"replicas":"3"}}`)
 	for i := range 9 {

@@ -52,6 +52,7 @@ func commands(page string) (lines []string, prints []string) {
 
 // The commands in docs/http.md run verbatim in one shell, which exits at the first failed request.
 func TestDocumentedCommandsWork(t *testing.T) {
+	t.Parallel()
 	if !found(t, "curl") {
 		return
 	}
