@@ -63,7 +63,7 @@ func TestSimulationDetectsEachDisabledRule(t *testing.T) {
 	seedhint.Check(t, "testdata/hints.txt", *update, rules)
 }
 
-// A scenario must fail only because of the disabled rule, so the same run has to pass with all rules enabled.
+// A scenario must fail only because of the disabled rule, so it has to pass with all rules enabled.
 func TestScenariosKeepInvariants(t *testing.T) {
 	for _, name := range Scenarios() {
 		for seed := uint64(1); seed <= 6; seed++ {

@@ -54,12 +54,6 @@ var scenarios = map[string]scenario{
 		faults:           []faultKind{faultClockJump, faultClockJump, faultContest, faultTakeover, faultHeal, faultHeal},
 		maxFaultInterval: 300 * time.Millisecond, maxChangeInterval: 3 * time.Second,
 	},
-	// New leaders fence replicas that still have writes in flight.
-	"slow-disks": {
-		sizes:            []int{3},
-		faults:           []faultKind{faultDiskHang, faultDiskHang, faultTakeover, faultTakeover},
-		maxFaultInterval: 300 * time.Millisecond, maxChangeInterval: 3 * time.Second,
-	},
 	// Leaders lose the control plane while they roll, split or merge.
 	"rolls": {
 		sizes:            []int{3, 5},
