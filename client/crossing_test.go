@@ -118,6 +118,7 @@ var shortReadings = map[string]func(context.Context, *client.Client, client.From
 
 // Short reads of every kind get each record once, in key order, while ranges are split and merged.
 func TestShortReadingsCrossSplitsAndMerges(t *testing.T) {
+	t.Parallel()
 	for name, read := range shortReadings {
 		t.Run(name, func(t *testing.T) {
 			from := client.FromStart()
@@ -133,6 +134,7 @@ func TestShortReadingsCrossSplitsAndMerges(t *testing.T) {
 // Members join and leave while ranges are split and merged and the broker restarts. No member blocks forever on
 // a part of a range that another member has read.
 func TestGroupCrossesSplitsAndMerges(t *testing.T) {
+	t.Parallel()
 	crossing(t, func(r *restartable, round int) {
 		if r.splitOrMerge(round); round%5 >= 3 {
 			r.restart()
@@ -171,6 +173,7 @@ func (y *tally) member(ctx context.Context, c *client.Client) error {
 
 // A queue delivers each record once while ranges are split and merged.
 func TestQueueCrossesSplitsAndMerges(t *testing.T) {
+	t.Parallel()
 	crossing(t, (*restartable).splitOrMerge, func(ctx context.Context, c *client.Client, y *tally) error {
 		y.unordered = true
 		q := c.Queue("numbers", "q")

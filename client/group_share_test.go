@@ -49,6 +49,7 @@ func TestGroupLagReachesZero(t *testing.T) {
 
 // A member that is slow on one record blocks only that key, not the keys that other members could read.
 func TestBusyMemberReleasesOtherKeys(t *testing.T) {
+	t.Parallel()
 	c := shared(t)
 	const keys = 100
 	for i := range keys {

@@ -94,6 +94,7 @@ func shared(t *testing.T) *client.Client {
 
 // Each record is processed once and in key order, while members join and leave and ranges are split and merged.
 func TestGroupMembersShareTopic(t *testing.T) {
+	t.Parallel()
 	c := shared(t)
 	const keys, rounds, each = 40, 12, 25
 	g := &groupChecker{t: t, c: c, next: map[string]int{}, by: map[string]int{}}

@@ -7,16 +7,15 @@ import (
 	"runtime/debug"
 	"strconv"
 	"testing"
+
+	"github.com/quirelog/quire/internal/testing/testscale"
 )
 
 // seedVariable is the environment variable that selects a single seed, and prints a stack trace on failure.
 const seedVariable = "QUIRE_CONSENSUS_SEED"
 
-// The number of seeds, and of steps per seed, in a default run.
-const (
-	seeds = 120
-	steps = 8000
-)
+// steps is the number of steps for each seed.
+const steps = 8000
 
 // run simulates a period of faults followed by recovery, and returns an error if an invariant is violated.
 func run(seed uint64, steps int) (c counts, err error) {
@@ -37,7 +36,7 @@ func run(seed uint64, steps int) (c counts, err error) {
 }
 
 func TestManyGroupsKeepInvariantsUnderFaults(t *testing.T) {
-	first, last := uint64(1), uint64(seeds)
+	first, last := uint64(1), testscale.Pick[uint64](20, 120)
 	if env := os.Getenv(seedVariable); env != "" {
 		n, err := strconv.ParseUint(env, 10, 64)
 		if err != nil {
@@ -58,7 +57,7 @@ func TestManyGroupsKeepInvariantsUnderFaults(t *testing.T) {
 	}
 	t.Logf("%+v", sum)
 	for i, v := range reflect.ValueOf(sum).Fields() {
-		if first != last && v.Int() == 0 {
+		if testscale.Long() && first != last && v.Int() == 0 {
 			t.Errorf("no run has met: %s", i.Name)
 		}
 	}
