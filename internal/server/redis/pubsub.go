@@ -16,7 +16,13 @@ func pubsubCommands() []command {
 		subscribe("unsubscribe", -1, false, false),
 		subscribe("psubscribe", -2, true, true),
 		subscribe("punsubscribe", -1, true, false),
-		{name: "pubsub", arity: -2, access: reads, run: pubsub},
+		{name: "pubsub", arity: -2, access: reads, run: subcommands(
+			subcommand{"channels", -2, "[pattern]", pubsub},
+			subcommand{"numsub", -2, "[channel ...]", pubsub},
+			subcommand{"numpat", 2, "", pubsub},
+			subcommand{"shardchannels", -2, "[pattern]", pubsub},
+			subcommand{"shardnumsub", -2, "[channel ...]", pubsub},
+		)},
 	}
 }
 
@@ -152,22 +158,11 @@ func (c *conn) restricted(cmd *command) bool {
 	return true
 }
 
-var pubsubSubcommands = []subcommandUsage{
-	{"channels", -2, "[pattern]"},
-	{"numsub", -2, "[channel ...]"},
-	{"numpat", 2, ""},
-	{"shardchannels", -2, "[pattern]"},
-	{"shardnumsub", -2, "[channel ...]"},
-}
-
 // pubsub implements PUBSUB. It reports only the subscriptions on this broker.
 func pubsub(k *call) {
 	h, r := k.conn.db.hub, &k.reply
 	if err := k.conn.permit(reads, k.conn.db.hub.topic); err != nil {
 		r.brokerError(err)
-		return
-	}
-	if !k.checkSubcommand(pubsubSubcommands) {
 		return
 	}
 	h.mu.Lock()

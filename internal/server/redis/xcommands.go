@@ -19,9 +19,18 @@ func streamCommands() []command {
 		parsed("xpending", -3, reads, parseXPending, xpending),
 		one("xclaim", -6, writes, xclaim).revealing(always),
 		parsed("xautoclaim", -6, writes, parseXAutoClaim, xautoclaim).revealing(always),
-		parsed("xgroup", -2, writes, parseXGroup, xgroup).withSubcommands(xgroupSubcommands),
-		command{name: "xinfo", arity: -2, access: reads, step: 1, stream: xinfo, run: submitToStream}.
-			withSubcommands(xinfoSubcommands),
+		parsed("xgroup", -2, writes, parseXGroup, xgroup).withSubcommands(
+			subcommand{name: "create", arity: -5, usage: "key group id|$ [MKSTREAM] [ENTRIESREAD n]"},
+			subcommand{name: "setid", arity: -5, usage: "key group id|$ [ENTRIESREAD n]"},
+			subcommand{name: "destroy", arity: 4, usage: "key group"},
+			subcommand{name: "createconsumer", arity: 5, usage: "key group consumer"},
+			subcommand{name: "delconsumer", arity: 5, usage: "key group consumer"},
+		),
+		command{name: "xinfo", arity: -2, access: reads, step: 1, stream: xinfo, run: submitToStream}.withSubcommands(
+			subcommand{name: "stream", arity: -3, usage: "key [FULL [COUNT n]]"},
+			subcommand{name: "groups", arity: 3, usage: "key"},
+			subcommand{name: "consumers", arity: 4, usage: "key group"},
+		),
 		{name: "xread", arity: -4, access: reads, run: xreadCommand(false)},
 		{name: "xreadgroup", arity: -7, access: writes, reveals: always, run: xreadCommand(true)},
 	}
@@ -47,50 +56,14 @@ func parsed[T any](name string, arity int, does action, parse func([][]byte) (T,
 	}
 }
 
-// withSubcommands returns the command with a subcommand as its first argument and the key as its second.
-func (c command) withSubcommands(all []subcommandUsage) command {
-	run := c.run
-	c.first, c.last = 2, 2
-	c.run = func(k *call) {
-		if k.checkSubcommand(all) {
-			run(k)
-		}
+// withSubcommands returns the command with one of the subcommands as its first argument and the key as its
+// second. The command's handler serves all of them.
+func (c command) withSubcommands(list ...subcommand) command {
+	for i := range list {
+		list[i].run = c.run
 	}
+	c.first, c.last, c.run = 2, 2, subcommands(list...)
 	return c
-}
-
-// subcommandUsage describes a subcommand of XGROUP, XINFO or PUBSUB. arity is as in command, and usage is the
-// line that HELP shows after the name.
-type subcommandUsage struct {
-	name  string
-	arity int
-	usage string
-}
-
-// checkSubcommand reports whether the call names one of the subcommands and has a valid number of arguments.
-// Otherwise it writes the reply, which is the list of subcommands for HELP.
-func (k *call) checkSubcommand(all []subcommandUsage) bool {
-	name, parent := strings.ToLower(string(k.args[1])), strings.ToUpper(k.command.name)
-	if name == "help" && len(k.args) == 2 {
-		k.reply.array(len(all))
-		for _, s := range all {
-			k.reply.simple(strings.TrimSpace(parent + " " + strings.ToUpper(s.name) + " " + s.usage))
-		}
-		return false
-	}
-	known := name == "help"
-	for _, s := range all {
-		if s.name == name && (len(k.args) == s.arity || s.arity < 0 && len(k.args) >= -s.arity) {
-			return true
-		}
-		known = known || s.name == name
-	}
-	if known {
-		k.reply.fail("ERR wrong number of arguments for '" + k.command.name + "|" + name + "' command")
-	} else {
-		k.reply.fail("ERR unknown subcommand '" + string(k.args[1][:min(len(k.args[1]), 128)]) + "'. Try " + parent + " HELP.")
-	}
-	return false
 }
 
 // subcommandSyntaxError returns the error for invalid options of a known subcommand.

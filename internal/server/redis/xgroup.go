@@ -16,14 +16,6 @@ func (t *streamTxn) requireGroup(name string) *redisstream.Group {
 	return g
 }
 
-var xgroupSubcommands = []subcommandUsage{
-	{"create", -5, "key group id|$ [MKSTREAM] [ENTRIESREAD n]"},
-	{"setid", -5, "key group id|$ [ENTRIESREAD n]"},
-	{"destroy", 4, "key group"},
-	{"createconsumer", 5, "key group consumer"},
-	{"delconsumer", 5, "key group consumer"},
-}
-
 // xgroupArgs holds the subcommand and the options of XGROUP.
 type xgroupArgs struct {
 	sub      string

@@ -10,10 +10,6 @@ import (
 	"github.com/quirelog/quire/internal/state/redisstream"
 )
 
-var xinfoSubcommands = []subcommandUsage{
-	{"stream", -3, "key [FULL [COUNT n]]"}, {"groups", 3, "key"}, {"consumers", 4, "key group"},
-}
-
 func number(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
 
 func consumersOf(g *redisstream.Group) []string { return slices.Sorted(maps.Keys(g.Consumers())) }
