@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"net"
 
+	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/broker/node"
 )
 
@@ -12,6 +13,8 @@ type config struct {
 	listens  bool
 	addr     string
 	insecure bool
+	// memory is nil without WithMemory.
+	memory *int64
 }
 
 // Option configures [Open].
@@ -33,6 +36,19 @@ func WithListener(addr string) Option {
 // WithInsecure allows [WithListener] to use an address that is reachable from other hosts. The listener has no
 // TLS or authentication, so anyone who can connect can read, write and delete all data.
 func WithInsecure() Option { return func(c *config) { c.insecure = true } }
+
+// WithMemory sizes the broker's caches, buffers and key indexes so that together they stay within the given number
+// of bytes, which must be at least 128 MiB. It does not set the Go runtime's memory limit, which belongs to the host
+// program. Without it, the broker has the fixed limits that docs/limits.md lists.
+func WithMemory(bytes int64) Option { return func(c *config) { c.memory = &bytes } }
+
+// memoryShares divides the memory budget, if there is one.
+func (c *config) memoryShares() (membudget.Shares, error) {
+	if c.memory == nil {
+		return membudget.Shares{}, nil
+	}
+	return membudget.Divide(*c.memory, membudget.Servers{})
+}
 
 // check returns an error if the listen address is not allowed.
 func (c *config) check() error { return node.CheckListen(c.addr, c.insecure) }

@@ -34,17 +34,22 @@ type Broker struct {
 //
 // Errors are [github.com/quirelog/quire/status.Error] values. Problems with the directory have the code
 // DataLocked, DataCorrupt, DataNewer, DataReadOnly or DiskFull, or InvalidArgument if it belongs to a cluster
-// node. Problems with the [WithListener] address have the code UsageError, InsecureListen or Unavailable.
+// node. Problems with the [WithListener] address have the code UsageError, InsecureListen or Unavailable. A
+// [WithMemory] budget that is too small has the code UsageError.
 func Open(dir string, opts ...Option) (*Broker, error) {
 	var cfg config
 	for _, o := range opts {
 		o(&cfg)
 	}
+	memory, err := cfg.memoryShares()
+	if err != nil {
+		return nil, err
+	}
 	outer, err := cfg.listen()
 	if err != nil {
 		return nil, err
 	}
-	b, err := embedded.Open(node.Config{Dir: dir, Log: cfg.log})
+	b, err := embedded.Open(node.Config{Dir: dir, Log: cfg.log, Memory: memory})
 	if err != nil {
 		if outer != nil {
 			_ = outer.Close()

@@ -25,6 +25,10 @@ http: 127.0.0.1:4680
 # http-host: quire-1.example.com,.quire.svc
 # http-cors: https://console.example.com
 
+# The memory budget, which sizes all caches and buffers. auto is 80% of the container's limit or of
+# the machine's memory. Set a size if the broker shares the machine with other programs.
+# memory: auto
+
 # Name of this node, unique in its cluster. The default is the host name.
 # node: quire-1
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"log/slog"
+	"math"
 	"net"
 	"os"
 	"path/filepath"
@@ -17,6 +18,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/quirelog/quire/internal/auth/oidc"
+	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/internal/server/daemon"
@@ -88,6 +90,8 @@ func serveSettings() []setting {
 			"require TLS and authentication on loopback addresses too; other addresses require them by default",
 		},
 		{"insecure", "false", "disable TLS and authentication on all addresses, including those reachable from the network"},
+		{"memory", "auto", "memory budget that sizes all caches and buffers, such as 512MiB or 4GiB; auto is 80% of " +
+			"the container's limit or the machine's memory"},
 		{"log-format", "text", "log format: text or json"},
 		{"log-level", "info", "minimum log level: debug, info, warn or error"},
 	}
@@ -103,6 +107,7 @@ type serveConfig struct {
 	advertise, audit                string
 	files                           tlsconf.Files
 	provider                        oidc.Config
+	memory                          membudget.Shares
 	logLevel                        slog.Level
 	logJSON                         bool
 }
@@ -180,6 +185,9 @@ func parseConfig(k *koanf.Koanf) (cfg serveConfig, err error) {
 	if cfg.redisPrefixes, err = parsePrefixes(text("redis-topics")); err != nil {
 		return cfg, err
 	}
+	if cfg.memory, err = parseMemory(text("memory"), membudget.Servers{HTTP: cfg.http != "", Redis: cfg.redis != ""}); err != nil {
+		return cfg, err
+	}
 	if cfg.data == "" {
 		return cfg, usage("data must not be empty")
 	}
@@ -227,6 +235,18 @@ func parseConfig(k *koanf.Koanf) (cfg serveConfig, err error) {
 		return cfg, usage("log-format must be text or json, got %q", format)
 	}
 	return cfg, nil
+}
+
+// parseMemory parses the memory budget and divides it into shares.
+func parseMemory(text string, servers membudget.Servers) (membudget.Shares, error) {
+	if text == "auto" {
+		return daemon.DefaultMemory(servers), nil
+	}
+	total, err := catalog.ParseSize(text)
+	if err != nil || total > math.MaxInt64 {
+		return membudget.Shares{}, usage("memory must be auto or a whole number with KiB, MiB, GiB or TiB, such as 512MiB, got %q", text)
+	}
+	return membudget.Divide(int64(total), servers)
 }
 
 // parsePrefixes parses redis-topics, which maps Redis key prefixes to topics.

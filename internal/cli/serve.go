@@ -71,12 +71,12 @@ func (a *app) serve(ctx context.Context, cfg serveConfig) error {
 	var releasing sync.WaitGroup
 	defer releasing.Wait()
 	defer served()
-	releasing.Go(func() { daemon.ReleaseMemory(serving) })
+	releasing.Go(func() { daemon.ManageRuntime(serving, cfg.memory.Total) })
 	hangups, stopHangups := notifyHangup()
 	defer stopHangups()
 	releasing.Go(func() { handleHangups(serving, hangups, log.log, isTerminal(a.stderr), served) })
 	err := daemon.Run(serving, daemon.Config{
-		Node:      node.Config{Dir: cfg.data, Log: log.log, Registry: registry},
+		Node:      node.Config{Dir: cfg.data, Log: log.log, Registry: registry, Memory: cfg.memory},
 		Name:      "quire/" + buildVersion().Version,
 		Listen:    cfg.listen,
 		HTTP:      cfg.http,

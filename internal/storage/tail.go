@@ -3,6 +3,7 @@ package storage
 import (
 	"sort"
 	"sync"
+	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 )
@@ -33,14 +34,22 @@ func (l *runs) shift() *run {
 	return oldest
 }
 
+// tailExpiryInterval is how often old batches are evicted from the tail cache.
+const tailExpiryInterval = 2 * time.Second
+
 // tailCache caches the newest batches of all segments within one size limit. It evicts the oldest run first,
-// regardless of segment.
+// regardless of segment. Readers at the tail are only milliseconds behind, so batches also expire after one to two
+// times tailExpiryInterval, and an idle store holds none.
 type tailCache struct {
 	limit int64
 
 	mu    sync.Mutex
 	bytes int64
 	all   runs
+	// old is the number of leading runs that were already cached at the last expiry.
+	old int
+	// expiry is nil while the cache is empty.
+	expiry *time.Timer
 }
 
 func (t *tailCache) add(g *Segment, c cachedBatch) {
@@ -50,17 +59,46 @@ func (t *tailCache) add(g *Segment, c cachedBatch) {
 	r := t.runFor(g, size)
 	r.batches, r.bytes = append(r.batches, c), r.bytes+size
 	for t.bytes += size; t.bytes > t.limit; {
-		oldest := t.all.shift()
-		if t.bytes -= oldest.bytes; oldest.batches != nil {
-			oldest.seg.cache.shift()
-		}
+		t.evictOldest()
 	}
+	if t.expiry == nil {
+		t.expiry = time.AfterFunc(tailExpiryInterval, t.expire)
+	}
+}
+
+func (t *tailCache) evictOldest() {
+	oldest := t.all.shift()
+	t.old = max(t.old-1, 0)
+	if t.bytes -= oldest.bytes; oldest.batches != nil {
+		oldest.seg.cache.shift()
+	}
+}
+
+// expire evicts the runs that were already cached when it last ran.
+func (t *tailCache) expire() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for t.old > 0 {
+		t.evictOldest()
+	}
+	if t.old = len(t.all); t.old > 0 {
+		t.expiry.Reset(tailExpiryInterval)
+	} else {
+		t.all, t.expiry = nil, nil
+	}
+}
+
+// TailBytes returns the size of the batches in the tail cache.
+func (s *Store) TailBytes() int64 {
+	s.tail.mu.Lock()
+	defer s.tail.mu.Unlock()
+	return s.tail.bytes
 }
 
 // runFor returns the run for g's next batch of the given size, starting a new run if necessary.
 func (t *tailCache) runFor(g *Segment, size int64) *run {
 	var room int
-	if n := len(g.cache); n > 0 && g.cache[n-1] == t.all[len(t.all)-1] {
+	if n := len(g.cache); n > 0 && len(t.all) > t.old && g.cache[n-1] == t.all[len(t.all)-1] {
 		last := g.cache[n-1]
 		if last.bytes+size <= min(runBytes, t.limit/8) {
 			return last

@@ -3,11 +3,33 @@ package storage
 import (
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/tasks"
 )
 
-func TestTailCacheKeepsNewestBatches(t *testing.T) {
+func TestTailCacheExpiresOldBatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cache, g := &tailCache{limit: 1 << 20}, &Segment{}
+		cached := func(at ident.Offset) bool { return len(cache.get(g, at, 100, Limit{Records: 1})) > 0 }
+		for at := range ident.Offset(3) {
+			cache.add(g, cachedBatch{at, at + 1, make([]byte, 100)})
+			tasks.Pause(t.Context(), tailExpiryInterval+1)
+			if !cached(at) || at > 0 && cached(at-1) {
+				t.Fatalf("after batch %d: it is cached: %v; the one before is cached: %v", at, cached(at), cached(at-1))
+			}
+		}
+		tasks.Pause(t.Context(), tailExpiryInterval)
+		if cached(2) || cache.bytes != 0 || cache.expiry != nil {
+			t.Errorf("an idle cache holds %d bytes and has the timer %v", cache.bytes, cache.expiry)
+		}
+	})
+}
+
+func TestTailCacheKeepsNewestBatches(t *testing.T) { synctest.Test(t, testTailCacheKeepsNewestBatches) }
+
+func testTailCacheKeepsNewestBatches(t *testing.T) {
 	const limit, largest = 64 << 10, 500
 	draw, cache := rand.New(rand.NewPCG(1, 0)), &tailCache{limit: limit}
 	segments := []*Segment{{}, {}, {}}

@@ -31,6 +31,24 @@ type Cache struct {
 // NewCache returns a Cache whose key maps use at most limit bytes.
 func NewCache(limit int64) *Cache { return &Cache{limit: limit} }
 
+// LimitShared limits the batches that readers share to the given size, or to the default if it is 0. It must be
+// called before the cache is used.
+func (h *Cache) LimitShared(bytes int64) { h.shared.limit = int(bytes) }
+
+// PositionBytes returns the size of the cached key maps.
+func (h *Cache) PositionBytes() int64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.bytes
+}
+
+// SharedBytes returns the size of the cached batches.
+func (h *Cache) SharedBytes() int64 {
+	h.shared.mu.Lock()
+	defer h.shared.mu.Unlock()
+	return int64(h.shared.bytes)
+}
+
 type segmentMap struct {
 	used uint64 // Cache.clock at last use; used and size are protected by Cache.mu
 	size int64

@@ -1,6 +1,7 @@
 package logreader
 
 import (
+	"cmp"
 	"slices"
 	"sort"
 	"sync"
@@ -18,14 +19,16 @@ import (
 // cache is small and short-lived: a member that lags far behind reads the log on its own.
 
 const (
-	// maxSharedBytes is the memory limit of the cache.
-	maxSharedBytes = 32 << 20
+	// defaultSharedBytes is the default memory limit of the cache.
+	defaultSharedBytes = 32 << 20
 	// sharedExpiryInterval is how often unused batches are evicted.
 	sharedExpiryInterval = 5 * time.Second
 )
 
 // sharedBatchCache caches unpacked batches for concurrent readers of a range. The zero value is ready to use.
 type sharedBatchCache struct {
+	limit int
+
 	mu     sync.Mutex
 	ranges map[rangeKey][]*sharedBatch
 	// order lists all cached batches in insertion order, which is also the eviction order.
@@ -127,7 +130,7 @@ func (p *sharedBatchCache) insert(b *sharedBatch) {
 	p.order = append(p.order, b)
 	p.bytes += b.size()
 	n := 0
-	for p.bytes > maxSharedBytes {
+	for p.bytes > cmp.Or(p.limit, defaultSharedBytes) {
 		p.remove(p.order[n])
 		n++
 	}

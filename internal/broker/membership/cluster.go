@@ -54,6 +54,8 @@ type Config struct {
 	// FoundAfter is how long an empty node waits for an existing cluster to dial it before it founds one. Servers use
 	// DefaultFoundAfter. Zero does not wait.
 	FoundAfter time.Duration
+	// SendQueueBytes limits the batches that are queued for one other broker. Default 64 MiB.
+	SendQueueBytes int
 	// Dial opens connections to other brokers. Default: TCP.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
@@ -137,7 +139,7 @@ func (c *Cluster) peerConfig() peer.Config {
 		Self:    peer.Remote{Store: c.Owner.Store, Process: c.Owner.Process, Name: c.cfg.Name},
 		Cluster: func() ident.Incarnation { return *c.id.Load() },
 		Written: c.Store.Written, Admit: c.progress.admit, Refused: c.onConnectError,
-		Vacant: c.empty, Sought: c.sightings.dialed, FoundVacant: c.invite,
+		Vacant: c.empty, Sought: c.sightings.dialed, FoundVacant: c.invite, BulkBytes: c.cfg.SendQueueBytes,
 		Secret: c.cfg.Secret, Secure: c.cfg.Secure, Handler: handler{c}, Dial: c.cfg.Dial, Log: c.Log, Registerer: c.Registry,
 	}
 }

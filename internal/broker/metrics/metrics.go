@@ -38,6 +38,8 @@ type Metrics struct {
 	log *slog.Logger
 	// lastDiskFullLog is the Unix time at which a full disk was last logged.
 	lastDiskFullLog atomic.Int64
+	// keysFull is true while the key indexes are at their limit.
+	keysFull atomic.Bool
 }
 
 // New creates the metrics and registers them with r.
@@ -151,5 +153,14 @@ func (m *Metrics) Limit(name string) {
 	now, last := time.Now().Unix(), m.lastDiskFullLog.Load()
 	if name == "disk_full" && now-last >= 60 && m.lastDiskFullLog.CompareAndSwap(last, now) {
 		m.log.Error("disk is full, rejecting appends until space is freed")
+	}
+}
+
+// KeyIndexes records the size of the key indexes, and logs a warning each time that they reach their limit.
+func (m *Metrics) KeyIndexes(bytes, limit int64) {
+	m.KeyMemory.Set(float64(bytes))
+	if full := bytes >= limit; !m.keysFull.Swap(full) && full {
+		m.log.Warn("key indexes have reached their share of the memory budget, rejecting new keys; raise memory or delete keys",
+			"bytes", bytes, "limit", limit)
 	}
 }

@@ -6,6 +6,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -17,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/broker/balancer"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
@@ -44,6 +46,9 @@ type Config struct {
 	Log *slog.Logger
 	// Registry receives the metrics. Default: a private registry.
 	Registry *prometheus.Registry
+	// Memory sizes the caches and buffers. A size that is set elsewhere in this Config overrides its share, and the
+	// defaults below apply only without a share.
+	Memory membudget.Shares
 	// Store configures the segment store.
 	Store storage.Config
 	// Exposed is set if other hosts can reach the broker without TLS or authentication. It is reported in the
@@ -112,21 +117,16 @@ func (c Config) withDefaults() Config {
 	if c.VnodeSnapshotBytes == 0 {
 		c.VnodeSnapshotBytes = multiraft.DefaultMaxSnapshotBytes
 	}
-	if c.WaitingBytes == 0 {
-		c.WaitingBytes = 64 << 20
-	}
 	if c.SnapshotBytes == 0 {
 		c.SnapshotBytes = 64 << 20
 	}
-	if c.ValueCacheBytes == 0 {
-		c.ValueCacheBytes = 64 << 20
-	}
-	if c.KeyIndexBytes == 0 {
-		c.KeyIndexBytes = 4 << 30
-	}
-	if c.HistoryBytes == 0 {
-		c.HistoryBytes = 256 << 20
-	}
+	m := &c.Memory
+	m.Waiting = cmp.Or(c.WaitingBytes, m.Waiting, 64<<20)
+	m.Values = cmp.Or(c.ValueCacheBytes, m.Values, 64<<20)
+	m.KeyIndex = cmp.Or(c.KeyIndexBytes, m.KeyIndex, 4<<30)
+	m.Positions = cmp.Or(c.HistoryBytes, m.Positions, 256<<20)
+	m.Tail = cmp.Or(c.Store.TailCacheBytes, m.Tail)
+	m.WriteQueue = cmp.Or(c.Store.QueueBytes, m.WriteQueue)
 	if c.BalanceInterval == 0 {
 		c.BalanceInterval = 5 * time.Second
 	}
@@ -185,6 +185,7 @@ func Open(cfg Config) (*Broker, error) {
 	b := &Broker{cfg: cfg, log: cfg.Log, metrics: metrics.New(cfg.Registry, cfg.Log), clock: membership.NewClock(cfg.Clock)}
 	storeConfig := cfg.Store
 	storeConfig.Observer, storeConfig.Log = b.metrics, cfg.Log
+	storeConfig.TailCacheBytes, storeConfig.QueueBytes = cfg.Memory.Tail, cfg.Memory.WriteQueue
 	store, err := storage.Open(cfg.FS, cfg.Dir, storeConfig)
 	if err != nil {
 		return nil, err
@@ -194,10 +195,11 @@ func Open(cfg Config) (*Broker, error) {
 	b.members = membership.NewMembers(b.owner.Store, cfg.Cluster == nil)
 	b.Manager = topics.New(topics.Config{
 		Owner: b.owner, Store: store, Members: b.members, Clock: b.clock, Log: b.log, Metrics: b.metrics, RetentionHolds: b.retentionHolds,
-		MaxTopics: cfg.MaxTopics, WaitingBytes: cfg.WaitingBytes, SnapshotBytes: cfg.SnapshotBytes,
-		HistoryBytes: cfg.HistoryBytes, KeyIndexBytes: cfg.KeyIndexBytes, CompactRate: cfg.CompactRate, MaintenanceInterval: cfg.MaintenanceInterval,
+		MaxTopics: cfg.MaxTopics, WaitingBytes: cfg.Memory.Waiting, SnapshotBytes: cfg.SnapshotBytes,
+		HistoryBytes: cfg.Memory.Positions, KeyIndexBytes: cfg.Memory.KeyIndex, CompactRate: cfg.CompactRate, MaintenanceInterval: cfg.MaintenanceInterval,
 	})
-	b.Store = kv.New(b.Manager, cfg.ValueCacheBytes)
+	b.ReadCache().LimitShared(cfg.Memory.SharedReads)
+	b.Store = kv.New(b.Manager, cfg.Memory.Values)
 	controlConfig := controlplane.Config{Clock: cfg.Clock, Log: cfg.Log, Changed: b.catalogChanged, Voters: []ident.StoreID{store.Identity()}}
 	if cfg.Cluster != nil {
 		if b.cluster, err = b.newCluster(*cfg.Cluster); err != nil {
@@ -239,6 +241,7 @@ func Open(cfg Config) (*Broker, error) {
 	if cfg.ScrubInterval > 0 {
 		b.Spawn(b.scrub)
 	}
+	b.reportBudget()
 	r := store.Recovery()
 	b.log.Info("store open", "store", store.Identity(), "segments", r.Segments, "topics", served,
 		"replayed_rounds", r.Rounds, "replayed_bytes", r.Replayed, "kept_bytes", r.Kept, "torn_bytes", r.Torn, "took", r.Took)
@@ -247,6 +250,7 @@ func Open(cfg Config) (*Broker, error) {
 
 // newCluster creates the broker's cluster membership. Open starts it later.
 func (b *Broker) newCluster(cfg ClusterConfig) (*membership.Cluster, error) {
+	cfg.SendQueueBytes = int(b.cfg.Memory.PeerQueue)
 	return membership.New(membership.Broker{
 		Owner: b.owner, Store: b.store, Members: b.members, Clock: b.clock, Log: b.log, Registry: b.cfg.Registry,
 		Context: b.Context(), Go: func(f func()) { b.Spawn(f) }, Propose: b.Propose, Requests: peerHandler{b},

@@ -1,8 +1,10 @@
 package topics
 
+import "github.com/quirelog/quire/internal/broker/logreader"
+
 // The key indexes of caches, counters and indexed logs are held in memory. Their total size is tracked
 // incrementally and recomputed at each full maintenance scan. Once it reaches Config.KeyIndexBytes, new keys
-// are rejected and no new follower index is built in the background.
+// are rejected and no new follower index is built. Existing keys are never affected.
 
 // recomputeKeyMemory sets the total size of the key indexes from the per-range sizes, and updates the metric.
 func (b *Manager) recomputeKeyMemory(topics []*Topic) {
@@ -13,8 +15,14 @@ func (b *Manager) recomputeKeyMemory(topics []*Topic) {
 		}
 	}
 	b.keyMemory.Store(sum)
-	b.metrics.KeyMemory.Set(float64(sum))
+	b.metrics.KeyIndexes(sum, b.cfg.KeyIndexBytes)
 }
+
+// KeyIndexBytes returns the estimated size of all key indexes.
+func (b *Manager) KeyIndexBytes() int64 { return b.keyMemory.Load() }
+
+// ReadCache returns the broker-wide read caches.
+func (b *Manager) ReadCache() *logreader.Cache { return b.maps }
 
 // keyMemoryFull reports whether the key indexes have reached Config.KeyIndexBytes.
 func (b *Manager) keyMemoryFull() bool { return b.keyMemory.Load() >= b.cfg.KeyIndexBytes }

@@ -21,22 +21,24 @@ type followerIndex struct {
 	totalMemory *atomic.Int64
 
 	mu sync.Mutex
+	// evictedBytes is the size that the index had when it was last dropped for lack of memory.
+	evictedBytes int64
 	leader.Follower
 }
 
 // FindStale looks up a key in the follower index, and reports whether the range holds counters. ok is false if
 // the caller must use the leader's index instead: this store is the leader, has no replica of the open segment,
-// or cannot read the log.
+// has no memory for the index, or cannot read the log.
 func (r *Range) FindStale(key []byte, version keyindex.Version) (f leader.Found, isCounter, ok bool) {
 	s := &r.followerIndex
 	s.mu.Lock()
-	defer s.mu.Unlock()
+	defer s.unlock()
 	x := r.recovery()
 	end, ok := r.followerCommit(x.Range)
 	if !ok && r.awaitsOpenSegment(x.Range) {
 		end, ok = x.Range.Open.Base, true
 	}
-	if !ok || s.Follow(&x, end, r.b.maps) != nil {
+	if !ok || !s.fits(r.b.cfg.KeyIndexBytes) || s.Follow(&x, end, r.b.maps) != nil {
 		return f, false, false
 	}
 	keys := s.Keys(r.t.Info(), r.id)
@@ -59,7 +61,7 @@ func (r *Range) catchUpFollowerIndex() {
 		return
 	}
 	end, ok := r.followerCommit(cr)
-	if !ok || !s.Behind(cr, end) || !s.Known() && r.b.keyMemoryFull() {
+	if !ok || !s.fits(r.b.cfg.KeyIndexBytes) || !s.Behind(cr, end) {
 		s.unlock()
 		return
 	}
@@ -71,10 +73,27 @@ func (r *Range) catchUpFollowerIndex() {
 	}, s.unlock)
 }
 
+// fits reports whether the index may be built or extended under the broker's limit for all key indexes. A leader
+// with a larger limit can make the index grow indefinitely, so fits drops it if the total exceeds the limit by a
+// quarter. It is built again when there is room for its last size. The caller must hold s.mu.
+func (s *followerIndex) fits(limit int64) bool {
+	total := s.totalMemory.Load()
+	if !s.Known() {
+		return total+s.evictedBytes < limit
+	}
+	if total <= limit+limit/4 {
+		return true
+	}
+	s.evictedBytes = s.Memory()
+	s.Drop()
+	return false
+}
+
 // unlock updates the memory accounting and releases s.mu.
 func (s *followerIndex) unlock() {
-	n := s.Memory()
-	s.totalMemory.Add(n - s.memory.Swap(n))
+	if n := s.Memory(); n != s.memory.Load() {
+		s.totalMemory.Add(n - s.memory.Swap(n))
+	}
 	s.mu.Unlock()
 }
 

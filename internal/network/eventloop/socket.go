@@ -19,6 +19,8 @@ type Socket struct {
 	in, out       ioCall
 	// reader is the event loop member that reads the socket, if any. Only the reading goroutine accesses it.
 	reader *Member
+	// slot is released when the socket is closed.
+	slot connSlot
 
 	mu sync.Mutex
 	// conn and raw are closed while member is set, that is, while the socket is in an event loop. See detach.
@@ -162,6 +164,9 @@ func (s *Socket) tryWriteLocked(b []byte) int {
 
 // Close takes the socket out of its event loop, if any, and closes it.
 func (s *Socket) Close() error {
+	if s.slot.release != nil {
+		defer s.slot.release()
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.attachLocked()

@@ -1,50 +1,63 @@
 package daemon
 
 import (
-	"context"
-	"runtime/debug"
-	"runtime/metrics"
-	"time"
+	"math"
+	"net"
 
-	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/KimMachineGun/automemlimit/memlimit"
+
+	"github.com/quirelog/quire/internal/base/membudget"
+	"github.com/quirelog/quire/internal/network/eventloop"
+	"github.com/quirelog/quire/internal/server/redis"
+	"github.com/quirelog/quire/internal/storage"
 )
 
-const (
-	// The process counts as idle if it allocates less than idleBytes during one idleCheckInterval.
-	idleCheckInterval = 2 * time.Second
-	idleBytes         = 4 << 20
-	// Memory is released only if the process has allocated more than minReleaseBytes since the last release,
-	// and holds that much beyond its live heap.
-	minReleaseBytes = 256 << 20
-)
-
-// memory holds the runtime's heap statistics, in bytes.
-type memory struct{ allocated, live, held uint64 }
-
-func readMemory() memory {
-	s := []metrics.Sample{
-		{Name: "/gc/heap/allocs:bytes"},
-		{Name: "/gc/heap/live:bytes"},
-		{Name: "/memory/classes/heap/objects:bytes"},
-		{Name: "/memory/classes/heap/free:bytes"},
+// DefaultMemory returns the shares of the budget that follows from the limit of the process's container or the size
+// of the machine. If neither is known, all components use their own defaults.
+func DefaultMemory(servers membudget.Servers) membudget.Shares {
+	available := uint64(math.MaxInt64)
+	for _, source := range []memlimit.Provider{memlimit.FromCgroup, memlimit.FromSystem} {
+		if n, err := source(); err == nil && n > 0 {
+			available = min(available, n)
+		}
 	}
-	metrics.Read(s)
-	return memory{s[0].Value.Uint64(), s[1].Value.Uint64(), s[2].Value.Uint64() + s[3].Value.Uint64()}
+	if available == math.MaxInt64 {
+		return membudget.Shares{}
+	}
+	return membudget.Default(int64(available), servers)
 }
 
-// ReleaseMemory returns unused heap memory to the operating system whenever the process becomes idle after a
-// burst of work. The runtime would otherwise keep twice the live heap indefinitely. It runs until ctx is
-// canceled, and is meant for a process that only runs a broker.
-func ReleaseMemory(ctx context.Context) { releaseMemory(ctx, readMemory, debug.FreeOSMemory) }
+// connectionLimit returns the limit of client connections on all ports together. The store may use half of the
+// process's file descriptors, and 64 more are kept for peers, the journal and rejecting connections.
+func connectionLimit(files int, memory membudget.Shares) int {
+	n := max(files/2-64, 16)
+	if memory.Connections > 0 {
+		return min(n, int(memory.Connections/membudget.ConnectionBytes))
+	}
+	return n
+}
 
-func releaseMemory(ctx context.Context, read func() memory, release func()) {
-	var last, released uint64
-	for tasks.Pause(ctx, idleCheckInterval); ctx.Err() == nil; tasks.Pause(ctx, idleCheckInterval) {
-		m := read()
-		if m.allocated-last < idleBytes && m.allocated-released > minReleaseBytes && m.held > m.live+minReleaseBytes {
-			release()
-			released = m.allocated
+// limitConnections applies one connection limit to all client listeners, and returns it.
+func (d *daemon) limitConnections() int {
+	limit := eventloop.NewConnLimit(connectionLimit(storage.ProcessFiles(), d.cfg.Node.Memory))
+	for _, ln := range []*net.Listener{&d.nativeListener, &d.httpListener, &d.redisListener} {
+		if *ln != nil {
+			*ln = limit.Listen(*ln)
 		}
-		last = m.allocated
+	}
+	d.broker.ReportMemory("connections", func() int64 { return int64(limit.Open()) * membudget.ConnectionBytes })
+	return limit.Max()
+}
+
+// sizeRedis applies the memory budget to the Redis server's configuration.
+func (d *daemon) sizeRedis(cfg *redis.Config) {
+	cfg.CommandMemory = d.cfg.Node.Memory.Redis
+}
+
+// reportMemory exports the memory use of the running servers.
+func (d *daemon) reportMemory() {
+	d.broker.ReportMemory("read_ahead", d.coordinator.ReadAheadBytes)
+	if d.redis != nil {
+		d.broker.ReportMemory("redis", d.redis.CommandBytes)
 	}
 }

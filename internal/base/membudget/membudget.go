@@ -1,0 +1,153 @@
+// Package membudget divides a broker's memory budget among its caches and buffers. It only computes sizes; each
+// component enforces its own share.
+package membudget
+
+import (
+	"math"
+
+	"github.com/quirelog/quire/status"
+)
+
+const (
+	mib = 1 << 20
+	gib = 1 << 30
+
+	// ConnectionBytes is the allowance for one client connection: its goroutine stacks and its fixed buffers.
+	// Large requests and responses are charged to the share of their server.
+	ConnectionBytes = 48 << 10
+	// maxConnections is the sum of the limits of the native, Redis and HTTP servers.
+	maxConnections = 22_500
+)
+
+// Servers lists the optional servers that a broker runs. The others get no share.
+type Servers struct{ HTTP, Redis bool }
+
+// Minimum returns the smallest budget in which each server can still process its largest request.
+func (s Servers) Minimum() int64 {
+	if s.Redis {
+		return 256 * mib
+	}
+	return 128 * mib
+}
+
+// Shares holds the size limits, in bytes, that follow from a budget. In the zero value, all components use their
+// own defaults.
+type Shares struct {
+	// Total is the budget.
+	Total int64
+
+	// KeyIndex is for the key indexes of leaders and followers.
+	KeyIndex int64
+	// Values, Tail and Positions are for the caches of values, of the newest batches, and of key positions in logs.
+	Values, Tail, Positions int64
+	// SharedReads is for batches that the members of a group share, and ReadAhead for the prefetched records of queues.
+	SharedReads, ReadAhead int64
+	// Connections is for the fixed cost of client connections, at ConnectionBytes each.
+	Connections int64
+	// NativeRequests, NativeResponses, HTTP and Redis are for requests and responses in flight.
+	NativeRequests, NativeResponses, HTTP, Redis int64
+	// RedisStreams is for the state of loaded Redis streams.
+	RedisStreams int64
+
+	// WriteQueue, Waiting and PeerQueue limit the batches that are queued for the disk, for an open segment and for
+	// one other node. Those batches belong to requests in flight, so these limits are not shares of their own.
+	WriteQueue, Waiting, PeerQueue int64
+}
+
+// Divide returns the shares of a budget of total bytes. Their sum does not exceed the budget. It fails with
+// status.UsageError if the budget is below the minimum.
+func Divide(total int64, servers Servers) (Shares, error) {
+	if least := servers.Minimum(); total < least {
+		reason := ""
+		if servers.Redis {
+			reason = " with the Redis port"
+		}
+		return Shares{}, status.New(status.UsageError, "memory must be at least %dMiB%s, got %d bytes", least/mib, reason, total)
+	}
+	return divide(total, servers), nil
+}
+
+func divide(total int64, servers Servers) Shares {
+	var sum int64
+	part := func(per128, least, most int64) int64 { return min(max(total/128*per128, least), most) }
+	share := func(per128, least, most int64) int64 {
+		n := part(per128, least, most)
+		sum += n
+		return n
+	}
+	// A server's lower bound fits its largest request. More than an upper bound would not make the broker faster.
+	s := Shares{
+		Total:           total,
+		Values:          share(8, 0, math.MaxInt64),
+		Tail:            share(3, 0, 64*mib),
+		Positions:       share(3, 0, gib),
+		SharedReads:     share(2, 0, 32*mib),
+		ReadAhead:       share(3, 0, 64*mib),
+		Connections:     share(12, 0, maxConnections*ConnectionBytes),
+		NativeRequests:  share(8, 16*mib, gib),
+		NativeResponses: share(8, 16*mib, gib),
+		WriteQueue:      part(48, 0, 256*mib),
+		Waiting:         part(32, 0, 64*mib),
+		PeerQueue:       part(8, 16*mib, 64*mib),
+	}
+	if servers.HTTP {
+		s.HTTP = share(8, 24*mib, 512*mib)
+	}
+	if servers.Redis {
+		s.Redis = share(12, 66*mib, gib)
+		s.RedisStreams = share(4, 0, math.MaxInt64)
+	}
+	// Where the budget allows it, a quarter stays free for the catalog, the runtime and garbage.
+	s.KeyIndex = max(total/4*3-sum, total/4)
+	return s
+}
+
+// Default returns the shares of a broker without a configured budget that may use the given memory, which is its
+// container's limit or the size of the machine. It never fails: with too little memory, the shares are those of
+// the minimum budget.
+//
+// The budget is four fifths of the available memory. Two shares differ from those of Divide, because the operator
+// has not dedicated the machine to the broker or planned for a key limit. The value cache stays small. And key
+// indexes may use up to two thirds of the budget, on the assumption that the buffers are not all full at once.
+func Default(available int64, servers Servers) Shares {
+	total := available / 5 * 4
+	s := divide(max(total, servers.Minimum()), servers)
+	s.Total = total
+	s.KeyIndex = max(s.KeyIndex, min(total/3*2, 4*gib))
+	if s.Values = min(s.Values, 256*mib); !servers.Redis {
+		s.Values = min(s.Values, 64*mib)
+	}
+	return s
+}
+
+// Share is one named share. The name appears in logs and metrics.
+type Share struct {
+	Name  string
+	Bytes int64
+}
+
+// List returns the shares that are not zero.
+func (s Shares) List() (list []Share) {
+	for _, share := range []Share{
+		{"key_index", s.KeyIndex},
+		{"values", s.Values},
+		{"tail", s.Tail},
+		{"positions", s.Positions},
+		{"shared_reads", s.SharedReads},
+		{"read_ahead", s.ReadAhead},
+		{"connections", s.Connections},
+		{"native_requests", s.NativeRequests},
+		{"native_responses", s.NativeResponses},
+		{"http", s.HTTP},
+		{"redis", s.Redis},
+		{"redis_streams", s.RedisStreams},
+	} {
+		if share.Bytes > 0 {
+			list = append(list, share)
+		}
+	}
+	return list
+}
+
+// PerConnection returns how much of a native server's share one connection may use, or 0 for the default.
+func PerConnection(share int64) int64 { return min(share, max(share/4, 16*mib), 64*mib) }
