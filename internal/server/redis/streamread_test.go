@@ -67,3 +67,17 @@ func TestStreamRepliesAreLimited(t *testing.T) {
 		c.expect("xinfo stream small full count 0", tooLarge)
 	})
 }
+
+func TestDeletedStreamUnblocksGroupReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		broker := openBroker(t)
+		reader, other := newServer(t, Config{Broker: broker}), newServer(t, Config{Broker: broker})
+		other.expect("xgroup create s g $ mkstream", "OK")
+		reader.send("xreadgroup group g ann block 0 streams s >")
+		<-time.After(time.Second)
+		other.expect("del s", "1")
+		if got := reader.read(); !strings.HasPrefix(got, "-NOGROUP") || !strings.HasSuffix(got, "no longer exists") {
+			t.Errorf("got %s, want NOGROUP for a deleted stream", got)
+		}
+	})
+}

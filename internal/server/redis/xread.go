@@ -282,11 +282,12 @@ func (r *xreadArgs) readAfter(t *streamTxn, i int, after redisstream.ID, count i
 // findGroup returns the group in stream number i. If there is none, it writes an error and returns nil.
 func (r *xreadArgs) findGroup(t *streamTxn, i int) *redisstream.Group {
 	g := t.Group(r.group)
-	switch {
-	case g == nil && r.waited && !t.Exists:
-		t.out.fail("UNBLOCKED the stream key no longer exists")
-	case g == nil:
-		t.out.fail("NOGROUP No such key '" + string(r.keys[i]) + "' or consumer group '" + r.group + "' in XREADGROUP with GROUP option")
+	if g == nil {
+		fault := "NOGROUP No such key '" + string(r.keys[i]) + "' or consumer group '" + r.group + "' in XREADGROUP with GROUP option"
+		if r.waited && !t.Exists {
+			fault += ": the stream key no longer exists"
+		}
+		t.out.fail(fault)
 	}
 	return g
 }
