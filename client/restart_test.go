@@ -16,6 +16,7 @@ import (
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/server/native"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/record"
@@ -53,7 +54,7 @@ func (r *restartable) start() {
 		r.t.Fatal(err)
 	}
 	r.coordinator = coordinator.New(r.node, coordinator.Config{})
-	if r.server, err = native.New(native.Node(r.node, r.coordinator), native.Config{}); err != nil {
+	if r.server, err = native.New(api.New(api.Config{Backend: api.NodeBackend(r.node, r.coordinator)}), native.Config{}); err != nil {
 		r.t.Fatal(err)
 	}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")

@@ -1,10 +1,6 @@
-// Package authz authenticates clients and enforces their permissions. It keeps a snapshot of the identities in
-// the catalog, and gives each authenticated client a Broker that permits only what package access allows.
-//
-// The native and HTTP servers serve requests through that Broker, so a handler cannot forget the authorization
-// check. The Redis server checks permissions itself (decision 036).
-// Broker spells out each method instead of embedding the real broker, so code that uses a new method does not
-// compile until its authorization has been written.
+// Package authz authenticates clients, and stores their identities and the audit log. It keeps a snapshot of the
+// identities in the catalog, and gives each client a Session with its permissions and quota accounts. Package api
+// applies them to requests.
 package authz
 
 import (
@@ -12,7 +8,6 @@ import (
 	"context"
 	"log/slog"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,11 +17,8 @@ import (
 	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/auth/oidc"
 	"github.com/quirelog/quire/internal/auth/quota"
-	"github.com/quirelog/quire/internal/auth/readtoken"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
-	"github.com/quirelog/quire/internal/broker/node"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/status"
@@ -53,13 +45,6 @@ type Catalog interface {
 type Provider interface {
 	// Verify returns the name of the token's holder and the token's expiry.
 	Verify(ctx context.Context, token string) (name string, ends time.Time, err error)
-}
-
-// Coordinator serves group and queue requests.
-type Coordinator interface {
-	Handle(ctx context.Context, t wire.Type, request wire.Message) (wire.Message, error)
-	// Begin is the non-blocking fast path. If it returns nil, the caller must use Handle.
-	Begin(request wire.Message) *wire.PendingResponse
 }
 
 // Guard authenticates clients and tracks their sessions. It must be closed after use.
@@ -161,39 +146,19 @@ func (g *Guard) reload() <-chan struct{} {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for s := range g.sessions {
-		if who, _, err := next.authenticate(s.name, s.token, g.clock()); err != nil || !s.Broker.sameAccess(restrict(who, s.Scope), next) {
+		if who, _, err := next.authenticate(s.name, s.token, g.clock()); err != nil || !s.sameAccess(restrict(who, s.Scope), next) {
 			s.end()
 		}
 	}
 	return changed
 }
 
-// Session is the login of an authenticated client.
-type Session struct {
-	// Broker serves the client's requests, subject to its permissions.
-	Broker *Broker
-	// Over is canceled when the client's credentials expire or are revoked, or its permissions or quotas
-	// change.
-	Over context.Context
-	// Scope is set if the client logged in with a read token.
-	Scope *readtoken.Scope
-
-	guard *Guard
-
-	name string
-	// token is the hash of the login token, or nil if a certificate or an identity provider authenticated the
-	// client.
-	token *acl.Hash
-	// expires is when the credentials expire, or zero for never.
-	expires time.Time
-	end     context.CancelFunc
-}
-
 // Login authenticates a client and returns its session, which the caller must close. A failure is audited, and
 // delayed if the host has failed repeatedly.
-func (g *Guard) Login(claim tlsconf.Credentials, b *node.Broker, c Coordinator) (*Session, error) {
-	s := &Session{guard: g}
-	err := g.login(s, claim, b, c)
+func (g *Guard) Login(claim tlsconf.Credentials, _ ...any) (*Session, error) {
+	s := &Session{guard: g, from: claim.From}
+	s.Broker = s
+	err := g.login(s, claim)
 	if err != nil {
 		if g.provider != nil && oidc.IsToken(claim.Login) {
 			g.loginLog.failed(g.clock(), claim.From, s.name, err)
@@ -212,7 +177,7 @@ func (g *Guard) Login(claim tlsconf.Credentials, b *node.Broker, c Coordinator) 
 
 // login checks the credentials in claim and opens s. After a failure, s.name is set if the credentials yielded
 // a name.
-func (g *Guard) login(s *Session, claim tlsconf.Credentials, b *node.Broker, c Coordinator) error {
+func (g *Guard) login(s *Session, claim tlsconf.Credentials) error {
 	var ends time.Time // expiry of a read token or a provider's token
 	switch {
 	case claim.ReadToken != "":
@@ -244,13 +209,13 @@ func (g *Guard) login(s *Session, claim tlsconf.Credentials, b *node.Broker, c C
 	if err != nil {
 		return err
 	}
-	who = restrict(who, s.Scope)
+	who = restrict(who, s.Scope).Until(expires)
 	meter := acl.meter(who)
 	if err := meter.Connect(); err != nil {
 		return err
 	}
 	s.expires = earliest(expires, ends)
-	if s.Broker = (&Broker{g, b, c, who, claim.From, meter}); s.expires.IsZero() {
+	if s.principal, s.meter = who, meter; s.expires.IsZero() {
 		s.Over, s.end = context.WithCancel(context.Background())
 	} else {
 		s.Over, s.end = context.WithTimeout(context.Background(), s.expires.Sub(now))
@@ -263,17 +228,6 @@ func (g *Guard) login(s *Session, claim tlsconf.Credentials, b *node.Broker, c C
 		}
 	}
 	return nil
-}
-
-// Close ends the session.
-func (s *Session) Close() {
-	s.end()
-	s.guard.mu.Lock()
-	defer s.guard.mu.Unlock()
-	if _, open := s.guard.sessions[s]; open {
-		delete(s.guard.sessions, s)
-		s.Broker.meter.Disconnect()
-	}
 }
 
 // aclSnapshot is an immutable snapshot of all identities, roles and tenants, and the certificate authority.
@@ -332,11 +286,7 @@ func buildSnapshot(old *aclSnapshot, entries []*catalog.Access, token ident.Inca
 		}
 		b.entries[a.Name] = &entry{source: a, identity: identity}
 	}
-	for name, e := range b.entries {
-		if name, ok := strings.CutPrefix(name, identityPrefix); ok {
-			e.principal = e.identity.Principal(name, b.role)
-		}
-	}
+	b.buildPrincipals()
 	return b
 }
 

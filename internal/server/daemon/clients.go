@@ -1,27 +1,20 @@
 package daemon
 
 import (
-	"context"
 	"sync/atomic"
 
 	"github.com/quirelog/quire/internal/auth/acl"
-	"github.com/quirelog/quire/internal/broker/coordinator"
-	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
-	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/internal/server/authz"
-	httpfront "github.com/quirelog/quire/internal/server/http"
-	"github.com/quirelog/quire/internal/server/native"
 	"github.com/quirelog/quire/internal/server/redis"
 	"github.com/quirelog/quire/status"
 )
 
-// authenticator logs clients in, and adapts the resulting session to each server's Login type.
+// authenticator logs clients in once the node is able to.
 type authenticator struct {
 	guard  *authz.Guard
 	broker *node.Broker
-	coord  *coordinator.Coordinator
 	// catalogSynced is true once this node has caught up with the catalog. Until then it may not know a
 	// recently created token.
 	catalogSynced *atomic.Bool
@@ -44,43 +37,7 @@ func (c authenticator) login(claim tlsconf.Credentials) (*authz.Session, error) 
 	if !c.catalogSynced.Load() {
 		return nil, errStarting
 	}
-	return c.guard.Login(claim, c.broker, c.coord)
-}
-
-// unrestricted returns the broker without authorization checks, for a server that does not require
-// authentication.
-func (c authenticator) unrestricted() native.Broker {
-	return unrestrictedBroker{native.Node(c.broker, c.coord), c.guard}
-}
-
-type unrestrictedBroker struct {
-	native.Broker
-	guard *authz.Guard
-}
-
-// Access serves access requests without authorization, since every client already has full access.
-func (o unrestrictedBroker) Access(ctx context.Context, q *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
-	return o.guard.HandleAccess(ctx, nil, q)
-}
-
-func (c authenticator) native(claim tlsconf.Credentials) (native.Login, error) {
-	s, err := c.login(claim)
-	if err != nil {
-		return native.Login{}, err
-	}
-	return native.Login{Broker: nativeAdapter{s.Broker}, Meter: s.Broker.Meter(), Over: s.Over, Done: s.Close}, nil
-}
-
-func (c authenticator) http(claim tlsconf.Credentials) (httpfront.Login, error) {
-	s, err := c.login(claim)
-	if err != nil {
-		return httpfront.Login{}, err
-	}
-	who := s.Broker.Principal()
-	return httpfront.Login{
-		Broker: s.Broker, Coordinator: s.Broker, Monitor: who.Monitor, Admin: who.Admin, Over: s.Over, Done: s.Close,
-		Tenant: who.Tenant, Meter: s.Broker.Meter(), ReadScope: s.Scope, NewReadToken: s.NewReadToken,
-	}, nil
+	return c.guard.Login(claim)
 }
 
 func (c authenticator) redis(claim tlsconf.Credentials) (redis.Login, error) {
@@ -88,21 +45,10 @@ func (c authenticator) redis(claim tlsconf.Credentials) (redis.Login, error) {
 	if err != nil {
 		return redis.Login{}, err
 	}
-	return redis.Login{Tenant: s.Broker.Principal().Tenant, Meter: s.Broker.Meter(), Over: s.Over, Done: s.Close, May: func(change bool, topic string) error {
+	return redis.Login{Name: s.Principal().Name, Tenant: s.Principal().Tenant, Meter: s.Meter(), Over: s.Over, Done: s.Close, May: func(change bool, topic string) error {
 		if change {
-			return s.Broker.Authorize(acl.Write, topic)
+			return s.Authorize(acl.Write, topic)
 		}
-		return s.Broker.Authorize(acl.Read, topic)
+		return s.Authorize(acl.Read, topic)
 	}}, nil
-}
-
-// nativeAdapter adapts the return type of authz.Broker.Subscribe to the native server's interface.
-type nativeAdapter struct{ *authz.Broker }
-
-func (b nativeAdapter) Subscribe(ctx context.Context, req logreader.SubscribeRequest) (native.Subscription, error) {
-	s, err := b.Broker.Subscribe(ctx, req)
-	if err != nil {
-		return nil, err
-	}
-	return s, nil
 }

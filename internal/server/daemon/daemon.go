@@ -19,6 +19,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/server/authz"
 	httpfront "github.com/quirelog/quire/internal/server/http"
 	"github.com/quirelog/quire/internal/server/native"
@@ -172,6 +173,7 @@ type daemon struct {
 	nativeListener, httpListener, redisListener, peerListener net.Listener
 
 	coordinator *coordinator.Coordinator
+	service     *api.Service
 
 	native  *native.Server
 	http    *httpfront.Server

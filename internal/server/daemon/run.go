@@ -9,6 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/server/authz"
 	httpfront "github.com/quirelog/quire/internal/server/http"
 	"github.com/quirelog/quire/internal/server/native"
@@ -32,7 +33,13 @@ func (d *daemon) serve() (err error) {
 		guarded.Provider = d.provider
 	}
 	d.guard = authz.New(guarded)
-	known := authenticator{d.guard, d.broker, d.coordinator, &d.catalogSynced}
+	d.coordinator.SetQuotas(d.guard)
+	known := authenticator{d.guard, d.broker, &d.catalogSynced}
+	service := api.Config{Backend: api.NodeBackend(d.broker, d.coordinator), Guard: d.guard}
+	if d.authRequired {
+		service.Authenticate = known.login
+	}
+	d.service = api.New(service)
 	for _, open := range []func(authenticator) error{d.openGuard, d.openHTTP, d.openNative, d.openRedis} {
 		if err := open(known); err != nil {
 			d.guard.Close()
@@ -69,30 +76,29 @@ func (d *daemon) openHTTP(c authenticator) error {
 		return err
 	}
 	cfg := httpfront.Config{
-		Broker: d.broker, Coordinator: d.coordinator, Metrics: d.cfg.Node.Registry, Registerer: d.cfg.Node.Registry, Log: d.cfg.Node.Log,
+		Service: d.service, Metrics: d.cfg.Node.Registry, Registerer: d.cfg.Node.Registry, Log: d.cfg.Node.Log,
 		MaxConnections: max(maxClients(storage.ProcessFiles())/4, 256),
 		// If the native server is local only, so is the HTTP API. Other hosts can still read the metrics.
 		Local: local,
 		Hosts: d.cfg.HTTPHosts, Origins: d.cfg.HTTPOrigins,
 	}
 	if d.authRequired {
-		cfg.Local, cfg.TLS, cfg.Login, cfg.Throttle = false, d.certs.Config(), c.http, d.guard.Throttle()
+		cfg.Local, cfg.TLS, cfg.Throttle = false, d.certs.Config(), d.guard.Throttle()
 		cfg.Ready = c.ready
 	}
 	d.http, err = httpfront.New(cfg)
 	return err
 }
 
-func (d *daemon) openNative(c authenticator) (err error) {
+func (d *daemon) openNative(authenticator) (err error) {
 	cfg := native.Config{
 		Name: d.cfg.Name, Log: d.cfg.Node.Log, Registerer: d.cfg.Node.Registry,
 		MaxConnections: maxClients(storage.ProcessFiles()),
 	}
 	if d.authRequired {
-		cfg.Login = c.native
 		d.nativeListener = d.withTLS(d.nativeListener)
 	}
-	d.native, err = native.New(c.unrestricted(), cfg)
+	d.native, err = native.New(d.service, cfg)
 	return err
 }
 
@@ -147,13 +153,13 @@ func (d *daemon) wait(ctx context.Context) error {
 }
 
 // stop shuts the daemon down gracefully, giving in-flight requests up to DrainTimeout. The HTTP server reports
-// that it is draining from the start, so that no new clients are sent here, but serves health and metrics until
+// that it is draining from the start, so that no new clients are sent here, but serves requests until
 // the end.
 func (d *daemon) stop() {
 	ctx, cancel := context.WithTimeout(context.Background(), DrainTimeout)
 	defer cancel()
 	if d.http != nil {
-		d.http.Drain()
+		d.http.PrepareShutdown()
 	}
 	if d.broker.Err() == nil {
 		moving, stop := context.WithTimeout(ctx, HandOverTimeout)

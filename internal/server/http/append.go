@@ -6,35 +6,27 @@ import (
 	"mime"
 	"net/http"
 	"strings"
-	"sync"
 	"time"
 
-	"github.com/quirelog/quire/internal/broker/topics"
-	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/jsonl"
-	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
 
-// builders pools batch builders so that their buffers are reused.
-var builders = sync.Pool{New: func() any { return batch.NewBuilder(batch.Options{}) }}
-
 // append handles a POST of records. The body is either a single value or JSON Lines with one record per line.
 func (q *request) append() error {
-	t, err := q.broker.Lookup(q.topic)
+	t, err := q.lookup(api.MayWrite)
 	if err != nil {
 		return err
 	}
-	info := t.Info()
-	if info.Type == catalog.Counter {
+	if t.Type == api.CounterTopic {
 		return status.New(status.WrongTopicType, "cannot append records to counter topic %q: use the add operation on its keys", q.topic)
 	}
 	if isLines(q.Header.Get("Content-Type")) {
-		return q.appendLines(info)
+		return q.appendLines()
 	}
-	return q.appendValue(int(info.Settings.MaxValueBytes), info.Settings.KeyIndex)
+	return q.appendValue(int(t.Settings.MaxValueBytes), t.Settings.KeyIndex)
 }
 
 // isLines reports whether a content type denotes JSON Lines. A body of any other type is an opaque value.
@@ -51,14 +43,7 @@ func (q *request) appendValue(maxBytes int, indexed bool) error {
 	if err != nil {
 		return err
 	}
-	id, err := q.idempotencyKey()
-	if err != nil {
-		return err
-	}
-	if id != "" {
-		rec.Headers = append(rec.Headers, record.MessageID(id))
-	}
-	by, err := q.producer()
+	opts, err := q.writeOptions()
 	if err != nil {
 		return err
 	}
@@ -68,16 +53,9 @@ func (q *request) appendValue(maxBytes int, indexed bool) error {
 	}
 	defer release()
 	rec.Value = value
-	var res leader.Result
-	err = q.writeIf(rec.Key, func(cond leader.Condition) error {
-		b, err := singleRecordBatch(&rec, by)
-		if err == nil {
-			res, err = q.produce(topics.ProduceRequest{Topic: q.topic, Batch: b, If: cond, Fence: true})
-		}
-		return err
-	})
+	res, err := q.session.Log().Append(q.Context(), q.topic, &rec, opts)
 	if err != nil {
-		return err
+		return q.asPrecondition(err)
 	}
 	line := jsonl.AppendTime([]byte(`{"records":1,"append_time":`), res.AppendTime.Time())
 	if res.Duplicate {
@@ -90,22 +68,6 @@ func (q *request) appendValue(maxBytes int, indexed bool) error {
 	}
 	q.reportDeduplication(res.Duplicate, res.ShortWindow)
 	return q.writeJSONBytes(append(appendWindowWarning(line, res.ShortWindow), '}', '\n'))
-}
-
-// singleRecordBatch encodes rec as a batch. If by is not nil, the batch carries its producer ID and sequence
-// number.
-func singleRecordBatch(rec *record.Record, by *batch.Producer) ([]byte, error) {
-	b := builders.Get().(*batch.Builder)
-	defer builders.Put(b)
-	b.Reset(batch.Options{Producer: by})
-	sequence := uint64(0)
-	if by != nil {
-		sequence = by.First
-	}
-	if err := b.AddSequenced(rec, sequence); err != nil {
-		return nil, encodingError(err)
-	}
-	return b.Finish(), nil
 }
 
 // parseRecordParams sets the key, headers, time and delay of rec from the query.
@@ -188,30 +150,6 @@ func bodyReadError(err error) error {
 		return err
 	}
 	return &httpError{err: invalid("request body is incomplete: %w", err), hint: "retry the request"}
-}
-
-// produce submits a batch and waits for the result or for the request to be canceled.
-func (q *request) produce(req topics.ProduceRequest) (leader.Result, error) {
-	type answer struct {
-		res leader.Result
-		err error
-	}
-	done := make(chan answer, 1)
-	q.broker.Produce(req, func(res leader.Result, err error) { done <- answer{res, err} })
-	select {
-	case a := <-done:
-		return a.res, a.err
-	case <-q.Context().Done():
-		return leader.Result{}, q.clientGoneError()
-	}
-}
-
-// encodingError converts an error from encoding a record into a status error.
-func encodingError(err error) error {
-	if errors.Is(err, batch.ErrTooLarge) {
-		return status.New(status.RecordTooLarge, "%w", err)
-	}
-	return invalid("%w", err)
 }
 
 // writeJSONBytes sends body, which is already encoded, as a JSON response.

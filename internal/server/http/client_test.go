@@ -13,6 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 )
 
@@ -28,6 +29,12 @@ type site struct {
 // index.
 func open(t *testing.T, set ...func(*Config)) *site {
 	t.Helper()
+	return openWrapped(t, func(b api.Backend) api.Backend { return b }, set...)
+}
+
+// openWrapped is like open, but serves the backend that wrap returns.
+func openWrapped(t *testing.T, wrap func(api.Backend) api.Backend, set ...func(*Config)) *site {
+	t.Helper()
 	registry := prometheus.NewRegistry()
 	b, err := node.Open(node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Registry: registry})
 	if err != nil {
@@ -40,7 +47,7 @@ func open(t *testing.T, set ...func(*Config)) *site {
 	})
 	c := coordinator.New(b, coordinator.Config{})
 	t.Cleanup(c.Close)
-	cfg := Config{Broker: b, Coordinator: c, Metrics: registry, Registerer: registry}
+	cfg := Config{Service: api.New(api.Config{Backend: wrap(api.NodeBackend(b, c))}), Metrics: registry, Registerer: registry}
 	for _, f := range set {
 		f(&cfg)
 	}

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -24,7 +25,7 @@ type clusterInfo struct {
 }
 
 func (q *request) describeCluster() error {
-	s, err := q.broker.ClusterStatus(q.Context())
+	s, err := q.session.Admin().ClusterStatus(q.Context())
 	if err != nil {
 		return err
 	}
@@ -49,24 +50,12 @@ func (q *request) describeCluster() error {
 	return q.writeJSON(out)
 }
 
-func (q *request) removeNode() error {
-	return q.noContent(q.broker.RemoveNode(q.Context(), q.pathValue("node")))
-}
-
-func (q *request) drainNode() error {
-	return q.noContent(q.broker.DrainNode(q.Context(), q.pathValue("node"), true))
-}
-
-func (q *request) undrainNode() error {
-	return q.noContent(q.broker.DrainNode(q.Context(), q.pathValue("node"), false))
-}
-
 func (q *request) rebalance() error {
 	stop, err := q.flag("stop")
 	if err != nil {
 		return err
 	}
-	return q.noContent(q.broker.Rebalance(q.Context(), !stop))
+	return q.run(api.Command{Stop: stop})
 }
 
 func (q *request) growVnodes() error {
@@ -74,7 +63,7 @@ func (q *request) growVnodes() error {
 	if err != nil {
 		return err
 	}
-	return q.noContent(q.broker.GrowVnodes(q.Context(), to))
+	return q.run(api.NumberCommand(to))
 }
 
 func (q *request) splitVnode() error {
@@ -82,5 +71,5 @@ func (q *request) splitVnode() error {
 	if err != nil {
 		return status.New(status.InvalidArgument, "invalid vnode number %q: GET /v1/cluster lists the vnodes", q.pathValue("vnode"))
 	}
-	return q.noContent(q.broker.SplitVnode(q.Context(), number))
+	return q.run(api.NumberCommand(number))
 }

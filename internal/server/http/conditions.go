@@ -2,15 +2,12 @@ package httpfront
 
 import (
 	"errors"
-	"math"
 	"net/http"
 	"regexp"
 	"slices"
 	"strings"
 
-	"github.com/quirelog/quire/internal/broker/kv"
-	"github.com/quirelog/quire/internal/replication/leader"
-	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -76,17 +73,12 @@ func parseTagList(h http.Header, name string) (tagList, error) {
 			return list, invalid(`%s must be * or a list of ETags such as "vAQI", got %.100q`, name, value)
 		}
 		tag := m[1] + m[2]
-		if !isVersion(tag) { // a version can end in -br by chance
+		if !api.IsVersion(tag) { // a version can end in -br by chance
 			tag = codingSuffix.ReplaceAllString(tag, "")
 		}
 		list.tags, rest = append(list.tags, tag), rest[len(m[0]):]
 	}
 	return list, nil
-}
-
-func isVersion(tag string) bool {
-	_, err := keyindex.ParseVersion(tag)
-	return tag != "" && err == nil
 }
 
 // matches reports whether the list names a resource. tag is empty if the resource has no ETag.
@@ -128,7 +120,7 @@ func (q *request) checkPreconditions() (err error) {
 		return nil
 	}
 	if q.topic != "" { // a missing topic takes precedence (section 13.2.1)
-		if _, err := q.broker.Lookup(q.topic); err != nil {
+		if _, err := q.lookup(api.MayDescribe); err != nil {
 			return err
 		}
 	}
@@ -141,68 +133,24 @@ func (q *request) checkPreconditions() (err error) {
 	return &httpError{err: invalid("%s %s cannot evaluate the condition *", q.Method, q.route.path), hint: "send the request without If-Match and If-None-Match"}
 }
 
-// maxConditionAttempts limits how often a write is retried because the key changed after its version was read.
-const maxConditionAttempts = 100
-
-// impossibleVersion returns a well-formed version that no key has.
-func impossibleVersion() string { return keyindex.Version{Epoch: 1, Offset: math.MaxInt64}.String() }
-
-// writeIf calls write with the request's conditions on a key, translated for the range leader, and returns its error.
-//
-// The leader knows two conditions: the key is absent, or has one version. Any other is evaluated against the current
-// version, and the write is made conditional on that version; write is called again if the key changed in between. A
-// false condition goes to the leader too, as a version that no key has. The write thus gets the usual permission check,
-// and the retry of an applied write is recognized as a duplicate instead of failing with 412.
-func (q *request) writeIf(key []byte, write func(leader.Condition) error) error {
-	p := &q.conditions
-	switch {
+// writeOptions translates the headers that make a write to a key idempotent or conditional.
+func (q *request) writeOptions() (opts api.WriteOptions, err error) {
+	switch p := &q.conditions; {
 	case !p.present():
-		return write(leader.Condition{})
 	case !p.match.present && p.noneMatch.any:
-		return asPrecondition(write(leader.Condition{IfAbsent: true}))
-	case !p.noneMatch.present && len(p.match.tags) == 1 && isVersion(p.match.tags[0]):
-		return asPrecondition(write(leader.Condition{IfVersion: p.match.tags[0]}))
+		opts.If.IfAbsent = true
+	case !p.noneMatch.present && len(p.match.tags) == 1 && api.IsVersion(p.match.tags[0]):
+		opts.If.IfVersion = p.match.tags[0]
+	default:
+		opts.Check = func(version string) bool { return p.hold(version != "", version) }
 	}
-	release, err := q.lockKey(string(key))
-	if err != nil {
-		return err
-	}
-	defer release()
-	for range maxConditionAttempts {
-		version, err := q.currentVersion(key)
-		if err != nil {
-			return err
-		}
-		if !p.hold(version != "", version) {
-			return asPrecondition(write(leader.Condition{IfVersion: impossibleVersion()}))
-		}
-		if err := write(leader.Condition{IfAbsent: version == "", IfVersion: version}); status.CodeOf(err) != status.ConditionFailed {
-			return err
-		}
-	}
-	return status.New(status.Overloaded, "key %q changed during each of %d attempts to evaluate the condition", key, maxConditionAttempts)
+	opts.Idempotency, err = q.idempotency()
+	return opts, err
 }
 
-// currentVersion returns the version of a key, or "" if it has none. A conditional write needs only the write
-// permission, so this bypasses the client's read permission. The result never reaches the client.
-func (q *request) currentVersion(key []byte) (string, error) {
-	t, err := q.broker.Lookup(q.topic)
-	if err != nil {
-		return "", err
-	}
-	v, err := q.s.broker.ReadKey(q.Context(), kv.KeyRead{Topic: t.Info().Name.Short(), Key: key})
-	if status.CodeOf(err) == status.WrongTopicType || status.CodeOf(err) == status.NoKeyIndex {
-		return "", nil // the write itself reports that the topic does not support conditions
-	}
-	if err != nil || !v.Found {
-		return "", err
-	}
-	return v.Version, nil
-}
-
-// asPrecondition maps a status.ConditionFailed error to HTTP status 412.
-func asPrecondition(err error) error {
-	if coded, ok := errors.AsType[*status.Error](err); ok && coded.Code == status.ConditionFailed {
+// asPrecondition maps the status.ConditionFailed error of a conditional request to HTTP status 412.
+func (q *request) asPrecondition(err error) error {
+	if coded, ok := errors.AsType[*status.Error](err); ok && coded.Code == status.ConditionFailed && q.conditions.present() {
 		return &httpError{status: http.StatusPreconditionFailed, err: coded}
 	}
 	return err
@@ -210,7 +158,7 @@ func asPrecondition(err error) error {
 
 // checkStream evaluates the conditions of a write to a stream. The ETag of a read is FROM:TO, so it matches, wherever
 // the read began, if the stream still ends at TO.
-func (q *request) checkStream(s *storedStream, live bool) error {
+func (q *request) checkStream(s *api.Stream, live bool) error {
 	p := q.conditions
 	p.match.tags, p.noneMatch.tags = streamEnds(p.match.tags), streamEnds(p.noneMatch.tags)
 	if !p.hold(live, streamEnd(s.End(), s.Closed)) {

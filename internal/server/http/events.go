@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -31,16 +31,9 @@ const (
 	maxEventID = 1 << 10
 )
 
-// source yields deliveries with flow control. [logreader.Subscription] implements it.
-type source interface {
-	Next(ctx context.Context) (logreader.Delivery, error)
-	Grant(records, bytes uint64)
-	Close()
-}
-
-// feed is a source together with its starting position.
+// feed is a subscription together with its starting position.
 type feed struct {
-	source
+	api.Subscription
 	// cursor is the starting position, or empty for the beginning of the topic. A client that reconnects before
 	// its first record resumes here, instead of at the topic's new end.
 	cursor string
@@ -53,37 +46,37 @@ func (q *request) lastEventID() string {
 }
 
 // resumeStart returns the position after the client's last event ID if it sent one, and start otherwise.
-func (q *request) resumeStart(start logreader.Start) logreader.Start {
+func (q *request) resumeStart(start api.Start) api.Start {
 	if id := q.lastEventID(); id != "" {
-		return logreader.Start{Kind: logreader.StartCursor, Cursor: id}
+		return api.Start{Kind: api.StartCursor, Cursor: id}
 	}
 	return start
 }
 
 // subscribe opens a feed on a topic. A start at the end or at a time is first resolved to a cursor, so that the
 // client can resume from it.
-func (q *request) subscribe(ctx context.Context, topic string, start logreader.Start, filter logreader.Filter) (f feed, err error) {
-	if start.Kind == logreader.StartEnd || start.Kind == logreader.StartTime {
-		d, err := q.broker.Fetch(ctx, logreader.FetchRequest{Topic: topic, Start: start, MaxRecords: 1, MaxBytes: 1})
+func (q *request) subscribe(ctx context.Context, topic string, start api.Start, filter api.Filter) (f feed, err error) {
+	if start.Kind == api.StartEnd || start.Kind == api.StartTime {
+		d, err := q.session.Log().Fetch(ctx, api.FetchRequest{Topic: topic, Start: start, MaxRecords: 1, MaxBytes: 1})
 		if err != nil {
 			return f, causeIfDone(ctx, err)
 		}
 		d.Release()
-		start = logreader.Start{Kind: logreader.StartCursor, Cursor: cmp.Or(d.Start, d.Cursor)}
+		start = api.Start{Kind: api.StartCursor, Cursor: cmp.Or(d.Start, d.Cursor)}
 	}
 	f.cursor = start.Cursor
-	sub, err := q.broker.Subscribe(ctx, logreader.SubscribeRequest{Topic: topic, Start: start, Filter: filter})
+	sub, err := q.session.Log().Subscribe(ctx, api.SubscribeRequest{Topic: topic, Start: start, Filter: filter})
 	if err != nil {
 		return f, causeIfDone(ctx, err)
 	}
-	f.source = sub
+	f.Subscription = sub
 	f.Grant(eventRecords, eventBytes)
 	return f, nil
 }
 
 // follow streams records as server-sent events (SSE) until the client disconnects. Each event's ID is the
 // cursor after its record, so a browser resumes correctly when it reconnects.
-func (q *request) follow(req logreader.FetchRequest) error {
+func (q *request) follow(req api.FetchRequest) error {
 	raw, err := q.flag("raw")
 	if err != nil {
 		return err
@@ -95,7 +88,7 @@ func (q *request) follow(req logreader.FetchRequest) error {
 		return err
 	}
 	defer f.Close()
-	return q.streamEvents(ctx, &f, nil, func(e *eventWriter, d *logreader.Delivery) error {
+	return q.streamEvents(ctx, &f, nil, func(e *eventWriter, d *api.Delivery) error {
 		e.versions, e.raw = req.Filter.Key != nil, raw
 		return e.delivery(d)
 	})
@@ -128,7 +121,7 @@ type sender func(write func(*eventWriter) error) error
 // streamEvents runs an SSE response. It calls begin, if not nil, and then calls encode for each delivery of f.
 // While the feed is idle it sends keep-alive comments.
 func (q *request) streamEvents(
-	ctx context.Context, f *feed, begin func(sender) error, encode func(*eventWriter, *logreader.Delivery) error,
+	ctx context.Context, f *feed, begin func(sender) error, encode func(*eventWriter, *api.Delivery) error,
 ) error {
 	setEventHeaders(q.w.Header())
 	if q.Method == http.MethodHead {
@@ -153,7 +146,7 @@ func (q *request) streamEvents(
 		}
 	}
 	if f.cursor != "" {
-		if err := send(func(e *eventWriter) error { e.position(f.cursor, q.readScope != nil); return nil }); err != nil {
+		if err := send(func(e *eventWriter) error { e.position(f.cursor, q.session.UsesReadToken()); return nil }); err != nil {
 			return err
 		}
 	}
@@ -175,7 +168,7 @@ func (q *request) streamEvents(
 // broker is stopping and the client should simply reconnect.
 func (q *request) endEvents(ctx context.Context, send sender, err error) error {
 	switch {
-	case errors.Is(context.Cause(ctx), errPermissionsChanged): // the client reconnects and logs in again
+	case errors.Is(context.Cause(ctx), api.ErrSessionOver): // the client reconnects and logs in again
 		return nil
 	case errors.Is(err, errGone):
 		return err
@@ -189,19 +182,15 @@ var errGone = status.New(status.Canceled, "the client is no longer reading the r
 
 // forwardDeliveries sends the feed's deliveries to the client until the context is done or an error occurs.
 func (q *request) forwardDeliveries(
-	silence context.Context, f *feed, send sender, encode func(*eventWriter, *logreader.Delivery) error,
+	silence context.Context, f *feed, send sender, encode func(*eventWriter, *api.Delivery) error,
 ) error {
 	for {
 		d, err := f.Next(silence)
 		if err != nil {
 			return err
 		}
-		size := 0
-		for i := range d.Slices {
-			size += len(d.Slices[i].Batch)
-		}
 		err = send(func(e *eventWriter) error { return encode(e, &d) })
-		f.Grant(uint64(d.Records()), uint64(size))
+		f.Grant(uint64(d.Records()), uint64(api.DeliveryBytes(&d)))
 		d.Release()
 		if err != nil {
 			return err
@@ -242,7 +231,7 @@ func (e *eventWriter) position(id string, visible bool) {
 }
 
 // delivery writes the gap, if any, and the records of d as events.
-func (e *eventWriter) delivery(d *logreader.Delivery) error {
+func (e *eventWriter) delivery(d *api.Delivery) error {
 	if d.Gap != nil {
 		e.gapEvent(d)
 	}
@@ -255,14 +244,14 @@ func (e *eventWriter) delivery(d *logreader.Delivery) error {
 	})
 }
 
-func (e *eventWriter) gapEvent(d *logreader.Delivery) {
+func (e *eventWriter) gapEvent(d *api.Delivery) {
 	e.event(d.Start, "gap")
 	e.buf = jsonl.AppendGap(append(e.buf, "data: "...), reasonOf(d.Gap.Reason), d.Gap.Records, d.Gap.Known)
 	e.done()
 }
 
 // begin starts tracking the cursor through the records of d.
-func (e *eventWriter) begin(d *logreader.Delivery) {
+func (e *eventWriter) begin(d *api.Delivery) {
 	e.at.Jump(d.Start)
 	e.remaining, e.endCursor, e.longCursors = d.Records(), d.Cursor, len(d.Start) > maxEventID
 }

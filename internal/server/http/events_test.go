@@ -203,7 +203,7 @@ func TestDrainEndsSSEAndLongPolls(t *testing.T) {
 	if e, ok := l.next(); ok {
 		t.Errorf("the stream goes on with %+v", e)
 	}
-	if r := <-polled; r.StatusCode != http.StatusServiceUnavailable || r.Header.Get("Retry-After") == "" {
+	if r := <-polled; r.StatusCode != http.StatusOK || r.Header.Get("Quire-Cursor") == "" {
 		t.Errorf("the poll got %d %s", r.StatusCode, r.text)
 	}
 }

@@ -11,18 +11,23 @@ import (
 
 	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/internal/server/authz"
 )
 
 // onlyReady is a broker that panics on every method except Ready.
-type onlyReady struct{ Broker }
+type onlyReady struct{ api.Backend }
 
 func (onlyReady) Ready() error { return nil }
 
 // FuzzStranger sends arbitrary requests without valid credentials, and checks that none reaches the broker.
 func FuzzStranger(f *testing.F) {
 	s, err := New(Config{
-		Broker: onlyReady{}, Metrics: prometheus.NewRegistry(), Origins: []string{"https://example.com"},
-		Login: func(tlsconf.Credentials) (Login, error) { return Login{}, acl.ErrLogin },
+		Metrics: prometheus.NewRegistry(), Origins: []string{"https://example.com"},
+		Service: api.New(api.Config{
+			Backend:      onlyReady{},
+			Authenticate: func(tlsconf.Credentials) (*authz.Session, error) { return nil, acl.ErrLogin },
+		}),
 	})
 	if err != nil {
 		f.Fatal(err)

@@ -3,12 +3,11 @@ package httpfront
 import (
 	"errors"
 	"fmt"
-	"net/http"
 	"time"
 
-	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/status"
 )
 
 // nextRequest is the body with which a consumer group member requests its next batch of records.
@@ -47,55 +46,71 @@ func (q *request) next() error {
 	if t.Max < 1 || t.Max > maxRead {
 		return invalid("max must be between 1 and %d, got %d", maxRead, t.Max)
 	}
-	ctx, cancel := q.waitContext()
-	defer cancel()
 	until := time.Now().Add(min(wait, maxWait))
-	m := &member{q: q, session: defaultSessionTimeout}
-	if t.Done == "" {
-		if t.Session != "" {
-			if m.session, err = durationOf("session", t.Session); err != nil {
-				return err
-			}
-		}
-		from, err := parseGroupStart(t.From)
-		if err != nil {
-			return err
-		}
-		if err := m.join(ctx, t.Member, q.Header.Get("Idempotency-Key"), from); err != nil {
-			return q.interrupted(m, err)
-		}
-	} else {
-		if m, err = parseMember(q, t.Done); err != nil {
-			return err
-		}
-		changed, err := m.commit(ctx, false)
-		if err == nil && changed {
-			err = m.adoptUnlessLate(ctx)
-		}
-		if err != nil {
-			return q.interrupted(m, err)
-		}
-	}
-	d, release, err := m.read(ctx, t.Max, until)
+	m, err := q.joinOrCommit(&t)
 	if err != nil {
 		return q.interrupted(m, err)
+	}
+	ctx, cancel := q.waitContext()
+	defer cancel()
+	d, release, err := m.Read(ctx, q.fetch, t.Max, until)
+	if err != nil {
+		return q.interrupted(m, causeIfDone(ctx, err))
 	}
 	defer release()
 	return q.respondBatch(m, &d)
 }
 
+func (q *request) joinOrCommit(t *nextRequest) (m *api.Member, err error) {
+	if t.Done != "" {
+		if m, err = q.member(t.Done); err != nil {
+			return nil, err
+		}
+		return m, m.Commit(q.Context())
+	}
+	join := api.JoinRequest{
+		Topic: q.topic, Group: q.pathValue("group"), Name: t.Member,
+		IdempotencyKey: q.Header.Get("Idempotency-Key"), SessionTimeout: defaultSessionTimeout,
+	}
+	if t.Session != "" {
+		if join.SessionTimeout, err = durationOf("session", t.Session); err != nil {
+			return nil, err
+		}
+	}
+	if join.From, err = parseGroupStart(t.From); err != nil {
+		return nil, err
+	}
+	return q.session.Groups().Join(q.Context(), join)
+}
+
+func (q *request) member(token string) (*api.Member, error) {
+	return q.session.Groups().Member(q.topic, q.pathValue("group"), token)
+}
+
 // interrupted ends a next request that failed with err. A late duplicate succeeds, with no records and a token for
-// the member's committed position.
-func (q *request) interrupted(m *member, err error) error {
-	if errors.Is(err, errLate) {
-		return q.respondBatch(m, &logreader.Delivery{})
+// the member's position, and so does a wait that the server's shutdown has ended.
+func (q *request) interrupted(m *api.Member, err error) error {
+	if errors.Is(err, api.ErrLate) || errors.Is(err, errDraining) {
+		return q.respondBatch(m, &api.Delivery{})
 	}
 	return fenced(err)
 }
 
+// fenced adds a recovery hint to a status.MemberFenced error. It returns other errors unchanged.
+func fenced(err error) error {
+	var coded *status.Error
+	if errors.As(err, &coded) && coded.Code == status.MemberFenced {
+		return &httpError{
+			err:  coded,
+			hint: `omit "done" to rejoin; uncommitted records are redelivered. Use a longer session if processing needs more time`,
+		}
+	}
+	return err
+}
+
 // respondBatch sends a member's records, followed by the token for its next request.
-func (q *request) respondBatch(m *member, d *logreader.Delivery) error {
-	token := m.token()
+func (q *request) respondBatch(m *api.Member, d *api.Delivery) error {
+	token := m.Token()
 	q.w.Header().Set("Content-Type", linesType)
 	q.setCursorHeader(token)
 	out := newLineWriter(q.w)
@@ -117,11 +132,11 @@ func parseGroupStart(text string) (*quirev1.Start, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case s.Kind == logreader.StartEnd:
+	case s.Kind == api.StartEnd:
 		return &quirev1.Start{At: &quirev1.Start_End{End: true}}, nil
-	case s.Kind == logreader.StartTime:
+	case s.Kind == api.StartTime:
 		return &quirev1.Start{At: &quirev1.Start_TimeUs{TimeUs: int64(s.Time)}}, nil
-	case s.Kind == logreader.StartCursor:
+	case s.Kind == api.StartCursor:
 		return &quirev1.Start{At: &quirev1.Start_Cursor{Cursor: s.Cursor}}, nil
 	}
 	return &quirev1.Start{At: &quirev1.Start_Beginning{Beginning: true}}, nil
@@ -141,18 +156,11 @@ func (q *request) leave() error {
 	if err := q.decodeJSON(&f); err != nil {
 		return err
 	}
-	m, err := parseMember(q, f.Done)
+	m, err := q.member(f.Done)
 	if err != nil {
 		return err
 	}
-	if f.Commit != nil && !*f.Commit {
-		m.uncommitted = false
-	}
-	if _, err := m.commit(q.Context(), true); err != nil {
-		return fenced(err)
-	}
-	q.w.WriteHeader(http.StatusNoContent)
-	return nil
+	return q.noContent(fenced(m.Leave(q.Context(), f.Commit == nil || *f.Commit)))
 }
 
 // heartbeat is the body of a heartbeat request.
@@ -167,22 +175,14 @@ func (q *request) heartbeat() error {
 	if err := q.decodeJSON(&h); err != nil {
 		return err
 	}
-	m, err := parseMember(q, h.Done)
+	m, err := q.member(h.Done)
 	if err != nil {
 		return err
 	}
-	if _, err := m.keepAlive(q.Context(), 0); err != nil {
-		return fenced(err)
-	}
-	q.w.WriteHeader(http.StatusNoContent)
-	return nil
+	return q.noContent(fenced(m.Heartbeat(q.Context())))
 }
 
-func (q *request) groups() error { return q.readers(false) }
-
-func (q *request) deleteGroup() error {
-	return q.deleteReader(&quirev1.DeleteReaderRequest{Topic: q.topic, Group: q.pathValue("group")})
-}
+func (q *request) groups() error { return q.listNames(q.session.Groups().List) }
 
 // lag is the consumer lag of a group or member.
 type lag struct {
@@ -205,7 +205,7 @@ type groupInfo struct {
 func lagOf(l *quirev1.Lag) lag { return lag{l.GetRecords(), since(l.GetOldestUs())} }
 
 func (q *request) describeGroup() error {
-	d, err := callCoordinator[*quirev1.DescribeGroupResponse](q.Context(), q, wire.TypeDescribeGroupRequest, &quirev1.DescribeGroupRequest{
+	d, err := q.session.Groups().Describe(q.Context(), &quirev1.DescribeGroupRequest{
 		Topic: q.topic, Group: q.pathValue("group"),
 	})
 	if err != nil {
@@ -239,7 +239,7 @@ func (q *request) resetGroup() error {
 	if err != nil {
 		return err
 	}
-	res, err := callCoordinator[*quirev1.ResetGroupResponse](q.Context(), q, wire.TypeResetGroupRequest, &quirev1.ResetGroupRequest{
+	res, err := q.session.Groups().Reset(q.Context(), &quirev1.ResetGroupRequest{
 		Topic: q.topic, Group: q.pathValue("group"), Start: start,
 	})
 	if err != nil {

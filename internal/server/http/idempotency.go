@@ -6,12 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/zeebo/xxh3"
-
-	"github.com/quirelog/quire/internal/base/keyspace"
-	"github.com/quirelog/quire/internal/format/batch"
-	"github.com/quirelog/quire/internal/replication/leader"
-	"github.com/quirelog/quire/internal/state/producers"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // A retried request is applied once if the client identifies it in one of two ways:
@@ -19,45 +14,28 @@ import (
 //   - Idempotency-Key is the message ID of a single write. For an upload it names a short-lived producer.
 //   - Producer-Id, Producer-Epoch and Producer-Seq number the requests of one program.
 
-// producerWindow is the number of requests that a producer may have in flight. A sequence number further behind
-// the newest one is treated as already applied.
-const producerWindow = 1000
-
-// maxIDBytes limits the length of Idempotency-Key and Producer-Id.
-const maxIDBytes = producers.MaxMessageIDBytes
-
-// idempotencyKey returns the Idempotency-Key header, or "" if there is none. It strips the quotes that the IETF
-// draft prescribes.
-func (q *request) idempotencyKey() (string, error) {
-	id := strings.Trim(q.Header.Get("Idempotency-Key"), `"`)
-	if len(id) > maxIDBytes {
-		return "", invalid("Idempotency-Key must be at most %d bytes, got %d", maxIDBytes, len(id))
+// idempotency parses the headers that identify a write.
+func (q *request) idempotency() (i api.Idempotency, err error) {
+	i.MessageID = strings.Trim(q.Header.Get("Idempotency-Key"), `"`) // the IETF draft prescribes the quotes
+	name, epoch, seq := q.Header.Get("Producer-Id"), q.Header.Get("Producer-Epoch"), q.Header.Get("Producer-Seq")
+	if i.MessageID != "" {
+		i.LegacyScope = q.Method + "\x00" + q.route.path
 	}
-	if id != "" && q.Header.Get("Producer-Id") != "" {
-		return "", invalid("Idempotency-Key and Producer-Id cannot be used together")
+	switch {
+	case len(i.MessageID) > api.MaxIDBytes:
+		return i, invalid("Idempotency-Key must be at most %d bytes, got %d", api.MaxIDBytes, len(i.MessageID))
+	case name == "" && epoch == "" && seq == "":
+		return i, nil
+	case name != "" && i.MessageID != "":
+		return i, invalid("Idempotency-Key and Producer-Id cannot be used together")
+	case name == "" || len(name) > api.MaxIDBytes || seq == "":
+		return i, invalid("producer headers must include a Producer-Id of 1 to %d bytes and a Producer-Seq; Producer-Epoch is optional", api.MaxIDBytes)
 	}
-	return id, nil
-}
-
-// producer parses the Producer-Id, Producer-Epoch and Producer-Seq headers. It returns nil if the request has
-// none of them.
-func (q *request) producer() (*batch.Producer, error) {
-	id, epoch, seq := q.Header.Get("Producer-Id"), q.Header.Get("Producer-Epoch"), q.Header.Get("Producer-Seq")
-	if id == "" && epoch == "" && seq == "" {
-		return nil, nil
+	i.Producer.Name = name
+	if i.Producer.Epoch, err = ordinal("Producer-Epoch", epoch); err == nil {
+		i.Producer.Sequence, err = ordinal("Producer-Seq", seq)
 	}
-	if id == "" || len(id) > maxIDBytes || seq == "" {
-		return nil, invalid("producer headers must include a Producer-Id of 1 to %d bytes and a Producer-Seq; Producer-Epoch is optional", maxIDBytes)
-	}
-	session, err := ordinal("Producer-Epoch", epoch)
-	if err != nil {
-		return nil, err
-	}
-	sequence, err := ordinal("Producer-Seq", seq)
-	if err != nil {
-		return nil, err
-	}
-	return newProducer(producers.NamedID(xxh3.HashString128("http\x00"+id).Bytes()), session, sequence), nil
+	return i, err
 }
 
 // ordinal parses a zero-based header value and converts it to the broker's one-based numbering. An empty value
@@ -71,28 +49,6 @@ func ordinal(name, text string) (uint64, error) {
 		return 0, invalid("%s must be a non-negative integer, got %q", name, text)
 	}
 	return n + 1, nil
-}
-
-func newProducer(id batch.ProducerID, session, sequence uint64) *batch.Producer {
-	floor := sequence - min(sequence, producerWindow)
-	return &batch.Producer{ID: id, Session: session, First: sequence, Floor: floor, Prev: floor, KeyRange: keyspace.Full()}
-}
-
-// setDeduplication applies Idempotency-Key or the producer headers to w. The key and the kind of change must
-// already be set.
-func (q *request) setDeduplication(w *leader.KeyWrite) error {
-	id, err := q.idempotencyKey()
-	if err != nil {
-		return err
-	}
-	if id == "" {
-		w.Number, err = q.producer()
-		return err
-	}
-	// Nodes below feature level 4 derive this producer from the key, so a retry is detected across an upgrade.
-	text := q.Method + "\x00" + q.route.path + "\x00" + id + "\x00" + string(w.Key)
-	w.Number = newProducer(producers.RandomID(xxh3.HashString128(text).Bytes()), 1, 1)
-	return w.Identify([]byte(id))
 }
 
 // reportDeduplication sets the response headers that show whether the request was a duplicate, and whether the

@@ -12,11 +12,8 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/quirelog/quire/internal/broker/kv"
-	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/jsonl"
-	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -41,15 +38,15 @@ func (q *request) get() error {
 	if err != nil {
 		return err
 	}
-	t, err := q.broker.Lookup(q.topic)
+	t, err := q.lookup(api.MayRead)
 	if err != nil {
 		return err
 	}
-	asked := kv.KeyRead{Topic: q.topic, Key: key, Version: q.query.Get("version"), Sum: t.Info().Type == catalog.Counter}
+	asked := api.KeyRead{Topic: q.topic, Key: key, Version: q.query.Get("version"), Sum: t.Type == api.CounterTopic}
 	if asked.By, err = q.freshness(); err != nil {
 		return err
 	}
-	v, err := q.broker.ReadKey(q.Context(), asked)
+	v, err := q.session.Keys().Read(q.Context(), asked)
 	if err != nil {
 		return err
 	}
@@ -90,7 +87,7 @@ func (q *request) writeRaw(value []byte) error {
 }
 
 // valueObject appends a key and its value, or its sum if sum is set, as a JSON object.
-func valueObject(dst []byte, kind string, v *kv.KeyValue, sum bool) []byte {
+func valueObject(dst []byte, kind string, v *api.KeyValue, sum bool) []byte {
 	if sum {
 		return jsonl.AppendSum(dst, &jsonl.Sum{Key: v.Key, Sum: v.Sum, Expires: v.Expiry.Time()})
 	}
@@ -100,14 +97,14 @@ func valueObject(dst []byte, kind string, v *kv.KeyValue, sum bool) []byte {
 }
 
 // freshness returns the read consistency that the parameter "read" selects.
-func (q *request) freshness() (topics.Freshness, error) {
+func (q *request) freshness() (api.Freshness, error) {
 	switch by := q.query.Get("read"); by {
 	case "", "lease":
-		return topics.ByLease, nil
+		return api.ByLease, nil
 	case "quorum":
-		return topics.ByQuorum, nil
+		return api.ByQuorum, nil
 	case "stale-ok":
-		return topics.Stale, nil
+		return api.Stale, nil
 	default:
 		return 0, invalid("read must be lease, quorum or stale-ok, got %q", by)
 	}
@@ -115,18 +112,18 @@ func (q *request) freshness() (topics.Freshness, error) {
 
 // put stores the body as the value of a key.
 func (q *request) put() error {
-	t, err := q.broker.Lookup(q.topic)
+	t, err := q.lookup(api.MayWrite)
 	if err != nil {
 		return err
 	}
-	w := leader.KeyWrite{Change: leader.KeyPut}
+	w := api.KeyWrite{Change: api.KeyPut}
 	if w.TTL, err = q.duration("ttl", 0); err != nil {
 		return err
 	}
 	if w.KeepTTL, err = q.flag("keep-ttl"); err != nil {
 		return err
 	}
-	value, release, err := q.readBody(int(t.Info().Settings.MaxValueBytes))
+	value, release, err := q.readBody(int(t.Settings.MaxValueBytes))
 	if err != nil {
 		return err
 	}
@@ -147,7 +144,7 @@ func (q *request) writeVersion(version string) error {
 
 // remove deletes a cache entry or a counter.
 func (q *request) remove() error {
-	if _, err := q.write(leader.KeyWrite{Change: leader.KeyDelete}); err != nil {
+	if _, err := q.write(api.KeyWrite{Change: api.KeyDelete}); err != nil {
 		return err
 	}
 	q.w.WriteHeader(http.StatusNoContent)
@@ -163,7 +160,7 @@ func (q *request) touch() error {
 	if err != nil {
 		return err
 	}
-	res, err := q.write(leader.KeyWrite{Change: leader.KeyTouch, TTL: ttl})
+	res, err := q.write(api.KeyWrite{Change: api.KeyTouch, TTL: ttl})
 	if err != nil {
 		return err
 	}
@@ -172,7 +169,7 @@ func (q *request) touch() error {
 
 // add increments a counter and responds with its new sum.
 func (q *request) add() error {
-	w := leader.KeyWrite{Change: leader.KeyAdd, Delta: 1}
+	w := api.KeyWrite{Change: api.KeyAdd, Delta: 1}
 	var err error
 	if text := q.query.Get("delta"); text != "" {
 		if w.Delta, err = strconv.ParseInt(text, 10, 64); err != nil {
@@ -194,47 +191,25 @@ func (q *request) add() error {
 
 // write applies w to the key that the request names, with the request's deduplication and conditional headers,
 // and waits for the result.
-func (q *request) write(w leader.KeyWrite) (res kv.KeyResult, err error) {
+func (q *request) write(w api.KeyWrite) (res api.KeyResult, err error) {
 	w.Topic = q.topic
 	if w.Key, err = q.requiredKey(); err != nil {
 		return res, err
 	}
-	if err = q.setDeduplication(&w); err != nil {
+	opts, err := q.writeOptions()
+	if err != nil {
 		return res, err
 	}
-	err = q.writeIf(w.Key, func(c leader.Condition) (err error) {
-		if c.IfAbsent && w.Change == leader.KeyTouch { // only a key that exists can be touched
-			c = leader.Condition{IfVersion: impossibleVersion()}
-		}
-		w.IfAbsent, w.IfVersion = c.IfAbsent, c.IfVersion
-		res, err = q.submitKeyWrite(w)
-		return err
-	})
-	if err == nil {
-		q.reportDeduplication(res.Repeated, res.ShortWindow)
+	if res, err = q.session.Keys().Write(q.Context(), w, opts); err != nil {
+		return res, q.asPrecondition(err)
 	}
-	return res, err
-}
-
-// submitKeyWrite submits a write and waits for its result.
-func (q *request) submitKeyWrite(w leader.KeyWrite) (res kv.KeyResult, err error) {
-	type answer struct {
-		res kv.KeyResult
-		err error
-	}
-	done := make(chan answer, 1)
-	q.broker.WriteKey(w, func(res kv.KeyResult, err error) { done <- answer{res, err} })
-	select {
-	case a := <-done:
-		return a.res, a.err
-	case <-q.Context().Done():
-		return res, q.clientGoneError()
-	}
+	q.reportDeduplication(res.Repeated, res.ShortWindow)
+	return res, nil
 }
 
 // scan responds with one page of keys in sorted order.
 func (q *request) scan() error {
-	t, err := q.broker.Lookup(q.topic)
+	t, err := q.lookup(api.MayRead)
 	if err != nil {
 		return err
 	}
@@ -242,8 +217,8 @@ func (q *request) scan() error {
 	if err != nil {
 		return err
 	}
-	ask := kv.KeyScan{
-		Topic: q.topic, Prefix: []byte(q.query.Get("prefix")), Limit: most, Sums: t.Info().Type == catalog.Counter,
+	ask := api.KeyScan{
+		Topic: q.topic, Prefix: []byte(q.query.Get("prefix")), Limit: most, Sums: t.Type == api.CounterTopic,
 	}
 	if from := q.query.Get("from"); from != "" {
 		if ask.After, err = parseScanCursor(&ask, from); err != nil {
@@ -256,10 +231,10 @@ func (q *request) scan() error {
 	}
 	defer release()
 	until := time.Now().Add(searchTimeout)
-	page, err := q.broker.ScanKeys(q.Context(), ask)
+	page, err := q.session.Keys().Scan(q.Context(), ask)
 	for err == nil && len(page.Items) == 0 && page.Next != nil && time.Now().Before(until) {
 		ask.After = page.Next
-		page, err = q.broker.ScanKeys(q.Context(), ask)
+		page, err = q.session.Keys().Scan(q.Context(), ask)
 	}
 	if err != nil {
 		return err
@@ -287,13 +262,13 @@ func (q *request) scan() error {
 
 // scanCursor encodes the position after a key, with a checksum that binds it to the scan's topic and prefix.
 // The Go client uses the same format.
-func scanCursor(s *kv.KeyScan, after []byte) string {
+func scanCursor(s *api.KeyScan, after []byte) string {
 	scan := slices.Concat([]byte(s.Topic), []byte{0}, s.Prefix, []byte{0}, after)
 	return "s" + base64.RawURLEncoding.EncodeToString(binary.LittleEndian.AppendUint32(slices.Clone(after), uint32(xxh3.Hash(scan))))
 }
 
 // parseScanCursor verifies a cursor from scanCursor and returns its key.
-func parseScanCursor(s *kv.KeyScan, cursor string) ([]byte, error) {
+func parseScanCursor(s *api.KeyScan, cursor string) ([]byte, error) {
 	b, err := base64.RawURLEncoding.DecodeString(cursor[1:])
 	if err == nil && len(b) >= 4 && scanCursor(s, b[:len(b)-4]) == cursor {
 		return b[:len(b)-4], nil

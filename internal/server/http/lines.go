@@ -4,12 +4,10 @@ import (
 	"io"
 	"sync"
 
-	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/jsonl"
-	"github.com/quirelog/quire/internal/state/keyindex"
-	"github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -54,7 +52,7 @@ func (l *lineWriter) release() {
 }
 
 // delivery writes the gap, if any, and the records of d.
-func (l *lineWriter) delivery(d *logreader.Delivery) error {
+func (l *lineWriter) delivery(d *api.Delivery) error {
 	if d.Gap != nil {
 		l.gap(d.Gap)
 	}
@@ -68,9 +66,8 @@ func (l *lineWriter) delivery(d *logreader.Delivery) error {
 	return d.Each(&l.reader, func(v *batch.View, entry int) error {
 		l.record(v)
 		if l.ids {
-			at := keyindex.Place{Range: begin.Entries[entry].Place.Range, Offset: v.Offset}
 			l.buf = append(l.buf[:len(l.buf)-1], `,"record_id":`...)
-			l.buf = append(jsonl.AppendString(l.buf, queue.RecordID(begin.Topic, at, v.AppendTime)), '}')
+			l.buf = append(jsonl.AppendString(l.buf, api.RecordID(&begin, entry, v)), '}')
 		}
 		l.endLine()
 		return l.err
@@ -81,7 +78,7 @@ func (l *lineWriter) delivery(d *logreader.Delivery) error {
 func (l *lineWriter) record(v *batch.View) {
 	rec, version := v.Shared(), ""
 	if l.versions {
-		version = keyindex.VersionOf(l.reader.Header(), v).String()
+		version = api.VersionOf(l.reader.Header(), v)
 	}
 	if isCounterChange(v) {
 		l.buf = jsonl.AppendCounterRecord(l.buf, &rec, version)
@@ -93,7 +90,7 @@ func (l *lineWriter) record(v *batch.View) {
 // isCounterChange reports whether the value of a record is an encoded number. Only counters have these kinds.
 func isCounterChange(v *batch.View) bool { return v.Kind == batch.Delta || v.Kind == batch.Checkpoint }
 
-func (l *lineWriter) gap(g *logreader.Gap) {
+func (l *lineWriter) gap(g *api.Gap) {
 	l.buf = jsonl.AppendGap(l.buf, reasonOf(g.Reason), g.Records, g.Known)
 	l.endLine()
 }

@@ -6,66 +6,39 @@ import (
 	"net"
 	"net/http"
 	"strings"
-	"time"
 
-	"github.com/quirelog/quire/internal/auth/quota"
-	"github.com/quirelog/quire/internal/auth/readtoken"
 	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
-// Login is the session of an authenticated client for one request.
-type Login struct {
-	// Broker and Coordinator are restricted to the client's permissions.
-	Broker      Broker
-	Coordinator Coordinator
-	// Tenant is the tenant in which the client's short topic names are resolved. Meter enforces the client's
-	// quotas.
-	Tenant string
-	Meter  quota.Meter
-	// Monitor allows reading the metrics. Admin allows everything.
-	Monitor, Admin bool
-	// ReadScope is set if the client logged in with a read token.
-	ReadScope *readtoken.Scope
-	// NewReadToken issues a read token on behalf of the client, and returns it with its expiry.
-	NewReadToken func(readtoken.Scope, time.Duration) (string, time.Time, error)
-	// Over is done when the client's permissions change or are revoked.
-	Over context.Context
-	// Done is called when the request has ended.
-	Done func()
+var errPlain = &httpError{
+	status: http.StatusBadRequest, err: status.New(status.LoginNeeded, "plain HTTP request sent to an HTTPS port"),
+	hint: "use an https:// URL and trust the CA certificate from `quire access ca`. If the request contained a token, revoke it",
 }
 
-var (
-	errPermissionsChanged = status.New(status.Unavailable, "the client's permissions have changed")
-	errPlain              = &httpError{
-		status: http.StatusBadRequest, err: status.New(status.LoginNeeded, "plain HTTP request sent to an HTTPS port"),
-		hint: "use an https:// URL and trust the CA certificate from `quire access ca`. If the request contained a token, revoke it",
-	}
-	errOperator = status.New(status.NotPermitted, "this endpoint requires the monitor or admin role")
-)
-
-// login authenticates the request and restricts q to the client's permissions. The request's context is
-// canceled if they change. The caller must call the returned function when the request ends.
+// login sets the session of the request. The request's context is canceled if the client's permissions change. The
+// caller must call the returned function when the request ends.
 func (q *request) login() (leave func(), err error) {
-	if q.s.logins == nil {
-		return func() {}, nil
+	if !q.s.service.RequiresLogin() {
+		q.session, err = q.s.service.Login(tlsconf.Credentials{})
+		return func() {}, err
 	}
-	l, err := q.s.authenticate(q.Request)
+	session, err := q.s.authenticate(q.w, q.Request)
 	if err != nil {
 		return func() {}, err
 	}
-	q.broker, q.coordinator, q.tenant, q.meter = l.Broker, l.Coordinator, l.Tenant, l.Meter
-	if q.readScope, q.newReadToken = l.ReadScope, l.NewReadToken; q.readScope != nil {
+	if q.session = session; session.UsesReadToken() {
 		q.w.Header().Set("Referrer-Policy", "no-referrer") // the URL may contain the token
 	}
 	ctx, cancel := context.WithCancelCause(q.Context())
-	stop := context.AfterFunc(l.Over, func() { cancel(errPermissionsChanged) })
+	stop := context.AfterFunc(session.Over(), func() { cancel(api.ErrSessionOver) })
 	q.Request = q.WithContext(ctx)
-	q.Body = sessionBody{q.Body, l.Over}
+	q.Body = sessionBody{q.Body, session.Over()}
 	return func() {
 		stop()
 		cancel(nil)
-		l.Done()
+		q.s.endSession(q.Request, session)
 	}, nil
 }
 
@@ -79,34 +52,61 @@ type sessionBody struct {
 func (b sessionBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if b.over.Err() != nil {
-		return 0, errPermissionsChanged
+		return 0, api.ErrSessionOver
 	}
 	return n, err
 }
 
-// authenticate verifies the request's credentials: a read token, an Authorization header or a TLS client
-// certificate.
-func (s *Server) authenticate(r *http.Request) (Login, error) {
+// authenticate logs in with the request's credentials: a read token, an Authorization header or a TLS client
+// certificate. The caller must pass the session to endSession.
+func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) (*api.Session, error) {
 	if s.tls != nil && r.TLS == nil {
-		return Login{}, errPlain
+		return nil, errPlain
 	}
 	claim := tlsconf.Credentials{Login: loginOf(r.Header), Names: tlsconf.Names(r.TLS), From: r.RemoteAddr}
 	token, err := readTokenOf(r, claim.Login)
 	if err != nil {
-		return Login{}, err
+		return nil, err
 	}
 	if token != "" {
 		claim = tlsconf.Credentials{ReadToken: token, From: r.RemoteAddr}
 	}
-	l, err := s.logins(claim)
-	if nc, ok := r.Context().Value(connKey{}).(net.Conn); ok && err == nil {
+	nc := connOf(r)
+	s.closeIdleSession(nc)
+	session, err := s.service.Login(claim)
+	if err != nil {
+		w.Header().Set("Connection", "close") // no quota would count the connection
+	} else if nc != nil {
 		tlsconf.MarkAuthenticated(nc)
 	}
-	return l, err
+	return session, err
+}
+
+// endSession is called when a request has ended. If the client has a quota, its session stays open until the
+// connection's next login or its end, so that an idle connection counts like one with a request in flight.
+func (s *Server) endSession(r *http.Request, session *api.Session) {
+	nc := connOf(r)
+	if nc == nil || r.Close || r.ProtoMajor != 1 || !session.HasQuota() {
+		session.Close()
+		return
+	}
+	s.idleSessions.Store(nc, session)
+}
+
+func (s *Server) closeIdleSession(nc net.Conn) {
+	if session, ok := s.idleSessions.LoadAndDelete(nc); ok {
+		session.(*api.Session).Close()
+	}
 }
 
 // connKey is the context key of a request's net.Conn.
 type connKey struct{}
+
+// connOf returns the connection of a request, or nil if it did not arrive through Serve.
+func connOf(r *http.Request) net.Conn {
+	nc, _ := r.Context().Value(connKey{}).(net.Conn)
+	return nc
+}
 
 // loginOf returns the credentials in the Authorization header as NAME.TOKEN. It accepts a bearer token, or
 // basic authentication with the name as the user and the token as the password.
@@ -123,17 +123,17 @@ func loginOf(h http.Header) string {
 
 // authorizeOperator checks access to the operator routes. Health checks are public, profiles require the admin
 // role, and the rest requires the monitor or admin role.
-func (s *Server) authorizeOperator(r *http.Request) error {
-	if s.logins == nil || r.URL.Path == "/healthz" || r.URL.Path == "/readyz" {
+func (s *Server) authorizeOperator(w http.ResponseWriter, r *http.Request) error {
+	if !s.service.RequiresLogin() || r.URL.Path == "/healthz" || r.URL.Path == "/readyz" {
 		return nil
 	}
-	l, err := s.authenticate(r)
+	session, err := s.authenticate(w, r)
 	if err != nil {
 		return err
 	}
-	l.Done()
-	if l.Admin || l.Monitor && !strings.HasPrefix(r.URL.Path, "/debug/") {
-		return nil
+	defer s.endSession(r, session)
+	if strings.HasPrefix(r.URL.Path, "/debug/") {
+		return session.Authorize(api.MayAdminister, "")
 	}
-	return errOperator
+	return session.Authorize(api.MayMonitor, "")
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // maxFollowed is the maximum number of topics in one event stream.
@@ -30,7 +30,7 @@ type multiFeed struct {
 
 type arrival struct {
 	topic int
-	logreader.Delivery
+	api.Delivery
 	err error
 }
 
@@ -40,7 +40,7 @@ func (q *request) followSeveral() error {
 	if len(names) == 0 || len(names) > maxFollowed {
 		return invalid("number of topic parameters must be between 1 and %d, got %d", maxFollowed, len(names))
 	}
-	start, err := logreader.Start{}, error(nil)
+	start, err := api.Start{}, error(nil)
 	if from := q.query.Get("from"); from != "" {
 		if start, err = parseStart(from); err != nil {
 			return err
@@ -54,21 +54,18 @@ func (q *request) followSeveral() error {
 	defer m.Close()
 	seen := parseMultiID(q.lastEventID())
 	for _, name := range names {
-		name, err := q.topicName(name)
+		name, err := q.session.TopicName(name)
 		if err != nil {
 			return err
 		}
 		if slices.Contains(m.names, name) {
 			return invalid("topic %s is specified more than once", name)
 		}
-		if err := q.permit(reads, name); err != nil {
-			return err
-		}
 		from := start
 		if cursor, ok := seen[name]; ok && cursor != "" {
-			from = logreader.Start{Kind: logreader.StartCursor, Cursor: cursor}
+			from = api.Start{Kind: api.StartCursor, Cursor: cursor}
 		}
-		f, err := q.subscribe(ctx, name, from, logreader.Filter{})
+		f, err := q.subscribe(ctx, name, from, api.Filter{})
 		if err != nil {
 			return err
 		}
@@ -77,7 +74,7 @@ func (q *request) followSeveral() error {
 	for i := range m.feeds {
 		m.reading.Go(func() { m.read(reading, i) })
 	}
-	return q.streamEvents(ctx, &feed{source: m, cursor: m.id()}, nil, func(e *eventWriter, d *logreader.Delivery) error {
+	return q.streamEvents(ctx, &feed{Subscription: m, cursor: m.id()}, nil, func(e *eventWriter, d *api.Delivery) error {
 		e.topic, e.cursorToID = m.names[m.at], func(cursor string) string {
 			m.cursors[m.at] = cursor
 			return m.id()
@@ -119,21 +116,21 @@ func (m *multiFeed) read(ctx context.Context, topic int) {
 	}
 }
 
-// Next implements source.
-func (m *multiFeed) Next(ctx context.Context) (logreader.Delivery, error) {
+// Next implements api.Subscription.
+func (m *multiFeed) Next(ctx context.Context) (api.Delivery, error) {
 	select {
 	case a := <-m.arrived:
 		m.at = a.topic
 		return a.Delivery, a.err
 	case <-ctx.Done():
-		return logreader.Delivery{}, ctx.Err()
+		return api.Delivery{}, ctx.Err()
 	}
 }
 
-// Grant implements source. The credit goes to the topic of the last delivery.
+// Grant implements api.Subscription. The credit goes to the topic of the last delivery.
 func (m *multiFeed) Grant(records, bytes uint64) { m.feeds[m.at].Grant(records, bytes) }
 
-// Close implements source.
+// Close implements api.Subscription.
 func (m *multiFeed) Close() {
 	m.stop()
 	m.reading.Wait()

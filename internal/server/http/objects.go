@@ -2,7 +2,6 @@ package httpfront
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,12 +10,16 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/status"
 )
 
-// maxObjectBytes limits the size of a JSON request body.
-const maxObjectBytes = 1 << 20
+// Limits of a JSON request body. A decoded value takes many times the two bytes of its shortest encoding, so the
+// size alone would not limit memory.
+const (
+	maxObjectBytes  = 1 << 20
+	maxObjectValues = 20_000
+	maxObjectDepth  = 16
+)
 
 // decodeJSON decodes the body as one JSON object. It ignores Content-Type, because curl labels bodies as forms
 // by default. An empty body counts as an empty object. Unknown and duplicate fields are rejected.
@@ -29,15 +32,16 @@ func (q *request) decodeJSON(into any) error {
 	if len(bytes.TrimSpace(body)) == 0 {
 		return nil
 	}
+	values := 0
+	if err := checkJSON(json.NewDecoder(bytes.NewReader(body)), 1, &values); err != nil {
+		return invalid("invalid request body: %w", err)
+	}
 	dec := json.NewDecoder(bytes.NewReader(body))
 	dec.DisallowUnknownFields()
 	if err = dec.Decode(into); err == nil {
 		if _, more := dec.Token(); !errors.Is(more, io.EOF) {
 			err = errors.New("expected a single JSON value")
 		}
-	}
-	if err == nil {
-		err = checkDuplicateFields(json.NewDecoder(bytes.NewReader(body)))
 	}
 	if wrong := (*json.UnmarshalTypeError)(nil); errors.As(err, &wrong) && wrong.Field != "" {
 		err = fmt.Errorf("field %q must be %s, got %s", wrong.Field, kindOf(wrong.Type), wrong.Value)
@@ -60,9 +64,12 @@ func kindOf(t reflect.Type) string {
 	return "a number"
 }
 
-// checkDuplicateFields returns an error if any object in the next JSON value repeats a field, ignoring case.
-// encoding/json would silently keep the last one.
-func checkDuplicateFields(dec *json.Decoder) error {
+// checkJSON returns an error if the next JSON value exceeds the limits, or if one of its objects repeats a field,
+// ignoring case. encoding/json would silently keep the last one. values counts the values so far.
+func checkJSON(dec *json.Decoder, depth int, values *int) error {
+	if *values++; *values > maxObjectValues || depth > maxObjectDepth {
+		return fmt.Errorf("it exceeds the limit of %d values or %d levels of nesting", maxObjectValues, maxObjectDepth)
+	}
 	t, err := dec.Token()
 	if err != nil {
 		return err
@@ -81,7 +88,7 @@ func checkDuplicateFields(dec *json.Decoder) error {
 			}
 			seen[folded] = true
 		}
-		if err := checkDuplicateFields(dec); err != nil {
+		if err := checkJSON(dec, depth+1, values); err != nil {
 			return err
 		}
 	}
@@ -100,30 +107,29 @@ func (q *request) writeJSON(answer any) error {
 	return q.writeJSONBytes(append(body, '\n'))
 }
 
-// list sends items as JSON Lines.
-func list[T any](q *request, items []T) error {
+// list sends the pages that next returns as JSON Lines. It holds one page in memory at a time.
+func list[T any](q *request, next func() (page []T, more bool, err error)) error {
 	q.w.Header().Set("Content-Type", linesType)
 	q.w.Header().Set("Cache-Control", "no-store")
 	out := newLineWriter(q.w)
 	defer out.release()
-	for _, item := range items {
-		line, err := json.Marshal(item)
+	for {
+		page, more, err := next()
 		if err != nil {
-			return status.New(status.Internal, "%w", err)
+			return err
 		}
-		out.buf = append(out.buf, line...)
-		out.endLine()
+		for _, item := range page {
+			line, err := json.Marshal(item)
+			if err != nil {
+				return status.New(status.Internal, "%w", err)
+			}
+			out.buf = append(out.buf, line...)
+			out.endLine()
+		}
+		if !more || out.err != nil {
+			return out.flush()
+		}
 	}
-	return out.flush()
-}
-
-// callCoordinator sends a group or queue request to the coordinator and returns its response.
-func callCoordinator[T wire.Message](ctx context.Context, q *request, t wire.Type, m wire.Message) (answer T, err error) {
-	a, err := q.coordinator.Handle(ctx, t, m)
-	if err != nil {
-		return answer, causeIfDone(ctx, err)
-	}
-	return a.(T), nil
 }
 
 // since returns the seconds elapsed since a Unix time in microseconds, or 0 if that time is zero.

@@ -23,7 +23,7 @@ func (s *Server) handler(metrics prometheus.Gatherer) http.Handler {
 			s.serve(w, r)
 			return
 		}
-		if err := s.authorizeOperator(r); err != nil {
+		if err := s.authorizeOperator(w, r); err != nil {
 			writeError(w, r, err)
 			return
 		}
@@ -75,7 +75,7 @@ func (s *Server) healthz(w http.ResponseWriter, _ *http.Request) {
 func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
 	ready := s.ready
 	if ready == nil {
-		ready = s.broker.Ready
+		ready = s.service.Ready
 	}
 	err := ready()
 	if s.draining.Load() {
@@ -83,7 +83,7 @@ func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
 	}
 	if err != nil {
 		text := err.Error()
-		if s.logins != nil {
+		if s.service.RequiresLogin() {
 			text = string(status.CodeOf(err)) // the caller is unauthenticated, so omit the details
 		}
 		http.Error(w, text, http.StatusServiceUnavailable)

@@ -1,12 +1,14 @@
 package httpfront
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"math"
 	"net/http"
 	"strconv"
 
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -53,6 +55,20 @@ var statuses = map[status.Code]int{
 	status.DiskFull:           http.StatusInsufficientStorage,
 }
 
+// refinements lists the errors of package api that have a more specific hint than their code, or another status.
+var refinements = []struct {
+	cause  error
+	status int
+	hint   string
+}{
+	{api.ErrReadScope, 0, "create a token that names this topic or stream, or use the Authorization header with your own token"},
+	{api.ErrMemberToken, 0, "send the cursor unchanged, or omit it to join the group"},
+	{api.ErrStreamNotFound, 0, "create it with PUT"},
+	{api.ErrStreamHasForks, http.StatusGone, "the name can be reused after the last fork is deleted"},
+	{api.ErrNotAStream, http.StatusConflict, "choose another name for the stream"},
+	{api.ErrStreamTrimmed, http.StatusGone, "use offset=now to continue from the end of the stream"},
+}
+
 // httpError adds HTTP-specific details to a status error. A zero status or hint defaults to the one for the
 // error's code.
 type httpError struct {
@@ -83,6 +99,11 @@ func problem(err error, own *httpError) (code int, body map[string]any) {
 		known = status.New(status.Internal, "%w", err)
 	}
 	row, again := status.Lookup(known.Code), known.Retryable()
+	for _, r := range refinements {
+		if own.hint == "" && errors.Is(err, r.cause) {
+			own = &httpError{status: cmp.Or(own.status, r.status), hint: r.hint, extra: own.extra}
+		}
+	}
 	if code = own.status; code == 0 {
 		code = statuses[known.Code]
 	}
@@ -92,10 +113,7 @@ func problem(err error, own *httpError) (code int, body map[string]any) {
 	if known.Code == status.Quota && known.RetryAfter == 0 { // a quota that waiting does not replenish, such as storage
 		code, again = http.StatusInsufficientStorage, false
 	}
-	hint := own.hint
-	if hint == "" {
-		hint = row.Remedy()
-	}
+	hint := cmp.Or(own.hint, row.Remedy())
 	outcome := "none"
 	if row.Outcome == status.MaybeApplied {
 		outcome = "unknown"

@@ -9,9 +9,8 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/jsonl"
-	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -50,7 +49,7 @@ func (q *request) duration(name string, fallback time.Duration) (time.Duration, 
 }
 
 func durationOf(name, text string) (time.Duration, error) {
-	d, err := catalog.ParseDuration(text)
+	d, err := api.ParseDuration(text)
 	if err != nil {
 		return 0, invalid("invalid %s %q: %w", name, text, err)
 	}
@@ -124,15 +123,15 @@ func (q *request) requiredKey() ([]byte, error) {
 }
 
 // filter returns the record filter for the request's key or key-prefix parameter.
-func (q *request) filter() (logreader.Filter, error) {
+func (q *request) filter() (api.Filter, error) {
 	key, err := q.key()
 	if err != nil || !q.query.Has("key-prefix") {
-		return logreader.Filter{Key: key}, err
+		return api.Filter{Key: key}, err
 	}
 	if key != nil {
-		return logreader.Filter{}, invalid("key and key-prefix cannot be used together")
+		return api.Filter{}, invalid("key and key-prefix cannot be used together")
 	}
-	return logreader.Filter{Prefix: []byte(q.query.Get("key-prefix"))}, nil
+	return api.Filter{Prefix: []byte(q.query.Get("key-prefix"))}, nil
 }
 
 // parseQueryTime parses a time in a query, where an unescaped + before the zone offset arrives as a space.
@@ -147,27 +146,27 @@ func parseQueryTime(text string) (time.Time, error) {
 }
 
 // parseStart parses a start position: "start", "end", a cursor, a time, or a duration before now.
-func parseStart(text string) (logreader.Start, error) {
+func parseStart(text string) (api.Start, error) {
 	text = strings.TrimSpace(text)
 	switch strings.ToLower(text) {
 	case "start":
-		return logreader.Start{}, nil
+		return api.Start{}, nil
 	case "end":
-		return logreader.Start{Kind: logreader.StartEnd}, nil
+		return api.Start{Kind: api.StartEnd}, nil
 	}
 	// Every cursor starts with "c" and is longer than any keyword.
 	if strings.HasPrefix(text, "c") && len(text) > 24 {
-		return logreader.Start{Kind: logreader.StartCursor, Cursor: text}, nil
+		return api.Start{Kind: api.StartCursor, Cursor: text}, nil
 	}
-	if ago, err := catalog.ParseDuration(text); err == nil && text != "0" {
-		return logreader.Start{Kind: logreader.StartTime, Time: ident.TimestampOf(time.Now().Add(-ago))}, nil
+	if ago, err := api.ParseDuration(text); err == nil && text != "0" {
+		return api.Start{Kind: api.StartTime, Time: ident.TimestampOf(time.Now().Add(-ago))}, nil
 	}
 	at, err := parseQueryTime(text)
 	if err != nil {
-		return logreader.Start{}, &httpError{
+		return api.Start{}, &httpError{
 			err:  status.New(status.CursorInvalid, "%q is neither a cursor nor a time", text),
 			hint: "use start, end, a time such as 2026-12-24T07:00:00Z, an age such as 90m or 7d, or an unmodified cursor",
 		}
 	}
-	return logreader.Start{Kind: logreader.StartTime, Time: ident.TimestampOf(at)}, nil
+	return api.Start{Kind: api.StartTime, Time: ident.TimestampOf(at)}, nil
 }

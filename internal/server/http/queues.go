@@ -3,13 +3,12 @@ package httpfront
 import (
 	"context"
 	"errors"
-	"net/http"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/jsonl"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -33,25 +32,21 @@ func (q *request) claim() error {
 	}
 	ctx, cancel := q.waitContext()
 	defer cancel()
-	res, err := callCoordinator[*quirev1.ClaimResponse](ctx, q, wire.TypeClaimRequest, &quirev1.ClaimRequest{
-		Topic: q.topic, Queue: q.pathValue("queue"), Max: uint32(most), LeaseMs: millis(lease), WaitMs: uint32(millis(min(wait, maxWait))),
+	res, err := q.session.Queues().Claim(ctx, &quirev1.ClaimRequest{
+		Topic: q.topic, Queue: q.pathValue("queue"), Max: uint32(most), LeaseMs: api.Millis(lease), WaitMs: uint32(api.Millis(min(wait, maxWait))),
 	})
-	if err != nil {
+	if err = causeIfDone(ctx, err); err != nil && !errors.Is(err, errDraining) { // a shutdown only ends the wait
 		return err
 	}
 	q.w.Header().Set("Content-Type", linesType)
 	out := newLineWriter(q.w)
 	defer out.release()
-	for _, r := range res.Records {
+	for _, r := range res.GetRecords() {
 		rec := recordOf(r)
 		out.buf = jsonl.AppendJob(out.buf, &jsonl.Job{Receipt: r.Receipt, Attempt: int(r.Attempt), Record: &rec, ID: r.Id})
 		out.endLine()
 	}
 	return out.flush()
-}
-
-func millis(d time.Duration) uint64 {
-	return (uint64(d) + uint64(time.Millisecond) - 1) / uint64(time.Millisecond)
 }
 
 func recordOf(r *quirev1.QueueRecord) record.Record {
@@ -114,8 +109,8 @@ func (q *request) settle() error {
 		if len(part.receipts) == 0 {
 			continue
 		}
-		res, err := callCoordinator[*quirev1.SettleResponse](q.Context(), q, wire.TypeSettleRequest, &quirev1.SettleRequest{
-			Topic: q.topic, Queue: q.pathValue("queue"), Verdict: part.verdict, Receipts: part.receipts, DelayMs: millis(delay), LeaseMs: millis(lease),
+		res, err := q.session.Queues().Settle(q.Context(), &quirev1.SettleRequest{
+			Topic: q.topic, Queue: q.pathValue("queue"), Verdict: part.verdict, Receipts: part.receipts, DelayMs: api.Millis(delay), LeaseMs: api.Millis(lease),
 			Reason: s.Reason,
 		})
 		if status.IsPermanent(err) { // the request is not retried, so the other lists must be settled now
@@ -155,24 +150,29 @@ func settledSoFar(err error, n int) error {
 
 // queueInfo is the response that describes a queue.
 type queueInfo struct {
-	Depth    uint64            `json:"depth"`
-	InFlight uint64            `json:"in_flight"`
-	Delayed  uint64            `json:"delayed"`
-	Dead     uint64            `json:"dead"`
-	Missed   uint64            `json:"missed"`
-	Oldest   float64           `json:"oldest_seconds"`
-	Settings map[string]string `json:"settings"`
-	Brokers  []string          `json:"brokers,omitempty"`
+	Depth      uint64            `json:"depth"`
+	InFlight   uint64            `json:"in_flight"`
+	Delayed    uint64            `json:"delayed"`
+	Dead       uint64            `json:"dead"`
+	Missed     uint64            `json:"missed"`
+	Oldest     float64           `json:"oldest_seconds"`
+	Settings   map[string]string `json:"settings"`
+	Brokers    []string          `json:"brokers,omitempty"`
+	OverQuota  uint64            `json:"over_quota,omitempty"`
+	QuotaError string            `json:"quota_error,omitempty"`
 }
 
 func (q *request) describeQueue() error {
-	d, err := callCoordinator[*quirev1.DescribeQueueResponse](q.Context(), q, wire.TypeDescribeQueueRequest, &quirev1.DescribeQueueRequest{
+	d, err := q.session.Queues().Describe(q.Context(), &quirev1.DescribeQueueRequest{
 		Topic: q.topic, Queue: q.pathValue("queue"),
 	})
 	if err != nil {
 		return err
 	}
-	return q.writeJSON(queueInfo{d.Depth, d.InFlight, d.Delayed, d.Dead, d.Missed, since(d.OldestUs), toJSONNames(d.GetSettings().GetValues()), d.Brokers})
+	return q.writeJSON(queueInfo{
+		d.Depth, d.InFlight, d.Delayed, d.Dead, d.Missed, since(d.OldestUs), toJSONNames(d.GetSettings().GetValues()), d.Brokers,
+		d.OverQuota, d.QuotaError,
+	})
 }
 
 // settingsResponse holds a queue's settings after a change.
@@ -185,7 +185,7 @@ func (q *request) alterQueue() error {
 	if err := q.decodeJSON(&c); err != nil {
 		return err
 	}
-	res, err := callCoordinator[*quirev1.AlterQueueResponse](q.Context(), q, wire.TypeAlterQueueRequest, &quirev1.AlterQueueRequest{
+	res, err := q.session.Queues().Alter(q.Context(), &quirev1.AlterQueueRequest{
 		Topic: q.topic, Queue: q.pathValue("queue"), Settings: &quirev1.QueueSettings{Values: fromJSONNames(c.Settings)},
 	})
 	if err != nil {
@@ -194,42 +194,23 @@ func (q *request) alterQueue() error {
 	return q.writeJSON(settingsResponse{toJSONNames(res.GetSettings().GetValues())})
 }
 
-func (q *request) deleteQueue() error {
-	return q.deleteReader(&quirev1.DeleteReaderRequest{Topic: q.topic, Queue: q.pathValue("queue")})
-}
-
-// deleteReader deletes a group or a queue.
-func (q *request) deleteReader(m *quirev1.DeleteReaderRequest) error {
-	if _, err := callCoordinator[*quirev1.DeleteReaderResponse](q.Context(), q, wire.TypeDeleteReaderRequest, m); err != nil {
-		return err
-	}
-	q.w.WriteHeader(http.StatusNoContent)
-	return nil
-}
-
-func (q *request) queues() error { return q.readers(true) }
+func (q *request) queues() error { return q.listNames(q.session.Queues().List) }
 
 // nameEntry is one line in a listing of groups or queues.
 type nameEntry struct {
 	Name string `json:"name"`
 }
 
-// readers lists the groups or the queues of a topic.
-func (q *request) readers(queues bool) error {
-	var names []nameEntry
-	for after, more := "", true; more; {
-		res, err := callCoordinator[*quirev1.ListReadersResponse](q.Context(), q, wire.TypeListReadersRequest, &quirev1.ListReadersRequest{
-			Topic: q.topic, Queues: queues, After: after,
-		})
-		if err != nil {
-			return err
+// listNames lists the groups or the queues of a topic.
+func (q *request) listNames(page func(ctx context.Context, topic, after string) (*quirev1.ListReadersResponse, error)) error {
+	after := ""
+	return list(q, func() (names []nameEntry, more bool, err error) {
+		res, err := page(q.Context(), q.topic, after)
+		for _, after = range res.GetNames() {
+			names = append(names, nameEntry{after})
 		}
-		for _, n := range res.Names {
-			names, after = append(names, nameEntry{n}), n
-		}
-		more = res.More && len(res.Names) > 0
-	}
-	return list(q, names)
+		return names, res.GetMore() && len(names) > 0, err
+	})
 }
 
 // deadLetters responds with one page of a queue's dead letters.
@@ -241,13 +222,13 @@ func (q *request) deadLetters() error {
 	ctx, cancel := context.WithTimeout(q.Context(), searchTimeout)
 	defer cancel()
 	req := &quirev1.ListDeadLettersRequest{Topic: q.topic, Queue: q.pathValue("queue"), After: q.query.Get("from"), Limit: uint32(most)}
-	res, err := callCoordinator[*quirev1.ListDeadLettersResponse](ctx, q, wire.TypeListDeadLettersRequest, req)
+	res, err := q.session.Queues().DeadLetters(ctx, req)
 	for err == nil && len(res.Letters) == 0 && res.Next != "" {
 		req.After = res.Next
-		res, err = callCoordinator[*quirev1.ListDeadLettersResponse](ctx, q, wire.TypeListDeadLettersRequest, req)
+		res, err = q.session.Queues().DeadLetters(ctx, req)
 	}
 	if err != nil {
-		return err
+		return causeIfDone(ctx, err)
 	}
 	q.w.Header().Set("Content-Type", linesType)
 	if res.Next != "" {
@@ -283,7 +264,7 @@ func (q *request) settleLetters(redrive bool) error {
 	if err := q.decodeJSON(&l); err != nil {
 		return err
 	}
-	res, err := callCoordinator[*quirev1.SettleDeadLettersResponse](q.Context(), q, wire.TypeSettleDeadLettersRequest, &quirev1.SettleDeadLettersRequest{
+	res, err := q.session.Queues().SettleDeadLetters(q.Context(), &quirev1.SettleDeadLettersRequest{
 		Topic: q.topic, Queue: q.pathValue("queue"), Ids: l.IDs, Redrive: redrive,
 	})
 	if err != nil {

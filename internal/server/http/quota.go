@@ -2,51 +2,23 @@ package httpfront
 
 import (
 	"net/http"
-	"strings"
 
-	"github.com/quirelog/quire/internal/auth/quota"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
-// checkQuota throttles or rejects a request that exceeds the client's quota. It runs before the request takes
-// memory or locks that other clients need.
-func (q *request) checkQuota() error {
-	use, counts := q.route.use()
-	if !counts {
+// admit applies the client's quota before the request takes memory that other clients need. Routes that take none
+// leave that to their calls.
+func (q *request) admit() (err error) {
+	if !q.session.HasQuota() || !q.route.holdsData {
 		return nil
 	}
-	if err := q.meter.Admit(q.Context(), use); err != nil {
-		return err
-	}
-	if use == quota.Read {
-		q.w.pace = func(n int) {
-			q.slowDown(quota.Read)
-			q.meter.CountRead(n)
-		}
-	}
-	return nil
-}
-
-// slowDown throttles a request in the middle of its body or response, when it is too late to reject it.
-func (q *request) slowDown(use quota.Use) {
-	if q.meter.InDebt(use) {
-		ctx, cancel := q.waitContext()
-		defer cancel()
-		q.meter.Wait(ctx, use)
-	}
-}
-
-// use returns the quota that a route is charged to, if any. Topic administration, acknowledgements and
-// heartbeats are never limited.
-func (r *route) use() (use quota.Use, counts bool) {
-	switch r.path {
-	case "/v1/topics", topicPath, queuePath + "/settle", groupPath + "/leave", groupPath + "/heartbeat":
-		return 0, false
-	}
+	use := api.Write
 	switch {
-	case r.access != writes:
-		return quota.Read, r.access == reads
-	case r.method == http.MethodDelete, strings.HasPrefix(r.path, deadLettersPath):
-		return quota.Free, true
+	case q.route.access == reads:
+		use = api.Read
+	case q.Method == http.MethodDelete:
+		use = api.Free
 	}
-	return quota.Write, true
+	q.session, err = q.session.Admit(q.Context(), use)
+	return err
 }

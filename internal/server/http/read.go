@@ -2,13 +2,12 @@ package httpfront
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"strconv"
 	"time"
 
-	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/replication/leader"
-	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 const (
@@ -70,7 +69,7 @@ func (q *request) read() error {
 }
 
 // parseFetchRequest builds a fetch request from the topic, filter and start position of the request.
-func (q *request) parseFetchRequest() (req logreader.FetchRequest, err error) {
+func (q *request) parseFetchRequest() (req api.FetchRequest, err error) {
 	req.Topic = q.topic
 	if req.Filter, err = q.filter(); err != nil {
 		return req, err
@@ -78,59 +77,44 @@ func (q *request) parseFetchRequest() (req logreader.FetchRequest, err error) {
 	switch from := q.query.Get("from"); {
 	case from == "":
 	case from[0] == 'v' && req.Filter.Key != nil:
-		req.Start, err = q.startAfterVersion(req.Filter.Key, from)
+		req.Start, err = q.session.Log().StartAfterVersion(req.Filter.Key, from)
 	default:
 		req.Start, err = parseStart(from)
 	}
 	return req, err
 }
 
-// startAfterVersion returns the start position for the records of key that follow the given version.
-func (q *request) startAfterVersion(key []byte, version string) (logreader.Start, error) {
-	if err := q.broker.RequireFeatureLevel(2, "reading from a key version"); err != nil {
-		return logreader.Start{}, err
-	}
-	v, err := leader.ParseVersion(version)
-	if err != nil {
-		return logreader.Start{}, err
-	}
-	v.Offset++
-	return logreader.StartAtVersion(key, v), nil
-}
-
-// recordsFrom returns a request for the records of key, starting at version v.
-func (q *request) recordsFrom(key []byte, v keyindex.Version) logreader.FetchRequest {
-	return logreader.FetchRequest{Topic: q.topic, Filter: logreader.Filter{Key: key}, Start: logreader.StartAtVersion(key, v)}
-}
-
 // fetch reads one delivery, waiting up to wait for a record. It reserves memory for the read, and the caller
 // must call the returned function to release it. If a filter matches nothing, fetch keeps scanning for up to
 // searchTimeout, so that an empty response usually means the end of the topic.
-func (q *request) fetch(ctx context.Context, req logreader.FetchRequest, wait time.Duration) (logreader.Delivery, func(), error) {
+func (q *request) fetch(ctx context.Context, req api.FetchRequest, wait time.Duration) (api.Delivery, func(), error) {
 	until, search := time.Now().Add(wait), time.Now().Add(searchTimeout)
 	for {
 		release, err := q.reserveMemory(readBytes)
 		if err != nil {
-			return logreader.Delivery{}, nil, err
+			return api.Delivery{}, nil, err
 		}
 		req.Wait, req.MaxBytes = 0, readBytes
-		d, err := q.broker.Fetch(ctx, req)
+		d, err := q.session.Log().Fetch(q.Context(), req)
 		if err != nil {
 			release()
-			return d, nil, causeIfDone(ctx, err)
+			return d, nil, causeIfDone(q.Context(), err)
 		}
 		if len(d.Slices) > 0 || d.Gap != nil || d.AtEnd && time.Until(until) <= 0 || !d.AtEnd && time.Now().After(search) {
 			return d, func() { d.Release(); release() }, nil
 		}
 		release() // hold no memory while waiting
-		req.Start = logreader.Start{Kind: logreader.StartCursor, Cursor: d.Cursor}
+		req.Start = api.Start{Kind: api.StartCursor, Cursor: d.Cursor}
 		if !d.AtEnd {
 			continue
 		}
 		req.Wait, req.MaxBytes = time.Until(until), pollBytes
-		d, err = q.broker.Fetch(ctx, req)
+		d, err = q.session.Log().Fetch(ctx, req)
+		if err = causeIfDone(ctx, err); errors.Is(err, errDraining) { // a shutdown only ends the wait
+			return api.Delivery{Cursor: req.Start.Cursor, AtEnd: true}, func() {}, nil
+		}
 		if err != nil {
-			return d, nil, causeIfDone(ctx, err)
+			return d, nil, err
 		}
 		if len(d.Slices) > 0 || d.Gap != nil {
 			return d, d.Release, nil
@@ -140,15 +124,15 @@ func (q *request) fetch(ctx context.Context, req logreader.FetchRequest, wait ti
 }
 
 // reasonOf returns the name of a gap reason in JSON output.
-func reasonOf(r logreader.GapReason) string {
+func reasonOf(r api.GapReason) string {
 	switch r {
-	case logreader.GapRetention:
+	case api.GapRetention:
 		return "retention"
-	case logreader.GapOverflow:
+	case api.GapOverflow:
 		return "overflow"
-	case logreader.GapLost:
+	case api.GapLost:
 		return "lost"
-	case logreader.GapCompaction:
+	case api.GapCompaction:
 		return "compaction"
 	}
 	return "reason " + strconv.Itoa(int(r))

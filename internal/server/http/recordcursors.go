@@ -1,9 +1,9 @@
 package httpfront
 
 import (
-	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // recordCursorsParameter in the Accept header of a read requests a cursor in each record. It is a media type
@@ -12,7 +12,7 @@ const recordCursorsParameter = "cursors=each"
 
 // deliveryWithCursors writes a delivery and adds to each record the cursor that resumes after it. It follows the rule
 // for event IDs: if cursors are longer than maxEventID, only the last record has one.
-func (l *lineWriter) deliveryWithCursors(d *logreader.Delivery) error {
+func (l *lineWriter) deliveryWithCursors(d *api.Delivery) error {
 	if d.Gap != nil {
 		l.gap(d.Gap)
 	}

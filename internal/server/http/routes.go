@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // route describes one API endpoint. The same table drives routing and the OpenAPI document.
@@ -16,8 +18,10 @@ type route struct {
 	summary string
 	query   []param
 	serve   func(*request) error
-	// multiTopic is set if the query names the topics, in which case the handler checks each of them.
-	multiTopic bool
+	// admin is set for an administrative route.
+	admin *api.Operation
+	// holdsData is set if the handler reserves memory for records or values.
+	holdsData bool
 	// ignoreUnknownParams accepts unknown query parameters, as the Durable Streams protocol requires.
 	ignoreUnknownParams bool
 	// conditional is set for a write whose handler evaluates If-Match and If-None-Match.
@@ -67,13 +71,12 @@ const (
 	queuePath       = topicPath + "/queues/{queue}"
 	groupPath       = topicPath + "/groups/{group}"
 	deadLettersPath = queuePath + "/dead"
-	nodePath        = "/v1/cluster/nodes/{node}"
 	keysPath        = topicPath + "/keys"
 )
 
 // table returns all routes of the client API.
 func table() []route {
-	all := slices.Concat(recordRoutes(), keyRoutes(), queueRoutes(), groupRoutes(), streamRoutes(), topicRoutes(), clusterRoutes())
+	all := slices.Concat(recordRoutes(), keyRoutes(), queueRoutes(), groupRoutes(), streamRoutes(), adminRoutes(), helpRoutes())
 	for i := range all {
 		all[i].parts = strings.Split(all[i].path[1:], "/")
 	}
@@ -83,7 +86,7 @@ func table() []route {
 func recordRoutes() []route {
 	return []route{
 		{
-			method: http.MethodPost, path: topicPath + "/records", access: writes, conditional: true, serve: (*request).append,
+			method: http.MethodPost, path: topicPath + "/records", access: writes, conditional: true, holdsData: true, serve: (*request).append,
 			summary:       "Append the request body as one record, or each line of an application/x-ndjson body as a record",
 			requestBodies: []any{anyValue, lineOf}, responseBodies: []any{appendResponse{}},
 			query: append([]param{
@@ -93,7 +96,7 @@ func recordRoutes() []route {
 			}, keyParams...),
 		},
 		{
-			method: http.MethodGet, path: topicPath + "/records", access: reads, serve: (*request).read,
+			method: http.MethodGet, path: topicPath + "/records", access: reads, holdsData: true, serve: (*request).read,
 			summary:        "Read records as JSON lines that end with a cursor for the next request, or follow them as server-sent events",
 			responseBodies: []any{lineOf, eventOf},
 			query: append([]param{
@@ -104,7 +107,7 @@ func recordRoutes() []route {
 			}, keyParams...),
 		},
 		{
-			method: http.MethodGet, path: "/v1/events", access: reads, multiTopic: true, serve: (*request).followSeveral, responseBodies: []any{eventOf},
+			method: http.MethodGet, path: "/v1/events", access: reads, holdsData: true, serve: (*request).followSeveral, responseBodies: []any{eventOf},
 			summary: "Follow several topics as server-sent events that include the topic name",
 			query: []param{
 				{name: "topic", description: "a topic to follow; repeat for up to 32 topics", repeatable: true},
@@ -123,7 +126,7 @@ func recordRoutes() []route {
 func keyRoutes() []route {
 	all := []route{
 		{
-			method: http.MethodGet, path: keysPath, access: reads, serve: (*request).getKeys, responseBodies: []any{lineOf, eventOf},
+			method: http.MethodGet, path: keysPath, access: reads, holdsData: true, serve: (*request).getKeys, responseBodies: []any{lineOf, eventOf},
 			summary: "List the keys of a cache or counter in key order, watch them as server-sent events, or get the key given in the query",
 			query: append([]param{
 				{name: "prefix", description: "return only keys with this prefix"},
@@ -132,14 +135,14 @@ func keyRoutes() []route {
 			}, getParams...),
 		},
 		{
-			method: http.MethodGet, path: keysPath + "/{key}", access: reads, serve: (*request).get, query: getParams, responseBodies: []any{anyValue, eventOf},
+			method: http.MethodGet, path: keysPath + "/{key}", access: reads, holdsData: true, serve: (*request).get, query: getParams, responseBodies: []any{anyValue, eventOf},
 			summary: "Get the value of a cache key or the sum of a counter, or watch it as server-sent events",
 		},
 	}
 	for _, path := range []string{keysPath, keysPath + "/{key}"} {
 		all = append(all,
 			route{
-				method: http.MethodPut, path: path, access: writes, conditional: true, serve: (*request).put, requestBodies: []any{anyValue}, responseBodies: []any{versionResponse{}},
+				method: http.MethodPut, path: path, access: writes, conditional: true, holdsData: true, serve: (*request).put, requestBodies: []any{anyValue}, responseBodies: []any{versionResponse{}},
 				summary: "Set a cache key to the request body", query: append(ttlParams[:2:2], keyParams...),
 			},
 			route{
@@ -178,11 +181,6 @@ func queueRoutes() []route {
 		{method: http.MethodGet, path: topicPath + "/queues", access: reads, serve: (*request).queues, responseBodies: []any{lineOf}, summary: "List the queues of a topic"},
 		{method: http.MethodGet, path: queuePath, access: reads, serve: (*request).describeQueue, responseBodies: []any{queueInfo{}}, summary: "Describe a queue"},
 		{
-			method: http.MethodPatch, path: queuePath, access: administers, serve: (*request).alterQueue, requestBodies: []any{settingChanges{}}, responseBodies: []any{settingsResponse{}},
-			summary: "Change queue settings: max_attempts, order, backoff",
-		},
-		{method: http.MethodDelete, path: queuePath, access: administers, serve: (*request).deleteQueue, summary: "Delete a queue and its dead letters"},
-		{
 			method: http.MethodGet, path: deadLettersPath, access: reads, serve: (*request).deadLetters, responseBodies: []any{lineOf},
 			summary: "List the dead letters of a queue",
 			query: []param{
@@ -204,7 +202,7 @@ func queueRoutes() []route {
 func groupRoutes() []route {
 	return []route{
 		{
-			method: http.MethodPost, path: groupPath + "/next", access: reads, serve: (*request).next, requestBodies: []any{nextRequest{}}, responseBodies: []any{lineOf},
+			method: http.MethodPost, path: groupPath + "/next", access: reads, holdsData: true, serve: (*request).next, requestBodies: []any{nextRequest{}}, responseBodies: []any{lineOf},
 			summary: "Commit the previous batch and read the next one as a group member",
 		},
 		{
@@ -220,11 +218,6 @@ func groupRoutes() []route {
 			method: http.MethodGet, path: groupPath, access: reads, serve: (*request).describeGroup, responseBodies: []any{groupInfo{}},
 			summary: "Describe a group, including its members and their lag",
 		},
-		{
-			method: http.MethodPost, path: groupPath + "/reset", access: administers, serve: (*request).resetGroup, requestBodies: []any{resetRequest{}}, responseBodies: []any{cursorInfo{}},
-			summary: "Reset a group to an earlier or later position",
-		},
-		{method: http.MethodDelete, path: groupPath, access: administers, serve: (*request).deleteGroup, summary: "Delete a group"},
 	}
 }
 
@@ -252,51 +245,50 @@ func streamRoutes() []route {
 	}
 	for i := range streams {
 		streams[i].path, streams[i].ignoreUnknownParams, streams[i].conditional = "/v1/stream/{stream}", true, true
+		streams[i].holdsData = true
 	}
 	return streams
 }
 
-func topicRoutes() []route {
-	return []route{
-		{method: http.MethodGet, path: "/v1/topics", access: reads, serve: (*request).listTopics, responseBodies: []any{lineOf}, summary: "List the topics"},
-		{method: http.MethodGet, path: topicPath, access: reads, serve: (*request).describeTopic, responseBodies: []any{topicDetail{}}, summary: "Describe a topic"},
-		{
-			method: http.MethodPut, path: topicPath, access: administers, conditional: true, serve: (*request).createTopic, requestBodies: []any{createTopicRequest{}}, responseBodies: []any{topicInfo{}},
-			summary: "Create a topic, or return the existing one if its type and settings match", status: http.StatusCreated,
+// adminRoutes returns the routes of api.Operations.
+func adminRoutes() (all []route) {
+	// An operation needs an entry here only if it has a body, a result or query parameters.
+	custom := map[*api.Operation]route{
+		api.ListTopics:    {serve: (*request).listTopics, responseBodies: []any{lineOf}},
+		api.DescribeTopic: {serve: (*request).describeTopic, responseBodies: []any{topicDetail{}}},
+		api.CreateTopic: {
+			serve: (*request).createTopic, conditional: true, status: http.StatusCreated,
+			requestBodies: []any{createTopicRequest{}}, responseBodies: []any{topicInfo{}},
 		},
-		{
-			method: http.MethodPatch, path: topicPath, access: administers, serve: (*request).alterTopic, requestBodies: []any{settingChanges{}}, responseBodies: []any{topicInfo{}},
-			summary: "Change topic settings",
-		},
-		{
-			method: http.MethodDelete, path: topicPath, access: administers, serve: (*request).deleteTopic, summary: "Delete a topic and its records",
-			query: []param{{name: "confirm", description: "the topic name, repeated as confirmation"}},
-		},
-		{
-			method: http.MethodPost, path: topicPath + "/split", access: administers, serve: (*request).splitTopic, query: keyParams,
-			summary: "Split a range at the given key, or split the largest range",
-		},
-		{method: http.MethodPost, path: topicPath + "/merge", access: administers, serve: (*request).mergeTopic, summary: "Merge the smallest pair of adjacent ranges"},
-		{method: http.MethodPost, path: topicPath + "/reassign", access: administers, serve: (*request).reassignTopic, summary: "Start new segments on the nodes that the current placement selects"},
-		{method: http.MethodPost, path: topicPath + "/compact", access: administers, serve: (*request).compactTopic, summary: "Compact a cache or counter topic now"},
+		api.AlterTopic:      {serve: (*request).alterTopic, requestBodies: []any{settingChanges{}}, responseBodies: []any{topicInfo{}}},
+		api.DeleteTopic:     {serve: (*request).deleteTopic, query: []param{{name: "confirm", description: "the topic name, repeated as confirmation"}}},
+		api.SplitTopic:      {serve: (*request).splitTopic, query: keyParams},
+		api.AlterQueue:      {serve: (*request).alterQueue, requestBodies: []any{settingChanges{}}, responseBodies: []any{settingsResponse{}}},
+		api.ResetGroup:      {serve: (*request).resetGroup, requestBodies: []any{resetRequest{}}, responseBodies: []any{cursorInfo{}}},
+		api.DescribeCluster: {serve: (*request).describeCluster, responseBodies: []any{clusterInfo{}}},
+		api.Rebalance:       {serve: (*request).rebalance, query: []param{{name: "stop", description: "stop rebalancing"}}},
+		api.GrowVnodes:      {serve: (*request).growVnodes, query: []param{{name: "to", description: "target number of vnodes"}}},
+		api.SplitVnode:      {serve: (*request).splitVnode},
 	}
+	for _, op := range api.Operations {
+		if op.Route == "" {
+			continue
+		}
+		r, ok := custom[op]
+		if !ok {
+			r.serve = (*request).runNamed
+		}
+		r.admin, r.summary, r.access = op, op.Summary, administers
+		if r.method, r.path, _ = strings.Cut(op.Route, " "); r.method == http.MethodGet {
+			r.access = reads
+		}
+		all = append(all, r)
+	}
+	return all
 }
 
-func clusterRoutes() []route {
+func helpRoutes() []route {
 	return []route{
-		{method: http.MethodGet, path: "/v1/cluster", access: reads, serve: (*request).describeCluster, responseBodies: []any{clusterInfo{}}, summary: "Describe the state of the nodes and of all topic replicas"},
-		{method: http.MethodDelete, path: nodePath, access: administers, serve: (*request).removeNode, summary: "Permanently remove a dead node"},
-		{method: http.MethodPost, path: nodePath + "/drain", access: administers, serve: (*request).drainNode, summary: "Drain a node: move its leadership and replicas to other nodes"},
-		{method: http.MethodPost, path: nodePath + "/undrain", access: administers, serve: (*request).undrainNode, summary: "Return a drained node to service"},
-		{
-			method: http.MethodPost, path: "/v1/cluster/rebalance", access: administers, serve: (*request).rebalance,
-			summary: "Rebalance sealed segments across the current nodes", query: []param{{name: "stop", description: "stop rebalancing"}},
-		},
-		{
-			method: http.MethodPost, path: "/v1/cluster/vnodes/grow", access: administers, serve: (*request).growVnodes,
-			summary: "Split the largest vnodes until the target count is reached", query: []param{{name: "to", description: "target number of vnodes"}},
-		},
-		{method: http.MethodPost, path: "/v1/cluster/vnodes/{vnode}/split", access: administers, serve: (*request).splitVnode, summary: "Split a vnode, moving half of its topics to a new one"},
 		{method: http.MethodGet, path: "/v1/errors/{code}", access: reads, serve: (*request).describeError, responseBodies: []any{map[string]any{}}, summary: "Describe an error code"},
 		{method: http.MethodGet, path: "/v1/openapi.json", access: reads, serve: (*request).serveOpenAPI, responseBodies: []any{map[string]any{}}, summary: "Get this OpenAPI document"},
 	}

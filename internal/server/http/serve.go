@@ -8,28 +8,17 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quirelog/quire/internal/auth/acl"
-	"github.com/quirelog/quire/internal/auth/quota"
-	"github.com/quirelog/quire/internal/auth/readtoken"
-	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
 // request holds the state of one API request. Route handlers are its methods.
 type request struct {
 	*http.Request
-	s     *Server
-	w     *responseWriter
-	route *route
-	// broker and coordinator are restricted to the client's permissions.
-	broker      Broker
-	coordinator Coordinator
-	// tenant and meter are copied from the client's Login.
-	tenant string
-	meter  quota.Meter
-	// readScope and newReadToken are copied from the client's Login.
-	readScope    *readtoken.Scope
-	newReadToken func(readtoken.Scope, time.Duration) (string, time.Time, error)
+	s       *Server
+	w       *responseWriter
+	route   *route
+	session *api.Session
 	// topic is the name of the request's topic, including scope. scope is the "tenant/namespace/" given in the
 	// path, or empty.
 	topic, scope string
@@ -52,9 +41,11 @@ const (
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	q := &request{
 		Request: r, s: s, w: &responseWriter{ResponseWriter: w, control: http.NewResponseController(w), stall: s.stall},
-		broker: s.broker, coordinator: s.coordinator, tenant: catalog.DefaultTenant,
 	}
 	w.Header().Set("X-Content-Type-Options", "nosniff")
+	if s.draining.Load() {
+		w.Header().Set("Connection", "close") // the client's next connection can go to another node
+	}
 	if r.ContentLength == 0 {
 		// Clear the header read deadline, which would otherwise cancel a request that waits for records.
 		_ = q.w.control.SetReadDeadline(time.Time{})
@@ -64,8 +55,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = q.resolve()
 	}
-	if err == nil && q.meter != nil {
-		err = q.checkQuota()
+	if err == nil {
+		err = q.admit()
 	}
 	if err == nil {
 		err = q.checkPreconditions()
@@ -117,46 +108,35 @@ func (q *request) resolve() (err error) {
 		return err
 	}
 	if name := q.pathValue("topic"); name != "" {
-		if q.topic, err = q.topicName(q.scope + name); err != nil {
+		if q.topic, err = q.session.TopicName(q.scope + name); err != nil {
 			return err
 		}
 	}
 	if q.pathValue("stream") != "" {
-		q.topic = streamTopic
+		q.topic = api.StreamTopic
 	}
-	if q.route.multiTopic {
-		return nil
-	}
-	return q.permit(q.route.access, q.topic)
+	return q.permit()
 }
 
-// topicName validates a topic name. It shortens the name only for clients of the default tenant, because for
-// other clients default/default/orders and orders are different topics.
-func (q *request) topicName(name string) (string, error) {
-	if name == acl.AuditTopic {
-		return name, nil // the broker checks the permission to read it
-	}
-	parsed, err := catalog.ParseName(name)
-	if q.tenant == catalog.DefaultTenant {
-		name = parsed.Short()
-	}
-	return name, err
+// lookup returns the type and settings of the request's topic, on which the request needs the permission p.
+func (q *request) lookup(p api.Permission) (api.TopicInfo, error) {
+	return q.session.Lookup(q.Context(), p, q.topic)
 }
 
-// permit applies the server's own admission checks: draining, local-only access, the connection limit and the
-// scope of a read token. q.broker checks topic permissions. topic is empty for a request without one.
-func (q *request) permit(does action, topic string) error {
+// permit applies the server's own admission checks: local-only access, the connection limit, and the routes that take
+// a read token.
+func (q *request) permit() error {
 	switch {
-	case q.s.draining.Load():
-		return errDraining
 	case q.s.local && !isLoopback(q.RemoteAddr):
 		return errLocal
 	case q.s.open.Load() > int64(q.s.connections):
 		q.w.Header().Set("Connection", "close")
 		return status.New(status.LimitReached, "the broker has reached its limit of %d HTTP connections", q.s.connections)
+	case q.session.UsesReadToken() && !q.route.takesReadToken():
+		return q.session.RefuseReadToken(q.topic)
 	}
-	q.s.log.Debug("request", "method", q.Method, "path", q.route.path, "does", does, "topic", topic)
-	return q.checkReadScope(topic)
+	q.s.log.Debug("request", "method", q.Method, "path", q.route.path, "does", q.route.access, "topic", q.topic)
+	return nil
 }
 
 var errLocal = &httpError{
@@ -201,7 +181,7 @@ const memoryTimeout = 10 * time.Second
 // reserveMemory reserves n bytes of the server's memory budget and returns a function that releases them. It
 // fails with status.Overloaded after memoryTimeout.
 func (q *request) reserveMemory(n int64) (func(), error) {
-	n = min(n, MemoryBytes)
+	n = min(n, q.s.memoryBytes)
 	if !q.s.memory.TryAcquire(n) {
 		ctx, cancel := context.WithTimeout(q.Context(), memoryTimeout)
 		defer cancel()
@@ -228,15 +208,12 @@ func (q *request) accepts(contentType string) bool {
 	return strings.Contains(strings.ToLower(q.Header.Get("Accept")), contentType)
 }
 
-// responseWriter wraps an http.ResponseWriter with a deadline for each write, read throttling and the
-// evaluation of preconditions.
+// responseWriter wraps an http.ResponseWriter with a deadline for each write and the evaluation of preconditions.
 type responseWriter struct {
 	http.ResponseWriter
 	control *http.ResponseController
 	stall   time.Duration
 	started bool
-	// pace, if not nil, is called before each write with its size, and may block.
-	pace func(n int)
 	// conditions are the preconditions of a read until they are evaluated. If they fail, replacedBy is the status that
 	// is sent instead of the handler's response.
 	conditions *preconditions
@@ -282,9 +259,6 @@ func (a *responseWriter) Write(b []byte) (int, error) {
 		return 0, http.ErrBodyNotAllowed // stops a streaming handler
 	}
 	a.started = true
-	if a.pace != nil {
-		a.pace(len(b))
-	}
 	_ = a.control.SetWriteDeadline(time.Now().Add(a.stall)) // test writers do not support deadlines
 	return a.ResponseWriter.Write(b)
 }

@@ -1,7 +1,7 @@
 // Package httpfront implements the broker's HTTP server. It serves liveness, readiness, metrics and profiles
 // for operators, and the full client API under /v1/. The API's routes are listed in routes.go.
 //
-// The server only translates requests; the rules for topics and records are the broker's. It keeps no state
+// The server only translates requests into calls of package api, which has all the rules. It keeps no state
 // between requests, so any broker can serve a client's next request. The memory that a request can use is
 // bounded, and no goroutine outlives its request.
 //
@@ -9,6 +9,7 @@
 package httpfront
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -23,6 +24,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -42,16 +44,14 @@ const (
 	DefaultStall = 30 * time.Second
 	// IdleTimeout is how long an idle connection is kept open.
 	IdleTimeout = time.Minute
-	// MemoryBytes is the memory budget for the bodies and responses of all requests. Requests that would exceed
-	// it wait.
+	// MemoryBytes is the default for Config.MemoryBytes.
 	MemoryBytes = 512 << 20
 )
 
-// Config configures a Server. Broker, Coordinator and Metrics are required.
+// Config configures a Server. Service and Metrics are required.
 type Config struct {
-	Broker      Broker
-	Coordinator Coordinator
-	// Ready is the check behind /readyz. Default: Broker.Ready.
+	Service *api.Service
+	// Ready is the check behind /readyz. Default: Service.Ready.
 	Ready func() error
 	// Metrics is the source of /metrics.
 	Metrics prometheus.Gatherer
@@ -68,10 +68,11 @@ type Config struct {
 	Local bool
 	// TLS is the listener's TLS configuration, or nil for plain HTTP.
 	TLS *tls.Config
-	// Throttle slows down clients that are rejected repeatedly. Login authenticates a client; if it is nil,
-	// every client has full access.
+	// Throttle slows down clients that are rejected repeatedly.
 	Throttle *tlsconf.Throttle
-	Login    func(tlsconf.Credentials) (Login, error)
+	// MemoryBytes is the memory budget for the bodies and responses of all requests. Requests that would exceed it wait.
+	// The default is the constant MemoryBytes.
+	MemoryBytes int64
 	// Hosts are additional host names under which clients reach the broker. A name such as .example.com matches
 	// all subdomains.
 	Hosts []string
@@ -81,9 +82,8 @@ type Config struct {
 
 // Server serves HTTP on one listener.
 type Server struct {
-	broker      Broker
+	service     *api.Service
 	ready       func() error
-	coordinator Coordinator
 	log         *slog.Logger
 	browsers    *browserGuard
 	routes      []route
@@ -94,16 +94,15 @@ type Server struct {
 	stall       time.Duration
 	tls         *tls.Config
 	throttle    *tlsconf.Throttle
-	logins      func(tlsconf.Credentials) (Login, error)
 	metrics     *prometheus.CounterVec
 	memory      *semaphore.Weighted
+	memoryBytes int64
 	// serving is canceled when the server drains, which ends long polls and event streams.
 	serving  context.Context
 	drain    context.CancelCauseFunc
 	draining atomic.Bool
-	// keyLocks are lock stripes, indexed by key hash, that serialize read-modify-write requests on streams and
-	// keys.
-	keyLocks [256]*semaphore.Weighted
+	// idleSessions maps an idle net.Conn to the *api.Session of its last request; see endSession.
+	idleSessions sync.Map
 	// unusedConns is the set of connections that have not sent a request yet.
 	unusedConns sync.Map
 	// shuttingDown is set before the unused connections are closed.
@@ -125,11 +124,12 @@ func New(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	b.authRequired = cfg.Login != nil
+	b.authRequired = cfg.Service.RequiresLogin()
+	cfg.MemoryBytes = cmp.Or(cfg.MemoryBytes, MemoryBytes)
 	s := &Server{
-		ready: cfg.Ready, broker: cfg.Broker, coordinator: cfg.Coordinator, log: cfg.Log, browsers: b, routes: table(), connections: cfg.MaxConnections,
-		memory: semaphore.NewWeighted(MemoryBytes), local: cfg.Local, stall: cfg.Stall, metrics: newMetrics(),
-		tls: cfg.TLS, throttle: cfg.Throttle, logins: cfg.Login,
+		ready: cfg.Ready, service: cfg.Service, log: cfg.Log, browsers: b, routes: table(), connections: cfg.MaxConnections,
+		memory: semaphore.NewWeighted(cfg.MemoryBytes), local: cfg.Local, stall: cfg.Stall, metrics: newMetrics(),
+		tls: cfg.TLS, throttle: cfg.Throttle, memoryBytes: cfg.MemoryBytes,
 	}
 	if cfg.Registerer != nil {
 		if err := cfg.Registerer.Register(s.metrics); err != nil {
@@ -139,9 +139,6 @@ func New(cfg Config) (*Server, error) {
 	for i := range s.routes {
 		r := &s.routes[i]
 		r.succeeded = s.metrics.WithLabelValues(r.method, r.path, "ok")
-	}
-	for i := range s.keyLocks {
-		s.keyLocks[i] = semaphore.NewWeighted(1)
 	}
 	s.serving, s.drain = context.WithCancelCause(context.Background())
 	s.http = &http.Server{
@@ -178,6 +175,7 @@ func (s *Server) trackConn(c net.Conn, now http.ConnState) {
 		return
 	case http.StateClosed, http.StateHijacked:
 		s.open.Add(-1)
+		s.closeIdleSession(c)
 	}
 	s.unusedConns.Delete(c)
 }
@@ -201,9 +199,13 @@ func (s *Server) Serve(l net.Listener) error {
 
 var errDraining = status.New(status.Unavailable, "the broker is stopping")
 
-// Drain fails the readiness probe, rejects new API requests, and ends long polls and event streams.
+// PrepareShutdown directs clients to other nodes while it keeps serving them: it fails the readiness probe, and closes
+// each connection after its next response.
+func (s *Server) PrepareShutdown() { s.draining.Store(true) }
+
+// Drain is PrepareShutdown, and also ends event streams, and long polls with an empty response.
 func (s *Server) Drain() {
-	s.draining.Store(true)
+	s.PrepareShutdown()
 	s.drain(errDraining)
 }
 

@@ -13,12 +13,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
 // broker is a fake that implements only Ready.
 type broker struct {
-	Broker
+	api.Backend
 	err error
 }
 
@@ -31,7 +32,7 @@ func start(t *testing.T, b *broker, metrics prometheus.Gatherer) (*Server, strin
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := serve(t, l, Config{Broker: b, Metrics: metrics})
+	s := serve(t, l, Config{Service: api.New(api.Config{Backend: b}), Metrics: metrics})
 	return s, "http://" + l.Addr().String()
 }
 
@@ -117,7 +118,7 @@ func TestProfilesAreLoopbackOnly(t *testing.T) {
 		{"from here to a public listener", "10.0.0.1:4680", "127.0.0.1:5000", "127.0.0.1:4680", http.StatusForbidden},
 		{"under a foreign name", "127.0.0.1:4680", "127.0.0.1:5000", "evil.example:4680", http.StatusForbidden},
 	}
-	s, err := New(Config{Broker: &broker{}, Metrics: prometheus.NewRegistry()})
+	s, err := New(Config{Service: api.New(api.Config{Backend: &broker{}}), Metrics: prometheus.NewRegistry()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -219,7 +220,7 @@ func TestUnusedConnectionDoesNotDelayShutdown(t *testing.T) {
 
 func TestLocalModeRejectsRemoteClients(t *testing.T) {
 	for local, want := range map[bool]int{true: http.StatusForbidden, false: http.StatusOK} {
-		s, err := New(Config{Broker: &broker{}, Metrics: prometheus.NewRegistry(), Local: local})
+		s, err := New(Config{Service: api.New(api.Config{Backend: &broker{}}), Metrics: prometheus.NewRegistry(), Local: local})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -9,14 +9,9 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
-	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/format/batch"
-	"github.com/quirelog/quire/internal/state/durablestream"
-	"github.com/quirelog/quire/internal/state/keyindex"
-	"github.com/quirelog/quire/status"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 const (
@@ -26,15 +21,12 @@ const (
 	streamSSEDuration = time.Minute
 )
 
-// streamReader reads a Durable Stream, starting after the offset at.
+// streamReader is the response to a read of a Durable Stream.
 type streamReader struct {
 	q *request
-	*storedStream
-	at durablestream.Offset
+	*api.StreamReader
 	// cursor is the Stream-Cursor of the client's previous response.
 	cursor string
-	// singleAppend stops the read after one append.
-	singleAppend bool
 }
 
 // readStream handles GET and HEAD on a stream, as a catch-up read, a long poll or server-sent events.
@@ -50,29 +42,29 @@ func (q *request) readStream() error {
 		return invalid("offset is required: use -1 for the start of the stream or now for the end")
 	}
 	err := error(nil)
-	if r.storedStream, err = q.liveStream(); err != nil {
+	if r.StreamReader, err = q.session.Streams().Open(q.Context(), q.pathValue("stream")); err != nil {
 		return err
 	}
 	h := q.w.Header()
 	if q.Method == http.MethodHead {
-		r.setHeaders(h)
-		h.Set("ETag", streamTag(durablestream.Offset{}, r.End(), r.Closed))
+		setStreamHeaders(h, r.Stream)
+		h.Set("ETag", streamTag(api.StreamOffset{}, r.End(), r.Closed))
 		h.Set("Cache-Control", "no-store")
 		return nil
 	}
-	if err := r.renew(); err != nil {
+	if err := r.Renew(q.Context()); err != nil {
 		return err
 	}
 	now := false
 	if len(offsets) == 1 && offsets[0] != "-1" {
 		ok := false
 		if now = offsets[0] == "now"; now {
-			r.at = r.End()
-		} else if r.at, ok = durablestream.ParseOffset(offsets[0]); !ok {
+			r.Position = r.End()
+		} else if r.Position, ok = api.ParseStreamOffset(offsets[0]); !ok {
 			return invalid("offset must be an unmodified Stream-Next-Offset, -1 or now, got %q", offsets[0])
 		}
-		if r.at.Compare(r.End()) > 0 {
-			return invalid("offset %s is past the end of the stream (%s)", r.at, r.End())
+		if r.Position.Compare(r.End()) > 0 {
+			return invalid("offset %s is past the end of the stream (%s)", r.Position, r.End())
 		}
 	}
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
@@ -85,37 +77,13 @@ func (q *request) readStream() error {
 	case "sse":
 		return r.follow(ctx)
 	}
-	return r.catchUp(ctx, now)
-}
-
-// renew extends the expiry of a stream with a TTL if that is due, since a read counts as use.
-func (r *streamReader) renew() error {
-	if _, changes := r.Read(time.Now()); !changes {
-		return nil
-	}
-	// The renewal is the broker's bookkeeping, so it must not need the reader's write permission.
-	t, err := r.q.broker.Lookup(r.q.topic)
-	if err != nil {
-		return err
-	}
-	internal := *r.q
-	internal.broker, internal.topic = r.q.s.broker, t.Info().Name.Short()
-	s, err := internal.changeStream(internal.liveStream, func(s *storedStream) (*change, error) {
-		if next, changes := s.Read(time.Now()); changes {
-			return &change{next: next}, nil
-		}
-		return nil, nil
-	})
-	if err == nil {
-		r.storedStream = s
-	}
-	return err
+	return r.catchUp(now)
 }
 
 // catchUp responds with the data that is available, without waiting. now is set for offset=now.
-func (r *streamReader) catchUp(ctx context.Context, now bool) error {
-	from := r.at
-	data, release, err := r.next(ctx)
+func (r *streamReader) catchUp(now bool) error {
+	from := r.Position
+	data, release, err := r.next()
 	if err != nil {
 		return err
 	}
@@ -125,17 +93,17 @@ func (r *streamReader) catchUp(ctx context.Context, now bool) error {
 	if now {
 		h.Set("Cache-Control", "no-store")
 	}
-	h.Set("ETag", streamTag(from, r.at, r.ended()))
+	h.Set("ETag", streamTag(from, r.Position, r.ended()))
 	r.setPositionHeaders(h)
 	return r.writeBody(data)
 }
 
 // streamTag returns the ETag of the data between two offsets.
-func streamTag(from, to durablestream.Offset, closed bool) string {
+func streamTag(from, to api.StreamOffset, closed bool) string {
 	return tagOf(from.String() + ":" + streamEnd(to, closed))
 }
 
-func streamEnd(at durablestream.Offset, closed bool) string {
+func streamEnd(at api.StreamOffset, closed bool) string {
 	if closed {
 		return at.String() + ":c"
 	}
@@ -145,10 +113,10 @@ func streamEnd(at durablestream.Offset, closed bool) string {
 // poll waits up to streamPollTimeout for data and responds with it, or with 204 if there is none.
 func (r *streamReader) poll(ctx context.Context) error {
 	until := time.Now().Add(streamPollTimeout)
-	if err := r.wait(ctx, until); err != nil {
+	if err := causeIfDone(ctx, r.Wait(ctx, until)); err != nil && !errors.Is(err, errDraining) {
 		return err
 	}
-	data, release, err := r.next(ctx)
+	data, release, err := r.next()
 	if err != nil {
 		return err
 	}
@@ -168,8 +136,8 @@ func (r *streamReader) poll(ctx context.Context) error {
 // setPositionHeaders sets the response headers that describe the reader's position.
 func (r *streamReader) setPositionHeaders(h http.Header) {
 	h.Set("Content-Type", r.ContentType)
-	h.Set("Stream-Next-Offset", r.at.String())
-	if r.at == r.End() {
+	h.Set("Stream-Next-Offset", r.Position.String())
+	if r.AtEnd() {
 		h.Set("Stream-Up-To-Date", "true")
 	}
 	if r.ended() {
@@ -178,11 +146,11 @@ func (r *streamReader) setPositionHeaders(h http.Header) {
 }
 
 // ended reports whether the reader has reached the end of a closed stream.
-func (r *streamReader) ended() bool { return r.Closed && r.at == r.End() }
+func (r *streamReader) ended() bool { return r.Closed && r.AtEnd() }
 
 // body joins data records into a response body: an array for a JSON stream, and their concatenation otherwise.
 func (r *streamReader) body(data [][]byte) []byte {
-	if !durablestream.IsJSON(r.ContentType) {
+	if !api.IsJSONStream(r.ContentType) {
 		return bytes.Join(data, nil)
 	}
 	return slices.Concat([]byte{'['}, bytes.Join(data, []byte{','}), []byte{']'})
@@ -197,120 +165,22 @@ func (r *streamReader) writeBody(data [][]byte) error {
 
 // next reads whole appends, up to about readBytes, and advances the reader. On success the caller must call
 // release to free the reserved memory.
-func (r *streamReader) next(ctx context.Context) (data [][]byte, release func(), err error) {
-	if r.at == r.End() {
+func (r *streamReader) next() (data [][]byte, release func(), err error) {
+	if r.AtEnd() {
 		return nil, func() {}, nil
 	}
 	if release, err = r.q.reserveMemory(4 * readBytes); err != nil {
 		return nil, nil, err
 	}
-	if data, err = r.read(ctx); err != nil {
+	if data, err = r.Next(r.q.Context(), readBytes); err != nil {
 		release()
 	}
-	return data, release, err
-}
-
-// errStopRead stops the iteration over a delivery once enough has been read.
-var errStopRead = errors.New("read limit reached")
-
-func (r *streamReader) read(ctx context.Context) (data [][]byte, err error) {
-	left := readBytes
-	for _, p := range r.After(r.at) {
-		more, err := r.readPart(ctx, &p, left)
-		if err != nil {
-			return nil, err
-		}
-		for _, d := range more {
-			left -= len(d)
-		}
-		if data = append(data, more...); r.at != p.End || left <= 0 || r.singleAppend {
-			break
-		}
-	}
-	return data, nil
-}
-
-// readPart reads whole appends from p, up to about maxBytes.
-func (r *streamReader) readPart(ctx context.Context, p *durablestream.Part, maxBytes int) (data [][]byte, err error) {
-	req := r.q.recordsFrom([]byte(p.Name), keyindex.Version(p.After(r.at)))
-	req.MaxBytes = readBytes
-	var reader batch.Reader
-	whole, size := 0, 0 // records of data that belong to complete appends, and total bytes
-	for {
-		d, err := r.q.broker.Fetch(ctx, req)
-		if err != nil {
-			return nil, causeIfDone(ctx, err)
-		}
-		if d.Gap != nil {
-			d.Release()
-			return nil, &httpError{
-				status: http.StatusGone, hint: "use offset=now to continue from the end of the stream",
-				err: status.New(status.CursorInvalid, "the data after offset %s is no longer in the log, or the offset is newer than the backup that this cluster was restored from", r.at),
-			}
-		}
-		err = d.Each(&reader, func(v *batch.View, _ int) error {
-			if !isState(v) {
-				data, size = append(data, bytes.Clone(v.Value)), size+len(v.Value)
-				return nil
-			}
-			at := p.Offset(durablestream.Offset(keyindex.VersionOf(reader.Header(), v)))
-			if len(data) > whole {
-				r.at, whole = at, len(data)
-			}
-			if at.Compare(p.End) >= 0 {
-				r.at = p.End
-				return errStopRead
-			}
-			if size >= maxBytes || r.singleAppend && whole > 0 {
-				return errStopRead
-			}
-			return nil
-		})
-		d.Release()
-		if errors.Is(err, errStopRead) {
-			return data[:whole], nil
-		}
-		if err != nil {
-			return nil, err
-		}
-		req.Start = logreader.Start{Kind: logreader.StartCursor, Cursor: d.Cursor}
-		if d.AtEnd { // this broker lags behind the stream's state, so wait for the remaining records
-			req.Wait = time.Second
-		}
-	}
-}
-
-func isState(v *batch.View) bool {
-	rec := v.Shared()
-	return len(rec.Headers) == 1 && rec.Headers[0].Key == stateHeader
-}
-
-// wait blocks until the stream has unread data, the stream is closed, or the deadline passes.
-func (r *streamReader) wait(ctx context.Context, until time.Time) error {
-	for r.at == r.End() && !r.Closed {
-		behind := keyindex.Version(r.At)
-		behind.Offset++
-		req := r.q.recordsFrom([]byte(r.Name), behind)
-		req.MaxRecords = 1
-		d, release, err := r.q.fetch(ctx, req, time.Until(until))
-		if err != nil {
-			return err
-		}
-		release()
-		if len(d.Slices) == 0 && time.Now().After(until) {
-			return nil
-		}
-		if r.storedStream, err = r.q.liveStream(); err != nil {
-			return err
-		}
-	}
-	return nil
+	return data, release, causeIfDone(r.q.Context(), err)
 }
 
 // follow sends existing and new data as server-sent events, for up to streamSSEDuration.
 func (r *streamReader) follow(ctx context.Context) error {
-	plain := durablestream.IsJSON(r.ContentType) || strings.HasPrefix(durablestream.MediaType(r.ContentType), "text/")
-	plain = plain && r.q.query.Get("encoding") != "base64"
+	plain := api.IsTextStream(r.ContentType) && r.q.query.Get("encoding") != "base64"
 	h := r.q.w.Header()
 	setEventHeaders(h)
 	if !plain {
@@ -318,7 +188,7 @@ func (r *streamReader) follow(ctx context.Context) error {
 	}
 	until := time.Now().Add(streamSSEDuration)
 	for first := true; ; first = false {
-		data, release, err := r.next(ctx)
+		data, release, err := r.next()
 		if err != nil {
 			return err
 		}
@@ -329,20 +199,20 @@ func (r *streamReader) follow(ctx context.Context) error {
 		if err != nil || r.ended() || time.Now().After(until) {
 			return err
 		}
-		if r.at != r.End() {
+		if !r.AtEnd() {
 			continue
 		}
 		pause := time.Now().Add(keepAliveInterval)
 		if pause.After(until) {
 			pause = until
 		}
-		err = r.wait(ctx, pause)
+		err = r.Wait(ctx, pause)
 		switch {
 		case ctx.Err() != nil:
 			return nil // the client has disconnected or will reconnect
 		case err != nil:
 			return err
-		case r.at == r.End() && !r.Closed: // keep-alive, because proxies close idle connections
+		case r.AtEnd() && !r.Closed: // keep-alive, because proxies close idle connections
 			if err := r.send([]byte(":\n\n")); err != nil {
 				return err
 			}
@@ -360,8 +230,8 @@ func (r *streamReader) event(data [][]byte, plain bool) error {
 		}
 		out = append(appendData([]byte("event: data\n"), "data:", body), '\n')
 	}
-	control := map[string]any{"streamNextOffset": r.at.String()}
-	if r.at == r.End() {
+	control := map[string]any{"streamNextOffset": r.Position.String()}
+	if r.AtEnd() {
 		control["upToDate"] = true
 	}
 	if r.ended() {

@@ -1,37 +1,27 @@
 package httpfront
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"net/http"
-	"slices"
+	"net/url"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/quirelog/quire/internal/format/batch"
-	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/state/durablestream"
-	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
-// This file handles the Durable Streams requests that change a stream. Package durablestream defines their
-// semantics.
+// This file handles the Durable Streams requests that change a stream.
 
-const (
-	// maxAppend limits the body of an append, which must fit into one batch to be atomic.
-	maxAppend = batch.MaxSize - 256<<10
-	// maxName limits the length of Producer-Id and Stream-Seq, which are stored in every state record.
-	maxName = 256
-)
+// maxName limits the length of Producer-Id and Stream-Seq, which are stored in every state record.
+const maxName = 256
 
-// toHTTPError converts a durablestream.Rejection into the status and headers that the protocol requires. It
-// returns other errors unchanged.
-func (s *storedStream) toHTTPError(err error) error {
-	var r *durablestream.Rejection
-	if !errors.As(err, &r) {
+// rejectionError converts an api.StreamRejection of a change to s into the status and headers that the protocol
+// requires. It returns other errors unchanged.
+func (q *request) rejectionError(s *api.Stream, err error) error {
+	r, ok := errors.AsType[*api.StreamRejection](err)
+	if !ok {
 		return err
 	}
 	headers := map[string]string{"Stream-Next-Offset": s.End().String()}
@@ -40,13 +30,14 @@ func (s *storedStream) toHTTPError(err error) error {
 	}
 	code := http.StatusConflict
 	switch r.Reason {
-	case durablestream.Fenced:
+	case api.StreamFenced:
 		code = http.StatusForbidden
 		headers["Producer-Epoch"] = strconv.FormatInt(r.Known.Epoch, 10)
-	case durablestream.EpochStart:
+	case api.StreamEpochStart:
 		code = http.StatusBadRequest
-	case durablestream.SequenceGap:
+	case api.StreamSequenceGap:
 		headers["Producer-Expected-Seq"] = strconv.FormatInt(r.Known.Sequence+1, 10)
+		headers["Producer-Received-Seq"] = q.Header.Get("Producer-Seq")
 	}
 	return &httpError{status: code, err: invalid("%w", err), headers: headers}
 }
@@ -58,41 +49,19 @@ func (q *request) createStream() error {
 	if err != nil {
 		return err
 	}
-	body, release, err := q.readBody(maxAppend)
+	body, release, err := q.readBody(api.MaxStreamAppendBytes)
 	if err != nil {
 		return err
 	}
 	defer release()
-	exists := false
-	s, err := q.changeStream(q.anyStream, func(s *storedStream) (*change, error) {
-		exists = s.Live(time.Now())
-		if err := q.checkStream(s, exists); err != nil {
-			return nil, err
-		}
-		if exists {
-			_, _, err := s.Create(c, 0, time.Now())
-			return nil, err
-		}
-		if err := q.checkNameFree(s, http.StatusConflict); err != nil {
-			return nil, err
-		}
-		if c.From != "" {
-			return q.fork(s, &c, body)
-		}
-		if err := q.createStreamTopic(); err != nil {
-			return nil, err
-		}
-		data, err := recordsOf(c.ContentType, body)
-		if err != nil {
-			return nil, err
-		}
-		next, _, err := s.Create(c, len(data), time.Now())
-		return &change{data, next}, err
-	})
-	if err != nil {
-		return err
+	s, exists, err := q.session.Streams().Create(q.Context(), q.pathValue("stream"), c, body, q.checkStream)
+	if coded, ok := errors.AsType[*status.Error](err); ok && errors.Is(err, api.ErrStreamHasForks) {
+		return &httpError{status: http.StatusConflict, err: coded}
 	}
-	s.setHeaders(q.w.Header())
+	if err != nil {
+		return q.rejectionError(s, err)
+	}
+	setStreamHeaders(q.w.Header(), s)
 	if exists {
 		q.w.WriteHeader(http.StatusOK)
 		return nil
@@ -107,8 +76,8 @@ func (q *request) createStream() error {
 }
 
 // streamConfig parses the configuration of a new stream from the request headers.
-func (q *request) streamConfig() (c durablestream.Config, err error) {
-	c = durablestream.Config{ContentType: q.Header.Get("Content-Type"), ExpiresAt: q.Header.Get("Stream-Expires-At"), Closed: q.closes()}
+func (q *request) streamConfig() (c api.StreamConfig, err error) {
+	c = api.StreamConfig{ContentType: q.Header.Get("Content-Type"), ExpiresAt: q.Header.Get("Stream-Expires-At"), Closed: q.closes()}
 	ttl := q.Header.Get("Stream-TTL")
 	switch _, err := time.Parse(time.RFC3339, c.ExpiresAt); {
 	case ttl != "" && c.ExpiresAt != "":
@@ -129,6 +98,29 @@ func (q *request) streamConfig() (c durablestream.Config, err error) {
 	return c, nil
 }
 
+const streamPath = "/v1/stream/"
+
+// forkConfig parses the fork headers into c.
+func (q *request) forkConfig(c *api.StreamConfig) error {
+	from, next := q.Header.Get("Stream-Forked-From"), q.Header.Get("Stream-Fork-Sub-Offset")
+	c.FromOffset = q.Header.Get("Stream-Fork-Offset")
+	name, err := url.PathUnescape(strings.TrimPrefix(from, streamPath))
+	ok := false
+	c.FromNext, ok = numberOf(next)
+	switch {
+	case from == "" && c.FromOffset == "" && next == "":
+		return nil
+	case from == "":
+		return invalid("Stream-Forked-From is required to create a fork")
+	case err != nil || name == "" || !strings.HasPrefix(from, streamPath):
+		return invalid("Stream-Forked-From must be a stream path such as %schat-1, got %q", streamPath, from)
+	case !ok:
+		return invalid("Stream-Fork-Sub-Offset must be a non-negative integer, got %q", next)
+	}
+	c.From = name
+	return nil
+}
+
 // numberOf parses a decimal integer below 2^53 without a sign or leading zeros. An empty string yields 0.
 func numberOf(text string) (int64, bool) {
 	if text == "" {
@@ -138,64 +130,12 @@ func numberOf(text string) (int64, bool) {
 	return int64(n), err == nil && strconv.FormatUint(n, 10) == text
 }
 
-// createStreamTopic creates the topic that holds the streams if it does not exist.
-func (q *request) createStreamTopic() error {
-	_, err := q.broker.Lookup(q.topic)
-	if status.CodeOf(err) != status.TopicNotFound {
-		return err
-	}
-	_, err = q.broker.CreateTopic(q.Context(), q.topic, catalog.Log, map[string]string{"key-index": "true"})
-	if status.CodeOf(err) == status.TopicExists {
-		return nil
-	}
-	return err
-}
-
 // closes reports whether the request closes the stream.
 func (q *request) closes() bool { return strings.EqualFold(q.Header.Get("Stream-Closed"), "true") }
 
-// recordsOf splits a body into record values: one per message for JSON, and chunks of the maximum value size
-// otherwise.
-func recordsOf(contentType string, body []byte) (data [][]byte, err error) {
-	switch {
-	case len(body) == 0:
-		return nil, nil
-	case durablestream.IsJSON(contentType):
-		if data, err = messages(body); err != nil {
-			return nil, err
-		}
-	default:
-		data = slices.Collect(slices.Chunk(body, record.MaxValue))
-	}
-	if len(data) >= batch.MaxRecords {
-		return nil, status.New(status.BatchTooLarge, "request body has %d messages, which exceeds the limit of %d per append", len(data), batch.MaxRecords-1)
-	}
-	return data, nil
-}
-
-// messages returns the elements of body if it is a JSON array, and otherwise its single JSON value.
-func messages(body []byte) ([][]byte, error) {
-	body = bytes.TrimSpace(body)
-	if !bytes.HasPrefix(body, []byte{'['}) {
-		if !json.Valid(body) {
-			return nil, invalid("request body is not valid JSON")
-		}
-		return [][]byte{body}, nil
-	}
-	var elements []json.RawMessage
-	if err := json.Unmarshal(body, &elements); err != nil {
-		return nil, invalid("request body is not valid JSON: %w", err)
-	}
-	list := make([][]byte, len(elements))
-	for i, e := range elements {
-		list[i] = e
-	}
-	return list, nil
-}
-
 // appendToStream appends the body, closes the stream, or both.
 func (q *request) appendToStream() error {
-	a := durablestream.Append{ContentType: q.Header.Get("Content-Type"), Close: q.closes(), Sequence: q.Header.Get("Stream-Seq")}
+	a := api.StreamAppend{ContentType: q.Header.Get("Content-Type"), Close: q.closes(), Sequence: q.Header.Get("Stream-Seq")}
 	if len(a.Sequence) > maxName {
 		return invalid("Stream-Seq must be at most %d bytes, got %d", maxName, len(a.Sequence))
 	}
@@ -203,35 +143,14 @@ func (q *request) appendToStream() error {
 	if a.Producer, err = q.streamProducer(); err != nil {
 		return err
 	}
-	body, release, err := q.readBody(maxAppend)
+	body, release, err := q.readBody(api.MaxStreamAppendBytes)
 	if err != nil {
 		return err
 	}
 	defer release()
-	data, err := recordsOf(a.ContentType, body)
+	s, repeated, err := q.session.Streams().Append(q.Context(), q.pathValue("stream"), &a, body, q.checkStream)
 	if err != nil {
-		return err
-	}
-	a.Data = len(data)
-	repeated := false
-	s, err := q.changeStream(q.liveStream, func(s *storedStream) (*change, error) {
-		switch {
-		case a.Data == 0 && !a.Close:
-			return nil, invalid("request body is empty: send data, or close the stream with Stream-Closed: true")
-		case a.Data > 0 && a.ContentType == "":
-			return nil, invalid("Content-Type is required and must match the stream's type, %s", s.ContentType)
-		}
-		next, known, err := s.Append(&a, time.Now())
-		if repeated = known; known || err != nil {
-			return nil, err
-		}
-		return &change{data, next}, q.checkStream(s, true)
-	})
-	if own := (*httpError)(nil); errors.As(err, &own) && own.headers["Producer-Expected-Seq"] != "" {
-		own.headers["Producer-Received-Seq"] = strconv.FormatInt(a.Producer.Sequence, 10)
-	}
-	if err != nil {
-		return err
+		return q.rejectionError(s, err)
 	}
 	h := q.w.Header()
 	h.Set("Stream-Next-Offset", s.End().String())
@@ -252,7 +171,7 @@ func (q *request) appendToStream() error {
 }
 
 // streamProducer parses the producer headers of a stream append. It returns nil if there are none.
-func (q *request) streamProducer() (*durablestream.Producer, error) {
+func (q *request) streamProducer() (*api.StreamProducer, error) {
 	id, epoch, sequence := q.Header.Values("Producer-Id"), q.Header.Get("Producer-Epoch"), q.Header.Get("Producer-Seq")
 	if len(id) == 0 && epoch == "" && sequence == "" {
 		return nil, nil
@@ -262,22 +181,15 @@ func (q *request) streamProducer() (*durablestream.Producer, error) {
 	if len(id) != 1 || id[0] == "" || len(id[0]) > maxName || err != nil || wrong != nil {
 		return nil, invalid("Producer-Id (up to %d bytes), Producer-Epoch and Producer-Seq (non-negative integers below 2^53) must be sent together", maxName)
 	}
-	return &durablestream.Producer{ID: id[0], Epoch: int64(n), Sequence: int64(m)}, nil
+	return &api.StreamProducer{ID: id[0], Epoch: int64(n), Sequence: int64(m)}, nil
 }
 
-// deleteStream marks a stream as deleted. Its records remain in the log until retention removes them.
 func (q *request) deleteStream() error {
-	_, err := q.changeStream(q.liveStream, func(s *storedStream) (*change, error) {
-		return &change{next: s.Delete()}, q.checkStream(s, true)
-	})
-	if err == nil {
-		q.w.WriteHeader(http.StatusNoContent)
-	}
-	return err
+	return q.noContent(q.session.Streams().Delete(q.Context(), q.pathValue("stream"), q.checkStream))
 }
 
-// setHeaders sets the response headers that describe the stream.
-func (s *storedStream) setHeaders(h http.Header) {
+// setStreamHeaders sets the response headers that describe a stream.
+func setStreamHeaders(h http.Header, s *api.Stream) {
 	h.Set("Content-Type", s.ContentType)
 	h.Set("Stream-Next-Offset", s.End().String())
 	if s.TTL > 0 {

@@ -1,14 +1,13 @@
 package httpfront
 
 import (
+	"cmp"
 	"maps"
 	"net/http"
-	"strings"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/jsonl"
-	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -21,7 +20,7 @@ type topicInfo struct {
 	Settings map[string]string `json:"settings"`
 }
 
-func infoOf(t *topics.TopicInfo) topicInfo {
+func infoOf(t *api.TopicInfo) topicInfo {
 	return topicInfo{t.Name, t.Type.String(), t.ID.String(), jsonl.Time(t.Created.Time()), toJSONNames(t.Settings.Values())}
 }
 
@@ -41,7 +40,7 @@ type usage struct {
 }
 
 func (q *request) describeTopic() error {
-	d, err := q.broker.DescribeTopic(q.Context(), q.topic)
+	d, err := q.session.Admin().DescribeTopic(q.Context(), q.topic)
 	if err != nil {
 		return err
 	}
@@ -78,21 +77,16 @@ func numbers(ids []ident.RangeID) []uint64 {
 
 // listTopics lists the topics of the namespace in the path, or all topics if the path names none.
 func (q *request) listTopics() error {
-	var out []topicInfo
-	for after, more := "", true; more; {
-		page, next, err := q.broker.ListTopics(q.Context(), false, after, 0)
-		if err != nil {
-			return err
-		}
+	after := ""
+	return list(q, func() (out []topicInfo, more bool, err error) {
+		page, more, err := q.session.Admin().ListTopics(q.Context(), false, after, 0)
 		for i := range page {
-			after = page[i].Name
-			if full, err := catalog.ParseName(after); err == nil && strings.HasPrefix(full.String(), q.scope) {
+			if after = page[i].Name; api.InNamespace(&page[i], q.scope) {
 				out = append(out, infoOf(&page[i]))
 			}
 		}
-		more = next && len(page) > 0
-	}
-	return list(q, out)
+		return out, more && len(page) > 0, err
+	})
 }
 
 // createTopicRequest is the body of a request that creates a topic.
@@ -107,16 +101,14 @@ func (q *request) createTopic() error {
 	if err := q.decodeJSON(&c); err != nil {
 		return err
 	}
-	typ, err := catalog.Log, error(nil)
-	if c.Type != "" {
-		if typ, err = catalog.ParseTopicType(c.Type); err != nil {
-			return err
-		}
+	typ, err := api.ParseTopicType(c.Type)
+	if err != nil {
+		return err
 	}
 	if q.conditions.match.present { // the topic must exist, so there is nothing to create
 		return q.confirmTopic(typ, fromJSONNames(c.Settings))
 	}
-	t, err := q.broker.CreateTopic(q.Context(), q.topic, typ, fromJSONNames(c.Settings))
+	t, err := q.session.Admin().CreateTopic(q.Context(), q.topic, typ, fromJSONNames(c.Settings))
 	switch {
 	case status.CodeOf(err) == status.TopicExists && !q.conditions.hold(true, ""):
 		return preconditionFailed()
@@ -126,7 +118,7 @@ func (q *request) createTopic() error {
 	case status.CodeOf(err) != status.TopicExists || !q.topicMatches(typ, fromJSONNames(c.Settings)):
 		return err
 	default:
-		d, err := q.broker.DescribeTopic(q.Context(), q.topic)
+		d, err := q.session.Admin().DescribeTopic(q.Context(), q.topic)
 		if err != nil {
 			return err
 		}
@@ -136,8 +128,8 @@ func (q *request) createTopic() error {
 }
 
 // confirmTopic handles a PUT with If-Match. It succeeds if the topic exists with the requested type and settings.
-func (q *request) confirmTopic(typ catalog.TopicType, settings map[string]string) error {
-	d, err := q.broker.DescribeTopic(q.Context(), q.topic)
+func (q *request) confirmTopic(typ api.TopicType, settings map[string]string) error {
+	d, err := q.session.Admin().DescribeTopic(q.Context(), q.topic)
 	switch {
 	case err != nil && status.CodeOf(err) != status.TopicNotFound:
 		return err
@@ -151,13 +143,13 @@ func (q *request) confirmTopic(typ catalog.TopicType, settings map[string]string
 
 // topicMatches reports whether the existing topic has the requested type and settings, in which case a retried
 // create succeeds.
-func (q *request) topicMatches(typ catalog.TopicType, settings map[string]string) bool {
-	t, err := q.broker.Lookup(q.topic)
-	if err != nil || t.Info().Type != typ {
+func (q *request) topicMatches(typ api.TopicType, settings map[string]string) bool {
+	t, err := q.lookup(api.MayDescribe)
+	if err != nil || t.Type != typ {
 		return false
 	}
-	asked, err := t.Info().Settings.With(settings)
-	return err == nil && maps.Equal(asked.Values(), t.Info().Settings.Values())
+	asked, err := t.Settings.With(settings)
+	return err == nil && maps.Equal(asked.Values(), t.Settings.Values())
 }
 
 func (q *request) alterTopic() error {
@@ -168,7 +160,7 @@ func (q *request) alterTopic() error {
 	if len(c.Settings) == 0 {
 		return invalid(`request body has no settings: expected an object such as {"settings":{"retention-age":"7d"}}`)
 	}
-	t, err := q.broker.AlterTopic(q.Context(), q.topic, fromJSONNames(c.Settings))
+	t, err := q.session.Admin().AlterTopic(q.Context(), q.topic, fromJSONNames(c.Settings))
 	if err != nil {
 		return err
 	}
@@ -184,7 +176,17 @@ func (q *request) deleteTopic() error {
 			hint: "add the parameter to delete the topic; to delete a key, pass it in ?key=",
 		}
 	}
-	return q.noContent(q.broker.DeleteTopic(q.Context(), q.topic))
+	return q.runNamed()
+}
+
+// run performs the route's administrative operation.
+func (q *request) run(c api.Command) error {
+	return q.noContent(q.session.Admin().Run(q.Context(), q.route.admin, c))
+}
+
+// runNamed performs an administrative operation whose only arguments are the names in its path.
+func (q *request) runNamed() error {
+	return q.run(api.Command{Target: cmp.Or(q.topic, q.pathValue("node")), Group: q.pathValue("group"), Queue: q.pathValue("queue")})
 }
 
 // noContent responds with 204 if err is nil, and returns err.
@@ -200,17 +202,7 @@ func (q *request) splitTopic() error {
 	if err != nil {
 		return err
 	}
-	return q.noContent(q.broker.SplitTopic(q.Context(), q.topic, key))
-}
-
-func (q *request) mergeTopic() error { return q.noContent(q.broker.MergeTopic(q.Context(), q.topic)) }
-
-func (q *request) reassignTopic() error {
-	return q.noContent(q.broker.RestripeTopic(q.Context(), q.topic))
-}
-
-func (q *request) compactTopic() error {
-	return q.noContent(q.broker.CompactTopic(q.Context(), q.topic))
+	return q.run(api.Command{Target: q.topic, Key: key})
 }
 
 // describeError explains an error code. The "type" URI of a problem document points to this route.

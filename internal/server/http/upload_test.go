@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -85,21 +86,21 @@ func TestUploadRetryIsDeduplicatedAcrossSplitsAndMerges(t *testing.T) {
 
 // hookedBroker passes each batch to a function that stands in for the broker's Produce.
 type hookedBroker struct {
-	Broker
-	produce func(b Broker, req topics.ProduceRequest, done func(leader.Result, error))
+	api.Backend
+	produce func(b api.Backend, req topics.ProduceRequest, done func(leader.Result, error))
 }
 
 func (h hookedBroker) Produce(req topics.ProduceRequest, done func(leader.Result, error)) {
-	h.produce(h.Broker, req, done)
+	h.produce(h.Backend, req, done)
 }
 
-func hook(produce func(Broker, topics.ProduceRequest, func(leader.Result, error))) func(*Config) {
-	return func(cfg *Config) { cfg.Broker = hookedBroker{cfg.Broker, produce} }
+func hook(produce func(api.Backend, topics.ProduceRequest, func(leader.Result, error))) func(api.Backend) api.Backend {
+	return func(b api.Backend) api.Backend { return hookedBroker{b, produce} }
 }
 
 func TestUploadStopsAtFailedBatch(t *testing.T) {
 	var batches atomic.Int32
-	s := open(t, hook(func(b Broker, req topics.ProduceRequest, done func(leader.Result, error)) {
+	s := openWrapped(t, hook(func(b api.Backend, req topics.ProduceRequest, done func(leader.Result, error)) {
 		if batches.Add(1) == 2 {
 			go done(leader.Result{}, status.New(status.Unknown, "the leader was lost"))
 			return
@@ -123,7 +124,7 @@ func TestUploadHasOneBatchInFlight(t *testing.T) {
 	var inFlight atomic.Int32
 	held := make(chan func(), 1)
 	var first atomic.Bool
-	s := open(t, hook(func(b Broker, req topics.ProduceRequest, done func(leader.Result, error)) {
+	s := openWrapped(t, hook(func(b api.Backend, req topics.ProduceRequest, done func(leader.Result, error)) {
 		if inFlight.Add(1) > 1 {
 			t.Error("a batch was sent before the previous one had an outcome")
 		}
@@ -174,7 +175,7 @@ func TestProducerEpochFencesWholeTopic(t *testing.T) {
 
 // A broker that forwards a batch retries it if the leader's connection breaks, provided that it has sequences.
 func TestStreamedUploadWithoutKeySurvivesRetriedBatches(t *testing.T) {
-	s := open(t, hook(func(b Broker, req topics.ProduceRequest, done func(leader.Result, error)) {
+	s := openWrapped(t, hook(func(b api.Backend, req topics.ProduceRequest, done func(leader.Result, error)) {
 		first := req
 		first.Batch = bytes.Clone(req.Batch)
 		b.Produce(first, func(leader.Result, error) { go b.Produce(req, done) })

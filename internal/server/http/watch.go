@@ -4,12 +4,9 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/quirelog/quire/internal/broker/kv"
-	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/jsonl"
-	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // watch streams the changes of a cache, or the sums of a counter topic, as server-sent events. With ?retained
@@ -18,7 +15,7 @@ import (
 type watch struct {
 	q      *request
 	ctx    context.Context
-	filter logreader.Filter
+	filter api.Filter
 	sums   bool
 	// catchingUp is set while the subscription may still deliver changes older than the snapshot. A change is
 	// then skipped if the key already has a different version.
@@ -27,12 +24,12 @@ type watch struct {
 
 // watch streams key changes until the client disconnects.
 func (q *request) watch() error {
-	t, err := q.broker.Lookup(q.topic)
+	t, err := q.lookup(api.MayRead)
 	if err != nil {
 		return err
 	}
-	w := &watch{q: q, sums: t.Info().Type == catalog.Counter}
-	if t.Info().Type == catalog.Log {
+	w := &watch{q: q, sums: t.Type == api.CounterTopic}
+	if t.Type == api.LogTopic {
 		return invalid("cannot watch keys of log topic %q: follow its records with GET /v1/topics/%s/records", q.topic, q.topic)
 	}
 	if w.filter.Key, err = q.key(); err != nil {
@@ -49,7 +46,7 @@ func (q *request) watch() error {
 	defer cancel()
 	w.ctx = ctx
 	// Subscribe before taking the snapshot, so that no change falls between the two.
-	f, err := q.subscribe(ctx, q.topic, q.resumeStart(logreader.Start{Kind: logreader.StartEnd}), w.filter)
+	f, err := q.subscribe(ctx, q.topic, q.resumeStart(api.Start{Kind: api.StartEnd}), w.filter)
 	if err != nil {
 		return err
 	}
@@ -71,7 +68,7 @@ func (w *watch) sendSnapshot(send sender) error {
 	if err := bracket("resync-begin"); err != nil {
 		return err
 	}
-	for ask := (kv.KeyScan{Topic: w.q.topic, Prefix: w.filter.Prefix, Limit: eventRecords, Sums: w.sums}); ; {
+	for ask := (api.KeyScan{Topic: w.q.topic, Prefix: w.filter.Prefix, Limit: eventRecords, Sums: w.sums}); ; {
 		page, err := w.page(&ask)
 		if err == nil {
 			err = send(func(e *eventWriter) error {
@@ -92,26 +89,26 @@ func (w *watch) sendSnapshot(send sender) error {
 }
 
 // page returns the next page of the snapshot. For a watch on a single key it holds at most that key.
-func (w *watch) page(ask *kv.KeyScan) (kv.KeyPage, error) {
+func (w *watch) page(ask *api.KeyScan) (api.KeyPage, error) {
 	if w.filter.Key == nil {
-		return w.q.broker.ScanKeys(w.ctx, *ask)
+		return w.q.session.Keys().Scan(w.ctx, *ask)
 	}
 	v, err := w.currentValue(w.filter.Key)
 	if err != nil || !v.Found {
-		return kv.KeyPage{}, err
+		return api.KeyPage{}, err
 	}
-	return kv.KeyPage{Items: []kv.KeyValue{v}}, nil
+	return api.KeyPage{Items: []api.KeyValue{v}}, nil
 }
 
 // currentValue reads the current value or sum of a key.
-func (w *watch) currentValue(key []byte) (kv.KeyValue, error) {
-	v, err := w.q.broker.ReadKey(w.ctx, kv.KeyRead{Topic: w.q.topic, Key: key, Sum: w.sums})
+func (w *watch) currentValue(key []byte) (api.KeyValue, error) {
+	v, err := w.q.session.Keys().Read(w.ctx, api.KeyRead{Topic: w.q.topic, Key: key, Sum: w.sums})
 	v.Key = key
 	return v, err
 }
 
 // delivery writes the changes in d as events.
-func (w *watch) delivery(e *eventWriter, d *logreader.Delivery) error {
+func (w *watch) delivery(e *eventWriter, d *api.Delivery) error {
 	if d.Gap != nil {
 		e.gapEvent(d)
 	}
@@ -126,8 +123,8 @@ func (w *watch) delivery(e *eventWriter, d *logreader.Delivery) error {
 			return nil // the sum already sent includes this change
 		}
 		key := append([]byte{}, v.Key...)
-		version := keyindex.VersionOf(e.reader.Header(), v).String()
-		item := kv.KeyValue{Key: key, Found: v.Kind == batch.Value, Value: v.Value, Version: version, Expiry: v.Expiry, Written: v.AppendTime}
+		version := api.VersionOf(e.reader.Header(), v)
+		item := api.KeyValue{Key: key, Found: v.Kind == batch.Value, Value: v.Value, Version: version, Expiry: v.Expiry, Written: v.AppendTime}
 		if w.sums || w.catchingUp {
 			now, err := w.currentValue(key)
 			if err != nil {
@@ -148,7 +145,7 @@ func (w *watch) delivery(e *eventWriter, d *logreader.Delivery) error {
 }
 
 // value writes a change event with a key's value, sum or deletion.
-func (e *eventWriter) value(id string, v *kv.KeyValue, sum bool) {
+func (e *eventWriter) value(id string, v *api.KeyValue, sum bool) {
 	e.change(id, func(dst []byte) []byte {
 		switch {
 		case sum:

@@ -10,6 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // benchPeer connects a client over loopback TCP.
@@ -89,7 +90,7 @@ func BenchmarkProduceOneInFlight(b *testing.B) {
 func BenchmarkPush(b *testing.B) {
 	const size = 256 << 10
 	d := deliveryOf(size, "c")
-	broker := &fakeBroker{subscribe: func(context.Context, logreader.SubscribeRequest) (Subscription, error) {
+	broker := &fakeBroker{subscribe: func(context.Context, logreader.SubscribeRequest) (api.Subscription, error) {
 		return repeatingSubscription{d}, nil
 	}}
 	_, addr := serveTCP(b, broker, Config{})

@@ -9,7 +9,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/format/wire"
-	"github.com/quirelog/quire/internal/network/tlsconf"
 )
 
 // Config configures a Server. Zero fields take their default values.
@@ -20,10 +19,6 @@ type Config struct {
 	Log *slog.Logger
 	// Registerer, if non-nil, is used to register the server's metrics.
 	Registerer prometheus.Registerer
-
-	// Login authenticates a client and returns its view of the broker. If it is nil, every client has full
-	// access.
-	Login func(tlsconf.Credentials) (Login, error)
 
 	// MaxConnections limits the number of open connections. The default is 10,000 and the maximum is 1,000,000.
 	MaxConnections int

@@ -33,7 +33,7 @@ func TestInvalidConfigIsRejected(t *testing.T) {
 		"FrameTimeout":      {FrameTimeout: 2 * time.Hour},
 		"WriteStall":        {WriteStall: -1},
 	} {
-		if _, err := New(&fakeBroker{}, c); err == nil || !strings.Contains(err.Error(), field+" ") {
+		if _, err := New(serviceOf(&fakeBroker{}), c); err == nil || !strings.Contains(err.Error(), field+" ") {
 			t.Errorf("%s: %v", field, err)
 		}
 	}

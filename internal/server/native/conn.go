@@ -10,40 +10,32 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quirelog/quire/internal/auth/quota"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/network/eventloop"
-	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
 // conn is a client connection. It has a reader goroutine, a writer goroutine, and one goroutine for each
-// request that may block. The reader starts in run, but may be replaced while it commits a write inline (see
-// commitInline).
+// request that may block.
 type conn struct {
 	srv *Server
 	nc  net.Conn
-	// broker is the client's view of the broker, restricted to its permissions.
-	broker Broker
-	meter  quota.Meter
+	// session is set by the handshake.
+	session *api.Session
 	// stallConn is the stall-detecting connection underneath TLS, or nil without TLS.
 	stallConn *eventloop.StallConn
 	reader    *wire.Reader
 	decoder   writeKeyDecoder
 	out       *outbox
 	// produces limits the bytes of incoming writes, and responses the bytes of queued responses.
-	produces      allowance
-	responses     allowance
-	requests      requests
-	topics        chan struct{}  // semaphore for administrative requests
-	tasks         sync.WaitGroup // request goroutines
-	worker        chan func()    // hands a request to the idle worker; see work
-	notices       bool           // the client accepts unsolicited frames
-	smallWrites   int64          // count of consecutive small writes; see shouldCommitInline
-	inlineWrite   atomic.Int64   // the value of smallWrites for the inline commit in progress, or 0
-	takeoverArmed atomic.Bool    // the takeover timer is armed
-	writer        sync.WaitGroup // the writer goroutine
-	unwatch       func() bool    // unregisters the AfterFunc on aborted
+	produces  allowance
+	responses allowance
+	requests  requests
+	topics    chan struct{}  // semaphore for administrative requests
+	tasks     sync.WaitGroup // request goroutines
+	worker    chan func()    // hands a request to the idle worker; see work
+	notices   bool           // the client accepts unsolicited frames
 
 	// streak decides when the connection joins an event loop. coalescing is set while that loop will flush the
 	// acknowledgements.
@@ -65,7 +57,6 @@ func newConn(s *Server, nc net.Conn) *conn {
 	c := &conn{
 		srv:       s,
 		nc:        nc,
-		broker:    s.broker,
 		reader:    wire.NewReader(eventloop.ReaderOf(nc), wire.MaxHandshakeFrame),
 		produces:  allowance{newBudget(s.cfg.ProduceBytes), s.produces},
 		responses: allowance{newBudget(s.cfg.QueuedBytes), s.responses},
@@ -81,29 +72,17 @@ func newConn(s *Server, nc net.Conn) *conn {
 	return c
 }
 
-// run serves the connection. It may return early if another goroutine takes over reading. All of the
-// connection's goroutines have exited by the time the server unregisters it, but on an aborted connection,
-// write callbacks may still be pending in the broker.
+// run serves the connection. When the reader stops, it waits for the outstanding responses to be written, unless the
+// connection is aborted. All of the connection's goroutines have exited by the time the server unregisters it, but on
+// an aborted connection, write callbacks may still be pending in the broker.
 func (c *conn) run() {
-	c.unwatch = context.AfterFunc(c.aborted, c.abandon)
-	c.writer.Go(c.write)
-	if err := c.handshake(); err != nil {
-		c.end(err)
-		return
+	unwatch := context.AfterFunc(c.aborted, c.abandon)
+	var writer sync.WaitGroup
+	writer.Go(c.write)
+	err := c.handshake()
+	if err == nil {
+		err = c.readRequests()
 	}
-	c.readLoop()
-}
-
-// readLoop reads requests and then closes the connection, unless another goroutine has taken over reading.
-func (c *conn) readLoop() {
-	if err := c.readRequests(); err != errReaderReplaced {
-		c.end(err)
-	}
-}
-
-// end shuts down the connection after the reader has stopped with err. It waits for the outstanding responses
-// to be written, unless the connection is aborted.
-func (c *conn) end(err error) {
 	polite := c.reportReadError(err)
 	c.stop(cancelCause(err))
 	answered := false
@@ -114,15 +93,15 @@ func (c *conn) end(err error) {
 	}
 	c.tasks.Wait()
 	// This final frame promises the client that requests without a response had no effect.
-	if cause := context.Cause(c.stopping); polite && answered && (errors.Is(cause, errShutdown) || errors.Is(cause, errPermissionsChanged)) {
+	if cause := context.Cause(c.stopping); polite && answered && (errors.Is(cause, errShutdown) || errors.Is(cause, api.ErrSessionOver)) {
 		c.sendError(0, cause)
 	}
 	c.out.close()
-	c.writer.Wait()
+	writer.Wait()
 	if polite && c.aborted.Err() == nil {
 		linger(c.nc)
 	}
-	c.unwatch()
+	unwatch()
 	c.abandon()
 	c.abort(err)
 	c.srv.forget(c)
@@ -254,7 +233,7 @@ func (c *conn) fail(t wire.Type, id uint64, err error) {
 // sendError queues an Error frame, which always fits within the frame limit.
 func (c *conn) sendError(id uint64, err error) {
 	m := wire.ErrorMessage(err)
-	var refusal *leader.Rejection
+	var refusal *api.Rejection
 	if errors.As(err, &refusal) {
 		m.Cuts, m.Appended = positions(refusal.Cuts), refusal.Appended
 	}

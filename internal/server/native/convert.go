@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -18,44 +18,44 @@ func positions(list []ident.Position) []uint64 {
 	return out
 }
 
-func filterOf(m *quirev1.Filter) logreader.Filter {
+func filterOf(m *quirev1.Filter) api.Filter {
 	// An empty key or prefix is a valid filter, so it must not become nil.
 	switch by := m.GetBy().(type) {
 	case *quirev1.Filter_Key:
-		return logreader.Filter{Key: append([]byte{}, by.Key...)}
+		return api.Filter{Key: append([]byte{}, by.Key...)}
 	case *quirev1.Filter_KeyPrefix:
-		return logreader.Filter{Prefix: append([]byte{}, by.KeyPrefix...)}
+		return api.Filter{Prefix: append([]byte{}, by.KeyPrefix...)}
 	}
-	return logreader.Filter{}
+	return api.Filter{}
 }
 
-func fetchRequest(m *quirev1.FetchRequest) logreader.FetchRequest {
-	return logreader.FetchRequest{
+func fetchRequest(m *quirev1.FetchRequest) api.FetchRequest {
+	return api.FetchRequest{
 		Topic:      m.Topic,
-		Start:      logreader.StartOf(m.Start),
+		Start:      api.StartOf(m.Start),
 		Filter:     filterOf(m.Filter),
 		MaxRecords: bounded(m.MaxRecords),
 		MaxBytes:   bounded(m.MaxBytes),
-		Wait:       min(time.Duration(m.WaitMs)*time.Millisecond, logreader.MaxWait),
+		Wait:       min(time.Duration(m.WaitMs)*time.Millisecond, api.MaxWait),
 	}
 }
 
-func subscribeRequest(m *quirev1.SubscribeRequest) (logreader.SubscribeRequest, error) {
-	req := logreader.SubscribeRequest{
+func subscribeRequest(m *quirev1.SubscribeRequest) (api.SubscribeRequest, error) {
+	req := api.SubscribeRequest{
 		Topic:        m.Topic,
-		Start:        logreader.StartOf(m.Start),
+		Start:        api.StartOf(m.Start),
 		Filter:       filterOf(m.Filter),
 		QueueRecords: bounded(m.QueueRecords),
 	}
 	switch m.Overflow {
 	case quirev1.Overflow_OVERFLOW_UNSPECIFIED, quirev1.Overflow_OVERFLOW_BLOCK:
-		req.Overflow = logreader.OverflowBlock
+		req.Overflow = api.OverflowBlock
 	case quirev1.Overflow_OVERFLOW_DROP_OLDEST:
-		req.Overflow = logreader.OverflowDropOldest
+		req.Overflow = api.OverflowDropOldest
 	case quirev1.Overflow_OVERFLOW_DROP_NEWEST:
-		req.Overflow = logreader.OverflowDropNewest
+		req.Overflow = api.OverflowDropNewest
 	case quirev1.Overflow_OVERFLOW_DISCONNECT:
-		req.Overflow = logreader.OverflowDisconnect
+		req.Overflow = api.OverflowDisconnect
 	default:
 		return req, status.New(status.InvalidArgument, "unknown overflow policy %d", m.Overflow)
 	}
@@ -66,7 +66,7 @@ func subscribeRequest(m *quirev1.SubscribeRequest) (logreader.SubscribeRequest, 
 func bounded(n uint32) int { return int(min(n, math.MaxInt32)) }
 
 // delivery converts d to a wire message and its payload batches.
-func delivery(d *logreader.Delivery) (*quirev1.Delivery, [][]byte) {
+func delivery(d *api.Delivery) (*quirev1.Delivery, [][]byte) {
 	m := &quirev1.Delivery{Start: d.Start, Cursor: d.Cursor, AtEnd: d.AtEnd}
 	if d.Gap != nil {
 		m.Gap = &quirev1.Gap{Reason: gapReason(d.Gap.Reason), Records: d.Gap.Records, Known: d.Gap.Known}
@@ -90,7 +90,7 @@ func delivery(d *logreader.Delivery) (*quirev1.Delivery, [][]byte) {
 const sliceCost = 128
 
 // deliverySize estimates the memory that d occupies until it is written.
-func deliverySize(d *logreader.Delivery) int64 {
+func deliverySize(d *api.Delivery) int64 {
 	n := int64(len(d.Start) + len(d.Cursor) + sliceCost)
 	for _, s := range d.Slices {
 		n += int64(len(s.Batch)) + sliceCost
@@ -98,15 +98,15 @@ func deliverySize(d *logreader.Delivery) int64 {
 	return n
 }
 
-func gapReason(r logreader.GapReason) quirev1.GapReason {
+func gapReason(r api.GapReason) quirev1.GapReason {
 	switch r {
-	case logreader.GapRetention:
+	case api.GapRetention:
 		return quirev1.GapReason_GAP_REASON_RETENTION
-	case logreader.GapOverflow:
+	case api.GapOverflow:
 		return quirev1.GapReason_GAP_REASON_OVERFLOW
-	case logreader.GapLost:
+	case api.GapLost:
 		return quirev1.GapReason_GAP_REASON_LOST
-	case logreader.GapCompaction:
+	case api.GapCompaction:
 		return quirev1.GapReason_GAP_REASON_COMPACTION
 	}
 	return quirev1.GapReason_GAP_REASON_UNSPECIFIED

@@ -39,7 +39,7 @@ func (c *conn) registerCoordinatorRequest(f wire.Frame) (a coordinatorRequest, o
 
 func (c *conn) callCoordinator(a coordinatorRequest) {
 	c.await(a, func(ctx context.Context) (wire.Message, error) {
-		return c.metered(ctx, a.typ, func() (wire.Message, error) { return c.broker.Handle(ctx, a.typ, a.request) })
+		return dispatch(ctx, c.session, a.typ, a.request)
 	})
 }
 

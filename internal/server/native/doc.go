@@ -1,5 +1,5 @@
 // Package native implements the server for Quire's native protocol, which is specified in
-// docs/native-protocol.md. It translates requests into calls on a [Broker] and has no topic or record logic of
+// docs/native-protocol.md. It translates requests into calls of package api and has no topic or record logic of
 // its own. Both `quire serve` and the embedded broker use it.
 //
 // # Concurrency
@@ -8,10 +8,8 @@
 // without waiting for them. Requests that may block, such as long polls, subscriptions and administration, run
 // on their own goroutines, so responses can arrive in any order.
 //
-// Two optimizations avoid goroutine switches. A connection that sends only small writes, one at a time, runs
-// the group commit on its reader (inlinecommit.go); this is the only case in which a request delays later ones.
-// A connection that sends many requests of one kind joins an event loop shared with other connections
-// (loop.go).
+// A connection that sends many requests of one kind joins an event loop shared with other connections (loop.go),
+// which avoids goroutine switches.
 //
 // # Backpressure
 //

@@ -11,20 +11,20 @@ import (
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
-	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
-// fakeBroker is a Broker with hooks for tests. Methods without a hook return an empty result immediately.
+// fakeBroker is an api.Backend with hooks for tests. Methods without a hook return an empty result immediately.
 type fakeBroker struct {
+	api.Backend
 	produce   func(topics.ProduceRequest, func(leader.Result, error))
 	fetch     func(context.Context, logreader.FetchRequest) (logreader.Delivery, error)
-	subscribe func(context.Context, logreader.SubscribeRequest) (Subscription, error)
+	subscribe func(context.Context, logreader.SubscribeRequest) (api.Subscription, error)
 	describe  func(context.Context, string) (topics.TopicDescription, error)
 	brokers   func() (node.Brokers, <-chan struct{})
-	lead      func(func())
 
 	mu     sync.Mutex
 	topics []topics.TopicInfo
@@ -36,19 +36,6 @@ func (b *fakeBroker) Produce(req topics.ProduceRequest, done func(leader.Result,
 		return
 	}
 	done(leader.Result{AppendTime: 42}, nil)
-}
-
-func (b *fakeBroker) Lead(f func()) {
-	if b.lead != nil {
-		b.lead(f)
-		return
-	}
-	f()
-}
-
-// Access behaves like a broker without access control.
-func (b *fakeBroker) Access(context.Context, *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
-	return &quirev1.AccessResponse{}, nil
 }
 
 // WriteKey, TryReadKey, ReadKey and ScanKeys behave like a broker without keys.
@@ -68,7 +55,7 @@ func (b *fakeBroker) ScanKeys(context.Context, kv.KeyScan) (kv.KeyPage, error) {
 	return kv.KeyPage{}, nil
 }
 
-func (b *fakeBroker) BatchWrites(f func()) { b.Lead(f) }
+func (b *fakeBroker) BatchWrites(f func()) { f() }
 
 func (b *fakeBroker) Begin(wire.Message) *wire.PendingResponse { return nil }
 
@@ -101,7 +88,7 @@ func emptyTopic(ctx context.Context, req logreader.FetchRequest) (logreader.Deli
 	return logreader.Delivery{Cursor: "c0", AtEnd: true}, nil
 }
 
-func (b *fakeBroker) Subscribe(ctx context.Context, req logreader.SubscribeRequest) (Subscription, error) {
+func (b *fakeBroker) Subscribe(ctx context.Context, req logreader.SubscribeRequest) (api.Subscription, error) {
 	if b.subscribe != nil {
 		return b.subscribe(ctx, req)
 	}
@@ -310,3 +297,6 @@ func deliveryOf(n int, cursor string) logreader.Delivery {
 		Cursor: cursor,
 	}
 }
+
+// serviceOf returns a service without authentication.
+func serviceOf(b api.Backend) *api.Service { return api.New(api.Config{Backend: b}) }

@@ -1,23 +1,16 @@
 package native
 
 import (
-	"cmp"
 	"context"
 	"time"
 
-	"github.com/quirelog/quire/internal/auth/quota"
-	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
-const (
-	// maxFetch is the default and maximum size of a fetch, in bytes.
-	maxFetch = 8 << 20
-	// maxPoll limits the bytes that a long poll reads without a reservation. A single larger record can exceed
-	// it.
-	maxPoll = 64 << 10
-)
+// maxPoll limits the bytes that a long poll reads without a reservation.
+const maxPoll = 64 << 10
 
 // fetch starts a fetch request on its own goroutine.
 func (c *conn) fetch(f wire.Frame) error {
@@ -38,7 +31,6 @@ func (c *conn) fetch(f wire.Frame) error {
 			c.fail(wire.TypeFetchRequest, id, err)
 			return
 		}
-		c.countDelivery(&d)
 		message, payload := delivery(&d)
 		c.respond(wire.TypeFetchRequest, id, wire.TypeDelivery, message, payload, held, d.Release)
 	})
@@ -51,48 +43,46 @@ func (c *conn) fetch(f wire.Frame) error {
 // fetches instead of filling memory. A long poll cannot hold a reservation while it waits, so it waits without
 // one and reads at most maxPoll bytes. A larger result is discarded and read again with a reservation.
 func (c *conn) read(
-	ctx context.Context, cancel context.CancelCauseFunc, req logreader.FetchRequest,
-) (logreader.Delivery, int64, error) {
+	ctx context.Context, cancel context.CancelCauseFunc, req api.FetchRequest,
+) (api.Delivery, int64, error) {
 	end := time.Now().Add(req.Wait)
-	if c.meter != nil {
-		if err := c.meter.Admit(ctx, quota.Read); err != nil {
-			return logreader.Delivery{}, 0, err
-		}
-		req.MaxBytes = c.meter.ReadSize(cmp.Or(req.MaxBytes, maxFetch))
+	session, err := c.session.Admit(ctx, api.Read)
+	if err != nil {
+		return api.Delivery{}, 0, err
 	}
 	for {
-		d, held, err := c.readNow(ctx, req)
+		d, held, err := c.readNow(ctx, session.Log(), req)
 		left := time.Until(end)
 		if err != nil || !empty(&d) || left <= 0 {
 			return d, held, err
 		}
 		c.responses.release(held)
 		if d.Cursor != "" {
-			req.Start = logreader.Start{Kind: logreader.StartCursor, Cursor: d.Cursor}
+			req.Start = api.Start{Kind: api.StartCursor, Cursor: d.Cursor}
 		}
-		first, err := c.poll(ctx, cancel, req, left)
+		first, fits, err := c.poll(ctx, cancel, session.Log(), req, left)
 		if err != nil {
 			return first, 0, err
 		}
-		if size := deliverySize(&first); size <= maxPoll {
-			held, err := c.reserveResponse(ctx, size)
+		if fits {
+			held, err := c.reserveResponse(ctx, deliverySize(&first))
 			return first, held, err
 		}
 	}
 }
 
 // readNow reserves response budget and fetches the available records without waiting for new ones.
-func (c *conn) readNow(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, int64, error) {
-	room := int64(maxFetch)
+func (c *conn) readNow(ctx context.Context, log api.Log, req api.FetchRequest) (api.Delivery, int64, error) {
+	room := int64(api.MaxFetchBytes)
 	if req.MaxBytes > 0 {
 		room = min(room, int64(req.MaxBytes))
 	}
 	held, err := c.reserveResponse(ctx, room)
 	if err != nil {
-		return logreader.Delivery{}, 0, err
+		return api.Delivery{}, 0, err
 	}
 	req.Wait = 0
-	d, err := c.broker.Fetch(ctx, req)
+	d, err := log.Fetch(ctx, req)
 	if err != nil {
 		c.responses.release(held)
 		return d, 0, errOrCause(ctx, err)
@@ -104,20 +94,21 @@ func (c *conn) readNow(ctx context.Context, req logreader.FetchRequest) (logread
 	return d, held, nil
 }
 
-func empty(d *logreader.Delivery) bool { return len(d.Slices) == 0 && d.Gap == nil }
+func empty(d *api.Delivery) bool { return len(d.Slices) == 0 && d.Gap == nil }
 
-// poll waits for the first record. It ends early if the connection is stopping.
+// poll waits for the first record, and reports whether the delivery is within maxPoll. It ends early
+// if the connection is stopping.
 func (c *conn) poll(
-	ctx context.Context, cancel context.CancelCauseFunc, req logreader.FetchRequest, wait time.Duration,
-) (logreader.Delivery, error) {
+	ctx context.Context, cancel context.CancelCauseFunc, log api.Log, req api.FetchRequest, wait time.Duration,
+) (api.Delivery, bool, error) {
 	stop := context.AfterFunc(c.stopping, func() { cancel(context.Cause(c.stopping)) })
 	defer stop()
 	req.Wait = wait
 	if req.MaxBytes == 0 || req.MaxBytes > maxPoll {
 		req.MaxBytes = maxPoll
 	}
-	d, err := c.broker.Fetch(ctx, req)
-	return d, errOrCause(ctx, err)
+	d, fits, err := log.FetchWithin(ctx, req, maxPoll-sliceCost)
+	return d, fits, errOrCause(ctx, err)
 }
 
 // reserveResponse blocks until it has reserved n bytes of response budget, and returns the amount reserved.

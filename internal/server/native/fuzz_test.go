@@ -35,7 +35,7 @@ func FuzzConnection(f *testing.F) {
 	f.Add([]byte("GET / HTTP/1.1\r\n\r\n"))
 	f.Add([]byte("\x16\x03\x01\x02\x00\x01\x00\x01"))
 	f.Fuzz(func(t *testing.T, sent []byte) {
-		srv, err := New(&fakeBroker{}, Config{})
+		srv, err := New(serviceOf(&fakeBroker{}), Config{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
-	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -52,7 +52,7 @@ func (c *conn) handshake() error {
 		MaxInFlight:   uint32(c.srv.cfg.MaxInFlight),
 		MaxBatchBytes: batch.MaxSize,
 		Pings:         true,
-		Level:         catalog.Level,
+		Level:         api.FeatureLevel,
 	}, hello.Notices)
 }
 

@@ -2,16 +2,12 @@ package native
 
 import (
 	"context"
-	"sync"
 	"time"
 
-	"github.com/quirelog/quire/internal/auth/quota"
-	"github.com/quirelog/quire/internal/broker/kv"
-	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
-	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -26,44 +22,27 @@ func (c *conn) writeKey(f wire.Frame, held int64) error {
 		c.produces.release(held)
 		return err
 	}
-	k := newKeyChange(c, f.ID, held)
+	k := &keyChange{c: c, id: f.ID, held: held}
 	w, err := keyWrite(m, f.Payload, &k.number)
-	if err == nil {
-		err = c.admitWrite(useOf(w.Change == leader.KeyDelete))
-	}
-	c.srv.producing.Add(1)
+	c.beginWrite()
 	if err != nil {
-		k.done(kv.KeyResult{}, err)
+		k.complete(api.KeyResult{}, err)
 		return nil
 	}
-	c.broker.WriteKey(w, k.done)
+	c.session.Keys().Submit(c.stopping, w, k.complete)
 	return nil
 }
 
-// keyChange is a key write in flight. It is pooled to avoid allocations.
+// keyChange is a key write in flight.
 type keyChange struct {
 	c        *conn
 	id       uint64
 	held     int64
 	number   batch.Producer
 	response quirev1.WriteKeyResponse
-	// done caches the method value k.complete, to avoid an allocation per write.
-	done func(kv.KeyResult, error)
 }
 
-var spareKeyChanges sync.Pool
-
-func newKeyChange(c *conn, id uint64, held int64) *keyChange {
-	k, _ := spareKeyChanges.Get().(*keyChange)
-	if k == nil {
-		k = new(keyChange)
-		k.done = k.complete
-	}
-	k.c, k.id, k.held = c, id, held
-	return k
-}
-
-func (k *keyChange) complete(res kv.KeyResult, err error) {
+func (k *keyChange) complete(res api.KeyResult, err error) {
 	c := k.c
 	alone := c.srv.producing.Add(-1) == 0
 	c.produces.release(k.held)
@@ -74,8 +53,6 @@ func (k *keyChange) complete(res kv.KeyResult, err error) {
 		k.response.Repeated, k.response.ShortWindowUs = res.Repeated, uint64(res.ShortWindow.Microseconds())
 		c.acknowledge(wire.TypeWriteKeyRequest, k.id, &k.response, alone)
 	}
-	k.c = nil
-	spareKeyChanges.Put(k)
 }
 
 // writeKeyDecoder holds the reusable memory for decoding a connection's WriteKeyRequests.
@@ -95,20 +72,20 @@ func (c *writeKeyDecoder) read(f wire.Frame) (*quirev1.WriteKeyRequest, error) {
 	return &c.request, err
 }
 
-// keyWrite converts a request to a leader.KeyWrite. number provides the storage for its producer sequence.
-func keyWrite(m *quirev1.WriteKeyRequest, value []byte, number *batch.Producer) (leader.KeyWrite, error) {
-	w := leader.KeyWrite{
+// keyWrite converts a request to a api.KeyWrite. number provides the storage for its producer sequence.
+func keyWrite(m *quirev1.WriteKeyRequest, value []byte, number *batch.Producer) (api.KeyWrite, error) {
+	w := api.KeyWrite{
 		Topic: m.Topic, Key: keyOf(m.Key), Value: value, TTL: time.Duration(min(m.TtlUs, maxTTL)) * time.Microsecond,
 		KeepTTL: m.KeepTtl, IfAbsent: m.IfAbsent, IfVersion: m.IfVersion, Delta: m.Delta,
 	}
 	switch m.Change {
 	case quirev1.WriteKeyRequest_CHANGE_UNSPECIFIED, quirev1.WriteKeyRequest_CHANGE_PUT:
 	case quirev1.WriteKeyRequest_CHANGE_DELETE:
-		w.Change = leader.KeyDelete
+		w.Change = api.KeyDelete
 	case quirev1.WriteKeyRequest_CHANGE_ADD:
-		w.Change = leader.KeyAdd
+		w.Change = api.KeyAdd
 	case quirev1.WriteKeyRequest_CHANGE_TOUCH:
-		w.Change = leader.KeyTouch
+		w.Change = api.KeyTouch
 	default:
 		return w, status.New(status.NotSupported, "this broker does not support key operation %d: upgrade the broker", m.Change)
 	}
@@ -124,7 +101,7 @@ func keyWrite(m *quirev1.WriteKeyRequest, value []byte, number *batch.Producer) 
 		if err != nil {
 			return w, err
 		}
-		*number = *leader.NumberOf(id, n.Session, n.Sequence, n.Floor)
+		*number = api.KeySequence(id, n.Session, n.Sequence, n.Floor)
 		w.Number = number
 	}
 	return w, nil
@@ -155,9 +132,9 @@ func (c *conn) readKey(f wire.Frame) error {
 	if err := f.Unmarshal(&m); err != nil {
 		return err
 	}
-	id, q := f.ID, kv.KeyRead{Topic: m.Topic, Key: m.Key, Version: m.Version, Sum: m.Sum, By: freshness(m.By)}
-	if v, ok := c.broker.TryReadKey(q); ok && !c.meter.InDebt(quota.Read) && c.requests.get(id) == nil && c.responses.try(int64(len(v.Value))) {
-		c.meter.CountRead(len(q.Key) + len(v.Value))
+	id, q := f.ID, api.KeyRead{Topic: m.Topic, Key: m.Key, Version: m.Version, Sum: m.Sum, By: freshness(m.By)}
+	reserve := func(n int) bool { return c.requests.get(id) == nil && c.responses.try(int64(n)) }
+	if v, ok := c.session.Keys().TryRead(q, reserve); ok {
 		answer, value := keyResponse(&v)
 		err := c.out.stage(wire.TypeReadKeyResponse, id, answer, value, int64(len(v.Value)), nil)
 		c.srv.metrics.ended(f.Type, err)
@@ -173,12 +150,7 @@ func (c *conn) readKey(f wire.Frame) error {
 	}
 	c.tasks.Go(func() {
 		defer cancel(nil)
-		if err := c.meter.Admit(ctx, quota.Read); err != nil {
-			c.fail(wire.TypeReadKeyRequest, id, err)
-			return
-		}
-		v, err := c.broker.ReadKey(ctx, q)
-		c.meter.CountRead(len(q.Key) + len(v.Value))
+		v, err := c.session.Keys().Read(ctx, q)
 		held := int64(0)
 		if err == nil {
 			held, err = c.reserveResponse(c.aborted, int64(len(v.Value)))
@@ -193,18 +165,18 @@ func (c *conn) readKey(f wire.Frame) error {
 	return nil
 }
 
-func freshness(by quirev1.ReadBy) topics.Freshness {
+func freshness(by quirev1.ReadBy) api.Freshness {
 	switch by {
 	case quirev1.ReadBy_READ_BY_QUORUM:
-		return topics.ByQuorum
+		return api.ByQuorum
 	case quirev1.ReadBy_READ_BY_ANY:
-		return topics.Stale
+		return api.Stale
 	}
-	return topics.ByLease
+	return api.ByLease
 }
 
 // keyResponse returns the response message and payload for a key read.
-func keyResponse(v *kv.KeyValue) (*quirev1.ReadKeyResponse, [][]byte) {
+func keyResponse(v *api.KeyValue) (*quirev1.ReadKeyResponse, [][]byte) {
 	m := &quirev1.ReadKeyResponse{
 		Found: v.Found, Version: v.Version, Sum: v.Sum, ExpiryUs: int64(v.Expiry), WrittenUs: int64(v.Written),
 	}
@@ -214,7 +186,7 @@ func keyResponse(v *kv.KeyValue) (*quirev1.ReadKeyResponse, [][]byte) {
 	return m, [][]byte{v.Value}
 }
 
-func keyPage(p *kv.KeyPage) *quirev1.ScanKeysResponse {
+func keyPage(p *api.KeyPage) *quirev1.ScanKeysResponse {
 	m := &quirev1.ScanKeysResponse{Next: p.Next}
 	for i := range p.Items {
 		v := &p.Items[i]

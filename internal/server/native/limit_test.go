@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -108,7 +109,7 @@ func TestStalledClientIsBoundedAndDisconnected(t *testing.T) {
 						reads.Add(1)
 						return deliveryOf(size, "c"), nil
 					},
-					subscribe: func(context.Context, logreader.SubscribeRequest) (Subscription, error) {
+					subscribe: func(context.Context, logreader.SubscribeRequest) (api.Subscription, error) {
 						return &endlessSubscription{reads: &reads, size: size}, nil
 					},
 				}

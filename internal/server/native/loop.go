@@ -26,7 +26,7 @@ const loopBytes = 2 << 10
 // group commit, and their responses are flushed after it.
 func (c *conn) joinLoop(f *wire.Frame) (err error) {
 	loops := c.srv.loopsFor(f.Type, len(f.Payload))
-	if c.streak.Add(loops); !c.streak.Long() || c.reader.Buffered() > 0 || c.meter != nil { // throttling would block the loop
+	if c.streak.Add(loops); !c.streak.Long() || c.reader.Buffered() > 0 || c.session.HasQuota() { // throttling would block the loop
 		return nil
 	}
 	c.flushStaged()
@@ -68,6 +68,6 @@ func (c *conn) beginBuffered(loops *eventloop.Loops, begin func(wire.Frame, int6
 
 // commit submits the writes of one loop iteration as a single group commit.
 func (s *Server) commit(begin func()) (more bool) {
-	s.broker.BatchWrites(begin)
+	s.service.BatchWrites(begin)
 	return false
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -56,9 +57,9 @@ type served struct {
 }
 
 // serve runs a server until the test ends.
-func serve(t *testing.T, b Broker, cfg Config) *served {
+func serve(t *testing.T, b api.Backend, cfg Config) *served {
 	t.Helper()
-	srv, err := New(b, cfg)
+	srv, err := New(serviceOf(b), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

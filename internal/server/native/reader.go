@@ -5,11 +5,9 @@ import (
 	"errors"
 	"os"
 
-	"github.com/quirelog/quire/internal/auth/quota"
-	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
-	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -17,50 +15,27 @@ import (
 // cursors, keys and settings.
 const maxMessage = 64 << 10
 
-// requestTypes maps each frame type that a client may send after the handshake to whether it gets a response.
-var requestTypes = map[wire.Type]bool{
-	wire.TypeCreateTopicRequest:   true,
-	wire.TypeListTopicsRequest:    true,
-	wire.TypeDescribeTopicRequest: true,
-	wire.TypeAlterTopicRequest:    true,
-	wire.TypeDeleteTopicRequest:   true,
-	wire.TypeProduceRequest:       true,
-	wire.TypeFetchRequest:         true,
-	wire.TypeSubscribeRequest:     true,
-	wire.TypeCredit:               false,
-	wire.TypeCancel:               false,
-	wire.TypeSplitTopicRequest:    true,
-	wire.TypeMergeTopicRequest:    true,
-	wire.TypeCloseProducerRequest: true,
-	wire.TypeOpenProducerRequest:  true,
-	wire.TypeRestripeTopicRequest: true,
-	wire.TypeCompactTopicRequest:  true,
-	wire.TypePingRequest:          true,
-	wire.TypeClusterStatusRequest: true,
-	wire.TypeRemoveNodeRequest:    true,
-	wire.TypePlanRequest:          true,
-	wire.TypeWriteKeyRequest:      true,
-	wire.TypeReadKeyRequest:       true,
-	wire.TypeScanKeysRequest:      true,
-	wire.TypeBackupCatalogRequest: true,
-	wire.TypeBackupRecordsRequest: true,
-	wire.TypeAccessRequest:        true,
+// requestTypes is the set of frame types that a client may send after the handshake.
+var requestTypes = func() map[wire.Type]bool {
+	all := map[wire.Type]bool{}
+	for _, t := range []wire.Type{
+		wire.TypePingRequest, wire.TypeCredit, wire.TypeCancel, wire.TypeAccessRequest,
+		wire.TypeProduceRequest, wire.TypeOpenProducerRequest, wire.TypeCloseProducerRequest,
+		wire.TypeFetchRequest, wire.TypeSubscribeRequest,
+		wire.TypeWriteKeyRequest, wire.TypeReadKeyRequest, wire.TypeScanKeysRequest,
+		wire.TypeClaimRequest, wire.TypeSettleRequest, wire.TypeDescribeQueueRequest,
+		wire.TypeListDeadLettersRequest, wire.TypeSettleDeadLettersRequest,
+		wire.TypeSyncGroupRequest, wire.TypeListReadersRequest, wire.TypeDescribeGroupRequest,
+	} {
+		all[t] = true
+	}
+	for _, op := range api.Operations {
+		all[op.Frame] = true
+	}
+	return all
+}()
 
-	wire.TypeClaimRequest:             true,
-	wire.TypeSettleRequest:            true,
-	wire.TypeDescribeQueueRequest:     true,
-	wire.TypeAlterQueueRequest:        true,
-	wire.TypeListDeadLettersRequest:   true,
-	wire.TypeSettleDeadLettersRequest: true,
-	wire.TypeSyncGroupRequest:         true,
-	wire.TypeListReadersRequest:       true,
-	wire.TypeDescribeGroupRequest:     true,
-	wire.TypeResetGroupRequest:        true,
-	wire.TypeDeleteReaderRequest:      true,
-}
-
-// readRequests reads and starts requests until the connection ends. It does not wait for them to finish, except
-// in commitInline.
+// readRequests reads and starts requests until the connection ends. It does not wait for them to finish.
 func (c *conn) readRequests() error {
 	defer c.flushStaged()
 	for {
@@ -72,15 +47,7 @@ func (c *conn) readRequests() error {
 		if err != nil {
 			return err
 		}
-		if c.shouldCommitInline(&f) {
-			err = c.commitInline(f, held)
-		} else {
-			err = c.begin(f, held)
-		}
-		if err == errReaderReplaced {
-			return err
-		}
-		if err != nil {
+		if err := c.begin(f, held); err != nil {
 			return &violation{f.ID, err}
 		}
 		if err := c.joinLoop(&f); err != nil {
@@ -139,9 +106,8 @@ func (c *conn) flushStaged() {
 
 // checkHeader rejects an invalid frame before its body is read.
 func checkHeader(h wire.Header) error {
-	_, known := requestTypes[h.Type]
 	switch {
-	case !known:
+	case !requestTypes[h.Type]:
 		return status.New(status.ProtocolViolation, "%v is not a request", h.Type)
 	case h.ID == 0:
 		return status.New(status.ProtocolViolation, "%v uses request id 0, which is reserved", h.Type)
@@ -228,14 +194,10 @@ func (c *conn) produce(f wire.Frame, held int64) error {
 		return err
 	}
 	id := f.ID
-	if err := c.admitWrite(quota.Write); err != nil {
-		c.produces.release(held)
-		c.fail(wire.TypeProduceRequest, id, err)
-		return nil
-	}
-	req := topics.ProduceRequest{Topic: m.Topic, Batch: f.Payload, KeyRanges: int(m.Bands), If: leader.Condition{IfAbsent: m.IfAbsent, IfVersion: m.IfVersion}}
-	c.srv.producing.Add(1)
-	c.broker.Produce(req, func(res leader.Result, err error) {
+	req := api.ProduceRequest{Topic: m.Topic, Batch: f.Payload, KeyRanges: int(m.Bands), If: api.Condition{IfAbsent: m.IfAbsent, IfVersion: m.IfVersion}}
+	conditional := req.If != api.Condition{}
+	c.beginWrite()
+	c.session.Log().Produce(c.stopping, req, func(res api.AppendResult, err error) {
 		alone := c.srv.producing.Add(-1) == 0
 		c.produces.release(held)
 		if err != nil {
@@ -246,12 +208,21 @@ func (c *conn) produce(f wire.Frame, held int64) error {
 			AppendTimeUs: int64(res.AppendTime), Cuts: positions(res.Cuts), Repeated: res.Duplicate,
 			BatchBytes: uint32(res.BatchBytes), ShortWindowUs: uint64(res.ShortWindow.Microseconds()),
 		}
-		if req.If != (leader.Condition{}) {
+		if conditional {
 			m.Version = res.Version.String()
 		}
 		c.acknowledge(wire.TypeProduceRequest, id, m, alone)
 	})
 	return nil
+}
+
+// beginWrite is called before a write is submitted. A quota then blocks the reader, which keeps writes in order and
+// makes them queue in the client's memory rather than the broker's.
+func (c *conn) beginWrite() {
+	if c.session.HasQuota() {
+		c.flushStaged()
+	}
+	c.srv.producing.Add(1)
 }
 
 // credit grants flow-control credit to a subscription. Credit for a finished subscription is ignored.

@@ -5,6 +5,7 @@ import (
 	"math"
 	"sync"
 
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -94,7 +95,7 @@ func (r *requests) drained() <-chan struct{} {
 // subscription exists.
 type window struct {
 	mu             sync.Mutex
-	sub            Subscription
+	sub            api.Subscription
 	records, bytes uint64
 }
 
@@ -110,7 +111,7 @@ func (w *window) grant(records, bytes uint64) {
 }
 
 // attach sets the subscription and grants it the accumulated credit.
-func (w *window) attach(sub Subscription) {
+func (w *window) attach(sub api.Subscription) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.sub = sub

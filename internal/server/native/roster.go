@@ -5,9 +5,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // roster holds the broker addresses advertised to clients, and the clients that receive updates. Frames are
@@ -37,7 +37,7 @@ func (r *roster) remove(c *conn) {
 }
 
 // update stores the broker list and, if it has changed, sends it to the registered clients.
-func (r *roster) update(b node.Brokers) {
+func (r *roster) update(b api.Brokers) {
 	m := brokersMessage(b)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -52,7 +52,7 @@ func (r *roster) update(b node.Brokers) {
 
 // brokersMessage converts b to a message, dropping addresses that exceed the protocol's limits. It returns nil
 // for a standalone broker.
-func brokersMessage(b node.Brokers) *quirev1.Brokers {
+func brokersMessage(b api.Brokers) *quirev1.Brokers {
 	if b.Cluster == "" {
 		return nil
 	}
@@ -71,7 +71,7 @@ func brokersMessage(b node.Brokers) *quirev1.Brokers {
 // announce sends changes of the broker list to clients until the server shuts down.
 func (s *Server) announce() {
 	for {
-		brokers, changed := s.broker.Brokers()
+		brokers, changed := s.service.Brokers()
 		s.roster.update(brokers)
 		select {
 		case <-changed:

@@ -7,12 +7,13 @@ import (
 	"sync/atomic"
 
 	"github.com/quirelog/quire/internal/network/eventloop"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
 // Server serves the native protocol for a broker on any number of listeners.
 type Server struct {
-	broker  Broker
+	service *api.Service
 	cfg     Config
 	metrics *metrics
 	// produces and responses are the byte budgets shared by all connections.
@@ -43,8 +44,8 @@ type Server struct {
 	conns     map[*conn]struct{}
 }
 
-// New returns a server for broker. It fails if cfg is invalid or the metrics are already registered.
-func New(broker Broker, cfg Config) (*Server, error) {
+// New returns a server for service. It fails if cfg is invalid or the metrics are already registered.
+func New(service *api.Service, cfg Config) (*Server, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, err
@@ -54,7 +55,7 @@ func New(broker Broker, cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{
-		broker:    broker,
+		service:   service,
 		cfg:       cfg,
 		metrics:   m,
 		produces:  newBudget(cfg.ProduceBytesInAll),
@@ -68,7 +69,7 @@ func New(broker Broker, cfg Config) (*Server, error) {
 	s.workers.Linger = workersLinger
 	s.running, s.abort = context.WithCancel(context.Background())
 	s.accepting, s.stopAccepting = context.WithCancel(s.running)
-	brokers, _ := broker.Brokers()
+	brokers, _ := service.Brokers()
 	s.roster.update(brokers)
 	return s, nil
 }

@@ -93,7 +93,7 @@ func TestShutdownAbortsAfterDeadline(t *testing.T) {
 // Setting a frame deadline must not undo a concurrent stop.
 func TestStoppedConnectionReadsNothingMore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		srv, err := New(&fakeBroker{}, Config{})
+		srv, err := New(serviceOf(&fakeBroker{}), Config{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,13 +8,14 @@ import (
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
 // subscribed returns a broker with one subscription.
 func subscribed() (*fakeBroker, *fakeSubscription) {
 	sub := newFakeSubscription()
-	return &fakeBroker{subscribe: func(context.Context, logreader.SubscribeRequest) (Subscription, error) {
+	return &fakeBroker{subscribe: func(context.Context, logreader.SubscribeRequest) (api.Subscription, error) {
 		return sub, nil
 	}}, sub
 }
@@ -53,7 +54,7 @@ func TestEarlyCreditIsKept(t *testing.T) {
 		sub := newFakeSubscription()
 		made := make(chan struct{})
 		var asked logreader.SubscribeRequest
-		b := &fakeBroker{subscribe: func(_ context.Context, req logreader.SubscribeRequest) (Subscription, error) {
+		b := &fakeBroker{subscribe: func(_ context.Context, req logreader.SubscribeRequest) (api.Subscription, error) {
 			asked = req
 			<-made
 			return sub, nil
@@ -102,7 +103,7 @@ func TestSubscriptionReportsFinalError(t *testing.T) {
 		p.expectError(2, status.SlowConsumer)
 		<-sub.closed
 
-		b.subscribe = func(context.Context, logreader.SubscribeRequest) (Subscription, error) {
+		b.subscribe = func(context.Context, logreader.SubscribeRequest) (api.Subscription, error) {
 			return nil, status.New(status.TopicNotFound, "no")
 		}
 		p.send(wire.TypeSubscribeRequest, 3, &quirev1.SubscribeRequest{})

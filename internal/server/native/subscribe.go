@@ -3,10 +3,9 @@ package native
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/auth/quota"
-	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // subscribe starts a subscription on its own goroutine.
@@ -36,14 +35,13 @@ func (c *conn) push(ctx context.Context, id uint64, w *window, m *quirev1.Subscr
 	if err != nil {
 		return err
 	}
-	sub, err := c.broker.Subscribe(ctx, req)
+	sub, err := c.session.Log().Subscribe(ctx, req)
 	if err != nil {
 		return err
 	}
 	defer sub.Close()
 	w.attach(sub)
 	for {
-		c.meter.Wait(ctx, quota.Read)
 		// Backpressure: do not read more records while the response budget is exhausted.
 		some, err := c.reserveResponse(ctx, 1)
 		if err != nil {
@@ -60,12 +58,11 @@ func (c *conn) push(ctx context.Context, id uint64, w *window, m *quirev1.Subscr
 	}
 }
 
-func (c *conn) pushOne(ctx context.Context, id uint64, d *logreader.Delivery) error {
+func (c *conn) pushOne(ctx context.Context, id uint64, d *api.Delivery) error {
 	held, err := c.reserveResponse(ctx, deliverySize(d))
 	if err != nil {
 		return err
 	}
-	c.countDelivery(d)
 	message, payload := delivery(d)
 	return c.out.add(wire.TypeDelivery, id, message, payload, held, d.Release)
 }

@@ -11,13 +11,14 @@ import (
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
 // serveTCP is like serve, on a loopback port.
-func serveTCP(t testing.TB, b Broker, cfg Config) (*Server, string) {
+func serveTCP(t testing.TB, b api.Backend, cfg Config) (*Server, string) {
 	t.Helper()
-	srv, err := New(b, cfg)
+	srv, err := New(serviceOf(b), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -145,7 +146,7 @@ func TestMetricsCountActivity(t *testing.T) {
 	if got["quire_native_received_bytes_total"] == 0 || got["quire_native_sent_bytes_total"] == 0 {
 		t.Errorf("no bytes counted: %v", got)
 	}
-	if _, err := New(b, Config{Registerer: reg}); err == nil {
+	if _, err := New(serviceOf(b), Config{Registerer: reg}); err == nil {
 		t.Error("a second server registered the same metrics")
 	}
 }

@@ -3,13 +3,9 @@ package native
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/broker/kv"
-	"github.com/quirelog/quire/internal/broker/node"
-	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
-	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/status"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 const (
@@ -38,7 +34,7 @@ func (c *conn) topic(f wire.Frame) error {
 		case <-c.aborted.Done():
 			return
 		}
-		answer, err := c.metered(c.aborted, t, func() (wire.Message, error) { return dispatchAdmin(c.aborted, c.broker, m) })
+		answer, err := dispatch(c.aborted, c.session, t, m)
 		var held int64
 		if err == nil {
 			held, err = c.reserveResponse(c.aborted, int64(answer.SizeVT()))
@@ -53,69 +49,7 @@ func (c *conn) topic(f wire.Frame) error {
 	return nil
 }
 
-// dispatchAdmin calls the broker method for the request m and returns the response.
-func dispatchAdmin(ctx context.Context, b Topics, m wire.Message) (wire.Message, error) {
-	switch m := m.(type) {
-	case *quirev1.CreateTopicRequest:
-		return createTopic(ctx, b, m)
-	case *quirev1.ListTopicsRequest:
-		return listTopics(ctx, b, m)
-	case *quirev1.DescribeTopicRequest:
-		d, err := b.DescribeTopic(ctx, m.Name)
-		return description(&d), err
-	case *quirev1.AlterTopicRequest:
-		t, err := b.AlterTopic(ctx, m.Name, m.GetSettings().GetValues())
-		return &quirev1.AlterTopicResponse{Topic: topicInfo(&t)}, err
-	case *quirev1.DeleteTopicRequest:
-		return &quirev1.DeleteTopicResponse{}, b.DeleteTopic(ctx, m.Name)
-	case *quirev1.SplitTopicRequest:
-		return &quirev1.SplitTopicResponse{}, b.SplitTopic(ctx, m.Name, m.AtKey)
-	case *quirev1.MergeTopicRequest:
-		return &quirev1.MergeTopicResponse{}, b.MergeTopic(ctx, m.Name)
-	case *quirev1.RestripeTopicRequest:
-		return &quirev1.RestripeTopicResponse{}, b.RestripeTopic(ctx, m.Name)
-	case *quirev1.CompactTopicRequest:
-		return &quirev1.CompactTopicResponse{}, b.CompactTopic(ctx, m.Name)
-	case *quirev1.ScanKeysRequest:
-		page, err := b.ScanKeys(ctx, kv.KeyScan{Topic: m.Topic, Prefix: m.Prefix, After: m.After, Limit: bounded(m.Limit), Sums: m.Sum})
-		return keyPage(&page), err
-	case *quirev1.OpenProducerRequest:
-		id, session, err := b.OpenProducer(m.Topic, m.Name)
-		return &quirev1.OpenProducerResponse{Producer: id[:], Session: session}, err
-	case *quirev1.CloseProducerRequest:
-		return closeProducer(b, m)
-	case *quirev1.RemoveNodeRequest:
-		remove := b.RemoveNode
-		if m.AcceptLoss {
-			remove = b.ForceRemoveNode
-		}
-		return &quirev1.RemoveNodeResponse{}, remove(ctx, m.Name)
-	case *quirev1.PlanRequest:
-		return &quirev1.PlanResponse{}, plan(ctx, b, m)
-	case *quirev1.ClusterStatusRequest:
-		s, err := b.ClusterStatus(ctx)
-		return clusterStatus(&s), err
-	case *quirev1.AccessRequest:
-		return b.Access(ctx, m)
-	}
-	return backup(ctx, b, m)
-}
-
-func plan(ctx context.Context, b Topics, m *quirev1.PlanRequest) error {
-	switch m.Plan {
-	case quirev1.PlanRequest_PLAN_DRAIN:
-		return b.DrainNode(ctx, m.Node, !m.Cancel)
-	case quirev1.PlanRequest_PLAN_REBALANCE:
-		return b.Rebalance(ctx, !m.Cancel)
-	case quirev1.PlanRequest_PLAN_GROW_VNODES:
-		return b.GrowVnodes(ctx, int(m.Number))
-	case quirev1.PlanRequest_PLAN_SPLIT_VNODE:
-		return b.SplitVnode(ctx, int(m.Number))
-	}
-	return status.New(status.NotSupported, "this broker does not support plan %v", m.Plan)
-}
-
-func closeProducer(b Topics, m *quirev1.CloseProducerRequest) (wire.Message, error) {
+func closeProducer(b api.Log, m *quirev1.CloseProducerRequest) (wire.Message, error) {
 	id, err := producerOf(m.Producer)
 	if err != nil {
 		return nil, err
@@ -123,19 +57,16 @@ func closeProducer(b Topics, m *quirev1.CloseProducerRequest) (wire.Message, err
 	return &quirev1.CloseProducerResponse{}, b.CloseProducer(m.Topic, id, m.Session)
 }
 
-func createTopic(ctx context.Context, b Topics, m *quirev1.CreateTopicRequest) (wire.Message, error) {
-	typ := catalog.Log
-	if m.Type != "" {
-		var err error
-		if typ, err = catalog.ParseTopicType(m.Type); err != nil {
-			return nil, err
-		}
+func createTopic(ctx context.Context, b api.Admin, m *quirev1.CreateTopicRequest) (wire.Message, error) {
+	typ, err := api.ParseTopicType(m.Type)
+	if err != nil {
+		return nil, err
 	}
 	t, err := b.CreateTopic(ctx, m.Name, typ, m.GetSettings().GetValues())
 	return &quirev1.CreateTopicResponse{Topic: topicInfo(&t)}, err
 }
 
-func listTopics(ctx context.Context, b Topics, m *quirev1.ListTopicsRequest) (wire.Message, error) {
+func listTopics(ctx context.Context, b api.Admin, m *quirev1.ListTopicsRequest) (wire.Message, error) {
 	limit := maxList
 	if m.Limit > 0 {
 		limit = int(min(m.Limit, maxList))
@@ -152,11 +83,11 @@ func listTopics(ctx context.Context, b Topics, m *quirev1.ListTopicsRequest) (wi
 	return answer, err
 }
 
-func topicInfo(t *topics.TopicInfo) *quirev1.Topic {
+func topicInfo(t *api.TopicInfo) *quirev1.Topic {
 	return topicWith(t, &quirev1.TopicSettings{Values: t.Settings.Values()})
 }
 
-func topicWith(t *topics.TopicInfo, settings *quirev1.TopicSettings) *quirev1.Topic {
+func topicWith(t *api.TopicInfo, settings *quirev1.TopicSettings) *quirev1.Topic {
 	return &quirev1.Topic{
 		Name:      t.Name,
 		Type:      t.Type.String(),
@@ -166,7 +97,7 @@ func topicWith(t *topics.TopicInfo, settings *quirev1.TopicSettings) *quirev1.To
 	}
 }
 
-func clusterStatus(s *node.ClusterStatus) *quirev1.ClusterStatusResponse {
+func clusterStatus(s *api.ClusterStatus) *quirev1.ClusterStatusResponse {
 	m := &quirev1.ClusterStatusResponse{
 		Cluster: s.Cluster, Led: s.Led, VotersWanted: uint32(s.VotersWanted),
 		Topics: uint32(s.Topics), AilingTopics: uint32(s.UnhealthyTopics), Rebalancing: s.Rebalancing, Exposed: s.Exposed,
@@ -196,7 +127,7 @@ func clusterStatus(s *node.ClusterStatus) *quirev1.ClusterStatusResponse {
 	return m
 }
 
-func description(d *topics.TopicDescription) *quirev1.DescribeTopicResponse {
+func description(d *api.TopicDescription) *quirev1.DescribeTopicResponse {
 	m := &quirev1.DescribeTopicResponse{
 		Topic:  topicInfo(&d.TopicInfo),
 		Ranges: make([]*quirev1.Range, len(d.Ranges)),

@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/eventloop"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // workersLinger is how long the queue loop waits for more acks before it commits. It is roughly the time for a
@@ -72,7 +74,7 @@ func (w *workerBatch) begin(f wire.Frame, _ int64) error {
 	if !ok {
 		return err
 	}
-	switch b := (pendingRequest{w.c.broker.Begin(a.request), a}); {
+	switch b := (pendingRequest{tryQueueRequest(w.c.session.Queues(), a.request), a}); {
 	case b.PendingResponse == nil:
 		w.declined = true
 		w.c.callCoordinator(a)
@@ -82,6 +84,14 @@ func (w *workerBatch) begin(f wire.Frame, _ int64) error {
 		w.pending = append(w.pending, b)
 	}
 	return nil
+}
+
+// tryQueueRequest starts a claim or settle request without blocking, or returns nil.
+func tryQueueRequest(q api.Queues, m wire.Message) *wire.PendingResponse {
+	if claim, ok := m.(*quirev1.ClaimRequest); ok {
+		return q.TryClaim(claim)
+	}
+	return q.TrySettle(m.(*quirev1.SettleRequest))
 }
 
 func (w *workerBatch) save(m *eventloop.Member) {

@@ -1,4 +1,4 @@
-package httpfront
+package api
 
 import (
 	"errors"
@@ -16,7 +16,7 @@ const (
 	uploadBatchRecords = 8192
 )
 
-// uploadQueue passes records from the goroutine that parses a body to the one that appends them. It
+// uploadQueue passes records from the goroutine that adds them to the one that appends them. It
 // holds one batch, which grows while the previous one is in flight.
 type uploadQueue struct {
 	mu      sync.Mutex

@@ -1,12 +1,10 @@
-package httpfront
+package streamstore
 
 import (
 	"bytes"
 	"cmp"
-	"net/http"
-	"net/url"
+	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/quirelog/quire/internal/state/durablestream"
@@ -30,37 +28,11 @@ type forkList struct {
 // maxForks is the maximum number of forks of one stream.
 const maxForks = 1000
 
-const streamPath = "/v1/stream/"
-
-// forkConfig parses the fork headers into c.
-func (q *request) forkConfig(c *durablestream.Config) error {
-	from, next := q.Header.Get("Stream-Forked-From"), q.Header.Get("Stream-Fork-Sub-Offset")
-	c.FromOffset = q.Header.Get("Stream-Fork-Offset")
-	name, err := url.PathUnescape(strings.TrimPrefix(from, streamPath))
-	ok := false
-	c.FromNext, ok = numberOf(next)
-	switch {
-	case from == "" && c.FromOffset == "" && next == "":
-		return nil
-	case from == "":
-		return invalid("Stream-Forked-From is required to create a fork")
-	case err != nil || name == "" || !strings.HasPrefix(from, streamPath):
-		return invalid("Stream-Forked-From must be a stream path such as %schat-1, got %q", streamPath, from)
-	case !ok:
-		return invalid("Stream-Fork-Sub-Offset must be a non-negative integer, got %q", next)
-	}
-	c.From = name
-	return nil
-}
-
 // fork returns the change that creates s as a fork. Before returning, it registers s in the source's fork list.
-func (q *request) fork(s *storedStream, c *durablestream.Config, body []byte) (*change, error) {
-	source, err := q.loadStream(c.From)
+func (st Store) fork(ctx context.Context, s *Stream, c *durablestream.Config, body []byte) (*change, error) {
+	source, err := st.loadLive(ctx, c.From)
 	if err != nil {
 		return nil, err
-	}
-	if !source.Live(time.Now()) {
-		return nil, q.missingStreamError(source, http.StatusConflict)
 	}
 	at := source.End()
 	if c.FromOffset != "" {
@@ -69,7 +41,7 @@ func (q *request) fork(s *storedStream, c *durablestream.Config, body []byte) (*
 			return nil, invalid("Stream-Fork-Offset %q is not an offset in stream %q, which ends at %s", c.FromOffset, c.From, source.End())
 		}
 	}
-	data, err := q.inherited(source, at, c.FromNext)
+	data, err := st.inherited(ctx, source, at, c.FromNext)
 	if err != nil {
 		return nil, err
 	}
@@ -82,21 +54,20 @@ func (q *request) fork(s *storedStream, c *durablestream.Config, body []byte) (*
 	if err != nil {
 		return nil, err
 	}
-	return &change{data, next}, q.registerFork(source)
+	return &change{data, next}, st.registerFork(ctx, source, s.Name)
 }
 
 // inherited reads the first n bytes, or JSON messages, of the append that follows the offset at in source. The
 // fork stores its own copy of this partial append.
-func (q *request) inherited(source *storedStream, at durablestream.Offset, n int64) ([][]byte, error) {
+func (st Store) inherited(ctx context.Context, source *Stream, at durablestream.Offset, n int64) ([][]byte, error) {
 	if n == 0 {
 		return nil, nil
 	}
-	r := &streamReader{q: q, storedStream: source, at: at, singleAppend: true}
-	data, release, err := r.next(q.Context())
+	r := &Reader{store: st, Stream: source, Position: at}
+	data, err := r.Next(ctx, 1) // exactly one append
 	if err != nil {
 		return nil, err
 	}
-	defer release()
 	if !durablestream.IsJSON(source.ContentType) {
 		if all := bytes.Join(data, nil); n <= int64(len(all)) {
 			return slices.Collect(slices.Chunk(all[:n], record.MaxValue)), nil
@@ -107,18 +78,17 @@ func (q *request) inherited(source *storedStream, at durablestream.Offset, n int
 	return nil, invalid("Stream-Fork-Sub-Offset %d exceeds the data appended to stream %q after offset %s", n, source.Name, at)
 }
 
-// registerFork adds the request's stream to the fork list of source. If the list is full, it first drops forks
+// registerFork adds the named stream to the fork list of source. If the list is full, it first drops forks
 // that no longer exist.
-func (q *request) registerFork(source *storedStream) error {
-	name := q.pathValue("stream")
+func (st Store) registerFork(ctx context.Context, source *Stream, name string) error {
 	for {
 		list := forkList{}
-		version, err := q.readState(forksOf(source.Name), &list)
+		version, err := st.readState(ctx, forksOf(source.Name), &list)
 		if err != nil || slices.Contains(list.Forks, name) {
 			return err
 		}
 		if len(list.Forks) >= maxForks {
-			if list.Forks, err = q.liveForks(source, list.Forks, durablestream.MaxParts); err != nil {
+			if list.Forks, err = st.liveForks(ctx, source, list.Forks, durablestream.MaxParts); err != nil {
 				return err
 			}
 		}
@@ -126,35 +96,35 @@ func (q *request) registerFork(source *storedStream) error {
 			return status.NewPermanent(status.LimitReached, "stream %q has reached the limit of %d forks", source.Name, len(list.Forks))
 		}
 		list.Forks = append(list.Forks, name)
-		if _, err = q.writeState(forksOf(source.Name), version, nil, list); status.CodeOf(err) != status.ConditionFailed {
+		if _, err = st.writeState(ctx, forksOf(source.Name), version, nil, list); status.CodeOf(err) != status.ConditionFailed {
 			return err
 		}
 	}
 }
 
 // hasLiveForks reports whether s has a live fork, directly or through up to depth levels of deleted forks.
-func (q *request) hasLiveForks(s *storedStream, depth int) (bool, error) {
+func (st Store) hasLiveForks(ctx context.Context, s *Stream, depth int) (bool, error) {
 	if s.version == "" || depth == 0 {
 		return false, nil
 	}
 	list := forkList{}
-	if _, err := q.readState(forksOf(s.Name), &list); err != nil {
+	if _, err := st.readState(ctx, forksOf(s.Name), &list); err != nil {
 		return false, err
 	}
-	by, err := q.liveForks(s, list.Forks, depth)
+	by, err := st.liveForks(ctx, s, list.Forks, depth)
 	return len(by) > 0, err
 }
 
 // liveForks returns those of names that are forks of s and are live or have live forks themselves.
-func (q *request) liveForks(s *storedStream, names []string, depth int) (by []string, err error) {
+func (st Store) liveForks(ctx context.Context, s *Stream, names []string, depth int) (by []string, err error) {
 	for _, name := range names {
-		f, err := q.loadStream(name)
+		f, err := st.load(ctx, name)
 		if err != nil {
 			return nil, err
 		}
 		there := f.IsForkOf(&s.Stream)
 		if there && !f.Live(time.Now()) {
-			if there, err = q.hasLiveForks(f, depth-1); err != nil {
+			if there, err = st.hasLiveForks(ctx, f, depth-1); err != nil {
 				return nil, err
 			}
 		}
@@ -163,4 +133,13 @@ func (q *request) liveForks(s *storedStream, names []string, depth int) (by []st
 		}
 	}
 	return by, nil
+}
+
+// checkNameFree returns an error if the deleted or expired stream s still has live forks, which keep its name reserved.
+func (st Store) checkNameFree(ctx context.Context, s *Stream) error {
+	held, err := st.hasLiveForks(ctx, s, durablestream.MaxParts)
+	if held {
+		return status.New(status.KeyNotFound, "stream %q %w", s.Name, ErrHasForks)
+	}
+	return err
 }

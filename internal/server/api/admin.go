@@ -1,0 +1,133 @@
+package api
+
+import (
+	"context"
+	"strings"
+
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/status"
+)
+
+// Admin manages topics, nodes, identities and backups. Operations lists what each request requires.
+type Admin struct{ s *Session }
+
+// Admin returns the session's administrative operations.
+func (s *Session) Admin() Admin { return Admin{s} }
+
+// perform checks the permission of op, calls do, and audits the outcome if op is a change. If *target is a topic, it
+// is resolved before do is called.
+func (s *Session) perform(op *Operation, target *string, do func() error) (err error) {
+	if op.Permission.OnTopic() {
+		err = s.resolve(op.Permission, target)
+	} else {
+		err = s.Authorize(op.Permission, "")
+	}
+	if err != nil {
+		return err
+	}
+	if err = do(); op.Audit == "" {
+		return err
+	}
+	return s.login.Audit(op.Audit, *target, err)
+}
+
+// Run performs an operation that has no result; see Operation.IsCommand.
+func (a Admin) Run(ctx context.Context, op *Operation, c Command) error {
+	return a.s.perform(op, &c.Target, func() error { return op.run(ctx, a.s.backend, c) })
+}
+
+// CreateTopic creates a topic within the client's quota.
+func (a Admin) CreateTopic(ctx context.Context, name string, typ TopicType, settings map[string]string) (t TopicInfo, err error) {
+	s := a.s
+	err = s.perform(CreateTopic, &name, func() error {
+		err := s.meter.CreateTopic(ctx, func() (err error) {
+			t, err = s.backend.CreateTopic(ctx, name, typ, settings)
+			return err
+		})
+		if status.CodeOf(err) == status.Quota {
+			if _, missing := s.backend.Topic(name); missing == nil { // applications often create their topics on every start
+				return status.New(status.TopicExists, "topic %s already exists", name)
+			}
+		}
+		return err
+	})
+	if status.CodeOf(err) == status.TopicNotFound && !s.who.CanSee(name) { // "not found" would be absurd here
+		err = status.New(status.NotPermitted, "%s does not have permission to manage a topic with this name", s.who.Name)
+	}
+	return t, err
+}
+
+// AlterTopic changes the settings of a topic.
+func (a Admin) AlterTopic(ctx context.Context, name string, changes map[string]string) (t TopicInfo, err error) {
+	err = a.s.perform(AlterTopic, &name, func() (err error) {
+		t, err = a.s.backend.AlterTopic(ctx, name, changes)
+		return err
+	})
+	return t, err
+}
+
+// DescribeTopic returns a topic with its ranges. Hot keys are record data, so only a reader of the topic gets them.
+func (a Admin) DescribeTopic(ctx context.Context, name string) (d TopicDescription, err error) {
+	err = a.s.perform(DescribeTopic, &name, func() (err error) {
+		d, err = a.s.backend.DescribeTopic(ctx, name)
+		return err
+	})
+	a.s.login.RedactHotKeys(name, &d)
+	return d, err
+}
+
+// ListTopics returns up to limit of the topics that the client can see, starting after the given name, and reports
+// whether there are more. Only administrators see internal topics.
+func (a Admin) ListTopics(ctx context.Context, internal bool, after string, limit int) (list []TopicInfo, more bool, err error) {
+	who := a.s.who
+	if who.Admin {
+		return a.s.backend.ListTopics(ctx, internal, after, limit)
+	}
+	var from catalog.Name
+	if after != "" {
+		if from, err = catalog.ParseName(who.Resolve(after)); err != nil {
+			return nil, false, err
+		}
+	}
+	return a.s.backend.ListTopicsOf(ctx, who.Tenant, from, limit, func(n catalog.Name) bool { return !n.IsInternal() && who.CanSee(n.Short()) })
+}
+
+// InNamespace reports whether a listed topic belongs to scope, which is TENANT/NAMESPACE/, or empty for all.
+func InNamespace(t *TopicInfo, scope string) bool {
+	full, err := catalog.ParseName(t.Name)
+	return err == nil && strings.HasPrefix(full.String(), scope)
+}
+
+// ClusterStatus reports the state of all nodes and topics.
+func (a Admin) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
+	if err := a.s.Authorize(DescribeCluster.Permission, ""); err != nil {
+		return ClusterStatus{}, err
+	}
+	return a.s.backend.ClusterStatus(ctx)
+}
+
+// BackupCatalog returns a page of topic metadata. Only the first page is audited.
+func (a Admin) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequest) (*quirev1.BackupCatalogResponse, error) {
+	if err := a.s.Authorize(BackUpCatalog.Permission, ""); err != nil {
+		return nil, err
+	}
+	if q.After == "" {
+		_ = a.s.login.Audit(BackUpCatalog.Audit, q.Topic, nil)
+	}
+	return a.s.backend.BackupCatalog(ctx, q)
+}
+
+// BackupRecords reads stored batches of a topic.
+func (a Admin) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRequest) (*quirev1.BackupRecordsResponse, error) {
+	if err := a.s.Authorize(BackUpRecords.Permission, ""); err != nil {
+		return nil, err
+	}
+	return a.s.backend.BackupRecords(ctx, q)
+}
+
+// Access manages identities, roles, tenants and quotas. Who may do that depends on the entry that is changed, so
+// package authz decides it together with the change.
+func (a Admin) Access(ctx context.Context, q *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
+	return a.s.login.Access(ctx, q)
+}

@@ -1,0 +1,108 @@
+package api
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/server/authz"
+)
+
+// Backend is the broker behind a Service. It trusts its caller: names are resolved, and nothing is checked or charged.
+// NodeBackend is the implementation; tests of the servers substitute their own.
+type Backend interface {
+	logBackend
+	keyBackend
+	coordinatorBackend
+	adminBackend
+	Ready() error
+	RequireFeatureLevel(level int, what string) error
+	Brokers() (Brokers, <-chan struct{})
+	BatchWrites(f func())
+}
+
+type logBackend interface {
+	// Topic returns the current metadata of a topic, which is immutable.
+	Topic(name string) (*catalog.Topic, error)
+	Produce(req topics.ProduceRequest, done func(AppendResult, error))
+	OpenProducer(topic, name string) (id batch.ProducerID, session uint64, err error)
+	CloseProducer(topic string, id batch.ProducerID, session uint64) error
+	Fetch(ctx context.Context, req FetchRequest) (Delivery, error)
+	Subscribe(ctx context.Context, req SubscribeRequest) (Subscription, error)
+	// AuditTopic returns the one internal topic that clients can read, creating it if necessary.
+	AuditTopic(ctx context.Context) (*topics.Topic, error)
+}
+
+type keyBackend interface {
+	WriteKey(w KeyWrite, done func(KeyResult, error))
+	TryReadKey(q KeyRead) (KeyValue, bool)
+	ReadKey(ctx context.Context, q KeyRead) (KeyValue, error)
+	ScanKeys(ctx context.Context, q KeyScan) (KeyPage, error)
+}
+
+type coordinatorBackend interface {
+	Handle(ctx context.Context, t wire.Type, request wire.Message) (wire.Message, error)
+	Begin(request wire.Message) *wire.PendingResponse
+}
+
+type adminBackend interface {
+	CreateTopic(ctx context.Context, name string, typ TopicType, settings map[string]string) (TopicInfo, error)
+	ListTopics(ctx context.Context, internal bool, after string, limit int) (list []TopicInfo, more bool, err error)
+	ListTopicsOf(ctx context.Context, tenant string, from catalog.Name, limit int, shown func(catalog.Name) bool) ([]TopicInfo, bool, error)
+	DescribeTopic(ctx context.Context, name string) (TopicDescription, error)
+	AlterTopic(ctx context.Context, name string, changes map[string]string) (TopicInfo, error)
+	DeleteTopic(ctx context.Context, name string) error
+	SplitTopic(ctx context.Context, name string, key []byte) error
+	MergeTopic(ctx context.Context, name string) error
+	RestripeTopic(ctx context.Context, name string) error
+	CompactTopic(ctx context.Context, name string) error
+
+	ClusterStatus(ctx context.Context) (ClusterStatus, error)
+	RemoveNode(ctx context.Context, name string) error
+	ForceRemoveNode(ctx context.Context, name string) error
+	DrainNode(ctx context.Context, name string, drain bool) error
+	Rebalance(ctx context.Context, begin bool) error
+	GrowVnodes(ctx context.Context, to int) error
+	SplitVnode(ctx context.Context, number int) error
+
+	BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequest) (*quirev1.BackupCatalogResponse, error)
+	BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRequest) (*quirev1.BackupRecordsResponse, error)
+}
+
+// NodeBackend returns the Backend of a node and its coordinator.
+func NodeBackend(b *node.Broker, c *coordinator.Coordinator) Backend { return &nodeBackend{b, c} }
+
+type nodeBackend struct {
+	*node.Broker
+	coordinatorBackend
+}
+
+func (n *nodeBackend) Topic(name string) (*catalog.Topic, error) {
+	t, err := n.Lookup(name)
+	if err != nil {
+		return nil, err
+	}
+	return t.Info(), nil
+}
+
+func (n *nodeBackend) Subscribe(ctx context.Context, req SubscribeRequest) (Subscription, error) {
+	return asSubscription(n.Broker.Subscribe(ctx, req))
+}
+
+func (n *nodeBackend) AuditTopic(ctx context.Context) (*topics.Topic, error) {
+	return authz.OpenAuditTopic(ctx, n.Broker)
+}
+
+// asSubscription avoids a non-nil interface that holds a nil pointer.
+func asSubscription(s *logreader.Subscription, err error) (Subscription, error) {
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}

@@ -1,0 +1,87 @@
+package api
+
+import "context"
+
+// Keys reads and writes the keys of caches and counters.
+type Keys struct{ s *Session }
+
+// Keys returns the session's operations on keys.
+func (s *Session) Keys() Keys { return Keys{s} }
+
+func useOf(w *KeyWrite) Use {
+	if w.Change == KeyDelete {
+		return Free
+	}
+	return Write
+}
+
+// Submit starts a write. It blocks and calls done as Log.Produce does.
+func (k Keys) Submit(ctx context.Context, w KeyWrite, done func(KeyResult, error)) {
+	if err := k.s.begin(ctx, MayWrite, useOf(&w), &w.Topic); err != nil {
+		done(KeyResult{}, err)
+		return
+	}
+	k.submit(&w, done)
+}
+
+func (k Keys) submit(w *KeyWrite, done func(KeyResult, error)) {
+	k.s.meter.CountWrite(1, len(w.Key)+len(w.Value))
+	k.s.backend.WriteKey(*w, done)
+}
+
+// Write performs a write and waits for its result. opts replaces the conditions and producer fields of w.
+func (k Keys) Write(ctx context.Context, w KeyWrite, opts WriteOptions) (res KeyResult, err error) {
+	if err := k.s.begin(ctx, MayWrite, useOf(&w), &w.Topic); err != nil {
+		return res, err
+	}
+	if err := opts.applyTo(&w); err != nil {
+		return res, err
+	}
+	err = k.s.writeIf(ctx, w.Topic, w.Key, &opts, func(c Condition) (err error) {
+		if c.IfAbsent && w.Change == KeyTouch { // only a key that exists can be touched
+			c = falseCondition()
+		}
+		w.IfAbsent, w.IfVersion = c.IfAbsent, c.IfVersion
+		res, err = await(ctx, func(done func(KeyResult, error)) { k.submit(&w, done) })
+		return err
+	})
+	return res, err
+}
+
+// TryRead is Read without blocking. If the value is available, it calls reserve with its size, so that the caller can
+// claim memory for the response. If TryRead reports false, nothing was charged and the caller must use Read.
+func (k Keys) TryRead(q KeyRead, reserve func(bytes int) bool) (KeyValue, bool) {
+	if !k.s.tryResolve(MayRead, &q.Topic) || k.s.meter.InDebt(Read) {
+		return KeyValue{}, false
+	}
+	v, ok := k.s.backend.TryReadKey(q)
+	if !ok || !reserve(len(v.Value)) {
+		return KeyValue{}, false
+	}
+	k.s.meter.CountRead(len(q.Key) + len(v.Value))
+	return v, true
+}
+
+// Read returns the value or the sum of a key.
+func (k Keys) Read(ctx context.Context, q KeyRead) (KeyValue, error) {
+	if err := k.s.begin(ctx, MayRead, Read, &q.Topic); err != nil {
+		return KeyValue{}, err
+	}
+	v, err := k.s.backend.ReadKey(ctx, q)
+	k.s.meter.CountRead(len(q.Key) + len(v.Value))
+	return v, err
+}
+
+// Scan returns one page of keys in sorted order.
+func (k Keys) Scan(ctx context.Context, q KeyScan) (KeyPage, error) {
+	if err := k.s.begin(ctx, MayRead, Read, &q.Topic); err != nil {
+		return KeyPage{}, err
+	}
+	page, err := k.s.backend.ScanKeys(ctx, q)
+	size := 0
+	for i := range page.Items {
+		size += len(page.Items[i].Key) + len(page.Items[i].Value)
+	}
+	k.s.meter.CountRead(size)
+	return page, err
+}

@@ -1,0 +1,248 @@
+package api
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/status"
+)
+
+// Member is a consumer group member for a client that does not run the membership protocol itself. The broker stores
+// none of its state between requests. It is encoded in a token that the client sends back, so any broker can serve the
+// next request. A Member is not safe for concurrent use.
+type Member struct {
+	groups       Groups
+	topic, group string
+	// id identifies the member to the coordinator, and generation identifies its current assignment. session is
+	// its session timeout.
+	id, generation uint64
+	session        time.Duration
+	// cursor is the position after the last records delivered, or empty if the member has no assignment yet.
+	// uncommitted is set until that position has been committed.
+	cursor      string
+	uncommitted bool
+
+	lastContact time.Time
+}
+
+// generationCheckInterval is how often a member that is waiting for records checks for a new assignment.
+const generationCheckInterval = 2 * time.Second
+
+// Token encodes the member's state for the client.
+func (m *Member) Token() string {
+	b := binary.LittleEndian.AppendUint64(nil, m.id)
+	b = binary.AppendUvarint(binary.AppendUvarint(b, m.generation), Millis(m.session))
+	if m.uncommitted {
+		b = append(b, 1)
+	}
+	return "m" + base64.RawURLEncoding.EncodeToString(b) + "." + m.cursor
+}
+
+// ErrMemberToken rejects a token that Member.Token did not return.
+var ErrMemberToken = status.New(status.CursorInvalid, `field "done" must be the cursor from the group's previous response`)
+
+// Member restores a member from its token.
+func (g Groups) Member(topic, group, token string) (*Member, error) {
+	head, cursor, ok := strings.Cut(token, ".")
+	b, err := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(head, "m"))
+	if !ok || err != nil || len(b) < 10 || head[0] != 'm' {
+		return nil, ErrMemberToken
+	}
+	m := &Member{groups: g, topic: topic, group: group, id: binary.LittleEndian.Uint64(b), cursor: cursor}
+	generation, n := binary.Uvarint(b[8:])
+	session, k := binary.Uvarint(b[8+max(n, 0):])
+	if n <= 0 || k <= 0 || m.id == 0 || session == 0 || session > Millis(time.Hour) {
+		return nil, ErrMemberToken
+	}
+	m.generation, m.session, m.uncommitted = generation, time.Duration(session)*time.Millisecond, len(b) > 8+n+k
+	return m, nil
+}
+
+// sync sends req to the group's coordinator on behalf of the member, and records the time of the contact.
+func (m *Member) sync(ctx context.Context, req *quirev1.SyncGroupRequest) (*quirev1.SyncGroupResponse, error) {
+	req.Topic, req.Group, req.Member = m.topic, m.group, m.id
+	began := time.Now()
+	res, err := m.groups.Sync(ctx, req)
+	if err == nil {
+		m.lastContact = began
+	}
+	return res, err
+}
+
+// ErrLate ends a request that is a late duplicate: the member has committed a later position since the request was
+// first sent. Such a request must not follow a new generation, because the member may be processing records of the
+// keys that it would give up.
+var ErrLate = errors.New("the member has already moved past this request")
+
+// checkLate returns ErrLate if res shows that the request is a late duplicate, and then moves the member to its
+// committed position.
+func (m *Member) checkLate(res *quirev1.SyncGroupResponse) error {
+	if res.Cursor == "" || res.Turn != m.generation {
+		return nil
+	}
+	m.cursor, m.uncommitted = res.Cursor, false
+	return ErrLate
+}
+
+// JoinRequest is a request to join a consumer group.
+type JoinRequest struct {
+	Topic, Group string
+	// Name is the member's display name.
+	Name string
+	// IdempotencyKey, if not empty, makes all requests with that key join as the same member.
+	IdempotencyKey string
+	// SessionTimeout limits how long the client may take to process a batch.
+	SessionTimeout time.Duration
+	// From is the start position if the group does not exist yet, or nil for the default.
+	From *quirev1.Start
+}
+
+// Join adds a member to a group and fetches its assignment. With ErrLate, it also returns the member.
+func (g Groups) Join(ctx context.Context, req JoinRequest) (*Member, error) {
+	var drawn [8]byte
+	_, _ = rand.Read(drawn[:]) // rand.Read never fails
+	m := &Member{groups: g, topic: req.Topic, group: req.Group, session: req.SessionTimeout, id: binary.LittleEndian.Uint64(drawn[:]) | 1}
+	if req.IdempotencyKey != "" {
+		m.id = xxh3.HashString(req.IdempotencyKey) | 1
+	}
+	res, err := m.sync(ctx, &quirev1.SyncGroupRequest{Join: true, Name: req.Name, SessionMs: uint32(Millis(m.session)), Start: req.From})
+	if err == nil {
+		err = m.checkLate(res)
+	}
+	if err == nil {
+		err = m.adoptAssignment(ctx)
+	}
+	return m, err
+}
+
+// Heartbeat renews the member's session. It commits nothing.
+func (m *Member) Heartbeat(ctx context.Context) error {
+	_, err := m.keepAlive(ctx, 0)
+	return err
+}
+
+// Commit commits all records delivered to the member, and follows a rebalance.
+func (m *Member) Commit(ctx context.Context) error {
+	changed, err := m.commit(ctx, false)
+	if err == nil && changed {
+		err = m.adoptUnlessLate(ctx)
+	}
+	return err
+}
+
+// Leave removes the member from the group, so that its keys are reassigned immediately. If commit is set, it first
+// commits the records delivered to the member.
+func (m *Member) Leave(ctx context.Context, commit bool) error {
+	m.uncommitted = m.uncommitted && commit
+	_, err := m.commit(ctx, true)
+	return err
+}
+
+// Millis converts a duration to the milliseconds of a request, rounding up.
+func Millis(d time.Duration) uint64 {
+	return (uint64(d) + uint64(time.Millisecond) - 1) / uint64(time.Millisecond)
+}
+
+// keepAlive renews the member's session and reports whether its assignment has changed, waiting up to wait for
+// a change.
+func (m *Member) keepAlive(ctx context.Context, wait time.Duration) (changed bool, err error) {
+	res, err := m.sync(ctx, &quirev1.SyncGroupRequest{Turn: m.generation, HeardTurn: m.generation, WaitMs: uint32(Millis(wait))})
+	return err == nil && res.Cursor != "" && res.Turn != m.generation, err
+}
+
+// commit commits all records delivered to the member, and leaves the group if leave is set. It reports whether
+// the assignment has changed.
+func (m *Member) commit(ctx context.Context, leave bool) (changed bool, err error) {
+	req := &quirev1.SyncGroupRequest{Turn: m.generation, HeardTurn: m.generation, Leave: leave}
+	if m.uncommitted {
+		req.Cursor = m.cursor
+	}
+	res, err := m.sync(ctx, req)
+	if err != nil {
+		return false, err
+	}
+	m.uncommitted = false
+	return res.Cursor != "" && res.Turn != m.generation, m.checkLate(res)
+}
+
+// adoptUnlessLate is adoptAssignment for a member that may have a cursor. It first commits the cursor, even if
+// that was already done, to detect whether another request has advanced the member in the meantime.
+func (m *Member) adoptUnlessLate(ctx context.Context) error {
+	if m.uncommitted = m.cursor != ""; m.uncommitted {
+		if _, err := m.commit(ctx, false); err != nil {
+			return err
+		}
+	}
+	return m.adoptAssignment(ctx)
+}
+
+// adoptAssignment fetches the member's current assignment and acknowledges it, which releases the member's
+// other keys to the rest of the group. It repeats until the assignment is stable.
+func (m *Member) adoptAssignment(ctx context.Context) error {
+	for {
+		res, err := m.sync(ctx, &quirev1.SyncGroupRequest{Turn: m.generation})
+		if err != nil {
+			return err
+		}
+		m.generation, m.cursor, m.uncommitted = res.Turn, res.Cursor, false
+		if changed, err := m.keepAlive(ctx, 0); !changed || err != nil {
+			return err
+		}
+	}
+}
+
+// FetchFunc calls Log.Fetch within the memory limits of a server, waiting up to wait for a record. On success, release
+// frees the delivery.
+type FetchFunc func(ctx context.Context, req FetchRequest, wait time.Duration) (d Delivery, release func(), err error)
+
+// Read waits for records in the member's assignment until the given time, keeping the session alive and
+// following rebalances. On success the caller must call release.
+func (m *Member) Read(ctx context.Context, fetch FetchFunc, most int, until time.Time) (d Delivery, release func(), err error) {
+	release = func() {}
+	for {
+		var at cursors.Cursor
+		if m.cursor != "" {
+			if at, err = cursors.Decode(m.cursor); err != nil {
+				return d, nil, ErrMemberToken
+			}
+		}
+		wait := min(max(time.Until(until), 0), generationCheckInterval, m.session/3)
+		changed := false
+		if len(at.KeyRanges()) == 0 { // the assignment is empty
+			changed, err = m.keepAlive(ctx, wait)
+		} else {
+			start := Start{Kind: StartCursor, Cursor: m.cursor}
+			d, release, err = fetch(ctx, FetchRequest{Topic: m.topic, Start: start, MaxRecords: most}, wait)
+			if err != nil {
+				return d, nil, err
+			}
+			if found := len(d.Slices) > 0 || d.Gap != nil; found && time.Since(m.lastContact) < m.session {
+				m.cursor, m.uncommitted = d.Cursor, true
+				return d, release, nil
+			}
+			release()
+			release = func() {}
+			if len(d.Slices) == 0 && d.Gap == nil && d.Cursor != m.cursor {
+				m.cursor, m.uncommitted = d.Cursor, true // commit the empty progress too: other members may be waiting for the end of this range
+			}
+			// This fails if the session has expired, in which case the records may belong to another member
+			// now.
+			changed, err = m.commit(ctx, false)
+		}
+		if err == nil && changed {
+			err = m.adoptUnlessLate(ctx)
+		}
+		if err != nil || time.Until(until) <= 0 {
+			return Delivery{}, release, err
+		}
+	}
+}

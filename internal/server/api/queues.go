@@ -1,0 +1,113 @@
+package api
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+)
+
+// Queues consumes topics as queues. Requests and responses are the messages of the native protocol, which the
+// coordinators also exchange among themselves. The methods may modify their requests.
+type Queues struct{ s *Session }
+
+// Queues returns the session's operations on queues.
+func (s *Session) Queues() Queues { return Queues{s} }
+
+// coordinate sends an authorized request of type t to its coordinator.
+func coordinate[R wire.Message](ctx context.Context, s *Session, t wire.Type, req wire.Message) (res R, err error) {
+	m, err := s.backend.Handle(ctx, t, req)
+	if err != nil {
+		return res, s.redactCursorError(err)
+	}
+	return m.(R), nil
+}
+
+// share serves a request that needs MayShare and is not charged. topic points into req.
+func share[R wire.Message](ctx context.Context, s *Session, t wire.Type, req wire.Message, topic *string) (res R, err error) {
+	if err := s.resolve(MayShare, topic); err != nil {
+		return res, err
+	}
+	return coordinate[R](ctx, s, t, req)
+}
+
+// shareRecords is like share for a response that contains records, which is charged as a read.
+func shareRecords[R wire.Message](ctx context.Context, s *Session, t wire.Type, req wire.Message, topic *string) (res R, err error) {
+	if err := s.begin(ctx, MayShare, Read, topic); err != nil {
+		return res, err
+	}
+	if res, err = coordinate[R](ctx, s, t, req); err == nil && s.HasQuota() {
+		s.meter.CountRead(res.SizeVT())
+	}
+	return res, err
+}
+
+// manage serves a request that is the administrative operation op.
+func manage[R wire.Message](ctx context.Context, s *Session, op *Operation, req wire.Message, topic *string) (res R, err error) {
+	err = s.perform(op, topic, func() (err error) {
+		res, err = coordinate[R](ctx, s, op.Frame, req)
+		return err
+	})
+	return res, err
+}
+
+// Claim leases records.
+func (q Queues) Claim(ctx context.Context, req *quirev1.ClaimRequest) (*quirev1.ClaimResponse, error) {
+	return shareRecords[*quirev1.ClaimResponse](ctx, q.s, wire.TypeClaimRequest, req, &req.Topic)
+}
+
+// Settle acks, nacks, rejects or extends leases.
+func (q Queues) Settle(ctx context.Context, req *quirev1.SettleRequest) (*quirev1.SettleResponse, error) {
+	return share[*quirev1.SettleResponse](ctx, q.s, wire.TypeSettleRequest, req, &req.Topic)
+}
+
+// TryClaim starts a claim without blocking. If it returns nil, it had no effect and the caller must use Claim.
+func (q Queues) TryClaim(req *quirev1.ClaimRequest) *wire.PendingResponse {
+	return q.try(req, &req.Topic)
+}
+
+// TrySettle is to Settle as TryClaim is to Claim.
+func (q Queues) TrySettle(req *quirev1.SettleRequest) *wire.PendingResponse {
+	return q.try(req, &req.Topic)
+}
+
+func (q Queues) try(req wire.Message, topic *string) *wire.PendingResponse {
+	if q.s.HasQuota() || !q.s.tryResolve(MayShare, topic) {
+		return nil
+	}
+	return q.s.backend.Begin(req)
+}
+
+// List returns a page of the names of a topic's queues.
+func (q Queues) List(ctx context.Context, topic, after string) (*quirev1.ListReadersResponse, error) {
+	req := &quirev1.ListReadersRequest{Topic: topic, After: after, Queues: true}
+	return share[*quirev1.ListReadersResponse](ctx, q.s, wire.TypeListReadersRequest, req, &req.Topic)
+}
+
+// Describe returns the counts and settings of a queue.
+func (q Queues) Describe(ctx context.Context, req *quirev1.DescribeQueueRequest) (*quirev1.DescribeQueueResponse, error) {
+	return share[*quirev1.DescribeQueueResponse](ctx, q.s, wire.TypeDescribeQueueRequest, req, &req.Topic)
+}
+
+// Alter changes the settings of a queue.
+func (q Queues) Alter(ctx context.Context, req *quirev1.AlterQueueRequest) (*quirev1.AlterQueueResponse, error) {
+	return manage[*quirev1.AlterQueueResponse](ctx, q.s, AlterQueue, req, &req.Topic)
+}
+
+// DeadLetters returns a page of a queue's dead letters.
+func (q Queues) DeadLetters(ctx context.Context, req *quirev1.ListDeadLettersRequest) (*quirev1.ListDeadLettersResponse, error) {
+	return shareRecords[*quirev1.ListDeadLettersResponse](ctx, q.s, wire.TypeListDeadLettersRequest, req, &req.Topic)
+}
+
+// SettleDeadLetters redrives or discards dead letters.
+func (q Queues) SettleDeadLetters(ctx context.Context, req *quirev1.SettleDeadLettersRequest) (*quirev1.SettleDeadLettersResponse, error) {
+	if err := q.s.begin(ctx, MayShare, Free, &req.Topic); err != nil {
+		return nil, err
+	}
+	action := "discard dead letters"
+	if req.Redrive {
+		action = "redrive dead letters"
+	}
+	res, err := coordinate[*quirev1.SettleDeadLettersResponse](ctx, q.s, wire.TypeSettleDeadLettersRequest, req)
+	return res, q.s.login.Audit(action, req.Topic, err)
+}

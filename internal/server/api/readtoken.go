@@ -1,0 +1,47 @@
+package api
+
+import (
+	"strings"
+	"time"
+
+	"github.com/quirelog/quire/internal/auth/readtoken"
+	"github.com/quirelog/quire/status"
+)
+
+// ReadScope is the set of topics and Durable Streams that a read token may read.
+type ReadScope = readtoken.Scope
+
+// DefaultReadTokenTTL is the lifetime of a read token if the client names none.
+const DefaultReadTokenTTL = readtoken.DefaultTTL
+
+// IsReadToken reports whether text is a read token, and not the NAME.TOKEN of an identity whose name has the same
+// prefix.
+func IsReadToken(text string) bool {
+	return strings.HasPrefix(text, readtoken.Prefix) && !strings.Contains(text, ".")
+}
+
+// UsesReadToken reports whether the client logged in with a read token.
+func (s *Session) UsesReadToken() bool { return s.login.Scope != nil }
+
+// ErrReadScope rejects a request that the client's read token does not cover.
+var ErrReadScope = status.New(status.NotPermitted, "a read token allows only reading the records and keys of its topics, and its streams")
+
+// RefuseReadToken audits and returns ErrReadScope.
+func (s *Session) RefuseReadToken(topic string) error {
+	return s.login.Audit("use read token", s.who.Resolve(topic), ErrReadScope)
+}
+
+// NewReadToken returns a token that can read scope for ttl, or until the client's own credentials expire. A broker
+// without authentication needs none and returns an empty one, so that the same web page works in development.
+func (s *Session) NewReadToken(scope ReadScope, ttl time.Duration) (token string, expires time.Time, err error) {
+	if ttl < time.Second || ttl > readtoken.MaxTTL {
+		return "", expires, invalid("ttl must be between 1s and %v, got %v", readtoken.MaxTTL, ttl)
+	}
+	if !s.login.Authenticated() {
+		return "", time.Now().Add(ttl), nil
+	}
+	for i, topic := range scope.Topics {
+		scope.Topics[i] = s.shortName(topic)
+	}
+	return s.login.NewReadToken(scope, ttl)
+}

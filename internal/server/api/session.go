@@ -1,0 +1,153 @@
+package api
+
+import (
+	"context"
+	"strings"
+
+	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/auth/quota"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/server/authz"
+	"github.com/quirelog/quire/status"
+)
+
+// Session is one client's access to the broker. It is safe for concurrent use. Its permissions and quotas are fixed;
+// when they change, the session is over and the client must log in again.
+type Session struct {
+	service *Service
+	backend Backend
+	login   *authz.Session
+	who     *acl.Principal
+	meter   quota.Meter
+	// admission is set in the sessions that Admit returns.
+	admission *admission
+}
+
+// Over returns a context that is canceled when the client's credentials expire or are revoked, or its permissions or
+// quotas change. The server must then stop serving the session.
+func (s *Session) Over() context.Context { return s.login.Over }
+
+// ErrSessionOver is the error for a request that is interrupted because its session is over. The client can log in
+// again and retry.
+var ErrSessionOver = status.New(status.Unavailable, "the client's permissions have changed")
+
+// Close ends the session. It is idempotent.
+func (s *Session) Close() { s.login.Close() }
+
+// Permission is what an operation requires of a client.
+type Permission uint8
+
+// The permissions. The first five apply to a topic, and the others to the whole cluster.
+const (
+	// MayDescribe is implied by every permission on the topic.
+	MayDescribe Permission = iota
+	MayRead
+	MayWrite
+	// MayShare allows consuming through groups and queues.
+	MayShare
+	MayManage
+
+	MayMonitor
+	MayBackUp
+	MayAdminister
+)
+
+var topicRights = [...]acl.Rights{MayDescribe: 0, MayRead: acl.Read, MayWrite: acl.Write, MayShare: acl.Share, MayManage: acl.Manage}
+
+// OnTopic reports whether p applies to a topic.
+func (p Permission) OnTopic() bool { return int(p) < len(topicRights) }
+
+// Authorize returns nil if the client has the permission, and otherwise audits the refusal. topic is ignored for
+// permissions on the cluster. Operations call it themselves; a server needs it only for its own endpoints.
+func (s *Session) Authorize(p Permission, topic string) error {
+	switch {
+	case p.OnTopic():
+		return s.resolve(p, &topic)
+	case p == MayBackUp:
+		return s.login.AuthorizeBackup()
+	case s.who.Admin, p == MayMonitor && s.who.Monitor:
+		return nil
+	}
+	roles := "admin"
+	if p == MayMonitor {
+		roles = "monitor or admin"
+	}
+	return s.login.Audit("administer", "",
+		status.New(status.NotPermitted, "%s does not have permission for this cluster operation: the %s role is required", s.who.Name, roles))
+}
+
+// resolve checks a permission on *topic, and qualifies the name with the client's tenant.
+func (s *Session) resolve(p Permission, topic *string) error { return s.resolveStream(p, topic, "") }
+
+// resolveStream is like resolve for one Durable Stream of the topic, or for all of the topic if stream is empty.
+func (s *Session) resolveStream(p Permission, topic *string, stream string) error {
+	if scope := s.login.Scope; scope != nil && !scope.Allows(s.shortName(*topic), stream) {
+		return s.RefuseReadToken(*topic)
+	}
+	err := s.login.Authorize(topicRights[p], *topic)
+	*topic = s.who.Resolve(*topic)
+	return err
+}
+
+// tryResolve is like resolve for fast paths. It leaves a refusal, and its audit, to the slow path.
+func (s *Session) tryResolve(p Permission, topic *string) bool {
+	if s.login.Scope != nil || !s.who.Allows(topicRights[p], *topic) {
+		return false
+	}
+	*topic = s.who.Resolve(*topic)
+	return true
+}
+
+// shortName removes the client's tenant and the default namespace from a topic name.
+func (s *Session) shortName(topic string) string {
+	return strings.TrimPrefix(topic, s.who.Tenant+"/"+catalog.DefaultNamespace+"/")
+}
+
+// TopicName validates a topic name and returns the form in which responses show it. It shortens the name only for
+// clients of the default tenant, because for other clients default/default/orders and orders are different topics.
+func (s *Session) TopicName(name string) (string, error) {
+	if name == acl.AuditTopic {
+		return name, nil
+	}
+	parsed, err := catalog.ParseName(name)
+	if s.who.Tenant == catalog.DefaultTenant {
+		name = parsed.Short()
+	}
+	return name, err
+}
+
+// Lookup returns the type and settings of a topic on which the client has the permission p. A server passes the
+// permission of the request that it is parsing, so that it is refused and audited as that request would be.
+func (s *Session) Lookup(ctx context.Context, p Permission, topic string) (TopicInfo, error) {
+	if err := s.resolve(p, &topic); err != nil {
+		return TopicInfo{}, err
+	}
+	t, err := s.metadata(ctx, topic)
+	if err != nil {
+		return TopicInfo{}, err
+	}
+	return TopicInfo{Name: t.Name.Short(), ID: t.ID, Type: t.Type, Settings: t.Settings, Created: t.Created}, nil
+}
+
+func (s *Session) metadata(ctx context.Context, topic string) (*catalog.Topic, error) {
+	if !s.login.ReadsAudit(topic) {
+		return s.backend.Topic(topic)
+	}
+	t, err := s.backend.AuditTopic(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return t.Info(), nil
+}
+
+// redactCursorError replaces the message of a cursor error with a generic one, except for administrators. The
+// original names the topic that issued the cursor, which the client may not be allowed to see.
+func (s *Session) redactCursorError(err error) error {
+	if err == nil || s.who.Admin {
+		return err
+	}
+	if code := status.CodeOf(err); code == status.CursorInvalid || code == status.CursorTopicGone {
+		return status.New(code, "%s", status.Lookup(code).Description())
+	}
+	return err
+}

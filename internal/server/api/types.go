@@ -1,0 +1,144 @@
+package api
+
+import (
+	"time"
+
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/queue"
+)
+
+// The vocabulary of topics and clusters.
+type (
+	// TopicInfo is the name, type and settings of a topic.
+	TopicInfo = topics.TopicInfo
+	// TopicDescription is a topic with its ranges and segments.
+	TopicDescription = topics.TopicDescription
+	// TopicType is LogTopic, CacheTopic or CounterTopic.
+	TopicType = catalog.TopicType
+	// ClusterStatus is one broker's view of the cluster.
+	ClusterStatus = node.ClusterStatus
+	// Brokers lists the client addresses of a cluster.
+	Brokers = node.Brokers
+)
+
+// The types of topic.
+const (
+	LogTopic     = catalog.Log
+	CacheTopic   = catalog.Cache
+	CounterTopic = catalog.Counter
+)
+
+// FeatureLevel is the highest feature level that this program supports.
+const FeatureLevel = catalog.Level
+
+// The vocabulary of Log.
+type (
+	// AppendResult is the result of a successful append.
+	AppendResult = leader.Result
+	// Condition makes a write depend on the absence or the version of a key.
+	Condition = leader.Condition
+	// Rejection is an append error that tells a producer how to divide its retry.
+	Rejection = leader.Rejection
+	// FetchRequest is a request for one Delivery.
+	FetchRequest = logreader.FetchRequest
+	// SubscribeRequest is a request for a Subscription.
+	SubscribeRequest = logreader.SubscribeRequest
+	// Start is the position at which a read starts. The zero value is the beginning of the topic.
+	Start = logreader.Start
+	// Filter selects records by key or key prefix.
+	Filter = logreader.Filter
+	// Delivery is a sequence of stored batches. Its bytes are shared and must not be modified.
+	Delivery = logreader.Delivery
+	// Gap describes records that a reader has missed.
+	Gap = logreader.Gap
+	// GapReason is the cause of a Gap.
+	GapReason = logreader.GapReason
+)
+
+// The kinds of Start, the overflow policies of a subscription, and the causes of a Gap.
+const (
+	StartEnd    = logreader.StartEnd
+	StartTime   = logreader.StartTime
+	StartCursor = logreader.StartCursor
+
+	OverflowBlock      = logreader.OverflowBlock
+	OverflowDropOldest = logreader.OverflowDropOldest
+	OverflowDropNewest = logreader.OverflowDropNewest
+	OverflowDisconnect = logreader.OverflowDisconnect
+
+	GapRetention  = logreader.GapRetention
+	GapOverflow   = logreader.GapOverflow
+	GapLost       = logreader.GapLost
+	GapCompaction = logreader.GapCompaction
+)
+
+// MaxWait is the longest that a fetch waits for records.
+const MaxWait = logreader.MaxWait
+
+// The vocabulary of Keys.
+type (
+	// KeyWrite is a put, delete, add or touch.
+	KeyWrite = leader.KeyWrite
+	// KeyResult is the result of a successful KeyWrite.
+	KeyResult = kv.KeyResult
+	// KeyRead is a request for the value or the sum of a key.
+	KeyRead = kv.KeyRead
+	// KeyValue is a key with its value or sum.
+	KeyValue = kv.KeyValue
+	// KeyScan is a request for a KeyPage.
+	KeyScan = kv.KeyScan
+	// KeyPage is a sorted part of a topic's keys.
+	KeyPage = kv.KeyPage
+	// Freshness is the consistency level of a KeyRead.
+	Freshness = topics.Freshness
+)
+
+// The kinds of KeyWrite, and the consistency levels.
+const (
+	KeyPut    = leader.KeyPut
+	KeyDelete = leader.KeyDelete
+	KeyAdd    = leader.KeyAdd
+	KeyTouch  = leader.KeyTouch
+
+	ByLease  = topics.ByLease
+	ByQuorum = topics.ByQuorum
+	Stale    = topics.Stale
+)
+
+// ParseTopicType parses the name of a topic type. The default is a log.
+func ParseTopicType(name string) (TopicType, error) {
+	if name == "" {
+		return LogTopic, nil
+	}
+	return catalog.ParseTopicType(name)
+}
+
+// ParseDuration parses a duration in the syntax of settings, such as 90s or 7d.
+func ParseDuration(text string) (time.Duration, error) { return catalog.ParseDuration(text) }
+
+// StartOf converts the start position of a native request.
+func StartOf(m *quirev1.Start) Start { return logreader.StartOf(m) }
+
+// IsVersion reports whether text is a well-formed version of a key.
+func IsVersion(text string) bool {
+	_, err := keyindex.ParseVersion(text)
+	return text != "" && err == nil
+}
+
+// VersionOf returns the version that a delivered record gave to its key.
+func VersionOf(h *batch.Header, v *batch.View) string { return keyindex.VersionOf(h, v).String() }
+
+// RecordID returns the stable ID of a record. start is the decoded Delivery.Start, and entry is as in Delivery.Each.
+func RecordID(start *cursors.Cursor, entry int, v *batch.View) string {
+	at := keyindex.Place{Range: start.Entries[entry].Place.Range, Offset: v.Offset}
+	return queue.RecordID(start.Topic, at, v.AppendTime)
+}

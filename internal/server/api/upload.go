@@ -1,0 +1,182 @@
+package api
+
+import (
+	"context"
+	"crypto/rand"
+	"time"
+
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/producers"
+	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
+)
+
+const (
+	// UploadBytes is the approximate memory of an Upload: the batch that is filling, and the copies of the one in
+	// flight.
+	UploadBytes = 4 * uploadBatchBytes
+	// smallUploadBytes is the size up to which an upload without a message ID leaves no state in its ranges, like a
+	// single append.
+	smallUploadBytes = 256 << 10
+)
+
+// UploadRequest describes an Upload.
+type UploadRequest struct {
+	Topic string
+	// Idempotency applies to the whole upload. Producer.Sequence is the sequence of line 1.
+	Idempotency
+	// Size is the size of the client's input, or -1 if it is not known.
+	Size int64
+	// Failed is called from another goroutine when a batch is rejected, so that the caller can stop waiting for input.
+	Failed func()
+}
+
+// Upload appends any number of records in order. The caller adds them, numbered by the lines of its input, and a
+// goroutine appends them in batches. A retry with the same Idempotency and lines appends only the missing records.
+type Upload struct {
+	s     *Session
+	queue *uploadQueue
+	// sent receives the result of the appending goroutine.
+	sent chan error
+
+	maxValue int
+	// firstSequence is the producer sequence of line 1.
+	firstSequence uint64
+	// lineKey, if set, gives each line a message ID. It replaces sequences below producers.Level.
+	lineKey string
+
+	// These fields belong to the appending goroutine. producer is nil if the lines have no sequence numbers.
+	sender   topics.Upload
+	producer *batch.Producer
+	result   UploadResult
+}
+
+// UploadResult is the outcome of an Upload, also of one that failed.
+type UploadResult struct {
+	// Records is the number of records that are known to be in the log.
+	Records int
+	// FailedLine is the first line of the batch that was rejected, or 0.
+	FailedLine int
+	// Repeated is set if all records were duplicates. ShortWindow is as in AppendResult.
+	Repeated    bool
+	ShortWindow time.Duration
+}
+
+// Upload starts an upload, which the caller must close.
+func (l Log) Upload(ctx context.Context, req UploadRequest) (*Upload, error) {
+	s := l.s
+	err := s.resolve(MayWrite, &req.Topic)
+	if err == nil && s.admission == nil { // only the start of an upload can be rejected by a rate limit
+		s, err = s.Admit(ctx, Write)
+	}
+	if err != nil {
+		return nil, err
+	}
+	topic, err := s.backend.Topic(req.Topic)
+	if err != nil {
+		return nil, err
+	}
+	u := &Upload{s: s, sent: make(chan error, 1), maxValue: int(topic.Settings.MaxValueBytes), firstSequence: 1}
+	u.sender = topics.Upload{Request: topics.ProduceRequest{Topic: req.Topic}, Produce: s.produce, Cuts: leader.Cuts(topic)}
+	u.chooseProducer(&req, topic.Settings.DuplicateWindow)
+	builder := builders.Get().(*batch.Builder)
+	builder.Reset(batch.Options{Producer: u.producer})
+	u.queue = newUploadQueue(builder)
+	go func() { u.sent <- u.sendAll(ctx, req.Failed) }()
+	return u, nil
+}
+
+// chooseProducer decides how the lines are deduplicated. window is the topic's duplicate window.
+func (u *Upload) chooseProducer(req *UploadRequest, window time.Duration) {
+	key := req.MessageID
+	if window == 0 {
+		key = ""
+	}
+	switch u.producer = req.Producer.fields(); {
+	case u.producer != nil:
+		u.firstSequence, u.sender.Request.Fence = u.producer.First, true
+	case u.s.backend.RequireFeatureLevel(producers.Level, "") != nil:
+		u.lineKey = key
+	case key != "":
+		u.producer = newProducer(producers.UploadID(key), producers.UploadSession, 1)
+		u.sender.Request.UploadKey, u.sender.Window = key, window
+	case req.Size < 0 || req.Size > smallUploadBytes:
+		var random [16]byte
+		_, _ = rand.Read(random[:]) // it never fails
+		u.producer = newProducer(producers.AnonymousUploadID(random), producers.UploadSession, 1)
+	}
+}
+
+// Add queues the record of a line, and blocks while the queue is full. Lines start at 1 and must increase.
+func (u *Upload) Add(rec *record.Record, line int) error {
+	if len(rec.Value) > u.maxValue {
+		return status.New(status.RecordTooLarge, "value of %d bytes exceeds the topic's limit of %d", len(rec.Value), u.maxValue)
+	}
+	if _, named := producers.MessageIn(rec.Headers); u.lineKey != "" && !named {
+		rec.Headers = append(rec.Headers, record.MessageID(producers.LineID(u.lineKey, uint64(line))))
+	}
+	return u.queue.add(rec, line, u.sequenceOf(line))
+}
+
+// Flush starts appending the queued records without waiting for more. It returns the error of an earlier batch.
+func (u *Upload) Flush() error { return u.queue.flush(false) }
+
+// Close waits until the queued records are appended or a batch has failed. It must be called exactly once.
+func (u *Upload) Close() (UploadResult, error) {
+	_ = u.queue.flush(true) // u.sent has the same error
+	err := <-u.sent
+	builders.Put(u.queue.builder)
+	u.result.Repeated, u.result.ShortWindow = u.result.Records > 0 && !u.sender.Appended, u.sender.ShortWindow
+	return u.result, err
+}
+
+// sequenceOf returns the producer sequence of a line, or 0 if lines have none.
+func (u *Upload) sequenceOf(line int) uint64 {
+	if u.producer == nil {
+		return 0
+	}
+	return u.firstSequence + uint64(line) - 1
+}
+
+// sendAll appends the queued batches one after the other, and stops at the first failure.
+func (u *Upload) sendAll(ctx context.Context, failed func()) error {
+	for {
+		b, lines := u.queue.take(u.finish)
+		if b == nil {
+			return nil
+		}
+		if err := u.send(ctx, b); err != nil {
+			u.result.FailedLine = lines.first
+			u.queue.fail(err)
+			failed()
+			return err
+		}
+		u.result.Records += lines.records
+	}
+}
+
+// finish encodes the next batch and sets its producer floor. All earlier lines of the upload are in the log by
+// now, so the floor can be just below the batch. A named producer may have other requests in flight, so its floor
+// trails by producerWindow, as for single writes.
+func (u *Upload) finish(b *batch.Builder, lines lineSpan) []byte {
+	if p := u.producer; p != nil && lines.records > 0 {
+		first := u.sequenceOf(lines.first)
+		if *p = *newProducer(p.ID, p.Session, first); p.Session == producers.UploadSession {
+			p.Floor, p.Prev = first-1, first-1
+		}
+	}
+	return b.Finish()
+}
+
+func (u *Upload) send(ctx context.Context, b []byte) error {
+	err := u.s.admit(ctx, Write)
+	if u.s.Over().Err() != nil {
+		return ErrSessionOver
+	}
+	if err != nil {
+		return err
+	}
+	return u.sender.Append(b)
+}

@@ -1,0 +1,157 @@
+package authz
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/auth/quota"
+	"github.com/quirelog/quire/internal/auth/readtoken"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/status"
+)
+
+// Session is the login of a client. Its permissions and quotas never change: the session ends instead.
+type Session struct {
+	// Over is canceled when the client's credentials expire or are revoked, or its permissions or quotas
+	// change.
+	Over context.Context
+	// Scope is set if the client logged in with a read token.
+	Scope *readtoken.Scope
+	// Broker is the session itself.
+	//
+	// Deprecated: Call the session's methods directly.
+	Broker *Session
+
+	guard     *Guard
+	principal *acl.Principal
+	meter     quota.Meter
+	// from is the client's network address.
+	from string
+
+	name string
+	// token is the hash of the login token, or nil if a certificate or an identity provider authenticated the
+	// client.
+	token *acl.Hash
+	// expires is when the credentials expire, or zero for never.
+	expires time.Time
+	// end is nil for the session of Unrestricted.
+	end context.CancelFunc
+}
+
+// Broker is the former name of Session.
+//
+// Deprecated: Use Session.
+type Broker = Session
+
+// Unrestricted returns the session of all clients of a broker without authentication. It has every permission and no
+// quota, never ends, and is not audited. g is nil if the broker does not store identities.
+func Unrestricted(g *Guard) *Session {
+	return &Session{Over: context.Background(), guard: g, principal: &acl.Principal{Tenant: acl.DefaultTenant, Admin: true}}
+}
+
+// Authenticated reports whether the client has logged in, as opposed to using the session of Unrestricted.
+func (s *Session) Authenticated() bool { return s.end != nil }
+
+// Principal returns the client's identity and permissions.
+func (s *Session) Principal() *acl.Principal { return s.principal }
+
+// Meter returns the accounts that the client is charged to.
+func (s *Session) Meter() quota.Meter { return s.meter }
+
+// Close ends the session. It is idempotent.
+func (s *Session) Close() {
+	if !s.Authenticated() {
+		return
+	}
+	s.end()
+	s.guard.mu.Lock()
+	defer s.guard.mu.Unlock()
+	if _, open := s.guard.sessions[s]; open {
+		delete(s.guard.sessions, s)
+		s.meter.Disconnect()
+	}
+}
+
+// sameAccess reports whether who has the same permissions and quota accounts in the snapshot in as this client.
+func (s *Session) sameAccess(who *acl.Principal, in *aclSnapshot) bool {
+	return who.SameRights(s.principal) && slices.Equal(in.meter(who), s.meter)
+}
+
+// Authorize returns nil if the client has right on topic, and otherwise audits the refusal. A client without any
+// permission on the topic gets the same error as for a missing topic. If right is 0, any permission is enough.
+func (s *Session) Authorize(right acl.Rights, topic string) error {
+	who, action := s.principal, "describe"
+	if right != 0 && who.Allows(right, topic) || right == 0 && who.CanSee(topic) {
+		return nil
+	}
+	if right != 0 {
+		action = right.String()
+	}
+	topic = who.Resolve(topic)
+	name, err := catalog.ParseName(topic)
+	switch {
+	case err != nil:
+	case who.CanSee(topic):
+		err = status.New(status.NotPermitted, "%s does not have permission to %s topic %q", who.Name, right, topic)
+	default:
+		err = status.New(status.TopicNotFound, "there is no topic %q", name.Short())
+	}
+	return s.Audit(action, topic, err)
+}
+
+// Audit writes an action of the client and its outcome err to the audit log, and returns err.
+func (s *Session) Audit(action, about string, err error) error {
+	if s.Authenticated() {
+		s.guard.audit.logEvent(Event{Who: s.principal.Name, From: s.from, Action: action, About: about}, err)
+	}
+	return err
+}
+
+func (s *Session) audit(action, about string, err error) error { return s.Audit(action, about, err) }
+
+// AuthorizeBackup returns nil if the client may take backups, and otherwise audits the refusal.
+func (s *Session) AuthorizeBackup() error { return s.requireBackupRole() }
+
+// ReadsAudit reports whether topic is the audit topic and the client may read it.
+func (s *Session) ReadsAudit(topic string) bool { return s.isAuditRead(topic) && s.Authenticated() }
+
+// OpenAuditTopic returns the audit topic, creating it if necessary.
+func OpenAuditTopic(ctx context.Context, b *node.Broker) (*topics.Topic, error) {
+	return openAuditTopic(ctx, b)
+}
+
+// Access serves and audits a request that manages identities, roles, tenants or quotas.
+func (s *Session) Access(ctx context.Context, q *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
+	switch {
+	case s.guard == nil:
+		return nil, status.New(status.NotSupported, "access control is not available on an embedded broker")
+	case !s.Authenticated():
+		return s.guard.HandleAccess(ctx, nil, q)
+	}
+	m, err := s.guard.HandleAccess(ctx, s.principal, q)
+	switch {
+	case status.CodeOf(err) == status.NotPermitted:
+		return m, s.Audit("administer access", AuditObject(q), err)
+	case q.Action == quirev1.AccessRequest_ACTION_EXPORT && q.Name == "":
+		return m, s.Audit("back up access", "", err)
+	case auditAction(q) != "":
+		return m, s.Audit(auditAction(q), AuditObject(q), err)
+	}
+	return m, err
+}
+
+// RedactHotKeys removes the hot keys, which are record data, from d unless the client may read the topic.
+func (s *Session) RedactHotKeys(topic string, d *topics.TopicDescription) {
+	if !s.principal.Allows(acl.Read, topic) {
+		for i := range d.Ranges {
+			d.Ranges[i].HotKey = nil
+		}
+	}
+}
+
+func (s *Session) redactHotKeys(d *topics.TopicDescription) { s.RedactHotKeys(d.Name, d) }

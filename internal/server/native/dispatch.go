@@ -1,0 +1,78 @@
+package native
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/server/api"
+)
+
+// dispatch serves a request that has one response and may block.
+func dispatch(ctx context.Context, s *api.Session, t wire.Type, m wire.Message) (wire.Message, error) {
+	switch m := m.(type) {
+	case *quirev1.OpenProducerRequest:
+		id, session, err := s.Log().OpenProducer(m.Topic, m.Name)
+		return &quirev1.OpenProducerResponse{Producer: id[:], Session: session}, err
+	case *quirev1.CloseProducerRequest:
+		return closeProducer(s.Log(), m)
+	case *quirev1.ScanKeysRequest:
+		page, err := s.Keys().Scan(ctx, api.KeyScan{Topic: m.Topic, Prefix: m.Prefix, After: m.After, Limit: bounded(m.Limit), Sums: m.Sum})
+		return keyPage(&page), err
+	case *quirev1.ClaimRequest:
+		return s.Queues().Claim(ctx, m)
+	case *quirev1.SettleRequest:
+		return s.Queues().Settle(ctx, m)
+	case *quirev1.DescribeQueueRequest:
+		return s.Queues().Describe(ctx, m)
+	case *quirev1.ListDeadLettersRequest:
+		return s.Queues().DeadLetters(ctx, m)
+	case *quirev1.SettleDeadLettersRequest:
+		return s.Queues().SettleDeadLetters(ctx, m)
+	case *quirev1.SyncGroupRequest:
+		return s.Groups().Sync(ctx, m)
+	case *quirev1.DescribeGroupRequest:
+		return s.Groups().Describe(ctx, m)
+	case *quirev1.ListReadersRequest:
+		if m.Queues {
+			return s.Queues().List(ctx, m.Topic, m.After)
+		}
+		return s.Groups().List(ctx, m.Topic, m.After)
+	}
+	return dispatchAdmin(ctx, s, t, m)
+}
+
+// dispatchAdmin serves an administrative request. Only operations with a result need a case.
+func dispatchAdmin(ctx context.Context, s *api.Session, t wire.Type, m wire.Message) (wire.Message, error) {
+	admin := s.Admin()
+	switch m := m.(type) {
+	case *quirev1.CreateTopicRequest:
+		return createTopic(ctx, admin, m)
+	case *quirev1.ListTopicsRequest:
+		return listTopics(ctx, admin, m)
+	case *quirev1.DescribeTopicRequest:
+		d, err := admin.DescribeTopic(ctx, m.Name)
+		return description(&d), err
+	case *quirev1.AlterTopicRequest:
+		t, err := admin.AlterTopic(ctx, m.Name, m.GetSettings().GetValues())
+		return &quirev1.AlterTopicResponse{Topic: topicInfo(&t)}, err
+	case *quirev1.AlterQueueRequest:
+		return s.Queues().Alter(ctx, m)
+	case *quirev1.ResetGroupRequest:
+		return s.Groups().Reset(ctx, m)
+	case *quirev1.ClusterStatusRequest:
+		cluster, err := admin.ClusterStatus(ctx)
+		return clusterStatus(&cluster), err
+	case *quirev1.AccessRequest:
+		return admin.Access(ctx, m)
+	case *quirev1.BackupCatalogRequest:
+		return admin.BackupCatalog(ctx, m)
+	case *quirev1.BackupRecordsRequest:
+		return admin.BackupRecords(ctx, m)
+	}
+	op, command, err := api.DecodeCommand(t, m)
+	if err != nil {
+		return nil, err
+	}
+	return wire.New(t + 1), admin.Run(ctx, op, command)
+}
