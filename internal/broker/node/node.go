@@ -269,10 +269,6 @@ func (b *Broker) Registry() prometheus.Registerer { return b.cfg.Registry }
 // Now returns the broker's wall-clock time.
 func (b *Broker) Now() ident.Timestamp { return b.clock.Timestamp() }
 
-// Lead calls f, which submits writes that the caller will wait for, and then runs the store's group commit on
-// the calling goroutine. A hung disk therefore blocks the caller.
-func (b *Broker) Lead(f func()) { b.store.Lead(f) }
-
 // Recovery returns the statistics of the store's recovery at startup.
 func (b *Broker) Recovery() storage.Recovery { return b.store.Recovery() }
 

@@ -7,8 +7,10 @@ import (
 	"net"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/server/native"
 )
 
@@ -29,8 +31,13 @@ func Open(cfg node.Config) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := coordinator.New(n, coordinator.Config{})
-	server, err := native.New(native.Node(n, c), native.Config{Log: cfg.Log})
+	m := cfg.Memory
+	c := coordinator.New(n, coordinator.Config{ReadAheadBytes: m.ReadAhead})
+	server, err := native.New(api.New(api.Config{Backend: api.NodeBackend(n, c)}), native.Config{
+		Log: cfg.Log, MaxConnections: int(min(m.Connections/membudget.ConnectionBytes, 10_000)),
+		ProduceBytesInAll: m.NativeRequests, ProduceBytes: membudget.PerConnection(m.NativeRequests),
+		QueuedBytesInAll: m.NativeResponses, QueuedBytes: membudget.PerConnection(m.NativeResponses),
+	})
 	if err != nil {
 		c.Close()
 		_ = n.Close()
