@@ -30,6 +30,9 @@ type Access struct {
 	Tenant string
 	// Quota is the identity's own quota, which applies in addition to the tenant's.
 	Quota Quota
+	// TenantAdmin makes the identity an administrator of its tenant. It has all permissions on the tenant's topics,
+	// and manages the tenant's identities and shares. The names of identities that it creates start with "TENANT/".
+	TenantAdmin bool
 }
 
 // AccessToken is the metadata of a login token. The token itself is returned only once, by [Admin.Grant].
@@ -54,11 +57,12 @@ type GrantResult struct {
 }
 
 // Grant creates an identity or a role, or issues an additional token for an existing identity. The token expires
-// after life, or never if life is 0. If who.Allow or who.Roles is set, it replaces the current value.
+// after life, or never if life is 0. If who.Allow, who.Roles or who.TenantAdmin is set, the three replace the
+// current permissions.
 func (a *Admin) Grant(ctx context.Context, who Access, life time.Duration) (GrantResult, error) {
 	m, err := a.access(ctx, &quirev1.AccessRequest{
 		Action: quirev1.AccessRequest_ACTION_CREATE, Name: who.Name, Role: who.Role, Allow: who.Allow, Roles: who.Roles, External: who.External,
-		ExpiresS: uint64(max(life, 0) / time.Second), Tenant: who.Tenant, Quota: who.Quota,
+		ExpiresS: uint64(max(life, 0) / time.Second), Tenant: who.Tenant, Quota: who.Quota, TenantAdmin: who.TenantAdmin,
 	}, "creating "+who.Name)
 	if err != nil || who.Role || who.External {
 		return GrantResult{AuthRequired: m.GetAsked()}, err
@@ -89,7 +93,10 @@ func (a *Admin) listIdentities(ctx context.Context) ([]Access, error) {
 	}
 	list := make([]Access, len(m.Identities))
 	for i, id := range m.Identities {
-		list[i] = Access{Name: id.Name, Role: id.Role, Allow: id.Allow, Roles: id.Roles, External: id.External, Tenant: id.Tenant, Quota: id.Quota}
+		list[i] = Access{
+			Name: id.Name, Role: id.Role, Allow: id.Allow, Roles: id.Roles, External: id.External, Tenant: id.Tenant, Quota: id.Quota,
+			TenantAdmin: id.TenantAdmin,
+		}
 		for _, t := range id.Tokens {
 			one := AccessToken{ID: t.Id, Created: time.UnixMicro(t.CreatedUs)}
 			if t.ExpiresUs != 0 {
@@ -133,6 +140,9 @@ func (a *Admin) access(ctx context.Context, req *quirev1.AccessRequest, doing st
 	resp, level := new(quirev1.AccessResponse), uint32(2)
 	if req.Action >= quirev1.AccessRequest_ACTION_SET_QUOTA || req.Tenant != "" || len(req.Quota) > 0 {
 		level = 3
+	}
+	if req.TenantAdmin {
+		level = 5
 	}
 	_, err := a.c.do(ctx, call{
 		typ: wire.TypeAccessRequest, req: req, want: wire.TypeAccessResponse, resp: resp, level: level, op: doing,

@@ -230,6 +230,10 @@ type QueueDescription struct {
 	// Full indicates that the queue has reached its limit of 10,000 open records. It redelivers those but
 	// delivers no new ones.
 	Full bool
+	// OverQuota is the number of records that stay in the queue because a storage quota leaves no space for their
+	// dead letters or scheduled copies. QuotaError names that quota.
+	OverQuota  uint64
+	QuotaError string
 	// Oldest is the write time of the oldest outstanding record, or zero if there is none.
 	Oldest time.Time
 	// Brokers names the node that serves the queue, or the node of each shard if the queue is sharded. It is
@@ -246,7 +250,7 @@ func (q *Queue) Describe(ctx context.Context) (QueueDescription, error) {
 	})
 	info := QueueDescription{
 		Settings: res.GetSettings().GetValues(), Depth: res.Depth, InFlight: res.InFlight, Delayed: res.Delayed, Dead: res.Dead, Missed: res.Missed,
-		Full: res.Full, Brokers: res.Brokers,
+		Full: res.Full, Brokers: res.Brokers, OverQuota: res.OverQuota, QuotaError: res.QuotaError,
 	}
 	if res.OldestUs > 0 {
 		info.Oldest = ident.Timestamp(res.OldestUs).Time()

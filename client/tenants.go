@@ -25,11 +25,12 @@ const (
 )
 
 // Tenant is an isolated set of topics and identities. Its topics are named TENANT/NAMESPACE/TOPIC, and its
-// identities cannot see other tenants' topics.
+// identities cannot see other tenants' topics, except through a [TopicShare].
 type Tenant struct {
 	Name  string
 	Quota Quota
-	// Topics is the number of topics. StoredBytes is their total size, not counting replication.
+	// Topics is the number of topics. StoredBytes is their total size with the data of their groups and queues,
+	// not counting replication.
 	Topics, StoredBytes uint64
 }
 

@@ -40,8 +40,8 @@ func (a *app) accessCreateCommand() *cobra.Command {
 		Long: "Create an identity and print its credential URL. The URL contains a token and is shown\n" +
 			"only once.\n\n" +
 			"If the identity exists, this issues an additional token, so that you can revoke the old\n" +
-			"one after all clients have switched. --allow and --role replace the identity's previous\n" +
-			"permissions.",
+			"one after all clients have switched. --allow, --role and --tenant-admin replace the\n" +
+			"identity's previous permissions.",
 		Example: "  quire access create shop --allow 'read,write:orders.*'\n  quire access create ops --role admin",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -53,6 +53,8 @@ func (a *app) accessCreateCommand() *cobra.Command {
 		"--tls-client-ca) or an identity provider (serve --oidc-issuer)")
 	flags.StringVar(&who.Tenant, "tenant", "",
 		"tenant of a new identity; its short topic names are resolved within this tenant")
+	flags.BoolVar(&who.TenantAdmin, "tenant-admin", false,
+		"grant all permissions on the tenant's topics, and let the identity manage the tenant's identities and shares")
 	durationVar(flags, &expires, "expires", 0, "lifetime of the token, such as 90d; 0 means that it never expires")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		who.Name = args[0]
@@ -146,7 +148,11 @@ func accessRow(who *client.Access) []string {
 			tokens[i] += " until " + t.Expires.UTC().Format(time.RFC3339)
 		}
 	}
-	return []string{name, strings.Join(who.Roles, " "), strings.Join(who.Allow, " "), strings.Join(tokens, ", "), who.Tenant, formatQuota(who.Quota)}
+	roles := strings.Join(who.Roles, " ")
+	if who.TenantAdmin {
+		roles = strings.TrimSpace("(tenant-admin) " + roles)
+	}
+	return []string{name, roles, strings.Join(who.Allow, " "), strings.Join(tokens, ", "), who.Tenant, formatQuota(who.Quota)}
 }
 
 type tokenOut struct {
@@ -163,13 +169,17 @@ type accessOut struct {
 	Allow  []string   `json:"allow,omitempty"`
 	Tokens []tokenOut `json:"tokens,omitempty"`
 	// External is set if the identity authenticates with a client certificate or through an identity provider.
-	External bool         `json:"external,omitempty"`
-	Tenant   string       `json:"tenant,omitempty"`
-	Quota    client.Quota `json:"quota,omitempty"`
+	External    bool         `json:"external,omitempty"`
+	Tenant      string       `json:"tenant,omitempty"`
+	Quota       client.Quota `json:"quota,omitempty"`
+	TenantAdmin bool         `json:"tenant_admin,omitempty"`
 }
 
 func accessOf(who *client.Access) accessOut {
-	out := accessOut{Name: who.Name, Role: who.Role, Roles: who.Roles, Allow: who.Allow, External: who.External, Tenant: who.Tenant, Quota: who.Quota}
+	out := accessOut{
+		Name: who.Name, Role: who.Role, Roles: who.Roles, Allow: who.Allow, External: who.External, Tenant: who.Tenant, Quota: who.Quota,
+		TenantAdmin: who.TenantAdmin,
+	}
 	for _, t := range who.Tokens {
 		one := tokenOut{ID: t.ID, Created: t.Created.UTC()}
 		if !t.Expires.IsZero() {

@@ -33,7 +33,7 @@ func (a *app) tenantCommand() *cobra.Command {
 			Use: "set NAME QUOTA=VALUE...", Short: "Change the quotas of a tenant, shared by all its identities", Args: cobra.MinimumNArgs(2),
 			Example: "  quire tenant set acme write-bytes=5MiB topics=0",
 		}),
-		a.tenantListCommand(), a.tenantDeleteCommand(),
+		a.tenantListCommand(), a.tenantDeleteCommand(), a.tenantShareCommand(), a.tenantUnshareCommand(), a.tenantSharesCommand(),
 	)
 	return cmd
 }
@@ -47,7 +47,7 @@ func (a *app) accessQuotaCommand() *cobra.Command {
 
 const quotaHelp = `.
 
-  storage        bytes stored in topics, counting one replica
+  storage        bytes stored in topics, groups and queues, counting one replica
   topics         number of topics
   connections    connections and active HTTP requests, per broker
   write-records  records written per second, per broker

@@ -30,6 +30,7 @@ const (
 	causeHeld      cause = "held_by_consumers"
 	causeDelayed   cause = "delayed"
 	causeFull      cause = "too_many_open"
+	causeQuota     cause = "storage_quota"
 )
 
 // reason is the result of `quire why`: a cause, an explanation and a remedy.

@@ -60,6 +60,11 @@ func whyQueue(ctx context.Context, c *client.Client, topic, queue string) (reaso
 	switch {
 	case err != nil:
 		return r, err
+	case info.OverQuota > 0:
+		r.Cause = causeQuota
+		r.What = fmt.Sprintf("%d of %d pending records stay in the queue, because there is no space for their dead letters "+
+			"or scheduled copies: %s", info.OverQuota, info.Depth, info.QuotaError)
+		r.Do = "free storage or raise the quota, see `quire tenant list`; the records then move automatically"
 	case info.Depth == 0 && info.Dead > 0:
 		r.Cause, r.What = causeAtEnd, fmt.Sprintf("no records are pending, and %d are dead letters", info.Dead)
 		r.Do = "see `quire queue dead list " + topic + " " + queue + "`; redrive them to deliver them again"

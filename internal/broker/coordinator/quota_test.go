@@ -1,0 +1,201 @@
+package coordinator_test
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/status"
+)
+
+// switchQuota is a storage quota whose state the test sets.
+type switchQuota struct{ full, overdrawn atomic.Bool }
+
+func (q *switchQuota) ReserveStorage(_ context.Context, _ string, _ int, overdraft bool) error {
+	if q.overdrawn.Load() || q.full.Load() && !overdraft {
+		return status.New(status.Quota, "storage is used up")
+	}
+	return nil
+}
+
+func (d *session) fillQuota() *switchQuota {
+	q := &switchQuota{}
+	q.full.Store(true)
+	d.SetQuotas(q)
+	return q
+}
+
+func (d *session) wantError(t wire.Type, m wire.Message, want status.Code) {
+	d.t.Helper()
+	if _, err := d.Handle(d.t.Context(), t, m); status.CodeOf(err) != want {
+		d.t.Errorf("%v: got %v, want %s", m, err, want)
+	}
+}
+
+func TestDeadLetterWaitsForStorage(t *testing.T) {
+	fs := vfs.NewMem()
+	d := open(t, fs)
+	d.create("t")
+	d.produce("t", "a", "b")
+	d.fillQuota()
+	d.settle(quirev1.SettleRequest_VERDICT_REJECT, d.await(1)...)
+	d.settle(ack, d.await(1)...)
+	if dead := d.dead(); len(dead) > 0 {
+		t.Fatalf("stored %v beyond the quota", dead)
+	}
+	d.close()
+	d = open(t, fs)
+	quota := d.fillQuota()
+	if got := d.describe(); got.Depth != 1 || got.OverQuota != 1 || got.QuotaError != "storage is used up" {
+		t.Errorf("after a restart: %v", got)
+	}
+	d.want(d.claim(1, 0))
+	quota.full.Store(false)
+	eventually(t, "the dead letter", func() bool { return len(d.dead()) == 1 })
+
+	quota.overdrawn.Store(true)
+	m := &quirev1.SettleDeadLettersRequest{Topic: "t", Queue: "q", Ids: []string{d.dead()[0].Id}, Redrive: true}
+	d.wantError(wire.TypeSettleDeadLettersRequest, m, status.Quota)
+	m.Redrive = false
+	if unknown := d.redrive(m); len(unknown) > 0 || len(d.dead()) > 0 {
+		t.Error("the dead letter was not discarded")
+	}
+}
+
+func TestHeldRecordWithStoredLetterCanBeDiscarded(t *testing.T) {
+	d, b := openFaulty(t, vfs.NewMem())
+	d.create("t")
+	d.produce("t", "poison")
+	b.holdValue.Store(new("poison"))
+	d.settle(quirev1.SettleRequest_VERDICT_REJECT, d.await(1)...)
+	apply := <-b.held
+	d.fillQuota()
+	apply()
+	eventually(t, "the discard", func() bool {
+		dead := d.dead()
+		return len(dead) == 1 && len(d.redrive(&quirev1.SettleDeadLettersRequest{Topic: "t", Queue: "q", Ids: []string{dead[0].Id}})) == 0
+	})
+	if got := d.describe(); got.Depth > 0 || len(d.dead()) > 0 {
+		t.Errorf("after the discard: %v", got)
+	}
+}
+
+func TestFullQuotaDoesNotBlockOrderedKey(t *testing.T) {
+	d := open(t, vfs.NewMem())
+	d.create("t")
+	d.set("order", "key")
+	d.produce("t", "a1", "a2")
+	d.fillQuota()
+	d.settle(quirev1.SettleRequest_VERDICT_REJECT, d.await(1)...)
+	d.want(d.await(1), "a2/1")
+}
+
+func TestDelayedRecordIsDeliveredWithoutStorage(t *testing.T) {
+	for _, order := range []string{"none", "key"} {
+		d, b := openFaulty(t, vfs.NewMem())
+		d.create("t")
+		d.set("order", order)
+		d.fillQuota()
+		d.later("t", "late", time.Hour)
+		d.produce("t", "now")
+		claimed := d.await(2)
+		d.want(claimed, "now/1")
+		d.settle(ack, claimed...)
+		if got := d.describe(); got.OverQuota != 1 {
+			t.Errorf("while the record is delayed: %v", got)
+		}
+		d.awaitEmpty(statestore.Schedule)
+		b.skew.Store(int64(time.Hour))
+		claimed = d.await(1)
+		d.want(claimed, "late/1")
+		if d.settle(ack, claimed...); d.describe().Depth > 0 {
+			t.Errorf("after the ack: %v", d.describe())
+		}
+	}
+}
+
+func TestStoredBytesIncludeCopies(t *testing.T) {
+	const size = 100_000
+	for _, maxStored := range []int{0, size / 2} {
+		d := openWith(t, vfs.NewMem(), 0, coordinator.Config{MaxStored: maxStored})
+		d.create("t")
+		d.produce("t", strings.Repeat("a", size))
+		d.later("t", strings.Repeat("b", size), time.Hour)
+		log := d.StoredBytes(t.Context(), d.TopicsOf("default"))
+		hasCopies := func(n uint64) func() bool {
+			return func() bool {
+				extra := d.StoredBytes(t.Context(), d.TopicsOf("default")) - log
+				return extra > n*size && extra < n*size+1000
+			}
+		}
+		m := d.reject(d.await(1)...)
+		eventually(t, "a dead letter and a scheduled copy", hasCopies(2))
+		m.Redrive = false
+		d.redrive(m)
+		eventually(t, "only the scheduled copy", hasCopies(1))
+	}
+}
+
+func TestQueuesAndGroupsPerTopicAreLimited(t *testing.T) {
+	fs := vfs.NewMem()
+	d := openWith(t, fs, 0, coordinator.Config{MaxReaders: 3})
+	d.create("t")
+	claim := func(queue string) wire.Message { return &quirev1.ClaimRequest{Topic: "t", Queue: queue} }
+	reset := func(group string) wire.Message { return &quirev1.ResetGroupRequest{Topic: "t", Group: group} }
+	for _, name := range []string{"a", "b", "c"} {
+		ask[wire.Message](d, wire.TypeClaimRequest, claim(name))
+		ask[wire.Message](d, wire.TypeResetGroupRequest, reset(name))
+	}
+	d.wantError(wire.TypeClaimRequest, claim("d"), status.LimitReached)
+	d.wantError(wire.TypeResetGroupRequest, reset("d"), status.LimitReached)
+	ask[wire.Message](d, wire.TypeDeleteReaderRequest, &quirev1.DeleteReaderRequest{Topic: "t", Queue: "a"})
+	ask[wire.Message](d, wire.TypeClaimRequest, claim("d"))
+	d.close()
+	d = openWith(t, fs, 0, coordinator.Config{MaxReaders: 1})
+	ask[wire.Message](d, wire.TypeClaimRequest, claim("c"))
+	ask[wire.Message](d, wire.TypeResetGroupRequest, reset("c"))
+}
+
+func TestOverdrawnTopicGetsOnlyFreeQueuesAndMembers(t *testing.T) {
+	d := open(t, vfs.NewMem())
+	d.create("t")
+	d.fillQuota().overdrawn.Store(true)
+	join := func(id uint64) wire.Message {
+		return &quirev1.SyncGroupRequest{Topic: "t", Group: "g", Member: id, Join: true, SessionMs: 3_600_000}
+	}
+	for i := range 100 {
+		ask[wire.Message](d, wire.TypeClaimRequest, &quirev1.ClaimRequest{Topic: "t", Queue: strconv.Itoa(i)})
+		ask[wire.Message](d, wire.TypeSyncGroupRequest, join(uint64(i+1)))
+	}
+	d.wantError(wire.TypeClaimRequest, &quirev1.ClaimRequest{Topic: "t", Queue: "q"}, status.Quota)
+	d.wantError(wire.TypeSyncGroupRequest, join(101), status.Quota)
+}
+
+func TestWaitingClaimsAreLimited(t *testing.T) {
+	d := openWith(t, vfs.NewMem(), 0, coordinator.Config{MaxWaiting: 1})
+	d.create("t")
+	results := make(chan error, 2)
+	for range 2 {
+		go func() {
+			_, err := d.Handle(t.Context(), wire.TypeClaimRequest, &quirev1.ClaimRequest{Topic: "t", Queue: "q", WaitMs: 60_000})
+			results <- err
+		}()
+	}
+	if err := <-results; status.CodeOf(err) != status.Overloaded {
+		t.Fatalf("got %v, want overloaded", err)
+	}
+	d.produce("t", "a", "b")
+	if err := <-results; err != nil {
+		t.Fatal(err)
+	}
+	d.want(d.await(1), "b/1")
+}
