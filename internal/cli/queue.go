@@ -185,10 +185,16 @@ func (a *app) queueDescribeCommand() *cobra.Command {
 				if len(info.Brokers) > 0 {
 					object["brokers"] = info.Brokers
 				}
+				if info.OverQuota > 0 {
+					object["over_quota"] = info.OverQuota
+				}
 				return a.printJSON(object)
 			}
 			_, err = fmt.Fprintf(a.stdout, "depth      %d\nin flight  %d\ndelayed    %d\ndead       %d\nmissed     %d\noldest     %.1fs\nsettings   %s\n",
 				info.Depth, info.InFlight, info.Delayed, info.Dead, info.Missed, secondsSince(info.Oldest), formatSettings(info.Settings))
+			if err == nil && info.OverQuota > 0 {
+				_, err = fmt.Fprintf(a.stdout, "over quota %d\n", info.OverQuota)
+			}
 			if err == nil && len(info.Brokers) > 0 {
 				_, err = fmt.Fprintf(a.stdout, "brokers    %s\n", strings.Join(info.Brokers, " "))
 			}
