@@ -23,7 +23,7 @@ func TestDeadLettersCountTowardsStorageQuota(t *testing.T) {
 			queue = u.Queue("t", strconv.Itoa(i))
 			jobs, err := queue.Claim(t.Context(), 1)
 			must(t, err)
-			must(t, jobs[0].Reject(t.Context()))
+			must(t, jobs[0].Reject(t.Context(), "poison"))
 			for _, err := range queue.DeadLetters(t.Context()) { // waits for the dead letter
 				must(t, err)
 			}
