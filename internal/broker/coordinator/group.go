@@ -89,10 +89,8 @@ func (g *group) sync(ctx context.Context, m *quirev1.SyncGroupRequest) (*quirev1
 		}
 		share = &at
 	}
-	if m.Join {
-		if err := g.admitMember(ctx, m.Member, m.Name); err != nil {
-			return nil, err
-		}
+	if err := g.admitMember(ctx, m); err != nil {
+		return nil, err
 	}
 	late := g.staleResponse(m, share)
 	done, err := g.applySync(m, share)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
 
@@ -64,14 +65,17 @@ func (c *Coordinator) forgetCounts() {
 }
 
 // admitMember returns an error if a storage quota leaves no space for a new member of a large group.
-func (g *group) admitMember(ctx context.Context, id uint64, name string) error {
+func (g *group) admitMember(ctx context.Context, m *quirev1.SyncGroupRequest) error {
+	if !m.Join {
+		return nil
+	}
 	g.mu.Lock()
-	free := len(g.state.Members()) < freeMembers || g.state.Find(id) != nil
+	free := len(g.state.Members()) < freeMembers || g.state.Find(m.Member) != nil
 	g.mu.Unlock()
 	if free {
 		return nil
 	}
-	return g.c.reserveStorage(ctx, g.topic, len(name), true)
+	return g.c.reserveStorage(ctx, g.topic, len(m.Name), true)
 }
 
 // waitKey identifies a group or queue in Coordinator.waiting.

@@ -10,10 +10,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/status"
 )
 
@@ -97,6 +100,21 @@ func TestFullQuotaDoesNotBlockOrderedKey(t *testing.T) {
 	d.fillQuota()
 	d.settle(quirev1.SettleRequest_VERDICT_REJECT, d.await(1)...)
 	d.want(d.await(1), "a2/1")
+}
+
+func TestHeldRecordsDoNotBlockWindow(t *testing.T) {
+	d := open(t, vfs.NewMem())
+	d.create("t")
+	d.fillQuota()
+	b, now := batch.NewBuilder(batch.Options{}), d.Now()
+	for range queue.Window {
+		if err := b.Add(&batch.Record{Time: now, NotBefore: now + ident.Timestamp(time.Hour.Microseconds())}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	d.append("t", b)
+	d.produce("t", "now")
+	d.want(d.await(1), "now/1")
 }
 
 func TestDelayedRecordIsDeliveredWithoutStorage(t *testing.T) {
