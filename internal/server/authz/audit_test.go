@@ -73,10 +73,10 @@ func TestLoginFloodDoesNotHideOtherFailures(t *testing.T) {
 		var flood sync.WaitGroup
 		defer flood.Wait()
 		for range 1000 {
-			flood.Go(func() { _, _ = g.Login(tlsconf.Credentials{From: "192.0.2.1:1"}, nil, nil) })
+			flood.Go(func() { _, _ = g.Login(tlsconf.Credentials{From: "192.0.2.1:1"}) })
 			synctest.Wait()
 		}
-		_, _ = g.Login(tlsconf.Credentials{From: "192.0.2.2:1"}, nil, nil)
+		_, _ = g.Login(tlsconf.Credentials{From: "192.0.2.2:1"})
 		b, err := os.ReadFile(path)
 		before := bytes.Count(b, []byte("192.0.2.1"))
 		last := fmt.Sprintf(`"from":"192.0.2.2:1","action":"log in","code":"login_needed","left_out":%d}`, 1000-before)
@@ -96,7 +96,7 @@ func BenchmarkRefusedLogin(b *testing.B) {
 	defer g.Close()
 	claim := tlsconf.Credentials{Login: acl.Credential("shop", acl.NewToken([32]byte{1})), From: "192.0.2.1:1"}
 	for b.Loop() {
-		if _, err := g.Login(claim, nil, nil); err == nil {
+		if _, err := g.Login(claim); err == nil {
 			b.Fatal("it is taken")
 		}
 	}

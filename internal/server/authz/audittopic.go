@@ -139,6 +139,6 @@ func openAuditTopic(ctx context.Context, b *node.Broker) (*topics.Topic, error) 
 }
 
 // isAuditRead reports whether topic is the audit topic and the client may read it.
-func (l *Broker) isAuditRead(topic string) bool {
-	return l.principal.Admin && topic == acl.AuditTopic
+func (s *Session) isAuditRead(topic string) bool {
+	return s.principal.Admin && topic == acl.AuditTopic
 }

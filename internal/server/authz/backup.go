@@ -16,11 +16,11 @@ import (
 const backupLevel = 4
 
 // requireBackupRole returns an error unless the client is authorized to take backups.
-func (l *Broker) requireBackupRole() error {
-	if l.principal.Admin || l.principal.Backup {
+func (s *Session) requireBackupRole() error {
+	if s.principal.Admin || s.principal.Backup {
 		return nil
 	}
-	return l.audit("back up", "", errNoBackupRole(l.principal))
+	return s.Audit("back up", "", errNoBackupRole(s.principal))
 }
 
 func errNoBackupRole(who *acl.Principal) error {

@@ -15,7 +15,7 @@ func TestUserDefinedBackupRoleNeverGrantsBackups(t *testing.T) {
 	credential := ask(t, g, &quirev1.AccessRequest{Action: createAction, Name: "archiver", Roles: []string{"backup"}}).Login
 	check := func(when string) {
 		t.Helper()
-		_, err := g.HandleAccess(t.Context(), login(t, g, credential).Broker.Principal(), &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_EXPORT})
+		_, err := g.HandleAccess(t.Context(), login(t, g, credential).Principal(), &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_EXPORT})
 		if status.CodeOf(err) != status.NotPermitted {
 			t.Errorf("export %s: %v", when, err)
 		}
@@ -29,7 +29,7 @@ func TestBuiltInBackupRoleIsValidated(t *testing.T) {
 	g := open(t, newShared())
 	ask(t, g, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_CREATE_TENANT, Name: "acme"})
 	ask(t, g, &quirev1.AccessRequest{Action: createAction, Name: "cron", Roles: []string{"backup"}})
-	if !login(t, g, created(t, g, "cron", 0)).Broker.Principal().Backup {
+	if !login(t, g, created(t, g, "cron", 0)).Principal().Backup {
 		t.Error("issuing another token removed the role")
 	}
 	for what, q := range map[string]*quirev1.AccessRequest{

@@ -87,7 +87,7 @@ func created(t *testing.T, g *Guard, name string, life time.Duration, allow ...s
 
 func login(t *testing.T, g *Guard, login string) *Session {
 	t.Helper()
-	s, err := g.Login(tlsconf.Credentials{Login: login}, nil, nil)
+	s, err := g.Login(tlsconf.Credentials{Login: login})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,14 +115,14 @@ func TestSessionEndsWhenPermissionsChange(t *testing.T) {
 		if !over(a) || over(b) {
 			t.Errorf("one of two tokens was revoked: %v, %v", over(a), over(b))
 		}
-		if _, err := there.Login(tlsconf.Credentials{Login: first}, nil, nil); status.CodeOf(err) != status.LoginNeeded {
+		if _, err := there.Login(tlsconf.Credentials{Login: first}); status.CodeOf(err) != status.LoginNeeded {
 			t.Errorf("a revoked token: %v", err)
 		}
 		created(t, here, "shop", 0, "read:orders", "write:orders")
 		if !over(b) {
 			t.Error("a session goes on with the rights of before")
 		}
-		if b = login(t, there, second); !b.Broker.Principal().Allows(acl.Write, "orders") {
+		if b = login(t, there, second); !b.Principal().Allows(acl.Write, "orders") {
 			t.Error("who logs in again does not have the new rights")
 		}
 		if over(brief) {
@@ -161,7 +161,7 @@ func TestClusterAlwaysHasAdministrator(t *testing.T) {
 	if len(wins) != 1 {
 		t.Fatalf("%d administrators were made", len(wins))
 	}
-	if s := login(t, nodes[2], <-wins); !s.Broker.Principal().Admin {
+	if s := login(t, nodes[2], <-wins); !s.Principal().Admin {
 		t.Error("the first one is no administrator")
 	}
 	revoke := func(g *Guard, name string) error {
@@ -233,8 +233,8 @@ func TestExternalLoginRequiresExternalIdentity(t *testing.T) {
 		ask(t, g, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_CREATE, Name: "ann", External: true, Allow: []string{"read:orders"}})
 		created(t, g, "shop", 0, "read:orders")
 		for _, claim := range []tlsconf.Credentials{{Login: "ey.ann.x"}, {Names: []string{"unknown", "ann"}}} {
-			s, err := g.Login(claim, nil, nil)
-			if err != nil || s.Broker.Principal().Name != "ann" {
+			s, err := g.Login(claim)
+			if err != nil || s.Principal().Name != "ann" {
 				t.Fatalf("%+v: %v", claim, err)
 			}
 			time.Sleep(time.Minute)
@@ -245,7 +245,7 @@ func TestExternalLoginRequiresExternalIdentity(t *testing.T) {
 			s.Close()
 		}
 		for _, claim := range []tlsconf.Credentials{{Login: "ey.shop.x"}, {Names: []string{"shop"}}, {Login: "ey..x"}, {Login: "ey.admin.x"}, {}} {
-			if _, err := g.Login(claim, nil, nil); status.CodeOf(err) != status.LoginNeeded {
+			if _, err := g.Login(claim); status.CodeOf(err) != status.LoginNeeded {
 				t.Errorf("%+v: %v", claim, err)
 			}
 		}
@@ -298,7 +298,7 @@ func TestOnlyReadersSeeKeys(t *testing.T) {
 		s := login(t, g, created(t, g, right, 0, right+":orders"))
 		d := topics.TopicDescription{Ranges: []topics.RangeDescription{{Load: topics.Load{Rate: 7, HotKey: []byte("bob")}}}}
 		d.Name = "orders"
-		s.Broker.redactHotKeys(&d)
+		s.RedactHotKeys(d.Name, &d)
 		if got := d.Ranges[0].HotKey != nil; got != sees || d.Ranges[0].Rate != 7 {
 			t.Errorf("who may %s sees %+v", right, d.Ranges[0].Load)
 		}

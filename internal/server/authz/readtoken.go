@@ -26,7 +26,7 @@ func (b *aclSnapshot) readTokenKey() ([]byte, error) {
 // NewReadToken returns a token that grants read access to scope for ttl, or until the session's own credentials
 // expire.
 func (s *Session) NewReadToken(scope readtoken.Scope, ttl time.Duration) (token string, expires time.Time, err error) {
-	g, who := s.guard, s.Broker.principal
+	g, who := s.guard, s.principal
 	if s.Scope != nil {
 		return "", expires, status.New(status.NotPermitted, "a read token cannot create another one")
 	}
@@ -38,7 +38,7 @@ func (s *Session) NewReadToken(scope readtoken.Scope, ttl time.Duration) (token 
 		if _, err := catalog.ParseName(topic); err != nil {
 			return "", expires, err
 		}
-		if err := s.Broker.Authorize(acl.Read, topic); err != nil {
+		if err := s.Authorize(acl.Read, topic); err != nil {
 			return "", expires, err
 		}
 		if !reader.Allows(acl.Read, topic) {

@@ -41,7 +41,7 @@ func newReadToken(t *testing.T, s *Session, topics ...string) string {
 func reader(t *testing.T, g *Guard, token string) *Session {
 	t.Helper()
 	synctest.Wait()
-	s, err := g.Login(tlsconf.Credentials{ReadToken: token}, nil, nil)
+	s, err := g.Login(tlsconf.Credentials{ReadToken: token})
 	if status.CodeOf(err) == status.LoginNeeded {
 		return nil
 	}
@@ -58,12 +58,12 @@ func TestReadTokenOnlyReadsItsTopics(t *testing.T) {
 		admin := login(t, here, ask(t, here, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_CREATE, Name: "root", Roles: []string{"admin"}}).Login)
 		token := newReadToken(t, admin, "orders")
 		page := reader(t, there, token)
-		who := page.Broker.Principal()
+		who := page.Principal()
 		if !who.Allows(acl.Read, "orders") || who.Admin || who.CanSee("other") ||
 			who.Allows(acl.Write, "orders") || who.Allows(acl.Share, "orders") || who.Allows(acl.Manage, "orders") {
 			t.Errorf("permissions: %+v", who)
 		}
-		if _, err := there.Login(tlsconf.Credentials{Login: token}, nil, nil); err == nil {
+		if _, err := there.Login(tlsconf.Credentials{Login: token}); err == nil {
 			t.Error("a read token works as an ordinary login")
 		}
 		if _, _, other := twoNodes(t); reader(t, other, token) != nil {
@@ -113,7 +113,7 @@ func TestReadTokenEndsWithItsParent(t *testing.T) {
 		}
 		created(t, here, "shop", 0, "read:news")
 		narrowed := reader(t, there, b)
-		if who := narrowed.Broker.Principal(); pageB.Over.Err() == nil || who.Allows(acl.Read, "orders") || !who.Allows(acl.Read, "news") {
+		if who := narrowed.Principal(); pageB.Over.Err() == nil || who.Allows(acl.Read, "orders") || !who.Allows(acl.Read, "news") {
 			t.Errorf("after its identity lost a permission: %+v", who)
 		}
 		time.Sleep(readtoken.DefaultTTL - time.Minute)
@@ -155,7 +155,7 @@ func TestFailedOIDCLoginsAreLoggedAtLimitedRate(t *testing.T) {
 		g := open(t, newShared())
 		g.provider, g.loginLog = fakeProvider{}, newLoginLog(slog.New(slog.NewTextHandler(&log, nil)))
 		fail := func(token string) {
-			if _, err := g.Login(tlsconf.Credentials{Login: token, From: "127.0.0.1:1"}, nil, nil); err == nil {
+			if _, err := g.Login(tlsconf.Credentials{Login: token, From: "127.0.0.1:1"}); err == nil {
 				t.Fatalf("%s logs in", token)
 			}
 		}

@@ -141,7 +141,7 @@ func TestTenantAdminCannotOutliveItsToken(t *testing.T) {
 	})
 }
 
-func principalOf(s *Session) *acl.Principal { return s.Broker.Principal() }
+func principalOf(s *Session) *acl.Principal { return s.Principal() }
 
 func TestTenantAdminCannotFillCatalog(t *testing.T) {
 	g := open(t, newShared())
