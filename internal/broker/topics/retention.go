@@ -138,6 +138,9 @@ func (t *Topic) trim(info *catalog.Topic, now ident.Timestamp, clockOK bool) {
 				return
 			}
 		}
+		if guard := t.retentionGuard.Load(); guard != nil && !(*guard)(t, info, gone) {
+			return
+		}
 		for _, x := range gone {
 			if cr, ok := info.Range(x.Range); !ok || x.Through == cr.Segments[len(cr.Segments)-1].ID && !t.producerStateSurvivesTrim(info, cr) {
 				return // retry on a later tick

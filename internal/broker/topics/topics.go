@@ -33,6 +33,8 @@ type Topic struct {
 	written, needsMaintenance atomic.Bool
 	// trimming is set while a retention goroutine is running.
 	trimming atomic.Bool
+	// retentionGuard, if set, is called before retention deletes segments.
+	retentionGuard atomic.Pointer[RetentionGuard]
 	// log serves reads of the topic.
 	log *logreader.Log
 }

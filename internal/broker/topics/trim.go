@@ -30,12 +30,17 @@ func (r *Range) trimRange(ctx context.Context, id ident.RangeID, to ident.Offset
 	if err != nil {
 		return false, err
 	}
+	return r.t.trimSegments(ctx, info, cr, to)
+}
+
+// trimSegments removes the sealed segments of cr that end at or before to, and reports whether it removed any.
+func (t *Topic) trimSegments(ctx context.Context, info *catalog.Topic, cr *catalog.Range, to ident.Offset) (bool, error) {
 	n := leader.SegmentsBefore(cr, to)
-	if n == 0 || n == len(cr.Segments) && !r.t.producerStateSurvivesTrim(info, cr) {
+	if n == 0 || n == len(cr.Segments) && !t.producerStateSurvivesTrim(info, cr) {
 		return false, nil // a later attempt may succeed
 	}
-	res, err := r.b.Propose(ctx, catalog.Trim{Topic: info.ID, TopicVersion: info.Version, Range: id, Through: cr.Segments[n-1].ID})
-	r.t.Refresh()
+	res, err := t.b.Propose(ctx, catalog.Trim{Topic: info.ID, TopicVersion: info.Version, Range: cr.ID, Through: cr.Segments[n-1].ID})
+	t.Refresh()
 	switch {
 	case errors.Is(err, catalog.ErrConflict):
 		return false, nil
@@ -43,7 +48,7 @@ func (r *Range) trimRange(ctx context.Context, id ident.RangeID, to ident.Offset
 		return false, err
 	case !res.Repeated:
 		for i := range cr.Segments[:n] {
-			r.b.metrics.ReclaimedBytes.Add(float64(cr.Segments[i].Bytes))
+			t.b.metrics.ReclaimedBytes.Add(float64(cr.Segments[i].Bytes))
 		}
 	}
 	return true, nil
@@ -84,11 +89,15 @@ func (r *Range) requestCompaction(ctx context.Context, q *peerpb.CompactRequest)
 
 // handleCompact handles a compaction request on the leader. The response always has the range's space usage. If
 // q.Begin is set, it starts a full compaction. If q.Ancestor is set, it reports how much of that ancestor's log
-// may be trimmed, and starts copying if that is less than q.Offset.
+// may be trimmed, and starts copying if that is less than q.Offset. For a log, q.Begin only seals the open segment.
 func (r *Range) handleCompact(ctx context.Context, q *peerpb.CompactRequest) (*peerpb.CompactResponse, error) {
 	part, err := r.lockServing(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if q.Begin && !r.t.Info().Type.Compacts() {
+		part.FlushAndUnlock()
+		return &peerpb.CompactResponse{}, r.rollOpen(ctx)
 	}
 	defer part.FlushAndUnlock()
 	if r.Keys() == nil {

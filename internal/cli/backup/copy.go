@@ -68,8 +68,8 @@ func (c *backupJob) copyTopic(ctx context.Context, state *catalog.State, name ca
 }
 
 // copyRange copies a range's segments, newest first. If retention removes the oldest ones meanwhile, the backup
-// omits them. In a compacted log the live records of a removed segment were rewritten elsewhere and are still
-// needed, so errSegmentGone is returned.
+// omits them. In a compacted log and in a log of Redis streams, the live records of a removed segment were
+// rewritten elsewhere and are still needed, so errSegmentGone is returned.
 func (c *backupJob) copyRange(ctx context.Context, state *catalog.State, t *catalog.Topic, r *catalog.Range) error {
 	if r.Open != nil {
 		seal, err := c.copySegment(ctx, t, r, r.Open, nil)
@@ -81,7 +81,7 @@ func (c *backupJob) copyRange(ctx context.Context, state *catalog.State, t *cata
 	for i := len(r.Segments) - 1; i >= 0; i-- {
 		g := &r.Segments[i]
 		_, err := c.copySegment(ctx, t, r, &g.OpenSegment, g)
-		if errors.Is(err, errSegmentGone) && !t.Type.Compacts() {
+		if errors.Is(err, errSegmentGone) && !t.Type.Compacts() && !t.RewritesStreams() {
 			return state.TrimThrough(t.ID, r.ID, g.ID)
 		}
 		if err != nil {

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"testing"
@@ -8,6 +9,8 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/redisstream"
 	"github.com/quirelog/quire/status"
 )
@@ -93,11 +96,20 @@ func TestGroupIsCheckpointedWithinRetention(t *testing.T) {
 				t.Fatal(err)
 			}
 			activity()
-			tail := streamKey{all: c.server.streams, topic: StreamTopic, key: []byte("s"), cursor: end.Cursor}
-			if err := tail.readLog(t.Context()); err != nil {
+			synctest.Wait()
+			d, err := broker.Fetch(t.Context(), logreader.FetchRequest{
+				Topic: StreamTopic, Start: logreader.Start{Kind: logreader.StartCursor, Cursor: end.Cursor}, Filter: logreader.Filter{Key: []byte("s")},
+			})
+			var tail redisstream.Stream
+			err = cmp.Or(err, d.Each(&batch.Reader{}, func(v *batch.View, _ int) error {
+				r := v.Shared()
+				tail.Replay(&r, keyindex.Version{}, r.AppendTime)
+				return nil
+			}))
+			if err != nil {
 				t.Fatal(err)
 			}
-			if g := tail.state.Group("g"); g == nil || g.Pending(redisstream.ID{Ms: 1, Seq: 1}) == nil {
+			if g := tail.Group("g"); g == nil || g.Pending(redisstream.ID{Ms: 1, Seq: 1}) == nil {
 				t.Errorf("%s, the newest records do not have the group and its pending entry", when)
 			}
 		}

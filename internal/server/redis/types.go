@@ -1,11 +1,7 @@
 package redis
 
 import (
-	"context"
 	"slices"
-
-	"github.com/quirelog/quire/internal/broker/kv"
-	"github.com/quirelog/quire/internal/state/redisstream"
 )
 
 // A key holds either a string or a stream. This file supports commands such as DEL that accept both.
@@ -33,13 +29,6 @@ func typeCommand() command {
 	return c
 }
 
-func dropStream(t *streamTxn) {
-	if t.Exists {
-		t.n = 1
-		t.emit(redisstream.Drop())
-	}
-}
-
 func hasStream(t *streamTxn) {
 	if t.Exists {
 		t.n = 1
@@ -63,33 +52,10 @@ func (c *conn) submitStreamOps(k *call) {
 
 // knownAbsent reports whether a non-blocking check proves that the key holds no stream.
 func (s *streams) knownAbsent(at *keyLocation) bool {
-	if at.streams == "" {
-		return true
-	}
-	version, ok := s.broker.TryVersion(at.streams, at.key)
-	return ok && version == ""
+	return at.streams == "" || s.store.KnownAbsent(at.streams, at.key)
 }
 
-// mayExist reports whether the key may hold a stream, judging only by this broker's local state. It is on the
-// path of string writes and does not block.
+// mayExist reports whether the key may hold a stream. It is on the path of string writes and does not block.
 func (s *streams) mayExist(at *keyLocation) bool {
-	if at.streams == "" {
-		return false
-	}
-	version, ok := s.broker.TryVersion(at.streams, at.key)
-	if ok {
-		return version != ""
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.keys[at.streams+"\x00"+string(at.key)] != nil
-}
-
-// exists reports whether the key holds a stream. A deleted stream ends with a tombstone, so it is not found.
-func (s *streams) exists(ctx context.Context, at *keyLocation) (bool, error) {
-	if at.streams == "" {
-		return false, nil
-	}
-	v, err := s.broker.ReadKey(ctx, kv.KeyRead{Topic: at.streams, Key: at.key})
-	return v.Found, err
+	return at.streams != "" && s.store.MayExist(at.streams, at.key)
 }

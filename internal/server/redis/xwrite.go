@@ -95,6 +95,11 @@ func parseTrimOptions(args [][]byte, add bool) (t trimOptions, fault string) {
 	return t, ""
 }
 
+// makesRoom reports whether an XADD with these options removes at least one entry of s.
+func (t *trimOptions) makesRoom(s *redisstream.Stream) bool {
+	return t.byLength && t.length <= int64(s.Len()) || t.byID && s.Len() > 0 && s.First().Compare(t.first) < 0
+}
+
 // trim removes the oldest entries as the options require and returns how many it removed.
 func (t *streamTxn) trim(how *trimOptions) int64 {
 	if !how.byLength && !how.byID {
@@ -124,21 +129,25 @@ func (t *streamTxn) trim(how *trimOptions) int64 {
 func xadd(t *streamTxn) {
 	args := t.call.args[2:]
 	how, fault := parseTrimOptions(args, true)
+	var id redisstream.ID
+	idFault := ""
+	if fault == "" && len(how.rest) > 0 {
+		id, idFault = t.nextID(how.rest[0])
+	}
 	switch {
 	case fault != "":
 		t.out.fail(fault)
 		return
-	case len(how.rest) < 3 || len(how.rest)%2 == 0:
+	case idFault != errStreamID && (len(how.rest) < 3 || len(how.rest)%2 == 0):
 		t.out.fail("ERR wrong number of arguments for 'xadd' command")
 		return
-	}
-	id, fault := t.nextID(how.rest[0])
-	switch {
-	case fault != "":
-		t.out.fail(fault)
+	case idFault != "":
+		t.out.fail(idFault)
 		return
 	case !t.Exists && !how.create:
 		t.out.null()
+		return
+	case !how.makesRoom(t.Stream) && t.full():
 		return
 	}
 	t.emit(redisstream.Add(id, redisstream.AppendStrings(nil, how.rest[1:]...)))
@@ -202,7 +211,7 @@ func xtrim(t *streamTxn) {
 
 func xdel(t *streamTxn) {
 	list, ok := idsOf(t.call.args[2:])
-	if !ok {
+	if !ok && t.Exists {
 		t.out.fail(errStreamID)
 		return
 	}
@@ -272,6 +281,9 @@ func xsetid(t *streamTxn) {
 	switch {
 	case !t.Exists:
 		t.out.fail(errNoSuchKey)
+		return
+	case last.Compare(t.Deleted) < 0:
+		t.out.fail("ERR The ID specified in XSETID is smaller than current max_deleted_entry_id")
 		return
 	case last.Compare(top) < 0:
 		t.out.fail(errSetIDTop)

@@ -8,8 +8,7 @@ import (
 // log may contain records from other writers, so an event that does not fit the state is ignored.
 func (s *Stream) Apply(e *Event, at keyindex.Version) {
 	if e.Name == "" {
-		_, value := plainValue(e.Fields)
-		s.add(e.ID, Entry{At: at, Fields: e.Fields, Plain: value, foreign: e.foreign})
+		s.add(e.ID, Entry{At: at, Fields: e.Fields})
 		return
 	}
 	a := arguments{list: e.Args, ok: true}

@@ -5,39 +5,176 @@ import (
 	"slices"
 )
 
-// maxClaims limits the number of claims in one checkpoint event.
-const maxClaims = 10_000
+// Limits of one step of a rewrite, so that its events fit into a batch and each event into a record.
+const (
+	maxStepEvents = 2048
+	maxClaims     = 1000
+)
 
-// Checkpoint returns events that recreate the stream's metadata, groups, consumers and pending lists, but not
-// its entries. Applying them to a state built from the complete log changes nothing.
-func (s *Stream) Checkpoint() (events []Event) {
+// Rewrite is the progress of restating a stream in the log, so that its older records are no longer needed.
+//
+// A rewrite proceeds in steps. Each step restates a part of the current state, so its events change nothing for a
+// reader that has seen the whole log, and other writes may come between the steps. A reader that starts anywhere
+// before the first step has the exact state after the last. A rewrite can therefore be abandoned at any point, and
+// several can overlap. FORMAT.md describes the events.
+//
+// The zero value restates only the metadata and the groups, with events that every feature level reads.
+type Rewrite struct {
+	// Entries includes the entries, which requires RewriteLevel. Token must then identify this rewrite among those
+	// of the stream.
+	Entries bool
+	Token   string
+
+	phase phase
+	// next is the next entry or pending entry. last is the stream's last ID at the first step: later entries were
+	// appended after that step and need no copy.
+	next, last ID
+	// group and consumer are the lowest names that are not complete.
+	group, consumer string
+}
+
+// RewriteLevel is the feature level required for the events of a rewrite with entries, for Turn and for BaseHeader.
+const RewriteLevel = 5
+
+type phase uint8
+
+const (
+	phaseBegin phase = iota
+	phaseEntries
+	phaseGroups
+	phaseDone
+)
+
+// Done reports whether all steps have been taken.
+func (r Rewrite) Done() bool { return r.phase == phaseDone }
+
+// step collects the events of one step.
+type step struct {
+	events []Event
+	budget int
+}
+
+func (b *step) add(e Event) {
+	b.events = append(b.events, e)
+	b.budget -= e.Size()
+}
+
+func (b *step) full() bool { return b.budget <= 0 || len(b.events) >= maxStepEvents }
+
+// Step returns the next events, of about budget bytes, and the progress once they are in the log. They must be
+// appended in one batch, on the condition that s is current, and must not be applied. fields returns the fields of
+// an entry; the step ends early and is invalid if it returns nil.
+func (r Rewrite) Step(s *Stream, budget int, fields func(*Entry) []byte) (Rewrite, []Event) {
 	if !s.Exists {
-		return nil
+		r.phase = phaseDone
+		return r, nil
 	}
-	events = append(events, SetLast(s.Last, s.Deleted, s.Added))
-	for _, name := range slices.Sorted(maps.Keys(s.groups)) {
-		g := s.groups[name]
-		events = append(events, SetGroup(name, g.Last, g.Read))
-		for _, consumer := range slices.Sorted(maps.Keys(g.consumers)) {
-			events = append(events, AddConsumer(name, consumer, g.consumers[consumer].Seen))
+	b, first := step{budget: budget}, r.phase == phaseBegin
+	metadata := SetLast(s.Last, s.Deleted, s.Added)
+	if first {
+		// The IDs of entries written through other protocols depend on the last ID, so it comes first.
+		b.add(metadata)
+		if r.phase = phaseGroups; r.Entries {
+			b.add(Event{Name: beginRewrite, Args: [][]byte{text(r.Token)}})
+			r.phase, r.last = phaseEntries, s.Last
 		}
-		var list []Claim
-		var of Pending
-		end := func() {
-			if len(list) > 0 {
-				events = append(events, Assign(name, of.Consumer, of.Delivered, list))
-				list = nil
-			}
-		}
-		g.EachPending(ID{}, MaxID, func(id ID, p *Pending) bool {
-			if p.Consumer != of.Consumer || p.Delivered != of.Delivered || len(list) == maxClaims {
-				end()
-				of = *p
-			}
-			list = append(list, Claim{id, p.Count})
-			return true
-		})
-		end()
 	}
-	return events
+	if r.phase == phaseEntries && !b.full() {
+		r.copyEntries(s, &b, fields)
+		if r.phase == phaseGroups && !first {
+			b.add(metadata) // a reader that lacked entries has missed their deletion
+		}
+	}
+	if r.phase == phaseGroups {
+		r.copyGroups(s, &b)
+	}
+	switch {
+	case !r.Done() || !r.Entries:
+	case first:
+		// One event replaces the first three and the end marker, which matters for many small streams.
+		b.events = b.events[2:]
+		b.events[0] = Event{Name: snapshot, Args: append(metadata.Args, number(int64(len(b.events)-1)))}
+	default:
+		b.add(Event{Name: endRewrite, Args: [][]byte{text(r.Token)}})
+	}
+	return r, b.events
+}
+
+// copyEntries adds a clear event for a range of IDs and a copy of each entry in that range.
+func (r *Rewrite) copyEntries(s *Stream, b *step, fields func(*Entry) []byte) {
+	at, from, to := len(b.events), r.next, r.last
+	b.add(Event{Name: clearRange})
+	r.phase, r.next = phaseGroups, ID{}
+	s.Each(from, to, func(id ID, e *Entry) bool {
+		if len(b.events) > at+1 && (b.full() || len(e.Fields)+int(e.evictedBytes) > b.budget) {
+			r.phase, r.next = phaseEntries, id
+			return false
+		}
+		f := fields(e)
+		b.add(Event{Name: copyEntry, ID: id, Fields: f})
+		return f != nil
+	})
+	if r.phase == phaseEntries {
+		to, _ = r.next.Before()
+	}
+	b.events[at].Args = ids(nil, []ID{from, to})
+}
+
+func (r *Rewrite) copyGroups(s *Stream, b *step) {
+	for _, name := range namesFrom(s.groups, r.group) {
+		if name != r.group {
+			r.group, r.consumer, r.next = name, "", ID{}
+		}
+		if b.full() || !r.copyGroup(s.groups[name], b) {
+			return
+		}
+	}
+	r.phase = phaseDone
+}
+
+// copyGroup continues to restate the group r.group, and reports whether it is complete.
+func (r *Rewrite) copyGroup(g *Group, b *step) (complete bool) {
+	b.add(SetGroup(r.group, g.Last, g.Read))
+	before := len(b.events)
+	full := func() bool { return len(b.events) > before && b.full() }
+	for _, name := range namesFrom(g.consumers, r.consumer) {
+		if full() {
+			return false
+		}
+		c := g.consumers[name]
+		b.add(AddConsumer(r.group, name, c.Seen))
+		if c.Active != 0 {
+			b.add(Activate(r.group, name, c.Active))
+		}
+		r.consumer = name + "\x00"
+	}
+	var claims []Claim
+	var owner Pending
+	flush := func() {
+		if len(claims) > 0 {
+			b.add(Assign(r.group, owner.Consumer, owner.Delivered, claims))
+			claims = claims[:0]
+		}
+	}
+	complete = true
+	g.EachPending(r.next, MaxID, func(id ID, p *Pending) bool {
+		if p.Consumer != owner.Consumer || p.Delivered != owner.Delivered || len(claims) == maxClaims {
+			if flush(); full() {
+				r.next, complete = id, false
+				return false
+			}
+			owner = *p
+		}
+		claims = append(claims, Claim{id, p.Count})
+		return true
+	})
+	flush()
+	return complete
+}
+
+// namesFrom returns the keys of m that are not less than first, in order.
+func namesFrom[T any](m map[string]T, first string) []string {
+	names := slices.Sorted(maps.Keys(m))
+	i, _ := slices.BinarySearch(names, first)
+	return names[i:]
 }

@@ -135,6 +135,9 @@ func Acknowledge(group string, list []ID) Event {
 
 // Record encodes the event as a log record with the given key.
 func (e *Event) Record(key []byte, now time.Time) record.Record {
+	if e.Name == copyEntry {
+		return e.copyRecord(key, now)
+	}
 	r := record.Record{Key: key, Time: now, Value: e.Fields}
 	name := []byte(e.Name)
 	if e.Name == "" {

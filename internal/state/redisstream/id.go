@@ -58,10 +58,7 @@ func ParseID(b []byte, seq uint64) (id ID, ok bool) {
 }
 
 func unsigned(b []byte) (uint64, bool) {
-	if len(b) == 0 || b[0] == '+' {
-		return 0, false
-	}
-	n, err := strconv.ParseUint(string(b), 10, 64)
+	n, err := strconv.ParseUint(string(bytes.TrimPrefix(b, []byte{'+'})), 10, 64)
 	return n, err == nil
 }
 

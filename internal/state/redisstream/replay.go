@@ -9,47 +9,89 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// Replay applies and commits one record of the stream's key, given its version and append time.
-func (s *Stream) Replay(r *record.Record, at keyindex.Version, appended time.Time) {
-	defer s.Commit()
-	name, marked := []byte(nil), false
+// Names of the events that require RewriteLevel, each with its arguments. Only Replay applies them.
+const (
+	snapshot     = "snapshot"  // as setLast, then the number of following records that complete the state
+	beginRewrite = "rewrite"   // token
+	clearRange   = "clear"     // first ID, last ID
+	copyEntry    = "copy"      // stored like an entry, with the ID in copyHeader
+	endRewrite   = "rewritten" // token
+	turn         = "turn"      // no arguments
+)
+
+// copyHeader holds the ID of a copied entry, in the form that Header has for the original.
+const copyHeader = "redis-stream-id"
+
+// BaseHeader holds the version of an earlier record of the key from which a replay can start. It is only a hint:
+// versions change when a backup is restored into a running cluster.
+const BaseHeader = "redis-stream-base"
+
+// Turn returns an event by which a writer that keeps losing races asks the others to let it append next.
+func Turn() Event { return Event{Name: turn} }
+
+// recordOverhead estimates the bytes that a record takes in the log besides its key and value.
+const recordOverhead = 48
+
+// Size estimates the bytes that the event takes in the log, without its key.
+func (e *Event) Size() int {
+	const argumentOverhead = 6
+	size := recordOverhead + len(e.Fields)
+	for _, arg := range e.Args {
+		size += argumentOverhead + len(arg)
+	}
+	return size
+}
+
+// copyRecord encodes the copy of an entry.
+func (e *Event) copyRecord(key []byte, now time.Time) record.Record {
+	original := Add(e.ID, e.Fields)
+	r := original.Record(key, now)
+	r.Headers = []record.Header{{Key: Header, Value: text(copyEntry)}, {Key: copyHeader, Value: r.Headers[0].Value}}
+	return r
+}
+
+// HeaderOf returns the last value of a record's header, and reports whether the record has that header.
+func HeaderOf(r *record.Record, name string) (value []byte, ok bool) {
 	for _, h := range r.Headers {
-		if h.Key == Header {
-			name, marked = h.Value, true
+		if h.Key == name {
+			value, ok = h.Value, true
 		}
 	}
-	if !marked && r.Deleted {
-		name, marked = []byte(drop), true
-	}
-	if !marked {
-		s.addForeign(r, at, appended)
-		return
-	}
-	whole, fields := bytes.CutSuffix(name, []byte{'*'})
-	if id, ok := ParseID(whole, 0); ok && len(whole) > 0 {
-		e := Add(id, FieldsOf(r.Value, !fields))
-		s.Apply(&e, at)
-		return
-	}
-	if args, ok := ParseStrings(r.Value); ok || r.Deleted {
-		s.Apply(&Event{Name: string(name), Args: args}, at)
-	}
+	return value, ok
 }
 
-// FieldsOf returns the encoded fields of an entry from its record's value. If plain is set, the value becomes
-// the only field; otherwise it already is the encoding.
-func FieldsOf(value []byte, plain bool) []byte {
-	if plain {
-		return AppendStrings(nil, []byte(valueField), value)
+// Decode returns the event of a record. The fields of an entry are a copy, but arguments point into the record. An
+// entry that was written through another protocol has the ID that it gets unless the stream's last ID is as high.
+// ok is false for a malformed event.
+func Decode(r *record.Record, appended time.Time) (e Event, ok bool) {
+	name, marked := HeaderOf(r, Header)
+	switch {
+	case !marked && r.Deleted:
+		return Drop(), true
+	case !marked:
+		return decodeForeign(r, appended), true
+	case string(name) == copyEntry:
+		e.Name = copyEntry
+		name, _ = HeaderOf(r, copyHeader)
 	}
-	return value
+	whole, encoded := bytes.CutSuffix(name, []byte{'*'})
+	if e.ID, ok = ParseID(whole, 0); ok {
+		if encoded {
+			e.Fields = append([]byte{}, r.Value...)
+		} else {
+			e.Fields = AppendStrings(nil, text(valueField), r.Value)
+		}
+		return e, true
+	}
+	args, ok := ParseStrings(r.Value)
+	return Event{Name: string(name), Args: args}, (ok || r.Deleted) && e.Name == "" && len(name) > 0
 }
 
-// addForeign adds a record written through another protocol as an entry. Its value and headers become the
+// decodeForeign converts a record written through another protocol to an entry. Its value and headers become the
 // fields, and its append time determines the ID.
-func (s *Stream) addForeign(r *record.Record, at keyindex.Version, appended time.Time) {
+func decodeForeign(r *record.Record, appended time.Time) Event {
 	id := ID{Ms: uint64(max(appended.UnixMilli(), 0))}
-	fields := [][]byte{[]byte(valueField), r.Value}
+	fields := [][]byte{text(valueField), r.Value}
 	for _, h := range r.Headers {
 		if h.Key == TimeHeader {
 			if ms, err := strconv.ParseUint(string(h.Value), 10, 64); err == nil {
@@ -59,10 +101,75 @@ func (s *Stream) addForeign(r *record.Record, at keyindex.Version, appended time
 		}
 		fields = append(fields, []byte(h.Key), h.Value)
 	}
-	if id.Compare(s.Last) <= 0 {
-		id, _ = s.Last.Next()
+	return Event{ID: id, Fields: AppendStrings(nil, fields...), foreign: true}
+}
+
+// ConcernsGroup reports whether the value of Header names an event that a consumer group depends on.
+func ConcernsGroup(name []byte) bool {
+	switch string(name) {
+	case setGroup, addConsumer, deliver, deliverNoAck, assign:
+		return true
 	}
-	e := Add(id, AppendStrings(nil, fields...))
-	e.foreign = true
-	s.Apply(&e, at)
+	return false
+}
+
+// Replay applies and commits one record of the stream's key, given its version and append time. It returns the
+// record's event, which is empty if the record is malformed.
+func (s *Stream) Replay(r *record.Record, at keyindex.Version, appended time.Time) Event {
+	e, ok := Decode(r, appended)
+	if !ok {
+		return Event{}
+	}
+	a := arguments{list: e.Args, ok: true}
+	switch e.Name {
+	case snapshot:
+		*s = Stream{Exists: true, Last: a.id(), Deleted: a.id(), Added: uint64(a.int())}
+	case beginRewrite:
+		// A reader that started after the beginning of the log may have given an entry too high an ID.
+		if from, ok := s.Last.Next(); ok {
+			s.clear(from, MaxID)
+		}
+	case clearRange:
+		if from, to := a.id(), a.id(); a.ok {
+			s.clear(from, to)
+		}
+	case copyEntry:
+		s.clear(e.ID, e.ID)
+		s.entries.put(e.ID, Entry{At: at, Fields: e.Fields})
+		if s.bytes += len(e.Fields); e.ID.Compare(s.evictedTo) < 0 {
+			s.evictedTo = e.ID
+		}
+	case endRewrite, turn:
+	default:
+		if e.foreign && e.ID.Compare(s.Last) <= 0 {
+			e.ID, _ = s.Last.Next()
+		}
+		s.Apply(&e, at)
+	}
+	s.Commit()
+	return e
+}
+
+// clear removes the entries with IDs in [from, to]. It cannot be rolled back.
+func (s *Stream) clear(from, to ID) {
+	for found := true; found; {
+		found = false
+		s.Each(from, to, func(id ID, _ *Entry) bool {
+			from, found = id, true
+			return false
+		})
+		if found {
+			e, _ := s.entries.remove(from)
+			s.bytes -= len(e.Fields)
+		}
+	}
+}
+
+// Appended records the version that a committed event has in the log.
+func (s *Stream) Appended(e *Event, at keyindex.Version) {
+	if e.Name == "" || e.Name == copyEntry {
+		if entry := s.Entry(e.ID); entry != nil {
+			entry.At = at
+		}
+	}
 }

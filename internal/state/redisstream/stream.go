@@ -38,19 +38,19 @@ type Entry struct {
 	// Fields holds the field names and values as encoded by AppendStrings. It is nil if they were evicted and
 	// must be read from the log.
 	Fields []byte
-	// Plain is set if the entry's only field is "value", whose content is stored unencoded as the record's
-	// value.
-	Plain bool
-	// foreign is set if the record was written through another protocol, so that its headers are fields too.
-	foreign bool
+	// evictedBytes is the length that Fields had when it was evicted.
+	evictedBytes uint32
 }
 
-// Size estimates the stream's memory use in bytes.
-func (s *Stream) Size() int64 {
-	const entry, pending, group = 72, 80, 1000
-	n := s.bytes + s.entries.len()*entry
+// Size estimates the heap memory that the stream refers to, in bytes.
+func (s *Stream) Size() int64 { return int64(s.bytes+s.bytes/8) + s.IndexSize() }
+
+// IndexSize estimates the part of Size that EvictFields cannot free.
+func (s *Stream) IndexSize() int64 {
+	const entry, pending, group, consumer = 80, 80, 500, 120
+	n := s.entries.len()*entry + cap(s.undo)*8
 	for _, g := range s.groups {
-		n += group + g.pending.len()*pending
+		n += group + g.pending.len()*pending + len(g.consumers)*consumer
 	}
 	return int64(n)
 }
@@ -80,7 +80,10 @@ func (s *Stream) EachReverse(from, to ID, f func(ID, *Entry) bool) {
 
 // Commit makes all applied events final.
 func (s *Stream) Commit() {
-	clear(s.undo)
+	const maxIdleUndoSteps = 1024
+	if clear(s.undo); cap(s.undo) > maxIdleUndoSteps {
+		s.undo = nil
+	}
 	s.undo, s.addUndoLen = s.undo[:0], 0
 }
 
@@ -100,10 +103,8 @@ func (s *Stream) EvictFields(limit int) {
 		return
 	}
 	s.Each(s.evictedTo, MaxID, func(id ID, e *Entry) bool {
-		if e.foreign && !e.Plain {
-			return true // fields from headers cannot be rebuilt from the record's value
-		}
 		s.bytes -= len(e.Fields)
+		e.evictedBytes += uint32(len(e.Fields))
 		e.Fields, s.evictedTo = nil, id
 		return s.bytes > limit/2
 	})

@@ -18,7 +18,7 @@ func show(s *Stream) string {
 	var b strings.Builder
 	fmt.Fprintln(&b, s.Exists, s.Last, s.Deleted, s.Added, s.Len(), s.bytes)
 	s.Each(ID{}, MaxID, func(id ID, e *Entry) bool {
-		fmt.Fprintf(&b, "%v %q %v\n", id, e.Fields, e.Plain)
+		fmt.Fprintf(&b, "%v %q\n", id, e.Fields)
 		return true
 	})
 	for _, name := range slices.Sorted(maps.Keys(s.groups)) {
@@ -116,7 +116,8 @@ func TestCheckpointRebuildsGroups(t *testing.T) {
 			s.Apply(&e, keyindex.Version{})
 		}
 		before := show(&s)
-		for _, e := range s.Checkpoint() {
+		_, events := Rewrite{}.Step(&s, 1<<20, nil)
+		for _, e := range events {
 			s.Apply(&e, keyindex.Version{})
 			late.Apply(&e, keyindex.Version{})
 		}
@@ -141,7 +142,7 @@ func TestForeignRecordBecomesEntry(t *testing.T) {
 	for range 2 {
 		s.Replay(&r, keyindex.Version{Epoch: 1}, time.UnixMilli(7))
 	}
-	if got, want := show(&s), "7-0 \"*2\\r\\n$5\\r\\nvalue\\r\\n$1\\r\\nx\\r\\n\" true\n7-1"; !strings.Contains(got, want) {
+	if got, want := show(&s), "7-0 \"*2\\r\\n$5\\r\\nvalue\\r\\n$1\\r\\nx\\r\\n\"\n7-1"; !strings.Contains(got, want) {
 		t.Errorf("got %s", got)
 	}
 }

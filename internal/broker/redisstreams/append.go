@@ -1,0 +1,104 @@
+package redisstreams
+
+import (
+	"context"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/redisstream"
+	"github.com/quirelog/quire/record"
+)
+
+// append writes events to the log on the condition that the stream has not changed. On success it commits them in
+// the state and wakes blocked readers if necessary. On failure it rolls the state back.
+func (q *Queue) append(events []redisstream.Event) error {
+	version := q.history.Version.String()
+	last, err := q.produce(events, leader.Condition{IfAbsent: version == "", IfVersion: version})
+	if err != nil {
+		q.state.Rollback()
+		return err
+	}
+	q.state.Commit()
+	wakes, onlyEntries := false, true
+	for i := range events {
+		e, at := &events[i], keyindex.Version{Epoch: last.Epoch, Offset: last.Offset - ident.Offset(len(events)-1-i)}
+		q.state.Appended(e, at)
+		q.history.Add(e, at)
+		wakes, onlyEntries = wakes || e.Wakes(), onlyEntries && e.Name == ""
+	}
+	q.log.appended.Add(uint64(sizeOf(events) + len(events)*len(q.key)))
+	if !onlyEntries {
+		q.log.changed.Store(true)
+	}
+	if wakes {
+		q.wakeReaders()
+	}
+	return nil
+}
+
+// produce appends events as one idempotent batch and returns the version of the last.
+func (q *Queue) produce(events []redisstream.Event, condition leader.Condition) (keyindex.Version, error) {
+	s := q.store
+	by, as := s.sequencer.next(uint64(len(events)))
+	defer s.sequencer.complete(by, as.First)
+	b := batch.Acquire(batch.Options{Producer: as})
+	defer b.Release()
+	now := time.Now()
+	for i := range events {
+		r := events[i].Record(q.key, now)
+		if i == len(events)-1 && !r.Deleted {
+			if base := q.history.BaseAfter(events); base != (keyindex.Version{}) && s.mayRewrite(q.log.topic) {
+				r.Headers = append(r.Headers, record.Header{Key: redisstream.BaseHeader, Value: []byte(base.String())})
+			}
+		}
+		if err := b.AddSequenced(&r, as.First+uint64(i)); err != nil {
+			return keyindex.Version{}, leader.InvalidBatch(err)
+		}
+	}
+	type response struct {
+		version keyindex.Version
+		err     error
+	}
+	done := make(chan response, 1)
+	s.broker.BatchWrites(func() {
+		s.broker.Produce(topics.ProduceRequest{Topic: q.topic, Batch: b.Finish(), If: condition},
+			func(res leader.Result, err error) { done <- response{res.Version, err} })
+	})
+	res := <-done
+	return res.version, res.err
+}
+
+// A broker that always has an append in flight wins every race against one that must catch up first. So a broker that
+// has lost maxLostRaces in a row appends a turn without a condition. That fails the next append of the others, which
+// then wait until the stream changes again, or for maxYieldTime.
+const (
+	maxLostRaces = 2
+	maxYieldTime = 500 * time.Millisecond
+)
+
+// requestTurn asks the other brokers to let this one append next. A failure only means another race.
+func (q *Queue) requestTurn() {
+	if q.store.broker.Level() >= redisstream.RewriteLevel && q.state.Exists {
+		q.servedTurn, _ = q.produce([]redisstream.Event{redisstream.Turn()}, leader.Condition{})
+	}
+}
+
+// mustYield reports whether another broker has asked to append next.
+func (q *Queue) mustYield() bool { return q.history.Waiting && q.history.Version != q.servedTurn }
+
+// yield waits until another broker has used its turn.
+func (q *Queue) yield(ctx context.Context) {
+	const minPause, maxPause = 200 * time.Microsecond, 10 * time.Millisecond
+	q.servedTurn = q.history.Version
+	for began := time.Now(); time.Since(began) < maxYieldTime; {
+		tasks.Pause(ctx, min(minPause+time.Since(began)/4, maxPause))
+		if _, current, _ := q.current(ctx); !current {
+			return
+		}
+	}
+}

@@ -1,0 +1,189 @@
+package redisstreams
+
+import (
+	"context"
+	"errors"
+
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/redisstream"
+	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
+)
+
+// current reports whether the state matches the log, and returns the version of the stream's newest record. The
+// version is zero if there is no such record, and may be zero if that record deletes the stream.
+func (q *Queue) current(ctx context.Context) (newest keyindex.Version, current bool, err error) {
+	version, ok := q.store.broker.TryVersion(q.topic, q.key)
+	if !ok {
+		v, err := q.store.broker.ReadKey(ctx, kv.KeyRead{Topic: q.topic, Key: q.key})
+		if err != nil {
+			return newest, false, err
+		}
+		if !v.Found {
+			return newest, !q.state.Exists, nil // the stream never existed or was deleted
+		}
+		version = v.Version
+	}
+	if version != "" {
+		newest, err = keyindex.ParseVersion(version)
+	}
+	return newest, err == nil && newest == q.history.Version, err
+}
+
+// reset discards the state, so that the next load rebuilds it from the log.
+func (q *Queue) reset() {
+	q.state, q.history, q.loaded, q.hinted = redisstream.Stream{}, redisstream.History{}, false, false
+}
+
+// load brings the state up to date unless it is already loaded. stale is set if the state has just been found to
+// differ from the log.
+func (q *Queue) load(ctx context.Context, stale bool) error {
+	if q.loaded {
+		return nil
+	}
+	t, err := q.store.broker.Lookup(q.topic)
+	if err != nil {
+		return err
+	}
+	before := q.history.Version
+	if q.log == nil || q.log.topic.ID() != t.ID() { // a recreated topic must not inherit the state of the deleted one
+		q.log = q.store.logOf(t)
+		q.reset()
+	}
+	// A new stream needs no replay. On a broker other than the leader a deleted stream looks the same, but an append
+	// must name the version of its last record, which only a replay finds.
+	var start keyindex.Version
+	if q.history.Version == start {
+		newest, current, err := q.current(ctx)
+		if q.loaded = current && !stale; q.loaded || err != nil {
+			return err
+		}
+		start = q.findBase(ctx, newest)
+	}
+	if err := q.catchUp(ctx, start); err != nil {
+		return err
+	}
+	if q.history.Version == (keyindex.Version{}) {
+		// The leader's index may still list a record that was trimmed. Reading the record corrects that.
+		if _, err := q.store.Exists(ctx, q.topic, q.key); err != nil {
+			return err
+		}
+	}
+	if q.loaded = true; q.history.Version != before {
+		q.wakeReaders()
+	}
+	return nil
+}
+
+// findBase returns the version at which a replay can probably start, given the version of the newest record. It
+// returns zero if the replay must start at the beginning.
+func (q *Queue) findBase(ctx context.Context, newest keyindex.Version) (base keyindex.Version) {
+	if newest == base || !q.log.topic.Info().HoldsRedisStreams() {
+		return base
+	}
+	// A lasting error is reported by the replay.
+	_, _ = q.fetch(ctx, logreader.StartAtVersion(q.key, newest), 1, func(r *record.Record, at keyindex.Version) error {
+		if hint, ok := redisstream.HeaderOf(r, redisstream.BaseHeader); ok {
+			base, _ = keyindex.ParseVersion(string(hint))
+		} else if r.Deleted {
+			base = at
+		}
+		return nil
+	})
+	return base
+}
+
+// errRestart means that a replay has missed records and must start again at the beginning of the log.
+var errRestart = errors.New("records were trimmed during the replay")
+
+// catchUp replays the records that the state lacks. If the state is empty and hint is not zero, it tries to start
+// there.
+func (q *Queue) catchUp(ctx context.Context, hint keyindex.Version) error {
+	var from logreader.Start
+	switch {
+	case q.history.Version != keyindex.Version{}:
+		from = logreader.StartAtVersion(q.key, q.history.Version)
+	case hint != keyindex.Version{}:
+		from, q.hinted = logreader.StartAtVersion(q.key, hint), true
+	}
+	for gaps := map[string]bool{}; ; from = (logreader.Start{}) {
+		err := q.replay(ctx, from, gaps)
+		invalid := from.Kind == logreader.StartVersion && status.CodeOf(err) == status.CursorInvalid
+		// A replay from a hint is complete only if it has seen a deletion or a whole rewrite.
+		if invalid || errors.Is(err, errRestart) || err == nil && q.hinted && q.history.Base == (keyindex.Version{}) {
+			q.reset()
+			continue
+		}
+		q.hinted = q.hinted && err != nil && q.history.Version != keyindex.Version{}
+		return err
+	}
+}
+
+// replay applies the records from a position to the end of the log. If the state is not empty, the first of them must
+// be the last that it has applied: trimming removes the oldest records first, so that proves that none was missed. gaps
+// holds the gaps that have already caused a restart and are evidently permanent.
+func (q *Queue) replay(ctx context.Context, from logreader.Start, gaps map[string]bool) error {
+	connected := q.history.Version == keyindex.Version{}
+	for {
+		empty := q.history.Version == keyindex.Version{}
+		d, err := q.fetch(ctx, from, 0, func(r *record.Record, at keyindex.Version) error {
+			if !connected {
+				if connected = at == q.history.Version; !connected {
+					return errRestart
+				}
+				return nil
+			}
+			e := q.state.Replay(r, at, r.AppendTime)
+			q.history.Add(&e, at)
+			return nil
+		})
+		q.account()
+		switch {
+		case d.Gap != nil && d.Gap.Reason == logreader.GapRetention && !empty && !gaps[d.Start]:
+			gaps[d.Start] = true
+			q.reset() // also if the fetch has failed, because the gap is not reported again
+			return errRestart
+		case err != nil:
+			return err
+		case d.AtEnd && !connected:
+			return errRestart
+		case d.AtEnd:
+			return nil
+		}
+		from = logreader.Start{Kind: logreader.StartCursor, Cursor: d.Cursor}
+	}
+}
+
+// fetchBytes limits the size of one fetch.
+const fetchBytes = 1 << 20
+
+// fetch reads up to maxRecords of the stream's records, or the default number if that is 0, and calls f for each. The
+// record is valid only during the call. The returned delivery has been released.
+func (q *Queue) fetch(ctx context.Context, from logreader.Start, maxRecords int, f func(*record.Record, keyindex.Version) error,
+) (logreader.Delivery, error) {
+	if err := q.store.replays.Acquire(ctx, 1); err != nil {
+		return logreader.Delivery{}, status.New(status.Overloaded, "too many streams are being loaded: %w", err)
+	}
+	defer q.store.replays.Release(1)
+	return q.store.fetch(ctx, logreader.FetchRequest{
+		Topic: q.topic, Start: from, Filter: logreader.Filter{Key: q.key}, MaxRecords: maxRecords, MaxBytes: fetchBytes,
+	}, f)
+}
+
+func (s *Store) fetch(ctx context.Context, req logreader.FetchRequest, f func(*record.Record, keyindex.Version) error,
+) (logreader.Delivery, error) {
+	d, err := s.broker.Fetch(ctx, req)
+	if err != nil {
+		return d, err
+	}
+	defer d.Release()
+	var r batch.Reader
+	var rec record.Record
+	return d, d.Each(&r, func(v *batch.View, _ int) error {
+		rec = v.Shared()
+		return f(&rec, keyindex.VersionOf(r.Header(), v))
+	})
+}

@@ -1,0 +1,201 @@
+package redisstreams
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/redisstream"
+	"github.com/quirelog/quire/status"
+)
+
+// Queue holds the waiting operations and the cached state of one stream. Operations that arrive while a write is in
+// flight are applied together and written as one batch.
+type Queue struct {
+	store *Store
+	topic string
+	key   []byte
+
+	mu      sync.Mutex
+	waiting []Op
+	running bool
+	used    time.Time
+	// readers has the wake-up channel of each blocked reader, and unfollow stops following the log for them.
+	readers  map[chan<- struct{}]struct{}
+	unfollow func()
+
+	// The following fields belong to the goroutine that runs the queue.
+	log     *logState
+	state   redisstream.Stream
+	history redisstream.History
+	// loaded is cleared when the state may lag behind the log. hinted is set during a replay that started at the
+	// version in redisstream.BaseHeader.
+	loaded, hinted bool
+	// size is the queue's share of Store.bytes.
+	size int64
+	// servedTurn is the last redisstream.Turn for which this broker need not wait, or no longer.
+	servedTurn keyindex.Version
+	// lastCheckpoint and checkpointLogBytes are the time and logState.appended at the last checkpoint.
+	lastCheckpoint     time.Time
+	checkpointLogBytes uint64
+}
+
+func (q *Queue) name() streamName { return streamName{q.topic, string(q.key)} }
+
+// Run runs operations until the queue is empty.
+func (q *Queue) Run() {
+	for q.runWaiting() {
+	}
+}
+
+// RunOnce runs the waiting operations on the calling goroutine and leaves later ones to a new goroutine.
+func (q *Queue) RunOnce() {
+	if q.runWaiting() {
+		go q.Run()
+	}
+}
+
+// contentionTimeout is how long operations are retried while other brokers change the stream. The last attempt may
+// take as long again.
+const contentionTimeout = 10 * time.Second
+
+// runWaiting runs the waiting operations and reports whether more have arrived since.
+func (q *Queue) runWaiting() (more bool) {
+	until := time.Now().Add(contentionTimeout)
+	q.mu.Lock()
+	ops := q.waiting
+	q.waiting = nil
+	q.mu.Unlock()
+	for len(ops) > 0 {
+		results, err := q.round(ops, until)
+		q.account()
+		if err == nil {
+			q.scheduleRewrite()
+		}
+		for i, r := range results {
+			if err != nil {
+				r = result{err: err}
+			}
+			ops[i].Done(r.changed, r.err)
+		}
+		ops = ops[len(results):]
+	}
+	q.mu.Lock()
+	more = len(q.waiting) > 0
+	q.running, q.used = more, time.Now()
+	q.mu.Unlock()
+	if !more {
+		q.store.release(q)
+	}
+	return more
+}
+
+// result is the outcome of one operation, provided that its round succeeds.
+type result struct {
+	changed bool
+	err     error
+}
+
+// errContended reports that an operation was not applied. It is retryable.
+var errContended = status.New(status.Overloaded, "other brokers kept changing the stream, and the command was not applied")
+
+// round runs operations until they fill a batch. It returns a result for each of the first operations, which are
+// complete; an error applies to all of these.
+//
+// The operations run against the state in memory, which may be stale. The log then confirms the result: writes are
+// appended on the condition that the stream has not changed, and reads compare versions. If the state was stale, it
+// is brought up to date and the operations run again, up to the time until.
+func (q *Queue) round(ops []Op, until time.Time) ([]result, error) {
+	ctx, cancel := context.WithDeadline(context.Background(), until.Add(contentionTimeout))
+	defer cancel()
+	// floor is a version that the stream had after the operations arrived. A state that includes it is fresh enough
+	// for reads, even if other brokers have appended more since.
+	var floor keyindex.Version
+	for stale, lostRaces := false, 0; ; stale = true {
+		if err := q.load(ctx, stale); err != nil {
+			q.wakeReaders() // blocked readers may have missed an entry, so make them read again
+			return make([]result, len(ops)), err
+		}
+		results, events, outdated := q.apply(ctx, ops)
+		switch {
+		case outdated:
+			q.reset()
+		case len(events) > 0 && q.mustYield():
+			q.state.Rollback()
+			q.yield(ctx)
+		case len(events) > 0:
+			err := q.append(events)
+			switch code := status.CodeOf(err); {
+			case err == nil:
+				return results, nil
+			case len(results) > 1 && (code == status.BatchTooLarge || code == status.RecordTooLarge):
+				ops = ops[:len(results)/2] // bisect, so that only the oversized operation fails
+				continue
+			case code != status.ConditionFailed:
+				q.loaded = false
+				return results, err
+			}
+			if lostRaces++; lostRaces >= maxLostRaces {
+				q.requestTurn()
+			}
+		case floor != keyindex.Version{} && q.history.Version.Compare(floor) >= 0:
+			return results, nil
+		default:
+			var current bool
+			var err error
+			if floor, current, err = q.current(ctx); err != nil {
+				q.wakeReaders()
+			}
+			if current || err != nil {
+				return results, err
+			}
+		}
+		if q.loaded = false; stale && time.Now().After(until) {
+			return results, errContended
+		}
+	}
+}
+
+// maxEvents and maxEventBytes limit the batch that one round appends.
+const (
+	maxEvents     = 4096
+	maxEventBytes = 4 << 20
+)
+
+// apply runs operations against the state in memory until their events fill a batch. outdated is set if the state
+// refers to records that have left the log.
+func (q *Queue) apply(ctx context.Context, ops []Op) (results []result, events []redisstream.Event, outdated bool) {
+	n := min(len(ops), maxEvents)
+	t := &Txn{Stream: &q.state, Now: int64(q.store.broker.Now()) / 1_000, ctx: ctx, queue: q, events: make([]redisstream.Event, 0, n)}
+	if q.history.Waiting && !q.state.Exists {
+		t.Emit(redisstream.Drop()) // a turn that followed a deletion makes the key look like a stream
+	}
+	results = make([]result, 0, n)
+	for size := 0; len(results) < n && len(t.events) < maxEvents && size < maxEventBytes; {
+		before := len(t.events)
+		t.Fault = nil
+		ops[len(results)].Run(t)
+		if errors.Is(t.Fault, errOutdated) {
+			return append(results, result{}), nil, true
+		}
+		if t.Fault != nil && len(t.events) > before {
+			// Events can only be rolled back together, so the earlier operations run again without this one.
+			if q.state.Rollback(); len(results) > 0 {
+				return q.apply(ctx, ops[:len(results)])
+			}
+			return append(results, result{err: t.Fault}), nil, false
+		}
+		size += sizeOf(t.events[before:])
+		results = append(results, result{len(t.events) > before, t.Fault})
+	}
+	return results, t.events, false
+}
+
+func sizeOf(events []redisstream.Event) (size int) {
+	for i := range events {
+		size += events[i].Size()
+	}
+	return size
+}

@@ -1,0 +1,240 @@
+package redisstreams
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/durablestream"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/redisstream"
+	"github.com/quirelog/quire/record"
+)
+
+// All streams of a tenant share one log, and a log can only lose its oldest segments. Space is reclaimed in four steps:
+//
+//  1. A survey estimates how much of the log is dead. The other steps run only if that is more than half, so each
+//     byte that is copied frees at least one more.
+//  2. The open segments are sealed. The catalog entry that shows this is the cut.
+//  3. Each stream is rewritten, unless it needs no records before the cut.
+//  4. The segments before the cut are trimmed.
+//
+// Only the last step deletes anything, and only what the same broker has just made redundant. So no progress is stored:
+// after a crash the work starts again, and several brokers may do it at once.
+
+const (
+	// reclaimInterval is how often the topics are checked. It is also the time that readers of the log have between a
+	// rewrite and the trim.
+	reclaimInterval = 5 * time.Second
+	// minReclaimBytes is the size below which a topic is left alone.
+	minReclaimBytes = 1 << 20
+	// A survey reads the whole log. The next one waits for a multiple of the time that this took, which is larger if
+	// this broker has only added entries.
+	surveyPauseFactor, idleSurveyPauseFactor = 20, 200
+	// standbyDelay gives the leader of the topic's first range the chance to do the work. It is also the pause after
+	// a failure.
+	standbyDelay          = time.Minute
+	maxConcurrentRewrites = 16
+)
+
+type reclaimState struct {
+	// cut, if not nil, shows the segments that are redundant and wait to be trimmed.
+	cut *catalog.Topic
+	// surveyedBytes is the size of the topic at the last survey that found no work.
+	surveyedBytes uint64
+	// surveyed is when the last survey ended, and surveyTime is how long it took.
+	surveyed   time.Time
+	surveyTime time.Duration
+	retryAt    time.Time
+}
+
+func (s *Store) runReclaimer() {
+	for ; s.ctx.Err() == nil; tasks.Pause(s.ctx, reclaimInterval) {
+		for _, t := range s.broker.AllTopics() {
+			if t.Info().HoldsRedisStreams() || slices.Contains(s.cfg.Topics, t.Name()) && t.Info().Settings.KeyIndex {
+				s.logOf(t)
+			}
+		}
+		s.logs.Range(func(id, value any) bool {
+			if l := value.(*logState); l.topic.Gone() {
+				s.logs.Delete(id)
+			} else if err := s.reclaim(l); err != nil && s.ctx.Err() == nil {
+				l.retryAt = time.Now().Add(standbyDelay)
+				s.cfg.Log.Warn("failed to reclaim the space of Redis streams", "topic", l.topic.Name(), "err", err)
+			}
+			return s.ctx.Err() == nil
+		})
+	}
+}
+
+// reclaim takes the steps that are due for a topic.
+func (s *Store) reclaim(l *logState) error {
+	t := l.topic
+	if !s.mayRewrite(t) || time.Now().Before(l.retryAt) {
+		return nil
+	}
+	if l.cut != nil {
+		complete, err := t.TrimSealed(s.ctx, l.cut)
+		if complete {
+			l.cut = nil
+		}
+		return err
+	}
+	size := t.Bytes()
+	if !l.surveyIsDue(size) {
+		return nil
+	}
+	began := time.Now()
+	l.changed.Store(false)
+	mostlyDead, err := s.survey(t)
+	l.surveyed, l.surveyTime = time.Now(), time.Since(began)
+	if err == nil && !mostlyDead {
+		l.surveyedBytes = size
+	} else if err == nil {
+		l.cut, err = s.rewriteAll(t)
+	}
+	return err
+}
+
+func (l *logState) surveyIsDue(size uint64) bool {
+	if size < minReclaimBytes || size == l.surveyedBytes && !l.changed.Load() {
+		return false
+	}
+	if l.surveyed.IsZero() {
+		l.surveyed = time.Now()
+	}
+	pause := idleSurveyPauseFactor * l.surveyTime
+	if l.changed.Load() {
+		pause = surveyPauseFactor * l.surveyTime
+	}
+	if !l.topic.ActiveRanges()[0].RemoteLeader().IsZero() {
+		pause += standbyDelay
+	}
+	return time.Since(l.surveyed) >= pause
+}
+
+// rewriteAll seals the open segments and makes all sealed segments redundant. It returns the cut.
+func (s *Store) rewriteAll(t *topics.Topic) (*catalog.Topic, error) {
+	cut, err := t.SealSegments(s.ctx)
+	if err != nil {
+		return nil, err
+	}
+	// seen only saves work, because a stream that has been rewritten is skipped anyway.
+	const maxSeenBytes, seenOverhead = 4 << 20, 48
+	seen, seenBytes := map[string]bool{}, 0
+	rewrites, failed := errgroup.WithContext(s.ctx)
+	rewrites.SetLimit(maxConcurrentRewrites)
+	err = s.scan(t, func(r *record.Record, at keyindex.Version) error {
+		if seen[string(r.Key)] {
+			return nil
+		}
+		if seenBytes += seenOverhead + len(r.Key); seenBytes > maxSeenBytes {
+			seen, seenBytes = map[string]bool{}, 0
+		}
+		seen[string(r.Key)] = true
+		if after := firstVersionAfter(cut, r.Key); at.Compare(after) < 0 {
+			job := rewriteJob{topic: t.Name(), key: bytes.Clone(r.Key), entries: true, after: after}
+			rewrites.Go(func() error { return s.rewrite(job) })
+		}
+		return failed.Err()
+	})
+	if err = cmp.Or(rewrites.Wait(), err); err == nil && t.Info().Settings.Weak() {
+		_, err = t.SealSegments(s.ctx) // the copies were acknowledged before they were durable
+	}
+	if err != nil {
+		return nil, err
+	}
+	return cut, nil
+}
+
+// firstVersionAfter returns a version that is higher than those of the key's records in the sealed segments of cut.
+func firstVersionAfter(cut *catalog.Topic, key []byte) keyindex.Version {
+	at := keyspace.PositionOf(key)
+	open := cut.Ranges[slices.IndexFunc(cut.Ranges, func(r *catalog.Range) bool { return !r.Sealed() && r.KeyRange.Contains(at) })].Open
+	return keyindex.Version{Epoch: open.Epoch, Offset: open.Base}
+}
+
+// survey is a random sample of a log's bytes, each represented by the record that contains it.
+type survey struct {
+	samples []sample
+	// stride is the mean number of bytes between two samples, and skip is the number until the next.
+	stride, skip float64
+}
+
+type sample struct {
+	key   []byte
+	event redisstream.Event
+	at    keyindex.Version
+}
+
+// maxSamples is the size at which a sample is halved.
+const maxSamples = 128
+
+// survey reports whether more than half of a topic's bytes are probably dead.
+func (s *Store) survey(t *topics.Topic) (mostlyDead bool, err error) {
+	x := survey{stride: 1}
+	if err := s.scan(t, x.add); err != nil {
+		return false, err
+	}
+	dead := 0
+	for _, one := range x.samples {
+		var live bool
+		if err := s.do(t.Name(), one.key, func(t *Txn) { live = t.queue.history.IsLive(t.Stream, &one.event, one.at) }); err != nil {
+			return false, err
+		}
+		if !live {
+			dead++
+		}
+	}
+	return 2*dead > len(x.samples), nil
+}
+
+var errOtherData = errors.New("the topic has records without a key or Durable Streams, which a rewrite would not keep")
+
+// scan calls f for each record of a topic. It fails if a record does not belong to a Redis stream.
+func (s *Store) scan(t *topics.Topic, f func(*record.Record, keyindex.Version) error) error {
+	for req := (logreader.FetchRequest{Topic: t.Name(), MaxBytes: fetchBytes}); ; {
+		d, err := s.fetch(s.ctx, req, func(r *record.Record, at keyindex.Version) error {
+			if _, durable := redisstream.HeaderOf(r, durablestream.StateHeader); durable || r.Key == nil {
+				return errOtherData
+			}
+			return f(r, at)
+		})
+		if err != nil || d.AtEnd {
+			return err
+		}
+		req.Start = logreader.Start{Kind: logreader.StartCursor, Cursor: d.Cursor}
+	}
+}
+
+func (x *survey) add(r *record.Record, at keyindex.Version) error {
+	const recordOverhead = 8
+	size := recordOverhead + len(r.Key) + len(r.Value)
+	for _, h := range r.Headers {
+		size += len(h.Key) + len(h.Value)
+	}
+	if x.skip -= float64(size); x.skip >= 0 {
+		return nil
+	}
+	e, _ := redisstream.Decode(r, r.AppendTime)
+	e.Fields, e.Args = nil, nil
+	for one := (sample{bytes.Clone(r.Key), e, at}); x.skip < 0; x.skip += rand.ExpFloat64() * x.stride {
+		if x.samples = append(x.samples, one); len(x.samples) == maxSamples {
+			for i := range maxSamples / 2 {
+				x.samples[i] = x.samples[2*i]
+			}
+			x.samples, x.stride = x.samples[:maxSamples/2], 2*x.stride
+		}
+	}
+	return nil
+}

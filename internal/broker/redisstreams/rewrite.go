@@ -1,0 +1,97 @@
+package redisstreams
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/redisstream"
+)
+
+// rewriteJob is a request to restate a stream in the log.
+type rewriteJob struct {
+	topic string
+	key   []byte
+	// entries is set for a complete rewrite. Otherwise the job is a checkpoint of the metadata and the groups.
+	entries bool
+	// after skips the rewrite if the stream needs no records before this version.
+	after keyindex.Version
+	// hinted makes the last record point to the start of the rewrite, at the cost of another batch.
+	hinted bool
+	// written, if not nil, is increased by the estimated size of the events.
+	written *atomic.Uint64
+}
+
+// rewriteStepBytes is the approximate size of one batch of a rewrite. Commands on the stream wait for at most one.
+const rewriteStepBytes = 256 << 10
+
+// mayRewrite reports whether the streams of a topic may be rewritten with their entries.
+func (s *Store) mayRewrite(t *topics.Topic) bool {
+	return t.Info().RewritesStreams() && s.broker.Level() >= redisstream.RewriteLevel
+}
+
+// rewrite runs a job to its end. Each step is an ordinary operation, so it is ordered with the commands of all brokers.
+func (s *Store) rewrite(job rewriteJob) error {
+	progress := redisstream.Rewrite{Entries: job.entries}
+	for first := true; !progress.Done(); first = false {
+		var next redisstream.Rewrite
+		var events []redisstream.Event
+		var skip bool
+		err := s.do(job.topic, job.key, func(t *Txn) {
+			history, budget := &t.queue.history, rewriteStepBytes
+			if first {
+				skip = !job.entries && len(t.Groups()) == 0 ||
+					job.entries && history.Base != keyindex.Version{} && history.Base.Compare(job.after) >= 0
+				if progress.Token = history.Version.String(); job.hinted {
+					budget = 0
+				}
+			}
+			if !skip {
+				next, events = progress.Step(t.Stream, budget, t.Fields)
+				t.events = append(t.events, events...)
+			}
+		})
+		if err != nil || skip {
+			return err
+		}
+		if progress = next; job.written != nil {
+			job.written.Add(uint64(sizeOf(events)))
+		}
+	}
+	return nil
+}
+
+// scheduleRewrite queues a rewrite if loading the stream has become expensive, or a checkpoint if one is due. If too
+// many jobs are waiting, a later command tries again.
+func (q *Queue) scheduleRewrite() {
+	job := rewriteJob{topic: q.topic, key: q.key}
+	switch {
+	case q.history.NeedsRewrite(&q.state) && q.store.mayRewrite(q.log.topic):
+		job.entries, job.hinted, job.after = true, true, q.history.Base
+		job.after.Offset++
+	case q.needsCheckpoint():
+		q.lastCheckpoint, q.checkpointLogBytes = time.Now(), q.log.appended.Load()
+	default:
+		return
+	}
+	select {
+	case q.store.rewrites <- job:
+	default:
+	}
+}
+
+func (s *Store) runRewrites() {
+	for {
+		select {
+		case <-s.ctx.Done():
+			return
+		case job := <-s.rewrites:
+			if err := s.rewrite(job); err != nil && s.ctx.Err() == nil {
+				s.cfg.Log.Warn("failed to rewrite a Redis stream", "topic", job.topic, "err", err)
+				tasks.Pause(s.ctx, time.Second)
+			}
+		}
+	}
+}

@@ -1,0 +1,99 @@
+package topics
+
+import (
+	"context"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/planner"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/replication/leader"
+)
+
+// This file serves components that keep their state in a log with a key index and restate it themselves.
+
+// RetentionGuard is called before retention deletes the listed segments of a topic, whose catalog entry is info. It
+// may append records. If it returns false, the deletion is postponed.
+type RetentionGuard func(t *Topic, info *catalog.Topic, gone []planner.Expiry) bool
+
+// SetRetentionGuard sets the topic's guard on this broker.
+func (t *Topic) SetRetentionGuard(g *RetentionGuard) { t.retentionGuard.Store(g) }
+
+// Bytes returns the size of one replica of the topic, as far as this broker knows it.
+func (t *Topic) Bytes() uint64 { return t.bytes(t.Info()) }
+
+// SealSegments seals the open segments that are not empty, and returns a catalog entry that shows them as sealed.
+// All nodes must have feature level 5.
+func (t *Topic) SealSegments(ctx context.Context) (*catalog.Topic, error) {
+	ctx, cancel := context.WithTimeout(ctx, leader.AppendTimeout)
+	defer cancel()
+	for _, r := range t.ActiveRanges() {
+		if _, err := r.requestCompaction(ctx, &peerpb.CompactRequest{Begin: true}); err != nil {
+			return nil, err
+		}
+	}
+	if t.b.cluster != nil {
+		if err := t.barrier(ctx); err != nil {
+			return nil, err
+		}
+	}
+	t.Refresh()
+	return t.Info(), nil
+}
+
+// TrimSealed deletes the segments that are sealed in cut, an earlier catalog entry of the topic, and reports whether
+// all of them are gone. It keeps those that groups or queues still need, as long as the topic is within
+// retention-hold-bytes or that setting is 0. A range is trimmed only after its parents, so the remaining records of
+// each key are always its newest.
+func (t *Topic) TrimSealed(ctx context.Context, cut *catalog.Topic) (complete bool, err error) {
+	t.Refresh()
+	info := t.Info()
+	var gone, over []planner.Expiry
+	for _, cr := range info.Ranges {
+		if then, ok := cut.Range(cr.ID); ok {
+			if n := leader.SegmentsBefore(cr, then.End()); n > 0 {
+				gone = append(gone, planner.Expiry{Range: cr.ID, Through: cr.Segments[n-1].ID})
+			}
+		}
+	}
+	if hold := info.Settings.RetentionHoldBytes; hold > 0 {
+		over = planner.Expired(info, catalog.Settings{RetentionBytes: hold}, t.bytes(info), 0, false)
+	}
+	free, err := t.applyRetentionHolds(info, gone, over)
+	if err != nil {
+		return false, err
+	}
+	complete = slices.Equal(free, gone)
+	for _, x := range free {
+		trimmed, err := t.trimAfterParents(ctx, x)
+		if err != nil {
+			return false, err
+		}
+		complete = complete && trimmed
+	}
+	for _, r := range t.ActiveRanges() {
+		if len(free) > 0 && r.IsLedLocally() {
+			r.ForgetTrimmed()
+		}
+	}
+	return complete, nil
+}
+
+func (t *Topic) trimAfterParents(ctx context.Context, x planner.Expiry) (bool, error) {
+	info := t.Info()
+	cr, ok := info.Range(x.Range)
+	if !ok || len(cr.Segments) == 0 {
+		return true, nil
+	}
+	if slices.ContainsFunc(info.Lineage(cr), func(in *catalog.Range) bool { return in.ID != cr.ID && len(in.Segments) > 0 }) {
+		return false, nil
+	}
+	var to ident.Offset
+	for i := range cr.Segments {
+		if cr.Segments[i].ID <= x.Through {
+			to = cr.Segments[i].End
+		}
+	}
+	return t.trimSegments(ctx, info, cr, to)
+}

@@ -1,0 +1,311 @@
+package redis
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/format/batch"
+	logcursors "github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
+)
+
+// openTrimmableBroker opens a broker whose groups and queues need no records.
+func openTrimmableBroker(t *testing.T) *node.Broker {
+	b := openBroker(t)
+	holdRecords(b)
+	return b
+}
+
+func holdRecords(b *node.Broker, held ...keyindex.Place) {
+	b.SetCoordinator(node.CoordinatorHooks{RetentionHolds: func(context.Context, ident.TopicID) ([]logcursors.Cursor, []keyindex.Place, error) {
+		return nil, held, nil
+	}})
+}
+
+func topicBytes(t *testing.T, b *node.Broker, name string) uint64 {
+	t.Helper()
+	topic, err := b.Lookup(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return topic.Bytes()
+}
+
+// churn appends about 16 KiB n times to a stream that is capped at 3 entries.
+func (c *pipeClient) churn(key string, n int) {
+	c.t.Helper()
+	for range n {
+		if got := c.do("xadd " + key + " maxlen 3 * f " + strings.Repeat("x", 16<<10)); got[0] == '-' {
+			c.t.Fatal(got)
+		}
+	}
+}
+
+func produceNative(t *testing.T, b *node.Broker, r record.Record) {
+	t.Helper()
+	builder, done := batch.NewBuilder(batch.Options{}), make(chan error, 1)
+	if err := builder.AddRecord(&r); err != nil {
+		t.Fatal(err)
+	}
+	b.Produce(topics.ProduceRequest{Topic: StreamTopic, Batch: builder.Finish()}, func(_ leader.Result, err error) { done <- err })
+	if err := <-done; err != nil {
+		t.Fatal(err)
+	}
+}
+
+// fillIdle creates streams of every kind, and returns a function that describes them through a client.
+func fillIdle(t *testing.T, b *node.Broker, c *pipeClient) (describe func(*pipeClient) string) {
+	c.fill()
+	for i := range 40 { // too large for one step of a rewrite
+		c.do(fmt.Sprintf("xadd large %d-1 f %s", i+1, strings.Repeat("y", 10<<10)))
+	}
+	for _, command := range []string{
+		"xgroup create large g 0", "xreadgroup group g bob count 5 streams large >", "xdel large 2-1", "xack large g 1-1",
+		"xgroup create empty g $ mkstream", "xadd deleted 9-9 f v", "del deleted",
+	} {
+		if got := c.do(command); got[0] == '-' {
+			t.Fatalf("%s: %s", command, got)
+		}
+	}
+	for range 2 {
+		produceNative(t, b, record.Record{Key: []byte("native"), Headers: []record.Header{{Key: "h", Value: []byte("v")}}})
+	}
+	return func(c *pipeClient) (all string) {
+		for _, key := range []string{"s", "t", "large", "empty", "deleted", "native"} {
+			all += c.do("xinfo stream "+key+" full count 0") + c.do("exists "+key) + "\n"
+		}
+		return all
+	}
+}
+
+func TestTrimmedEntriesFreeDiskSpace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		broker := openTrimmableBroker(t)
+		c := newServer(t, Config{Broker: broker})
+		stale, _ := newFaultyServer(t, broker) // also reclaims, at the same moments
+		describe := fillIdle(t, broker, c)
+		describe(stale)
+		if _, err := broker.AlterTopic(t.Context(), StreamTopic, map[string]string{"max-ranges": "4"}); err != nil {
+			t.Fatal(err)
+		}
+		c.expect("xack s g 1-1", "1") // only in the trimmed part of the log
+		want := describe(c)
+		for round := range 2 {
+			c.churn("capped", 100)
+			if err := broker.SplitTopic(t.Context(), StreamTopic, []byte{"sx"[round]}); err != nil {
+				t.Fatal(err)
+			}
+			c.churn("gone", 20)
+			c.expect("del gone", "1")
+			<-time.After(30 * time.Second)
+			if n := topicBytes(t, broker, StreamTopic); n > 1<<20 {
+				t.Fatalf("round %d: the topic has %d bytes for about 460 KiB of entries", round, n)
+			}
+		}
+		fresh, _ := newFaultyServer(t, broker)
+		for name, client := range map[string]*pipeClient{"writer": c, "stale": stale, "fresh": fresh} {
+			if got := describe(client); got != want {
+				t.Errorf("%s: got %.600s\nwant %.600s", name, got, want)
+			}
+			client.expect("xlen capped", "3")
+			client.expect("xadd gone 1-1 f v", "1-1")
+			client.expect("del gone", "1")
+		}
+	})
+}
+
+// The server stops for good at one of its calls, and another one has to finish the work.
+func TestInterruptedReclaimLosesNothing(t *testing.T) {
+	for _, appends := range []int{0, 2, 4, 6} {
+		synctest.Test(t, func(t *testing.T) {
+			broker := openTrimmableBroker(t)
+			c, faulty := newFaultyServer(t, broker)
+			describe := fillIdle(t, broker, c)
+			want := describe(c)
+			c.churn("capped", 80)
+			faulty.setHook(func(method, _ string) error {
+				if method == "Produce" {
+					appends--
+				}
+				if appends < 0 {
+					return status.New(status.Unavailable, "the broker has crashed")
+				}
+				return nil
+			})
+			<-time.After(30 * time.Second)
+			if n := topicBytes(t, broker, StreamTopic); appends >= 0 || n < 1<<20 {
+				t.Fatalf("the topic has %d bytes, and %d appends are left", n, appends)
+			}
+			newServer(t, Config{Broker: broker})
+			<-time.After(30 * time.Second)
+			if n := topicBytes(t, broker, StreamTopic); n > 1<<20 {
+				t.Errorf("the topic still has %d bytes", n)
+			}
+			if got := describe(newServer(t, Config{Broker: broker})); got != want {
+				t.Errorf("got %.600s\nwant %.600s", got, want)
+			}
+		})
+	}
+}
+
+func TestNativeQueueDelaysTrim(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		broker := openBroker(t)
+		newServer(t, Config{Broker: broker}).churn("s", 100)
+		topic, err := broker.Lookup(StreamTopic)
+		if err != nil {
+			t.Fatal(err)
+		}
+		holdRecords(broker, keyindex.Place{Range: topic.ActiveRanges()[0].ID(), Offset: 5})
+		<-time.After(time.Minute)
+		if n := topic.Bytes(); n < 1600<<10 || n > 1700<<10 {
+			t.Errorf("got %d bytes, want the 100 entries and one copy of the last 3", n)
+		}
+		holdRecords(broker)
+		<-time.After(10 * time.Second)
+		if n := topic.Bytes(); n > 100<<10 {
+			t.Errorf("got %d bytes after the queue moved on", n)
+		}
+	})
+}
+
+// levelFourBroker is a broker of a cluster that is being upgraded.
+type levelFourBroker struct{ *node.Broker }
+
+func (levelFourBroker) Level() int { return 4 }
+
+func TestSomeLogsAreNeverTrimmed(t *testing.T) {
+	for _, reason := range []string{"mapped topic", "feature level", "record without a key"} {
+		t.Run(reason, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				broker, topic := openTrimmableBroker(t), StreamTopic
+				cfg := Config{Broker: broker}
+				switch reason {
+				case "mapped topic":
+					topic, cfg.Prefixes = "orders", []Prefix{{Text: "o:", Topic: "orders"}}
+					if _, err := broker.CreateTopic(t.Context(), topic, catalog.Log, map[string]string{"key-index": "true"}); err != nil {
+						t.Fatal(err)
+					}
+				case "feature level":
+					cfg.Broker = levelFourBroker{broker}
+				}
+				c := newServer(t, cfg)
+				if reason == "record without a key" {
+					produceNative(t, broker, record.Record{Value: []byte("v")})
+				}
+				c.churn("o:s", 100)
+				before := topicBytes(t, broker, topic)
+				<-time.After(30 * time.Second)
+				if after := topicBytes(t, broker, topic); after != before {
+					t.Errorf("the topic's size changed from %d to %d", before, after)
+				}
+			})
+		})
+	}
+}
+
+// countingBroker counts the records that are fetched by key.
+type countingBroker struct {
+	*node.Broker
+	records int
+}
+
+func (b *countingBroker) Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error) {
+	d, err := b.Broker.Fetch(ctx, req)
+	if req.Filter.Key != nil {
+		b.records += d.Records()
+	}
+	return d, err
+}
+
+func TestLoadSkipsRewrittenHistory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		broker := openTrimmableBroker(t)
+		counting := &countingBroker{Broker: broker}
+		c, fresh := newServer(t, Config{Broker: broker}), newServer(t, Config{Broker: counting})
+		synctest.Wait() // the clock stands still from here on, so the log is not trimmed
+		c.churn("s", 300)
+		synctest.Wait()
+		fresh.expect("xrange s - +", c.do("xrange s - +"))
+		if counting.records > 100 {
+			t.Errorf("loading 3 entries read %d of about 600 records", counting.records)
+		}
+	})
+}
+
+func TestIdleGroupsSurviveRetention(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		broker := openTrimmableBroker(t)
+		c := newServer(t, Config{Broker: broker})
+		c.fill()
+		settings := map[string]string{"retention-bytes": "128KiB", "segment-bytes": "64KiB"}
+		if _, err := broker.AlterTopic(t.Context(), StreamTopic, settings); err != nil {
+			t.Fatal(err)
+		}
+		for range 2 {
+			c.churn("other", 30)
+			<-time.After(10 * time.Second)
+		}
+		fresh := newServer(t, Config{Broker: broker})
+		fresh.expect("xlen s", "0")
+		fresh.expect("xpending s g", "[1 1-1 1-1 [[ann 1]]]")
+		fresh.expect("xadd s 2-1 f v", "-ERR The ID specified in XADD is equal or smaller")
+	})
+}
+
+// distantBroker delays appends and fetches, like a broker that does not lead the range.
+type distantBroker struct {
+	*node.Broker
+	delay time.Duration
+}
+
+func (b distantBroker) Produce(req topics.ProduceRequest, done func(leader.Result, error)) {
+	time.AfterFunc(b.delay, func() { b.Broker.Produce(req, done) })
+}
+
+func (b distantBroker) Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error) {
+	d, err := b.Broker.Fetch(ctx, req)
+	<-time.After(b.delay)
+	return d, err
+}
+
+func TestBusyBrokerDoesNotStarveAnother(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		broker := openTrimmableBroker(t)
+		near := newServer(t, Config{Broker: distantBroker{broker, 7 * time.Millisecond}})
+		far := newServer(t, Config{Broker: distantBroker{broker, 30 * time.Millisecond}})
+		far.do("xadd s * f v")
+		ctx, stop := context.WithCancel(t.Context())
+		var busy sync.WaitGroup
+		added := 0
+		busy.Go(func() {
+			for ; ctx.Err() == nil; added++ {
+				if got := near.do("xadd s * f v"); got[0] == '-' {
+					t.Errorf("the busy broker: %s", got)
+				}
+			}
+		})
+		for range 5 {
+			began := time.Now()
+			if got := far.do("xadd s * f v"); got[0] == '-' || time.Since(began) > time.Second {
+				t.Errorf("got %s after %v", got, time.Since(began))
+			}
+		}
+		stop()
+		busy.Wait()
+		far.expect("xlen s", fmt.Sprint(added+6))
+	})
+}

@@ -1,0 +1,117 @@
+package redisstream
+
+import (
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/state/keyindex"
+)
+
+// History summarizes the records from which a Stream was built. The zero value is the history of no records.
+type History struct {
+	// Version is the version of the newest record.
+	Version keyindex.Version
+	// Base is the newest known record from which a replay results in the exact state: a deletion, or the start of a
+	// complete rewrite. It is zero if there is none.
+	Base keyindex.Version
+	// Waiting is set if the newest record is a Turn.
+	Waiting bool
+
+	// previous is the version of the record before the newest.
+	previous keyindex.Version
+	// baseEnd is the last record of the rewrite that starts at Base.
+	baseEnd keyindex.Version
+	// bytes estimates the size of the records from Base on.
+	bytes int64
+	// open is the newest rewrite whose end has not been seen.
+	open *openRewrite
+	// nextCheck is the value of bytes at which NeedsRewrite next measures the stream, unless the stream shrinks to
+	// half of checkedLen entries first.
+	nextCheck  int64
+	checkedLen int
+}
+
+type openRewrite struct {
+	token       string
+	start       keyindex.Version
+	bytesBefore int64
+}
+
+// Add records the next event of the stream.
+func (h *History) Add(e *Event, at keyindex.Version) {
+	h.previous, h.Version, h.Waiting = h.Version, at, e.Name == turn
+	a := arguments{list: e.Args}
+	switch e.Name {
+	case drop:
+		*h = History{Version: at, Base: at}
+	case snapshot:
+		a.list = a.list[min(3, len(a.list)):]
+		*h = History{Version: at, Base: at, baseEnd: keyindex.Version{Epoch: at.Epoch, Offset: at.Offset + ident.Offset(a.int())}}
+	case beginRewrite:
+		// The rewrite starts with the previous record, which has the metadata.
+		h.open = &openRewrite{a.text(), h.previous, h.bytes}
+	case endRewrite:
+		if h.open != nil && h.open.token == a.text() {
+			*h = History{Version: at, Base: h.open.start, baseEnd: at, bytes: h.bytes - h.open.bytesBefore}
+		}
+	}
+	h.bytes += int64(e.Size())
+}
+
+// BaseAfter returns the value for BaseHeader in the last record of a batch with the given events. It is zero if no
+// base is known.
+func (h *History) BaseAfter(events []Event) keyindex.Version {
+	for i := range events {
+		if e := &events[i]; e.Name == endRewrite && h.open != nil && h.open.token == string(e.Args[0]) {
+			return h.open.start
+		}
+	}
+	return h.Base
+}
+
+// A stream needs a rewrite when a replay reads more than minHistoryBytes plus historyFactor times its live size. The
+// rewrites therefore add at most a third to the bytes that clients write.
+const (
+	minHistoryBytes = 2 << 20
+	historyFactor   = 4
+)
+
+// NeedsRewrite reports whether a replay of s costs much more than its live size. It takes amortized constant time,
+// and does not report the same need again before the history has grown.
+func (h *History) NeedsRewrite(s *Stream) bool {
+	if h.bytes < minHistoryBytes || h.bytes < h.nextCheck && 2*s.Len() >= h.checkedLen {
+		return false
+	}
+	limit := minHistoryBytes + historyFactor*s.liveBytes()
+	h.nextCheck, h.checkedLen = max(limit, h.bytes+h.bytes/16), s.Len()
+	return h.bytes >= limit
+}
+
+// liveBytes estimates the size of a rewrite.
+func (s *Stream) liveBytes() (n int64) {
+	s.Each(ID{}, MaxID, func(_ ID, e *Entry) bool {
+		n += recordOverhead + int64(len(e.Fields)) + int64(e.evictedBytes)
+		return true
+	})
+	for _, g := range s.groups {
+		n += 2 * recordOverhead * int64(1+2*len(g.consumers)+g.pending.len())
+	}
+	return n
+}
+
+// IsLive estimates whether a rewrite would have to repeat the record with version at, whose event is e. Only the name
+// and the ID of the event are used.
+func (h *History) IsLive(s *Stream, e *Event, at keyindex.Version) (live bool) {
+	switch {
+	case !s.Exists || at.Compare(h.Base) < 0:
+	case e.foreign: // its ID may be higher than e.ID
+		s.Each(e.ID, MaxID, func(_ ID, first *Entry) bool {
+			live = first.At.Compare(at) <= 0
+			return false
+		})
+	case e.Name == "" || e.Name == copyEntry:
+		entry := s.Entry(e.ID)
+		live = entry != nil && entry.At == at
+	default:
+		live = at.Compare(h.baseEnd) <= 0
+	}
+	return live
+}
