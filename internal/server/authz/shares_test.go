@@ -23,7 +23,7 @@ func TestSharedTopicNeedsShareAndRule(t *testing.T) {
 		"read:acme/*":                 "acme/default/orders.eu acme/default/orders.us",
 		"read:acme/default/orders.eu": "acme/default/orders.eu",
 	} {
-		who := principalOf(login(t, g, askAs(t, g, beta, &accessRequest{Action: actionCreate, Name: "beta/bi", Allow: []string{rule}}).Login))
+		who := login(t, g, askAs(t, g, beta, &accessRequest{Action: actionCreate, Name: "beta/bi", Allow: []string{rule}}).Login).Principal()
 		var got []string
 		for topic := range strings.FieldsSeq("acme/default/orders.eu acme/default/orders.us acme/default/secret acme/eu/orders.eu gamma/default/orders.eu") {
 			reads := who.Allows(acl.Read, topic)
@@ -60,7 +60,7 @@ func TestUnshareEndsOnlyReadersSessions(t *testing.T) {
 		t.Errorf("the reader's session: %v; the other session: %v", reader.Over.Err(), other.Over.Err())
 	}
 	again := login(t, g, askAs(t, g, beta, &accessRequest{Action: actionCreate, Name: "beta/bi"}).Login)
-	if principalOf(again).CanSee("acme/default/orders") {
+	if again.Principal().CanSee("acme/default/orders") {
 		t.Error("the rule works without its share")
 	}
 }

@@ -2,6 +2,7 @@ package authz
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -39,10 +40,21 @@ func askAs(t *testing.T, g *Guard, who *acl.Principal, q *accessRequest) *quirev
 	return m
 }
 
+// storedEntries summarizes the access entries. It leaves out the tokens' last use, which is updated in the background.
+func storedEntries(g *Guard) map[string]string {
+	all := map[string]string{}
+	for name, e := range g.acl.Load().entries {
+		i := *e.identity
+		i.Tokens = nil
+		all[name] = fmt.Sprint(string(i.Encode()), len(e.identity.Tokens))
+	}
+	return all
+}
+
 func wantCode(t *testing.T, g *Guard, who *acl.Principal, q *accessRequest, want status.Code) {
 	t.Helper()
-	before := g.acl.Load().token
-	if _, err := g.HandleAccess(t.Context(), who, q); status.CodeOf(err) != want || g.acl.Load().token != before {
+	before := storedEntries(g)
+	if _, err := g.HandleAccess(t.Context(), who, q); status.CodeOf(err) != want || !maps.Equal(storedEntries(g), before) {
 		t.Errorf("%v: got %v, want %s and no change", q, err, want)
 	}
 }
@@ -133,15 +145,13 @@ func TestTenantAdminCannotOutliveItsToken(t *testing.T) {
 		g := open(t, newShared())
 		newTenant(t, g, "acme")
 		ask(t, g, &accessRequest{Action: actionCreate, Name: "acme/shop", Tenant: "acme", Allow: []string{"read:x"}})
-		brief := principalOf(login(t, g, ask(t, g, &accessRequest{Action: actionCreate, Name: "acme/admin", ExpiresS: 3600}).Login))
+		brief := login(t, g, ask(t, g, &accessRequest{Action: actionCreate, Name: "acme/admin", ExpiresS: 3600}).Login).Principal()
 		wantCode(t, g, brief, &accessRequest{Action: actionCreate, Name: "acme/admin"}, status.NotPermitted)
 		wantCode(t, g, brief, &accessRequest{Action: actionCreate, Name: "acme/admin", ExpiresS: 3601}, status.NotPermitted)
 		wantCode(t, g, brief, &accessRequest{Action: actionCreate, Name: "acme/shop", TenantAdmin: true, ExpiresS: 60}, status.NotPermitted)
 		askAs(t, g, brief, &accessRequest{Action: actionCreate, Name: "acme/shop", ExpiresS: 3600})
 	})
 }
-
-func principalOf(s *Session) *acl.Principal { return s.Principal() }
 
 func TestTenantAdminCannotFillCatalog(t *testing.T) {
 	g := open(t, newShared())
