@@ -28,6 +28,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/server/daemon"
 	"github.com/quirelog/quire/internal/storage"
 )
@@ -52,8 +53,16 @@ func Main(args []string, stderr io.Writer) int {
 	secret := flags.String("secret", "the secret of the faultnodes", "what all nodes know")
 	flags.BoolVar(&cluster.Secure, "secure-peers", false, "whether connections between nodes are encrypted")
 	flags.IntVar(&cfg.Node.BusyQueueRate, "busy-queue", 0, "records a second from which on a queue is cut; 0 is the default")
+	memory := flags.Int64("memory", 0, "memory budget in bytes; 0 uses the fixed default sizes")
 	if flags.Parse(args) != nil {
 		return 2
+	}
+	if *memory != 0 {
+		var err error
+		if cfg.Node.Memory, err = membudget.Divide(*memory, membudget.Servers{HTTP: cfg.HTTP != "", Redis: cfg.Redis != ""}); err != nil {
+			fmt.Fprintln(stderr, "faultnode:", err)
+			return 2
+		}
 	}
 	if *join != "" {
 		cluster.Join = strings.Split(*join, ",")
@@ -76,6 +85,7 @@ func run(cfg daemon.Config, control string, stderr io.Writer) error {
 		return err
 	}
 	defer port.Close()
+	go daemon.ManageRuntime(ctx, cfg.Node.Memory.Total) // returns with ctx
 	f := newFaults()
 	go f.serve(port) // returns when the port is closed
 	cfg.Node.FS, cfg.Node.Clock, cfg.Cluster.Dial = f.disk(vfs.Default), f.now, f.dial
