@@ -112,6 +112,10 @@ type serveConfig struct {
 	logJSON                         bool
 }
 
+func (c *serveConfig) servers() membudget.Servers {
+	return membudget.Servers{HTTP: c.http != "", Redis: c.redis != ""}
+}
+
 // loadConfig merges and parses the settings. In decreasing precedence, the sources are flags, the environment,
 // the file at path (if not empty) and the defaults.
 func loadConfig(flags *pflag.FlagSet, environ []string, path string) (serveConfig, error) {
@@ -185,7 +189,7 @@ func parseConfig(k *koanf.Koanf) (cfg serveConfig, err error) {
 	if cfg.redisPrefixes, err = parsePrefixes(text("redis-topics")); err != nil {
 		return cfg, err
 	}
-	if cfg.memory, err = parseMemory(text("memory"), membudget.Servers{HTTP: cfg.http != "", Redis: cfg.redis != ""}); err != nil {
+	if cfg.memory, err = parseMemory(text("memory"), cfg.servers()); err != nil {
 		return cfg, err
 	}
 	if cfg.data == "" {

@@ -67,6 +67,9 @@ func (a *app) serve(ctx context.Context, cfg serveConfig) error {
 	if cfg.insecure {
 		log.warnExposed(cfg.listen, cfg.http, cfg.redis)
 	}
+	if m, least := cfg.memory.Total, cfg.servers().Minimum(); m > 0 && m < least {
+		log.log.Warn("less memory is available than the smallest budget; heavy load can exhaust it", "budget_mib", m>>20, "minimum_mib", least>>20)
+	}
 	serving, served := context.WithCancel(ctx)
 	var releasing sync.WaitGroup
 	defer releasing.Wait()

@@ -1,22 +1,28 @@
 package node
 
 import (
-	"github.com/prometheus/client_golang/prometheus"
+	"sync"
 
-	"github.com/quirelog/quire/internal/base/membudget"
+	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Memory returns the shares of the broker's memory budget, which also size its coordinator and its servers.
-func (b *Broker) Memory() membudget.Shares { return b.cfg.Memory }
-
-// ReportMemory exports the current use of the named share of the memory budget as a metric. It must be called at
-// most once per share.
-func (b *Broker) ReportMemory(share string, used func() int64) {
-	b.cfg.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "quire_memory_used_bytes", Help: "Approximate use of each share of the memory budget, in bytes.",
-		ConstLabels: prometheus.Labels{"share": share},
-	}, func() float64 { return float64(used()) }))
+// memoryUse is a Prometheus collector for the current use of each share of the memory budget.
+type memoryUse struct {
+	desc *prometheus.Desc
+	// shares maps the name of a share to a func() int64 that returns its use.
+	shares sync.Map
 }
+
+func (u *memoryUse) Describe(ch chan<- *prometheus.Desc) { ch <- u.desc }
+
+func (u *memoryUse) Collect(ch chan<- prometheus.Metric) {
+	for name, used := range u.shares.Range {
+		ch <- prometheus.MustNewConstMetric(u.desc, prometheus.GaugeValue, float64(used.(func() int64)()), name.(string))
+	}
+}
+
+// ReportMemory exports the current use of the named share of the memory budget as a metric.
+func (b *Broker) ReportMemory(share string, used func() int64) { b.memoryUse.shares.Store(share, used) }
 
 // reportBudget logs the memory budget and exports it as metrics, with the use of the broker's own shares.
 func (b *Broker) reportBudget() {
@@ -24,7 +30,9 @@ func (b *Broker) reportBudget() {
 	shares := prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "quire_memory_share_bytes", Help: "Size of each share of the memory budget, in bytes.",
 	}, []string{"share"})
-	b.cfg.Registry.MustRegister(budget, shares)
+	b.memoryUse.desc = prometheus.NewDesc("quire_memory_used_bytes",
+		"Approximate use of each share of the memory budget, in bytes.", []string{"share"}, nil)
+	b.cfg.Registry.MustRegister(budget, shares, &b.memoryUse)
 
 	m := b.cfg.Memory
 	budget.Set(float64(m.Total))

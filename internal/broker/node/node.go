@@ -172,6 +172,7 @@ type Broker struct {
 	coordinator atomic.Pointer[CoordinatorHooks]
 	forwarded   forwardedRequests
 	sizes       vnodeSizes
+	memoryUse   memoryUse
 
 	closeOnce sync.Once
 	closeErr  error

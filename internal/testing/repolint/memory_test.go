@@ -1,0 +1,47 @@
+package repolint
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/quirelog/quire/internal/base/membudget"
+)
+
+func TestSizingPageListsMemoryShares(t *testing.T) {
+	descriptions := map[string]string{
+		"key_index":        "key indexes of leaders and followers | new keys get `limit_reached`",
+		"values":           "cached values of cache topics | the oldest are evicted",
+		"tail":             "the batches of the last 2 to 4 s | the oldest are evicted",
+		"positions":        "position index of logs with `key-index`, 2 bytes per record | the least recently used are evicted",
+		"shared_reads":     "batches that the members of a group share | the oldest are evicted",
+		"read_ahead":       "prefetched records of queues | queues read on demand",
+		"connections":      fmt.Sprintf("%d KiB for each connection to any port | new connections are rejected", membudget.ConnectionBytes>>10),
+		"native_requests":  "incoming batches | the broker stops reading",
+		"native_responses": "outgoing responses | reads wait",
+		"http":             "request bodies and responses | requests wait 10 s, then get `overloaded`",
+		"redis":            "large commands, pipelines and replies | commands are rejected",
+		"redis_streams":    "loaded Redis streams | idle streams are evicted",
+	}
+	var columns [][]membudget.Share
+	for _, total := range []int64{256 << 20, 1 << 30, 4 << 30, 16 << 30} {
+		shares, err := membudget.Divide(total, membudget.Servers{HTTP: true, Redis: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		columns = append(columns, shares.List())
+	}
+	var b strings.Builder
+	b.WriteString("| share | holds | when it is full | 256 MiB | 1 GiB | 4 GiB | 16 GiB |\n|---|---|---|---|---|---|---|\n")
+	for i, share := range columns[0] {
+		if descriptions[share.Name] == "" {
+			t.Errorf("the share %s has no description", share.Name)
+		}
+		fmt.Fprintf(&b, "| `%s` | %s |", share.Name, descriptions[share.Name])
+		for _, column := range columns {
+			fmt.Fprintf(&b, " %d |", column[i].Bytes>>20)
+		}
+		b.WriteString("\n")
+	}
+	checkTable(t, "docs/sizing.md", "shares", b.String())
+}
