@@ -20,20 +20,18 @@ type systems struct {
 
 const natsServer = "github.com/nats-io/nats-server/v2"
 
-// build builds Quire from the enclosing checkout. If the chosen comparisons need them, it also builds the
+// build builds Quire, unless opts names a binary. If the chosen comparisons need them, it also builds the
 // nats-server version in go.mod and locates the Redis and RabbitMQ servers.
-func build(ctx context.Context, dir string, chosen []comparison) (systems, error) {
-	s := systems{quire: filepath.Join(dir, "quire"), nats: filepath.Join(dir, "nats-server")}
+func build(ctx context.Context, dir string, opts settings, chosen []comparison) (systems, error) {
+	s := systems{quire: opts.quire, redis: opts.redis, nats: filepath.Join(dir, "nats-server")}
 	var err error
-	if s.self, err = self(); err != nil {
+	if s.self, err = executablePath(); err != nil {
 		return s, err
 	}
-	here, err := output(ctx, "", "go", "list", "-m", "-f", "{{.Dir}}")
-	if err != nil {
-		return s, err
-	}
-	if _, err := output(ctx, filepath.Join(here, "..", ".."), "go", "build", "-buildvcs=true", "-o", s.quire, "./cmd/quire"); err != nil {
-		return s, err
+	if s.quire == "" {
+		if s.quire, err = buildQuire(ctx, dir); err != nil {
+			return s, err
+		}
 	}
 	s.versions = moduleVersions()
 	if s.versions["quire"], err = quireVersion(ctx, s.quire); err != nil {
@@ -53,19 +51,35 @@ func build(ctx context.Context, dir string, chosen []comparison) (systems, error
 		s.versions["nats-server"] = strings.TrimPrefix(version, "nats-server: ")
 	}
 	if needs(redisCommand) {
-		if s.redis, err = exec.LookPath(redisServer); err != nil {
-			return s, fmt.Errorf("the comparison with Redis requires %s (available as a Debian package): %w", redisServer, err)
-		}
-		version, err := output(ctx, "", s.redis, "--version")
-		if err != nil {
+		if s.versions[redisServer], err = redisVersion(ctx, s.redis); err != nil {
 			return s, err
 		}
-		s.versions[redisServer] = strings.Fields(strings.TrimPrefix(version, "Redis server "))[0]
 	}
 	if needs(rabbitCommand) {
 		s.rabbit, s.versions[rabbitServer] = rabbitScript, rabbitVersion()
 	}
 	return s, nil
+}
+
+// buildQuire builds the enclosing checkout into dir and returns the binary's path.
+func buildQuire(ctx context.Context, dir string) (string, error) {
+	module, err := output(ctx, "", "go", "list", "-m", "-f", "{{.Dir}}")
+	if err != nil {
+		return "", err
+	}
+	program := filepath.Join(dir, "quire")
+	_, err = output(ctx, filepath.Join(module, "..", ".."), "go", "build", "-buildvcs=true", "-o", program, "./cmd/quire")
+	return program, err
+}
+
+// redisVersion returns the version of a Redis server binary.
+func redisVersion(ctx context.Context, program string) (string, error) {
+	text, err := output(ctx, "", program, "--version")
+	if err != nil {
+		return "", fmt.Errorf("the comparison with Redis requires %s; install it or name it with -redis: %w", redisServer, err)
+	}
+	version, _, _ := strings.Cut(strings.TrimPrefix(text, "Redis server "), " ")
+	return version, nil
 }
 
 // quireVersion returns the binary's version and commit, with a marker if the checkout was modified.
@@ -114,11 +128,11 @@ func moduleVersions() map[string]string {
 func output(ctx context.Context, dir, name string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Dir = dir
-	var said strings.Builder
-	cmd.Stderr = &said
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("%s: %w: %s", filepath.Base(name), err, strings.TrimSpace(said.String()))
+		return "", fmt.Errorf("%s: %w: %s", filepath.Base(name), err, strings.TrimSpace(stderr.String()))
 	}
 	return strings.TrimSpace(string(out)), nil
 }

@@ -24,23 +24,23 @@ type comparison struct {
 	Writes bool
 }
 
-// Name returns the comparison's name, in the form shape/durability/way.
+// Name returns the comparison's name, in the form shape/durability/mode.
 func (c comparison) Name() string {
 	durability := "interval"
 	if c.Always {
 		durability = "always"
 	}
-	return c.Shape + "/" + durability + "/" + c.Peer.way()
+	return c.Shape + "/" + durability + "/" + c.Peer.mode()
 }
 
-// JetStream's publish modes: one request per message (waySync), a window of asynchronous messages (wayAsync),
-// atomic batches (wayAtomic), and incrementally acknowledged batches (wayFast). Window and batch sizes are the
+// JetStream's publish modes: one request per message (modeSync), a window of asynchronous messages (modeAsync),
+// atomic batches (modeAtomic), and incrementally acknowledged batches (modeFast). Window and batch sizes are the
 // ones that were fastest for JetStream on the original benchmark machine.
 const (
-	waySync   = "sync"
-	wayAsync  = "async"
-	wayAtomic = "atomic"
-	wayFast   = "fast"
+	modeSync   = "sync"
+	modeAsync  = "async"
+	modeAtomic = "atomic"
+	modeFast   = "fast"
 )
 
 // connections is the number of connections that concurrent writers share in each system.
@@ -53,22 +53,22 @@ func comparisons() (all []comparison) {
 			all = append(all, comparison{Shape: shape, Always: always, Quire: strings.Fields(quire), Peer: peer})
 		}
 		add("one-in-flight", "produce --unbatched --in-flight 1",
-			job{Way: waySync, Payload: 256, InFlight: 1, Connections: 1})
+			job{Mode: modeSync, Payload: 256, InFlight: 1, Connections: 1})
 		add("64-in-flight", fmt.Sprintf("produce --unbatched --in-flight 64 --connections %d", connections),
-			job{Way: waySync, Payload: 256, InFlight: 64, Connections: connections})
+			job{Mode: modeSync, Payload: 256, InFlight: 64, Connections: connections})
 		for _, size := range []struct {
 			shape   string
 			payload int
 		}{{"batched", 256}, {"batched-4k", 4096}} {
 			quire := "produce --payload " + strconv.Itoa(size.payload)
-			add(size.shape, quire, job{Way: wayAsync, Payload: size.payload, InFlight: 1024, Connections: 1})
-			add(size.shape, quire, job{Way: wayAtomic, Payload: size.payload, InFlight: 4, Connections: connections})
-			add(size.shape, quire, job{Way: wayFast, Payload: size.payload, Connections: 1})
+			add(size.shape, quire, job{Mode: modeAsync, Payload: size.payload, InFlight: 1024, Connections: 1})
+			add(size.shape, quire, job{Mode: modeAtomic, Payload: size.payload, InFlight: 4, Connections: connections})
+			add(size.shape, quire, job{Mode: modeFast, Payload: size.payload, Connections: 1})
 		}
 		// The fan-out writer uses the fastest publish mode for the durability setting.
-		writer := job{Way: wayAsync, Payload: 256, InFlight: 1024, Connections: 1, Ahead: 16_384}
+		writer := job{Mode: modeAsync, Payload: 256, InFlight: 1024, Connections: 1, Ahead: 16_384}
 		if always {
-			writer.Way, writer.InFlight = wayAtomic, 1
+			writer.Mode, writer.InFlight = modeAtomic, 1
 		}
 		for _, n := range []int{1, 10} {
 			writer.Subscribers = n
@@ -78,8 +78,8 @@ func comparisons() (all []comparison) {
 	return append(append(all, keyedComparisons()...), queueComparisons()...)
 }
 
-// wayPull is the mode of JetStream queue workers, which use pull consumers.
-const wayPull = "pull"
+// modePull is the mode of JetStream queue workers, which use pull consumers.
+const modePull = "pull"
 
 // queueComparisons returns the queue workloads, in which eight workers claim and acknowledge 1 or 100 records
 // at a time. RabbitMQ's queues sync every write. JetStream's queues are filled with its fastest publish mode.
@@ -95,7 +95,7 @@ func queueComparisons() (all []comparison) {
 			"--batch", strconv.Itoa(n.batch), "--records", strconv.FormatUint(n.records, 10),
 		}
 		nats := job{
-			Way: wayAtomic, Payload: 256, InFlight: connections, Connections: connections,
+			Mode: modeAtomic, Payload: 256, InFlight: connections, Connections: connections,
 			Workers: workers, Batch: n.batch, Records: n.records,
 		}
 		rabbit := rabbitJob{Payload: 256, Workers: workers, Batch: n.batch, Connections: connections, Records: n.records}
@@ -157,7 +157,7 @@ func (c comparison) quireArgs(s settings) []string {
 
 // peer runs the peer's side.
 func (c comparison) peer(ctx context.Context, sys systems, s settings, dir string, seed uint64) (r bench.Result, err error) {
-	text, err := json.Marshal(c.Peer.turn(turn{settings: s, systems: sys, always: c.Always, seed: seed, dir: dir}))
+	text, err := json.Marshal(c.Peer.forRun(runParams{settings: s, systems: sys, always: c.Always, seed: seed, dir: dir}))
 	if err != nil {
 		return r, err
 	}
@@ -170,11 +170,11 @@ func result(ctx context.Context, name string, args ...string) (r bench.Result, e
 	cmd := exec.CommandContext(ctx, name, args...)
 	// Use SIGTERM, so that the benchmark process stops its server before it exits.
 	cmd.Cancel = func() error { return cmd.Process.Signal(interrupt) }
-	var said strings.Builder
-	cmd.Stderr = &said
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return r, fmt.Errorf("%w: %s", err, strings.TrimSpace(said.String()))
+		return r, fmt.Errorf("%w: %s", err, strings.TrimSpace(stderr.String()))
 	}
 	if err := json.Unmarshal(out, &r); err != nil {
 		return r, fmt.Errorf("invalid result %q: %w", out, err)

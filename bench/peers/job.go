@@ -20,15 +20,15 @@ import (
 // arguments are the system's name and the job as JSON.
 type peerJob interface {
 	system() string
-	// way returns the client mode under test, such as "async".
-	way() string
-	// turn returns a copy of the job with the per-run parameters filled in.
-	turn(turn) peerJob
+	// mode returns the client mode under test, such as "async".
+	mode() string
+	// forRun returns a copy of the job with the per-run parameters filled in.
+	forRun(runParams) peerJob
 	run(context.Context) (*bench.Result, error)
 }
 
-// turn holds the parameters of a single run.
-type turn struct {
+// runParams holds the parameters of a single run.
+type runParams struct {
 	settings
 	systems systems
 	always  bool
@@ -36,22 +36,24 @@ type turn struct {
 	dir     string
 }
 
-// once holds the per-run fields that all job types share.
-type once struct {
+// runFields holds the per-run fields that all job types share.
+type runFields struct {
 	Duration time.Duration `json:"duration,omitempty"`
 	Seed     uint64        `json:"seed,omitempty"`
 	Server   string        `json:"server,omitempty"`
 	Dir      string        `json:"dir,omitempty"`
 }
 
-// once returns the per-run job fields for the given server executable.
-func (t *turn) once(server string) once { return once{t.duration, t.seed, server, t.dir} }
+// fields returns the per-run job fields for the given server executable.
+func (t *runParams) fields(server string) runFields {
+	return runFields{t.duration, t.seed, server, t.dir}
+}
 
 const jetstreamCommand = "jetstream"
 
 // job is one benchmark run against JetStream.
 type job struct {
-	Way     string `json:"way"`
+	Mode    string `json:"way"`
 	Payload int    `json:"payload_bytes"`
 	// InFlight is the number of concurrent requests (sync), messages per connection (async) or batches
 	// (atomic).
@@ -67,7 +69,7 @@ type job struct {
 
 	Always  bool   `json:"always,omitempty"`
 	Records uint64 `json:"records,omitempty"`
-	once
+	runFields
 }
 
 // The stream has a single subject, and the key is a prefix of the message data. One subject per key would be
@@ -80,15 +82,15 @@ const (
 
 func (j job) system() string { return jetstreamCommand }
 
-func (j job) way() string {
+func (j job) mode() string {
 	if j.Workers > 0 {
-		return wayPull
+		return modePull
 	}
-	return j.Way
+	return j.Mode
 }
 
-func (j job) turn(t turn) peerJob {
-	j.Nodes, j.Always, j.once = t.nodes, t.always, t.once(t.systems.nats)
+func (j job) forRun(t runParams) peerJob {
+	j.Nodes, j.Always, j.runFields = t.nodes, t.always, t.fields(t.systems.nats)
 	if t.records > 0 || j.Workers == 0 {
 		j.Records = t.records
 	}
@@ -141,13 +143,13 @@ type peer struct {
 	ledger  *bench.Ledger
 	times   *bench.Latencies
 	plan    bench.Plan
-	began   time.Time
+	started time.Time
 
 	// Fan-out state. gate limits how far the writer runs ahead of the subscribers, sentAt holds send times, and
 	// deliveries holds delivery latencies. target is the number of messages that each subscriber must receive,
 	// set when writing ends.
 	gate       *bench.Gate
-	sentAt     stamps
+	sentAt     sendTimes
 	deliveries *bench.Latencies
 	target     atomic.Uint64
 }
@@ -172,7 +174,7 @@ func (j job) start(ctx context.Context, dir string) (p *peer, err error) {
 	p = &peer{job: j, times: bench.NewLatencies(), plan: bench.Plan{Workers: j.writers(), Topics: 1}}
 	p.content = bench.NewContent(j.Seed, j.Payload, keys, p.plan)
 	p.ledger = bench.NewLedger(p.plan.Workers)
-	if p.servers, err = serveAll(ctx, j.Server, dir, j.Always, j.Nodes); err != nil {
+	if p.servers, err = serveNATSCluster(ctx, j.Server, dir, j.Always, j.Nodes); err != nil {
 		return nil, err
 	}
 	p.url = p.servers[0].url
@@ -193,7 +195,7 @@ func (p *peer) close() {
 
 // writers returns the number of concurrent writers.
 func (j job) writers() int {
-	if j.Way == waySync || j.Way == wayAtomic {
+	if j.Mode == modeSync || j.Mode == modeAtomic {
 		return j.InFlight
 	}
 	return j.Connections
@@ -235,13 +237,13 @@ func (p *peer) create(ctx context.Context) (err error) {
 	if p.Workers > 0 {
 		retention = jetstream.WorkQueuePolicy
 	}
-	for end := time.Now().Add(serverLimit); ctx.Err() == nil && time.Now().Before(end); {
+	for end := time.Now().Add(serverTimeout); ctx.Err() == nil && time.Now().Before(end); {
 		// Without a leader, the request gets no response.
 		attempt, cancel := context.WithTimeout(ctx, 2*time.Second)
 		p.stream, err = p.conns[0].CreateOrUpdateStream(attempt, jetstream.StreamConfig{
 			Name: streamName, Subjects: []string{subject}, Storage: jetstream.FileStorage, Replicas: max(p.Nodes, 1),
 			Retention:          retention,
-			AllowAtomicPublish: p.Way == wayAtomic, AllowBatchPublish: p.Way == wayFast,
+			AllowAtomicPublish: p.Mode == modeAtomic, AllowBatchPublish: p.Mode == modeFast,
 		})
 		if err == nil || p.Nodes <= 1 {
 			cancel()
@@ -270,12 +272,12 @@ func (p *peer) dial() error {
 // measure runs the workload, verifies the data and returns the result.
 func (p *peer) measure(ctx context.Context) (*bench.Result, error) {
 	if p.Workers > 0 {
-		p.began = time.Now()
+		p.started = time.Now()
 		if err := p.write(ctx); err != nil {
 			return nil, err
 		}
 	}
-	r, err := measured(p.servers, p.Payload, func() (uint64, time.Duration, error) { return p.work(ctx) })
+	r, err := measureUsage(p.servers, p.Payload, func() (uint64, time.Duration, error) { return p.work(ctx) })
 	if err != nil {
 		return nil, err
 	}
@@ -293,13 +295,13 @@ func (p *peer) measure(ctx context.Context) (*bench.Result, error) {
 	return r, nil
 }
 
-// measured runs work and returns its throughput with the servers' CPU and memory usage.
-func measured(servers []*server, payload int, work func() (operations uint64, took time.Duration, err error)) (*bench.Result, error) {
+// measureUsage runs work and returns its throughput with the servers' CPU and memory usage.
+func measureUsage(servers []*server, payload int, work func() (operations uint64, elapsed time.Duration, err error)) (*bench.Result, error) {
 	before, _, err := usageOf(servers)
 	if err != nil {
 		return nil, err
 	}
-	operations, took, err := work()
+	operations, elapsed, err := work()
 	if err != nil {
 		return nil, err
 	}
@@ -309,19 +311,19 @@ func measured(servers []*server, payload int, work func() (operations uint64, to
 	}
 	cpu := float64((after - before).Microseconds()) / float64(max(operations, 1))
 	r := &bench.Result{CPU: &cpu, Memory: &memory}
-	r.Count(operations, took, float64(payload+bench.KeySize))
+	r.Count(operations, elapsed, float64(payload+bench.KeySize))
 	return r, nil
 }
 
 // work runs the measured phase and returns its operation count and duration.
-func (p *peer) work(ctx context.Context) (operations uint64, took time.Duration, err error) {
+func (p *peer) work(ctx context.Context) (operations uint64, elapsed time.Duration, err error) {
 	if p.Subscribers > 0 {
 		return p.fanout(ctx)
 	}
 	if p.Workers > 0 {
 		return p.queue(ctx)
 	}
-	p.began = time.Now()
+	p.started = time.Now()
 	err = p.write(ctx)
-	return p.ledger.Acked(), time.Since(p.began), err
+	return p.ledger.Acked(), time.Since(p.started), err
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/quirelog/quire/internal/cli/bench"
 )
 
-// TestEachWayWritesAndChecks briefly runs each JetStream mode.
-func TestEachWayWritesAndChecks(t *testing.T) {
+// TestJetStreamModesWriteAndVerify briefly runs each JetStream mode.
+func TestJetStreamModesWriteAndVerify(t *testing.T) {
 	dir := t.TempDir()
 	program := filepath.Join(dir, "nats-server")
 	if out, err := exec.Command("go", "build", "-o", program, natsServer).CombinedOutput(); err != nil {
@@ -36,8 +36,8 @@ func TestEachWayWritesAndChecks(t *testing.T) {
 	}
 }
 
-// TestKeysOfRedisAreComparedToo needs an installed redis-server, as the comparison does.
-func TestKeysOfRedisAreComparedToo(t *testing.T) {
+// TestRedisJobMeasuresKeys needs an installed redis-server, as the comparison does.
+func TestRedisJobMeasuresKeys(t *testing.T) {
 	program, err := exec.LookPath(redisServer)
 	if err != nil {
 		t.Fatal(err)
@@ -45,7 +45,7 @@ func TestKeysOfRedisAreComparedToo(t *testing.T) {
 	for _, counters := range []bool{false, true} {
 		j := redisJob{
 			Counters: counters, Payload: 64, Writers: 8, InFlight: 16, Connections: 2,
-			once: once{Duration: 100 * time.Millisecond, Seed: 7, Server: program, Dir: t.TempDir()},
+			runFields: runFields{Duration: 100 * time.Millisecond, Seed: 7, Server: program, Dir: t.TempDir()},
 		}
 		r, err := j.run(t.Context())
 		if err != nil {
@@ -57,15 +57,15 @@ func TestKeysOfRedisAreComparedToo(t *testing.T) {
 	}
 }
 
-// TestQueuesOfRabbitMQAreComparedToo is skipped unless rabbitmq-server is installed. The package is optional
+// TestRabbitMQJobDrainsQueue is skipped unless rabbitmq-server is installed. The package is optional
 // because it pulls in Erlang and starts a service on installation.
-func TestQueuesOfRabbitMQAreComparedToo(t *testing.T) {
+func TestRabbitMQJobDrainsQueue(t *testing.T) {
 	if rabbitVersion() == "" {
 		t.Skipf("%s is not installed", rabbitServer)
 	}
 	j := rabbitJob{
 		Payload: 64, Workers: 3, Batch: 10, Connections: 2, Records: 1500,
-		once: once{Seed: 7, Server: rabbitScript, Dir: t.TempDir()},
+		runFields: runFields{Seed: 7, Server: rabbitScript, Dir: t.TempDir()},
 	}
 	r, err := j.run(t.Context())
 	if err != nil {
@@ -76,16 +76,16 @@ func TestQueuesOfRabbitMQAreComparedToo(t *testing.T) {
 	}
 }
 
-// TestAMessageThatIsNotThereIsNoticed runs a job whose ledger has one message
+// TestLostMessageIsDetected runs a job whose ledger has one message
 // more than was written.
-func TestAMessageThatIsNotThereIsNoticed(t *testing.T) {
+func TestLostMessageIsDetected(t *testing.T) {
 	dir := t.TempDir()
 	program := filepath.Join(dir, "nats-server")
 	if out, err := exec.Command("go", "build", "-o", program, natsServer).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	p, err := job{
-		Way: wayAsync, Payload: 64, InFlight: 10, Connections: 1, Records: 100, once: once{Server: program, Dir: dir},
+		Mode: modeAsync, Payload: 64, InFlight: 10, Connections: 1, Records: 100, runFields: runFields{Server: program, Dir: dir},
 	}.start(t.Context(), dir)
 	if err != nil {
 		t.Fatal(err)
@@ -97,20 +97,20 @@ func TestAMessageThatIsNotThereIsNoticed(t *testing.T) {
 	}
 }
 
-func TestAMessageOfAnotherIsNoticed(t *testing.T) {
+func TestCorruptMessageIsDetected(t *testing.T) {
 	plan := bench.Plan{Workers: 1, Topics: 1}
 	c, l := bench.NewContent(1, 64, 10, plan), bench.NewLedger(1)
 	data := make([]byte, bench.KeySize+64)
 	copy(data, c.Record(l.Sending(0), data[bench.KeySize:]))
-	for _, harm := range []func([]byte) []byte{
+	for _, corrupt := range []func([]byte) []byte{
 		func(b []byte) []byte { return b[:10] },
 		func(b []byte) []byte { b[0]++; return b },
 		func(b []byte) []byte { b[len(b)-1]++; return b },
 	} {
 		v := bench.NewVerifier(c, l)
 		v.Topic(0)
-		if err := check(v, harm(append([]byte(nil), data...))); err == nil {
-			t.Error("a message that is not as it was written was taken")
+		if err := check(v, corrupt(append([]byte(nil), data...))); err == nil {
+			t.Error("a corrupt message passed verification")
 		}
 	}
 }

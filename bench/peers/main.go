@@ -8,6 +8,11 @@
 //
 // The load comes from `quire bench` for Quire and from a child process of this program for a peer. Both use the
 // same code to generate, count and verify records. A lost record aborts the comparison.
+//
+// The targets subcommand measures the key and stream shapes that have a target ratio: followers against the leader,
+// one broker against Redis, memory, and the cost of blocked readers. bench/README.md describes them.
+//
+//	go run . targets -only cluster/redis -quire ./old -quire ./new
 package main
 
 import (
@@ -47,42 +52,52 @@ type settings struct {
 	dir          string
 	out          string
 	list         bool
+	// quire and redis are the paths of the server binaries.
+	quire, redis string
+}
+
+// register defines the flags that the comparisons and the targets subcommand share.
+func (s *settings) register(flags *flag.FlagSet, alternations int, duration time.Duration) {
+	flags.IntVar(&s.alternations, "alternations", alternations, "number of rounds; each round runs every system once")
+	flags.DurationVar(&s.duration, "duration", duration, "length of each run")
+	flags.StringVar(&s.only, "only", "", "run only shapes whose name contains one of these strings, separated by commas")
+	flags.StringVar(&s.dir, "dir", "", "parent of the temporary directory (default: the system's temporary directory)")
+	flags.StringVar(&s.redis, "redis", redisServer, "Redis server binary")
+	flags.BoolVar(&s.list, "list", false, "print the names of the shapes")
 }
 
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	if isJob(args) {
 		return runJob(ctx, args[0], args[1], stdout)
 	}
+	if len(args) > 0 && args[0] == targetsCommand {
+		return runTargets(ctx, args[1:], stdout, stderr)
+	}
 	var s settings
 	flags := flag.NewFlagSet("peers", flag.ContinueOnError)
 	flags.SetOutput(stderr)
-	flags.IntVar(&s.alternations, "alternations", 5, "number of runs per system, alternating between systems")
-	flags.DurationVar(&s.duration, "duration", 5*time.Second, "how long each run writes")
+	s.register(flags, 5, 5*time.Second)
+	flags.StringVar(&s.quire, "quire", "", "Quire binary to measure (default: build this checkout)")
 	flags.Uint64Var(&s.records, "records", 0, "number of records per run; overrides -duration")
 	flags.IntVar(&s.nodes, "nodes", 1, "number of brokers per system; more than one forms a cluster with that many replicas")
-	flags.StringVar(&s.only, "only", "", "run only comparisons whose name contains one of these strings, separated by commas")
-	flags.StringVar(&s.dir, "dir", "", "parent of the temporary directory (default: the system's temporary directory)")
 	flags.StringVar(&s.out, "out", "", "file for the JSON result; the docs use ../results/peers-jetstream.json")
-	flags.BoolVar(&s.list, "list", false, "print the names of the comparisons")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
 	chosen := choose(comparisons(), s.only)
 	if s.list {
-		for _, c := range chosen {
-			fmt.Fprintln(stdout, c.Name())
-		}
+		printNames(stdout, chosen)
 		return nil
 	}
 	if rabbitVersion() == "" {
 		all := len(chosen)
 		chosen = slices.DeleteFunc(chosen, func(c comparison) bool { return c.Peer.system() == rabbitCommand })
-		if left := all - len(chosen); left > 0 {
-			fmt.Fprintf(stderr, "peers: skipping %d comparisons that require %s (available as a Debian package)\n", left, rabbitServer)
+		if skipped := all - len(chosen); skipped > 0 {
+			fmt.Fprintf(stderr, "peers: skipping %d comparisons that require %s (available as a Debian package)\n", skipped, rabbitServer)
 		}
 	}
 	if s.alternations < 1 || s.nodes < 1 || len(chosen) == 0 {
-		return fmt.Errorf("nothing to compare")
+		return errors.New("nothing to compare: -only must match a name from -list, and -alternations and -nodes must be positive")
 	}
 	return compareAll(ctx, s, chosen, stdout, stderr)
 }
@@ -95,7 +110,7 @@ func compareAll(ctx context.Context, s settings, chosen []comparison, stdout, st
 	}
 	defer os.RemoveAll(dir)
 	fmt.Fprintln(stderr, "peers: building")
-	systems, err := build(ctx, dir, chosen)
+	systems, err := build(ctx, dir, s, chosen)
 	if err != nil {
 		return err
 	}
@@ -108,8 +123,17 @@ func compareAll(ctx context.Context, s settings, chosen []comparison, stdout, st
 	return r.write(s.out)
 }
 
-// choose returns the comparisons whose name contains any of the comma-separated words in only.
-func choose(all []comparison, only string) (chosen []comparison) {
+// named is a comparison or a shape.
+type named interface{ Name() string }
+
+func printNames[T named](out io.Writer, all []T) {
+	for _, c := range all {
+		fmt.Fprintln(out, c.Name())
+	}
+}
+
+// choose returns the elements whose name contains any of the comma-separated words in only.
+func choose[T named](all []T, only string) (chosen []T) {
 	for _, c := range all {
 		for word := range strings.SplitSeq(only, ",") {
 			if strings.Contains(c.Name(), word) {
@@ -121,8 +145,8 @@ func choose(all []comparison, only string) (chosen []comparison) {
 	return chosen
 }
 
-// self returns the absolute path of this executable.
-func self() (string, error) {
+// executablePath returns the absolute path of this executable.
+func executablePath() (string, error) {
 	path, err := os.Executable()
 	if err != nil {
 		return "", err

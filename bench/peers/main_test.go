@@ -17,7 +17,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func TestBothSystemsHaveTheirTurns(t *testing.T) {
+func TestComparisonRunsBothSystems(t *testing.T) {
 	out := filepath.Join(t.TempDir(), "out.json")
 	var stdout, stderr strings.Builder
 	err := run(t.Context(), []string{
@@ -46,11 +46,11 @@ func TestBothSystemsHaveTheirTurns(t *testing.T) {
 		t.Errorf("floor: %+v", f)
 	}
 	if strings.Contains(string(text), filepath.Dir(out)) {
-		t.Errorf("the result has paths of this machine: %s", text)
+		t.Errorf("the result contains a local path: %s", text)
 	}
 }
 
-func TestClustersHaveTheirTurns(t *testing.T) {
+func TestComparisonRunsOnClusters(t *testing.T) {
 	var stdout, stderr strings.Builder
 	err := run(t.Context(), []string{
 		"-nodes", "3", "-records", "200", "-alternations", "1", "-only", "one-in-flight/always", "-dir", t.TempDir(),
@@ -66,7 +66,7 @@ func TestClustersHaveTheirTurns(t *testing.T) {
 func TestComparisonsAreChosenByName(t *testing.T) {
 	all := comparisons()
 	if got := choose(all, ""); len(got) != len(all) {
-		t.Errorf("%d of %d are chosen without a word", len(got), len(all))
+		t.Errorf("an empty filter chose %d of %d comparisons", len(got), len(all))
 	}
 	names := map[string]bool{}
 	for _, c := range all {
@@ -77,10 +77,10 @@ func TestComparisonsAreChosenByName(t *testing.T) {
 	}
 	for _, c := range choose(all, "fanout-10,one-in-flight/always") {
 		if n := c.Name(); !strings.HasPrefix(n, "fanout-10/") && n != "one-in-flight/always/sync" {
-			t.Errorf("%s is chosen", n)
+			t.Errorf("the filter wrongly chose %s", n)
 		}
 	}
 	if err := run(t.Context(), []string{"-only", "nosuch"}, t.Output(), t.Output()); err == nil {
-		t.Error("nothing to compare is no error")
+		t.Error("a filter that matches nothing returned no error")
 	}
 }

@@ -13,17 +13,17 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// idleState is how long a worker waits for the next message before it returns an empty or partial batch.
-const idleState = 10 * time.Millisecond
+// idleTimeout is how long a worker waits for the next message before it returns an empty or partial batch.
+const idleTimeout = 10 * time.Millisecond
 
-// queueWork drains a prefilled queue and returns the number of acknowledged messages and the time taken.
-func queueWork(ctx context.Context, load *bench.QueueLoad) (operations uint64, took time.Duration, err error) {
-	took, err = load.Work(ctx)
-	return load.Acked(), took, err
+// drainQueue drains a prefilled queue and returns the number of acknowledged messages and the time taken.
+func drainQueue(ctx context.Context, load *bench.QueueLoad) (operations uint64, elapsed time.Duration, err error) {
+	elapsed, err = load.Work(ctx)
+	return load.Acked(), elapsed, err
 }
 
 // queue runs workers that consume and acknowledge the messages of a JetStream work queue.
-func (p *peer) queue(ctx context.Context) (operations uint64, took time.Duration, err error) {
+func (p *peer) queue(ctx context.Context) (operations uint64, elapsed time.Duration, err error) {
 	consumer, err := p.stream.CreateOrUpdateConsumer(ctx, jetstream.ConsumerConfig{
 		Durable: streamName, AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: -1,
 	})
@@ -35,21 +35,21 @@ func (p *peer) queue(ctx context.Context) (operations uint64, took time.Duration
 	}
 	for i := range p.Workers {
 		// Bind each worker to one connection, so that its acknowledgements stay in order.
-		own, err := p.conns[i%p.Connections].Consumer(ctx, streamName, streamName)
+		bound, err := p.conns[i%p.Connections].Consumer(ctx, streamName, streamName)
 		if err != nil {
 			return 0, 0, err
 		}
 		// Prefetch one batch while the worker processes another.
-		messages, err := own.Messages(jetstream.PullMaxMessages(2 * p.Batch))
+		messages, err := bound.Messages(jetstream.PullMaxMessages(2 * p.Batch))
 		if err != nil {
 			return 0, 0, err
 		}
 		defer messages.Stop()
 		load.Queues = append(load.Queues, &natsQueue{consumer: consumer, messages: messages})
 	}
-	operations, took, err = queueWork(ctx, load)
+	operations, elapsed, err = drainQueue(ctx, load)
 	p.times = load.Cycles
-	return operations, took, err
+	return operations, elapsed, err
 }
 
 // natsQueue is one worker's handle on a JetStream work queue.
@@ -62,7 +62,7 @@ type natsQueue struct {
 func (q *natsQueue) Claim(_ context.Context, n int) (recs []record.Record, err error) {
 	q.claimed = q.claimed[:0]
 	for len(recs) < n {
-		msg, err := q.messages.Next(jetstream.NextMaxWait(idleState))
+		msg, err := q.messages.Next(jetstream.NextMaxWait(idleTimeout))
 		if errors.Is(err, nats.ErrTimeout) {
 			break
 		}

@@ -46,15 +46,15 @@ type rabbitJob struct {
 	Connections int    `json:"connections"`
 	Records     uint64 `json:"records"`
 
-	once
+	runFields
 }
 
 func (j rabbitJob) system() string { return rabbitCommand }
 
-func (j rabbitJob) way() string { return "quorum" }
+func (j rabbitJob) mode() string { return "quorum" }
 
-func (j rabbitJob) turn(t turn) peerJob {
-	j.once = t.once(t.systems.rabbit)
+func (j rabbitJob) forRun(t runParams) peerJob {
+	j.runFields = t.fields(t.systems.rabbit)
 	if t.records > 0 {
 		j.Records, j.Duration = t.records, 0
 	}
@@ -68,11 +68,11 @@ func (j rabbitJob) run(ctx context.Context) (*bench.Result, error) {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
-	s, names, err := serveRabbit(ctx, j.Server, dir)
+	s, epmd, err := serveRabbit(ctx, j.Server, dir)
 	if err != nil {
 		return nil, err
 	}
-	defer names.stop()
+	defer epmd.stop()
 	defer s.stop()
 	load := &bench.QueueLoad{
 		Settings: bench.Settings{Batch: j.Batch, Duration: j.Duration},
@@ -94,9 +94,9 @@ func (j rabbitJob) run(ctx context.Context) (*bench.Result, error) {
 		if err != nil {
 			return nil, err
 		}
-		load.Queues = append(load.Queues, &rabbitWorker{conn: conns[0], ch: ch, all: load})
+		load.Queues = append(load.Queues, &rabbitWorker{conn: conns[0], ch: ch, load: load})
 	}
-	r, err := measured([]*server{s}, j.Payload, func() (uint64, time.Duration, error) { return queueWork(ctx, load) })
+	r, err := measureUsage([]*server{s}, j.Payload, func() (uint64, time.Duration, error) { return drainQueue(ctx, load) })
 	if err != nil {
 		return nil, err
 	}
@@ -104,8 +104,8 @@ func (j rabbitJob) run(ctx context.Context) (*bench.Result, error) {
 	return r, nil
 }
 
-// window is the maximum number of unconfirmed messages per connection while filling the queue.
-const window = 1000
+// maxUnconfirmed is the maximum number of unconfirmed messages per connection while filling the queue.
+const maxUnconfirmed = 1000
 
 // fill declares the queue and publishes the messages over all connections.
 func (j rabbitJob) fill(conns []*amqp.Connection, load *bench.QueueLoad) error {
@@ -137,7 +137,7 @@ func (j rabbitJob) fill(conns []*amqp.Connection, load *bench.QueueLoad) error {
 func (j rabbitJob) write(ch *amqp.Channel, load *bench.QueueLoad, i int) error {
 	defer ch.Close()
 	var sent []*amqp.DeferredConfirmation
-	confirmed := func(n int) error {
+	awaitConfirms := func(n int) error {
 		for _, c := range sent[:n] {
 			if !c.Wait() {
 				return fmt.Errorf("RabbitMQ did not confirm a message")
@@ -153,13 +153,13 @@ func (j rabbitJob) write(ch *amqp.Channel, load *bench.QueueLoad, i int) error {
 		if err != nil {
 			return err
 		}
-		if sent = append(sent, c); len(sent) == window {
-			if err := confirmed(window / 2); err != nil {
+		if sent = append(sent, c); len(sent) == maxUnconfirmed {
+			if err := awaitConfirms(maxUnconfirmed / 2); err != nil {
 				return err
 			}
 		}
 	}
-	return confirmed(len(sent))
+	return awaitConfirms(len(sent))
 }
 
 // rabbitWorker is one worker's handle on the queue. AMQP acknowledgements have no response. However, the
@@ -168,7 +168,7 @@ func (j rabbitJob) write(ch *amqp.Channel, load *bench.QueueLoad, i int) error {
 type rabbitWorker struct {
 	conn       *amqp.Connection
 	ch         *amqp.Channel
-	all        *bench.QueueLoad
+	load       *bench.QueueLoad
 	deliveries <-chan amqp.Delivery
 	last       amqp.Delivery
 }
@@ -182,7 +182,7 @@ func (w *rabbitWorker) Claim(_ context.Context, n int) (recs []record.Record, er
 			return nil, err
 		}
 	}
-	idle := time.NewTimer(idleState)
+	idle := time.NewTimer(idleTimeout)
 	defer idle.Stop()
 	for len(recs) < n {
 		select {
@@ -195,7 +195,7 @@ func (w *rabbitWorker) Claim(_ context.Context, n int) (recs []record.Record, er
 				return nil, err
 			}
 			w.last, recs = d, append(recs, rec)
-			idle.Reset(idleState)
+			idle.Reset(idleTimeout)
 		case <-idle.C:
 			return recs, nil
 		}
@@ -213,7 +213,7 @@ func (w *rabbitWorker) Depth(ctx context.Context) (uint64, error) {
 		return 0, err
 	}
 	defer ch.Close()
-	for _, q := range w.all.Queues {
+	for _, q := range w.load.Queues {
 		if q := q.(*rabbitWorker); q.deliveries != nil {
 			if err := q.ch.Close(); err != nil {
 				return 0, err
@@ -227,7 +227,7 @@ func (w *rabbitWorker) Depth(ctx context.Context) (uint64, error) {
 		}
 		before = q.Messages
 		select {
-		case <-time.After(10 * idleState):
+		case <-time.After(10 * idleTimeout):
 		case <-ctx.Done():
 			return 0, ctx.Err()
 		}
@@ -235,8 +235,8 @@ func (w *rabbitWorker) Depth(ctx context.Context) (uint64, error) {
 }
 
 // serveRabbit starts a server with its data in dir. It also starts epmd, the Erlang port mapper that the server
-// requires, and returns it as names.
-func serveRabbit(ctx context.Context, program, dir string) (s, names *server, err error) {
+// requires.
+func serveRabbit(ctx context.Context, program, dir string) (s, epmd *server, err error) {
 	port, err := devcluster.FreePort(1) // the next nine ports are free too
 	if err != nil {
 		return nil, nil, err
@@ -247,9 +247,9 @@ func serveRabbit(ctx context.Context, program, dir string) (s, names *server, er
 		return nil, nil, err
 	}
 	env := append(os.Environ(), "HOME="+dir, "ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT="+strconv.Itoa(port+1))
-	finder := exec.Command("epmd", "-debug")
-	finder.Env = env
-	names, err = start(ctx, finder, func(line string) string { return line })
+	epmdCmd := exec.Command("epmd", "-debug")
+	epmdCmd.Env = env
+	epmd, err = start(ctx, epmdCmd, func(line string) string { return line })
 	if err != nil {
 		return nil, nil, err
 	}
@@ -266,7 +266,7 @@ func serveRabbit(ctx context.Context, program, dir string) (s, names *server, er
 		return ""
 	})
 	if err != nil {
-		names.stop()
+		epmd.stop()
 	}
-	return s, names, err
+	return s, epmd, err
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/quirelog/quire/internal/cli/bench"
 )
 
-// pull is the number of messages that a consumer requests at a time.
-const pull = 10_000
+// pullSize is the number of messages that a consumer requests at a time.
+const pullSize = 10_000
 
 // verify reads the whole stream and compares it with the messages written.
 func (p *peer) verify(ctx context.Context) error {
@@ -25,7 +25,7 @@ func (p *peer) verify(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	messages, err := consumer.Messages(jetstream.PullMaxMessages(pull))
+	messages, err := consumer.Messages(jetstream.PullMaxMessages(pullSize))
 	if err != nil {
 		return err
 	}
@@ -53,61 +53,61 @@ func check(v *bench.Verifier, data []byte) error {
 	return v.Check(rec.Key, rec.Value)
 }
 
-// stamps is a ring buffer of the send times of in-flight messages, indexed by message number.
-type stamps []atomic.Int64
+// sendTimes is a ring buffer of the send times of in-flight messages, indexed by message number.
+type sendTimes []atomic.Int64
 
-func newStamps(n uint64) stamps { return make(stamps, 1<<bits.Len64(n)) }
+func newSendTimes(n uint64) sendTimes { return make(sendTimes, 1<<bits.Len64(n)) }
 
-func (s stamps) at(n uint64) *atomic.Int64 { return &s[n&uint64(len(s)-1)] }
+func (s sendTimes) at(n uint64) *atomic.Int64 { return &s[n&uint64(len(s)-1)] }
 
-// stamp records the send time of a fan-out message.
-func (p *peer) stamp(id bench.ID, at time.Duration) { p.sentAt.at(id.N).Store(int64(at)) }
+// recordSendTime records the send time of a fan-out message.
+func (p *peer) recordSendTime(id bench.ID, at time.Duration) { p.sentAt.at(id.N).Store(int64(at)) }
 
 // fanout publishes while subscribers consume, and returns the total number of deliveries.
-func (p *peer) fanout(ctx context.Context) (operations uint64, took time.Duration, err error) {
+func (p *peer) fanout(ctx context.Context) (operations uint64, elapsed time.Duration, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	p.gate, p.sentAt = bench.NewGate(p.Ahead, p.Subscribers), newStamps(p.Ahead)
+	p.gate, p.sentAt = bench.NewGate(p.Ahead, p.Subscribers), newSendTimes(p.Ahead)
 	p.deliveries = bench.NewLatencies()
-	followers := make([]*follower, p.Subscribers)
-	for i := range followers {
-		if followers[i], err = p.follow(ctx, i, cancel); err != nil {
+	subscribers := make([]*subscriber, p.Subscribers)
+	for i := range subscribers {
+		if subscribers[i], err = p.subscribe(ctx, i, cancel); err != nil {
 			return 0, 0, err
 		}
-		defer followers[i].consuming.Stop()
+		defer subscribers[i].consuming.Stop()
 	}
-	p.began = time.Now()
+	p.started = time.Now()
 	if err := p.write(ctx); err != nil {
 		return 0, 0, err
 	}
 	p.target.Store(p.ledger.Acked())
-	for _, f := range followers {
+	for _, f := range subscribers {
 		if err := f.await(ctx); err != nil {
 			return 0, 0, err
 		}
 	}
-	took = time.Since(p.began)
+	elapsed = time.Since(p.started)
 	p.times = p.deliveries
-	for _, f := range followers {
+	for _, f := range subscribers {
 		if err := f.v.Complete(); err != nil {
 			return 0, 0, err
 		}
 	}
-	return p.gate.Total(), took, nil
+	return p.gate.Total(), elapsed, nil
 }
 
-// follower is one subscriber in a fan-out run.
-type follower struct {
+// subscriber is one subscriber in a fan-out run.
+type subscriber struct {
 	*peer
 	index     int
 	v         *bench.Verifier
 	consuming jetstream.ConsumeContext
 	cancel    context.CancelCauseFunc
-	over      chan struct{}
+	done      chan struct{}
 }
 
-// follow starts a subscriber on a new connection.
-func (p *peer) follow(ctx context.Context, i int, cancel context.CancelCauseFunc) (*follower, error) {
+// subscribe starts a subscriber on a new connection.
+func (p *peer) subscribe(ctx context.Context, i int, cancel context.CancelCauseFunc) (*subscriber, error) {
 	if err := p.dial(); err != nil {
 		return nil, err
 	}
@@ -119,46 +119,46 @@ func (p *peer) follow(ctx context.Context, i int, cancel context.CancelCauseFunc
 	if err != nil {
 		return nil, err
 	}
-	f := &follower{
-		peer: p, index: i, v: bench.NewVerifier(p.content, p.ledger), cancel: cancel, over: make(chan struct{}, 1),
+	f := &subscriber{
+		peer: p, index: i, v: bench.NewVerifier(p.content, p.ledger), cancel: cancel, done: make(chan struct{}, 1),
 	}
 	f.v.Topic(0)
-	f.consuming, err = consumer.Consume(f.take, jetstream.PullMaxMessages(pull))
+	f.consuming, err = consumer.Consume(f.receive, jetstream.PullMaxMessages(pullSize))
 	return f, err
 }
 
-// sampled is the latency sampling interval: one in this many deliveries is timed, as in `quire bench`.
-const sampled = 8
+// sampleInterval is the latency sampling interval: one in this many deliveries is timed, as in `quire bench`.
+const sampleInterval = 8
 
-// take verifies and counts a delivered message.
-func (f *follower) take(msg jetstream.Msg) {
+// receive verifies and counts a delivered message.
+func (f *subscriber) receive(msg jetstream.Msg) {
 	if err := check(f.v, msg.Data()); err != nil {
 		f.cancel(err)
 		return
 	}
 	n := f.gate.Read(f.index)
-	if n%sampled == 0 {
-		f.deliveries.Add(f.index, time.Since(f.began)-time.Duration(f.sentAt.at(n).Load()))
+	if n%sampleInterval == 0 {
+		f.deliveries.Add(f.index, time.Since(f.started)-time.Duration(f.sentAt.at(n).Load()))
 	}
 	if n = f.gate.Took(f.index); n >= f.target.Load() && f.target.Load() > 0 {
 		select {
-		case f.over <- struct{}{}:
+		case f.done <- struct{}{}:
 		default:
 		}
 	}
 }
 
 // await waits until the subscriber has received every message.
-func (f *follower) await(ctx context.Context) error {
+func (f *subscriber) await(ctx context.Context) error {
 	if f.gate.Read(f.index) >= f.target.Load() {
 		return nil
 	}
-	late := time.NewTimer(serverLimit)
-	defer late.Stop()
+	timeout := time.NewTimer(serverTimeout)
+	defer timeout.Stop()
 	select {
-	case <-f.over:
+	case <-f.done:
 		return nil
-	case <-late.C:
+	case <-timeout.C:
 		return fmt.Errorf("subscriber %d received only %d of %d messages", f.index, f.gate.Read(f.index), f.target.Load())
 	case <-ctx.Done():
 		return context.Cause(ctx)

@@ -30,15 +30,15 @@ type redisJob struct {
 	InFlight    int  `json:"in_flight"`
 	Connections int  `json:"connections"`
 
-	once
+	runFields
 }
 
 func (j redisJob) system() string { return redisCommand }
 
-func (j redisJob) way() string { return "pipelined" }
+func (j redisJob) mode() string { return "pipelined" }
 
-func (j redisJob) turn(t turn) peerJob {
-	j.once = t.once(t.systems.redis)
+func (j redisJob) forRun(t runParams) peerJob {
+	j.runFields = t.fields(t.systems.redis)
 	return j
 }
 
@@ -77,7 +77,7 @@ func measureKeyed(ctx context.Context, load *bench.KeyedLoad, s *server) (*bench
 		return nil, err
 	}
 	var reads *bench.Latencies
-	r, err := measured([]*server{s}, load.Payload, func() (read uint64, took time.Duration, err error) {
+	r, err := measureUsage([]*server{s}, load.Payload, func() (read uint64, elapsed time.Duration, err error) {
 		reads, read, err = load.Read(ctx)
 		return read, load.Duration, err
 	})
@@ -117,7 +117,7 @@ func (k redisKeys) Put(ctx context.Context, key, value []byte) error {
 
 func (k redisKeys) Get(ctx context.Context, key []byte) ([]byte, error) {
 	value, err := k.c.Do(ctx, k.c.B().Get().Key(rueidis.BinaryString(key)).Build()).AsBytes()
-	return value, none(err)
+	return value, ignoreMissing(err)
 }
 
 func (k redisKeys) Add(ctx context.Context, key []byte, delta int64) error {
@@ -127,13 +127,13 @@ func (k redisKeys) Add(ctx context.Context, key []byte, delta int64) error {
 func (k redisKeys) Sum(ctx context.Context, key []byte) (int64, error) {
 	text, err := k.c.Do(ctx, k.c.B().Get().Key(rueidis.BinaryString(key)).Build()).ToString()
 	if err != nil {
-		return 0, none(err)
+		return 0, ignoreMissing(err)
 	}
 	return strconv.ParseInt(text, 10, 64)
 }
 
-// none maps Redis's missing-key error to nil.
-func none(err error) error {
+// ignoreMissing maps Redis's missing-key error to nil.
+func ignoreMissing(err error) error {
 	if rueidis.IsRedisNil(err) {
 		return nil
 	}

@@ -27,32 +27,32 @@ type report struct {
 
 // row holds the results of one comparison.
 type row struct {
-	Shape  string       `json:"shape"`
-	Always bool         `json:"sync_each_write"`
-	Way    string       `json:"peer_way"`
-	Quire  string       `json:"quire_command"`
-	Peer   any          `json:"peer_job"`
-	Quires []side       `json:"quire"`
-	Peers  []side       `json:"peer"`
-	Ratio  bench.Spread `json:"per_second_ratio"`
-	P50    bench.Spread `json:"p50_ratio"`
-	CPU    bench.Spread `json:"cpu_ratio"`
+	Shape  string        `json:"shape"`
+	Always bool          `json:"sync_each_write"`
+	Mode   string        `json:"peer_way"`
+	Quire  string        `json:"quire_command"`
+	Peer   any           `json:"peer_job"`
+	Quires []measurement `json:"quire"`
+	Peers  []measurement `json:"peer"`
+	Ratio  bench.Spread  `json:"per_second_ratio"`
+	P50    bench.Spread  `json:"p50_ratio"`
+	CPU    bench.Spread  `json:"cpu_ratio"`
 }
 
-// side holds the measurements from one run of one system.
-type side struct {
+// measurement holds the results of one run of one system.
+type measurement struct {
 	PerSecond float64 `json:"per_second"`
 	bench.Quantiles
 	CPU   *float64     `json:"cpu_us_per_op"`
 	Floor *bench.Floor `json:"floor,omitempty"`
 }
 
-func (c comparison) sideOf(r bench.Result) side {
+func (c comparison) measurementOf(r bench.Result) measurement {
 	if c.Writes {
 		k := r.KeyedTimes
-		return side{PerSecond: k.WritesPerSecond, Quantiles: bench.Quantiles{P50: k.WriteP50, P99: k.WriteP99, Max: k.WriteMax}}
+		return measurement{PerSecond: k.WritesPerSecond, Quantiles: bench.Quantiles{P50: k.WriteP50, P99: k.WriteP99, Max: k.WriteMax}}
 	}
-	return side{r.PerSecond, r.Quantiles, r.CPU, r.Floor}
+	return measurement{r.PerSecond, r.Quantiles, r.CPU, r.Floor}
 }
 
 func newReport(dir string, s settings, sys systems) *report {
@@ -82,7 +82,7 @@ func (r *report) compare(ctx context.Context, s settings, chosen []comparison, s
 func (r *report) alternate(ctx context.Context, c comparison, sys systems, s settings, i uint64) error {
 	if i == 0 {
 		r.Rows = append(r.Rows, &row{
-			Shape: c.Shape, Always: c.Always, Way: c.Peer.way(),
+			Shape: c.Shape, Always: c.Always, Mode: c.Peer.mode(),
 			Quire: "quire " + strings.Join(c.quireArgs(s), " "), Peer: c.Peer,
 		})
 	}
@@ -95,12 +95,12 @@ func (r *report) alternate(ctx context.Context, c comparison, sys systems, s set
 	if err != nil {
 		return fmt.Errorf("%s: %w", c.Peer.system(), err)
 	}
-	row.add(c.sideOf(q), c.sideOf(p))
+	row.add(c.measurementOf(q), c.measurementOf(p))
 	return nil
 }
 
 // add appends a pair of runs and recomputes the ratios.
-func (w *row) add(q, p side) {
+func (w *row) add(q, p measurement) {
 	w.Quires, w.Peers = append(w.Quires, q), append(w.Peers, p)
 	var rate, p50, cpu []float64
 	for i := range w.Quires {
@@ -127,9 +127,8 @@ func (r *report) table(out io.Writer) error {
 		}
 	}
 	fmt.Fprintf(out, "; %d alternations\n\n", r.Alternations)
-	w := tabwriter.NewWriter(out, 0, 8, 1, ' ', 0)
-	line := func(cells ...string) { fmt.Fprintln(w, "| "+strings.Join(cells, "\t| ")+"\t|") }
-	line("shape", "sync", "the peer's way", "Quire /s", "peer /s", "rate", "spread", "p50", "CPU of the server")
+	line, flush := markdownTable(out)
+	line("shape", "sync", "peer mode", "Quire /s", "peer /s", "rate ratio", "spread", "p50 ratio", "server CPU ratio")
 	line("---", "---", "---", "---:", "---:", "---:", "---:", "---:", "---:")
 	for _, c := range r.Rows {
 		if len(c.Quires) == 0 {
@@ -139,23 +138,29 @@ func (r *report) table(out io.Writer) error {
 		if c.Always {
 			sync = "always"
 		}
-		line(c.Shape, sync, c.Way, rate(c.Quires), rate(c.Peers), times(c.Ratio.Median),
-			times(c.Ratio.Min)+"–"+times(c.Ratio.Max), times(c.P50.Median), times(c.CPU.Median))
+		line(c.Shape, sync, c.Mode, formatRate(c.Quires), formatRate(c.Peers), formatRatio(c.Ratio.Median),
+			formatRatio(c.Ratio.Min)+"–"+formatRatio(c.Ratio.Max), formatRatio(c.P50.Median), formatRatio(c.CPU.Median))
 	}
-	return w.Flush()
+	return flush()
 }
 
-// rate formats the median throughput of the runs.
-func rate(sides []side) string {
+// markdownTable returns functions that add a line to an aligned table and that print the table.
+func markdownTable(out io.Writer) (line func(cells ...string), flush func() error) {
+	w := tabwriter.NewWriter(out, 0, 8, 1, ' ', 0)
+	return func(cells ...string) { fmt.Fprintln(w, "| "+strings.Join(cells, "\t| ")+"\t|") }, w.Flush
+}
+
+// formatRate formats the median throughput of the runs.
+func formatRate(runs []measurement) string {
 	var rates []float64
-	for _, s := range sides {
+	for _, s := range runs {
 		rates = append(rates, s.PerSecond)
 	}
 	return fmt.Sprintf("%.0f", bench.Median(rates))
 }
 
-// times formats a ratio with about two significant digits.
-func times(ratio float64) string {
+// formatRatio formats a ratio with about two significant digits.
+func formatRatio(ratio float64) string {
 	switch {
 	case ratio == 0:
 		return "–" // not measured

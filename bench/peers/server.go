@@ -26,9 +26,9 @@ type server struct {
 	exited chan struct{}
 }
 
-// config is the nats-server configuration template. It sets only the name, address, storage directory and sync
+// natsConfig is the nats-server configuration template. It sets only the name, address, storage directory and sync
 // policy.
-const config = `server_name: %q
+const natsConfig = `server_name: %q
 listen: "127.0.0.1:-1"
 jetstream {
 	store_dir: %q
@@ -36,27 +36,27 @@ jetstream {
 }
 `
 
-// together is the template for the cluster section of the configuration.
-const together = `cluster {
+// clusterConfig is the template for the cluster section of the configuration.
+const clusterConfig = `cluster {
 	name: bench
 	listen: %q
 	routes: [%s]
 }
 `
 
-// serverLimit is the timeout for starting, stopping and waiting on a server.
-const serverLimit = 30 * time.Second
+// serverTimeout is the timeout for starting, stopping and waiting on a server.
+const serverTimeout = 30 * time.Second
 
-// serveAll starts the given number of NATS servers with their data in dir. More than one form a cluster.
-func serveAll(ctx context.Context, program, dir string, always bool, nodes int) (servers []*server, err error) {
+// serveNATSCluster starts the given number of NATS servers with their data in dir. More than one form a cluster.
+func serveNATSCluster(ctx context.Context, program, dir string, always bool, nodes int) (servers []*server, err error) {
 	cluster := make([]string, max(nodes, 1))
 	if nodes > 1 {
-		if cluster, err = clusters(nodes); err != nil {
+		if cluster, err = clusterSections(nodes); err != nil {
 			return nil, err
 		}
 	}
 	for i := range cluster {
-		s, err := serve(ctx, program, filepath.Join(dir, serverName(i)), serverName(i), cluster[i], always)
+		s, err := serveNATS(ctx, program, filepath.Join(dir, serverName(i)), serverName(i), cluster[i], always)
 		if err != nil {
 			stopAll(servers)
 			return nil, err
@@ -68,8 +68,8 @@ func serveAll(ctx context.Context, program, dir string, always bool, nodes int) 
 
 func serverName(i int) string { return fmt.Sprint("n", i+1) }
 
-// clusters returns the cluster section of each server's configuration.
-func clusters(nodes int) (parts []string, err error) {
+// clusterSections returns the cluster section of each server's configuration.
+func clusterSections(nodes int) (parts []string, err error) {
 	var addrs, routes []string
 	for range nodes {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -81,7 +81,7 @@ func clusters(nodes int) (parts []string, err error) {
 		routes = append(routes, fmt.Sprintf("%q", "nats://"+l.Addr().String()))
 	}
 	for _, addr := range addrs {
-		parts = append(parts, fmt.Sprintf(together, addr, strings.Join(routes, ", ")))
+		parts = append(parts, fmt.Sprintf(clusterConfig, addr, strings.Join(routes, ", ")))
 	}
 	return parts, nil
 }
@@ -92,8 +92,8 @@ func stopAll(servers []*server) {
 	}
 }
 
-// serve starts one NATS server with its data in dir.
-func serve(ctx context.Context, program, dir, name, cluster string, always bool) (*server, error) {
+// serveNATS starts one NATS server with its data in dir.
+func serveNATS(ctx context.Context, program, dir, name, cluster string, always bool) (*server, error) {
 	sync := ""
 	if always {
 		sync = "sync_interval: always"
@@ -102,7 +102,7 @@ func serve(ctx context.Context, program, dir, name, cluster string, always bool)
 		return nil, err
 	}
 	file := filepath.Join(dir, "nats.conf")
-	text := fmt.Appendf(nil, config, name, filepath.Join(dir, "data"), sync)
+	text := fmt.Appendf(nil, natsConfig, name, filepath.Join(dir, "data"), sync)
 	if err := os.WriteFile(file, append(text, cluster...), 0o600); err != nil {
 		return nil, err
 	}
@@ -148,8 +148,8 @@ func start(ctx context.Context, cmd *exec.Cmd, ready func(line string) string) (
 		return s, nil
 	case <-s.exited:
 		return nil, fmt.Errorf("%s exited before it was ready", name)
-	case <-time.After(serverLimit):
-		err = fmt.Errorf("%s was not ready after %s", name, serverLimit)
+	case <-time.After(serverTimeout):
+		err = fmt.Errorf("%s was not ready after %s", name, serverTimeout)
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
@@ -157,12 +157,12 @@ func start(ctx context.Context, cmd *exec.Cmd, ready func(line string) string) (
 	return nil, err
 }
 
-// stop shuts the server down gracefully, and kills it after serverLimit.
+// stop shuts the server down gracefully, and kills it after serverTimeout.
 func (s *server) stop() {
 	_ = s.cmd.Process.Signal(interrupt)
 	select {
 	case <-s.exited:
-	case <-time.After(serverLimit):
+	case <-time.After(serverTimeout):
 		_ = s.cmd.Process.Kill()
 		<-s.exited
 	}
@@ -171,7 +171,7 @@ func (s *server) stop() {
 // usageOf returns the servers' total CPU time and resident memory.
 func usageOf(servers []*server) (cpu time.Duration, memory uint64, err error) {
 	for _, s := range servers {
-		c, m, err := s.usage()
+		c, m, err := processUsage(s.cmd.Process.Pid)
 		if err != nil {
 			return 0, 0, err
 		}
@@ -180,8 +180,9 @@ func usageOf(servers []*server) (cpu time.Duration, memory uint64, err error) {
 	return cpu, memory, nil
 }
 
-func (s *server) usage() (cpu time.Duration, memory uint64, err error) {
-	p, err := procfs.NewProc(s.cmd.Process.Pid)
+// processUsage returns the CPU time and resident memory of a process.
+func processUsage(pid int) (cpu time.Duration, memory uint64, err error) {
+	p, err := procfs.NewProc(pid)
 	if err != nil {
 		return 0, 0, err
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/synadia-io/orbit.go/jetstreamext"
 )
 
-// writer is one JetStream publisher. It uses the publish mode selected by the job's Way.
+// writer is one JetStream publisher. It uses the publish mode selected by the job's Mode.
 type writer struct {
 	*peer
 	index int
@@ -46,17 +46,17 @@ func (p *peer) write(ctx context.Context) error {
 }
 
 func (w *writer) run(ctx context.Context) error {
-	switch w.Way {
-	case waySync:
+	switch w.Mode {
+	case modeSync:
 		return w.sync(ctx)
-	case wayAsync:
+	case modeAsync:
 		return w.async(ctx)
-	case wayAtomic:
+	case modeAtomic:
 		return w.atomic(ctx)
-	case wayFast:
+	case modeFast:
 		return w.fast(ctx)
 	}
-	return fmt.Errorf("unknown publish mode %q", w.Way)
+	return fmt.Errorf("unknown publish mode %q", w.Mode)
 }
 
 // next returns the next message and its send time relative to the start of the run. ok is false when the writer
@@ -68,19 +68,19 @@ func (w *writer) next(ctx context.Context) (msg *nats.Msg, at time.Duration, ok 
 	if w.gate != nil && w.gate.Pass(ctx) != nil {
 		return nil, at, false
 	}
-	at = time.Since(w.began)
+	at = time.Since(w.started)
 	if w.Records == 0 && at >= w.Duration {
 		return nil, at, false
 	}
 	w.sent++
 	id := w.ledger.Sending(w.index)
 	if w.gate != nil {
-		w.stamp(id, at)
+		w.recordSendTime(id, at)
 	}
 	return &nats.Msg{Subject: subject, Data: dataOf(w.content, id, w.Payload)}, at, true
 }
 
-func (w *writer) acked(at time.Duration) { w.times.Add(w.index, time.Since(w.began)-at) }
+func (w *writer) acked(at time.Duration) { w.times.Add(w.index, time.Since(w.started)-at) }
 
 // sync publishes one message at a time and waits for each acknowledgement.
 func (w *writer) sync(ctx context.Context) error {
@@ -96,15 +96,15 @@ func (w *writer) sync(ctx context.Context) error {
 	}
 }
 
-// flight is a message awaiting its acknowledgement.
-type flight struct {
+// pendingAck is a message awaiting its acknowledgement.
+type pendingAck struct {
 	future jetstream.PubAckFuture
 	at     time.Duration
 }
 
 // async publishes with a window of messages in flight.
 func (w *writer) async(ctx context.Context) error {
-	window := make(chan flight, w.InFlight)
+	window := make(chan pendingAck, w.InFlight)
 	done := make(chan error, 1)
 	go func() { done <- w.collect(window) }()
 	err := w.fill(ctx, window)
@@ -116,7 +116,7 @@ func (w *writer) async(ctx context.Context) error {
 }
 
 // fill publishes messages and adds them to window, blocking while it is full.
-func (w *writer) fill(ctx context.Context, window chan<- flight) error {
+func (w *writer) fill(ctx context.Context, window chan<- pendingAck) error {
 	for {
 		msg, at, ok := w.next(ctx)
 		if !ok {
@@ -126,12 +126,12 @@ func (w *writer) fill(ctx context.Context, window chan<- flight) error {
 		if err != nil {
 			return err
 		}
-		window <- flight{future, at}
+		window <- pendingAck{future, at}
 	}
 }
 
 // collect waits for the acknowledgements in order.
-func (w *writer) collect(window <-chan flight) (err error) {
+func (w *writer) collect(window <-chan pendingAck) (err error) {
 	for f := range window {
 		select {
 		case <-f.future.Ok():
@@ -152,23 +152,23 @@ const atomicSize = 1000
 func (w *writer) atomic(ctx context.Context) error {
 	for {
 		var batch []*nats.Msg
-		var ats []time.Duration
+		var sentAt []time.Duration
 		for len(batch) < atomicSize {
 			msg, at, ok := w.next(ctx)
 			if !ok {
 				break
 			}
 			msg.Header = nats.Header{} // the library writes the batch headers here
-			batch, ats = append(batch, msg), append(ats, at)
+			batch, sentAt = append(batch, msg), append(sentAt, at)
 		}
 		if len(batch) == 0 {
 			return nil
 		}
-		_, err := jetstreamext.PublishMsgBatch(ctx, w.js, batch, jetstreamext.BatchFlowControl{AckTimeout: serverLimit})
+		_, err := jetstreamext.PublishMsgBatch(ctx, w.js, batch, jetstreamext.BatchFlowControl{AckTimeout: serverTimeout})
 		if err != nil {
 			return err
 		}
-		for _, at := range ats {
+		for _, at := range sentAt {
 			w.acked(at)
 		}
 	}
@@ -184,16 +184,16 @@ const (
 // fast publishes all messages as one fast batch, which the server acknowledges incrementally.
 func (w *writer) fast(ctx context.Context) error {
 	pub, err := jetstreamext.NewFastPublisher(w.js,
-		jetstreamext.FastPublishFlowControl{Flow: fastFlow, MaxOutstandingAcks: fastOutstanding, AckTimeout: serverLimit})
+		jetstreamext.FastPublishFlowControl{Flow: fastFlow, MaxOutstandingAcks: fastOutstanding, AckTimeout: serverTimeout})
 	if err != nil {
 		return err
 	}
-	var ats []time.Duration // send times of unacknowledged messages, starting at sequence first
+	var sentAt []time.Duration // send times of unacknowledged messages, starting at sequence first
 	first := uint64(1)
-	settle := func(through uint64) {
-		for ; first <= through && len(ats) > 0; first++ {
-			w.acked(ats[0])
-			ats = ats[1:]
+	ackThrough := func(through uint64) {
+		for ; first <= through && len(sentAt) > 0; first++ {
+			w.acked(sentAt[0])
+			sentAt = sentAt[1:]
 		}
 	}
 	for {
@@ -201,12 +201,12 @@ func (w *writer) fast(ctx context.Context) error {
 		if !ok {
 			break
 		}
-		ats = append(ats, at)
+		sentAt = append(sentAt, at)
 		ack, err := pub.AddMsg(msg)
 		if err != nil {
 			return err
 		}
-		settle(ack.AckSequence)
+		ackThrough(ack.AckSequence)
 	}
 	if w.sent == 0 {
 		return nil
@@ -218,6 +218,6 @@ func (w *writer) fast(ctx context.Context) error {
 	if end.BatchSize < w.sent {
 		return fmt.Errorf("sent a fast batch of %d messages, but the server confirmed %d", w.sent, end.BatchSize)
 	}
-	settle(w.sent)
+	ackThrough(w.sent)
 	return nil
 }

@@ -1,0 +1,72 @@
+package main
+
+import (
+	"context"
+	"fmt"
+)
+
+// shape is one row of the targets table: a workload, the way it is measured, and the ratio that it should reach.
+type shape struct {
+	name     string
+	workload workload
+	target   target
+	unit     string
+	// needsRedis is set if the baseline is a Redis server.
+	needsRedis bool
+	// measure returns one result for each Quire binary.
+	measure func(*targetRun, context.Context, workload) ([]pairedRuns, error)
+}
+
+// Name returns the name by which -only selects the shape.
+func (s shape) Name() string { return s.name }
+
+// target is the lowest acceptable ratio, or the highest if atMost is set.
+type target struct {
+	ratio  float64
+	atMost bool
+}
+
+func (t target) metBy(ratio float64) bool {
+	if t.atMost {
+		return ratio <= t.ratio
+	}
+	return ratio >= t.ratio
+}
+
+func (t target) String() string {
+	if t.atMost {
+		return fmt.Sprintf("≤ %g", t.ratio)
+	}
+	return fmt.Sprintf("≥ %g", t.ratio)
+}
+
+// shapes returns all shapes that have a target.
+func shapes() (all []shape) {
+	for _, p := range []protocol{protocolRedis, protocolNative, protocolHTTP} {
+		for _, w := range []workload{{p, opSet, 1}, {p, opGet, 1}, {p, opGet, pipelineDepth}, {p, opIncr, 1}} {
+			all = append(all, shape{
+				name: fmt.Sprintf("cluster/%s/%s", p, w), workload: w, target: target{ratio: 0.6}, unit: "/s",
+				measure: (*targetRun).followerShare,
+			})
+		}
+	}
+	single := []workload{{protocolRedis, opMGet, 1}}
+	for _, op := range []operation{opSet, opGet, opIncr, opXAdd} {
+		single = append(single, workload{protocolRedis, op, 1}, workload{protocolRedis, op, pipelineDepth})
+	}
+	for _, w := range single {
+		all = append(all, shape{
+			name: "single/" + w.String(), workload: w, target: target{ratio: 0.9}, unit: "/s", needsRedis: true,
+			measure: (*targetRun).rateBesideRedis,
+		})
+	}
+	return append(all,
+		shape{
+			name: "memory", workload: workload{protocolRedis, opSet, pipelineDepth}, target: target{3, true},
+			unit: " MiB", needsRedis: true, measure: (*targetRun).memoryBesideRedis,
+		},
+		shape{
+			name: "blocked-readers", workload: workload{protocolRedis, opXAdd, 1}, target: target{1.2, true},
+			unit: " µs", measure: (*targetRun).blockedReaderCost,
+		})
+}
