@@ -29,6 +29,9 @@ const (
 	maxTenantQueueBytes = 64 << 20
 )
 
+// pubsubLimit returns one of the limits in bytes, lowered to fit a small memory budget.
+func (s *Server) pubsubLimit(bytes int64) int64 { return min(bytes, s.cfg.CommandMemory/4) }
+
 // hub delivers pub/sub messages to one tenant's subscribers on this broker. Each message is appended to a log
 // with its channel as the key, so subscribers on other brokers receive it too. The hub tails that log while it
 // has at least one subscriber.
@@ -47,6 +50,7 @@ type hub struct {
 	// subscribers has the connections that may have subscriptions or undelivered messages.
 	subscribers map[*conn]struct{}
 	bytes       int                // counted against maxSubscriptionBytes
+	queueLimit  int64              // of queued; set with the first subscription
 	stop        context.CancelFunc // nil while the log is not being tailed
 }
 
@@ -82,6 +86,7 @@ func (h *hub) subscribe(c *conn, names [][]byte, pattern bool) error {
 			return err
 		}
 		ctx, h.stop = context.WithCancel(h.serving)
+		h.queueLimit = c.s.pubsubLimit(maxTenantQueueBytes)
 		go h.follow(ctx, d.Cursor, h.broker.Now())
 	}
 	list := h.subscriptions(pattern)
@@ -98,6 +103,7 @@ func (h *hub) subscribe(c *conn, names [][]byte, pattern bool) error {
 // checkLimits returns the value of h.bytes after c has subscribed to names, or an error if that exceeds a limit.
 func (h *hub) checkLimits(c *conn, names [][]byte, pattern bool) (bytes int, err error) {
 	bytes, patterns, seen := h.bytes, len(h.patterns), map[string]bool{}
+	limit := int(c.s.pubsubLimit(maxSubscriptionBytes))
 	for _, name := range names {
 		if err := checkNameLength(name, pattern); err != nil {
 			return 0, err
@@ -114,10 +120,10 @@ func (h *hub) checkLimits(c *conn, names [][]byte, pattern bool) (bytes int, err
 			return 0, status.New(status.InvalidArgument,
 				"a tenant can have at most %d different patterns at one broker: use fewer patterns, or channels", maxPatterns)
 		}
-		if bytes += len(name) + subscriptionOverhead; bytes > maxSubscriptionBytes {
+		if bytes += len(name) + subscriptionOverhead; bytes > limit {
 			return 0, status.New(status.InvalidArgument,
-				"a tenant's subscriptions at one broker can use at most %d MiB: unsubscribe, or use another broker",
-				maxSubscriptionBytes>>20)
+				"a tenant's subscriptions at one broker can use at most %d KiB: unsubscribe, or use another broker",
+				limit>>10)
 		}
 	}
 	return bytes, nil
@@ -208,7 +214,7 @@ func (h *hub) broadcast(channel, payload []byte) {
 		return
 	}
 	m.release()
-	for h.queued.Load() > maxTenantQueueBytes && h.dropSlowest() {
+	for h.queued.Load() > h.queueLimit && h.dropSlowest() {
 	}
 }
 

@@ -54,7 +54,8 @@ func TestSubscriberSurvivesRecreatedTopic(t *testing.T) {
 
 func TestSubscriptionsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t)})
+		const memory = 8 << 20
+		c := newServer(t, Config{Broker: openBroker(t), CommandMemory: 4 * memory})
 		names := func(n, width int) string {
 			var b strings.Builder
 			for i := range n {
@@ -69,7 +70,7 @@ func TestSubscriptionsAreLimited(t *testing.T) {
 		c.expect("publish ok m", "0")
 		c.expect("pubsub numpat", "0")
 
-		const n = maxSubscriptionBytes / 8 / (maxChannelBytes + subscriptionOverhead)
+		const n = memory / 8 / (maxChannelBytes + subscriptionOverhead)
 		subscribe := "subscribe" + names(n, maxChannelBytes)
 		var last *pipeClient
 		for range 8 {

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/quirelog/quire/internal/broker/redisstreams"
 )
 
 func TestConsumerTimesAndDeliveryCounts(t *testing.T) {
@@ -79,5 +81,27 @@ func TestDeletedStreamUnblocksGroupReader(t *testing.T) {
 		if got := reader.read(); !strings.HasPrefix(got, "-NOGROUP") || !strings.HasSuffix(got, "no longer exists") {
 			t.Errorf("got %s, want NOGROUP for a deleted stream", got)
 		}
+	})
+}
+
+func TestFullStreamCanBeDrained(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		broker := openBroker(t)
+		writer, c := newServer(t, Config{Broker: broker}), newServer(t, Config{Broker: broker})
+		s := c.server
+		s.streams = startStreams(t.Context(), &s.cfg, redisstreams.Limits{MaxStreamBytes: 1000}, &s.commitBatch)
+		go func() { _, _ = writer.nc.Write([]byte(strings.Repeat("xadd s 1-* f v\r\n", maxDelivered+1))) }()
+		for range maxDelivered + 1 {
+			writer.read()
+		}
+		c.expect("xgroup create other g 0 mkstream", "OK")
+		c.expect("xadd other 1-1 f v", "1-1")
+		c.expect("xgroup create s g 0", "OK")
+		c.expect("xgroup create s second 0", "-OOM")
+		c.expect("xgroup createconsumer s g bob", "-OOM")
+		c.do("xreadgroup group g ann streams s >")
+		c.expect("xreadgroup group g ann streams other s > >", "-OOM")
+		c.expect("xack s g 1-0", "1")
+		c.expect("xreadgroup group g ann streams other s > >", "[[other [[1-1 [f v]]]] [s [[1-10000 [f v]]]]]")
 	})
 }

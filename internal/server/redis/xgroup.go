@@ -67,6 +67,9 @@ func xgroup(t *streamTxn, a xgroupArgs) {
 		t.out.bool(g != nil)
 	case "createconsumer":
 		made := g.Consumer(string(args[4])) == nil
+		if made && t.full() {
+			return
+		}
 		if made {
 			t.emit(redisstream.AddConsumer(group, string(args[4]), t.now))
 		}
@@ -101,6 +104,7 @@ func (t *streamTxn) setGroup(a xgroupArgs) {
 		t.out.fail(errStreamID)
 	case a.sub == "create" && t.Group(group) != nil:
 		t.out.fail("BUSYGROUP Consumer Group name already exists")
+	case a.sub == "create" && len(t.Groups()) > 0 && t.full(): // the first group may be needed to drain the stream
 	default:
 		t.emit(redisstream.SetGroup(group, last, a.read))
 		t.out.ok()

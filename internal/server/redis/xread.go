@@ -292,15 +292,25 @@ func (r *xreadArgs) findGroup(t *streamTxn, i int) *redisstream.Group {
 	return g
 }
 
-// checkGroup returns an operation that only checks that stream number i has the group.
+// admitGroup is findGroup, but also rejects a read that would grow a long pending list of a full stream. A short
+// list may grow, because otherwise consumers could not drain the stream.
+func (r *xreadArgs) admitGroup(t *streamTxn, i int) *redisstream.Group {
+	g := r.findGroup(t, i)
+	if g != nil && r.from[i] == nil && !r.noack && g.PendingLen() >= maxDelivered && t.full() {
+		return nil
+	}
+	return g
+}
+
+// checkGroup returns an operation that only checks that stream number i would accept the read.
 func (r *xreadArgs) checkGroup(i int) func(*streamTxn) {
-	return func(t *streamTxn) { t.none = r.findGroup(t, i) != nil }
+	return func(t *streamTxn) { t.none = r.admitGroup(t, i) != nil }
 }
 
 // readGroup implements XREADGROUP for the i-th stream. With the ID ">" it delivers new entries; with any other
 // ID it redelivers the consumer's pending entries after that ID.
 func (r *xreadArgs) readGroup(t *streamTxn, i int) {
-	g := r.findGroup(t, i)
+	g := r.admitGroup(t, i)
 	if g == nil {
 		return
 	}
