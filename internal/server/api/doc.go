@@ -26,5 +26,5 @@
 //
 // If the operation has no result, both servers now serve it and the OpenAPI document lists it. An operation with a
 // result has a typed method instead of Operation.run, and each server needs a function that encodes the result. The
-// conformance test in package daemon fails until it has a case for the new row.
+// conformance test in this package fails until it has a case for the new row.
 package api

@@ -1,0 +1,192 @@
+package api_test
+
+import (
+	"cmp"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/internal/server/authz"
+	"github.com/quirelog/quire/status"
+)
+
+// operation is one request as each protocol expresses it, and the rules that must apply to all of them.
+type operation struct {
+	name string
+	// topicType is the type of the topic that the operation gets. The topic has the name TOPIC in route, and holds one
+	// record or key unless empty is set.
+	topicType api.TopicType
+	empty     bool
+	needs     api.Permission
+	// charges is the kind of quota that a successful request uses: "write", "read" or none.
+	charges string
+	// audit is the action that is logged if the request is authorized.
+	audit string
+
+	// frame, message and payload are the native request. The test sets the message's field "topic" or "name".
+	frame   wire.Type
+	message wire.Message
+	payload []byte
+	// route and body are the HTTP request, and redis is the Redis command. They are empty if there is none.
+	route, body string
+	redis       string
+}
+
+func operations() []operation {
+	type plan = quirev1.PlanRequest
+	const (
+		topic = " /v1/topics/TOPIC"
+		queue = topic + "/queues/q"
+		group = topic + "/groups/g"
+	)
+	key, cache := []byte("k"), api.CacheTopic
+	return []operation{
+		{name: "append", needs: api.MayWrite, charges: "write", frame: wire.TypeProduceRequest, message: &quirev1.ProduceRequest{}, payload: oneRecord(), route: "POST" + topic + "/records", body: "value"},
+		{name: "fetch", needs: api.MayRead, charges: "read", frame: wire.TypeFetchRequest, message: &quirev1.FetchRequest{}, route: "GET" + topic + "/records"},
+		{name: "put", topicType: cache, needs: api.MayWrite, charges: "write", frame: wire.TypeWriteKeyRequest, message: &quirev1.WriteKeyRequest{Key: key}, payload: []byte("value"), route: "PUT" + topic + "/keys/k", body: "value", redis: "SET k value"},
+		{name: "delete key", topicType: cache, needs: api.MayWrite, charges: "write", frame: wire.TypeWriteKeyRequest, message: &quirev1.WriteKeyRequest{Key: key, Change: quirev1.WriteKeyRequest_CHANGE_DELETE}, route: "DELETE" + topic + "/keys/k", redis: "DEL k"},
+		{name: "touch", topicType: cache, needs: api.MayWrite, charges: "write", frame: wire.TypeWriteKeyRequest, message: &quirev1.WriteKeyRequest{Key: key, Change: quirev1.WriteKeyRequest_CHANGE_TOUCH}, route: "POST" + topic + "/keys/k/touch?ttl=0", redis: "PERSIST k"},
+		{name: "add", topicType: api.CounterTopic, empty: true, needs: api.MayWrite, charges: "write", frame: wire.TypeWriteKeyRequest, message: &quirev1.WriteKeyRequest{Key: key, Change: quirev1.WriteKeyRequest_CHANGE_ADD, Delta: 1}, route: "POST" + topic + "/keys/k/add"},
+		{name: "get", topicType: cache, needs: api.MayRead, charges: "read", frame: wire.TypeReadKeyRequest, message: &quirev1.ReadKeyRequest{Key: key}, route: "GET" + topic + "/keys/k", redis: "GET k"},
+		{name: "scan", topicType: cache, needs: api.MayRead, charges: "read", frame: wire.TypeScanKeysRequest, message: &quirev1.ScanKeysRequest{}, route: "GET" + topic + "/keys", redis: "SCAN 0"},
+
+		{name: "claim", needs: api.MayShare, charges: "read", frame: wire.TypeClaimRequest, message: &quirev1.ClaimRequest{Queue: "q", Max: 1}, route: "POST" + queue + "/claim"},
+		{name: "settle", needs: api.MayShare, frame: wire.TypeSettleRequest, message: &quirev1.SettleRequest{Queue: "q", Verdict: quirev1.SettleRequest_VERDICT_ACK, Receipts: []string{"x"}}, route: "POST" + queue + "/settle", body: `{"ack":["x"]}`},
+		{name: "describe queue", needs: api.MayShare, frame: wire.TypeDescribeQueueRequest, message: &quirev1.DescribeQueueRequest{Queue: "q"}, route: "GET" + queue},
+		{name: "list queues", needs: api.MayShare, frame: wire.TypeListReadersRequest, message: &quirev1.ListReadersRequest{Queues: true}, route: "GET" + topic + "/queues"},
+		{name: "list dead letters", needs: api.MayShare, frame: wire.TypeListDeadLettersRequest, message: &quirev1.ListDeadLettersRequest{Queue: "q"}, route: "GET" + queue + "/dead"},
+		{name: "redrive", needs: api.MayShare, audit: "redrive dead letters", frame: wire.TypeSettleDeadLettersRequest, message: &quirev1.SettleDeadLettersRequest{Queue: "q", Redrive: true}, route: "POST" + queue + "/dead/redrive"},
+		{name: "discard", needs: api.MayShare, audit: "discard dead letters", frame: wire.TypeSettleDeadLettersRequest, message: &quirev1.SettleDeadLettersRequest{Queue: "q"}, route: "POST" + queue + "/dead/discard"},
+		{name: "join group", empty: true, needs: api.MayShare, frame: wire.TypeSyncGroupRequest, message: &quirev1.SyncGroupRequest{Group: "g", Member: 1, Join: true, SessionMs: 30_000}, route: "POST" + group + "/next"},
+		{name: "describe group", needs: api.MayShare, frame: wire.TypeDescribeGroupRequest, message: &quirev1.DescribeGroupRequest{Group: "g"}, route: "GET" + group},
+		{name: "list groups", needs: api.MayShare, frame: wire.TypeListReadersRequest, message: &quirev1.ListReadersRequest{}, route: "GET" + topic + "/groups"},
+
+		{name: "describe topic", needs: api.MayDescribe, frame: wire.TypeDescribeTopicRequest, message: &quirev1.DescribeTopicRequest{}, route: "GET" + topic},
+		{name: "create topic", topicType: cache, needs: api.MayManage, audit: "create topic", frame: wire.TypeCreateTopicRequest, message: &quirev1.CreateTopicRequest{}, route: "PUT" + topic},
+		{name: "alter topic", needs: api.MayManage, audit: "alter topic", frame: wire.TypeAlterTopicRequest, message: &quirev1.AlterTopicRequest{Settings: &quirev1.TopicSettings{Values: map[string]string{"retention-age": "1d"}}}, route: "PATCH" + topic, body: `{"settings":{"retention_age":"1d"}}`},
+		{name: "delete topic", needs: api.MayManage, audit: "delete topic", frame: wire.TypeDeleteTopicRequest, message: &quirev1.DeleteTopicRequest{}, route: "DELETE" + topic + "?confirm=TOPIC"},
+		{name: "split", needs: api.MayManage, audit: "split topic", frame: wire.TypeSplitTopicRequest, message: &quirev1.SplitTopicRequest{}, route: "POST" + topic + "/split"},
+		{name: "merge", needs: api.MayManage, audit: "merge topic", frame: wire.TypeMergeTopicRequest, message: &quirev1.MergeTopicRequest{}, route: "POST" + topic + "/merge"},
+		{name: "reassign", needs: api.MayManage, audit: "reassign topic", frame: wire.TypeRestripeTopicRequest, message: &quirev1.RestripeTopicRequest{}, route: "POST" + topic + "/reassign"},
+		{name: "compact", topicType: cache, needs: api.MayManage, audit: "compact topic", frame: wire.TypeCompactTopicRequest, message: &quirev1.CompactTopicRequest{}, route: "POST" + topic + "/compact"},
+		{name: "alter queue", needs: api.MayManage, audit: "alter queue", frame: wire.TypeAlterQueueRequest, message: &quirev1.AlterQueueRequest{Queue: "q"}, route: "PATCH" + queue},
+		{name: "delete queue", needs: api.MayManage, audit: "delete group or queue", frame: wire.TypeDeleteReaderRequest, message: &quirev1.DeleteReaderRequest{Queue: "q"}, route: "DELETE" + queue},
+		{name: "reset group", needs: api.MayManage, audit: "reset group", frame: wire.TypeResetGroupRequest, message: &quirev1.ResetGroupRequest{Group: "g", Start: &quirev1.Start{At: &quirev1.Start_End{End: true}}}, route: "POST" + group + "/reset", body: `{"to":"end"}`},
+		{name: "delete group", needs: api.MayManage, audit: "delete group or queue", frame: wire.TypeDeleteReaderRequest, message: &quirev1.DeleteReaderRequest{Group: "g"}, route: "DELETE" + group},
+
+		{name: "cluster status", needs: api.MayMonitor, frame: wire.TypeClusterStatusRequest, message: &quirev1.ClusterStatusRequest{}, route: "GET /v1/cluster"},
+		{name: "remove node", needs: api.MayAdminister, audit: "remove node", frame: wire.TypeRemoveNodeRequest, message: &quirev1.RemoveNodeRequest{}, route: "DELETE /v1/cluster/nodes/TOPIC"},
+		{name: "force remove node", needs: api.MayAdminister, audit: "remove node and lose", frame: wire.TypeRemoveNodeRequest, message: &quirev1.RemoveNodeRequest{AcceptLoss: true}},
+		{name: "drain", needs: api.MayAdminister, audit: "drain node", frame: wire.TypePlanRequest, message: &plan{Plan: quirev1.PlanRequest_PLAN_DRAIN, Node: "n"}, route: "POST /v1/cluster/nodes/n/drain"},
+		{name: "undrain", needs: api.MayAdminister, audit: "undrain node", frame: wire.TypePlanRequest, message: &plan{Plan: quirev1.PlanRequest_PLAN_DRAIN, Node: "n", Cancel: true}, route: "POST /v1/cluster/nodes/n/undrain"},
+		{name: "rebalance", needs: api.MayAdminister, audit: "rebalance", frame: wire.TypePlanRequest, message: &plan{Plan: quirev1.PlanRequest_PLAN_REBALANCE}, route: "POST /v1/cluster/rebalance"},
+		{name: "grow vnodes", needs: api.MayAdminister, audit: "grow vnodes", frame: wire.TypePlanRequest, message: &plan{Plan: quirev1.PlanRequest_PLAN_GROW_VNODES, Number: 99999}, route: "POST /v1/cluster/vnodes/grow?to=99999"},
+		{name: "split vnode", needs: api.MayAdminister, audit: "split vnode", frame: wire.TypePlanRequest, message: &plan{Plan: quirev1.PlanRequest_PLAN_SPLIT_VNODE, Number: 7}, route: "POST /v1/cluster/vnodes/7/split"},
+		{name: "back up catalog", needs: api.MayBackUp, audit: "back up", frame: wire.TypeBackupCatalogRequest, message: &quirev1.BackupCatalogRequest{}},
+		{name: "back up records", needs: api.MayBackUp, frame: wire.TypeBackupRecordsRequest, message: &quirev1.BackupRecordsRequest{}},
+	}
+}
+
+// identity is a kind of client. It has either one rule for the operation's topic, or one role.
+type identity struct {
+	right, role string
+	has         []api.Permission
+}
+
+var identities = []identity{
+	{right: "read", has: []api.Permission{api.MayDescribe, api.MayRead}},
+	{right: "write", has: []api.Permission{api.MayDescribe, api.MayWrite}},
+	{right: "share", has: []api.Permission{api.MayDescribe, api.MayRead, api.MayShare}},
+	{right: "manage", has: []api.Permission{api.MayDescribe, api.MayManage}},
+	{role: "monitor", has: []api.Permission{api.MayMonitor}},
+	{role: "backup", has: []api.Permission{api.MayBackUp}},
+	{role: "admin"},
+}
+
+// outcome is everything about a request that must not depend on its protocol.
+type outcome struct {
+	Refusal                     status.Code // empty if the request was authorized
+	Records, Written, BytesRead int
+	Audit                       []authz.Event
+}
+
+// servers send an operation and return its error code. They report false if their protocol does not have it.
+var servers = []struct {
+	name string
+	send func(b *testBroker, login, topic string, op *operation) (status.Code, bool)
+}{
+	{"native", (*testBroker).sendNative},
+	{"http", (*testBroker).sendHTTP},
+}
+
+func TestOperationsFollowSameRulesOnEveryServer(t *testing.T) {
+	first := map[string]outcome{}
+	for _, server := range servers {
+		synctest.Test(t, func(t *testing.T) {
+			b := startBroker(t)
+			for i, op := range operations() {
+				topic := fmt.Sprint("topic-", i)
+				b.createTopic(topic, &op)
+				for _, who := range identities {
+					name := fmt.Sprintf("%s by %s%s", op.name, who.right, who.role)
+					code, ok := server.send(b, b.createIdentity(who, topic), topic, &op)
+					if !ok {
+						continue
+					}
+					got := b.outcome(code)
+					if problem := checkRules(&op, who, got); problem != "" {
+						t.Errorf("%s: %s %s: got %+v (%s)", server.name, name, problem, got, code)
+					}
+					if want, seen := first[name]; !seen {
+						first[name] = got
+					} else if !reflect.DeepEqual(got, want) {
+						t.Errorf("%s: %s: got %+v, but %s got %+v", server.name, name, got, servers[0].name, want)
+					}
+					time.Sleep(200 * time.Millisecond) // stay below the rate limit of the audit log
+				}
+			}
+		})
+	}
+}
+
+func checkRules(op *operation, who identity, got outcome) (problem string) {
+	if who.role != "admin" && !slices.Contains(who.has, op.needs) {
+		switch {
+		case got.Refusal == "":
+			return "must be refused"
+		case got.Records+got.Written+got.BytesRead != 0:
+			return "must not be charged"
+		case len(got.Audit) != 1 || got.Audit[0].Code == "ok":
+			return "must be audited as one refusal"
+		}
+		return ""
+	}
+	// An administrator has no quota, and may find that the previous identity has deleted or consumed the data.
+	if who.role != "admin" && (got.Refusal != "" || (op.charges == "write") != (got.Records == 1 && got.Written > 0) || (op.charges == "read") != (got.BytesRead > 0)) {
+		return "must be allowed and charged to " + cmp.Or(op.charges, "no") + " quota"
+	}
+	if got.Refusal == status.NotPermitted || op.audit == "" && len(got.Audit) != 0 || op.audit != "" && (len(got.Audit) != 1 || got.Audit[0].Action != op.audit) {
+		return "must be allowed and audited as " + cmp.Or(op.audit, "nothing")
+	}
+	return ""
+}
+
+func TestEveryAdministrativeOperationHasConformanceCase(t *testing.T) {
+	for _, row := range api.Operations {
+		covers := func(op operation) bool {
+			method, _, _ := strings.Cut(row.Route, " ")
+			return op.frame == row.Frame && op.audit == row.Audit && op.needs == row.Permission && strings.HasPrefix(op.route, method)
+		}
+		// A listing is never refused. It omits the topics that the client cannot see.
+		if row != api.ListTopics && !slices.ContainsFunc(operations(), covers) {
+			t.Errorf("no case for %v with audit action %q and route %q", row.Frame, row.Audit, row.Route)
+		}
+	}
+}
