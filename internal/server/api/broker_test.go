@@ -41,7 +41,7 @@ type testBroker struct {
 	t            *testing.T
 	admin        *api.Session
 	guard        *authz.Guard
-	native, http pipeListener
+	native, http *pipeListener
 	auditFile    *os.File
 	// meter belongs to the last client that logged in.
 	meter atomic.Pointer[quota.Meter]
@@ -216,18 +216,18 @@ type pipeListener struct {
 	close  context.CancelFunc
 }
 
-func newPipeListener() pipeListener {
+func newPipeListener() *pipeListener {
 	closed, cancel := context.WithCancel(context.Background())
-	return pipeListener{make(chan net.Conn), closed, cancel}
+	return &pipeListener{make(chan net.Conn), closed, cancel}
 }
 
-func (l pipeListener) dial() net.Conn {
+func (l *pipeListener) dial() net.Conn {
 	client, server := net.Pipe()
 	l.conns <- server
 	return client
 }
 
-func (l pipeListener) Accept() (net.Conn, error) {
+func (l *pipeListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.conns:
 		return c, nil
@@ -236,5 +236,5 @@ func (l pipeListener) Accept() (net.Conn, error) {
 	}
 }
 
-func (l pipeListener) Close() error   { l.close(); return nil }
-func (l pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }
+func (l *pipeListener) Close() error   { l.close(); return nil }
+func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }

@@ -155,9 +155,8 @@ func (g *Guard) reload() <-chan struct{} {
 
 // Login authenticates a client and returns its session, which the caller must close. A failure is audited, and
 // delayed if the host has failed repeatedly.
-func (g *Guard) Login(claim tlsconf.Credentials, _ ...any) (*Session, error) {
+func (g *Guard) Login(claim tlsconf.Credentials) (*Session, error) {
 	s := &Session{guard: g, from: claim.From}
-	s.Broker = s
 	err := g.login(s, claim)
 	if err != nil {
 		if g.provider != nil && oidc.IsToken(claim.Login) {

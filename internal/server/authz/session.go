@@ -22,10 +22,6 @@ type Session struct {
 	Over context.Context
 	// Scope is set if the client logged in with a read token.
 	Scope *readtoken.Scope
-	// Broker is the session itself.
-	//
-	// Deprecated: Call the session's methods directly.
-	Broker *Session
 
 	guard     *Guard
 	principal *acl.Principal
@@ -42,11 +38,6 @@ type Session struct {
 	// end is nil for the session of Unrestricted.
 	end context.CancelFunc
 }
-
-// Broker is the former name of Session.
-//
-// Deprecated: Use Session.
-type Broker = Session
 
 // Unrestricted returns the session of all clients of a broker without authentication. It has every permission and no
 // quota, never ends, and is not audited. g is nil if the broker does not store identities.
@@ -112,8 +103,6 @@ func (s *Session) Audit(action, about string, err error) error {
 	return err
 }
 
-func (s *Session) audit(action, about string, err error) error { return s.Audit(action, about, err) }
-
 // AuthorizeBackup returns nil if the client may take backups, and otherwise audits the refusal.
 func (s *Session) AuthorizeBackup() error { return s.requireBackupRole() }
 
@@ -153,5 +142,3 @@ func (s *Session) RedactHotKeys(topic string, d *topics.TopicDescription) {
 		}
 	}
 }
-
-func (s *Session) redactHotKeys(d *topics.TopicDescription) { s.RedactHotKeys(d.Name, d) }

@@ -32,10 +32,6 @@ const DrainTimeout = 10 * time.Second
 // HandOverTimeout is the part of DrainTimeout that may be spent transferring leadership to other nodes.
 const HandOverTimeout = 5 * time.Second
 
-// redisValueCacheBytes is the default size of the value cache when the Redis server is enabled. Redis clients
-// expect all values to be served from memory.
-const redisValueCacheBytes = 256 << 20
-
 // Config configures a daemon. Node.Dir and Listen must be set.
 type Config struct {
 	// Node configures the broker. The servers share its Log and Registry. By default, logs are discarded and a
@@ -109,9 +105,6 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := reportExposure(&cfg); err != nil {
 		return err
 	}
-	if cfg.Redis != "" && cfg.Node.ValueCacheBytes == 0 {
-		cfg.Node.ValueCacheBytes = redisValueCacheBytes
-	}
 	d := &daemon{cfg: cfg, failed: make(chan error, 3)}
 	// Open the listeners before the node, which advertises their addresses to its peers.
 	var err error
@@ -167,6 +160,8 @@ type daemon struct {
 	certs         *tlsconf.Certificates
 	// provider is nil if no identity provider is configured.
 	provider *oidc.Provider
+	// connections is the limit on all client ports together.
+	connections int
 	// cancel stops the daemon's background goroutines.
 	cancel context.CancelFunc
 

@@ -186,14 +186,6 @@ func TestAddressInUseFailsWithoutLockingDirectory(t *testing.T) {
 	start(t, fs)
 }
 
-func TestConnectionLimitReservesFilesForStore(t *testing.T) {
-	for files, want := range map[int]int{64: 16, 256: 64, 1024: 448, 20_000: 9936, 1 << 20: 10_000} {
-		if got := maxClients(files); got != want {
-			t.Errorf("of %d files clients may have %d, want %d", files, got, want)
-		}
-	}
-}
-
 func TestSecondDaemonOnSameDirectoryIsRejected(t *testing.T) {
 	fs := faultfs.New(faultfs.Config{})
 	start(t, fs)

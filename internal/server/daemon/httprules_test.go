@@ -9,7 +9,7 @@ import (
 )
 
 func TestIdleHTTPConnectionCountsInQuota(t *testing.T) {
-	u := administrator(t).tenant("acme", client.Quota{Connections: 3}) // the native client has one
+	u := administrator(t).tenant("acme", client.Quota{"connections": 3}) // the native client has one
 	get := func(over *http.Transport) (code int, closed bool) {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+u.at.http+"/v1/topics", nil)
 		must(t, err)

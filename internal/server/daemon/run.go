@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 
+	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/network/tlsconf"
@@ -14,13 +15,16 @@ import (
 	httpfront "github.com/quirelog/quire/internal/server/http"
 	"github.com/quirelog/quire/internal/server/native"
 	"github.com/quirelog/quire/internal/server/redis"
-	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/status"
 )
 
+// maxPortConnections limits the connections on one port.
+const maxPortConnections = 10_000
+
 // serve starts the coordinator, the guard and the servers.
 func (d *daemon) serve() (err error) {
-	d.coordinator = coordinator.New(d.broker, coordinator.Config{})
+	d.connections = d.limitConnections()
+	d.coordinator = coordinator.New(d.broker, coordinator.Config{ReadAheadBytes: d.cfg.Node.Memory.ReadAhead})
 	var audit *authz.Audit
 	if d.authRequired && d.cfg.Audit != "" {
 		if audit, err = authz.OpenAudit(d.cfg.Audit, d.clock(), d.cfg.Node.Log); err != nil {
@@ -47,6 +51,7 @@ func (d *daemon) serve() (err error) {
 			return errors.Join(err, d.closeListeners())
 		}
 	}
+	d.reportMemory()
 	d.run("native", func() error { return d.native.Serve(d.nativeListener) })
 	if d.http != nil {
 		d.run("http", func() error { return d.http.Serve(d.httpListener) })
@@ -77,7 +82,7 @@ func (d *daemon) openHTTP(c authenticator) error {
 	}
 	cfg := httpfront.Config{
 		Service: d.service, Metrics: d.cfg.Node.Registry, Registerer: d.cfg.Node.Registry, Log: d.cfg.Node.Log,
-		MaxConnections: max(maxClients(storage.ProcessFiles())/4, 256),
+		MaxConnections: max(min(d.connections, maxPortConnections)/4, 256), MemoryBytes: d.cfg.Node.Memory.HTTP,
 		// If the native server is local only, so is the HTTP API. Other hosts can still read the metrics.
 		Local: local,
 		Hosts: d.cfg.HTTPHosts, Origins: d.cfg.HTTPOrigins,
@@ -91,9 +96,12 @@ func (d *daemon) openHTTP(c authenticator) error {
 }
 
 func (d *daemon) openNative(authenticator) (err error) {
+	m := d.cfg.Node.Memory
 	cfg := native.Config{
 		Name: d.cfg.Name, Log: d.cfg.Node.Log, Registerer: d.cfg.Node.Registry,
-		MaxConnections: maxClients(storage.ProcessFiles()),
+		MaxConnections:    min(d.connections, maxPortConnections),
+		ProduceBytesInAll: m.NativeRequests, ProduceBytes: membudget.PerConnection(m.NativeRequests),
+		QueuedBytesInAll: m.NativeResponses, QueuedBytes: membudget.PerConnection(m.NativeResponses),
 	}
 	if d.authRequired {
 		d.nativeListener = d.withTLS(d.nativeListener)
@@ -108,25 +116,21 @@ func (d *daemon) openRedis(c authenticator) (err error) {
 	}
 	cfg := redis.Config{
 		Broker: d.broker, Name: d.cfg.Name, Log: d.cfg.Node.Log, Registerer: d.cfg.Node.Registry,
-		MaxConnections: maxClients(storage.ProcessFiles()), Prefixes: d.cfg.RedisPrefixes,
+		MaxConnections: min(d.connections, maxPortConnections), Prefixes: d.cfg.RedisPrefixes,
 	}
 	if d.authRequired {
 		cfg.Login = c.redis
 		d.redisListener = d.withTLS(d.redisListener)
 	}
+	d.sizeRedis(&cfg)
 	d.redis, err = redis.New(cfg)
 	return err
 }
 
-// withTLS wraps ln so that its clients must use TLS.
+// withTLS wraps ln so that its clients must use TLS. Unauthenticated clients get only half of the connections.
 func (d *daemon) withTLS(ln net.Listener) net.Listener {
-	return tlsconf.Listen(ln, d.certs.Config(), d.guard.Throttle(), maxClients(storage.ProcessFiles()))
+	return tlsconf.Listen(ln, d.certs.Config(), d.guard.Throttle(), d.connections/2)
 }
-
-// maxClients returns the connection limit for a process that may open the given number of files. Half of the
-// descriptors are reserved for the store, and some more for the HTTP server, peers and the journal, so that
-// clients cannot use up those that an append needs.
-func maxClients(files int) int { return min(max(files/2-64, 16), 10_000) }
 
 // run starts one server in a goroutine and reports its error on d.failed.
 func (d *daemon) run(name string, serve func() error) {

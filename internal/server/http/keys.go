@@ -46,7 +46,16 @@ func (q *request) get() error {
 	if asked.By, err = q.freshness(); err != nil {
 		return err
 	}
+	release, err := q.reserveMemory(int64(t.Settings.MaxValueBytes))
+	if err != nil {
+		return err
+	}
 	v, err := q.session.Keys().Read(q.Context(), asked)
+	if len(v.Value) > writeBytes {
+		defer release()
+	} else {
+		release() // a slow client must not hold the reservation of a large value for a small one
+	}
 	if err != nil {
 		return err
 	}

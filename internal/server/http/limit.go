@@ -48,6 +48,9 @@ func (c *limitedConn) Close() error {
 	return c.Conn.Close()
 }
 
+// Unwrap returns the underlying connection.
+func (c *limitedConn) Unwrap() net.Conn { return c.Conn }
+
 // CloseWrite half-closes the connection, so that the client can read a response that was sent before its
 // request body was consumed.
 func (c *limitedConn) CloseWrite() error {

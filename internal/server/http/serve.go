@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
@@ -126,12 +127,15 @@ func (q *request) lookup(p api.Permission) (api.TopicInfo, error) {
 // permit applies the server's own admission checks: local-only access, the connection limit, and the routes that take
 // a read token.
 func (q *request) permit() error {
-	switch {
+	switch excess := eventloop.Excess(connOf(q.Request)); {
 	case q.s.local && !isLoopback(q.RemoteAddr):
 		return errLocal
 	case q.s.open.Load() > int64(q.s.connections):
 		q.w.Header().Set("Connection", "close")
 		return status.New(status.LimitReached, "the broker has reached its limit of %d HTTP connections", q.s.connections)
+	case excess != nil:
+		q.w.Header().Set("Connection", "close")
+		return excess
 	case q.session.UsesReadToken() && !q.route.takesReadToken():
 		return q.session.RefuseReadToken(q.topic)
 	}
@@ -189,7 +193,11 @@ func (q *request) reserveMemory(n int64) (func(), error) {
 			return nil, status.New(status.Overloaded, "request memory limit reached")
 		}
 	}
-	return func() { q.s.memory.Release(n) }, nil
+	q.s.memoryInUse.Add(n)
+	return func() {
+		q.s.memoryInUse.Add(-n)
+		q.s.memory.Release(n)
+	}, nil
 }
 
 // maxCursorHeader is the length of the longest cursor that is sent in a header. Proxies reject long headers.

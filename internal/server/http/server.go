@@ -97,6 +97,7 @@ type Server struct {
 	metrics     *prometheus.CounterVec
 	memory      *semaphore.Weighted
 	memoryBytes int64
+	memoryInUse atomic.Int64
 	// serving is canceled when the server drains, which ends long polls and event streams.
 	serving  context.Context
 	drain    context.CancelCauseFunc
@@ -162,6 +163,9 @@ func New(cfg Config) (*Server, error) {
 	})
 	return s, nil
 }
+
+// MemoryInUse returns the part of Config.MemoryBytes that requests have reserved.
+func (s *Server) MemoryInUse() int64 { return s.memoryInUse.Load() }
 
 // trackConn updates the connection count and unusedConns when a connection changes state.
 func (s *Server) trackConn(c net.Conn, now http.ConnState) {

@@ -83,6 +83,12 @@ func (b *budget) wouldBlock(n int64) bool {
 	return len(b.waiters) > 0 || b.reserved+min(n, b.size) > b.size
 }
 
+func (b *budget) inUse() int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.reserved
+}
+
 // hasWaiters reports whether any goroutine is blocked in acquire.
 func (b *budget) hasWaiters() bool {
 	b.mu.Lock()

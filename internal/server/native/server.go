@@ -95,9 +95,13 @@ func (s *Server) admit(nc net.Conn) {
 		_ = nc.Close()
 		return
 	}
+	err := eventloop.Excess(nc)
 	if n := len(s.conns); n >= s.cfg.MaxConnections {
+		err = status.New(status.LimitReached, "the broker has reached its limit of %d connections", n)
+	}
+	if err != nil {
 		s.metrics.limit(limitConnections)
-		s.reject(nc, status.New(status.LimitReached, "the broker has reached its limit of %d connections", n))
+		s.reject(nc, err)
 		return
 	}
 	c := newConn(s, nc)
@@ -106,6 +110,12 @@ func (s *Server) admit(nc net.Conn) {
 	s.tasks.Add(1)
 	go c.run()
 }
+
+// RequestBytes returns the memory that is reserved for incoming writes.
+func (s *Server) RequestBytes() int64 { return s.produces.inUse() }
+
+// ResponseBytes returns the memory that is reserved for responses.
+func (s *Server) ResponseBytes() int64 { return s.responses.inUse() }
 
 // forget unregisters a connection that has ended.
 func (s *Server) forget(c *conn) {

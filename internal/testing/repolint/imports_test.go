@@ -38,6 +38,12 @@ var groups = []group{
 // group.
 var protocolServers = []string{"internal/server/native", "internal/server/http", "internal/server/redis"}
 
+// behindAPI lists the groups that a protocol server may use only through internal/server/api.
+var behindAPI = []string{"storage", "auth", "state", "metadata", "replication", "broker", "server"}
+
+// bypassesAPI is the server that does not use the request API yet.
+const bypassesAPI = "internal/server/redis"
+
 // brokerGroups lists the groups that only a broker needs. A program that imports the client must not link them.
 var brokerGroups = []string{"storage", "metadata", "replication", "broker", "server"}
 
@@ -47,6 +53,10 @@ func TestImportsFollowGroupOrder(t *testing.T) {
 
 func TestImportsKeepProtocolServersIndependent(t *testing.T) {
 	report(t, serverProblems(repository(t)))
+}
+
+func TestImportsKeepProtocolServersAboveAPI(t *testing.T) {
+	report(t, apiProblems(repository(t)))
 }
 
 func TestImportsKeepBrokerOutOfClient(t *testing.T) {
@@ -122,6 +132,25 @@ func serverProblems(t *tree) (problems []string) {
 			}
 		}
 	}
+	return problems
+}
+
+// apiProblems finds protocol servers that reach past the request API.
+func apiProblems(t *tree) (problems []string) {
+	pkgs := t.packages()
+	for _, server := range protocolServers {
+		for _, s := range pkgs[server] {
+			if s.test || server == bypassesAPI {
+				continue
+			}
+			for _, imp := range s.internalImports() {
+				if imp != "internal/server/api" && slices.Contains(behindAPI, groupOf(imp)) {
+					problems = append(problems, fmt.Sprintf("%s: imports %s; use or extend internal/server/api instead", s.path, imp))
+				}
+			}
+		}
+	}
+	slices.Sort(problems)
 	return problems
 }
 

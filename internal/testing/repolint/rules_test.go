@@ -11,6 +11,7 @@ import (
 var rules = map[string]func(*tree) []string{
 	"imports":      importProblems,
 	"servers":      serverProblems,
+	"api":          apiProblems,
 	"client":       clientProblems,
 	"faults":       faultProblems,
 	"purity":       purityProblems,
