@@ -55,8 +55,8 @@ type InternalCache struct {
 // Change writes one key, and calls done within the leader's append timeout. It may run the commit on the
 // calling goroutine, so it is meant for callers that wait for the result.
 func (o *InternalCache) Change(w leader.KeyWrite, done func(KeyResult, error)) {
-	w.Topic = o.t.Name()
-	o.all.manager.BatchWrites(func() { o.all.writeKey(o.t, w, false, done) })
+	w.Topic, w.Uncached = o.t.Name(), true
+	o.all.manager.BatchWrites(func() { o.all.writeKey(o.t, w, done) })
 }
 
 // ChangeEach is like Change for many keys, which share a group commit. done is called once for each write, with
@@ -64,8 +64,8 @@ func (o *InternalCache) Change(w leader.KeyWrite, done func(KeyResult, error)) {
 func (o *InternalCache) ChangeEach(writes []leader.KeyWrite, done func(int, KeyResult, error)) {
 	o.all.manager.BatchWrites(func() {
 		for i, w := range writes {
-			w.Topic = o.t.Name()
-			o.all.writeKey(o.t, w, false, func(res KeyResult, err error) { done(i, res, err) })
+			w.Topic, w.Uncached = o.t.Name(), true
+			o.all.writeKey(o.t, w, func(res KeyResult, err error) { done(i, res, err) })
 		}
 	})
 }

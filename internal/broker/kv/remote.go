@@ -15,22 +15,24 @@ import (
 
 // This file forwards reads and scans to a remote leader, and handles them there.
 
-func (k *Store) readRemote(ctx context.Context, r *topics.Range, to ident.StoreID, q *KeyRead) (KeyValue, bool, error) {
+// readRemote reads the next key by itself. If it does not and returns no error, the caller must retry.
+func (k *Store) readRemote(ctx context.Context, r *topics.Range, to ident.StoreID, b *ReadBatch) error {
 	var res peerpb.KeyValue
-	_, err := k.manager.Cluster().Call(ctx, to, peer.Small, membership.TypeReadKey,
-		&peerpb.ReadKeyRequest{Topic: topicIDBytes(r), Range: uint64(r.ID()), Key: q.Key, Version: q.Version, By: uint32(q.By)}, &res)
+	_, err := k.manager.Cluster().Call(ctx, to, peer.Small, membership.TypeReadKey, &peerpb.ReadKeyRequest{
+		Topic: topicIDBytes(r), Range: uint64(r.ID()), Key: b.Keys[b.Read].Key, Version: b.version.String(), By: uint32(b.By),
+	}, &res)
 	if err != nil {
-		return KeyValue{}, false, k.backOffIfTransient(ctx, r, err)
+		return k.backOffIfTransient(ctx, r, err)
 	}
 	v := valueFromPB(&res)
-	v.Key = q.Key
-	return v, true, nil
+	b.add(new(v.state()))
+	return nil
 }
 
 func (k *Store) scanRemote(ctx context.Context, r *topics.Range, to ident.StoreID, q *KeyScan) (page KeyPage, ok bool, err error) {
 	var res peerpb.ScanKeysResponse
 	_, err = k.manager.Cluster().Call(ctx, to, peer.Bulk, membership.TypeScanKeys,
-		&peerpb.ScanKeysRequest{Topic: topicIDBytes(r), Range: uint64(r.ID()), Prefix: q.Prefix, After: q.After, Limit: uint32(q.Limit)}, &res)
+		&peerpb.ScanKeysRequest{Topic: topicIDBytes(r), Range: uint64(r.ID()), Prefix: q.Prefix, After: q.After, Limit: uint32(q.Limit), KeysOnly: q.KeysOnly}, &res)
 	if err != nil {
 		return page, false, k.backOffIfTransient(ctx, r, err)
 	}
@@ -62,6 +64,9 @@ func topicIDBytes(r *topics.Range) []byte {
 func (k *Store) HandlePeerRequest(m *peer.Message, answer func(peer.Message, error)) bool {
 	var serve func(context.Context) (wire.Message, error)
 	switch m.Type {
+	case membership.TypeReadKeys:
+		k.handleReads(m, answer)
+		return true
 	case membership.TypeReadKey:
 		serve = func(ctx context.Context) (wire.Message, error) {
 			var q peerpb.ReadKeyRequest
@@ -97,13 +102,10 @@ func (k *Store) handleRead(ctx context.Context, q *peerpb.ReadKeyRequest) (wire.
 	if err != nil {
 		return nil, err
 	}
-	for r.IsLedLocally() {
-		v, ok, err := k.readLocal(ctx, r, q.Key, version, topics.Freshness(q.By))
-		if ok || err != nil {
-			return valueToPB(&v), err
-		}
-	}
-	return nil, leader.ErrNotLeader
+	b := &ReadBatch{Keys: []Lookup{{Key: q.Key}}, By: topics.Freshness(q.By), version: version, written: true}
+	b.reset(r.Topic())
+	err = k.readAsLeader(ctx, r, b)
+	return valueToPB(new(keyValueOf(q.Key, &b.Keys[0].Value))), err
 }
 
 func (k *Store) handleScan(ctx context.Context, q *peerpb.ScanKeysRequest) (wire.Message, error) {
@@ -112,7 +114,7 @@ func (k *Store) handleScan(ctx context.Context, q *peerpb.ScanKeysRequest) (wire
 		return nil, err
 	}
 	for r.IsLedLocally() {
-		page, ok, err := k.scanLocal(ctx, r, &KeyScan{Prefix: q.Prefix, After: q.After, Limit: int(q.Limit)})
+		page, ok, err := k.scanLocal(ctx, r, &KeyScan{Prefix: q.Prefix, After: q.After, Limit: int(q.Limit), KeysOnly: q.KeysOnly})
 		if !ok && err == nil {
 			continue
 		}
@@ -128,12 +130,13 @@ func (k *Store) handleScan(ctx context.Context, q *peerpb.ScanKeysRequest) (wire
 func valueToPB(v *KeyValue) *peerpb.KeyValue {
 	return &peerpb.KeyValue{
 		Key: v.Key, Found: v.Found, Value: v.Value, Sum: v.Sum, Version: v.Version, ExpiryUs: int64(v.Expiry), WrittenUs: int64(v.Written),
+		Size: v.Size,
 	}
 }
 
 func valueFromPB(m *peerpb.KeyValue) KeyValue {
 	return KeyValue{
 		Key: m.Key, Found: m.Found, Value: m.Value, Sum: m.Sum, Version: m.Version,
-		Expiry: ident.Timestamp(m.ExpiryUs), Written: ident.Timestamp(m.WrittenUs),
+		Expiry: ident.Timestamp(m.ExpiryUs), Written: ident.Timestamp(m.WrittenUs), Size: m.Size,
 	}
 }

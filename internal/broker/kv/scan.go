@@ -103,7 +103,7 @@ func sumsOf(items []keyindex.ScanItem) (sums []KeyValue) {
 func keysOf(items []keyindex.ScanItem) (keys []KeyValue) {
 	for i := range items {
 		e := &items[i].Entry
-		keys = append(keys, KeyValue{Key: items[i].Key, Found: true, Version: e.Version.String(), Expiry: e.Expiry})
+		keys = append(keys, KeyValue{Key: items[i].Key, Found: true, Version: e.Version.String(), Expiry: e.Expiry, Size: e.Size})
 	}
 	return keys
 }
@@ -119,7 +119,7 @@ type KeyScan struct {
 	Limit int
 	// Sums must be set if and only if the topic is a counter.
 	Sums bool
-	// KeysOnly allows the values of a cache to be omitted. Ranges with a remote leader still return them.
+	// KeysOnly allows the values of a cache to be omitted. A leader of an older release still returns them.
 	KeysOnly bool
 }
 

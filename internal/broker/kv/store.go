@@ -1,24 +1,25 @@
 // Package kv implements key-value reads and writes on caches and counters. Any broker can serve them: a
 // request is forwarded to the leader of the key's range.
 //
-// The leader's index maps a key to the location of its newest record. A read looks the key up under the range
-// lock, confirms that the broker is still the leader, and then gets the value from an in-memory cache or from
-// the log.
+// Writes are batches of operations that the leader evaluates in order (write.go, leader.KeyBatch). The leader's
+// index maps a key to the location of its newest record. A read looks its keys up under the range lock, confirms
+// that the broker is still the leader, and gets the values from an in-memory cache or from the log (read.go).
+// Concurrent requests for a range are combined (writequeue.go, readqueue.go).
 package kv
 
 import (
+	"bytes"
 	"context"
-	"errors"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/semaphore"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/base/keyspace"
-	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/cache"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
@@ -27,13 +28,21 @@ import (
 type Store struct {
 	manager *topics.Manager
 	values  valueCache
-	// touchSem limits the memory used by concurrent touches.
-	touchSem *semaphore.Weighted
+	// diskReads limits the memory of concurrent reads from the log, each of which holds a whole batch.
+	diskReads *semaphore.Weighted
+	// sequences holds idle producers for emulated operations.
+	sequences sync.Pool
 }
+
+// minDiskReadBytes is the least memory for concurrent reads from the log. It exceeds the largest value.
+const minDiskReadBytes = 32 << 20
 
 // New returns a Store that caches up to valueBytes of values in memory.
 func New(base *topics.Manager, valueBytes int64) *Store {
-	return &Store{manager: base, values: valueCache{limit: valueBytes}, touchSem: semaphore.NewWeighted(maxTouchBytes)}
+	k := &Store{manager: base, values: valueCache{limit: valueBytes}, sequences: sync.Pool{New: func() any { return new(sequence) }}}
+	k.diskReads = semaphore.NewWeighted(max(2*valueBytes, minDiskReadBytes))
+	base.SetValueStore(k)
+	return k
 }
 
 // KeyResult is the result of a successful key write.
@@ -44,6 +53,8 @@ type KeyResult struct {
 	Sum int64
 	// Repeated is set if the write was a duplicate. Version and Sum are then those of the first attempt.
 	Repeated bool
+	// Stored is the size of the key and value that were appended.
+	Stored int
 	// ShortWindow is as in leader.Result.
 	ShortWindow time.Duration
 }
@@ -88,11 +99,18 @@ type KeyValue struct {
 	Expiry ident.Timestamp
 	// Written is the time at which the broker appended the value.
 	Written ident.Timestamp
+	// Size is the approximate size of the stored record. Only a KeysOnly scan sets it.
+	Size uint32
 }
 
-// setSum fills in v from the index entry of a counter.
-func (v *KeyValue) setSum(f *leader.Found) {
-	v.Found, v.Sum, v.Version, v.Expiry = f.Found, f.Sum, f.Version.String(), f.Expiry
+func keyValueOf(key []byte, v *cache.Value) KeyValue {
+	return KeyValue{Key: key, Found: v.Found, Value: v.Bytes, Sum: v.Sum, Version: v.Version.String(), Expiry: v.Expiry, Written: v.Written}
+}
+
+// state is the inverse of keyValueOf.
+func (v *KeyValue) state() cache.Value {
+	version, _ := keyindex.ParseVersion(v.Version) // issued by a broker
+	return cache.Value{Found: v.Found, Version: version, Bytes: v.Value, Sum: v.Sum, Expiry: v.Expiry, Written: v.Written}
 }
 
 // ReadKey returns the value or sum of a key. Unless q.By is Stale, it reflects all writes acknowledged before
@@ -107,36 +125,31 @@ func (k *Store) ReadKey(ctx context.Context, q KeyRead) (KeyValue, error) {
 }
 
 func (k *Store) readKey(ctx context.Context, t *topics.Topic, q KeyRead) (KeyValue, error) {
+	v, err := k.readOne(ctx, t, &q)
+	return keyValueOf(q.Key, &v), err
+}
+
+// readOne reads a batch of one key and waits for it.
+func (k *Store) readOne(ctx context.Context, t *topics.Topic, q *KeyRead) (cache.Value, error) {
 	if err := q.checkTopic(t.Info()); err != nil {
-		return KeyValue{}, err
+		return cache.Value{}, err
 	}
 	version, err := leader.ParseVersion(q.Version)
 	if err != nil {
-		return KeyValue{}, err
+		return cache.Value{}, err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, topics.LeaderReadTimeout, leader.ErrNoLeader)
-	defer cancel()
-	for {
-		r := t.ActiveRange(keyspace.PositionOf(q.Key))
-		var v KeyValue
-		var ok bool
-		if q.By == topics.Stale {
-			if v, ok = k.readStale(r, q.Key, version); ok {
-				return v, nil
-			}
-		}
-		if to := r.RemoteLeader(); to.IsZero() {
-			v, ok, err = k.readLocal(ctx, r, q.Key, version, q.By)
-		} else {
-			v, ok, err = k.readRemote(ctx, r, to, &q)
-		}
-		if ok || err != nil {
-			return v, err
-		}
-		if err := refresh(t); err != nil {
-			return KeyValue{}, err
+	b := &ReadBatch{Keys: []Lookup{{Key: q.Key}}, By: q.By, version: version, written: true, began: k.manager.Elapsed()}
+	if b.reset(t); !k.readMemory(b) {
+		done := make(chan struct{})
+		b.Keys[0].Key, b.Done = bytes.Clone(q.Key), func() { close(done) } // the read may outlive this call
+		k.continueRead(b)
+		select {
+		case <-done:
+		case <-ctx.Done():
+			return cache.Value{}, topics.WaitError(ctx)
 		}
 	}
+	return b.Keys[0].Value, b.Keys[0].Err
 }
 
 // refresh reloads a topic's ranges before a read is retried. It fails if the topic was deleted meanwhile.
@@ -150,120 +163,24 @@ func refresh(t *topics.Topic) error {
 // TryReadKey is the fast path of ReadKey. It returns false if the read would need the disk or another broker.
 func (k *Store) TryReadKey(q KeyRead) (KeyValue, bool) {
 	t, err := k.manager.Lookup(q.Topic)
-	if err != nil || q.Version != "" || q.By != topics.ByLease || q.checkTopic(t.Info()) != nil {
+	if err != nil || q.Version != "" || q.checkTopic(t.Info()) != nil {
 		return KeyValue{}, false
 	}
-	at := keyspace.PositionOf(q.Key)
-	r := t.ActiveRange(at)
-	part := lockLeased(r)
-	if part == nil {
-		return KeyValue{}, false
-	}
-	defer part.Unlock()
-	v := KeyValue{Key: q.Key}
-	f := r.FindKey(q.Key, keyindex.Version{})
-	switch {
-	case f.Tick:
-		return v, false
-	case r.Keys().Counter.Index != nil:
-		v.setSum(&f)
-		return v, true
-	case !f.Found:
-		return v, true
-	}
-	ok := k.values.get(valueIDOf(t, at, f.Version), &v)
-	if ok {
-		v.Version = f.Version.String()
-	}
-	return v, ok
+	b := ReadBatch{Keys: []Lookup{{Key: q.Key}}, By: q.By, written: true}
+	b.reset(t)
+	ok := k.readMemory(&b)
+	return keyValueOf(q.Key, &b.Keys[0].Value), ok
 }
 
 // TryVersion returns the version of a key's newest record, or "" if there is none. It returns false if that
-// would need the disk or another broker.
+// would need another broker.
 func (k *Store) TryVersion(topic string, key []byte) (version string, ok bool) {
 	t, err := k.manager.Lookup(topic)
 	if err != nil {
 		return "", false
 	}
-	r := t.ActiveRange(keyspace.PositionOf(key))
-	part := lockLeased(r)
-	if part == nil {
-		return "", false
-	}
-	defer part.Unlock()
-	f := r.FindKey(key, keyindex.Version{})
-	if !f.Found {
-		return "", !f.Tick
-	}
-	return f.Version.String(), !f.Tick
-}
-
-// readStale reads a key from the local follower index. It returns false if that is not possible.
-func (k *Store) readStale(r *topics.Range, key []byte, version keyindex.Version) (v KeyValue, ok bool) {
-	v.Key = key
-	f, counts, ok := r.FindStale(key, version)
-	switch {
-	case !ok:
-		return v, false
-	case counts:
-		if !f.Tick { // Tick means that the counter has expired
-			v.setSum(&f)
-		}
-		return v, true
-	case !f.Found || f.Tick:
-		return v, true
-	}
-	v.Found = true
-	list, err := r.BatchAt(f.Place)
-	if err == nil {
-		defer list.Release()
-		err = v.read(list, f.Place)
-	}
-	return v, err == nil
-}
-
-// readLocal reads a key of a locally led range. It returns false if the read must be retried, for example
-// because this process is not the leader.
-func (k *Store) readLocal(ctx context.Context, r *topics.Range, key []byte, version keyindex.Version, by topics.Freshness) (KeyValue, bool, error) {
-	v := KeyValue{Key: key}
-	part, err := r.LockForRead(ctx)
-	if part == nil || err != nil {
-		return v, false, err
-	}
-	f, counts := r.FindKey(key, version), r.Keys().Counter.Index != nil
-	switch {
-	case by == topics.Stale:
-		// The index holds committed writes only, so a leader that has lost its majority can still use it.
-		part.FlushAndUnlock()
-		if f.Tick {
-			return v, true, nil // expired by this broker's clock
-		}
-	case f.Tick:
-		return v, false, r.TickAndWait(ctx, part.FlushAndUnlock)
-	default:
-		if current, err := r.ConfirmReadAndUnlock(ctx, part, by); !current || err != nil {
-			return v, false, err
-		}
-	}
-	switch {
-	case counts:
-		v.setSum(&f)
-		return v, true, nil
-	case !f.Found:
-		return v, true, nil
-	}
-	id := valueIDOf(r.Topic(), keyspace.PositionOf(key), f.Version)
-	if version.Epoch == 0 && r.Topic().Info().Type == catalog.Cache && k.values.get(id, &v) {
-		v.Version = f.Version.String()
-		return v, true, nil
-	}
-	v.Found = true
-	if err = k.recordAt(ctx, r.Topic(), f.Place, &v); errors.Is(err, logreader.ErrCompacted) {
-		r.ForgetTrimmed()
-		return v, false, nil
-	}
-	if err == nil && v.Found && version.Epoch == 0 {
-		k.values.put(id, &v)
-	}
-	return v, true, err
+	b := ReadBatch{Keys: []Lookup{{Key: key, NoValue: true}}}
+	b.reset(t)
+	ok = k.readMemory(&b)
+	return b.Keys[0].Version.String(), ok
 }

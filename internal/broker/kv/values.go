@@ -3,12 +3,12 @@ package kv
 import (
 	"encoding/binary"
 	"math"
-	"runtime"
 	"slices"
 	"sync"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/state/cache"
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
@@ -19,6 +19,9 @@ import (
 // eviction is appended again. A hash table points to the newest value of each key. Neither the chunks nor the
 // table contain pointers: with a Go map, allocation and garbage collection accounted for a third of the cost of
 // a write.
+//
+// The cache grows with the keys, not with the writes: while overwritten values take more than half of it, the live
+// values of the oldest chunk are moved to the newest, and the oldest is dropped.
 type valueCache struct {
 	limit int64
 
@@ -26,19 +29,24 @@ type valueCache struct {
 	buckets []bucket
 	// chunks are append-only, so readers can keep a value without copying it. dropped is the number of evicted
 	// chunks.
-	chunks  [][]byte
+	chunks  []chunk
 	dropped uint32
-	bytes   int64
-	// pending holds the slots of the newest values, which have not been written to their buckets yet.
-	pending []pendingSlot
+	// bytes is the memory of the chunks and the table.
+	bytes int64
+	// live is the sum over all chunks.
+	live usage
 }
 
-// pendingSlot is a deferred bucket update. Each update is likely to miss the CPU cache, and applying several
-// together overlaps the misses.
-type pendingSlot struct {
-	in *bucket
-	slot
+// chunk is a sequence of entries. An entry is a header and a value, and is live while the table points to it.
+type chunk struct {
+	entries []byte
+	live    usage
 }
+
+// usage is the number and total size of some entries.
+type usage struct{ count, bytes int }
+
+func (u *usage) add(count, bytes int) { u.count, u.bytes = u.count+count, u.bytes+bytes }
 
 // valueID identifies a record by topic, key position and version, and stays valid when compaction moves the
 // record. Two keys with the same position are always in the same range, so they never share a version.
@@ -64,35 +72,39 @@ const (
 	// valueHeaderBytes is the size of the header before each value: ID (32 bytes), expiry (8), write time (8)
 	// and length (4).
 	valueHeaderBytes = 52
-	// bucketBytes is the cache capacity per bucket. The table thus takes one sixteenth of the limit.
+	// bucketBytes is the cache capacity per bucket of the largest table, which thus takes one sixteenth of the limit.
 	bucketBytes = 1 << 10
+	// The table starts with minBuckets, and doubles when it has more than keysPerBucket keys in an average bucket.
+	minBuckets    = 1 << 10
+	keysPerBucket = 2
+	// minReclaimBytes is the size below which overwritten values are not worth reclaiming.
+	minReclaimBytes = 4 << 20
 )
+
+// entryAt returns the entry at the start of b, with its ID.
+func entryAt(b []byte) (valueID, []byte) {
+	le := binary.LittleEndian
+	return valueID{le.Uint64(b), le.Uint64(b[8:]), le.Uint64(b[16:]), le.Uint64(b[24:])}, b[:valueHeaderBytes+le.Uint32(b[48:])]
+}
+
+// chunkOf returns the chunk that a slot points into, or nil if the slot is empty or the chunk has been evicted.
+func (c *valueCache) chunkOf(s slot) *chunk {
+	if s.chunk <= c.dropped {
+		return nil
+	}
+	return &c.chunks[s.chunk-c.dropped-1]
+}
 
 // find returns the key's slot, or the slot that the key would replace.
 func (c *valueCache) find(id valueID) *slot {
-	if len(c.pending) > 0 {
-		c.flushPending()
-	}
 	b, tag := c.bucket(id)
 	return b.find(tag)
 }
 
-func (c *valueCache) flushPending() {
-	var sum uint16
-	for _, s := range c.pending {
-		sum += s.in[0].tag
-	}
-	runtime.KeepAlive(sum)
-	for _, s := range c.pending {
-		*s.in.find(s.tag) = s.slot
-	}
-	clear(c.pending)
-	c.pending = c.pending[:0]
-}
-
 func (c *valueCache) bucket(id valueID) (*bucket, uint16) {
 	if c.buckets == nil || c.dropped > math.MaxUint32/2 {
-		c.buckets, c.chunks, c.dropped, c.bytes = make([]bucket, c.limit/bucketBytes+1), nil, 0, c.limit/16
+		c.buckets, c.chunks, c.dropped, c.bytes, c.live = nil, nil, 0, 0, usage{}
+		c.growTable()
 	}
 	hash := (id[0] + id[1]) * 0x9e3779b97f4a7c15 // mix the bits, since the keys of a range share their high bits
 	return &c.buckets[hash>>32*uint64(len(c.buckets))>>32], uint16(hash >> 16)
@@ -110,64 +122,137 @@ func (b *bucket) find(tag uint16) *slot {
 	return oldest
 }
 
-// get fills in v from the cache and reports whether the value was found. v.Value must not be modified.
-func (c *valueCache) get(id valueID, v *KeyValue) bool {
+// get fills in v from the cache and reports whether the value was found. v.Bytes must not be modified.
+func (c *valueCache) get(id valueID, v *cache.Value) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.getLocked(id, v)
-}
-
-func (c *valueCache) getLocked(id valueID, v *KeyValue) bool {
-	s := c.find(id)
-	if s.chunk <= c.dropped {
+	s := *c.find(id)
+	in := c.chunkOf(s)
+	if in == nil {
 		return false
 	}
-	chunk := int(s.chunk - c.dropped - 1)
-	b, le := c.chunks[chunk][s.offset:], binary.LittleEndian
-	if id != (valueID{le.Uint64(b), le.Uint64(b[8:]), le.Uint64(b[16:]), le.Uint64(b[24:])}) {
+	stored, b := entryAt(in.entries[s.offset:])
+	if stored != id {
 		return false
 	}
+	le := binary.LittleEndian
 	v.Found, v.Expiry, v.Written = true, ident.Timestamp(le.Uint64(b[32:])), ident.Timestamp(le.Uint64(b[40:]))
-	v.Value = slices.Clip(b[valueHeaderBytes:][:le.Uint32(b[48:])])
-	if c.bytes > c.limit*3/4 && chunk < len(c.chunks)/4 { // about to be evicted, so move it to the newest chunk
-		c.putLocked(id, v)
+	v.Bytes = slices.Clip(b[valueHeaderBytes:])
+	if c.bytes > c.limit*3/4 && int(s.chunk-c.dropped) <= len(c.chunks)/4 { // about to be evicted, so move it to the newest chunk
+		copy(c.allocate(id, len(b)), b)
 	}
 	return true
 }
 
 // put adds a copy of a value, unless it is larger than an eighth of the cache.
-func (c *valueCache) put(id valueID, v *KeyValue) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.putLocked(id, v)
-}
-
-func (c *valueCache) putLocked(id valueID, v *KeyValue) {
-	size := valueHeaderBytes + len(v.Value)
+func (c *valueCache) put(id valueID, v *cache.Value) {
+	size := valueHeaderBytes + len(v.Bytes)
 	if int64(size) > c.limit/8 {
 		return
 	}
-	in, tag := c.bucket(id)
-	if n := len(c.chunks); n == 0 || len(c.chunks[n-1])+size > cap(c.chunks[n-1]) {
-		c.addChunk(max(size, int(min(chunkBytes, c.limit/8))))
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	// Moving live values frees nothing, so a large value must pay for more than its own size.
+	for budget := 4 * size; budget > 0 && c.mostlyOverwritten(); {
+		budget -= c.reclaimOldest()
 	}
-	last := &c.chunks[len(c.chunks)-1]
-	c.pending = append(c.pending, pendingSlot{in, slot{chunk: c.dropped + uint32(len(c.chunks)), offset: uint16(len(*last)), tag: tag}})
-	if len(c.pending) == keyindex.PrefetchKeys {
-		c.flushPending()
+	if c.live.count > keysPerBucket*len(c.buckets) {
+		c.growTable()
 	}
-	b, le := *last, binary.LittleEndian
+	b, le := c.allocate(id, size)[:0], binary.LittleEndian
 	for _, n := range id {
 		b = le.AppendUint64(b, n)
 	}
 	b = le.AppendUint64(le.AppendUint64(b, uint64(v.Expiry)), uint64(v.Written))
-	*last = append(le.AppendUint32(b, uint32(len(v.Value))), v.Value...)
+	copy(le.AppendUint32(b, uint32(len(v.Bytes)))[valueHeaderBytes:size], v.Bytes)
 }
 
-func (c *valueCache) addChunk(size int) {
-	c.chunks = append(c.chunks, make([]byte, 0, size))
-	for c.bytes += int64(size); c.bytes > c.limit; c.dropped++ {
-		c.bytes -= int64(cap(c.chunks[0]))
-		c.chunks[0], c.chunks = nil, c.chunks[1:]
+// allocate makes room for the newest entry of a key, and returns it for the caller to fill.
+func (c *valueCache) allocate(id valueID, size int) []byte {
+	in, tag := c.bucket(id)
+	if n := len(c.chunks); n == 0 || len(c.chunks[n-1].entries)+size > cap(c.chunks[n-1].entries) {
+		capacity := int(min(chunkBytes, c.limit/8))
+		if size > capacity/4 { // a chunk of its own wastes no space
+			capacity = size
+		}
+		c.chunks = append(c.chunks, chunk{entries: make([]byte, 0, capacity)})
+		for c.bytes += int64(capacity); c.bytes > c.limit; {
+			c.dropOldest()
+		}
 	}
+	last := &c.chunks[len(c.chunks)-1]
+	start := len(last.entries)
+	c.replace(in.find(tag), slot{chunk: c.dropped + uint32(len(c.chunks)), offset: uint16(start), tag: tag})
+	last.entries = last.entries[:start+size]
+	last.live.add(1, size)
+	c.live.add(1, size)
+	return last.entries[start:]
+}
+
+// replace overwrites a slot. The entry that it pointed to is no longer live.
+func (c *valueCache) replace(old *slot, with slot) {
+	if in := c.chunkOf(*old); in != nil {
+		_, entry := entryAt(in.entries[old.offset:])
+		in.live.add(-1, -len(entry))
+		c.live.add(-1, -len(entry))
+	}
+	*old = with
+}
+
+func (c *valueCache) dropOldest() {
+	oldest := c.chunks[0]
+	c.bytes -= int64(cap(oldest.entries))
+	c.live.add(-oldest.live.count, -oldest.live.bytes)
+	c.chunks[0], c.chunks = chunk{}, c.chunks[1:]
+	c.dropped++
+}
+
+// mostlyOverwritten reports whether live entries take less than half of the chunks.
+func (c *valueCache) mostlyOverwritten() bool {
+	return len(c.chunks) > 1 && c.bytes-c.tableBytes() > 2*int64(c.live.bytes)+minReclaimBytes
+}
+
+// reclaimOldest drops the oldest chunk, moves its live entries to the newest, and returns its size.
+func (c *valueCache) reclaimOldest() int {
+	oldest := c.chunks[0]
+	c.dropOldest()
+	number := c.dropped
+	for at := 0; oldest.live.count > 0 && at < len(oldest.entries); {
+		id, entry := entryAt(oldest.entries[at:])
+		if s := c.find(id); s.chunk == number && int(s.offset) == at {
+			copy(c.allocate(id, len(entry)), entry)
+			oldest.live.count--
+		}
+		at += len(entry)
+	}
+	return cap(oldest.entries)
+}
+
+// growTable doubles the table, unless it has reached its largest size.
+func (c *valueCache) growTable() {
+	old := c.buckets
+	n := int(min(int64(max(2*len(old), minBuckets)), c.limit/bucketBytes+1))
+	if n == len(old) {
+		return
+	}
+	c.bytes -= c.tableBytes()
+	c.buckets = make([]bucket, n)
+	c.bytes += c.tableBytes()
+	for i := range old {
+		for _, s := range old[i] {
+			if in := c.chunkOf(s); in != nil {
+				id, _ := entryAt(in.entries[s.offset:])
+				c.replace(c.find(id), s)
+			}
+		}
+	}
+}
+
+func (c *valueCache) tableBytes() int64 { return int64(len(c.buckets)) * 64 }
+
+// ValueCacheBytes returns the memory of the value cache.
+func (k *Store) ValueCacheBytes() int64 {
+	k.values.mu.Lock()
+	defer k.values.mu.Unlock()
+	return k.values.bytes
 }

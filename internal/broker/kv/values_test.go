@@ -8,25 +8,26 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/state/cache"
 )
 
 func TestValueCacheReturnsMatchingRecord(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := valueCache{limit: rapid.SampledFrom([]int64{1, 500, 20_000, 1 << 20}).Draw(t, "limit")}
-		var written []KeyValue
+		var written []cache.Value
 		id := func(i int) valueID { return valueID{uint64(i % 2), uint64(i / 2 % 10), 1, uint64(i / 20)} }
 		for i, size := range rapid.SliceOfN(rapid.SampledFrom([]int{0, 1, 900, chunkBytes - valueHeaderBytes, 100_000}), 1, 200).Draw(t, "sizes") {
-			written = append(written, KeyValue{Found: true, Value: bytes.Repeat([]byte{byte(i)}, size), Expiry: ident.Timestamp(i), Written: 7})
+			written = append(written, cache.Value{Found: true, Bytes: bytes.Repeat([]byte{byte(i)}, size), Expiry: ident.Timestamp(i), Written: 7})
 			c.put(id(i), &written[i])
 			for _, j := range []int{i, i / 2} {
-				var v KeyValue
+				var v cache.Value
 				if found := c.get(id(j), &v); found && !reflect.DeepEqual(v, written[j]) || !found && j == i && int64(valueHeaderBytes+size) <= c.limit/8 {
-					t.Fatalf("value %d of %d: found %v with %d bytes", j, i, found, len(v.Value))
+					t.Fatalf("value %d of %d: found %v with %d bytes", j, i, found, len(v.Bytes))
 				}
 			}
 			kept := 0
 			for _, chunk := range c.chunks {
-				kept += cap(chunk)
+				kept += cap(chunk.entries)
 			}
 			if int64(kept) > c.limit {
 				t.Fatalf("%d bytes are kept", kept)
@@ -36,14 +37,47 @@ func TestValueCacheReturnsMatchingRecord(t *testing.T) {
 }
 
 func TestValueCacheKeepsRecentlyReadValue(t *testing.T) {
-	c, v := valueCache{limit: 1 << 20}, KeyValue{Value: make([]byte, 1000)}
+	c, v := valueCache{limit: 1 << 20}, cache.Value{Bytes: make([]byte, 1000)}
 	for i := range 10_000 {
 		c.put(valueID{1: uint64(i)}, &v)
-		if !c.get(valueID{}, new(KeyValue)) {
+		if !c.get(valueID{}, new(cache.Value)) {
 			t.Fatalf("it is gone after %d others", i)
 		}
 	}
 	if c.get(valueID{1: 1}, &v) {
 		t.Error("one that nobody reads is still there")
+	}
+}
+
+func TestValueCacheGrowsWithKeysNotWrites(t *testing.T) {
+	for _, shape := range []struct{ keys, size, writes int }{{20_000, 256, 200_000}, {20, 100_000, 2000}} {
+		c := valueCache{limit: 1 << 30}
+		versions := make([]uint64, shape.keys)
+		id := func(key int) valueID { return valueID{1, uint64(key), 1, versions[key]} }
+		value := make([]byte, shape.size)
+		for n := range shape.writes {
+			key := n
+			if n >= shape.keys { // half of the keys are never written again
+				key = n % (shape.keys / 2)
+			}
+			versions[key]++
+			value[shape.size-1] = byte(versions[key])
+			c.put(id(key), &cache.Value{Bytes: value})
+		}
+		if live := shape.keys * (valueHeaderBytes + shape.size); c.bytes > int64(2*live+minReclaimBytes+2<<20) {
+			t.Errorf("%+v: the cache takes %d bytes for %d live bytes", shape, c.bytes, live)
+		}
+		missing := 0
+		for key := range shape.keys {
+			var v cache.Value
+			if !c.get(id(key), &v) {
+				missing++
+			} else if len(v.Bytes) != shape.size || v.Bytes[shape.size-1] != byte(versions[key]) {
+				t.Fatalf("%+v: key %d has the wrong value", shape, key)
+			}
+		}
+		if missing > shape.keys/1000 { // a full bucket loses a key
+			t.Errorf("%+v: %d keys are missing", shape, missing)
+		}
 	}
 }

@@ -1,11 +1,86 @@
 package kv
 
 import (
+	"errors"
+
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/topics"
-	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/replication/quorum"
 )
+
+// WriteBatch is a list of operations on one topic that take effect in order.
+type WriteBatch struct {
+	Topic string
+	// Ops must not have a Number or an ID; use WriteKey for those. The Store makes its own retries idempotent.
+	Ops []leader.KeyWrite
+	// Outcomes receives the outcome of each operation that was executed. Once those have returned
+	// leader.MaxReturnedBytes of values, the remaining operations may be skipped, and the caller submits them
+	// again. The slice is reused.
+	Outcomes []leader.KeyOutcome
+	// Done is called exactly once, from any goroutine, and must not block. Until then the batch and the memory
+	// of its operations must not be modified.
+	Done func()
+
+	topic *topics.Topic
+	// queue is the queue that the batch was last in, and began is when it last made progress there.
+	queue    *rangeQueues
+	began    quorum.Instant
+	returned int
+}
+
+// WriteKeys executes the batches without waiting for their results. Batches for the same range share log
+// batches and peer messages, with each other and with those of concurrent callers.
+//
+// An outcome has the errors of WriteKey. An operation is executed even if an earlier one has failed.
+func (k *Store) WriteKeys(batches ...*WriteBatch) {
+	var wake []*rangeQueues
+	for _, b := range batches {
+		var err error
+		b.Outcomes, b.queue, b.returned = b.Outcomes[:0], nil, 0
+		if b.topic, err = k.manager.Lookup(b.Topic); err != nil {
+			for range b.Ops {
+				b.Outcomes = append(b.Outcomes, leader.KeyOutcome{Err: err})
+			}
+		}
+		wake = k.advance(b, wake)
+	}
+	for _, q := range wake {
+		q.sendWrites()
+	}
+}
+
+// advance queues a batch at the range of its next operation, or completes it. If that range's queue was idle,
+// it is appended to wake, and the caller must call its sendWrites.
+func (k *Store) advance(b *WriteBatch, wake []*rangeQueues) []*rangeQueues {
+	for len(b.Outcomes) < len(b.Ops) && b.returned < leader.MaxReturnedBytes {
+		w := &b.Ops[len(b.Outcomes)]
+		if err := k.check(b.topic, w); err != nil {
+			b.Outcomes = append(b.Outcomes, leader.KeyOutcome{Err: err})
+			continue
+		}
+		q := k.queuesOf(b.topic.ActiveRange(keyspace.PositionOf(w.Key)))
+		if q != b.queue {
+			b.queue, b.began = q, k.manager.Elapsed()
+		}
+		if q.addWrite(b) {
+			wake = append(wake, q)
+		}
+		return wake
+	}
+	b.Done()
+	return wake
+}
+
+// check returns an error if the topic or the cluster does not support an operation.
+func (k *Store) check(t *topics.Topic, w *leader.KeyWrite) error {
+	info := t.Info()
+	err := w.Check(info.Type, &info.Settings)
+	if what := w.NeedsLevel2(info.Type); err == nil && what != "" {
+		err = k.manager.RequireFeatureLevel(2, what)
+	}
+	return err
+}
 
 // WriteKey writes a key without waiting for the result. done is called exactly once, possibly before WriteKey
 // returns, and must not block. w.Number is not accessed after done has been called.
@@ -19,34 +94,46 @@ func (k *Store) WriteKey(w leader.KeyWrite, done func(KeyResult, error)) {
 		done(KeyResult{}, err)
 		return
 	}
-	k.writeKey(t, w, true, done)
+	if w.Number != nil || k.manager.Level() < topics.KeyBatchLevel || t.ActiveRange(keyspace.PositionOf(w.Key)).RemoteLeader().IsZero() {
+		k.writeKey(t, w, done)
+		return
+	}
+	b := &WriteBatch{Topic: w.Topic, Ops: []leader.KeyWrite{w}}
+	b.Done = func() { done(resultOf(&b.Outcomes[0])) }
+	k.WriteKeys(b)
 }
 
-// writeKey implements WriteKey. If cached is set, a value without an expiry is also added to the value cache.
-func (k *Store) writeKey(t *topics.Topic, w leader.KeyWrite, cached bool, done func(KeyResult, error)) {
-	info := t.Info()
-	err := w.Check(info.Type, &info.Settings)
-	if what := w.NeedsLevel2(info.Type); err == nil && what != "" {
-		err = k.manager.RequireFeatureLevel(2, what)
-	}
-	switch {
-	case err != nil:
+// writeKey submits a write as a batch of one, without queueing it. A log batch has only one producer, so a
+// write with the client's own number cannot share one.
+func (k *Store) writeKey(t *topics.Topic, w leader.KeyWrite, done func(KeyResult, error)) {
+	if err := k.check(t, &w); err != nil {
 		done(KeyResult{}, err)
-	case w.Change == leader.KeyTouch && info.Type == catalog.Cache:
-		k.touch(t, w, done)
-	case cached && w.Change == leader.KeyPut && w.TTL == 0 && !w.KeepTTL: // only the leader knows when a value expires
-		key, value := w.Key, w.Value
-		t.AppendFenced(w.Append(k.manager.Elapsed(), func(res leader.Result, err error) {
-			if err == nil && !res.Duplicate { // a value is often read soon after it is written
-				k.values.put(valueIDOf(t, keyspace.PositionOf(key), res.Version), &KeyValue{Value: value, Written: res.AppendTime})
-			}
-			done(resultOf(&res), err)
-		}))
-	default:
-		t.AppendFenced(w.Append(k.manager.Elapsed(), func(res leader.Result, err error) { done(resultOf(&res), err) }))
+		return
 	}
+	if w.NeedsLevel5(t.Info().Type) {
+		original, respond := w, done
+		done = func(res KeyResult, err error) {
+			if !errors.Is(err, topics.ErrOldLeader) {
+				respond(res, err)
+				return
+			}
+			k.emulate(t, []leader.KeyWrite{original}, func(out []leader.KeyOutcome) { respond(resultOf(&out[0])) })
+		}
+	}
+	t.AppendFenced(w.Append(k.manager.Elapsed(), func(res leader.Result, err error) {
+		if err != nil {
+			done(KeyResult{}, err)
+			return
+		}
+		out, _ := resultOf(&res.Keys[0])
+		out.ShortWindow = res.ShortWindow
+		done(out, nil)
+	}))
 }
 
-func resultOf(res *leader.Result) KeyResult {
-	return KeyResult{Version: res.Version.String(), Sum: res.Sum, Repeated: res.Duplicate, ShortWindow: res.ShortWindow}
+func resultOf(out *leader.KeyOutcome) (KeyResult, error) {
+	if out.Err != nil {
+		return KeyResult{}, out.Err
+	}
+	return KeyResult{Version: out.Version.String(), Sum: out.Sum, Repeated: out.Duplicate, Stored: out.Stored}, nil
 }

@@ -35,7 +35,9 @@ const (
 	TypeCompact
 	TypeCoordinate
 	TypeGiveUp
-	TypeMissing // requires feature level 2
+	TypeMissing   // requires feature level 2
+	TypeWriteKeys // requires feature level 5
+	TypeReadKeys  // requires feature level 5
 )
 
 // Request types for nodes that are not in a cluster.

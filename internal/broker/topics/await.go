@@ -31,7 +31,7 @@ func (r *Range) WaitForChange(ctx context.Context, moved <-chan struct{}) error 
 		if r.b.cluster == nil && errors.Is(context.Cause(ctx), leader.ErrNoLeader) {
 			return errLoading
 		}
-		return waitError(ctx)
+		return WaitError(ctx)
 	case <-r.b.ctx.Done():
 		return errClosed
 	}
@@ -41,9 +41,9 @@ func (r *Range) WaitForChange(ctx context.Context, moved <-chan struct{}) error 
 // errLoading replaces leader.ErrNoLeader on a single broker, which has no replicas to wait for.
 var errLoading = status.New(status.Unavailable, "the range is not ready yet: the broker is still loading it, or its disk is slow")
 
-// waitError returns the error for a wait that was ended by ctx: leader.ErrNoLeader if that is the cause, and
+// WaitError returns the error for a wait that was ended by ctx: leader.ErrNoLeader if that is the cause, and
 // canceled otherwise.
-func waitError(ctx context.Context) error {
+func WaitError(ctx context.Context) error {
 	if cause := context.Cause(ctx); errors.Is(cause, leader.ErrNoLeader) {
 		return leader.ErrNoLeader
 	}

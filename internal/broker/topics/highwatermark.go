@@ -311,7 +311,7 @@ func (r *Range) ConfirmReadAndUnlock(ctx context.Context, part *replica.Driver, 
 	case ok := <-answer:
 		return ok, nil
 	case <-ctx.Done():
-		return false, waitError(ctx)
+		return false, WaitError(ctx)
 	case <-r.b.ctx.Done():
 		return false, errClosed
 	}
@@ -359,6 +359,6 @@ func (r *Range) TickAndWait(ctx context.Context, unlock func()) error {
 	case <-done:
 		return nil // the caller retries whether or not the append succeeded
 	case <-ctx.Done():
-		return waitError(ctx)
+		return WaitError(ctx)
 	}
 }

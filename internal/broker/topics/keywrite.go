@@ -1,81 +1,203 @@
 package topics
 
 import (
+	"context"
 	"errors"
 	"math"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/cache"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/producers"
+	"github.com/quirelog/quire/status"
 )
 
-// This file forwards key writes to a remote leader, and handles them there.
+// This file forwards key operations to a remote leader, and handles them there.
 
-// keyWriteToPB encodes a key write for forwarding.
-func keyWriteToPB(r *Range, w *leader.KeyWrite) *peerpb.WriteKeyRequest {
-	m := &peerpb.WriteKeyRequest{
-		Topic: r.t.id[:], Range: uint64(r.id), Key: w.Key, Change: uint32(w.Change), Value: w.Value, TtlUs: w.TTL.Microseconds(),
-		IfAbsent: w.IfAbsent, IfVersion: w.IfVersion, Delta: w.Delta, KeepTtl: w.KeepTTL,
-	}
-	if n := w.Number; n != nil {
-		m.Producer, m.Session, m.Sequence, m.Floor = n.ID[:], n.Session, n.First, n.Floor
-	}
-	if w.TTLMicros > 0 && r.b.Level() >= producers.Level {
-		m.TtlUs = w.TTLMicros
-	}
-	if w.ID != (producers.MessageID{}) {
-		m.MessageId = w.ID[:]
-	}
-	return m
+// KeyBatchLevel is the feature level from which nodes exchange batches of key operations and of key reads.
+const KeyBatchLevel = 5
+
+// ErrOldLeader rejects key operations that cannot be sent to a remote leader below KeyBatchLevel.
+var ErrOldLeader = status.New(status.NotSupported, "the range's leader may run an older version that does not support this operation")
+
+// ValueStore supplies the values that key operations read.
+type ValueStore interface {
+	// GetCached and PutCached implement leader.Values for a topic.
+	GetCached(t *Topic, key []byte, v *cache.Value) bool
+	PutCached(t *Topic, key []byte, v *cache.Value)
+	// LoadValues fills in the loads from the log.
+	LoadValues(context.Context, *Range, []leader.Load) error
 }
 
-// handleWriteKey handles a key write forwarded by another broker.
-func (b *Manager) handleWriteKey(m *peer.Message, answer func(peer.Message, error)) {
-	var q peerpb.WriteKeyRequest
-	if err := q.UnmarshalVT(m.Body); err != nil {
-		answer(peer.Message{}, err)
+// SetValueStore must be called before the first key operation.
+func (b *Manager) SetValueStore(s ValueStore) { b.values = s }
+
+// topicValues implements leader.Values. Ranges may be created before SetValueStore is called.
+type topicValues struct{ t *Topic }
+
+func (v topicValues) Get(key []byte, into *cache.Value) bool {
+	return v.t.b.values.GetCached(v.t, key, into)
+}
+
+func (v topicValues) Put(key []byte, value *cache.Value) { v.t.b.values.PutCached(v.t, key, value) }
+
+// loadValues reads the records that an append needs and submits it again.
+func (r *Range) loadValues(a leader.Append) {
+	left := time.Duration(a.Began.Add(leader.AppendTimeout) - r.b.replicas.Now())
+	ctx, cancel := context.WithTimeoutCause(r.b.ctx, left, leader.ErrNoLeader)
+	defer cancel()
+	err := error(status.New(status.Overloaded, "timed out reading the key's current value"))
+	if left > 0 {
+		err = r.b.values.LoadValues(ctx, r, a.Loads)
+	}
+	if err != nil {
+		r.b.RejectAppend(&a, err)
 		return
 	}
-	r, err := b.ActiveRange(q.Topic, q.Range)
+	r.t.Append(a)
+}
+
+// keyRequest encodes an append's key operations for forwarding.
+func (r *Range) keyRequest(a *leader.Append) (peer.Type, wire.Message, error) {
+	single := a.Single && !a.Ops[0].NeedsLevel5(r.t.Info().Type)
+	if !single && r.b.Level() < KeyBatchLevel {
+		return 0, nil, ErrOldLeader
+	}
+	ops, list := make([]peerpb.WriteKeyRequest, len(a.Ops)), make([]*peerpb.WriteKeyRequest, len(a.Ops))
+	for i := range ops {
+		w, m := &a.Ops[i], &ops[i]
+		m.Key, m.Change, m.Value, m.Delta = w.Key, uint32(w.Change), w.Value, w.Delta
+		m.TtlUs, m.KeepTtl, m.ExpireAtUs = w.TTL.Microseconds(), w.KeepTTL, int64(w.ExpireAt)
+		m.IfAbsent, m.IfVersion, m.Conditions, m.ReturnOld = w.IfAbsent, w.IfVersion, uint32(w.If), w.ReturnOld
+		if w.TTLMicros > 0 && r.b.Level() >= producers.Level {
+			m.TtlUs = w.TTLMicros
+		}
+		if w.ID != (producers.MessageID{}) {
+			m.MessageId = w.ID[:]
+		}
+		list[i] = m
+	}
+	first := list[0]
+	first.Topic, first.Range = r.t.id[:], uint64(r.id)
+	if n := a.Producer(); n != nil {
+		first.Producer, first.Session, first.Sequence, first.Floor = n.ID[:], n.Session, n.First, n.Floor
+	}
+	if single {
+		return membership.TypeWriteKey, first, nil
+	}
+	return membership.TypeWriteKeys, &peerpb.WriteKeysRequest{Operations: list}, nil
+}
+
+// handleKeyWrites handles one key write, or a batch of key operations, forwarded by another broker.
+func (b *Manager) handleKeyWrites(m *peer.Message, answer func(peer.Message, error)) {
+	var q peerpb.WriteKeysRequest
+	typ, req := m.Type, wire.Message(&q)
+	if typ == membership.TypeWriteKey {
+		q.Operations = []*peerpb.WriteKeyRequest{{}}
+		req = q.Operations[0]
+	}
+	err := req.UnmarshalVT(m.Body)
+	if n := len(q.Operations); err == nil && (n == 0 || n > leader.MaxKeyOps) {
+		err = status.New(status.ProtocolViolation, "a request must have between 1 and %d key operations, got %d", leader.MaxKeyOps, n)
+	}
+	var r *Range
+	var ops []leader.KeyWrite
+	if err == nil {
+		r, err = b.ActiveRange(q.Operations[0].Topic, q.Operations[0].Range)
+	}
+	if err == nil {
+		ops, err = r.parseKeyOps(q.Operations)
+	}
 	if err != nil {
 		answer(peer.Message{}, err)
 		return
 	}
-	w := leader.KeyWrite{
-		Topic: r.t.name.Short(), Key: q.Key, Change: leader.KeyChange(q.Change), Value: q.Value,
-		TTL: time.Duration(min(q.TtlUs, math.MaxInt64/int64(time.Microsecond))) * time.Microsecond, TTLMicros: q.TtlUs,
-		IfAbsent: q.IfAbsent, IfVersion: q.IfVersion, Delta: q.Delta, KeepTTL: q.KeepTtl,
-	}
-	if len(q.Producer) > 0 {
-		w.Number = leader.NumberOf(membership.StoreOf(q.Producer), q.Session, q.Sequence, q.Floor)
-	}
-	copy(w.ID[:], q.MessageId)
-	info := r.t.Info()
-	a := w.Append(b.replicas.Now(), func(res leader.Result, err error) {
-		body, merr := membership.Marshal(&peerpb.WriteKeyResponse{
-			Epoch: uint64(res.Version.Epoch), Offset: uint64(res.Version.Offset), Sum: res.Sum,
-			Repeated: res.Duplicate, ShortWindowUs: res.ShortWindow.Microseconds(),
-		})
-		answer(peer.Message{Type: membership.TypeWriteKey, Body: body}, errors.Join(err, merr))
+	a := leader.KeyAppendOf(ops, ops[0].Number, b.replicas.Now(), func(res leader.Result, err error) {
+		body, merr := membership.Marshal(keyResponse(typ, &res))
+		answer(peer.Message{Type: typ, Body: body}, errors.Join(err, merr))
 	})
-	if err = w.Check(info.Type, &info.Settings); err == nil {
-		err = r.SubmitFromPeer(a)
-	}
-	if err != nil {
+	a.Single = typ == membership.TypeWriteKey
+	if err = r.SubmitFromPeer(a); err != nil {
 		b.RejectAppend(&a, err)
 	}
 }
 
-// parseWriteKeyResponse decodes the response to a forwarded key write.
-func parseWriteKeyResponse(m *peer.Message) (res leader.Result, err error) {
-	var a peerpb.WriteKeyResponse
-	err = a.UnmarshalVT(m.Body)
-	res.Version = keyindex.Version{Epoch: ident.Epoch(a.Epoch), Offset: ident.Offset(a.Offset)}
-	res.Sum, res.Duplicate, res.ShortWindow = a.Sum, a.Repeated, time.Duration(a.ShortWindowUs)*time.Microsecond
-	return res, err
+func (r *Range) parseKeyOps(list []*peerpb.WriteKeyRequest) ([]leader.KeyWrite, error) {
+	ops, info, name := make([]leader.KeyWrite, len(list)), r.t.Info(), r.t.Name()
+	for i, q := range list {
+		var number *batch.Producer
+		if len(q.Producer) > 0 {
+			number = leader.NumberOf(membership.StoreOf(q.Producer), q.Session, q.Sequence, q.Floor)
+		}
+		ops[i] = leader.KeyWrite{
+			Topic: name, Key: q.Key, Change: leader.KeyChange(q.Change), Value: q.Value, Delta: q.Delta, Number: number,
+			TTL: time.Duration(min(q.TtlUs, math.MaxInt64/int64(time.Microsecond))) * time.Microsecond, TTLMicros: q.TtlUs,
+			KeepTTL: q.KeepTtl, ExpireAt: ident.Timestamp(q.ExpireAtUs),
+			IfAbsent: q.IfAbsent, IfVersion: q.IfVersion, If: leader.KeyCondition(q.Conditions), ReturnOld: q.ReturnOld,
+		}
+		copy(ops[i].ID[:], q.MessageId)
+		if err := ops[i].Check(info.Type, &info.Settings); err != nil {
+			return nil, err
+		}
+	}
+	return ops, nil
+}
+
+// keyResponse encodes the result of a request of the given type.
+func keyResponse(typ peer.Type, res *leader.Result) wire.Message {
+	all := make([]peerpb.WriteKeyResponse, max(len(res.Keys), 1))
+	list := make([]*peerpb.WriteKeyResponse, len(res.Keys))
+	for i := range res.Keys {
+		out, m := &res.Keys[i], &all[i]
+		m.Epoch, m.Offset, m.Sum, m.Repeated = uint64(out.Version.Epoch), uint64(out.Version.Offset), out.Sum, out.Duplicate
+		m.Found, m.Existed, m.Value, m.ExpiryUs, m.Stored = out.Found, out.Existed, out.Bytes, int64(out.Expiry), uint32(out.Stored)
+		if out.Err != nil {
+			m.Code, m.Message = string(status.CodeOf(out.Err)), out.Err.Error()
+		}
+		list[i] = m
+	}
+	if all[0].ShortWindowUs = res.ShortWindow.Microseconds(); typ == membership.TypeWriteKey {
+		return &all[0]
+	}
+	return &peerpb.WriteKeysResponse{Outcomes: list}
+}
+
+// parseKeyResponse decodes the response to forwarded key operations.
+func parseKeyResponse(a *leader.Append, typ peer.Type, body []byte) (res leader.Result, err error) {
+	var all peerpb.WriteKeysResponse
+	into := wire.Message(&all)
+	if typ == membership.TypeWriteKey {
+		// An older leader does not report the stored size.
+		all.Outcomes = []*peerpb.WriteKeyResponse{{Stored: uint32(len(a.Ops[0].Key) + len(a.Ops[0].Value))}}
+		into = all.Outcomes[0]
+	}
+	if err := into.UnmarshalVT(body); err != nil {
+		return res, err
+	}
+	if n := len(all.Outcomes); n == 0 || n > len(a.Ops) {
+		return res, status.New(status.Unknown, "the leader returned %d outcomes for %d key operations", n, len(a.Ops))
+	}
+	res.Keys, res.ShortWindow = make([]leader.KeyOutcome, len(all.Outcomes)), time.Duration(all.Outcomes[0].ShortWindowUs)*time.Microsecond
+	for i, m := range all.Outcomes {
+		out := &res.Keys[i]
+		out.Version, out.Sum, out.Duplicate = keyindex.Version{Epoch: ident.Epoch(m.Epoch), Offset: ident.Offset(m.Offset)}, m.Sum, m.Repeated
+		out.Found, out.Existed, out.Bytes, out.Expiry, out.Stored = m.Found, m.Existed, m.Value, ident.Timestamp(m.ExpiryUs), int(m.Stored)
+		if m.Code != "" {
+			out.Err = leader.CanonicalError(status.New(status.Code(m.Code), "%s", m.Message))
+		}
+	}
+	return res, nil
+}
+
+// KeyQueues returns the state that package kv keeps for the range, which create makes on first use.
+func (r *Range) KeyQueues(create func(*Range) any) any {
+	r.keyQueuesOnce.Do(func() { r.keyQueues = create(r) })
+	return r.keyQueues
 }

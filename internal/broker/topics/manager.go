@@ -107,6 +107,8 @@ type Manager struct {
 
 	// queueBudget limits the total size of the appends that are queued waiting for an open segment.
 	queueBudget *leader.Budget
+	// values supplies the values that key operations read.
+	values ValueStore
 	// keyMemory is the estimated size of all key indexes, in bytes.
 	keyMemory atomic.Int64
 

@@ -106,14 +106,6 @@ func (t *Topic) appendPart(r *Range, a *leader.Append) {
 	}
 }
 
-// AppendGroup locks the range and appends as many of the key writes as possible in one batch. It returns the
-// writes that were not included.
-func (r *Range) AppendGroup(writes []*leader.GroupWrite, done func([]*leader.GroupWrite, leader.Result, error)) (left []*leader.GroupWrite) {
-	part := r.lock()
-	defer part.FlushAndUnlock()
-	return r.Leader.AppendGroup(writes, done)
-}
-
 // retryAppend queues an append again, to be retried once the range has a leader.
 func (r *Range) retryAppend(a leader.Append) {
 	part := r.lock()

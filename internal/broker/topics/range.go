@@ -3,6 +3,7 @@ package topics
 import (
 	"cmp"
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -48,6 +49,9 @@ type Range struct {
 	followerIndex followerIndex
 	// keyMemory is the estimated size of the leader's key index at the last maintenance.
 	keyMemory atomic.Int64
+	// keyQueues belongs to package kv; see KeyQueues.
+	keyQueues     any
+	keyQueuesOnce sync.Once
 }
 
 func newRange(t *Topic, cr *catalog.Range) *Range {
@@ -55,7 +59,7 @@ func newRange(t *Topic, cr *catalog.Range) *Range {
 	r.followerIndex.totalMemory = &t.b.keyMemory
 	r.Leader = leader.New(leader.Config{
 		Range: cr.ID, KeyRange: cr.KeyRange, Self: t.b.owner, SingleNode: t.b.cluster == nil, Env: leaderEnv{r},
-		Maps: t.b.maps, QueueBudget: t.b.queueBudget, SnapshotBytes: t.b.cfg.SnapshotBytes,
+		Maps: t.b.maps, Values: topicValues{t}, QueueBudget: t.b.queueBudget, SnapshotBytes: t.b.cfg.SnapshotBytes,
 	})
 	return r
 }
@@ -226,6 +230,9 @@ func (r *Range) dispatchWork(w *leader.Work) {
 	for i := range w.Forward {
 		r.forward(w.Forward[i].To, w.Forward[i].Append)
 	}
+	for _, a := range w.Load {
+		r.b.SpawnOr(func() { r.loadValues(a) }, func() { r.b.RejectAppend(&a, errClosed) })
+	}
 	for _, a := range w.Dropped {
 		r.b.SpawnOr(func() { r.retryAppend(a) }, func() { r.b.RejectAppend(&a, errClosed) })
 	}
@@ -258,7 +265,7 @@ func (b *Manager) completeAppend(a *leader.Completion, now quorum.Instant) {
 		m.ProduceRepeated.Inc()
 	default:
 		m.Produce.Observe(time.Duration(now - a.Began).Seconds())
-		m.ProduceRecords.Add(float64(a.Records))
+		m.ProduceRecords.Add(float64(a.Appended(&res)))
 		m.ProduceBytes.Add(float64(len(a.Batch)))
 	}
 	a.Done(res, err)

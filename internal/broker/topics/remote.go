@@ -40,22 +40,29 @@ func (r *Range) remoteLeaderOf(cr *catalog.Range) ident.StoreID {
 func (r *Range) forward(to ident.StoreID, a leader.Append) {
 	typ, produce := membership.TypeProduce, &peerpb.ProduceRequest{Topic: r.t.id[:], Range: uint64(r.id)}
 	req := wire.Message(produce)
+	var body []byte
+	var err error
 	switch {
-	case a.Write != nil:
-		typ, req = membership.TypeWriteKey, keyWriteToPB(r, a.Write)
+	case len(a.Ops) > 0:
+		typ, req, err = r.keyRequest(&a)
 	case a.Fences:
 		produce.FenceProducer, produce.FenceSession = a.Producer().ID[:], a.Producer().Session
 	default:
 		produce.IfAbsent, produce.IfVersion, produce.UploadKey = a.If().IfAbsent, a.If().IfVersion, []byte(a.UploadKey)
 	}
-	body, err := membership.Marshal(req)
+	if err == nil {
+		body, err = membership.Marshal(req)
+	}
 	if err != nil {
 		r.b.SpawnOr(func() { r.b.RejectAppend(&a, err) }, func() { r.b.RejectAppend(&a, errClosed) })
 		return
 	}
 	// The leader modifies only its own copy of the batch, so a.Batch can be sent again.
 	r.b.cluster.Start(to, peer.Bulk, peer.Message{Type: typ, Body: body, Payload: a.Batch},
-		func(m peer.Message, err error) { r.onForwardResponse(a, m, err) })
+		func(m peer.Message, err error) {
+			m.Type = typ
+			r.onForwardResponse(a, m, err)
+		})
 }
 
 // onForwardResponse handles the response to a forwarded append. The append is retried if it certainly had no
@@ -79,8 +86,8 @@ func (r *Range) onForwardResponse(a leader.Append, m peer.Message, err error) {
 
 // parseForwardResponse decodes the leader's response to a forwarded append or key write.
 func parseForwardResponse(a *leader.Append, m *peer.Message) (leader.Result, error) {
-	if a.Write != nil {
-		return parseWriteKeyResponse(m)
+	if len(a.Ops) > 0 {
+		return parseKeyResponse(a, m.Type, m.Body)
 	}
 	var res peerpb.ProduceResponse
 	err := res.UnmarshalVT(m.Body)

@@ -27,8 +27,8 @@ func (b *Manager) HandlePeerRequest(m *peer.Message, answer func(peer.Message, e
 	case membership.TypeProduce:
 		b.handleProduce(m, answer)
 		return
-	case membership.TypeWriteKey:
-		b.handleWriteKey(m, answer)
+	case membership.TypeWriteKey, membership.TypeWriteKeys:
+		b.handleKeyWrites(m, answer)
 		return
 	}
 	b.RespondAsync(b.ctx, m, answer, func(ctx context.Context) (wire.Message, []byte, error) { return b.handleBlockingRequest(ctx, m) })

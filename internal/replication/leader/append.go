@@ -21,11 +21,13 @@ type Append struct {
 	// are no keys.
 	Span    keyspace.KeyRange
 	Located bool
-	// Write, if not nil, is a key write from which the leader builds Batch. It is valid until
-	// Completion.Finish.
-	Write *KeyWrite
-	Began quorum.Instant
-	Done  func(Result, error)
+	// Ops, if not empty, are key operations from which the leader builds Batch; see KeyBatch. Single is set
+	// for the append of KeyWrite.Append. Loads holds the records that the driver has read for them.
+	Ops    []KeyWrite
+	Single bool
+	Loads  []Load
+	Began  quorum.Instant
+	Done   func(Result, error)
 	// Internal is set if the broker itself issued the append. It is not retried automatically.
 	Internal bool
 	// Ambiguous is set if an earlier attempt on another broker got no response and may be in the log.
@@ -56,6 +58,9 @@ type Result struct {
 	// value after the write.
 	Version keyindex.Version
 	Sum     int64
+	// Keys holds the outcomes of a non-empty prefix of Append.Ops. Ambiguous is as in Append.
+	Keys      []KeyOutcome
+	Ambiguous bool
 	// Cuts tells the client where to split later batches. It is set if the client assumed the wrong number of
 	// key ranges, or if this batch spanned several. Each element is the first position of a range; a single 0
 	// means that there is only one range.
@@ -70,8 +75,8 @@ type Result struct {
 // Size returns the approximate memory that the append uses while it is queued.
 func (a *Append) Size() int64 {
 	n := int64(len(a.Batch))
-	if a.Write != nil {
-		n += int64(len(a.Write.Key) + len(a.Write.Value))
+	for i := range a.Ops {
+		n += int64(len(a.Ops[i].Key) + len(a.Ops[i].Value))
 	}
 	if a.sequenced != nil {
 		n += sequencedRecordBytes * int64(len(a.sequenced.records))
@@ -115,7 +120,19 @@ func (a *Completion) Finish() (Result, error, bool) {
 	if err := a.markAmbiguous(a.Err); err != nil {
 		return Result{}, err, true
 	}
-	return a.Result, nil, true
+	res := &a.Result
+	res.Ambiguous = a.Ambiguous
+	for i := 0; a.Ambiguous && i < len(res.Keys); i++ {
+		a.Ops[i].markAmbiguous(&res.Keys[i])
+	}
+	if a.Single && len(res.Keys) > 0 {
+		out := &res.Keys[0]
+		res.Version, res.Sum, res.Duplicate, res.AppendTime = out.Version, out.Sum, out.Duplicate, out.Written
+		if out.Err != nil {
+			return Result{}, out.Err, true
+		}
+	}
+	return *res, nil, true
 }
 
 // Reject returns the Completion of an append that failed before any range accepted it.
@@ -165,3 +182,16 @@ func (b *Budget) tryAcquire(n int64) bool {
 
 // add reserves n bytes regardless of the limit. A negative n releases bytes.
 func (b *Budget) add(n int64) { b.used.Add(n) }
+
+// Appended returns the number of records that the append has added to the log, given its result.
+func (a *Append) Appended(res *Result) (records int) {
+	if len(a.Ops) == 0 {
+		return a.Records
+	}
+	for i := range res.Keys {
+		if res.Keys[i].Stored > 0 && !res.Keys[i].Duplicate {
+			records++
+		}
+	}
+	return records
+}

@@ -65,8 +65,8 @@ func TestAmbiguousAppendReportsUnknownOutcome(t *testing.T) {
 		"in doubt by itself":           {Append{Ambiguous: true}, errNoQuorum, status.NoQuorum},
 		"made":                         {Append{Ambiguous: true}, nil, ""},
 		"its producer asks again":      {Append{Ambiguous: true}, moved, status.RangeMoved},
-		"a version that is over":       {Append{Ambiguous: true, Write: &KeyWrite{IfVersion: "v"}}, unmet, status.ConditionFailed},
-		"a key that may be free again": {Append{Ambiguous: true, Write: &KeyWrite{IfAbsent: true}}, unmet, status.Unknown},
+		"a version that is over":       {Append{Ambiguous: true, Single: true, Ops: []KeyWrite{{IfVersion: "v"}}}, unmet, status.ConditionFailed},
+		"a key that may be free again": {Append{Ambiguous: true, Single: true, Ops: []KeyWrite{{IfAbsent: true}}}, unmet, status.Unknown},
 	} {
 		answer := Reject(&c.a, c.err)
 		if _, got, _ := answer.Finish(); (got != nil || c.want != "") && status.CodeOf(got) != c.want {
@@ -117,7 +117,7 @@ func TestRejectionWithoutLeaseWaitsForCommit(t *testing.T) {
 		}
 		if alone {
 			late := w.settle(r, quorum.Committed)
-			if i := slices.IndexFunc(late, func(a Completion) bool { return a.Write != nil }); i < 0 || status.CodeOf(late[i].Err) != status.ConditionFailed {
+			if i := slices.IndexFunc(late, func(a Completion) bool { return a.Single }); i < 0 || status.CodeOf(late[i].Result.Keys[0].Err) != status.ConditionFailed {
 				t.Errorf("behind the commit the answers are %+v", late)
 			}
 		}

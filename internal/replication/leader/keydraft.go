@@ -1,114 +1,171 @@
 package leader
 
 import (
+	"bytes"
+	"slices"
+
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/state/cache"
 	"github.com/quirelog/quire/internal/state/counter"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/producers"
 	"github.com/quirelog/quire/record"
-	"github.com/quirelog/quire/status"
 )
 
-// draft is the record that a key write would append now, or the reason for rejecting the write.
+// draft is a log batch that is being built from key operations.
 type draft struct {
-	record batch.Record
-	// sum is the counter's value after the write.
-	sum       int64
-	rejection error
-	// current is the key's current version, if a condition failed.
-	current keyindex.Version
+	builder  *batch.Builder
+	fields   batch.Producer
+	outcomes []KeyOutcome
+	// records and values have one element for each record. The index does not have these records yet, so later
+	// operations look here first.
+	records []producers.Record
+	values  []draftValue
+	// tick is set if an operation saw an expiry that log time has not reached.
+	tick bool
+	// The remaining fields are memory for one record at a time.
+	now, cached cache.Value
+	delta       []byte
+	headers     [1]record.Header
 }
 
-// deltaBuffer is the reusable memory of the last drafted counter delta.
-type deltaBuffer struct {
-	value   []byte
-	headers [1]record.Header
+type draftValue struct {
+	key []byte
+	cache.Value
 }
 
-// draft builds the record for a key write at log time at. version is the version that its condition requires,
-// or zero. The record is valid until the next call.
-func (r *Leader) draft(w *KeyWrite, version keyindex.Version, at ident.Timestamp) (d draft, err error) {
-	if r.keys.Counter.Index != nil {
-		d.record = batch.Record{Key: w.Key, Time: at}
-		err = r.draftCount(&d, w)
-		return d, err
+// tryKeyOps is the part of tryAppend for key operations. It evaluates a prefix of them in order, against all
+// appended records, and appends their records as one batch.
+func (r *Leader) tryKeyOps(a *Append, at ident.Timestamp) bool {
+	byID, answered := r.deduplicateKeyOps(a, at)
+	if answered {
+		return true
 	}
-	now, err := r.checkKeyCondition(w, version, at)
+	d, options := &r.keys.scratch, batch.Options{}
+	if byID {
+		d.fields, options.Producer = producers.KeyWriteFields(a.Ops[0].ID), &d.fields
+	} else if a.sequenced != nil {
+		d.fields, options.Producer = a.sequenced.fields, &d.fields
+	}
+	d.builder = batch.Acquire(options)
+	defer d.reset()
+	r.draftOps(d, a, at)
+	p := pending{a: *a, at: at, res: Result{Keys: d.outcomes}}
+	switch {
+	case len(d.outcomes) == 0:
+		p.a.Loads, p.load = r.missingValues(a), true
+		r.completeAfterCommit(p, ruleNone)
+		return true
+	case len(d.records) == 0:
+		err := r.completeRead(p, d.tick, at)
+		return err == nil || r.handleAppendError(a, err)
+	}
+	p.a.Batch, p.cache = d.builder.Finish(), r.keys.Cache.Index != nil && !a.Ops[0].Uncached
+	base, err := r.appendToLog(p.a.Batch, len(d.records), at, p)
 	if err != nil {
-		return d, err
+		return r.handleAppendError(a, err)
 	}
-	if !now.Holds {
-		d.current = now.Current
-		d.rejection = status.New(status.ConditionFailed, "the key has no value")
-		if now.Current.Epoch != 0 {
-			d.rejection = status.New(status.ConditionFailed, "the key's current value has version %s", now.Current.String())
+	switch {
+	case r.producers == nil:
+	case byID:
+		r.producers.RememberKeyWrite(a.Ops[0].ID, producers.Place{Epoch: r.log.Epoch(), Offset: base, AppendTime: at, Sum: d.records[0].Sum})
+	case a.sequenced != nil:
+		d.fields.First = d.records[0].Sequence
+		r.recordSequences(&d.fields, d.records, base, at)
+	}
+	r.afterAppend(a, at)
+	return true
+}
+
+// maxKeptDraftRecords limits the memory that a range keeps between drafts.
+const maxKeptDraftRecords = 256
+
+func (d *draft) reset() {
+	d.builder.Release()
+	clear(d.values)
+	*d = draft{records: d.records[:0], values: d.values[:0], delta: d.delta, headers: d.headers}
+	if cap(d.values) > maxKeptDraftRecords {
+		d.records, d.values = nil, nil
+	}
+}
+
+// draftOps evaluates operations until one belongs to another range, needs a value from disk, or does not fit.
+func (r *Leader) draftOps(d *draft, a *Append, at ident.Timestamp) {
+	first := keyindex.Version{Epoch: r.log.Epoch(), Offset: r.log.Tail().End}
+	isCounter, maxBytes := r.keys.Counter.Index != nil, int(r.cfg.Env.Topic().Settings.MaxValueBytes)
+	full, returned := r.cfg.Env.RoomForKeys(), 0
+	d.outcomes = make([]KeyOutcome, 0, len(a.Ops))
+	for i := 0; i < len(a.Ops) && returned < MaxReturnedBytes; i++ {
+		w, out := &a.Ops[i], &d.outcomes[:i+1][i]
+		position := keyspace.PositionOf(w.Key)
+		if d.now = (cache.Value{}); !r.cfg.KeyRange.Contains(position) || !w.IsBlind() && !r.readKey(d, a, w, position, at) {
+			return
 		}
-		return d, nil
-	}
-	if d.record = w.cacheRecord(at); w.KeepTTL && now.Current != (keyindex.Version{}) {
-		d.record.Expiry = now.Expiry
-	}
-	return d, nil
-}
-
-// cacheRecord returns the record for a put or a delete.
-func (w *KeyWrite) cacheRecord(at ident.Timestamp) batch.Record {
-	if w.Change == KeyDelete {
-		return batch.Record{Kind: batch.Tombstone, Key: w.Key, Time: at}
-	}
-	return batch.Record{Kind: batch.Value, Key: w.Key, Value: w.Value, Time: at, Expiry: w.expiry(at)}
-}
-
-// checkKeyCondition evaluates a cache write's condition against all appended records, committed or not. It
-// skips the lookup if the write does not need the key's state. If the result depends on an expiry that log time
-// has not reached, it first appends a time record.
-func (r *Leader) checkKeyCondition(w *KeyWrite, version keyindex.Version, at ident.Timestamp) (now cache.Decision, err error) {
-	if !w.IfAbsent && version == (keyindex.Version{}) && !w.KeepTTL {
-		return cache.Decision{Holds: true}, nil
-	}
-	cond := cache.Condition{Absent: w.IfAbsent, Version: version}
-	if r.breaks(ruleKeyAppended) {
-		return checkCommitted(r.keys, w.Key, cond, at), nil
-	}
-	now = r.keys.Cache.Evaluate(w.Key, cond, at)
-	if now.Tick {
-		if err := r.appendTimeRecord(at); err != nil {
-			return now, err
+		next, write := w.Apply(&d.now, isCounter, at, maxBytes, out)
+		switch {
+		case !write:
+		case len(d.records) > 0 && d.builder.Size()+out.Stored > KeyedBatchBytes:
+			return
+		case full != nil && next.Found && r.keys.Latest(w.Key).Version == keyindex.Version{}:
+			*out = KeyOutcome{Err: full}
+		default:
+			next.Version = keyindex.Version{Epoch: first.Epoch, Offset: first.Offset + ident.Offset(len(d.records))}
+			out.Version = next.Version
+			if err := d.add(w, &next, isCounter, producers.Record{Sequence: d.fields.First + uint64(i), Position: position, Sum: next.Sum}); err != nil {
+				*out = KeyOutcome{Err: InvalidBatch(err)}
+			}
 		}
-		now = r.keys.Cache.Evaluate(w.Key, cond, at)
+		d.outcomes, returned = d.outcomes[:i+1], returned+len(out.Bytes)
 	}
-	return now, nil
 }
 
-// draftCount builds the record for a counter write. Every delta carries the counter's expiry and sum, so the
-// last record fully describes the counter.
-func (r *Leader) draftCount(d *draft, w *KeyWrite) (err error) {
-	rec := &d.record
-	if w.Change == KeyDelete {
+// add adds the record that gives a key the state next. Every delta of a counter carries its expiry and sum, so
+// the last record fully describes the counter.
+func (d *draft) add(w *KeyWrite, next *cache.Value, isCounter bool, id producers.Record) error {
+	rec := batch.Record{Kind: batch.Value, Key: w.Key, Value: next.Bytes, Time: next.Written, Expiry: next.Expiry}
+	switch {
+	case !next.Found:
 		rec.Kind = batch.Tombstone
-		return nil
+	case isCounter:
+		d.delta, d.headers[0] = counter.AppendNumber(d.delta[:0], w.Delta), producers.SumHeader(d.headers[0].Value[:0], next.Sum)
+		rec.Kind, rec.Value, rec.Headers = batch.Delta, d.delta, d.headers[:]
 	}
-	now := r.keys.Counter.LatestSum(w.Key, rec.Time)
-	if r.breaks(ruleSumAppended) {
-		now = r.keys.Counter.Get(w.Key)
+	if d.fields.First != 0 {
+		rec.Sequence = id.Sequence
 	}
-	if w.Change == KeyTouch && !now.Found {
-		if r.keys.Counter.LatestSum(w.Key, 0).Found {
-			err = r.appendTimeRecord(rec.Time)
-		}
-		d.rejection = status.New(status.KeyNotFound, "counter %q not found", w.Key)
+	if err := d.builder.Add(&rec); err != nil {
 		return err
 	}
-	if d.sum, d.rejection = now.Plus(w.Delta); d.rejection != nil {
-		return nil
-	}
-	m := &r.keys.delta
-	m.value, m.headers[0] = counter.AppendNumber(m.value[:0], w.Delta), producers.SumHeader(m.headers[0].Value[:0], d.sum)
-	rec.Kind, rec.Value, rec.Headers, rec.Expiry = batch.Delta, m.value, m.headers[:], w.expiry(rec.Time)
-	if w.Change == KeyAdd && now.Found && (w.TTL == 0 || w.KeepTTL) {
-		rec.Expiry = now.Expiry
-	}
+	d.records, d.values = append(d.records, id), append(d.values, draftValue{w.Key, *next})
 	return nil
+}
+
+// readKey sets d.now to the state of the operation's key, including uncommitted and drafted records (K7). It
+// returns false if the value must be loaded first.
+func (r *Leader) readKey(d *draft, a *Append, w *KeyWrite, position ident.Position, at ident.Timestamp) bool {
+	for i, rec := range slices.Backward(d.records) {
+		if v := &d.values[i]; rec.Position == position && bytes.Equal(v.key, w.Key) {
+			if v.Found {
+				d.now = v.Value
+			}
+			return true
+		}
+	}
+	if r.keys.Counter.Index != nil {
+		sum := r.keys.Counter.LatestSum(w.Key, at)
+		if r.breaks(ruleSumAppended) {
+			sum = r.keys.Counter.Get(w.Key)
+		}
+		d.now = cache.Value{Found: sum.Found, Version: sum.Version, Sum: sum.Sum, Expiry: sum.Expiry}
+		d.tick = d.tick || !sum.Found && r.keys.Counter.LatestSum(w.Key, 0).Found
+		return true
+	}
+	now := r.keys.Cache.Evaluate(w.Key, cache.Condition{Exists: true}, at)
+	if r.breaks(ruleKeyAppended) && !w.needsRecord(true) {
+		now = checkCommitted(r.keys, w.Key, at)
+	}
+	d.now, d.tick = cache.Value{Found: now.Holds, Version: now.Current, Expiry: now.Expiry}, d.tick || now.Tick
+	return !now.Holds || !w.needsRecord(now.Expiry != 0) || r.findValue(a, w.Key, &cache.Item{Place: now.Place, Short: now.Short}, &d.now)
 }

@@ -21,7 +21,7 @@ type KeyIndex struct {
 	Counter counter.State
 	Log     history.State
 	reader  batch.Reader
-	delta   deltaBuffer
+	scratch draft
 	// open is the segment that is currently being appended to.
 	open ident.SegmentID
 }

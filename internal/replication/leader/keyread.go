@@ -60,14 +60,13 @@ func (r *Leader) FindKey(key []byte, version keyindex.Version) Found {
 	return f
 }
 
-// checkCommitted evaluates a condition against committed records only. That violates K7, and is used only by
-// tests that disable ruleKeyAppended.
-func checkCommitted(x *KeyIndex, key []byte, c cache.Condition, at ident.Timestamp) cache.Decision {
-	a := x.Cache.Get(key, at)
-	none := !a.Found || a.Tick
-	v := cache.Decision{Current: a.Item.Version}
-	v.Holds = (!c.Absent || none) && (c.Version == keyindex.Version{} || !none && c.Version == v.Current)
-	return v
+// checkCommitted looks up a key in the committed records only. For a condition that violates K7, so it is used
+// only by tests that disable ruleKeyAppended.
+func checkCommitted(x *KeyIndex, key []byte, at ident.Timestamp) cache.Decision {
+	if a := x.Cache.Get(key, at); a.Found && !a.Tick {
+		return cache.Decision{Holds: true, Current: a.Item.Version}
+	}
+	return cache.Decision{}
 }
 
 // ReadStatus indicates whether a lookup on the leader is linearizable.

@@ -1,6 +1,9 @@
 package leader
 
 import (
+	"bytes"
+	"math"
+	"slices"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -16,16 +19,41 @@ import (
 // KeyChange is the operation of a KeyWrite.
 type KeyChange uint8
 
-// The operations. KeyPut applies only to caches, and KeyAdd only to counters.
+// The operations. KeyAdd applies only to counters, KeyDelete and KeyTouch to both kinds of topic, and the others
+// only to caches. The values are part of the peer protocol.
 const (
 	KeyPut KeyChange = iota
 	KeyDelete
 	KeyAdd
 	// KeyTouch changes only the key's expiry.
 	KeyTouch
+	// KeyGet changes nothing. It reads a key in order with the writes of its batch.
+	KeyGet
+	// KeyIncrement adds Delta to a decimal integer, and KeyIncrementFloat adds Value to a decimal fraction.
+	KeyIncrement
+	KeyIncrementFloat
+	// KeyAppend appends Value to the key's value, and KeySetRange writes it at the offset Delta.
+	KeyAppend
+	KeySetRange
 )
 
-// KeyWrite is a write to one key of a cache or counter topic.
+// KeyCondition is a set of conditions on a key's existence and expiry.
+type KeyCondition uint8
+
+// The conditions. The values are part of the peer protocol.
+const (
+	// IfExists requires that the key has a value.
+	IfExists KeyCondition = 1 << iota
+	// IfExpires requires that the key has an expiry, and IfPersistent that it has none.
+	IfExpires
+	IfPersistent
+	// IfLater and IfEarlier require that the new expiry is later or earlier than the current one. A key
+	// without an expiry counts as expiring last.
+	IfLater
+	IfEarlier
+)
+
+// KeyWrite is an operation on one key of a cache or counter topic.
 type KeyWrite struct {
 	Topic  string
 	Key    []byte
@@ -39,10 +67,18 @@ type KeyWrite struct {
 	// TTLMicros, if positive, replaces a TTL that does not fit into a time.Duration. TTL must be set too,
 	// for nodes of an older release.
 	TTLMicros int64
+	// ExpireAt, if not zero, replaces TTL with an absolute time. A time that has passed deletes the key.
+	ExpireAt ident.Timestamp
 	// IfAbsent and IfVersion make a put or delete conditional on the key having no value, or having this
 	// version. At most one may be set.
 	IfAbsent  bool
 	IfVersion string
+	// If holds further conditions.
+	If KeyCondition
+	// ReturnOld asks for the previous value, whether or not the conditions hold.
+	ReturnOld bool
+	// Uncached keeps the new value out of the value cache.
+	Uncached bool
 	// Delta is the amount to add.
 	Delta int64
 	// Number, if not nil, holds the producer fields that deduplicate retries. Its Prev equals its Floor,
@@ -74,12 +110,16 @@ func (w *KeyWrite) hasID() bool { return w.ID != producers.MessageID{} && w.Numb
 func (w *KeyWrite) Check(typ catalog.TopicType, settings *catalog.Settings) error {
 	conditional, counts := w.IfAbsent || w.IfVersion != "", typ == catalog.Counter
 	switch {
-	case typ == catalog.Log, w.Change == KeyAdd && !counts, w.Change == KeyPut && counts:
+	case typ == catalog.Log, w.Change == KeyAdd && !counts, (w.Change == KeyPut || w.Change >= KeyGet) && counts:
 		return status.New(status.WrongTopicType, "topic %q is a %v topic, which does not support this operation", w.Topic, typ)
 	case len(w.Key) > record.MaxKey:
 		return status.New(status.RecordTooLarge, "key must be at most %d bytes, got %d", record.MaxKey, len(w.Key))
 	case uint64(len(w.Value)) > settings.MaxValueBytes:
 		return status.New(status.RecordTooLarge, "value must be at most %d bytes, got %d", settings.MaxValueBytes, len(w.Value))
+	case w.Change > KeySetRange:
+		return status.New(status.InvalidArgument, "unknown key operation %d", w.Change)
+	case w.Change == KeySetRange && w.Delta < 0:
+		return status.New(status.InvalidArgument, "offset must not be negative, got %d", w.Delta)
 	case w.TTL < 0:
 		return status.New(status.InvalidArgument, "TTL must not be negative, got %v", w.TTL)
 	case w.IfAbsent && w.IfVersion != "":
@@ -109,26 +149,61 @@ func (w *KeyWrite) NeedsLevel2(typ catalog.TopicType) string {
 	return ""
 }
 
-// Append returns the Append for a write that has passed Check. It copies w and w.Number.
+// NeedsLevel5 reports whether a leader below feature level 5 would reject or misread the operation.
+func (w *KeyWrite) NeedsLevel5(typ catalog.TopicType) bool {
+	return w.Change > KeyTouch || w.Change == KeyTouch && typ == catalog.Cache || w.ExpireAt != 0 || w.If != 0 || w.ReturnOld
+}
+
+// Append returns the Append for a single write that has passed Check. It copies w and w.Number. The outcome is
+// reported in the Result's own fields, and a rejection as the error.
 func (w *KeyWrite) Append(began quorum.Instant, done func(Result, error)) Append {
-	at := keyspace.PositionOf(w.Key)
-	a := Append{Span: keyspace.KeyRange{First: at, Last: at}, Located: true, Records: 1, Began: began, Done: done}
-	if w.Number == nil {
-		a.Write = new(*w)
-		return a
-	}
-	a.sequenced = w.sequenced(at)
-	a.Write = &a.sequenced.write
+	a := KeyAppendOf([]KeyWrite{*w}, w.Number, began, done)
+	a.Single = true
 	return a
 }
+
+// KeyAppendOf returns the Append that executes a prefix of ops; see KeyBatch. It copies number, which may be
+// nil, but not ops.
+func KeyAppendOf(ops []KeyWrite, number *batch.Producer, began quorum.Instant, done func(Result, error)) Append {
+	at := keyspace.PositionOf(ops[0].Key)
+	a := Append{Ops: ops, Span: keyspace.KeyRange{First: at, Last: at}, Located: true, Records: len(ops), Began: began, Done: done}
+	if number == nil {
+		return a
+	}
+	n := sequencedPool.Get().(*sequenced)
+	n.fields, n.records, a.sequenced = *number, n.records[:0], n
+	for i := range ops {
+		n.records = append(n.records, producers.Record{Sequence: number.First + uint64(i), Position: keyspace.PositionOf(ops[i].Key)})
+	}
+	if ops[0].Number != nil {
+		ops[0].Number = &n.fields
+	}
+	return a
+}
+
+// CloneOps returns a copy of ops that shares no memory with them.
+func CloneOps(ops []KeyWrite) []KeyWrite {
+	ops = slices.Clone(ops)
+	for i := range ops {
+		w := &ops[i]
+		if w.Key, w.Value = bytes.Clone(w.Key), bytes.Clone(w.Value); w.Number != nil {
+			w.Number = new(*w.Number)
+		}
+	}
+	return ops
+}
+
+// MaxTTLMicros is the longest time to live that a time.Duration holds, about 292 years. It leaves room for a
+// leader of an older release, which overflows when it rounds up the largest duration.
+const MaxTTLMicros = math.MaxInt64/int64(time.Microsecond) - 1
 
 // lastExpiry is the end of the year 9999, the latest time that RFC 3339 can represent.
 const lastExpiry = 253_402_300_799_999_000
 
 // expiry returns when a key that is written at a time expires, or zero if it does not.
 func (w *KeyWrite) expiry(at ident.Timestamp) ident.Timestamp {
-	if w.TTL <= 0 {
-		return 0
+	if w.TTL <= 0 || w.ExpireAt != 0 {
+		return min(w.ExpireAt, lastExpiry)
 	}
 	micros := w.TTLMicros
 	if micros <= 0 {
@@ -137,51 +212,17 @@ func (w *KeyWrite) expiry(at ident.Timestamp) ident.Timestamp {
 	return min(at+ident.Timestamp(min(micros, lastExpiry)), lastExpiry)
 }
 
-// prepare builds the batch for a key write at log time at. If the write is rejected, answered is set and the
-// response waits until the records it depends on are committed. With byID, the batch stores the write's message
-// ID instead of its producer.
-func (r *Leader) prepare(a *Append, byID bool, at ident.Timestamp) (res Result, answered bool, err error) {
-	w := a.Write
-	version, err := ParseVersion(w.IfVersion)
-	if err != nil {
-		return res, false, err
-	}
-	d, err := r.draft(w, version, at)
-	if err != nil {
-		return res, false, err
-	}
-	if d.rejection != nil {
-		res.Version = d.current
-		err = r.reject(a, res, d.rejection, at)
-		return res, err == nil, err
-	}
-	fields := w.Number
-	if byID {
-		fields = new(producers.KeyWriteFields(w.ID))
-	}
-	if res.Sum = d.sum; a.sequenced != nil {
-		d.record.Sequence = fields.First
-		a.sequenced.records[0].Sum = d.sum
-	}
-	one := batch.Acquire(batch.Options{Producer: fields})
-	defer one.Release()
-	if err := one.Add(&d.record); err != nil {
-		return res, false, InvalidBatch(err)
-	}
-	a.Batch = one.Finish()
-	return res, false, nil
-}
-
-// reject fails the write once the records that its condition read are committed. A rejection reveals the key's
-// state, so it must be linearizable like a read. Without a valid lease, reject first appends a time record,
-// whose commit proves that this process was still the leader.
-func (r *Leader) reject(a *Append, res Result, why error, at ident.Timestamp) error {
-	if !r.log.Leased() && !r.breaks(ruleKeyRefusal) {
+// completeRead completes p, which appends nothing, once the records that it read are committed. Even a rejection
+// reveals the key's state, so it must be linearizable. Without a valid lease, completeRead first appends a time
+// record, whose commit proves that this process was still the leader. It also does so if tick is set, because
+// the result depends on an expiry that log time has not reached.
+func (r *Leader) completeRead(p pending, tick bool, at ident.Timestamp) error {
+	if tick || !r.log.Leased() && !r.breaks(ruleKeyRefusal) {
 		if err := r.appendTimeRecord(at); err != nil {
 			return err
 		}
 	}
-	r.completeAfterCommit(pending{a: *a, res: res, err: why}, ruleKeyWait)
+	r.completeAfterCommit(p, ruleKeyWait)
 	return nil
 }
 

@@ -7,7 +7,8 @@
 //
 // [Accept] validates a batch, and [Routes.Route] picks its range, splitting the batch if its keys span several.
 // [Leader.Append] then deduplicates it, checks its condition and passes it to the [Log]; tryAppend describes
-// these steps. When a quorum has the batch, [Leader.OnAppendResult] completes it.
+// these steps. When a quorum has the batch, [Leader.OnAppendResult] completes it. Writes to caches and counters
+// take the same path as operations from which the leader builds the batch; see [KeyBatch].
 //
 // If the range cannot accept appends, they wait in a queue, in order. Leaders are elected on demand: a queued
 // append makes this process either start an election or forward the append to the node that should lead. A new
@@ -109,8 +110,9 @@ type Config struct {
 	Self       catalog.Owner
 	SingleNode bool
 	Env        Env
-	// Maps may be nil.
-	Maps SegmentMaps
+	// Maps and Values may be nil.
+	Maps   SegmentMaps
+	Values Values
 	// QueueBudget limits the bytes of queued appends. All ranges of the process share it.
 	QueueBudget *Budget
 	// SnapshotBytes is the number of bytes appended between two snapshots of the producer state. A large
@@ -220,6 +222,9 @@ type Work struct {
 	Forward []Forward
 	// Dropped lists appends that the log dropped. The driver calls QueueForRetry for each.
 	Dropped []Append
+	// Load lists appends whose key operations need records from the log. The driver fills in Append.Loads and
+	// submits each again, or rejects it if that fails or its time is up.
+	Load []Append
 }
 
 // Forward is an append to be sent to the node of store To.
@@ -231,7 +236,8 @@ type Forward struct {
 // Work returns and clears the outstanding tasks. some is false if there are none.
 func (r *Leader) Work() (w Work, some bool) {
 	w = r.work
-	some = w.Recover != 0 || w.ProbeControlPlane || w.Refresh || w.Retry || w.Yield || w.StateChanged || len(w.Forward)+len(w.Dropped) > 0
+	some = w.Recover != 0 || w.ProbeControlPlane || w.Refresh || w.Retry || w.Yield || w.StateChanged ||
+		len(w.Forward)+len(w.Dropped)+len(w.Load) > 0
 	if some {
 		r.work = Work{}
 	}

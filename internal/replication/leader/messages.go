@@ -103,7 +103,9 @@ func (a *Append) cloneForRetry() Append {
 		return *a.original
 	}
 	next := *a
-	next.Batch = bytes.Clone(a.Batch)
+	if next.Batch = nil; len(a.Ops) == 0 {
+		next.Batch = bytes.Clone(a.Batch)
+	}
 	return next
 }
 
@@ -134,29 +136,18 @@ func (r *Leader) completeDuplicate(a *Append, first producers.Place, at ident.Ti
 	}}, ruleEarlyAnswer)
 }
 
-// deduplicate completes an append whose producer sequences or key write ID are in the log already, or
-// whose sequences are rejected. byID is set if the message ID of a key write replaces its sequence.
-func (r *Leader) deduplicate(a *Append, at ident.Timestamp) (byID, answered bool) {
+// deduplicate completes an append whose producer sequences are in the log already or are rejected.
+func (r *Leader) deduplicate(a *Append, at ident.Timestamp) (answered bool) {
 	if a.sequenced == nil && len(a.messages) == 0 {
-		return false, false
+		return false
 	}
 	r.updatePolicy()
-	if w := a.Write; w != nil && w.hasID() {
-		if first, ok := r.producers.FindKeyWrite(w.ID, at); ok {
-			r.completeDuplicate(a, first, at)
-			return true, true
-		}
-		// The first attempt may have been stored as a producer, before an upgrade.
-		if !r.producers.Policy.Unscoped && !r.producers.Knows(w.Number.ID, at) {
-			return true, false
-		}
-	}
-	return false, a.sequenced != nil && r.checkSequences(a, at)
+	return a.sequenced != nil && r.checkSequences(a, at)
 }
 
 // shortWindow returns Result.ShortWindow for an append, and counts it in the metrics.
 func (r *Leader) shortWindow(a *Append, at ident.Timestamp) (covered time.Duration) {
-	if a.Write != nil && a.Write.hasID() {
+	if len(a.Ops) > 0 && a.Ops[0].hasID() {
 		covered = r.producers.ShortKeyWriteWindow(at)
 	}
 	if len(a.messages) > 0 {

@@ -21,6 +21,9 @@ func (r *Leader) OnAppendResult(res quorum.Result) {
 	case quorum.Committed:
 		if r.keys != nil && current {
 			r.keys.Commit(p.end, nil)
+			if p.cache {
+				r.cacheValues(p.batch)
+			}
 		}
 		r.completePending(&p, nil)
 		for i := range resting {
@@ -53,6 +56,10 @@ func (r *Leader) OnAppendResult(res quorum.Result) {
 // completePending completes a pending entry, unless it has no callback.
 func (r *Leader) completePending(p *pending, err error) {
 	if p.a.Done == nil {
+		return
+	}
+	if p.load && err == nil {
+		r.work.Load = append(r.work.Load, p.a)
 		return
 	}
 	if p.token != 0 {

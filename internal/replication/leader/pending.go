@@ -11,12 +11,16 @@ import (
 // (I13).
 type pending struct {
 	// token identifies the append to the log, and increases with each one. It is zero for a waiting response.
-	token uint64
-	end   ident.Offset // offset after the append
-	a     Append       // zero for a control batch without a callback
-	at    ident.Timestamp
-	res   Result
-	err   error
+	token     uint64
+	base, end ident.Offset // offsets of the append
+	batch     []byte
+	a         Append // zero for a control batch without a callback
+	at        ident.Timestamp
+	res       Result
+	err       error
+	// cache is set if the batch's values are cached when it commits. load is set if the append has no result
+	// yet, and goes to Work.Load.
+	cache, load bool
 }
 
 // pendingQueue holds pending entries in log order. The first entry is always an append.
@@ -100,12 +104,11 @@ func (r *Leader) ackLocallyDurable() {
 		if p.token != 0 && p.end > own {
 			return
 		}
-		if p.a.Done != nil && !p.a.acked {
+		if p.a.Done != nil && !p.a.acked && !p.load {
 			early := *p
-			// The pending entry may still need the pooled memory, so the completion must not release it.
-			// Compute the error, which depends on that memory, now.
-			early.a.sequenced, early.a.Write, early.a.Ambiguous = nil, nil, false
-			r.completePending(&early, p.a.markAmbiguous(p.err))
+			// The pending entry may be retried, so it keeps the pooled memory and needs its own operations.
+			early.a.sequenced, p.a.Ops = nil, CloneOps(p.a.Ops)
+			r.completePending(&early, p.err)
 			p.a.acked = true
 		}
 	}

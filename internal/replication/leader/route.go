@@ -228,7 +228,7 @@ func (a *Append) markAmbiguous(err error) error {
 }
 
 func (a *Append) ifVersion() bool {
-	return a.Write != nil && a.Write.IfVersion != "" || a.condition != nil && a.condition.requested.IfVersion != ""
+	return a.Single && a.Ops[0].IfVersion != "" || a.condition != nil && a.condition.requested.IfVersion != ""
 }
 
 // UnknownOutcome wraps an error that implies "no effect" in unknown_outcome, and returns any other error

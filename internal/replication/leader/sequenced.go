@@ -17,8 +17,6 @@ import (
 type sequenced struct {
 	fields  batch.Producer
 	records []producers.Record
-	// write is the storage for Append.Write, which saves an allocation.
-	write KeyWrite
 }
 
 var sequencedPool = sync.Pool{New: func() any { return new(sequenced) }}
@@ -29,7 +27,6 @@ const sequencedRecordBytes = 16
 // release returns n to the pool. n may be nil.
 func (n *sequenced) release() {
 	if n != nil {
-		n.write = KeyWrite{}
 		sequencedPool.Put(n)
 	}
 }
@@ -58,15 +55,6 @@ func (a *Append) collectSequences(limits *batch.Limits) error {
 // up to floor must have completed or been abandoned.
 func NumberOf(id [16]byte, session, sequence, floor uint64) *batch.Producer {
 	return &batch.Producer{ID: id, Session: session, First: sequence, Floor: floor, Prev: floor, KeyRange: keyspace.Full()}
-}
-
-// sequenced returns the deduplication data of a write that has a Number, including a copy of the write.
-func (w *KeyWrite) sequenced(at ident.Position) *sequenced {
-	n := sequencedPool.Get().(*sequenced)
-	n.fields, n.write = *w.Number, *w
-	n.write.Number = &n.fields
-	n.records = append(n.records[:0], producers.Record{Sequence: w.Number.First, Position: at})
-	return n
 }
 
 // Rejection is an append error with details that the producer needs in order to retry.
@@ -114,10 +102,6 @@ func (r *Leader) checkSequences(a *Append, at ident.Timestamp) (answered bool) {
 			place := &v.Results[i].Place
 			p.res.AppendTime = max(p.res.AppendTime, place.AppendTime)
 			p.res.Version = keyindex.Version{Epoch: place.Epoch, Offset: place.Offset}
-			p.res.Sum = place.Sum
-			if v.Results[i].Status == producers.BelowFloor && a.Write != nil && a.Write.Change == KeyAdd {
-				p.res.Sum, _ = r.keys.Counter.Sum(a.Write.Key, 0) // the original result is gone; use the current sum
-			}
 		}
 	default:
 		p.err = r.rejectionError(a, &v)
@@ -150,8 +134,8 @@ func (r *Leader) rejectionError(a *Append, v *producers.Evaluation) error {
 }
 
 // recordSequences updates the producer state with a batch that was appended at offset base.
-func (r *Leader) recordSequences(n *sequenced, base ident.Offset, at ident.Timestamp) {
-	err := r.producers.Accept(&n.fields, n.records, r.log.Epoch(), base, at)
+func (r *Leader) recordSequences(fields *batch.Producer, records []producers.Record, base ident.Offset, at ident.Timestamp) {
+	err := r.producers.Accept(fields, records, r.log.Epoch(), base, at)
 	if err == nil {
 		return
 	}

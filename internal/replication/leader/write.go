@@ -7,7 +7,6 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/state/keyindex"
-	"github.com/quirelog/quire/internal/state/producers"
 	"github.com/quirelog/quire/status"
 )
 
@@ -46,17 +45,13 @@ func (r *Leader) submit(a Append) error {
 	return r.enqueue(a)
 }
 
-// checkKeyMemory rejects an append that may add a key while the key indexes are at their memory limit. Deletes
-// and writes to existing keys are allowed.
+// checkKeyMemory rejects a batch, which may add keys, while the key indexes are at their memory limit. Key
+// operations are checked one by one, so that deletes and writes to existing keys are allowed.
 func (r *Leader) checkKeyMemory(a *Append) error {
-	if r.keys == nil || a.Fences {
+	if r.keys == nil || a.Fences || len(a.Ops) > 0 {
 		return nil
 	}
-	err := r.cfg.Env.RoomForKeys()
-	if w := a.Write; err != nil && w != nil && (w.Change == KeyDelete || r.keys.Latest(w.Key).Version != (keyindex.Version{})) {
-		return nil
-	}
-	return err
+	return r.cfg.Env.RoomForKeys()
 }
 
 // tryAppend is the core of the write path. It either passes a to the log or arranges for its completion, and
@@ -67,7 +62,7 @@ func (r *Leader) checkKeyMemory(a *Append) error {
 //  1. Choose the log time, which never decreases, and write a snapshot of the
 //     producer state if one is due.
 //  2. Deduplicate by producer sequence number and by message ID.
-//  3. Check the condition, if any. For a key write, build the batch.
+//  3. Check the condition, if any. For key operations, build the batch.
 //  4. Append the batch to the log, and apply it to the key index and the
 //     producer state.
 //  5. Ask for a roll if the segment is full.
@@ -88,7 +83,10 @@ func (r *Leader) tryAppend(a *Append) bool {
 	if a.Fences {
 		return r.fence(a, at)
 	}
-	byID, answered := r.deduplicate(a, at)
+	if len(a.Ops) > 0 {
+		return r.tryKeyOps(a, at)
+	}
+	answered := r.deduplicate(a, at)
 	if !answered {
 		a, answered = r.dropDuplicateMessages(a, at)
 	}
@@ -96,48 +94,45 @@ func (r *Leader) tryAppend(a *Append) bool {
 		return true
 	}
 	if refused := r.checkCondition(a.condition); refused != nil {
-		err := r.reject(a, Result{}, refused, at)
+		err := r.completeRead(pending{a: *a, err: refused}, false, at)
 		return err == nil || r.handleAppendError(a, err)
 	}
-	var res Result
-	if a.Write != nil {
-		var err error
-		if res, answered, err = r.prepare(a, byID, at); answered || err != nil {
-			return answered || r.handleAppendError(a, err)
-		}
-	}
 	// The result carries the version of the batch's last record.
-	res.Version = keyindex.Version{Epoch: r.log.Epoch(), Offset: r.log.Tail().End + ident.Offset(a.Records) - 1}
+	res := Result{Version: keyindex.Version{Epoch: r.log.Epoch(), Offset: r.log.Tail().End + ident.Offset(a.Records) - 1}}
 	base, err := r.appendToLog(a.Batch, a.Records, at, pending{a: *a, at: at, res: res})
 	if err != nil {
 		return r.handleAppendError(a, err)
 	}
+	if r.producers != nil { // otherwise the state is being reloaded from the log, which includes this batch
+		r.producers.Remember(a.messages, r.log.Epoch(), base, at)
+		if a.sequenced != nil {
+			r.recordSequences(&a.sequenced.fields, a.sequenced.records, base, at)
+		}
+	}
+	r.afterAppend(a, at)
+	return true
+}
+
+// afterAppend does the bookkeeping for a client's append that is in the log and in the producer state.
+func (r *Leader) afterAppend(a *Append, at ident.Timestamp) {
 	if r.first == 0 {
 		r.first = at
 	}
 	if r.producers == nil {
-		return true // the state is being reloaded from the log, which includes this batch
+		return
 	}
-	r.producers.Remember(a.messages, r.log.Epoch(), base, at)
-	if byID {
-		r.producers.RememberKeyWrite(a.Write.ID, producers.Place{Epoch: r.log.Epoch(), Offset: base, AppendTime: at, Sum: res.Sum})
-	} else if a.sequenced != nil {
-		r.recordSequences(a.sequenced, base, at)
-	}
-	if r.producers != nil { // after storing the IDs, so that the write that evicts some is warned too
-		r.pending[len(r.pending)-1].res.ShortWindow = r.shortWindow(a, at)
-	}
+	// This follows the storing of the IDs, so that the write that evicts some is warned too.
+	r.pending[len(r.pending)-1].res.ShortWindow = r.shortWindow(a, at)
 	if r.log.Tail().Bytes >= r.snapshot.bytes+r.rollBytes() {
 		r.RollSegment(Full)
 	}
-	return true
 }
 
 // appendToLog passes a batch to the replicated log, tracks it as pending and applies it to the key index. It
 // returns the batch's first offset.
 func (r *Leader) appendToLog(b []byte, records int, at ident.Timestamp, p pending) (ident.Offset, error) {
 	base := r.log.Tail().End
-	p.token, p.end = r.token+1, base+ident.Offset(records)
+	p.token, p.base, p.end, p.batch = r.token+1, base, base+ident.Offset(records), b
 	if err := r.log.Append(at, p.token, b); err != nil {
 		return base, err
 	}

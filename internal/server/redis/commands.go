@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quirelog/quire/internal/replication/leader"
 )
 
 // action is the kind of access that a command needs to a topic.
@@ -27,12 +29,12 @@ type command struct {
 	// counts from the end.
 	first, last, step int
 
-	// apply runs the command on one string key. blind, if not nil, reports whether the command is a blind
-	// write, which does not depend on the current value. anyType allows the key to hold a stream instead of
-	// failing with WRONGTYPE.
-	apply   func(*op, *value)
-	blind   func(args [][]byte) bool
-	anyType bool
+	// parse and respond translate the command for one string key; see strings.go. parse may be nil. anyType
+	// allows the key to hold a stream instead of failing with WRONGTYPE. ignoresStreams makes a stream count as
+	// a missing key, and typeOnly is set if the command treats strings and streams alike.
+	parse                             parser
+	respond                           func(*op, *leader.KeyOutcome)
+	anyType, ignoresStreams, typeOnly bool
 	// reveals, if not nil, reports whether a write also returns stored data, and so needs the read permission.
 	reveals func(args [][]byte) bool
 	// join combines the per-key results of a multi-key command into one reply.
@@ -54,14 +56,19 @@ const errLoading = "LOADING Redis is loading the dataset in memory"
 
 func always([][]byte) bool { return true }
 
+// parser fills in the key operation of a command, or returns an error reply.
+type parser func(*op, *leader.KeyWrite) (fault string)
+
 // singleKey returns a command that operates on one string key.
-func singleKey(name string, arity int, does action, apply func(*op, *value)) command {
-	return command{name: name, arity: arity, access: does, first: 1, last: 1, step: 1, apply: apply}
+func singleKey(name string, arity int, does action, parse parser, respond func(*op, *leader.KeyOutcome)) command {
+	return command{name: name, arity: arity, access: does, first: 1, last: 1, step: 1, parse: parse, respond: respond}
 }
 
-// multiKey returns a command that operates on several string keys, one every step arguments.
-func multiKey(name string, arity int, does action, step int, apply func(*op, *value), join func(*call)) command {
-	return command{name: name, arity: arity, access: does, first: 1, last: -1, step: step, apply: apply, join: join}
+// multiKey returns a command that operates on several keys of any type, one every step arguments.
+func multiKey(name string, arity int, does action, step int, parse parser, respond func(*op, *leader.KeyOutcome), join func(*call)) command {
+	c := singleKey(name, arity, does, parse, respond)
+	c.last, c.step, c.join, c.anyType = -1, step, join, true
+	return c
 }
 
 func (c command) acceptingAnyType() command {
@@ -69,8 +76,13 @@ func (c command) acceptingAnyType() command {
 	return c
 }
 
-func (c command) blindIf(when func([][]byte) bool) command {
-	c.blind = when
+func (c command) ignoringStreams() command {
+	c.ignoresStreams = true
+	return c
+}
+
+func (c command) onTypeOnly() command {
+	c.anyType, c.typeOnly = true, true
 	return c
 }
 
@@ -82,41 +94,7 @@ func (c command) revealing(when func([][]byte) bool) command {
 
 // commandTable returns all supported commands.
 func commandTable() []command {
-	return slices.Concat(sessionCommands(), keyspaceCommands(), streamCommands(), pubsubCommands(), []command{
-		singleKey("get", 2, reads, get),
-		singleKey("set", -3, writes, set).blindIf(setBlind).acceptingAnyType().revealing(setReturnsOld),
-		singleKey("setnx", 3, writes, setNX).acceptingAnyType(),
-		singleKey("setex", 4, writes, setEX(seconds)).blindIf(always).acceptingAnyType(),
-		singleKey("psetex", 4, writes, setEX(millis)).blindIf(always).acceptingAnyType(),
-		singleKey("getset", 3, writes, getSet).revealing(always),
-		singleKey("getdel", 2, writes, getDel).revealing(always),
-		singleKey("getex", -2, writes, getEX).revealing(always).acceptingAnyType(),
-		singleKey("append", 3, writes, appendTo),
-		singleKey("strlen", 2, reads, strLen),
-		singleKey("getrange", 4, reads, getRange).acceptingAnyType(),
-		singleKey("substr", 4, reads, getRange).acceptingAnyType(),
-		singleKey("setrange", 4, writes, setRange).acceptingAnyType(),
-		singleKey("incr", 2, writes, incr(1)).revealing(always),
-		singleKey("decr", 2, writes, incr(-1)).revealing(always),
-		singleKey("incrby", 3, writes, incrBy(1)).revealing(always).acceptingAnyType(),
-		singleKey("decrby", 3, writes, incrBy(-1)).revealing(always).acceptingAnyType(),
-		singleKey("incrbyfloat", 3, writes, incrByFloat).revealing(always),
-		singleKey("expire", -3, writes, expire(seconds)).acceptingAnyType(),
-		singleKey("pexpire", -3, writes, expire(millis)).acceptingAnyType(),
-		singleKey("expireat", -3, writes, expire(atSeconds)).acceptingAnyType(),
-		singleKey("pexpireat", -3, writes, expire(atMillis)).acceptingAnyType(),
-		singleKey("ttl", 2, reads, ttl(seconds)).acceptingAnyType(),
-		singleKey("pttl", 2, reads, ttl(millis)).acceptingAnyType(),
-		singleKey("expiretime", 2, reads, ttl(atSeconds)).acceptingAnyType(),
-		singleKey("pexpiretime", 2, reads, ttl(atMillis)).acceptingAnyType(),
-		singleKey("persist", 2, writes, persist).acceptingAnyType(),
-		multiKey("mget", -2, reads, 1, get, joinArray).acceptingAnyType(),
-		multiKey("mset", -3, writes, 2, mset, joinOK).blindIf(always).acceptingAnyType(),
-		anyTypeCommand("del", -2, writes, remove, dropStream, joinSum),
-		anyTypeCommand("unlink", -2, writes, remove, dropStream, joinSum),
-		anyTypeCommand("exists", -2, reads, exists, hasStream, joinSum),
-		typeCommand(),
-	})
+	return slices.Concat(sessionCommands(), keyspaceCommands(), streamCommands(), pubsubCommands(), stringCommands())
 }
 
 // commands returns the commands indexed by lower-case name, with their metrics attached.
@@ -167,7 +145,7 @@ func (c *conn) run(k *call) {
 	case k.command.run != nil:
 		k.command.run(k)
 		return
-	case k.command.stream != nil && k.command.apply == nil:
+	case k.command.stream != nil:
 		c.runStreamCommand(k)
 		return
 	}
@@ -201,7 +179,7 @@ func unknownCommandError(args [][]byte) string {
 	return fmt.Sprintf("ERR unknown command '%s', with args beginning with: %s", args[0][:min(len(args[0]), 128)], said.String())
 }
 
-// runStringCommand checks permissions and submits one operation for each key of the command.
+// runStringCommand checks permissions and queues the command in the key pipeline.
 func (c *conn) runStringCommand(k *call) {
 	cmd := k.command
 	last := cmd.last
@@ -217,47 +195,25 @@ func (c *conn) runStringCommand(k *call) {
 		k.reply.fail(errLoading)
 		return
 	}
-	k.ops = slices.Grow(k.ops, n)[:n]
-	if cmd.join != nil {
-		k.split(n)
-	}
-	for i := range k.ops {
-		o, at := &k.ops[i], cmd.first+i*cmd.step
-		*o = op{call: k, keyLocation: c.db.locate(k.args[at]), args: k.args[at-1:], apply: cmd.apply, anyType: cmd.anyType, maxBytes: maxStringBytes, out: &k.reply}
-		if cmd.join != nil {
-			o.out = &k.parts[i]
-		}
-		err := c.permitCall(k, cmp.Or(o.strings, o.streams))
-		if err == nil && cmd.stream != nil && o.strings != "" && o.streams != "" { // the key may be a stream as well
-			err = c.permitCall(k, o.streams)
+	for i := range n {
+		at := c.db.locate(k.args[cmd.first+i*cmd.step])
+		err := c.permitCall(k, cmp.Or(at.strings, at.streams))
+		if err == nil && cmd.typeOnly && at.strings != "" && at.streams != "" { // the key may be a stream as well
+			err = c.permitCall(k, at.streams)
 		}
 		if err != nil {
 			k.reply.brokerError(err)
 			return
 		}
-		if o.strings == "" && cmd.stream == nil {
+		if at.strings == "" && !cmd.typeOnly {
 			k.reply.fail(errWrongType)
 			return
 		}
 	}
-	k.join = cmd.join
-	if n == 1 && c.tryFastRead(&k.ops[0]) {
-		return
+	if k.db, k.keys, k.join = c.db, n, cmd.join; cmd.ignoresStreams {
+		k.reply.array(n)
 	}
-	k.begin(n)
-	c.reads += n
-	if cmd.stream != nil {
-		c.submitStreamOps(k)
-	}
-	for i := range k.ops {
-		o := &k.ops[i]
-		if o.strings == "" {
-			k.completePart()
-			continue
-		}
-		o.blind = cmd.blind != nil && cmd.blind(k.args)
-		c.db.keyQueues.submit(o, c.ahead.value())
-	}
+	c.keys.calls = append(c.keys.calls, k)
 }
 
 // runStreamCommand checks permissions and submits the command to the queue of its stream.
@@ -290,55 +246,4 @@ func (c *command) returnsEntries() bool {
 		return true
 	}
 	return false
-}
-
-// tryFastRead runs a read-only operation inline and reports whether it did. That requires a value that can be
-// read without blocking. If this connection has commands in flight, the key must also have no active queue,
-// because the client must see its own writes.
-func (c *conn) tryFastRead(o *op) bool {
-	if o.call.command.access != reads || o.strings == "" || c.pending.Load() > 1 && c.db.keyQueues.busy(&o.keyLocation) {
-		return false
-	}
-	v := c.ahead.value()
-	if v == nil {
-		v = peek(c.s.broker, &o.keyLocation, &c.peeked)
-	}
-	if !v.Known || !v.Found && !c.s.streams.knownAbsent(&o.keyLocation) {
-		return false
-	}
-	c.read = value{found: v.Found, bytes: v.Value, expiry: v.Expiry, clock: c.s.broker}
-	o.apply(o, &c.read)
-	c.read.bytes, v.Value = nil, nil
-	return true
-}
-
-func joinArray(k *call) {
-	if k.failed() {
-		return
-	}
-	k.reply.array(len(k.parts))
-	for i := range k.parts {
-		k.reply.buf = append(k.reply.buf, k.parts[i].buf...)
-	}
-}
-
-func joinOK(k *call) {
-	if !k.failed() {
-		k.reply.ok()
-	}
-}
-
-func joinSum(k *call) {
-	if k.failed() {
-		return
-	}
-	sum := int64(0)
-	for i := range k.ops {
-		n := k.ops[i].n
-		if len(k.streamOps) > 0 {
-			n = max(n, k.streamOps[i].n)
-		}
-		sum += n
-	}
-	k.reply.int(sum)
 }

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/auth/quota"
-	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/network/eventloop"
 )
 
@@ -21,7 +20,7 @@ import (
 const (
 	maxRound      = 4096    // commands
 	maxRoundBytes = 1 << 20 // bytes of completed replies
-	maxRoundReads = 64      // asynchronous key operations, whose reply size is not known yet
+	maxRoundReads = 64      // operations whose reply or stored size is not known yet
 )
 
 // conn is a client connection. One goroutine serves it in rounds: it starts the buffered commands, waits for
@@ -75,12 +74,14 @@ type conn struct {
 	// it waits. The command that brings it to zero sends on roundDone.
 	pending   atomic.Int32
 	roundDone chan struct{}
-	// read and peeked are scratch space for tryFastRead.
-	read   value
-	peeked [1]kv.PeekResult
+	// keys executes the commands on string keys. lastAccess is the last command of the round that uses a topic.
+	keys       keyPipeline
+	lastAccess *call
 	// size and reads track the current round against maxRoundBytes and maxRoundReads.
 	size, reads int
-	out         []byte
+	// replyBytes is counted against Config.CommandMemory until the replies have been sent.
+	replyBytes int
+	out        []byte
 	// writeDeadline is the deadline currently set for writes. partial is set while an incomplete command is
 	// buffered.
 	writeDeadline time.Time
@@ -103,9 +104,15 @@ type call struct {
 	reply   reply
 	// silent suppresses the reply.
 	silent bool
-	// ops and streamOps are the command's per-key operations, and parts holds their replies. pending counts the
+	// For a command on string keys, db is their database and keys is their number. sum and outcome combine their
+	// results. partlySent is set once the start of the reply has been sent.
+	db         *database
+	keys       int
+	sum        int64
+	outcome    outcome
+	partlySent bool
+	// streamOps are the command's operations on streams, and parts holds their replies. pending counts the
 	// unfinished operations. join, if not nil, builds the reply from their results.
-	ops       []op
 	streamOps []streamOp
 	parts     []reply
 	pending   atomic.Int32
@@ -123,6 +130,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 	c.timedSince = c.created
 	c.open, c.end = context.WithCancel(context.Background())
 	c.startFunc = c.startCommands
+	c.keys.c, c.keys.read.Done, c.keys.write.Done = c, c.completeStep, c.completeStep
 	c.db.clients.Add(1)
 	return c
 }
@@ -193,12 +201,12 @@ func (c *conn) reportFatal(err error) {
 func (c *conn) round() error {
 	c.pending.Store(1) // keeps the round open while commands are being started
 	for m := c.member.Load(); ; {
-		if a := &c.ahead; c.in.start < c.in.end || a.next < a.end {
+		if a := &c.ahead; c.in.start < c.in.end || a.ready {
 			if m.Commit(c.startFunc); c.mayBlock {
 				m.Leave()
 				c.startCommands()
 			}
-			if a.fault != nil && a.next == a.end {
+			if a.fault != nil {
 				return a.fault
 			}
 			if c.used > 0 {
@@ -220,10 +228,10 @@ func (c *conn) round() error {
 // startCommands starts the complete commands in the buffer, up to the limits of a round. Inside an event loop
 // it stops at a command that the loop cannot run, and sets mayBlock.
 func (c *conn) startCommands() {
-	for c.used < maxRound && c.size < maxRoundBytes && c.reads < maxRoundReads && !c.closing && c.readAhead() {
-		loops := c.s.loopsFor(c.ahead.commands[c.ahead.next])
+	for c.used < maxRound && c.size < maxRoundBytes && c.reads < maxRoundReads && !c.closing && c.readAhead() && !c.mustWait() {
+		loops := c.s.loopsFor(c.ahead.command)
 		if c.mayBlock = !c.streak.Add(loops) && c.member.Load().InLoop(); c.mayBlock {
-			return
+			break
 		}
 		k := c.call()
 		c.ahead.pop(k)
@@ -231,10 +239,16 @@ func (c *conn) startCommands() {
 		if c.used++; c.used == 1 {
 			c.timedSince = c.s.uptime()
 		}
+		if k.command != nil && k.command.access != "" {
+			c.lastAccess = k
+		}
 		c.run(k)
 		if k.pending.Load() == 0 { // otherwise another goroutine may still be writing the reply
 			c.size += len(k.reply.buf)
 		}
+	}
+	if c.keys.busy() && c.pending.Load() == 1 {
+		c.keys.advance()
 	}
 }
 
@@ -259,7 +273,8 @@ func (c *conn) call() *call {
 	}
 	k := c.calls[c.used]
 	k.reply.buf, k.reply.resp3 = k.reply.buf[:0], c.resp3
-	k.ops, k.streamOps, k.parts, k.join, k.command = k.ops[:0], k.streamOps[:0], k.parts[:0], nil, nil
+	k.streamOps, k.parts, k.join, k.command = k.streamOps[:0], k.parts[:0], nil, nil
+	k.keys, k.sum, k.outcome, k.partlySent = 0, 0, outcome{}, false
 	k.pending.Store(0)
 	return k
 }
@@ -282,17 +297,24 @@ func (c *conn) finishRound() error {
 		clear(c.calls[maxIdleCalls:])
 		c.calls = c.calls[:maxIdleCalls]
 	}
-	c.used, c.size, c.reads = 0, 0, 0
+	c.used, c.size, c.reads, c.lastAccess = 0, 0, 0, nil
+	c.keys.release()
 	return c.flush()
 }
 
-// await blocks until all started commands have completed.
+// await blocks until all started commands have completed. If their replies grow too large, it sends them early.
 func (c *conn) await() {
-	c.ahead.forgetValues()
-	if c.pending.Add(-1) != 0 {
-		c.member.Load().Await(c.roundDone)
+	for {
+		if c.pending.Add(-1) != 0 {
+			c.member.Load().Await(c.roundDone)
+		}
+		if c.pending.Store(1); !c.keys.busy() {
+			return
+		}
+		if c.keys.advance(); c.keys.paused {
+			c.keys.sendFinished()
+		}
 	}
-	c.pending.Store(1)
 }
 
 // finishBefore waits for the commands that precede k and sends their replies. It is called before k blocks, so
@@ -317,6 +339,7 @@ func (c *conn) write(calls []*call) {
 		if k.join != nil {
 			k.join(k)
 		}
+		c.reserveReply(k)
 		switch {
 		case k.silent && (k.command == nil || !k.command.isSubscription()): // confirmations are push messages
 		case len(c.out) == 0 && len(k.reply.buf) > maxIdleBytes:
@@ -337,6 +360,32 @@ func (c *conn) write(calls []*call) {
 	}
 }
 
+// reserveReply counts a large reply against Config.CommandMemory. If it does not fit, a command that only reads
+// fails instead. Other commands have taken effect, so their replies exceed the limit.
+func (c *conn) reserveReply(k *call) {
+	n := len(k.reply.buf)
+	switch {
+	case n <= 4*maxIdleBytes:
+		return
+	case c.s.reserve(n):
+	case k.command != nil && k.command.access == reads && !k.partlySent && k.command.name != "xreadgroup":
+		k.reply.buf = nil
+		k.reply.fail("TRYAGAIN reply memory limit reached across all clients")
+		c.logLimit(errCommandMemory)
+		return
+	default:
+		c.s.reserved.Add(int64(n))
+	}
+	c.replyBytes += n
+}
+
+func (c *conn) releaseReplies() {
+	if c.replyBytes > 0 {
+		c.s.reserve(-c.replyBytes)
+		c.replyBytes = 0
+	}
+}
+
 // flush sends the output buffer. For a subscriber it also releases the write lock, which lets queued messages
 // through.
 func (c *conn) flush() error {
@@ -348,6 +397,7 @@ func (c *conn) flush() error {
 		defer s.writing.Unlock()
 	}
 	err := c.sendReplies(c.out)
+	c.releaseReplies()
 	if c.out = c.out[:0]; cap(c.out) > 4*maxIdleBytes {
 		c.out = nil
 	}
@@ -410,10 +460,14 @@ func (k *call) split(n int) {
 // completePart marks one operation of the command as finished, and wakes the connection if that completes the
 // round. It may be called from any goroutine.
 func (k *call) completePart() {
-	if k.pending.Add(-1) != 0 {
-		return
+	if k.pending.Add(-1) == 0 {
+		k.conn.completeStep()
 	}
-	if c := k.conn; c.pending.Add(-1) == 0 {
+}
+
+// completeStep releases one count of c.pending. It may be called from any goroutine.
+func (c *conn) completeStep() {
+	if c.pending.Add(-1) == 0 {
 		c.roundDone <- struct{}{}
 		c.member.Load().Wake()
 	}

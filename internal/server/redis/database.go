@@ -14,7 +14,6 @@ type database struct {
 	tenant                   string
 	stringTopic, streamTopic string
 	prefixes                 []Prefix
-	keyQueues                *keyQueues
 	hub                      *hub
 	// clients counts the tenant's connections, and blocked counts those in a blocking read.
 	clients, blocked atomic.Int64
@@ -41,10 +40,9 @@ func stringTopicFor(topic string) (string, bool) {
 func (s *Server) newDatabase(tenant string) *database {
 	db := &database{
 		Server: s, tenant: tenant, stringTopic: topicOf(tenant, StringTopic), streamTopic: topicOf(tenant, StreamTopic),
-		keyQueues: newKeyQueues(s.broker, &s.commitBatch), hub: newHub(s.broker, topicOf(tenant, MessageTopic), s.serving),
+		hub: newHub(s.broker, topicOf(tenant, MessageTopic), s.serving),
 	}
 	db.stats.commands = make([]commandStats, len(s.table))
-	db.keyQueues.streams = s.streams
 	for _, p := range s.cfg.Prefixes {
 		if name, _ := catalog.ParseName(p.Topic); name.Tenant == tenant || s.cfg.Login == nil {
 			db.prefixes = append(db.prefixes, p)

@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"math"
 	"strings"
+	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/replication/leader"
 )
 
 // timeUnit describes how to interpret a command's time argument.
@@ -45,128 +47,123 @@ func (u timeUnit) at(n int64, now ident.Timestamp) (ident.Timestamp, bool) {
 	return ident.Timestamp(min(max(us, 1), lastExpiryMillis*1_000)), true
 }
 
-// setExpiry parses the argument of an option such as EX, which must be positive, and returns the expiry time.
-// On failure it writes the error reply.
-func setExpiry(o *op, v *value, u timeUnit, arg []byte) (at ident.Timestamp, ok bool) {
+// parseExpiry sets the expiry of w from the argument of an option such as EX, which must be positive.
+func parseExpiry(o *op, w *leader.KeyWrite, u timeUnit, arg []byte) (fault string) {
 	n, ok := integer(arg)
-	if !ok {
-		o.out.fail(errInteger)
-		return 0, false
+	switch {
+	case !ok:
+		return errInteger
+	case n <= 0:
+		return expiryError(o)
 	}
-	if n > 0 {
-		at, ok = u.at(n, v.now())
-	}
-	if n <= 0 || !ok {
-		o.out.fail("ERR invalid expire time in '" + o.name() + "' command")
-		return 0, false
-	}
-	return at, true
+	return u.setExpiry(o, w, n)
 }
 
-// expire returns the handler of EXPIRE, PEXPIRE, EXPIREAT or PEXPIREAT.
-func expire(u timeUnit) func(*op, *value) {
-	return func(o *op, v *value) {
-		nx, xx, gt, lt, fault := expireFlags(o.args[3:])
-		if fault != "" {
-			o.out.fail(fault)
-			return
+func expiryError(o *op) string {
+	return "ERR invalid expire time in '" + o.call.command.name + "' command"
+}
+
+// setExpiry makes w expire after, or at, n units. A duration is measured by the clock of the range's leader.
+func (u timeUnit) setExpiry(o *op, w *leader.KeyWrite, n int64) (fault string) {
+	now := o.call.db.broker.Now()
+	at, ok := u.at(n, now)
+	switch {
+	case !ok:
+		return expiryError(o)
+	case u.absolute || at == lastExpiryMillis*1_000:
+		w.ExpireAt = at
+	case at <= now:
+		w.ExpireAt = 1
+	default:
+		w.TTLMicros = int64(at - now)
+		w.TTL = time.Duration(min(w.TTLMicros, leader.MaxTTLMicros)) * time.Microsecond
+	}
+	return ""
+}
+
+// parseExpire returns the parser of EXPIRE, PEXPIRE, EXPIREAT or PEXPIREAT.
+func parseExpire(u timeUnit) parser {
+	return func(o *op, w *leader.KeyWrite) (fault string) {
+		if w.If, fault = expireFlags(o.args[3:]); fault != "" {
+			return fault
 		}
 		n, ok := integer(o.args[2])
 		if !ok {
-			o.out.fail(errInteger)
-			return
+			return errInteger
 		}
-		at, ok := u.at(n, v.now())
-		if !ok {
-			o.out.fail("ERR invalid expire time in '" + o.name() + "' command")
-			return
-		}
-		// For GT and LT, a key without an expiry counts as having an infinite one.
-		is := func(later, before bool) bool {
-			switch {
-			case later && (v.expiry == 0 || at <= v.expiry):
-				return false
-			case before && v.expiry != 0 && at >= v.expiry:
-				return false
-			}
-			return true
-		}
-		if v.stream {
-			o.out.fail(errStreamTTL)
-			return
-		}
-		if !v.found || nx && v.expiry != 0 || xx && v.expiry == 0 || !is(gt, lt) {
-			o.out.int(0)
-			return
-		}
-		v.expire(at)
-		o.out.int(1)
+		w.Change, w.If = leader.KeyTouch, w.If|leader.IfExists
+		return u.setExpiry(o, w, n)
 	}
 }
 
-func expireFlags(options [][]byte) (nx, xx, gt, lt bool, fault string) {
+func replyExpire(o *op, out *leader.KeyOutcome) {
+	if o.stream {
+		o.call.reply.fail(errStreamTTL)
+		return
+	}
+	replyApplied(o, out)
+}
+
+func expireFlags(options [][]byte) (set leader.KeyCondition, fault string) {
 	for _, option := range options {
 		switch strings.ToLower(string(option)) {
 		case "nx":
-			nx = true
+			set |= leader.IfPersistent
 		case "xx":
-			xx = true
+			set |= leader.IfExpires
 		case "gt":
-			gt = true
+			set |= leader.IfLater
 		case "lt":
-			lt = true
+			set |= leader.IfEarlier
 		default:
-			return nx, xx, gt, lt, "ERR Unsupported option " + string(option)
+			return set, "ERR Unsupported option " + string(option)
 		}
 	}
 	switch {
-	case nx && (xx || gt || lt):
+	case set&leader.IfPersistent != 0 && set != leader.IfPersistent:
 		fault = errExpiryMode
-	case gt && lt:
+	case set&leader.IfLater != 0 && set&leader.IfEarlier != 0:
 		fault = errGTandLT
 	}
-	return nx, xx, gt, lt, fault
+	return set, fault
 }
 
-// ttl returns the handler of TTL, PTTL, EXPIRETIME or PEXPIRETIME.
-func ttl(u timeUnit) func(*op, *value) {
-	return func(o *op, v *value) {
-		switch {
-		case v.stream:
-			o.out.int(-1)
-			return
-		case !v.found:
-			o.out.int(-2)
-			return
-		case v.expiry == 0:
-			o.out.int(-1)
-			return
+// replyTTL returns the reply function of TTL, PTTL, EXPIRETIME or PEXPIRETIME.
+func replyTTL(u timeUnit) func(*op, *leader.KeyOutcome) {
+	return func(o *op, out *leader.KeyOutcome) {
+		switch left := int64(out.Expiry); {
+		case !out.Existed && !o.stream:
+			o.call.reply.int(-2)
+		case left == 0:
+			o.call.reply.int(-1)
+		default:
+			if !u.absolute {
+				left = max(left-int64(o.call.db.broker.Now()), 0)
+			}
+			if u.us == seconds.us {
+				left += u.us / 2 // rounded, as Redis does
+			}
+			o.call.reply.int(left / u.us)
 		}
-		left := int64(v.expiry)
-		if !u.absolute {
-			left = max(left-int64(v.now()), 0)
-		}
-		if u.us == seconds.us {
-			left += u.us / 2 // rounded, as Redis does
-		}
-		o.out.int(left / u.us)
 	}
 }
 
-func persist(o *op, v *value) {
-	had := v.found && v.expiry != 0
-	if had {
-		v.expire(0)
-	}
-	o.out.bool(had)
+func parsePersist(_ *op, w *leader.KeyWrite) string {
+	w.Change, w.If = leader.KeyTouch, leader.IfExists|leader.IfExpires
+	return ""
 }
 
 // unitOf returns the time unit of the option EX, PX, EXAT or PXAT.
 func unitOf(option []byte) (u timeUnit, ok bool) {
-	for name, u := range map[string]timeUnit{"ex": seconds, "px": millis, "exat": atSeconds, "pxat": atMillis} {
-		if bytes.EqualFold(option, []byte(name)) {
-			return u, true
-		}
+	switch {
+	case bytes.EqualFold(option, []byte("ex")):
+		return seconds, true
+	case bytes.EqualFold(option, []byte("px")):
+		return millis, true
+	case bytes.EqualFold(option, []byte("exat")):
+		return atSeconds, true
+	case bytes.EqualFold(option, []byte("pxat")):
+		return atMillis, true
 	}
 	return u, false
 }

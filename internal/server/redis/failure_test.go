@@ -46,21 +46,35 @@ func (b *faultyBroker) before(method, topic string) error {
 	return b.hook(method, topic)
 }
 
-func (b *faultyBroker) Peek(string, []kv.PeekResult) {}
-
 func (b *faultyBroker) TryVersion(string, []byte) (string, bool) { return "", false }
 
-func (b *faultyBroker) WriteGroup(_ string, writes []*leader.GroupWrite, landed func()) {
-	leader.FailGroup(writes)
-	landed()
+func (b *faultyBroker) ReadKeys(r *kv.ReadBatch) bool {
+	if err := b.before("ReadKeys", r.Topic); err != nil {
+		r.Keys[0].Err, r.Read = err, 1
+		return true
+	}
+	return b.Broker.ReadKeys(r)
 }
 
-func (b *faultyBroker) WriteKey(w leader.KeyWrite, done func(kv.KeyResult, error)) {
-	if err := b.before("WriteKey", w.Topic); err != nil {
-		done(kv.KeyResult{}, err)
-		return
+// WriteKeys executes the operations one at a time, so that each can fail by itself.
+func (b *faultyBroker) WriteKeys(batches ...*kv.WriteBatch) {
+	for _, w := range batches {
+		go func() {
+			w.Outcomes = nil
+			for i := range w.Ops {
+				done := make(chan struct{})
+				one := kv.WriteBatch{Topic: w.Topic, Ops: w.Ops[i : i+1], Done: func() { close(done) }}
+				if err := b.before("WriteKeys", w.Topic); err != nil {
+					one.Outcomes = []leader.KeyOutcome{{Err: err}}
+				} else {
+					b.Broker.WriteKeys(&one)
+					<-done
+				}
+				w.Outcomes = append(w.Outcomes, one.Outcomes[0])
+			}
+			w.Done()
+		}()
 	}
-	b.Broker.WriteKey(w, done)
 }
 
 func (b *faultyBroker) Produce(req topics.ProduceRequest, done func(leader.Result, error)) {
@@ -232,7 +246,7 @@ var dataCommands = []string{
 	"incr a", "decr a", "incrby a 0", "decrby a 0", "incrbyfloat a 0",
 	"expire b 100", "pexpire b 100000", "expireat b 4000000000", "pexpireat b 4000000000000", "persist a",
 	"ttl b", "ttl s", "pttl b", "expiretime a", "pexpiretime b",
-	"mget a b new", "mset a 1 b 2", "del a", "del s", "del a b s t", "unlink s a", "exists s", "exists a s new", "type a", "type s", "type new",
+	"mget a b new", "mset a 1 b 2", "del a", "del s", "del a b s t", "set s 1", "mset a 1 s 2", "unlink s a", "exists s", "exists a s new", "type a", "type s", "type new",
 	"scan 0", "keys *", "dbsize", "randomkey", "flushdb", "flushall async",
 	"xadd s 3-1 f v", "xadd new 1-1 f v", "xlen s", "xlen new", "xrange s - +", "xrevrange s + -", "xtrim s maxlen 0", "xdel s 1-1", "xsetid s 9-1",
 	"xack s g 1-1", "xpending s g", "xclaim s g bob 0 1-1", "xautoclaim s g bob 0 0", "xinfo groups s",

@@ -3,6 +3,7 @@ package redis
 import (
 	"sync"
 
+	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/network/eventloop"
 )
 
@@ -36,19 +37,17 @@ func (c *conn) serveInLoop() {
 
 // commit runs one iteration of a write loop as a group commit.
 //
-// It calls begin, which starts the commands of the loop's connections. Meanwhile key queues, writers and
-// streams add their work to s.commitBatch instead of doing it. commit then reads all needed keys together and
-// submits the resulting writes together, so that they share a sync. A single stream with no other writes runs
-// inline, which saves starting a goroutine.
+// It calls begin, which starts the commands of the loop's connections. Meanwhile key pipelines and streams add
+// their work to s.commitBatch instead of doing it. commit then submits that work together, so that it shares a
+// sync. A single stream with no other writes runs inline, which saves starting a goroutine.
 //
 // Commands that were queued behind these writes go into the next iteration. The result reports whether any such
 // work is pending.
 func (s *Server) commit(begin func()) (more bool) {
 	s.commitBatch.open()
 	begin()
-	readBatch(s.broker, drainBatchList(&s.commitBatch, &s.commitBatch.keyReads))
-	writers, streams := drainBatchList(&s.commitBatch, &s.commitBatch.writers), drainBatchList(&s.commitBatch, &s.commitBatch.streams)
-	if len(streams) == 1 && len(writers) == 0 {
+	writes, streams := drainBatchList(&s.commitBatch, &s.commitBatch.writes), drainBatchList(&s.commitBatch, &s.commitBatch.streams)
+	if len(streams) == 1 && len(writes) == 0 {
 		more = s.commitBatch.close()
 		streams[0].runOnce()
 		return more
@@ -57,21 +56,18 @@ func (s *Server) commit(begin func()) (more bool) {
 		for _, k := range streams {
 			go k.run()
 		}
-		for _, w := range writers {
-			w.flush()
-		}
+		s.broker.WriteKeys(writes...)
 	})
 	return s.commitBatch.close()
 }
 
-// commitBatch collects the key queues, writers and streams that become runnable while an event loop is in
+// commitBatch collects the key writes and streams that become runnable while an event loop is in
 // commit.
 type commitBatch struct {
-	mu       sync.Mutex
-	loops    int
-	keyReads []*keyQueue
-	writers  []*writer
-	streams  []*streamKey
+	mu      sync.Mutex
+	loops   int
+	writes  []*kv.WriteBatch
+	streams []*streamKey
 }
 
 func (g *commitBatch) open() {
@@ -84,7 +80,7 @@ func (g *commitBatch) close() (more bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.loops--
-	return len(g.keyReads)+len(g.writers)+len(g.streams) > 0
+	return len(g.writes)+len(g.streams) > 0
 }
 
 // drainBatchList removes and returns the contents of list, which is a field of g.

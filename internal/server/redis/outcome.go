@@ -45,21 +45,13 @@ func (e partialError) Error() string {
 	return fmt.Sprintf("the command was applied only in part, and any of its keys may have changed: %v", e.cause)
 }
 
-// failed reports whether a command with several keys failed for any of them, and if so writes the error.
+// failed reports whether a command with several keys failed for any of them, and if so replaces its reply with
+// the error.
 func (k *call) failed() bool {
-	var all outcome
-	mutates := k.command.access == writes
-	for i := range k.ops {
-		o := &k.ops[i]
-		all.add(mutates && o.n > 0, o.err)
-		// A string hides a stream with the same key, so a read that found one needs nothing else.
-		if len(k.streamOps) > 0 && (mutates || o.n == 0) {
-			all.add(k.streamOps[i].changed, k.streamOps[i].err)
-		}
-	}
-	if all.err == nil {
+	if k.outcome.err == nil {
 		return false
 	}
-	k.reply.brokerError(all.error())
+	k.reply.buf = k.reply.buf[:0]
+	k.reply.brokerError(k.outcome.error())
 	return true
 }

@@ -20,7 +20,25 @@ func (c *conn) checkQuota(k *call) error {
 		bytes += len(arg)
 	}
 	c.meter.CountWrite(records, bytes)
+	switch cmd.name {
+	case "append", "setrange", "getex", "persist", "expire", "pexpire", "expireat", "pexpireat":
+		// These store the whole value again. The next command is admitted only after that has been charged.
+		c.reads = maxRoundReads
+	}
 	return nil
+}
+
+// countStored charges the bytes that an operation has stored beyond those of its arguments.
+func (c *conn) countStored(o *op, stored int) {
+	if c.meter == nil || o.call.command.join != nil || o.call.command.use() != quota.Write {
+		return
+	}
+	for _, arg := range o.args[1:] {
+		stored -= len(arg)
+	}
+	if stored > 0 {
+		c.meter.CountWrite(0, stored)
+	}
 }
 
 // use returns the quota that the command is charged to.

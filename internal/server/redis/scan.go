@@ -333,14 +333,21 @@ func flush(ctx context.Context, k *call) error {
 	s := k.conn.db
 	var all outcome
 	err := s.forEachPage(ctx, nil, func(topic string, page []kv.KeyValue) error {
-		done := make(chan error, len(page))
+		done, deletes := make(chan error, len(page)), kv.WriteBatch{Topic: topic}
 		for i := range page {
 			if topic == s.streamTopic {
 				s.streams.submit(topic, page[i].Key, &streamOp{run: dropStream, out: &reply{}, anyType: true, done: func(err error) { done <- err }})
 				continue
 			}
-			change := leader.KeyWrite{Topic: topic, Key: page[i].Key, Change: leader.KeyDelete}
-			s.keyQueues.writer.writeUnbatched(change, func(_ kv.KeyResult, err error) { done <- err })
+			deletes.Ops = append(deletes.Ops, leader.KeyWrite{Topic: topic, Key: page[i].Key, Change: leader.KeyDelete})
+		}
+		if len(deletes.Ops) > 0 {
+			deletes.Done = func() {
+				for i := range deletes.Outcomes {
+					done <- deletes.Outcomes[i].Err
+				}
+			}
+			s.broker.WriteKeys(&deletes)
 		}
 		for range page {
 			all.add(true, <-done)

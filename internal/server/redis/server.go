@@ -4,8 +4,9 @@
 //
 // A connection works in rounds (conn.go). It starts all commands that it has received without waiting for each,
 // and sends the replies in order once the last has completed. A pipeline therefore shares one sync, and a
-// connection's memory grows only with what the client has sent. Commands on the same key are applied in arrival
-// order (keyqueue.go, streams.go); commands on different keys run concurrently. Busy connections share event
+// connection's memory grows only with what the client has sent. Commands take effect in order: the broker keeps
+// the order of those on strings (keypipeline.go), each stream has a queue (streams.go), and a command that could
+// overtake another starts a new round (lookahead.go). Busy connections share event
 // loops, which commit their writes together (loop.go).
 //
 // The daemon runs this server alongside the native one.
@@ -23,15 +24,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/kv"
-	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/redisstreams"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/internal/network/tlsconf"
-	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/status"
 )
 
@@ -48,33 +47,12 @@ const maxStringBytes = 8128 << 10
 
 // Broker is the subset of node.Broker that the server uses. Errors with a code are of type *status.Error.
 type Broker interface {
-	// Now returns the wall-clock time against which keys expire.
-	Now() ident.Timestamp
-	// Lookup returns the named topic.
-	Lookup(name string) (*topics.Topic, error)
+	redisstreams.Broker
 	CreateTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (topics.TopicInfo, error)
-	// WriteKey writes one key without blocking. done is called exactly once, from any goroutine, and must
-	// return quickly.
-	WriteKey(w leader.KeyWrite, done func(kv.KeyResult, error))
-	// WriteGroup writes distinct keys as one batch. A write that fails with status.Unavailable had no effect
-	// and should be retried with WriteKey. The callback runs once all writes have completed.
-	WriteGroup(topic string, writes []*leader.GroupWrite, landed func())
-	// BatchWrites calls f and batches the writes that it submits. On a single node it then runs their group
-	// commit inline, unless a commit is already running.
-	BatchWrites(f func())
-	// Peek reads the listed keys without blocking. A key that cannot be read that way is not marked Known.
-	Peek(topic string, list []kv.PeekResult)
-	ReadKey(ctx context.Context, q kv.KeyRead) (kv.KeyValue, error)
-	// TryVersion returns the version of a key's newest record, or "" if there is none. ok is false if finding
-	// out would block.
-	TryVersion(topic string, key []byte) (version string, ok bool)
+	// WriteKeys and ReadKeys execute ordered batches of key operations without blocking.
+	WriteKeys(batches ...*kv.WriteBatch)
+	ReadKeys(b *kv.ReadBatch) (finished bool)
 	ScanKeys(ctx context.Context, q kv.KeyScan) (kv.KeyPage, error)
-	// Produce appends a batch without blocking and calls done as WriteKey does. The broker takes ownership of
-	// the batch.
-	Produce(req topics.ProduceRequest, done func(leader.Result, error))
-	// Fetch reads records, waiting up to req.Wait for the first. The returned bytes are shared and must not be
-	// modified.
-	Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error)
 }
 
 // Config configures a Server. Broker is required.
@@ -96,6 +74,8 @@ type Config struct {
 	// CommandMemory limits the bytes that all connections together may hold for large commands and for pipelined
 	// commands that have not started. One connection's pipeline may use half of it. The default is 1 GiB.
 	CommandMemory int64
+	// StreamLimits limits the memory of streams.
+	StreamLimits redisstreams.Limits
 	// Stall is how long a client may stall while reading a reply or sending the rest of a command. It is
 	// disconnected after at most twice this time. The default is 30 seconds.
 	Stall time.Duration
@@ -166,8 +146,7 @@ func New(cfg Config) (*Server, error) {
 	s.runID = fmt.Sprintf("%x", rand.Text()[:20])
 	s.writers.Commit = s.commit
 	s.main = s.newDatabase(catalog.DefaultTenant)
-	s.streams = newStreams(cfg.Broker, &s.main.keyQueues.writer, s.running)
-	s.main.keyQueues.streams = s.streams
+	s.streams = startStreams(s.running, &cfg, cfg.StreamLimits, &s.commitBatch)
 	return s, nil
 }
 
@@ -235,7 +214,7 @@ func (s *Server) admit(nc net.Conn) {
 		_ = nc.Close()
 		return
 	}
-	if len(s.conns) >= s.cfg.MaxConnections {
+	if len(s.conns) >= s.cfg.MaxConnections || eventloop.Excess(nc) != nil {
 		s.metrics.refused.Inc()
 		s.rejected.Add(1)
 		s.tasks.Go(func() {
@@ -260,7 +239,13 @@ func (s *Server) admit(nc net.Conn) {
 // Shutdown stops accepting connections and commands, and waits until every command that was received in full has
 // been answered. If ctx is done first, it closes the remaining connections and returns the context's cause.
 func (s *Server) Shutdown(ctx context.Context) error {
-	defer s.abort()
+	defer func() {
+		s.abort()
+		select {
+		case <-s.streams.stopped:
+		case <-ctx.Done():
+		}
+	}()
 	s.mu.Lock()
 	s.closing = true
 	s.stop()

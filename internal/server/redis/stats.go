@@ -88,9 +88,7 @@ func (s *stats) addCall(k *call, duration time.Duration) {
 	case k.command.name == "get":
 		s.addLookup(&k.reply)
 	case k.command.name == "mget":
-		for i := range k.parts {
-			s.addLookup(&k.parts[i])
-		}
+		s.hits, s.misses = s.hits+k.sum, s.misses+int64(k.keys)-k.sum
 	}
 	if duration >= slowThreshold {
 		entry := slowCommand{s.nextSlowID, time.Now(), duration, k.command.name, len(k.args) - 1, k.conn.nc.RemoteAddr().String(), k.conn.name}

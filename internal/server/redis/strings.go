@@ -3,18 +3,75 @@ package redis
 import (
 	"bytes"
 	"math"
+
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/cache"
 )
 
-// This file has the handlers of the string commands. A handler sees the value as the previous command left it.
-// It runs again with a newer value if the key was changed concurrently, so it must have no effects other than
-// on the value and its own result.
+// This file translates the string commands. A parse function turns the arguments into a key operation, which is
+// a get unless it is changed, or returns an error reply. A respond function turns the outcome into the reply.
 
-func get(o *op, v *value) {
-	if !v.found {
-		o.out.null()
-		return
+// Error replies. Their text follows Redis, because clients and their tests match on it.
+const (
+	errSyntax     = "ERR syntax error"
+	errInteger    = "ERR value is not an integer or out of range"
+	errOffset     = "ERR offset is out of range"
+	errTooLong    = "ERR string exceeds maximum allowed size (proto-max-bulk-len)"
+	errWrongType  = "WRONGTYPE Operation against a key holding the wrong kind of value"
+	errDecrement  = "ERR decrement would overflow"
+	errStreamTTL  = "ERR expiry is not supported for streams"
+	errExpiryMode = "ERR NX and XX, GT or LT options at the same time are not compatible"
+	errGTandLT    = "ERR GT and LT options at the same time are not compatible"
+)
+
+// integer parses a decimal integer as strictly as Redis does.
+func integer(b []byte) (int64, bool) { return cache.ParseInteger(b) }
+
+// stringCommands returns the commands that the key pipeline executes.
+func stringCommands() []command {
+	return []command{
+		singleKey("get", 2, reads, nil, replyValue),
+		singleKey("set", -3, writes, parseSet, replyOK).acceptingAnyType().revealing(setReturnsOld),
+		singleKey("setnx", 3, writes, parseSetNX, replyApplied).acceptingAnyType(),
+		singleKey("setex", 4, writes, parseSetEX(seconds), replyOK).acceptingAnyType(),
+		singleKey("psetex", 4, writes, parseSetEX(millis), replyOK).acceptingAnyType(),
+		singleKey("getset", 3, writes, parseGetSet, replyValue).revealing(always),
+		singleKey("getdel", 2, writes, parseGetDel, replyValue).revealing(always),
+		singleKey("getex", -2, writes, parseGetEX, replyValue).revealing(always),
+		singleKey("append", 3, writes, withValue(leader.KeyAppend), replyNewLength),
+		singleKey("strlen", 2, reads, nil, replyLength),
+		singleKey("getrange", 4, reads, parseGetRange, replyRange),
+		singleKey("substr", 4, reads, parseGetRange, replyRange),
+		singleKey("setrange", 4, writes, parseSetRange, replyNewLength),
+		singleKey("incr", 2, writes, parseIncr(1), replyInteger).revealing(always),
+		singleKey("decr", 2, writes, parseIncr(-1), replyInteger).revealing(always),
+		singleKey("incrby", 3, writes, parseIncr(1), replyInteger).revealing(always),
+		singleKey("decrby", 3, writes, parseIncr(-1), replyInteger).revealing(always),
+		singleKey("incrbyfloat", 3, writes, withValue(leader.KeyIncrementFloat), replyFloat).revealing(always),
+		singleKey("expire", -3, writes, parseExpire(seconds), replyExpire).acceptingAnyType(),
+		singleKey("pexpire", -3, writes, parseExpire(millis), replyExpire).acceptingAnyType(),
+		singleKey("expireat", -3, writes, parseExpire(atSeconds), replyExpire).acceptingAnyType(),
+		singleKey("pexpireat", -3, writes, parseExpire(atMillis), replyExpire).acceptingAnyType(),
+		singleKey("ttl", 2, reads, nil, replyTTL(seconds)).acceptingAnyType(),
+		singleKey("pttl", 2, reads, nil, replyTTL(millis)).acceptingAnyType(),
+		singleKey("expiretime", 2, reads, nil, replyTTL(atSeconds)).acceptingAnyType(),
+		singleKey("pexpiretime", 2, reads, nil, replyTTL(atMillis)).acceptingAnyType(),
+		singleKey("persist", 2, writes, parsePersist, replyApplied).acceptingAnyType(),
+		multiKey("mget", -2, reads, 1, nil, replyElement, joinArray).ignoringStreams(),
+		multiKey("mset", -3, writes, 2, withValue(leader.KeyPut), countApplied, joinOK),
+		multiKey("del", -2, writes, 1, parseDel, countApplied, joinSum).onTypeOnly(),
+		multiKey("unlink", -2, writes, 1, parseDel, countApplied, joinSum).onTypeOnly(),
+		multiKey("exists", -2, reads, 1, nil, countExisting, joinSum).onTypeOnly(),
+		singleKey("type", 2, reads, nil, replyType).onTypeOnly(),
 	}
-	o.out.bulk(v.bytes)
+}
+
+// withValue returns the parser of a command whose only argument after the key is the operation's value.
+func withValue(change leader.KeyChange) parser {
+	return func(o *op, w *leader.KeyWrite) string {
+		w.Change, w.Value = change, o.args[2]
+		return ""
+	}
 }
 
 // setOptions holds the parsed options of SET.
@@ -24,11 +81,13 @@ type setOptions struct {
 	expiry            []byte // nil if no expiry was given
 }
 
-func parseSet(options [][]byte) (s setOptions, ok bool) {
+func parseSetOptions(options [][]byte) (s setOptions, ok bool) {
 	for i := 0; i < len(options); i++ {
 		option := options[i]
-		u, expires := unitOf(option)
-		switch {
+		switch u, expires := unitOf(option); {
+		case expires && (s.expiry == nil || s.unit == u) && !s.keep && i+1 < len(options):
+			i++
+			s.unit, s.expiry = u, options[i]
 		case bytes.EqualFold(option, []byte("nx")) && !s.xx:
 			s.nx = true
 		case bytes.EqualFold(option, []byte("xx")) && !s.nx:
@@ -37,9 +96,6 @@ func parseSet(options [][]byte) (s setOptions, ok bool) {
 			s.get = true
 		case bytes.EqualFold(option, []byte("keepttl")) && s.expiry == nil:
 			s.keep = true
-		case expires && (s.expiry == nil || s.unit == u) && !s.keep && i+1 < len(options):
-			i++
-			s.unit, s.expiry = u, options[i]
 		default:
 			return s, false
 		}
@@ -47,95 +103,58 @@ func parseSet(options [][]byte) (s setOptions, ok bool) {
 	return s, true
 }
 
-// setBlind reports whether a SET is independent of the key's current value.
-func setBlind(args [][]byte) bool {
-	if len(args) == 3 {
-		return true
-	}
-	s, ok := parseSet(args[3:])
-	return ok && !s.nx && !s.xx && !s.get && !s.keep
-}
-
 // setReturnsOld reports whether a SET has the option GET.
 func setReturnsOld(args [][]byte) bool {
-	s, _ := parseSet(args[3:])
+	s, _ := parseSetOptions(args[3:])
 	return s.get
 }
 
-func set(o *op, v *value) {
-	s, ok := parseSet(o.args[3:])
+func parseSet(o *op, w *leader.KeyWrite) string {
+	s, ok := parseSetOptions(o.args[3:])
 	if !ok {
-		o.out.fail(errSyntax)
-		return
+		return errSyntax
 	}
-	expiry := v.expiry
-	if !s.keep {
-		expiry = 0
+	w.Change, w.Value, w.IfAbsent, w.KeepTTL, w.ReturnOld = leader.KeyPut, o.args[2], s.nx, s.keep, s.get
+	if s.xx {
+		w.If = leader.IfExists
+	}
+	if s.get {
+		o.respond = replyValue
 	}
 	if s.expiry != nil {
-		if expiry, ok = setExpiry(o, v, s.unit, s.expiry); !ok {
-			return
-		}
+		return parseExpiry(o, w, s.unit, s.expiry)
 	}
-	there := v.found || v.stream
-	if s.get && v.stream {
-		o.out.fail(errWrongType)
-		return
-	}
-	done := !(s.nx && there || s.xx && !there)
-	switch {
-	case s.get:
-		get(o, v)
-	case done:
-		o.out.ok()
-	default:
-		o.out.null()
-	}
-	if done {
-		v.set(o.args[2])
-		v.expire(expiry)
+	return ""
+}
+
+func parseSetNX(o *op, w *leader.KeyWrite) string {
+	w.Change, w.Value, w.IfAbsent = leader.KeyPut, o.args[2], true
+	return ""
+}
+
+func parseSetEX(u timeUnit) parser {
+	return func(o *op, w *leader.KeyWrite) string {
+		w.Change, w.Value = leader.KeyPut, o.args[3]
+		return parseExpiry(o, w, u, o.args[2])
 	}
 }
 
-func setNX(o *op, v *value) {
-	done := !v.found && !v.stream
-	if done {
-		v.set(o.args[2])
-	}
-	o.out.bool(done)
+func parseGetSet(o *op, w *leader.KeyWrite) string {
+	w.Change, w.Value, w.ReturnOld = leader.KeyPut, o.args[2], true
+	return ""
 }
 
-func setEX(u timeUnit) func(*op, *value) {
-	return func(o *op, v *value) {
-		if at, ok := setExpiry(o, v, u, o.args[2]); ok {
-			v.set(o.args[3])
-			v.expire(at)
-			o.out.ok()
-		}
-	}
+func parseDel(_ *op, w *leader.KeyWrite) string {
+	w.Change, w.If = leader.KeyDelete, leader.IfExists
+	return ""
 }
 
-func getSet(o *op, v *value) {
-	get(o, v)
-	v.set(o.args[2])
-	v.expire(0)
+func parseGetDel(o *op, w *leader.KeyWrite) string {
+	w.ReturnOld = true
+	return parseDel(o, w)
 }
 
-func getDel(o *op, v *value) {
-	get(o, v)
-	v.remove()
-}
-
-// rejectStream reports whether the key holds a stream, and if so writes the error. Handlers call it when Redis
-// checks their arguments before the key's type.
-func rejectStream(o *op, v *value) bool {
-	if v.stream {
-		o.out.fail(errWrongType)
-	}
-	return v.stream
-}
-
-func getEX(o *op, v *value) {
+func parseGetEX(o *op, w *leader.KeyWrite) string {
 	var unit timeUnit
 	var expiry []byte
 	persist := false
@@ -147,94 +166,159 @@ func getEX(o *op, v *value) {
 			options = options[1:]
 			unit, expiry = u, options[0]
 		default:
-			o.out.fail(errSyntax)
-			return
+			return errSyntax
 		}
 	}
-	switch {
-	case rejectStream(o, v):
-	case v.found && expiry != nil:
-		if at, ok := setExpiry(o, v, unit, expiry); ok {
-			get(o, v)
-			v.expire(at)
+	if w.ReturnOld = true; persist {
+		return parsePersist(o, w)
+	}
+	if expiry == nil {
+		return ""
+	}
+	fault := parseExpiry(o, w, unit, expiry)
+	if fault == "" {
+		w.Change, w.If = leader.KeyTouch, leader.IfExists
+		return ""
+	}
+	o.respond = func(o *op, out *leader.KeyOutcome) { // Redis checks the time only if the key exists
+		if out.Existed {
+			o.call.reply.fail(fault)
+		} else {
+			o.call.reply.null()
 		}
-	default:
-		if get(o, v); persist && v.found && v.expiry != 0 {
-			v.expire(0)
-		}
 	}
+	return ""
 }
 
-func appendTo(o *op, v *value) {
-	if len(v.bytes)+len(o.args[2]) > o.maxBytes {
-		o.out.fail(errTooLong)
-		return
+func parseGetRange(o *op, _ *leader.KeyWrite) string {
+	_, from := integer(o.args[2])
+	if _, to := integer(o.args[3]); !from || !to {
+		return errInteger
 	}
-	v.set(append(v.bytes[:len(v.bytes):len(v.bytes)], o.args[2]...))
-	o.out.int(int64(len(v.bytes)))
+	return ""
 }
 
-func strLen(o *op, v *value) { o.out.int(int64(len(v.bytes))) }
-
-func getRange(o *op, v *value) {
-	from, ok := integer(o.args[2])
-	to, both := integer(o.args[3])
-	if !ok || !both {
-		o.out.fail(errInteger)
-		return
-	}
-	if !rejectStream(o, v) {
-		o.out.bulk(slice(v.bytes, from, to))
-	}
-}
-
-func setRange(o *op, v *value) {
+func parseSetRange(o *op, w *leader.KeyWrite) string {
 	offset, ok := integer(o.args[2])
-	if !ok {
-		o.out.fail(errInteger)
-		return
+	switch {
+	case !ok:
+		return errInteger
+	case offset < 0:
+		return errOffset
+	case len(o.args[3]) == 0:
+		o.respond = replyLength
+	default:
+		w.Change, w.Delta, w.Value = leader.KeySetRange, offset, o.args[3]
 	}
-	if offset < 0 || !rejectStream(o, v) { // setRange reports the negative offset
-		v.setRange(offset, o.args[3], o.maxBytes, o.out)
-	}
+	return ""
 }
 
-func incr(by int64) func(*op, *value) {
-	return func(o *op, v *value) { v.add(by, o.out) }
-}
-
-func incrBy(sign int64) func(*op, *value) {
-	return func(o *op, v *value) {
-		n, ok := integer(o.args[2])
+// parseIncr returns the parser of INCR, DECR, INCRBY or DECRBY.
+func parseIncr(sign int64) parser {
+	return func(o *op, w *leader.KeyWrite) string {
+		n, ok := int64(1), true
+		if len(o.args) > 2 {
+			n, ok = integer(o.args[2])
+		}
 		switch {
 		case !ok:
-			o.out.fail(errInteger)
+			return errInteger
 		case sign < 0 && n == math.MinInt64:
-			o.out.fail(errDecrement)
-		case !rejectStream(o, v):
-			v.add(sign*n, o.out)
+			return errDecrement
 		}
+		w.Change, w.Delta = leader.KeyIncrement, sign*n
+		return ""
 	}
 }
 
-func incrByFloat(o *op, v *value) { v.addFloat(o.args[2], o.out) }
-
-// The following handlers belong to multi-key commands. They store their result in o.n, and the command's join
-// function writes the reply.
-
-func remove(o *op, v *value) {
-	exists(o, v)
-	v.remove()
+// replyValue writes the value that the key had before the operation.
+func replyValue(o *op, out *leader.KeyOutcome) {
+	if !out.Existed {
+		o.call.reply.null()
+		return
+	}
+	o.call.reply.bulk(out.Bytes)
 }
 
-func exists(o *op, v *value) {
-	if o.n = 0; v.found {
-		o.n = 1
+func replyElement(o *op, out *leader.KeyOutcome) {
+	countExisting(o, out)
+	replyValue(o, out)
+}
+
+func replyOK(o *op, out *leader.KeyOutcome) {
+	if out.Err != nil {
+		o.call.reply.null()
+		return
+	}
+	o.call.reply.ok()
+}
+
+func replyApplied(o *op, out *leader.KeyOutcome)   { o.call.reply.bool(out.Err == nil) }
+func replyLength(o *op, out *leader.KeyOutcome)    { o.call.reply.int(int64(len(out.Bytes))) }
+func replyNewLength(o *op, out *leader.KeyOutcome) { o.call.reply.int(out.Sum) }
+func replyFloat(o *op, out *leader.KeyOutcome)     { o.call.reply.bulk(out.Bytes) }
+
+func replyInteger(o *op, out *leader.KeyOutcome) {
+	n, _ := integer(out.Bytes) // formatted by the leader
+	o.call.reply.int(n)
+}
+
+// replyRange writes the bytes between two inclusive indexes. Negative indexes count from the end.
+func replyRange(o *op, out *leader.KeyOutcome) {
+	from, _ := integer(o.args[2])
+	to, _ := integer(o.args[3])
+	n, reversed := int64(len(out.Bytes)), from < 0 && to < 0 && from > to
+	if from < 0 {
+		from = max(n+from, 0)
+	}
+	if to < 0 {
+		to = max(n+to, 0)
+	}
+	if to = min(to, n-1); reversed || from > to {
+		from, to = 0, -1
+	}
+	o.call.reply.bulk(out.Bytes[from : to+1])
+}
+
+func replyType(o *op, out *leader.KeyOutcome) {
+	switch {
+	case out.Existed:
+		o.call.reply.simple("string")
+	case o.stream:
+		o.call.reply.simple("stream")
+	default:
+		o.call.reply.simple("none")
 	}
 }
 
-func mset(o *op, v *value) {
-	o.n = 1
-	v.set(o.args[2])
-	v.expire(0)
+func countApplied(o *op, out *leader.KeyOutcome) {
+	if out.Err == nil {
+		o.call.sum++
+	}
+}
+
+func countExisting(o *op, out *leader.KeyOutcome) {
+	if out.Existed || o.stream {
+		o.call.sum++
+	}
+}
+
+// joinArray completes MGET, whose elements are written as they are read. Once a part has been sent, an error
+// can only take the place of an element.
+func joinArray(k *call) {
+	if !k.partlySent {
+		k.failed()
+	}
+}
+
+func joinOK(k *call) {
+	if !k.failed() {
+		k.reply.ok()
+	}
+}
+
+func joinSum(k *call) {
+	if !k.failed() {
+		k.reply.int(k.sum)
+	}
 }

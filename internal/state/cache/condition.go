@@ -9,6 +9,8 @@ import (
 type Condition struct {
 	// Absent requires that the key has no value.
 	Absent bool
+	// Exists requires that the key has a value.
+	Exists bool
 	// Version, if not zero, requires that the key's value has this version.
 	Version keyindex.Version
 }
@@ -21,6 +23,10 @@ type Decision struct {
 	// keep it.
 	Current keyindex.Version
 	Expiry  ident.Timestamp
+	// Place, Short and Size are the location, inline form and approximate size of the value, if there is one.
+	Place keyindex.Place
+	Short Short
+	Size  int
 	// Tick is set if the condition failed because of an expiry that the log clock has not reached. The caller
 	// must append a control batch with the evaluation time and evaluate again.
 	Tick bool
@@ -34,9 +40,10 @@ func (s State) Evaluate(key []byte, c Condition, at ident.Timestamp) Decision {
 	var v Decision
 	if e.Live(at) {
 		v.Current, v.Expiry = e.Version, e.Expiry
+		v.Place, v.Short, v.Size = s.PlaceOf(&e), Short(e.Number), int(e.Size)
 	}
 	none := v.Current == keyindex.Version{}
-	v.Holds = (!c.Absent || none) && (c.Version == keyindex.Version{} || c.Version == v.Current)
+	v.Holds = (!c.Absent || none) && (!c.Exists || !none) && (c.Version == keyindex.Version{} || c.Version == v.Current)
 	v.Tick = !v.Holds && none && e.Live(s.AppendedClock())
 	return v
 }

@@ -17,6 +17,7 @@ type Counts struct {
 	Records, Reads, Resumed, Current, Trims int
 	Sessions, Moved, Partial                int
 	Gets, Unmet, Expired, Adds, Copied      int // caches and counters only
+	KeyBatches, ValueLoads                  int
 	// Blocked counts the runs that ended without the final checks because a range had lost its majority.
 	Blocked int
 }

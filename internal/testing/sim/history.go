@@ -249,7 +249,7 @@ func (h *history) batch(k *segmentState, b []byte) {
 			continue
 		}
 		id := v.Sequence - 1 // a user's change may have no value, so its ID is in the sequence number
-		if v.Kind == batch.Value {
+		if p, _ := h.reader.Producer(); v.Kind == batch.Value && p.ID[0] != userMark {
 			id = binary.BigEndian.Uint64(v.Value)
 		}
 		f := h.o.records[id]
@@ -272,6 +272,12 @@ func (h *history) record(rng ident.RangeID, at ident.Offset, f *trackedRecord) {
 		h.o.s.Fail("record %d of writer %d was refused and is in the log at %d of %v", f.id, f.writer, at, rng)
 	}
 	h.found[f.id] = true
+	for next := f.id + 1; f.batch != 0 && next < uint64(len(h.o.records)) && h.o.records[next].batch == f.batch; next++ {
+		if g := h.o.records[next]; h.found[next] && (g.key == f.key || g.foundIn == rng) {
+			h.o.s.Fail("K7: operation %d of a batch is in the log after operation %d, at %d of %v", f.id, next, at, rng)
+		}
+	}
+	f.foundIn = rng
 	if f.key == "" {
 		return
 	}

@@ -101,6 +101,9 @@ func (p *rangeDriver) startWork(w *leader.Work) {
 	for _, f := range w.Forward {
 		p.forward(f.To, f.Append)
 	}
+	for _, a := range w.Load {
+		n.InputAfter(s.Between(0, 2*millisecond), func() { p.loadValues(a) })
+	}
 	for _, a := range w.Dropped {
 		n.InputAfter(0, func() { p.requeue(a) })
 	}

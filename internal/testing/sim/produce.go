@@ -128,12 +128,14 @@ func (n *node) refuse(a *leader.Append, err error) {
 // complete delivers the result of an append and reports new acknowledgements to the oracle. p is the local
 // range that produced the result, or nil if there is none.
 func (n *node) complete(p *rangeDriver, a *leader.Completion) {
-	version := a.Result.Version // rejections carry a version too
 	res, err, due := a.Finish()
-	if err == nil && due && !res.Duplicate && !a.Internal && p != nil {
+	if err == nil && due && !res.Duplicate && !a.Internal && p != nil && a.Batch != nil {
 		n.s.oracle.checkAck(p, a.Batch)
 	}
-	if res.Version = version; due {
+	if a.Single && len(a.Result.Keys) > 0 {
+		res.Version = a.Result.Keys[0].Version // rejections carry a version too
+	}
+	if due {
 		a.Done(res, err)
 	}
 }
@@ -158,9 +160,12 @@ func (p *rangeDriver) forward(to ident.StoreID, a leader.Append) {
 		n.InputAfter(leader.RetryInterval, func() { answered(leader.Result{}, leader.ErrNoLeader) }) // no connection
 		return
 	}
-	raw, write := bytes.Clone(a.Batch), cloneWrite(a.Write)
+	raw, ops := bytes.Clone(a.Batch), leader.CloneOps(a.Ops) // the message may outlive the append
+	if number := a.Producer(); len(ops) > 0 && number != nil {
+		ops[0].Number = new(*number)
+	}
 	n.Call(o.Machine, func(answer func(func())) {
-		o.serve(p.id, raw, write, func(res leader.Result, err error) {
+		o.serve(p.id, raw, ops, func(res leader.Result, err error) {
 			answer(func() { answered(res, err) })
 		})
 	})
@@ -169,24 +174,19 @@ func (p *rangeDriver) forward(to ident.StoreID, a leader.Append) {
 	})
 }
 
-// cloneWrite copies w for use in a message, which may outlive the append.
-func cloneWrite(w *leader.KeyWrite) *leader.KeyWrite {
-	if w == nil {
-		return nil
-	}
-	if w = new(*w); w.Number != nil {
-		w.Number = new(*w.Number)
-	}
-	return w
-}
-
 // serve handles an append forwarded by another node.
-func (n *node) serve(id ident.RangeID, raw []byte, w *leader.KeyWrite, done func(leader.Result, error)) {
+func (n *node) serve(id ident.RangeID, raw []byte, ops []leader.KeyWrite, done func(leader.Result, error)) {
 	if cr := n.catalogRange(id); n.seen == nil || cr == nil || cr.Open == nil {
 		done(leader.Result{}, leader.ErrNotLeader)
 		return
 	}
-	a := n.accept(raw, w, done)
+	var a leader.Append
+	if len(ops) > 0 {
+		ops = leader.CloneOps(ops)
+		a = leader.KeyAppendOf(ops, ops[0].Number, n.Clock(), done)
+	} else {
+		a = n.accept(raw, nil, done)
+	}
 	if err := n.driver(id).lead().AppendForwarded(a); err != nil {
 		n.refuse(&a, err)
 	}

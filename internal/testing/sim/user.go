@@ -3,7 +3,6 @@ package sim
 import (
 	"time"
 
-	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -47,6 +46,10 @@ func (u *user) act() {
 		s.SendRequest(n.Machine, func() { n.get(q) })
 		return
 	}
+	if s.Chance(3) {
+		u.sendBatch(n, op)
+		return
+	}
 	f := u.change(op.Key)
 	op.Change = f.change
 	q := &request{id: f.id, write: writeOf(f, u.number)}
@@ -57,10 +60,8 @@ func (u *user) act() {
 // change generates an add for a counter, or an optionally conditional put or delete for a cache.
 func (u *user) change(key string) *trackedRecord {
 	s := u.s
-	f := &trackedRecord{id: uint64(len(s.oracle.records)), writer: 100 + u.number, key: key, at: keyspace.PositionOf([]byte(key)), sent: s.Now}
-	w := &keyhistory.Change{ID: f.id, Key: key, Sent: f.sent}
-	f.change = w
-	s.oracle.records = append(s.oracle.records, f)
+	f := u.track(key)
+	w := f.change
 	if s.cfg.Type == catalog.Counter {
 		w.Delta = []int64{1, 1, 5, -3}[s.Rand.IntN(4)]
 		return f
@@ -119,10 +120,13 @@ func (u *user) onGetResponse(op *keyhistory.Op, a keyhistory.Answer) {
 
 // onChangeResponse records the response to a put, delete or add.
 func (u *user) onChangeResponse(op *keyhistory.Op, f *trackedRecord, r reply) {
-	s := u.s
-	if !u.finish(op) {
-		return
+	if u.finish(op) {
+		u.noteChange(op, f, r)
 	}
+}
+
+func (u *user) noteChange(op *keyhistory.Op, f *trackedRecord, r reply) {
+	s := u.s
 	s.Logf("user %d: change %d of %s is %v", u.number, f.id, op.Key, r.code)
 	switch r.code {
 	case appended, repeated:

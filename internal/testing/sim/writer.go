@@ -22,6 +22,8 @@ type trackedRecord struct {
 	writer    int
 	session   uint64 // zero for a non-idempotent writer
 	sequence  uint64
+	batch     uint64        // identifies the ordered batch of key operations that it belongs to, or zero
+	foundIn   ident.RangeID // the range whose log has the record, once the history is checked
 	key       string
 	at        ident.Position
 	sent      quorum.Instant // time of the first send, or zero

@@ -74,7 +74,7 @@ func (x ReshapeRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ReshapeRequest_Change.Descriptor instead.
 func (ReshapeRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{15, 0}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{20, 0}
 }
 
 type QueuePartRequest_Kind int32
@@ -140,7 +140,7 @@ func (x QueuePartRequest_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use QueuePartRequest_Kind.Descriptor instead.
 func (QueuePartRequest_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{31, 0}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{36, 0}
 }
 
 // ProduceRequest forwards a batch to the leader of its range. The batch is the payload.
@@ -371,7 +371,12 @@ type WriteKeyRequest struct {
 	// Sent only if all nodes support level 2.
 	KeepTtl bool `protobuf:"varint,14,opt,name=keep_ttl,json=keepTtl,proto3" json:"keep_ttl,omitempty"`
 	// The 16-byte digest of the write's message ID. A node below level 4 uses the producer instead.
-	MessageId     []byte `protobuf:"bytes,15,opt,name=message_id,json=messageId,proto3" json:"message_id,omitempty"`
+	MessageId []byte `protobuf:"bytes,15,opt,name=message_id,json=messageId,proto3" json:"message_id,omitempty"`
+	// The remaining fields, and further values of change, are used only in a WriteKeysRequest.
+	ExpireAtUs int64 `protobuf:"varint,16,opt,name=expire_at_us,json=expireAtUs,proto3" json:"expire_at_us,omitempty"`
+	// A set of leader.KeyCondition.
+	Conditions    uint32 `protobuf:"varint,17,opt,name=conditions,proto3" json:"conditions,omitempty"`
+	ReturnOld     bool   `protobuf:"varint,18,opt,name=return_old,json=returnOld,proto3" json:"return_old,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -511,6 +516,335 @@ func (x *WriteKeyRequest) GetMessageId() []byte {
 	return nil
 }
 
+func (x *WriteKeyRequest) GetExpireAtUs() int64 {
+	if x != nil {
+		return x.ExpireAtUs
+	}
+	return 0
+}
+
+func (x *WriteKeyRequest) GetConditions() uint32 {
+	if x != nil {
+		return x.Conditions
+	}
+	return 0
+}
+
+func (x *WriteKeyRequest) GetReturnOld() bool {
+	if x != nil {
+		return x.ReturnOld
+	}
+	return false
+}
+
+// WriteKeysRequest executes a prefix of key operations in order. It requires feature level 5. Only the first
+// operation has the topic, range and producer; the others have the following sequence numbers.
+type WriteKeysRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Operations    []*WriteKeyRequest     `protobuf:"bytes,1,rep,name=operations,proto3" json:"operations,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WriteKeysRequest) Reset() {
+	*x = WriteKeysRequest{}
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WriteKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WriteKeysRequest) ProtoMessage() {}
+
+func (x *WriteKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WriteKeysRequest.ProtoReflect.Descriptor instead.
+func (*WriteKeysRequest) Descriptor() ([]byte, []int) {
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *WriteKeysRequest) GetOperations() []*WriteKeyRequest {
+	if x != nil {
+		return x.Operations
+	}
+	return nil
+}
+
+// WriteKeysResponse has one outcome for each operation that was executed.
+type WriteKeysResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Outcomes      []*WriteKeyResponse    `protobuf:"bytes,1,rep,name=outcomes,proto3" json:"outcomes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WriteKeysResponse) Reset() {
+	*x = WriteKeysResponse{}
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WriteKeysResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WriteKeysResponse) ProtoMessage() {}
+
+func (x *WriteKeysResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WriteKeysResponse.ProtoReflect.Descriptor instead.
+func (*WriteKeysResponse) Descriptor() ([]byte, []int) {
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *WriteKeysResponse) GetOutcomes() []*WriteKeyResponse {
+	if x != nil {
+		return x.Outcomes
+	}
+	return nil
+}
+
+// ReadKeysRequest reads a prefix of keys under the leader's lease. It requires feature level 5.
+type ReadKeysRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Topic []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Range uint64                 `protobuf:"varint,2,opt,name=range,proto3" json:"range,omitempty"`
+	Keys  [][]byte               `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`
+	// One flag for each key, set if its value is not needed.
+	NoValue []bool `protobuf:"varint,4,rep,packed,name=no_value,json=noValue,proto3" json:"no_value,omitempty"`
+	// Set if written_us is needed.
+	Written       bool `protobuf:"varint,5,opt,name=written,proto3" json:"written,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadKeysRequest) Reset() {
+	*x = ReadKeysRequest{}
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadKeysRequest) ProtoMessage() {}
+
+func (x *ReadKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadKeysRequest.ProtoReflect.Descriptor instead.
+func (*ReadKeysRequest) Descriptor() ([]byte, []int) {
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ReadKeysRequest) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *ReadKeysRequest) GetRange() uint64 {
+	if x != nil {
+		return x.Range
+	}
+	return 0
+}
+
+func (x *ReadKeysRequest) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *ReadKeysRequest) GetNoValue() []bool {
+	if x != nil {
+		return x.NoValue
+	}
+	return nil
+}
+
+func (x *ReadKeysRequest) GetWritten() bool {
+	if x != nil {
+		return x.Written
+	}
+	return false
+}
+
+// ReadKeysResponse has one element for each key that was read.
+type ReadKeysResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Values        []*KeyState            `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadKeysResponse) Reset() {
+	*x = ReadKeysResponse{}
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadKeysResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadKeysResponse) ProtoMessage() {}
+
+func (x *ReadKeysResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadKeysResponse.ProtoReflect.Descriptor instead.
+func (*ReadKeysResponse) Descriptor() ([]byte, []int) {
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ReadKeysResponse) GetValues() []*KeyState {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
+// KeyState is the value or sum of a key, with its version.
+type KeyState struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Found         bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
+	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Offset        uint64                 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
+	Value         []byte                 `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
+	Sum           int64                  `protobuf:"zigzag64,5,opt,name=sum,proto3" json:"sum,omitempty"`
+	ExpiryUs      int64                  `protobuf:"varint,6,opt,name=expiry_us,json=expiryUs,proto3" json:"expiry_us,omitempty"`
+	WrittenUs     int64                  `protobuf:"varint,7,opt,name=written_us,json=writtenUs,proto3" json:"written_us,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyState) Reset() {
+	*x = KeyState{}
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyState) ProtoMessage() {}
+
+func (x *KeyState) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyState.ProtoReflect.Descriptor instead.
+func (*KeyState) Descriptor() ([]byte, []int) {
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *KeyState) GetFound() bool {
+	if x != nil {
+		return x.Found
+	}
+	return false
+}
+
+func (x *KeyState) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *KeyState) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *KeyState) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *KeyState) GetSum() int64 {
+	if x != nil {
+		return x.Sum
+	}
+	return 0
+}
+
+func (x *KeyState) GetExpiryUs() int64 {
+	if x != nil {
+		return x.ExpiryUs
+	}
+	return 0
+}
+
+func (x *KeyState) GetWrittenUs() int64 {
+	if x != nil {
+		return x.WrittenUs
+	}
+	return 0
+}
+
 type WriteKeyResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Epoch    uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
@@ -519,13 +853,22 @@ type WriteKeyResponse struct {
 	Repeated bool                   `protobuf:"varint,4,opt,name=repeated,proto3" json:"repeated,omitempty"`
 	// As in ProduceResponse.
 	ShortWindowUs int64 `protobuf:"varint,5,opt,name=short_window_us,json=shortWindowUs,proto3" json:"short_window_us,omitempty"`
+	// As in leader.KeyOutcome. A node below level 5 does not set them.
+	Found    bool   `protobuf:"varint,6,opt,name=found,proto3" json:"found,omitempty"`
+	Existed  bool   `protobuf:"varint,7,opt,name=existed,proto3" json:"existed,omitempty"`
+	Value    []byte `protobuf:"bytes,8,opt,name=value,proto3" json:"value,omitempty"`
+	ExpiryUs int64  `protobuf:"varint,9,opt,name=expiry_us,json=expiryUs,proto3" json:"expiry_us,omitempty"`
+	Stored   uint32 `protobuf:"varint,10,opt,name=stored,proto3" json:"stored,omitempty"`
+	// The operation's error, in a WriteKeysResponse.
+	Code          string `protobuf:"bytes,11,opt,name=code,proto3" json:"code,omitempty"`
+	Message       string `protobuf:"bytes,12,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WriteKeyResponse) Reset() {
 	*x = WriteKeyResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[3]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -537,7 +880,7 @@ func (x *WriteKeyResponse) String() string {
 func (*WriteKeyResponse) ProtoMessage() {}
 
 func (x *WriteKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[3]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -550,7 +893,7 @@ func (x *WriteKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteKeyResponse.ProtoReflect.Descriptor instead.
 func (*WriteKeyResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{3}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WriteKeyResponse) GetEpoch() uint64 {
@@ -588,6 +931,55 @@ func (x *WriteKeyResponse) GetShortWindowUs() int64 {
 	return 0
 }
 
+func (x *WriteKeyResponse) GetFound() bool {
+	if x != nil {
+		return x.Found
+	}
+	return false
+}
+
+func (x *WriteKeyResponse) GetExisted() bool {
+	if x != nil {
+		return x.Existed
+	}
+	return false
+}
+
+func (x *WriteKeyResponse) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *WriteKeyResponse) GetExpiryUs() int64 {
+	if x != nil {
+		return x.ExpiryUs
+	}
+	return 0
+}
+
+func (x *WriteKeyResponse) GetStored() uint32 {
+	if x != nil {
+		return x.Stored
+	}
+	return 0
+}
+
+func (x *WriteKeyResponse) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *WriteKeyResponse) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // ReadKeyRequest reads a key from the leader of its range.
 type ReadKeyRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -603,7 +995,7 @@ type ReadKeyRequest struct {
 
 func (x *ReadKeyRequest) Reset() {
 	*x = ReadKeyRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[4]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -615,7 +1007,7 @@ func (x *ReadKeyRequest) String() string {
 func (*ReadKeyRequest) ProtoMessage() {}
 
 func (x *ReadKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[4]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -628,7 +1020,7 @@ func (x *ReadKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadKeyRequest.ProtoReflect.Descriptor instead.
 func (*ReadKeyRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{4}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReadKeyRequest) GetTopic() []byte {
@@ -676,13 +1068,14 @@ type KeyValue struct {
 	Version       string                 `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
 	ExpiryUs      int64                  `protobuf:"varint,6,opt,name=expiry_us,json=expiryUs,proto3" json:"expiry_us,omitempty"`
 	WrittenUs     int64                  `protobuf:"varint,7,opt,name=written_us,json=writtenUs,proto3" json:"written_us,omitempty"`
+	Size          uint32                 `protobuf:"varint,8,opt,name=size,proto3" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[5]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -694,7 +1087,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[5]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -707,7 +1100,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{5}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *KeyValue) GetKey() []byte {
@@ -759,6 +1152,13 @@ func (x *KeyValue) GetWrittenUs() int64 {
 	return 0
 }
 
+func (x *KeyValue) GetSize() uint32 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
 // ScanKeysRequest reads a page of keys from the leader of a range.
 type ScanKeysRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -767,13 +1167,14 @@ type ScanKeysRequest struct {
 	Prefix        []byte                 `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	After         []byte                 `protobuf:"bytes,4,opt,name=after,proto3,oneof" json:"after,omitempty"`
 	Limit         uint32                 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	KeysOnly      bool                   `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanKeysRequest) Reset() {
 	*x = ScanKeysRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[6]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -785,7 +1186,7 @@ func (x *ScanKeysRequest) String() string {
 func (*ScanKeysRequest) ProtoMessage() {}
 
 func (x *ScanKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[6]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -798,7 +1199,7 @@ func (x *ScanKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanKeysRequest.ProtoReflect.Descriptor instead.
 func (*ScanKeysRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{6}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ScanKeysRequest) GetTopic() []byte {
@@ -836,6 +1237,13 @@ func (x *ScanKeysRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *ScanKeysRequest) GetKeysOnly() bool {
+	if x != nil {
+		return x.KeysOnly
+	}
+	return false
+}
+
 type ScanKeysResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Items         []*KeyValue            `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
@@ -846,7 +1254,7 @@ type ScanKeysResponse struct {
 
 func (x *ScanKeysResponse) Reset() {
 	*x = ScanKeysResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -858,7 +1266,7 @@ func (x *ScanKeysResponse) String() string {
 func (*ScanKeysResponse) ProtoMessage() {}
 
 func (x *ScanKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -871,7 +1279,7 @@ func (x *ScanKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanKeysResponse.ProtoReflect.Descriptor instead.
 func (*ScanKeysResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{7}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ScanKeysResponse) GetItems() []*KeyValue {
@@ -903,7 +1311,7 @@ type ReachRequest struct {
 
 func (x *ReachRequest) Reset() {
 	*x = ReachRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -915,7 +1323,7 @@ func (x *ReachRequest) String() string {
 func (*ReachRequest) ProtoMessage() {}
 
 func (x *ReachRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -928,7 +1336,7 @@ func (x *ReachRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReachRequest.ProtoReflect.Descriptor instead.
 func (*ReachRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReachRequest) GetTopic() []byte {
@@ -984,7 +1392,7 @@ type ReachResponse struct {
 
 func (x *ReachResponse) Reset() {
 	*x = ReachResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -996,7 +1404,7 @@ func (x *ReachResponse) String() string {
 func (*ReachResponse) ProtoMessage() {}
 
 func (x *ReachResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1009,7 +1417,7 @@ func (x *ReachResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReachResponse.ProtoReflect.Descriptor instead.
 func (*ReachResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReachResponse) GetSegment() uint64 {
@@ -1081,7 +1489,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1093,7 +1501,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1106,7 +1514,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReadRequest) GetSegment() uint64 {
@@ -1150,7 +1558,7 @@ type SeekRequest struct {
 
 func (x *SeekRequest) Reset() {
 	*x = SeekRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1162,7 +1570,7 @@ func (x *SeekRequest) String() string {
 func (*SeekRequest) ProtoMessage() {}
 
 func (x *SeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1175,7 +1583,7 @@ func (x *SeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekRequest.ProtoReflect.Descriptor instead.
 func (*SeekRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SeekRequest) GetSegment() uint64 {
@@ -1208,7 +1616,7 @@ type SeekResponse struct {
 
 func (x *SeekResponse) Reset() {
 	*x = SeekResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1220,7 +1628,7 @@ func (x *SeekResponse) String() string {
 func (*SeekResponse) ProtoMessage() {}
 
 func (x *SeekResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1233,7 +1641,7 @@ func (x *SeekResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekResponse.ProtoReflect.Descriptor instead.
 func (*SeekResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SeekResponse) GetOffset() uint64 {
@@ -1254,7 +1662,7 @@ type CountRequest struct {
 
 func (x *CountRequest) Reset() {
 	*x = CountRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1266,7 +1674,7 @@ func (x *CountRequest) String() string {
 func (*CountRequest) ProtoMessage() {}
 
 func (x *CountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1279,7 +1687,7 @@ func (x *CountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountRequest.ProtoReflect.Descriptor instead.
 func (*CountRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CountRequest) GetSegment() uint64 {
@@ -1305,7 +1713,7 @@ type CountResponse struct {
 
 func (x *CountResponse) Reset() {
 	*x = CountResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1317,7 +1725,7 @@ func (x *CountResponse) String() string {
 func (*CountResponse) ProtoMessage() {}
 
 func (x *CountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1330,7 +1738,7 @@ func (x *CountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountResponse.ProtoReflect.Descriptor instead.
 func (*CountResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CountResponse) GetUsers() uint64 {
@@ -1354,7 +1762,7 @@ type ReshapeRequest struct {
 
 func (x *ReshapeRequest) Reset() {
 	*x = ReshapeRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1366,7 +1774,7 @@ func (x *ReshapeRequest) String() string {
 func (*ReshapeRequest) ProtoMessage() {}
 
 func (x *ReshapeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1379,7 +1787,7 @@ func (x *ReshapeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReshapeRequest.ProtoReflect.Descriptor instead.
 func (*ReshapeRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReshapeRequest) GetTopic() string {
@@ -1427,7 +1835,7 @@ type CompactRequest struct {
 
 func (x *CompactRequest) Reset() {
 	*x = CompactRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1439,7 +1847,7 @@ func (x *CompactRequest) String() string {
 func (*CompactRequest) ProtoMessage() {}
 
 func (x *CompactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1452,7 +1860,7 @@ func (x *CompactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactRequest.ProtoReflect.Descriptor instead.
 func (*CompactRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CompactRequest) GetTopic() []byte {
@@ -1503,7 +1911,7 @@ type CompactResponse struct {
 
 func (x *CompactResponse) Reset() {
 	*x = CompactResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1515,7 +1923,7 @@ func (x *CompactResponse) String() string {
 func (*CompactResponse) ProtoMessage() {}
 
 func (x *CompactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1528,7 +1936,7 @@ func (x *CompactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactResponse.ProtoReflect.Descriptor instead.
 func (*CompactResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CompactResponse) GetLiveBytes() uint64 {
@@ -1563,7 +1971,7 @@ type TakeRequest struct {
 
 func (x *TakeRequest) Reset() {
 	*x = TakeRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1575,7 +1983,7 @@ func (x *TakeRequest) String() string {
 func (*TakeRequest) ProtoMessage() {}
 
 func (x *TakeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1588,7 +1996,7 @@ func (x *TakeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeRequest.ProtoReflect.Descriptor instead.
 func (*TakeRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TakeRequest) GetTopic() []byte {
@@ -1618,7 +2026,7 @@ type CloseProducerRequest struct {
 
 func (x *CloseProducerRequest) Reset() {
 	*x = CloseProducerRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1630,7 +2038,7 @@ func (x *CloseProducerRequest) String() string {
 func (*CloseProducerRequest) ProtoMessage() {}
 
 func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1643,7 +2051,7 @@ func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseProducerRequest.ProtoReflect.Descriptor instead.
 func (*CloseProducerRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CloseProducerRequest) GetTopic() []byte {
@@ -1683,7 +2091,7 @@ type Done struct {
 
 func (x *Done) Reset() {
 	*x = Done{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1695,7 +2103,7 @@ func (x *Done) String() string {
 func (*Done) ProtoMessage() {}
 
 func (x *Done) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1708,7 +2116,7 @@ func (x *Done) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Done.ProtoReflect.Descriptor instead.
 func (*Done) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 // ProposeRequest forwards a command to the leader of the control plane.
@@ -1724,7 +2132,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1736,7 +2144,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1749,7 +2157,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ProposeRequest) GetToken() []byte {
@@ -1789,7 +2197,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1801,7 +2209,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1814,7 +2222,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Node) GetStore() []byte {
@@ -1876,7 +2284,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1888,7 +2296,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1901,7 +2309,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *JoinRequest) GetNode() *Node {
@@ -1921,7 +2329,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1933,7 +2341,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1946,7 +2354,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *JoinResponse) GetNodes() []*Node {
@@ -1968,7 +2376,7 @@ type FoundingResponse struct {
 
 func (x *FoundingResponse) Reset() {
 	*x = FoundingResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1980,7 +2388,7 @@ func (x *FoundingResponse) String() string {
 func (*FoundingResponse) ProtoMessage() {}
 
 func (x *FoundingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1993,7 +2401,7 @@ func (x *FoundingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundingResponse.ProtoReflect.Descriptor instead.
 func (*FoundingResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *FoundingResponse) GetNode() *Node {
@@ -2021,7 +2429,7 @@ type Presence struct {
 
 func (x *Presence) Reset() {
 	*x = Presence{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2033,7 +2441,7 @@ func (x *Presence) String() string {
 func (*Presence) ProtoMessage() {}
 
 func (x *Presence) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2046,7 +2454,7 @@ func (x *Presence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Presence.ProtoReflect.Descriptor instead.
 func (*Presence) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Presence) GetTerm() uint64 {
@@ -2082,7 +2490,7 @@ type Renewal struct {
 
 func (x *Renewal) Reset() {
 	*x = Renewal{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2094,7 +2502,7 @@ func (x *Renewal) String() string {
 func (*Renewal) ProtoMessage() {}
 
 func (x *Renewal) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2107,7 +2515,7 @@ func (x *Renewal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Renewal.ProtoReflect.Descriptor instead.
 func (*Renewal) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Renewal) GetSent() int64 {
@@ -2162,7 +2570,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2174,7 +2582,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2187,7 +2595,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Grant) GetSent() int64 {
@@ -2214,7 +2622,7 @@ type Exception struct {
 
 func (x *Exception) Reset() {
 	*x = Exception{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2226,7 +2634,7 @@ func (x *Exception) String() string {
 func (*Exception) ProtoMessage() {}
 
 func (x *Exception) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2239,7 +2647,7 @@ func (x *Exception) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exception.ProtoReflect.Descriptor instead.
 func (*Exception) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Exception) GetRange() uint64 {
@@ -2273,7 +2681,7 @@ type CoordinateRequest struct {
 
 func (x *CoordinateRequest) Reset() {
 	*x = CoordinateRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2285,7 +2693,7 @@ func (x *CoordinateRequest) String() string {
 func (*CoordinateRequest) ProtoMessage() {}
 
 func (x *CoordinateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2298,7 +2706,7 @@ func (x *CoordinateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinateRequest.ProtoReflect.Descriptor instead.
 func (*CoordinateRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{30}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CoordinateRequest) GetType() uint32 {
@@ -2342,7 +2750,7 @@ type QueuePartRequest struct {
 
 func (x *QueuePartRequest) Reset() {
 	*x = QueuePartRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2354,7 +2762,7 @@ func (x *QueuePartRequest) String() string {
 func (*QueuePartRequest) ProtoMessage() {}
 
 func (x *QueuePartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2367,7 +2775,7 @@ func (x *QueuePartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuePartRequest.ProtoReflect.Descriptor instead.
 func (*QueuePartRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{31}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *QueuePartRequest) GetTopic() string {
@@ -2410,7 +2818,7 @@ type QueuePartResponse struct {
 
 func (x *QueuePartResponse) Reset() {
 	*x = QueuePartResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2422,7 +2830,7 @@ func (x *QueuePartResponse) String() string {
 func (*QueuePartResponse) ProtoMessage() {}
 
 func (x *QueuePartResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2435,7 +2843,7 @@ func (x *QueuePartResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuePartResponse.ProtoReflect.Descriptor instead.
 func (*QueuePartResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{32}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *QueuePartResponse) GetDescription() []byte {
@@ -2483,7 +2891,7 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\bappended\x18\x06 \x03(\x04R\bappended\x12\x14\n" +
 	"\x05epoch\x18\a \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06offset\x18\b \x01(\x04R\x06offset\x12&\n" +
-	"\x0fshort_window_us\x18\t \x01(\x03R\rshortWindowUs\"\x88\x03\n" +
+	"\x0fshort_window_us\x18\t \x01(\x03R\rshortWindowUs\"\xe9\x03\n" +
 	"\x0fWriteKeyRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x10\n" +
@@ -2502,19 +2910,57 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x05floor\x18\r \x01(\x04R\x05floor\x12\x19\n" +
 	"\bkeep_ttl\x18\x0e \x01(\bR\akeepTtl\x12\x1d\n" +
 	"\n" +
-	"message_id\x18\x0f \x01(\fR\tmessageId\"\x96\x01\n" +
+	"message_id\x18\x0f \x01(\fR\tmessageId\x12 \n" +
+	"\fexpire_at_us\x18\x10 \x01(\x03R\n" +
+	"expireAtUs\x12\x1e\n" +
+	"\n" +
+	"conditions\x18\x11 \x01(\rR\n" +
+	"conditions\x12\x1d\n" +
+	"\n" +
+	"return_old\x18\x12 \x01(\bR\treturnOld\"R\n" +
+	"\x10WriteKeysRequest\x12>\n" +
+	"\n" +
+	"operations\x18\x01 \x03(\v2\x1e.quire.peer.v1.WriteKeyRequestR\n" +
+	"operations\"P\n" +
+	"\x11WriteKeysResponse\x12;\n" +
+	"\boutcomes\x18\x01 \x03(\v2\x1f.quire.peer.v1.WriteKeyResponseR\boutcomes\"\x86\x01\n" +
+	"\x0fReadKeysRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
+	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x12\n" +
+	"\x04keys\x18\x03 \x03(\fR\x04keys\x12\x19\n" +
+	"\bno_value\x18\x04 \x03(\bR\anoValue\x12\x18\n" +
+	"\awritten\x18\x05 \x01(\bR\awritten\"C\n" +
+	"\x10ReadKeysResponse\x12/\n" +
+	"\x06values\x18\x01 \x03(\v2\x17.quire.peer.v1.KeyStateR\x06values\"\xb2\x01\n" +
+	"\bKeyState\x12\x14\n" +
+	"\x05found\x18\x01 \x01(\bR\x05found\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
+	"\x06offset\x18\x03 \x01(\x04R\x06offset\x12\x14\n" +
+	"\x05value\x18\x04 \x01(\fR\x05value\x12\x10\n" +
+	"\x03sum\x18\x05 \x01(\x12R\x03sum\x12\x1b\n" +
+	"\texpiry_us\x18\x06 \x01(\x03R\bexpiryUs\x12\x1d\n" +
+	"\n" +
+	"written_us\x18\a \x01(\x03R\twrittenUs\"\xbf\x02\n" +
 	"\x10WriteKeyResponse\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x10\n" +
 	"\x03sum\x18\x03 \x01(\x12R\x03sum\x12\x1a\n" +
 	"\brepeated\x18\x04 \x01(\bR\brepeated\x12&\n" +
-	"\x0fshort_window_us\x18\x05 \x01(\x03R\rshortWindowUs\"x\n" +
+	"\x0fshort_window_us\x18\x05 \x01(\x03R\rshortWindowUs\x12\x14\n" +
+	"\x05found\x18\x06 \x01(\bR\x05found\x12\x18\n" +
+	"\aexisted\x18\a \x01(\bR\aexisted\x12\x14\n" +
+	"\x05value\x18\b \x01(\fR\x05value\x12\x1b\n" +
+	"\texpiry_us\x18\t \x01(\x03R\bexpiryUs\x12\x16\n" +
+	"\x06stored\x18\n" +
+	" \x01(\rR\x06stored\x12\x12\n" +
+	"\x04code\x18\v \x01(\tR\x04code\x12\x18\n" +
+	"\amessage\x18\f \x01(\tR\amessage\"x\n" +
 	"\x0eReadKeyRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\fR\x03key\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x0e\n" +
-	"\x02by\x18\x05 \x01(\rR\x02by\"\xb0\x01\n" +
+	"\x02by\x18\x05 \x01(\rR\x02by\"\xc4\x01\n" +
 	"\bKeyValue\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05found\x18\x02 \x01(\bR\x05found\x12\x14\n" +
@@ -2523,13 +2969,15 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\tR\aversion\x12\x1b\n" +
 	"\texpiry_us\x18\x06 \x01(\x03R\bexpiryUs\x12\x1d\n" +
 	"\n" +
-	"written_us\x18\a \x01(\x03R\twrittenUs\"\x90\x01\n" +
+	"written_us\x18\a \x01(\x03R\twrittenUs\x12\x12\n" +
+	"\x04size\x18\b \x01(\rR\x04size\"\xad\x01\n" +
 	"\x0fScanKeysRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x16\n" +
 	"\x06prefix\x18\x03 \x01(\fR\x06prefix\x12\x19\n" +
 	"\x05after\x18\x04 \x01(\fH\x00R\x05after\x88\x01\x01\x12\x14\n" +
-	"\x05limit\x18\x05 \x01(\rR\x05limitB\b\n" +
+	"\x05limit\x18\x05 \x01(\rR\x05limit\x12\x1b\n" +
+	"\tkeys_only\x18\x06 \x01(\bR\bkeysOnlyB\b\n" +
 	"\x06_after\"c\n" +
 	"\x10ScanKeysResponse\x12-\n" +
 	"\x05items\x18\x01 \x03(\v2\x17.quire.peer.v1.KeyValueR\x05items\x12\x17\n" +
@@ -2675,60 +3123,68 @@ func file_quire_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_quire_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_quire_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_quire_peer_v1_peer_proto_goTypes = []any{
 	(ReshapeRequest_Change)(0),   // 0: quire.peer.v1.ReshapeRequest.Change
 	(QueuePartRequest_Kind)(0),   // 1: quire.peer.v1.QueuePartRequest.Kind
 	(*ProduceRequest)(nil),       // 2: quire.peer.v1.ProduceRequest
 	(*ProduceResponse)(nil),      // 3: quire.peer.v1.ProduceResponse
 	(*WriteKeyRequest)(nil),      // 4: quire.peer.v1.WriteKeyRequest
-	(*WriteKeyResponse)(nil),     // 5: quire.peer.v1.WriteKeyResponse
-	(*ReadKeyRequest)(nil),       // 6: quire.peer.v1.ReadKeyRequest
-	(*KeyValue)(nil),             // 7: quire.peer.v1.KeyValue
-	(*ScanKeysRequest)(nil),      // 8: quire.peer.v1.ScanKeysRequest
-	(*ScanKeysResponse)(nil),     // 9: quire.peer.v1.ScanKeysResponse
-	(*ReachRequest)(nil),         // 10: quire.peer.v1.ReachRequest
-	(*ReachResponse)(nil),        // 11: quire.peer.v1.ReachResponse
-	(*ReadRequest)(nil),          // 12: quire.peer.v1.ReadRequest
-	(*SeekRequest)(nil),          // 13: quire.peer.v1.SeekRequest
-	(*SeekResponse)(nil),         // 14: quire.peer.v1.SeekResponse
-	(*CountRequest)(nil),         // 15: quire.peer.v1.CountRequest
-	(*CountResponse)(nil),        // 16: quire.peer.v1.CountResponse
-	(*ReshapeRequest)(nil),       // 17: quire.peer.v1.ReshapeRequest
-	(*CompactRequest)(nil),       // 18: quire.peer.v1.CompactRequest
-	(*CompactResponse)(nil),      // 19: quire.peer.v1.CompactResponse
-	(*TakeRequest)(nil),          // 20: quire.peer.v1.TakeRequest
-	(*CloseProducerRequest)(nil), // 21: quire.peer.v1.CloseProducerRequest
-	(*Done)(nil),                 // 22: quire.peer.v1.Done
-	(*ProposeRequest)(nil),       // 23: quire.peer.v1.ProposeRequest
-	(*Node)(nil),                 // 24: quire.peer.v1.Node
-	(*JoinRequest)(nil),          // 25: quire.peer.v1.JoinRequest
-	(*JoinResponse)(nil),         // 26: quire.peer.v1.JoinResponse
-	(*FoundingResponse)(nil),     // 27: quire.peer.v1.FoundingResponse
-	(*Presence)(nil),             // 28: quire.peer.v1.Presence
-	(*Renewal)(nil),              // 29: quire.peer.v1.Renewal
-	(*Grant)(nil),                // 30: quire.peer.v1.Grant
-	(*Exception)(nil),            // 31: quire.peer.v1.Exception
-	(*CoordinateRequest)(nil),    // 32: quire.peer.v1.CoordinateRequest
-	(*QueuePartRequest)(nil),     // 33: quire.peer.v1.QueuePartRequest
-	(*QueuePartResponse)(nil),    // 34: quire.peer.v1.QueuePartResponse
-	nil,                          // 35: quire.peer.v1.Node.AttributesEntry
+	(*WriteKeysRequest)(nil),     // 5: quire.peer.v1.WriteKeysRequest
+	(*WriteKeysResponse)(nil),    // 6: quire.peer.v1.WriteKeysResponse
+	(*ReadKeysRequest)(nil),      // 7: quire.peer.v1.ReadKeysRequest
+	(*ReadKeysResponse)(nil),     // 8: quire.peer.v1.ReadKeysResponse
+	(*KeyState)(nil),             // 9: quire.peer.v1.KeyState
+	(*WriteKeyResponse)(nil),     // 10: quire.peer.v1.WriteKeyResponse
+	(*ReadKeyRequest)(nil),       // 11: quire.peer.v1.ReadKeyRequest
+	(*KeyValue)(nil),             // 12: quire.peer.v1.KeyValue
+	(*ScanKeysRequest)(nil),      // 13: quire.peer.v1.ScanKeysRequest
+	(*ScanKeysResponse)(nil),     // 14: quire.peer.v1.ScanKeysResponse
+	(*ReachRequest)(nil),         // 15: quire.peer.v1.ReachRequest
+	(*ReachResponse)(nil),        // 16: quire.peer.v1.ReachResponse
+	(*ReadRequest)(nil),          // 17: quire.peer.v1.ReadRequest
+	(*SeekRequest)(nil),          // 18: quire.peer.v1.SeekRequest
+	(*SeekResponse)(nil),         // 19: quire.peer.v1.SeekResponse
+	(*CountRequest)(nil),         // 20: quire.peer.v1.CountRequest
+	(*CountResponse)(nil),        // 21: quire.peer.v1.CountResponse
+	(*ReshapeRequest)(nil),       // 22: quire.peer.v1.ReshapeRequest
+	(*CompactRequest)(nil),       // 23: quire.peer.v1.CompactRequest
+	(*CompactResponse)(nil),      // 24: quire.peer.v1.CompactResponse
+	(*TakeRequest)(nil),          // 25: quire.peer.v1.TakeRequest
+	(*CloseProducerRequest)(nil), // 26: quire.peer.v1.CloseProducerRequest
+	(*Done)(nil),                 // 27: quire.peer.v1.Done
+	(*ProposeRequest)(nil),       // 28: quire.peer.v1.ProposeRequest
+	(*Node)(nil),                 // 29: quire.peer.v1.Node
+	(*JoinRequest)(nil),          // 30: quire.peer.v1.JoinRequest
+	(*JoinResponse)(nil),         // 31: quire.peer.v1.JoinResponse
+	(*FoundingResponse)(nil),     // 32: quire.peer.v1.FoundingResponse
+	(*Presence)(nil),             // 33: quire.peer.v1.Presence
+	(*Renewal)(nil),              // 34: quire.peer.v1.Renewal
+	(*Grant)(nil),                // 35: quire.peer.v1.Grant
+	(*Exception)(nil),            // 36: quire.peer.v1.Exception
+	(*CoordinateRequest)(nil),    // 37: quire.peer.v1.CoordinateRequest
+	(*QueuePartRequest)(nil),     // 38: quire.peer.v1.QueuePartRequest
+	(*QueuePartResponse)(nil),    // 39: quire.peer.v1.QueuePartResponse
+	nil,                          // 40: quire.peer.v1.Node.AttributesEntry
 }
 var file_quire_peer_v1_peer_proto_depIdxs = []int32{
-	7,  // 0: quire.peer.v1.ScanKeysResponse.items:type_name -> quire.peer.v1.KeyValue
-	0,  // 1: quire.peer.v1.ReshapeRequest.change:type_name -> quire.peer.v1.ReshapeRequest.Change
-	35, // 2: quire.peer.v1.Node.attributes:type_name -> quire.peer.v1.Node.AttributesEntry
-	24, // 3: quire.peer.v1.JoinRequest.node:type_name -> quire.peer.v1.Node
-	24, // 4: quire.peer.v1.JoinResponse.nodes:type_name -> quire.peer.v1.Node
-	24, // 5: quire.peer.v1.FoundingResponse.node:type_name -> quire.peer.v1.Node
-	31, // 6: quire.peer.v1.Renewal.dropped:type_name -> quire.peer.v1.Exception
-	31, // 7: quire.peer.v1.Grant.except:type_name -> quire.peer.v1.Exception
-	1,  // 8: quire.peer.v1.QueuePartRequest.kind:type_name -> quire.peer.v1.QueuePartRequest.Kind
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	4,  // 0: quire.peer.v1.WriteKeysRequest.operations:type_name -> quire.peer.v1.WriteKeyRequest
+	10, // 1: quire.peer.v1.WriteKeysResponse.outcomes:type_name -> quire.peer.v1.WriteKeyResponse
+	9,  // 2: quire.peer.v1.ReadKeysResponse.values:type_name -> quire.peer.v1.KeyState
+	12, // 3: quire.peer.v1.ScanKeysResponse.items:type_name -> quire.peer.v1.KeyValue
+	0,  // 4: quire.peer.v1.ReshapeRequest.change:type_name -> quire.peer.v1.ReshapeRequest.Change
+	40, // 5: quire.peer.v1.Node.attributes:type_name -> quire.peer.v1.Node.AttributesEntry
+	29, // 6: quire.peer.v1.JoinRequest.node:type_name -> quire.peer.v1.Node
+	29, // 7: quire.peer.v1.JoinResponse.nodes:type_name -> quire.peer.v1.Node
+	29, // 8: quire.peer.v1.FoundingResponse.node:type_name -> quire.peer.v1.Node
+	36, // 9: quire.peer.v1.Renewal.dropped:type_name -> quire.peer.v1.Exception
+	36, // 10: quire.peer.v1.Grant.except:type_name -> quire.peer.v1.Exception
+	1,  // 11: quire.peer.v1.QueuePartRequest.kind:type_name -> quire.peer.v1.QueuePartRequest.Kind
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_quire_peer_v1_peer_proto_init() }
@@ -2736,16 +3192,16 @@ func file_quire_peer_v1_peer_proto_init() {
 	if File_quire_peer_v1_peer_proto != nil {
 		return
 	}
-	file_quire_peer_v1_peer_proto_msgTypes[6].OneofWrappers = []any{}
-	file_quire_peer_v1_peer_proto_msgTypes[7].OneofWrappers = []any{}
-	file_quire_peer_v1_peer_proto_msgTypes[15].OneofWrappers = []any{}
+	file_quire_peer_v1_peer_proto_msgTypes[11].OneofWrappers = []any{}
+	file_quire_peer_v1_peer_proto_msgTypes[12].OneofWrappers = []any{}
+	file_quire_peer_v1_peer_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_peer_v1_peer_proto_rawDesc), len(file_quire_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   34,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -4,6 +4,7 @@ package keyhistory
 
 import (
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -25,7 +26,7 @@ type Change struct {
 	Remove bool
 	TTL    time.Duration
 	Cond   cache.Condition
-	// Delta is the amount added to a counter.
+	// Delta is the amount added to a counter, or to a number in a cache.
 	Delta int64
 }
 
@@ -92,6 +93,9 @@ func (h *History) Add(c *Change, version keyindex.Version, r *batch.View) error 
 		if next.sent = max(c.Sent, last.sent); last.Live {
 			before = last.Version
 		}
+	}
+	if c.Delta != 0 && r.Kind == batch.Value && string(r.Value) != strconv.FormatInt(next.Sum, 10) {
+		return fmt.Errorf("K7: increment %d of %s stored %s, want %d", c.ID, c.Key, r.Value, next.Sum)
 	}
 	w := c.Cond
 	if w.Absent && before != (keyindex.Version{}) || w.Version != (keyindex.Version{}) && w.Version != before {

@@ -1,0 +1,94 @@
+package kv
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/status"
+)
+
+// A remote leader below topics.KeyBatchLevel accepts only single puts, deletes and adds. During an upgrade,
+// other operations are emulated with a read and a compare-and-set.
+
+// emulate executes operations one at a time in a new goroutine, and passes done the outcomes of a prefix.
+func (k *Store) emulate(t *topics.Topic, ops []leader.KeyWrite, done func([]leader.KeyOutcome)) {
+	k.manager.SpawnOr(func() {
+		s := k.sequences.Get().(*sequence)
+		defer k.sequences.Put(s)
+		var outcomes []leader.KeyOutcome
+		for returned := 0; len(outcomes) < len(ops) && returned < leader.MaxReturnedBytes; {
+			out := k.emulateOne(t, &ops[len(outcomes)], s)
+			outcomes, returned = append(outcomes, out), returned+len(out.Bytes)
+		}
+		done(outcomes)
+	}, func() { done(slices.Repeat([]leader.KeyOutcome{{Err: membership.ErrClosed}}, len(ops))) })
+}
+
+func (k *Store) emulateOne(t *topics.Topic, w *leader.KeyWrite, s *sequence) (out leader.KeyOutcome) {
+	if err := k.check(t, w); err != nil {
+		return leader.KeyOutcome{Err: err}
+	}
+	if !w.NeedsLevel5(t.Info().Type) {
+		out.Stored = len(w.Key) + len(w.Value)
+		k.writeAndWait(t, *w, s, &out)
+		return out
+	}
+	ctx, cancel := context.WithTimeoutCause(k.manager.Context(), leader.AppendTimeout, leader.ErrNoLeader)
+	defer cancel()
+	for ctx.Err() == nil {
+		now, err := k.readOne(ctx, t, &KeyRead{Key: w.Key, Sum: t.Info().Type == catalog.Counter})
+		if err != nil {
+			return leader.KeyOutcome{Err: err}
+		}
+		// The leader checks a caller's own version, since the write may be a duplicate.
+		op, at := *w, k.manager.Clock().Timestamp()
+		op.IfVersion = ""
+		next, write := op.Apply(&now, false, at, int(t.Info().Settings.MaxValueBytes), &out)
+		if !write {
+			return out
+		}
+		put := leader.KeyWrite{Key: w.Key, Value: next.Bytes, IfAbsent: !now.Found, IfVersion: w.IfVersion, Number: w.Number, ID: w.ID}
+		if now.Found && w.IfVersion == "" {
+			put.IfVersion = now.Version.String()
+		}
+		switch {
+		case !next.Found:
+			put.Change = leader.KeyDelete
+		case next.Expiry != 0 && next.Expiry == now.Expiry:
+			put.KeepTTL = true
+		case next.Expiry != 0:
+			put.TTLMicros = max(int64(next.Expiry-at), 1)
+			put.TTL = time.Duration(min(put.TTLMicros, leader.MaxTTLMicros)) * time.Microsecond
+		}
+		if k.writeAndWait(t, put, s, &out); status.CodeOf(out.Err) != status.ConditionFailed || w.IfVersion != "" {
+			return out
+		}
+	}
+	return leader.KeyOutcome{Err: status.New(status.Overloaded, "cannot update key %q: its value keeps changing", w.Key)}
+}
+
+// writeAndWait executes a single write idempotently and adds its result to out.
+func (k *Store) writeAndWait(t *topics.Topic, w leader.KeyWrite, s *sequence, out *leader.KeyOutcome) {
+	if w.Number == nil {
+		w.Number = s.next(1)
+	}
+	done := make(chan struct{})
+	k.writeKey(t, w, func(res KeyResult, err error) {
+		defer close(done)
+		if err != nil {
+			*out = leader.KeyOutcome{Err: err}
+			return
+		}
+		out.Version, _ = keyindex.ParseVersion(res.Version) // issued by the leader
+		if out.Duplicate = res.Repeated; t.Info().Type == catalog.Counter {
+			out.Sum = res.Sum
+		}
+	})
+	<-done
+}

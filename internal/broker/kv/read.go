@@ -1,0 +1,326 @@
+package kv
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/internal/state/cache"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/status"
+)
+
+// Lookup is the read of one key. The caller sets Key and NoValue.
+type Lookup struct {
+	Key []byte
+	// NoValue asks only for Found, Version and Sum. In a log, Found may then be set for a tombstone.
+	NoValue bool
+	// Value.Written may be zero for a short value.
+	cache.Value
+	Err error
+}
+
+// ReadBatch is a list of keys of one topic, which are read in order.
+type ReadBatch struct {
+	Topic string
+	Keys  []Lookup
+	// Sum and By are as in KeyRead.
+	Sum bool
+	By  topics.Freshness
+	// MaxBytes is the size of the values after which no further key is read. 0 selects maxReadBytes.
+	MaxBytes int
+	// Read is set to the number of keys that were read, which is at least one.
+	Read int
+	// Done is called if ReadKeys returns false, exactly once and from any goroutine. It must not block.
+	Done func()
+
+	topic *topics.Topic
+	// version, if not zero, selects an old version of the only key. written is set if Written is required.
+	version keyindex.Version
+	written bool
+	bytes   int
+	began   quorum.Instant
+}
+
+const maxReadBytes = 1 << 20
+
+// finished reports whether the batch needs no more keys.
+func (b *ReadBatch) finished() bool { return b.Read == len(b.Keys) || b.bytes >= b.MaxBytes }
+
+// next returns the range of the next key.
+func (b *ReadBatch) next() *topics.Range {
+	return b.topic.ActiveRange(keyspace.PositionOf(b.Keys[b.Read].Key))
+}
+
+// add records the result of the next key.
+func (b *ReadBatch) add(v *cache.Value) {
+	b.Keys[b.Read].Value, b.Keys[b.Read].Err = *v, nil
+	b.Read, b.bytes = b.Read+1, b.bytes+len(v.Bytes)
+}
+
+// fail records an error for the next key and for the keys of the same range that directly follow it.
+func (b *ReadBatch) fail(err error) {
+	for r := b.next(); b.Read < len(b.Keys) && b.next() == r; b.Read++ {
+		b.Keys[b.Read].Value, b.Keys[b.Read].Err = cache.Value{}, err
+	}
+}
+
+// ReadKeys reads keys without blocking. It returns true if it could do so from memory. Otherwise it returns
+// false and calls b.Done later. Unless b.By is Stale, each value reflects all writes acknowledged before the
+// call. The errors are those of ReadKey.
+func (k *Store) ReadKeys(b *ReadBatch) (finished bool) {
+	t, err := k.manager.Lookup(b.Topic)
+	if err == nil {
+		err = (&KeyRead{Topic: b.Topic, Sum: b.Sum}).checkTopic(t.Info())
+	}
+	if err != nil {
+		for i := range b.Keys {
+			b.Keys[i].Value, b.Keys[i].Err = cache.Value{}, err
+		}
+		b.Read = len(b.Keys)
+		return true
+	}
+	if b.reset(t); k.readMemory(b) {
+		return true
+	}
+	b.began = k.manager.Elapsed()
+	k.continueRead(b)
+	return false
+}
+
+func (b *ReadBatch) reset(t *topics.Topic) {
+	if b.topic, b.Read, b.bytes = t, 0, 0; b.MaxBytes == 0 {
+		b.MaxBytes = maxReadBytes
+	}
+}
+
+// readMemory reads keys as long as that needs neither the disk nor another broker. It reports whether the
+// batch is finished.
+func (k *Store) readMemory(b *ReadBatch) bool {
+	for before := -1; !b.finished() && b.Read > before && b.By == topics.ByLease; {
+		before = b.Read
+		r := b.next()
+		part := r.LocalReplica()
+		if part == nil {
+			break
+		}
+		part.Lock()
+		if r.Keys() != nil && r.Ended() == nil && part.Leased() {
+			k.lookUp(r, b)
+		}
+		part.Unlock()
+	}
+	return b.finished()
+}
+
+// maxLockedLookups limits the keys that are looked up under one acquisition of a range's lock.
+const maxLockedLookups = 256
+
+// lookUp reads the next keys of a locally led range from memory. If it stops at a key that has expired only by
+// the wall clock, or whose value is on disk, it returns that key's index entry. The caller must hold the range
+// lock, and must confirm that the results are linearizable.
+func (k *Store) lookUp(r *topics.Range, b *ReadBatch) (stopped leader.Found) {
+	for n := 0; n < maxLockedLookups && !b.finished() && b.next() == r; n++ {
+		l := &b.Keys[b.Read]
+		f := r.FindKey(l.Key, b.version)
+		v := cache.Value{Found: f.Found, Version: f.Version, Sum: f.Sum, Expiry: f.Expiry}
+		switch {
+		case f.Tick:
+			return f
+		case !f.Found || l.NoValue || r.Keys().Counter.Index != nil:
+		case f.Short != 0 && !b.written:
+			v.Bytes = f.Short.Append(nil)
+		case b.version.Epoch != 0 || !k.GetCached(b.topic, l.Key, &v):
+			return f
+		}
+		b.add(&v)
+	}
+	return stopped
+}
+
+// continueRead reads the remaining keys in the background. Reads for a remote leader are combined.
+func (k *Store) continueRead(b *ReadBatch) {
+	r := b.next()
+	if b.By == topics.ByLease && b.version.Epoch == 0 && k.manager.Level() >= topics.KeyBatchLevel && !r.RemoteLeader().IsZero() {
+		k.queuesOf(r).addRead(b)
+		return
+	}
+	k.readInBackground(b)
+}
+
+// readInBackground reads the remaining keys in a new goroutine, which waits for disks and leaders.
+func (k *Store) readInBackground(b *ReadBatch) {
+	k.manager.SpawnOr(func() {
+		for !k.readMemory(b) {
+			left := time.Duration(b.began.Add(topics.LeaderReadTimeout) - k.manager.Elapsed())
+			ctx, cancel := context.WithTimeoutCause(k.manager.Context(), left, leader.ErrNoLeader)
+			k.readNext(ctx, b)
+			cancel()
+			b.began = k.manager.Elapsed()
+		}
+		b.Done()
+	}, func() {
+		for b.Read < len(b.Keys) {
+			b.fail(membership.ErrClosed)
+		}
+		b.Done()
+	})
+}
+
+// readNext blocks until at least one more key has a result or an error.
+func (k *Store) readNext(ctx context.Context, b *ReadBatch) {
+	for before := b.Read; ; {
+		r := b.next()
+		if b.By == topics.Stale && k.readStale(ctx, r, b) {
+			return
+		}
+		var err error
+		if to := r.RemoteLeader(); to.IsZero() {
+			err = k.readLocal(ctx, r, b)
+		} else {
+			err = k.readRemote(ctx, r, to, b)
+		}
+		if b.Read > before {
+			return
+		}
+		if err == nil {
+			err = refresh(b.topic)
+		}
+		if err != nil {
+			b.fail(err)
+			return
+		}
+	}
+}
+
+// readLocal reads the next keys of a locally led range. If it reads none and returns no error, the caller must
+// retry, for example because this process is not the leader.
+func (k *Store) readLocal(ctx context.Context, r *topics.Range, b *ReadBatch) error {
+	part, err := r.LockForRead(ctx)
+	if part == nil || err != nil {
+		return err
+	}
+	read, bytes := b.Read, b.bytes
+	f := k.lookUp(r, b)
+	switch {
+	case b.By == topics.Stale:
+		// The index holds committed writes only, so a leader that has lost its majority can still use it.
+		part.FlushAndUnlock()
+		if f.Tick {
+			b.add(&cache.Value{}) // expired by this broker's clock
+			return nil
+		}
+	case f.Tick && b.Read == read:
+		return r.TickAndWait(ctx, part.FlushAndUnlock)
+	default:
+		if current, err := r.ConfirmReadAndUnlock(ctx, part, b.By); !current || err != nil {
+			b.Read, b.bytes = read, bytes
+			return err
+		}
+	}
+	if !f.Found || f.Tick {
+		return nil
+	}
+	key := b.Keys[b.Read].Key
+	v, err := k.valueAt(ctx, r, key, f.Place)
+	if errors.Is(err, logreader.ErrCompacted) {
+		return nil
+	}
+	if err == nil {
+		if v.Found && b.version.Epoch == 0 {
+			k.PutCached(b.topic, key, &v)
+		}
+		b.add(&v)
+	}
+	return err
+}
+
+// readStale reads the next key from the local follower index. It returns false if that is not possible.
+func (k *Store) readStale(ctx context.Context, r *topics.Range, b *ReadBatch) bool {
+	v := KeyValue{Key: b.Keys[b.Read].Key, Found: true}
+	f, counts, ok := r.FindStale(v.Key, b.version)
+	switch {
+	case !ok:
+		return false
+	case f.Tick || !f.Found && !counts: // Tick means that the key has expired
+		b.add(&cache.Value{})
+		return true
+	case counts:
+		b.add(&cache.Value{Found: f.Found, Version: f.Version, Sum: f.Sum, Expiry: f.Expiry})
+		return true
+	}
+	size, err := k.admitDiskRead(ctx, r)
+	if err != nil {
+		return false
+	}
+	defer k.diskReads.Release(size)
+	list, err := r.BatchAt(f.Place)
+	if err != nil {
+		return false
+	}
+	defer list.Release()
+	if v.read(list, f.Place) != nil {
+		return false
+	}
+	b.add(new(v.state()))
+	return true
+}
+
+// valueAt reads the value of a key from the committed record at p.
+func (k *Store) valueAt(ctx context.Context, r *topics.Range, key []byte, p keyindex.Place) (cache.Value, error) {
+	size, err := k.admitDiskRead(ctx, r)
+	if err != nil {
+		return cache.Value{}, err
+	}
+	defer k.diskReads.Release(size)
+	v := KeyValue{Key: key, Found: true}
+	err = k.recordAt(ctx, r.Topic(), p, &v)
+	if errors.Is(err, logreader.ErrCompacted) {
+		r.ForgetTrimmed()
+	}
+	return v.state(), err
+}
+
+// admitDiskRead waits until there is memory to read one value from the log, and returns how much it has acquired.
+func (k *Store) admitDiskRead(ctx context.Context, r *topics.Range) (int64, error) {
+	size := max(int64(r.Topic().Info().Settings.MaxValueBytes), leader.KeyedBatchBytes)
+	if k.diskReads.Acquire(ctx, size) != nil {
+		return 0, status.New(status.Overloaded, "too many values are being read from disk at once")
+	}
+	return size, nil
+}
+
+// LoadValues implements topics.ValueStore.
+func (k *Store) LoadValues(ctx context.Context, r *topics.Range, loads []leader.Load) error {
+	for i := range loads {
+		l := &loads[i]
+		switch v, err := k.valueAt(ctx, r, l.Key, l.Place); {
+		case errors.Is(err, logreader.ErrCompacted):
+		case err != nil:
+			return err
+		case v.Found && v.Version == l.Version:
+			l.Value = v
+			k.PutCached(r.Topic(), l.Key, &v)
+		}
+	}
+	return nil
+}
+
+// GetCached implements topics.ValueStore. Only caches use the value cache.
+func (k *Store) GetCached(t *topics.Topic, key []byte, v *cache.Value) bool {
+	return t.Info().Type == catalog.Cache && k.values.get(valueIDOf(t, keyspace.PositionOf(key), v.Version), v)
+}
+
+// PutCached implements topics.ValueStore.
+func (k *Store) PutCached(t *topics.Topic, key []byte, v *cache.Value) {
+	if t.Info().Type == catalog.Cache {
+		k.values.put(valueIDOf(t, keyspace.PositionOf(key), v.Version), v)
+	}
+}

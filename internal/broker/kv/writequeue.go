@@ -1,0 +1,159 @@
+package kv
+
+import (
+	"crypto/rand"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/producers"
+	"github.com/quirelog/quire/status"
+)
+
+// rangeQueues combines the requests for one range.
+//
+// One group of writes is in flight at a time, and those that arrive meanwhile form the next group. With more in
+// flight, each would be smaller and need its own sync. Reads are queued only if the leader is remote.
+type rangeQueues struct {
+	store *Store
+	r     *topics.Range
+
+	mu     sync.Mutex
+	writes []*WriteBatch
+	// writing is set while a goroutine or a group in flight is responsible for sending the queued writes. Only
+	// that one may use sequence.
+	writing  bool
+	sequence sequence
+	reads    []*ReadBatch
+	reading  int // requests in flight
+}
+
+func (k *Store) queuesOf(r *topics.Range) *rangeQueues {
+	return r.KeyQueues(func(r *topics.Range) any { return &rangeQueues{store: k, r: r} }).(*rangeQueues)
+}
+
+// sequence is an idempotent producer of this process with at most one request in flight.
+type sequence struct {
+	id   batch.ProducerID
+	last uint64
+}
+
+// next reserves n sequence numbers, and abandons all earlier ones.
+func (s *sequence) next(n int) *batch.Producer {
+	if s.last == 0 {
+		_, _ = rand.Read(s.id[:]) // rand.Read never fails
+		s.id = producers.RandomID(s.id)
+	}
+	floor := s.last
+	s.last += uint64(n)
+	return leader.NumberOf(s.id, 1, floor+1, floor)
+}
+
+// addWrite queues a batch and reports whether the caller must call sendWrites.
+func (q *rangeQueues) addWrite(b *WriteBatch) (wake bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.writes = append(q.writes, b)
+	wake, q.writing = !q.writing, true
+	return wake
+}
+
+// groupBytes limits the keys and values of a group, so that it fits into one log batch together with
+// opOverheadBytes for each operation.
+const (
+	groupBytes      = leader.KeyedBatchBytes
+	opOverheadBytes = 32
+)
+
+// writeGroup is the next operations of several batches: counts[i] operations of batches[i].
+type writeGroup struct {
+	leader.KeyBatch
+	queue   *rangeQueues
+	batches []*WriteBatch
+	counts  []int
+}
+
+// sendWrites sends the next group, or marks the queue as idle.
+func (q *rangeQueues) sendWrites() {
+	g, t := q.nextGroup(), q.r.Topic()
+	if g == nil {
+		return
+	}
+	if !q.r.RemoteLeader().IsZero() {
+		g.Number = q.sequence.next(len(g.Ops))
+	}
+	g.Submit, g.Done = t.Append, g.complete
+	if q.store.manager.Elapsed() >= g.Began.Add(leader.AppendTimeout) {
+		g.complete(slices.Repeat([]leader.KeyOutcome{{Err: leader.ErrNoLeader}}, len(g.Ops)))
+		return
+	}
+	g.Run()
+}
+
+// nextGroup dequeues operations up to the limits of a group. It returns nil if there are none.
+func (q *rangeQueues) nextGroup() *writeGroup {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.writing = len(q.writes) > 0; !q.writing {
+		return nil
+	}
+	g, total, size := &writeGroup{queue: q, counts: make([]int, 0, min(len(q.writes), leader.MaxKeyOps))}, 0, 0
+	for _, b := range q.writes {
+		n := 0
+		for i := len(b.Outcomes); i < len(b.Ops) && total+n < leader.MaxKeyOps; i, n = i+1, n+1 {
+			w := &b.Ops[i]
+			if n > 0 && (b.topic.ActiveRange(keyspace.PositionOf(w.Key)) != q.r || q.store.check(b.topic, w) != nil) {
+				break
+			}
+			if size += len(w.Key) + len(w.Value) + opOverheadBytes; size > groupBytes && total+n > 0 {
+				break
+			}
+		}
+		if n == 0 {
+			break
+		}
+		g.counts, g.Began, total = append(g.counts, n), max(g.Began, b.began), total+n
+	}
+	g.batches, q.writes = slices.Clone(q.writes[:len(g.counts)]), slices.Delete(q.writes, 0, len(g.counts))
+	g.Ops = make([]leader.KeyWrite, 0, total)
+	for i, b := range g.batches {
+		g.Ops = append(g.Ops, b.Ops[len(b.Outcomes):][:g.counts[i]]...)
+	}
+	return g
+}
+
+// complete distributes the outcomes of a prefix of the group, and sends the next group.
+func (g *writeGroup) complete(outcomes []leader.KeyOutcome) {
+	k, now := g.queue.store, g.queue.store.manager.Elapsed()
+	var wake []*rangeQueues
+	for i, b := range g.batches {
+		own := outcomes[:min(g.counts[i], len(outcomes))]
+		outcomes = outcomes[len(own):]
+		if old := slices.IndexFunc(own, isOldLeader); old >= 0 {
+			b.Outcomes = append(b.Outcomes, own[:old]...)
+			k.emulate(b.topic, b.Ops[len(b.Outcomes):], func(rest []leader.KeyOutcome) {
+				b.Outcomes = append(b.Outcomes, rest...)
+				b.Done()
+			})
+			continue
+		}
+		for j := range own {
+			if b.returned += len(own[j].Bytes); status.CodeOf(own[j].Err) != status.Unavailable {
+				b.began = now
+			}
+		}
+		b.Outcomes = append(b.Outcomes, own...)
+		wake = k.advance(b, wake)
+	}
+	for _, q := range append(wake, g.queue) {
+		q.sendWrites()
+	}
+}
+
+func isOldLeader(out leader.KeyOutcome) bool {
+	return out.Err != nil && errors.Is(out.Err, topics.ErrOldLeader)
+}

@@ -1,0 +1,147 @@
+package leader
+
+import (
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/state/cache"
+	"github.com/quirelog/quire/internal/state/counter"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/status"
+)
+
+// KeyOutcome is the result of one key operation.
+type KeyOutcome struct {
+	// Err is why the operation was rejected, or why its outcome is unknown.
+	Err error
+	// Value describes the key after the operation. Bytes is set only for a get, for an increment, and with
+	// ReturnOld, where it is the previous value. Sum is the new length after KeyAppend and KeySetRange.
+	cache.Value
+	// Existed reports whether the key had a value before. It is set only if the operation looked at the key.
+	Existed bool
+	// Stored is the size of the key and value that were appended, or 0 if nothing was.
+	Stored int
+	// Duplicate is set if an earlier attempt had already applied the operation.
+	Duplicate bool
+}
+
+var (
+	errNoValue = status.New(status.ConditionFailed, "the key has no value")
+	errExpiry  = status.New(status.ConditionFailed, "the key's expiry does not meet the condition")
+	// ErrResultLost is the outcome of a retried operation whose first result cannot be reconstructed.
+	ErrResultLost = status.New(status.Unknown, "the operation was retried after a lost response, and its result is no longer known")
+)
+
+// CanonicalError returns the sentinel of package cache that equals an error received from another node, or
+// else the error itself.
+func CanonicalError(err *status.Error) error {
+	for _, known := range []*status.Error{cache.ErrNotInteger, cache.ErrNotFloat, cache.ErrOverflow, cache.ErrNotFinite, cache.ErrTooLong} {
+		if known.Code == err.Code && known.Message == err.Message {
+			return known
+		}
+	}
+	return err
+}
+
+// IsBlind reports whether the operation is independent of the key's state.
+func (w *KeyWrite) IsBlind() bool {
+	return w.Change <= KeyDelete && !w.IfAbsent && w.IfVersion == "" && w.If == 0 && !w.KeepTTL && !w.ReturnOld
+}
+
+// needsRecord reports whether the operation needs more of a cache key than the index holds: its bytes, or its
+// expiry, which the index rounds.
+func (w *KeyWrite) needsRecord(expires bool) bool {
+	return w.Change > KeyDelete || w.ReturnOld || w.KeepTTL && expires
+}
+
+// Apply evaluates the operation on a key's current state at log time at. It returns the key's next state and
+// whether that must be written. It sets out, except for the new version.
+func (w *KeyWrite) Apply(now *cache.Value, isCounter bool, at ident.Timestamp, maxBytes int, out *KeyOutcome) (next cache.Value, write bool) {
+	*out = KeyOutcome{Value: *now, Existed: now.Found}
+	if w.Change != KeyGet && !w.ReturnOld {
+		out.Bytes = nil
+	}
+	expiry := w.expiry(at)
+	if out.Err = w.checkConditions(now, isCounter, expiry); out.Err != nil || w.Change == KeyGet {
+		return next, false
+	}
+	next = cache.Value{Found: true, Bytes: w.Value, Expiry: now.Expiry, Written: at}
+	switch w.Change {
+	case KeyDelete:
+		next = cache.Value{Written: at}
+	case KeyPut:
+		if !w.KeepTTL || !now.Found {
+			next.Expiry = expiry
+		}
+	case KeyTouch:
+		next.Bytes, next.Sum, next.Expiry = now.Bytes, now.Sum, expiry
+	case KeyAdd:
+		next.Sum, out.Err = (&counter.Sum{Sum: now.Sum}).Plus(w.Delta)
+		if !now.Found || expiry != 0 && !w.KeepTTL {
+			next.Expiry = expiry
+		}
+	case KeyIncrement:
+		next.Bytes, out.Err = now.Increment(w.Delta)
+	case KeyIncrementFloat:
+		next.Bytes, out.Err = now.IncrementFloat(w.Value)
+	case KeyAppend:
+		next.Bytes, out.Err = now.SetRange(int64(len(now.Bytes)), w.Value, maxBytes)
+	case KeySetRange:
+		next.Bytes, out.Err = now.SetRange(w.Delta, w.Value, maxBytes)
+	}
+	if out.Err == nil && len(next.Bytes) > maxBytes {
+		out.Err = cache.ErrTooLong
+	}
+	if out.Err != nil {
+		return next, false
+	}
+	if w.ExpireAt != 0 && next.Expiry != 0 && next.Expiry <= at {
+		next = cache.Value{Written: at}
+	}
+	out.Found, out.Sum, out.Expiry, out.Written = next.Found, next.Sum, next.Expiry, at
+	out.Stored = max(len(w.Key)+len(next.Bytes), 1)
+	w.describeValue(next.Bytes, out)
+	return next, true
+}
+
+// describeValue sets the part of the outcome that depends on the bytes that the operation stored.
+func (w *KeyWrite) describeValue(stored []byte, out *KeyOutcome) {
+	switch w.Change {
+	case KeyIncrement, KeyIncrementFloat:
+		out.Bytes = stored
+	case KeyAppend, KeySetRange:
+		out.Sum = int64(len(stored))
+	}
+}
+
+// checkConditions returns the reason for rejecting the operation, if any. expiry is the one that it would set.
+func (w *KeyWrite) checkConditions(now *cache.Value, isCounter bool, expiry ident.Timestamp) error {
+	var version keyindex.Version
+	if w.IfVersion != "" {
+		version, _ = keyindex.ParseVersion(w.IfVersion) // validated by Check
+	}
+	switch {
+	case !now.Found && w.If&IfExists != 0:
+		return errNoValue
+	case !now.Found && w.Change == KeyTouch && isCounter:
+		return status.New(status.KeyNotFound, "counter %q not found", w.Key)
+	case !now.Found && w.Change == KeyTouch:
+		return status.New(status.KeyNotFound, "key %q not found", w.Key)
+	case !now.Found && w.IfVersion != "":
+		return errNoValue
+	case now.Found && (w.IfAbsent || w.IfVersion != "" && version != now.Version):
+		return status.New(status.ConditionFailed, "the key's current value has version %s", now.Version.String())
+	case w.If&IfExpires != 0 && now.Expiry == 0, w.If&IfPersistent != 0 && now.Expiry != 0,
+		w.If&IfLater != 0 && (now.Expiry == 0 || expiry <= now.Expiry),
+		w.If&IfEarlier != 0 && now.Expiry != 0 && expiry >= now.Expiry:
+		return errExpiry
+	}
+	return nil
+}
+
+// markAmbiguous changes a rejection to unknown_outcome, because an earlier attempt got no response and may
+// still be applied. An outdated version never matches again, so that rejection stays accurate.
+func (w *KeyWrite) markAmbiguous(out *KeyOutcome) {
+	if out.Err == nil || w.IfVersion != "" && status.CodeOf(out.Err) == status.ConditionFailed {
+		return
+	}
+	out.Err = UnknownOutcome("an earlier attempt got no response, and the retry failed", out.Err)
+}

@@ -1,0 +1,75 @@
+package leader
+
+import (
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/status"
+)
+
+// Limits of the key operations that one append executes.
+const (
+	// MaxKeyOps is the maximum number of operations.
+	MaxKeyOps = 512
+	// MaxReturnedBytes is the size of the returned values after which no further operation is started.
+	MaxReturnedBytes = 1 << 20
+)
+
+// KeyBatch executes key operations in order.
+//
+// One append executes a prefix of the operations: those that belong to one range, fit into one log batch and
+// need no value from disk. The next append is submitted only after that one has completed. The order therefore
+// survives failovers, splits and merges, which may reorder appends that are in flight together.
+type KeyBatch struct {
+	// Ops holds at most MaxKeyOps operations that have passed Check.
+	Ops []KeyWrite
+	// Number, if not nil, makes retries idempotent. Ops[i] has the sequence number Number.First+i.
+	Number *batch.Producer
+	Began  quorum.Instant
+	// Submit routes an append to the range of its first operation.
+	Submit func(Append)
+	// Done receives the outcomes of a non-empty prefix of Ops. The remaining operations had no effect, and
+	// were skipped only to limit the size of the returned values.
+	Done func([]KeyOutcome)
+
+	outcomes  []KeyOutcome
+	returned  int
+	ambiguous bool
+}
+
+// Run starts the operations. b and the operations must not be modified until Done is called.
+func (b *KeyBatch) Run() {
+	var number *batch.Producer
+	if b.Number != nil {
+		number = new(*b.Number)
+		number.First += uint64(len(b.outcomes))
+	}
+	a := KeyAppendOf(b.Ops[len(b.outcomes):], number, b.Began, b.onResult)
+	a.Ambiguous = b.ambiguous
+	b.Submit(a)
+}
+
+func (b *KeyBatch) onResult(res Result, err error) {
+	if status.CodeOf(err) == status.LimitReached && b.Number != nil {
+		b.Number = nil // the range has too many producers, so continue without deduplication
+		b.Run()
+		return
+	}
+	if b.outcomes == nil {
+		b.outcomes = res.Keys
+	} else {
+		b.outcomes = append(b.outcomes, res.Keys...)
+	}
+	for err != nil && len(b.outcomes) < len(b.Ops) {
+		b.outcomes = append(b.outcomes, KeyOutcome{Err: err})
+	}
+	for i := range res.Keys {
+		b.returned += len(res.Keys[i].Bytes)
+	}
+	// After a lost response the remaining operations may be in the log, so they must keep their numbers.
+	b.ambiguous = res.Ambiguous
+	if len(b.outcomes) == len(b.Ops) || b.returned >= MaxReturnedBytes && !b.ambiguous {
+		b.Done(b.outcomes)
+		return
+	}
+	b.Run()
+}

@@ -1,0 +1,88 @@
+package leader
+
+import (
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/producers"
+)
+
+// deduplicateKeyOps completes an append whose operations were attempted before, or whose sequence numbers are
+// rejected. byID is set if the message ID of a single write replaces its sequence number.
+func (r *Leader) deduplicateKeyOps(a *Append, at ident.Timestamp) (byID, answered bool) {
+	if a.sequenced == nil {
+		return false, false
+	}
+	r.updatePolicy()
+	if w := &a.Ops[0]; w.hasID() {
+		if first, ok := r.producers.FindKeyWrite(w.ID, at); ok {
+			r.completeRetry(a, []producers.Result{{Status: producers.Appended, Place: first}}, at)
+			return true, true
+		}
+		// The first attempt may have been stored as a producer, before an upgrade.
+		if !r.producers.Policy.Unscoped && !r.producers.Knows(w.Number.ID, at) {
+			return true, false
+		}
+	}
+	// After a split, only some of the operations belong to this range. All of those are looked up, not only the
+	// ones that this append could execute: a later one in the log shows that the earlier ones were evaluated.
+	all, prefix := a.sequenced.records, 0
+	for prefix < len(all) && r.cfg.KeyRange.Contains(all[prefix].Position) {
+		prefix++
+	}
+	own := all[:prefix:prefix]
+	for _, rec := range all[prefix:] {
+		if r.cfg.KeyRange.Contains(rec.Position) {
+			own = append(own, rec)
+		}
+	}
+	v := r.producers.Evaluate(&a.sequenced.fields, own, at)
+	switch {
+	case v.Decision == producers.Append, r.ignoresDecision(&v):
+		return false, false
+	case v.Results == nil:
+		r.completeAfterCommit(pending{a: *a, err: r.rejectionError(a, &v)}, ruleEarlyAnswer)
+		return false, true
+	}
+	last := len(v.Results) - 1
+	for v.Results[last].Status == producers.NotKnown {
+		last--
+	}
+	r.completeRetry(a, v.Results[:min(last+1, prefix)], at)
+	return false, true
+}
+
+// completeRetry completes operations that an earlier attempt has evaluated, once that attempt is committed. An
+// operation that left no record must not run again, since it would follow operations that came after it.
+func (r *Leader) completeRetry(a *Append, known []producers.Result, at ident.Timestamp) {
+	p := pending{a: *a, res: Result{Keys: make([]KeyOutcome, len(known)), ShortWindow: r.shortWindow(a, at)}}
+	var missing []Load
+	for i := range known {
+		w, first, out := &a.Ops[i], &known[i].Place, &p.res.Keys[i]
+		out.Duplicate, out.Existed, out.Found, out.Stored = true, w.If&IfExists != 0, w.Change != KeyDelete, len(w.Key)+len(w.Value)
+		out.Version, out.Sum, out.Written = keyindex.Version{Epoch: first.Epoch, Offset: first.Offset}, first.Sum, first.AppendTime
+		switch status := known[i].Status; {
+		case status == producers.NotKnown, w.ReturnOld, status == producers.BelowFloor && w.Change >= KeyGet:
+			*out = KeyOutcome{Err: ErrResultLost}
+		case status == producers.BelowFloor && w.Change == KeyAdd:
+			out.Sum, _ = r.keys.Counter.Sum(w.Key, 0) // the original result is gone; use the current sum
+		case w.Change > KeyGet:
+			// The result follows from the stored value.
+			if l := a.loaded(w.Key, out.Version); l != nil && l.Value.Found {
+				out.Stored = len(w.Key) + len(l.Value.Bytes)
+				w.describeValue(l.Value.Bytes, out)
+			} else if l != nil {
+				*out = KeyOutcome{Err: ErrResultLost}
+			} else {
+				place := keyindex.Place{Range: first.Range, Offset: first.Offset}
+				if moved, ok := r.keys.Cache.At(w.Key, out.Version); ok {
+					place = moved
+				}
+				missing = append(missing, Load{Key: w.Key, Version: out.Version, Place: place})
+			}
+		}
+	}
+	if len(missing) > 0 {
+		p.a.Loads, p.load = append(missing, a.Loads...), true
+	}
+	r.completeAfterCommit(p, ruleEarlyAnswer)
+}

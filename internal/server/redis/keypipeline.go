@@ -1,0 +1,354 @@
+package redis
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/cache"
+	"github.com/quirelog/quire/status"
+)
+
+// commandTimeout limits how long a command is retried while its key is contended or has no reachable leader.
+const commandTimeout = 10 * time.Second
+
+// op is a command's operation on one key.
+type op struct {
+	call *call
+	keyLocation
+	// args is a window of the command's arguments in which args[1] is this key.
+	args [][]byte
+	// respond writes the reply, or adds to call.sum. An outcome has an error only if a condition failed.
+	respond func(*op, *leader.KeyOutcome)
+	// checked is set once it is known whether the stream topic has the key. suspect is set if it has a record,
+	// which may be a tombstone. stream is set if the key holds a stream, and hidden if a string hides one.
+	checked, suspect, stream, hidden bool
+	// missing is set if a read found no string. replaced is set if a hidden stream must now be deleted.
+	missing, replaced, finished bool
+	err                         error
+}
+
+// keyPipeline executes a connection's commands on string keys, in order.
+//
+// It turns the queued commands into a window of key operations and passes these to the broker as one batch. The
+// broker keeps their order. A key may also hold a stream, which lives in another topic, so the pipeline looks
+// there before a write and after a read that found nothing. An operation that meets a stream runs by itself.
+//
+// The pipeline never blocks, and runs only on the connection's goroutine. After starting an asynchronous step it
+// returns, and the connection calls advance again once that step has completed.
+type keyPipeline struct {
+	c *conn
+	// calls[0] is the first command with keys that are not in a window yet, and key is the first such key.
+	calls []*call
+	key   int
+	// ops is the window, and writes[i] is the request of ops[i]. The operations before next are finished.
+	ops    []op
+	writes []leader.KeyWrite
+	next   int
+	// paused is set if advance has stopped so that the replies can be sent.
+	paused bool
+	// resume, if not nil, handles the result of the step in flight.
+	resume func(*keyPipeline)
+	read   kv.ReadBatch
+	// readOps holds the index in ops of each key of read.
+	readOps []int
+	write   kv.WriteBatch
+	outcome leader.KeyOutcome
+}
+
+// busy reports whether any command has not finished.
+func (p *keyPipeline) busy() bool { return len(p.calls) > 0 || p.next < len(p.ops) }
+
+// advance executes operations until all have finished, a step is in flight, or the replies must be sent to
+// limit memory. No step may be in flight when it is called.
+func (p *keyPipeline) advance() {
+	for waiting := false; !waiting; {
+		if resume := p.resume; resume != nil {
+			p.resume = nil
+			resume(p)
+		}
+		for p.next < len(p.ops) && p.ops[p.next].finished {
+			p.next++
+		}
+		for p.next == len(p.ops) && len(p.ops)+len(p.calls) > 0 {
+			p.fill()
+		}
+		if p.paused = p.next < len(p.ops) && p.c.size >= maxRoundBytes; p.paused || p.next == len(p.ops) {
+			return
+		}
+		waiting = p.step()
+	}
+}
+
+// fill parses the next operations into a new window. A command with invalid arguments gets its reply here.
+func (p *keyPipeline) fill() {
+	clear(p.ops)
+	clear(p.writes)
+	p.ops, p.writes, p.next = p.ops[:0], p.writes[:0], 0
+	done := 0
+	for done < len(p.calls) && len(p.ops) < leader.MaxKeyOps {
+		k := p.calls[done]
+		at := k.command.first + p.key*k.command.step
+		if p.key++; p.key == k.keys {
+			done, p.key = done+1, 0
+		}
+		p.ops = append(p.ops, op{call: k, keyLocation: k.db.locate(k.args[at]), args: k.args[at-1:], respond: k.command.respond})
+		o := &p.ops[len(p.ops)-1]
+		p.writes = append(p.writes, leader.KeyWrite{Topic: o.strings, Key: o.key, Change: leader.KeyGet})
+		o.checked, o.suspect, o.missing = o.streams == "" || o.strings == "", o.strings == "", o.strings == ""
+		if k.command.parse == nil {
+			continue
+		}
+		if fault := k.command.parse(o, &p.writes[len(p.writes)-1]); fault != "" {
+			k.reply.fail(fault)
+			p.ops, p.writes = p.ops[:len(p.ops)-1], p.writes[:len(p.writes)-1]
+		}
+	}
+	p.calls = slices.Delete(p.calls, 0, done)
+}
+
+// release drops the references to finished commands, and large buffers.
+func (p *keyPipeline) release() {
+	clear(p.read.Keys)
+	clear(p.write.Outcomes)
+	if p.outcome = (leader.KeyOutcome{}); cap(p.ops) > maxIdleCalls || cap(p.calls) > maxIdleCalls {
+		*p = keyPipeline{c: p.c, read: kv.ReadBatch{Done: p.read.Done}, write: kv.WriteBatch{Done: p.write.Done}}
+	}
+}
+
+// step starts the next step, and reports whether it is in flight.
+func (p *keyPipeline) step() (waiting bool) {
+	o := &p.ops[p.next]
+	switch {
+	case o.replaced:
+		return p.dropStream(o)
+	case o.suspect:
+		return p.inspect(o)
+	case o.err != nil || o.stream || o.missing && o.checked:
+		return p.stepAlone(o, &p.writes[p.next])
+	}
+	// A run is a sequence of operations on the same topics that can be sent together.
+	end, writes, unchecked := p.next, false, false
+	for ; end < len(p.ops); end++ {
+		x := &p.ops[end]
+		if x.strings != o.strings || x.streams != o.streams || x.missing != o.missing || x.finished || x.suspect || x.err != nil || x.hidden && x != o {
+			break
+		}
+		writes, unchecked = writes || p.writes[end].Change != leader.KeyGet, unchecked || !x.checked
+		if x.hidden {
+			end++
+			break
+		}
+	}
+	switch {
+	case o.missing, writes && unchecked:
+		return p.checkStreams(o.streams, end)
+	case writes:
+		return p.startWrites(end)
+	}
+	p.read.Keys, p.readOps = p.read.Keys[:0], p.readOps[:0]
+	for i := p.next; i < end; i++ {
+		p.addRead(i, p.ops[i].call.command.typeOnly)
+	}
+	return p.startRead(o.strings, (*keyPipeline).onValues)
+}
+
+func (p *keyPipeline) addRead(i int, noValue bool) {
+	p.read.Keys, p.readOps = append(p.read.Keys, kv.Lookup{Key: p.ops[i].key, NoValue: noValue}), append(p.readOps, i)
+}
+
+func (p *keyPipeline) startRead(topic string, resume func(*keyPipeline)) (waiting bool) {
+	p.read.Topic, p.resume = topic, resume
+	p.c.pending.Add(1)
+	if p.c.s.broker.ReadKeys(&p.read) {
+		p.c.pending.Add(-1)
+		return false
+	}
+	return true
+}
+
+// onValues handles the result of a read of strings.
+func (p *keyPipeline) onValues() {
+	for n := range p.read.Keys[:p.read.Read] {
+		l, o := &p.read.Keys[n], &p.ops[p.readOps[n]]
+		if o.missing = l.Err == nil && !l.Found && !o.checked && !o.call.command.ignoresStreams; !o.missing {
+			p.outcome = leader.KeyOutcome{Err: l.Err, Value: l.Value, Existed: l.Found}
+			p.finish(o, &p.outcome)
+		}
+	}
+}
+
+// checkStreams looks in a stream topic for the keys of the operations up to end, and of later reads that found
+// no string.
+func (p *keyPipeline) checkStreams(topic string, end int) (waiting bool) {
+	p.read.Keys, p.readOps = p.read.Keys[:0], p.readOps[:0]
+	for i := p.next; i < len(p.ops); i++ {
+		if o := &p.ops[i]; !o.checked && (i < end || o.missing && o.streams == topic) {
+			p.addRead(i, true)
+		}
+	}
+	return p.startRead(topic, (*keyPipeline).onStreams)
+}
+
+func (p *keyPipeline) onStreams() {
+	for n := range p.read.Keys[:p.read.Read] {
+		l, o := &p.read.Keys[n], &p.ops[p.readOps[n]]
+		o.checked, o.suspect, o.err = true, l.Found && !o.call.command.ignoresStreams, l.Err
+	}
+}
+
+// inspect finds out whether a key with a record in the stream topic holds a stream, and whether a string hides it.
+func (p *keyPipeline) inspect(o *op) (waiting bool) {
+	s := p.c.s
+	p.c.pending.Add(1)
+	go func() {
+		defer p.c.completeStep()
+		ctx, cancel := context.WithTimeout(s.running, commandTimeout)
+		defer cancel()
+		o.suspect = false
+		if o.stream, o.err = s.streams.exists(ctx, &o.keyLocation); o.stream && !o.missing {
+			var v kv.KeyValue
+			v, o.err = s.broker.ReadKey(ctx, kv.KeyRead{Topic: o.strings, Key: o.key})
+			o.stream, o.hidden = !v.Found, v.Found
+		}
+	}()
+	return true
+}
+
+var errConditionFailed = status.New(status.ConditionFailed, "the key holds a stream")
+
+// stepAlone handles an operation that has failed, found nothing, or met a stream.
+func (p *keyPipeline) stepAlone(o *op, w *leader.KeyWrite) (waiting bool) {
+	p.outcome = leader.KeyOutcome{Err: o.err}
+	switch {
+	case o.err != nil:
+	case o.stream && (!o.call.command.anyType || w.ReturnOld):
+		p.outcome.Err = status.New(status.WrongTopicType, "the key holds a stream")
+	case o.stream && w.Change == leader.KeyDelete:
+		return p.dropStream(o)
+	case o.stream && w.Change == leader.KeyPut && !w.IfAbsent:
+		// The string is written first and hides the stream, so the key is never missing.
+		o.stream, o.hidden, w.If = false, true, 0
+		return false
+	case w.Change != leader.KeyGet:
+		p.outcome.Err = errConditionFailed
+	}
+	p.finish(o, &p.outcome)
+	return false
+}
+
+// dropStream deletes the stream that a write has deleted or replaced, and then finishes o with p.outcome.
+func (p *keyPipeline) dropStream(o *op) (waiting bool) {
+	drop := &streamOp{run: dropStream, out: &reply{}, anyType: true, done: func(error) { p.c.completeStep() }}
+	p.resume = func(p *keyPipeline) {
+		switch {
+		case drop.err != nil && o.hidden && o.call.command.join == nil:
+			p.outcome.Err = partialError{drop.err}
+		case drop.err != nil:
+			p.outcome.Err = drop.err
+			o.call.outcome.add(o.hidden, nil)
+		case !o.hidden && drop.n == 0:
+			p.outcome.Err = errConditionFailed
+		}
+		p.finish(o, &p.outcome)
+	}
+	p.c.pending.Add(1)
+	p.c.s.streams.submit(o.streams, o.key, drop)
+	return true
+}
+
+// startWrites submits the operations up to end. During an event loop's commit they wait for those of the
+// loop's other connections.
+func (p *keyPipeline) startWrites(end int) (waiting bool) {
+	s := p.c.s
+	p.write.Topic, p.write.Ops, p.resume = p.ops[p.next].strings, p.writes[p.next:end], (*keyPipeline).onWrites
+	p.c.pending.Add(1)
+	if !addToBatch(&s.commitBatch, &s.commitBatch.writes, &p.write) {
+		s.broker.WriteKeys(&p.write)
+	}
+	return true
+}
+
+func (p *keyPipeline) onWrites() {
+	for i := range p.write.Outcomes {
+		out, o := &p.write.Outcomes[i], &p.ops[p.next+i]
+		p.c.countStored(o, out.Stored)
+		if o.hidden && out.Err == nil && out.Stored > 0 {
+			p.outcome, o.replaced = *out, true // such an operation is alone in its run
+			return
+		}
+		p.finish(o, out)
+	}
+}
+
+// finish passes an operation's outcome to its command.
+func (p *keyPipeline) finish(o *op, out *leader.KeyOutcome) {
+	k, err := o.call, out.Err
+	before := len(k.reply.buf)
+	o.finished = true
+	if err != nil && status.CodeOf(err) == status.ConditionFailed {
+		err = nil
+	}
+	if k.command.join != nil {
+		k.outcome.add(k.command.access == writes && out.Err == nil, err)
+	}
+	switch {
+	case err == nil:
+		o.respond(o, out)
+	case k.command.join == nil || k.command.ignoresStreams:
+		k.reply.keyError(err)
+	}
+	p.c.size += len(k.reply.buf) - before
+}
+
+// keyError writes the reply for an operation that failed.
+func (r *reply) keyError(err error) {
+	switch known, _ := err.(*status.Error); known { // not a wrapped one, whose outcome is unknown
+	case cache.ErrTooLong:
+		r.fail(errTooLong)
+	case cache.ErrNotInteger, cache.ErrNotFloat, cache.ErrOverflow, cache.ErrNotFinite:
+		r.fail("ERR " + known.Message)
+	default:
+		r.brokerError(err)
+	}
+}
+
+// sendFinished sends the replies that are complete, and the part that exists of the next one.
+func (p *keyPipeline) sendFinished() {
+	c, k := p.c, p.ops[p.next].call
+	n := slices.Index(c.calls[:c.used], k)
+	c.write(c.calls[:n])
+	copy(c.calls, slices.Concat(c.calls[n:c.used], c.calls[:n]))
+	c.used, c.size = c.used-n, 0
+	if k.command.ignoresStreams && k.outcome.err == nil || k.partlySent {
+		if c.reserveReply(k); !k.partlySent && k.reply.isError() {
+			p.abandon(k)
+			return
+		}
+		if k.partlySent = true; !k.silent {
+			c.out = append(c.out, k.reply.buf...)
+		}
+		if c.meter != nil {
+			c.meter.CountRead(len(k.reply.buf))
+		}
+		k.reply.buf = k.reply.buf[:0]
+	} else if k.command.ignoresStreams {
+		p.abandon(k)
+	}
+	if c.flush() != nil {
+		c.kill()
+		p.calls, p.key, p.next = nil, 0, len(p.ops)
+	}
+}
+
+// abandon skips the remaining keys of an MGET that has failed before any of its reply was sent.
+func (p *keyPipeline) abandon(k *call) {
+	for i := p.next; i < len(p.ops) && p.ops[i].call == k; i++ {
+		p.ops[i].finished = true
+	}
+	if len(p.calls) > 0 && p.calls[0] == k {
+		p.calls, p.key = p.calls[1:], 0
+	}
+}
