@@ -10,14 +10,14 @@ import (
 
 // eachKey calls f with each key that has the prefix, and the approximate size of its record. It avoids reading values.
 func (s *Store) eachKey(ctx context.Context, prefix []byte, f func(key []byte, size uint64)) error {
-	for q := (kv.KeyScan{Prefix: prefix}); ; {
+	for q := (kv.KeyScan{Prefix: prefix, KeysOnly: true}); ; {
 		page, err := s.keys.Page(ctx, q)
 		if err != nil {
 			return err
 		}
 		for i := range page.Items {
 			v := &page.Items[i]
-			f(v.Key, uint64(len(v.Key)+len(v.Value)))
+			f(v.Key, uint64(max(int(v.Size), len(v.Key)+len(v.Value)))) // an older leader returns the value instead
 		}
 		if q.After = page.Next; q.After == nil {
 			return nil
