@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
 )
 
 // Parse errors that callers may want to handle specially.
@@ -203,6 +204,22 @@ func hasLoneSurrogate(s string, b []byte) bool {
 	return n > 0 && n > bytes.Count(b, []byte(mark))+bytes.Count(bytes.ToLower(b), []byte(`\ufffd`))
 }
 
+// errTooManyHeaders stops the parser early, because a header takes many times the memory of its shortest encoding.
+var errTooManyHeaders = status.New(status.RecordTooLarge, "record exceeds the limit of %d headers", record.MaxHeaders)
+
+// firstElements returns up to n elements of a JSON array.
+func firstElements(array []byte, n int) (list []json.RawMessage, err error) {
+	dec := json.NewDecoder(bytes.NewReader(array))
+	for _, err = dec.Token(); err == nil && dec.More() && len(list) < n; {
+		list = append(list, nil)
+		err = dec.Decode(&list[len(list)-1])
+	}
+	if err == nil && len(list) < n {
+		_, err = dec.Token() // the closing bracket
+	}
+	return list, err
+}
+
 // parseHeaders decodes a JSON object into headers, preserving their order. An array yields several headers with
 // the same name.
 func parseHeaders(raw []byte) (headers []record.Header, err error) {
@@ -224,8 +241,11 @@ func parseHeaders(raw []byte) (headers []record.Header, err error) {
 		var values []json.RawMessage
 		if value[0] != '[' {
 			values = append(values, value)
-		} else if err := json.Unmarshal(value, &values); err != nil {
+		} else if values, err = firstElements(value, record.MaxHeaders+1); err != nil {
 			return nil, err
+		}
+		if len(headers)+len(values) > record.MaxHeaders {
+			return nil, errTooManyHeaders
 		}
 		for _, v := range values {
 			var b []byte

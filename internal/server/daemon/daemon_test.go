@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
@@ -184,6 +185,14 @@ func TestAddressInUseFailsWithoutLockingDirectory(t *testing.T) {
 		}
 	}
 	start(t, fs)
+}
+
+func TestConnectionLimitReservesFilesForStore(t *testing.T) {
+	for files, want := range map[int]int{64: 16, 256: 64, 1024: 448, 20_000: 9936} {
+		if got := connectionLimit(files, membudget.Shares{}); got != want {
+			t.Errorf("%d files: got a limit of %d connections, want %d", files, got, want)
+		}
+	}
 }
 
 func TestSecondDaemonOnSameDirectoryIsRejected(t *testing.T) {

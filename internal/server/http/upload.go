@@ -191,6 +191,8 @@ func (u *upload) add(line []byte) error {
 	switch err := jsonl.Parse(line, &rec, jsonl.ParseTime); {
 	case errors.Is(err, jsonl.ErrNotRecord):
 		return nil // a gap or cursor line, from piping the output of a read into an upload
+	case status.CodeOf(err) == status.RecordTooLarge:
+		return err
 	case err != nil:
 		return invalid("%w", err)
 	}
