@@ -18,6 +18,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/redisstream"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -242,6 +243,21 @@ func TestLoadSkipsRewrittenHistory(t *testing.T) {
 		fresh.expect("xrange s - +", c.do("xrange s - +"))
 		if counting.records > 100 {
 			t.Errorf("loading 3 entries read %d of about 600 records", counting.records)
+		}
+	})
+}
+
+// A restore into a running cluster keeps the headers but changes the versions to which they point.
+func TestWrongBaseHintIsIgnored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		broker := openBroker(t)
+		c := newServer(t, Config{Broker: broker})
+		c.fill()
+		for i, hint := range []keyindex.Version{{Epoch: 1, Offset: 3}, {Epoch: 1, Offset: 1 << 30}, {Epoch: 99}} {
+			produceNative(t, broker, record.Record{Key: []byte("s"), Value: []byte("v"), Headers: []record.Header{
+				{Key: redisstream.Header, Value: fmt.Appendf(nil, "%d-1", 10+i)}, {Key: redisstream.BaseHeader, Value: []byte(hint.String())},
+			}})
+			newServer(t, Config{Broker: broker}).expect("xlen s", fmt.Sprint(3+i))
 		}
 	})
 }
