@@ -97,13 +97,19 @@ func (s *Store) reclaim(l *logState) error {
 	began := time.Now()
 	l.changed.Store(false)
 	mostlyDead, err := s.survey(t)
-	l.surveyed, l.surveyTime = time.Now(), time.Since(began)
+	l.surveyed, l.surveyTime = time.Now(), min(time.Since(began), maxSurveyTime(size))
 	if err == nil && !mostlyDead {
 		l.surveyedBytes = size
 	} else if err == nil {
 		l.cut, err = s.rewriteAll(t)
 	}
 	return err
+}
+
+// maxSurveyTime limits the time that counts as the cost of a survey, because under load most of it is spent waiting.
+func maxSurveyTime(size uint64) time.Duration {
+	const base, perMiB = 100 * time.Millisecond, 5 * time.Millisecond
+	return base + time.Duration(size>>20)*perMiB
 }
 
 func (l *logState) surveyIsDue(size uint64) bool {

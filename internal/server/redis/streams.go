@@ -19,21 +19,16 @@ type streams struct {
 	stopped chan struct{}
 }
 
-func newStreams(b Broker, w *writer, ctx context.Context) *streams {
-	return startStreams(ctx, &Config{Broker: b}, redisstreams.Limits{}, w.commitBatch)
-}
-
 // startStreams starts a store that runs until ctx is done.
 func startStreams(ctx context.Context, cfg *Config, limits redisstreams.Limits, g *commitBatch) *streams {
-	b, _ := cfg.Broker.(redisstreams.Broker)
-	store := redisstreams.Config{Broker: b, Log: cfg.Log, Limits: limits}
+	store := redisstreams.Config{Broker: cfg.Broker, Log: cfg.Log, Limits: limits}
 	for _, p := range cfg.Prefixes {
 		store.Topics = append(store.Topics, p.Topic)
 	}
 	s := &streams{store: redisstreams.New(ctx, store), broker: cfg.Broker, commitBatch: g, stopped: make(chan struct{})}
 	go func() {
 		defer close(s.stopped)
-		if b != nil {
+		if s.broker != nil {
 			s.store.Run()
 		}
 	}()
