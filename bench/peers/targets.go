@@ -25,6 +25,8 @@ type targetRun struct {
 	settings
 	keys    int
 	readers int
+	// writes is how often the shape memory writes each key. A single pass would not fill the broker's caches.
+	writes int
 	// idleTime is the time between the end of the load and the measurement of memory.
 	idleTime time.Duration
 	// quires holds the paths of the binaries under test.
@@ -44,6 +46,7 @@ func runTargets(ctx context.Context, args []string, stdout, stderr io.Writer) er
 		})
 	flags.IntVar(&t.keys, "keys", 100_000, "number of keys")
 	flags.IntVar(&t.readers, "readers", 1000, "number of readers in the shape blocked-readers")
+	flags.IntVar(&t.writes, "writes", 5, "number of writes per key in the shape memory")
 	flags.DurationVar(&t.idleTime, "idle", 10*time.Second, "time between the load and the measurement in the shape memory")
 	if err := flags.Parse(args); err != nil {
 		return err
@@ -54,8 +57,8 @@ func runTargets(ctx context.Context, args []string, stdout, stderr io.Writer) er
 		return fmt.Errorf("unexpected argument %q; select shapes with -only", flags.Arg(0))
 	case len(chosen) == 0:
 		return fmt.Errorf("no shape matches %q; -list prints their names", t.only)
-	case t.alternations < 1 || t.duration <= 0 || t.keys < 1 || t.readers < 1:
-		return errors.New("-alternations, -duration, -keys and -readers must be positive")
+	case t.alternations < 1 || t.duration <= 0 || t.keys < 1 || t.readers < 1 || t.writes < 1:
+		return errors.New("-alternations, -duration, -keys, -readers and -writes must be positive")
 	case t.list:
 		printNames(stdout, chosen)
 		return nil
@@ -203,7 +206,10 @@ func (t *targetRun) memoryBesideRedis(ctx context.Context, w workload) ([]paired
 		}
 		var idle errgroup.Group
 		for i, d := range servers {
-			if err = d.prepare(ctx, w, t.keys); err != nil {
+			for pass := 0; pass < t.writes && err == nil; pass++ {
+				err = d.prepare(ctx, w, t.keys)
+			}
+			if err != nil {
 				break
 			}
 			idle.Go(func() error {
