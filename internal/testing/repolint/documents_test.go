@@ -135,7 +135,7 @@ func (t *tree) has(name string) bool {
 }
 
 // documentName matches a reference to a document in a comment.
-var documentName = regexp.MustCompile(`\b(?:docs/[\w./-]+\.md|[A-Z]{4,}\.md)\b`)
+var documentName = regexp.MustCompile(`\b(?:(?:docs|internal)/[\w./-]+\.md|[A-Z]{4,}\.md)\b`)
 
 func TestDocumentsCitedInCommentsExist(t *testing.T) {
 	report(t, documentNameProblems(repository(t)))
