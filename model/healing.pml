@@ -1,20 +1,20 @@
 /*
- * Healing of one sealed segment (R10): three stores hold it, one of them only a part,
- * disks are lost, and two healers put stores in the place of others at the same time.
- * A command of a healer may arrive late. The switches are described in README.md.
+ * Repair of one sealed segment (R10). Three stores hold replicas, one of them incomplete.
+ * Disks are lost, and two repair processes replace the lost replicas concurrently. Their
+ * catalog commands may arrive late. README.md describes the switches.
  */
 
 #define STORES 5
-#define END 2			/* the end that the seal recorded */
+#define END 2			/* the segment's sealed end offset */
 
 #ifndef LOSSES
 #define LOSSES 3
 #endif
 
-byte I1;			/* see range.pml */
+byte I1;			/* the durability invariant; see range.pml */
 
-byte tail[STORES];		/* what a store holds */
-byte lost;			/* stores whose disk was lost, as bits */
+byte tail[STORES];		/* the end offset of each store's replica */
+byte lost;			/* bitmask of the stores that lost their disk */
 byte members = 7;
 byte version;
 byte losses = LOSSES;
@@ -23,22 +23,24 @@ byte losses = LOSSES;
 #define COUNT(x) (BIT(x, 0) + BIT(x, 1) + BIT(x, 2) + BIT(x, 3) + BIT(x, 4))
 #define WHOLE ((tail[0] == END) | (tail[1] == END) << 1 | (tail[2] == END) << 2 | (tail[3] == END) << 3 | (tail[4] == END) << 4)
 
-/* R10: a copy is verified against the end (and, where there are bytes, the digest). */
+/* R10: a new replica is verified against the sealed end. The implementation also verifies the
+ * digest. */
 #ifdef NO_R10_VERIFY
 #define R10_VERIFY true
 #else
 #define R10_VERIFY (tail[to] == END)
 #endif
 
-/* R10: the command compares the version of the set that the healer saw. */
+/* R10: the command applies only if the replica set still has the version that the repair
+ * process read. */
 #ifdef NO_R10_COMPARE
 #define R10_COMPARE true
 #else
 #define R10_COMPARE (version == known)
 #endif
 
-/* The set is as it was read, with one store in the place of another. What is no
- * member any more is deleted. */
+/* The new replica set is the one that the repair process read, with one store replaced. A
+ * store that leaves the set deletes its replica. */
 #define REMOVED(i) if :: !BIT(members, i) && BIT(before, i) -> tail[i] = 0 :: else fi;
 
 #define LOST_MEMBER(i) \
@@ -64,7 +66,7 @@ proctype Healer(byte to) {
 	od
 }
 
-/* A disk is lost, as long as a majority of the present members keeps its own. */
+/* A store loses its disk, provided that a majority of the current replicas keep theirs. */
 #define LOSS(i) \
 	:: atomic { losses > 0 && !BIT(lost, i) && COUNT((lost | 1 << (i)) & members) <= 1 -> \
 		losses--; \

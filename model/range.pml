@@ -1,70 +1,70 @@
 /*
- * One range: append, commit, roll, fence, recovery, seal, cancel, split, with
- * primaries that do not know that they were deposed, processes that restart,
- * disks that are lost, and commands whose answers are late or lost.
+ * A model of one range: append, commit, roll, fence, recovery, seal, cancel and split. Its
+ * faults are leaders that do not know that they were deposed, process restarts, lost disks,
+ * and commands whose responses are late or lost.
  *
- * The rules have the names that the protocol gives them (R1 …, S1, C1). Each has a
- * switch that takes it away, and README.md says what breaks then. Invariants have
- * the numbers of the design: assert(I4 || x) says that x holds, or I4 is broken.
+ * Rules have their ids from docs/rules.md (R1 …, S1, C1). Each has a switch that disables it,
+ * and README.md lists the invariant that then fails. Invariants also have their ids: assert(I4
+ * || x) means that I4 is violated unless x holds.
  *
- * The network is what was ever said. A message is never taken out: whoever may
- * receive it may do so at any time, again, before or after any other, or never. So
- * loss, delay, reordering and repetition need no state and no step of their own.
+ * The network is the set of all messages ever sent. Messages are never removed, so a recipient
+ * may receive one at any time, repeatedly, in any order, or never. Loss, delay, reordering and
+ * duplication therefore need no state or steps of their own.
  *
- * Everything is a bit of shared state and a list of steps; a step is atomic. What a
- * step may look at is said where it is: a store sees its own disk and messages, a
- * primary its own memory and messages, the catalog its own state and commands.
+ * The model consists of global state and atomic steps. By convention, a store reads only its
+ * own disk and messages, a leader its own memory and messages, and the catalog its own state
+ * and commands.
  */
 
 /*
- * Bounds, and what else a configuration may have:
+ * The bounds are defined below. A configuration may also set these options:
  *   SPLITS   a proposal may be a split
  *   COUNTS   the replica count is changed while a segment is open
  *   VACANT   the first segment has fewer stores than N
- *   READS    followers are read
- *   LEASES   reads under leases: of the first primary, with 2 of the second as well
- *   LATE     only the last primary appends
+ *   READS    followers serve reads
+ *   LEASES   the first leader serves reads under a lease; with LEASES=2 the second does too
+ *   LATE     only the last leader appends
  * With four stores the second segment is on stores 0, 1 and 3.
  */
 #ifndef STORES
 #define STORES 3
 #endif
 #ifndef EPOCHS
-#define EPOCHS 2	/* grants, the first and those of children included */
+#define EPOCHS 2	/* number of leadership grants, including the first and those of child ranges */
 #endif
 #ifndef SEGMENTS
 #define SEGMENTS 2
 #endif
 #ifndef OFFSETS
-#define OFFSETS 1	/* records that fit a segment, at most 3 */
+#define OFFSETS 1	/* records per segment, at most 3 */
 #endif
 #ifndef BATCHES
-#define BATCHES OFFSETS	/* what users send to one primary */
+#define BATCHES OFFSETS	/* batches that clients send to each leader */
 #endif
 #ifndef CRASHES
-#define CRASHES 1	/* of processes, each restarts */
+#define CRASHES 1	/* process crashes, each followed by a restart */
 #endif
 #ifndef LOSSES
-#define LOSSES 0	/* of disks; more than one is no longer a minority */
+#define LOSSES 0	/* lost disks; more than one is no longer a minority */
 #endif
 #ifndef ROLLS
-#define ROLLS 0		/* proposals of a roll or split by one primary, at most 2 */
+#define ROLLS 0		/* roll or split proposals per leader, at most 2 */
 #endif
 #ifndef CANCELS
-#define CANCELS 0	/* cancels by one primary, at most 1 */
+#define CANCELS 0	/* cancels per leader, at most 1 */
 #endif
 #ifndef RETRIES
-#define RETRIES 0	/* recoveries that one grant begins again, at most 1 */
+#define RETRIES 0	/* recovery restarts per grant, at most 1 */
 #endif
 
-/* The invariants, by their numbers. They are never set. */
+/* Labels that name the invariant in an assertion. They are always zero. */
 byte I1, I2, I3, I4, I5, I6, I7, I16;
 
-/* What must be reachable, so that a model that does nothing is noticed: each is an
- * acknowledgement. With a switch of these the assertion must be broken. */
+/* Reachability checks, which detect a model that makes no progress. Each switch selects one
+ * kind of acknowledgement, and the checker must report it as an assertion failure. */
 #if defined(REACH_RECOVERY)
 #define REACHED (e == 2 && ME.seg == 1)
-#elif defined(REACH_RECOVERED)	/* in a segment whose predecessor was extended */
+#elif defined(REACH_RECOVERED)	/* after a recovery that kept two records */
 #define REACHED (e == 2 && end[0] == 3)
 #elif defined(REACH_THIRD)
 #define REACHED (e == 3 && writer[0] == 1 && ME.seg == 1)
@@ -74,7 +74,7 @@ byte I1, I2, I3, I4, I5, I6, I7, I16;
 #define REACHED (version > 0)
 #elif defined(REACH_CHILD)
 #define REACHED (ME.seg > parent && end[parent] == 2)
-#elif defined(REACH_OTHER_END)	/* after a seal with the end of the first attempt */
+#elif defined(REACH_OTHER_END)	/* after a seal with the end that the first recovery attempt proposed */
 #define REACHED (e == 2 && ME.cut[0] + 1 == end[0] && ME.kind[1] && ME.cut[1] != ME.cut[0])
 #elif defined(REACH_LOSS)
 #define REACHED (e == 2 && gone[0] != 0 && gone[1] == 0)
@@ -91,55 +91,55 @@ byte reached;			/* never set */
 
 /* --- the catalog ------------------------------------------------------------- */
 
-byte epoch = 1;			/* of the last grant */
+byte epoch = 1;			/* the epoch of the latest grant */
 byte open = 0;			/* the open segment; SEGMENTS when there is none */
-byte version = 0;		/* raised by cancels only: see README.md */
-byte end[SEGMENTS];		/* 0 while a segment is open, else its end and 1 */
+byte version = 0;		/* incremented only by cancels; see README.md */
+byte end[SEGMENTS];		/* 0 while the segment is open, otherwise its end + 1 */
 byte writer[SEGMENTS];		/* the epoch that a segment was opened under */
-byte members[SEGMENTS];		/* the stores of a segment, as bits */
-byte slots[SEGMENTS];		/* N: how many stores it was opened for */
-byte base[SEGMENTS];		/* the offset of its first record in its range */
+byte members[SEGMENTS];		/* bitmask of the segment's replicas */
+byte slots[SEGMENTS];		/* N: the replica count that the segment was opened with */
+byte base[SEGMENTS];		/* the range offset of the segment's first record */
 byte parent = SEGMENTS;		/* the last segment of the parent, once it is split */
-byte replicas = 3;		/* the setting; it counts for the next segment */
+byte replicas = 3;		/* the topic's replica count; applies to the next segment */
 
 /* --- the stores --------------------------------------------------------------- */
 
 #define AT(i, s) ((i)*SEGMENTS + (s))
-byte has[STORES*SEGMENTS];	/* records that a store accepted, a bit each */
-byte dur[STORES*SEGMENTS];	/* those of them that are on stable storage */
-byte said[STORES*SEGMENTS];	/* the longest tail that it answered to the writer */
-byte promise[STORES*2];		/* by range: the lowest epoch that it still takes */
-byte kept[STORES*2];		/* the promise that is on stable storage */
-byte gone[SEGMENTS];		/* stores that are not the ones that held it: C1 */
+byte has[STORES*SEGMENTS];	/* bitmask of the records that a store has accepted */
+byte dur[STORES*SEGMENTS];	/* bitmask of the accepted records on stable storage */
+byte said[STORES*SEGMENTS];	/* the longest tail that the store has acknowledged to the writer */
+byte promise[STORES*2];		/* per range: the lowest epoch that the store still accepts */
+byte kept[STORES*2];		/* the promised epoch on stable storage */
+byte gone[SEGMENTS];		/* replicas whose store lost its disk and returned as a new store (C1) */
 
-/* --- the primaries, by epoch ---------------------------------------------------- */
+/* --- the leaders, by epoch ------------------------------------------------------ */
 
 #define NONE 0			/* not granted */
-#define FENCE 1			/* asks the stores of the open segment */
-#define COPY 2			/* brings them to the longest tail */
+#define FENCE 1			/* fencing the replicas of the open segment */
+#define COPY 2			/* copying the longest tail to those replicas */
 #define SEALING 3		/* proposed the seal */
 #define SERVE 4
 #define FROZEN 5		/* proposed a roll or split: rule R4 */
 #define STOPPED 6
 typedef Primary {
 	byte phase;
-	byte place;		/* its store */
+	byte place;		/* the store that the leader runs on */
 	byte seg;
-	byte next;		/* the offset that it gives to the next record */
+	byte next;		/* the offset of the next record */
 	byte commit;
-	byte batch;		/* the next of its users' batches */
-	byte acked;		/* how many of them it has answered */
-	byte tails[STORES];	/* answers to its fence: tail and 1 */
-	byte quorum;		/* the stores that it recovers from, as bits */
-	byte level;		/* those that it knows to have the tail */
+	byte batch;		/* the next client batch to append */
+	byte acked;		/* the number of client batches acknowledged */
+	byte tails[STORES];	/* fence responses: the store's tail + 1, or 0 for no response */
+	byte quorum;		/* bitmask of the stores that it recovers from */
+	byte level;		/* bitmask of the stores known to have the longest tail */
 	byte tail;
 	byte retried;
-	/* Its proposals: once made, they may be applied at any time. */
+	/* The leader's proposals. Once made, a proposal may be applied at any time. */
 	byte kind[2];
 	byte which[2];
 	byte at[2];
 	byte cut[2];
-	byte cancel;		/* of which version, and 1 */
+	byte cancel;		/* the version that its cancel compares + 1, or 0 for no cancel */
 };
 Primary p[EPOCHS+1];
 
@@ -147,30 +147,30 @@ Primary p[EPOCHS+1];
 #define SPLIT 2
 #define RECOVER 3
 
-/* --- what was said ---------------------------------------------------------------- */
+/* --- sent messages -------------------------------------------------------------- */
 
-byte offered[SEGMENTS];		/* how many appends of the segment were sent */
-byte content[SEGMENTS*OFFSETS];	/* the batch in each of them */
+byte offered[SEGMENTS];		/* the number of appends sent for the segment */
+byte content[SEGMENTS*OFFSETS];	/* the batch that each append carries */
 
-byte told[SEGMENTS];		/* the commit offset that its primary told followers */
+byte told[SEGMENTS];		/* the commit offset that the leader has sent to followers */
 #ifdef LEASES
-byte lease[EPOCHS+1];		/* stores whose grant to an epoch's primary still runs */
-byte holds[EPOCHS+1];		/* those of them that it knows of and counts on */
+byte lease[EPOCHS+1];		/* stores whose lease to the epoch's leader has not expired */
+byte holds[EPOCHS+1];		/* stores whose lease the leader considers valid */
 #endif
 
-/* --- what only the invariants look at ---------------------------------------------- */
+/* --- history variables, read by the invariants ---------------------------------- */
 
-byte answered[SEGMENTS];		/* the end of what was acknowledged in a segment */
-byte seen[SEGMENTS];		/* the end of what a reader was given */
-byte lost[SEGMENTS];		/* the stores that lost it */
-byte named[EPOCHS+1];		/* offsets of the range that an epoch acknowledged */
+byte answered[SEGMENTS];		/* the end of the acknowledged records of a segment */
+byte seen[SEGMENTS];		/* the end of the records returned to readers */
+byte lost[SEGMENTS];		/* the stores that lost their replica of the segment */
+byte named[EPOCHS+1];		/* bitmask of the range offsets that an epoch has acknowledged */
 
 byte crashes = CRASHES;
 byte losses = LOSSES;
 
-/* --- small words -------------------------------------------------------------------- */
+/* --- helper macros -------------------------------------------------------------- */
 
-#define RANGE(s) ((s) > parent)	/* 0: the range, 1: the child that is followed */
+#define RANGE(s) ((s) > parent)	/* 0: the original range, 1: the modelled child */
 #define BIT(x, i) (((x) >> (i)) & 1)
 #define MASK(n) ((1 << (n)) - 1)
 #define LEN(x) (((x) >= 4) -> 3 : (((x) >= 2) -> 2 : (x)))
@@ -188,10 +188,10 @@ byte losses = LOSSES;
 #define SAID(s, n) ((said[AT(0, s)] >= (n)) | (said[AT(1, s)] >= (n)) << 1 | (said[AT(2, s)] >= (n)) << 2 | (said[AT(3, s)] >= (n)) << 3)
 #endif
 
-/* The majority of the N that the segment was opened with. */
+/* A majority of the replica count N that the segment was opened with. */
 #define MAJORITY(s) (slots[s]/2 + 1)
 
-/* R3: appends and recovery count by the N of the segment, vacant slots included. */
+/* R3: the quorum for appends and recovery is based on the segment's N, including vacant slots. */
 #if defined(NO_R3_FIXED)
 #define QUORUM(s) (replicas/2 + 1)
 #elif defined(NO_R3_VACANT)
@@ -200,16 +200,18 @@ byte losses = LOSSES;
 #define QUORUM(s) MAJORITY(s)
 #endif
 
-/* A store speaks for a segment when it is one of its members, and still the same. */
+/* A store may respond for a segment if it is one of its replicas and has not lost its disk
+ * since. */
 #define SPEAKS(i, s) (BIT(members[s], i) && !BIT(gone[s], i))
 
-/* Records below n are on a majority, or were, before a minority lost its disks. */
+/* Record o is on stable storage on a majority, or was until a minority lost its disks. */
 #define DURABLE(s, o) (COUNT((HOLD(s, o) | lost[s]) & members[s]) >= MAJORITY(s))
 
 /* --- a store -------------------------------------------------------------------------- */
 
-/* Accept: the append at offset o of segment s arrives. R2: not below the promise, and
- * at the tail. (Its chain is not in the model: README.md.) */
+/* Accept: the store receives the append at offset o of segment s. R2: the epoch must not be
+ * below the promised epoch, and the append must start at the tail. Chain digests are not
+ * modelled; see README.md. */
 #ifdef NO_R2_PROMISE
 #define R2_PROMISE(i, s) true
 #else
@@ -233,11 +235,13 @@ byte losses = LOSSES;
 		if :: WRITING(s) -> said[AT(i, s)] = LEN(dur[AT(i, s)]) :: else fi \
 	:: else \
 	fi;
-/* Whether anybody still looks at the answers, or at the segment at all. */
+/* WRITING: the segment's writer still reads acknowledgements. MATTERS: the segment's replicas
+ * can still affect a later step. */
 #define WRITING(s) (p[writer[s]].phase != STOPPED)
 #define MATTERS(s) (end[s] == 0 || WRITING(s))
 
-/* An exact retransmission is answered again, but not below the promise: R2. */
+/* R2: an exact retransmission is acknowledged again, unless its epoch is below the promised
+ * epoch. */
 #ifdef NO_R2_AGAIN
 #define AGAIN(s) \
 	:: atomic { SPEAKS(i, s) && offered[s] >= LEN(dur[AT(i, s)]) && said[AT(i, s)] < LEN(dur[AT(i, s)]) -> \
@@ -246,7 +250,7 @@ byte losses = LOSSES;
 #define AGAIN(s)
 #endif
 
-/* Fence: R6. From here on the store takes nothing older. */
+/* Fence (R6): the store promises the new epoch and rejects older epochs from now on. */
 #ifdef NO_R6_CREATE
 #define R6_CREATE(i, s) (has[AT(i, s)] != 0)
 #else
@@ -257,8 +261,8 @@ byte losses = LOSSES;
 		R6_CREATE(i, p[e].seg) -> \
 		promise[i*2 + RANGE(p[e].seg)] = e }
 
-/* The answer to the fence: R6, it waits until the promise and everything accepted
- * before are durable, and includes them. */
+/* The response to a fence (R6) waits until the promise and all earlier appends are durable.
+ * The tail that it reports includes those appends. */
 #ifdef NO_R6_DURABLE
 #define R6_DURABLE(i, e, s) (promise[i*2 + RANGE(s)] == (e) && !UNSYNCED(i, s))
 #elif defined(NO_R6_CREATE)
@@ -267,8 +271,9 @@ byte losses = LOSSES;
 #else
 #define R6_DURABLE(i, e, s) (promise[i*2 + RANGE(s)] == (e) && kept[i*2 + RANGE(s)] == (e) && R6_TAIL(i, s))
 #endif
-/* R9: the store answers when its grants to the one that may serve by them have run
- * out: the writer of the open segment, not just whoever was granted before. */
+/* R9: the store responds only after its leases to the writer of the open segment have expired.
+ * That writer is the leader that may be serving reads, and it need not hold the previous
+ * grant. */
 #if !defined(LEASES) || defined(NO_R9_FENCE)
 #define R9_FENCE(i, e) true
 #elif defined(NO_R9_WRITER)
@@ -287,8 +292,8 @@ byte losses = LOSSES;
 		p[e].tails[i] = LEN(dur[AT(i, p[e].seg)]) + 1 }
 
 
-/* A store that answered is brought to the longest tail: R7. The bytes come from one
- * that has them; they are durable when the store says so. */
+/* R7: the longest tail is copied to a store that responded to the fence, from a store that has
+ * it. The records are durable before the store acknowledges the copy. */
 #define COPIED(e) \
 	:: atomic { p[e].phase == COPY && BIT(p[e].quorum, i) && !BIT(p[e].level, i) && SPEAKS(i, p[e].seg) && \
 		promise[i*2 + RANGE(p[e].seg)] == (e) && \
@@ -324,8 +329,9 @@ byte losses = LOSSES;
 #define BY_GRANT(STEP) STEP(2) STEP(3)
 #endif
 
-/* Read: a follower serves what it has on stable storage and knows to be committed.
- * R8: a commit offset names its segment; what is below the promise is ignored. */
+/* Read: a follower serves records that are on its stable storage and that it knows to be
+ * committed. R8: a commit offset applies to one segment, and is ignored if its epoch is below
+ * the promised epoch. */
 #ifdef READS
 #define SEALED(s) (end[s] > 0)
 #define COMMITTED(s, o) (SEALED(s) && (o) + 1 < end[s] || (o) < answered[s])
@@ -349,8 +355,8 @@ byte losses = LOSSES;
 #define READ(s, o)
 #endif
 
-/* A lease for the primary of epoch e, as far as this range goes. R9: after a promise
- * the range is an exception in what is renewed. */
+/* The store grants or renews a lease on this range for the leader of epoch e. R9: once it has
+ * promised a higher epoch, renewals exclude the range. */
 #ifdef LEASES
 #ifdef NO_R9_EXCEPTION
 #define R9_EXCEPTION(i, e) true
@@ -359,8 +365,8 @@ byte losses = LOSSES;
 #endif
 #define RENEW(e) \
 	:: atomic { p[e].phase == SERVE && R9_EXCEPTION(i, e) && !BIT(lease[e], i) -> lease[e] = lease[e] | (1 << i) }
-/* The holder counts from when it asked, the store from when it was asked: the holder's
- * time is over first. */
+/* The holder measures a lease from when it sent the request, and the store from when it
+ * received it, so the lease expires at the holder first. */
 #ifdef NO_R9_CLOCK
 #define R9_CLOCK(i, e) true
 #else
@@ -383,9 +389,9 @@ proctype Store(byte i) {
 	BY_APPEND(READ)
 	BY_HOLDER(LEASE_STEPS)
 	BY_APPEND(ACCEPT)
-	/* Sync: what was accepted is on stable storage, and answered to the writer. */
+	/* Sync: accepted records reach stable storage and are acknowledged to the writer. */
 	:: atomic { SOME(UNSYNCED) -> BY_SEGMENT(SYNC) }
-	/* Promises are durable by a write of their own. */
+	/* A promise becomes durable in a separate write. */
 	:: atomic { kept[i*2] != promise[i*2] || kept[i*2 + 1] != promise[i*2 + 1] ->
 		kept[i*2] = promise[i*2];
 		kept[i*2 + 1] = promise[i*2 + 1] }
@@ -396,7 +402,7 @@ proctype Store(byte i) {
 	od
 }
 
-/* --- a primary ---------------------------------------------------------------------------- */
+/* --- a leader ------------------------------------------------------------------- */
 
 #define ME p[e]
 
@@ -406,14 +412,14 @@ proctype Store(byte i) {
 #define APPENDS (ME.phase == SERVE)
 #endif
 
-/* Where only the last primary's records matter, the others' make no states. */
+/* With LATE only the last leader appends, which reduces the state space. */
 #ifdef LATE
 #define WRITES(e) ((e) == EPOCHS)
 #else
 #define WRITES(e) true
 #endif
 
-/* Tails that a fence got, as the recovery uses them. */
+/* Helpers for the tails in the fence responses, which recovery compares. */
 #define TAIL(i) (ME.tails[i] - 1)
 #define LONGER(a, b) ((a) > (b) -> (a) : (b))
 #define SHORTER(a, b) ((a) < (b) -> (a) : (b))
@@ -430,7 +436,8 @@ proctype Store(byte i) {
 #define FORGET_TAILS CLEAR_TAILS(e)
 #endif
 
-/* Recover: Qa stores have answered. Any of them, since answers may be lost. */
+/* Recover: a quorum has responded to the fence. It may be any quorum, because responses may be
+ * lost. */
 #define FROM2(a, b) \
 	:: atomic { ME.phase == FENCE && QUORUM(ME.seg) == 2 && ME.tails[a] && ME.tails[b] -> \
 		ME.tail = R7_LONGEST(TAIL(a), TAIL(b)); \
@@ -465,7 +472,7 @@ proctype Store(byte i) {
 		ME.kind[1] = what; ME.which[1] = ME.seg; ME.at[1] = version; ME.cut[1] = upto \
 	fi
 
-/* The proposal that a primary waits for. */
+/* The index of the leader's latest proposal, whose outcome it is waiting for. */
 #define LAST (ME.kind[1] != 0)
 
 #ifdef NO_R4_COMMIT
@@ -509,7 +516,7 @@ bit checked[EPOCHS+1];		/* a lease was checked before the read began */
 #else
 #define R9_COUNT CURRENT(holds[e])
 #endif
-/* Something was acknowledged that this primary does not see. */
+/* Another leader has acknowledged a record that this leader does not see. */
 #if SEGMENTS == 2
 #define BEHIND (ME.commit < answered[ME.seg] || ME.seg == 0 && answered[1] > 0)
 #else
@@ -517,7 +524,7 @@ bit checked[EPOCHS+1];		/* a lease was checked before the read began */
 #endif
 #endif
 
-/* What nobody looks at any more is made the same, so that it makes no states. */
+/* Reset variables that no later step reads, to reduce the state space. */
 #define TIDY(s) \
 	if \
 	:: !MATTERS(s) -> \
@@ -543,7 +550,7 @@ inline stop(x) {
 
 proctype Process(byte e) {
 	do
-	/* Append: offsets are given in order. */
+	/* Append: offsets are assigned in order. */
 	:: atomic { APPENDS && WRITES(e) && ME.next < OFFSETS && ME.batch <= BATCHES ->
 		assert(I2 || writer[ME.seg] == e);
 		assert(I2 || offered[ME.seg] == ME.next);
@@ -552,11 +559,12 @@ proctype Process(byte e) {
 		ME.next++;
 		offered[ME.seg] = ME.next }
 #ifdef NO_R1_STOP
-	/* A local write fails, and the primary goes on with the next record. */
+	/* A local write fails, and the leader continues with the next record. */
 	:: atomic { ME.phase == SERVE && ME.next > ME.commit && ME.next > LEN(has[AT(ME.place, ME.seg)]) ->
 		ME.next-- }
 #endif
-	/* Commit: Qa stores have answered a tail; the record is acknowledged. */
+	/* Commit: a quorum has acknowledged the record, so the leader acknowledges it to the
+	 * client. */
 	:: atomic { APPENDS && ME.commit < ME.next &&
 		COUNT(SAID(ME.seg, ME.commit + 1) & members[ME.seg]) >= QUORUM(ME.seg) ->
 		assert(I1 || DURABLE(ME.seg, ME.commit));
@@ -574,10 +582,11 @@ proctype Process(byte e) {
 		assert(reached || !(REACHED)) }
 
 #ifdef LEASES
-	/* A renewal is answered; the holder's time runs out. */
+	/* The leader receives a lease renewal, or a lease expires by the leader's clock. */
 	BY_STORE(RENEWED)
 	BY_STORE(OVER)
-	/* R9: a read that must be current. Qa stores of the open segment have granted. */
+	/* R9: a linearizable read, which needs leases from a quorum of the open segment's
+	 * replicas. */
 	:: atomic { R9_FROZEN && R9_COUNT && BEHIND -> assert(I5 || !BEHIND) }
 #ifdef NO_R9_ORDER
 	:: atomic { R9_FROZEN && CURRENT(holds[e]) && !checked[e] -> checked[e] = 1 }
@@ -585,7 +594,8 @@ proctype Process(byte e) {
 #endif
 
 #ifdef NO_R9_LOCK
-	/* Another process of its store voids the leases of one that still runs. */
+	/* A new process on the leader's store voids the leases while the old process is still
+	 * running. */
 	:: atomic { ME.phase == SERVE && e == 1 && lease[1] != 0 -> lease[1] = 0 }
 #endif
 
@@ -602,21 +612,21 @@ proctype Process(byte e) {
 #endif
 		}
 #endif
-	/* R4: the outcome is read linearizably. The segment was sealed: go on in its
-	 * successor, with the uncommitted batches first. */
+	/* R4: the leader reads the outcome linearizably. The segment was sealed, so it continues
+	 * in the next segment, starting with the uncommitted batches. */
 	:: atomic { ME.phase == FROZEN && epoch == e && open != ME.seg && open < SEGMENTS ->
 		serve();
 #ifndef NO_R4_ORDER
 		ME.batch = ME.acked + 1
 #endif
 		}
-	/* The range has another primary, or other ranges continue it. */
+	/* The range has a new leader, or was replaced by its child ranges. */
 	:: atomic { ME.phase == FROZEN && (epoch != e || open == SEGMENTS) -> stop(e) }
-	/* R4: a cancel was committed, so the proposal can no longer be. */
+	/* R4: a cancel was committed, so the proposal can no longer be applied. */
 	:: atomic { ME.phase == FROZEN && epoch == e && open == ME.seg && version > ME.at[LAST] ->
 		ME.phase = SERVE }
 #ifdef NO_R4_UNKNOWN
-	/* The answer is missing, and the segment is still open. */
+	/* The proposal has timed out, and the segment is still open. */
 	:: atomic { ME.phase == FROZEN && epoch == e && open == ME.seg -> ME.phase = SERVE }
 #endif
 #if CANCELS > 0
@@ -624,7 +634,7 @@ proctype Process(byte e) {
 #endif
 #endif
 
-	/* R7: the longest tail among Qa. */
+	/* R7: adopt the longest tail in a quorum. */
 #ifdef NO_R7_QUORUM
 	FROM1(0) FROM1(1) FROM1(2)
 #endif
@@ -635,22 +645,23 @@ proctype Process(byte e) {
 #if STORES > 3
 	FROM2(0, 3) FROM2(1, 3) FROM2(2, 3)
 #endif
-	/* R7: Qa hold it: propose the seal. */
+	/* R7: once a quorum has that tail, propose the seal. */
 	:: atomic { ME.phase == COPY && R7_COPY && ME.kind[RETRIES] == 0 ->
 		PROPOSE(RECOVER, ME.tail);
 		ME.phase = SEALING }
 #ifdef NO_R7_WAIT
-	/* Serve what was recovered before the seal is known to be committed. */
+	/* Serve the recovered records before the seal is known to be committed. */
 	:: atomic { ME.phase == SEALING && seen[ME.seg] < ME.tail && end[ME.seg] == 0 -> seen[ME.seg] = ME.tail }
 #endif
 #if RETRIES > 0
-	/* R7: an outcome is missing, or a store that was asked: begin again. */
+	/* R7: the seal's outcome is unknown, or a store has stopped responding, so restart
+	 * recovery. */
 	:: atomic { (ME.phase == COPY || ME.phase == SEALING) && ME.retried < RETRIES ->
 		ME.retried++;
 		ME.quorum = 0; ME.level = 0; ME.tail = 0;
 		ME.phase = FENCE }
 #endif
-	/* R7: the seal is known to be committed, whichever end it has. */
+	/* R7: the seal is known to be committed, possibly with the end from an earlier attempt. */
 	:: atomic { ME.phase == SEALING && epoch == e && open != ME.seg && open < SEGMENTS ->
 #ifdef NO_R7_SEALED
 		assert(I16 || ME.tail == end[ME.seg] - 1);
@@ -685,7 +696,7 @@ inline opens(who) {
 #else
 		slots[open] = 3;
 #if STORES > 3
-		members[open] = 11	/* another set: stores 0, 1 and 3 */
+		members[open] = 11	/* a different replica set: stores 0, 1 and 3 */
 #else
 		members[open] = MASK(3)
 #endif
@@ -720,19 +731,20 @@ inline opens(who) {
 #define ALL_HELD(s, n) (HELD(s, n, 0) && HELD(s, n, 1) && HELD(s, n, 2))
 #endif
 
-/* I4: the end is at or above what was acknowledged; I5: and what was read. I1: what
- * it makes committed is on a majority. */
+/* The sealed end covers all acknowledged records (I4) and all records that were read (I5).
+ * Every record that the seal commits is on a majority (I1). */
 #define SEAL(n) \
 	assert(I4 || answered[open] <= (n)); \
 	assert(I5 || seen[open] <= (n)); \
 	assert(I1 || ALL_HELD(open, n)); \
 	end[open] = (n) + 1
 
-/* A command that is applied now. When the segment is not compared, the end is below
- * the base of a later one: its first offset. */
+/* The end at which a command seals the open segment. Without the segment comparison, a stale
+ * command may seal a later segment. Its end is then not above that segment's base, so the
+ * segment is sealed empty. */
 #define CUT(e, k) (open == p[e].which[k] -> p[e].cut[k] : 0)
 #ifdef NO_S1_ATOMIC
-/* The children are there before the parent is sealed. */
+/* The children are created before the parent is sealed. */
 #define PARENT_SEALED(n)
 #else
 #define PARENT_SEALED(n) SEAL(n);
@@ -743,8 +755,8 @@ inline opens(who) {
 		SEAL(CUT(e, k)); \
 		opens(e); \
 		BY_SEGMENT(TIDY) }
-/* S1: one command seals the parent and opens what continues it. Of the children the
- * model follows one; its epoch is above the parent's. */
+/* S1: one command seals the parent and opens its children. The model follows one child, whose
+ * epoch is above the parent's. */
 #define APPLY_SPLIT(e, k) \
 	:: atomic { p[e].kind[k] == SPLIT && open + 1 < SEGMENTS && epoch < EPOCHS && \
 		R4_EPOCH(e) && R4_SEGMENT(e, k) && R4_VERSION(e, k) -> \
@@ -758,7 +770,7 @@ inline opens(who) {
 		base[open] = 0; \
 		BY_SEGMENT(TIDY) }
 
-/* R4: a cancel compares the epoch and raises the version. */
+/* R4: a cancel compares the epoch and increments the version. */
 #ifdef NO_R4_CANCEL_EPOCH
 #define R4_CANCEL_EPOCH(e) true
 #else
@@ -772,8 +784,8 @@ inline opens(who) {
 
 proctype Catalog() {
 	do
-	/* R1: a grant, whenever the control plane thinks so. The second store stands for
-	 * the third as well. */
+	/* R1: the control plane may grant leadership at any time. By symmetry, a grant to the
+	 * second store also covers the third. */
 	:: atomic { epoch < EPOCHS && open < SEGMENTS -> epoch++; grant(epoch, 0) }
 	:: atomic { epoch < EPOCHS && open < SEGMENTS -> epoch++; grant(epoch, 1) }
 #if EPOCHS > 2
@@ -795,13 +807,13 @@ proctype Catalog() {
 	od
 }
 
-/* --- what goes wrong ------------------------------------------------------------------------ */
+/* --- faults --------------------------------------------------------------------- */
 
 inline kill(e, i) {
 	if
 	:: p[e].phase != NONE && p[e].phase != STOPPED && p[e].place == i ->
 #ifdef NO_R1_INCARNATION
-		/* The process goes on with what its disk has. */
+		/* The restarted process resumes leading from the state on its disk. */
 		if
 		:: p[e].phase == SERVE || p[e].phase == FROZEN ->
 			p[e].next = LEN(has[AT(i, p[e].seg)]);
@@ -839,15 +851,16 @@ inline kill_all(i) {
 #define DIRTY(x) (promise[(x)*2] != kept[(x)*2] || promise[(x)*2 + 1] != kept[(x)*2 + 1] UNSAVED(x, 0) UNSAVED(x, 1) UNSAVED(x, 2))
 #endif
 
-/* R9: a store that starts does not know what it granted, and answers no fence until
- * all that it may have granted has run out: as if it knew. */
+/* R9: a restarted store has forgotten its leases, so it responds to no fence until any lease
+ * that it may have granted has expired. The model gets the same effect by keeping the leases
+ * across a crash. */
 #ifdef NO_R9_START
 #define R9_START(i) lease[1] = lease[1] & ~(1 << i);
 #else
 #define R9_START(i)
 #endif
 
-/* A process crashes and is started again: what was not durable is lost. */
+/* A process crashes and restarts, losing all state that was not durable. */
 #define CRASH(x) \
 	:: atomic { crashes > 0 && (RUNS(x, 1) || RUNS(x, 2) || RUNS(x, 3) || DIRTY(x)) -> \
 		crashes--; i = x; \
@@ -857,8 +870,8 @@ inline kill_all(i) {
 		kill_all(i); \
 		i = 0 }
 
-/* A disk is lost. C1: its store comes back as another, which is no member of what was
- * opened before. R6: one that finds its segment damaged does not vouch for it. */
+/* A disk is lost. C1: the store returns with a new identity, and is not a replica of any
+ * segment opened earlier. R6: a store with a damaged replica does not count towards a quorum. */
 #if defined(NO_C1)
 #define LOSE(s) has[AT(i, s)] = 0; dur[AT(i, s)] = 0; lost[s] = lost[s] | (1 << i);
 #define EMPTY promise[i*2] = 0; promise[i*2 + 1] = 0; kept[i*2] = 0; kept[i*2 + 1] = 0;
@@ -880,8 +893,8 @@ inline kill_all(i) {
 		i = 0 }
 
 #ifdef NO_R10_SEALED
-/* A store that lost its disk is made a member of the open segment again, with what
- * another one has. */
+/* A store that lost its disk rejoins the open segment's replica set, with a copy of another
+ * replica. */
 #define HEAL(x, y) \
 	:: atomic { open < SEGMENTS && BIT(gone[open], x) && SPEAKS(y, open) -> \
 		gone[open] = gone[open] & ~(1 << (x)); \

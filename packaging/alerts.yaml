@@ -5,7 +5,7 @@ groups:
       - alert: QuireIsDown
         expr: up{job="quire"} == 0
         for: 1m
-        annotations: {summary: "{{ $labels.instance }} does not respond"}
+        annotations: {summary: "{{ $labels.instance }} is not responding"}
       - alert: QuireDiskFillsUp
         expr: quire_disk_free_bytes < 10e9
         for: 5m
@@ -13,11 +13,11 @@ groups:
       - alert: QuireRefusesAppends
         expr: rate(quire_produce_errors_total[5m]) > 0
         for: 5m
-        annotations: {summary: "Producers at {{ $labels.instance }} get errors: see `quire cluster status`"}
+        annotations: {summary: "Produce requests to {{ $labels.instance }} are failing: see `quire cluster status`"}
       - alert: QuireDiskIsSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(quire_commit_round_seconds_bucket[5m]))) > 0.25
         for: 10m
-        annotations: {summary: "Writes at {{ $labels.instance }} wait for the disk"}
+        annotations: {summary: "Disk writes on {{ $labels.instance }} are slow"}
       - alert: QuireDataIsDamaged
         expr: increase(quire_scrub_damage_total[1d]) > 0
         annotations: {summary: "{{ $labels.instance }} has found damaged data. A cluster repairs it from the other replicas; stop a single broker and run `quire doctor`"}
@@ -28,11 +28,11 @@ groups:
       - alert: QuireGroupFallsBehind
         expr: quire_group_lag_records > 10000 and delta(quire_group_lag_records[15m]) > 0
         for: 15m
-        annotations: {summary: "Group {{ $labels.group }} of {{ $labels.topic }} does not keep up: see `quire why`"}
+        annotations: {summary: "Group {{ $labels.group }} of {{ $labels.topic }} is falling behind: see `quire why`"}
       - alert: QuireQueueFallsBehind
         expr: quire_queue_unsettled_records > 10000 and delta(quire_queue_unsettled_records[15m]) > 0
         for: 15m
-        annotations: {summary: "Queue {{ $labels.queue }} of {{ $labels.topic }} does not keep up: see `quire why`"}
+        annotations: {summary: "Queue {{ $labels.queue }} of {{ $labels.topic }} has a growing backlog: see `quire why`"}
       - alert: QuireHasDeadLetters
         expr: quire_queue_dead_letters > 0
         annotations: {summary: "Queue {{ $labels.queue }} of {{ $labels.topic }} has dead letters: see `quire queue dead list`"}
@@ -45,11 +45,11 @@ groups:
         annotations: {summary: "{{ $labels.instance }} accepts remote clients without authentication: remove --insecure"}
       - alert: QuireHasTwoClusters
         expr: increase(quire_peer_foreign_cluster_total[5m]) > 0
-        annotations: {summary: "{{ $labels.instance }} meets a node of another cluster at a peer address: see its log"}
+        annotations: {summary: "{{ $labels.instance }} found a node of another cluster at a peer address: see its log"}
       - alert: QuireVnodeIsTooLarge
         expr: quire_vnode_snapshot_bytes >= quire_vnode_snapshot_limit_bytes / 2
         for: 15m
-        annotations: {summary: "A vnode is at half of the size above which no node can join: see `quire cluster status`"}
+        annotations: {summary: "A vnode's snapshot has reached half of its size limit; above the limit, no node can join: see `quire cluster status`"}
       - alert: QuireDropsMessageIDs
         expr: increase(quire_limit_hits_total{limit="message_ids"}[5m]) > 0
-        annotations: {summary: "A range gets more message IDs than it can keep for its duplicate window, so late retries are applied twice. Split the topic or shorten its duplicate-window."}
+        annotations: {summary: "A range receives more message IDs than it can keep for its duplicate window, so late retries are applied twice. Split the topic or shorten its duplicate-window."}

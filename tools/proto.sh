@@ -1,13 +1,13 @@
 #!/bin/sh
-# What is done with the protobuf messages under proto/, with the tools pinned
+# Checks and compiles the protobuf definitions under proto/, with the tools pinned
 # in tools/go.mod:
 #
-#   tools/proto.sh lint      style of the messages
-#   tools/proto.sh breaking  compatibility with proto/baseline.binpb
+#   tools/proto.sh lint      check the style of the definitions
+#   tools/proto.sh breaking  check compatibility with proto/baseline.binpb
 #   tools/proto.sh generate  write the Go code
-#   tools/proto.sh fresh     fail if the committed Go code is not what generate writes
-#   tools/proto.sh check     lint, breaking and fresh
-#   tools/proto.sh baseline  make the present messages the baseline, at a release
+#   tools/proto.sh fresh     fail if the committed Go code is out of date
+#   tools/proto.sh check     run lint, breaking and fresh
+#   tools/proto.sh baseline  save the current definitions as the baseline, for a release
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -17,8 +17,8 @@ fresh() {
 	out=$(mktemp -d)
 	trap 'rm -rf "$out"' EXIT
 	buf generate -o "$out"
-	# Generated files that are missing, differ, or are left over from a
-	# message that is gone.
+	# Fail on generated files that are missing, differ, or are left over
+	# from a deleted definition.
 	(cd "$out" && find . -name '*.pb.go') | sort >"$out/new"
 	find . -name '*.pb.go' -not -path './.git/*' | sort >"$out/old"
 	diff -u "$out/old" "$out/new" >&2 || stale

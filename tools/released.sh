@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Writes a small data directory with a released build, for the test that later builds open it:
+# Writes a small data directory with a released build, to test that later builds can open it:
 #
 #   tools/released.sh COMMIT          writes testdata/released/COMMIT.tar.gz
 #   tools/released.sh COMMIT formats  writes testdata/formats/COMMIT.tar.gz, for a format between releases
@@ -7,7 +7,7 @@
 # A release with a Redis server also gets Redis data, Durable Streams, tenants, identities and idempotent writes, and
 # writes a backup to internal/cli/backup/testdata/released/COMMIT. No token is kept.
 #
-# The broker is killed while it has all that it was told, as after a crash.
+# The broker is killed after it has acknowledged every write, so the directory needs crash recovery.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 commit=$(git rev-parse --short "$1")
@@ -123,7 +123,7 @@ write_servers() {
 	q queue reject mails sender "$(grep -o '"receipt":"[^"]*"' "$dir/second" | cut -d'"' -f4)"
 	until q queue dead list mails sender | grep -q .; do sleep 0.1; done
 } >"$dir/answers"
-# What its clients keep, a line each: the cursor behind ten orders and the version of an account.
+# Save the tokens that clients would hold, one per line: the cursor after ten orders and the version of an account.
 {
 	q consume orders --max 10 --json | grep -o '"cursor":"[^"]*"' | cut -d'"' -f4
 	q produce accounts --key ada --value opened --if-absent --json | grep -o '"version":"[^"]*"' | cut -d'"' -f4

@@ -95,7 +95,7 @@ func (c *client) discover(ctx context.Context) (string, error) {
 		return "", err
 	}
 	if doc.Issuer != c.issuer {
-		return "", fmt.Errorf("oidc-issuer is %q, but the provider calls itself %.200q", c.issuer, doc.Issuer)
+		return "", fmt.Errorf("oidc-issuer is %q, but the provider reports issuer %.200q", c.issuer, doc.Issuer)
 	}
 	if doc.KeysURL == "" {
 		return "", errors.New("the discovery document has no jwks_uri")

@@ -69,7 +69,7 @@ func (s *OpenSegment) follows(due OpenSegment, anyChain bool) error {
 	case s.ID < due.ID || s.Epoch < due.Epoch || s.Epoch < 1:
 		return fmt.Errorf("segment %v has epoch %d, expected an ID of at least %v and an epoch of at least %d", s.ID, s.Epoch, due.ID, due.Epoch)
 	case s.Base != due.Base || s.UserBefore != due.UserBefore:
-		return fmt.Errorf("segment %v starts at offset %d after %d user records, expected offset %d after %d",
+		return fmt.Errorf("segment %v has base offset %d and preceding record count %d, expected %d and %d",
 			s.ID, s.Base, s.UserBefore, due.Base, due.UserBefore)
 	case s.Chain != due.Chain && !anyChain:
 		return fmt.Errorf("segment %v has chain hash %016x, expected %016x", s.ID, s.Chain, due.Chain)
