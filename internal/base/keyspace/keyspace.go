@@ -47,7 +47,7 @@ func (b KeyRange) With(p ident.Position) KeyRange {
 	return KeyRange{min(b.First, p), max(b.Last, p)}
 }
 
-// Without returns the pieces of b on either side of part, which must lie within b.
+// Without returns the key ranges that remain when a subrange is removed from b. The subrange must lie within b.
 func (b KeyRange) Without(part KeyRange) []KeyRange {
 	var rest []KeyRange
 	if b.First < part.First {

@@ -19,7 +19,8 @@ const (
 	maxConnections = 22_500
 )
 
-// Servers lists the optional servers that a broker runs. The others get no share.
+// Servers lists the optional servers that a broker runs. A server that is not running gets no share of the
+// budget.
 type Servers struct{ HTTP, Redis bool }
 
 // Minimum returns the smallest budget in which each server can still process its largest request.
@@ -49,8 +50,9 @@ type Shares struct {
 	// RedisStreams is for the state of loaded Redis streams.
 	RedisStreams int64
 
-	// WriteQueue, Waiting and PeerQueue limit the batches that are queued for the disk, for an open segment and for
-	// one other node. Those batches belong to requests in flight, so these limits are not shares of their own.
+	// WriteQueue, Waiting and PeerQueue limit the bytes of queued batches: those waiting to be written to disk,
+	// those waiting for a range to open its next segment, and those waiting to be sent to one other node. Such
+	// batches are already charged to their requests, so these limits take no extra share of the budget.
 	WriteQueue, Waiting, PeerQueue int64
 }
 
@@ -75,7 +77,8 @@ func divide(total int64, servers Servers) Shares {
 		sum += n
 		return n
 	}
-	// A server's lower bound fits its largest request. More than an upper bound would not make the broker faster.
+	// Each server's share is at least large enough for its largest request. Shares are capped where more memory
+	// would not make the broker faster.
 	s := Shares{
 		Total:           total,
 		Values:          share(8, 0, math.MaxInt64),

@@ -40,7 +40,8 @@ const (
 // changeTimeout limits a split, merge or leadership transfer.
 const changeTimeout = 10 * time.Second
 
-// level is the feature level from which the catalog records which splits were made for load.
+// level is the cluster feature level at which the catalog starts to record which splits were caused by write
+// load.
 const level = 2
 
 // Config configures a Balancer.
@@ -177,7 +178,7 @@ func (b *Balancer) measure() (list []ledRange) {
 				busy = busy || !watched || l.load.Rate > 0
 				list = append(list, l)
 			} else if watched {
-				seen[r.ID()] = last // a remote neighbour, which merge samples
+				seen[r.ID()] = last // a neighbouring range led by another node; merge measures its load
 			}
 			before = r
 		}

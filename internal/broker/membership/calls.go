@@ -53,7 +53,7 @@ func Marshal(m wire.Message) ([]byte, error) {
 	return b, err
 }
 
-// notify sends a one-way message on the small lane. It may be lost.
+// notify sends a one-way message on the connection for small messages. It may be lost.
 func (c *Cluster) notify(to ident.StoreID, t peer.Type, m wire.Message) {
 	if body, err := Marshal(m); err == nil {
 		c.Send(to, peer.Small, peer.Message{Type: t, Body: body})

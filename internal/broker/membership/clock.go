@@ -23,8 +23,8 @@ type Clock struct {
 	base    time.Time
 	elapsed func() time.Duration
 
-	// ahead is the correction subtracted from the wall clock, in microseconds: its lead over the cluster's
-	// median beyond maxAhead.
+	// ahead is the correction, in microseconds, that is subtracted from the wall clock. If the local clock runs
+	// more than maxAhead ahead of the cluster's median clock, it is the excess. Otherwise it is zero.
 	ahead atomic.Int64
 
 	mu        sync.Mutex
@@ -32,7 +32,8 @@ type Clock struct {
 	others    map[ident.StoreID]otherClock
 }
 
-// otherClock is the latest sample of another node's clock. by is its lead over the local clock in microseconds.
+// otherClock is the latest sample of another node's clock. The field by holds how far that clock is ahead of
+// the local one, in microseconds.
 type otherClock struct {
 	by    int64
 	heard time.Duration // when the sample was received, on Clock.elapsed

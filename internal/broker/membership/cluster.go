@@ -46,8 +46,9 @@ type Config struct {
 	Secret []byte
 	// Secure requires TLS on all connections between brokers.
 	Secure bool
-	// Join lists peer addresses by which a node with an empty store joins its cluster. The list may include the node
-	// itself. If there is no cluster, the first node of the list founds one, as does a node without a list.
+	// Join lists the peer addresses that a node with an empty store contacts to join its cluster. The list may
+	// include the node itself. If no cluster exists yet, the first node in the list founds one. A node with an
+	// empty list founds its own cluster.
 	Join []string
 	// FoundWith is how many nodes of Join must be empty before the first one founds a cluster. Default: all.
 	FoundWith int
@@ -109,11 +110,12 @@ type Cluster struct {
 	progress  writeProgress
 	leavers   leavers
 	sightings sightings
-	// inviting has the stores at whose addresses an invitation is in flight.
+	// inviting holds the store IDs of the members for which an invitation is in flight. An invitation asks an
+	// empty node found at a member's address to join the cluster.
 	inviting   sync.Map
 	cofounders atomic.Pointer[[]string]
-	// began is the node's start time. locked is the time, relative to began, of the first rejection because
-	// another process uses its data directory, or 0.
+	// began is the node's start time. locked records when a peer first rejected this node because another
+	// process was using its data directory. It is relative to began, and 0 if that has not happened.
 	began  time.Time
 	locked atomic.Int64
 }
@@ -303,8 +305,9 @@ func (c *Cluster) tryJoin(ctx context.Context) error {
 	return nil
 }
 
-// join asks the nodes of the join list and of the last invitation to add this one, and waits for the catalog. It returns
-// the most informative of their errors: one node with a wrong secret must not stop a node that the others accept.
+// join asks to be added to the cluster, and waits for the catalog. It contacts the nodes in the join list and
+// in the last invitation. If they all fail, it returns the most informative error, so that one node with a
+// wrong secret does not stop a node that the others would accept.
 func (c *Cluster) join(ctx context.Context) error {
 	last := error(status.New(status.Unavailable, "this node is not in a cluster and has no address to join"))
 	var fromMember, fromEmpty, wrongSecret error
@@ -422,7 +425,8 @@ func (c *Cluster) maintain() {
 	}
 }
 
-// noteWritten records the stores' write progress in the catalog.
+// noteWritten records in the catalog how many group commits each store has completed, so that a data directory
+// rolled back to an older copy can be detected.
 func (c *Cluster) noteWritten() {
 	c.progress.observe(c.Owner.Store, c.Owner.Process, c.Store.Written())
 	if news := c.progress.unrecorded(c.Nodes()); len(news) > 0 {

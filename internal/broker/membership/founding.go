@@ -27,7 +27,8 @@ const DefaultFoundAfter = 3 * time.Second
 // probeTimeout is how long a node of the join list has to report whether it is empty.
 const probeTimeout = 2 * time.Second
 
-// errClusterExists ends a node that must not found a cluster and has no address by which to join one.
+// errClusterExists stops a node that has detected an existing cluster but has no address at which to join it.
+// Such a node must not found a second cluster.
 var errClusterExists = errors.New("this data directory is empty, but a cluster already exists")
 
 // hasCatalog reports whether this store has founded or joined a cluster, or was restored.
@@ -36,13 +37,15 @@ func (c *Cluster) hasCatalog() bool { return len(c.control.Root().Membership().M
 // empty reports whether this node neither has a catalog nor is about to receive one.
 func (c *Cluster) empty() bool { return c.id.Load().IsZero() && !c.hasCatalog() }
 
-// foundsAlone reports whether the configuration names no other node. A single address that merely leads to this node
-// does not count: it may be a load balancer that leads to a member of the cluster next time.
+// foundsAlone reports whether the configuration names no other node. It is false for a different address that
+// happens to reach this node, because that may be a load balancer, which could reach a member of an existing
+// cluster next time.
 func (cfg *Config) foundsAlone() bool {
 	return len(cfg.Join) == 0 || len(cfg.Join) == 1 && (cfg.Join[0] == cfg.Peer || cfg.Join[0] == cfg.Listener.Addr().String())
 }
 
-// joinOrFound gets an empty node a catalog, or returns why it has none yet.
+// joinOrFound tries to join an existing cluster, and founds a new one if there is none and this node is allowed
+// to. An error explains why the node is not in a cluster yet.
 func (c *Cluster) joinOrFound(ctx context.Context) error {
 	joinErr := c.join(ctx)
 	if joinErr == nil || c.hasCatalog() {

@@ -12,9 +12,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// invite sends the cluster's nodes to the empty node that was found at the address of a member, so that it can join
-// without a join list. At most one invitation per member is in flight. Older versions reject the connection while they
-// are in no cluster, and so never receive the message.
+// invite sends the list of cluster members to an empty node that was found at a member's address, so that the
+// node can join without a join list. At most one invitation per member is in flight. Older versions reject the
+// connection while they are not in a cluster, and so never receive the message.
 func (c *Cluster) invite(member ident.StoreID) {
 	if _, inFlight := c.inviting.LoadOrStore(member, true); inFlight {
 		return
@@ -45,8 +45,9 @@ func (c *Cluster) roster() *peerpb.JoinResponse {
 	return res
 }
 
-// acceptInvitation remembers where this node can join. It accepts only if a member has this node's name: a node with
-// another name may be meant for a different cluster.
+// acceptInvitation stores the peer addresses from an invitation, at which this node can join the cluster. It
+// accepts the invitation only if a member has this node's name, because a node with another name may be meant
+// for a different cluster.
 func (c *Cluster) acceptInvitation(body []byte) (wire.Message, error) {
 	var roster peerpb.JoinResponse
 	if err := roster.UnmarshalVT(body); err != nil {

@@ -21,7 +21,8 @@ type leavers struct {
 }
 
 // connected reports whether to stay connected to n, because it is a member or was recently removed after
-// draining. It also updates the tracking of n.
+// draining. It also records whether n is draining, and starts the disconnect deadline once a draining node is
+// removed.
 func (l *leavers) connected(n *catalog.Node) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -10,9 +10,11 @@ import (
 )
 
 // Place chooses the replica slots of a range's next segment, starting with the writer's store. It returns nil
-// if there is only one replica. Successive segments of a log are spread over the nodes. Segments of a compacted
-// topic are placed by from, the start of the range's keys, so that they stay on the nodes that already index
-// those keys.
+// if there is only one replica.
+//
+// Successive segments of a log are spread over the nodes. For a compacted topic, placement depends on the
+// range's first key position (the from argument) instead, so that its segments stay on the nodes that already
+// index those keys.
 func (m *Members) Place(nodes []*catalog.Node, t *catalog.Topic, id ident.RangeID, version uint64, from ident.Position, writer ident.StoreID) []ident.StoreID {
 	l := planner.LayoutOf(t.Settings, max(planner.Remaining(nodes), 1))
 	if l.Slots == 1 {
@@ -25,8 +27,9 @@ func (m *Members) Place(nodes []*catalog.Node, t *catalog.Topic, id ident.RangeI
 	return planner.Place(nodes, m.Alive, l, key, writer)
 }
 
-// FirstOwner returns the process that leads a topic created on this node: self, unless this node is being drained and
-// must not get anything new. key spreads such topics over the other nodes.
+// FirstOwner returns the initial leader of a topic created on this node. That is the local process, unless this
+// node is being drained and must not take on new ranges. In that case another node is chosen by hashing the key
+// argument, which spreads such topics over the cluster.
 func (m *Members) FirstOwner(nodes []*catalog.Node, self catalog.Owner, key uint64) catalog.Owner {
 	if !drained(nodes, []ident.StoreID{self.Store}) {
 		return self

@@ -8,22 +8,25 @@ import (
 )
 
 const (
-	// convincingDials is how many unauthenticated dials for another store prove that a cluster exists. One can come
-	// from a joining node that was stopped in the middle of its handshake.
+	// convincingDials is the number of unauthenticated connections from nodes looking for a cluster member that
+	// an empty node accepts as proof that a cluster exists. One is not enough: it could come from a joining
+	// node that was stopped in the middle of its handshake.
 	convincingDials = 3
 	// invitationTimeout is how long a node without join addresses waits for an invitation from the cluster that dials
 	// it. Nodes before feature level 4 send none.
 	invitationTimeout = 5 * time.Second
 )
 
-// sightings is the evidence that an empty node has of an existing cluster. Once there is enough, the process never
-// founds a cluster, even if the other nodes become unreachable.
+// sightings holds the evidence that an empty node has seen of an existing cluster. Once the evidence is
+// conclusive, the process never founds a cluster, even if the other nodes become unreachable.
 type sightings struct {
 	mu sync.Mutex
-	// last is when the node started or was last dialed for another store, and dials counts those dials.
+	// dials counts the connections from nodes that expected to find a cluster member at this address. last is
+	// the time of the latest one, or the node's start time.
 	last  time.Time
 	dials int
-	// since is when the cluster was first seen, zero if there is none, and by is the address of one of its nodes.
+	// since is when the cluster was first seen, or zero if none has been. The field by holds the address of one
+	// of its nodes.
 	since time.Time
 	by    string
 	// invited has the peer addresses from the last invitation.

@@ -88,7 +88,8 @@ func (r *Repairer) liveReplicas(nodes []*catalog.Node, replicas []ident.StoreID)
 	return n
 }
 
-// lazyInventory returns a Holds that queries the nodes on its first call.
+// lazyInventory returns a function that reports whether a store has a complete replica of a segment. The nodes
+// are queried only when that function is first called.
 func (r *Repairer) lazyInventory(ctx context.Context, nodes []*catalog.Node) Holds {
 	var holds Holds
 	return func(s ident.StoreID, id ident.SegmentID) bool {

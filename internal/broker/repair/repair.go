@@ -34,7 +34,7 @@ type Config struct {
 	Control *controlplane.Control
 	Members Members
 	Propose func(context.Context, catalog.Command) (catalog.Result, error)
-	// Ask calls EncodeMissing on another node.
+	// Ask requests the list of segments that another node is missing. That node responds with EncodeMissing.
 	Ask func(context.Context, ident.StoreID) ([]byte, error)
 	// Forget detaches a segment from its range's replication.
 	Forget func(ident.SegmentID)
@@ -61,13 +61,14 @@ type Repairer struct {
 	// missing holds the copy schedule of each missing segment.
 	missing map[ident.SegmentID]missingSegment
 	bytes   uint64 // total size of the missing segments
-	// whole caches the range versions that had no missing segments. It is reset when the store's damage count
-	// no longer equals damages.
+	// whole caches the versions of ranges for which this store was missing no segments. damages is the store's
+	// count of detected corruptions when the cache was filled. The cache is cleared when that count changes.
 	whole   map[*catalog.Range]bool
 	damages uint64
 
-	// assigned caches the range versions whose replica sets need no change, with the plan that they were
-	// checked against. It is valid for the membership generation in generation. Only Run uses these fields.
+	// assigned caches the versions of ranges whose replica sets need no change, each with the placement inputs
+	// that it was checked against. generation is the value of Members.Generation for which the cache is valid.
+	// Only Run uses these fields.
 	assigned   map[*catalog.Range]plan
 	generation uint64
 }

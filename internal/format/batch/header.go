@@ -86,7 +86,8 @@ type Header struct {
 // End returns the offset after the last record. It is meaningless for a sparse batch.
 func (h *Header) End() ident.Offset { return h.Base + ident.Offset(h.Count) }
 
-// Hidden returns the number of internal records in the range before offset at, which must be in this batch.
+// Hidden returns the number of internal records in the range before the given offset, which must be in this
+// batch.
 func (h *Header) Hidden(at ident.Offset) uint64 {
 	if h.Kind == Data {
 		return uint64(h.Base) - h.UserBefore

@@ -21,9 +21,10 @@ type Picked struct {
 // Budget limits the records and bytes that Pick may copy.
 type Budget struct{ Records, Bytes int }
 
-// Pick distributes records [skip, skip+take) of b among the batches in into. For each record, to returns an
-// index in into, or -1 to omit the record. Pick stops after budget.Records records have been copied, or before
-// a record that would exceed budget.Bytes. It returns the number of records consumed, including omitted ones.
+// Pick copies selected records of batch b into one or more output batches. It considers the records with
+// indexes in [skip, skip+take). For each one, the callback returns the index of its output batch, or -1 to omit
+// the record. Pick stops after budget.Records records have been copied, or before a record that would exceed
+// budget.Bytes. It returns the number of records consumed, including omitted ones.
 func Pick(b []byte, skip, take int, budget Budget, into []Picked, to func(*View) int) (passed int, err error) {
 	r := readers.Get().(*Reader)
 	defer func() {
@@ -57,7 +58,8 @@ func Pick(b []byte, skip, take int, budget Budget, into []Picked, to func(*View)
 	return passed, nil
 }
 
-// sizeWith returns an upper bound on the bytes added by a record that has rest bytes after its prefix.
+// sizeWith returns an upper bound on the bytes that adding a record takes. The argument is the record's encoded
+// size without its length, flags, sequence number and offset.
 func (p *Picked) sizeWith(rest int) int {
 	size := 1 + 2*binary.MaxVarintLen32 + rest
 	if p.Count == 0 {
@@ -66,8 +68,9 @@ func (p *Picked) sizeWith(rest int) int {
 	return size
 }
 
-// add appends the record at offset at. rest is the record's encoding after its flags, sequence number and
-// offset. The offset is encoded after the length and flags, as the gap since the previous record.
+// add appends a record with the given offset. The rest argument is the record's encoding after its flags,
+// sequence number and offset. The offset is encoded after the length and flags, as the gap since the previous
+// record.
 func (p *Picked) add(from *Header, at ident.Offset, flags byte, rest []byte) {
 	if p.Count == 0 {
 		p.header = *from

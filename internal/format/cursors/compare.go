@@ -17,8 +17,8 @@ func (p Place) past(end Place) bool {
 	return p.Offset >= end.Offset || p.Epoch > end.Epoch
 }
 
-// Reached reports whether a reader at c has read everything before end. end must have a place in every key
-// range. It returns false for cursors of different topics.
+// Reached reports whether a reader at c has read everything before the cursor end, which must cover the whole
+// keyspace. It returns false for cursors of different topics.
 func (c Cursor) Reached(end Cursor) bool {
 	reached := c.Topic == end.Topic
 	zipEntries(c.Entries, end.Entries, func(_ keyspace.KeyRange, at, end Place) {
@@ -27,8 +27,8 @@ func (c Cursor) Reached(end Cursor) bool {
 	return reached
 }
 
-// Behind returns, in order, the key ranges in which a reader at c has not yet reached end. Both cursors must
-// belong to the same topic and have a place in every key range.
+// Behind returns, in order, the key ranges in which a reader at c has not yet reached the cursor end. Both
+// cursors must belong to the same topic and cover the whole keyspace.
 func (c Cursor) Behind(end Cursor) (keyRanges []keyspace.KeyRange) {
 	zipEntries(c.Entries, end.Entries, func(keyRange keyspace.KeyRange, at, end Place) {
 		if !at.past(end) {
@@ -38,7 +38,8 @@ func (c Cursor) Behind(end Cursor) (keyRanges []keyspace.KeyRange) {
 	return keyRanges
 }
 
-// Until returns c clamped to end: in each key range, the earlier of the two places.
+// Until returns c clamped to the cursor end. In each key range, the result has the earlier of their two log
+// locations.
 func (c Cursor) Until(end Cursor) Cursor {
 	out := Cursor{Topic: c.Topic, Gaps: c.Gaps}
 	zipEntries(c.Entries, end.Entries, func(keyRange keyspace.KeyRange, at, end Place) {
@@ -50,7 +51,7 @@ func (c Cursor) Until(end Cursor) Cursor {
 	return out
 }
 
-// Later returns a cursor that has, in each key range, the later of the places of c and o.
+// Later combines two cursors. In each key range, the result has the later of their two log locations.
 func (c Cursor) Later(o Cursor) Cursor {
 	out := Cursor{Topic: c.Topic, Gaps: c.Gaps}
 	zipEntries(c.Entries, o.Entries, func(keyRange keyspace.KeyRange, at, other Place) {
@@ -62,8 +63,8 @@ func (c Cursor) Later(o Cursor) Cursor {
 	return out
 }
 
-// Bounds returns two variants of c in which all entries of the same range are moved to the earliest, and to the
-// latest, place that c has in that range.
+// Bounds returns two copies of c that have a single offset per range. Where c has several entries in one range,
+// the first copy moves them all to the lowest of their offsets, and the second to the highest.
 func (c Cursor) Bounds() (earliest, latest Cursor) {
 	first, last := map[ident.RangeID]Place{}, map[ident.RangeID]Place{}
 	for _, e := range c.Entries {
@@ -83,14 +84,14 @@ func (c Cursor) Bounds() (earliest, latest Cursor) {
 	return earliest, latest
 }
 
-// Has reports whether a record precedes c, where c marks the end of the topic at some moment. at is the
-// position of the record's key, and epoch and offset are where it was originally written.
+// Has reports whether a record precedes c, where c marks the end of the topic at some moment. The record is
+// identified by its key's position and by the epoch and offset at which it was originally written.
 func (c Cursor) Has(at ident.Position, epoch ident.Epoch, offset ident.Offset) bool {
 	end := c.entryOf(at).Place
 	return epoch < end.Epoch || epoch == end.Epoch && offset < end.Offset
 }
 
-// entryOf returns the entry whose key range contains at.
+// entryOf returns the entry whose key range contains the given position.
 func (c Cursor) entryOf(at ident.Position) *Entry {
 	return &c.Entries[sort.Search(len(c.Entries)-1, func(i int) bool { return at <= c.Entries[i].KeyRange.Last })]
 }

@@ -60,11 +60,11 @@ func (g *Graph) Start(topic ident.TopicID) Cursor {
 	}))}
 }
 
-// beginning returns the place of a reader that has finished r's ancestors and has read nothing of r.
+// beginning returns the log location of a reader that has finished r's ancestors and has read nothing of r.
 func (r *Range) beginning() Place { return Place{r.ID, r.First, 0, 0} }
 
-// earliest returns entries that map each part of keyRange to the oldest range that covers it and has an ID
-// greater than after.
+// earliest returns cursor entries that map each part of keyRange to the oldest range that covers it. It
+// considers only ranges whose ID is greater than the given one.
 func (g *Graph) earliest(keyRange keyspace.KeyRange, after ident.RangeID, place func(*Range) Place) []Entry {
 	var entries []Entry
 	left := []keyspace.KeyRange{keyRange} // parts not yet assigned to a range, in order
@@ -96,8 +96,8 @@ func (g *Graph) Behind(c Cursor) bool {
 	return slices.ContainsFunc(c.Entries, func(e Entry) bool { return e.Place.Range >= g.Next })
 }
 
-// Frontier is a normalized cursor: every entry refers to a remembered range and cannot advance to a child
-// range, and adjacent entries at the same place are merged.
+// Frontier is a normalized cursor: every entry refers to a range that is still in the graph and cannot advance
+// to a child range, and adjacent entries at the same log location are merged.
 type Frontier struct {
 	Cursor
 	// Forgotten is set if the cursor pointed into a range that is no longer remembered, so an unknown number of

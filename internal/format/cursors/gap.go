@@ -26,10 +26,10 @@ const (
 // the lineage of a key position, the two ends identify the gap's records even across splits and merges.
 type Gap struct {
 	KeyRange keyspace.KeyRange
-	// Epoch and Offset are the reader's place before the first record that it missed.
+	// Epoch and Offset are the reader's log location before the first record that it missed.
 	Epoch  ident.Epoch
 	Offset ident.Offset
-	// To, ToEpoch and ToOffset are the place at which the reader resumed.
+	// To, ToEpoch and ToOffset are the range, epoch and offset at which the reader resumed.
 	To       ident.RangeID
 	ToEpoch  ident.Epoch
 	ToOffset ident.Offset

@@ -9,24 +9,25 @@ import (
 	"github.com/quirelog/quire/internal/base/keyspace"
 )
 
-// Part describes the next read from one range: the records, from the common place of one or more cursor entries
-// on, that fall in those entries' key ranges. See [Position].
+// Part describes the next read from one range. It groups one or more cursor entries that are at the same offset
+// of that range. The read starts at that offset and returns only the records in those entries' key ranges. See
+// [Position].
 type Part struct {
 	// Entry is the index of the first cursor entry, and More holds the indexes of the others.
 	Entry int
 	More  []int
 	// Whole is set if Entry covers the entire range, so that no record needs to be filtered out.
 	Whole bool
-	// Until, if not 0, is the offset of the reader's next entries in this range. The read stops there, so that
-	// all these entries can continue together.
+	// Until, if not 0, is the next higher offset at which the cursor has other entries in this range. The read
+	// stops there, so that a single read can serve all of these entries from then on.
 	Until ident.Offset
 }
 
-// Parts returns what a reader with the normalized cursor c can read now, at most one part per range.
+// Parts returns the reads that a reader with the normalized cursor c can make now, at most one per range.
 //
-// Reading part of a range costs as much as reading all of it. An entry therefore waits for the reader's other
-// entries that are still in an ancestor or at a lower offset of the same range, and they then advance together.
-// The entry with the lowest place never waits, so the reader always makes progress.
+// Reading some of a range's keys costs as much as reading all of them. A cursor entry therefore waits for the
+// reader's other entries that are still in an ancestor range or at a lower offset of the same range, and they
+// then advance together. The entry that is furthest behind never waits, so the reader always makes progress.
 func (g *Graph) Parts(c *Cursor) []Part {
 	parts := make([]Part, 0, len(c.Entries))
 	for i := range c.Entries {
@@ -67,7 +68,7 @@ func (c *Cursor) part(r *Range, entry int) (Part, bool) {
 	return p, true
 }
 
-// Readable reports whether an entry covers the entire key range of its range.
+// Readable reports whether a cursor entry covers all keys of the range that it points into.
 func (g *Graph) Readable(e *Entry) bool {
 	r, ok := g.Find(e.Place.Range)
 	return ok && r.KeyRange == e.KeyRange

@@ -31,8 +31,8 @@ func (c Cursor) Share(keyRanges []keyspace.KeyRange) Cursor {
 	return s
 }
 
-// With returns c updated from share: share's places and gaps in the key ranges that share covers, and c's in
-// all others.
+// With merges one reader's progress into c and returns the result. In the key ranges assigned to that reader,
+// the entries and gaps come from the share argument. In all others they come from c.
 func (c Cursor) With(share Cursor) Cursor {
 	keyRanges := share.KeyRanges()
 	s := Cursor{Topic: c.Topic, Gaps: slices.Clone(share.Gaps)}
@@ -82,7 +82,7 @@ func (c *Cursor) add(entries []Entry) {
 // push appends an entry to the cursor, merging it with the last one if possible.
 func (c *Cursor) push(e Entry) { c.Entries = push(c.Entries, e) }
 
-// join merges adjacent entries that are at the same place. It modifies entries in place.
+// join merges adjacent entries that are at the same log location. It modifies the slice in place.
 func join(entries []Entry) []Entry {
 	out := entries[:0]
 	for _, e := range entries {
@@ -93,8 +93,7 @@ func join(entries []Entry) []Entry {
 
 // push appends e, or merges it into the last entry if both are at the same offset of the same range. Their
 // epochs may differ, because a range can go through several epochs before its first record; the lower one is
-// valid for both. The higher Hidden count is kept, because places from before internal records existed have
-// zero.
+// valid for both. The higher Hidden count is kept, because it is zero in cursors that predate internal records.
 func push(entries []Entry, e Entry) []Entry {
 	if n := len(entries); n > 0 {
 		last := &entries[n-1]

@@ -3,7 +3,7 @@ package cursors
 import "github.com/quirelog/quire/internal/base/ident"
 
 // Step is the progress of one cursor entry: all records before offset Next, in the given epoch, have been read.
-// Hidden is as in Place.
+// Hidden is the number of internal records in the range before Next.
 type Step struct {
 	Epoch  ident.Epoch
 	Next   ident.Offset
@@ -26,14 +26,15 @@ type Tracker struct {
 	// same entry are collapsed into one.
 	base  string
 	steps []entryStep
-	// cursor is base, decoded lazily, with the steps already removed from the list applied to it.
+	// cursor is the lazily decoded form of the base token. A step is removed from the steps list when it is
+	// applied to this cursor.
 	cursor  Cursor
 	decoded bool
 	// token caches the encoding of the current cursor. It is empty if it must be recomputed.
 	token string
 
 	end *Cursor
-	// moving caches the entry of the last record. It is used only if end is set.
+	// moving caches the cursor entry that the last record advanced. It is used only in a bounded read.
 	moving movingEntry
 }
 
@@ -53,14 +54,14 @@ type movingEntry struct {
 // EndAt bounds the read at the given cursor.
 func (t *Tracker) EndAt(end Cursor) { t.end, t.token = &end, "" }
 
-// Ends reports whether a bounded read is complete at the given broker token.
+// Ends reports whether a bounded read has reached its end once the reader is at the given cursor token.
 func (t *Tracker) Ends(token string) (bool, error) {
 	c, err := Decode(token)
 	// While the cursor has gaps, compaction may have rewritten records from before the end to after it.
 	return err == nil && t.end != nil && len(c.Gaps) == 0 && c.Reached(*t.end), err
 }
 
-// Jump moves to a token from the broker: either the start of a delivery or the place after its last record.
+// Jump moves the cursor to a token from the broker, which marks either the start of a delivery or its end.
 func (t *Tracker) Jump(token string) {
 	t.base, t.steps, t.decoded, t.token, t.moving = token, t.steps[:0], false, "", movingEntry{}
 	if t.end == nil {
@@ -83,7 +84,7 @@ func (t *Tracker) Move(entry int, to Step) bool {
 	return true
 }
 
-// afterEnd reports whether the record just before to.Next was written after the end of the bounded read.
+// afterEnd reports whether the last record of a step was written after the end of the bounded read.
 func (t *Tracker) afterEnd(entry int, to *Step) bool {
 	if m := &t.moving; !m.known || m.entry != entry {
 		if !t.decode() || entry < 0 || entry >= len(t.cursor.Entries) {

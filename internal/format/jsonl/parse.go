@@ -90,8 +90,9 @@ func parse(line []byte, rec *record.Record, parseTime func(string) (time.Time, e
 	return nil
 }
 
-// checkDerived accepts "delta" and "sum" only in a printed record, where they repeat the value. In any other
-// object they are data, which must not be dropped silently. seen has a bit for each field that is present.
+// checkDerived rejects the fields "delta" and "sum" unless the object is a record that Quire printed, which is
+// recognized by its append time. There they only repeat the value. In any other object they are user data,
+// which must not be dropped silently. The argument has a bit for each field that is present.
 func checkDerived(seen int) error {
 	if seen&derivedFields == 0 || seen&appendTimeField != 0 {
 		return nil

@@ -9,8 +9,8 @@ type WriteBuffer struct {
 	Buf   []byte
 	large []large
 	size  int // total size of the referenced slices
-	// at, given and part track what Next has returned: the bytes of Buf, the complete referenced slices, and
-	// the bytes of the current referenced slice.
+	// These fields track how much Next has returned so far: at counts bytes of Buf, given counts complete
+	// referenced slices, and part counts bytes of the current referenced slice.
 	at, given, part int
 }
 

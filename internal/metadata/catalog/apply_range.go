@@ -210,7 +210,8 @@ func (r *Range) checkSeal(seal Seal) error {
 	return nil
 }
 
-// openedAfter returns the segment that follows segment id, provided that id was sealed with exactly this seal.
+// openedAfter returns the successor of the segment with the given ID. It returns false unless that segment was
+// sealed with exactly the given seal.
 func (r *Range) openedAfter(id ident.SegmentID, seal Seal) (OpenSegment, bool) {
 	for i := len(r.Segments) - 1; i >= 0 && r.Segments[i].ID >= id; i-- {
 		switch g := &r.Segments[i]; {

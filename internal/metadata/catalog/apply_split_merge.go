@@ -103,8 +103,9 @@ func (c Merge) apply(s *State) (Result, error) {
 	return s.finishSplitOrMerge(next, retired), nil
 }
 
-// rangeToEnd returns the range that e refers to, after validating e against it. A sealed range is returned
-// unchecked, because the command may be a duplicate of the one that sealed it.
+// rangeToEnd returns the range that a split or merge is about to seal, after checking that it still matches the
+// state in e. A range that is already sealed is returned unchecked, because the command may be a duplicate of
+// the one that sealed it.
 func (t *Topic) rangeToEnd(e Ending) (*Range, error) {
 	r, ok := t.Range(e.Range)
 	switch {

@@ -132,9 +132,10 @@ func (c AlterTopic) checkSpread(s *State, t *Topic) error {
 	return s.checkSpread(c.Settings, func(*Node) bool { return true })
 }
 
-// checkSpread returns an error if the nodes selected by counts span too few zones for a hard spread-min. After
-// this initial check, placement enforces the setting by leaving replica slots vacant. Only the root knows the
-// nodes, so other vnodes rely on Catalog.Admit.
+// checkSpread returns an error if the topic has a mandatory spread-min and the nodes span fewer zones than
+// that. Only nodes that pass the filter function are counted. After this initial check, placement enforces the
+// setting by leaving replica slots vacant. Only the root vnode knows the nodes, so other vnodes rely on
+// Catalog.Admit.
 func (s *State) checkSpread(settings Settings, counts func(*Node) bool) error {
 	zones := Zones(s.nodes, settings.Spread, counts)
 	if s.vnode != Root || settings.SpreadSoft || zones >= int(settings.SpreadMin) {

@@ -86,7 +86,7 @@ func (s *State) rebuildIndexes(topics []*Topic, ranges int) {
 	}
 }
 
-// ownID returns the smallest ID, not less than from, that the vnode may allocate.
+// ownID returns the smallest ID at or above the given one that this vnode may allocate.
 func ownID[ID ident.RangeID | ident.SegmentID](s *State, from ID) ID {
 	return from + (ID(s.vnode)-from)%ID(s.Parts())
 }

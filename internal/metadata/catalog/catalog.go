@@ -33,8 +33,8 @@ const (
 	// MaxSegments limits the sealed segments of a range. At the limit the range stops rolling and its open
 	// segment keeps growing.
 	MaxSegments = 65_536
-	// grantReserve is the number of segments beyond MaxSegments that grants, splits and merges may seal, so
-	// that a range at its limit can still change leaders.
+	// grantReserve is the number of segments beyond MaxSegments that leader changes, splits and merges may
+	// seal, so that a range at its limit can still fail over.
 	grantReserve = 8_192
 	// MaxRanges is the upper limit of the max-ranges setting, which caps the active ranges of a topic.
 	MaxRanges = 65_536

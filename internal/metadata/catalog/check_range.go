@@ -61,9 +61,9 @@ func (r *Range) check() error {
 	return nil
 }
 
-// follows verifies that s continues from the expected values in due: an ID and epoch at least as high, the same
-// offset and record count, and the same checksum chain. anyChain skips the last check, for a segment whose
-// predecessor was trimmed.
+// follows verifies that s continues where the previous segment ended. Compared with the expected values, it
+// must have an ID and epoch at least as high, the same offset and record count, and the same checksum chain.
+// anyChain skips the last check, for a segment whose predecessor was trimmed.
 func (s *OpenSegment) follows(due OpenSegment, anyChain bool) error {
 	switch {
 	case s.ID < due.ID || s.Epoch < due.Epoch || s.Epoch < 1:

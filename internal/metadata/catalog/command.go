@@ -57,8 +57,8 @@ type CreateTopic struct {
 	// commands, an empty list means the owner's store only. Replicas is not part of the idempotency token: a
 	// duplicate with different slots returns the original ones.
 	Replicas []ident.StoreID
-	// OwnEpochs gives the topic epochs that no other topic, live or deleted, has used, so that a key version
-	// from another topic is not valid in this one. Otherwise epochs start at 1.
+	// OwnEpochs makes the topic use epochs that no other topic, live or deleted, has used, so that a key
+	// version from another topic is not valid in this one. Otherwise epochs start at 1.
 	OwnEpochs bool
 	// AnyNamespace allows a tenant and namespace other than the defaults. The catalog does not track tenants,
 	// so the proposer must check that the tenant exists.

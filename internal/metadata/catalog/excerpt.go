@@ -68,8 +68,8 @@ func (s *State) End(topic ident.TopicID, in ident.RangeID, seal Seal) error {
 	return nil
 }
 
-// TrimThrough removes the oldest sealed segments of a range, up to and including through, as retention would.
-// It is meant for an Excerpt and leaves no retired entries.
+// TrimThrough removes the oldest sealed segments of a range, up to and including the given one, as retention
+// would. It is meant for an Excerpt and leaves no retired entries.
 func (s *State) TrimThrough(topic ident.TopicID, in ident.RangeID, through ident.SegmentID) error {
 	t, err := s.find(topic)
 	if err != nil {

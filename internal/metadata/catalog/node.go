@@ -55,8 +55,8 @@ func (s *State) Node(store ident.StoreID) (*Node, bool) {
 // in progress.
 func (s *State) Rebalancing() ident.SegmentID { return s.rebalance }
 
-// Zones returns the number of distinct values of attribute among the nodes selected by counts, up to MaxSlots.
-// It ignores lost nodes, and nodes without the attribute, whose zone is unknown.
+// Zones returns the number of distinct values of an attribute among the nodes that pass the filter function, up
+// to MaxSlots. It ignores lost nodes, and nodes without the attribute, whose zone is unknown.
 func Zones(nodes []*Node, attribute string, counts func(*Node) bool) int {
 	var seen [MaxSlots]string // no topic can require more zones
 	zones := seen[:0]

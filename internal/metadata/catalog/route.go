@@ -72,8 +72,9 @@ func (c *Catalog) Admit(cmd Command) error {
 	return nil
 }
 
-// Due returns the next command that v needs in order to catch up with the root's decisions, or nil: first any
-// node losses (C4), then a scheduled split (C3). Any node may propose the command, any number of times.
+// Due returns the next command that vnode v must apply to catch up with the root vnode, or nil if there is
+// none. Lost nodes that v has not recorded yet come first (C4), then a scheduled split of v (C3). Any node may
+// propose the command, any number of times.
 func (c *Catalog) Due(v Vnode) Command {
 	s, losses := c.State(v), c.Root().losses
 	switch {

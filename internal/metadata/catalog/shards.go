@@ -68,8 +68,8 @@ func (c *Catalog) Apply(v Vnode, cmd Command) (Result, error) {
 	return res, err
 }
 
-// fill installs an older state of a vnode wherever no newer one is present. If the vnode has split since, fill
-// splits the older state in the same way to seed the missing children.
+// fill installs an older state of a vnode, unless the catalog already has a state for it. If the vnode has
+// split since, fill splits the older state in the same way to initialize any missing child vnodes.
 func (c *Catalog) fill(earlier *State) {
 	if c.states[earlier.vnode] == nil {
 		c.states[earlier.vnode] = earlier

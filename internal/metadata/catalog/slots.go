@@ -21,8 +21,8 @@ func (s *OpenSegment) OnlyOn(store ident.StoreID) bool {
 	return len(s.Replicas) == 1 && s.Replicas[0] == store
 }
 
-// slotsFor validates and returns the replica slots of a new segment: chosen, or only the writer's store if
-// chosen is empty. To save memory, it reuses present, the previous segment's slots, if they are equal.
+// slotsFor validates and returns the replica slots that were chosen for a new segment. An empty list means only
+// the writer's store. To save memory, it reuses the previous segment's slice if the slots are the same.
 func slotsFor(writer ident.StoreID, chosen, present []ident.StoreID) ([]ident.StoreID, error) {
 	if len(chosen) == 0 {
 		chosen = []ident.StoreID{writer}
@@ -36,7 +36,8 @@ func slotsFor(writer ident.StoreID, chosen, present []ident.StoreID) ([]ident.St
 	return sharedSlots(chosen, present), nil
 }
 
-// sharedSlots returns present if it equals chosen, and a copy of chosen otherwise.
+// sharedSlots returns a copy of the chosen replica slots. If they equal the current slots, it returns the
+// current slice instead, to save memory.
 func sharedSlots(chosen, present []ident.StoreID) []ident.StoreID {
 	if slices.Equal(chosen, present) {
 		return present

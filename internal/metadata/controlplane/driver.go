@@ -40,7 +40,7 @@ type Driver struct {
 	outstanding int
 	// lazy holds hard states that need not be durable yet. They are written with the next record.
 	lazy map[multiraft.GroupID]lazyHard
-	// lazyFor is how long there have been any.
+	// lazyFor is how long the deferred hard states have been waiting to be written.
 	lazyFor time.Duration
 	// waitingBatch is the latest host batch that had nothing to write and is waiting for earlier writes to
 	// complete.

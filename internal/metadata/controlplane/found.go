@@ -16,8 +16,9 @@ func (c *Control) Found() error {
 	return <-done
 }
 
-// foundLate replaces the empty log by one that has the groups of the configuration. It blocks the driver's goroutine
-// on the disk, which delays nothing while there are no groups. After a crash the store has either log.
+// foundLate bootstraps the configured Raft groups on a driver that was opened without any, replacing its empty
+// log with a new one. It blocks the driver's goroutine on disk I/O, which is harmless while there are no
+// groups. A crash leaves either the empty log or the complete new one.
 func (d *Driver) foundLate() error {
 	switch {
 	case d.err != nil:

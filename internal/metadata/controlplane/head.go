@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/storage"
 )
 
-// headWindow is the number of unfinished writes above which a head waits before appending another record.
+// headWindow limits the writes in flight while the initial contents of a new log are written.
 const headWindow = 8
 
 // head writes the initial contents of a new log: each group's snapshot, followed by its later entries and hard
@@ -83,8 +83,8 @@ func (h *head) finish() error {
 	return err
 }
 
-// discard waits for the writes in flight and deletes the new log. It returns why, joined with any error from
-// the deletion.
+// discard waits for the writes in flight and deletes the new log. It returns the given error, joined with any
+// error from the deletion.
 func (h *head) discard(why error) error {
 	h.waitPending(0)
 	return errors.Join(why, h.store.Delete(h.log.seg.Info().ID))

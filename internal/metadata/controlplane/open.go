@@ -61,8 +61,8 @@ func (d *Driver) newest() (info storage.Info, h *history, err error) {
 		case !errors.Is(err, errUnfinished):
 			return info, nil, err
 		case logs[i].Lost > 0:
-			// The repair may have removed the rest of the head and everything acknowledged since, so the
-			// previous log cannot be trusted.
+			// A repair may have truncated this log inside its initial snapshots, and removed everything
+			// acknowledged since. The previous log may then be stale, so it cannot be used instead.
 			return info, nil, status.New(status.DataCorrupt, "a repair removed the start of control plane log %v: %w", logs[i].ID, err)
 		}
 	}

@@ -169,7 +169,7 @@ func (d *Driver) onWriteDone(b *pendingWrite, err error) {
 		if b != nil {
 			d.stored(b)
 		} else if d.outstanding == 0 && d.rejected == nil {
-			d.must(d.host.Stored(d.waitingBatch)) // batches without a record may have waited for flushLazy's
+			d.must(d.host.Stored(d.waitingBatch)) // a batch with nothing to write may have been waiting for flushLazy's record
 		}
 	case status.CodeOf(err) == status.DiskFull:
 		if d.rejected == nil || errors.Is(d.rejected, errDropped) {

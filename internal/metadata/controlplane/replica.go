@@ -111,7 +111,8 @@ func (p *replica) end(t multiraft.Token, err error) {
 	delete(p.waiting, t)
 }
 
-// endAll fails all proposals: with taken if the host has accepted them, and with queued otherwise.
+// endAll fails all proposals. Those that the Raft host has accepted get the first error, and those still queued
+// get the second.
 func (p *replica) endAll(taken, queued error) {
 	for t := range p.waiting {
 		p.end(t, taken)

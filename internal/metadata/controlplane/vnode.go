@@ -76,8 +76,8 @@ func (v Vnode) Prefer(store ident.StoreID) {
 	})
 }
 
-// Follow proposes the commands that the vnode needs in order to catch up with the root's decisions; see
-// catalog.Catalog.Due.
+// Follow proposes the commands that bring this vnode up to date with the root vnode: it records lost nodes and
+// performs scheduled splits. See catalog.Catalog.Due.
 func (v Vnode) Follow(ctx context.Context) error {
 	for {
 		var due catalog.Command
@@ -93,7 +93,8 @@ func (v Vnode) Follow(ctx context.Context) error {
 	}
 }
 
-// Follow calls Vnode.Follow for every vnode.
+// Follow brings every vnode up to date with the lost nodes and scheduled splits that the root vnode has
+// recorded.
 func (c *Control) Follow(ctx context.Context) error {
 	for v := range catalog.Vnode(catalog.MaxVnodes) { // parents first
 		if err := c.Vnode(v).Follow(ctx); err != nil {

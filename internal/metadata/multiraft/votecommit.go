@@ -19,7 +19,8 @@ func isVoteRejection(m *raftpb.Message) bool {
 	return m.Reject && (m.Type == raftpb.MsgPreVoteResp || m.Type == raftpb.MsgVoteResp)
 }
 
-// attachCommit adds this member's commit index and its term to a rejection, unless this member is a voter.
+// attachCommit adds this member's commit index, and the term of that entry, to a vote rejection. It does
+// nothing if this member is a voter.
 func (g *group) attachCommit(m *raftpb.Message) {
 	if g.membership().Voter(g.self) {
 		return
@@ -29,7 +30,8 @@ func (g *group) attachCommit(m *raftpb.Message) {
 	}
 }
 
-// commitByVote advances the commit index to the one in a rejection, if this log has the same entry there.
+// commitByVote advances the commit index to the one attached to a vote rejection, if the local log has the same
+// entry at that index.
 func (g *group) commitByVote(m *raftpb.Message) {
 	if m.Commit <= g.seen.Commit || g.seen.Lead != 0 || g.writing() {
 		return
@@ -43,7 +45,9 @@ func (g *group) commitByVote(m *raftpb.Message) {
 	g.observe()
 }
 
-// writing reports whether raft's log may differ from the stored one. The next campaign tries again.
+// writing reports whether the group has writes that are not stored yet, so that raft's log may differ from the
+// stored one. A commit index from a vote rejection is ignored in that case, and arrives again with the next
+// campaign.
 func (g *group) writing() bool {
 	own := func(w write) bool { return w.g == g }
 	return g.rn.HasReady() || slices.ContainsFunc(g.h.writes, own) ||

@@ -7,7 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
-// Sealed describes a sealed segment to Assign.
+// Sealed describes a sealed segment whose replica set Assign evaluates.
 type Sealed struct {
 	ID ident.SegmentID
 	// Have is the segment's current replica set.
@@ -18,9 +18,11 @@ type Sealed struct {
 }
 
 // Assign returns the next replica set for a sealed segment. It first adds stores, to replace lost or draining
-// ones or to reach the replication factor. It removes a store that is not lost only once whole reports that
-// every remaining store has a complete copy. done is true if no further change is needed. An unchanged set with
-// done false means that the caller must wait for copies to finish.
+// ones or to reach the replication factor. It removes a store that is not lost only once the callback reports
+// that every remaining store has a complete copy.
+//
+// The done result is true if no further change is needed. If it is false and the set is unchanged, the caller
+// must wait for copies to finish.
 func Assign(
 	nodes []*catalog.Node, live func(ident.StoreID) bool, l Layout, g Sealed, whole func(ident.StoreID) bool,
 ) (next []ident.StoreID, done bool) {

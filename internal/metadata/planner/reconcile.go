@@ -68,8 +68,8 @@ func Remaining(nodes []*catalog.Node) (n int) {
 	return n
 }
 
-// UnderReplicated reports whether the replica set have includes a draining node, or has fewer surviving stores
-// than the topic currently requires.
+// UnderReplicated reports whether a replica set includes a draining node, or has fewer surviving stores than
+// the topic currently requires.
 func UnderReplicated(nodes []*catalog.Node, s catalog.Settings, have []ident.StoreID) bool {
 	left := 0
 	for _, n := range nodes {

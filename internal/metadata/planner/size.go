@@ -7,8 +7,9 @@ func Large(s *catalog.Settings, r *catalog.Range) bool {
 	return s.SplitRate > 0 && s.SplitBytes > 0 && sealedBytes(r) >= s.SplitBytes
 }
 
-// TooLargeToMerge reports whether a topic stores too much data to give up a range. The threshold is half of
-// split-bytes per automatic split, so that a range split for its size is not merged again at once.
+// TooLargeToMerge reports whether a topic stores too much data for two of its ranges to be merged. The
+// threshold is half of the split-bytes setting, multiplied by the number of automatic splits in effect. This
+// keeps a range that was split for its size from being merged again at once.
 func TooLargeToMerge(t *catalog.Topic) bool {
 	stored := uint64(0)
 	for _, r := range t.Ranges {

@@ -11,7 +11,8 @@ import (
 const (
 	// VnodeTopics is the default number of topics at which a vnode is split.
 	VnodeTopics = 25_000
-	// rangesPerTopic is the number of ranges that count as one topic towards that threshold.
+	// rangesPerTopic is the number of ranges that count as one topic when deciding whether a vnode is large
+	// enough to split.
 	rangesPerTopic = 10
 )
 

@@ -12,7 +12,7 @@ type VnodeSize struct {
 	Vnode    catalog.Vnode
 	Segments int
 	Bytes    int64
-	// Largest is the topic with the most bytes, LargestBytes.
+	// Largest is the topic that takes the most space in the snapshot, and LargestBytes is that size.
 	Largest      catalog.Name
 	LargestBytes int64
 }

@@ -18,7 +18,8 @@ import (
 const (
 	// loopSize is the maximum number of connections in one loop.
 	loopSize = 128
-	// lingerBackoff is the number of commits until a loop lingers again after a linger that gained nothing.
+	// lingerBackoff is the number of commits that skip lingering (waiting for more requests to batch) after a
+	// linger during which no request arrived.
 	lingerBackoff = 4
 	// idleStalls is the interval, in multiples of Loops.Stall, at which idle connections are removed from a
 	// loop.
@@ -349,9 +350,9 @@ func (l *loop) runMember(m *Member, f func(*Member)) {
 	l.mu.Unlock()
 }
 
-// watchdog schedules the next stall check. If the loop is awake and still in iteration seen at that time, all
-// members are removed, which ends the loop. Every idleStalls ticks, it also removes the members that have been
-// idle since the previous sweep.
+// watchdog schedules the next stall check. The loop has stalled if, at that time, it is awake and its iteration
+// count still has the given value. All members are then removed, which ends the loop. Every idleStalls checks,
+// it also removes the members that have been idle since the previous sweep.
 func (l *loop) watchdog(seen, tick int) {
 	time.AfterFunc(l.stall, func() {
 		if l.done.Load() {

@@ -53,9 +53,9 @@ func (m *Member) Leave() {
 // Outside a committing loop, it just calls work.
 func (m *Member) Commit(work func()) { m.commit(work, false, false) }
 
-// Offer is like Commit, but lets the member keep reading while the loop lingers: if more data arrives before
-// work has run, Offer returns false without calling it. If expects is set, the loop lingers for more requests
-// from this member.
+// Offer is like Commit, but lets the member keep reading while the loop lingers. If more data arrives before
+// the work function has run, Offer returns false without calling it. Set the expects argument to make the loop
+// linger for more requests from this member.
 func (m *Member) Offer(work func(), expects bool) bool { return m.commit(work, true, expects) }
 
 func (m *Member) commit(work func(), readsOn, expects bool) bool {

@@ -16,8 +16,8 @@ type Streak struct {
 	ran   bool
 }
 
-// Add records a request that loops can serve, and reports whether it continues the streak. Pass nil for a
-// request that no loop can serve.
+// Add records a request, given the pool of event loops that can serve it, and reports whether it continues the
+// streak. Pass nil for a request that no loop can serve.
 func (s *Streak) Add(loops *Loops) bool {
 	if loops == nil || loops != s.loops {
 		s.loops, s.n = loops, 0

@@ -17,9 +17,9 @@ type call struct {
 	end  uint64 // stream offset of the end of its frame; 0 until the outbox sets it
 }
 
-// Send sends a one-way message to another node, with more appended to its payload. It never blocks. It returns
-// false if the message was dropped because there is no connection or the send queue is full. An accepted
-// message is still lost if the connection breaks.
+// Send sends a one-way message to another node. Any extra slices are appended to its payload. It never blocks.
+// It returns false if the message was dropped because there is no connection or the send queue is full. An
+// accepted message is still lost if the connection breaks.
 func (m *Mesh) Send(to ident.StoreID, l Lane, msg Message, more ...[]byte) bool {
 	if c := m.conn(to, l); c != nil && c.send(&frame{kind: message, Message: msg}, more, nil) == nil {
 		return true

@@ -18,7 +18,8 @@ type Remote struct {
 	Store   ident.StoreID
 	Process ident.Incarnation
 	Name    string
-	// Written is the write progress of the node's store, or 0 if it did not report any.
+	// Written is the number of group commits that the node's store has completed, or 0 if it did not report
+	// that.
 	Written uint64
 	// Joining is set for a node that knows the secret but is not a member yet. It may only send requests.
 	Joining bool
@@ -62,8 +63,9 @@ type Config struct {
 	Refused func(error)
 	// Vacant reports whether this node is in no cluster and may found one. Default: false.
 	Vacant func() bool
-	// Sought is called when a node of a cluster dials this one while it is vacant. The dialer is authenticated only if it
-	// has proven the secret; one that expected another store hangs up before that. Default: ignored.
+	// Sought is called when a member of a cluster dials this node while this node is in no cluster (see
+	// Vacant). The dialer counts as authenticated only if it has proven the secret. A dialer that expected a
+	// different store at this address disconnects before that. Default: ignored.
 	Sought func(from net.Addr, authenticated bool)
 	// FoundVacant is called when a node without a cluster responds at the address of a peer. It must not block.
 	// Default: ignored.

@@ -10,13 +10,14 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A node that has lost its disk does not know that it was a member of a cluster, but the other members keep dialing its
-// address. They read its hello, see an unexpected store and close the connection without sending anything, which looks
-// the same as a TCP health check.
+// A node that has lost its disk does not know that it was a member of a cluster, but the other members keep
+// dialing its address. They read its hello, see an unexpected store and close the connection without sending
+// anything, which looks the same as a TCP health check.
 //
-// To tell the two apart, a vacant node (see Config.Vacant) demands TLS. Only a Quire node skips the preface and then
-// completes a TLS handshake. Nodes of feature level 1 have no TLS and reply with a version mismatch instead. After such
-// a reply the vacant node sends plain hellos, so that they can join it, and every silent close counts.
+// To distinguish the two, a node that is in no cluster (see Config.Vacant) demands TLS. Only a Quire node skips
+// the preface and then completes a TLS handshake. Nodes of feature level 1 have no TLS and reply with a version
+// mismatch instead. After such a reply this node sends plain hellos, so that they can join it, and treats every
+// connection that closes silently as a dial from a cluster member.
 
 // ErrSelf matches the error of Join for an address that leads to the calling process.
 var ErrSelf = errors.New("the peer address points to this node")

@@ -76,9 +76,9 @@ func (l *frameBatch) payload(b []byte) {
 	}
 }
 
-// add queues a frame, with more appended to its payload, or returns errBroken or errFull. Rejections are exempt
-// from the size limit, because they are small and bounded by the number of calls. If c is not nil, add stores
-// the frame's end offset in c.end.
+// add queues a frame, or returns errBroken or errFull. Any extra slices are appended to its payload. Rejections
+// are exempt from the size limit, because they are small and bounded by the number of calls. If c is not nil,
+// add stores the frame's end offset in c.end.
 func (o *outbox) add(f *frame, more [][]byte, c *call) error {
 	payload := len(f.Payload)
 	for _, b := range more {

@@ -25,10 +25,10 @@ const (
 const FirstByte = 0x16
 
 // Listen wraps ln in a TLS listener. Its Accept returns a *tls.Conn that has completed the handshake, or a
-// *Plain if the client does not use TLS, so that the server can send it an error. slow may be nil.
+// *Plain if the client does not use TLS, so that the server can send it an error. The Throttle may be nil.
 //
-// connections is the server's connection limit, and unauthenticated connections may use at most half of it. The
-// server must call MarkAuthenticated for each connection that logs in.
+// The last argument is the server's connection limit, and unauthenticated connections may use at most half of
+// it. The server must call MarkAuthenticated for each connection that logs in.
 func Listen(ln net.Listener, cfg *tls.Config, slow *Throttle, connections int) net.Listener {
 	l := &listener{Listener: ln, cfg: cfg, slow: slow, maxUnauthenticated: min(MaxHandshakes, max(connections/2, 1)), ready: make(chan acceptResult)}
 	l.open, l.shut = context.WithCancel(context.Background())

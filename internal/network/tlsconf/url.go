@@ -9,7 +9,8 @@ import (
 // others from it.
 const maxURLAddresses = 5
 
-// AddressList returns the addresses of a URL: all of preferred, then some of more, without duplicates.
+// AddressList returns the comma-separated broker addresses for a connection URL. It includes every preferred
+// address, and then adds addresses from the second list, skipping duplicates, until there are maxURLAddresses.
 func AddressList(preferred, more []string) string {
 	list := slices.Clone(preferred)
 	for _, addr := range slices.Sorted(slices.Values(more)) {
@@ -20,8 +21,8 @@ func AddressList(preferred, more []string) string {
 	return strings.Join(list, ",")
 }
 
-// ReplaceAddresses returns a URL with the same login and pin and other addresses. It reports false if url does not
-// have the form that URL returns.
+// ReplaceAddresses replaces the broker addresses in a connection URL, keeping its login and CA pin. It returns
+// false if the input is not a URL of the form that [URL] produces.
 func ReplaceAddresses(url, addrs string) (string, bool) {
 	login, rest, hasLogin := strings.Cut(url, "@")
 	_, query, hasQuery := strings.Cut(rest, "?")

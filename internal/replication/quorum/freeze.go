@@ -222,8 +222,8 @@ func (r *Range) returnUncommitted(s *stream, end ident.Offset) {
 	s.completed = s.entries.len()
 }
 
-// completeEntries emits a result for every outstanding append of a segment that was sealed at end: Committed up
-// to end, and rest after it.
+// completeEntries emits a result for every outstanding append of a sealed segment. Appends within the sealed
+// end offset are Committed, and later ones get the given outcome.
 func (r *Range) completeEntries(s *stream, end ident.Offset, rest AppendOutcome) {
 	for i := s.completed; i < s.entries.len(); i++ {
 		e := s.entries.at(i)

@@ -224,7 +224,7 @@ func (l *Leases) fence(now Instant, x Exception, claimant, holder catalog.Owner)
 	case l == nil, l.cfg.broken == ruleLeaseWait:
 		return now
 	case holder.Store == claimant.Store:
-		return now // the holder is the candidate or its predecessor, which has exited: the candidate holds the store's lock
+		return now // the holder is the candidate, or an earlier process on the same store, which must have exited
 	}
 	// The previous process on this store may have granted leases just before it exited.
 	until := max(now, l.started.Add(l.cfg.Duration))

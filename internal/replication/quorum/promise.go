@@ -12,8 +12,8 @@ const maxFences = 16
 // pendingFence is a Fence request whose response is not due yet.
 type pendingFence struct {
 	request Message
-	// after is the serial of the last write that must be durable before the response. until is when the
-	// previous leader's lease has certainly expired.
+	// The response waits for two things. The field after holds the serial number of the last write that must be
+	// durable, and until holds the time by which the previous leader's lease has certainly expired.
 	after uint64
 	until Instant
 	tail  Tail // used only when a test disables ruleFenceTail

@@ -109,10 +109,10 @@ func (r *Range) replicaFor(m *Message) *replica {
 	return nil
 }
 
-// evictOldest makes space for a replica of the segment later by dropping the oldest replica and reporting it
-// for background repair. It returns false if that replica is not older than later.
+// evictOldest makes space for a replica of the given segment by dropping the oldest replica and reporting it
+// for background repair. It returns false if that replica is not older than the given segment.
 //
-// Dropping it is safe: the later segment was opened only after the older one was sealed in the catalog, so no
+// Dropping it is safe: the newer segment was opened only after the older one was sealed in the catalog, so no
 // leader appends to it or recovers it any more. It is unsealed here only because the leader that would have
 // sent the rest is gone. Without eviction, a store that missed the ends of many segments could never follow the
 // range again.

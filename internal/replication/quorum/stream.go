@@ -26,7 +26,8 @@ type stream struct {
 	source ident.StoreID
 	// sealed is the segment's seal in the catalog, or nil.
 	sealed *catalog.Seal
-	// credit raises the limit on uncommitted bytes until creditEnd is committed, see snapshotCredit.
+	// credit is the number of uncommitted bytes allowed beyond the normal limit while a large snapshot is
+	// replicated. It applies until the commit offset reaches creditEnd.
 	credit    int
 	creditEnd ident.Offset
 }
@@ -76,7 +77,7 @@ func (s *stream) before(i int) Tail {
 	return s.entries.at(i - 1).tail
 }
 
-// find returns the index of the first entry that ends after the offset at.
+// find returns the index of the first entry that ends after the given offset.
 func (s *stream) find(at ident.Offset) int {
 	return sort.Search(s.entries.len(), func(i int) bool { return s.entries.at(i).tail.End > at })
 }
@@ -99,9 +100,10 @@ func (s *stream) uncommitted() int { return int(s.tail.Bytes - s.commit.Bytes) }
 // snapshotPartBytes is the size from which a control batch counts as a part of a large snapshot.
 const snapshotPartBytes = 256 << 10
 
-// snapshotCredit returns the bytes that may be uncommitted beyond the limit. The leader writes its
-// snapshot in one go, and with a million message IDs that is about as large as the limit. Each part earns
-// twice its size, so that once the first is accepted neither the rest nor the next appends are rejected.
+// snapshotCredit returns how many uncommitted bytes are currently allowed beyond the normal limit. The leader
+// appends all parts of its deduplication snapshot at once, and with a million message IDs the snapshot is about
+// as large as the limit. Each part therefore raises the limit by twice its size, so that once the first part is
+// accepted, neither the other parts nor the following appends are rejected.
 func (s *stream) snapshotCredit() int {
 	if s.commit.End >= s.creditEnd {
 		return 0
@@ -118,7 +120,7 @@ func (s *stream) push(h *batch.Header, b []byte, token uint64) {
 	s.entries.push(entry{s.tail, b, token})
 }
 
-// holders returns the number of stores whose durable tail has reached the offset at.
+// holders returns the number of stores whose durable tail has reached the given offset.
 func (s *stream) holders(at ident.Offset) int {
 	n := 0
 	for i := range s.peers {

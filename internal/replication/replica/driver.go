@@ -16,9 +16,11 @@ type Primary interface {
 	OnAppendResult(quorum.Result)
 	// OnStateChange reports a change of the leadership state.
 	OnStateChange(quorum.State, quorum.StepDownReason)
-	// OnEndProposal delivers the proposal that results from Driver.End.
+	// OnEndProposal delivers the proposal that seals the range for a split or merge, after a call of
+	// Driver.End.
 	OnEndProposal(quorum.Proposal)
-	// Confirmed delivers the result of Driver.Confirm.
+	// Confirmed delivers the result of Driver.Confirm, which asks a quorum whether this process is still the
+	// leader.
 	Confirmed(quorum.Read)
 	// OnHigherPromise reports that a store has promised a higher epoch. OnQuorumLost reports that no quorum has
 	// responded for a long time.

@@ -49,8 +49,9 @@ func (h *Host) load(id ident.RangeID, unsealed []storage.Info) *Driver {
 	return r
 }
 
-// withOpen adds the catalog's open segment to unsealed if the store has already sealed it. A repair can leave
-// that state, and so could versions before replication, which sealed locally before updating the catalog.
+// withOpen returns the list of locally unsealed segments, adding the segment that the catalog considers open if
+// the store has already sealed it. A repair can leave that state, and so could versions before replication,
+// which sealed locally before updating the catalog.
 func (h *Host) withOpen(cr *catalog.Range, unsealed []storage.Info) []storage.Info {
 	if cr.Open == nil || slices.ContainsFunc(unsealed, func(u storage.Info) bool { return u.ID == cr.Open.ID }) {
 		return unsealed

@@ -68,9 +68,9 @@ func (s *Stream) until(o Offset) (parts []Part) {
 	return parts
 }
 
-// Fork returns the state of a new stream that inherits the data of source up to the offset at. data is the
-// number of records of its own. The content type and expiry default to those of source. exists has the same
-// meaning as for Create.
+// Fork returns the state of a new stream that inherits the source's data up to the given offset. The data
+// argument is the number of records that the fork itself starts with. The content type and expiry default to
+// the source's. The exists result is true if the stream already exists with the same configuration.
 func (s *Stream) Fork(source *Stream, at Offset, c Config, data int, now time.Time) (next State, exists bool, err error) {
 	if next, exists, err = s.Create(c, data, now); exists || err != nil {
 		return next, exists, err

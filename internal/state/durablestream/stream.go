@@ -143,8 +143,8 @@ const maxLifetimeSeconds = 1 << 40
 // lifetime returns the TTL to compute with, in seconds.
 func (s *State) lifetime() int64 { return min(s.TTL, maxLifetimeSeconds) }
 
-// Read returns the state after a read. changes is set if less than one TTL remains, in which case the caller
-// must write next to renew the expiry.
+// Read returns the stream's state after a read, and reports whether it changed. It changes if less than one TTL
+// remains before expiry, and the caller must then write the new state to renew the stream.
 func (s *Stream) Read(now time.Time) (next State, changes bool) {
 	if s.TTL == 0 || s.Ends-now.UnixMilli() >= s.lifetime()*1000 {
 		return s.State, false

@@ -156,8 +156,8 @@ func (s *State) Heartbeat(now time.Duration, id, turn uint64) (m *Member, change
 // Owned returns the key ranges that the member owns, including those that it has yet to release.
 func (m *Member) Owned() []keyspace.KeyRange { return m.owned }
 
-// Parts returns the size of m's owned key ranges in parts of the keyspace, or in ranges if WholeRanges is set.
-// It is at least 1 if m owns any keys.
+// Parts returns how much of the keyspace m owns, counted in the equal parts into which the group divides it. If
+// WholeRanges is set, it counts ranges instead. The result is at least 1 if m owns any keys.
 func (s *State) Parts(m *Member) (n int) {
 	if !s.WholeRanges {
 		all := 0.0
@@ -204,8 +204,8 @@ func (s *State) Commit(m *Member, share cursors.Cursor) error {
 	return nil
 }
 
-// IsStale reports whether the member has already committed a later position than share. A request with such a
-// share is a late duplicate, and must not make the member release any key range.
+// IsStale reports whether the member has already committed a later position than the given cursor. A request
+// with such a cursor is a late duplicate, and must not make the member release any key range.
 func (s *State) IsStale(m *Member, share cursors.Cursor) bool {
 	behind, _ := compare(share, s.cursor)
 	return slices.ContainsFunc(behind, func(b keyspace.KeyRange) bool { return len(b.Within(m.owned)) > 0 })
@@ -214,9 +214,9 @@ func (s *State) IsStale(m *Member, share cursors.Cursor) bool {
 // HasCommitted reports whether the member has committed since this state was loaded.
 func (m *Member) HasCommitted() bool { return m.committed }
 
-// Release commits share and releases those of its key ranges that are no longer assigned to m. It lets a member
-// hand over keys before it is ready to acknowledge the whole generation. Key ranges that are still assigned are
-// never released.
+// Release commits a member's progress, and releases the key ranges in that cursor that are no longer assigned
+// to the member. It lets a member hand over some keys before it is ready to acknowledge the whole generation.
+// Key ranges that are still assigned are never released.
 func (s *State) Release(m *Member, share cursors.Cursor) error {
 	overtaken := s.IsStale(m, share)
 	if err := s.Commit(m, share); err != nil || overtaken {
@@ -234,7 +234,8 @@ func (s *State) Release(m *Member, share cursors.Cursor) error {
 	return nil
 }
 
-// compare returns the key ranges in which share is behind cursor and those in which it is ahead, both sorted.
+// compare returns the key ranges in which a member's cursor is behind the group's cursor, and the key ranges in
+// which it is ahead. Both lists are sorted.
 func compare(share, cursor cursors.Cursor) (behind, ahead []keyspace.KeyRange) {
 	for i := range share.Entries {
 		for j := range cursor.Entries {

@@ -131,11 +131,12 @@ func (m *Member) tryAssign(pieces []piece) bool {
 	return true
 }
 
-// fill assigns each group of pieces in list to a member with enough capacity, starting with the members that
-// have the most, and returns the groups that did not fit.
+// fill assigns each set of pieces in the list to a member that has capacity for the whole set, starting with
+// the members that have the most free capacity. It returns the sets that did not fit.
 //
-// Leftovers will push some members over their capacity, and are best left with their current owners. The first
-// group that each member released is therefore handled last.
+// Those leftovers will push some members over their capacity anyway, and should then stay with their current
+// owners to avoid a move. The first set that each member had to release is therefore handled last, which makes
+// it the most likely to be left over.
 func (s *State) fill(list [][]piece) (left [][]piece) {
 	for _, m := range s.members {
 		m.load = 0

@@ -80,8 +80,8 @@ func (m *Map) Add(r *batch.Reader) error {
 	return r.Err()
 }
 
-// Truncate removes the offsets at and after from. It removes whole blocks, so End may be less than from
-// afterwards.
+// Truncate removes the given offset and all later ones. It removes whole blocks, so End may be below that
+// offset afterwards.
 func (m *Map) Truncate(from ident.Offset) {
 	for m.end.Offset > from {
 		last := len(m.blocks) - 1
@@ -92,9 +92,10 @@ func (m *Map) Truncate(from ident.Offset) {
 	}
 }
 
-// Next skips ahead to the first point, at or after from and not beyond end, where the key may have a record. It
-// returns from if the map does not extend that far. To keep each call short it checks a limited number of
-// blocks, and sets more if it stopped for that reason.
+// Next skips the blocks that cannot contain the key. It returns the first point between the given start and end
+// at which the key may have a record. If the map does not extend as far as the start, it returns the start. To
+// keep each call short it checks a limited number of blocks, and its second result is true if it stopped for
+// that reason.
 func (m *Map) Next(from Point, end ident.Offset, key ident.Position) (to Point, more bool) {
 	if from.Offset >= m.end.Offset {
 		return from, false

@@ -65,14 +65,16 @@ func (s *State) remove(id batch.ProducerID) {
 	delete(s.producers, id)
 }
 
-// addRecords adds the records that lie in e's key range, from a batch that starts at place.
+// addRecords adds the sequence numbers of a batch's records to e, skipping records outside e's key range. The
+// place argument is the log location of the batch's first record.
 func (e *entry) addRecords(records []Record, place Place) {
 	if runs := runsIn(make([]run, 0, 1), e.keyRange, records, place); len(runs) > 0 {
 		e.add(runs)
 	}
 }
 
-// runsIn appends to runs the records that lie in keyRange, from a batch that starts at place.
+// runsIn groups a batch's records that lie in keyRange into runs of consecutive sequence numbers, and appends
+// those to the given slice. The place argument is the log location of the batch's first record.
 func runsIn(runs []run, keyRange keyspace.KeyRange, records []Record, place Place) []run {
 	for n, r := range records {
 		if !keyRange.Contains(r.Position) {

@@ -32,7 +32,8 @@ const (
 	NotKnown RecordStatus = iota
 	// Appended means that the record is in the log at Result.Place.
 	Appended
-	// BelowFloor means that the client has finished with the record, so the range no longer keeps its result.
+	// BelowFloor means that the sequence number is at or below the producer's floor (its low watermark). The
+	// client has finished with the record, so the range no longer keeps its result.
 	BelowFloor
 )
 
@@ -100,8 +101,9 @@ func (s *State) Evaluate(h *batch.Producer, records []Record, now ident.Timestam
 	return Evaluation{Decision: Append}
 }
 
-// continuedBy is the fast path. It reports whether the producer has a single entry, the batch follows
-// everything in it in order, and the entry is well below MaxWindow.
+// continuedBy reports whether a batch can take the fast path, which avoids decoding the stored sequence
+// numbers. That requires that the producer is tracked for a single key range, that the batch is next in
+// sequence, and that the encoded sequence numbers stay well below MaxWindow bytes.
 func (p *producer) continuedBy(h *batch.Producer, records []Record) bool {
 	if p == nil || p.session != h.Session || len(p.entries) != 1 {
 		return false
@@ -150,10 +152,11 @@ func (j *evaluator) lookUp(records []Record) (known int) {
 	return known
 }
 
-// continues reports whether the batch's predecessor, h.Prev, is accounted for. Its position is somewhere in the
-// batch's key range, so every entry in that key range must contain it or have a floor at or above it. One entry
-// is not enough: before a merge, Prev may have arrived first in its own range while an earlier record is
-// missing from another. The batch's own floor counts too, and equals Prev when nothing earlier is outstanding.
+// continues reports whether the record that precedes the batch, with sequence number h.Prev, has been appended
+// or is covered by a floor. Its key lies somewhere in the batch's key range, so every entry in that key range
+// must contain h.Prev or have a floor at or above it. One entry is not enough: before a merge, that record may
+// have arrived first in its own range while an earlier record is missing from another. The batch's own floor
+// counts too, and equals h.Prev when no earlier record is outstanding.
 func (j *evaluator) continues(h *batch.Producer) bool {
 	for i := range j.entries {
 		if e := &j.entries[i]; e.inside(h) && h.Prev > e.floor && h.Prev != e.top {
@@ -168,8 +171,8 @@ func (j *evaluator) continues(h *batch.Producer) bool {
 // worstCasePlace differs greatly from any real Place in every field, so it has the longest delta encoding.
 var worstCasePlace = Place{Range: 1 << 62, Epoch: 1 << 62, Offset: 1 << 62, AppendTime: -1 << 62, Sum: 1 << 62}
 
-// window returns an upper bound on the encoded size of the largest set after the records are appended, at any
-// location.
+// window returns an upper bound on the encoded size of the producer's largest set of sequence numbers once the
+// records are added. The bound holds wherever in the log they are appended.
 func (j *evaluator) window(records []Record) (size int) {
 	for i := range j.entries {
 		e := &j.entries[i]

@@ -40,12 +40,12 @@ func NamedID(digest [16]byte) batch.ProducerID {
 
 const forever = ident.Timestamp(1<<63 - 1)
 
-// expiry returns when a producer that was last used at last expires.
+// expiry returns when a producer expires, given the time of its last use.
 func expiry(id batch.ProducerID, last ident.Timestamp) ident.Timestamp {
 	return expiryOf(id, last, RandomLifetime)
 }
 
-// crowdedExpiry returns when a producer may be evicted from a range that has too many.
+// crowdedExpiry returns when an idle producer may be evicted from a range that tracks too many producers.
 func crowdedExpiry(id batch.ProducerID, last ident.Timestamp) ident.Timestamp {
 	return expiryOf(id, last, CrowdedLifetime)
 }
@@ -69,7 +69,7 @@ func (s *State) expiryOf(id batch.ProducerID, p *producer) ident.Timestamp {
 	return expiry(id, p.last)
 }
 
-// evictableAt returns when a crowded range may evict a producer.
+// evictableAt returns the earliest time at which a range with too many producers may evict this one.
 func (s *State) evictableAt(id batch.ProducerID, p *producer) ident.Timestamp {
 	if s.NoEarlyEviction || p.isUpload() {
 		return s.expiryOf(id, p)

@@ -36,8 +36,9 @@ func (s *State) checkSession(p *producer, session uint64, now ident.Timestamp) *
 	return nil
 }
 
-// Fence starts or renews a session of a producer without a batch. The log must contain its FenceRecord.
-// An upload counts as in use until its next renewal, because other ranges may get its lines until then.
+// Fence starts or renews a session of a producer without a batch. The log must contain its FenceRecord. An
+// upload is treated as in use until its next renewal is due, because it may be writing only to other ranges in
+// the meantime.
 func (s *State) Fence(id batch.ProducerID, session uint64, now ident.Timestamp) {
 	p, last := s.live(id, now), now
 	if session == UploadSession {

@@ -13,9 +13,10 @@ import (
 // The keys of the control records that carry message IDs from segment to segment. FORMAT.md
 // describes their values.
 const (
-	// IDsKey is the key of a part of the scoped IDs.
+	// IDsKey is the key of the records that hold scoped message IDs, which are digests of an ID together with
+	// its record's key.
 	IDsKey = "message-ids"
-	// MessagesKey is the key of the record with the unscoped IDs.
+	// MessagesKey is the key of the record that holds unscoped message IDs, which are digests of the ID alone.
 	MessagesKey = "messages"
 )
 
@@ -25,11 +26,11 @@ const (
 	messagesVersion = 1
 )
 
-// Checkpoint returns the whole state at log time now as the records of consecutive control batches.
-//
-// The scoped IDs come first, and their last part shares a batch with the first part of the producers. So a
-// replay that has the last part of the producers has everything, and only the first batch satisfies
-// StartsSnapshot. The caller must not change the state while it iterates.
+// Checkpoint returns the whole state at the given log time, as the records of consecutive control batches. The
+// scoped message IDs come first, followed by the producer snapshot, and the last record of IDs shares a batch
+// with the first part of that snapshot. A replay that has read the snapshot's last part therefore has
+// everything, and only the first batch satisfies StartsSnapshot. The caller must not change the state while it
+// iterates.
 func (s *State) Checkpoint(now ident.Timestamp) iter.Seq[[]*batch.Record] {
 	return func(yield func([]*batch.Record) bool) {
 		var next []*batch.Record
@@ -96,7 +97,7 @@ func appendEntry(b []byte, e, before *idEntry, withSum bool) []byte {
 	return b
 }
 
-// scan replaces e by the entry that follows it.
+// scan decodes the next entry into e. Entries are delta-encoded, so e must hold the previous one.
 func (e *idEntry) scan(in *varint.Scanner, withSum bool) {
 	copy(e.id[:], in.Take(uint64(len(e.id))))
 	e.at = ident.Timestamp(in.Difference(uint64(e.at)))
@@ -118,7 +119,8 @@ type idLoader struct {
 
 func (l *idLoader) done() bool { return l.appends+l.keyWrites == 0 }
 
-// replayIDs reads one part of the scoped IDs. Part 0 abandons a snapshot that a crash cut short.
+// replayIDs reads one record of a snapshot of the scoped message IDs. Part 0 starts a new snapshot, and
+// discards any that a crash left incomplete.
 func (s *State) replayIDs(value []byte) error {
 	if len(value) == 0 || value[0] != idsVersion {
 		return fmt.Errorf("%w: unsupported message ID snapshot version", ErrCorrupt)
@@ -158,7 +160,8 @@ func (s *State) replayIDs(value []byte) error {
 	return nil
 }
 
-// takeLoaded returns the IDs that precede the first part of the producers, if all of them were read.
+// takeLoaded returns the message IDs that were replayed just before a producer snapshot, and resets the loader.
+// It returns no IDs if their snapshot was incomplete.
 func (s *State) takeLoaded() messages {
 	l := s.loading
 	if s.loading = nil; l == nil || !l.done() {

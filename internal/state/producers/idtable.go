@@ -66,8 +66,8 @@ func (t *idTable) probe(id *MessageID) (slot int, tag uint32) {
 	}
 }
 
-// find returns the entry of an ID that was written after since, or nil. The entry is valid until
-// the table changes.
+// find returns the entry of an ID, or nil if there is none that was written after the given time. The entry is
+// valid until the table changes.
 func (t *idTable) find(id MessageID, since ident.Timestamp) *idEntry {
 	if t.count == 0 {
 		return nil
@@ -111,7 +111,8 @@ func (t *idTable) push(e *idEntry, limit int) {
 	t.index[slot] = tag | uint32(p+1)
 }
 
-// add expires the entries up to since, and pushes one that was just appended to the range's log.
+// add inserts an entry that was just appended to the range's log. It first removes the entries written at or
+// before the given time.
 func (t *idTable) add(e *idEntry, since ident.Timestamp, limit int) {
 	t.expire(since)
 	t.push(e, limit)
@@ -155,7 +156,8 @@ func (t *idTable) popOldest() {
 	t.uncommitted = min(t.uncommitted, t.count)
 }
 
-// expire removes the entries up to since, and releases memory once three quarters of it are unused.
+// expire removes the entries written at or before the given time, and shrinks the table once three quarters of
+// it are unused.
 func (t *idTable) expire(since ident.Timestamp) {
 	if t.count > 0 && t.nth(t.count-1).at <= since {
 		*t = idTable{droppedUntil: t.droppedUntil}
@@ -211,8 +213,8 @@ func windowStart(now ident.Timestamp, window time.Duration) ident.Timestamp {
 	return now - ident.Timestamp(window.Microseconds())
 }
 
-// shortWindow returns how much of a window is still covered after everything up to droppedUntil was
-// evicted, or zero if all of it is.
+// shortWindow returns the effective deduplication window if entries were evicted early, and zero if the full
+// window is still covered. droppedUntil is the time of the newest evicted entry.
 func shortWindow(droppedUntil, now ident.Timestamp, window time.Duration) time.Duration {
 	if droppedUntil == 0 || droppedUntil <= windowStart(now, window) {
 		return 0

@@ -18,7 +18,7 @@ const MaxMessageIDBytes = 255
 // that compute them never change.
 type MessageID [16]byte
 
-// MessageOf returns the unscoped digest of a record's message ID, if it has one.
+// MessageOf returns the digest of a record's message ID alone, without its key, if the record has an ID.
 func MessageOf(v *batch.View) (id MessageID, ok bool) {
 	if v.NumHeaders() == 0 {
 		return id, false
@@ -31,7 +31,8 @@ func MessageOf(v *batch.View) (id MessageID, ok bool) {
 	return id, false
 }
 
-// MessageIn is MessageOf for headers that are not encoded yet.
+// MessageIn returns the digest of the message ID in a list of headers, if there is one. It is like MessageOf,
+// for a record that is not encoded yet.
 func MessageIn(headers []record.Header) (id MessageID, ok bool) {
 	for i := range headers {
 		if h := &headers[i]; h.Key == record.MessageIDHeader && len(h.Value) > 0 {

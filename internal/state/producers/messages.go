@@ -13,7 +13,8 @@ const (
 	// MaxMessages is how many message IDs of appends a range keeps, and how many of key writes. Beyond
 	// it the oldest are dropped, even within the duplicate window.
 	MaxMessages = 1 << 20
-	// maxUnscoped is the limit below feature level 4, where all IDs must fit into one record.
+	// maxUnscoped is the number of message IDs that a range keeps below feature level 4, where all of them must
+	// fit into one record.
 	maxUnscoped = 100_000
 	// MinKeyWriteWindow is the shortest duplicate window for puts, deletes, adds and touches.
 	MinKeyWriteWindow = 2 * time.Hour
@@ -36,7 +37,8 @@ func (p *Policy) keyWriteWindow() time.Duration { return max(p.Window, MinKeyWri
 // windows, and a table expires in arrival order, so each has its own.
 type messages struct {
 	appends, keyWrites idTable
-	// unscoped has the appends from below Level. It drains within one window after an upgrade.
+	// unscoped holds the IDs of appends made below feature level 4, which are not combined with their keys. It
+	// empties within one duplicate window after an upgrade.
 	unscoped idTable
 	// uploadsDroppedUntil is the last use of the newest upload that was evicted early.
 	uploadsDroppedUntil ident.Timestamp
@@ -46,8 +48,9 @@ func (s *State) placeOf(e *idEntry) Place {
 	return Place{Range: s.id, Epoch: e.epoch, Offset: e.offset, AppendTime: e.at, Sum: e.sum}
 }
 
-// Duplicates returns the indices of the messages that repeat an append within the window or an earlier record
-// of their batch, and the location of the last such original in the log.
+// Duplicates returns the batch indexes of the duplicate messages. A message is a duplicate if its ID was
+// appended within the duplicate window, or occurs earlier in the same batch. It also returns the location of
+// the last original that it found in the log.
 func (s *State) Duplicates(list []Message, now ident.Timestamp) (repeated []int, last Place) {
 	since := windowStart(now, s.Policy.Window)
 	for i := range list {
@@ -108,13 +111,14 @@ func (s *State) RememberKeyWrite(id MessageID, at Place) {
 	s.messages.keyWrites.add(&e, windowStart(at.AppendTime, s.Policy.keyWriteWindow()), MaxMessages)
 }
 
-// ShortAppendWindow returns the time that the IDs of appends cover if the range had to drop some
-// early, and zero if they cover the whole window.
+// ShortAppendWindow returns the effective deduplication window for appends if the range has evicted message IDs
+// early, and zero if the full window is still covered.
 func (s *State) ShortAppendWindow(now ident.Timestamp) time.Duration {
 	return shortWindow(max(s.messages.appends.droppedUntil, s.messages.unscoped.droppedUntil), now, s.Policy.Window)
 }
 
-// ShortKeyWriteWindow is ShortAppendWindow for key writes.
+// ShortKeyWriteWindow returns the effective deduplication window for puts, deletes, adds and touches if the
+// range has evicted their message IDs early, and zero if the full window is still covered.
 func (s *State) ShortKeyWriteWindow(now ident.Timestamp) time.Duration {
 	return shortWindow(s.messages.keyWrites.droppedUntil, now, s.Policy.keyWriteWindow())
 }

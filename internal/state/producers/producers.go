@@ -44,11 +44,13 @@ const (
 	ManyProducers = 10_000
 	// MaxProducers is the limit beyond which new producers are rejected. A merge may exceed it.
 	MaxProducers = 65_536
-	// MaxWindow limits the encoded set of sequence numbers above the floor, in bytes per producer and key
-	// range. A batch in flight takes about six bytes, plus one or two for each gap in its sequence numbers.
+	// MaxWindow limits the encoded size of the sequence numbers that a range remembers for deduplication, in
+	// bytes per producer and key range. Only those above the producer's floor (its low watermark) are
+	// remembered. A batch in flight takes about six bytes, plus one or two for each gap in its sequence
+	// numbers.
 	MaxWindow = 64 << 10
-	// MaxEntries limits the entries that a producer can get by sending batches that split an entry. Merges may
-	// exceed it.
+	// MaxEntries limits the number of key ranges that are tracked separately for one producer. A batch whose
+	// key range would split them further is rejected. Range merges may exceed the limit.
 	MaxEntries = 16
 )
 
@@ -70,10 +72,11 @@ type State struct {
 	NoEarlyEviction bool
 	// Policy must be kept current by the caller, and set before a replay.
 	Policy Policy
-	// messages has the message IDs. loading is not nil while a replay is reading their parts.
+	// messages holds the message IDs. loading is not nil while a replay is reading a snapshot of them.
 	messages messages
 	loading  *idLoader
-	// uploads counts the producers that are uploads. They are trimmed when there are trimAt.
+	// uploads counts the producers that represent uploads. When it reaches trimAt, expired and excess uploads
+	// are removed.
 	uploads, trimAt int
 }
 
@@ -90,8 +93,8 @@ type entry struct {
 	keyRange keyspace.KeyRange
 	floor    uint64
 	set      set
-	// top is the highest sequence number in the set, or the floor if the set is empty, and next is the location
-	// after that record. Most batches follow top, and can be handled without decoding the set.
+	// top is the highest sequence number in the set, or the floor if the set is empty. next is the log location
+	// after that record. Most batches continue directly from top, and can be handled without decoding the set.
 	top  uint64
 	next Place
 }
@@ -164,11 +167,13 @@ func find(entries []entry, at ident.Position) int {
 	return i
 }
 
-// splitEntries splits entries so that each lies entirely inside or outside h's key range. This is needed for a
-// client that still uses the key ranges from before a merge, while it completes its outstanding batches with
-// the floors and order of those ranges. Splitting an entry is safe for the same reason as splitting a range.
-// Without it, a set could contain a sequence number whose predecessors in the entry's key range are missing,
-// and evaluator.continues would be wrong.
+// splitEntries splits a producer's entries so that each lies entirely inside or outside the key range of the
+// batch with fields h.
+//
+// After a merge, a client may still send batches that are ordered per old range, each with that range's floor.
+// Each old range must be tracked separately, or a sequence gap could go undetected: a set could contain a
+// sequence number whose predecessors in the entry's key range are missing, and evaluator.continues would be
+// wrong. Splitting an entry is safe for the same reason as splitting a range.
 func splitEntries(entries []entry, h *batch.Producer) []entry {
 	pieces := make([]entry, 0, len(entries))
 	for _, e := range entries {
@@ -193,7 +198,8 @@ func splitEntries(entries []entry, h *batch.Producer) []entry {
 // inside reports whether e lies in h's key range. e must be entirely inside or outside it.
 func (e *entry) inside(h *batch.Producer) bool { return h.KeyRange.Contains(e.keyRange.First) }
 
-// floorAfter returns e's floor after a batch with fields h is appended.
+// floorAfter returns e's floor, the sequence number up to which the client will send nothing more, after a
+// batch with fields h is appended.
 func (e *entry) floorAfter(h *batch.Producer) uint64 {
 	if e.inside(h) {
 		return max(e.floor, h.Floor)
@@ -245,10 +251,11 @@ func (e *entry) add(runs []run) {
 
 func (e *entry) runs() []run { return e.set.decode(e.floor) }
 
-// joinEntries merges adjacent equal entries within h's key range, in place. This removes the extra entries
-// after a merge: a client that has switched to the merged key range has nothing outstanding, so its floor
-// empties both sets. Entries with different sets stay separate even if their floors match, because one set
-// implies nothing about earlier records in the other's key range.
+// joinEntries merges adjacent equal entries within h's key range, in place. This removes the extra entries that
+// a range merge leaves behind. A client switches to the merged key range only when it has no batch outstanding,
+// so its new floor covers all earlier sequence numbers and empties both sets. Entries with different sets stay
+// separate even if their floors match, because one set implies nothing about earlier records in the other's key
+// range.
 func joinEntries(entries []entry, h *batch.Producer) []entry {
 	joined := entries[:0]
 	for _, e := range entries {
@@ -262,8 +269,9 @@ func joinEntries(entries []entry, h *batch.Producer) []entry {
 	return joined
 }
 
-// next returns the entries to which a batch with fields h is added: split at its key range, raised to its floor
-// and joined again.
+// next returns a producer's entries, prepared for adding a batch with fields h. It splits them at the bounds of
+// the batch's key range, raises their floors to the batch's floor, and merges neighbours that have become
+// equal.
 func (s *State) next(p *producer, h *batch.Producer) []entry {
 	entries := splitEntries(s.session(p, h.Session), h)
 	for i := range entries {

@@ -17,7 +17,7 @@ func (s *State) Replay(stored []byte) error {
 	}
 	h := r.Header()
 	if h.Kind == batch.Data {
-		s.loading = nil // the snapshot was cut short, and its retry had nothing to store
+		s.loading = nil // the snapshot of message IDs was interrupted, and the retry had no IDs to write
 	}
 	var err error
 	switch p, has := r.Producer(); {

@@ -61,8 +61,9 @@ const (
 	runBitsV1 = runBits - 1
 )
 
-// appendRuns appends the encoding of runs to b. For a new set, pass its floor and a zero expect. To extend a
-// set, pass its highest sequence number and the location after that record.
+// appendRuns appends the encoding of runs to b. Each run is encoded relative to the previous one, and the floor
+// and expect arguments are the base for the first. For a new set, pass its floor and a zero Place. To extend a
+// set, pass its highest sequence number and the log location after that record.
 func appendRuns(b []byte, floor uint64, expect Place, runs []run) set {
 	for i := range runs {
 		r := &runs[i]
@@ -121,8 +122,8 @@ func (b set) parse(floor uint64, bits uint) ([]run, bool) {
 	}
 }
 
-// above removes the sequence numbers up to higher, in place. higher must be below the last one. Only the first
-// remaining run is re-encoded.
+// above raises the set's floor in place, removing the sequence numbers at or below the new floor. The new floor
+// must be below the highest sequence number in the set. Only the first remaining run is re-encoded.
 func (b set) above(floor, higher uint64) set {
 	for w := (runScanner{in: varint.Scanner{Rest: b}, bits: runBits, floor: floor}); ; {
 		if more, ok := w.next(); !ok || !more {

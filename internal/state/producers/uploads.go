@@ -43,18 +43,20 @@ func (s *State) uploadLifetime(id batch.ProducerID) time.Duration {
 	return anonymousLifetime
 }
 
-// LineID returns the message ID that a line of an upload gets below Level.
+// LineID returns the message ID of one line of an upload. Below feature level 4, uploads are deduplicated line
+// by line with these IDs.
 func LineID(key string, line uint64) string { return key + "/" + strconv.FormatUint(line, 10) }
 
-// LineMessage returns the Message that the record at an index of an upload's batch would have had
-// below Level. Looking it up deduplicates an upload that is retried across an upgrade.
+// LineMessage returns the Message that a record of an upload would have had below feature level 4, where each
+// line has its own message ID. Looking it up deduplicates an upload that is retried across an upgrade.
 func LineMessage(key string, index int, v *batch.View) Message {
 	return NewMessage(index, v.Key, digest([]byte(LineID(key, v.Sequence))))
 }
 
 func (p *producer) isUpload() bool { return p.session == UploadSession }
 
-// usedAt returns the last use of a producer that appends now. A renewal may have put an upload's into the future.
+// usedAt returns the last-use time to record for a producer that appends now. An upload keeps its existing time
+// if a renewal has set that in the future.
 func (p *producer) usedAt(now ident.Timestamp) ident.Timestamp {
 	if p != nil && p.isUpload() {
 		return max(p.last, now)
@@ -67,7 +69,8 @@ func (p *producer) usedAt(now ident.Timestamp) ident.Timestamp {
 // append its remaining lines again.
 func UploadRenewalInterval(window time.Duration) time.Duration { return window / 4 }
 
-// ShortUploadWindow is ShortAppendWindow for uploads.
+// ShortUploadWindow returns the effective deduplication window for uploads if the range has evicted some early,
+// and zero if the full window is still covered.
 func (s *State) ShortUploadWindow(now ident.Timestamp) time.Duration {
 	return shortWindow(s.messages.uploadsDroppedUntil, now, s.Policy.Window)
 }

@@ -105,8 +105,9 @@ func (pg *page) content() *block {
 	return pg.now
 }
 
-// write copies p into the cache at off. It calls hold to allocate each new page, and stops if that fails. older
-// is the percent chance that a dirty sector reaches the disk before it is overwritten.
+// write copies p into the cache at the given offset. It calls the hold function to allocate each new page, and
+// stops if that fails. The older argument is the percent chance that a dirty sector reaches the disk before it
+// is overwritten.
 func (c *content) write(p []byte, off int64, hold func() error, rng *rand.Rand, older int) (int, error) {
 	for done := 0; done < len(p); {
 		i, at := int((off+int64(done))/BlockSize), int((off+int64(done))%BlockSize)
@@ -195,8 +196,8 @@ func (c *content) sync() {
 	c.resetDirtyRange()
 }
 
-// failSync simulates a failed sync. It marks all dirty sectors clean, but writes each to the disk only with a
-// chance of keeps percent.
+// failSync simulates a failed sync. It marks all dirty sectors clean, but writes each to the disk only with the
+// given percent chance.
 func (c *content) failSync(rng *rand.Rand, keeps int) {
 	for i := c.lo; i < c.hi; i++ {
 		pg := &c.pages[i]

@@ -40,7 +40,7 @@ func (h *file) run(op Op, effect func(Fault) error) error {
 	return err
 }
 
-// partial returns the prefix of all that a read or write transfers under this fault.
+// partial returns the prefix of the buffer that a read or write transfers under this fault.
 func (t Fault) partial(all []byte) []byte {
 	if t.Err == nil || t.Done {
 		return all

@@ -1,4 +1,4 @@
-// Command cmd runs a broker with faults, for people who want to see what happens:
+// Command cmd runs a broker with fault injection, for manual experiments:
 //
 //	go run ./internal/testing/faultnode/cmd --data /tmp/n1 --control 127.0.0.1:9000
 //	echo sync hang | nc 127.0.0.1 9000
