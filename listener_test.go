@@ -18,7 +18,7 @@ func TestNonLoopbackListenerRequiresInsecure(t *testing.T) {
 			t.Errorf("%s: %v, want %s", addr, err, status.InsecureListen)
 		}
 		if err := opened.check(); err != nil {
-			t.Errorf("%s, where that is meant: %v", addr, err)
+			t.Errorf("check(%s) with insecure listening allowed = %v, want no error", addr, err)
 		}
 	}
 }

@@ -71,11 +71,11 @@ func TestBrokerListensOnlyWithListener(t *testing.T) {
 		}
 	}
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("a refused address left something behind: %v", err)
+		t.Errorf("rejected address left a data directory behind: %v", err)
 	}
 	b, _ := mustOpen(t, dir)
 	if b.Addr() != nil {
-		t.Errorf("a broker that was not asked to listen does so on %v", b.Addr())
+		t.Errorf("broker without a listener has address %v", b.Addr())
 	}
 	if err := b.Close(); err != nil {
 		t.Fatal(err)

@@ -93,7 +93,7 @@ func TestEmbeddedBrokerKeepsRecordsAndCursors(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := b.Close(); err != nil {
-		t.Errorf("closed again: %v", err)
+		t.Errorf("second Close: %v", err)
 	}
 	_, c = mustOpen(t, dir)
 	write(c, "c")
@@ -112,14 +112,14 @@ func TestOpenLocksDirectory(t *testing.T) {
 	_, err := quire.Open(dir)
 	var e *status.Error
 	if !errors.As(err, &e) || e.Code != status.DataLocked {
-		t.Errorf("opened twice: %v", err)
+		t.Errorf("second Open = %v, want data_locked", err)
 	}
 	if err := b.Err(); err != nil {
 		t.Errorf("the first broker: %v", err)
 	}
 	select {
 	case <-b.Done():
-		t.Error("the first broker is done")
+		t.Error("first broker stopped")
 	default:
 	}
 }
@@ -168,16 +168,16 @@ func TestBrokerCloseEndsClients(t *testing.T) {
 		}
 	}
 	if _, err := c.Admin().DescribeTopic(ctx, "t"); !errors.Is(err, client.ErrClosed) {
-		t.Errorf("a request: %v", err)
+		t.Errorf("DescribeTopic after Close = %v, want ErrClosed", err)
 	}
 	p := c.NewProducer("t")
 	if err := p.Send(ctx, record.Record{Value: []byte("v")}, nil); err != nil {
 		t.Fatal(err)
 	}
 	if err := p.Close(ctx); !errors.Is(err, client.ErrClosed) {
-		t.Errorf("a producer: %v", err)
+		t.Errorf("Producer.Close after Close = %v, want ErrClosed", err)
 	}
 	if _, err := b.Client(ctx); !errors.Is(err, client.ErrClosed) {
-		t.Errorf("another client: %v", err)
+		t.Errorf("Client after Close = %v, want ErrClosed", err)
 	}
 }

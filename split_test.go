@@ -46,7 +46,7 @@ func TestProducerContinuesDuringSplit(t *testing.T) {
 		}
 		if err := p.Send(ctx, rec, func(err error) {
 			if err != nil || called != i {
-				t.Errorf("callback %d came as number %d: %v", i, called, err)
+				t.Errorf("callback %d ran in position %d: %v", i, called, err)
 			}
 			called++
 		}); err != nil {
@@ -80,7 +80,7 @@ func compare(t *testing.T, c *client.Client, keys, total int) {
 		}
 		n, err := strconv.Atoi(string(rec.Value))
 		if err != nil || n != next[string(rec.Key)] {
-			t.Fatalf("key %s: record %s, due is %d", rec.Key, rec.Value, next[string(rec.Key)])
+			t.Fatalf("key %s: got record %s, want %d", rec.Key, rec.Value, next[string(rec.Key)])
 		}
 		next[string(rec.Key)]++
 	}

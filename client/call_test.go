@@ -240,7 +240,7 @@ func TestAmbiguousWriteStaysUnknown(t *testing.T) {
 		err := <-write
 		wantCode(t, err, status.Unknown)
 		if !strings.Contains(err.Error(), "the disk is full") {
-			t.Errorf("%v does not say what happened then", err)
+			t.Errorf("error %v does not include the cause", err)
 		}
 	})
 }
@@ -261,7 +261,7 @@ func TestOverloadedBrokerIsRetriedBriefly(t *testing.T) {
 		}
 		wantCode(t, <-write, status.Overloaded)
 		if took := time.Since(begin); took < 100*time.Millisecond || took > 200*time.Millisecond {
-			t.Errorf("the tries took %v", took)
+			t.Errorf("retries took %v, want 100ms to 200ms", took)
 		}
 	})
 }
@@ -328,7 +328,7 @@ func TestInFlightLimitIsRespected(t *testing.T) {
 		synctest.Wait()
 		select {
 		case <-arrived:
-			t.Fatal("a third request came")
+			t.Fatal("unexpected third request")
 		default:
 		}
 		p.atEnd(first, 0)
@@ -386,7 +386,7 @@ func TestUnsolicitedResponseClosesConnection(t *testing.T) {
 		err := <-write
 		wantCode(t, err, status.Unknown)
 		if !strings.Contains(err.Error(), "unknown request ID") {
-			t.Errorf("%v does not say why", err)
+			t.Errorf("error %v does not mention the unknown request ID", err)
 		}
 	})
 }
@@ -403,7 +403,7 @@ func TestStalledWriteClosesConnection(t *testing.T) {
 		begin := time.Now()
 		p := n.accept()
 		if took := time.Since(begin); took < writeStall || took > writeStall+time.Second {
-			t.Errorf("it took %v to give up", took)
+			t.Errorf("timed out after %v, want about writeStall", took)
 		}
 		id, _ := p.produce()
 		p.ack(id)

@@ -78,7 +78,7 @@ func TestDialTimesOutPerAddress(t *testing.T) {
 		_, err := Dial(t.Context(), "", WithDialer(n.dial), WithDialTimeout(3*time.Second))
 		wantCode(t, err, status.Unavailable)
 		if !strings.Contains(err.Error(), DefaultAddr+" accepted the connection but did not complete the handshake within 3s") {
-			t.Errorf("it says %v", err)
+			t.Errorf("got %v, want a handshake timeout", err)
 		}
 		want(t, time.Since(begin), 3*time.Second)
 
@@ -148,7 +148,7 @@ func TestRequestFailsAfterReconnectTimeout(t *testing.T) {
 		_, err := c.Produce(t.Context(), "orders", rec("x"))
 		wantCode(t, err, status.Unavailable)
 		if !strings.Contains(err.Error(), "connection refused") {
-			t.Errorf("it says %v", err)
+			t.Errorf("got %v, want connection refused", err)
 		}
 		want(t, time.Since(begin), DefaultReconnectTimeout)
 		// Backoff from 20 ms to 2 s keeps the number of rounds low.

@@ -52,7 +52,7 @@ func TestProducerCloseWaitsWhileMakingProgress(t *testing.T) {
 		begin := time.Now()
 		id, _ = b.produce()
 		if took := time.Since(begin); took < 2*DefaultReconnectTimeout {
-			t.Fatalf("it took only %v", took)
+			t.Fatalf("took %v, want at least twice the reconnect timeout", took)
 		}
 		b.r = wire.NewReader(b.nc, wire.MaxFrame)
 		b.ack(id)

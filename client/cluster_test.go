@@ -96,7 +96,7 @@ func TestClientFailsOverToAdvertisedBroker(t *testing.T) {
 		read = reads(t, c)
 		n.accept().serveRead(read)
 		if slices.Contains(tried.all(), "a:1") {
-			t.Error("it tried a broker that is gone")
+			t.Error("client dialed a removed broker")
 		}
 	})
 }
@@ -177,7 +177,7 @@ func TestBadAdvertisedAddressDoesNotBlockSeed(t *testing.T) {
 		down.Store(false)
 		n.accept().serveRead(read)
 		if took := time.Since(begin); took > 3*advertisedDialTimeout/2 {
-			t.Errorf("it took %v", took)
+			t.Errorf("took %v, want at most 1.5 dial timeouts", took)
 		}
 	})
 }
@@ -267,7 +267,7 @@ func TestSlowUploadDoesNotTriggerFailover(t *testing.T) {
 		begin := time.Now()
 		id, _ := p.produce()
 		if took := time.Since(begin); took < 2*disconnectAfter*tickInterval {
-			t.Fatalf("it took only %v", took)
+			t.Fatalf("took %v, want at least twice the disconnect timeout", took)
 		}
 		p.ack(id)
 		if err := <-write; err != nil {
@@ -319,7 +319,7 @@ func TestUnavailableBrokerTriggersFailover(t *testing.T) {
 					p.refuse(f.ID, code, "cut off")
 				}
 				if took := time.Since(since); took < failoverAfter || took > failoverAfter+time.Second {
-					t.Errorf("left after %v", took)
+					t.Errorf("failed over after %v, want about failoverAfter", took)
 				}
 				p = n.accept()
 				f, err := p.r.Next()

@@ -45,7 +45,7 @@ func TestCacheCanBeCopiedFromStream(t *testing.T) {
 			t.Fatal(err)
 		}
 		if string(rec.Key) == "first" && !rec.Time.Equal(first.Time) {
-			t.Errorf("a record of 1970 is one of %v", rec.Time)
+			t.Errorf("record dated 1970 was copied with time %v", rec.Time)
 		}
 		if _, err := c.Produce(ctx, "to", rec); err != nil {
 			t.Fatal(err)

@@ -99,6 +99,6 @@ func TestCounterWatchStartsWithCurrentSums(t *testing.T) {
 		t.Errorf("%q, want %q", told, want)
 	}
 	if err := n.Touch(t.Context(), []byte("b"), time.Minute); status.CodeOf(err) != status.KeyNotFound {
-		t.Errorf("a touch of a deleted counter: %v", err)
+		t.Errorf("Touch of a deleted counter = %v, want key_not_found", err)
 	}
 }

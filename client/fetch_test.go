@@ -137,7 +137,7 @@ func TestFetchSendsOptions(t *testing.T) {
 		want(t, string(req.Filter.GetKey()), "x")
 		want(t, string(ask(FromStart(), FilterKeyPrefix([]byte("p"))).Filter.GetKeyPrefix()), "p")
 		if _, ok := ask(FromStart(), FilterKey(nil)).Filter.GetBy().(*quirev1.Filter_Key); !ok {
-			t.Error("an empty key is no filter")
+			t.Error("filter for the empty key was dropped")
 		}
 	})
 }

@@ -42,7 +42,7 @@ func TestGroupLagReachesZero(t *testing.T) {
 			return
 		}
 		if time.Since(began) > 10*time.Second { // half of the long-poll duration
-			t.Fatalf("everything is done, and the group is behind: %+v", info)
+			t.Fatalf("group still lags after all records were processed: %+v", info)
 		}
 	}
 }
@@ -76,7 +76,7 @@ func TestBusyMemberReleasesOtherKeys(t *testing.T) {
 		}
 	}
 	if seen[string(first[0].Value)] > 0 {
-		t.Error("the record that is worked on is given to another member")
+		t.Error("record being processed was delivered to another member")
 	}
 	// When the slow member finishes, its record is committed and it continues.
 	seen[string(first[0].Value)]++
@@ -93,7 +93,7 @@ func TestBusyMemberReleasesOtherKeys(t *testing.T) {
 	}
 	for v, n := range seen {
 		if n > 1 {
-			t.Errorf("record %s is given %d times", v, n)
+			t.Errorf("record %s was delivered %d times, want once", v, n)
 		}
 	}
 }

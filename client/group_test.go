@@ -60,7 +60,7 @@ func (g *groupChecker) take(name string, r *record.Record) {
 	key, n := string(r.Key), 0
 	_, _ = fmt.Sscan(string(r.Value), &n)
 	if n != g.next[key] {
-		g.t.Errorf("%s gets record %d of %s, due is %d", name, n, key, g.next[key])
+		g.t.Errorf("%s got record %d of %s, want %d", name, n, key, g.next[key])
 	}
 	g.next[key] = n + 1
 	g.seen++
@@ -155,7 +155,7 @@ func TestGroupMembersShareTopic(t *testing.T) {
 	stop()
 	g.over.Wait()
 	if g.seen != written || len(g.by) < 3 {
-		t.Errorf("%d records of %d, by %v", g.seen, written, g.by)
+		t.Errorf("read %d records, want %d from at least 3 members: %v", g.seen, written, g.by)
 	}
 	t.Log(g.by)
 }
@@ -183,7 +183,7 @@ func TestRejectedCommitStaysRejected(t *testing.T) {
 		}
 		for range 2 {
 			if err := m.Commit(t.Context()); status.CodeOf(err) != status.MemberFenced {
-				t.Errorf("a commit of what others read: %v", err)
+				t.Errorf("Commit of a reassigned range = %v, want member_fenced", err)
 			}
 		}
 	}

@@ -59,10 +59,10 @@ func TestClosedMemberLeavesGroup(t *testing.T) {
 		}
 	}
 	if recs, err := m.Poll(t.Context()); !errors.Is(err, client.ErrClosed) || len(recs) > 0 {
-		t.Errorf("a poll after the close: %v, %v", recs, err)
+		t.Errorf("Poll after Close = %v, %v, want ErrClosed", recs, err)
 	}
 	if err := m.Commit(t.Context()); !errors.Is(err, client.ErrClosed) {
-		t.Errorf("a commit after the close: %v", err)
+		t.Errorf("Commit after Close = %v, want ErrClosed", err)
 	}
 	if info, err := c.Group("t", "g").Describe(t.Context()); err != nil || len(info.Members) > 0 || info.Lag.Records != 2 {
 		t.Errorf("%+v, %v", info, err)
@@ -70,7 +70,7 @@ func TestClosedMemberLeavesGroup(t *testing.T) {
 	next := join(t, c)
 	defer next.Close()
 	if got := polls(t, next, 0); got != "bc" {
-		t.Errorf("the next member gets %q", got)
+		t.Errorf("next member polled %q, want bc", got)
 	}
 }
 
@@ -164,13 +164,13 @@ func TestPollFailsAfterGroupDeletion(t *testing.T) {
 					t.Error(err)
 				}
 			case <-time.After(30 * time.Second):
-				t.Fatal("it polls on")
+				t.Fatal("member is still polling after 30s")
 			}
 			write(t, c, "b")
 			again := join(t, c)
 			defer again.Close()
 			if got := polls(t, again, 0); got != values+"b" {
-				t.Errorf("the new group begins with %q", got)
+				t.Errorf("recreated group polled %q, want all records", got)
 			}
 		})
 	}

@@ -151,9 +151,9 @@ func TestLongRunningOperationsSurviveOutage(t *testing.T) {
 				want(t, <-values, "0")
 				select {
 				case err := <-ended:
-					t.Fatalf("it ended: %v", err)
+					t.Fatalf("operation stopped during the outage: %v", err)
 				case v := <-values:
-					t.Fatalf("%s came from nowhere", v)
+					t.Fatalf("received unexpected record %s", v)
 				case <-time.After(3 * time.Hour):
 				}
 				s.end.Store(2)
@@ -225,7 +225,7 @@ func pollsWithoutABroker(t *testing.T, wait time.Duration) {
 	polled := background(func() error {
 		_, err := m.Poll(t.Context())
 		if s.committed.Load() != 1 {
-			t.Error("a poll has returned, and the record of the last one is not committed")
+			t.Error("Poll returned without committing the previous poll's record")
 		}
 		return err
 	})
@@ -243,7 +243,7 @@ func pollsWithoutABroker(t *testing.T, wait time.Duration) {
 			t.Errorf("without a broker: %v, %v", recs, err)
 		}
 		if took := time.Since(begin); took < wait || took > wait+time.Second {
-			t.Errorf("it took %v", took)
+			t.Errorf("Poll took %v, want about the maximum wait", took)
 		}
 	}
 	s.away.Store(false)

@@ -34,7 +34,7 @@ func TestFullOutboxBlocksRequests(t *testing.T) {
 		synctest.Wait()
 		select {
 		case <-waiting:
-			t.Fatal("it did not wait")
+			t.Fatal("call returned, want it to block")
 		default:
 		}
 		want(t, len(o.dequeue().frames), 3)
@@ -110,7 +110,7 @@ func TestOutboxMarksOnlyCompleteFramesSent(t *testing.T) {
 			t.Fatalf("cut at %d of %d: %v", cut, whole.Len(), err)
 		}
 		if !bytes.HasPrefix(whole.Bytes(), c.got.Bytes()) {
-			t.Fatalf("cut at %d: other bytes were written than those that were put", cut)
+			t.Fatalf("cut at %d: written bytes are not a prefix of the queued bytes", cut)
 		}
 		for i, r := range requests {
 			if r.sent != (ends[i] <= cut) {

@@ -116,7 +116,7 @@ func (p *peer) next(want wire.Type) wire.Frame {
 func (p *peer) ended() {
 	p.t.Helper()
 	if f, err := p.r.Next(); !errors.Is(err, io.EOF) {
-		p.t.Fatalf("the client sent %v (%v), want the end", f.Type, err)
+		p.t.Fatalf("client sent %v (%v), want EOF", f.Type, err)
 	}
 }
 
@@ -156,7 +156,7 @@ func (p *peer) place() string {
 		p.n.producer = h.ID
 	}
 	if h.ID != p.n.producer {
-		p.t.Fatalf("a batch of producer %x, those before were of %x", h.ID, p.n.producer)
+		p.t.Fatalf("batch has producer ID %x, want %x as in earlier batches", h.ID, p.n.producer)
 	}
 	return fmt.Sprintf("%s after %d, settled %d", strings.Join(values(p.t, f.Payload), " "), h.Prev, h.Floor)
 }

@@ -26,7 +26,7 @@ func simulatePolls(polls int, fixed, each time.Duration) (most int, longest time
 func TestPollSizeShrinksForSlowConsumer(t *testing.T) {
 	for _, each := range []time.Duration{time.Millisecond, 5 * time.Millisecond, 40 * time.Millisecond, time.Second, time.Minute} {
 		if most, longest := simulatePolls(20, 0, each); longest > max(each, slowPoll) {
-			t.Errorf("records of %v: %d of them take %v", each, most, longest)
+			t.Errorf("at %v per record, a poll of %d records takes %v, too long", each, most, longest)
 		}
 	}
 }
@@ -34,7 +34,7 @@ func TestPollSizeShrinksForSlowConsumer(t *testing.T) {
 func TestPollSizeGrowsForBulkConsumer(t *testing.T) {
 	for _, fixed := range []time.Duration{0, 200 * time.Millisecond, 5 * time.Second} {
 		if most, _ := simulatePolls(20, fixed, 10*time.Microsecond); most != maxPollSize {
-			t.Errorf("polls of %v: %d records at a time", fixed, most)
+			t.Errorf("at %v per poll, poll size = %d, want maxPollSize", fixed, most)
 		}
 	}
 }

@@ -62,7 +62,7 @@ func TestPartitionedBrokerTriggersFailover(t *testing.T) {
 		other.serveProbe(true, false)
 		<-gone
 		if took := time.Since(begin); took > 3*time.Second {
-			t.Errorf("it was left after %v", took)
+			t.Errorf("client disconnected after %v, want within 3s", took)
 		}
 		for range 2 { // all of the client's requests move to the new broker
 			f, err := other.r.Next()
@@ -108,7 +108,7 @@ func TestSlowBrokerIsKept(t *testing.T) {
 		want(t, asked+len(n.dials), 6)
 		select {
 		case <-gone:
-			t.Fatal("it was left")
+			t.Fatal("client disconnected unexpectedly")
 		default:
 		}
 		p.atEnd(id, 0)
@@ -175,7 +175,7 @@ func TestProbeIgnoresDeadNodeWithSharedAddress(t *testing.T) {
 				other.ended()
 				select {
 				case <-gone:
-					t.Fatal("a healthy broker was left")
+					t.Fatal("client disconnected from a healthy broker")
 				default:
 				}
 				p.atEnd(id, 0)

@@ -94,7 +94,7 @@ func TestProcessSurvivesOutage(t *testing.T) {
 			t.Error(err)
 		}
 		if want := []string{"VERDICT_ACK a ", "VERDICT_NACK b no such address"}; !slices.Equal(s.said, want) {
-			t.Errorf("it said %q, want %q", s.said, want)
+			t.Errorf("client sent %q, want %q", s.said, want)
 		}
 	})
 }

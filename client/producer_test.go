@@ -216,7 +216,7 @@ func TestSendBlocksWhileBufferIsFull(t *testing.T) {
 		o.send(t, p, strings.Repeat("a", 600))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		err := p.Send(ctx, rec(strings.Repeat("b", 600)), func(error) { t.Error("called for a record that was not taken") })
+		err := p.Send(ctx, rec(strings.Repeat("b", 600)), func(error) { t.Error("callback ran for a rejected record") })
 		wantCode(t, err, status.Timeout)
 
 		begin := time.Now()
@@ -255,7 +255,7 @@ func TestSendRejectsOversizedRecordAndContinues(t *testing.T) {
 		var o outcomes
 		o.send(t, p, "1")
 		long := record.Record{Key: make([]byte, record.MaxKey+1)}
-		err := p.Send(t.Context(), long, func(error) { t.Error("called for a record that was not taken") })
+		err := p.Send(t.Context(), long, func(error) { t.Error("callback ran for a rejected record") })
 		wantCode(t, err, status.RecordTooLarge)
 		o.send(t, p, "2")
 		b := n.accept()
@@ -579,7 +579,7 @@ func TestClientCloseAbortsProducers(t *testing.T) {
 			t.Errorf("close: %v", err)
 		}
 		if err := c.NewProducer("orders").Send(t.Context(), rec("3"), nil); !errors.Is(err, ErrClosed) {
-			t.Errorf("a producer of a closed client: %v", err)
+			t.Errorf("Send on a closed client = %v, want ErrClosed", err)
 		}
 	})
 }
@@ -611,7 +611,7 @@ func TestSendIsSafeForConcurrentUse(t *testing.T) {
 					t.Fatal(err)
 				}
 				if j != next[i] {
-					t.Fatalf("sender %d: record %d came when %d was due", i, j, next[i])
+					t.Fatalf("sender %d: got record %d, want %d", i, j, next[i])
 				}
 				next[i]++
 				got++
@@ -654,7 +654,7 @@ func TestCompressedBatchesArrive(t *testing.T) {
 			f := b.next(wire.TypeProduceRequest)
 			want(t, values(t, f.Payload), []string{long})
 			if small := len(f.Payload) < len(long); small != (comp != CompressionNone) {
-				t.Errorf("%d bytes for %d", len(f.Payload), len(long))
+				t.Errorf("payload is %d bytes for a value of %d, want it smaller only with compression", len(f.Payload), len(long))
 			}
 			b.ack(f.ID)
 			closed := background(func() error { return p.Close(t.Context()) })

@@ -75,7 +75,7 @@ func TestRecordIDIsSameForAllReaders(t *testing.T) {
 			same("a member", &recs[i], m.RecordID(i))
 		}
 		if n += len(recs); m.RecordID(-1)+m.RecordID(len(recs)) != "" {
-			t.Error("there are ids of no records")
+			t.Error("RecordID returned an ID for an out-of-range index")
 		}
 	}
 	for n := 0; n < records; {

@@ -221,7 +221,7 @@ func (l *load) check(t *testing.T, sub *client.Subscription) {
 		case err != nil || i < 0 || i >= l.next || string(rec.Key) != key:
 			t.Fatalf("record %q was read and never written", rec.Value)
 		case seen[i]:
-			t.Fatalf("record %d came twice", i)
+			t.Fatalf("record %d was delivered twice", i)
 		case some && i < before && rec.Key != nil:
 			t.Fatalf("record %d of its key came after %d", i, before)
 		}
@@ -304,7 +304,7 @@ func TestKeylessRecordsSpreadOverRanges(t *testing.T) {
 		}
 	}
 	if all != records {
-		t.Errorf("%d records of %d", all, records)
+		t.Errorf("ranges hold %d records, want %d", all, records)
 	}
 }
 
@@ -331,7 +331,7 @@ func TestNamedProducerIsFencedBySuccessor(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := write(first, "3"); status.CodeOf(err) != status.ProducerFenced {
-		t.Errorf("the first producer, after the next: %v", err)
+		t.Errorf("write by the replaced producer = %v, want producer_fenced", err)
 	}
 	other := c.NewProducer("numbers", client.ProducerName("another"))
 	for _, p := range []*client.Producer{next, other} {

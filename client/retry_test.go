@@ -29,7 +29,7 @@ func TestProducerTimesOutWithoutQuorum(t *testing.T) {
 		}
 		wantCode(t, p.Flush(t.Context()), status.NoQuorum)
 		if took := time.Since(begin); took > 13*time.Second {
-			t.Errorf("it took %v", took)
+			t.Errorf("took %v, want at most 13s", took)
 		}
 	})
 }

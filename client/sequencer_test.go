@@ -66,7 +66,7 @@ func TestWriteWithLostResponseIsAppliedOnce(t *testing.T) {
 		appended = client.IfVersion(version)
 	}
 	if lost.Load() {
-		t.Error("no answer was lost")
+		t.Error("test did not drop any response")
 	}
 }
 
@@ -130,7 +130,7 @@ func TestAddIsCountedOnce(t *testing.T) {
 		sum, err := counter.Add(t.Context(), key(w%keys), int64(w+1))
 		added[w%keys].Add(int64(w + 1))
 		if before, twice := told[w%keys].Swap(sum, w); twice && err == nil {
-			t.Errorf("writers %d and %d were both told %d", before, w, sum)
+			t.Errorf("writers %d and %d both got sum %d", before, w, sum)
 		}
 		return err
 	})

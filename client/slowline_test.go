@@ -73,7 +73,7 @@ func TestSlowNetworkDoesNotBreakTLS(t *testing.T) {
 				err = o.flush(here)
 				if taken < len(payload) {
 					if !errors.Is(err, os.ErrDeadlineExceeded) {
-						t.Errorf("a dead line: %v", err)
+						t.Errorf("stalled connection: got %v, want a deadline error", err)
 					}
 					break
 				}
@@ -85,7 +85,7 @@ func TestSlowNetworkDoesNotBreakTLS(t *testing.T) {
 			_ = near.Close()
 			<-ended
 			if taken > len(payload) && (bytes.Count(got.Bytes(), payload) != 2 || !o.progressed.Load()) {
-				t.Errorf("%d bytes arrived of 2 requests with %d", got.Len(), len(payload))
+				t.Errorf("received %d bytes, want 2 requests of %d bytes each and reported progress", got.Len(), len(payload))
 			}
 		})
 	}

@@ -42,7 +42,7 @@ func subscribedBy(t *testing.T, ctx context.Context, n *network, at int, opts ..
 	b := n.accept()
 	id, f := b.fetch()
 	if _, ok := f.Start.GetAt().(*quirev1.Start_End); !ok || f.WaitMs != 0 {
-		t.Errorf("the client looks for the end with %v", f)
+		t.Errorf("got request %v, want a fetch at the end without waiting", f)
 	}
 	b.atEnd(id, at)
 	id, req := b.subscribe()
@@ -325,7 +325,7 @@ func TestSubscriptionFailsAfterReconnectTimeout(t *testing.T) {
 		b.hangUp()
 		begin := time.Now()
 		if err := next(); !strings.Contains(err, "connection refused") || !strings.Contains(err, "unavailable") {
-			t.Fatalf("it ended with %q", err)
+			t.Fatalf("subscription ended with %q, want connection refused", err)
 		}
 		want(t, time.Since(begin), DefaultReconnectTimeout)
 		want(t, offset(t, s.Cursor()), 7)
@@ -347,7 +347,7 @@ func TestWindowViolationClosesConnection(t *testing.T) {
 			want(t, next(), strings.Repeat("x", 100))
 		}
 		if err := next(); !strings.Contains(err, "more than the subscription's window") {
-			t.Fatalf("it ended with %q", err)
+			t.Fatalf("subscription ended with %q, want a window overflow", err)
 		}
 	})
 }

@@ -24,7 +24,7 @@ func TestProducerCloseWaitsForQuota(t *testing.T) {
 		closed := background(func() error { return p.Close(context.Background()) })
 		id, _ = b.produce()
 		if took := time.Since(began); took != 40*time.Second {
-			t.Errorf("it came again after %v", took)
+			t.Errorf("retried after %v, want 40s", took)
 		}
 		b.ack(id)
 		if err := <-closed; err != nil {

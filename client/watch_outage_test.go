@@ -71,7 +71,7 @@ func TestWatchSurvivesOutageDuringRead(t *testing.T) {
 				p.hangUp()
 				select {
 				case err := <-told:
-					t.Fatalf("it ended: %v", err)
+					t.Fatalf("watch stopped during the outage: %v", err)
 				case <-time.After(time.Hour):
 				}
 				s.away.Store(false)

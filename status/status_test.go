@@ -14,6 +14,6 @@ func TestNewDoesNotRepeatCodeOfCause(t *testing.T) {
 		t.Errorf("%q, want %q", got, want)
 	}
 	if !errors.Is(err, cause) || errors.Unwrap(err) != error(cause) {
-		t.Error("the cause is lost")
+		t.Error("error does not wrap its cause")
 	}
 }

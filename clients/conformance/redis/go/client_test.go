@@ -25,7 +25,7 @@ func TestGoRedis(t *testing.T) {
 		t.Errorf("incr: %d, %v", n, err)
 	}
 	if err := r.Get(ctx, "go:none").Err(); err != redis.Nil {
-		t.Errorf("a key that is not there: %v", err)
+		t.Errorf("GET of a missing key = %v, want redis.Nil", err)
 	}
 	piped, err := r.Pipelined(ctx, func(p redis.Pipeliner) error {
 		p.Set(ctx, "go:b", "x", 0)
@@ -35,7 +35,7 @@ func TestGoRedis(t *testing.T) {
 	})
 	must(err)
 	if got := piped[2].(*redis.StringCmd).Val(); got != "xy" {
-		t.Errorf("a pipeline has read %q", got)
+		t.Errorf("pipelined GET = %q, want xy", got)
 	}
 	must(r.XGroupCreateMkStream(ctx, "go:s", "g", "0").Err())
 	id, err := r.XAdd(ctx, &redis.XAddArgs{Stream: "go:s", Values: []string{"item", "book"}}).Result()
