@@ -56,21 +56,21 @@ func TestAccessIsDeniedByDefault(t *testing.T) {
 			t.Errorf("%v on %q: %v, want %v", tt.right, tt.topic, got, tt.want)
 		}
 		if got := shop.CanSee(tt.topic); got != tt.knows {
-			t.Errorf("knows %q: %v, want %v", tt.topic, got, tt.knows)
+			t.Errorf("CanSee(%q) = %v, want %v", tt.topic, got, tt.knows)
 		}
 		if allowed, why := shop.Explain(tt.right, tt.topic); allowed && !tt.want || why == "" {
-			t.Errorf("%v on %q is explained with %v, %s", tt.right, tt.topic, allowed, why)
+			t.Errorf("Explain(%v, %q) = %v, %s", tt.right, tt.topic, allowed, why)
 		}
 	}
 	everything := (&Identity{Rules: rules(t, "read,write,share,manage:*")}).Principal("all", role)
 	if !everything.Allows(Any, "orders") || everything.CanSee("_quire.groups") {
-		t.Error("* is not all topics of users")
+		t.Error("* must match all user topics and no internal topic")
 	}
 	if admin := (&Identity{Roles: []string{RoleAdmin}}).Principal("root", role); !admin.Admin || !admin.Allows(Any, "orders") {
-		t.Error("an administrator may not do everything")
+		t.Error("admin role lacks full permissions")
 	}
 	if nobody := (&Identity{}).Principal("nobody", role); nobody.Admin || nobody.Monitor || nobody.CanSee("orders") {
-		t.Error("somebody without rules may do something")
+		t.Error("identity without rules has permissions")
 	}
 }
 
@@ -80,12 +80,12 @@ func TestInvalidRulesAreRejected(t *testing.T) {
 		"read:" + strings.Repeat("x", 251), "READ:orders",
 	} {
 		if r, err := ParseRule(text); status.CodeOf(err) != status.InvalidArgument {
-			t.Errorf("%q is read as %v, %v", text, r, err)
+			t.Errorf("ParseRule(%q) = %v, %v, want invalid_argument", text, r, err)
 		}
 	}
 	for _, name := range []string{"", "a b", "a\n", "ü", strings.Repeat("x", 201)} {
 		if CheckName(name) == nil {
-			t.Errorf("%q is taken as a name", name)
+			t.Errorf("CheckName(%q) succeeded, want an error", name)
 		}
 	}
 }
@@ -100,13 +100,13 @@ func TestTokenIsValidUntilExpiry(t *testing.T) {
 		t.Fatalf("%q %q %v", name, got, err)
 	}
 	if _, ok := i.Valid(HashOf(token), now.Add(-1)); !ok {
-		t.Error("a valid token is refused")
+		t.Error("valid token was rejected")
 	}
 	if _, ok := i.Valid(HashOf(token), now); ok {
-		t.Error("an expired token is taken")
+		t.Error("expired token was accepted")
 	}
 	if _, ok := i.Valid(HashOf(NewToken([32]byte{9})), now.Add(-1)); ok {
-		t.Error("a token is taken that nobody has")
+		t.Error("unknown token was accepted")
 	}
 }
 
@@ -115,7 +115,7 @@ func TestDamagedTokenIsReportedAsDamaged(t *testing.T) {
 	whole := Credential("shop", NewToken([32]byte{7}))
 	for cut := range len(whole) {
 		if _, _, err := ParseCredential(whole[:cut]); status.CodeOf(err) != status.LoginNeeded || err == error(ErrLogin) {
-			t.Fatalf("cut to %d: %v", cut, err)
+			t.Fatalf("truncated to %d bytes: got %v, want login_needed", cut, err)
 		}
 	}
 	for _, text := range []string{whole + "a", strings.ToUpper(whole), strings.Replace(whole, "a", "b", 1), strings.Repeat("x.", 5000)} {
@@ -131,7 +131,7 @@ func FuzzParseCredential(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		name, token, err := ParseCredential(text)
 		if err == nil && Credential(name, token) != text {
-			t.Errorf("%q is read as %q and %q", text, name, token)
+			t.Errorf("ParseCredential(%q) = %q, %q, which does not round-trip", text, name, token)
 		}
 	})
 }
@@ -145,7 +145,7 @@ func TestIdentityEncodingRoundTrips(t *testing.T) {
 		`{"sha256":"ca978112ca1bbdcafac231b39a23dc4da786eff8147c4e72b9807785afee48bb","created":1},` +
 		`{"sha256":"3e23e8160039594a33894f6564e1b1348bbd7a0088d42c4acb73eeaed59c009d","created":2,"expires":3,"used":4}]}`
 	if got := string(i.Encode()); got != golden {
-		t.Errorf("stored as %s", got)
+		t.Errorf("Encode() = %s, want the golden encoding", got)
 	}
 	back, err := Decode([]byte(golden))
 	if err != nil || cmp.Diff(i, back) != "" {
@@ -153,7 +153,7 @@ func TestIdentityEncodingRoundTrips(t *testing.T) {
 	}
 	for _, bad := range []string{"", "{}", `{"v":99}`, `{"v":1,"more":1}`, `{"v":1,"allow":["x"]}`, `{"v":1,"tokens":[{"sha256":"ab"}]}`} {
 		if i, err := Decode([]byte(bad)); err == nil {
-			t.Errorf("%s is read as %+v", bad, i)
+			t.Errorf("Decode(%s) = %+v, want an error", bad, i)
 		}
 	}
 }
@@ -163,7 +163,7 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if i, err := Decode(b); err == nil {
 			if _, err := Decode(i.Encode()); err != nil {
-				t.Errorf("%q is read, and not read again: %v", b, err)
+				t.Errorf("%q decodes, but its re-encoding does not: %v", b, err)
 			}
 		}
 	})

@@ -28,7 +28,7 @@ func TestNoRuleReachesAnotherTenant(t *testing.T) {
 				got = append(got, topic)
 			}
 			if yes, _ := who.Explain(Read, topic); yes != may || who.CanSee(topic) != may || who.Allows(Read, who.Resolve(topic)) != may {
-				t.Errorf("%+v: the answers about %s differ", c, topic)
+				t.Errorf("%+v: permission checks disagree on %s", c, topic)
 			}
 		}
 		if strings.Join(got, " ") != c.want {
@@ -41,7 +41,7 @@ func FuzzCredential(f *testing.F) {
 	f.Add(Credential("acme%2Fshop", NewToken([secretSize]byte{1})))
 	f.Fuzz(func(t *testing.T, text string) {
 		if name, token, err := ParseCredential(text); err == nil && Credential(name, token) != strings.ReplaceAll(text, "%2F", "/") {
-			t.Errorf("%q is read as %q and %q", text, name, token)
+			t.Errorf("ParseCredential(%q) = %q, %q, which does not round-trip", text, name, token)
 		}
 	})
 }

@@ -142,24 +142,24 @@ func TestKeyRotationAndProviderOutage(t *testing.T) {
 	}
 	set(true)
 	if _, _, err := v.Verify(t.Context(), p.token(now, nil)); status.CodeOf(err) != status.Unavailable {
-		t.Errorf("the provider is down from the beginning: %v", err)
+		t.Errorf("Verify with the provider down at startup = %v, want unavailable", err)
 	}
 	set(false)
 	if _, _, err := v.Verify(t.Context(), p.token(now, nil)); err != nil {
-		t.Errorf("it is back: %v", err)
+		t.Errorf("Verify after the provider recovered: %v", err)
 	}
 	p.rotate()
 	old := p.token(now, nil)
 	if _, _, err := v.Verify(t.Context(), old); err != nil {
-		t.Errorf("it has a new key: %v", err)
+		t.Errorf("Verify after key rotation: %v", err)
 	}
 	set(true)
 	if _, _, err := v.Verify(t.Context(), old); err != nil {
-		t.Errorf("it is down, and the key is known: %v", err)
+		t.Errorf("Verify with a cached key while the provider is down: %v", err)
 	}
 	p.rotate()
 	if _, _, err := v.Verify(t.Context(), p.token(now, nil)); status.CodeOf(err) != status.Unavailable {
-		t.Errorf("it is down, and the key is new: %v", err)
+		t.Errorf("Verify with an unknown key while the provider is down = %v, want unavailable", err)
 	}
 	// Tokens with unknown keys cannot trigger unlimited fetches.
 	strange := newIDP(t)
@@ -169,13 +169,13 @@ func TestKeyRotationAndProviderOutage(t *testing.T) {
 	bad := strange.token(now, map[string]any{"iss": p.URL})
 	for range 1000 {
 		if _, _, err := v.Verify(t.Context(), bad); err == nil {
-			t.Fatal("it is taken")
+			t.Fatal("invalid token was accepted")
 		}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.asked > 100 {
-		t.Errorf("the provider was asked %d times", p.asked)
+		t.Errorf("provider got %d requests, want at most 100", p.asked)
 	}
 }
 
@@ -216,7 +216,7 @@ func TestLoginsDoNotQueueBehindSlowProvider(t *testing.T) {
 
 func TestCredentialIsNotMistakenForProviderToken(t *testing.T) {
 	if IsToken("eyal@example.com.quire_abc") {
-		t.Error("somebody whose name begins like one cannot log in")
+		t.Error("credential whose name starts with ey was mistaken for a JWT")
 	}
 }
 
@@ -229,7 +229,7 @@ func FuzzToken(f *testing.F) {
 	f.Add(p.token(now, nil))
 	f.Fuzz(func(t *testing.T, token string) {
 		if name, _, err := v.Verify(t.Context(), token); err == nil && name != "shop" {
-			t.Errorf("%q logs %q in", token, name)
+			t.Errorf("token %q authenticated as %q", token, name)
 		}
 	})
 }

@@ -52,7 +52,7 @@ func TestLargeDebtIsRejectedWithRetryAfter(t *testing.T) {
 			}
 			time.Sleep(status.RetryAfterOf(err))
 			if m.InDebt(Write) {
-				t.Error("the time that was told is too short")
+				t.Error("still in debt after the reported retry delay")
 			}
 		}
 	})

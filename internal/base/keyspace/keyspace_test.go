@@ -19,7 +19,7 @@ func TestKeyRangeSetOperations(t *testing.T) {
 		p := ident.Position(rapid.Uint64().Draw(t, "p"))
 		both, ok := b.Intersect(c)
 		if (ok && both.Contains(p)) != (b.Contains(p) && c.Contains(p)) {
-			t.Fatalf("%v and %v have %v in common, %v", b, c, both, ok)
+			t.Fatalf("intersection of %v and %v = %v, %v, inconsistent with Contains", b, c, both, ok)
 		}
 		if !ok {
 			return
@@ -27,11 +27,11 @@ func TestKeyRangeSetOperations(t *testing.T) {
 		in := both.Contains(p)
 		for _, rest := range b.Without(both) {
 			if in = in != rest.Contains(p); !rest.Valid() {
-				t.Fatalf("%v without %v leaves %v", b, both, rest)
+				t.Fatalf("%v minus %v leaves invalid range %v", b, both, rest)
 			}
 		}
 		if in != b.Contains(p) {
-			t.Fatalf("%v without %v: %016x is lost or twice", b, both, uint64(p))
+			t.Fatalf("%v minus %v: position %016x is missing or covered twice", b, both, uint64(p))
 		}
 		if with := b.With(p); !with.Contains(p) || !with.Contains(b.First) || !with.Contains(b.Last) {
 			t.Fatalf("%v with %016x is %v", b, uint64(p), with)
@@ -55,6 +55,6 @@ func TestMiddleSplitsKeyRangeInHalf(t *testing.T) {
 		}
 	}
 	if b := (KeyRange{First: 1}).With(9); b != (KeyRange{9, 9}) {
-		t.Errorf("nothing with 9 is %v", b)
+		t.Errorf("empty range extended by 9 = %v, want only 9", b)
 	}
 }

@@ -7,7 +7,7 @@ func TestCountdownFiresOnce(t *testing.T) {
 	step := Countdown(3, func() { ended++ })
 	for n := range 5 {
 		if step(); ended != min(max(n-1, 0), 1) {
-			t.Errorf("after %d steps it has ended %d times", n+1, ended)
+			t.Errorf("after %d steps the callback ran %d times", n+1, ended)
 		}
 	}
 }

@@ -6,12 +6,12 @@ func TestGroupStartsNothingAfterStop(t *testing.T) {
 	var g Group
 	ended := false
 	if !g.Go(func() { ended = true }) {
-		t.Fatal("a group that was not stopped starts nothing")
+		t.Fatal("Go returned false before Stop")
 	}
 	if g.Stop(); !ended {
-		t.Error("Stop has not waited")
+		t.Error("Stop returned before the task finished")
 	}
-	if g.Go(func() { t.Error("a task runs after Stop") }) {
-		t.Error("a task starts after Stop")
+	if g.Go(func() { t.Error("task ran after Stop") }) {
+		t.Error("Go returned true after Stop")
 	}
 }
