@@ -18,7 +18,7 @@ func TestFastPathAcksCompleteAfterSharedWrite(t *testing.T) {
 	d.produce("t", "a1", "b1", "c1", "d1")
 	claim := &quirev1.ClaimRequest{Topic: "t", Queue: "q"}
 	if d.Begin(claim) != nil {
-		t.Fatal("a queue that has to be taken over first hands out a record")
+		t.Fatal("Begin accepted a claim before the queue was loaded")
 	}
 	d.settle(ack, d.claim(1, 0)...)
 	var acks []*wire.PendingResponse
@@ -31,7 +31,7 @@ func TestFastPathAcksCompleteAfterSharedWrite(t *testing.T) {
 		acks = append(acks, d.Begin(&quirev1.SettleRequest{Topic: "t", Queue: "q", Verdict: ack, Receipts: []string{records[0].Receipt}}))
 	}
 	if acks[0].Ready() || acks[1].Ready() || acks[1].Save != nil {
-		t.Fatal("an ack is ready before its write, or has one of its own")
+		t.Fatal("ack is ready before its write, or the second ack has a separate write")
 	}
 	acks[0].Save()
 	for _, b := range acks {
@@ -43,6 +43,6 @@ func TestFastPathAcksCompleteAfterSharedWrite(t *testing.T) {
 	d = d.after(fs)
 	d.want(d.await(10), "d1/1")
 	if d.Begin(claim) != nil {
-		t.Error("a claim that may have to wait was begun")
+		t.Error("Begin accepted a claim that may block")
 	}
 }

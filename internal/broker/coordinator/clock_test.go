@@ -18,7 +18,7 @@ func TestSessionClockCountsPauseAsOneTick(t *testing.T) {
 			time.Sleep(step.passes)
 			before := c.now()
 			if c.tick(); before != step.shows || c.now() != step.shows {
-				t.Errorf("after %v more: %v, and %v after the tick, want %v", step.passes, before, c.now(), step.shows)
+				t.Errorf("after advancing %v: clock = %v before the tick and %v after, want %v", step.passes, before, c.now(), step.shows)
 			}
 		}
 	})

@@ -58,7 +58,7 @@ func TestCommitSurvivesPowerFailure(t *testing.T) {
 			t.Fatal(err)
 		}
 		if now, err := cursors.Decode(again.Cursor); err != nil || now.Entries[0].Place.Offset != offset+1 {
-			t.Errorf("the next one begins at %+v, %v", now, err)
+			t.Errorf("next member starts at %+v, %v, want the committed offset", now, err)
 		}
 	}
 }
@@ -94,7 +94,7 @@ func TestLegacyGroupSplitsAreMerged(t *testing.T) {
 		return err == nil && len(left.Items) == 0
 	})
 	if n, err := d.Ranges("t"); err != nil || n != 2 {
-		t.Errorf("%d ranges are left of four, of which two were made for groups: %v", n, err)
+		t.Errorf("got %d ranges, want 2 after merging those split for groups: %v", n, err)
 	}
 }
 
@@ -149,6 +149,6 @@ func TestMemberCommitsOnlyOwnedKeys(t *testing.T) {
 	}
 	again := d.joins(3)
 	if now, err := cursors.Decode(again.Cursor); err != nil || now.Entries[0].Place.Offset != 2 {
-		t.Errorf("the next one begins at %+v, %v", now, err)
+		t.Errorf("next member starts at %+v, %v, want offset 2", now, err)
 	}
 }

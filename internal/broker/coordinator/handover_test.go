@@ -19,21 +19,21 @@ func TestLeasesSurvivePlannedRestart(t *testing.T) {
 		moved := false
 		d.Coordinator.HandOver(t.Context(), func(context.Context) { moved = true })
 		if !moved {
-			t.Error("nobody else came to lead the states")
+			t.Error("leadership of the state store did not move")
 		}
 		d.close()
 		d = open(t, fs)
 		if n := d.settle(ack, held[0]); n != 0 {
-			t.Fatal("a receipt is refused after a planned restart")
+			t.Fatal("receipt was rejected after a planned restart")
 		}
 		held = held[1:]
 	}
 	if got := d.await(10); len(got) != 1 || string(got[0].Value) != "d1" {
-		t.Errorf("%d records are handed out, want the one that nobody had", len(got))
+		t.Errorf("claimed %d records, want only the unleased one", len(got))
 	}
 	d.close()
 	d = open(t, fs)
 	if got := d.await(10); len(got) != 2 {
-		t.Errorf("%d records are handed out after the broker has ended without a plan, want both", len(got))
+		t.Errorf("claimed %d records after a broker crash, want 2", len(got))
 	}
 }

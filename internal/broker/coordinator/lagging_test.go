@@ -48,17 +48,17 @@ func TestKeyBacklogDoesNotBlockOtherKeys(t *testing.T) {
 		for _, r := range d.await(10) {
 			n, err := strconv.Atoi(string(r.Value[1:]))
 			if key := r.Value[0]; err != nil || n != next[key] {
-				t.Fatalf("%s is handed out, due is %d", r.Value, next[key])
+				t.Fatalf("got record %s, want number %d", r.Value, next[key])
 			}
 			next[r.Value[0]]++
 			d.settle(ack, r)
 		}
 	}
 	if next['c'] != 2 || next['w'] != 1 || next['h'] < claims/2 {
-		t.Errorf("after %d claims there were %v", claims, next)
+		t.Errorf("after %d claims, deliveries per key = %v", claims, next)
 	}
 	if depth, left := int(d.describe().Depth), hot+1-next['h']; depth < left-10 || depth > left+10 {
-		t.Errorf("the queue says that %d records are left, of %d", depth, left)
+		t.Errorf("queue depth = %d, want about %d", depth, left)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestQueueDrainsWithNonBlockingClaims(t *testing.T) {
 	for left := records; left > 0; {
 		got := d.claim(10, 0)
 		if len(got) == 0 {
-			t.Fatalf("a claim gives nothing, and %d records are left", left)
+			t.Fatalf("claim returned nothing with %d records left", left)
 		}
 		d.settle(ack, got...)
 		left -= len(got)
@@ -95,5 +95,5 @@ func TestLaggingKeyDoesNotStarveOtherKeys(t *testing.T) {
 			return
 		}
 	}
-	t.Error("half of the backlog is done, and the other key has not come")
+	t.Error("other key was not delivered within the first half of the backlog")
 }

@@ -39,11 +39,11 @@ func TestClaimLeasesOnlyRecordsThatFitResponse(t *testing.T) {
 		for _, r := range d.claim(100, time.Minute) {
 			bytes += len(r.Value)
 			if attempts[string(r.Value[:3])]++; int(r.Attempt) != attempts[string(r.Value[:3])] {
-				t.Errorf("record %s was handed out %d times, and says %d", r.Value[:3], attempts[string(r.Value[:3])], r.Attempt)
+				t.Errorf("record %s was delivered %d times, but Attempt = %d", r.Value[:3], attempts[string(r.Value[:3])], r.Attempt)
 			}
 		}
 		if bytes < size || bytes > 9_000_000 {
-			t.Errorf("a claim of %d bytes", bytes)
+			t.Errorf("claim returned %d bytes, want between one record and 9 MB", bytes)
 		}
 		return bytes
 	}
@@ -57,7 +57,7 @@ func TestClaimLeasesOnlyRecordsThatFitResponse(t *testing.T) {
 	}
 	for v, n := range attempts {
 		if n != 2 {
-			t.Errorf("record %s was handed out %d times", v, n)
+			t.Errorf("record %s was delivered %d times, want 2", v, n)
 		}
 	}
 }
@@ -80,12 +80,12 @@ func TestPrefetchMemoryIsLimited(t *testing.T) {
 	}
 	// Several concurrent fetches can overshoot the limit.
 	if most == 0 || most > 2*limit {
-		t.Errorf("%v bytes are read ahead", most)
+		t.Errorf("prefetched %v bytes, want more than 0 and at most twice the limit", most)
 	}
 	eventually(t, "nothing is read ahead for queues that nobody uses", func() bool { return d.gauge("quire_queue_read_ahead_bytes") == 0 })
 	m := &quirev1.ClaimRequest{Topic: "t", Queue: "q7", Max: 1000}
 	if got := ask[*quirev1.ClaimResponse](d, wire.TypeClaimRequest, m).Records; len(got) == 0 || string(got[0].Value[:3]) != "001" {
-		t.Errorf("a queue that has rested gives %d records", len(got))
+		t.Errorf("claim on an idle queue returned %d records, want record 001 first", len(got))
 	}
 }
 
@@ -100,7 +100,7 @@ func (d *session) gauge(name string) float64 {
 			return f.GetMetric()[0].GetGauge().GetValue()
 		}
 	}
-	d.t.Fatalf("there is no metric %s", name)
+	d.t.Fatalf("metric %s not found", name)
 	return 0
 }
 
@@ -134,7 +134,7 @@ func TestLargestRecordsCanBeDeadLetteredAndDelayed(t *testing.T) {
 	}
 	redrive := &quirev1.SettleDeadLettersRequest{Topic: "t", Queue: "q", Ids: []string{dead[0].Id}, Redrive: true}
 	if res := ask[*quirev1.SettleDeadLettersResponse](d, wire.TypeSettleDeadLettersRequest, redrive); len(res.Unknown) > 0 {
-		t.Error("the large one cannot be redriven")
+		t.Error("redrive of the large dead letter failed")
 	}
 	if again := d.await(1); len(again) != 1 || !whole(again[0]) {
 		t.Errorf("%d records are redriven", len(again))
@@ -145,7 +145,7 @@ func TestLargestRecordsCanBeDeadLetteredAndDelayed(t *testing.T) {
 			t.Fatal(err)
 		}
 		if left, err := keys.Scan(t.Context(), []byte{0xff}, nil, 10); err != nil || len(left.Items) > 0 {
-			t.Errorf("%s keeps %d values of records that are settled, %v", name, len(left.Items), err)
+			t.Errorf("%s still stores %d values of acknowledged records, %v", name, len(left.Items), err)
 		}
 	}
 }

@@ -174,13 +174,13 @@ func TestRecordIsRedeliveredUntilSettled(t *testing.T) {
 	d.want(d.claim(10, 0), "a2/1", "c1/1")
 	d.want(d.claim(10, 0))
 	if n := d.settle(ack, first[0]); n != 0 {
-		t.Errorf("%d refused", n)
+		t.Errorf("%d receipts were rejected, want 0", n)
 	}
 	if n := d.settle(ack, first[0]); n != 0 {
-		t.Error("an ack that is sent again is refused")
+		t.Error("retried ack was rejected")
 	}
 	if n := d.settle(nack, first[0]); n != 1 {
-		t.Error("a record is given back that was settled")
+		t.Error("nack of an acked record was accepted")
 	}
 	d.settle(nack, first[1])
 	d.want(d.claim(10, 0), "b1/2")
@@ -188,7 +188,7 @@ func TestRecordIsRedeliveredUntilSettled(t *testing.T) {
 	d = open(t, fs)
 	d.want(d.claim(10, 0), "b1/3", "a2/2", "c1/2")
 	if n := d.settle(ack, first[1]); n != 1 {
-		t.Error("a receipt of before the restart is taken")
+		t.Error("receipt from before the restart was accepted")
 	}
 }
 
@@ -220,16 +220,16 @@ func TestExpiredLeaseIsRedelivered(t *testing.T) {
 	second := d.await(1)
 	d.want(second, "a1/2")
 	if n := d.settle(ack, first...); n != 1 {
-		t.Error("a late receipt is taken")
+		t.Error("expired receipt was accepted")
 	}
 	if d.describe().OldestUs == 0 {
-		t.Error("a record that a consumer has is not the oldest one")
+		t.Error("OldestUs = 0, want the time of the leased record")
 	}
 	if n := d.settle(ack, second...); n != 0 {
-		t.Error("the receipt of the second one is refused")
+		t.Error("receipt of the second delivery was rejected")
 	}
 	if at := d.describe().OldestUs; at != 0 {
-		t.Errorf("the oldest record of an empty queue is of %v", at)
+		t.Errorf("OldestUs of an empty queue = %v, want 0", at)
 	}
 }
 
@@ -254,13 +254,13 @@ func TestRecordIsDeadLetteredAfterMaxAttempts(t *testing.T) {
 	d.want(d.claim(10, 0), "b1/1")
 	dead := d.dead() // a rejected record is listed immediately
 	if len(dead) != 1 || d.describe().Depth != 1 {
-		t.Fatalf("the dead letters are %v", dead)
+		t.Fatalf("dead letters = %v, want one, and depth 1", dead)
 	}
 	if r := dead[0].Record; string(r.Value) != "a1" || r.Attempt != 2 || dead[0].Reason != "no such address" {
 		t.Errorf("%v", dead[0])
 	}
 	if id := first[0].Id; id == "" || second[0].Id != id || dead[0].Record.Id != id {
-		t.Errorf("a record is %s, then %s, and as a dead letter %s", id, second[0].Id, dead[0].Record.Id)
+		t.Errorf("record ID changed: %s at first, %s on redelivery, %s as a dead letter", id, second[0].Id, dead[0].Record.Id)
 	}
 	d.close()
 	d = open(t, fs)
@@ -268,7 +268,7 @@ func TestRecordIsDeadLetteredAfterMaxAttempts(t *testing.T) {
 	for i := range uint32(2) {
 		res := ask[*quirev1.SettleDeadLettersResponse](d, wire.TypeSettleDeadLettersRequest, redrive)
 		if len(res.Unknown) != int(i) {
-			t.Errorf("redrive %d: %v are no dead letters", i, res.Unknown)
+			t.Errorf("redrive %d: unknown dead letters = %v", i, res.Unknown)
 		}
 	}
 	d.want(d.claim(10, 0), "b1/2", "a1/1")
@@ -312,7 +312,7 @@ func TestQueueBackoff(t *testing.T) {
 	second := d.await(1)
 	d.want(second, "a1/2")
 	if took := time.Since(gave); took < 400*time.Millisecond {
-		t.Errorf("it comes back after %v", took)
+		t.Errorf("redelivered after %v, want at least 400ms", took)
 	}
 	gave = time.Now()
 	d.settle(nack, second...)
@@ -321,11 +321,11 @@ func TestQueueBackoff(t *testing.T) {
 	m := &quirev1.ClaimRequest{Topic: "t", Queue: "q", Max: 1, WaitMs: 10_000, LeaseMs: 1000}
 	d.want(ask[*quirev1.ClaimResponse](d, wire.TypeClaimRequest, m).Records, "a1/3")
 	if took := time.Since(gave); took < 800*time.Millisecond {
-		t.Errorf("it comes back the second time after %v", took)
+		t.Errorf("second redelivery after %v, want at least 800ms", took)
 	}
 	eventually(t, "a dead letter", func() bool { return len(d.dead()) == 1 })
 	if got := d.dead()[0].Reason; got != rq.LeaseEnded {
-		t.Errorf("it was given up because %q", got)
+		t.Errorf("dead letter reason = %q, want lease expiry", got)
 	}
 }
 
@@ -380,7 +380,7 @@ func eventually(t testing.TB, what string, f func() bool) {
 	for !f() {
 		select {
 		case <-deadline:
-			t.Fatalf("%s: not within 20 s", what)
+			t.Fatalf("%s: timed out after 20s", what)
 		case <-tick.C:
 		}
 	}
@@ -441,7 +441,7 @@ func TestDelayedRecordsAreDeliveredWhenDue(t *testing.T) {
 	d.want(d.claim(10, 0), "now/1")
 	d.want(d.await(10), "soon/1")
 	if took := time.Since(began); took < time.Second || took > 3*time.Second {
-		t.Errorf("a record with a delay of a second comes after %v", took)
+		t.Errorf("record delayed by 1s was delivered after %v", took)
 	}
 	eventually(t, "a record in the schedule", func() bool { q := d.describe(); return q.Delayed == 1 && q.InFlight == 2 })
 	d.close()
@@ -472,7 +472,7 @@ func TestScheduleSurvivesRestart(t *testing.T) {
 	again := d.await(10)
 	d.want(again, "late/2")
 	if again[0].Id != first[0].Id {
-		t.Errorf("a record of the schedule is %s, and after a restart %s", first[0].Id, again[0].Id)
+		t.Errorf("delayed record has ID %s before the restart and %s after", first[0].Id, again[0].Id)
 	}
 	first = again
 	d.settle(ack, first...)

@@ -63,11 +63,11 @@ func TestQueueCountsRecordsMissedToRetention(t *testing.T) {
 	eventually(t, "retention", func() bool { return d.start() > 10 })
 	start := d.start()
 	if got := d.describe(); got.Missed != 0 || got.Depth < 40-start-10 || got.Depth > 40-10 {
-		t.Errorf("before it is used: %v", got)
+		t.Errorf("before the first claim: %v", got)
 	}
 	first := d.await(1)
 	if got := d.describe(); len(first) != 1 || got.Missed < start || got.Missed+got.Depth != 40 {
-		t.Errorf("%d records have gone: %v", start, got)
+		t.Errorf("after retention deleted %d records: %v", start, got)
 	}
 }
 
@@ -78,7 +78,7 @@ func TestRetentionWaitsUpToItsLimit(t *testing.T) {
 	eventually(t, "retention", func() bool { return d.start() > 0 })
 	d.passes()
 	if left := 40 - d.start(); left < 12 || left > 30 {
-		t.Errorf("%d records of 10 kB are there", left)
+		t.Errorf("%d records of 10 kB remain, want 12 to 30", left)
 	}
 }
 
@@ -89,7 +89,7 @@ func TestRetentionWaitsForGroupsAndQueues(t *testing.T) {
 	d.passes()
 	all := d.claim(1000, 0)
 	if len(all) != 40 || d.start() > 0 {
-		t.Fatalf("%d records of 40 are there, from %d on", len(all), d.start())
+		t.Fatalf("got %d records from offset %d, want 40 from 0", len(all), d.start())
 	}
 	d.settle(ack, all...)
 	ask[*quirev1.ResetGroupResponse](d, wire.TypeResetGroupRequest, &quirev1.ResetGroupRequest{
@@ -139,7 +139,7 @@ func missBehindAKey(t *testing.T, unread int) {
 	for last := ""; last != "h10"; acked++ {
 		got := d.await(1)
 		if len(got) == 0 {
-			t.Fatal("the key is not read on")
+			t.Fatal("delivery of the key did not resume")
 		}
 		last = string(got[0].Value)
 		d.settle(ack, got...)
@@ -150,6 +150,6 @@ func missBehindAKey(t *testing.T, unread int) {
 	}
 	// The key's last record was deferred too, and may be miscounted as missed.
 	if got, want := d.describe(), uint64(51+unread-acked); got.Missed < want || got.Missed > want+1 || got.Depth != 0 {
-		t.Errorf("of %d records %d were acked: the queue has missed %d and has %d", 51+unread, acked, got.Missed, got.Depth)
+		t.Errorf("%d records, %d acked: Missed = %d, Depth = %d", 51+unread, acked, got.Missed, got.Depth)
 	}
 }

@@ -25,13 +25,13 @@ func TestSettleRetryIsDeduplicatedAfterFailover(t *testing.T) {
 	d.close()
 	d = open(t, fs)
 	if n := d.settle(ack, first[0]); n != 0 {
-		t.Error("an ack that was made is refused")
+		t.Error("retry of a successful ack was rejected")
 	}
 	if n := d.settle(quirev1.SettleRequest_VERDICT_REJECT, first[1]); n != 0 {
-		t.Error("a rejection that was made is refused")
+		t.Error("retry of a successful reject failed")
 	}
 	if n := d.settle(ack, first[2]); n != 1 {
-		t.Error("an ack is taken after the lease has ended with its broker")
+		t.Error("ack was accepted although the lease ended with the broker")
 	}
 
 	many := make([]string, 1000)
@@ -52,7 +52,7 @@ func TestSettleRetryIsDeduplicatedAfterFailover(t *testing.T) {
 	d = open(t, fs)
 	again := &quirev1.SettleRequest{Topic: "t", Queue: "q", Verdict: ack, Receipts: []string{first[0].Receipt}}
 	if _, err := d.Handle(t.Context(), wire.TypeSettleRequest, again); status.CodeOf(err) != status.Unknown {
-		t.Errorf("an ack that nobody remembers is answered with %v", err)
+		t.Errorf("retry of a forgotten ack = %v, want an unknown outcome", err)
 	}
 }
 
@@ -84,7 +84,7 @@ func TestRetriedAckDeletesScheduledRecord(t *testing.T) {
 	d.close()
 	d = openAt(t, fs, 25*time.Minute)
 	if n := d.settle(ack, late...); n != 0 {
-		t.Error("an ack that was made is refused")
+		t.Error("retry of a successful ack was rejected")
 	}
 	d.want(d.claim(1, 0))
 	d.close()

@@ -78,7 +78,7 @@ func (d *session) cut() {
 	eventually(d.t, "a cut", func() bool {
 		d.produce("t", oneEach('A', "")...)
 		if d.settle(ack, d.wantAll(oneEach('A', "")...)...) > 0 {
-			d.t.Fatal("a receipt is refused")
+			d.t.Fatal("valid receipt was rejected")
 		}
 		return len(d.describe().Brokers) == 3
 	})
@@ -111,7 +111,7 @@ func TestReceiptsAndOrderSurviveSharding(t *testing.T) {
 		}
 		m := &quirev1.SettleRequest{Topic: "t", Queue: "q", Verdict: ack, Receipts: []string{held[0].Receipt, held[1].Receipt, "r?", held[2].Receipt}}
 		if got := ask[*quirev1.SettleResponse](d, wire.TypeSettleRequest, m).Refused; !slices.Equal(got, []uint32{2}) {
-			t.Errorf("order %s: the receipts %v are refused", order, got)
+			t.Errorf("order %s: rejected receipts = %v, want [2]", order, got)
 		}
 		d.wantAll(second...)
 	}
@@ -133,14 +133,14 @@ func TestPartBacklogDoesNotStarveOtherParts(t *testing.T) {
 		return slices.Contains(got, each[1]+"/1") && slices.Contains(got, each[2]+"/1")
 	})
 	if depth := d.describe().Depth; depth != 100_002 || len(got) >= rq.Window {
-		t.Errorf("the depth is %d, after %d claims", depth, len(got))
+		t.Errorf("depth = %d after %d claims, want 100002 in less than a window", depth, len(got))
 	}
 	// Put more records between the parts' cursors than unread counts exactly.
 	flood()
 	d.produce("t", each[1])
 	eventually(t, "the last record", func() bool { return slices.Contains(values(d.claim(1, time.Hour)), each[1]+"/1") })
 	if depth := d.describe().Depth; depth < 199_000 || depth > 201_000 {
-		t.Errorf("the depth is %d, of 200,003", depth)
+		t.Errorf("depth = %d, want about 200003", depth)
 	}
 }
 
@@ -174,7 +174,7 @@ func TestShardedQueueChangesOrderOnlyWhenEmpty(t *testing.T) {
 	held := d.all()
 	m := &quirev1.AlterQueueRequest{Topic: "t", Queue: "q", Settings: &quirev1.QueueSettings{Values: map[string]string{"order": "key"}}}
 	if _, err := d.Handle(t.Context(), wire.TypeAlterQueueRequest, m); status.CodeOf(err) != status.ConditionFailed {
-		t.Errorf("while the last part has a record: %v", err)
+		t.Errorf("altering the queue while the last shard has a record = %v, want condition_failed", err)
 	}
 	d.settle(ack, held...)
 	d.set("order", "key")
@@ -214,7 +214,7 @@ func TestDelayedRecordsAreDeliveredOnceAcrossSharding(t *testing.T) {
 			return d.describe().Depth == 0
 		})
 		if slices.Sort(got); !slices.Equal(got, want) {
-			t.Errorf("order %s gives %q", order, got)
+			t.Errorf("order %s: claimed %q", order, got)
 		}
 	}
 }
@@ -236,7 +236,7 @@ func TestRetentionWaitsForEachPart(t *testing.T) {
 	d.settle(nack, held...)
 	before := d.start()
 	if held = d.all(); len(held) != 40 {
-		t.Fatalf("%d records of 40 are there", len(held))
+		t.Fatalf("claimed %d records, want 40", len(held))
 	}
 	d.settle(ack, held...)
 	eventually(t, "retention", func() bool { return d.start() > before+10 })
@@ -251,7 +251,7 @@ func TestDeleteQueueRemovesAllParts(t *testing.T) {
 	d.awaitEmpty(append(statestore.StateTopics(), "_quire.dead")...)
 	again := d.all()
 	if got := d.describe(); len(got.Brokers) != 1 || len(again) < 6 || got.Depth != uint64(len(again)) {
-		t.Errorf("a new queue of the name gives %d records: %v", len(again), got)
+		t.Errorf("recreated queue delivered %d records: %v", len(again), got)
 	}
 	d.cut()
 	if err := d.DeleteTopic(t.Context(), "t"); err != nil {

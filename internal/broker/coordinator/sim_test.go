@@ -98,7 +98,7 @@ func underFaults(t *testing.T, cuts bool, more ...string) {
 		"claimed", "refused", "committed", "dead letters settled", "members fenced", ack.String(), nack.String(), "unknown outcomes", "records missed",
 	) {
 		if sum[what] == 0 && last > first {
-			t.Errorf("in all the runs there were no %s", what)
+			t.Errorf("no run produced any %s", what)
 		}
 	}
 }
@@ -107,7 +107,7 @@ func underFaults(t *testing.T, cuts bool, more ...string) {
 func TestSimulationIsDeterministic(t *testing.T) {
 	for seed := uint64(1); seed <= 5 && !testscale.Race(); seed++ {
 		if a, b := run(t, seed, false, true), run(t, seed, false, true); !slices.Equal(a.trace, b.trace) {
-			t.Errorf("seed %d gives two runs", seed)
+			t.Errorf("seed %d is not deterministic", seed)
 		}
 	}
 }

@@ -138,7 +138,7 @@ func TestWaitingClaimWakesForAnyPart(t *testing.T) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if !w.isCut("q") {
-			t.Error("the queue is not cut")
+			t.Error("queue is not sharded")
 		}
 	})
 }

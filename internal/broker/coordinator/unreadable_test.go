@@ -75,7 +75,7 @@ func TestUnreadableRecordDoesNotBlockClaims(t *testing.T) {
 			for len(got) < 2 {
 				more := d.await(3)
 				if len(more) == 0 {
-					t.Fatal("nothing is handed out")
+					t.Fatal("claim returned no records")
 				}
 				got = append(got, more...)
 			}

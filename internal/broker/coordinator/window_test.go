@@ -81,14 +81,14 @@ func TestDueRecordsAndFetchShareWindow(t *testing.T) {
 	for delivered := false; !delivered; { // due records may follow a3 in its claim
 		got := d.await(1000)
 		if len(got) == 0 {
-			t.Fatal("the new records are not handed out")
+			t.Fatal("new records were not delivered")
 		}
 		for _, r := range got {
 			delivered = delivered || string(r.Value) == "a3"
 		}
 	}
 	if n := d.describe().InFlight; n > rq.Window {
-		t.Errorf("%d records are open, at most %d", n, rq.Window)
+		t.Errorf("%d records in flight, want at most %d", n, rq.Window)
 	}
 }
 

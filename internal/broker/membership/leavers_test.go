@@ -21,21 +21,21 @@ func TestRemovedNodeStaysConnectedUntilStopped(t *testing.T) {
 		drained := func(s byte) *catalog.Node { return &catalog.Node{Store: ident.StoreID{s}, Draining: true} }
 		removed := func(s byte) *catalog.Node { return &catalog.Node{Store: ident.StoreID{s}, Lost: true} }
 		if !l.connected(drained(1)) || !l.connected(drained(2)) || !l.connected(&catalog.Node{Store: ident.StoreID{3}}) {
-			t.Error("a node of the cluster is not connected")
+			t.Error("cluster member is not connected")
 		}
 		if !l.connected(removed(1)) || !l.connected(removed(2)) || left() {
-			t.Error("a node is cut off that answers its clients")
+			t.Error("removed node was disconnected while still serving clients")
 		}
 		if l.connected(removed(3)) || l.connected(removed(4)) {
 			t.Error("a node that was not drained stays connected")
 		}
 		silence[ident.StoreID{1}] = deadAfter
 		if !left() || l.connected(removed(1)) || !l.connected(removed(2)) {
-			t.Error("not only the node that has stopped has left")
+			t.Error("want the stopped node, and only that node, to be disconnected")
 		}
 		time.Sleep(leaveTimeout + 1)
 		if l.connected(removed(2)) || !left() {
-			t.Error("a node that does not stop stays for ever")
+			t.Error("node that never stops was not disconnected")
 		}
 	})
 }

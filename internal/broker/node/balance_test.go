@@ -36,7 +36,7 @@ func load(t *testing.T, b *node.Broker, topic string, keys int) (stop func() (re
 	writing.Go(func() {
 		for !over.Load() {
 			if err := produceLarge(b, topic, n%keys); err != nil {
-				t.Errorf("a producer meets %v", err)
+				t.Errorf("produce: %v", err)
 				return
 			}
 			n++
@@ -96,11 +96,11 @@ func TestRangesSplitAndMergeWithLoad(t *testing.T) {
 	eventually(t, "the ranges are merged again", func() bool { return len(active(t, b, "t")) == 2 })
 	for _, r := range active(t, b, "t") {
 		if r.ByLoad {
-			t.Errorf("what is left of the splits: %+v", r)
+			t.Errorf("range is still marked as split by load: %+v", r)
 		}
 	}
 	if got, _ := readAll(t, b, "t", logreader.Start{}, written); len(got) != written {
-		t.Errorf("%d records of %d", len(got), written)
+		t.Errorf("read %d records, want %d", len(got), written)
 	}
 }
 
@@ -130,7 +130,7 @@ func TestLargeRangeStaysSplitUntilTrimmed(t *testing.T) {
 		has := func(when string, ranges int) {
 			t.Helper()
 			if n := len(active(t, b, "t")); n != ranges {
-				t.Fatalf("%s there are %d ranges", when, n)
+				t.Fatalf("%s: got %d ranges", when, n)
 			}
 		}
 		for i := range 200 { // 10 kB a second, far below the split-rate

@@ -25,7 +25,7 @@ func TestReturningLeaderSeesInterveningWrites(t *testing.T) {
 	add := func(b *node.Broker, want int64) {
 		t.Helper()
 		if r, err := write(b, leader.KeyWrite{Topic: "n", Key: []byte("k"), Change: leader.KeyAdd, Delta: 1}); err != nil || r.Sum != want {
-			t.Errorf("a sum of %d, %v, want %d", r.Sum, err, want)
+			t.Errorf("sum = %d, %v, want %d", r.Sum, err, want)
 		}
 	}
 	put(t, first, "c", "k", "one")
@@ -76,10 +76,10 @@ func TestPartitionedLeaderServesNoReads(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if v, err := first.ReadKey(ctx, kv.KeyRead{Topic: "c", Key: []byte("k")}); err == nil {
-		t.Errorf("it answers %q", v.Value)
+		t.Errorf("ReadKey = %q, want an error", v.Value)
 	}
 	if v, err := first.ReadKey(ctx, kv.KeyRead{Topic: "n", Key: []byte("k"), Sum: true}); err == nil {
-		t.Errorf("it answers a sum of %d", v.Sum)
+		t.Errorf("ReadKey returned sum %d, want an error", v.Sum)
 	}
 }
 
@@ -151,7 +151,7 @@ func TestOldLeaderDoesNotContestMerge(t *testing.T) {
 			}
 			// Each leader change starts an epoch. 4 to 9 are normal, and more on a busy machine.
 			if grants := d.Ranges[len(d.Ranges)-1].Epoch - born; grants > 20 {
-				t.Errorf("the merged range begins %d epochs after the topic: the brokers have fought for its parents", grants)
+				t.Errorf("merged range starts %d epochs after the topic, want at most 20: brokers competed for its parents", grants)
 			}
 		})
 	}

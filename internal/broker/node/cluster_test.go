@@ -135,7 +135,7 @@ func (c *testCluster) joined(i int) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), 20*time.Second)
 	defer cancel()
 	if err := c.nodes[i].Joined(ctx); err != nil {
-		c.t.Fatalf("broker %d is in no cluster: %v", i, err)
+		c.t.Fatalf("broker %d did not join: %v", i, err)
 	}
 }
 
@@ -255,7 +255,7 @@ func TestClusterSurvivesPowerLoss(t *testing.T) {
 	kept, _ := readAll(t, b, "weak", logreader.Start{}, 0)
 	same(t, kept, numbers(0, len(kept)))
 	if len(kept) == 20 {
-		t.Fatal("the power cut took nothing: the test shows nothing")
+		t.Fatal("power loss dropped no records, so the test is vacuous")
 	}
 	produceAll(t, b, "weak", []string{"new"})
 	d, err := b.Fetch(t.Context(), logreader.FetchRequest{Topic: "weak", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: end}})

@@ -64,7 +64,7 @@ func keepsItsSize(t *testing.T) {
 		}
 		if i%500 == 0 {
 			if got := value(t, b, "c", "cold"); got != cold {
-				t.Fatalf("what was written once is %.10s after %d", got, i)
+				t.Fatalf("cold key = %.10s after %d writes", got, i)
 			}
 		}
 	}
@@ -77,7 +77,7 @@ func keepsItsSize(t *testing.T) {
 			}
 		}
 		if got := value(t, b, "c", "cold"); got != cold {
-			t.Errorf("%s: what was written once is %.10s", when, got)
+			t.Errorf("%s: cold key = %.10s", when, got)
 		}
 	}
 	check("after compaction")
@@ -108,7 +108,7 @@ func read(t testing.TB, b *node.Broker, topic, cursor string, limit int) (list [
 			r.Skip(s.Skip)
 			for range s.Take {
 				if !r.Next() {
-					t.Fatal("a short batch")
+					t.Fatal("batch has too few records")
 				}
 				list = append(list, string(r.Record().Key)+" "+string(r.Record().Value[:min(4, len(r.Record().Value))]))
 			}
@@ -252,7 +252,7 @@ func TestParentLogIsDeletedAfterCompaction(t *testing.T) {
 	checkAll(t, b, "c", "after compaction", all)
 	list, _ := read(t, b, "c", "", 7)
 	if len(list) < len(all) {
-		t.Errorf("a stream from the start shows %d records of %d keys", len(list), len(all))
+		t.Errorf("stream from the start returned %d records for %d keys", len(list), len(all))
 	}
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
@@ -290,7 +290,7 @@ func TestManualCompactionKeepsLiveData(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "log", nil)
 	if err := b.CompactTopic(t.Context(), "log"); status.CodeOf(err) != status.WrongTopicType {
-		t.Errorf("a log is compacted: %v", err)
+		t.Errorf("CompactTopic of a log = %v, want wrong_topic_type", err)
 	}
 	createKeyed(t, b, "n", catalog.Counter)
 	const count, times = 10, 200
@@ -442,7 +442,7 @@ func TestCompactionIsTransparentToClients(t *testing.T) {
 		for _, rec := range list {
 			key, now, _ := strings.Cut(rec, " ")
 			if old, again := followed[key]; again && now <= old && key[0] == 'w' {
-				t.Errorf("%s is shown as %s after %s", key, now, old)
+				t.Errorf("stream delivered %s = %s after %s", key, now, old)
 			}
 			followed[key] = now
 		}
@@ -536,7 +536,7 @@ func TestRetriedAddKeepsSumAfterCompaction(t *testing.T) {
 				Number: leader.NumberOf(randomProducerID(1), 1, sequence+1, 0),
 			})
 			if want := 10 * int64(sequence+1); err != nil || r.Sum != want {
-				t.Errorf("%s: add %d gives %d, %v, want %d", when, sequence, r.Sum, err, want)
+				t.Errorf("%s: add %d = %d, %v, want %d", when, sequence, r.Sum, err, want)
 			}
 		}
 	}

@@ -31,7 +31,7 @@ func nodeOf(t *testing.T, b *node.Broker, name string) (n node.NodeStatus, s nod
 			return n, s
 		}
 	}
-	t.Fatalf("there is no node %s", name)
+	t.Fatalf("node %s not found", name)
 	return n, s
 }
 
@@ -53,7 +53,7 @@ func TestNodeIsDrainedAndRemoved(t *testing.T) {
 		produceAll(t, b, fmt.Sprint("other", i), numbers(0, 1))
 	}
 	if err := b.RemoveNode(t.Context(), "n3"); status.CodeOf(err) != status.NodeNeeded {
-		t.Errorf("a node that was not drained is removed: %v", err)
+		t.Errorf("RemoveNode of an undrained node = %v, want node_needed", err)
 	}
 	if err := b.DrainNode(t.Context(), "n3", true); err != nil {
 		t.Fatal(err)
@@ -61,7 +61,7 @@ func TestNodeIsDrainedAndRemoved(t *testing.T) {
 	more := 0
 	eventually(t, "the node is drained", func() bool {
 		if err := produce(c.nodes[more%4].Broker, "t", fmt.Sprint("v", more)); err != nil {
-			t.Fatalf("an append meanwhile: %v", err)
+			t.Fatalf("append during the drain: %v", err)
 		}
 		want, more = append(want, fmt.Sprint("v", more)), more+1
 		n, _ := nodeOf(t, b, "n3")
@@ -71,10 +71,10 @@ func TestNodeIsDrainedAndRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := <-c.nodes[3].Refused(); status.CodeOf(err) != status.NodeLost {
-		t.Errorf("the removed node hears %v", err)
+		t.Errorf("removed node got %v, want node_lost", err)
 	}
 	if err := produce(c.nodes[3].Broker, "t", "last"); err != nil {
-		t.Errorf("a client of the node that is about to stop: %v", err)
+		t.Errorf("append through the stopping node: %v", err)
 	}
 	want = append(want, "last")
 	if err := c.nodes[3].Close(); err != nil {

@@ -46,7 +46,7 @@ func TestEndCursorIsCurrentDuringSplits(t *testing.T) {
 			}
 			for _, v := range values(t, d) {
 				if at, _ := strconv.Atoi(v); at <= n {
-					t.Fatalf("record %d stands behind the end that was asked for after record %d was acknowledged", at, n)
+					t.Fatalf("record %d is after the end cursor fetched after record %d was acknowledged", at, n)
 				}
 			}
 		}

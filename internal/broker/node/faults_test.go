@@ -30,7 +30,7 @@ func eventually(t *testing.T, what string, f func() bool) {
 	for !f() {
 		select {
 		case <-deadline:
-			t.Fatalf("%s: not within 20 s", what)
+			t.Fatalf("%s: timed out after 20s", what)
 		case <-tick.C:
 		}
 	}
@@ -70,7 +70,7 @@ func TestFullDiskRejectsAppendsAndServesReads(t *testing.T) {
 		t.Errorf("%d records of the topic that filled the disk, %d were acknowledged", len(got), acked)
 	}
 	if err := b.DeleteTopic(context.Background(), "big"); err != nil {
-		t.Fatalf("a deletion on a full disk: %v", err)
+		t.Fatalf("DeleteTopic on a full disk: %v", err)
 	}
 	eventually(t, "appends after space returned", func() bool { return produce(b, "kept", "v10") == nil })
 	if err := b.Close(); err != nil {
@@ -95,7 +95,7 @@ func TestFailedSyncStopsBroker(t *testing.T) {
 		return faultfs.Fault{}
 	})
 	if err := produce(b, "t", "v10"); status.CodeOf(err) != status.StoreFailed {
-		t.Errorf("the append whose sync failed: %v", err)
+		t.Errorf("append with a failed sync = %v, want store_failed", err)
 	}
 	fs.SetInjector(nil)
 	<-b.Done()
@@ -103,7 +103,7 @@ func TestFailedSyncStopsBroker(t *testing.T) {
 		t.Errorf("err %v, ready %v", b.Err(), b.Ready())
 	}
 	if err := produce(b, "t", "v11"); status.CodeOf(err) != status.StoreFailed {
-		t.Errorf("an append afterwards: %v", err)
+		t.Errorf("append after the failed sync = %v, want store_failed", err)
 	}
 	_ = b.Close()
 	b = open(t, fs.Crash(faultfs.CrashOptions{}))
@@ -133,7 +133,7 @@ func TestUnsyncedTopicReportsLostTail(t *testing.T) {
 	kept, _ := readAll(t, b2, "weak", logreader.Start{}, 0)
 	same(t, kept, numbers(0, len(kept)))
 	if len(kept) == 20 {
-		t.Fatal("the power cut took nothing: the test shows nothing")
+		t.Fatal("power loss dropped no records, so the test is vacuous")
 	}
 	produceAll(t, b2, "weak", []string{"new"})
 	d, err := b2.Fetch(context.Background(), logreader.FetchRequest{Topic: "weak", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: weakEnd}})
@@ -178,7 +178,7 @@ func TestRetentionByBytesKeepsNewestRecords(t *testing.T) {
 		}
 		got, r := values(t, d), describe(t, b, "t")
 		if r.Bytes < 300_000 {
-			t.Fatalf("retention kept %d bytes, less than it promises", r.Bytes)
+			t.Fatalf("retention kept %d bytes, want at least 300000", r.Bytes)
 		}
 		// Retention may still delete records between the fetch and the describe.
 		return r.Bytes < 450_000 && d.Gap == nil && got[0] == list[r.Start]
@@ -306,7 +306,7 @@ func TestRepairedTopicReportsLostRecords(t *testing.T) {
 	}
 	same(t, got, append(numbers(20, 50-int(lost)), "new"))
 	if gaps != lost || lost == 0 {
-		t.Errorf("readers were told of %d lost records, the doctor of %d", gaps, lost)
+		t.Errorf("readers saw gaps of %d records, but Doctor reported %d lost", gaps, lost)
 	}
 }
 

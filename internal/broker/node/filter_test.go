@@ -53,14 +53,14 @@ func TestFilterLimitsUncompressedResponseSize(t *testing.T) {
 				bytes, unpacked = bytes+len(s.Batch), unpacked+int(h.RawSize)
 			}
 			if bytes > wire.MaxFrame-wire.MaxFrame/16 || unpacked > 16<<20 {
-				t.Fatalf("filter %+v: an answer has %d bytes, unpacked %d", f, bytes, unpacked)
+				t.Fatalf("filter %+v: response is too large: %d bytes, %d decompressed", f, bytes, unpacked)
 			}
 			n += d.Records()
 			if d.AtEnd {
 				break
 			}
 			if d.Cursor == start.Cursor {
-				t.Fatalf("filter %+v: answer %d leads nowhere", f, answers)
+				t.Fatalf("filter %+v: response %d did not advance the cursor", f, answers)
 			}
 			start = logreader.Start{Kind: logreader.StartCursor, Cursor: d.Cursor}
 		}
@@ -114,7 +114,7 @@ func TestSmallFetchDoesNotSendWholeBatch(t *testing.T) {
 		}
 		for _, v := range values(t, d) {
 			if !strings.HasPrefix(v, fmt.Sprint(n, " ")) {
-				t.Fatalf("record %.10s, due is %d", v, n)
+				t.Fatalf("got record %.10s, want %d", v, n)
 			}
 			n++
 		}

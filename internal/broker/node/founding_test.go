@@ -292,7 +292,7 @@ func TestDifferentJoinListsFoundNothing(t *testing.T) {
 		s.start("n2")
 		s.waiting("n1", "n2")
 		if s.logged("give all nodes the same list") == 0 {
-			t.Error("the log does not say why")
+			t.Error("log does not explain the mismatched node lists")
 		}
 	})
 }

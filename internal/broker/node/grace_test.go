@@ -30,7 +30,7 @@ func TestCompactionWaitsForGracePeriod(t *testing.T) {
 		b := overwritten(t, 150)
 		time.Sleep(8 * time.Second)
 		if changes, _ := read(t, b, "c", "", 1000); len(changes) != 150 {
-			t.Errorf("after 9 s a reader gets %d changes of 150", len(changes))
+			t.Errorf("after 9s a reader got %d changes, want 150", len(changes))
 		}
 		time.Sleep(2 * time.Second)
 		if n := bytesOf(t, b, "c"); n > 64<<10 {
@@ -42,7 +42,7 @@ func TestCompactionWaitsForGracePeriod(t *testing.T) {
 func TestGracePeriodRetainsBoundedBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		if n := bytesOf(t, overwritten(t, 2000), "c"); n < 256<<10 || n > 330<<10 {
-			t.Errorf("the log has %d bytes, want four segments behind the oldest", n)
+			t.Errorf("log has %d bytes, want four segments after the oldest", n)
 		}
 	})
 }

@@ -33,11 +33,11 @@ func TestHandOverTransfersAllRanges(t *testing.T) {
 	c.nodes[0].HandOver(t.Context())
 	after := leaders()
 	if len(before) != 1 || len(after) == 0 {
-		t.Fatalf("%v led, and then %v", before, after)
+		t.Fatalf("leaders = %v before the transfer and %v after", before, after)
 	}
 	for store := range before {
 		if after[store] > 0 {
-			t.Errorf("%d ranges have the leader still that is about to stop", after[store])
+			t.Errorf("stopping node still leads %d ranges", after[store])
 		}
 	}
 	for i := range topics {

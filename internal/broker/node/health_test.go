@@ -20,10 +20,10 @@ func TestDrainingNodeLowersWantedReplicas(t *testing.T) {
 	nobody := func(ident.StoreID) bool { return false }
 	has := func(ident.StoreID, ident.SegmentID) bool { return true }
 	if h := health(topic, nodes, everybody, nobody, has); h.UnderReplicated+h.UnderReplicatedSegments > 0 {
-		t.Errorf("it lacks a replica: %+v", h)
+		t.Errorf("topic is reported as under-replicated: %+v", h)
 	}
 	nodes[2].Draining = false
 	if h := health(topic, nodes, everybody, nobody, has); h.UnderReplicated != 1 || h.UnderReplicatedSegments != 1 {
-		t.Errorf("with a third node that stays: %+v", h)
+		t.Errorf("with a third, undrained node: %+v, want under-replicated", h)
 	}
 }

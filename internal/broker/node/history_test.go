@@ -135,7 +135,7 @@ func TestConcurrentConditionalAppendsHaveOneWinner(t *testing.T) {
 			}
 		}
 		if first != 1 {
-			t.Fatalf("%d writers were first", first)
+			t.Fatalf("%d writers won the first append, want 1", first)
 		}
 		want = append(want, fmt.Sprint(i))
 	}
@@ -183,7 +183,7 @@ func TestInvalidConditionsAreRejected(t *testing.T) {
 		}
 	}
 	if _, err := b.AlterTopic(context.Background(), "plain", map[string]string{"key-index": "true"}); status.CodeOf(err) != status.InvalidArgument {
-		t.Errorf("an index for a log that is there: %v", err)
+		t.Errorf("enabling the index on an existing log = %v, want invalid_argument", err)
 	}
 }
 
@@ -239,7 +239,7 @@ func counted(t testing.TB, r *prometheus.Registry, name string) int {
 			return int(f.Metric[0].Counter.GetValue())
 		}
 	}
-	t.Fatal("there is no metric", name)
+	t.Fatal("metric not found:", name)
 	return 0
 }
 
@@ -264,10 +264,10 @@ func TestTrimmedKeyIsAbsent(t *testing.T) {
 	fill()
 	eventually(t, "the record is gone", func() bool { return len(historyOf(t, b, "log", "k")) == 0 })
 	if _, err := appendIf(b, "log", leader.Condition{IfVersion: first}, keyed("k", "v")); status.CodeOf(err) != status.ConditionFailed {
-		t.Errorf("the version of a record that is gone: %v", err)
+		t.Errorf("append at the version of a deleted record = %v, want condition_failed", err)
 	}
 	if _, err := appendIf(b, "log", leader.Condition{IfAbsent: true}, keyed("k", "w")); err != nil {
-		t.Errorf("the first record after those that are gone: %v", err)
+		t.Errorf("IfAbsent append after retention deleted the key: %v", err)
 	}
 	same(t, historyOf(t, b, "log", "k"), []string{"w"})
 	fill()
@@ -277,6 +277,6 @@ func TestTrimmedKeyIsAbsent(t *testing.T) {
 	}
 	b = open(t, fs, soon)
 	if _, err := appendIf(b, "log", leader.Condition{IfAbsent: true}, keyed("k", "x")); err != nil {
-		t.Errorf("the first record after a restart: %v", err)
+		t.Errorf("IfAbsent append after a restart: %v", err)
 	}
 }

@@ -179,7 +179,7 @@ func TestLongUploadIsRememberedByRangesThatItLeft(t *testing.T) {
 			}
 		}
 		if got, _ := readAll(t, b, "t", logreader.Start{}, 0); len(got) != lines {
-			t.Errorf("%d lines that were uploaded twice are %d records", lines, len(got))
+			t.Errorf("uploading %d lines twice produced %d records", lines, len(got))
 		}
 	})
 }

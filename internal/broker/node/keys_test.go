@@ -88,7 +88,7 @@ func TestCacheReturnsNewestValue(t *testing.T) {
 		}
 	}
 	if _, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("ada"), Value: []byte("two"), IfVersion: second}); err != nil {
-		t.Errorf("the present version: %v", err)
+		t.Errorf("put at the current version: %v", err)
 	}
 	if err := b.SplitTopic(context.Background(), "c", nil); err != nil {
 		t.Fatal(err)
@@ -120,7 +120,7 @@ func TestCounterReturnsSum(t *testing.T) {
 	add("a", -7, -2)
 	add("b", 1<<62, 1<<62)
 	if _, err := write(b, leader.KeyWrite{Topic: "n", Key: []byte("b"), Change: leader.KeyAdd, Delta: 1 << 62}); status.CodeOf(err) != status.SumOverflow {
-		t.Errorf("beyond 64 bits: %v", err)
+		t.Errorf("add beyond 64 bits = %v, want sum_overflow", err)
 	}
 	if err := b.SplitTopic(context.Background(), "n", nil); err != nil {
 		t.Fatal(err)
@@ -147,14 +147,14 @@ func TestValueExpires(t *testing.T) {
 	}
 	later.Add(int64(59 * time.Second))
 	if got := value(t, b, "c", "k"); got != "v" {
-		t.Errorf("before its time: %s", got)
+		t.Errorf("value before expiry = %s, want v", got)
 	}
 	later.Add(int64(2 * time.Second))
 	if got := value(t, b, "c", "k"); got != "-" {
-		t.Errorf("after its time: %s", got)
+		t.Errorf("value after expiry = %s, want none", got)
 	}
 	if _, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("k"), Value: []byte("w"), IfAbsent: true}); err != nil {
-		t.Errorf("a put of an expired key as an absent one: %v", err)
+		t.Errorf("IfAbsent put of an expired key: %v", err)
 	}
 }
 
@@ -174,7 +174,7 @@ func TestScanReturnsKeysInOrder(t *testing.T) {
 	for i := 0; i < n; {
 		page, err := b.ScanKeys(context.Background(), q)
 		if err != nil || page.Next == nil && i+len(page.Items) < n {
-			t.Fatalf("%d keys, the end, %v", i, err)
+			t.Fatalf("scan ended early after %d keys: %v", i, err)
 		}
 		for _, v := range page.Items {
 			if want := fmt.Sprintf("k%03d", i); string(v.Key) != want {
@@ -195,10 +195,10 @@ func TestCachesAndCountersWorkInCluster(t *testing.T) {
 		b := c.nodes[i%3].Broker
 		put(t, b, "c", "k", fmt.Sprint(i))
 		if got := value(t, c.nodes[(i+1)%3].Broker, "c", "k"); got != fmt.Sprint(i) {
-			t.Fatalf("%s after %d", got, i)
+			t.Fatalf("read %s after writing %d", got, i)
 		}
 		if r, err := write(b, leader.KeyWrite{Topic: "n", Key: []byte("k"), Change: leader.KeyAdd, Delta: 1}); err != nil || r.Sum != int64(i)+1 {
-			t.Fatalf("%d after %d: %v", r.Sum, i, err)
+			t.Fatalf("sum = %d after add %d: %v", r.Sum, i, err)
 		}
 	}
 	if err := c.nodes[0].Close(); err != nil {
@@ -229,7 +229,7 @@ func TestTopicsReadByKeyWantSmallBatches(t *testing.T) {
 			got <- r.BatchBytes
 		})
 		if n := <-got; n != c.want {
-			t.Errorf("%d bytes to %s: batches of %d are wanted, want %d", len(c.batch), c.topic, n, c.want)
+			t.Errorf("%d bytes to %s: suggested batch size = %d, want %d", len(c.batch), c.topic, n, c.want)
 		}
 	}
 }
@@ -247,7 +247,7 @@ func TestConditionFailureRequiresQuorum(t *testing.T) {
 		return status.CodeOf(err)
 	}
 	if got := absent(); got != status.ConditionFailed {
-		t.Fatalf("a key that is there: %s", got)
+		t.Fatalf("IfAbsent put of an existing key = %s, want condition_failed", got)
 	}
 	for _, m := range c.nodes[1:] {
 		if err := m.Close(); err != nil {
@@ -262,11 +262,11 @@ func TestCountersHaveNoRetention(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	old := map[string]string{"retention-age": "1h"}
 	if _, err := b.CreateTopic(t.Context(), "n", catalog.Counter, old); status.CodeOf(err) != status.InvalidArgument {
-		t.Errorf("created: %v", err)
+		t.Errorf("CreateTopic = %v, want invalid_argument", err)
 	}
 	createKeyed(t, b, "n", catalog.Counter)
 	if _, err := b.AlterTopic(t.Context(), "n", old); status.CodeOf(err) != status.InvalidArgument {
-		t.Errorf("altered: %v", err)
+		t.Errorf("AlterTopic = %v, want invalid_argument", err)
 	}
 }
 
@@ -283,7 +283,7 @@ func TestKeyIndexMemoryIsBounded(t *testing.T) {
 		return status.CodeOf(err) == status.LimitReached
 	})
 	if err := produce(b, "c", "a batch"); status.CodeOf(err) != status.LimitReached {
-		t.Errorf("a batch: %v", err)
+		t.Errorf("produce = %v, want limit_reached", err)
 	}
 	put(t, b, "c", "0", "again")
 	if _, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("1"), Change: leader.KeyDelete}); err != nil {

@@ -74,11 +74,11 @@ func TestPutKeepsExpiryOnlyWithKeepTTL(t *testing.T) {
 	b.do(leader.KeyWrite{Topic: "c", Key: []byte("plain"), Value: []byte("w")}, "")
 	b.pass(29 * time.Second)
 	if got := value(t, b.Broker, "c", "kept") + value(t, b.Broker, "c", "plain") + value(t, b.Broker, "c", "new"); got != "wwv" {
-		t.Errorf("before the minute has passed: %s", got)
+		t.Errorf("values before expiry = %s, want wwv", got)
 	}
 	b.pass(2 * time.Second)
 	if got := value(t, b.Broker, "c", "kept") + value(t, b.Broker, "c", "plain") + value(t, b.Broker, "c", "new"); got != "-w-" {
-		t.Errorf("after it: %s", got)
+		t.Errorf("values after expiry = %s, want -w-", got)
 	}
 	b.do(again, status.ConditionFailed)
 }
@@ -102,7 +102,7 @@ func TestTouchChangesOnlyExpiry(t *testing.T) {
 	b.do(touch, "")
 	b.pass(time.Hour)
 	if got := value(t, b.Broker, "c", "k"); got != "v" {
-		t.Errorf("a touch without a time to live: %s", got)
+		t.Errorf("value after a touch without TTL = %s, want v", got)
 	}
 	touch.Key = []byte("nobody")
 	b.do(touch, status.KeyNotFound)
@@ -126,7 +126,7 @@ func TestTouchDoesNotUndoConcurrentPut(t *testing.T) {
 	for i := range 50 {
 		put(t, b.Broker, "c", "k", fmt.Sprint(i))
 		if got := value(t, b.Broker, "c", "k"); got != fmt.Sprint(i) {
-			t.Errorf("%s is there after %d was put", got, i)
+			t.Errorf("read %s after writing %d", got, i)
 		}
 	}
 	writing.Wait()
@@ -190,13 +190,13 @@ func TestCountersAreListedDeletedAndExpire(t *testing.T) {
 	b.pass(21 * time.Second)
 	want("after it", "a=5")
 	if got := add("b", 4, 0, false) + add("d", 10, 0, false); got != 14 {
-		t.Errorf("what expired and what was deleted begin at zero: %d, want 14", got)
+		t.Errorf("sum of adds to an expired and a deleted counter = %d, want 14", got)
 	}
 	b.pass(time.Hour)
 	want("an hour later", "b=4", "d=10")
 	b.do(leader.KeyWrite{Topic: "n", Key: []byte("a"), Change: leader.KeyTouch}, status.KeyNotFound)
 	if err := produce(b.Broker, "n", "a record"); status.CodeOf(err) != status.WrongTopicType {
-		t.Errorf("a record, which changes no sum: %v", err)
+		t.Errorf("produce to a counter topic = %v, want wrong_topic_type", err)
 	}
 }
 
@@ -234,9 +234,9 @@ func TestKeyWritesRequireFeatureLevel(t *testing.T) {
 		}
 	}
 	if _, err := b.ScanKeys(t.Context(), kv.KeyScan{Topic: "n", Sums: true}); status.CodeOf(err) != status.NotSupported {
-		t.Errorf("a list of counters: %v", err)
+		t.Errorf("scan of counters = %v, want not_supported", err)
 	}
 	if _, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("k"), Change: leader.KeyTouch, TTL: time.Minute}); err != nil {
-		t.Errorf("a touched value is a put, which every broker knows: %v", err)
+		t.Errorf("touch of a cache key must work at every feature level: %v", err)
 	}
 }

@@ -68,7 +68,7 @@ func TestMessageIDIsDeduplicated(t *testing.T) {
 	first := expectProduce(t, b, "t", messages(1, "a", "b"), "appended")
 	again := expectProduce(t, b, "t", messages(2, "a", "b"), "repeated")
 	if again.AppendTime != first.AppendTime || again.Version != first.Version {
-		t.Errorf("it was appended as %+v, and is answered as %+v", first.Result, again.Result)
+		t.Errorf("first append returned %+v, but its retry returned %+v", first.Result, again.Result)
 	}
 	expectProduce(t, b, "t", messages(3, "b", "c", "", "c"), "appended")
 	if err := b.SplitTopic(t.Context(), "t", nil); err != nil {

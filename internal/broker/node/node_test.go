@@ -79,7 +79,7 @@ func each(t testing.TB, d logreader.Delivery, f func(*batch.View)) {
 		r.Skip(s.Skip)
 		for range s.Take {
 			if !r.Next() {
-				t.Fatal("a slice promises more records than its batch has")
+				t.Fatal("slice claims more records than its batch has")
 			}
 			f(r.Record())
 		}
@@ -147,7 +147,7 @@ func TestCursorSurvivesRollsAndRestarts(t *testing.T) {
 			t.Errorf("%d segments after %d records: nothing was rolled", len(d.Ranges[0].Segments), n)
 		}
 		if d.Records() != uint64(n) {
-			t.Errorf("describe says %d records, want %d", d.Records(), n)
+			t.Errorf("Describe reports %d records, want %d", d.Records(), n)
 		}
 		if err := b.Close(); err != nil {
 			t.Fatal(err)

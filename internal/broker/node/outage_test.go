@@ -33,7 +33,7 @@ func TestAllBrokersResolveSameEnd(t *testing.T) {
 		same(t, got, numbers(20, 25))
 	}
 	if got := describe(t, c.nodes[1].Broker, "t").Records; got != 25 {
-		t.Errorf("%d records are described, want 25", got)
+		t.Errorf("Describe reports %d records, want 25", got)
 	}
 }
 
@@ -82,7 +82,7 @@ func TestRecoveryWaitsForOfflineReplica(t *testing.T) {
 	refused := func() {
 		t.Helper()
 		if _, err := write(c.nodes[1].Broker, add); err == nil {
-			t.Error("a counter was added to whose sum nobody knows")
+			t.Error("add succeeded although the counter's sum is unavailable")
 		}
 	}
 	refused()
@@ -109,7 +109,7 @@ func TestFounderCannotJoinOtherCluster(t *testing.T) {
 	other.nodes = []*member{c.nodes[0], m}
 	other.begin(1)
 	if err := m.Joined(t.Context()); status.CodeOf(err) != status.InvalidArgument {
-		t.Errorf("a broker of another cluster joined with %v", err)
+		t.Errorf("join of a broker from another cluster = %v, want invalid_argument", err)
 	}
 	if err := m.Close(); err != nil {
 		t.Fatal(err)
@@ -136,7 +136,7 @@ func TestReplacedNodeReportsNodeLost(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	if err := c.nodes[2].Joined(ctx); status.CodeOf(err) != status.NodeLost {
-		t.Errorf("the node that was replaced joined with %v", err)
+		t.Errorf("join of a replaced node = %v, want node_lost", err)
 	}
 }
 
@@ -157,7 +157,7 @@ func TestFullLeaderDiskCausesFailover(t *testing.T) {
 		}
 	}
 	if err := produce(c.nodes[0].Broker, "t", filler); err != nil {
-		t.Errorf("by the broker whose disk is full: %v", err)
+		t.Errorf("append through the broker with a full disk: %v", err)
 	}
 }
 
@@ -192,11 +192,11 @@ func TestFullMajorityReportsDiskFull(t *testing.T) {
 	}
 	for i, n := range s.Nodes {
 		if full := i > 0; n.DiskFull != full {
-			t.Errorf("node %s has a full disk: %v", n.Name, n.DiskFull)
+			t.Errorf("node %s: DiskFull = %v", n.Name, n.DiskFull)
 		}
 	}
 	if len(s.Unhealthy) == 0 || s.Unhealthy[0].Blocked == 0 {
-		t.Errorf("no topic is said to be blocked: %+v", s.Unhealthy)
+		t.Errorf("no topic is reported as blocked: %+v", s.Unhealthy)
 	}
 	if err := c.nodes[0].DeleteTopic(t.Context(), "large"); err != nil {
 		t.Fatal(err)

@@ -44,7 +44,7 @@ func TestOutdatedDirectoryIsRejected(t *testing.T) {
 	last.fs = old
 	c.begin(2)
 	if err := c.refused(2); status.CodeOf(err) != status.DataOutdated {
-		t.Fatalf("the older directory: %v", err)
+		t.Fatalf("start from an outdated directory = %v, want data_outdated", err)
 	}
 	last.fs = moved
 	c.start(2)
@@ -71,7 +71,7 @@ func TestDuplicateDirectoryIsRejected(t *testing.T) {
 	c.nodes = append(c.nodes, &member{fs: c.nodes[2].fs.Crash(faultfs.CrashOptions{}), peer: "127.0.0.1:0"})
 	c.begin(3)
 	if err := c.refused(3); status.CodeOf(err) != status.DataOutdated && status.CodeOf(err) != status.DataLocked {
-		t.Fatalf("the copy: %v", err)
+		t.Fatalf("start from a copied directory = %v, want data_outdated or data_locked", err)
 	}
 	produceAll(t, c.nodes[2].Broker, "t", numbers(20, 40))
 	got, _ := readAll(t, c.nodes[2].Broker, "t", logreader.Start{}, 40)

@@ -67,7 +67,7 @@ func readParts(t *testing.T, seed uint64) {
 		}
 		each(t, d, func(v *batch.View) {
 			if n := fmt.Sprint(seen[string(v.Key)]); v.Key != nil && string(v.Value) != n || v.Key == nil && keyless[string(v.Value)] {
-				t.Fatalf("record %s of key %q, due is %s", v.Value, v.Key, n)
+				t.Fatalf("got record %s of key %q, want %s", v.Value, v.Key, n)
 			}
 			seen[string(v.Key)]++
 			if v.Key == nil {
@@ -116,7 +116,7 @@ func readParts(t *testing.T, seed uint64) {
 		}
 	}
 	if fmt.Sprint(seen) != fmt.Sprint(written.next) {
-		t.Errorf("read were %v, written %v", seen, written.next)
+		t.Errorf("read %v, want %v", seen, written.next)
 	}
 }
 
@@ -163,7 +163,7 @@ func TestParentReaderSeesChildCopies(t *testing.T) {
 			list, _ := read(t, b, "c", at.Share([]keyspace.KeyRange{keyRange}).Encode(), 1000)
 			for _, rec := range list {
 				if by, some := cold[rec]; some && by != i || rec == "before read" {
-					t.Errorf("%s: %q is shown by parts %d and %d", name, rec, by, i)
+					t.Errorf("%s: %q was delivered by parts %d and %d", name, rec, by, i)
 				}
 				if strings.HasPrefix(rec, "cold") {
 					cold[rec] = i
@@ -171,7 +171,7 @@ func TestParentReaderSeesChildCopies(t *testing.T) {
 			}
 		}
 		if len(cold) != keys {
-			t.Errorf("%s: %d of %d keys that were written once", name, len(cold), keys)
+			t.Errorf("%s: got %d cold keys, want %d", name, len(cold), keys)
 		}
 	}
 }

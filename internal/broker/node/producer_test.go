@@ -141,18 +141,18 @@ func TestProducerRetryIsDeduplicated(t *testing.T) {
 				f()
 			}
 			if again := expectProduce(t, b, "t", sequences(h, 6, 9, "k"), "repeated"); again.AppendTime != second.AppendTime {
-				t.Errorf("appended at %d, and by the repetition at %d", second.AppendTime, again.AppendTime)
+				t.Errorf("append time = %d, but the retry returned %d", second.AppendTime, again.AppendTime)
 			}
 			h.Prev = 0
 			if again := expectProduce(t, b, "t", sequences(h, 1, 5, "k"), "repeated"); again.AppendTime != first.AppendTime {
-				t.Errorf("appended at %d, and by the repetition at %d", first.AppendTime, again.AppendTime)
+				t.Errorf("append time = %d, but the retry returned %d", first.AppendTime, again.AppendTime)
 			}
 			h.Floor, h.Prev = 9, 9
 			expectProduce(t, b, "t", sequences(h, 10, 12, "k"), "appended")
 			expectProduce(t, b, "t", sequences(h, 10, 12, "k"), "repeated")
 			h.Floor, h.Prev = 9, 13
 			if a := <-produceAsync(b, "t", sequences(h, 14, 14, "k")); a.err == nil {
-				t.Errorf("a record after one that is missing: %v", a)
+				t.Errorf("append after a sequence gap = %v, want an error", a)
 			}
 
 			var got []string
@@ -212,7 +212,7 @@ func TestDuplicateWaitsForCommit(t *testing.T) {
 		select {
 		case a := <-ch:
 			close(hold)
-			t.Fatalf("%s is %v before what it rests on is committed", what, a)
+			t.Fatalf("%s completed with %v before the records it depends on were committed", what, a)
 		default:
 		}
 	}
@@ -259,7 +259,7 @@ func TestRetryAfterFullDiskIsNotDuplicate(t *testing.T) {
 	eventually(t, "an append after space returned", func() bool {
 		a := <-produceAsync(b, "t", sequences(h, n, n, long))
 		if a.err == nil && a.Duplicate {
-			t.Error("what was refused is taken for a repetition")
+			t.Error("retry of a rejected batch was treated as a duplicate")
 		}
 		return a.err == nil
 	})
@@ -315,7 +315,7 @@ func TestProducerSnapshotSurvivesPowerLoss(t *testing.T) {
 		_ = b.Close()
 		if err == nil {
 			if step < 6 {
-				t.Errorf("%d steps, of which two write the state", step-1)
+				t.Errorf("only %d steps ran, want at least 5, including two state writes", step-1)
 			}
 			return
 		}
@@ -341,13 +341,13 @@ func TestInvalidProducerBatchesAreRejected(t *testing.T) {
 	a := <-produceAsync(b, "t", sequences(batch.Producer{ID: h.ID, Session: 2}, 9, 11))
 	var refusal *leader.Rejection
 	if !errors.As(a.err, &refusal) || a.String() != "partial_duplicate" || fmt.Sprint(refusal.Appended) != "[9]" {
-		t.Errorf("a batch of which one record is there: %v", a.err)
+		t.Errorf("batch with one duplicate record = %v, want partial_duplicate", a.err)
 	}
 	narrow := batch.Producer{ID: randomProducerID(2), Session: 1, KeyRange: keyspace.KeyRange{First: 1, Last: 1}}
 	expectProduce(t, b, "t", sequences(narrow, 1, 1), "invalid_argument")
 
 	if err := b.CloseProducer("no", randomProducerID(100), 1); status.CodeOf(err) != status.TopicNotFound {
-		t.Errorf("a producer of no topic: %v", err)
+		t.Errorf("CloseProducer on a missing topic = %v, want topic_not_found", err)
 	}
 }
 
@@ -405,7 +405,7 @@ func TestProducerBatchSpanningRangesIsRejected(t *testing.T) {
 	// The same applies if the batch's predecessor may be in the other range.
 	h.Prev = 2
 	if a := <-produceAsync(b, "t", sequences(h, 3, 3, keys[2])); !errors.As(a.err, &refusal) || len(refusal.Cuts) != 1 {
-		t.Errorf("%v, want where to cut", a.err)
+		t.Errorf("got %v, want an error with the range boundary", a.err)
 	}
 	got, _ := readAll(t, b, "t", logreader.Start{}, 0)
 	same(t, got, nil)

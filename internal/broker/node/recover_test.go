@@ -90,7 +90,7 @@ func loseMostNodes(t *testing.T, vnodes int) {
 			records, start = len(values(t, d)), logreader.Start{Kind: logreader.StartCursor, Cursor: d.Cursor}
 		}
 		if topic == "half" && (told == 0 || told < sealed) {
-			t.Errorf("readers are told that %d records are lost, and sealed segments had %d", told, sealed)
+			t.Errorf("readers saw %d lost records, want at least the %d in sealed segments", told, sealed)
 		}
 	}
 	for i := range 2 { // replace the lost nodes under the same names

@@ -34,10 +34,10 @@ func TestDeadNodeIsRemoved(t *testing.T) {
 	}
 	eventually(t, "all copies", healthy(3))
 	if err := b.RemoveNode(t.Context(), "n2"); status.CodeOf(err) != status.NodeNeeded {
-		t.Errorf("a node that is alive: %v", err)
+		t.Errorf("RemoveNode of a live node = %v, want node_needed", err)
 	}
 	if err := b.RemoveNode(t.Context(), "n9"); status.CodeOf(err) != status.InvalidArgument {
-		t.Errorf("a node that never was: %v", err)
+		t.Errorf("RemoveNode of an unknown node = %v, want invalid_argument", err)
 	}
 	if err := c.nodes[2].Close(); err != nil {
 		t.Fatal(err)
@@ -52,7 +52,7 @@ func TestDeadNodeIsRemoved(t *testing.T) {
 	// One of two replicas is not a majority, so the leader must first roll to a segment on another node.
 	eventually(t, "the node is removed", func() bool { return b.RemoveNode(t.Context(), "n2") == nil })
 	if err := b.RemoveNode(t.Context(), "n2"); err != nil {
-		t.Errorf("it is removed already: %v", err)
+		t.Errorf("second RemoveNode = %v, want no error", err)
 	}
 	eventually(t, "all copies are on two nodes", healthy(2))
 	got, _ := readAll(t, c.nodes[1].Broker, "t", logreader.Start{}, len(want))
@@ -62,6 +62,6 @@ func TestDeadNodeIsRemoved(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	if err := c.nodes[2].Joined(ctx); status.CodeOf(err) != status.NodeLost {
-		t.Errorf("the removed node comes back: %v", err)
+		t.Errorf("rejoin of a removed node = %v, want node_lost", err)
 	}
 }

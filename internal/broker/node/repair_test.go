@@ -111,7 +111,7 @@ func TestDamagedReplicasAreRepaired(t *testing.T) {
 		t.Fatal(err)
 	}
 	if r, err := storage.Doctor(damaged.fs, "d", false); err != nil || !r.Sound() {
-		t.Errorf("after all was made good: %+v, %v", r, err)
+		t.Errorf("Doctor after repair = %+v, %v, want no damage", r, err)
 	}
 }
 

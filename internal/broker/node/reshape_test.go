@@ -41,7 +41,7 @@ func (y tally) take(t testing.TB, d logreader.Delivery) {
 			t.Fatal(err)
 		}
 		if n != y[key] {
-			t.Fatalf("key %s: record %d, due is %d", key, n, y[key])
+			t.Fatalf("key %s: got record %d, want %d", key, n, y[key])
 		}
 		y[key]++
 	})
@@ -56,7 +56,7 @@ func (y tally) drain(t testing.TB, b *node.Broker, topic string, start logreader
 			t.Fatal(err)
 		}
 		if d.Gap != nil {
-			t.Fatalf("a gap: %+v", d.Gap)
+			t.Fatalf("unexpected gap: %+v", d.Gap)
 		}
 		y.take(t, d)
 		if len(d.Slices) == 0 && d.AtEnd {
@@ -332,13 +332,13 @@ func TestInvalidSplitsAndMergesAreRejected(t *testing.T) {
 		t.Errorf("merge of one range: %v", err)
 	}
 	if err := b.SplitTopic(ctx, "none", nil); status.CodeOf(err) != status.TopicNotFound {
-		t.Errorf("split of no topic: %v", err)
+		t.Errorf("split of a missing topic = %v, want topic_not_found", err)
 	}
 	if err := b.SplitTopic(ctx, "t", []byte("k")); err != nil {
 		t.Fatal(err)
 	}
 	if err := b.SplitTopic(ctx, "t", []byte("k")); status.CodeOf(err) != status.InvalidArgument {
-		t.Errorf("split where a range begins: %v", err)
+		t.Errorf("split at a range boundary = %v, want invalid_argument", err)
 	}
 	produceAll(t, b, "t", numbers(0, 10))
 }
@@ -442,10 +442,10 @@ func TestRestripeRollsAllRanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	if now := segments(); now != before+2 {
-		t.Errorf("%d segments, of two ranges with %d", now, before)
+		t.Errorf("got %d segments, want 2 more than %d", now, before)
 	}
 	if err := b.RestripeTopic(ctx, "no"); status.CodeOf(err) != status.TopicNotFound {
-		t.Errorf("no topic: %v", err)
+		t.Errorf("restripe of a missing topic = %v, want topic_not_found", err)
 	}
 }
 
@@ -467,11 +467,11 @@ func TestSplitRespectsMaxRanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := b.SplitTopic(ctx, "t", nil); status.CodeOf(err) != status.LimitReached {
-		t.Errorf("a fourth range of three: %v", err)
+		t.Errorf("split beyond the limit of 3 ranges = %v, want limit_reached", err)
 	}
 	after, err := b.DescribeTopic(ctx, "t")
 	if err != nil || fmt.Sprint(after.Ranges) != fmt.Sprint(before.Ranges) {
-		t.Errorf("a split that was refused changed %v to %v, %v", before.Ranges, after.Ranges, err)
+		t.Errorf("rejected split changed the ranges from %v to %v, %v", before.Ranges, after.Ranges, err)
 	}
 	if _, err := b.AlterTopic(ctx, "t", map[string]string{"max-ranges": "1"}); err != nil {
 		t.Fatal(err)

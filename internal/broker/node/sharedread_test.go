@@ -55,7 +55,7 @@ func TestPartialReadersShareOneScan(t *testing.T) {
 		}
 	}
 	if went := scanned(t, metrics) - before; read != records || went > 1.2*records*size {
-		t.Errorf("%d readers went through %d bytes for %d records of %d", readers, went, read, size)
+		t.Errorf("%d readers scanned %d bytes for %d records of %d bytes", readers, went, read, size)
 	}
 	if end, err := cursors.Decode(at[0]); err != nil || len(end.KeyRanges()) != 1 {
 		t.Errorf("a reader ends at %+v, %v", end, err)

@@ -66,13 +66,13 @@ func TestStaleReadIsServedLocally(t *testing.T) {
 		}
 	}
 	if got, err := stale(c.nodes[2].Broker, "c", "k"); err != nil || got != fmt.Sprint(true, "29", 0) {
-		t.Errorf("alone: %s, %v", got, err)
+		t.Errorf("stale read on the last live broker = %s, %v", got, err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	for _, by := range []topics.Freshness{topics.ByLease, topics.ByQuorum} {
 		if _, err := c.nodes[2].ReadKey(ctx, kv.KeyRead{Topic: "c", Key: []byte("k"), By: by}); status.CodeOf(err) == "" {
-			t.Errorf("a read that must be fresh is answered by one of three brokers")
+			t.Errorf("linearizable read succeeded with one of three brokers up")
 		}
 	}
 }
@@ -124,7 +124,7 @@ func TestNewLeaderReusesFollowerIndex(t *testing.T) {
 		}
 	}
 	if recalled["memory"] == 0 || recalled["log"] > 0 {
-		t.Errorf("keys were learned from %v, want memory only", recalled)
+		t.Errorf("keys were loaded from %v, want memory only", recalled)
 	}
 }
 
@@ -137,7 +137,7 @@ func TestQuorumReadIsLinearizable(t *testing.T) {
 		put(t, c.nodes[i%3].Broker, "c", "k", fmt.Sprint(i))
 		v, err := c.nodes[(i+1)%3].ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k"), By: topics.ByQuorum})
 		if err != nil || string(v.Value) != fmt.Sprint(i) {
-			t.Fatalf("%s after %d, %v", v.Value, i, err)
+			t.Fatalf("read %s after writing %d, %v", v.Value, i, err)
 		}
 	}
 }

@@ -101,7 +101,7 @@ func shutWindow(t *testing.T, s *logreader.Subscription) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	if _, err := s.Next(ctx); status.CodeOf(err) != status.Canceled {
-		t.Fatalf("a shut window: %v", err)
+		t.Fatalf("Next with a closed window = %v, want canceled", err)
 	}
 }
 
@@ -205,7 +205,7 @@ func TestDisconnectEndsSlowSubscription(t *testing.T) {
 	s := subscribe(t, b, logreader.SubscribeRequest{Topic: "t", Overflow: logreader.OverflowDisconnect, QueueRecords: 10})
 	produceAll(t, b, "t", numbers(0, 11))
 	if _, err := s.Next(context.Background()); status.CodeOf(err) != status.SlowConsumer {
-		t.Errorf("with 11 of 10 waiting: %v", err)
+		t.Errorf("Next with 11 records queued and a limit of 10 = %v, want slow_consumer", err)
 	}
 }
 

@@ -29,7 +29,7 @@ func TestTopicsRespectZoneSpread(t *testing.T) {
 	demand := map[string]string{"replicas": "3", "spread-min": "3"}
 	_, err := c.nodes[1].CreateTopic(t.Context(), "hard", catalog.Log, demand)
 	if status.CodeOf(err) != status.TooFewZones {
-		t.Fatalf("three zones of two: %v", err)
+		t.Fatalf("requiring three zones with two available = %v, want too_few_zones", err)
 	}
 	c.startInZones("c", "a")
 	b := c.nodes[0].Broker

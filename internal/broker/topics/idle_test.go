@@ -41,17 +41,17 @@ func TestIdleRangeSkipsMaintenance(t *testing.T) {
 	maintained := func(what string) {
 		t.Helper()
 		if idle(0) {
-			t.Errorf("%s: the range is not looked at", what)
+			t.Errorf("%s: range is idle, want it to need maintenance", what)
 		}
 		topic.maintain(now, true)
 		if !idle(0) {
-			t.Errorf("%s: the range is looked at again and again", what)
+			t.Errorf("%s: range still needs maintenance after a pass", what)
 		}
 	}
 	produce()
 	maintained("after an append")
 	if !idle(59*time.Minute) || idle(61*time.Minute) {
-		t.Error("the segment is not looked at when it is old")
+		t.Error("range must need maintenance only once its segment is an hour old")
 	}
 	produce()
 	maintained("after another one")
