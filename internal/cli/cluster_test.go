@@ -21,7 +21,7 @@ func ports(ts *testscript.TestScript, _ bool, args []string) {
 			return
 		}
 	}
-	ts.Fatalf("no ports are free")
+	ts.Fatalf("found no free ports")
 }
 
 // portBlocks counts the port blocks tried by the scripts, which run in parallel.
@@ -60,7 +60,7 @@ func gone(ts *testscript.TestScript, _ bool, args []string) {
 			select {
 			case <-again.C:
 			case <-late:
-				ts.Fatalf("somebody listens at %s still", addr)
+				ts.Fatalf("%s is still accepting connections", addr)
 			}
 		}
 	}
@@ -93,7 +93,7 @@ func until(ts *testscript.TestScript, _ bool, args []string) {
 		select {
 		case <-again.C:
 		case <-late:
-			ts.Fatalf("no %s came, but %s", pattern, out)
+			ts.Fatalf("timed out waiting for %s; output: %s", pattern, out)
 		}
 	}
 }

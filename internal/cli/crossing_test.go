@@ -31,7 +31,7 @@ func TestShortConsumesCrossSplitsAndMerges(t *testing.T) {
 		for line := range strings.Lines(out) {
 			key, value, _ := strings.Cut(strings.TrimSpace(line), "\t")
 			if value != fmt.Sprint(next[key]) {
-				t.Fatalf("line %s of key %s, due is %d", value, key, next[key])
+				t.Fatalf("got line %s of key %s, want %d", value, key, next[key])
 			}
 			next[key]++
 		}

@@ -150,11 +150,11 @@ func TestProduceTimesOutWithoutAcks(t *testing.T) {
 		t.Errorf("exit status %d, stdout %q, stderr %q", exit, &stdout, &stderr)
 	}
 	if took := time.Since(begin); took > 20*time.Second {
-		t.Errorf("it took %s", took)
+		t.Errorf("took %s, want at most 20s", took)
 	}
 	exit = cli.Main(t.Context(), []string{"topic", "list", "--timeout", "500ms"}, nil, io.Discard, &stderr, environ)
 	if exit != 1 && exit != 5 {
-		t.Errorf("a list that is not answered ends with %d", exit)
+		t.Errorf("list without a response: exit status %d, want 1 or 5", exit)
 	}
 }
 

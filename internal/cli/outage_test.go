@@ -112,7 +112,7 @@ func TestFollowSurvivesOutageLongerThanTimeout(t *testing.T) {
 				select {
 				case got = <-printed[i]:
 				case why := <-ended:
-					t.Fatalf("ended: %s", why)
+					t.Fatalf("command exited early: %s", why)
 				case <-late:
 					t.Fatalf("%s does not print %s", follows[i], want)
 				}
@@ -123,7 +123,7 @@ func TestFollowSurvivesOutageLongerThanTimeout(t *testing.T) {
 	way.cut(true)
 	select {
 	case why := <-ended:
-		t.Fatalf("ended: %s", why)
+		t.Fatalf("command exited early: %s", why)
 	case <-time.After(2 * limit):
 	}
 	way.cut(false)

@@ -57,7 +57,7 @@ func TestProduceSendsCompleteRecordsBeforePartialOne(t *testing.T) {
 					t.Error(said)
 				}
 			case <-time.After(waitTimeout):
-				t.Fatal("the produce does not end")
+				t.Fatal("produce did not exit")
 			}
 			if got, _ := quire(t, addr, nil, "consume", tt.format); got != tt.want {
 				t.Errorf("got %q, want %q", got, tt.want)
@@ -101,11 +101,11 @@ func TestGroupRedeliversRecordsUnreadFromPipe(t *testing.T) {
 					t.Errorf("exit status %d", exit)
 				}
 			case <-time.After(waitTimeout):
-				t.Fatal("the consume does not end")
+				t.Fatal("consume did not exit")
 			}
 			_ = w.Close()
 			if next, _ := quire(t, addr, nil, "consume", "t", "--group", tt.name); next != tt.next {
-				t.Errorf("the next one read %q, want %q", next, tt.next)
+				t.Errorf("next consumer read %q, want %q", next, tt.next)
 			}
 		})
 	}
@@ -138,7 +138,7 @@ func TestGroupConsumeExitsWithIdlePipeReader(t *testing.T) {
 			t.Errorf("exit status %d", exit)
 		}
 	case <-time.After(waitTimeout):
-		t.Fatal("the consume waits for its reader")
+		t.Fatal("consume is still blocked on its pipe reader")
 	}
 	if got, err := io.ReadAll(r); err != nil || string(got) != want.String() {
 		t.Errorf("%q, %v", got, err)

@@ -59,7 +59,7 @@ func TestPipeReaderWaitsWhileReaderProgresses(t *testing.T) {
 		defer cancel()
 		p.every = 0
 		if err := r.writeAndWait(ctx, p.write); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("a reader that is followed by was given up: %v", err)
+			t.Errorf("writeAndWait in follow mode = %v, want it to wait until the deadline", err)
 		}
 	})
 }

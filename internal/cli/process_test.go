@@ -66,7 +66,7 @@ func (p *process) wait(ts *testscript.TestScript) (status int) {
 			ts.Check(err)
 		}
 	case <-time.After(waitTimeout):
-		ts.Fatalf("the process does not end; stderr:\n%s", p.stderr)
+		ts.Fatalf("process did not exit; stderr:\n%s", p.stderr)
 	}
 	_, _ = io.WriteString(ts.Stdout(), p.stdout.String())
 	_, _ = io.WriteString(ts.Stderr(), p.stderr.String())
@@ -162,7 +162,7 @@ func interrupts(ts *testscript.TestScript, _ bool, _ []string) {
 		}
 	}
 	if got := p.wait(ts); got != -1 {
-		ts.Fatalf("exit status %d, want an end by the signal", got)
+		ts.Fatalf("exit status %d, want termination by the signal", got)
 	}
 }
 
@@ -236,7 +236,7 @@ func (t *transcript) match(ts *testscript.TestScript, p *process, pattern *regex
 			}
 			ts.Fatalf("the process ended without %s: %v; stderr:\n%s", pattern, err, p.stderr)
 		case <-late:
-			ts.Fatalf("no %s came; stderr:\n%s", pattern, p.stderr)
+			ts.Fatalf("timed out waiting for %s; stderr:\n%s", pattern, p.stderr)
 		}
 	}
 }

@@ -100,7 +100,7 @@ func cursor(ts *testscript.TestScript, _ bool, args []string) {
 		last = m[1]
 	}
 	if !plainCursor.MatchString(last) {
-		ts.Fatalf("the last line is no cursor: %q", last)
+		ts.Fatalf("last line is not a cursor: %q", last)
 	}
 	ts.Setenv(args[0], last)
 }

@@ -199,7 +199,7 @@ func FuzzCSVLosesNothing(f *testing.F) {
 				rest = strings.TrimPrefix(strings.TrimPrefix(rest, "\r"), "\n")
 			}
 			if !strings.HasPrefix(rest, string(src.rec.text)) {
-				t.Fatalf("record %q is not what stands at %q", src.rec.text, rest)
+				t.Fatalf("record %q does not match the input at %q", src.rec.text, rest)
 			}
 			rest = rest[len(src.rec.text):]
 		}

@@ -31,7 +31,7 @@ func TestReadTimeAcceptsCommonFormats(t *testing.T) {
 		"-1798095600", "+798095600", "yesterday", "2026-12-24T", "2026-12-24 07:00 CET",
 	} {
 		if got, _, err := readTime(text, ""); err == nil {
-			t.Errorf("%q is taken for %s", text, got)
+			t.Errorf("readTime(%q) = %s, want an error", text, got)
 		}
 	}
 }

@@ -99,5 +99,5 @@ func supersede(t *testing.T, c *client.Client, topic string, more func() error, 
 		}
 		<-look.C
 	}
-	t.Error("the topic is not compacted")
+	t.Error("topic was not compacted")
 }

@@ -111,7 +111,7 @@ func TestFullDiskIsReported(t *testing.T) {
 		t.Fatalf("on a disk that is too small: %v", err)
 	}
 	if n := disk.TotalCount().BytesWritten; n > 0 {
-		t.Errorf("%d bytes were written in vain", n)
+		t.Errorf("failed backup wrote %d bytes, want 0", n)
 	}
 	disk.SetCapacity(0)
 	disk.SetInjector(func(op faultfs.Op) (f faultfs.Fault) {
@@ -121,7 +121,7 @@ func TestFullDiskIsReported(t *testing.T) {
 		return f
 	})
 	if _, err := dir.Create(t.Context(), from, backup.Config{}); status.CodeOf(err) != status.DiskFull {
-		t.Fatalf("on a disk that others fill: %v", err)
+		t.Fatalf("Create on a disk that fills up meanwhile = %v, want disk_full", err)
 	}
 	disk.SetInjector(nil)
 	if _, err := dir.Create(t.Context(), from, backup.Config{}); err != nil {
@@ -162,11 +162,11 @@ func TestInterruptedRestoreCannotBeOpened(t *testing.T) {
 				continue
 			}
 			if status.CodeOf(err) != status.DataCorrupt {
-				t.Fatalf("after change %d a broker says %v", change, err)
+				t.Fatalf("after change %d: opening a broker = %v, want data_corrupt", change, err)
 			}
 		}
 		if err := restore(disk); err != nil {
-			t.Fatalf("after change %d it does not go on: %v", change, err)
+			t.Fatalf("after change %d: restore did not resume: %v", change, err)
 		}
 		b, err := node.Open(node.Config{FS: disk, Dir: "/data"})
 		if err != nil {
@@ -192,6 +192,6 @@ func (c *cluster) compare(b *node.Broker) {
 		got += int(d.Slices[i].Take)
 	}
 	if got != c.n {
-		c.t.Fatalf("%d records are restored of %d", got, c.n)
+		c.t.Fatalf("restored %d records, want %d", got, c.n)
 	}
 }

@@ -53,7 +53,7 @@ func TestFirstManifestFormatStaysReadable(t *testing.T) {
 	}
 	if *update {
 		if _, err := os.Stat(golden); err == nil {
-			t.Fatalf("%s is never written again", golden)
+			t.Fatalf("golden file %s exists and must not be overwritten", golden)
 		}
 		if err := os.WriteFile(golden, []byte(hex.EncodeToString(now)+"\n"), 0o644); err != nil {
 			t.Fatal(err)
@@ -75,12 +75,12 @@ func TestFirstManifestFormatStaysReadable(t *testing.T) {
 		t.Error(diff)
 	}
 	if again, err := encodeManifest(&got, loaded); err != nil || string(again) != string(now) {
-		t.Errorf("it reads as another one: %v", err)
+		t.Errorf("manifest does not round-trip: %v", err)
 	}
 	newer := append([]byte(nil), old...)
 	newer[4]++
 	if _, _, err := decodeManifest(newer); status.CodeOf(err) != status.DataNewer {
-		t.Errorf("a later version: %v", err)
+		t.Errorf("decoding a newer version = %v, want data_newer", err)
 	}
 }
 
@@ -143,7 +143,7 @@ func FuzzManifest(f *testing.F) {
 			_, _, _ = about.accessEntries(&acl.BackupKey{})
 		}
 		if err == nil && state.Check() != nil {
-			t.Error("a catalog that does not hold")
+			t.Error("decoded an inconsistent catalog")
 		}
 	})
 }

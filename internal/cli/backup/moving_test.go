@@ -61,7 +61,7 @@ func (c *cluster) until(what string, f func(*client.TopicDescription) bool, topi
 		}
 		select {
 		case <-deadline:
-			c.t.Fatalf("%s: not within a minute; %+v", what, d)
+			c.t.Fatalf("%s: timed out after a minute; %+v", what, d)
 		case <-tick.C:
 		}
 	}
@@ -90,7 +90,7 @@ func TestBackupOmitsSegmentsRemovedByRetention(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n, m := len(here.Records), len(there.Records); n == 0 || n == 30 || m != n {
-		t.Errorf("%d records are left of 30, and %d in the backup", n, m)
+		t.Errorf("topic has %d of 30 records and the backup has %d, want the same partial count", n, m)
 	}
 }
 
@@ -140,12 +140,12 @@ func backUpBesideCompaction(t *testing.T, late bool) {
 		t.Fatal(err)
 	}
 	if from.happen != nil {
-		t.Fatal("nothing has moved")
+		t.Fatal("the change during the backup was never triggered")
 	}
 	cache := c.restored(dir).Cache("cache")
 	for key, value := range want {
 		if got, _, err := cache.Get(t.Context(), []byte(key)); err != nil || string(bytes.TrimRight(got.Value, "\x00")) != value {
-			t.Errorf("%s is %.20q, %v, not %s", key, got.Value, err, value)
+			t.Errorf("%s = %.20q, %v, want %s", key, got.Value, err, value)
 		}
 	}
 }

@@ -21,11 +21,11 @@ func TestPacerLimitsRate(t *testing.T) {
 			return time.Since(began)
 		}
 		if took := copied(10); took != 10*time.Second {
-			t.Errorf("10 MiB take %v", took)
+			t.Errorf("copying 10 MiB took %v, want 10s", took)
 		}
 		time.Sleep(time.Minute) // a slow disk, in simulated time
 		if took := copied(10); took < 9*time.Second {
-			t.Errorf("10 MiB take %v after a pause", took)
+			t.Errorf("copying 10 MiB after a pause took %v, want at least 9s", took)
 		}
 	})
 }

@@ -77,11 +77,11 @@ func TestRestoreKeepsQueueState(t *testing.T) {
 		select {
 		case <-tick.C:
 		case <-deadline:
-			t.Fatal("there is no dead letter")
+			t.Fatal("timed out waiting for a dead letter")
 		}
 	}
 	if slices.Sort(got); !slices.Equal(dead, []string{"dead"}) || !slices.Equal(got, []string{"later", "new"}) {
-		t.Errorf("dead letters %q, to work on %q", dead, got)
+		t.Errorf("dead letters = %q, claimable records = %q", dead, got)
 	}
 }
 
@@ -155,10 +155,10 @@ func TestCursorsFromAfterBackupAreNotMisread(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got.Gap == nil || len(got.Records) != 6 {
-		t.Errorf("behind a cursor of after the backup there are %d of 6 records, and the gap %+v", len(got.Records), got.Gap)
+		t.Errorf("fetch from a cursor newer than the backup = %d records and gap %+v, want 6 and a gap", len(got.Records), got.Gap)
 	}
 	if _, err := now.Cache("cache").Put(t.Context(), []byte("k"), []byte("next"), client.IfVersion(version)); status.CodeOf(err) != status.ConditionFailed {
-		t.Errorf("a version of after the backup: %v", err)
+		t.Errorf("put at a version newer than the backup = %v, want condition_failed", err)
 	}
 }
 
@@ -189,7 +189,7 @@ func TestRolledBackClusterIsRejected(t *testing.T) {
 	c.dir = earlier
 	c.open()
 	if err := create(); status.CodeOf(err) != status.InvalidArgument || !strings.Contains(err.Error(), "rolled back") {
-		t.Errorf("after the disk was set back: %v", err)
+		t.Errorf("Create after a disk rollback = %v, want a rollback error", err)
 	}
 	if got, err := dir.Verify(t.Context(), "", nil); err != nil || got.Backups != 3 || len(got.Problems) > 0 {
 		t.Errorf("%+v, %v", got, err)

@@ -94,10 +94,10 @@ func TestIncompleteTopicIsDeleted(t *testing.T) {
 	enough := errors.New("enough")
 	into := backup.TopicTarget{Client: c.Client, Topic: "orders", As: "again", Progress: func(_, _ uint64) { cut(enough) }}
 	if _, err := dir.RestoreTopics(ctx, into); err == nil {
-		t.Fatal("it does not notice that it is cut off")
+		t.Fatal("RestoreTopics succeeded despite the lost connection")
 	}
 	if got := c.topics(); !slices.Equal(got, []string{"orders"}) {
-		t.Errorf("there are %v", got)
+		t.Errorf("topics = %v, want only orders", got)
 	}
 
 	left, err := c.Admin().CreateTopic(t.Context(), "again", client.TopicConfig{})
@@ -106,7 +106,7 @@ func TestIncompleteTopicIsDeleted(t *testing.T) {
 	}
 	into.Progress = nil
 	if _, err := dir.RestoreTopics(t.Context(), into); status.CodeOf(err) != status.TopicExists {
-		t.Errorf("over a topic that is there: %v", err)
+		t.Errorf("restore over an existing topic = %v, want topic_exists", err)
 	}
 	note, err := disk.Create("/b/restoring/"+left.ID, vfs.WriteCategoryUnspecified)
 	if err != nil {
@@ -115,6 +115,6 @@ func TestIncompleteTopicIsDeleted(t *testing.T) {
 	_ = note.Close()
 	done, err := dir.RestoreTopics(t.Context(), into)
 	if err != nil || strings.Join(done.Deleted, " ") != "again" || done.Topics[0].Records != 8 {
-		t.Errorf("after a process that was killed: %+v, %v", done, err)
+		t.Errorf("restore after a killed restore = %+v, %v", done, err)
 	}
 }

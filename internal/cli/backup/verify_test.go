@@ -43,12 +43,12 @@ func TestDamageIsReportedOnlyForAffectedBackups(t *testing.T) {
 		t.Fatalf("%+v, %v", got, err)
 	}
 	if got, err := dir.Verify(t.Context(), made[0].Name, nil); err != nil || len(got.Problems) > 0 {
-		t.Errorf("the older one: %+v, %v", got, err)
+		t.Errorf("Verify of the older backup = %+v, %v", got, err)
 	}
 	if _, err := dir.Create(t.Context(), c, backup.Config{Reread: true}); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := dir.Verify(t.Context(), "", nil); err != nil || got.Backups != 3 || len(got.Problems) > 0 {
-		t.Errorf("copied again: %+v, %v", got, err)
+		t.Errorf("Verify after recopying = %+v, %v", got, err)
 	}
 }

@@ -16,10 +16,10 @@ func TestValueEncodesRecordID(t *testing.T) {
 				c.Record(want, value)
 				id, x := c.identify(value)
 				if id != want {
-					t.Errorf("%v, payload %d: %v came back as %v", plan, payload, want, id)
+					t.Errorf("%v, payload %d: %v decoded as %v", plan, payload, want, id)
 				}
 				if !matchesFill(value[MinPayload:], x) {
-					t.Errorf("%v, payload %d: the value of %v does not compare", plan, payload, want)
+					t.Errorf("%v, payload %d: value of %v does not match its fill pattern", plan, payload, want)
 				}
 			}
 		}
@@ -35,7 +35,7 @@ func TestEveryValueByteIsCompared(t *testing.T) {
 		for i := MinPayload; i < payload; i++ {
 			value[i] ^= 0x10
 			if matchesFill(value[MinPayload:], x) {
-				t.Errorf("payload %d: byte %d may be anything", payload, i)
+				t.Errorf("payload %d: corruption of byte %d was not detected", payload, i)
 			}
 			value[i] ^= 0x10
 		}
@@ -77,11 +77,11 @@ func TestKeysAreDrawnUniformly(t *testing.T) {
 			}
 		}
 		if len(drawn) != keys {
-			t.Errorf("%v: %d keys were drawn, there are %d", plan, len(drawn), keys)
+			t.Errorf("%v: drew %d distinct keys, want %d", plan, len(drawn), keys)
 		}
 		for key, n := range drawn {
 			if len(key) != KeySize || n < each/2 || n > each*2 {
-				t.Errorf("%v: key %x was drawn %d times, expected are about %d", plan, key, n, each)
+				t.Errorf("%v: key %x was drawn %d times, want about %d", plan, key, n, each)
 			}
 		}
 	}

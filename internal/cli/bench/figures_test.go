@@ -21,7 +21,7 @@ func TestQuantilesMergeAllWorkers(t *testing.T) {
 	q := l.Quantiles()
 	near := func(got, want float64) bool { return got > want*0.998 && got < want*1.002 }
 	if !near(q.P50, 500) || !near(q.P99, 990) || !near(q.P999, 999) || !near(q.Max, 1000) {
-		t.Errorf("of 1 to 1000 µs: %+v", q)
+		t.Errorf("wrong quantiles for 1 to 1000 µs: %+v", q)
 	}
 }
 
@@ -29,7 +29,7 @@ func TestLatencyIsClampedToMax(t *testing.T) {
 	l := NewLatencies()
 	l.Add(0, time.Hour)
 	if q := l.Quantiles(); q.Max < micros(maxLatency)*0.99 {
-		t.Errorf("an hour is kept as %g µs", q.Max)
+		t.Errorf("one hour was recorded as %g µs", q.Max)
 	}
 }
 
@@ -57,13 +57,13 @@ func TestSyncsAreCountedByReason(t *testing.T) {
 		t.Errorf("%s of CPU time, want 1s", u.cpu())
 	}
 	if got := u.flushBytes(); got != 4_000_000/13 {
-		t.Errorf("%d bytes a flush", got)
+		t.Errorf("flushBytes() = %d, want 4000000/13", got)
 	}
 }
 
 func TestInvalidMetricsAreRejected(t *testing.T) {
 	if _, err := parseMetrics(strings.NewReader("<html> <body>\n")); err == nil {
-		t.Error("a page of something else was read as metrics")
+		t.Error("parseMetrics accepted an HTML page")
 	}
 }
 

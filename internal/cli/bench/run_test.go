@@ -197,7 +197,7 @@ func TestFanoutFailsOnUnknownRecord(t *testing.T) {
 	}
 	_, err := Run(t.Context(), Fanout, shortSettings(Fanout, func(s *Settings) { s.Subscribers = 2 }), opts)
 	if status.CodeOf(err) != status.DataCorrupt || !told {
-		t.Errorf("%v, want a record that was not written", err)
+		t.Errorf("got %v, want data_corrupt for a record that was never written", err)
 	}
 }
 
@@ -213,7 +213,7 @@ func TestProduceKeepsFixedRate(t *testing.T) {
 		t.Errorf("200 records at %d a second were written in %g s", rate, r.Seconds)
 	}
 	if r.Verified {
-		t.Error("verified, although nothing was compared")
+		t.Error("Verified is set although nothing was compared")
 	}
 }
 

@@ -55,7 +55,7 @@ func TestSyncsAreThoseThatStraceSees(t *testing.T) {
 			// the baseline measurement.
 			const late = 3
 			if got := *r.Fdatasyncs; got < 100 || calls < got || calls > got+late {
-				t.Errorf("%d fdatasyncs are in the result, strace saw %d", got, calls)
+				t.Errorf("result reports %d fdatasyncs, strace saw %d", got, calls)
 			}
 		})
 	}

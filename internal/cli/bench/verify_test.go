@@ -100,7 +100,7 @@ func TestVerifierDetectsViolations(t *testing.T) {
 			err := w.verify()
 			switch {
 			case tt.want == "" && err != nil:
-				t.Errorf("%v, want nothing", err)
+				t.Errorf("got %v, want no error", err)
 			case tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)):
 				t.Errorf("%v, want %q", err, tt.want)
 			case tt.want != "" && status.CodeOf(err) != status.DataCorrupt:
@@ -134,7 +134,7 @@ func TestLedgerSignalsTooManyFailures(t *testing.T) {
 	select {
 	case <-l.Full():
 	default:
-		t.Error("it goes on")
+		t.Error("load was not stopped after too many errors")
 	}
 	if n, first := l.Errors(); n != MaxErrors+10 || status.CodeOf(first) != status.Overloaded {
 		t.Errorf("%d errors, the first %v", n, first)

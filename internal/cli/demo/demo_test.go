@@ -37,7 +37,7 @@ func TestVerifierAcceptsAnyPerKeyOrder(t *testing.T) {
 			}
 		}
 		if l.read != 3 || !l.has(0) || !l.has(1) || !l.has(2) {
-			t.Errorf("%v: %d records, not all there", order, l.read)
+			t.Errorf("%v: got %d records, want all 3", order, l.read)
 		}
 	}
 }

@@ -74,10 +74,10 @@ func TestPortsCanChangeUntilNodeHasData(t *testing.T) {
 	}
 	defer other.Close()
 	if err := l.claim(); status.CodeOf(err) != status.Unavailable || !strings.Contains(err.Error(), l.addr(2, 1)) {
-		t.Errorf("a port that somebody has: %v", err)
+		t.Errorf("claim with a port in use = %v, want unavailable", err)
 	}
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("a cluster that cannot begin left something: %v", err)
+		t.Errorf("failed cluster start left its directory behind: %v", err)
 	}
 	if err := l.write(); err != nil { // earlier versions wrote the layout before checking the ports
 		t.Fatal(err)
@@ -131,7 +131,7 @@ func TestProcessReadyAndStop(t *testing.T) {
 		}
 		_ = p.Stop(100 * time.Millisecond)
 		if p.Err() == nil {
-			t.Errorf("%s: a clean end", c.script)
+			t.Errorf("%s: process exited cleanly, want an error", c.script)
 		}
 	}
 }
@@ -145,15 +145,15 @@ func TestLaunchReportsAddresses(t *testing.T) {
 		t.Fatal(err)
 	}
 	if b.Addr != "a:1" || b.HTTP != "b:2" || b.Recovery <= 0 || b.LogTail(3) != "" {
-		t.Errorf("%+v, and it said %q", b, b.LogTail(3))
+		t.Errorf("unexpected broker %+v, log: %q", b, b.LogTail(3))
 	}
 	b.Kill()
 	if err := b.Stop(time.Minute); err != nil {
-		t.Errorf("stopping what has ended: %v", err)
+		t.Errorf("Stop of an exited process: %v", err)
 	}
 	_, err = launch("echo 'reading much' >&2; exec sleep 1000", 100*time.Millisecond)
 	if status.CodeOf(err) != status.Timeout || !strings.Contains(err.Error(), "reading much") {
-		t.Errorf("a broker that never serves: %v", err)
+		t.Errorf("start of a broker that never becomes ready = %v, want timeout", err)
 	}
 }
 
@@ -162,7 +162,7 @@ func TestFreePortReturnsDistinctBlocks(t *testing.T) {
 	for range 20 {
 		port, err := FreePort(3)
 		if err != nil || seen[port] {
-			t.Fatalf("port %d again, or %v", port, err)
+			t.Fatalf("got duplicate port %d or error %v", port, err)
 		}
 		seen[port] = true
 	}
