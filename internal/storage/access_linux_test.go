@@ -75,7 +75,7 @@ func TestFilesInheritDirectoryPermissions(t *testing.T) {
 			t.Errorf("%s: %d files, %v", c.what, seen, err)
 		}
 		if got := strings.Contains(log.String(), "data directory is world-readable"); got != c.warned {
-			t.Errorf("%s: warned is %v", c.what, got)
+			t.Errorf("%s: warning logged = %v", c.what, got)
 		}
 	}
 }

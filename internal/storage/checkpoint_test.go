@@ -97,7 +97,7 @@ func TestCheckpointWaitsForRunningSync(t *testing.T) {
 		}
 		synctest.Wait()
 		if got := s.checkpoints.reached; got == 0 {
-			t.Error("the checkpoint does not go on after the sync")
+			t.Error("checkpoint did not advance after the sync")
 		}
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
@@ -127,7 +127,7 @@ func TestFailedCheckpointIsNotRecordedInManifest(t *testing.T) {
 			acknowledged++
 		}
 		if err := tryAppend(t, g, 10); err != nil {
-			t.Fatalf("what still fits into the journal: %v", err)
+			t.Fatalf("append that fits in the journal: %v", err)
 		}
 		acknowledged++
 		disk.SetInjector(nil)

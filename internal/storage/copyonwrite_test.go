@@ -46,7 +46,7 @@ func TestFullCopyOnWriteDiskAcceptsCriticalAppends(t *testing.T) {
 			t.Errorf("an append: %v, want %s", err, status.DiskFull)
 		}
 		if err := tryAppend(t, critical, 1000); err != nil {
-			t.Fatalf("a command: %v", err)
+			t.Fatalf("append to a critical segment: %v", err)
 		}
 	}
 	after := disk.Crash(faultfs.CrashOptions{})

@@ -108,7 +108,7 @@ func TestCorruptSegmentIsDetectedAndTruncated(t *testing.T) {
 	}
 	whole, err := g.Read(0, Limit{Bytes: 1 << 20, Records: 1 << 20})
 	if len(whole.List) != 12 || err != nil {
-		t.Errorf("a reader of all at once got %d batches before the damage, want 12: %v", len(whole.List), err)
+		t.Errorf("bulk read returned %d batches before the damage, want 12: %v", len(whole.List), err)
 	}
 	whole.Release()
 	var found error
@@ -183,7 +183,7 @@ func TestDoctorDryRunSeesReplayedState(t *testing.T) {
 		t.Errorf("doctor: %+v, %v", report, err)
 	}
 	if content(t, crashed) != before {
-		t.Error("the doctor changed something unasked")
+		t.Error("Doctor modified the directory without repair")
 	}
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
@@ -270,10 +270,10 @@ func TestRepairReplaysOverUnreadableSectors(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Open(crashed, "d", cfg); status.CodeOf(err) != status.DataCorrupt {
-		t.Errorf("a start: %v, want %s", err, status.DataCorrupt)
+		t.Errorf("Open = %v, want %s", err, status.DataCorrupt)
 	}
 	if report, err := Doctor(crashed, "d", true); err != nil {
-		t.Fatalf("the repair ends with %v: %+v", err, report)
+		t.Fatalf("repair failed with %v: %+v", err, report)
 	}
 	s = reopen(t, crashed, nil, cfg)
 	g, _ = s.Segment(1)
@@ -309,7 +309,7 @@ func TestRepairToleratesUnreadableSectors(t *testing.T) {
 		}
 		report, err := Doctor(fs, "d", true)
 		if err != nil {
-			t.Errorf("%s: the repair ends with %v", c.name, err)
+			t.Errorf("%s: repair failed: %v", c.name, err)
 			continue
 		}
 		for _, f := range report.Findings {

@@ -182,11 +182,11 @@ func (d *damager) attempt(path string, last int64, what string, damage func(*fau
 	var c *storage.CorruptError
 	switch {
 	case !errors.As(err, &c):
-		d.t.Errorf("%s, %s: the error is not a damage: %v", path, what, err)
+		d.t.Errorf("%s, %s: not a corruption error: %v", path, what, err)
 	case dataDir+"/"+c.File != path:
 		d.t.Errorf("%s, %s: the error names %s: %v", path, what, c.File, err)
 	case c.Offset > last:
-		d.t.Errorf("%s, %s: the error names byte %d, which is behind the damage: %v", path, what, c.Offset, err)
+		d.t.Errorf("%s, %s: error names byte %d, which is after the damage: %v", path, what, c.Offset, err)
 	}
 }
 
@@ -212,7 +212,7 @@ func (d *damager) checkDetected() {
 			continue
 		}
 		if d.noticed[kind] == 0 || kind != "seg" && d.noticed[kind] < d.tried[kind]*9/10 {
-			d.t.Errorf("of %d damages to %s only %d were noticed", d.tried[kind], kind, d.noticed[kind])
+			d.t.Errorf("%d corruptions of %s, only %d detected", d.tried[kind], kind, d.noticed[kind])
 		}
 	}
 }

@@ -33,7 +33,7 @@ func TestDirectoryLockCoversAllPaths(t *testing.T) {
 			t.Errorf("repaired as %s while it is open: %v", name, err)
 		}
 		if l, err := vfs.Default.Lock(lock); err == nil {
-			t.Errorf("after the attempt as %s a released broker gets in", name)
+			t.Errorf("after the attempt as %s, an older release can take the lock", name)
 			_ = l.Close()
 		}
 	}
@@ -42,7 +42,7 @@ func TestDirectoryLockCoversAllPaths(t *testing.T) {
 		t.Fatal(err)
 	}
 	if l, err := vfs.Default.Lock(lock); err == nil {
-		t.Error("once the file was read, a released broker gets in")
+		t.Error("after the lock file was read, an older release can take the lock")
 		_ = l.Close()
 	}
 	if err := os.Remove(lock); err != nil {
@@ -57,10 +57,10 @@ func TestDirectoryLockCoversAllPaths(t *testing.T) {
 
 	released, err := vfs.Default.Lock(lock)
 	if err != nil {
-		t.Fatalf("after the end of the store: %v", err)
+		t.Fatalf("Open after Close: %v", err)
 	}
 	if _, err := Open(vfs.Default, link, cfg); status.CodeOf(err) != status.DataLocked {
-		t.Errorf("opened while a released broker has it: %v", err)
+		t.Errorf("Open while an older release holds the lock = %v, want data_locked", err)
 	}
 	if err := released.Close(); err != nil {
 		t.Fatal(err)

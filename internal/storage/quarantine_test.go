@@ -57,7 +57,7 @@ func TestRepairPreservesEachDamagedFile(t *testing.T) {
 		}
 	}
 	if names, err := disk.List("d/" + damagedDir); len(names) != 2 || err != nil {
-		t.Errorf("%v are kept, %v", names, err)
+		t.Errorf("quarantined files = %v, %v, want 2", names, err)
 	}
 }
 

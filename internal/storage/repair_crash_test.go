@@ -61,7 +61,7 @@ func (d *damager) repair(path string, at int64, oneBit bool) {
 	what := fmt.Sprintf("%s, byte %d", path, at)
 	report, err := storage.Doctor(disk, dataDir, false)
 	if err != nil || report.Sound() {
-		d.t.Errorf("%s: the doctor sees nothing: %+v, %v", what, report.Findings, err)
+		d.t.Errorf("%s: Doctor found no damage: %+v, %v", what, report.Findings, err)
 		return
 	}
 	if report, err = storage.Doctor(disk, dataDir, true); err != nil {
@@ -70,7 +70,7 @@ func (d *damager) repair(path string, at int64, oneBit bool) {
 	}
 	for _, f := range report.Findings {
 		if dataDir+"/"+f.File != path && (oneBit || kindOf(path) == "seg") {
-			d.t.Errorf("%s: the doctor blames %s: %s", what, f.File, f.What)
+			d.t.Errorf("%s: Doctor reported the wrong file %s: %s", what, f.File, f.What)
 		}
 		if f.Damage && !f.Repaired {
 			d.noticed["beyond repair"]++
@@ -130,7 +130,7 @@ func TestRepairSurvivesCrashes(t *testing.T) {
 		})
 	}
 	if tried != 3 {
-		t.Errorf("only %d segments kept something", tried)
+		t.Errorf("only %d segments retained records, want 3", tried)
 	}
 }
 
@@ -158,7 +158,7 @@ func (d *damager) interruptedRepairs(path string, damaged *faultfs.FS) int {
 		disk := damaged.Clone()
 		disk.CrashAt(n)
 		if _, err := storage.Doctor(disk, dataDir, true); err == nil {
-			d.t.Fatalf("the repair went on after the machine stopped at change %d", n)
+			d.t.Fatalf("repair succeeded although the machine halted at change %d", n)
 		}
 		disk = disk.Crash(faultfs.CrashOptions{Seed: uint64(n), Survive: 50, Mixed: true})
 		what := fmt.Sprintf("%s, stopped at change %d", path, n)
@@ -168,7 +168,7 @@ func (d *damager) interruptedRepairs(path string, damaged *faultfs.FS) int {
 		}
 		for id, found := range d.isRepaired(what, disk) {
 			if why := found.same(want[id]); why != "" {
-				d.t.Errorf("%s: segment %v is not as after a repair without a crash: %s", what, id, why)
+				d.t.Errorf("%s: segment %v differs from an uninterrupted repair: %s", what, id, why)
 			}
 		}
 	}

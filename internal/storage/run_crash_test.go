@@ -97,7 +97,7 @@ func env(t *testing.T, name string, otherwise int) int {
 	}
 	n, err := strconv.Atoi(v)
 	if err != nil || n < 0 {
-		t.Fatalf("%s=%q is no number", name, v)
+		t.Fatalf("%s=%q is not a non-negative integer", name, v)
 	}
 	return n
 }

@@ -35,7 +35,7 @@ func TestAppendsResumeAfterDiskFullDespiteRetries(t *testing.T) {
 			<-time.After(50 * time.Millisecond)
 		}
 		if err != nil {
-			t.Errorf("a second after there is space: %v", err)
+			t.Errorf("append 1s after space was freed: %v", err)
 		}
 		if err := s.Close(); err != nil {
 			t.Error(err)

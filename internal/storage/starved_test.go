@@ -77,7 +77,7 @@ func TestFullJournalRejectsOpsThatDoNotFit(t *testing.T) {
 			t.Errorf("more deletions than fit: %v, want %v", err, errStarved)
 		}
 		if left := len(s.Segments()) - 2; left == 0 || left == more {
-			t.Errorf("%d segments of %d are left: those that fit are to be deleted", left, more)
+			t.Errorf("%d of %d segments remain, want only the deletions that fit to be applied", left, more)
 		}
 		if err := s.Err(); err != nil {
 			t.Fatalf("the store has stopped: %v", err)

@@ -118,7 +118,7 @@ func TestFullQueueReportsOverloadButAcceptsAppend(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := s.CheckQueueSpace(2); status.CodeOf(err) != status.Overloaded {
-		t.Errorf("room for more than the queue may have: %v", err)
+		t.Errorf("CheckQueueSpace beyond the queue limit = %v, want overloaded", err)
 	}
 	g, err := s.Create(Meta{ID: 1, Range: 1, Epoch: 1})
 	if err != nil {
@@ -219,7 +219,7 @@ func TestLeadCommitsInline(t *testing.T) {
 				err = g.Append(stamped(t, g, 1, 10), func(err error) { answered = err == nil })
 			})
 			if err != nil || !answered {
-				t.Fatalf("answered: %v, %v", answered, err)
+				t.Fatalf("callback ran = %v, error %v", answered, err)
 			}
 		}
 		if err := s.Close(); err != nil {
@@ -265,7 +265,7 @@ func TestRepeatedCloseReturnsFailure(t *testing.T) {
 	_ = s.submitAndWait(func(done func(error)) error { return g.Append(stamped(t, g, 1, 10), done) })
 	for range 2 {
 		if err := s.Close(); status.CodeOf(err) != status.StoreFailed {
-			t.Errorf("a store that has failed is closed with %v", err)
+			t.Errorf("Close of a failed store = %v, want store_failed", err)
 		}
 	}
 }

@@ -59,10 +59,10 @@ func testTailCacheKeepsNewestBatches(t *testing.T) {
 			got := cache.get(a.seg, a.base+1, ends[a.seg], Limit{Bytes: 1 << 20, Records: 1 << 20})
 			switch {
 			case len(got) == 0 && a.base >= dropped[a.seg] && newer < limit*7/8:
-				t.Fatalf("a batch with %d bytes behind it is gone", newer)
+				t.Fatalf("batch was evicted with only %d newer bytes cached", newer)
 			case len(got) == 0:
 			case a.base < dropped[a.seg] || newer > limit:
-				t.Fatalf("a batch with %d bytes behind it is kept", newer)
+				t.Fatalf("batch is still cached with %d newer bytes", newer)
 			case &got[0][0] != &a.batch[0] || len(got) != int(ends[a.seg]-a.base)/2:
 				t.Fatalf("%d batches from offset %d to %d", len(got), a.base, ends[a.seg])
 			}

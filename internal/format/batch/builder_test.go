@@ -86,10 +86,10 @@ func TestBuilderIsFullAtRecordAndByteLimits(t *testing.T) {
 			t.Fatalf("%s: %v", name, err)
 		}
 		if b.Count() != n-1 || readAll(t, b.Finish()) != n-1 {
-			t.Errorf("%s: the refused record changed the batch", name)
+			t.Errorf("%s: rejected record changed the batch", name)
 		}
 		if err := b.Add(&r); err != nil || b.Count() != 1 {
-			t.Errorf("%s: the next batch does not begin: %v", name, err)
+			t.Errorf("%s: Add to the next batch failed: %v", name, err)
 		}
 	}
 }
@@ -130,7 +130,7 @@ func TestBatchesOfOneBuilderShareNoMemory(t *testing.T) {
 			}
 		}
 		if !bytes.Equal(first, was) {
-			t.Errorf("compression %d: the next batch overwrote the one before", c)
+			t.Errorf("compression %d: next batch overwrote the previous one", c)
 		}
 	}
 }
@@ -138,7 +138,7 @@ func TestBatchesOfOneBuilderShareNoMemory(t *testing.T) {
 func TestEmptyBuilderReturnsNil(t *testing.T) {
 	b := NewBuilder(Options{})
 	if b.Finish() != nil {
-		t.Error("a batch without records")
+		t.Error("Finish of an empty builder returned a batch, want nil")
 	}
 	if err := b.Add(&Record{}); err != nil {
 		t.Fatal(err)
@@ -158,7 +158,7 @@ func TestIncompressiblePayloadIsStoredUncompressed(t *testing.T) {
 			}
 			h, err := Check(b.Finish())
 			if err != nil || h.Compression != want {
-				t.Errorf("%d bytes with compression %d have %d: %v", len(value), c, h.Compression, err)
+				t.Errorf("%d bytes with compression %d: header has compression %d: %v", len(value), c, h.Compression, err)
 			}
 		}
 	}
@@ -186,7 +186,7 @@ func TestToRecordCopiesAndSharedAliases(t *testing.T) {
 	clear(out)
 	requireRecord(t, own, want)
 	if bytes.Equal(shared.Value, want.Value) || bytes.Equal(shared.Headers[0].Value, want.Headers[0].Value) {
-		t.Error("Shared copied")
+		t.Error("Shared copied the record, want it to alias the batch")
 	}
 }
 

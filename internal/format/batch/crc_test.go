@@ -31,7 +31,7 @@ func TestProducerRewriteUpdatesChecksum(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := Check(damaged); err == nil {
-			t.Errorf("%d bytes: new fields vouch for damaged records", size)
+			t.Errorf("%d bytes: rewriting the producer fields hid payload corruption", size)
 		}
 	}
 }

@@ -37,7 +37,7 @@ func FuzzReader(f *testing.F) {
 		var r Reader
 		err := r.Reset(b)
 		if cap(r.raw) > MaxSize+sparseSlack {
-			t.Fatalf("%d bytes for a payload", cap(r.raw))
+			t.Fatalf("payload buffer grew to %d bytes, beyond the limit", cap(r.raw))
 		}
 		if err != nil {
 			return
@@ -47,7 +47,7 @@ func FuzzReader(f *testing.F) {
 			return
 		}
 		if read != int(r.header.Count) {
-			t.Fatalf("%d records of %d", read, r.header.Count)
+			t.Fatalf("read %d records, want %d", read, r.header.Count)
 		}
 		was := b[r.header.PayloadAt():]
 		if r.header.Compression != None {
@@ -74,13 +74,13 @@ func reencode(t *testing.T, r *Reader) (payload []byte, n int) {
 			rec.Headers = append(rec.Headers, record.Header{Key: string(k), Value: val})
 		}
 		if len(rec.Headers) != v.NumHeaders() {
-			t.Fatalf("%d headers of %d", len(rec.Headers), v.NumHeaders())
+			t.Fatalf("got %d headers, want %d", len(rec.Headers), v.NumHeaders())
 		}
 		if err := rec.checkEncodable(r.header.Kind); err != nil {
-			t.Fatalf("a record that a Builder refuses: %v", err)
+			t.Fatalf("decoded a record that Builder rejects: %v", err)
 		}
 		if v.Offset < offset || v.Sequence < next {
-			t.Fatalf("offset %d, sequence %d go back", v.Offset, v.Sequence)
+			t.Fatalf("offset %d or sequence %d went backwards", v.Offset, v.Sequence)
 		}
 		enc.skipped = v.Sequence - next
 		payload = enc.append(payload, &rec, enc.size(&rec))
@@ -105,7 +105,7 @@ func FuzzValidate(f *testing.F) {
 			return
 		}
 		if h.Kind != Data || h.Sparse {
-			t.Fatalf("took %+v", h)
+			t.Fatalf("accepted invalid header %+v", h)
 		}
 		var r, s Reader
 		if err := r.Reset(b); err != nil {
@@ -124,14 +124,14 @@ func FuzzValidate(f *testing.F) {
 			}
 			v, w := r.Record(), s.Record()
 			if len(v.Value) > lim.MaxValue || v.Key != nil && !span.Contains(keyspace.PositionOf(v.Key)) {
-				t.Fatalf("took %+v", v)
+				t.Fatalf("accepted invalid record %+v", v)
 			}
 			if v.Offset != w.Offset || !bytes.Equal(v.Key, w.Key) || !bytes.Equal(v.Value, w.Value) || v.Time != w.Time {
 				t.Fatalf("selected %+v of %+v", w, v)
 			}
 		}
 		if r.Next() || s.Next() || r.Err() != nil || s.Err() != nil {
-			t.Fatalf("no end: %v, %v", r.Err(), s.Err())
+			t.Fatalf("want a clean end of both batches, got %v, %v", r.Err(), s.Err())
 		}
 	})
 }

@@ -138,7 +138,7 @@ func TestGoldenBatchesDecode(t *testing.T) {
 				requireView(t, r.Record(), &g.records[i], offset)
 			}
 			if r.Next() || r.Err() != nil {
-				t.Fatalf("no end: %v", r.Err())
+				t.Fatalf("want a clean end of the batch, got %v", r.Err())
 			}
 		})
 	}
@@ -148,7 +148,7 @@ func TestUncompressedBatchesMatchGoldenFiles(t *testing.T) {
 	for _, g := range goldenBatches() {
 		// Compressed output may change with the library's version.
 		if g.options.Compression == None && !bytes.Equal(g.build(t), golden(t, g.name)) {
-			t.Errorf("%s: other bytes than in %s", g.name, g.file())
+			t.Errorf("%s: encoding differs from %s", g.name, g.file())
 		}
 	}
 }
@@ -159,7 +159,7 @@ func TestCheckDetectsEveryBitFlip(t *testing.T) {
 		for i := range len(b) * 8 {
 			b[i/8] ^= 1 << (i % 8)
 			if _, err := Check(b); err == nil {
-				t.Fatalf("%s: nobody notices bit %d of byte %d", g.name, i%8, i/8)
+				t.Fatalf("%s: flip of bit %d in byte %d was not detected", g.name, i%8, i/8)
 			}
 			b[i/8] ^= 1 << (i % 8)
 		}
@@ -171,11 +171,11 @@ func TestCheckRejectsWrongLength(t *testing.T) {
 		b := golden(t, g.name)
 		for n := range b {
 			if _, err := Check(b[:n]); err == nil {
-				t.Fatalf("%s: cut to %d of %d bytes", g.name, n, len(b))
+				t.Fatalf("%s: truncation to %d of %d bytes was not detected", g.name, n, len(b))
 			}
 		}
 		if _, err := Check(append(b, 0)); err == nil {
-			t.Fatalf("%s: a byte more", g.name)
+			t.Fatalf("%s: trailing byte was not detected", g.name)
 		}
 	}
 }

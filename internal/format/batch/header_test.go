@@ -62,7 +62,7 @@ func TestStampChangesOnlyBrokerFields(t *testing.T) {
 		t.Errorf("stamped %+v, want %+v", got, s)
 	}
 	if !bytes.Equal(b[atPayloadCRC:], was[atPayloadCRC:]) {
-		t.Error("the stamp reached into the producer's part")
+		t.Error("stamping modified the producer's part of the batch")
 	}
 }
 
@@ -92,13 +92,13 @@ func TestChainCoversPositionAndContent(t *testing.T) {
 		change(&s)
 		s.Apply(b)
 		if NextChain(b) == chain {
-			t.Errorf("another %s has the same digest", name)
+			t.Errorf("changing %s did not change the digest", name)
 		}
 	}
 	b = golden(t, "plain")
 	b[len(b)-1] ^= 1
 	if NextChain(reseal(b)) == chain {
-		t.Error("another payload has the same digest")
+		t.Error("changing the payload did not change the digest")
 	}
 }
 

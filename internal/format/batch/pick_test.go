@@ -28,7 +28,7 @@ func TestSelectFromSparseBatchKeepsOffsets(t *testing.T) {
 	sparse := golden(t, "sparse")
 	out, n, err := Select(sparse, 0, 3, all)
 	if err != nil || n != 3 || !bytes.Equal(out, sparse) {
-		t.Fatalf("%d records, other bytes: %v", n, err)
+		t.Fatalf("selected %d records, want 3 and identical bytes: %v", n, err)
 	}
 	out, n, err = Select(sparse, 2, 1, all)
 	if err != nil || n != 1 {
@@ -74,10 +74,10 @@ func TestSelectFromLargestBatchIsReadable(t *testing.T) {
 		t.Fatal(n, err)
 	}
 	if len(out) <= MaxSize {
-		t.Fatalf("%d bytes show nothing", len(out))
+		t.Fatalf("output has %d bytes, want more than MaxSize for the test to be meaningful", len(out))
 	}
 	if readAll(t, out) != MaxRecords {
-		t.Fatal("not all are there")
+		t.Fatal("records are missing, want MaxRecords")
 	}
 }
 
@@ -112,13 +112,13 @@ func TestPickStopsAtBudget(t *testing.T) {
 				t.Fatal(passed, err)
 			}
 			if n, size := picked[0].Count+picked[1].Count, len(picked[0].Batch)+len(picked[1].Batch); n > room.Records || size > room.Bytes {
-				t.Fatalf("%d records of %d bytes, allowed were %+v", n, size, room)
+				t.Fatalf("picked %d records of %d bytes, exceeding the limit %+v", n, size, room)
 			}
 			skip += passed
 			next += picked[0].Count + picked[1].Count
 			for i, p := range picked {
 				if p.Count > 0 && readAll(t, p.Batch) != p.Count {
-					t.Fatalf("batch %d has not the %d records that it says", i, p.Count)
+					t.Fatalf("batch %d does not contain the reported %d records", i, p.Count)
 				}
 			}
 		}

@@ -71,7 +71,7 @@ func TestReaderRejectsMalformedRecords(t *testing.T) {
 	} {
 		var r Reader
 		if err := r.Reset(b); err != nil {
-			t.Errorf("%s: not refused for its records: %v", name, err)
+			t.Errorf("%s: Reset = %v, want the error to come from reading records", name, err)
 			continue
 		}
 		n := 0
@@ -82,7 +82,7 @@ func TestReaderRejectsMalformedRecords(t *testing.T) {
 			t.Errorf("%s: %d records, %v", name, n, r.Err())
 		}
 		if r.Next() {
-			t.Errorf("%s: a record after the error", name)
+			t.Errorf("%s: Next returned a record after an error", name)
 		}
 	}
 }
@@ -247,7 +247,7 @@ func TestUvarintLenMatchesEncoding(t *testing.T) {
 				t.Errorf("%d: %d bytes, predicted %d, read %d", x, len(b), uvarintLen(x), got)
 			}
 			if z := int64(x); unzigzag(zigzag(z)) != z {
-				t.Errorf("%d does not come back", z)
+				t.Errorf("zigzag encoding of %d does not round-trip", z)
 			}
 		}
 	}

@@ -32,6 +32,6 @@ func TestSingleBitFlipIsRepaired(t *testing.T) {
 	damaged[len(whole)-300] ^= 1
 	before := bytes.Clone(damaged)
 	if _, ok := RepairBitFlip(damaged); ok || !bytes.Equal(damaged, before) {
-		t.Error("three flipped bits are taken for one")
+		t.Error("three flipped bits were repaired as a single flip")
 	}
 }

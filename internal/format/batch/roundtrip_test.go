@@ -84,7 +84,7 @@ func drawBatch(t *rapid.T) ([]byte, []Record, Options, Stamp) {
 	size := b.Size()
 	out := b.Finish()
 	if len(out) > size || o.Compression == None && len(out) != size {
-		t.Fatalf("Size said %d, the batch has %d bytes", size, len(out))
+		t.Fatalf("Size() = %d, but the batch has %d bytes", size, len(out))
 	}
 	base := ident.Offset(rapid.Uint64Max(1<<60).Draw(t, "base"))
 	s := Stamp{Epoch: 3, Base: base, UserBefore: 7, Chain: 8, AppendTime: 9}
@@ -143,7 +143,7 @@ func TestBuilderReaderRoundTrip(t *testing.T) {
 			requireView(t, r.Record(), &recs[i], s.Base+ident.Offset(i))
 		}
 		if r.Next() || r.Err() != nil {
-			t.Fatalf("no end: %v", r.Err())
+			t.Fatalf("want a clean end of the batch, got %v", r.Err())
 		}
 	})
 }
@@ -177,7 +177,7 @@ func TestSkipMatchesNext(t *testing.T) {
 			requireView(t, r.Record(), &recs[i], s.Base+ident.Offset(i))
 		}
 		if r.Next() || r.Err() != nil {
-			t.Fatalf("no end: %v", r.Err())
+			t.Fatalf("want a clean end of the batch, got %v", r.Err())
 		}
 	})
 }
@@ -195,7 +195,7 @@ func TestSelectKeepsMatchingRecordsAndOffsets(t *testing.T) {
 		sparse, n, err := Select(out, skip, take, func(key []byte, hasKey bool) bool {
 			i++
 			if !bytes.Equal(key, recs[i].Key) || hasKey != (recs[i].Key != nil) {
-				t.Fatalf("asked about key %q, want that of record %d", key, i)
+				t.Fatalf("filter got key %q, want the key of record %d", key, i)
 			}
 			return keep[i]
 		})
@@ -213,7 +213,7 @@ func TestSelectKeepsMatchingRecordsAndOffsets(t *testing.T) {
 		}
 		if n == 0 {
 			if sparse != nil {
-				t.Fatal("a batch without records")
+				t.Fatal("empty selection returned a batch, want nil")
 			}
 			return
 		}
@@ -238,7 +238,7 @@ func TestSelectKeepsMatchingRecordsAndOffsets(t *testing.T) {
 			requireView(t, r.Record(), &rec, s.Base+ident.Offset(i))
 		}
 		if r.Next() || r.Err() != nil {
-			t.Fatalf("no end: %v", r.Err())
+			t.Fatalf("want a clean end of the batch, got %v", r.Err())
 		}
 	})
 }

@@ -52,6 +52,6 @@ func TestUnpackRejectsCorruptBatch(t *testing.T) {
 	b := golden(t, "plain")
 	b[len(b)-1] ^= 1
 	if _, err := Unpack(b, func(*View) ident.Position { return 0 }); err == nil {
-		t.Error("no error")
+		t.Error("Unpack succeeded, want an error")
 	}
 }

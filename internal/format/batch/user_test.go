@@ -107,7 +107,7 @@ func TestDeletedIsIgnoredWhenValueIsSet(t *testing.T) {
 	}
 	for r.Next() {
 		if got := r.Record().ToRecord(); got.Deleted || string(got.Value) != "v" {
-			t.Errorf("it is read as %+v", got)
+			t.Errorf("ToRecord() = %+v, want value v and not deleted", got)
 		}
 	}
 	if r.Err() != nil {

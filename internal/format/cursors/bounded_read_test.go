@@ -50,7 +50,7 @@ func TestBoundedReadsDeliverEveryRecordOnce(t *testing.T) {
 						continue
 					}
 					if rec.n != next[rec.at] || rec.n >= written[rec.at] {
-						t.Fatalf("record %d of sixteenth %d, due is %d of %d", rec.n, rec.at, next[rec.at], written[rec.at])
+						t.Fatalf("got record %d of bucket %d, want %d (%d written)", rec.n, rec.at, next[rec.at], written[rec.at])
 					}
 					next[rec.at]++
 					if left--; left == 0 && !whole {
@@ -66,7 +66,7 @@ func TestBoundedReadsDeliverEveryRecordOnce(t *testing.T) {
 				from = to
 			}
 			if token = tr.Token(); token != end.Encode() || next != written {
-				t.Fatalf("it ended at %v with %v, and the end was %v with %v", token, next, end, written)
+				t.Fatalf("read ended at %v with counts %v, want %v with %v", token, next, end, written)
 			}
 		}
 		t.Repeat(map[string]func(*rapid.T){

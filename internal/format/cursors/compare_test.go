@@ -56,6 +56,6 @@ func TestLostEndCountsAsReached(t *testing.T) {
 		return tile(nil, func(int) Place { return Place{Range: 1, Epoch: epoch, Offset: offset} })
 	}
 	if !at(2, 80).Reached(at(1, 100)) || at(1, 80).Reached(at(1, 100)) {
-		t.Error("the end of an epoch that was lost is compared by its offset")
+		t.Error("Reached compared offsets across a lost epoch")
 	}
 }

@@ -257,13 +257,13 @@ func (w *world) read(t *rapid.T, r *reader) bool {
 	}
 	p := rapid.SampledFrom(parts).Draw(t, "part")
 	if whole := f.Entries[p.Entry].KeyRange == w.find(f.Entries[p.Entry].Place.Range).KeyRange; whole != p.Whole {
-		t.Fatalf("%+v of %+v is whole: %v", p, f, whole)
+		t.Fatalf("part %+v of %+v: Whole = %v, want the opposite", p, f, whole)
 	}
 	list, missed := w.readPart(&f, &p, rapid.IntRange(0, 10).Draw(t, "records"))
 	r.missed += missed
 	for _, rec := range list {
 		if rec.n < r.next[rec.at] || rec.n > r.next[rec.at] && r.missed == 0 && !r.unknown {
-			t.Fatalf("record %d of sixteenth %d, due is %d", rec.n, rec.at, r.next[rec.at])
+			t.Fatalf("got record %d of bucket %d, want %d", rec.n, rec.at, r.next[rec.at])
 		}
 		r.next[rec.at] = rec.n + 1
 		r.seen++
@@ -318,12 +318,12 @@ func TestEveryRecordIsReadOnceOrReportedMissing(t *testing.T) {
 			steps := 0
 			for w.read(t, r) {
 				if steps++; steps > 100_000 {
-					t.Fatalf("reader %d never ends", i)
+					t.Fatalf("reader %d did not finish", i)
 				}
 			}
 			for at, n := range w.written {
 				if w.keeps(record{at, n - 1}) && r.next[at] != n {
-					t.Fatalf("reader %d has read sixteenth %d up to %d of %d", i, at, r.next[at], n)
+					t.Fatalf("reader %d read bucket %d up to %d, want %d", i, at, r.next[at], n)
 				}
 			}
 		}
@@ -351,7 +351,7 @@ func TestGapsCountMissedRecords(t *testing.T) {
 			total += n
 		}
 		if r.seen+r.missed != total {
-			t.Fatalf("%d read and %d told missing of %d", r.seen, r.missed, total)
+			t.Fatalf("%d records read and %d reported missing, want %d in total", r.seen, r.missed, total)
 		}
 	})
 }
@@ -360,7 +360,7 @@ func TestCursorAheadOfGraphIsDetected(t *testing.T) {
 	w := newWorld()
 	c := tile(nil, func(int) Place { return Place{Range: 2} })
 	if !w.graph().Behind(c) || w.graph().Behind(w.graph().Start(topic)) {
-		t.Error("what is ahead is not told from what is not")
+		t.Error("Behind must be true for a cursor ahead of the graph and false for the start")
 	}
 	if _, err := w.graph().Normalize(c); !errors.Is(err, ErrAhead) {
 		t.Fatal(err)

@@ -29,7 +29,7 @@ func TestCursorCoversAllGapsAndStaysSmall(t *testing.T) {
 				known = known || covers(h, g)
 			}
 			if !known {
-				t.Fatalf("%+v is forgotten: %+v", g, c.Gaps)
+				t.Fatalf("gap %+v is missing from %+v", g, c.Gaps)
 			}
 		}
 	})
@@ -46,7 +46,7 @@ func TestGapRequiresKeyRangeAndRange(t *testing.T) {
 	for name, g := range map[string]Gap{"no key range": {KeyRange: keyspace.KeyRange{First: 2, Last: 1}, To: 1}, "no range": {KeyRange: keyspace.Full()}} {
 		c := golden()
 		if c.Gaps = []Gap{g}; c.Check() == nil {
-			t.Errorf("a gap with %s is taken", name)
+			t.Errorf("Check accepted a gap with %s", name)
 		}
 	}
 }

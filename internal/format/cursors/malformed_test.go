@@ -80,7 +80,7 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, token string) {
 		c, err := Decode(token)
 		if err == nil && c.Encode() != token && c.encode(version1) != token {
-			t.Fatalf("%q is not the token of its cursor", token)
+			t.Fatalf("token %q does not round-trip", token)
 		}
 	})
 }
@@ -100,7 +100,7 @@ func FuzzEntries(f *testing.F) {
 			token := reseal(version, body)
 			c, err := Decode(token)
 			if err == nil && c.encode(version) != token {
-				t.Fatalf("%x is not the only form of %+v", body, c)
+				t.Fatalf("accepted non-canonical encoding %x of %+v", body, c)
 			}
 		}
 	})

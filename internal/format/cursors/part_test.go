@@ -90,7 +90,7 @@ func TestPositionsOfKeylessRecordsNeverChange(t *testing.T) {
 		}
 	}
 	if upper < 450 || upper > 550 {
-		t.Errorf("half of a range has %d of 1000 records without a key", upper)
+		t.Errorf("upper half got %d of 1000 keyless records, want 450 to 550", upper)
 	}
 	got := []ident.Position{Position(keyspace.Full(), nil, 1), Position(halved(1), nil, 1), Position(keyspace.KeyRange{First: 10, Last: 19}, nil, 7)}
 	if want := []ident.Position{0x2fbc593564db792e, 0x97de2c9ab26dbc97, 15}; !reflect.DeepEqual(got, want) {

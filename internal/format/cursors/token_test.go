@@ -36,7 +36,7 @@ func TestTokenRoundTrip(t *testing.T) {
 		c := drawCursor(t)
 		got, err := Decode(c.Encode())
 		if err != nil || !reflect.DeepEqual(got, c) {
-			t.Fatalf("%+v became %+v, %v", c, got, err)
+			t.Fatalf("%+v decoded as %+v, %v", c, got, err)
 		}
 	})
 }
@@ -48,7 +48,7 @@ func TestTokenIsSafeInURLsAndOnCommandLines(t *testing.T) {
 			t.Fatalf("%q begins with %q", token, token[0])
 		}
 		if rest := strings.Trim(token, urlAlphabet); rest != "" {
-			t.Fatalf("%q has more than letters, digits, - and _ at %q", token, rest)
+			t.Fatalf("token %q has a character that is not URL-safe at %q", token, rest)
 		}
 	})
 }
@@ -102,7 +102,7 @@ func TestLargestCursorFitsItsLimitAndOneMoreEntryDoesNot(t *testing.T) {
 		t.Fatalf("%d characters of at most %d: %v", len(token), MaxToken, err)
 	}
 	if c.Entries = append(c.Entries, c.Entries[0]); !errors.Is(c.Check(), ErrMalformed) {
-		t.Fatal("one entry more was taken")
+		t.Fatal("Check accepted one entry over the limit")
 	}
 	long := token + strings.Repeat("A", MaxToken+1-len(token))
 	if _, err := Decode(long); !errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(), "exceeds the limit") {

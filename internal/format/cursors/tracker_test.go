@@ -22,14 +22,14 @@ func TestTrackerMovesEntriesOfLastDelivery(t *testing.T) {
 				p.Offset = ident.Offset(rapid.Uint64().Draw(t, "next"))
 				p.Hidden = rapid.Uint64Max(uint64(p.Offset)).Draw(t, "hidden")
 				if !tr.Move(i, Step{p.Epoch, p.Offset, p.Hidden}) {
-					t.Fatal("a reading without an end leaves a record out")
+					t.Fatal("Move of an unbounded tracker excluded a record")
 				}
 				if rapid.Bool().Draw(t, "look") && tr.Token() != c.Encode() {
-					t.Fatal("not the token of the record")
+					t.Fatal("Token() does not match the record's cursor")
 				}
 			}
 			if tr.Token() != c.Encode() {
-				t.Fatal("not the token of the last record")
+				t.Fatal("Token() does not match the last record's cursor")
 			}
 		}
 	})
@@ -42,7 +42,7 @@ func TestTrackerFallsBackOnUnknownCursor(t *testing.T) {
 		tr.Jump(token)
 		tr.Move(99, Step{1, 1, 0})
 		if tr.Token() != token {
-			t.Errorf("%s became %s", token, tr.Token())
+			t.Errorf("Token() changed from %s to %s", token, tr.Token())
 		}
 	}
 }

@@ -34,7 +34,7 @@ func TestRecordRoundTrip(t *testing.T) {
 		}
 		line := AppendRecord(nil, &rec, "v1")
 		if !json.Valid(line) {
-			t.Fatalf("no JSON: %s", line)
+			t.Fatalf("invalid JSON: %s", line)
 		}
 		var got record.Record
 		if err := Parse(line, &got, rfc3339); err != nil {
@@ -79,7 +79,7 @@ func TestParseRejectsInvalidLines(t *testing.T) {
 			t.Errorf("%s\n got %v\nwant %s", line, err, want)
 		}
 		if want == ErrTruncated.Error() && !errors.Is(err, io.ErrUnexpectedEOF) {
-			t.Errorf("%s: %v is no end of the input", line, err)
+			t.Errorf("%s: got %v, want io.ErrUnexpectedEOF", line, err)
 		}
 	}
 }
@@ -117,7 +117,7 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, line []byte) {
 		var rec record.Record
 		if Parse(line, &rec, rfc3339) == nil && !json.Valid(line) {
-			t.Errorf("%q is taken and is no JSON", line)
+			t.Errorf("Parse accepted invalid JSON %q", line)
 		}
 	})
 }

@@ -226,7 +226,7 @@ func TestEveryTypeHasItsMessage(t *testing.T) {
 		}
 	}
 	if New(99) != nil || Type(99).String() != "type 99" {
-		t.Error("a type that does not exist has a message or a name")
+		t.Error("unknown type has a message or a name")
 	}
 }
 

@@ -34,7 +34,7 @@ func FuzzReader(f *testing.F) {
 			}
 			raw := stream[at : at+size]
 			if !bytes.Equal(raw[HeaderSize:], append(bytes.Clone(fr.Message), fr.Payload...)) {
-				t.Fatal("a frame is not the bytes that it was read from")
+				t.Fatal("frame differs from its input bytes")
 			}
 			at += size
 			decode(t, fr)
@@ -68,6 +68,6 @@ func decode(t *testing.T, f Frame) {
 	}
 	b := make([]byte, m.SizeVT())
 	if _, err := m.MarshalToSizedBufferVT(b); err != nil {
-		t.Fatalf("a message that was read cannot be written: %v", err)
+		t.Fatalf("decoded message cannot be encoded: %v", err)
 	}
 }

@@ -32,7 +32,7 @@ func TestWriteBufferPreservesOrder(t *testing.T) {
 			}
 			b := slices.Concat(list...)
 			if len(b) != n || n > most {
-				t.Errorf("%d bytes are given as %d, at most %d", len(b), n, most)
+				t.Errorf("got %d bytes with reported size %d, limit %d", len(b), n, most)
 			}
 			got = append(got, b...)
 		}
@@ -46,15 +46,15 @@ func TestWriteBufferRetainsOnlySmallBuffers(t *testing.T) {
 	p := WriteBuffer{Buf: make([]byte, 10, 100)}
 	p.Drop(4)
 	if p.Size() != 6 {
-		t.Errorf("%d bytes are left of 10 behind 4", p.Size())
+		t.Errorf("Size() = %d after consuming 4 of 10 bytes, want 6", p.Size())
 	}
 	if p.Reset(100); p.Size() != 0 || cap(p.Buf) != 100 {
-		t.Errorf("%d bytes in %d", p.Size(), cap(p.Buf))
+		t.Errorf("after Reset: size %d, capacity %d, want 0 and 100", p.Size(), cap(p.Buf))
 	}
 	if p.Reset(99); cap(p.Buf) != 0 {
-		t.Errorf("%d bytes are kept", cap(p.Buf))
+		t.Errorf("Reset kept a buffer of %d bytes, want none", cap(p.Buf))
 	}
 	if list, n := p.Next(net.Buffers{}, 10); n != 0 || len(list) != 0 {
-		t.Errorf("an empty parcel gives %d bytes", n)
+		t.Errorf("Next on an empty buffer returned %d bytes", n)
 	}
 }
