@@ -28,7 +28,7 @@ func TestPutAccessRequiresLatestToken(t *testing.T) {
 	}
 	back, err := load(snapshot(s))
 	if err != nil || !slices.EqualFunc(snapshot(back), snapshot(s), slices.Equal) {
-		t.Errorf("a snapshot has something else: %v", err)
+		t.Errorf("snapshot does not round-trip: %v", err)
 	}
 	apply(t, s, put("b", "", 3, 4))
 	if list, _ := s.Access(); len(list) != 1 {
@@ -56,12 +56,12 @@ func TestExcerptOmitsSecrets(t *testing.T) {
 	secret := []byte("the key of the authority")
 	apply(t, s, PutAccess{Entry: Access{Name: "authority", Value: secret}, Token: identity(1)})
 	if !bytes.Contains(slices.Concat(snapshot(s)...), secret) {
-		t.Fatal("the catalog does not have it")
+		t.Fatal("catalog snapshot lacks the secret")
 	}
 	topics := slices.Collect(s.After(Name{}))
 	for what, e := range map[string]*State{"an excerpt": s.Excerpt(topics), "a moved catalog": s.Excerpt(topics).Moved(process1)} {
 		if bytes.Contains(slices.Concat(snapshot(e)...), secret) {
-			t.Errorf("%s has it too", what)
+			t.Errorf("%s contains the secret", what)
 		}
 	}
 }

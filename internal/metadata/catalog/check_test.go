@@ -199,7 +199,7 @@ func TestCheckDetectsEachViolation(t *testing.T) {
 			s := example(t)
 			change(s)
 			if err := s.Check(); err == nil {
-				t.Error("not found")
+				t.Error("Check did not detect the inconsistency")
 			}
 		})
 	}

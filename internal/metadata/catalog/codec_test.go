@@ -75,7 +75,7 @@ func TestCommandRoundTrip(t *testing.T) {
 	for _, c := range append(commands(), ConfirmRetired{}, DeleteTopic{}, Roll{}) {
 		back, err := UnmarshalCommand(encode(t, c))
 		if err != nil || !reflect.DeepEqual(back, c) {
-			t.Errorf("%+v comes back as %+v, %v", c, back, err)
+			t.Errorf("%+v decodes as %+v, %v", c, back, err)
 		}
 	}
 }
@@ -89,7 +89,7 @@ func TestMarshalRejectsUnrepresentableCommands(t *testing.T) {
 		nil,
 	} {
 		if b, err := MarshalCommand(c); err == nil {
-			t.Errorf("%+v is encoded as %x", c, b)
+			t.Errorf("MarshalCommand(%+v) = %x, want an error", c, b)
 		}
 	}
 }
@@ -157,12 +157,12 @@ func TestSnapshotRoundTrip(t *testing.T) {
 			continue
 		}
 		if !slices.EqualFunc(chunks, snapshot(loaded), slices.Equal) {
-			t.Errorf("%s: another snapshot after loading", name)
+			t.Errorf("%s: snapshot differs after loading", name)
 		}
 		for _, want := range s.ordered {
 			got, ok := loaded.Lookup(want.Name)
 			if !ok || !reflect.DeepEqual(deepCopy(got), deepCopy(want)) {
-				t.Errorf("%s: topic %s came back as %+v", name, want.Name, got)
+				t.Errorf("%s: topic %s loaded as %+v", name, want.Name, got)
 			}
 		}
 	}
@@ -215,7 +215,7 @@ func TestSnapshotIgnoresLaterCommands(t *testing.T) {
 		apply(t, s, c)
 	}
 	if !slices.EqualFunc(before, slices.Collect(late), slices.Equal) {
-		t.Error("a snapshot that is walked later has changed")
+		t.Error("snapshot changed between its creation and iteration")
 	}
 	if slices.EqualFunc(before, snapshot(s), slices.Equal) {
 		t.Error("the commands changed nothing")

@@ -13,7 +13,7 @@ func TestRecreatedTopicGetsNewEpochs(t *testing.T) {
 		res := apply(t, s, create)
 		epoch := uint64(res.Topic.Ranges[0].Epoch)
 		if seen[epoch>>16] || res.Opened.Epoch != res.Topic.Ranges[0].Epoch {
-			t.Fatalf("epoch %d, its segment has %d: another topic may reach it", epoch, res.Opened.Epoch)
+			t.Fatalf("topic epoch %d, segment epoch %d: want them equal and disjoint from other topics' epochs", epoch, res.Opened.Epoch)
 		}
 		seen[epoch>>16] = true
 		apply(t, s, DeleteTopic{Topic: create.ID})

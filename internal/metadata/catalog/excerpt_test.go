@@ -25,7 +25,7 @@ func TestExcerptMovesToAnotherStore(t *testing.T) {
 			}
 			now, _ := mustTopic(t, e, topic).Range(r.ID)
 			if last := now.Segments[len(now.Segments)-1]; last.ID != r.Open.ID || now.Open.Base != end || now.Open.Chain != 5 {
-				t.Errorf("range %v ends with %+v and goes on with %+v", r.ID, last, now.Open)
+				t.Errorf("range %v: last sealed segment %+v does not match open segment %+v", r.ID, last, now.Open)
 			}
 		}
 		for _, r := range mustTopic(t, e, topic).Ranges {
@@ -46,14 +46,14 @@ func TestExcerptMovesToAnotherStore(t *testing.T) {
 			t.Fatal(err)
 		}
 		if loaded, err := load(snapshot(state)); err != nil || !slices.EqualFunc(snapshot(loaded), snapshot(state), slices.Equal) {
-			t.Errorf("its snapshot is another one: %v", err)
+			t.Errorf("snapshot does not round-trip: %v", err)
 		}
 	}
 	for topic := range moved.After(Name{}) {
 		for _, r := range topic.Ranges {
 			old, _ := mustTopic(t, s, topic).Range(r.ID)
 			if r.Open != nil && r.Epoch <= old.Epoch+1<<32 {
-				t.Errorf("range %v goes on in epoch %d, which the old cluster reaches from %d", r.ID, r.Epoch, old.Epoch)
+				t.Errorf("range %v resumes at epoch %d, too close to the old cluster's epoch %d", r.ID, r.Epoch, old.Epoch)
 			}
 			for _, g := range r.All() {
 				if !g.OnlyOn(identity(0x77)) {
@@ -66,7 +66,7 @@ func TestExcerptMovesToAnotherStore(t *testing.T) {
 		t.Errorf("the new cluster is %v with %d nodes", moved.Cluster(), len(moved.Nodes()))
 	}
 	if !slices.EqualFunc(before, snapshot(s), slices.Equal) {
-		t.Error("the catalog itself has changed")
+		t.Error("source catalog was modified")
 	}
 }
 

@@ -37,7 +37,7 @@ func FuzzUnmarshalCommand(f *testing.F) {
 		before := snapshot(s)
 		_, err = s.Apply(c)
 		if err != nil && !slices.EqualFunc(before, snapshot(s), slices.Equal) {
-			t.Fatalf("refused (%v), and changed the state: %+v", err, c)
+			t.Fatalf("rejected command (%v) changed the state: %+v", err, c)
 		}
 		if err := s.Check(); err != nil {
 			t.Fatalf("after %+v: %v", c, err)
@@ -71,7 +71,7 @@ func FuzzLoader(f *testing.F) {
 		}
 		again := slices.Collect(s.snapshot(chunk.Items[0].GetHeader().GetVersion()))
 		if len(again) != 2 || !bytes.Equal(again[0], b) || !bytes.Equal(again[1], footer) {
-			t.Fatal("another snapshot after loading")
+			t.Fatal("snapshot differs after loading")
 		}
 	})
 }

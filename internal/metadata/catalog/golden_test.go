@@ -44,7 +44,7 @@ func TestGoldenSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !slices.EqualFunc(snapshot(s), snapshot(example(t)), slices.Equal) {
-		t.Errorf("%s reads as another state", name)
+		t.Errorf("%s decodes to a different state", name)
 	}
 }
 
@@ -62,7 +62,7 @@ func golden(t *testing.T, name string, lines []string) [][]byte {
 		t.Fatal(err)
 	}
 	if string(content) != text {
-		t.Errorf("%s differs from what is written now:\n%s", name, text)
+		t.Errorf("%s differs from the current encoding:\n%s", name, text)
 	}
 	return stored(t, name)
 }
@@ -152,29 +152,29 @@ func TestEarlierSnapshotsAreRead(t *testing.T) {
 	}
 	got, err := load(slices.Collect(want.snapshot(1)))
 	if err != nil || !slices.EqualFunc(snapshot(got), snapshot(want), slices.Equal) {
-		t.Errorf("a snapshot of version 1 reads as another state: %v", err)
+		t.Errorf("version 1 snapshot decodes to a different state: %v", err)
 	}
 	s, _, _ := splitOrders(t)
 	if _, err := load(slices.Collect(s.snapshot(1))); err == nil {
-		t.Error("a snapshot of version 1 with a split is taken")
+		t.Error("version 1 snapshot with a split was accepted")
 	}
 	for version := uint32(2); version < SnapshotVersion; version++ {
 		chunks := stored(t, fmt.Sprintf("testdata/snapshot-v%d.txt", version))
 		got, err = load(chunks)
 		if err != nil || !slices.EqualFunc(slices.Collect(got.snapshot(version)), chunks, slices.Equal) {
-			t.Errorf("a snapshot of version %d reads as another state: %v", version, err)
+			t.Errorf("version %d snapshot decodes to a different state: %v", version, err)
 		}
 	}
 	apply(t, s, OpenSession{Topic: identity(0xa1)})
 	if _, err := load(slices.Collect(s.snapshot(2))); err == nil {
-		t.Error("a snapshot of version 2 with sessions is taken")
+		t.Error("version 2 snapshot with sessions was accepted")
 	}
 	unspread := createOrders(identity(1))
 	unspread.Settings.SpreadMin, unspread.Settings.SpreadSoft = 2, true
 	s = New()
 	apply(t, s, unspread)
 	if _, err := load(slices.Collect(s.snapshot(4))); err == nil {
-		t.Error("a snapshot of version 4 with zones is taken")
+		t.Error("version 4 snapshot with zones was accepted")
 	}
 	for _, c := range []Command{
 		FoundCluster{ID: identity(0xc1)},
@@ -184,7 +184,7 @@ func TestEarlierSnapshotsAreRead(t *testing.T) {
 		s := New()
 		apply(t, s, c)
 		if _, err := load(slices.Collect(s.snapshot(3))); err == nil {
-			t.Errorf("a snapshot of version 3 is taken after a %T", c)
+			t.Errorf("version 3 snapshot was accepted after a %T", c)
 		}
 	}
 }

@@ -40,14 +40,14 @@ func TestUserAttrsOmitInternalAttributes(t *testing.T) {
 	attrs := map[string]string{"zone": "a"}
 	n := Node{Attrs: WithLevel(attrs)}
 	if got := n.UserAttrs(); !maps.Equal(got, attrs) {
-		t.Errorf("%v of %v", got, n.Attrs)
+		t.Errorf("UserAttrs() = %v for attributes %v", got, n.Attrs)
 	}
 	full := map[string]string{}
 	for i := range MaxAttributes {
 		full["a"+strconv.Itoa(i)] = "x"
 	}
 	if got := WithLevel(full); !maps.Equal(got, full) {
-		t.Errorf("a node with all attributes that it may have got another one: %v", got)
+		t.Errorf("WithLevel added an attribute beyond the limit: %v", got)
 	}
 }
 
@@ -74,7 +74,7 @@ func TestEncodingUsesOldestPossibleVersion(t *testing.T) {
 	apply(t, s, AlterTopic{Topic: old.ID, Version: 1, Token: identity(7), Settings: old.Settings})
 	equal(t, s.minVersion(), uint32(6))
 	if _, err := load(slices.Collect(s.snapshot(5))); err == nil {
-		t.Error("a snapshot of version 5 with another window is taken")
+		t.Error("version 5 snapshot with a non-default window was accepted")
 	}
 }
 
@@ -92,6 +92,6 @@ func TestNonDefaultNamespaceNeedsVersion7(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := load(slices.Collect(s.snapshot(6))); err == nil {
-		t.Error("a snapshot of version 6 with another namespace is taken")
+		t.Error("version 6 snapshot with a non-default namespace was accepted")
 	}
 }

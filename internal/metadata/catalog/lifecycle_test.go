@@ -54,7 +54,7 @@ func refuse(t *testing.T, s *State, c Command) error {
 		t.Fatalf("%T was accepted: %+v", c, c)
 	}
 	if !slices.EqualFunc(before, snapshot(s), slices.Equal) {
-		t.Fatalf("%T was refused (%v) and changed the state", c, err)
+		t.Fatalf("%T was rejected (%v) but changed the state", c, err)
 	}
 	return err
 }
@@ -69,7 +69,7 @@ func conflict(t *testing.T, s *State, c Command) {
 func malformed(t *testing.T, s *State, c Command) {
 	t.Helper()
 	if err := refuse(t, s, c); !errors.Is(err, ErrMalformed) {
-		t.Errorf("%T: %v, want it malformed", c, err)
+		t.Errorf("%T: got %v, want ErrMalformed", c, err)
 	}
 }
 

@@ -41,7 +41,7 @@ func TestTopicsAreBounded(t *testing.T) {
 		s.put(&Topic{ID: c.ID, Name: c.Name})
 	}
 	if _, err := s.Apply(createNumbered(MaxVnodeTopics, 0)); status.CodeOf(err) != status.LimitReached {
-		t.Errorf("a topic more: %v", err)
+		t.Errorf("creating a topic beyond the limit = %v, want limit_reached", err)
 	}
 	for _, c := range []Command{DeleteTopic{Topic: numbered(0)}, createNumbered(MaxVnodeTopics, 1)} {
 		if _, err := s.Apply(c); err != nil {
@@ -105,10 +105,10 @@ func TestRetiredSegmentsAreBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := s.Apply(remove); status.CodeOf(err) != status.LimitReached {
-		t.Errorf("a deletion of two segments with room for one: %v", err)
+		t.Errorf("deleting two segments with capacity for one = %v, want limit_reached", err)
 	}
 	if _, err := s.Apply(trim); err != nil {
-		t.Errorf("a trim of one segment with room for one: %v", err)
+		t.Errorf("trimming one segment with capacity for one: %v", err)
 	}
 }
 

@@ -113,7 +113,7 @@ func TestLoaderFindsEachFlippedBit(t *testing.T) {
 			bad[i] = bytes.Clone(good[i])
 			bad[i][bit/8] ^= 1 << (bit % 8)
 			if _, err := load(bad); err == nil {
-				t.Fatalf("bit %d of chunk %d is flipped and the snapshot loads", bit, i)
+				t.Fatalf("snapshot loaded with bit %d of chunk %d flipped", bit, i)
 			}
 		}
 	}

@@ -21,7 +21,7 @@ func TestTopicMemoryFootprint(t *testing.T) {
 	const topics, limit = 10_000, 2 << 10
 	created, size := heapOf(func() *State { return many(t, topics) })
 	if perTopic := size / topics; perTopic > limit {
-		t.Errorf("%d bytes a topic, at most %d", perTopic, limit)
+		t.Errorf("%d bytes per topic, want at most %d", perTopic, limit)
 	} else {
 		t.Logf("%d bytes a topic", perTopic)
 	}
@@ -34,7 +34,7 @@ func TestTopicMemoryFootprint(t *testing.T) {
 		return s
 	})
 	if perTopic := size / topics; perTopic > limit {
-		t.Errorf("%d bytes a topic after a restart, at most %d", perTopic, limit)
+		t.Errorf("%d bytes per topic after a restart, want at most %d", perTopic, limit)
 	} else {
 		t.Logf("%d bytes a topic after a restart", perTopic)
 	}

@@ -33,7 +33,7 @@ func TestPutNodeRegistersProcessOnce(t *testing.T) {
 	want.Joined = 5
 	equal(t, s.Nodes(), []*Node{&want})
 	if _, ok := s.Node(store2); ok {
-		t.Error("a store that nobody registered has a node")
+		t.Error("unregistered store has a node")
 	}
 }
 
@@ -66,7 +66,7 @@ func TestNodeNameIsUniqueUntilReplaced(t *testing.T) {
 	apply(t, s, other)
 	lost, ok := s.Node(store2)
 	if !ok || !lost.Lost {
-		t.Errorf("the node that was replaced is %+v", lost)
+		t.Errorf("replaced node = %+v, want it marked lost", lost)
 	}
 
 	// The lost store has no pending deletions, gets no new ones, and cannot register again.

@@ -21,15 +21,15 @@ func TestNodePlansSurviveRestart(t *testing.T) {
 		t.Errorf("after a restart: %+v", n)
 	}
 	if err := refuse(t, s, Rebalance{Before: 100}); !errors.Is(err, ErrMalformed) {
-		t.Errorf("segments that there are not yet are moved: %v", err)
+		t.Errorf("Rebalance of future segments = %v, want ErrMalformed", err)
 	}
 	apply(t, s, Rebalance{Before: 1})
 	again, err := load(snapshot(s))
 	if err != nil || again.Rebalancing() != 1 {
-		t.Errorf("the snapshot gives %v, %v", again, err)
+		t.Errorf("loaded snapshot = %v, %v, want the rebalance preserved", again, err)
 	}
 	apply(t, s, RemoveNode{Store: store1, Process: identity(2)})
 	if n, _ := s.Node(store1); n.Draining || n.Written != 0 {
-		t.Errorf("a lost node has plans: %+v", n)
+		t.Errorf("lost node still has drain state: %+v", n)
 	}
 }

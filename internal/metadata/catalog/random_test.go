@@ -67,7 +67,7 @@ func (h *history) propose(t *rapid.T, c Command) {
 	after := snapshot(h.state)
 	switch unchanged := slices.EqualFunc(before, after, slices.Equal); {
 	case err != nil && !unchanged:
-		t.Fatalf("refused, and changed the state: %+v: %v", c, err)
+		t.Fatalf("rejected command changed the state: %+v: %v", c, err)
 	case err == nil && res.Repeated != unchanged:
 		t.Fatalf("repeated %v, state unchanged %v: %+v", res.Repeated, unchanged, c)
 	case err == nil && !res.Repeated:
@@ -85,7 +85,7 @@ func (h *history) replicate(t *rapid.T, c Command, want Result, wantErr error) {
 	b, err := MarshalCommand(c)
 	if err != nil {
 		if wantErr == nil {
-			t.Fatalf("applied, and does not encode: %+v: %v", c, err)
+			t.Fatalf("applied command cannot be encoded: %+v: %v", c, err)
 		}
 		return
 	}
@@ -95,7 +95,7 @@ func (h *history) replicate(t *rapid.T, c Command, want Result, wantErr error) {
 	}
 	got, err := h.replica.Apply(back)
 	if !reflect.DeepEqual(got, want) || (err == nil) != (wantErr == nil) || err != nil && err.Error() != wantErr.Error() {
-		t.Fatalf("the replica answers %+v, %v; want %+v, %v", got, err, want, wantErr)
+		t.Fatalf("replica returned %+v, %v; want %+v, %v", got, err, want, wantErr)
 	}
 }
 
@@ -131,7 +131,7 @@ func (h *history) reload(t *rapid.T) {
 		t.Fatal(err)
 	}
 	if !slices.EqualFunc(chunks, snapshot(loaded), slices.Equal) {
-		t.Fatal("a loaded snapshot gives another snapshot")
+		t.Fatal("snapshot differs after loading")
 	}
 	h.replica = loaded
 }

@@ -219,7 +219,7 @@ func TestLongestNameEncodes(t *testing.T) {
 	}
 	c.Name.Topic = strings.Repeat("x", MaxCommand)
 	if _, err := MarshalCommand(c); err == nil {
-		t.Error("a command over its limit encodes")
+		t.Error("oversized command was encoded, want an error")
 	}
 }
 

@@ -15,29 +15,29 @@ func TestReplicasAreReplaced(t *testing.T) {
 	third := identity(0xd3)
 	assign := AssignReplicas{Topic: identity(1), Range: 1, Segment: g.ID, Before: g.Replicas, After: []ident.StoreID{third}}
 	if err := refuse(t, s, assign); !errors.Is(err, ErrMalformed) {
-		t.Errorf("a store that is there leaves: %v", err)
+		t.Errorf("removing a live replica = %v, want ErrMalformed", err)
 	}
 	assign.After = []ident.StoreID{g.Replicas[0], third}
 	if res := apply(t, s, assign); res.Repeated || !topic(s, 1).Ranges[0].Segments[0].On(third) {
 		t.Errorf("%+v", res)
 	}
 	if res := apply(t, s, assign); !res.Repeated {
-		t.Error("it is made twice")
+		t.Error("retry was not reported as Repeated")
 	}
 	assign.After = []ident.StoreID{g.Replicas[0]}
 	if err := refuse(t, s, assign); !errors.Is(err, ErrConflict) {
-		t.Errorf("it was decided on other replicas: %v", err)
+		t.Errorf("assignment based on stale replicas = %v, want ErrConflict", err)
 	}
 
 	both := []ident.StoreID{g.Replicas[0], third}
 	leave := AssignReplicas{Topic: identity(1), Range: 1, Segment: g.ID, Before: both, After: []ident.StoreID{third}}
 	gone := Retired{Segment: g.ID, Topic: identity(1), Store: g.Replicas[0]}
 	if res := apply(t, s, leave); len(res.Retired) != 1 || res.Retired[0] != gone {
-		t.Errorf("%+v, want that the first store deletes its copy", res.Retired)
+		t.Errorf("Retired = %+v, want the first store's replica", res.Retired)
 	}
 	back := AssignReplicas{Topic: identity(1), Range: 1, Segment: g.ID, Before: leave.After, After: both}
 	if err := refuse(t, s, back); !errors.Is(err, ErrConflict) {
-		t.Errorf("a store gets a segment that it is about to delete: %v", err)
+		t.Errorf("assigning a segment to a store that is about to delete it = %v, want ErrConflict", err)
 	}
 	apply(t, s, ConfirmRetired{[]Retired{gone}})
 	apply(t, s, back)

@@ -139,7 +139,7 @@ func TestSettingsParseWithinBounds(t *testing.T) {
 		s, err := ParseSettings(map[string]string{tc.name: tc.in})
 		if tc.out == "" {
 			if status.CodeOf(err) != status.InvalidArgument || s != (Settings{}) {
-				t.Errorf("%s=%s: %v, %v; want it refused", tc.name, tc.in, s.Values()[tc.name], err)
+				t.Errorf("%s=%s: got %v, %v; want invalid_argument", tc.name, tc.in, s.Values()[tc.name], err)
 			}
 			continue
 		}

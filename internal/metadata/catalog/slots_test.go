@@ -88,11 +88,11 @@ func TestTopicOfFindsOwningTopic(t *testing.T) {
 	s := example(t)
 	for id, want := range map[ident.RangeID]byte{1: 1, 3: 3, 4: 3, 5: 3} {
 		if got, ok := s.TopicOf(id); !ok || got != topic(s, want) {
-			t.Errorf("range %v is of %+v", id, got)
+			t.Errorf("TopicOf(%v) = %+v, wrong topic", id, got)
 		}
 	}
 	if got, ok := s.TopicOf(2); ok {
-		t.Errorf("the range of a deleted topic is of %+v", got)
+		t.Errorf("TopicOf(range of a deleted topic) = %+v, want none", got)
 	}
 }
 

@@ -96,7 +96,7 @@ func TestEachPositionHasOneRange(t *testing.T) {
 			}
 		}
 		if got := split.Route(p); len(homes) != 1 || got.ID != homes[0] {
-			t.Fatalf("position %d: homes %v, route %v", p, homes, got)
+			t.Fatalf("position %d: owning ranges %v, Route = %v", p, homes, got)
 		}
 	})
 	for _, p := range []ident.Position{0, 1<<63 - 1, 1 << 63, keyspace.Full().Last} {

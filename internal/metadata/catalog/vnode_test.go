@@ -97,7 +97,7 @@ func TestVnodeSnapshotsArriveInAnyOrder(t *testing.T) {
 			c.Restore(reloaded(t, s))
 			for _, topic := range before {
 				if _, there := c.Lookup(topic.Name); !there || c.Len() > 60 {
-					t.Fatalf("with vnode %d there are %d topics, %s among them: %v", s.Vnode(), c.Len(), topic.Name, there)
+					t.Fatalf("with vnode %d: %d topics, %s found: %v", s.Vnode(), c.Len(), topic.Name, there)
 				}
 			}
 		}
@@ -194,7 +194,7 @@ func TestGoldenVnodes(t *testing.T) {
 			t.Error(err)
 		}
 		if _, err := load(slices.Collect(s.snapshot(6))); err == nil {
-			t.Error("a snapshot of version 6 with vnodes is taken")
+			t.Error("version 6 snapshot with vnodes was accepted")
 		}
 	}
 }

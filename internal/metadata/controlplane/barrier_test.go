@@ -14,11 +14,11 @@ func TestBarrierWaitsForSnapshotInstall(t *testing.T) {
 	answer, l := multiraft.Read{Group: Root, ID: 1, Index: 5}, p.read
 	p.meta.Index = 4
 	if d.onReadIndex(answer); p.read != l {
-		t.Error("a barrier ended before the state machine was there")
+		t.Error("barrier completed before the state machine caught up")
 	}
 	p.meta.Index = 5
 	if d.onReadIndex(answer); p.read != nil {
-		t.Error("a barrier does not end")
+		t.Error("barrier did not complete")
 	}
 	<-l.done
 }

@@ -604,7 +604,7 @@ func TestUncommittedSuffixIsOverwritten(t *testing.T) {
 			wg.Go(func() {
 				_, err := old.driver.Propose(1, tokenOf(uint64(100+i)), []byte(fmt.Sprint("alone ", i)))
 				if status.CodeOf(err) != status.Unknown {
-					t.Errorf("a leader that nobody hears: %v", err)
+					t.Errorf("proposal on a partitioned leader = %v, want an unknown outcome", err)
 				}
 			})
 		}
@@ -670,7 +670,7 @@ func TestCatalogIsIdenticalOnThreeStores(t *testing.T) {
 				}
 			}
 			if _, err := n.catalog.Propose(t.Context(), create(n.store, fmt.Sprintf("t%d-0", round))); status.CodeOf(err) != status.TopicExists {
-				t.Errorf("a second topic of a name: %v", err)
+				t.Errorf("creating a duplicate topic = %v, want topic_exists", err)
 			}
 			n.crash()
 			c.must(t, c.settle())

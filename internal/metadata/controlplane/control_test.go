@@ -60,7 +60,7 @@ func TestCommandsSurviveRestarts(t *testing.T) {
 		wg.Wait()
 		_, err := c.Propose(t.Context(), create(store, fmt.Sprintf("t%d-0", restart)))
 		if status.CodeOf(err) != status.TopicExists {
-			t.Errorf("second topic of a name: %v", err)
+			t.Errorf("creating a duplicate topic = %v, want topic_exists", err)
 		}
 		c.ViewRoot(func(s *catalog.State) {
 			if s.Len() != 20*(restart+1) {
@@ -72,7 +72,7 @@ func TestCommandsSurviveRestarts(t *testing.T) {
 		})
 		c.Close()
 		if _, err := c.Propose(t.Context(), create(store, "late")); err == nil {
-			t.Error("a closed catalog took a command")
+			t.Error("closed catalog accepted a command")
 		}
 		if err := store.Close(); err != nil {
 			t.Fatal(err)
@@ -94,7 +94,7 @@ func TestStoreFailureLeavesOutcomeUnknown(t *testing.T) {
 	}
 	c.ViewRoot(func(s *catalog.State) {
 		if s.Len() != 0 {
-			t.Error("a command was applied that is not durable")
+			t.Error("command was applied before it was durable")
 		}
 	})
 }

@@ -51,12 +51,12 @@ func TestCommandCostsOneGroupCommit(t *testing.T) {
 		ticking := make(chan bool, 1)
 		c.driver.inbox.post(func() { ticking <- c.driver.ticking })
 		if <-ticking {
-			t.Error("a store that is alone and leads has ticks")
+			t.Error("single-node leader still needs ticks")
 		}
 		before = seen.n
 		time.Sleep(time.Hour)
 		if seen.n != before {
-			t.Errorf("an hour of rest took %d rounds", seen.n-before)
+			t.Errorf("idle hour took %d rounds, want 0", seen.n-before)
 		}
 		c.Close()
 		if err := store.Close(); err != nil {
@@ -72,7 +72,7 @@ func TestTokensAreEvictedOldestFirst(t *testing.T) {
 		tk.add(number(i))
 	}
 	if len(tk.seen) != maxTokens || tk.seen[number(9)] || !tk.seen[number(10)] {
-		t.Errorf("%d are remembered, the first of them: %v, %v", len(tk.seen), tk.seen[number(9)], tk.seen[number(10)])
+		t.Errorf("%d tokens retained; token 9 retained: %v, token 10 retained: %v", len(tk.seen), tk.seen[number(9)], tk.seen[number(10)])
 	}
 	var b []byte
 	for p := range payload(&tk, &words{}) {
@@ -85,7 +85,7 @@ func TestTokensAreEvictedOldestFirst(t *testing.T) {
 	for _, k := range []*tokens{&tk, &back} {
 		k.add(number(1 << 40))
 		if k.seen[number(10)] || !k.seen[number(11)] {
-			t.Error("another one than the oldest was forgotten")
+			t.Error("evicted a token other than the oldest")
 		}
 	}
 }

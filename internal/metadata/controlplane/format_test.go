@@ -101,7 +101,7 @@ func TestGoldenRecords(t *testing.T) {
 	}
 	golden, err := os.ReadFile(path)
 	if err != nil || string(golden) != now.String() {
-		t.Errorf("%v: a record is encoded otherwise than version %d was:\n%s", err, RecordVersion, &now)
+		t.Errorf("%v: record encoding differs from the version %d golden file:\n%s", err, RecordVersion, &now)
 	}
 	for i, line := range strings.Split(strings.TrimSpace(string(golden)), "\n") {
 		name, digits, _ := strings.Cut(line, " ")
@@ -215,21 +215,21 @@ func TestReplayAppliesTruncationAndSnapshots(t *testing.T) {
 		t.Errorf("after a suffix was replaced: %v", g.Entries)
 	}
 	if err := take(entries(2, 8, 8)); status.CodeOf(err) != status.DataCorrupt {
-		t.Errorf("a hole: %v", err)
+		t.Errorf("log with a gap = %v, want data_corrupt", err)
 	}
 	must(take(at(20, "second")...))
 	must(take(entries(2, 19, 22)))
 	if g := h.groups[1]; string(g.payload) != "second" || len(g.Entries) != 2 || g.Entries[0].Index != 21 {
-		t.Errorf("behind a snapshot: %q, %v", g.payload, g.Entries)
+		t.Errorf("after a snapshot: payload %q, entries %v", g.payload, g.Entries)
 	}
 	wrong := at(30, "third")
 	wrong[0].piece = []byte("thirD")
 	if err := take(wrong...); status.CodeOf(err) != status.DataCorrupt {
-		t.Errorf("a snapshot with another checksum: %v", err)
+		t.Errorf("snapshot with a wrong checksum = %v, want data_corrupt", err)
 	}
 	must(take(part{tag: tagForget, group: 1}))
 	if len(h.groups) != 0 {
-		t.Error("a group that was removed is there")
+		t.Error("removed group still exists")
 	}
 }
 
@@ -257,7 +257,7 @@ func FuzzRecord(f *testing.F) {
 			again = append(again, more...)
 		}
 		if !reflect.DeepEqual(again, ps) {
-			t.Fatalf("%+v came back as %+v", ps, again)
+			t.Fatalf("%+v decoded as %+v", ps, again)
 		}
 		h := &history{groups: map[multiraft.GroupID]*groupHistory{}}
 		if err := h.record(v); err != nil && status.CodeOf(err) != status.DataCorrupt {

@@ -93,7 +93,7 @@ func TestLegacyStoreKeepsTopics(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n := topics(c); n != 11+life {
-			t.Errorf("life %d: %d topics", life, n)
+			t.Errorf("run %d: got %d topics", life, n)
 		}
 		if n := len(logSegments(store)); n != 1 {
 			t.Errorf("%d logs", n)
@@ -118,7 +118,7 @@ func TestSealedLogIsReplaced(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n := topics(c); n != life {
-			t.Errorf("life %d: %d topics", life, n)
+			t.Errorf("run %d: got %d topics", life, n)
 		}
 		if _, err := c.Propose(t.Context(), command(store, fmt.Sprint("t", life))); err != nil {
 			t.Fatal(err)

@@ -73,7 +73,7 @@ func TestEveryMemberAcceptsCommands(t *testing.T) {
 				wg.Go(func() {
 					name := fmt.Sprintf("t%d-%d", i, j)
 					if err := n.create(t.Context(), name); err != nil || !n.has(name) {
-						t.Errorf("%s: %v, and it is there: %v", name, err, n.has(name))
+						t.Errorf("create %s: %v, exists: %v", name, err, n.has(name))
 					}
 					if err := n.create(t.Context(), name); status.CodeOf(err) != status.TopicExists {
 						t.Errorf("%s a second time: %v", name, err)
@@ -89,7 +89,7 @@ func TestEveryMemberAcceptsCommands(t *testing.T) {
 				topics[change.Topic] = true
 			}
 			if len(n.life.changes) != 150 || len(topics) != 150 {
-				t.Errorf("a member was told of %d changes, of %d topics", len(n.life.changes), len(topics))
+				t.Errorf("member saw %d changes of %d topics, want 150 of each", len(n.life.changes), len(topics))
 			}
 		}
 	})
@@ -106,13 +106,13 @@ func TestBarrierWaitsForAcknowledgedCommands(t *testing.T) {
 		c.hold(late)
 		c.must(t, leader.create(t.Context(), "t"))
 		if late.has("t") {
-			t.Fatal("nothing reaches this member, and yet it knows")
+			t.Fatal("partitioned member already has the topic")
 		}
 		var wg sync.WaitGroup
 		for i := range 100 {
 			wg.Go(func() {
 				if err := late.catalog.Barrier(t.Context()); err != nil || !late.has("t") {
-					t.Errorf("barrier %d: %v, and the topic is there: %v", i, err, late.has("t"))
+					t.Errorf("barrier %d: %v, topic exists: %v", i, err, late.has("t"))
 				}
 			})
 		}
@@ -120,7 +120,7 @@ func TestBarrierWaitsForAcknowledgedCommands(t *testing.T) {
 		c.release(late)
 		wg.Wait()
 		if n := late.driver.Looks() - before; n > 2 {
-			t.Errorf("100 barriers asked %d times", n)
+			t.Errorf("100 barriers made %d read-index requests, want at most 2", n)
 		}
 	})
 }
@@ -136,21 +136,21 @@ func TestPartitionedMemberIsUnavailable(t *testing.T) {
 			c.mu.Unlock()
 			begin := time.Now()
 			if err := n.catalog.Barrier(t.Context()); status.CodeOf(err) != status.Unavailable {
-				t.Errorf("a barrier: %v", err)
+				t.Errorf("Barrier = %v, want unavailable", err)
 			}
 			if err := n.create(t.Context(), "never"); status.CodeOf(err) != status.Unavailable {
-				t.Errorf("a command: %v", err)
+				t.Errorf("create = %v, want unavailable", err)
 			}
 			if took := time.Since(begin); took != 20*time.Second {
-				t.Errorf("it took %v", took)
+				t.Errorf("took %v, want 20s", took)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			if err := n.catalog.Barrier(ctx); status.CodeOf(err) != status.Unavailable {
-				t.Errorf("a barrier of a second: %v", err)
+				t.Errorf("Barrier with a 1s timeout = %v, want unavailable", err)
 			}
 			cancel()
 			if next := c.leader(controlplane.Root); next == nil || next == n {
-				t.Fatal("the others have no leader")
+				t.Fatal("remaining members did not elect a leader")
 			}
 		}
 		c.must(t, c.settle())
@@ -191,7 +191,7 @@ func TestForwardedCommandsSurviveLeaderCrash(t *testing.T) {
 				}
 				wg.Wait()
 				if n := forwards.Load(); n < 2 {
-					t.Errorf("%d forwards: nothing was tried again", n)
+					t.Errorf("got %d forwards, want at least one retry", n)
 				}
 				others := c.others(leader)
 				c.must(t, c.settle())
@@ -216,18 +216,18 @@ func TestOneStoreBecomesThree(t *testing.T) {
 		c.must(t, first.create(t.Context(), "before"))
 		c.must(t, first.catalog.Barrier(t.Context()))
 		if n := first.driver.Looks(); n != 0 {
-			t.Errorf("a store that is alone asked itself %d times", n)
+			t.Errorf("single-node store made %d read-index requests, want 0", n)
 		}
 		waiting := make(chan error, len(others))
 		for _, n := range others {
 			c.must(t, n.start(nil))
 			if _, ok := n.catalog.Root().Leader(); ok || len(n.catalog.Root().Membership().Members) != 0 {
-				t.Error("a store that nobody took in knows of others")
+				t.Error("store that has not joined knows a leader or members")
 			}
 			go func() { waiting <- n.create(t.Context(), "by-"+n.id.String()[:8]) }()
 			c.must(t, first.catalog.Root().ChangeMembers(t.Context(), multiraft.Change{Learners: []ident.StoreID{n.id}}))
 			if err := <-waiting; err != nil || !n.has("before") {
-				t.Errorf("a command from before it was a member: %v, and it has what was there: %v", err, n.has("before"))
+				t.Errorf("command submitted before joining: %v, existing topic visible: %v", err, n.has("before"))
 			}
 		}
 		c.must(t, first.catalog.Root().ChangeMembers(t.Context(), multiraft.Change{Voters: []ident.StoreID{others[0].id, others[1].id}}))
@@ -235,7 +235,7 @@ func TestOneStoreBecomesThree(t *testing.T) {
 		c.must(t, c.settle())
 		for _, n := range c.nodes {
 			if m := n.catalog.Root().Membership(); len(m.State.Voters) != 3 || m.Joint() {
-				t.Errorf("%d vote", len(m.State.Voters))
+				t.Errorf("got %d voters, want 3 and no joint configuration", len(m.State.Voters))
 			}
 		}
 		first.crash()
@@ -263,7 +263,7 @@ func TestClosingLeaderTransfersLeadership(t *testing.T) {
 			next := c.others(old)[0]
 			c.must(t, next.create(t.Context(), fmt.Sprint("next", round)))
 			if took := time.Since(begin); took > 200*time.Millisecond {
-				t.Errorf("for %v nobody took a command", took)
+				t.Errorf("no command was accepted for %v, want at most 200ms", took)
 			}
 			c.must(t, c.settle())
 		}
@@ -306,7 +306,7 @@ func TestLearnerCatchesUpUnderLoad(t *testing.T) {
 			load(20)
 			c.must(t, c.settle())
 			if got := learner.machines[1].restored; got != away.snapshots { // the first restore is from its own log
-				t.Errorf("%d KB behind, it began with %d snapshots", away.kilobytes, got)
+				t.Errorf("learner %d KB behind restored %d snapshots", away.kilobytes, got)
 			}
 		}
 	})

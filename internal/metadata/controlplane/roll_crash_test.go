@@ -74,7 +74,7 @@ func TestCrashDuringRollLosesNothing(t *testing.T) {
 					t.Fatalf("site %d: %v", site, err)
 				}
 				if got := m.all(); len(got) < len(sure) || !slices.Equal(got[:len(sure)], sure) {
-					t.Errorf("site %d, %d percent survive: %d lines were acknowledged, there are %d", site, survive, len(sure), len(got))
+					t.Errorf("site %d, %d percent survive: %d lines were acknowledged, found %d", site, survive, len(sure), len(got))
 				}
 				d.Close()
 				if err := store.Close(); err != nil {

@@ -68,7 +68,7 @@ func TestVnodeSplitDoesNotStallCommands(t *testing.T) {
 			wg.Go(func() {
 				name := catalog.Name{Tenant: "default", Namespace: "default", Topic: fmt.Sprint("early", i)}
 				if err := late.catalog.BarrierOf(t.Context(), name); err != nil || !late.has(name.Topic) {
-					t.Errorf("%s is not there after a barrier: %v", name, err)
+					t.Errorf("%s is missing after a barrier: %v", name, err)
 				}
 			})
 		}
@@ -76,7 +76,7 @@ func TestVnodeSplitDoesNotStallCommands(t *testing.T) {
 		c.release(late)
 		wg.Wait()
 		if took := time.Since(began); took >= 500*time.Millisecond {
-			t.Errorf("it took %v", took)
+			t.Errorf("took %v, want less than 500ms", took)
 		}
 		c.must(t, c.settleVnodes())
 		if n := len(late.catalog.Topics()); n != 40 {

@@ -84,7 +84,7 @@ func TestMembershipChangeWaitsForDurableCommit(t *testing.T) {
 					changes++
 				}
 				if e.Kind == MembersChange && e.Index > durable {
-					t.Errorf("entry %d is applied, and it is durable that %d are committed", e.Index, durable)
+					t.Errorf("entry %d was applied, but the durable commit index is %d", e.Index, durable)
 				}
 			}
 		}
@@ -220,7 +220,7 @@ func TestReadAfterRestartSeesAcknowledgedWrites(t *testing.T) {
 		}
 		again.Tick()
 	}
-	t.Fatal("no answer")
+	t.Fatal("read got no response")
 }
 
 // A leader's removal commits and leaves one voter. The removed leader keeps leading until the transfer, but the
@@ -235,7 +235,7 @@ func TestRemovedLeaderServesNoReads(t *testing.T) {
 		exchange(t, a, b, 1)
 	}
 	if m, err := a.Members(1); err != nil || m.Voter(1) || !a.groups[1].leading() {
-		t.Fatalf("the leader is not one that was removed: %+v, %v", m, err)
+		t.Fatalf("want the removed member to still be leader: %+v, %v", m, err)
 	}
 	if err := a.ReadIndex(1, 9); err != nil {
 		return
@@ -243,7 +243,7 @@ func TestRemovedLeaderServesNoReads(t *testing.T) {
 	for _, r := range drain(t, a) { // its messages are not delivered
 		for _, read := range r.Reads {
 			if read.Err == nil {
-				t.Errorf("a leader that was removed answers a read by itself: %+v", read)
+				t.Errorf("removed leader served a read on its own: %+v", read)
 			}
 		}
 	}
@@ -255,7 +255,7 @@ func TestLeaderTransfersBeforeRemoval(t *testing.T) {
 	a, b := pair(t)
 	leave := Change{Remove: []ident.StoreID{{1}}}
 	if err := a.ChangeMembers(1, Token{2}, leave); status.CodeOf(err) != status.ConditionFailed {
-		t.Fatalf("a leader removes itself: %v", err)
+		t.Fatalf("leader removing itself = %v, want condition_failed", err)
 	}
 	exchange(t, a, b, 5)
 	if err := b.ChangeMembers(1, Token{3}, leave); err != nil {
@@ -352,7 +352,7 @@ func TestAddedMembersRoundTrip(t *testing.T) {
 	}
 	for _, bad := range [][]byte{{1}, {2, 16: 0}, append(encodeAddedMembers(Token{}, rows), 0)} {
 		if _, _, err := decodeAddedMembers(bad); err == nil {
-			t.Errorf("%v is read", bad)
+			t.Errorf("decodeAddedMembers(%v) succeeded, want an error", bad)
 		}
 	}
 }
@@ -421,11 +421,11 @@ func TestFollowerDoesNotForwardReads(t *testing.T) {
 	}
 	say(2, raftpb.Message{Type: raftpb.MsgHeartbeat, Term: 5})
 	if h.groups[1].seen.Lead != 2 {
-		t.Fatal("it follows nobody")
+		t.Fatal("member does not follow store 2")
 	}
 	for _, r := range say(3, raftpb.Message{Type: raftpb.MsgReadIndex, Entries: []raftpb.Entry{{Data: []byte("context")}}}) {
 		for _, m := range r.Messages {
-			t.Errorf("a read of store 3 becomes %+v", m)
+			t.Errorf("read from store 3 produced message %+v", m)
 		}
 	}
 }
@@ -479,7 +479,7 @@ func TestMetaReflectsUnstoredSnapshot(t *testing.T) {
 	// The checksum of empty data is not 0. A snapshot with a wrong checksum is requested again from the start.
 	r := h.Ready()
 	if len(r.Persist) != 0 || len(r.Messages) != 1 || r.Messages[0].Acks[0].Done || r.Messages[0].Acks[0].Next != 0 {
-		t.Fatalf("a snapshot with another checksum: %+v", r)
+		t.Fatalf("snapshot with a wrong checksum was not rejected: %+v", r)
 	}
 	m.Chunks[0].Sum = xxh3.Hash(nil)
 	if err := h.Step(m); err != nil {
@@ -506,7 +506,7 @@ func TestMetaReflectsUnstoredSnapshot(t *testing.T) {
 func TestSnapshotOlderThanMembershipIsNotSent(t *testing.T) {
 	l := &entryLog{minimum: 7, snapshot: &Snapshot{Meta: Meta{Index: 6, Term: 1}}}
 	if _, err := l.Snapshot(); err == nil || !l.wanted {
-		t.Fatal("it is sent")
+		t.Fatal("want Snapshot to fail and request a new snapshot")
 	}
 	l.snapshot.Meta.Index = 7
 	if s, err := l.Snapshot(); err != nil || s.Metadata.Index != 7 {

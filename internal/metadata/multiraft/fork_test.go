@@ -21,13 +21,13 @@ func fork(t *testing.T, h *Host) (State, bool) {
 func TestGroupIsForkedOnce(t *testing.T) {
 	h := singleVoter(t, Config{})
 	if _, forked := fork(t, h); !forked {
-		t.Fatal("it is not forked")
+		t.Fatal("group was not forked")
 	}
 	if first := drain(t, h)[0]; !first.Sync || !first.Persist[0].Forked || !h.groups[2].leading() {
 		t.Fatalf("the new group is not stored first, or has no leader: %+v", first)
 	}
 	if _, forked := fork(t, h); forked || !h.groups[2].leading() {
-		t.Error("it began again")
+		t.Error("second fork restarted the group")
 	}
 }
 
@@ -54,10 +54,10 @@ func TestSnapshotIsWithheldUntilForkCommits(t *testing.T) {
 		return parent.log.snapshot != nil
 	}
 	if offered() {
-		t.Error("there is a snapshot of the parent while one of two members has the child")
+		t.Error("parent snapshot was offered while only one of two members has the child")
 	}
 	if exchange(t, a, b, 20); !offered() {
-		t.Error("there is none when both have it")
+		t.Error("parent snapshot was not offered after both members have the child")
 	}
 }
 

@@ -72,7 +72,7 @@ func TestGoldenFrames(t *testing.T) {
 	}
 	golden, err := os.ReadFile(path)
 	if err != nil || string(golden) != now.String() {
-		t.Errorf("%v: a frame is encoded otherwise than version %d was:\n%s", err, FrameVersion, &now)
+		t.Errorf("%v: frame encoding differs from the version %d golden file:\n%s", err, FrameVersion, &now)
 	}
 	for i, line := range strings.Split(strings.TrimSpace(string(golden)), "\n") {
 		_, digits, _ := strings.Cut(line, " ")
@@ -95,11 +95,11 @@ func TestDamagedFrameIsRejected(t *testing.T) {
 			b[at] ^= 0x10
 			_, err := DecodeMessage(b)
 			if code := status.CodeOf(err); code != status.ProtocolViolation && (at > 0 || code != status.VersionMismatch) {
-				t.Errorf("%s with another byte %d: %v", names[i], at, err)
+				t.Errorf("%s with byte %d corrupted: %v", names[i], at, err)
 			}
 			b[at] ^= 0x10
 			if _, err := DecodeMessage(b[:at]); status.CodeOf(err) != status.ProtocolViolation {
-				t.Errorf("%s cut at %d: %v", names[i], at, err)
+				t.Errorf("%s truncated at %d: %v", names[i], at, err)
 			}
 		}
 	}
@@ -126,12 +126,12 @@ func TestInvalidMembershipIsRejected(t *testing.T) {
 	} {
 		s := varint.Scanner{Rest: AppendMeta(nil, Meta{Index: 3, Term: 2, Membership: m})}
 		if got, err := ScanMeta(&s); err == nil {
-			t.Errorf("%s is taken: %+v", name, got)
+			t.Errorf("%s was accepted: %+v", name, got)
 		}
 	}
 	s := varint.Scanner{Rest: AppendMeta(nil, Meta{})}
 	if m, err := ScanMeta(&s); err != nil || !reflect.DeepEqual(m, Meta{}) {
-		t.Errorf("a member that has nothing yet: %+v, %v", m, err)
+		t.Errorf("ScanMeta for an empty member = %+v, %v", m, err)
 	}
 }
 

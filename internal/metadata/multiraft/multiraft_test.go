@@ -58,7 +58,7 @@ func TestManyGroupsKeepInvariantsUnderFaults(t *testing.T) {
 	t.Logf("%+v", sum)
 	for i, v := range reflect.ValueOf(sum).Fields() {
 		if testscale.Long() && first != last && v.Int() == 0 {
-			t.Errorf("no run has met: %s", i.Name)
+			t.Errorf("no run covered: %s", i.Name)
 		}
 	}
 }

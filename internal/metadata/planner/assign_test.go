@@ -34,7 +34,7 @@ func TestLostReplicasAreReplaced(t *testing.T) {
 	} {
 		got, done := Assign(nodes, but(2, 4), over(3, 0), Sealed{ID: 7, Have: c.have}, everybody)
 		if done != (c.want == nil) || !done && !slices.Equal(sorted(got), c.want) {
-			t.Errorf("of %v became %v, %v; want %v", c.have, got, done, c.want)
+			t.Errorf("replicas %v became %v, done = %v; want %v", c.have, got, done, c.want)
 		}
 	}
 }
@@ -64,7 +64,7 @@ func TestSegmentsMoveWithoutLosingReplicas(t *testing.T) {
 		least := min(copies(), l.Slots)
 		for step := 0; ; step++ {
 			if step == 100 {
-				t.Fatalf("it is never done: %v", g.Have)
+				t.Fatalf("assignment did not converge: %v", g.Have)
 			}
 			next, done := Assign(nodes, everybody, l, g, func(s ident.StoreID) bool { return whole[s] })
 			if done {
@@ -80,17 +80,17 @@ func TestSegmentsMoveWithoutLosingReplicas(t *testing.T) {
 			}
 			g.Have = next
 			if copies() < least {
-				t.Fatalf("%d copies are left of %d", copies(), least)
+				t.Fatalf("%d replicas remain, want at least %d", copies(), least)
 			}
 		}
 		for _, n := range nodes {
 			if n.Draining && slices.Contains(g.Have, n.Store) && Remaining(nodes) > 0 {
-				t.Fatalf("the drained node %v has it still", n.Store)
+				t.Fatalf("drained node %v still has a replica", n.Store)
 			}
 		}
 		if g.Rebalance && Remaining(nodes) > 0 {
 			if want := fill(nodes, everybody, l, uint64(g.ID), nil); !slices.Equal(sorted(g.Have), sorted(want)) {
-				t.Fatalf("it is on %v, and belongs on %v", g.Have, want)
+				t.Fatalf("replicas = %v, want %v", g.Have, want)
 			}
 		}
 	})
@@ -102,13 +102,13 @@ func TestTransferTargetPrefersReplicas(t *testing.T) {
 	cr := &catalog.Range{ID: 3, Owner: catalog.Owner{Store: store(1)}, Open: &catalog.OpenSegment{Replicas: on(1, 2, 3)}}
 	for dead, want := range map[int][]ident.StoreID{3: on(2), 2: on(3)} {
 		if heir, ok := TransferTarget(nodes, but(dead), cr); !ok || !slices.Contains(want, heir.Store) {
-			t.Errorf("without node %d the heir is %v, %v", dead, heir.Store, ok)
+			t.Errorf("with node %d down, TransferTarget = %v, %v", dead, heir.Store, ok)
 		}
 	}
 	if heir, ok := TransferTarget(nodes, but(2, 3), cr); !ok || heir.Store != store(4) {
-		t.Errorf("without both the heir is %v, %v", heir.Store, ok)
+		t.Errorf("with both replicas down, TransferTarget = %v, %v, want store 4", heir.Store, ok)
 	}
 	if heir, ok := TransferTarget(nodes, but(2, 3, 4), cr); ok {
-		t.Errorf("alone, it has the heir %v", heir.Store)
+		t.Errorf("with all other nodes down, TransferTarget = %v, want none", heir.Store)
 	}
 }

@@ -23,7 +23,7 @@ func TestOscillatingLoadIsNeverQuietForLong(t *testing.T) {
 		mostBusy, mostQuiet = max(mostBusy, l.Busy), max(mostQuiet, l.Quiet)
 	}
 	if mostBusy != 12 || mostQuiet != 12 {
-		t.Errorf("busy for %d looks and quiet for %d, want 12", mostBusy, mostQuiet)
+		t.Errorf("busy for %d samples and quiet for %d, want 12", mostBusy, mostQuiet)
 	}
 }
 
@@ -35,7 +35,7 @@ func TestHalvesAreNotQuiet(t *testing.T) {
 		whole, half = whole.Next(now, written, 1000), half.Next(now, written/2, 1000)
 	}
 	if whole.Busy != 2 || half.Busy != 0 || half.Quiet != 0 || half.Rate != 500 {
-		t.Errorf("the whole is %+v, a half %+v", whole, half)
+		t.Errorf("unexpected load: whole range %+v, half %+v", whole, half)
 	}
 	if l := whole.Next(4*time.Second, 3000, 0); l.Busy+l.Quiet != 0 || l.Rate != 1000 {
 		t.Errorf("without a split-rate: %+v", l)
@@ -117,7 +117,7 @@ func TestLeadersAreSpreadByLoadAndThenStay(t *testing.T) {
 						continue
 					}
 					if steps++; steps > 20 {
-						t.Fatal("it never ends")
+						t.Fatal("did not converge in 20 steps")
 					}
 					r.Owner, moved = to, true
 				}

@@ -111,13 +111,13 @@ func TestNewNodeMovesOnlyItsShare(t *testing.T) {
 			}
 			for _, s := range is {
 				if !slices.Contains(was, s) {
-					t.Fatalf("%d nodes, key %d: %v came with the new node", size, key, s)
+					t.Fatalf("%d nodes, key %d: adding a node also moved a replica to %v", size, key, s)
 				}
 			}
 		}
 		share := float64(moved) / (keys * (n - 1))
 		if fair := 1 / float64(size); share < 0.85*fair || share > 1.15*fair {
-			t.Errorf("the new one beside %d nodes has %.3f of the slots, fair is %.3f", size, share, fair)
+			t.Errorf("node added to %d nodes has %.3f of the slots, want about %.3f", size, share, fair)
 		}
 	}
 }
@@ -148,7 +148,7 @@ func TestPlacementIsAlwaysValid(t *testing.T) {
 		}
 		slices.Reverse(nodes)
 		if again := Place(nodes, but(dead...), l, key, store(1)); !slices.Equal(again, slots) {
-			t.Fatalf("%v, and in another order of the nodes %v", slots, again)
+			t.Fatalf("placement depends on node order: %v versus %v", slots, again)
 		}
 	})
 }

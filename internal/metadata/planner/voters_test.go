@@ -173,7 +173,7 @@ func (l *life) step(t *rapid.T) bool {
 	for _, s := range c.Remove {
 		id, ok := l.group.Find(s)
 		if !ok {
-			t.Fatalf("%v is removed and no member", s)
+			t.Fatalf("removed store %v is not a member", s)
 		}
 		if l.group.Voter(id) {
 			removed++
@@ -218,12 +218,12 @@ func (l *life) change(c multiraft.Change) {
 func (l *life) settle(t *rapid.T) {
 	for steps := 0; l.step(t); steps++ {
 		if steps == 10 {
-			t.Fatalf("it does not settle: %+v", l.group)
+			t.Fatalf("membership did not converge: %+v", l.group)
 		}
 	}
 	all, up := l.voters()
 	if all != 1 && all != 3 && all != 5 {
-		t.Fatalf("it settles with %d voters", all)
+		t.Fatalf("converged on %d voters, want 1, 3 or 5", all)
 	}
 	live, spare := 0, 0
 	for _, n := range l.nodes {
@@ -232,7 +232,7 @@ func (l *life) settle(t *rapid.T) {
 		case n.Lost && in:
 			t.Fatalf("lost %v is a member", n.Store)
 		case !n.Lost && !in && l.up[n.Store]:
-			t.Fatalf("%v is up and no member", n.Store)
+			t.Fatalf("live store %v is not a member", n.Store)
 		case l.up[n.Store] && !l.group.Voter(id):
 			spare++
 		}
@@ -244,6 +244,6 @@ func (l *life) settle(t *rapid.T) {
 		t.Fatalf("%d of %d voters are up, and %d learners", up, all, spare)
 	}
 	if all < VoterCount(live) {
-		t.Fatalf("%d nodes are up, and %d vote", live, all)
+		t.Fatalf("%d nodes are up, but only %d are voters", live, all)
 	}
 }
