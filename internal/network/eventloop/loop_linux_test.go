@@ -309,7 +309,7 @@ func TestEachByteIsReadOnceWhileConnectionsJoinAndLeave(t *testing.T) {
 					at += n
 				}
 				if !bytes.Equal(got, sent) {
-					t.Errorf("seed %d: other bytes came back", seed)
+					t.Errorf("seed %d: echoed bytes differ from those sent", seed)
 				}
 			})
 		}
@@ -327,7 +327,7 @@ func TestTryWritePrecedesLaterWrite(t *testing.T) {
 			sent = append(sent, b[:n]...)
 		}
 		if len(sent) == 0 {
-			t.Fatal("nothing was taken")
+			t.Fatal("no bytes were accepted")
 		}
 		go func() { _, _ = server.Write([]byte("end")) }()
 		expectRead(t, client, string(sent)+"end")

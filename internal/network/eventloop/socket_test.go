@@ -58,7 +58,7 @@ func TestSocketTryWriteStopsAtFullBuffer(t *testing.T) {
 		}
 	}()
 	if got, err := io.ReadAll(there); err != nil || !bytes.Equal(got, all) {
-		t.Errorf("%d of %d bytes came, or others: %v", len(got), len(all), err)
+		t.Errorf("received %d bytes, want %d with the same content: %v", len(got), len(all), err)
 	}
 }
 
@@ -78,7 +78,7 @@ func TestSocketReturnsStandardErrors(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n, err := here.Read(make([]byte, 1)); n != 0 || !errors.Is(err, want) || os.IsTimeout(err) != os.IsTimeout(want) {
-			t.Errorf("a read gives %d, %v, want %v", n, err, want)
+			t.Errorf("Read = %d, %v, want %v", n, err, want)
 		}
 	}
 }
@@ -88,6 +88,6 @@ func TestPipeIsNotWrappedAsSocket(t *testing.T) {
 	defer there.Close()
 	defer here.Close()
 	if eventloop.WrapTCP(here) != here || eventloop.SocketOf(here).TryWrite([]byte{1}) != 0 {
-		t.Error("a pipe is taken for a socket")
+		t.Error("pipe was treated as a socket")
 	}
 }

@@ -18,7 +18,7 @@ func TestSpinBacksOffAfterLongWaits(t *testing.T) {
 					return time.Since(began) >= each
 				})
 				if took := time.Since(began); took > spinDuration {
-					t.Fatalf("it polls for %v", took)
+					t.Fatalf("spun for %v, want at most spinDuration", took)
 				} else if took > 0 {
 					n++
 				}

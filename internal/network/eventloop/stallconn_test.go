@@ -44,7 +44,7 @@ func TestStallConnFailsOnlyStalledWrites(t *testing.T) {
 	}
 	below.max = 0
 	if n, err := p.Write([]byte(text)); err == nil || n != 0 {
-		t.Errorf("a line that takes nothing takes %d bytes, %v", n, err)
+		t.Errorf("Write on a stalled connection = %d, %v, want an error", n, err)
 	}
 }
 

@@ -13,7 +13,7 @@ func TestRejoiningLoopNeedsLongerStreak(t *testing.T) {
 			s.Add(writes)
 		}
 		if n != want {
-			t.Fatalf("it joins after %d requests, want %d", n, want)
+			t.Fatalf("connection joined after %d requests, want %d", n, want)
 		}
 		s.Run(nil, nil)
 	}

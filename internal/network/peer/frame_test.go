@@ -52,7 +52,7 @@ func TestGoldenBytes(t *testing.T) {
 	}
 	golden, err := os.ReadFile(path)
 	if err != nil || string(golden) != now.String() {
-		t.Fatalf("%v: something is encoded otherwise than version %d was:\n%s", err, Version, &now)
+		t.Fatalf("%v: encoding differs from the version %d golden file:\n%s", err, Version, &now)
 	}
 	for i, line := range strings.Split(string(golden), "\n")[:len(all)+2] {
 		_, digits, _ := strings.Cut(line, " ")
@@ -93,7 +93,7 @@ func FuzzReadFrame(f *testing.F) {
 			}
 			b := fr.encode()
 			if !bytes.Equal(b, stream[at:at+len(b)]) {
-				t.Fatalf("%+v was read from other bytes", fr)
+				t.Fatalf("frame %+v does not match its input bytes", fr)
 			}
 			at += len(b)
 		}

@@ -49,7 +49,7 @@ func TestIncompatibleNodesReportReason(t *testing.T) {
 				defer b.Close()
 				_, err = b.newNode(ident.StoreID{}).connect(t.Context(), "a", Small)
 				if status.CodeOf(err) != tc.code {
-					t.Errorf("the dialer hears %v", err)
+					t.Errorf("dialer got unexpected error %v", err)
 				}
 				synctest.Wait()
 				a.Close()
@@ -79,13 +79,13 @@ func TestVersionMismatchIsReported(t *testing.T) {
 			t.Fatal(err)
 		}
 		if h, _, err := readHello(nc); err != nil || h.Store != a.self.Store {
-			t.Errorf("a said %+v, %v", h, err)
+			t.Errorf("hello from a = %+v, %v", h, err)
 		}
 		if _, err := nc.Write(later); err != nil {
 			t.Error(err)
 		}
 		if _, err := nc.Read(make([]byte, 1)); err != io.EOF {
-			t.Errorf("a went on: %v", err)
+			t.Errorf("Read = %v, want a to close the connection", err)
 		}
 
 		ln := n.listen("later")
@@ -98,12 +98,12 @@ func TestVersionMismatchIsReported(t *testing.T) {
 			t.Error(err)
 		}
 		if _, _, err := readHello(far); status.CodeOf(err) != status.ProtocolViolation { // the reply has a version but no hello
-			t.Errorf("a answered %v", err)
+			t.Errorf("reply from a = %v, want protocol_violation", err)
 		}
 		synctest.Wait()
 		a.Close()
 		if got := strings.Count(log.String(), string(status.VersionMismatch)); got != 2 {
-			t.Errorf("the log has it %d times:\n%s", got, &log)
+			t.Errorf("version mismatch was logged %d times, want 2:\n%s", got, &log)
 		}
 	})
 }
@@ -148,7 +148,7 @@ func TestUnauthenticatedConnectionsAreClosed(t *testing.T) {
 				}
 				synctest.Wait()
 				if len(a.unauthenticated) > 0 || len(a.ups) > 0 {
-					t.Error("it is still there")
+					t.Error("connection is still registered")
 				}
 				_ = nc.Close()
 				<-sent
@@ -180,7 +180,7 @@ func TestUnauthenticatedConnectionsDoNotBlockNodes(t *testing.T) {
 			t.Error(err)
 		}
 		if len(a.unauthenticated) != 4 {
-			t.Errorf("%d strangers are left", len(a.unauthenticated))
+			t.Errorf("%d unauthenticated connections remain, want 4", len(a.unauthenticated))
 		}
 		before := time.Now()
 		know(a, join(t, n, config(n, 2)))

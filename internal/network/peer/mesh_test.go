@@ -21,13 +21,13 @@ func TestMessagesArriveInOrder(t *testing.T) {
 		for _, l := range []Lane{Small, Bulk} {
 			for i := range 500 {
 				if !a.Send(b.self.Store, l, Message{7, []byte(fmt.Sprint(i)), []byte("p")}, large, []byte("end")) {
-					t.Fatal("a message was dropped")
+					t.Fatal("Send dropped a message")
 				}
 			}
 			want := append(append([]byte("p"), large...), "end"...)
 			for i := range 500 {
 				if m := <-b.messages; m.Type != 7 || string(m.Body) != fmt.Sprint(i) || !bytes.Equal(m.Payload, want) {
-					t.Fatalf("message %d came as type %d, %q with %d bytes", i, m.Type, m.Body, len(m.Payload))
+					t.Fatalf("message %d arrived as type %d, %q with %d bytes", i, m.Type, m.Body, len(m.Payload))
 				}
 			}
 		}
@@ -40,7 +40,7 @@ func TestResponsesArriveInAnyOrder(t *testing.T) {
 		var waiting []func()
 		b.serve = func(from Remote, m Message, answer func(Message, error)) {
 			if from != a.self {
-				t.Errorf("asked by %+v", from)
+				t.Errorf("request from unexpected peer %+v", from)
 			}
 			if waiting = append(waiting, func() { answer(m, nil) }); len(waiting) == 10 {
 				for i := range waiting {
@@ -74,10 +74,10 @@ func TestErrorsKeepTheirCodes(t *testing.T) {
 		}
 		_, err := a.Call(t.Context(), b.self.Store, Small, Message{})
 		if status.CodeOf(err) != status.TopicNotFound {
-			t.Errorf("the error of the other side is %v", err)
+			t.Errorf("remote error = %v, want topic_not_found", err)
 		}
 		if _, err := a.Call(t.Context(), ident.StoreID{9}, Small, Message{}); status.CodeOf(err) != status.Unavailable {
-			t.Errorf("a node that nobody knows: %v", err)
+			t.Errorf("Call to an unknown node = %v, want unavailable", err)
 		}
 		if _, err := a.Call(t.Context(), b.self.Store, Bulk, Message{Payload: make([]byte, MaxFrame+1)}); status.CodeOf(err) != status.FrameTooLarge {
 			t.Errorf("a message that is too large: %v", err)
@@ -86,10 +86,10 @@ func TestErrorsKeepTheirCodes(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := a.Call(ctx, b.self.Store, Small, Message{}); status.CodeOf(err) != status.Timeout {
-			t.Errorf("a call without an answer: %v", err)
+			t.Errorf("Call without a response = %v, want timeout", err)
 		}
 		if _, err := a.Call(ctx, b.self.Store, Small, Message{}); status.CodeOf(err) != status.Timeout {
-			t.Errorf("a call without time: %v", err)
+			t.Errorf("Call with an expired context = %v, want timeout", err)
 		}
 	})
 }
@@ -105,14 +105,14 @@ func TestCallsInFlightAreBounded(t *testing.T) {
 		}
 		synctest.Wait()
 		if len(ended) != 1 || status.CodeOf(ended[0]) != status.Overloaded {
-			t.Fatalf("of four calls ended %v", ended)
+			t.Fatalf("finished calls = %v, want one of four to be overloaded", ended)
 		}
 		for _, answer := range answers {
 			answer(Message{}, nil)
 		}
 		synctest.Wait()
 		if len(ended) != 4 || a.nodes[b.self.Store].calls.Load() != 0 {
-			t.Errorf("after the answers ended %v", ended)
+			t.Errorf("finished calls after the responses = %v, want 4", ended)
 		}
 	})
 }
@@ -154,7 +154,7 @@ func TestSendQueueIsBounded(t *testing.T) {
 			sent++
 		}
 		if sent < 9 || sent > 20 {
-			t.Errorf("%d messages of 10 KiB were taken, by a budget of 100 KiB", sent)
+			t.Errorf("%d messages of 10 KiB were accepted with a budget of 100 KiB", sent)
 		}
 		if !a.Send(b.self.Store, Small, Message{}) {
 			t.Error("the other lane is full as well")
@@ -164,7 +164,7 @@ func TestSendQueueIsBounded(t *testing.T) {
 		}
 		synctest.Wait()
 		if !a.Send(b.self.Store, Bulk, Message{Payload: make([]byte, 1<<20)}) {
-			t.Error("a large message does not go when nothing waits")
+			t.Error("large message was rejected although the queue is empty")
 		}
 		<-b.messages
 	})
@@ -179,13 +179,13 @@ func TestBrokenConnectionIsRedialed(t *testing.T) {
 		before := time.Now()
 		n.breakAll(b.addr)
 		if s := <-a.downs; s != b.self.Store {
-			t.Errorf("down is %v", s)
+			t.Errorf("down notification for wrong store %v", s)
 		}
 		if r := <-a.ups; r != b.self {
-			t.Errorf("up is %+v", r)
+			t.Errorf("up notification for wrong peer %+v", r)
 		}
 		if d := time.Since(before); d != 0 {
-			t.Errorf("it took %v", d)
+			t.Errorf("took %v, want no delay", d)
 		}
 		if _, err := a.Call(t.Context(), b.self.Store, Bulk, Message{}); err != nil {
 			t.Error(err)
@@ -206,7 +206,7 @@ func TestIdleConnectionsStayOpen(t *testing.T) {
 			t.Error("a connection broke")
 		}
 		if a.Silence(a.self.Store) != 0 {
-			t.Error("a node does not hear itself")
+			t.Error("Silence of the local node is not 0")
 		}
 	})
 }
@@ -244,7 +244,7 @@ func TestSilentConnectionIsClosed(t *testing.T) {
 		before := time.Now()
 		<-b.downs // a has closed the connection
 		if d := time.Since(before); d < 2500*time.Millisecond || d > 3500*time.Millisecond {
-			t.Errorf("cut after %v", d)
+			t.Errorf("disconnected after %v, want about 3s", d)
 		}
 		quiet.Store(false)
 		<-b.ups
@@ -261,16 +261,16 @@ func TestDeadProcessIsSilentImmediately(t *testing.T) {
 		<-a.downs
 		time.Sleep(50 * time.Millisecond)
 		if d := a.Silence(b.self.Store); d < 2*time.Second {
-			t.Errorf("50 ms after its end it is silent for %v", d)
+			t.Errorf("Silence 50ms after the peer stopped = %v, want at least 2s", d)
 		}
 		cfg := config(n, 2)
 		cfg.Self.Process = ident.Incarnation{2, 2}
 		again := join(t, n, cfg)
 		if r := <-a.ups; r != again.self {
-			t.Errorf("up is %+v", r)
+			t.Errorf("up notification for wrong peer %+v", r)
 		}
 		if d := a.Silence(b.self.Store); d > 100*time.Millisecond {
-			t.Errorf("it is there again and silent for %v", d)
+			t.Errorf("Silence after reconnecting = %v, want at most 100ms", d)
 		}
 	})
 }
@@ -288,7 +288,7 @@ func TestBlockedHandlerPreservesOrder(t *testing.T) {
 		<-a.downs
 		time.Sleep(time.Minute)
 		if len(a.ups) > 0 {
-			t.Error("the next connection stands before the last one has ended")
+			t.Error("new connection was reported up before the old one was down")
 		}
 		synctest.Wait()
 		if turns := b.nodes[a.self.Store].generation[Small]; turns < 5 || turns > 20 {
@@ -311,10 +311,10 @@ func TestSetPeersDisconnectsRemovedPeers(t *testing.T) {
 		a, b := pair(t, n, nil)
 		a.SetPeers(nil)
 		if s := <-a.downs; s != b.self.Store {
-			t.Errorf("down is %v", s)
+			t.Errorf("down notification for wrong store %v", s)
 		}
 		if a.Send(b.self.Store, Small, Message{}) {
-			t.Error("a message for a node that was let go is taken")
+			t.Error("Send to a removed node succeeded")
 		}
 		a.SetPeers([]Peer{{b.self.Store, b.addr}})
 		<-a.ups
@@ -323,7 +323,7 @@ func TestSetPeersDisconnectsRemovedPeers(t *testing.T) {
 		<-a.downs
 		time.Sleep(time.Second)
 		if _, err := a.Call(t.Context(), b.self.Store, Small, Message{}); status.CodeOf(err) != status.Unavailable {
-			t.Errorf("another store answers for it: %v", err)
+			t.Errorf("Call to an address now used by another store = %v, want unavailable", err)
 		}
 	})
 }
@@ -339,7 +339,7 @@ func TestCloseEndsCalls(t *testing.T) {
 		select {
 		case err := <-got:
 			if status.CodeOf(err) != status.Unknown {
-				t.Errorf("it ended with %v", err)
+				t.Errorf("Call = %v, want an unknown outcome", err)
 			}
 		default:
 			t.Error("a call outlived its Mesh")
@@ -347,7 +347,7 @@ func TestCloseEndsCalls(t *testing.T) {
 		a.SetPeers([]Peer{{b.self.Store, b.addr}})
 		a.Start(b.self.Store, Small, Message{}, nil, func(_ Message, err error) { got <- err })
 		if err := <-got; status.CodeOf(err) != status.Unavailable {
-			t.Errorf("a call after the end: %v", err)
+			t.Errorf("Call after Close = %v, want unavailable", err)
 		}
 	})
 }
@@ -358,7 +358,7 @@ func TestJoinSendsSingleRequest(t *testing.T) {
 		a := join(t, n, config(n, 1))
 		a.serve = func(from Remote, m Message, answer func(Message, error)) {
 			if !from.Joining || from.Name != "b" {
-				t.Errorf("asked by %+v", from)
+				t.Errorf("request from unexpected peer %+v", from)
 			}
 			go func() {
 				time.Sleep(10 * time.Second) // longer than MaxSilence
@@ -376,13 +376,13 @@ func TestJoinSendsSingleRequest(t *testing.T) {
 			t.Errorf("with another secret: %v", err)
 		}
 		if _, _, err := Join(t.Context(), cfg, "nowhere", Message{}); status.CodeOf(err) != status.Unavailable {
-			t.Errorf("where nobody is: %v", err)
+			t.Errorf("Join to an unreachable address = %v, want unavailable", err)
 		}
 		if _, _, err := Join(t.Context(), config(n, 1), "a", Message{}); status.CodeOf(err) != status.InvalidArgument {
-			t.Errorf("to itself: %v", err)
+			t.Errorf("Join to itself = %v, want invalid_argument", err)
 		}
 		if len(a.ups) > 0 {
-			t.Error("one who joins is up")
+			t.Error("joining node was reported as up")
 		}
 	})
 }

@@ -97,10 +97,10 @@ func TestProofCannotBeRelayed(t *testing.T) {
 	select {
 	case err := <-refused:
 		if status.CodeOf(err) != status.Unauthorized {
-			t.Errorf("somebody stands between, and the reason is %v", err)
+			t.Errorf("connection through a man in the middle = %v, want unauthorized", err)
 		}
 	case <-a.ups:
-		t.Error("two nodes talk through somebody who reads all of it")
+		t.Error("nodes connected through a man in the middle")
 	}
 }
 
@@ -137,12 +137,12 @@ func TestTLSCannotBeDowngraded(t *testing.T) {
 		defer nc.Close()
 		first, err := readIntroduction(nc)
 		if err != nil || len(first) != prefaceSize {
-			t.Errorf("a stranger hears %q, %v", first, err)
+			t.Errorf("unauthenticated client received %q, %v, want only the preface", first, err)
 		}
 		go func() { _, _ = nc.Write((&hello{}).encode()) }()
 		_ = nc.SetReadDeadline(time.Now().Add(time.Minute))
 		if b, err := io.ReadAll(nc); len(b) > 0 {
-			t.Errorf("a node without TLS hears %q, %v", b, err)
+			t.Errorf("node without TLS received %q, %v, want nothing", b, err)
 		}
 	})
 }

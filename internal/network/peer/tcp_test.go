@@ -53,7 +53,7 @@ func TestEverythingArrivesOverTCP(t *testing.T) {
 				body, payload := bytes.Repeat([]byte{byte(i)}, n%70), bytes.Repeat([]byte{byte(n)}, size)
 				got, err := from.Call(t.Context(), to.self.Store, Lane(i/2%2), Message{Type(n), body, payload[:size/2]}, payload[size/2:])
 				if err != nil || got.Type != Type(n) || !bytes.Equal(got.Body, body) || !bytes.Equal(got.Payload, payload) {
-					t.Errorf("call %d of %d came back as type %d with %d and %d bytes, %v", n, i, got.Type, len(got.Body), len(got.Payload), err)
+					t.Errorf("call %d of caller %d returned type %d with %d and %d bytes, %v", n, i, got.Type, len(got.Body), len(got.Payload), err)
 					return
 				}
 			}

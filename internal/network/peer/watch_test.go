@@ -13,7 +13,7 @@ func TestClockStopsWhileProcessIsPaused(t *testing.T) {
 		expect := func(want time.Duration) {
 			t.Helper()
 			if got := c.now(); got != want {
-				t.Errorf("the clock says %v, want %v", got, want)
+				t.Errorf("now() = %v, want %v", got, want)
 			}
 		}
 		for range 10 {

@@ -77,7 +77,7 @@ func TestExternalCertificateIsReloaded(t *testing.T) {
 	c := NewCertificates(time.Now)
 	c.SetAuthority(a)
 	if err := c.Load(files); status.CodeOf(err) != status.UsageError {
-		t.Errorf("there are no files: %v", err)
+		t.Errorf("Load of missing files = %v, want usage_error", err)
 	}
 	roots := x509.NewCertPool()
 	roots.AddCert(acme.cert)
@@ -104,7 +104,7 @@ func TestExternalCertificateIsReloaded(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := shows(); !got.Equal(ends) || !c.Expires().Equal(ends) {
-			t.Errorf("it ends at %v and %v, want %v", got, c.Expires(), ends)
+			t.Errorf("served certificate expires at %v, Expires() = %v, want %v", got, c.Expires(), ends)
 		}
 	}
 	before := shows()
@@ -112,10 +112,10 @@ func TestExternalCertificateIsReloaded(t *testing.T) {
 	_, key := acme.issue("quire.acme.example", time.Now())
 	put("c", cert, key) // the key does not match the certificate
 	if err := c.Load(files); status.CodeOf(err) != status.UsageError {
-		t.Errorf("a key of another certificate: %v", err)
+		t.Errorf("Load with a mismatched key = %v, want usage_error", err)
 	}
 	if got := shows(); !got.Equal(before) {
-		t.Error("what was good is not shown any more")
+		t.Error("last valid certificate is no longer served")
 	}
 }
 

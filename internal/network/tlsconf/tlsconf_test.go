@@ -32,7 +32,7 @@ func authority(t *testing.T) *Authority {
 	}
 	back, err := DecodeAuthority(b) // as another node would load it
 	if err != nil || back.Pin() != a.Pin() {
-		t.Fatalf("it comes back as another one: %v", err)
+		t.Fatalf("authority does not round-trip: %v", err)
 	}
 	return back
 }
@@ -54,7 +54,7 @@ func TestCertificateIsRenewedBeforeExpiry(t *testing.T) {
 	clock := func() time.Time { return now }
 	c := NewCertificates(clock)
 	if err := shake(t, c.Config(), Trust(a.Pin(), clock)); err == nil {
-		t.Error("there is a certificate without an authority")
+		t.Error("handshake succeeded without a CA")
 	}
 	c.SetAuthority(a)
 	// A client connects weekly for ten years to a node that never restarts.
@@ -105,7 +105,7 @@ func TestTrustRejectsForeignCertificates(t *testing.T) {
 		}
 	}
 	if err := shake(t, of(a, 0), &tls.Config{RootCAs: roots, ServerName: "192.0.2.1"}); err == nil {
-		t.Error("an address is taken that the certificate does not have")
+		t.Error("handshake succeeded for an address not in the certificate")
 	}
 }
 
@@ -129,7 +129,7 @@ func TestMalformedPinsAndAuthoritiesAreRejected(t *testing.T) {
 	a := authority(t)
 	for _, pin := range []string{"", a.Pin()[1:], a.Pin() + "x", "%%%"} {
 		if CheckPin(pin) == nil {
-			t.Errorf("%q is taken as a pin", pin)
+			t.Errorf("CheckPin(%q) succeeded, want an error", pin)
 		}
 	}
 	other, err := authority(t).Encode()
@@ -139,7 +139,7 @@ func TestMalformedPinsAndAuthoritiesAreRejected(t *testing.T) {
 	mixed := append(a.Certificate(), other[strings.Index(string(other), "-----BEGIN PRIVATE"):]...)
 	for _, b := range [][]byte{nil, a.Certificate(), mixed, other[:len(other)/2]} {
 		if _, err := DecodeAuthority(b); err == nil {
-			t.Errorf("taken as an authority: %.80s", b)
+			t.Errorf("DecodeAuthority accepted %.80s", b)
 		}
 	}
 }
@@ -185,7 +185,7 @@ func TestListenerDetectsTLSByFirstByte(t *testing.T) {
 		t.Errorf("%q, %v", b, err)
 	}
 	if _, plain := nc.(*Plain); !plain {
-		t.Errorf("a client without TLS comes as a %T", nc)
+		t.Errorf("plaintext connection has type %T, want *Plain", nc)
 	}
 	_ = l.Close()
 	if _, err := l.Accept(); !errors.Is(err, net.ErrClosed) {
@@ -238,7 +238,7 @@ func TestSilentConnectionsDoNotBlockClients(t *testing.T) {
 		begin := time.Now()
 		for _, nc := range silent {
 			if _, err := nc.Read(make([]byte, 1)); err == nil {
-				t.Error("a silent connection hears something")
+				t.Error("Read on an idle connection succeeded, want it closed")
 			}
 		}
 		if took := time.Since(begin); took > HandshakeTimeout {
@@ -279,7 +279,7 @@ func TestUnauthenticatedConnectionsAreEvicted(t *testing.T) {
 		}
 		for i, nc := range all {
 			if open := nc.SetDeadline(time.Time{}) == nil; open != (i == 0 || i >= 4) {
-				t.Errorf("connection %d is open: %v", i, open)
+				t.Errorf("connection %d: open = %v", i, open)
 			}
 		}
 	})
@@ -290,7 +290,7 @@ func TestExcessLoginFailuresAreDelayed(t *testing.T) {
 	now := time.Now()
 	for i := range 2 * allowedLoginFailures {
 		if held := slow.RecordFailure("192.0.2.1:1", now) > 0; held != (i >= allowedLoginFailures) {
-			t.Errorf("refusal %d is held back: %v", i, held)
+			t.Errorf("login failure %d: delayed = %v", i, held)
 		}
 	}
 }
@@ -307,7 +307,7 @@ func FuzzServerName(f *testing.F) {
 	f.Add("::ffff:1.2.3.4")
 	f.Fuzz(func(t *testing.T, name string) {
 		if cert, err := c.get(&tls.ClientHelloInfo{ServerName: name}); err == nil && cert.Leaf.IsCA || len(c.issued) > maxIssued {
-			t.Errorf("%q gets an authority, or %d certificates are kept", name, len(c.issued))
+			t.Errorf("%q was served a CA certificate, or too many certificates are cached (%d)", name, len(c.issued))
 		}
 	})
 }
@@ -330,14 +330,14 @@ func TestRepeatedLoginFailuresThrottleHandshakes(t *testing.T) {
 		t.Errorf("%d handshakes at once", shaken)
 	}
 	if d := slow.Delay("192.0.2.1:1", now); d < HandshakeTimeout {
-		t.Errorf("one more has to wait for %v only", d)
+		t.Errorf("next handshake is delayed by %v, want at least HandshakeTimeout", d)
 	}
 	if d := slow.Delay("192.0.2.1:1", now.Add(throttleDuration+1)); d != 0 {
-		t.Errorf("it is remembered for too long: %v", d)
+		t.Errorf("Delay after the throttle expired = %v, want 0", d)
 	}
 	slow.RecordFailure("[2001:db8::1]:1", now)
 	if d := slow.Delay("[2001:db8::1]:1", now); d != 0 {
-		t.Errorf("one mistake has a consequence: %v", d)
+		t.Errorf("Delay after a single failure = %v, want 0", d)
 	}
 	for i := range 3 * maxThrottled {
 		slow.RecordFailure(fmt.Sprint(i), now)

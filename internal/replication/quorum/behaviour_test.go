@@ -38,7 +38,7 @@ func TestDeadStoreDoesNotBlockAppends(t *testing.T) {
 	}
 	for i, r := range tr.ranges {
 		if !r.Quiescent() {
-			t.Errorf("store %d is not resting", i)
+			t.Errorf("store %d is not quiescent", i)
 		}
 	}
 }
@@ -53,7 +53,7 @@ func TestCommitRequiresDurableMajority(t *testing.T) {
 	}
 	tr.catchUp(1, Durable)
 	if got := tr.tokensWith(Committed); len(got) != 1 {
-		t.Fatal("not committed on two disks of three; the leader's own need not be one of them")
+		t.Fatal("not committed on two of three disks, which need not include the leader's")
 	}
 }
 
@@ -71,7 +71,7 @@ func TestBackpressureCountsBytes(t *testing.T) {
 		}
 	}
 	if n == 0 || n == 100 {
-		t.Fatalf("%d batches were taken without a quorum", n)
+		t.Fatalf("%d batches were accepted without a quorum, want some but not all", n)
 	}
 	tr.partitioned[1] = false
 	tr.advance(time.Second)
@@ -92,15 +92,15 @@ func TestRollReturnsUncommittedAppendsInOrder(t *testing.T) {
 	tr.settle()
 	p := tr.last[0].Proposal
 	if p.Kind != ProposeRoll || p.Seal.End != 1 {
-		t.Fatalf("proposed %+v, not the end 1", p)
+		t.Fatalf("proposed %+v, want a roll at offset 1", p)
 	}
 	if err := tr.append(20); !errors.Is(err, ErrFrozen) {
-		t.Errorf("an append while it is frozen: %v", err)
+		t.Errorf("append while frozen = %v, want ErrFrozen", err)
 	}
 	tr.partitioned = [3]bool{}
 	tr.advance(time.Second)
 	if got := tr.tokensWith(Committed); len(got) != 1 {
-		t.Fatalf("committed while it is frozen: %v", got)
+		t.Fatalf("committed while frozen: %v", got)
 	}
 	p = tr.last[0].Proposal
 	tr.ranges[0].Outcome(tr.now, Outcome{tr.ranges[0].proposal.Serial, ProposalApplied, tr.applied(tr.ranges[0].proposal.Proposal, tr.owner(0))})
@@ -115,7 +115,7 @@ func TestRollReturnsUncommittedAppendsInOrder(t *testing.T) {
 			t.Errorf("store %d has not sealed the first segment at its end", i)
 		}
 		if end, _ := r.Readable(2); end != 2 {
-			t.Errorf("store %d shows the second segment up to %d", i, end)
+			t.Errorf("store %d: second segment is readable up to %d, want 2", i, end)
 		}
 	}
 	_ = p
@@ -139,7 +139,7 @@ func TestLostProposalIsRetried(t *testing.T) {
 		}
 	}
 	if r.proposal.Serial == first {
-		t.Error("a second has passed, and nothing was proposed again")
+		t.Error("proposal was not retried after 1s")
 	}
 }
 
@@ -154,21 +154,21 @@ func TestUnknownOutcomeKeepsRangeFrozen(t *testing.T) {
 	r.Outcome(tr.now, Outcome{Serial: first.Serial})
 	tr.settle()
 	if !tr.last[0].ReadCatalog || r.State() != Frozen {
-		t.Fatalf("after an unknown outcome: look %v, %v", tr.last[0].ReadCatalog, r.State())
+		t.Fatalf("after an unknown outcome: ReadCatalog = %v, state %v", tr.last[0].ReadCatalog, r.State())
 	}
 	if r.Leased(tr.now) {
-		t.Error("leased while it is frozen")
+		t.Error("lease is held while frozen")
 	}
 	tr.advance(time.Second)
 	r.OnCatalogRead(tr.now, tr.view) // not applied yet, but it still may be
 	tr.settle()
 	if r.State() != Frozen || r.proposal.Proposal.Seal != first.Seal || r.proposal.Version != first.Version {
-		t.Fatalf("after a look that found nothing: %v, %+v", r.State(), r.proposal.Proposal)
+		t.Fatalf("after a catalog read without the proposal: state %v, proposal %+v", r.State(), r.proposal.Proposal)
 	}
 	r.OnCatalogRead(tr.now, tr.applied(first, tr.owner(0)))
 	tr.settle()
 	if r.State() != Serving || r.active.seg.ID != 2 {
-		t.Fatalf("after it was found applied: %v", r.State())
+		t.Fatalf("state after the proposal was found applied = %v, want Serving", r.State())
 	}
 }
 
@@ -193,14 +193,14 @@ func TestCanceledEndProposesRoll(t *testing.T) {
 	r.OnCatalogRead(tr.now, tr.applied(end, tr.owner(0)))
 	tr.settle()
 	if r.State() != Ended {
-		t.Errorf("the range ended and is %v", r.State())
+		t.Errorf("state = %v, want Ended", r.State())
 	}
 	if err := tr.append(2); !errors.Is(err, ErrNotLeader) {
-		t.Errorf("an append to a range that ended: %v", err)
+		t.Errorf("append to an ended range = %v, want ErrNotLeader", err)
 	}
 	tr.advance(time.Second)
 	if !tr.ranges[1].isClosed(1) || !tr.ranges[2].isClosed(1) {
-		t.Error("the other stores were not told of the end")
+		t.Error("followers did not seal the segment")
 	}
 }
 
@@ -230,7 +230,7 @@ func TestFailoverKeepsLongestTailAndDropsRest(t *testing.T) {
 		t.Fatalf("%v, %+v", tr.ranges[2].State(), p)
 	}
 	if c := tr.ranges[2].replicas[1]; c.durable.End != 2 {
-		t.Fatalf("proposed to seal what the claimant's store has up to %d", c.durable.End)
+		t.Fatalf("seal was proposed while the candidate is durable only up to %d", c.durable.End)
 	}
 	v := tr.applied(p, tr.owner(2))
 	tr.ranges[2].Outcome(tr.now, Outcome{p.Serial, ProposalApplied, v})
@@ -239,13 +239,13 @@ func TestFailoverKeepsLongestTailAndDropsRest(t *testing.T) {
 	tr.ranges[0].OnCatalogRead(tr.now, v)
 	tr.advance(time.Second)
 	if tr.ranges[0].State() != Idle {
-		t.Errorf("the one before is %v", tr.ranges[0].State())
+		t.Errorf("previous leader's state = %v, want Idle", tr.ranges[0].State())
 	}
 	if c, d := tr.tokensWith(Committed), tr.tokensWith(Dropped); !slices.Equal(c, []uint64{1, 2}) || !slices.Equal(d, []uint64{3}) {
 		t.Errorf("committed %v, dropped %v", c, d)
 	}
 	if !tr.ranges[0].isClosed(1) {
-		t.Error("what lay past the end was not cut and sealed")
+		t.Error("records past the end were not truncated and sealed")
 	}
 }
 
@@ -261,18 +261,18 @@ func TestRepairRestartsAfterLosingSource(t *testing.T) {
 	tr.must(tr.ranges[2].AcquireLeadership(tr.now, tr.view))
 	tr.advance(3 * time.Second)
 	if s := tr.ranges[2].State(); s != Repairing {
-		t.Fatalf("without the batches it is %v", s)
+		t.Fatalf("state without the batches = %v, want Repairing", s)
 	}
 	tr.advance(4 * time.Second)
 	if s := tr.ranges[2].State(); s != Idle {
-		t.Fatalf("without the batches for long it is %v", s)
+		t.Fatalf("state after the repair timed out = %v, want Idle", s)
 	}
 	tr.partitioned = [3]bool{false, true, false}
 	tr.catchUp(0, Durable)
 	tr.must(tr.ranges[2].AcquireLeadership(tr.now, tr.view))
 	tr.advance(3 * time.Second)
 	if p := tr.ranges[2].proposal; tr.ranges[2].State() != Frozen || p.Seal.End != 2 {
-		t.Errorf("with another store it is %v, %+v", tr.ranges[2].State(), p)
+		t.Errorf("with another store available: state %v, proposal %+v", tr.ranges[2].State(), p)
 	}
 }
 
@@ -288,7 +288,7 @@ func TestRangeBecomesQuiescentAfterRoll(t *testing.T) {
 	tr.advance(time.Second)
 	for i, r := range tr.ranges {
 		if !r.Quiescent() {
-			t.Errorf("store %d is told the time for ever", i)
+			t.Errorf("store %d never becomes quiescent", i)
 		}
 	}
 }
@@ -303,7 +303,7 @@ func TestLeaderOfDeletedSegmentStepsDown(t *testing.T) {
 	tr.must(tr.append(1))
 	tr.advance(time.Second)
 	if s := tr.ranges[0].State(); s != Idle {
-		t.Errorf("it is %v", s)
+		t.Errorf("state = %v, want Idle", s)
 	}
 }
 
@@ -320,7 +320,7 @@ func TestDeletedSegmentIsNotReplicated(t *testing.T) {
 	tr.advance(time.Second)
 	r.Forget(1)
 	if r.streamOf(1) != nil {
-		t.Error("a store that has missed it would make it again")
+		t.Error("segment is still replicated, so a store that missed it would recreate it")
 	}
 }
 
@@ -341,11 +341,11 @@ func TestGrantIsUsedOnce(t *testing.T) {
 	tr.must(r.AcquireLeadership(tr.now, before))
 	tr.advance(3 * time.Second)
 	if r.State() != Frozen {
-		t.Fatalf("after the second claim it is %v", r.State())
+		t.Fatalf("state after the second claim = %v, want Frozen", r.State())
 	}
 	r.Outcome(tr.now, Outcome{r.proposal.Serial, ProposalApplied, tr.view})
 	if r.State() != Idle {
-		t.Errorf("under a grant that was used it is %v", r.State())
+		t.Errorf("state with an already used grant = %v, want Idle", r.State())
 	}
 }
 
@@ -411,7 +411,7 @@ func TestLeaderWithFullDiskStepsDown(t *testing.T) {
 	tr.must(tr.append(1))
 	tr.catchUp(0, DiskFull)
 	if r := tr.ranges[0]; r.State() != Idle || tr.last[0].Reason != NoSpace {
-		t.Errorf("%v, why %v", r.State(), tr.last[0].Reason)
+		t.Errorf("state %v, reason %v, want Idle and NoSpace", r.State(), tr.last[0].Reason)
 	}
 }
 
@@ -425,10 +425,10 @@ func TestDiskFailureStopsRange(t *testing.T) {
 		t.Errorf("%v", r.State())
 	}
 	if got := tr.tokensWith(Lost); len(got) != 1 {
-		t.Errorf("the append is not said to be unknown: %v", tr.results)
+		t.Errorf("append was not reported as Lost: %v", tr.results)
 	}
 	if err := tr.append(2); !errors.Is(err, ErrFailed) {
-		t.Errorf("an append afterwards: %v", err)
+		t.Errorf("append after the failure = %v, want ErrFailed", err)
 	}
 }
 
@@ -443,7 +443,7 @@ func TestGrantDoesNotSurviveRestart(t *testing.T) {
 	tr.must(err)
 	tr.must(again.AcquireLeadership(tr.now, tr.view))
 	if again.State() != Fencing {
-		t.Errorf("a restarted process that claims its range is %v", again.State())
+		t.Errorf("state of a restarted process that claims its range = %v, want Fencing", again.State())
 	}
 }
 
@@ -460,7 +460,7 @@ func TestQuorumReadRequiresMajority(t *testing.T) {
 	tr.must(tr.ranges[0].ReadQuorum(tr.now, 6))
 	tr.advance(5 * time.Second)
 	if len(tr.reads) != 2 || tr.reads[1].OK {
-		t.Fatalf("alone: %v", tr.reads)
+		t.Fatalf("reads without a quorum = %v, want the second to fail", tr.reads)
 	}
 }
 
@@ -478,7 +478,7 @@ func TestPartitionedLeaderReportsQuorumLoss(t *testing.T) {
 		tr.last[0].QuorumLost = false
 	}
 	if said != 3 { // repeated, because the driver may be unable to act on the first report
-		t.Errorf("sixteen seconds without a quorum, and it was said %d times", said)
+		t.Errorf("loss of quorum was reported %d times in 16s, want 3", said)
 	}
 }
 
@@ -488,7 +488,7 @@ func TestRestartedFollowerLearnsCommitOfIdleRange(t *testing.T) {
 	tr.must(tr.append(1))
 	tr.advance(time.Second)
 	if !tr.ranges[0].Quiescent() {
-		t.Fatal("the leader is not resting")
+		t.Fatal("leader is not quiescent")
 	}
 	c := tr.ranges[1].replicas[1]
 	self := tr.owner(1)
@@ -499,7 +499,7 @@ func TestRestartedFollowerLearnsCommitOfIdleRange(t *testing.T) {
 	tr.ranges[0].Connected(tr.now, self.Store)
 	tr.advance(time.Second)
 	if end, ok := tr.ranges[1].Readable(1); !ok || end != 1 {
-		t.Errorf("it shows the segment up to %d", end)
+		t.Errorf("segment is readable up to %d, want 1", end)
 	}
 }
 
@@ -523,25 +523,25 @@ func TestLeaseExpiresOnHolderBeforeGrantor(t *testing.T) {
 	x := Exception{7, 2}
 	fenced := sent.Add(200 * time.Millisecond)
 	if got, want := grantor.fence(fenced, x, tr.owner(2), tr.owner(0)), sent.Add(1040*time.Millisecond); got != want {
-		t.Errorf("the fence waits until %d, not %d", got, want)
+		t.Errorf("fence waits until %d, want %d", got, want)
 	}
 	// A renewal after the fence excludes the range and does not delay the fence response.
 	again := sent.Add(300 * time.Millisecond)
 	g, _ = grantor.Grant(again, holder.Renewal(again, ident.StoreID{2}))
 	holder.Granted(again, g)
 	if holder.holds(again, 7, 1, seg) || !holder.holds(again, 7, 2, seg) || !holder.holds(again, 8, 1, seg) {
-		t.Error("an exception is of one range, in the epochs before the fence")
+		t.Error("lease exception must cover only the fenced range and its earlier epochs")
 	}
 	if got, want := grantor.fence(again, x, tr.owner(2), tr.owner(0)), sent.Add(1040*time.Millisecond); got != want {
-		t.Errorf("the same fence later waits until %d, not %d", got, want)
+		t.Errorf("repeated fence waits until %d, want %d", got, want)
 	}
 	// The exception stays while the holder serves in the old epoch, and is dropped afterwards.
 	if r := holder.Renewal(again, ident.StoreID{2}); len(r.Dropped) != 0 {
-		t.Errorf("dropped %v while it serves", r.Dropped)
+		t.Errorf("renewal dropped %v while serving", r.Dropped)
 	}
 	tr.ranges[0].Resign(tr.now)
 	if g, _ = grantor.Grant(again, holder.Renewal(again, ident.StoreID{2})); len(g.Except) != 0 {
-		t.Errorf("excepted still: %v", g.Except)
+		t.Errorf("grant still has exceptions: %v", g.Except)
 	}
 }
 
@@ -568,11 +568,11 @@ func TestSealIsReadFromCatalog(t *testing.T) {
 	r.Outcome(tr.now, Outcome{second.Serial, ProposalApplied, tr.applied(first, tr.owner(0))})
 	tr.advance(time.Second)
 	if r.State() != Serving || r.active.seg.Base != 1 {
-		t.Fatalf("%v, from %d on", r.State(), r.active.seg.Base)
+		t.Fatalf("state %v, base %d, want Serving from 1", r.State(), r.active.seg.Base)
 	}
 	for i, seals := range tr.seals {
 		if !slices.Equal(seals, []ident.Offset{1}) {
-			t.Errorf("store %d has sealed at %v, the catalog at 1", i, seals)
+			t.Errorf("store %d sealed at %v, want 1 as in the catalog", i, seals)
 		}
 	}
 }
@@ -606,12 +606,12 @@ func TestRestoredReplicaLearnsWriter(t *testing.T) {
 			other.Kind, other.Owner.Process = Append, ident.Incarnation{9}
 			r.Step(tr.now, &other)
 			if out := r.Ready().Messages; len(out) != 1 || out[0].Rejection != Diverged {
-				t.Errorf("another process of the epoch is answered with %+v", out)
+				t.Errorf("response to another process in the same epoch = %+v, want Diverged", out)
 			}
 			tr.partitioned[2] = true
 			tr.must(tr.append(2))
 			if got := tr.tokensWith(Committed); !slices.Equal(got, []uint64{1, 2}) {
-				t.Errorf("committed are %v", got)
+				t.Errorf("committed = %v, want [1 2]", got)
 			}
 		})
 	}
@@ -643,7 +643,7 @@ func TestLeasesAreSafeForConcurrentUse(t *testing.T) {
 	all.Wait()
 	g, _ := grantor.Grant(301, holder.Renewal(301, ident.StoreID{2}))
 	if holder.Granted(301, g); len(g.Except) != 8 {
-		t.Errorf("excepted are %v", g.Except)
+		t.Errorf("exceptions = %v, want 8", g.Except)
 	}
 	for i := range 8 {
 		if holder.holds(302, ident.RangeID(100+i), 1, seg) {
@@ -684,13 +684,13 @@ func TestLeaseCountsOnlyFromFollowingProcess(t *testing.T) {
 		tr.advance(time.Second)
 		renew(tr.ranges[1])
 		if primary.Leased(tr.now) {
-			t.Errorf("promise %d: a grant of a process that has not followed counts", promise)
+			t.Errorf("promise %d: lease counts a grant from a process that is not a follower", promise)
 		}
 		if promise == 1 {
 			primary.Connected(tr.now, self.Store)
 			tr.advance(100 * time.Millisecond)
 			if !primary.Leased(tr.now) {
-				t.Error("a grant of a process that follows does not count")
+				t.Error("lease does not count a follower's grant")
 			}
 		}
 	}

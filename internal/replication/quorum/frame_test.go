@@ -81,7 +81,7 @@ func TestGoldenMessages(t *testing.T) {
 	}
 	golden, err := os.ReadFile(path)
 	if err != nil || string(golden) != now.String() {
-		t.Errorf("%v: a message is encoded otherwise than version %d was:\n%s", err, FrameVersion, &now)
+		t.Errorf("%v: message encoding differs from the version %d golden file:\n%s", err, FrameVersion, &now)
 	}
 	for i, line := range strings.Split(strings.TrimSpace(string(golden)), "\n") {
 		_, digits, _ := strings.Cut(line, " ")
@@ -105,7 +105,7 @@ func TestGoldenMessagesCoverAllFields(t *testing.T) {
 				check(name+"."+v.Type().Field(i).Name, v.Field(i))
 			}
 		} else if v.IsZero() && name != "Message.Segment.OpenSegment.Store" { // superseded by Replicas
-			t.Errorf("%s is not tried", name)
+			t.Errorf("no test message sets %s", name)
 		}
 	}
 	check("Message", reflect.ValueOf(all[len(all)-1]))
@@ -127,7 +127,7 @@ func TestMalformedMessagesAreRejected(t *testing.T) {
 	body, payload := AppendMessage(nil, &all[0]), bytes.Join(all[0].Batches, nil)
 	for at := range body {
 		if _, err := DecodeMessage(body[:at], payload); status.CodeOf(err) != status.ProtocolViolation {
-			t.Errorf("cut at %d: %v", at, err)
+			t.Errorf("truncated at %d: %v", at, err)
 		}
 	}
 	for name, p := range map[string][]byte{"less": payload[1:], "more": append(payload, 0), "none": nil} {

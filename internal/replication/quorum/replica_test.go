@@ -30,7 +30,7 @@ func TestOldestUnsealedReplicaIsEvicted(t *testing.T) {
 	tr.settle()
 	tr.must(tr.append(1))
 	if got := tr.tokensWith(Committed); !slices.Equal(got, []uint64{1}) {
-		t.Errorf("committed are %v, and the range is %v", got, tr.ranges[0].State())
+		t.Errorf("committed = %v, want [1]; state %v", got, tr.ranges[0].State())
 	}
 	// The evicted replica is neither recreated nor reported as sealed.
 	late := Message{
@@ -39,6 +39,6 @@ func TestOldestUnsealedReplicaIsEvicted(t *testing.T) {
 	}
 	tr.ranges[1].Step(tr.now, &late)
 	if out := tr.ranges[1].Ready(); len(out.Writes) != 0 || len(out.Messages) != 1 || out.Messages[0].Rejection != Closed {
-		t.Errorf("a late message is answered with %+v", out)
+		t.Errorf("response to a late message = %+v, want Closed", out)
 	}
 }

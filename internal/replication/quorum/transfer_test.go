@@ -18,17 +18,17 @@ func TestLeadershipTransferNeedsNoFence(t *testing.T) {
 		t.Fatalf("proposed %+v", p)
 	}
 	if err := tr.append(2); !errors.Is(err, ErrFrozen) {
-		t.Errorf("an append while the range is handed over: %v", err)
+		t.Errorf("append during a leadership transfer = %v, want ErrFrozen", err)
 	}
 	view := tr.applied(p, tr.owner(1))
 	tr.ranges[0].Outcome(tr.now, Outcome{p.Serial, ProposalApplied, view})
 	tr.settle()
 	if s := tr.ranges[0].State(); s != Idle {
-		t.Errorf("who has handed over is %v", s)
+		t.Errorf("old leader's state = %v, want Idle", s)
 	}
 	tr.must(tr.ranges[1].AcquireLeadership(tr.now, view))
 	if s := tr.ranges[1].State(); s != Serving {
-		t.Fatalf("the next leader is %v", s)
+		t.Fatalf("new leader's state = %v, want Serving", s)
 	}
 	tr.must(tr.ranges[1].Append(tr.now, 1, 3, oneRecord(t, 100)))
 	tr.settle()

@@ -30,7 +30,7 @@ func TestStopwatchCountsSuspendedTime(t *testing.T) {
 	asleep += time.Minute
 	wants("after another minute", time.Minute, time.Hour+time.Minute, 1)
 	if got := w.Elapsed(); got < time.Hour+time.Minute || got > 2*time.Hour {
-		t.Errorf("%v have passed", got)
+		t.Errorf("Elapsed() = %v, want 1h1m to 2h", got)
 	}
 }
 
