@@ -42,14 +42,14 @@ func TestAuditLogRateLimitsAndRotates(t *testing.T) {
 	}
 	if !strings.Contains(string(b), `{"time":"2030-01-01T00:00:00Z","who":"admin","action":"delete topic","about":"orders","code":"ok"}`+"\n") ||
 		!strings.HasSuffix(string(b), `"code":"login_needed","left_out":999900}`+"\n") {
-		t.Errorf("it ends with %s", b[len(b)-300:])
+		t.Errorf("log ends with %s, want a count of omitted events", b[len(b)-300:])
 	}
 	// A full file is rotated.
 	a.size = MaxAudit
 	a.logEvent(Event{Who: "admin", Action: "create topic"}, status.New(status.TopicExists, "no"))
 	before, err := os.ReadFile(path + ".1")
 	if err != nil || !bytes.Equal(before, b) {
-		t.Errorf("what was there is lost: %v", err)
+		t.Errorf("existing log content was lost: %v", err)
 	}
 	if info, err := os.Stat(path); err != nil || info.Size() == 0 || info.Size() > 200 || info.Mode().Perm() != 0o600 {
 		t.Errorf("the next file is %v, %v", info, err)
@@ -97,7 +97,7 @@ func BenchmarkRefusedLogin(b *testing.B) {
 	claim := tlsconf.Credentials{Login: acl.Credential("shop", acl.NewToken([32]byte{1})), From: "192.0.2.1:1"}
 	for b.Loop() {
 		if _, err := g.Login(claim); err == nil {
-			b.Fatal("it is taken")
+			b.Fatal("Login succeeded, want an error")
 		}
 	}
 }

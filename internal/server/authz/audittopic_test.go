@@ -38,7 +38,7 @@ func TestUnwritableAuditTopicDoesNotBlock(t *testing.T) {
 		time.Sleep(time.Minute)
 		room.Store(true)
 		if first := <-written; !bytes.Contains(first[0], []byte("first")) {
-			t.Errorf("the refused event is lost: %s", first[0])
+			t.Errorf("event was lost after a rejected write: %s", first[0])
 		}
 		if rest := <-written; len(rest) != maxBacklog+1 || !bytes.Contains(rest[maxBacklog], []byte(`"left_out":7`)) {
 			t.Errorf("%d lines, the last one %s", len(rest), rest[len(rest)-1])

@@ -113,20 +113,20 @@ func TestSessionEndsWhenPermissionsChange(t *testing.T) {
 		id := ask(t, here, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_LIST}).Identities[2].Tokens[0].Id
 		ask(t, here, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_REVOKE, Name: "shop", Token: id})
 		if !over(a) || over(b) {
-			t.Errorf("one of two tokens was revoked: %v, %v", over(a), over(b))
+			t.Errorf("after revoking only the first token, sessions ended = %v, %v", over(a), over(b))
 		}
 		if _, err := there.Login(tlsconf.Credentials{Login: first}); status.CodeOf(err) != status.LoginNeeded {
 			t.Errorf("a revoked token: %v", err)
 		}
 		created(t, here, "shop", 0, "read:orders", "write:orders")
 		if !over(b) {
-			t.Error("a session goes on with the rights of before")
+			t.Error("session survived a permission change")
 		}
 		if b = login(t, there, second); !b.Principal().Allows(acl.Write, "orders") {
-			t.Error("who logs in again does not have the new rights")
+			t.Error("new login lacks the new permissions")
 		}
 		if over(brief) {
-			t.Error("a token ends at once")
+			t.Error("session ended before its token expired")
 		}
 		time.Sleep(time.Minute)
 		if !over(brief) {
@@ -134,7 +134,7 @@ func TestSessionEndsWhenPermissionsChange(t *testing.T) {
 		}
 		ask(t, here, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_REVOKE, Name: "shop"})
 		if !over(b) || over(other) {
-			t.Errorf("a name was revoked: %v, and another one's session: %v", over(b), over(other))
+			t.Errorf("revoked identity's session ended = %v, other session ended = %v", over(b), over(other))
 		}
 	})
 }
@@ -159,17 +159,17 @@ func TestClusterAlwaysHasAdministrator(t *testing.T) {
 	}
 	made.Wait()
 	if len(wins) != 1 {
-		t.Fatalf("%d administrators were made", len(wins))
+		t.Fatalf("%d administrators were created, want 1", len(wins))
 	}
 	if s := login(t, nodes[2], <-wins); !s.Principal().Admin {
-		t.Error("the first one is no administrator")
+		t.Error("first identity is not an administrator")
 	}
 	revoke := func(g *Guard, name string) error {
 		_, err := g.HandleAccess(t.Context(), nil, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_REVOKE, Name: name})
 		return err
 	}
 	if err := revoke(nodes[0], "admin"); status.CodeOf(err) != status.ConditionFailed {
-		t.Errorf("the last administrator is revoked: %v", err)
+		t.Errorf("revoking the last administrator = %v, want condition_failed", err)
 	}
 	grant := func(name string, life uint64, roles ...string) error {
 		_, err := nodes[0].HandleAccess(t.Context(), nil, &quirev1.AccessRequest{
@@ -178,13 +178,13 @@ func TestClusterAlwaysHasAdministrator(t *testing.T) {
 		return err
 	}
 	if err := grant("admin", 0, acl.RoleMonitor); status.CodeOf(err) != status.ConditionFailed {
-		t.Errorf("the last administrator loses his role: %v", err)
+		t.Errorf("removing the last administrator's role = %v, want condition_failed", err)
 	}
 	if err := grant("brief", 60, acl.RoleAdmin); err != nil {
 		t.Fatal(err)
 	}
 	if err := revoke(nodes[0], "admin"); status.CodeOf(err) != status.ConditionFailed {
-		t.Errorf("only one is left whose token expires: %v", err)
+		t.Errorf("revoking the last administrator with a non-expiring token = %v, want condition_failed", err)
 	}
 	// Two administrators revoke each other at the same time.
 	if err := grant("second", 0, acl.RoleAdmin); err != nil {
@@ -194,7 +194,7 @@ func TestClusterAlwaysHasAdministrator(t *testing.T) {
 	go func() { results <- revoke(nodes[0], "admin") }()
 	go func() { results <- revoke(nodes[1], "second") }()
 	if a, b := <-results, <-results; (a == nil) == (b == nil) {
-		t.Errorf("both have the same outcome: %v, %v", a, b)
+		t.Errorf("got %v and %v, want exactly one success", a, b)
 	}
 }
 
@@ -240,7 +240,7 @@ func TestExternalLoginRequiresExternalIdentity(t *testing.T) {
 			time.Sleep(time.Minute)
 			synctest.Wait()
 			if over := s.Over.Err() != nil; over != (claim.Login != "") {
-				t.Errorf("%+v: after a minute the session is over: %v", claim, over)
+				t.Errorf("%+v: session ended after a minute = %v", claim, over)
 			}
 			s.Close()
 		}
@@ -283,10 +283,10 @@ func TestUnreadableEntryIsPreserved(t *testing.T) {
 		}
 		g := open(t, s)
 		if _, err := g.HandleAccess(t.Context(), nil, ask); status.CodeOf(err) != status.DataNewer {
-			t.Errorf("%s is replaced: %v", name, err)
+			t.Errorf("overwriting %s = %v, want data_newer", name, err)
 		}
 		if made, _ := g.Bootstrap(t.Context(), func(string, string) error { return nil }); made {
-			t.Errorf("an administrator is made beside %s", name)
+			t.Errorf("Bootstrap created an administrator although %s exists", name)
 		}
 	}
 }
@@ -300,7 +300,7 @@ func TestOnlyReadersSeeKeys(t *testing.T) {
 		d.Name = "orders"
 		s.RedactHotKeys(d.Name, &d)
 		if got := d.Ranges[0].HotKey != nil; got != sees || d.Ranges[0].Rate != 7 {
-			t.Errorf("who may %s sees %+v", right, d.Ranges[0].Load)
+			t.Errorf("client with permission %s got load %+v", right, d.Ranges[0].Load)
 		}
 	}
 }

@@ -30,11 +30,11 @@ func TestIdentitiesShareTenantConnectionQuota(t *testing.T) {
 	a, b := created(t, g, "a", 0, "read:*"), created(t, g, "b", 0, "read:*")
 	before := login(t, g, a)
 	if before.Meter() != nil {
-		t.Error("a client without a quota is counted")
+		t.Error("client without a quota is metered")
 	}
 	ask(t, g, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_SET_TENANT_QUOTA, Name: "default", Quota: map[string]uint64{"connections": 1}})
 	if before.Over.Err() == nil {
-		t.Error("a session goes on without the new quota")
+		t.Error("session survived a quota change")
 	}
 	first := login(t, g, a)
 	admin := ask(t, g, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_CREATE, Name: "ops", Roles: []string{"admin"}})

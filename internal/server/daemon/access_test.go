@@ -138,18 +138,18 @@ func TestEveryRequestRequiresPermission(t *testing.T) {
 		without := dial(t, grant(t, admin, "without-"+right, other+":mine"))
 		for name, ask := range asks {
 			if err := ask(t.Context(), with, "mine"); status.CodeOf(err) == status.NotPermitted || status.CodeOf(err) == status.TopicNotFound {
-				t.Errorf("%s with the right to %s: %v", name, right, err)
+				t.Errorf("%s with permission %s: %v", name, right, err)
 			}
 			if err := ask(t.Context(), without, "mine"); status.CodeOf(err) != status.NotPermitted {
-				t.Errorf("%s without the right to %s: %v", name, right, err)
+				t.Errorf("%s without permission %s = %v, want not_permitted", name, right, err)
 			}
 			there, gone := ask(t.Context(), with, "theirs"), ask(t.Context(), with, "nothing")
 			if status.CodeOf(there) != status.TopicNotFound || strings.ReplaceAll(there.Error(), "theirs", "nothing") != gone.Error() {
-				t.Errorf("%s tells a topic of others (%v) from one that is not there (%v)", name, there, gone)
+				t.Errorf("%s distinguishes a forbidden topic (%v) from a missing one (%v)", name, there, gone)
 			}
 			// The full name refers to the same topic.
 			if err := ask(t.Context(), with, "default/default/theirs"); status.CodeOf(err) != status.TopicNotFound {
-				t.Errorf("%s by the long name: %v", name, err)
+				t.Errorf("%s by full name = %v, want topic_not_found", name, err)
 			}
 		}
 	}
@@ -160,10 +160,10 @@ func TestEveryRequestRequiresPermission(t *testing.T) {
 		}
 	}
 	if _, err := c.Admin().CreateTopic(t.Context(), "theirs", client.TopicConfig{}); status.CodeOf(err) != status.NotPermitted {
-		t.Errorf("creating a topic of others: %v", err)
+		t.Errorf("CreateTopic without permission = %v, want not_permitted", err)
 	}
 	if _, err := c.Admin().ClusterStatus(t.Context()); status.CodeOf(err) != status.NotPermitted {
-		t.Errorf("the state of the cluster: %v", err)
+		t.Errorf("ClusterStatus = %v, want not_permitted", err)
 	}
 	if err := c.Admin().RemoveNode(t.Context(), "n"); status.CodeOf(err) != status.NotPermitted {
 		t.Errorf("removing a node: %v", err)
@@ -197,7 +197,7 @@ func TestRevokedClientIsDisconnectedPromptly(t *testing.T) {
 	}
 	// The limit allows for a loaded machine. An idle one takes milliseconds.
 	if took := time.Since(revoked); took > testTimeout {
-		t.Errorf("it took %v", took)
+		t.Errorf("revocation took %v", took)
 	}
 }
 
@@ -305,7 +305,7 @@ func TestClusterNodesShareAccessConfiguration(t *testing.T) {
 		nodes[i] = run(t, cfg)
 	}
 	if len(firsts) != 1 {
-		t.Fatalf("%d nodes have made an administrator", len(firsts))
+		t.Fatalf("%d nodes created an administrator, want 1", len(firsts))
 	}
 	admin := dial(t, <-firsts)
 	create(t, admin, "orders", "log")
@@ -352,7 +352,7 @@ func eventually(t *testing.T, f func() bool) {
 		select {
 		case <-tick.C:
 		case <-late:
-			t.Fatal("it does not happen")
+			t.Fatal("timed out waiting for the condition")
 		}
 	}
 }
@@ -400,7 +400,7 @@ func TestClientLogsInWithCertificate(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := c.Produce(t.Context(), "orders", record.Record{Value: []byte("x")}); status.CodeOf(err) != status.NotPermitted {
-		t.Errorf("a certificate gives another one's rights: %v", err)
+		t.Errorf("Produce with another identity's certificate = %v, want not_permitted", err)
 	}
 }
 

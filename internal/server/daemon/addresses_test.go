@@ -38,14 +38,14 @@ func TestAddressesAreCheckedBeforeAnythingIsOpened(t *testing.T) {
 			t.Errorf("%+v: %q", tt, got)
 		}
 		if got, _ := requiresAuth(&cfg); got != tt.asks {
-			t.Errorf("%+v: clients are asked who they are: %v", tt, got)
+			t.Errorf("%+v: requiresAuth = %v", tt, got)
 		}
 	}
 	if err := checkAddresses(Config{Listen: "127.0.0.1:0", Cluster: &ClusterConfig{Peer: ""}}); err == nil {
-		t.Error("no address is taken for other nodes")
+		t.Error("empty peer address was accepted")
 	}
 	if asked, err := requiresAuth(&Config{Listen: "127.0.0.1:0", Redis: ":6379"}); !asked || err != nil {
-		t.Errorf("Redis clients of other hosts are asked who they are: %v, %v", asked, err)
+		t.Errorf("requiresAuth with a public Redis address = %v, %v, want true", asked, err)
 	}
 }
 
@@ -80,11 +80,11 @@ func TestAdvertisedAddressIsReachable(t *testing.T) {
 			t.Errorf("listening on %s, advertised %q: %s, want %s", tt.addr, tt.advertise, got, tt.want)
 		}
 		if got := d.advertisedAddr(one, "127.0.0.1:0"); tt.l == all && !strings.HasSuffix(got, ":"+portOf(one)) {
-			t.Errorf("another port is told as %s", got)
+			t.Errorf("second listener is advertised as %s, want its own port", got)
 		}
 	}
 	told := (&daemon{}).advertisedAddr(all, "0.0.0.0:0")
 	if host, _, err := net.SplitHostPort(told); err != nil || net.ParseIP(host) != nil && net.ParseIP(host).IsUnspecified() {
-		t.Errorf("all interfaces are told as %s", told)
+		t.Errorf("wildcard listener is advertised as %s, want a specific host", told)
 	}
 }

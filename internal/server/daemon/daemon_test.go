@@ -70,7 +70,7 @@ func (r *running) end(t *testing.T) error {
 	case err := <-r.ended:
 		return err
 	case <-time.After(testTimeout):
-		t.Fatal("the daemon does not end")
+		t.Fatal("daemon did not stop")
 		return nil
 	}
 }
@@ -159,7 +159,7 @@ func TestDaemonExitsWithErrorOnDiskFailure(t *testing.T) {
 		return f
 	})
 	if _, err := c.Produce(t.Context(), "t", record.Record{Value: []byte("lost")}); err == nil {
-		t.Error("a record was acknowledged that no sync covers")
+		t.Error("record was acknowledged without a successful sync")
 	}
 	if err := d.end(t); status.CodeOf(err) != status.StoreFailed {
 		t.Errorf("the daemon ended with %v, want %s", err, status.StoreFailed)
@@ -189,7 +189,7 @@ func TestAddressInUseFailsWithoutLockingDirectory(t *testing.T) {
 func TestConnectionLimitReservesFilesForStore(t *testing.T) {
 	for files, want := range map[int]int{64: 16, 256: 64, 1024: 448, 20_000: 9936, 1 << 20: 10_000} {
 		if got := maxClients(files); got != want {
-			t.Errorf("of %d files clients may have %d, want %d", files, got, want)
+			t.Errorf("maxClients(%d) = %d, want %d", files, got, want)
 		}
 	}
 }

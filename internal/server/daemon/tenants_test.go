@@ -135,7 +135,7 @@ func TestTenantsAreIsolated(t *testing.T) {
 			for _, scope := range []string{"", "default/default/", "other/default/"} {
 				there, gone := ask(t.Context(), acme.Client, scope+"secret"), ask(t.Context(), acme.Client, scope+"nothing")
 				if status.CodeOf(there) != status.TopicNotFound || strings.ReplaceAll(there.Error(), "secret", "nothing") != gone.Error() {
-					t.Fatalf("%s tells %ssecret (%v) from what is not there (%v)", name, scope, there, gone)
+					t.Fatalf("%s distinguishes %ssecret (%v) from a missing topic (%v)", name, scope, there, gone)
 				}
 			}
 		}
@@ -273,7 +273,7 @@ func TestProducerWaitsForQuotaAndResumes(t *testing.T) {
 	must(t, p.Send(t.Context(), record.Record{Value: []byte("x")}, nil))
 	must(t, p.Close(t.Context()))
 	if took := time.Since(began); took < 1400*time.Millisecond {
-		t.Errorf("it took %v", took)
+		t.Errorf("took %v, want at least 1.4s", took)
 	}
 }
 
@@ -293,7 +293,7 @@ func TestSubscriptionIsThrottled(t *testing.T) {
 		must(t, acme.produce("orders", 1))
 	}
 	if took := time.Since(began); took < 1400*time.Millisecond {
-		t.Errorf("it took %v", took)
+		t.Errorf("took %v, want at least 1.4s", took)
 	}
 }
 
@@ -302,7 +302,7 @@ func TestOnlyAdministratorsReadAuditTopic(t *testing.T) {
 	shop := newUser(t, admin.at, grant(t, admin.Client, "shop", "read:*", "read:_quire.audit"))
 	shop.http(400, "GET", "/v1/topics/_quire.audit/records", "")
 	if err := admin.produce("_quire.audit", 1); err == nil || admin.Admin().DeleteTopic(t.Context(), "_quire.audit") == nil {
-		t.Error("an administrator changes the audit topic")
+		t.Error("administrator was able to modify the audit topic")
 	}
 	// Passing the token instead of its ID revokes it without leaking it.
 	_, token, _ := strings.Cut(shop.login, ".")

@@ -39,7 +39,7 @@ func TestCrossOriginRequestIsRejected(t *testing.T) {
 		}
 		own := len(tt.headers) > 0 && tt.headers[1] == "https://console.example.com"
 		if got := r.Header.Get("Access-Control-Allow-Origin"); (got != "") != own || own && got != tt.headers[1] {
-			t.Errorf("%s: the page %q may read the answer", tt.what, got)
+			t.Errorf("%s: unexpected Access-Control-Allow-Origin %q", tt.what, got)
 		}
 	}
 	// Operator routes accept any host name.

@@ -118,7 +118,7 @@ func (s *site) expectProblem(status int, code, method, path, body string, header
 	r := s.do(method, path, body, headers...)
 	var p map[string]any
 	if err := json.Unmarshal([]byte(r.text), &p); err != nil || r.Header.Get("Content-Type") != "application/problem+json" {
-		s.t.Fatalf("%s %s: %d %s is no problem: %v", method, path, r.StatusCode, r.text, err)
+		s.t.Fatalf("%s %s: %d %s is not a problem document: %v", method, path, r.StatusCode, r.text, err)
 	}
 	if r.StatusCode != status || p["code"] != code || p["status"] != float64(status) || p["hint"] == "" || p["detail"] == "" {
 		s.t.Errorf("%s %s: %d %s, want %d %s", method, path, r.StatusCode, r.text, status, code)

@@ -68,11 +68,11 @@ func TestDocumentedCommandsWork(t *testing.T) {
 	out, err := cmd.CombinedOutput()
 	got := strings.Split(string(out), end)
 	if err != nil || len(got) != len(lines) {
-		t.Fatalf("%s\nends the page: %v\n%s", lines[len(got)-1], err, got[len(got)-1])
+		t.Fatalf("%s\nstopped the page's script: %v\n%s", lines[len(got)-1], err, got[len(got)-1])
 	}
 	for i := range lines {
 		if !strings.Contains(got[i], prints[i]) {
-			t.Errorf("%s\nprints %s, and the page says %s", lines[i], got[i], prints[i])
+			t.Errorf("%s\nprinted %s, but the page shows %s", lines[i], got[i], prints[i])
 		}
 	}
 }

@@ -178,7 +178,7 @@ func TestSSEReportsTopicDeletion(t *testing.T) {
 		t.Errorf("the last event is %+v", e)
 	}
 	if e, ok := l.next(); ok {
-		t.Errorf("%+v comes behind it", e)
+		t.Errorf("unexpected event %+v after the error", e)
 	}
 	// A browser that reconnects gets an error status, which stops it from retrying.
 	s.expectProblem(410, "cursor_topic_gone", "GET", "/v1/topics/log/records?from="+s.deletedTopicCursor(), "", "Accept", "text/event-stream")
@@ -201,7 +201,7 @@ func TestDrainEndsSSEAndLongPolls(t *testing.T) {
 	go func() { polled <- s.do("GET", "/v1/topics/log/records?wait=1m", "") }()
 	s.server.Drain()
 	if e, ok := l.next(); ok {
-		t.Errorf("the stream goes on with %+v", e)
+		t.Errorf("got event %+v, want the stream to end", e)
 	}
 	if r := <-polled; r.StatusCode != http.StatusOK || r.Header.Get("Quire-Cursor") == "" {
 		t.Errorf("the poll got %d %s", r.StatusCode, r.text)

@@ -43,7 +43,7 @@ func FuzzStranger(f *testing.F) {
 		w := httptest.NewRecorder()
 		s.http.Handler.ServeHTTP(w, r)
 		if w.Code < 400 && r.Method != http.MethodOptions && r.URL.Path != "/healthz" && r.URL.Path != "/readyz" {
-			t.Errorf("%q is answered with %d", text, w.Code)
+			t.Errorf("%q got status %d, want an error", text, w.Code)
 		}
 	})
 }

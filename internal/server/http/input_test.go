@@ -54,7 +54,7 @@ func TestInvalidRequestReturnsProblem(t *testing.T) {
 		s.expectProblem(tt.status, tt.code, tt.method, tt.path, "")
 	}
 	if r := s.do("PUT", records, ""); r.Header.Get("Allow") != "POST, GET" {
-		t.Errorf("allowed are %q", r.Header.Get("Allow"))
+		t.Errorf("Allow = %q, want POST, GET", r.Header.Get("Allow"))
 	}
 	s.expectProblem(413, "record_too_large", "POST", records, strings.Repeat("v", 1<<20+1))
 	for _, contentType := range []string{"text/plain", linesType} {
@@ -64,7 +64,7 @@ func TestInvalidRequestReturnsProblem(t *testing.T) {
 		t.Errorf("a header that is too long: %d %s", r.StatusCode, r.text)
 	}
 	if values, _ := s.must("GET", records, "").values(t); len(values) > 0 {
-		t.Errorf("what was refused is there: %q", values)
+		t.Errorf("rejected records were stored: %q", values)
 	}
 }
 
@@ -112,7 +112,7 @@ func TestTruncatedBodyIsRejected(t *testing.T) {
 			t.Errorf("%s: %d %s", what, r.StatusCode, r.text)
 		}
 		if values, _ := s.must("GET", "/v1/topics/log/records?from="+from, "").values(t); len(values) != 2 {
-			t.Errorf("%s: %q are there", what, values)
+			t.Errorf("%s: stored values = %q, want 2", what, values)
 		}
 	}
 }

@@ -90,7 +90,7 @@ func TestCounterAddRetryIsDeduplicated(t *testing.T) {
 	for i, want := range []string{"2\n", "2\n", "1\n"} {
 		delta := []string{"2", "2", "-1"}[i]
 		if got := s.must("POST", home+"/add?delta="+delta, "", "Idempotency-Key", `"request-`+delta+`"`).text; got != want {
-			t.Errorf("add %d gives %q, want %q", i, got, want)
+			t.Errorf("add %d = %q, want %q", i, got, want)
 		}
 	}
 	for _, seq := range []string{"0", "1", "0", "1"} {
@@ -129,7 +129,7 @@ func TestProducerRetryIsDeduplicated(t *testing.T) {
 		s.must("POST", log, "{\"key\":\"a\",\"value\":\"1\"}\n{\"value\":\"2\"}\n", "Content-Type", linesType, "Idempotency-Key", "upload-1")
 	}
 	if values, _ := s.must("GET", log, "").values(t); len(values) != 5 {
-		t.Errorf("%q are there", values)
+		t.Errorf("stored values = %q, want 5", values)
 	}
 	s.expectProblem(400, "invalid_argument", "POST", log, "x", "Producer-Id", "shop")
 	s.expectProblem(400, "invalid_argument", "POST", log, "x", "Producer-Id", "shop", "Producer-Seq", "-1")
@@ -145,7 +145,7 @@ func TestIndexedLogSupportsConditionalAppend(t *testing.T) {
 	second := s.must("POST", ada, "paid", "If-Match", first).Header.Get("ETag")
 	s.expectProblem(412, "condition_failed", "POST", ada, "paid", "If-Match", first)
 	if last := s.must("GET", ada, "").objects(t)[1]; `"`+last["version"].(string)+`"` != second {
-		t.Errorf("the last record is %v, and was answered with %s", last, second)
+		t.Errorf("last record = %v, want version %s", last, second)
 	}
 	s.expectProblem(409, "no_key_index", "POST", "/v1/topics/log/records?key=a", "x", "If-None-Match", "*")
 }

@@ -26,7 +26,7 @@ func (s *site) dial(request string) (net.Conn, *bufio.Reader) {
 	}
 	in := bufio.NewReaderSize(c, 16)
 	if line, err := in.ReadString('\n'); err != nil || !strings.Contains(line, "200") {
-		s.t.Fatalf("answered %q, %v", line, err)
+		s.t.Fatalf("response = %q, %v, want 200", line, err)
 	}
 	return c, in
 }
@@ -55,7 +55,7 @@ func TestSSEMemoryIsBoundedAndReleased(t *testing.T) {
 		if i == 0 {
 			defer func() {
 				if _, err := io.ReadAll(in); err == nil {
-					t.Error("the stream goes on after its client has left")
+					t.Error("stream is still open after the client disconnected")
 				}
 			}()
 		}
@@ -64,7 +64,7 @@ func TestSSEMemoryIsBoundedAndReleased(t *testing.T) {
 		s.must("POST", "/v1/topics/log/records", strings.Repeat("x", 256))
 	}
 	if each := (memory() - before) / streams; each > most {
-		t.Errorf("a stream takes %d bytes, and may take %d", each, most)
+		t.Errorf("each stream uses %d bytes, want at most %d", each, most)
 	} else {
 		t.Logf("a stream takes %d bytes", each)
 	}
@@ -74,7 +74,7 @@ func TestSSEMemoryIsBoundedAndReleased(t *testing.T) {
 	http.DefaultClient.CloseIdleConnections()
 	for deadline := time.Now().Add(20 * time.Second); runtime.NumGoroutine() > goroutines+5; runtime.Gosched() {
 		if time.Now().After(deadline) {
-			t.Fatalf("%d goroutines are left, and %d were there before", runtime.NumGoroutine(), goroutines)
+			t.Fatalf("%d goroutines remain, want %d", runtime.NumGoroutine(), goroutines)
 		}
 	}
 }
@@ -99,12 +99,12 @@ func TestStalledClientIsDisconnected(t *testing.T) {
 		c, in := s.dial(request)
 		for deadline := time.Now().Add(20 * time.Second); cutOff() == before; {
 			if time.Now().After(deadline) {
-				t.Fatalf("%s goes on", what)
+				t.Fatalf("%s did not stop", what)
 			}
 		}
 		_ = c.SetReadDeadline(time.Now().Add(20 * time.Second))
 		if n, err := io.Copy(io.Discard, in); n > 25<<20 || errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("%s went on to %d bytes: %v", what, n, err)
+			t.Errorf("%s was not disconnected, read %d bytes: %v", what, n, err)
 		}
 	}
 }

@@ -37,7 +37,7 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 				t.Errorf("%s %s has the parameters %v", method, path, op.Parameters)
 			}
 			if len(op.Responses) != 2 {
-				t.Errorf("%s %s has the answers %v", method, path, op.Responses)
+				t.Errorf("%s %s has responses %v, want 2", method, path, op.Responses)
 			}
 		}
 	}

@@ -24,7 +24,7 @@ func TestQueueClaimAndMixedSettle(t *testing.T) {
 	}
 	member := s.must("POST", "/v1/topics/log/groups/audit/next", "").objects(t)
 	if member[0]["record_id"] != first[0]["id"] {
-		t.Errorf("a queue names the record %v, and a group %v", first[0]["id"], member[0]["record_id"])
+		t.Errorf("record ID is %v in the queue but %v in the group", first[0]["id"], member[0]["record_id"])
 	}
 	var jobs []map[string]any
 	for len(jobs) < 4 {
@@ -45,15 +45,15 @@ func TestQueueClaimAndMixedSettle(t *testing.T) {
 		t.Errorf("settled %s", r.text)
 	}
 	if r := s.must("POST", mail+"/settle", string(body)); r.text != "{\"settled\":5}\n" {
-		t.Errorf("settled once more %s", r.text)
+		t.Errorf("retried settle = %s, want 5 settled", r.text)
 	}
 	again := s.must("POST", mail+"/claim?max=10", "").objects(t)
 	if len(again) != 1 || again[0]["value"] != jobs[1]["value"] || again[0]["attempt"] != 2.0 {
-		t.Errorf("handed out again: %v", again)
+		t.Errorf("redelivered = %v, want the second job with attempt 2", again)
 	}
 	both := fmt.Sprintf(`{"ack":[%q,%q]}`, receipt(1), again[0]["receipt"])
 	if p := s.expectProblem(409, "stale_receipt", "POST", mail+"/settle", both); p["settled"] != 1.0 || fmt.Sprint(p["refused"]) != "["+receipt(1)+"]" {
-		t.Errorf("a lease that has ended: %v", p)
+		t.Errorf("settle of an expired lease: %v", p)
 	}
 	var letters []map[string]any
 	for len(letters) == 0 { // dead letters are written asynchronously
@@ -65,7 +65,7 @@ func TestQueueClaimAndMixedSettle(t *testing.T) {
 	ids := fmt.Sprintf(`{"ids":[%q]}`, letters[0]["id"])
 	s.must("POST", mail+"/dead/redrive", ids)
 	if p := s.expectProblem(404, "dead_letter_not_found", "POST", mail+"/dead/discard", ids); len(p["refused"].([]any)) != 1 {
-		t.Errorf("a letter that is gone: %v", p)
+		t.Errorf("discard of a missing dead letter: %v", p)
 	}
 	var info queueInfo
 	if err := json.Unmarshal([]byte(s.must("GET", mail, "").text), &info); err != nil || info.Depth != 2 || info.Dead != 0 {
@@ -124,7 +124,7 @@ func TestGroupMembersShareTopicAndCommit(t *testing.T) {
 	}
 	a.done = lost // pretend that the response was lost
 	if got := a.next(`,"max":2`); !slices.Equal(got, []string{"2", "3"}) {
-		t.Fatalf("once more they are %q", got)
+		t.Fatalf("retry returned %q, want [2 3]", got)
 	}
 	var info groupInfo
 	if err := json.Unmarshal([]byte(s.must("GET", group, "").text), &info); err != nil || info.Records != 4 || info.Members[0].Member != "a" {
@@ -137,10 +137,10 @@ func TestGroupMembersShareTopicAndCommit(t *testing.T) {
 	}
 	b := &testMember{s: s}
 	if got := b.next(""); !slices.Equal(got, []string{"4", "5"}) {
-		t.Errorf("the other one gets %q", got)
+		t.Errorf("other member got %q, want [4 5]", got)
 	}
 	if got := b.next(`,"wait":"10ms"`); len(got) > 0 {
-		t.Errorf("at the end there is %q", got)
+		t.Errorf("poll at the end returned %q, want nothing", got)
 	}
 	polled := make(chan []string)
 	go func() { polled <- b.next(`,"wait":"50s"`) }()
@@ -191,7 +191,7 @@ func TestTopicsAreCreatedChangedAndDeleted(t *testing.T) {
 	s.expectProblem(409, "topic_exists", "PUT", orders, "")
 	s.expectProblem(409, "topic_exists", "PUT", orders, `{"type":"cache","settings":{"max-value-bytes":"2KiB"}}`)
 	if r := s.must("PUT", orders, `{"type":"cache","settings":{"max-value-bytes":"1KiB"}}`); r.StatusCode != http.StatusOK {
-		t.Errorf("created once more: %d", r.StatusCode)
+		t.Errorf("second PUT: status %d, want 200", r.StatusCode)
 	}
 	s.must("PUT", orders+"/keys/a", "1")
 	if r := s.must("PATCH", orders, `{"settings":{"max_value_bytes":"10"}}`); !strings.Contains(r.text, `"max_value_bytes":"10"`) {
@@ -204,7 +204,7 @@ func TestTopicsAreCreatedChangedAndDeleted(t *testing.T) {
 		t.Errorf("the topics are %v", list)
 	}
 	if list := s.must("GET", "/v1/tenants/shop/namespaces/eu/topics", "").objects(t); len(list) != 0 {
-		t.Errorf("those of another tenant are %v", list)
+		t.Errorf("other tenant's topics = %v, want none", list)
 	}
 	if d := s.must("GET", "/v1/topics/log", "").objects(t)[0]; len(d["ranges"].([]any)) != 1 {
 		t.Errorf("the topic is %v", d)

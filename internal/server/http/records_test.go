@@ -40,7 +40,7 @@ func TestReadOutputIsValidUpload(t *testing.T) {
 	lines := `{"key":"a","value":"1","headers":{"h":["x","y"]},"time":"2026-12-24T07:00:00Z"}` + "\n\r\n" +
 		`{"key":{"base64":"/w=="},"value":{"base64":"gIE="}}` + "\n" + `{"value":"last"}`
 	if r := s.must("POST", "/v1/topics/log/records", lines, "Content-Type", linesType+"; charset=utf-8"); r.text != "{\"records\":3}\n" {
-		t.Errorf("answered %s", r.text)
+		t.Errorf("response = %s, want 3 records", r.text)
 	}
 	read := s.must("GET", "/v1/topics/log/records", "").text
 	s.create("copy", catalog.Log, nil)
@@ -66,7 +66,7 @@ func TestCursorResumesAndLongPollWaits(t *testing.T) {
 		r := s.must("GET", "/v1/topics/log/records?max=2&from="+cursor, "")
 		values, next := r.values(t)
 		if next != r.Header.Get("Quire-Cursor") {
-			t.Errorf("the cursor is %s, and in the header %s", next, r.Header.Get("Quire-Cursor"))
+			t.Errorf("cursor is %s in the body but %s in the header", next, r.Header.Get("Quire-Cursor"))
 		}
 		all, cursor = append(all, values...), next
 	}
@@ -93,19 +93,19 @@ func TestLargeUploadKeepsOrder(t *testing.T) {
 		fmt.Fprintf(&b, "{\"key\":\"k\",\"value\":\"%d %s\"}\n", i, strings.Repeat("x", 100))
 	}
 	if r := s.must("POST", "/v1/topics/log/records", b.String(), "Content-Type", linesType); r.text != fmt.Sprintf("{\"records\":%d}\n", n) {
-		t.Errorf("answered %s", r.text)
+		t.Errorf("unexpected response %s", r.text)
 	}
 	next, cursor := 0, "start"
 	for next < n {
 		values, c := s.must("GET", "/v1/topics/log/records?from="+cursor, "").values(t)
 		for _, v := range values {
 			if !strings.HasPrefix(v, fmt.Sprint(next, " ")) {
-				t.Fatalf("%.20q stands where %d is to be", v, next)
+				t.Fatalf("got record %.20q, want %d", v, next)
 			}
 			next++
 		}
 		if len(values) == 0 {
-			t.Fatalf("only %d of %d records are there", next, n)
+			t.Fatalf("read %d records, want %d", next, n)
 		}
 		cursor = c
 	}
@@ -130,7 +130,7 @@ func TestUploadReportsBadLineAndKeepsEarlierLines(t *testing.T) {
 			t.Errorf("%.80q: %v", body, p)
 		}
 		if values, _ := s.must("GET", "/v1/topics/log/records?from="+from, "").values(t); !slices.Equal(values, []string{"a", "b"}) {
-			t.Errorf("%.80q: %q are there", body, values)
+			t.Errorf("%.80q: stored values = %q, want [a b]", body, values)
 		}
 	}
 }

@@ -81,12 +81,12 @@ func TestReadyzReflectsBrokerAndDrain(t *testing.T) {
 	b := &broker{}
 	s, url := start(t, b, prometheus.NewRegistry())
 	if code, _ := get(t, url+"/readyz"); code != http.StatusOK {
-		t.Errorf("readyz of a broker that serves: %d", code)
+		t.Errorf("readyz of a healthy broker = %d, want 200", code)
 	}
 	b.err = status.New(status.StoreFailed, "sync failed")
 	code, body := get(t, url+"/readyz")
 	if code != http.StatusServiceUnavailable || !strings.Contains(body, "sync failed (store_failed)") {
-		t.Errorf("readyz of a broker that does not: %d %q", code, body)
+		t.Errorf("readyz of a failed broker = %d %q, want 503", code, body)
 	}
 	b.err = nil
 	s.Drain()
@@ -196,7 +196,7 @@ func TestListenerCloseUnblocksAccept(t *testing.T) {
 	}()
 	l.Close()
 	if err := <-ended; err == nil {
-		t.Error("Accept gave a connection of a closed listener")
+		t.Error("Accept succeeded on a closed listener")
 	}
 }
 

@@ -27,7 +27,7 @@ func TestStreamResumesFromEveryOffset(t *testing.T) {
 		want := strings.Join(strings.SplitAfter(all, ";")[i:], "")
 		got := s.must("GET", "/v1/stream/chat?offset="+offset, "")
 		if got.text != want || got.Header.Get("Stream-Next-Offset") != offsets[len(offsets)-1] || got.Header.Get("Stream-Up-To-Date") != "true" {
-			t.Errorf("behind %s: %q, want %q", offset, got.text, want)
+			t.Errorf("read after %s = %q, want %q", offset, got.text, want)
 		}
 		if i > 1 && offset <= offsets[i-1] {
 			t.Errorf("offset %s comes after %s", offset, offsets[i-1])
@@ -37,7 +37,7 @@ func TestStreamResumesFromEveryOffset(t *testing.T) {
 	s.expectProblem(404, "key_not_found", "GET", "/v1/stream/chat", "")
 	s.must("PUT", "/v1/stream/chat", "anew", text...)
 	if got := s.must("GET", "/v1/stream/chat?offset=-1", ""); got.text != "anew" {
-		t.Errorf("the next stream of that name has %q", got.text)
+		t.Errorf("recreated stream has %q, want anew", got.text)
 	}
 }
 
@@ -59,11 +59,11 @@ func TestConcurrentStreamAppendsAreNotLost(t *testing.T) {
 	got := s.must("GET", "/v1/stream/log", "")
 	for i := range 80 {
 		if n := strings.Count(strings.Trim(got.text, "[]")+",", fmt.Sprintf(`%d,"x",`, i)); n < 1 {
-			t.Errorf("%d is there %d times", i, n)
+			t.Errorf("message %d appears %d times", i, n)
 		}
 	}
 	if n := strings.Count(got.text, `"x"`); n != 80 {
-		t.Errorf("%d messages are there, and 80 were written", n)
+		t.Errorf("got %d messages, want 80", n)
 	}
 }
 
@@ -101,7 +101,7 @@ func TestKeyReadResumesAfterVersion(t *testing.T) {
 			values, from = append(values, more...), cursor
 		}
 		if len(values) != 3-i || i < 3 && values[0] != fmt.Sprint(i+1) {
-			t.Errorf("behind record %d there are %q", i, values)
+			t.Errorf("values after record %d = %q", i, values)
 		}
 	}
 	s.expectProblem(400, "invalid_argument", "GET", "/v1/topics/accounts/records?key=ada&from=vNone", "")

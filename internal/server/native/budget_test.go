@@ -22,7 +22,7 @@ func TestBudgetIsFIFO(t *testing.T) {
 		}
 		b.release(6)
 		if n := <-served + <-served; n != 9 || b.reserved != 9 {
-			t.Errorf("served %d, lent %d", n, b.reserved)
+			t.Errorf("served %d, reserved %d, want 9 of each", n, b.reserved)
 		}
 	})
 }
@@ -30,7 +30,7 @@ func TestBudgetIsFIFO(t *testing.T) {
 func TestBudgetCapsOversizedRequest(t *testing.T) {
 	b := newBudget(10)
 	if n := mustAcquire(t, b, 1000); n != 10 {
-		t.Errorf("lent %d, want 10", n)
+		t.Errorf("acquired %d, want 10", n)
 	}
 }
 
@@ -61,7 +61,7 @@ func TestBudgetRemovesCanceledWaiter(t *testing.T) {
 		b.release(6)
 		b.release(1)
 		if b.reserved != 0 || b.hasWaiters() {
-			t.Errorf("lent %d", b.reserved)
+			t.Errorf("reserved = %d, want 0 and no waiters", b.reserved)
 		}
 	})
 }
@@ -88,7 +88,7 @@ func TestAllowanceAcquiresOwnBudgetFirst(t *testing.T) {
 		a.release(10)
 		other.release(10)
 		if shared.reserved != 0 || a.own.reserved != 0 {
-			t.Errorf("lent %d and %d", shared.reserved, a.own.reserved)
+			t.Errorf("reserved = %d and %d, want 0", shared.reserved, a.own.reserved)
 		}
 	})
 }

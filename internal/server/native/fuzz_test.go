@@ -51,7 +51,7 @@ func FuzzConnection(f *testing.F) {
 		srv.tasks.Wait()
 		<-read
 		if srv.produces.reserved != 0 || srv.responses.reserved != 0 {
-			t.Errorf("%d and %d bytes are still lent", srv.produces.reserved, srv.responses.reserved)
+			t.Errorf("%d and %d bytes are still reserved", srv.produces.reserved, srv.responses.reserved)
 		}
 	})
 }

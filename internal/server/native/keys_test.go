@@ -27,7 +27,7 @@ func TestWriteKeyDecoderResetsBetweenRequests(t *testing.T) {
 	}
 	for i, key := range keys {
 		if string(kept[i]) != key {
-			t.Errorf("the key %s has become %s", key, kept[i])
+			t.Errorf("retained key changed from %s to %s", key, kept[i])
 		}
 	}
 }

@@ -47,7 +47,7 @@ func TestSlowHandshakeTimesOut(t *testing.T) {
 				close(sent)
 			}()
 			if got := p.closedAfter(); got != 10*time.Second {
-				t.Errorf("%s: cut after %v, want 10s", name, got)
+				t.Errorf("%s: disconnected after %v, want 10s", name, got)
 			}
 			<-sent
 		}
@@ -129,13 +129,13 @@ func TestStalledClientIsBoundedAndDisconnected(t *testing.T) {
 				<-time.After(3 * time.Second)
 				synctest.Wait()
 				if reads.Load() != before {
-					t.Errorf("%d more reads for a client that is cut", reads.Load()-before)
+					t.Errorf("%d more reads after the client was disconnected", reads.Load()-before)
 				}
 				if s.srv.responses.reserved != 0 {
-					t.Errorf("%d bytes are still held for it", s.srv.responses.reserved)
+					t.Errorf("%d bytes are still reserved for the client", s.srv.responses.reserved)
 				}
 				if p.closedAfter() != 0 {
-					t.Error("the client was not cut")
+					t.Error("client was not disconnected")
 				}
 			})
 		})
@@ -177,10 +177,10 @@ func TestUnreadResponsesPauseReading(t *testing.T) {
 			}
 		}
 		if n := produced.Load(); n > 2*wire.MaxInFlight {
-			t.Errorf("%d produces were taken of a client that never reads", n)
+			t.Errorf("accepted %d produce requests from a client that never reads", n)
 		}
 		if took := time.Since(began); took != 30*time.Second {
-			t.Errorf("cut after %v, want 30s", took)
+			t.Errorf("disconnected after %v, want 30s", took)
 		}
 	})
 }
@@ -269,7 +269,7 @@ func TestProduceBytesAreBounded(t *testing.T) {
 		p.expect(wire.TypeProduceResponse, 3, nil)
 		p.expect(wire.TypeProduceResponse, 4, nil)
 		if s.srv.produces.reserved != 0 {
-			t.Errorf("%d bytes are still borrowed", s.srv.produces.reserved)
+			t.Errorf("%d bytes are still reserved", s.srv.produces.reserved)
 		}
 	})
 }
@@ -306,7 +306,7 @@ func TestAdminRequestsOfStalledClientAreBounded(t *testing.T) {
 		}
 		synctest.Wait()
 		if n := asked.Load(); n < 5 || n > 16+topicRequests+1 {
-			t.Errorf("the broker was asked %d times", n)
+			t.Errorf("broker got %d requests", n)
 		}
 	})
 }

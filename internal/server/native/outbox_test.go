@@ -20,25 +20,25 @@ func TestOutboxReleasesDroppedFrames(t *testing.T) {
 	var back int64
 	o := newOutbox(func(n int64) { back += n }, eventloop.TryWriterOf(nil))
 	if err := add(t, o, wire.MaxFrame); err == nil || back != wire.MaxFrame {
-		t.Errorf("a frame over the limit: %v, %d bytes back", err, back)
+		t.Errorf("oversized frame: %v, %d bytes released", err, back)
 	}
 	if err := add(t, o, 5000); err != nil || back != wire.MaxFrame {
-		t.Fatalf("%v, %d bytes back", err, back)
+		t.Fatalf("got %v, %d bytes released", err, back)
 	}
 	// Killing the outbox releases the budget of queued frames and of any added later.
 	back = 0
 	o.kill()
 	if back != 5000 {
-		t.Errorf("%d bytes back after the cut, want 5000", back)
+		t.Errorf("%d bytes released after closing, want 5000", back)
 	}
 	if err := add(t, o, 300); err != nil || back != 5300 {
-		t.Errorf("%v, %d bytes back, want 5300", err, back)
+		t.Errorf("got %v, %d bytes released, want 5300", err, back)
 	}
 	if l, ok := o.dequeue(); ok {
-		t.Errorf("%d frames to write on a connection that was cut", l.frames)
+		t.Errorf("%d frames queued on a closed connection", l.frames)
 	}
 	if o.wait(1) {
-		t.Error("a connection that was cut has room")
+		t.Error("wait reported capacity on a closed connection")
 	}
 }
 
@@ -59,7 +59,7 @@ func TestOutboxDrainsOnClose(t *testing.T) {
 	}
 	o.written(l)
 	if _, ok := o.dequeue(); ok {
-		t.Error("more to write")
+		t.Error("unexpected frames remain in the outbox")
 	}
 }
 
@@ -90,7 +90,7 @@ func TestStagedResponsesAreCoalesced(t *testing.T) {
 		want = 0
 	}
 	if n := o.flush(); n != want || n > 0 && back != 200 {
-		t.Errorf("%d bytes were written and %d given back, want %d and 200", n, back, want)
+		t.Errorf("%d bytes written and %d released, want %d and 200", n, back, want)
 	}
 	if err := add(t, o, 5000); err != nil {
 		t.Fatal(err)
@@ -101,6 +101,6 @@ func TestStagedResponsesAreCoalesced(t *testing.T) {
 	}
 	o.close()
 	if l, ok := o.dequeue(); !ok || l.frames < 2 {
-		t.Errorf("the writer takes %d frames, want both", l.frames)
+		t.Errorf("writer dequeued %d frames, want 2", l.frames)
 	}
 }

@@ -163,7 +163,7 @@ func (p *peer) expectError(id uint64, code status.Code) {
 func (p *peer) expectEnd() {
 	p.t.Helper()
 	if f, err := p.r.Next(); err != io.EOF {
-		p.t.Fatalf("read %v %d and %v, want the end", f.Type, f.ID, err)
+		p.t.Fatalf("read %v %d and %v, want EOF", f.Type, f.ID, err)
 	}
 }
 

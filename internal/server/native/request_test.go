@@ -139,7 +139,7 @@ func TestFetchTranslatesRequestAndResponse(t *testing.T) {
 		}
 		if got.Start != (logreader.Start{Kind: logreader.StartCursor, Cursor: "c1"}) || string(got.Filter.Prefix) != "eu-" ||
 			got.Filter.Key != nil || got.MaxRecords != 10 || got.MaxBytes != 1000 {
-			t.Errorf("the broker was asked %+v", got)
+			t.Errorf("broker got unexpected request %+v", got)
 		}
 	})
 }
@@ -157,7 +157,7 @@ func TestLongPollEndsOnRecordOrTimeout(t *testing.T) {
 				return logreader.Delivery{Cursor: "c0", AtEnd: true}, nil
 			}
 			if req.Start.Cursor != "c0" {
-				t.Errorf("the poll began at %+v, and not at the end that it had found", req.Start)
+				t.Errorf("poll started at %+v, want the previously resolved end", req.Start)
 			}
 			select {
 			case <-arrived:
@@ -173,7 +173,7 @@ func TestLongPollEndsOnRecordOrTimeout(t *testing.T) {
 		p.send(wire.TypeFetchRequest, 2, &quirev1.FetchRequest{Start: end, WaitMs: 5000})
 		p.expect(wire.TypeDelivery, 2, &quirev1.Delivery{Cursor: "c0", AtEnd: true})
 		if took := time.Since(began); took != 5*time.Second {
-			t.Errorf("waited %v for nothing, want 5s", took)
+			t.Errorf("empty poll took %v, want 5s", took)
 		}
 
 		p.send(wire.TypeFetchRequest, 3, &quirev1.FetchRequest{Start: end, WaitMs: 5000})
@@ -205,7 +205,7 @@ func TestLongPollReservesBudgetForLargeRecord(t *testing.T) {
 				t.Errorf("payload of %d bytes", len(f.Payload))
 			}
 			if len(asked) != reads || asked[1].MaxBytes != maxPoll || asked[1].MaxRecords != 7 {
-				t.Errorf("%d bytes: the broker was asked %+v", size, asked)
+				t.Errorf("%d bytes: broker got requests %+v", size, asked)
 			}
 		})
 	}

@@ -16,7 +16,7 @@ func TestRequestsDrainAfterResponsesAreQueued(t *testing.T) {
 	r.end(3)
 	select {
 	case <-settled:
-		t.Fatal("settled before the last answer")
+		t.Fatal("completed before the last response")
 	default:
 	}
 	r.markResponded()

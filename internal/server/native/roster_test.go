@@ -45,7 +45,7 @@ func TestBrokerListIsAdvertisedOnChange(t *testing.T) {
 		old, p := s.dial(), s.dial()
 		for _, peer := range []*peer{old, p} {
 			if got := peer.greet(peer == p); got.Cluster != "c" || got.Self != "a:1" || len(got.Others) != 1 {
-				t.Errorf("told %v", got)
+				t.Errorf("unexpected broker list %v", got)
 			}
 		}
 		for _, addr := range []string{"b:3", "b:4"} {
@@ -54,7 +54,7 @@ func TestBrokerListIsAdvertisedOnChange(t *testing.T) {
 		}
 		c.change("b:4") // an unchanged list is not sent again
 		if got := s.dial().greet(true); got.Others[0] != "b:4" {
-			t.Errorf("told %v", got)
+			t.Errorf("unexpected broker list %v", got)
 		}
 		for _, peer := range []*peer{old, p} {
 			peer.produce(2, "batch")
@@ -71,7 +71,7 @@ func TestBrokerListIsBounded(t *testing.T) {
 	}
 	m := brokersMessage(b)
 	if m.Self != "" || len(m.Others) != wire.MaxBrokers || m.Others[0] != long {
-		t.Errorf("told of %q and %d others", m.Self, len(m.Others))
+		t.Errorf("broker list has self %q and %d others", m.Self, len(m.Others))
 	}
 	if n := m.SizeVT(); n > wire.MaxHandshakeFrame/2 {
 		t.Errorf("%d bytes in a handshake", n)
@@ -102,7 +102,7 @@ func TestPingsSucceedWhileDiskHangs(t *testing.T) {
 			began := time.Now()
 			p.expect(wire.TypePingResponse, 0, nil)
 			if took := time.Since(began); took != keepaliveInterval {
-				t.Errorf("a sign of life after %v", took)
+				t.Errorf("keepalive after %v, want keepaliveInterval", took)
 			}
 		}
 		for _, done := range late {

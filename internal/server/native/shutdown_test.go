@@ -85,7 +85,7 @@ func TestShutdownAbortsAfterDeadline(t *testing.T) {
 		// A late completion from the broker is dropped.
 		late(leader.Result{}, nil)
 		if s.srv.produces.reserved != 0 {
-			t.Errorf("%d bytes are still borrowed", s.srv.produces.reserved)
+			t.Errorf("%d bytes are still reserved", s.srv.produces.reserved)
 		}
 	})
 }

@@ -40,7 +40,7 @@ func TestSubscriptionDeliversWhileThereIsCredit(t *testing.T) {
 		synctest.Wait()
 		select {
 		case sub.deliveries <- deliveryOf(10, "c2"):
-			t.Fatal("a delivery was taken without credit")
+			t.Fatal("delivery was accepted without credit")
 		default:
 		}
 		p.send(wire.TypeCredit, 2, &quirev1.Credit{Records: 1, Bytes: 50})
@@ -74,7 +74,7 @@ func TestEarlyCreditIsKept(t *testing.T) {
 		}
 		want := logreader.SubscribeRequest{Topic: "orders", Overflow: logreader.OverflowDropOldest, QueueRecords: 50}
 		if asked.Topic != want.Topic || asked.Overflow != want.Overflow || asked.QueueRecords != want.QueueRecords {
-			t.Errorf("the broker was asked %+v", asked)
+			t.Errorf("broker got unexpected request %+v", asked)
 		}
 	})
 }

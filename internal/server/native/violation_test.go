@@ -26,7 +26,7 @@ func TestHTTPClientGetsHTTPError(t *testing.T) {
 		}
 		text, err := io.ReadAll(res.Body)
 		if err != nil || res.StatusCode != http.StatusBadRequest || !strings.Contains(string(text), "native port") {
-			t.Errorf("answered %s, %q, %v", res.Status, text, err)
+			t.Errorf("response = %s, %q, %v, want 400 naming the native port", res.Status, text, err)
 		}
 	})
 }
