@@ -66,14 +66,14 @@ func TestClosedStreamRejectsAppend(t *testing.T) {
 	}
 	s = written(s, next, 7, 102)
 	if !s.Closed || s.End() != end {
-		t.Errorf("closed %v at %v, and the data end at %v", s.Closed, s.End(), end)
+		t.Errorf("Closed = %v at %v, want true at %v", s.Closed, s.End(), end)
 	}
 	if _, repeated, err := s.Append(&Append{Close: true}, noon); !repeated || err != nil {
-		t.Errorf("to close it again: %v %v", repeated, err)
+		t.Errorf("second close = %v, %v, want a duplicate", repeated, err)
 	}
 	var refused *Rejection
 	if _, _, err := s.Append(&Append{Data: 1, ContentType: "text/plain"}, noon); !errors.As(err, &refused) || refused.Reason != Closed {
-		t.Errorf("an append: %v", err)
+		t.Errorf("append to a closed stream = %v, want Closed", err)
 	}
 }
 
@@ -90,10 +90,10 @@ func TestReadRenewsTTL(t *testing.T) {
 		s = written(s, next, 7, s.At.Offset+1)
 	}
 	if _, changes := s.Read(now.Add(time.Second)); changes {
-		t.Error("each reading is written down")
+		t.Error("every read is persisted, want closely spaced reads to be skipped")
 	}
 	if s.Live(now.Add(126 * time.Second)) {
-		t.Error("it stays without being used")
+		t.Error("unused stream did not expire")
 	}
 }
 
@@ -111,31 +111,31 @@ func TestForkContinuesSource(t *testing.T) {
 	}
 	s = written(s, next, 3, 5) // the fork's range may have a lower epoch than the source's
 	if s.End() != first || s.ContentType != "text/plain" || !s.IsForkOf(source) {
-		t.Errorf("the fork ends at %v, of which it has data up to %v: %+v", s.End(), first, s.State)
+		t.Errorf("fork ends at %v, want %v: %+v", s.End(), first, s.State)
 	}
 	if next, _, err = s.Append(&Append{Data: 1, ContentType: "text/plain"}, noon); err != nil {
 		t.Fatal(err)
 	}
 	s = written(s, next, 3, 7)
 	if s.End().Compare(source.End()) <= 0 {
-		t.Errorf("the fork's own data end at %v, before what it forks does", s.End())
+		t.Errorf("fork's data ends at %v, not after its source's end", s.End())
 	}
 	want := []Part{{"chat", Offset{7, 100}, first, 0}, {"fork", Offset{3, 5}, s.End(), first.Epoch + 1}}
 	if got := s.After(Offset{}); !slices.Equal(got, want) {
-		t.Errorf("it has the parts\n%v, want\n%v", got, want)
+		t.Errorf("parts =\n%v, want\n%v", got, want)
 	}
 	if got := s.After(first); !slices.Equal(got, want[1:]) || got[0].After(first) != (Offset{3, 5}) {
-		t.Errorf("behind what it forks it has %v", got)
+		t.Errorf("parts after the fork point = %v", got)
 	}
 	gone := written(source, source.Delete(), 7, 120)
 	if gone.Live(noon) || !s.IsForkOf(gone) {
-		t.Error("the fork does not know its source any more")
+		t.Error("fork no longer recognizes its deleted source")
 	}
 	if next, _, err = gone.Create(Config{ContentType: "text/plain"}, 0, noon); err != nil {
 		t.Fatal(err)
 	}
 	if s.IsForkOf(written(gone, next, 7, 130)) {
-		t.Error("another stream of that name is taken for its source")
+		t.Error("recreated stream was mistaken for the fork's source")
 	}
 }
 
@@ -150,12 +150,12 @@ func TestOffsetTextPreservesOrder(t *testing.T) {
 			t.Fatalf("%s is read as %v", a, got)
 		}
 		if (a.String() < b.String()) != (a.Compare(b) < 0) {
-			t.Fatalf("%s and %s", a, b)
+			t.Fatalf("string order of %s and %s disagrees with Compare", a, b)
 		}
 	})
 	for _, text := range []string{"", "0_0", "-1", "0000000000000000_000000000000000 ", "+000000000000001_0000000000000000", "0000000000000000-0000000000000000"} {
 		if o, ok := ParseOffset(text); ok {
-			t.Errorf("%q is read as %v", text, o)
+			t.Errorf("ParseOffset(%q) = %v, want failure", text, o)
 		}
 	}
 }

@@ -153,7 +153,7 @@ func (w *world) check(t *rapid.T) {
 		}
 		for _, b := range r.at.KeyRanges() {
 			if !slices.Equal(b.Within(m.owned), []keyspace.KeyRange{b}) {
-				t.Fatalf("member %d reads %v, and has %v", r.id, b, m.owned)
+				t.Fatalf("member %d reads %v but owns %v", r.id, b, m.owned)
 			}
 		}
 		for _, o := range w.members[:i] {
@@ -249,7 +249,7 @@ func (w *world) sharedByRange(t *rapid.T) {
 		most, least, all = max(most, n), min(least, n), all+n
 	}
 	if all != len(w.leaves()) || most-least > 1 {
-		t.Fatalf("%d of %d ranges are read, from %d to %d by one member", all, len(w.leaves()), least, most)
+		t.Fatalf("%d of %d ranges are assigned, %d to %d per member", all, len(w.leaves()), least, most)
 	}
 }
 
@@ -266,6 +266,6 @@ func (w *world) sharedByKey(t *rapid.T) {
 		most, least = max(most, n), min(least, n)
 	}
 	if all = mergeKeyRanges(all); len(all) != 1 || all[0] != keyspace.Full() || most > 1.26*least {
-		t.Fatalf("%v are read, from %.3f to %.3f of all by one member", all, least, most)
+		t.Fatalf("assigned key ranges = %v, %.3f to %.3f of the keyspace per member", all, least, most)
 	}
 }

@@ -66,7 +66,7 @@ func checkMinimalMovement(t *testing.T, whole bool, more uint64) {
 			}
 		}
 		if moved > part+more {
-			t.Errorf("%d of %d key ranges change hands for member %d, whose part is %d", moved, entries, id, part)
+			t.Errorf("%d of %d key ranges moved for member %d, whose fair share is %d", moved, entries, id, part)
 		}
 		before = after
 	}
@@ -144,7 +144,7 @@ func TestFullGroupRejectsJoin(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := s.Join(0, MaxMembers, "", session); err != nil {
-		t.Errorf("one that is a member: %v", err)
+		t.Errorf("Join of an existing member: %v", err)
 	}
 }
 
@@ -235,7 +235,7 @@ func TestLaggingMemberIsOffloaded(t *testing.T) {
 	end := cursors.Cursor{Topic: topic, Entries: []cursors.Entry{{KeyRange: keyspace.Full(), Place: cursors.Place{Range: 1, Epoch: 1, Offset: 100}}}}
 	for range 5 {
 		if behind, _ := s.OffloadLagging(end); !behind {
-			t.Fatal("nobody is behind")
+			t.Fatal("OffloadLagging found no lagging member")
 		}
 		s.assigned(t)
 		for _, m := range s.Members() {
@@ -254,7 +254,7 @@ func TestLaggingMemberIsOffloaded(t *testing.T) {
 		}
 	}
 	if slow := s.Find(1).Owned(); len(slow) != 1 || slow[0] != part(0, s.parts) {
-		t.Errorf("who is behind still has %v", slow)
+		t.Errorf("lagging member still owns %v", slow)
 	}
 	for _, b := range before {
 		if !slices.Equal(b.Within(s.Find(2).Owned()), []keyspace.KeyRange{b}) {
@@ -263,7 +263,7 @@ func TestLaggingMemberIsOffloaded(t *testing.T) {
 	}
 	// Once all members keep up, their shares become equal again.
 	if !s.ResetBalance() {
-		t.Error("nothing changes when the shares become even")
+		t.Error("ResetBalance reported no change for an uneven assignment")
 	}
 	s.assigned(t)
 	for _, m := range s.Members() {
@@ -272,6 +272,6 @@ func TestLaggingMemberIsOffloaded(t *testing.T) {
 		}
 	}
 	if s.ResetBalance() {
-		t.Error("shares that are even change")
+		t.Error("ResetBalance changed an even assignment")
 	}
 }

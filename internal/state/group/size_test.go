@@ -54,7 +54,7 @@ func TestEncodedStateStaysSmall(t *testing.T) {
 		}
 		again, err := Load(state, now)
 		if err != nil || len(again.Members()) != test.members || hex.EncodeToString(again.Append(nil)) != hex.EncodeToString(state) {
-			t.Errorf("%d members come back in another way: %v", test.members, err)
+			t.Errorf("state with %d members does not round-trip: %v", test.members, err)
 		}
 	}
 }

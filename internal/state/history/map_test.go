@@ -109,7 +109,7 @@ func (w *modelLog) walk(t *testing.T, m *history.Map, key string, end ident.Offs
 		to, more := m.Next(at, end, keyspace.PositionOf([]byte(key)))
 		for ; at.Offset < to.Offset; at.Offset++ {
 			if w.keys[at.Offset] == key {
-				t.Fatalf("record %d of key %s is passed over", at.Offset, key)
+				t.Fatalf("record %d of key %s was skipped", at.Offset, key)
 			}
 		}
 		if want := w.hidden[to.Offset]; to.Offset > end || to.Hidden != want {
@@ -147,7 +147,7 @@ func TestMapHasFewFalsePositives(t *testing.T) {
 		}
 	}
 	if share := float64(vain) / (10 * batches); share > 0.002 {
-		t.Errorf("%.2f%% of the log is read in vain", 100*share)
+		t.Errorf("false positives cover %.2f%% of the log", 100*share)
 	}
 	if perRecord := float64(m.Size()) / float64(w.end()); perRecord > 3 {
 		t.Errorf("%.1f bytes a record", perRecord)

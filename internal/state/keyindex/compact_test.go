@@ -66,12 +66,12 @@ func (w *model) restate(r *rng, k *work, budget int) {
 		v := read.Record()
 		o := w.latest(string(v.Key), false)
 		if version := keyindex.VersionOf(read.Header(), v); version != o.version {
-			w.t.Fatalf("%+v of %q is copied, and %+v is the newest", version, v.Key, o.version)
+			w.t.Fatalf("compaction copied version %+v of %q, but the newest is %+v", version, v.Key, o.version)
 		}
 		if w.counters {
 			want := w.sum(o.key, false, w.clock(r, r.commit))
 			if n, _ := counter.ParseNumber(v.Value); n != want.Int64() || v.Expiry != o.expiry {
-				w.t.Fatalf("the checkpoint of %q says %d until %d, and stands for %v until %d", v.Key, n, v.Expiry, want, o.expiry)
+				w.t.Fatalf("checkpoint of %q = %d with expiry %d, want %v with expiry %d", v.Key, n, v.Expiry, want, o.expiry)
 			}
 		} else {
 			w.unchanged(o, v)
@@ -125,7 +125,7 @@ func (w *model) look(t *rapid.T) {
 	for _, key := range keys {
 		r := w.leafOf(key)
 		if o, e := w.latest(key, false), r.x.Latest([]byte(key)); o != nil && e.Version != o.version && (e.Version.Epoch != 0 || !o.deleted && o.expiry == 0) {
-			t.Fatalf("%q is %+v with what is not committed, want %+v", key, e, o)
+			t.Fatalf("latest entry of %q, including uncommitted writes = %+v, want %+v", key, e, o)
 		}
 		if w.counters {
 			if got, want := (counter.State{Index: r.x}).Get([]byte(key)), w.sum(key, true, w.clock(r, r.commit)); got.Sum != want.Int64() {
@@ -153,7 +153,7 @@ func (w *model) lookUp(r *rng, key string) {
 	}
 	h, v := w.read(got.Item.Place)
 	if string(v.Key) != key || keyindex.VersionOf(&h, v) != want.version {
-		w.t.Fatalf("%q is said to be at %+v, where %+v is", key, got.Item.Place, v)
+		w.t.Fatalf("index locates %q at %+v, which holds %+v", key, got.Item.Place, v)
 	}
 	w.unchanged(want, v)
 	if at, ok := s.At([]byte(key), want.version); !ok || at != got.Item.Place {
@@ -184,7 +184,7 @@ func (w *model) scan(t *rapid.T) {
 	}
 	slices.Sort(got)
 	if !slices.Equal(got, want) {
-		t.Fatalf("a scan of %q gives %q, want %q", prefix, got, want)
+		t.Fatalf("Scan(%q) = %q, want %q", prefix, got, want)
 	}
 }
 
@@ -201,7 +201,7 @@ func (w *model) quiesce() {
 		for _, r := range w.leaves() {
 			for w.compactOne(r, 1<<20) {
 				if steps++; steps > 10_000 {
-					w.t.Fatal("compaction does not end")
+					w.t.Fatal("compaction did not finish")
 				}
 				w.commit(r, r.end)
 			}
@@ -212,7 +212,7 @@ func (w *model) quiesce() {
 	}
 	for _, r := range w.ranges {
 		if r.x == nil && len(r.segments) > 0 || len(r.segments) > 1 {
-			w.t.Fatalf("%v has %d segments that nobody needs", r.id, len(r.segments))
+			w.t.Fatalf("%v has %d unneeded segments", r.id, len(r.segments))
 		}
 	}
 	w.look(w.t)

@@ -63,7 +63,7 @@ func TestLateCheckpointLosesNoDelta(t *testing.T) {
 			Original: batch.Original{Epoch: 1, AppendTime: t0},
 		})
 	if got := s.Get([]byte("k")); got.Sum != 7 {
-		t.Errorf("5 and 2 are %d", got.Sum)
+		t.Errorf("sum = %d, want 7", got.Sum)
 	}
 }
 
@@ -73,10 +73,10 @@ func TestCheckpointIsVisibleAfterGap(t *testing.T) {
 	v := batch.View{Kind: batch.Checkpoint, Offset: 9, Key: []byte("k"), Original: batch.Original{Epoch: 1, Offset: 5}}
 	var gaps keyindex.Gaps
 	if gaps.Visible(&h, &v) {
-		t.Error("a reader that missed nothing is shown a checkpoint")
+		t.Error("checkpoint is visible to a reader that missed nothing")
 	}
 	gaps = append(gaps, cursors.Gap{KeyRange: keyspace.Full(), Epoch: 1, Offset: 2, To: 1, ToEpoch: 1, ToOffset: 4})
 	if !gaps.Visible(&h, &v) {
-		t.Error("a reader that missed deltas before the last one is not shown the checkpoint")
+		t.Error("checkpoint is hidden from a reader that missed earlier deltas")
 	}
 }

@@ -206,7 +206,7 @@ func (w *model) commit(r *rng, to ident.Offset) {
 	r.commit = to
 	r.x.Commit(to, func(key string, e *keyindex.Entry) {
 		if w.counters && e.Number != w.sumThrough(key, e.Version) {
-			w.t.Fatalf("a watcher of %q is told %d at %+v", key, e.Number, e.Version)
+			w.t.Fatalf("watcher of %q got sum %d at %+v", key, e.Number, e.Version)
 		}
 	})
 }
@@ -262,7 +262,7 @@ func (w *model) read(p keyindex.Place) (batch.Header, *batch.View) {
 			}
 		}
 	}
-	w.t.Fatalf("nothing stands at %+v", p)
+	w.t.Fatalf("no record at %+v", p)
 	return batch.Header{}, nil
 }
 

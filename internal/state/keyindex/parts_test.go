@@ -75,13 +75,13 @@ func TestParallelReplayMatchesSequential(t *testing.T) {
 	list := func(x *keyindex.Index) (all []entry) {
 		for key, e := range x.From(nil) {
 			if got := x.Get(key); got != e {
-				t.Fatalf("key %x is %+v, and in its order %+v", key, got, e)
+				t.Fatalf("key %x: Get = %+v, but iteration yields %+v", key, got, e)
 			}
 			all = append(all, entry{string(key), e})
 		}
 		return all
 	}
 	if got, want := list(other), list(whole); len(want) < 20_000 || !slices.Equal(got, want) {
-		t.Errorf("%d keys, want %d, the same ones", len(got), len(want))
+		t.Errorf("got %d keys, want the same %d keys", len(got), len(want))
 	}
 }

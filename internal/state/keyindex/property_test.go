@@ -98,11 +98,11 @@ func (w *model) put(t *rapid.T) {
 	v := s.Evaluate([]byte(key), c, at)
 	if v.Tick {
 		if w.value(key, false, w.clock(r, r.end)) == nil || w.value(key, false, at) != nil {
-			t.Fatalf("%q is said to expire now", key)
+			t.Fatalf("%q was wrongly reported as expiring now", key)
 		}
 		w.tick(r)
 		if v = s.Evaluate([]byte(key), c, at); v.Tick {
-			t.Fatal("a tick is not enough")
+			t.Fatal("Evaluate still needs a tick after one was appended")
 		}
 	}
 	var current keyindex.Version
@@ -115,7 +115,7 @@ func (w *model) put(t *rapid.T) {
 	}
 	// A rejection must follow from the log clock alone, so that it holds under any wall clock.
 	if !v.Holds && current.Epoch == 0 && w.value(key, false, w.clock(r, r.end)) != nil {
-		t.Fatalf("%q is said to have no value, and the log has no time at which it has none", key)
+		t.Fatalf("%q was reported absent, but the log has no timestamp at which it expired", key)
 	}
 	if v.Holds {
 		w.store(r, w.encode(batch.Data, w.drawPut(t, r, key, at)), at)
@@ -295,7 +295,7 @@ func (w *model) restart(*rapid.T) {
 func (w *model) same(r *rng) {
 	is := w.dump(r.x)
 	if replayed := w.dump(w.replay(r)); replayed != is {
-		w.t.Fatalf("%v has\n%s\nand its logs\n%s", r.id, is, replayed)
+		w.t.Fatalf("index of %v:\n%s\nreplayed from its logs:\n%s", r.id, is, replayed)
 	}
 }
 

@@ -87,7 +87,7 @@ func (w *model) show(r *reader, b []byte) {
 		n := len(r.seen)
 		sums := r.crossed > 0 && r.last == batch.Delta && read.Record().Kind == batch.Checkpoint && version == r.seen[n-1]
 		if n > 0 && version.Compare(r.seen[n-1]) <= 0 && r.crossed < 2 && !sums {
-			w.t.Fatalf("%q is shown as %+v after %+v", r.key, version, r.seen)
+			w.t.Fatalf("%q was delivered at version %+v after %+v", r.key, version, r.seen)
 		}
 		r.seen, r.last = append(r.seen, version), read.Record().Kind
 	}
@@ -109,6 +109,6 @@ func (w *model) finish(r *reader) {
 		w.t.Fatalf("a reader of %q saw %v of %v", r.key, r.seen, all)
 	}
 	if o := w.value(r.key, true, w.clock(r.in, r.in.commit)); o != nil && !slices.Contains(r.seen, o.version) {
-		w.t.Fatalf("a reader of %q missed %+v behind %d gaps: %v", r.key, o.version, r.crossed, r.seen)
+		w.t.Fatalf("reader of %q missed %+v after %d gaps: %v", r.key, o.version, r.crossed, r.seen)
 	}
 }

@@ -59,10 +59,10 @@ func TestCopyAndScanAreIncremental(t *testing.T) {
 
 	p := s.Scan(nil, nil, 10, t0)
 	if len(p.Items) != 0 || p.Next == nil {
-		t.Errorf("the first page has %d items and goes on from %q", len(p.Items), p.Next)
+		t.Errorf("first page has %d items and Next = %q", len(p.Items), p.Next)
 	}
 	if p = s.Scan(nil, p.Next, 10, t0); len(p.Items) != 1 || p.Next != nil {
-		t.Errorf("the second page has %d items and goes on from %q", len(p.Items), p.Next)
+		t.Errorf("second page has %d items and Next = %q", len(p.Items), p.Next)
 	}
 }
 
@@ -96,7 +96,7 @@ func TestCompactionLooksUpOneDeltaPerCounter(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := skipped(s); !slices.Equal(got, []ident.Offset{2, 3, 5}) {
-			t.Errorf("%s: it skips %v", name, got)
+			t.Errorf("%s: skipped %v, want [2 3 5]", name, got)
 		}
 	}
 }

@@ -260,7 +260,7 @@ func TestFullWindowRejectsBatch(t *testing.T) {
 	}
 	l.want("append", header(last+2, last, last), lows(last+2))
 	if size := len(l.producers[chosen].entries[0].set); size > 64 {
-		t.Fatalf("%d bytes behind the floor", size)
+		t.Fatalf("set has %d bytes after the floor advanced, want at most 64", size)
 	}
 }
 
@@ -301,7 +301,7 @@ func TestCloseRemovesOnlyRandomIDs(t *testing.T) {
 		l.Close(id, 2)
 	}
 	if l.Len() != 2 {
-		t.Fatal("an older session closed")
+		t.Fatal("close by an older session removed the producer")
 	}
 	l.Close(chosen, 3)
 	l.Close(issued, 3)
@@ -346,7 +346,7 @@ func TestReplayAcceptsBatchOfEvictedProducer(t *testing.T) {
 		t.Error(err)
 	}
 	if err := l.Accept(numbered(1, true), lows(1), 1, 10, l.now); err == nil {
-		t.Error("a batch that is there twice was folded")
+		t.Error("duplicate batch was accepted")
 	}
 }
 
@@ -381,7 +381,7 @@ func TestKeylessPositionIsStable(t *testing.T) {
 		KeylessPosition(chosen, 2, 2047), KeylessPosition(issued, 1, 2047),
 	} {
 		if other == at {
-			t.Error("another run, session or producer has the position too")
+			t.Error("different run, session or producer has the same position")
 		}
 	}
 }

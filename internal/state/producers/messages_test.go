@@ -86,7 +86,7 @@ func TestMessageIsDeduplicatedWithinWindow(t *testing.T) {
 	s.Remember(messagesNo(1, 2), 3, 10, t0)
 	wantRepeated(t, "at once", repeated(s, t0, 2, 3), 0)
 	if _, at := s.Duplicates(messagesNo(2), t0); at != (Place{Range: 1, Epoch: 3, Offset: 11, AppendTime: t0}) {
-		t.Errorf("it stands at %+v", at)
+		t.Errorf("duplicate has wrong location %+v", at)
 	}
 	end := after(window)
 	wantRepeated(t, "in time", repeated(s, end-1, 1), 0)

@@ -186,7 +186,7 @@ func (w *world) close(t *rapid.T) {
 			t.Fatal(err)
 		}
 		if l.state.producers[c.id] != nil {
-			t.Fatal("a closed producer is known")
+			t.Fatal("closed producer is still in the state")
 		}
 	}
 	c.renew(true)
@@ -218,7 +218,7 @@ func (w *world) check(t *rapid.T) {
 			}
 			for i, e := range p.entries {
 				if i > 0 && e.keyRange.First != p.entries[i-1].keyRange.Last+1 {
-					t.Fatalf("the entries of %x do not follow each other", id[:1])
+					t.Fatalf("entries of %x are not contiguous", id[:1])
 				}
 				for _, r := range e.runs() {
 					if w.findLogged(id, p.session, r.first) == nil || w.findLogged(id, p.session, r.end()) == nil {
@@ -250,7 +250,7 @@ func (w *world) quiesce() {
 	for _, c := range w.clients {
 		for _, s := range c.sent {
 			if !s.settled() {
-				w.t.Fatalf("sequence %d of session %d of %x is refused for ever", s.Sequence, c.session, c.id[:1])
+				w.t.Fatalf("sequence %d of session %d of %x is rejected indefinitely", s.Sequence, c.session, c.id[:1])
 			}
 			if s.acked && w.findLogged(c.id, c.session, s.Sequence) == nil {
 				w.t.Fatalf("sequence %d was acknowledged and is not in the log", s.Sequence)

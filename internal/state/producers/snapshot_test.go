@@ -181,7 +181,7 @@ func TestLargeSnapshotIsSplitIntoParts(t *testing.T) {
 		t.Fatal("all parts:", err)
 	}
 	if again := parts(s, t0); len(again) != len(values) || !bytes.Equal(bytes.Join(again, nil), bytes.Join(values, nil)) {
-		t.Fatal("another state came back")
+		t.Fatal("state does not round-trip")
 	}
 	s = New(1, keyspace.Full())
 	short := bytes.Clone(values[0][:3])

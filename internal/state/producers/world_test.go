@@ -208,7 +208,7 @@ func (w *world) deliver(p packet) {
 		w.acknowledge(l, &p, v.Results)
 	case status.ProducerFenced:
 		if c.session <= p.h.Session {
-			w.t.Fatalf("session %d is fenced by none", p.h.Session)
+			w.t.Fatalf("session %d was fenced without a newer session", p.h.Session)
 		}
 	case status.OutOfOrder:
 		c.refresh(w)
@@ -251,11 +251,11 @@ func (w *world) checkResults(p *packet, v *Evaluation) {
 		f := w.findLogged(p.h.ID, p.h.Session, q)
 		switch {
 		case r.Status == Appended && (f == nil || f.place != r.Place):
-			w.t.Fatalf("sequence %d is said to be at %+v, and is at %+v", q, r.Place, f)
+			w.t.Fatalf("sequence %d is reported at %+v but is at %+v", q, r.Place, f)
 		case r.Status == NotKnown && f != nil:
-			w.t.Fatalf("sequence %d is not known, and is at %+v", q, f.place)
+			w.t.Fatalf("sequence %d is reported as unknown but is at %+v", q, f.place)
 		case r.Status == BelowFloor && !w.client(p.h.ID).hasSettled(p.h.Session, q):
-			w.t.Fatalf("sequence %d is said to be settled", q)
+			w.t.Fatalf("sequence %d is reported below the floor but is still outstanding", q)
 		}
 	}
 }
@@ -271,7 +271,7 @@ func (w *world) append(l *activeRange, p *packet) {
 				w.t.Fatalf("sequence %d is appended twice", r.Sequence)
 			}
 			if f.position == r.Position && f.sequence > r.Sequence {
-				w.t.Fatalf("sequence %d is appended behind %d", r.Sequence, f.sequence)
+				w.t.Fatalf("sequence %d was appended after %d", r.Sequence, f.sequence)
 			}
 		}
 		w.logged = append(w.logged, loggedRecord{

@@ -72,10 +72,10 @@ func TestStatesOfAllVersionsAreRead(t *testing.T) {
 			t.Fatal(err)
 		}
 		if again.Open() != 11 || again.Missed != 7 || again.Dead != 9 || again.MaxAttempts != 2 || !again.Ordered {
-			t.Errorf("version %d gives %+v", level, again)
+			t.Errorf("version %d loads as %+v", level, again)
 		}
 		if reason := again.Reason(again.DrainDying()[0]); (reason == "no such address") != (level == 2) || again.Backoff != s.Backoff {
-			t.Errorf("version %d gives the reason %q and the back-off %v", level, reason, again.Backoff)
+			t.Errorf("version %d loads with reason %q and backoff %v", level, reason, again.Backoff)
 		}
 	}
 }
@@ -94,7 +94,7 @@ func TestStateLargerThanWindowLoads(t *testing.T) {
 		t.Fatal(err)
 	}
 	if again.Open() != len(read) || again.FreeSlots() != 0 {
-		t.Errorf("%d records are open, and there is room for %d", again.Open(), again.FreeSlots())
+		t.Errorf("%d open records and %d free slots", again.Open(), again.FreeSlots())
 	}
 }
 
@@ -123,7 +123,7 @@ func TestAckHistorySurvivesTwoTakeovers(t *testing.T) {
 	for _, l := range leases {
 		l.Since = 0
 		if got := s.Ack(1, l); got != AckApplied {
-			t.Fatalf("an ack of %v that was made has the answer %d", l.Place, got)
+			t.Fatalf("retried ack of %v = %d, want AckApplied", l.Place, got)
 		}
 	}
 }
@@ -143,7 +143,7 @@ func FuzzLoad(f *testing.F) {
 			return
 		}
 		if _, err := Load(s.Store(nil, 1, day, 2), 1, day); err != nil {
-			t.Errorf("what was read cannot be stored: %v", err)
+			t.Errorf("loaded state does not round-trip: %v", err)
 		}
 	})
 }

@@ -136,7 +136,7 @@ func TestQueueMatchesReferenceModel(t *testing.T) {
 		told := func(t *rapid.T, v ackKind, l Lease, got AckResult, held *plain) {
 			if held != nil {
 				if n.said[ackKey(l, v)] = true; got != AckApplied {
-					t.Fatalf("verdict %d has the answer %d", v, got)
+					t.Fatalf("verdict %d returned %d, want AckApplied", v, got)
 				}
 				return
 			}
@@ -146,7 +146,7 @@ func TestQueueMatchesReferenceModel(t *testing.T) {
 			case l.Since >= handed && l.Since > 0 && (got == AckApplied) == said && got != AckUnknown:
 			case (l.Since == 0 || l.Since < handed) && (got == AckUnknown || got == AckApplied && said || got == AckIgnored && (!said || v == nacked && !seen)):
 			default:
-				t.Fatalf("verdict %d on %v, said before %v, has the answer %d", v, l, said, got)
+				t.Fatalf("verdict %d on %v (sent before: %v) returned %d", v, l, said, got)
 			}
 		}
 		t.Repeat(map[string]func(*rapid.T){
@@ -186,7 +186,7 @@ func TestQueueMatchesReferenceModel(t *testing.T) {
 					}
 					p := n.find(r.Place)
 					if p == nil || p.attempts > 0 || p.due > 0 {
-						t.Fatalf("%v is given back, which was touched", r.Place)
+						t.Fatalf("%v was released although it had been delivered or delayed", r.Place)
 					}
 					n.settle(p)
 					unread = append(unread, r)
@@ -234,7 +234,7 @@ func TestQueueMatchesReferenceModel(t *testing.T) {
 				l, d := lease(t), time.Duration(rapid.IntRange(1, 30).Draw(t, "lease"))*time.Microsecond
 				r := n.held(now, l)
 				if s.Extend(now, l, d) != (r != nil) {
-					t.Fatalf("extending %v", l)
+					t.Fatalf("Extend(%v) disagrees with the model", l)
 				}
 				if r != nil {
 					r.lease = now + d
@@ -253,7 +253,7 @@ func TestQueueMatchesReferenceModel(t *testing.T) {
 				s.Expire(now)
 				for _, p := range s.DrainDying() {
 					if r := n.find(p); r == nil || !r.dying || r.reason != s.Reason(p) {
-						t.Fatalf("%v is given up for %q", p, s.Reason(p))
+						t.Fatalf("%v was wrongly dead-lettered with reason %q", p, s.Reason(p))
 					}
 					n.settle(n.find(p))
 					s.MarkDeadLettered(p)
@@ -264,7 +264,7 @@ func TestQueueMatchesReferenceModel(t *testing.T) {
 				for _, p := range s.DrainParking() {
 					r := n.find(p)
 					if r == nil || !r.parking || r.due != s.ParksUntil(p) {
-						t.Fatalf("%v is to be parked", p)
+						t.Fatalf("%v is being parked, which disagrees with the model", p)
 					}
 					n.settle(r)
 					schedule = append(schedule, FetchedRecord{Place: p, Key: r.key, Due: r.due})
@@ -277,7 +277,7 @@ func TestQueueMatchesReferenceModel(t *testing.T) {
 				for _, r := range schedule[:due] {
 					n.records = append(n.records, &plain{place: r.Place, key: r.Key, due: r.Due})
 					if s.Due(r.Place) != r.Due {
-						t.Fatalf("%v is not known to be in the schedule", r.Place)
+						t.Fatalf("%v has the wrong due time in the schedule", r.Place)
 					}
 				}
 				schedule = schedule[due:]
@@ -340,7 +340,7 @@ func TestQueueMatchesReferenceModel(t *testing.T) {
 				}
 				for r := s.first; r != nil && r.next != nil; r = r.next {
 					if cmp.Compare(r.seq, r.next.seq) >= 0 {
-						t.Fatal("the records are out of their order")
+						t.Fatal("records are out of order")
 					}
 				}
 			},

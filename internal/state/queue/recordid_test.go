@@ -39,7 +39,7 @@ func TestReasonIsTruncatedToValidUTF8(t *testing.T) {
 	} {
 		got := SanitizeReason(c.text)
 		if got != c.want || len(got) > MaxReason || !utf8.ValidString(got) {
-			t.Errorf("%.20q… gives %q", c.text, got)
+			t.Errorf("%.20q… became %q", c.text, got)
 		}
 	}
 	if got := SanitizeReason(strings.Repeat("\xff", 5000)); len(got) > MaxReason || !utf8.ValidString(got) {

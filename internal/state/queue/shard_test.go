@@ -32,10 +32,10 @@ func TestShardedStateEncodingIsStable(t *testing.T) {
 		}
 	}
 	if want, err := os.ReadFile(file); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("it is stored as\n%s, want\n%s, %v", got, want, err)
+		t.Errorf("encoded as\n%s, want\n%s, %v", got, want, err)
 	}
 	if first.Of != 3 || first.LayoutID != 99 || !first.ByKey || !first.Pending || len(first.Seeds) != 2 || first.Leased() != 1 {
-		t.Errorf("it is read as %+v", first)
+		t.Errorf("unexpected decoded state %+v", first)
 	}
 }
 
@@ -51,7 +51,7 @@ func TestPartsCoverKeyspaceAndMatchSlots(t *testing.T) {
 			next, sum = b.Last+1, sum+p.share(101)
 		}
 		if next != 0 || sum != 101 {
-			t.Errorf("%d parts end at %x, and share %d of 101", of, next, sum)
+			t.Errorf("%d shards end at %x and sum to %d, want 0 and 101", of, next, sum)
 		}
 	}
 }
@@ -64,22 +64,22 @@ func TestPartOfOtherLayoutIsIgnored(t *testing.T) {
 	own := first.Seeds[0]
 	for _, stored := range [][]byte{nil, before.Seeds[0]} {
 		if !bytes.Equal(first.PartState(1, stored), own) {
-			t.Error("a part does not begin with its seed")
+			t.Error("shard does not start from its seed")
 		}
 	}
 	first.MarkPropagated(first.Revision)
 	if first.PartState(1, before.Seeds[0]) != nil || !bytes.Equal(first.PartState(1, own), own) {
-		t.Error("a part goes on with another state than its own")
+		t.Error("shard resumed from a state that is not its own")
 	}
 }
 
 func TestShardingWaitsForReceiptsWithoutSlot(t *testing.T) {
 	s := example()
 	if s.NameSlots = true; s.CanShard() {
-		t.Error("a receipt from before the upgrade would not find its record")
+		t.Error("CanShard is true while a receipt from before the upgrade is outstanding")
 	}
 	if leases := s.Claim(time.Hour, 10, time.Minute, anything); len(leases) == 0 || !s.CanShard() {
-		t.Error("its lease has ended, and the queue cannot be cut")
+		t.Error("queue cannot be sharded after the old lease expired")
 	}
 }
 
@@ -87,13 +87,13 @@ func TestPartChangesOrderWhenEmpty(t *testing.T) {
 	s := example()
 	s.ApplySettings(New(Settings{MaxAttempts: 9}, start))
 	if !s.Ordered || s.FreeSlots() > 0 || s.MaxAttempts != 9 {
-		t.Errorf("with open records: %+v, room for %d", s.Settings, s.FreeSlots())
+		t.Errorf("with open records: %+v, %d free slots", s.Settings, s.FreeSlots())
 	}
 	for s.last != nil {
 		s.Forget(s.last.place)
 	}
 	if !s.Reorder() || s.Ordered || s.FreeSlots() == 0 {
-		t.Errorf("without any: %+v, room for %d", s.Settings, s.FreeSlots())
+		t.Errorf("without open records: %+v, %d free slots", s.Settings, s.FreeSlots())
 	}
 }
 
@@ -121,12 +121,12 @@ func TestShardingRequiresSustainedLoadOnManyKeys(t *testing.T) {
 			if m.Busy(time.Duration(second+1)*time.Second, 200, 10*time.Second) {
 				cut = cut || m.Spreads(3)
 				if m.Spreads(1) {
-					t.Errorf("%s: a single node would cut it", c.name)
+					t.Errorf("%s: queue would be sharded on a single node", c.name)
 				}
 			}
 		}
 		if cut != c.cut {
-			t.Errorf("%s: cut is %v", c.name, cut)
+			t.Errorf("%s: sharded = %v", c.name, cut)
 		}
 	}
 }

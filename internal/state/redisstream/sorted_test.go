@@ -20,7 +20,7 @@ func TestSortedMatchesMap(t *testing.T) {
 				s.truncate(ID{Ms: at}, func(*uint64) { cut++ })
 				before := len(model)
 				if maps.DeleteFunc(model, func(id, _ uint64) bool { return id >= at }); cut != before-len(model) {
-					t.Fatalf("seed %d: a cut told of %d values, want %d", seed, cut, before-len(model))
+					t.Fatalf("seed %d: truncation reported %d values, want %d", seed, cut, before-len(model))
 				}
 			case n < 100 || shrinks:
 				if shrinks && n%2 == 0 { // pick the next ID that exists

@@ -90,7 +90,7 @@ func TestEventsRollBackAndReplay(t *testing.T) {
 			}
 			if rapid.Bool().Draw(t, "refused") {
 				if s.Rollback(); show(&s) != before {
-					t.Fatalf("taken back:\n%s\nbefore:\n%s", show(&s), before)
+					t.Fatalf("after Rollback:\n%s\nbefore:\n%s", show(&s), before)
 				}
 				continue
 			}
@@ -154,7 +154,7 @@ func FuzzParseStrings(f *testing.F) {
 		_, _ = plainValue(b)
 		if list, ok := ParseStrings(b); ok {
 			if again, ok := ParseStrings(AppendStrings(nil, list...)); !ok || len(again) != len(list) {
-				t.Errorf("%q is not read again", list)
+				t.Errorf("%q does not round-trip", list)
 			}
 		}
 	})
