@@ -40,7 +40,7 @@ func TestComparisonRunsBothSystems(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(r.Rows) != 1 || len(r.Rows[0].Quires) != 2 || len(r.Rows[0].Peers) != 2 || r.Rows[0].Ratio.Median <= 0 {
-		t.Errorf("the result is %s", text)
+		t.Errorf("unexpected result: %s", text)
 	}
 	if f := r.Rows[0].Quires[0].Floor; f == nil || f.SyncP50 <= 0 {
 		t.Errorf("floor: %+v", f)
@@ -59,7 +59,7 @@ func TestComparisonRunsOnClusters(t *testing.T) {
 		t.Fatalf("%v; stderr:\n%s", err, &stderr)
 	}
 	if !strings.Contains(stdout.String(), "| one-in-flight | always | sync ") {
-		t.Errorf("the table:\n%s", &stdout)
+		t.Errorf("table lacks the one-in-flight row:\n%s", &stdout)
 	}
 }
 

@@ -72,17 +72,17 @@ func TestBackupUnderLoadRestores(t *testing.T) {
 	rest, _ := readToEnd(t, cl, client.FromCursor(cursor))
 	for r := range all {
 		if !read[r] && !rest[r] {
-			t.Errorf("the reader lacks %s", r)
+			t.Errorf("reader missed %s", r)
 		}
 	}
 	for r := range rest {
 		if read[r] {
-			t.Errorf("the reader gets %s again", r)
+			t.Errorf("reader got %s twice", r)
 		}
 	}
 	for r := range read {
 		if !all[r] {
-			t.Errorf("%s was read before the backup, and is not in it", r)
+			t.Errorf("%s was read before the backup but is missing from it", r)
 		}
 	}
 	for i, g := range []*sharedReader{newGroupReader(t, cl), newQueueReader(t, cl)} {
@@ -92,12 +92,12 @@ func TestBackupUnderLoadRestores(t *testing.T) {
 		now, then := g.completed(), takers[i]
 		for r := range all {
 			if !now[r] && !g.maybe[r] && !then.done[r] && !then.maybe[r] {
-				t.Errorf("the %s lacks %s", g.name, r)
+				t.Errorf("%s missed %s", g.name, r)
 			}
 		}
 		for r := range now {
 			if before[i][r] {
-				t.Errorf("the %s gets %s again, which it was done with when the backup began", g.name, r)
+				t.Errorf("%s got %s again, although it was processed before the backup", g.name, r)
 			}
 		}
 	}
@@ -106,17 +106,17 @@ func TestBackupUnderLoadRestores(t *testing.T) {
 	c.nodes[0].Kill()
 	left, _ := readToEnd(t, c.dial(c.nodes[1:]...), client.FromStart())
 	if !maps.Equal(left, all) {
-		t.Errorf("without the first node there are %d records of %d", len(left), len(all))
+		t.Errorf("without the first node: got %d records, want %d", len(left), len(all))
 	}
 	cl = c.dial(c.nodes[1:]...)
 	for key, version := range versions {
 		if _, err := cl.Cache("cache").Put(t.Context(), []byte(key), []byte("next"), client.IfVersion(version)); err != nil {
-			t.Errorf("key %s has not its version: %v", key, err)
+			t.Errorf("key %s lost its version: %v", key, err)
 		}
 	}
 	for key, want := range sums {
 		if sum, err := cl.Counter("counter").Get(t.Context(), []byte(key)); err != nil || sum != want {
-			t.Errorf("counter %s is %d, %v; it was %d", key, sum, err, want)
+			t.Errorf("counter %s = %d, %v; want %d", key, sum, err, want)
 		}
 	}
 }
@@ -306,7 +306,7 @@ func TestBackupFailsOver(t *testing.T) {
 	there.prepare("m1").data = data
 	there.start(there.nodes...)
 	if got, _ := readToEnd(t, there.dial(), client.FromStart()); !maps.Equal(got, want) {
-		t.Errorf("%d records are restored of %d", len(got), len(want))
+		t.Errorf("restored %d records, want %d", len(got), len(want))
 	}
 }
 

@@ -218,7 +218,7 @@ func eventually(t testing.TB, what string, f func() bool) {
 	for !f() {
 		select {
 		case <-deadline:
-			t.Fatalf("%s: not within %s", what, waitTimeout)
+			t.Fatalf("%s: timed out after %s", what, waitTimeout)
 		case <-tick.C:
 		}
 	}

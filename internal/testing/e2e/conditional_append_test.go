@@ -78,13 +78,13 @@ func TestConditionalAppendsSurviveKills(t *testing.T) {
 			t.Fatal(err)
 		}
 		if string(rec.Value) != before {
-			t.Fatalf("record %d follows from version %q, the one before it has %q", n, rec.Value, before)
+			t.Fatalf("record %d was conditional on version %q, but the previous record has %q", n, rec.Value, before)
 		}
 		before = reading.Version()
 		n++
 	}
 	if n < written.Load() {
-		t.Errorf("%d records are there of %d", n, written.Load())
+		t.Errorf("got %d records, want at least %d", n, written.Load())
 	}
 }
 

@@ -210,7 +210,7 @@ func (w *consumers) end(cl *client.Client) {
 		var err error
 		info, err = cl.Queue(sharedTopic, "q").Describe(w.t.Context())
 		if time.Since(began) > waitTimeout/2 {
-			w.t.Fatalf("the queue does not become empty: %+v, %v", info, err)
+			w.t.Fatalf("queue did not drain: %+v, %v", info, err)
 		}
 		return err == nil && info.Depth == 0
 	})
@@ -225,12 +225,12 @@ func (w *consumers) end(cl *client.Client) {
 				loans := w.deliveries[record]
 				if loans == nil {
 					if o == yes {
-						w.t.Errorf("%s was never handed out", record)
+						w.t.Errorf("%s was never delivered", record)
 					}
 					continue
 				}
 				if w.order == "key" && before != nil && !follows(before, loans) {
-					w.t.Errorf("%s was handed out before the one before it was settled%s\n%s", record, history(before), history(loans))
+					w.t.Errorf("%s was delivered before its predecessor was acknowledged%s\n%s", record, history(before), history(loans))
 				}
 				before = loans
 			}
@@ -240,7 +240,7 @@ func (w *consumers) end(cl *client.Client) {
 	for record, loans := range w.deliveries {
 		if err := w.checkDeliveries(loans); err != nil {
 			if wrong++; wrong > 5 {
-				w.t.Fatal("and more")
+				w.t.Fatal("further errors omitted")
 			}
 			w.t.Errorf("%s: %v%s", record, err, history(loans))
 		}
@@ -278,11 +278,11 @@ func (w *consumers) checkDeliveries(loans []*delivery) error {
 			later := settled && b.from > a.repliedAt
 			switch {
 			case a.verdict == acked && settled && (later || same && b.attempt > a.attempt):
-				return fmt.Errorf("attempt %d was handed out after attempt %d was settled", b.attempt, a.attempt)
+				return fmt.Errorf("attempt %d was delivered after attempt %d was acknowledged", b.attempt, a.attempt)
 			case later && b.attempt <= a.attempt, same && b.from > a.to && b.attempt <= a.attempt, same && b.attempt == a.attempt:
 				return fmt.Errorf("attempt %d came after attempt %d", b.attempt, a.attempt)
 			case same && b.attempt > a.attempt && b.to < a.from+a.lease && (a.verdict != nacked || b.to < a.sentAt):
-				return fmt.Errorf("attempt %d was handed out while somebody had attempt %d", b.attempt, a.attempt)
+				return fmt.Errorf("attempt %d was delivered while attempt %d was still leased", b.attempt, a.attempt)
 			}
 		}
 	}

@@ -131,7 +131,7 @@ func TestTopicsAcceptWritesWithoutControlPlane(t *testing.T) {
 	before, from := size()
 	for now, bytes := before, from; bytes < from+2*65536; now, bytes = size() {
 		if now != before {
-			t.Fatalf("%d segments after %d, without a majority", now, before)
+			t.Fatalf("segment count changed without a majority: got %d, want %d", now, before)
 		}
 		l.awaitProgress()
 	}

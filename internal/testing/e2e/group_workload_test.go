@@ -143,7 +143,7 @@ func (h *groupMember) take(recs []record.Record, from time.Duration) {
 			continue
 		}
 		if at, ok := h.committed[key+"/"+value]; ok && at < from {
-			h.t.Errorf("%s was given %s/%s at %v by a poll of %v, which was committed at %v; %+v had it first", h.name, key, value, now, from, at, h.given[key][n])
+			h.t.Errorf("%s received %s/%s at %v from a poll started at %v, but it was committed at %v; first delivery: %+v", h.name, key, value, now, from, at, h.given[key][n])
 		}
 		if h.given[key] == nil {
 			h.given[key] = map[int]firstDelivery{}
@@ -200,7 +200,7 @@ func (g *groupWorkload) gone(h *groupMember) {
 	select {
 	case <-h.ended:
 	case <-time.After(waitTimeout):
-		g.t.Fatalf("%s does not end", h.name)
+		g.t.Fatalf("%s did not stop", h.name)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -220,7 +220,7 @@ func (g *groupWorkload) end(cl *client.Client) {
 		var err error
 		info, err = cl.Group(sharedTopic, "g").Describe(g.t.Context())
 		if time.Since(began) > waitTimeout/2 {
-			g.t.Fatalf("not everything is read by all: %+v, %v", info, err)
+			g.t.Fatalf("group did not catch up: %+v, %v", info, err)
 		}
 		return err == nil && info.Lag.Records == 0 && g.allAssigned(info.Members)
 	})
@@ -231,10 +231,10 @@ func (g *groupWorkload) end(cl *client.Client) {
 		for key, sent := range l.sent {
 			for n, o := range sent {
 				if _, ok := g.given[key][n]; !ok && o == yes {
-					g.t.Errorf("%s/%d was given to nobody", key, n)
+					g.t.Errorf("%s/%d was never delivered", key, n)
 				}
 				if o == yes && slices.Contains(g.skipped, fmt.Sprintf("%s/%d", key, n)) {
-					g.t.Errorf("%s/%d came after a later one: %+v", key, n, g.given[key][n])
+					g.t.Errorf("%s/%d was delivered after a later record: %+v", key, n, g.given[key][n])
 				}
 			}
 		}

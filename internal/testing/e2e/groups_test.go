@@ -146,7 +146,7 @@ func TestPartitionedMemberGetsNoCommittedRecords(t *testing.T) {
 		recs, err := m.PollMax(ctx, n)
 		for i := range recs {
 			if given[string(recs[i].Value)] {
-				t.Errorf("record %s comes again", recs[i].Value)
+				t.Errorf("record %s was delivered twice", recs[i].Value)
 			}
 			given[string(recs[i].Value)] = true
 		}

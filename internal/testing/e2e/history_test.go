@@ -112,7 +112,7 @@ func linearizable(all []porcupine.Operation) error {
 			continue
 		}
 		res, info := porcupine.CheckOperationsVerbose(keyModel, part, limit) // slower, so used only after a failure
-		return fmt.Errorf("the history of a key is not linearizable (%s), of %d questions:\n%s", res, len(part), stuck(part, &info))
+		return fmt.Errorf("key history is not linearizable (%s), %d operations:\n%s", res, len(part), stuck(part, &info))
 	}
 	return nil
 }

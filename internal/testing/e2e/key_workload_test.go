@@ -198,7 +198,7 @@ func (a *keyWorkload) awaitProgress() {
 			a.mu.Lock()
 		case <-timeout:
 			a.mu.Lock()
-			a.t.Fatalf("writes do not go on: %v, failed: %v", a.writes, a.failures)
+			a.t.Fatalf("writes stalled: %v, failures: %v", a.writes, a.failures)
 		}
 	}
 }

@@ -127,18 +127,18 @@ func TestExpiredValuesStayExpired(t *testing.T) {
 		t.Helper()
 		for i := range keys {
 			if found(fmt.Append(nil, i)) {
-				t.Errorf("%s: value %d is there", when, i)
+				t.Errorf("%s: value %d has not expired", when, i)
 			}
 		}
 		if !found([]byte("stays")) {
-			t.Errorf("%s: a value is gone before its time", when)
+			t.Errorf("%s: value expired early", when)
 		}
 	}
 	check("an hour later")
 	c.nodes[0].Kill()
 	check("by a clock that is behind")
 	if _, err := cache.Put(t.Context(), []byte("0"), []byte("w"), client.IfAbsent()); err != nil {
-		t.Errorf("a put of an expired key as an absent one: %v", err)
+		t.Errorf("IfAbsent put of an expired key: %v", err)
 	}
 }
 

@@ -129,7 +129,7 @@ func (l *load) awaitProgress() {
 		case <-more:
 		case <-ctx.Done():
 			l.mu.Lock()
-			l.t.Fatalf("the producer does not go on: %d records acknowledged, %d failed: %v", l.counts[yes], len(l.errs), l.errs)
+			l.t.Fatalf("producer stalled: %d records acknowledged, %d failed: %v", l.counts[yes], len(l.errs), l.errs)
 		}
 		l.mu.Lock()
 	}
@@ -194,7 +194,7 @@ func (l *load) compare(cl *client.Client) error {
 			return err
 		}
 		if l.sent[key][n] == no {
-			return fmt.Errorf("key %s has record %d, which was refused", key, n)
+			return fmt.Errorf("key %s has record %d, which was rejected", key, n)
 		}
 		next[key] = n + 1
 	}

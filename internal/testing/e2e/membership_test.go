@@ -20,10 +20,10 @@ func (c *cluster) expectStartFails(m *machine, why string) {
 	select {
 	case <-m.Exited():
 	case <-time.After(waitTimeout):
-		c.t.Fatalf("%s does not end; %s", m.name, m.LogTail(3))
+		c.t.Fatalf("%s did not exit; %s", m.name, m.LogTail(3))
 	}
 	if said := m.LogTail(1); !strings.Contains(said, why) || m.Err() == nil {
-		c.t.Errorf("%s ended with %v, and said %q, want %q", m.name, m.Err(), said, why)
+		c.t.Errorf("%s exited with %v and logged %q, want %q", m.name, m.Err(), said, why)
 	}
 }
 
@@ -94,7 +94,7 @@ func TestGarbageOnThePeerPort(t *testing.T) {
 		_ = conn.(*net.TCPConn).CloseWrite()
 		_ = conn.SetReadDeadline(time.Now().Add(waitTimeout))
 		if _, err := io.Copy(io.Discard, conn); os.IsTimeout(err) {
-			t.Errorf("a connection with %.20q is not ended", garbage)
+			t.Errorf("connection that sent %.20q was not closed", garbage)
 		}
 		_ = conn.Close()
 	}

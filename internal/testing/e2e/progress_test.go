@@ -65,7 +65,7 @@ func (p *progress) awaitProgress() {
 			p.mu.Lock()
 		case <-timeout:
 			p.mu.Lock()
-			p.t.Fatalf("%d records are done with, and no more; failed: %v", p.done, p.failures)
+			p.t.Fatalf("stalled after %d processed records; failures: %v", p.done, p.failures)
 		}
 	}
 }

@@ -289,7 +289,7 @@ func TestCancelledClaimsReceiveNoRecords(t *testing.T) {
 			_, err := cl.Queue(sharedTopic, "q").Claim(soon, 1, client.ClaimMaxWait(time.Minute))
 			cancel()
 			if err == nil {
-				t.Fatal("there is a record")
+				t.Fatal("claim returned a record, want none")
 			}
 			if ends {
 				_ = cl.Close()
@@ -361,7 +361,7 @@ func TestDiscardedDeadLettersStayDeleted(t *testing.T) {
 	left := letters()
 	for _, id := range thrown {
 		if slices.Contains(left, id) {
-			t.Errorf("%s is back", id)
+			t.Errorf("removed dead letter %s reappeared", id)
 		}
 	}
 	if len(left) != records-len(thrown) {
@@ -400,7 +400,7 @@ func TestScheduledRecordAckCanBeRetried(t *testing.T) {
 	soon, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	if err := queue.Ack(soon, jobs[0].Receipt); err == nil {
-		t.Error("an ack without a quorum")
+		t.Error("ack succeeded without a quorum")
 	}
 	for _, m := range c.nodes[1:] {
 		m.resume()

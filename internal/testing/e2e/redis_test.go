@@ -200,7 +200,7 @@ func checkRedis(t *testing.T, clients []*redisClient) {
 	list := ask("xrange", "stream", "-", "+")
 	for i := 0; i+2 < len(list); i += 3 {
 		if entries[list[i+2]] != "" {
-			t.Errorf("the entry %s is there twice", list[i+2])
+			t.Errorf("entry %s appears twice", list[i+2])
 		}
 		entries[list[i+2]] = list[i]
 	}
@@ -213,19 +213,19 @@ func checkRedis(t *testing.T, clients []*redisClient) {
 		}
 		for name, id := range r.adds {
 			if entries[name] != id {
-				t.Errorf("the entry %s was told to be %s and is %q", name, id, entries[name])
+				t.Errorf("entry %s was acknowledged with ID %s but has ID %q", name, id, entries[name])
 			}
 		}
 		for _, n := range r.counts {
 			if told[n] {
-				t.Errorf("two increments were answered with %d", n)
+				t.Errorf("two increments returned %d", n)
 			}
 			told[n] = true
 		}
 		answered, unknown = answered+len(r.counts), unknown+r.unknown
 	}
 	if n, _ := strconv.Atoi(ask("get", "count")[0]); n < answered || n > answered+unknown {
-		t.Errorf("%d increments were answered and %d were not, and the count is %d", answered, unknown, n)
+		t.Errorf("%d increments were acknowledged and %d are ambiguous, but the count is %d", answered, unknown, n)
 	}
 	t.Logf("%d entries, %d increments, %d without an answer", len(entries), answered, unknown)
 }

@@ -61,7 +61,7 @@ func TestReleasedClusterUpgradesUnderLoad(t *testing.T) {
 			got, _, err := one.Cache("values").Get(ctx, []byte("key"))
 			must("a get by "+m.name, err)
 			if string(got.Value) != fmt.Sprint(rounds) {
-				t.Errorf("%s gives the value %q in round %d", m.name, got.Value, rounds)
+				t.Errorf("%s returned value %q in round %d", m.name, got.Value, rounds)
 			}
 			sum, err := one.Counter("sums").Add(ctx, []byte("key"), 1)
 			must("an add by "+m.name, err)
@@ -93,10 +93,10 @@ func TestReleasedClusterUpgradesUnderLoad(t *testing.T) {
 		}
 		_, err := c.dial(m).Admin().CreateTopic(ctx, "new", client.TopicConfig{Settings: map[string]string{"duplicate-window": "1m"}})
 		if status.CodeOf(err) != status.NotSupported {
-			t.Errorf("a setting that %d old nodes do not know: %v", 2-i, err)
+			t.Errorf("new setting with %d old nodes = %v, want not_supported", 2-i, err)
 		}
 		if err := c.dial(m).Admin().GrowVnodes(ctx, 4); status.CodeOf(err) != status.NotSupported {
-			t.Errorf("vnodes beside %d old nodes: %v", 2-i, err)
+			t.Errorf("GrowVnodes with %d old nodes = %v, want not_supported", 2-i, err)
 		}
 	}
 	eventually(t, "what is new is taken", func() bool {

@@ -85,7 +85,7 @@ func (w *watcher) until(what string, f func() bool) {
 			w.mu.Lock()
 		case <-ctx.Done():
 			w.mu.Lock()
-			w.a.t.Fatalf("the watch has not told %s", what)
+			w.a.t.Fatalf("watcher missed %s", what)
 		}
 	}
 }
@@ -128,11 +128,11 @@ func (w *watcher) end(since int64) {
 		switch q.verb {
 		case put:
 			if is := fmt.Sprintf("%s is %s in version %s", q.key, q.value, a.version); told[is] != 1 {
-				t.Errorf("it was told %d times that %s", told[is], is)
+				t.Errorf("watcher got %d notifications that %s, want 1", told[is], is)
 			}
 		case remove:
 			if deleted[q.key]--; deleted[q.key] == -1 {
-				t.Errorf("a deletion of %s was not told", q.key)
+				t.Errorf("watcher missed the deletion of %s", q.key)
 			}
 		}
 	}

@@ -27,7 +27,7 @@ func TestCrashKeepsSyncedData(t *testing.T) {
 		}
 		want := append(fill('a', 3000), fill('b', 6000)...)
 		if got := readFile(t, everything(f), "x"); !bytes.Equal(got, want) {
-			t.Errorf("%s: a crash that loses nothing lost something", how)
+			t.Errorf("%s: lossless crash lost data", how)
 		}
 		if got := readFile(t, f, "x"); !bytes.Equal(got, want) {
 			t.Errorf("%s: crashing a copy changed the original", how)
@@ -244,7 +244,7 @@ func TestCrashIsDeterministicPerSeed(t *testing.T) {
 	history(t, f)
 	history(t, g)
 	if contents(t, f.Crash(o)) != contents(t, g.Crash(o)) {
-		t.Fatal("one history and one seed gave two crashes")
+		t.Fatal("same history and seed produced different crashes")
 	}
 	different := 0
 	for seed := range uint64(10) {
@@ -263,7 +263,7 @@ func TestCrashImageIsDurable(t *testing.T) {
 	history(t, f)
 	c := f.Crash(faultfs.CrashOptions{Seed: 1, Survive: 50, Mixed: true})
 	if contents(t, nothing(c)) != contents(t, c) {
-		t.Fatal("what a crash left was lost by a second one")
+		t.Fatal("second crash lost data that survived the first")
 	}
 }
 
@@ -280,7 +280,7 @@ func TestCloneIsIndependent(t *testing.T) {
 		t.Fatal("a change of the original shows in the clone")
 	}
 	if got := readFile(t, nothing(c), "x"); !bytes.Equal(got, fill('a', 5000)) || exists(t, nothing(c), "y") {
-		t.Fatal("the clone does not know what is durable")
+		t.Fatal("clone did not preserve which data is durable")
 	}
 	g, err := c.OpenReadWrite("x", "")
 	must(t, err)

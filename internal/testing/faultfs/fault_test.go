@@ -36,7 +36,7 @@ func TestFailedSyncDropsDirtyData(t *testing.T) {
 	}
 	must(t, h.Sync())
 	if got := readFile(t, everything(f), "x"); !bytes.Equal(got, fill('a', 8192)) {
-		t.Fatal("a later sync stored what the failed one had dropped")
+		t.Fatal("later sync persisted data that the failed sync dropped")
 	}
 
 	writeAt(t, h, fill('c', 512), 512)
@@ -67,7 +67,7 @@ func TestInterruptedSyncKeepsDirtyData(t *testing.T) {
 	f.SetInjector(nil)
 	must(t, h.SyncData())
 	if got := readFile(t, nothing(f), "x"); !bytes.Equal(got, fill('b', 8192)) {
-		t.Fatal("the next sync did not store what the interrupted one had left")
+		t.Fatal("next sync did not persist the data of the interrupted sync")
 	}
 }
 
@@ -90,7 +90,7 @@ func TestBadSectorIsReadableAfterOverwrite(t *testing.T) {
 		t.Fatalf("after a power cut: %v", err)
 	}
 	if n, err := h.ReadAt(b[:100], bad+512); n != 100 || err != nil {
-		t.Fatalf("behind the sector: %d, %v", n, err)
+		t.Fatalf("read after the bad sector = %d, %v", n, err)
 	}
 	if _, err := h.WriteAt(fill('b', 512), bad); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("a write of a part of the block: %v", err)
@@ -108,7 +108,7 @@ func TestHandleLimitIsEnforced(t *testing.T) {
 		t.Fatalf("the third handle: %v", err)
 	}
 	if exists(t, f, "c") {
-		t.Fatal("the refused operation made its file")
+		t.Fatal("failed Create left its file")
 	}
 	must(t, a.Close())
 	must(t, create(t, f, "c").Close())
@@ -216,7 +216,7 @@ func TestCrashAtStopsEverything(t *testing.T) {
 		}
 	}
 	if !f.Frozen() {
-		t.Error("the system does not say that it stopped")
+		t.Error("Frozen() = false after the crash")
 	}
 	if got := readFile(t, nothing(f), "x"); !bytes.Equal(got, fill('a', 512)) {
 		t.Error("the sync at the crash point took effect")

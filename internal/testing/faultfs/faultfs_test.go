@@ -95,11 +95,11 @@ func TestReadsSeeWrites(t *testing.T) {
 	want := append([]byte("hello world"), make([]byte, 10_000-11)...)
 	want = append(want, "end"...)
 	if !bytes.Equal(got, want) {
-		t.Fatalf("read %d bytes back, want %d, or other ones", len(got), len(want))
+		t.Fatalf("read %d bytes, want %d with the same content", len(got), len(want))
 	}
 	n, err := h.ReadAt(make([]byte, 10), 10_000)
 	if n != 3 || !errors.Is(err, io.EOF) {
-		t.Fatalf("a read over the end gave %d, %v", n, err)
+		t.Fatalf("read past the end = %d, %v, want 3, EOF", n, err)
 	}
 	names, err := f.List("a")
 	must(t, err)

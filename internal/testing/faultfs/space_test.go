@@ -40,7 +40,7 @@ func TestPreallocateReservesSpaceAndKeepsSize(t *testing.T) {
 	h := create(t, f, "ballast")
 	must(t, h.Preallocate(0, 8*faultfs.BlockSize))
 	if err := h.Preallocate(8*faultfs.BlockSize, 3*faultfs.BlockSize); !errors.Is(err, syscall.ENOSPC) {
-		t.Fatalf("reserved more than there is: %v", err)
+		t.Fatalf("Preallocate beyond capacity = %v, want ENOSPC", err)
 	}
 	info, err := h.Stat()
 	must(t, err)
@@ -71,7 +71,7 @@ func TestRemovalFreesSpace(t *testing.T) {
 	h := durable(t, f, "x", fill('a', 4*faultfs.BlockSize))
 	must(t, f.Remove("x"))
 	if avail(t, f) != 0 {
-		t.Fatal("an open file gave its space away")
+		t.Fatal("space of an open file was freed")
 	}
 	must(t, h.Close())
 	if avail(t, f) != 4*faultfs.BlockSize {
@@ -129,18 +129,18 @@ func TestDamageIsInCacheAndDisk(t *testing.T) {
 	must(t, f.Overwrite("x", 0, []byte("hello")))
 	must(t, f.Truncate("x", 5))
 	if got := readFile(t, nothing(f), "x"); string(got) != "hello" {
-		t.Errorf("after cutting: %q", got)
+		t.Errorf("after truncation: %q, want hello", got)
 	}
 	writeAt(t, h, []byte("!"), 6)
 	if got := readFile(t, f, "x"); string(got) != "hello\x00!" {
-		t.Errorf("old bytes past the cut came back: %q", got)
+		t.Errorf("truncated bytes reappeared: %q", got)
 	}
 	if f.FlipBit("x", 7, 0) == nil || f.FlipBit("none", 0, 0) == nil || f.Truncate("x", 100) == nil {
 		t.Error("damage outside of a file was accepted")
 	}
 	must(t, f.RemoveFile("x"))
 	if len(f.Files()) != 0 || exists(t, everything(f), "x") {
-		t.Error("a removed file is there")
+		t.Error("removed file still exists")
 	}
 }
 

@@ -66,7 +66,7 @@ func (f *faults) set(words []string) error {
 
 func (f *faults) change(words []string) (err error) {
 	if len(words) < 2 {
-		return fmt.Errorf("a fault is a subject and what becomes of it, not %q", words)
+		return fmt.Errorf("a fault needs a target and an action, got %q", words)
 	}
 	subject, what := words[0], words[1]
 	switch {
@@ -79,7 +79,7 @@ func (f *faults) change(words []string) (err error) {
 	case subject == "peer" && len(words) > 2:
 		return f.changePeer(what, words[2:])
 	default:
-		return fmt.Errorf("%q is no fault", words)
+		return fmt.Errorf("unknown fault %q", words)
 	}
 	return err
 }
@@ -101,7 +101,7 @@ func (f *faults) changePeer(addr string, words []string) (err error) {
 	case words[0] == "delay" && len(words) == 2:
 		p.delay, err = time.ParseDuration(words[1])
 	default:
-		return fmt.Errorf("a connection cannot be %q", words)
+		return fmt.Errorf("unknown connection fault %q", words)
 	}
 	f.peers[addr] = p
 	return err

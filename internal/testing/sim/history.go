@@ -202,7 +202,7 @@ func (o *oracle) history() {
 	})
 	for _, k := range list {
 		if k.batches == nil || o.has(k.open.ID) && o.copyOf(k, k.end) == nil {
-			o.s.Fail("I1: no store that is left has %v up to %d", k.open.ID, k.end)
+			o.s.Fail("I1: no remaining store has %v up to %d", k.open.ID, k.end)
 		}
 		for _, b := range k.batches {
 			h.batch(k, b.Bytes)
@@ -269,7 +269,7 @@ func (h *history) record(rng ident.RangeID, at ident.Offset, f *trackedRecord) {
 	case h.found[f.id]:
 		h.o.s.Fail("P: record %d of writer %d is in the log twice, again at %d of %v: %+v", f.id, f.writer, at, rng, *f)
 	case f.rejected:
-		h.o.s.Fail("record %d of writer %d was refused and is in the log at %d of %v", f.id, f.writer, at, rng)
+		h.o.s.Fail("record %d of writer %d was rejected but is in the log at %d of %v", f.id, f.writer, at, rng)
 	}
 	h.found[f.id] = true
 	if f.key == "" {
@@ -281,7 +281,7 @@ func (h *history) record(rng ident.RangeID, at ident.Offset, f *trackedRecord) {
 		h.keys[f.key] = l
 	}
 	if f.acked > 0 && f.acked < l.sent {
-		h.o.s.Fail("I7: record %d of %s was acknowledged before record %d was sent, and stands behind it", f.id, f.key, l.by.id)
+		h.o.s.Fail("I7: record %d of %s was acknowledged before record %d was sent, but follows it in the log", f.id, f.key, l.by.id)
 	}
 	if f.sent > l.sent {
 		l.sent, l.by = f.sent, f
@@ -292,7 +292,7 @@ func (h *history) record(rng ident.RangeID, at ident.Offset, f *trackedRecord) {
 	name := fmt.Sprint(f.writer, f.key)
 	now, was := producerSeq{f.session, f.sequence}, h.numbers[name]
 	if now.session < was.session || now.session == was.session && now.sequence <= was.sequence {
-		h.o.s.Fail("P: %s of writer %d has %d of session %d behind %d of session %d, at %d of %v",
+		h.o.s.Fail("P: %s of writer %d has sequence %d of session %d after %d of session %d, at %d of %v",
 			f.key, f.writer, now.sequence, now.session, was.sequence, was.session, at, rng)
 	}
 	h.numbers[name] = now

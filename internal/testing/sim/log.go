@@ -13,7 +13,7 @@ import (
 // segments implements leader.Segments by reading from the simulated disks that a node can reach.
 type segments struct{ n *node }
 
-var errUnreadable = errors.New("no copy can be read")
+var errUnreadable = errors.New("no replica is readable")
 
 // End implements leader.Segments.
 func (l segments) End(in *catalog.Range, g *catalog.OpenSegment) ident.Offset {

@@ -214,7 +214,7 @@ func (n *node) deleteUnlisted() {
 // forget deletes a replica, and fails the run if the segment is still assigned to this store.
 func (n *node) forget(id ident.SegmentID) {
 	if g := n.s.oracle.segment(id); n.Disk.Copy(id) != nil && g != nil && g.On(n.store) {
-		n.s.Fail("I17: n%d deletes %v, which it is to hold", n.Number, id)
+		n.s.Fail("I17: n%d deleted %v, which is still assigned to it", n.Number, id)
 	}
 	n.Disk.Forget(id)
 }

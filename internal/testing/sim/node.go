@@ -107,7 +107,7 @@ func (n *node) start() {
 func (n *node) process() {
 	for rounds := 0; len(n.dirty) > 0 || n.control.Busy(); rounds++ {
 		if rounds > 1000 {
-			n.s.Fail("n%d does not come to rest", n.Number)
+			n.s.Fail("n%d never becomes idle", n.Number)
 		}
 		for len(n.dirty) > 0 {
 			p := n.dirty[0]

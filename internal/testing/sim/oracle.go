@@ -113,7 +113,7 @@ func (o *oracle) changed(before, now *catalog.Topic) {
 	}
 	for id, k := range o.segments {
 		if k.sealed && k.batches == nil && k.end > k.open.Base {
-			o.s.Fail("I1: %v was sealed and nobody has it", id)
+			o.s.Fail("I1: %v was sealed but no store has it", id)
 		}
 	}
 	o.count(before, now)

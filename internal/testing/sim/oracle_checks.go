@@ -25,7 +25,7 @@ func (o *oracle) checkRange(p *rangeDriver) {
 		o.checkCommitted(p, open.ID, t.End, "committed")
 		v := o.of(p.id)
 		if was, ok := v.names[t.End]; ok && was != t.Chain {
-			o.s.Fail("I16: n%d: offset %d of %v names two batches", p.n.Number, t.End, p.id)
+			o.s.Fail("I16: n%d: offset %d of %v identifies two different batches", p.n.Number, t.End, p.id)
 		}
 		v.names[t.End] = t.Chain
 		who := p.n.owner()
@@ -105,7 +105,7 @@ func (o *oracle) floor(id ident.RangeID) ident.Offset {
 func (o *oracle) checkLinearizableRead(p *rangeDriver, at, floor ident.Offset) {
 	o.s.counts.Current++
 	if at < floor {
-		o.s.Fail("R9: n%d: a current read sees %v up to %d, and %d was acknowledged before it began", p.n.Number, p.id, at, floor)
+		o.s.Fail("R9: n%d: a linearizable read sees %v up to %d, but %d was acknowledged before it began", p.n.Number, p.id, at, floor)
 	}
 	v := o.of(p.id)
 	v.acked = max(v.acked, at)
@@ -127,35 +127,35 @@ func (o *oracle) checkRead(r *reader, p *readSpan) {
 	t := o.topic()
 	cr, ok := t.Range(p.rng)
 	if !ok {
-		o.s.Fail("I8: a reader gets %v, which there is not", p.rng)
+		o.s.Fail("I8: a reader got records of %v, which does not exist", p.rng)
 	}
 	for _, id := range cr.Parents {
 		if parent, ok := t.Range(id); ok && r.at[id] < parent.End() && parent.End() > parent.Start {
-			o.s.Fail("I7: a reader gets %v and is at %d of %v before it, which ends at %d", p.rng, r.at[id], id, parent.End())
+			o.s.Fail("I7: a reader got records of %v while at offset %d of its parent %v, which ends at %d", p.rng, r.at[id], id, parent.End())
 		}
 	}
 	v := o.of(p.rng)
 	if p.to > v.end {
-		o.s.Fail("I5: a reader gets %v up to %d, and %d is committed", p.rng, p.to, v.end)
+		o.s.Fail("I5: a reader got %v up to %d, but only %d is committed", p.rng, p.to, v.end)
 	}
 	if p.gap {
 		if lost := o.users(p.rng, p.from, p.to); lost != p.lost {
-			o.s.Fail("I8: a gap of %v from %d to %d has %d records, and %d are told", p.rng, p.from, p.to, lost, p.lost)
+			o.s.Fail("I8: a gap of %v from %d to %d has %d records, but %d were reported", p.rng, p.from, p.to, lost, p.lost)
 		}
 		return
 	}
 	if len(p.batches) == 0 {
-		o.s.Fail("I8: a reader is at %d of %v, and goes on at %d without a word", p.from, p.rng, p.to)
+		o.s.Fail("I8: a reader skipped from offset %d of %v to %d without a reported gap", p.from, p.rng, p.to)
 	}
 	at := p.batches[0].Base
 	for _, b := range p.batches {
 		if b.Base != at {
-			o.s.Fail("I5: a reader gets %v at %d behind %d", p.rng, b.Base, at)
+			o.s.Fail("I5: a reader got a batch of %v at %d, want %d", p.rng, b.Base, at)
 		}
 		at = b.End
 		chain := batch.NextChain(b.Bytes)
 		if was, ok := v.names[b.End]; ok && was != chain {
-			o.s.Fail("I16: a reader gets another batch at %d of %v", b.End, p.rng)
+			o.s.Fail("I16: a reader got a different batch at %d of %v", b.End, p.rng)
 		}
 		v.names[b.End] = chain
 	}

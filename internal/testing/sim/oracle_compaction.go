@@ -48,7 +48,7 @@ func (o *oracle) checkNotTrimmed(p *rangeDriver, key []byte, f *leader.Found) {
 	e := p.Keys().Get(key)
 	at := p.Keys().PlaceOf(&e)
 	if cr, ok := o.topic().Range(at.Range); f.Found && e.Size > 0 && (!ok || at.Offset < cr.Start) {
-		o.s.Fail("K5: n%d: the value of %s stands at %d of %v, which has left the log", p.n.Number, key, at.Offset, at.Range)
+		o.s.Fail("K5: n%d: the value of %s is at %d of %v, which was trimmed", p.n.Number, key, at.Offset, at.Range)
 	}
 }
 
@@ -67,12 +67,12 @@ func (o *oracle) retained(cr *catalog.Range) (list []*segmentState) {
 func (o *oracle) checkIndexEntry(k *leader.KeyIndex, key string, last *keyhistory.Value) {
 	if k.Counter.Index != nil {
 		if got := k.Counter.Get([]byte(key)); got.Sum != last.Sum || got.Version != last.Version {
-			o.s.Fail("K5: what is left of the log has %+v of %s, and all of it had %d at %v", got, key, last.Sum, last.Version)
+			o.s.Fail("K5: the compacted log yields %+v for %s, but the full log had %d at %v", got, key, last.Sum, last.Version)
 		}
 		return
 	}
 	a := k.Cache.Get([]byte(key), k.Clock())
 	if a.Found != last.Live || last.Live && a.Item.Version != last.Version {
-		o.s.Fail("K5: what is left of the log has %+v of %s, and all of it had %v, live %v", a, key, last.Version, last.Live)
+		o.s.Fail("K5: the compacted log yields %+v for %s, but the full log had %v, live %v", a, key, last.Version, last.Live)
 	}
 }

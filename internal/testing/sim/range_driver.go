@@ -100,7 +100,7 @@ func (p *rangeDriver) observe(cr *catalog.Range) {
 func (p *rangeDriver) process() {
 	for rounds := 0; ; rounds++ {
 		if rounds > 1000 {
-			p.n.s.Fail("n%d: %v does not come to rest", p.n.Number, p.id)
+			p.n.s.Fail("n%d: %v never becomes idle", p.n.Number, p.id)
 		}
 		rd := p.core.Ready()
 		p.n.s.oracle.checkRange(p)

@@ -104,7 +104,7 @@ func (r *reader) onDelivery(d *delivery) {
 	for _, p := range d.parts {
 		s.Logf("reader %d: gets %v from %d to %d, gap=%v", r.number, p.rng, p.from, p.to, p.gap)
 		if at := r.at[p.rng]; at != p.from {
-			s.Fail("I8: a reader was at %d of %v and gets what begins at %d", at, p.rng, p.from)
+			s.Fail("I8: a reader at %d of %v got records starting at %d", at, p.rng, p.from)
 		}
 		s.oracle.checkRead(r, &p)
 		r.at[p.rng] = p.to
@@ -133,17 +133,17 @@ func (n *node) fetch(token string, done func(delivery)) {
 		return
 	}
 	if !errors.Is(err, cursors.ErrAhead) {
-		n.s.Fail("I8: n%d: a cursor that was issued is refused: %v", n.Number, err)
+		n.s.Fail("I8: n%d rejected a cursor that the cluster issued: %v", n.Number, err)
 	}
 	if n.s.rule == ruleNegative {
-		n.s.Fail("I8: n%d says that a cursor is none, and it is: %v", n.Number, err)
+		n.s.Fail("I8: n%d reported a valid cursor as invalid: %v", n.Number, err)
 	}
 	n.control.Sync(n.s.name, func(ok bool) { // the local catalog may be stale; reject only after a linearizable read (S3)
 		if !ok {
 			return
 		}
 		if d, err = n.readOn(n.topic(), token); err != nil {
-			n.s.Fail("I8: n%d: a cursor is refused after a linearizable look: %v", n.Number, err)
+			n.s.Fail("I8: n%d rejected a cursor after a linearizable catalog read: %v", n.Number, err)
 		}
 		done(d)
 	})

@@ -85,7 +85,7 @@ func (s *sim) breakRule(name string) error {
 	}
 	i := slices.IndexFunc(externalRules, func(t externalRule) bool { return t.name == name })
 	if i < 0 {
-		return fmt.Errorf("there is no rule %q; those of the replication and of leaders need the build tag guards", name)
+		return fmt.Errorf("unknown rule %q; replication and leader rules need the build tag guards", name)
 	}
 	if s.disabled = externalRules[i]; s.cfg.Type == 0 {
 		s.cfg.Type = s.disabled.topic

@@ -57,7 +57,7 @@ func TestRunIsDeterministic(t *testing.T) {
 			traces[i], counts[i] = s.Trace, s.counts
 		}
 		if counts[0] != counts[1] || !slices.Equal(traces[0], traces[1]) {
-			t.Errorf("seed %d gives two runs:\n%v\n%v", seed, counts[0], counts[1])
+			t.Errorf("seed %d is not deterministic:\n%v\n%v", seed, counts[0], counts[1])
 		}
 	}
 }

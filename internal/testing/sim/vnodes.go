@@ -59,7 +59,7 @@ func (n *node) createAnother(*catalog.Topic) {
 	binary.BigEndian.PutUint64(cmd.ID[8:], s.Rand.Uint64())
 	n.control.Propose(cmd, func(o plane.Outcome) {
 		if t, there := s.oracle.truth.Lookup(cmd.Name); o.Known && (!there || (t.ID == cmd.ID) != (o.Err == nil)) {
-			s.Fail("I21: the creation of %s was answered with %v, and the catalog has %+v", cmd.Name, o.Err, t)
+			s.Fail("I21: creating %s returned %v, but the catalog has %+v", cmd.Name, o.Err, t)
 		}
 	})
 }

@@ -39,12 +39,12 @@ func (o *oracle) Applies(m *plane.Member, v catalog.Vnode, e *multiraft.Entry) {
 	i := int(e.Index) - first
 	if i < len(o.logs[v]) {
 		if l := &o.logs[v][i]; l.term != e.Term || !bytes.Equal(l.data, e.Data) {
-			o.s.Fail("C: %v applies another entry %d than others", m, e.Index)
+			o.s.Fail("C: %v applied an entry %d that differs from other members'", m, e.Index)
 		}
 		return
 	}
 	if i > len(o.logs[v]) {
-		o.s.Fail("C: %v applies entry %d, and nobody has applied %d", m, e.Index, len(o.logs[v])+first)
+		o.s.Fail("C: %v applied entry %d before any member applied %d", m, e.Index, len(o.logs[v])+first)
 	}
 	o.logs[v] = append(o.logs[v], logEntry{e.Term, bytes.Clone(e.Data)})
 	before := o.topic()
@@ -69,9 +69,9 @@ func (o *oracle) BeginRead(m *plane.Member, name catalog.Name) (looked func()) {
 	return func() {
 		switch seen, at := m.Catalog.Of(name).Vnode(), int(m.Catalog.Index(v))-1; {
 		case seen < v:
-			o.s.Fail("I21: %v looks at vnode %d, and the name was of vnode %d before", m, seen, v)
+			o.s.Fail("I21: %v read vnode %d, but the name had already moved to vnode %d", m, seen, v)
 		case seen == v && at < floor:
-			o.s.Fail("C2: %v looks at the catalog with %d commands, and %d were applied before", m, at, floor)
+			o.s.Fail("C2: %v read the catalog at %d commands, but %d were already applied", m, at, floor)
 		}
 	}
 }
@@ -84,7 +84,7 @@ func (o *oracle) checkCatalogsAgree() {
 		want := o.truth.Encode(v)
 		for _, n := range o.s.nodes {
 			if m := n.control.Catalog; n.Up && m.Index(v) == o.truth.Index(v) && !slices.Equal(m.Encode(v), want) {
-				o.s.Fail("C: n%d has another vnode %d at %d", n.Number, v, m.Index(v))
+				o.s.Fail("C: n%d: vnode %d diverges at index %d", n.Number, v, m.Index(v))
 			}
 		}
 	}

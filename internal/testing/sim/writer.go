@@ -306,7 +306,7 @@ func (w *writer) onResponse(session uint64, list []*trackedRecord, r reply) {
 	case r.code == moved, r.code == order:
 		w.refresh()
 	case r.code == fencedOff:
-		s.Fail("P: session %d of producer %d is the newest, and is fenced", session, w.number)
+		s.Fail("P: session %d of producer %d was fenced although it is the newest", session, w.number)
 	}
 }
 

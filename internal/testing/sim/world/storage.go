@@ -114,7 +114,7 @@ func (d *Disk) append(g *Copy, w *quorum.Write, order uint64) quorum.WriteOutcom
 		return quorum.DiskFull // submitted before the process learned of the first rejection
 	}
 	if g.sealed {
-		d.m.World.Fail("I4: n%d: sealed %v grows", d.m.Number, id)
+		d.m.World.Fail("I4: n%d: append to sealed %v", d.m.Number, id)
 	}
 	if h.Base != g.Tail.End || h.Chain != g.Tail.Chain {
 		d.m.World.Fail("I3: n%d: %v ends at %d with %x and is given a batch at %d with %x", d.m.Number, id, g.Tail.End, g.Tail.Chain, h.Base, h.Chain)
@@ -129,7 +129,7 @@ func (d *Disk) cut(g *Copy, w *quorum.Write) quorum.WriteOutcome {
 		return quorum.Durable
 	}
 	if g.sealed {
-		d.m.World.Fail("I4: n%d: sealed %v is cut", d.m.Number, g.seg.ID)
+		d.m.World.Fail("I4: n%d: sealed %v was truncated", d.m.Number, g.seg.ID)
 	}
 	if g.shorten(w.Tail.End); g.Tail.Chain != w.Tail.Chain {
 		return quorum.Damaged
