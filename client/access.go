@@ -56,9 +56,9 @@ type GrantResult struct {
 	AuthRequired bool
 }
 
-// Grant creates an identity or a role, or issues an additional token for an existing identity. The token expires
-// after life, or never if life is 0. If who.Allow, who.Roles or who.TenantAdmin is set, the three replace the
-// current permissions.
+// Grant creates an identity or a role, or issues an additional token for an existing identity. The life
+// argument is the token's lifetime; 0 means that it never expires. If any of who.Allow, who.Roles and
+// who.TenantAdmin is set, those three fields replace the current permissions.
 func (a *Admin) Grant(ctx context.Context, who Access, life time.Duration) (GrantResult, error) {
 	m, err := a.access(ctx, &quirev1.AccessRequest{
 		Action: quirev1.AccessRequest_ACTION_CREATE, Name: who.Name, Role: who.Role, Allow: who.Allow, Roles: who.Roles, External: who.External,

@@ -19,8 +19,9 @@ func (p *Producer) complete(stopped <-chan struct{}) {
 	}
 }
 
-// completion is a group of spans whose callbacks run together. With many lanes, the records of a batch are
-// scattered through the Send order and spans are short, so many spans are dequeued per lock acquisition.
+// completion is a batch of finished records whose callbacks run together. It holds spans, which are runs of
+// consecutive records from one producer batch. When a topic has many key ranges, consecutive records go to
+// different batches and spans are short, so many spans are dequeued per lock acquisition.
 type completion struct{ spans []completedSpan }
 
 // completedSpan is a finished span and its callbacks.

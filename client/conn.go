@@ -42,8 +42,9 @@ type conn struct {
 	ended chan struct{}
 	// wakeWatchdog signals the watchdog that a request is outstanding.
 	wakeWatchdog chan struct{}
-	// lent holds the read token while callers may read inline (see lend). The token is nil, or the error that
-	// ends the connection. recall signals the reader goroutine to take the token back.
+	// lent holds the read token, the right to read from the connection, while callers may read their own
+	// responses (see lend). The token's value is nil, or the error that ends the connection. recall signals the
+	// reader goroutine to take the token back.
 	lent        chan error
 	recall      chan struct{}
 	interrupter interrupter

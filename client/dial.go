@@ -152,7 +152,7 @@ func (l *link) list() []string {
 }
 
 // worse chooses which of two dial errors to report. It ignores errors from advertised addresses, which may
-// simply be wrong, and prefers a permanent error to a later one.
+// simply be wrong, and keeps a permanent error even if another error follows it.
 func (l *link) worse(failure error, a attempt) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -162,7 +162,8 @@ func (l *link) worse(failure error, a attempt) error {
 	return a.err
 }
 
-// unanswered wraps a round's error in status.Unavailable, unless it already has a more specific code.
+// unanswered wraps the error of a failed pass over all broker addresses in status.Unavailable, unless it
+// already has a more specific code.
 func (l *link) unanswered(err error) error {
 	if status.CodeOf(err) != status.Internal {
 		return err

@@ -8,7 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/state/producers"
 )
 
-// straddles reports whether the key range of k spans several lanes.
+// straddles reports whether batch k covers more than one of the topic's current key ranges, so that it must be
+// divided before it is sent.
 func (p *Producer) straddles(k *producerBatch) bool {
 	return len(p.boundaries) > 0 && p.laneAt(k.keyRange.First) != p.laneAt(k.keyRange.Last)
 }
@@ -64,7 +65,8 @@ func (p *Producer) partOf(k *producerBatch, lane int, first uint64) *producerBat
 	return part
 }
 
-// adoptRecord accounts for record i of whole in k, and copies its callback.
+// adoptRecord updates k's record count and last sequence number for record i of the batch being divided, and
+// copies that record's callback to k.
 func (k *producerBatch) adoptRecord(whole *producerBatch, i int, sequence uint64) {
 	k.last = sequence
 	if i < len(whole.dones) && whole.dones[i] != nil {
@@ -76,8 +78,8 @@ func (k *producerBatch) adoptRecord(whole *producerBatch, i int, sequence uint64
 	k.records++
 }
 
-// reorder rewrites the spans of k in p.order to point to the new batches. The last argument gives the new batch
-// of each record.
+// reorder updates p.order after batch k was divided, so that callbacks still run in Send order. homes[i] is the
+// new batch of k's record i.
 func (p *Producer) reorder(k *producerBatch, homes []*producerBatch) {
 	order := make([]span, 0, len(p.order)+len(homes))
 	for _, s := range p.order {

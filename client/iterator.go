@@ -17,8 +17,8 @@ type recordIterator struct {
 	end    cursors.Cursor // where a bounded read stops
 }
 
-// endAt makes the iterator skip records written after cursor. The end is never placed before from, since the
-// broker that reported the end may lag behind the one that issued from.
+// endAt makes the iterator skip records written after cursor. The end is never placed before the start
+// position, since the broker that reported the end may lag behind the one that issued the start cursor.
 func (p *recordIterator) endAt(cursor, from string) (err error) {
 	if p.end, err = cursors.Decode(cursor); err != nil {
 		return unreadable(err)

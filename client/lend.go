@@ -16,14 +16,15 @@ import (
 // caller cannot finish with one complete frame, or when calls stop.
 
 const (
-	// lendAfter is the number of consecutive non-overlapping calls after which the token is lent.
+	// lendAfter is the number of consecutive non-overlapping calls after which callers start reading their own
+	// responses.
 	lendAfter = 64
 	// lendFor is the longest that the connection goes unread after the last call.
 	lendFor = 100 * time.Millisecond
 )
 
-// countLone updates the count of non-overlapping calls for a new request, and recalls the token if the request
-// ends the streak. The caller must hold cn.mu.
+// countLone updates the count of consecutive non-overlapping calls for a new request. If the request ends the
+// streak, the reader goroutine is told to resume reading. The caller must hold cn.mu.
 func (cn *conn) countLone(h handler) {
 	if r, call := h.(*reply); call && len(cn.waiting) == 0 {
 		cn.lone++

@@ -16,8 +16,8 @@ func (cn *conn) requireLevel(level uint32) error {
 	return status.New(status.NotSupported, "broker at %s is too old to support this request: upgrade it", cn.addrs[0])
 }
 
-// levelOf returns the feature level that a key write requires. For example, a broker of the first release would
-// treat a touch as a put of an empty value, and would ignore KeepTTL.
+// levelOf returns the feature level that a broker must support to apply a key write correctly. For example, a
+// broker of the first release would treat a touch as a put of an empty value, and would ignore KeepTTL.
 func levelOf(m *quirev1.WriteKeyRequest) uint32 {
 	if m.MessageId != nil {
 		return producers.Level

@@ -93,8 +93,8 @@ func (l *link) lastError() error {
 	return l.failure
 }
 
-// get returns a connection, dialing if necessary. It waits until ctx is done, p's timeout expires, or a dial
-// fails permanently.
+// get returns a connection, dialing if necessary. It waits until ctx is done, the operation's reconnect timeout
+// expires, or a dial fails permanently.
 func (l *link) get(ctx context.Context, p *retryState) (*conn, error) {
 	cn, r, err := l.connOrRound()
 	if cn != nil || err != nil {

@@ -102,8 +102,9 @@ func (o *outbox) reserve(ctx context.Context, ended <-chan struct{}, n int) erro
 	}
 }
 
-// put queues a frame for which held bytes were reserved. If alone is set, no other frame is expected soon, so
-// put tries a non-blocking write itself when the outbox is idle. It fails only if the frame is too large.
+// put queues a frame. The held argument is the number of bytes already reserved for it. The alone flag means
+// that no other frame is expected soon, so put tries a non-blocking write itself when the outbox is idle. It
+// fails only if the frame is too large.
 func (o *outbox) put(
 	typ wire.Type, id uint64, msg wire.Message, payload []byte, r *request, held int, alone bool,
 ) error {
@@ -244,7 +245,8 @@ func (p *writeBuffer) reset() {
 	p.frames, p.held = p.frames[:0], 0
 }
 
-// markSent marks the requests whose frames lie entirely within the first sent bytes.
+// markSent marks the requests whose frames were written completely, given the number of bytes of the buffer
+// that were sent.
 func (p *writeBuffer) markSent(sent int) {
 	for _, f := range p.frames {
 		if f.end > sent {

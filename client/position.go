@@ -62,7 +62,7 @@ func (p *position) version() string {
 	return versionAt(p.last)
 }
 
-// versionAt returns the version of the record that s steps over.
+// versionAt returns the version of the record at cursor step s.
 func versionAt(s cursors.Step) string {
 	if s.Epoch == 0 {
 		return ""

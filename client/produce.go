@@ -53,7 +53,7 @@ func (c *Client) Produce(ctx context.Context, topic string, recs ...record.Recor
 	return ident.Timestamp(resp.AppendTimeUs).Time(), err
 }
 
-// encode encodes recs as one batch. If as is non-nil, the batch carries producer sequence numbers.
+// encode encodes recs as one batch, with the given producer ID and sequence numbers unless they are nil.
 func encode(recs []record.Record, as *batch.Producer) ([]byte, error) {
 	if len(recs) == 0 {
 		return nil, invalid("no records to write")

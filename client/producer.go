@@ -142,7 +142,8 @@ type span struct {
 	n int
 }
 
-// laneOf returns the lane for a record with the given sequence number.
+// laneOf returns the lane of a record with the given sequence number. A lane is the index of one of the topic's
+// key ranges; the producer fills one batch per lane.
 func (p *Producer) laneOf(rec *record.Record, sequence uint64) int {
 	if len(p.boundaries) == 0 {
 		return 0
@@ -283,9 +284,10 @@ func sizeOf(rec *record.Record) int {
 	return n
 }
 
-// closeLane moves the lane's open batch to the ready queue. If the sender has fallen behind on sealing, the
-// batch is sealed here. That limits the number of builders (see maxBuilders), which keeps them in the CPU cache
-// and stores queued batches at their exact size. The caller must hold p.mu.
+// closeLane moves the lane's open batch to the ready queue. If the sender goroutine has fallen behind on
+// sealing (encoding) batches, the batch is sealed here. That limits the number of batch builders (see
+// maxBuilders), which keeps them in the CPU cache and stores queued batches at their exact size. The caller
+// must hold p.mu.
 func (p *Producer) closeLane(lane int) {
 	k := p.lanes[lane]
 	p.lanes[lane] = nil

@@ -14,8 +14,8 @@ import (
 // options that do not apply to it.
 type WriteOption func(*put)
 
-// put is the request that PutOptions modify. An invalid option sets err and fails the call, because ignoring it
-// would make the write do more than the caller intended.
+// put is the request that each WriteOption modifies. An invalid option sets err and fails the call, because
+// ignoring it would make the write do more than the caller intended.
 type put struct {
 	m   *quirev1.WriteKeyRequest
 	err error

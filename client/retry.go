@@ -44,7 +44,8 @@ func newRetryState(ctx context.Context) retryState {
 	return retryState{tries: maxRejectedTries}
 }
 
-// limitFor returns the total time that p may wait for a broker, or 0 for no limit.
+// limitFor returns the total time that the operation with retry state p may wait for a broker, or 0 for no
+// limit.
 func (t reconnectTimeout) limitFor(p *retryState) time.Duration {
 	d := t.call
 	if p.tries == 0 {

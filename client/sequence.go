@@ -100,8 +100,9 @@ func (p *Producer) setProducerFields(k *producerBatch) {
 	k.fields.Floor, k.fields.Prev = p.floorAndPrev(k)
 }
 
-// floorAndPrev computes floor and prev for k from the earlier batches that overlap its key range. A failed
-// batch counts towards prev until the floor passes it, because it may still reach the broker.
+// floorAndPrev computes two sequence numbers for batch k from the earlier batches that overlap its key range.
+// Every record up to floor has a final outcome, and prev is the last earlier record that may still reach the
+// broker. A failed batch may still arrive, so it counts towards prev until floor passes it.
 func (p *Producer) floorAndPrev(k *producerBatch) (floor, prev uint64) {
 	floor = k.first - 1
 	for _, o := range p.pending {

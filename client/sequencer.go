@@ -31,8 +31,8 @@ type identity struct {
 	open []uint64
 }
 
-// maxAhead is how far the sequence may run ahead of the oldest unfinished write before a new identity is used.
-// The broker has to remember every write after an unfinished one.
+// maxAhead limits the sequence numbers assigned since the oldest unfinished write. At the limit the client
+// switches to a new producer ID, because the broker has to remember every write after an unfinished one.
 const maxAhead = 4096
 
 // maxReleasedTopics limits the number of topics on which Close releases deduplication state.

@@ -44,7 +44,8 @@ func withQuotaWait(ctx context.Context) context.Context {
 }
 
 // awaitQuota sleeps for the delay requested by the broker and reports whether to retry. A single call fails
-// immediately if the delay exceeds its context's deadline or, without a deadline, limit.
+// immediately if the delay would pass its context's deadline or, without a deadline, if its total quota delay
+// would exceed the given limit.
 func (p *retryState) awaitQuota(ctx context.Context, wait, limit time.Duration) bool {
 	end, bounded := ctx.Deadline()
 	switch single := p.tries > 0 && ctx.Value(quotaWaitKey{}) == nil; {

@@ -28,8 +28,8 @@ func vnodeOf(m *quirev1.Vnode) Vnode {
 	}
 }
 
-// GrowVnodes splits the largest vnodes until their number reaches to. Vnodes with many topics are also split
-// automatically.
+// GrowVnodes splits the largest vnodes until the cluster has the given number of them. Vnodes with many topics
+// are also split automatically.
 func (a *Admin) GrowVnodes(ctx context.Context, to int) error {
 	return a.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_GROW_VNODES, Number: int64(to)}, "adding vnodes")
 }

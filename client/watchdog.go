@@ -168,8 +168,8 @@ func (cn *conn) abandoned() bool {
 // one.
 const failoverAfter = 3 * time.Second
 
-// rejectionStreak tracks consecutive Unavailable and NoQuorum errors from a broker. Another broker may be able
-// to serve such requests.
+// rejectionStreak tracks consecutive Unavailable and NoQuorum errors from a broker, so that the client can fail
+// over to another broker that may be able to serve the requests.
 type rejectionStreak struct {
 	first, last time.Time
 	// served is the tick of the last response that ended a streak.

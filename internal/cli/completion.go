@@ -11,7 +11,7 @@ import (
 const completionTimeout = time.Second
 
 // withTopicCompletion makes the shell complete the first argument of cmd with topic names, if a broker is
-// reachable. The directive others applies to the remaining arguments.
+// reachable. The remaining arguments are completed according to the given cobra directive.
 func (a *app) withTopicCompletion(cmd *cobra.Command, others cobra.ShellCompDirective) *cobra.Command {
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {

@@ -281,7 +281,7 @@ func (r *csvRecord) padded() bool {
 	return r.countNonBlank(1) > 0
 }
 
-// countNonBlank returns the number of non-blank fields at index from or later.
+// countNonBlank returns the number of non-blank fields, starting at the given field index.
 func (r *csvRecord) countNonBlank(from int) (n int) {
 	for i := from; i < len(r.ends); i++ {
 		if len(bytes.TrimSpace(r.raw(i))) > 0 {

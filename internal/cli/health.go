@@ -282,7 +282,7 @@ func fullDisks(s *client.ClusterStatus) (names []string) {
 	return names
 }
 
-// prefixedList returns lead followed by the comma-separated names, or "" if there are none.
+// prefixedList returns the given prefix followed by the comma-separated names, or "" if there are no names.
 func prefixedList(lead string, names []string) string {
 	if len(names) == 0 {
 		return ""

@@ -33,7 +33,7 @@ func newLineReader(in io.Reader) *lineReader {
 }
 
 // next returns the next line, including its line ending. The result is valid until the next call. It fails if
-// the line is longer than room bytes.
+// the line exceeds the given size in bytes.
 func (r *lineReader) next(room int) (line []byte, err error) {
 	r.line++
 	if len(r.peeked) > 0 {

@@ -21,7 +21,8 @@ type printer struct {
 	// versions is set to print each record's version, which requires --key and --json.
 	versions bool
 	stderr   io.Writer
-	// appendData is [app.appendData].
+	// appendData appends a key or value to a line, escaping control characters if stdout is a terminal. See
+	// [app.appendData].
 	appendData func(line, data []byte) []byte
 	// isCounter, if not nil, reports whether a record is a change of a counter, whose value is printed in decimal.
 	isCounter func(record.Record) bool

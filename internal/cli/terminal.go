@@ -25,7 +25,8 @@ func (a *app) appendData(line, data []byte) []byte {
 	return append(line, data...)
 }
 
-// appendPair appends a key, a tab and a value, each as [app.appendData] does.
+// appendPair appends a key, a tab and a value. Control characters in the key and value are escaped if stdout is
+// a terminal.
 func (a *app) appendPair(line, key, value []byte) []byte {
 	return a.appendData(append(a.appendData(line, key), '\t'), value)
 }

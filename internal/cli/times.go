@@ -12,7 +12,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// errOrder is jsonl.ErrDateOrder with the flag that resolves it.
+// errOrder is the error for a date whose day and month order is ambiguous. It extends jsonl.ErrDateOrder with
+// the flag that sets the order.
 var errOrder = errors.New("day and month are ambiguous: set --date-order to dmy or mdy")
 
 // readTime is jsonl.ParseTimeWithOrder with errors that name the flags of the command line.
