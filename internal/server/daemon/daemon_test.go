@@ -71,7 +71,7 @@ func (r *running) end(t *testing.T) error {
 	case err := <-r.ended:
 		return err
 	case <-time.After(testTimeout):
-		t.Fatal("the daemon does not end")
+		t.Fatal("daemon did not stop")
 		return nil
 	}
 }
@@ -160,7 +160,7 @@ func TestDaemonExitsWithErrorOnDiskFailure(t *testing.T) {
 		return f
 	})
 	if _, err := c.Produce(t.Context(), "t", record.Record{Value: []byte("lost")}); err == nil {
-		t.Error("a record was acknowledged that no sync covers")
+		t.Error("record was acknowledged without a successful sync")
 	}
 	if err := d.end(t); status.CodeOf(err) != status.StoreFailed {
 		t.Errorf("the daemon ended with %v, want %s", err, status.StoreFailed)
