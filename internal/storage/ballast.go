@@ -26,7 +26,8 @@ type ballast struct {
 	exists     bool
 	// released is set when the file has been deleted and its space has not been reserved again.
 	released bool
-	// lent is set while a commit round uses the space. The file is not recreated until the round ends.
+	// lent is set while a group commit uses the reserved space. The file is not recreated until that commit
+	// ends.
 	lent bool
 }
 
@@ -115,7 +116,8 @@ func (b *ballast) release() bool {
 	return b.remove()
 }
 
-// lend is like release, but only reclaim reserves the space again; restore has no effect until then.
+// lend frees the reserved space for one group commit. Unlike after release, the space stays free until reclaim
+// is called, and restore has no effect.
 func (b *ballast) lend() bool {
 	b.mu.lock()
 	defer b.mu.unlock()

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// checkpointRequest asks for a checkpoint of all journal generations up to and including through. seq is the
-// sequence number of the first round after those generations.
+// checkpointRequest asks for a checkpoint of the journal. Its through field is the last journal generation to
+// cover, and seq is the sequence number of the first group commit after that generation.
 type checkpointRequest struct {
 	through uint64
 	seq     uint64
@@ -166,8 +166,8 @@ func (c *checkpointer) checkpointAll(r checkpointRequest) error {
 // errStopped aborts a checkpoint when the store is closing.
 var errStopped = errors.New("the store is closing")
 
-// checkpointSegments syncs the segment files that have unsynced data from journal generations up to and
-// including through.
+// checkpointSegments syncs the segment files that have unsynced data from the given journal generation or an
+// earlier one.
 func (s *Store) checkpointSegments(through uint64, rest func(took time.Duration) bool) error {
 	return s.syncSegments(s.dirtySegments(through), rest)
 }
@@ -177,8 +177,8 @@ func (s *Store) syncIdle() error {
 	return s.syncSegments(s.handles.dirtyIdle(), func(time.Duration) bool { return true })
 }
 
-// syncSegments syncs the files of the given segments concurrently. It calls rest after each sync; rest may
-// sleep, and returns false to abort with errStopped.
+// syncSegments syncs the files of the given segments concurrently. After each sync it calls the pacing
+// callback, which may sleep, and returns false to abort with errStopped.
 func (s *Store) syncSegments(dirty []*Segment, rest func(took time.Duration) bool) error {
 	workers, ctx := errgroup.WithContext(context.Background())
 	workers.SetLimit(s.cfg.SyncWorkers)
@@ -216,8 +216,8 @@ func (c *checkpointer) pace(took time.Duration) bool {
 	}
 }
 
-// dirtySegments returns, in instance order, the segments with unsynced data from journal generations up to and
-// including through.
+// dirtySegments returns the segments with unsynced data from the given journal generation or an earlier one,
+// sorted by instance number.
 func (s *Store) dirtySegments(through uint64) []*Segment {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -231,8 +231,8 @@ func (s *Store) dirtySegments(through uint64) []*Segment {
 	return dirty
 }
 
-// isDirtyThrough reports whether the segment's file has unsynced data from journal generations up to and
-// including through. Data counts as unsynced until the sync has finished.
+// isDirtyThrough reports whether the segment's file has unsynced data from the given journal generation or an
+// earlier one. Data counts as unsynced until the sync has finished.
 func (g *Segment) isDirtyThrough(through uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -244,8 +244,8 @@ func (g *Segment) isDirtyThrough(through uint64) bool {
 	return false
 }
 
-// checkpointSegment syncs the file of g and advances its checkpointed tip. If a sync of the file is in
-// progress, it waits for that sync and then syncs again.
+// checkpointSegment syncs the file of segment g and records how much of it is now durable without the journal.
+// If a sync of the file is in progress, it waits for that sync and then syncs again.
 func (s *Store) checkpointSegment(g *Segment, kind SyncKind) error {
 	f, err := s.handles.get(g) // pin it first: a clean file may be closed
 	if errors.Is(err, errSegmentRemoved) {
@@ -387,7 +387,8 @@ func (s *Store) storeManifest(m *manifest) error {
 	return err
 }
 
-// restoreBallast grows the ballast back to its target size and logs any failure.
+// restoreBallast reserves the emergency disk space again, by growing the ballast file back to its target size.
+// It logs any failure.
 func (s *Store) restoreBallast() {
 	if err := s.ballast.restore(); err != nil {
 		s.cfg.Log.Warn("cannot reserve disk space", "err", err)

@@ -20,10 +20,12 @@ type Config struct {
 	// DirectBytes is the threshold at which a segment's writes in one round bypass the journal and are made
 	// durable by syncing the segment file. Default 128 KiB; see docs/decisions/006-one-journal-with-serial-group-commits.md.
 	DirectBytes int
-	// MarkInterval is the longest time before the journal records that earlier writes are durable: with a mark
-	// entry for a direct write, or with a following round for the last journal round. Default 100 ms.
+	// MarkInterval is the longest time before the journal records that earlier writes are durable. Recovery
+	// needs that record to tell corruption from a torn write. It is a mark entry for data synced directly to a
+	// segment file, and a following group commit for data in the journal. Default 100 ms.
 	MarkInterval time.Duration
-	// MarkBytes limits the directly written bytes that have no mark in the journal yet. Default 64 MiB.
+	// MarkBytes limits how much data may be synced directly to segment files before the journal records that it
+	// is durable. Default 64 MiB.
 	MarkBytes int64
 	// QueueBytes limits the bytes queued for writing. It is enforced by [Store.CheckQueueSpace]. Default 256
 	// MiB.

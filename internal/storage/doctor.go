@@ -18,10 +18,10 @@ type Report struct {
 	Segments int
 	Records  uint64
 	Bytes    int64
-	// Rounds is the number of journal rounds that the next startup will replay.
+	// Rounds is the number of group commits that the next startup will replay from the journal.
 	Rounds int
-	// Written is the value that [Store.Written] would return. Of two copies of a directory, the one with the
-	// higher value is newer.
+	// Written is the sequence number of the next journal write; see [Store.Written]. Of two copies of a
+	// directory, the one with the higher value is newer.
 	Written  uint64
 	Findings []Finding
 }
@@ -178,9 +178,9 @@ func (d *doctor) run() error {
 	return nil
 }
 
-// markCriticalIncomplete marks every open critical segment as having lost records if the journal has a hole,
-// since the missing rounds may have written to it. The node then does not rejoin its cluster as if it still
-// remembered all of its votes and promises.
+// markCriticalIncomplete marks every open critical segment, such as the catalog's Raft log, as having lost
+// records if part of the journal is unreadable. The missing group commits may have written to it. The node then
+// does not rejoin its cluster as if it still remembered all of its votes and promises.
 func (d *doctor) markCriticalIncomplete() {
 	for _, g := range d.r.segs {
 		if len(d.r.holes) > 0 && g.meta.Critical && !g.sealed {
@@ -251,7 +251,7 @@ func (d *doctor) examine(g *recoveredSegment) error {
 }
 
 // verify checks a segment's header, batches and footer as they would be after journal replay. It returns the
-// tip after the last valid batch.
+// position after the last valid batch.
 func (d *doctor) verify(g *recoveredSegment) (tip, error) {
 	start := g.meta.startTip()
 	if g.tip.length == headerSize && !g.sealed {
@@ -306,7 +306,7 @@ func (g *recoveredSegment) overlay(read pieceReader) pieceReader {
 }
 
 // checkTail reports unreadable blocks after the durable end of an open segment. They may have held the newest
-// records, written directly and not yet marked in the journal.
+// records, if those were synced directly to the file and the journal had not recorded that yet.
 func (d *doctor) checkTail(g *recoveredSegment) error {
 	if g.sealed {
 		return nil

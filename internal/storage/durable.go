@@ -10,12 +10,12 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// makeDurable syncs the round's writes. The files of direct parts are synced concurrently with each other and
-// with the journal.
+// makeDurable syncs the writes of one group commit. Large writes bypass the journal ("direct" writes), and
+// their segment files are synced concurrently with each other and with the journal.
 //
-// The journal must not describe a direct write as durable before its file is synced. Marks for direct parts are
-// therefore deferred to a later round, and if a direct part seals its segment, the journal write waits for the
-// file syncs.
+// The journal must not describe a direct write as durable before its file is synced. The mark entry that does
+// so is therefore deferred to a later commit. If a direct write seals its segment, the journal write waits for
+// the file syncs.
 func (w *writer) makeDurable(now time.Time, stats *RoundStats) error {
 	files := &errgroup.Group{}
 	files.SetLimit(w.s.cfg.SyncWorkers)
@@ -147,9 +147,10 @@ func (w *writer) writeJournal() error {
 // closeTimeout is how long a closing store waits for a free journal file.
 const closeTimeout = 10 * time.Second
 
-// reserveJournalSpace ensures that the round will fit in the journal before any of it is written. If necessary
-// it rotates to the next file, waiting for a checkpoint to free one. If no checkpoint can complete, it returns
-// the cause as starved, and the rest of the current file is kept for deletions and critical segments.
+// reserveJournalSpace ensures that the group commit will fit in the journal before any of it is written. If
+// necessary it rotates to the next file, waiting for a checkpoint to free one. If no checkpoint can complete,
+// it returns the cause as its first result, and the rest of the current file is kept for deletions and critical
+// segments. The second result is any other error.
 func (w *writer) reserveJournalSpace() (starved, err error) {
 	if w.cur != nil && w.pos+w.maxRoundSize() <= w.cur.size {
 		return nil, nil
@@ -161,8 +162,9 @@ func (w *writer) reserveJournalSpace() (starved, err error) {
 	return nil, err
 }
 
-// maxRoundSize returns an upper bound on the round's size in the journal, excluding marks. Batches take at most
-// half a file, because larger parts are written directly, and queue.dequeue limits the number of other entries.
+// maxRoundSize returns an upper bound on the size of the current group commit in the journal, excluding mark
+// entries. Batches take at most half a file, because larger writes bypass the journal, and queue.dequeue limits
+// the number of other entries.
 func (w *writer) maxRoundSize() int64 {
 	batches, others := int64(0), int64(0)
 	for i := range w.ops {
@@ -214,8 +216,9 @@ func (w *writer) rotate() error {
 	}
 }
 
-// addMarks adds mark entries for segment data that earlier rounds synced directly. It does so only if the round
-// writes to the journal anyway, or if MarkInterval or MarkBytes has been reached.
+// addMarks adds journal entries (marks) that record how far earlier group commits have synced segment files
+// directly. It does so only if this commit writes to the journal anyway, or if MarkInterval or MarkBytes has
+// been reached.
 func (w *writer) addMarks(now time.Time) {
 	due := !w.unmarkedSince.IsZero() &&
 		(now.Sub(w.unmarkedSince) >= w.s.cfg.MarkInterval || w.unmarkedBytes >= w.s.cfg.MarkBytes)
@@ -238,8 +241,9 @@ func (w *writer) addMarks(now time.Time) {
 	}
 }
 
-// noteUnproven records that data is durable although the journal does not prove it yet: either a direct write
-// that has no mark, or a journal round that has no successor. It starts the MarkInterval timer.
+// noteUnproven starts the MarkInterval timer for data that is durable, although recovery could not yet tell
+// that from the journal. This applies to a direct write until its mark entry is written, and to a journal write
+// until another one follows it.
 func (w *writer) noteUnproven(bytes int) {
 	w.unmarkedBytes += int64(bytes)
 	if w.unmarkedSince.IsZero() {

@@ -93,7 +93,7 @@ func (d *decoder) meta() Meta {
 	return m
 }
 
-// tipSize is the encoded size of a tip.
+// tipSize is the encoded size of a segment's end position (a tip).
 const tipSize = 8 * 6
 
 func (e *encoder) tip(t *tip) {
@@ -118,7 +118,7 @@ func (d *decoder) tip() tip {
 	}
 }
 
-// appendChecksum appends the CRC-32C of the encoded bytes from position at on.
+// appendChecksum appends the CRC-32C of the bytes encoded since the given position.
 func (e *encoder) appendChecksum(at int) { e.u32(crc32.Checksum(e.b[at:], castagnoli)) }
 
 // stripChecksum returns b without its trailing checksum, and reports whether the checksum matches.

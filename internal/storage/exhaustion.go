@@ -46,8 +46,8 @@ func (w *writer) retryOverwrite(f func() error) error {
 	return err
 }
 
-// borrowBallast frees the ballast's space for this round, until returnBallast. It reports whether there was a
-// ballast to free.
+// borrowBallast frees the reserved disk space for the current group commit, until returnBallast is called. It
+// reports whether any space was reserved.
 func (w *writer) borrowBallast() bool {
 	if !w.s.ballast.lend() {
 		return false
@@ -56,7 +56,8 @@ func (w *writer) borrowBallast() bool {
 	return true
 }
 
-// returnBallast reserves again whatever the round has left of the borrowed space.
+// returnBallast reserves the disk space that borrowBallast freed again, as far as the group commit has not used
+// it.
 func (w *writer) returnBallast() {
 	if !w.borrowed {
 		return

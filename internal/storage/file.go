@@ -17,7 +17,7 @@ const (
 	footerSize = 4 + 4 + 16 + 8 + 8 + tipSize + 8 + 4
 )
 
-// startTip returns the tip of an empty segment.
+// startTip returns the end position of an empty segment.
 func (m *Meta) startTip() tip {
 	return tip{
 		length: headerSize,

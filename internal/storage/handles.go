@@ -45,7 +45,7 @@ func (h *handleCache) get(g *Segment) (vfs.File, error) { return h.getWithin(g, 
 // errTooManyOpen means that dirty files must be synced and closed before another file is opened.
 var errTooManyOpen = errors.New("too many segment files are open")
 
-// getWithin is like get, but returns errTooManyOpen if more than most files would be open.
+// getWithin is like get, but returns errTooManyOpen if the number of open files would exceed the given limit.
 func (h *handleCache) getWithin(g *Segment, most int) (vfs.File, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

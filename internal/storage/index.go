@@ -49,7 +49,7 @@ func (x *index) truncate(to ident.Offset) {
 	x.saved = min(x.saved, n)
 }
 
-// find returns the last entry for which before is true, or start if there is none.
+// find returns the last entry that satisfies the predicate, or the given start entry if there is none.
 func find(entries []indexEntry, start indexEntry, before func(indexEntry) bool) indexEntry {
 	n := sort.Search(len(entries), func(i int) bool { return !before(entries[i]) })
 	if n == 0 {
@@ -122,7 +122,7 @@ const indexEntrySize = 4*8 + 4
 
 func (g *Segment) indexPath() string { return g.store.path(g.path + ".idx") }
 
-// readIndex returns the valid prefix of the index file, up to segment position end.
+// readIndex returns the valid leading entries of the index file, up to the given position in the segment.
 func (g *Segment) readIndex(end int64) []indexEntry {
 	f, err := g.store.fs.Open(g.indexPath())
 	if err != nil {

@@ -264,9 +264,9 @@ func (j *journalReader) round(at int64) (round, bool, error) {
 	return r, ok, nil
 }
 
-// scan returns every intact round in the file whose generation is at least from. It continues past invalid and
-// empty blocks, because only a later round can distinguish corruption from a torn tail. Read errors are passed
-// to onReadError, which returns nil to continue the scan.
+// scan returns every intact round (group commit) in the file that has at least the given generation. It
+// continues past invalid and empty blocks, because only a later round can distinguish corruption from a torn
+// tail. Read errors are passed to onReadError, which returns nil to continue the scan.
 func (j *journalReader) scan(from uint64, onReadError func(error) error) ([]roundRef, error) {
 	var refs []roundRef
 	for at := int64(0); at+blockSize <= j.size; {

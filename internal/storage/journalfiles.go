@@ -35,9 +35,9 @@ type journalFiles struct {
 	obsolete []*journalFile
 }
 
-// newJournalFiles returns an empty pool. The first file is half the configured size so that an unused store
-// takes little space. A round uses at most half of a file, and the default RoundBytes fits in half of the
-// first.
+// newJournalFiles returns an empty pool. The first file is half the configured size, so that an unused store
+// takes little space. One group commit may use at most half of a file, which even in the first file is enough
+// for the default RoundBytes.
 func newJournalFiles(fs vfs.FS, dir string, cfg *Config) *journalFiles {
 	first := max(cfg.JournalFileBytes/2/blockSize*blockSize, minJournalFileBytes)
 	if cfg.JournalFiles == 1 {

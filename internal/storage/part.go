@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// part is the work of one commit round on one segment.
+// part holds the writes to one segment within one group commit.
 type part struct {
 	seg    *Segment
 	ops    []*op
@@ -18,7 +18,7 @@ type part struct {
 	seal   bool
 	direct bool
 	weak   bool
-	// held is set if the segment's file is pinned open for the round to sync.
+	// held is set if the segment's file is pinned open so that the group commit can sync it.
 	held bool
 	err  error
 }
@@ -52,9 +52,10 @@ func (w *writer) newPart(g *Segment) *part {
 	return p
 }
 
-// writePart writes a part to its segment file without syncing it. Unless the part is direct or has weak
-// durability, it also copies the batches into the journal round. If space, descriptors or memory run out, it
-// rejects the part and erases any partial write. A returned error is fatal to the store.
+// writePart writes one segment's batches of a group commit to the segment file, without syncing it. It also
+// copies them to the journal, unless the file will be synced directly or the segment has weak durability. If
+// space, descriptors or memory run out, it rejects the batches and erases any partial write. A returned error
+// is fatal to the store.
 func (w *writer) writePart(p *part) error {
 	g := p.seg
 	if p.bytes > 0 && !g.meta.Critical && w.s.space.low() {
@@ -123,15 +124,16 @@ func (w *writer) file(g *Segment) (vfs.File, error) {
 // generation is kept.
 func (g *Segment) markDirty(generation uint64) { g.dirtyFrom.CompareAndSwap(0, generation) }
 
-// useDirectSync reports whether p should be made durable by syncing its segment file instead of through the
-// journal. That is cheaper for a large part, and it keeps the round within half a journal file.
+// useDirectSync reports whether p's batches should be made durable by syncing their segment file instead of
+// through the journal. That is cheaper for a large write, and it keeps the group commit within half a journal
+// file.
 func (w *writer) useDirectSync(p *part) bool {
 	return p.bytes >= w.s.cfg.DirectBytes || int64(p.bytes) > w.cur.size/4 ||
 		w.round.size()+int64(p.bytes)+2*blockSize > w.cur.size/2
 }
 
-// writeBatches appends the part's batches to the segment file, followed by the footer if the part seals the
-// segment. Small batches are coalesced into one write, and large ones are written without copying.
+// writeBatches appends p's batches to the segment file, followed by the footer if p seals the segment. Small
+// batches are coalesced into one write, and large ones are written without copying.
 func (w *writer) writeBatches(f writerAt, p *part) error {
 	const large = 128 << 10
 	w.scratch = w.scratch[:0]
@@ -191,8 +193,9 @@ func (w *writer) journalBatches(p *part) {
 	}
 }
 
-// rejectPart fails all ops of a part for lack of space, descriptors or memory. If wrote is not nil, the partial
-// write to that file is first zeroed and synced, because a rejected batch must never appear after a crash.
+// rejectPart fails all of one segment's operations in a group commit, for lack of space, descriptors or memory.
+// If the caller passes a partly written file, the partial write is first zeroed and synced, because a rejected
+// batch must never appear after a crash.
 func (w *writer) rejectPart(p *part, cause error, wrote vfs.File) error {
 	g := p.seg
 	if wrote != nil {
@@ -221,9 +224,9 @@ func (w *writer) rejectPart(p *part, cause error, wrote vfs.File) error {
 	return nil
 }
 
-// rejectForFullJournal fails the round's ops when the journal is full and no checkpoint can free it. Only
-// deletions and writes to critical segments, which log the commands that request deletions, still go ahead, and
-// only while they fit in the current journal file.
+// rejectForFullJournal fails the operations of a group commit when the journal is full and no checkpoint can
+// free it. Deletions still go ahead, and so do writes to critical segments, because the catalog must log a
+// deletion first. Both must fit in the current journal file.
 func (w *writer) rejectForFullJournal(starved error) {
 	room := w.cur.size - w.pos - 2*blockSize
 	fits := func(bytes int) bool {
@@ -259,8 +262,7 @@ func (w *writer) rejectForFullJournal(starved error) {
 
 var errStarved = errors.New("the journal is full, and no checkpoint can free it")
 
-// wipe zeroes the bytes of g's file f from at to end, or to the end of the file if that comes first, and syncs
-// the file.
+// wipe zeroes the given byte range of segment g's file f, without extending the file, and syncs it.
 func (w *writer) wipe(g *Segment, f vfs.File, at, end int64) error {
 	err := w.retryOverwrite(func() error {
 		_, err := zeroFrom(f, g.path, at, end)

@@ -1,7 +1,8 @@
 package storage
 
-// publish makes the part's batches visible to readers. Unless the part was synced directly, it marks the file
-// dirty again, because a checkpoint that ran since the write cleared the flag without covering these batches.
+// publish makes one segment's batches of a group commit visible to readers. Unless the segment file was synced
+// directly, it marks the file dirty again, because a checkpoint since the write may have cleared the flag
+// without covering these batches.
 func (g *Segment) publish(p *part, generation uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -23,9 +23,9 @@ func (d *doctor) truncateDamaged(g *recoveredSegment, good tip, lost uint64) err
 	return d.r.write(g, encodeHeader(d.s.id, g.instance, &g.meta), 0)
 }
 
-// replaceFile moves the segment's file to damagedDir and replaces it with a new file that holds its first keep
-// bytes. If keepSize is set, the new file is padded with zeros to the original size. A new file is needed
-// because a disk may also fail writes to a sector that it cannot read.
+// replaceFile moves the segment's file to damagedDir and replaces it with a new file that holds the given
+// number of its leading bytes. If keepSize is set, the new file is padded with zeros to the original size. A
+// new file is needed because a disk may also fail writes to a sector that it cannot read.
 func (d *doctor) replaceFile(g *recoveredSegment, keep int64, keepSize bool) error {
 	f, err := d.r.file(g)
 	if err != nil {
@@ -101,8 +101,8 @@ func (d *doctor) quarantine(f vfs.File, path string, size int64) error {
 	return syncDir(d.s.fs, d.s.path(damagedDir))
 }
 
-// copyReadable creates and syncs a file of the given size that starts with the leading bytes of f. Unreadable
-// blocks, and everything from position first on, are zeros.
+// copyReadable creates and syncs a file of the given size, into which it copies the given number of leading
+// bytes of f. Unreadable blocks and the rest of the new file are zeros.
 func copyReadable(fs vfs.FS, f vfs.File, name string, first, size int64) error {
 	if err := fs.Remove(name); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err

@@ -29,7 +29,7 @@ type op struct {
 	seg        *Segment
 	term       uint64
 	batch      []byte
-	tip        tip // append: the segment's tip after the batch
+	tip        tip // append: the segment's end position after the batch
 	truncateTo ident.Offset
 	done       func(error)
 	at         time.Time
@@ -43,8 +43,8 @@ type queue struct {
 	bytes  int64
 	limit  int64
 	closed error
-	// leaders is the number of Store.Lead calls that are submitting ops. Each will run a round or wake the
-	// writer, so submit does not need to.
+	// leaders is the number of Store.Lead calls that are submitting ops. Each will run a group commit itself or
+	// wake the writer, so submit does not need to wake it.
 	leaders int
 	wake    chan struct{}
 }
@@ -96,8 +96,8 @@ func (q *queue) signal() {
 	}
 }
 
-// hasLeader reports whether a Store.Lead call is submitting ops. That call will run the round or wake the
-// writer.
+// hasLeader reports whether a Store.Lead call is submitting ops. That call will run the group commit itself or
+// wake the writer.
 func (q *queue) hasLeader() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -141,8 +141,8 @@ func (s *Store) submitAndWait(f func(done func(error)) error) error {
 	return <-ch
 }
 
-// dequeue appends queued ops to into, up to limit bytes of batches and the given number of structural ops. It
-// takes at least one op if the queue is not empty.
+// dequeue moves queued ops to the given slice, up to a limit on batch bytes and a limit on the number of
+// creations, seals, truncations and deletions. It takes at least one op if the queue is not empty.
 func (q *queue) dequeue(into []op, limit, structural int) []op {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -153,7 +153,7 @@ func (q *queue) dequeue(into []op, limit, structural int) []op {
 			structural--
 		}
 		n++
-		// A truncation runs in its own round, because it needs the earlier appends to be readable.
+		// A truncation gets a group commit of its own, because it needs the earlier appends to be readable.
 		if q.ops[n-1].kind == opTruncate || n < len(q.ops) && q.ops[n].kind == opTruncate {
 			break
 		}

@@ -90,7 +90,7 @@ func (g *Segment) Scan(from, to ident.Offset) iter.Seq2[[]byte, error] {
 // scanBytes is the amount of data that Scan reads at a time.
 const scanBytes = 4 << 20
 
-// positionBefore returns the file position of a batch at or before the one that contains offset from.
+// positionBefore returns the file position of a batch at or before the one that contains the given offset.
 func (g *Segment) positionBefore(f vfs.File, from ident.Offset) (int64, error) {
 	g.mu.Lock()
 	pos, ok := g.ends.find(from)
@@ -341,8 +341,8 @@ func (g *Segment) UserBefore(o ident.Offset) (uint64, error) {
 	return users, err
 }
 
-// walkFromIndex calls fn for each durable batch header, starting at the last index entry for which before is
-// true, until fn returns false.
+// walkFromIndex calls fn for each durable batch header until fn returns false. It starts at the last index
+// entry that satisfies the predicate.
 func (g *Segment) walkFromIndex(before func(indexEntry) bool, fn func(h *batch.Header) bool) error {
 	f, err := g.store.handles.get(g)
 	if err != nil {
@@ -360,8 +360,8 @@ func (g *Segment) walkFromIndex(before func(indexEntry) bool, fn func(h *batch.H
 	return g.walk(f, e.pos, end, func(h *batch.Header, _ int64) bool { return fn(h) })
 }
 
-// tipAt returns the tip that the segment had when it ended at offset o. It returns ErrOutOfRange unless o is
-// the start of a batch or the durable end.
+// tipAt returns the end position that the segment had when it ended at offset o. It returns ErrOutOfRange
+// unless o is the start of a batch or the durable end.
 func (g *Segment) tipAt(o ident.Offset) (tip, error) {
 	g.mu.Lock()
 	durable := g.durable

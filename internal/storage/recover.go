@@ -55,8 +55,9 @@ type recoverer struct {
 	named    map[uint64]struct{}
 	report   Recovery
 	verified atomic.Int64
-	// dry and tolerant are used by the doctor. dry records writes as patches instead of changing files.
-	// tolerant collects journal corruption in holes instead of failing.
+	// dry and tolerant are used by the doctor. If dry is set, writes are recorded in memory instead of changing
+	// files. If tolerant is set, journal corruption is collected in the holes field instead of failing the
+	// recovery.
 	dry      bool
 	tolerant bool
 	holes    []*CorruptError
@@ -73,8 +74,8 @@ type recoveredSegment struct {
 	path string
 	// truncations lists the segment's truncations in journal order.
 	truncations []truncation
-	// fresh is set if none of the segment's data was checkpointed. Its file may be missing or have no header,
-	// and can be rebuilt from the journal.
+	// fresh is set if no checkpoint has covered any of the segment's data. Its file may be missing or have no
+	// header, and can be rebuilt from the journal.
 	fresh bool
 	// onDisk is set if the segment has a file. Recovery makes its directory entry durable.
 	onDisk bool
@@ -154,9 +155,9 @@ func (r *recoverer) load(names []string) error {
 	return r.resyncRound(r.rounds[len(r.rounds)-1])
 }
 
-// resyncRound rewrites the last round in place and syncs it. All earlier rounds are known to be durable, but a
-// killed process may have left this one only in the page cache. It must be durable before recovery deletes or
-// zeroes data because of its entries (D4).
+// resyncRound rewrites the journal's last group commit in place and syncs it. All earlier ones are known to be
+// durable, but a killed process may have left this one only in the page cache. It must be durable before
+// recovery deletes or zeroes data because of its entries (D4).
 func (r *recoverer) resyncRound(ref roundRef) error {
 	f, err := r.s.fs.OpenReadWrite(r.s.path(ref.file), vfs.WriteCategoryUnspecified)
 	if err != nil {

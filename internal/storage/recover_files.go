@@ -52,8 +52,9 @@ func (r *recoverer) reserveVerifyBudget(bytes int64) bool {
 	return false
 }
 
-// finishSegment checks a segment's file against its recovered tip and makes it durable. It returns the number
-// of bytes after the tip that it kept and that it discarded as torn.
+// finishSegment checks a segment's file against the end position recovered from the manifest and the journal,
+// and makes the file durable. Of the bytes after that position, it returns how many it kept and how many it
+// discarded as torn.
 func (r *recoverer) finishSegment(g *recoveredSegment) (kept, torn int64, err error) {
 	info, err := r.s.fs.Stat(r.s.path(g.path))
 	size := int64(0)
@@ -140,8 +141,9 @@ func (r *recoverer) recoverFooter(g *recoveredSegment) error {
 	return nil
 }
 
-// recoverTail scans the file after the recovered tip. Valid batches that continue the segment are kept, and are
-// rewritten because they may exist only in the page cache. The remainder is a torn write and is zeroed.
+// recoverTail scans the file beyond the end position recovered from the manifest and the journal. Valid batches
+// that continue the segment are kept, and are rewritten because they may exist only in the page cache. The
+// remainder is a torn write and is zeroed.
 func (r *recoverer) recoverTail(g *recoveredSegment, size int64) (kept, torn int64, err error) {
 	const window = batch.MaxSize + 1<<20
 	read := newPieceReader(g)

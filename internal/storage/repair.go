@@ -39,8 +39,8 @@ func (d *doctor) repairFile(name string) (bool, error) {
 	return true, writeFile(d.s.fs, d.s.dir, name, b)
 }
 
-// repairRounds corrects single flipped bits in the rounds at the journal's holes, and returns the number of
-// holes fixed.
+// repairRounds tries to repair each corrupt group commit in the journal by correcting a single flipped bit, and
+// returns how many it fixed.
 func (d *doctor) repairRounds() (filled int, err error) {
 	for _, hole := range d.r.holes {
 		f, err := d.s.fs.OpenReadWrite(d.s.path(hole.File), vfs.WriteCategoryUnspecified)
@@ -154,8 +154,8 @@ func (d *doctor) repairFooter(g *recoveredSegment) error {
 	return nil
 }
 
-// repairBatch corrects a single flipped bit in the batch that follows good. It returns false if one bit flip
-// does not explain the corruption.
+// repairBatch corrects a single flipped bit in the batch that follows the last valid one. It returns false if
+// one bit flip does not explain the corruption.
 func (d *doctor) repairBatch(g *recoveredSegment, good tip, damage error) (bool, error) {
 	var c *CorruptError
 	if !errors.As(damage, &c) {
@@ -183,9 +183,9 @@ func (d *doctor) reportLossless(file string, at int64, what, how string) {
 	d.report.Findings = append(d.report.Findings, f)
 }
 
-// adoptOrphans rebuilds unknown segments from their file headers if the journal has a hole, because their
-// create entries may have been in the missing rounds. This can resurrect a deleted segment, which the layer
-// that knows of the deletion deletes again.
+// adoptOrphans handles segment files that neither the manifest nor the journal lists. If part of the journal is
+// corrupt, their create entries may have been lost with it, so the segments are rebuilt from their file
+// headers. This can resurrect a deleted segment, which the layer that knows of the deletion deletes again.
 func (d *doctor) adoptOrphans() {
 	if len(d.r.holes) == 0 {
 		return

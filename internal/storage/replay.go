@@ -144,7 +144,7 @@ func (r *recoverer) apply(e *entry, n int) error {
 }
 
 // replayData rewrites a data entry to its segment file, except for bytes that a later truncation discards, and
-// advances the tip. n is the entry's index in the journal.
+// advances the segment's end position. n is the entry's index in the journal.
 func (r *recoverer) replayData(g *recoveredSegment, e *entry, n int) error {
 	b := e.data
 	for _, c := range g.truncations {

@@ -31,8 +31,9 @@ func newPieceReader(f io.ReaderAt) pieceReader {
 	}
 }
 
-// verify checks the checksums, offsets and chain digest of every batch in a segment up to want. It returns the
-// tip after the last valid batch, and a corruption error if that differs from want.
+// verify checks the checksums, offsets and chain digest of every batch in a segment, up to the expected end
+// position. It returns the position after the last valid batch, and a corruption error if that is not the
+// expected one.
 func verify(name string, m *Meta, want tip, read pieceReader) (tip, error) {
 	const window = batch.MaxSize + 1<<20
 	good := m.startTip()
@@ -72,7 +73,7 @@ func verify(name string, m *Meta, want tip, read pieceReader) (tip, error) {
 		}
 	}
 	if want.first == 0 {
-		want.first = good.first // replay did not determine it
+		want.first = good.first // replay did not determine the first append time
 	}
 	if good != want {
 		return good, corrupt(name, good.length, "the segment ends at offset %d, expected durable offset %d", good.tail.Base, want.tail.Base)

@@ -126,8 +126,8 @@ type Segment struct {
 	path     string
 
 	mu sync.Mutex
-	// submitted is the tip after all queued appends. durable is the tip after all committed appends, which is
-	// as far as readers can see.
+	// submitted is the end position after all queued appends. durable is the end position after all committed
+	// appends, which is as far as readers can see.
 	submitted tip
 	durable   tip
 	// term is incremented when an append is rejected or the segment is truncated. Queued appends from an older
@@ -143,8 +143,8 @@ type Segment struct {
 	// truncations counts truncations, so that a concurrent checkpoint or index load can detect that its result
 	// is stale.
 	truncations uint64
-	// syncingFrom is the value that dirtyFrom had when the running checkpoint sync started, or 0 if none is
-	// running.
+	// syncingFrom is the lowest journal generation whose data the running checkpoint is syncing to the segment
+	// file, or 0 if no such sync is running. It is taken over from dirtyFrom when the sync starts.
 	syncingFrom uint64
 
 	index index
@@ -198,7 +198,8 @@ func (g *Segment) ID() ident.SegmentID { return g.meta.ID }
 // Epoch returns the epoch of the leader that writes the segment.
 func (g *Segment) Epoch() ident.Epoch { return g.meta.Epoch }
 
-// Lost returns Info.Lost, which does not change while the store is open.
+// Lost returns the number of trailing records that a repair could not recover. It does not change while the
+// store is open.
 func (g *Segment) Lost() uint64 { return g.lost }
 
 // Tail returns the position of the next batch, taking queued appends into account.
@@ -288,9 +289,9 @@ func (g *Segment) Seal() (Info, error) {
 	return g.Info(), err
 }
 
-// Truncate discards the records from offset to onward, after the appends already queued have been written. The
-// segment must be open, and the offset must be the start of a batch or the tail. Truncate returns once the
-// truncation is durable.
+// Truncate discards the records from the given offset onward, after the appends already queued have been
+// written. The segment must be open, and the offset must be the start of a batch or the end of the segment.
+// Truncate returns once the truncation is durable.
 func (g *Segment) Truncate(to ident.Offset) error {
 	return g.store.submitAndWait(func(done func(error)) error {
 		g.mu.Lock()

@@ -29,7 +29,7 @@ type Store struct {
 	// of file descriptors.
 	segDir             vfs.File
 	recovery           Recovery
-	written            atomic.Uint64 // see Written
+	written            atomic.Uint64 // sequence number of the next journal write; see Written
 	syncedAppendRounds atomic.Uint64
 	commits            savedCommits
 
@@ -146,8 +146,9 @@ func syncAncestors(fsys vfs.FS, dir string) error {
 }
 
 // syncParent syncs an ancestor of the data directory. It returns false and no error if the broker may not read
-// that directory, in which case the broker created neither it nor its ancestors. An entry created in it is then
-// only as durable as the file system makes it when the new directory itself is synced.
+// that ancestor, in which case the broker created neither it nor any directory above it. The durability of a
+// subdirectory that the broker created there then depends on how the file system handles the sync of that
+// subdirectory.
 func syncParent(fsys vfs.FS, dir string) (synced bool, err error) {
 	err = syncDir(fsys, dir)
 	if errors.Is(err, fs.ErrPermission) {
@@ -281,7 +282,7 @@ func (s *Store) path(name string) string { return s.fs.PathJoin(s.dir, name) }
 // directory and does not decrease after a crash.
 func (s *Store) Written() uint64 { return s.written.Load() }
 
-// SyncedAppendRounds returns the number of commit rounds so far with appends that had to wait for a sync. It
+// SyncedAppendRounds returns how many group commits so far have contained appends that waited for a sync. It
 // measures producer activity.
 func (s *Store) SyncedAppendRounds() uint64 { return s.syncedAppendRounds.Load() }
 
@@ -338,7 +339,7 @@ func (s *Store) Segment(id ident.SegmentID) (*Segment, bool) {
 // Segments returns the state of all segments, sorted by ID.
 func (s *Store) Segments() []Info { return s.SegmentsFrom(0) }
 
-// SegmentsFrom is like Segments, but omits segments with an ID below first.
+// SegmentsFrom is like Segments, but omits segments with an ID below the given one.
 func (s *Store) SegmentsFrom(first ident.SegmentID) []Info {
 	type entry struct {
 		id ident.SegmentID

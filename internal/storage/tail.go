@@ -95,7 +95,8 @@ func (s *Store) TailBytes() int64 {
 	return s.tail.bytes
 }
 
-// runFor returns the run for g's next batch of the given size, starting a new run if necessary.
+// runFor returns the group of cached batches to which segment g's next batch of the given size is added,
+// starting a new group if necessary.
 func (t *tailCache) runFor(g *Segment, size int64) *run {
 	var room int
 	if n := len(g.cache); n > 0 && len(t.all) > t.old && g.cache[n-1] == t.all[len(t.all)-1] {
@@ -120,8 +121,8 @@ func (t *tailCache) drop(g *Segment) {
 	g.cache = nil
 }
 
-// get returns cached batches starting with the one that contains offset from: at least one, and then as many as
-// limit allows, up to offset end. It returns nil on a cache miss.
+// get returns cached batches, starting with the one that contains the first offset and stopping at the second.
+// It returns at least one, and then as many as limit allows, or nil on a cache miss.
 func (t *tailCache) get(g *Segment, from, end ident.Offset, limit Limit) (out [][]byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -52,14 +52,14 @@ type writer struct {
 	// firstSeq is the sequence number of the first round in the current journal file.
 	firstSeq uint64
 
-	// unmarked holds the synced tips that have no mark in the journal yet. unmarkedBytes and unmarkedSince
-	// determine when the marks are due.
+	// unmarked holds the positions up to which segment files were synced directly, where the journal has no
+	// mark entry for that yet. unmarkedBytes and unmarkedSince determine when those entries are due.
 	unmarked      map[*Segment]tip
 	unmarkedBytes int64
 	unmarkedSince time.Time
 	weak          map[*Segment]struct{}
 	scratch       []byte
-	// borrowed is set while the round is using the ballast's space.
+	// borrowed is set while the current group commit is using the disk space that the ballast file reserved.
 	borrowed bool
 	// lastExhaustionLog is when a shortage of descriptors or memory was last logged.
 	lastExhaustionLog time.Time
@@ -95,8 +95,8 @@ func (w *writer) run() {
 	}
 }
 
-// step runs a round if there is work. Otherwise it returns how long to sleep, or ended if the writer should
-// exit.
+// step runs a group commit if there is work. Otherwise it returns how long the writer may sleep. The boolean
+// result is true if the writer should exit, because the store has failed or is closing.
 func (w *writer) step() (rest time.Duration, ended bool) {
 	w.roundMu.lock()
 	defer w.roundMu.unlock()
@@ -135,7 +135,8 @@ func (w *writer) runRound() {
 	}
 }
 
-// untilNextTimer returns the time until a mark or the sync of a weak-durability segment is due.
+// untilNextTimer returns the time until the writer has timed work: recording in the journal that earlier writes
+// are durable, or syncing a weak-durability segment.
 func (w *writer) untilNextTimer() time.Duration {
 	next := time.Hour
 	if !w.unmarkedSince.IsZero() {
@@ -212,7 +213,7 @@ func (w *writer) failRound(err error) error {
 	return err
 }
 
-// groupBySegment groups the round's appends, confirmations and seals into one part per segment.
+// groupBySegment groups the appends, confirmations and seals of the current group commit by segment.
 func (w *writer) groupBySegment() {
 	for i := range w.ops {
 		o := &w.ops[i]
@@ -309,8 +310,8 @@ func (w *writer) truncate(o *op) error {
 	return nil
 }
 
-// applyStructural adds the round's creations and deletions to the journal round, and performs its truncation if
-// it has one.
+// applyStructural adds journal entries for the segment creations and deletions of the current group commit, and
+// performs its truncation if it has one.
 func (w *writer) applyStructural() error {
 	for i := range w.ops {
 		o := &w.ops[i]

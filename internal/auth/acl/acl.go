@@ -140,7 +140,8 @@ type Principal struct {
 	Expires time.Time
 	// grants holds the rules of the identity and of its roles.
 	grants []grant
-	// foreign holds the rules that name other tenants, and shares what those tenants let this one read.
+	// foreign holds the identity's rules for topics of other tenants. shares holds the permissions that those
+	// tenants have granted to the identity's tenant. Reading such a topic requires a match in both.
 	foreign, shares []foreignGrant
 }
 
@@ -160,7 +161,8 @@ type grant struct {
 	role          string // empty for one of the identity's own rules
 }
 
-// allow adds a grant for r. A rule for another tenant counts only if it is a rule to read.
+// allow adds the permissions of rule r to w. A rule for another tenant's topics is ignored unless it grants
+// read access and nothing else.
 func (w *Principal) allow(r Rule, role string) {
 	pattern, own := relativeToTenant(w.Tenant, r.Topic)
 	if !own {

@@ -23,7 +23,8 @@ type Entry struct {
 	Value []byte `json:"value"`
 }
 
-// ExportPage is a run of consecutive entries in the form in which they may leave the cluster.
+// ExportPage is one page of an export of the access control entries. Its secrets are encrypted or omitted, so
+// it is safe to store outside the cluster.
 type ExportPage struct {
 	// Public holds the tenants, the roles, and the identities without their tokens.
 	Public []Entry `json:"public,omitempty"`

@@ -7,11 +7,11 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// MaxShares limits the shares of one owner.
+// MaxShares is the maximum number of TopicShares that one tenant may create.
 const MaxShares = 250
 
-// TopicShare is a rule of a tenant that lets another tenant read some of its topics. It takes effect only for those
-// identities of the reader that have a rule which names the topics, so both tenants must agree.
+// TopicShare is a rule by which one tenant lets another tenant read some of its topics. An identity of the
+// reading tenant also needs a rule of its own for those topics, so both tenants must agree.
 type TopicShare struct {
 	// Topic is a topic pattern that starts with the owner's name.
 	Topic string `json:"topic"`
@@ -54,7 +54,7 @@ func ownerOf(name string) string {
 	return ""
 }
 
-// SharesOf returns the shares that a tenant has made. The tenant need not exist.
+// SharesOf looks up the TopicShares that a tenant has created. The tenant need not exist.
 type SharesOf func(owner string) []TopicShare
 
 // foreignGrant is a rule or a share for the topics of another tenant.
@@ -79,8 +79,11 @@ func findForeign(grants []foreignGrant, topic string) *foreignGrant {
 	return nil
 }
 
-// WithShares returns a copy of w that can read the topics that its rules name and their owners share with its
-// tenant. Shares of tenants that its rules do not name are left out, so that those tenants cannot end its sessions.
+// WithShares returns a copy of w that can read another tenant's topic if w has a rule for that topic and the
+// owner shares it with w's tenant.
+//
+// Only tenants that w's rules name are consulted. A change of permissions ends an identity's sessions, so an
+// unrelated tenant could otherwise end them by changing its shares.
 func (w *Principal) WithShares(sharesOf SharesOf) *Principal {
 	next := *w
 	next.shares = nil
@@ -119,7 +122,8 @@ func (w *Principal) explainShared(right Rights, topic string) (bool, string) {
 	return true, rule.explain() + ", and the tenant " + share.owner + " shares " + share.rule.Topic
 }
 
-// ReadOnly returns a principal of the same identity that can only read the given topics, as far as w can.
+// ReadOnly returns a principal for the same identity whose only permission is to read the given topics. Topics
+// that w itself may not read are left out.
 func (w *Principal) ReadOnly(topics []string) *Principal {
 	reader := &Principal{Name: w.Name, Tenant: w.Tenant, shares: w.shares}
 	for _, topic := range topics {
@@ -130,8 +134,9 @@ func (w *Principal) ReadOnly(topics []string) *Principal {
 	return reader
 }
 
-// CheckRules returns an error if a rule for an identity of the tenant names another tenant, unless the rule only
-// reads and that tenant shares topics with this one. The error does not reveal whether the other tenant exists.
+// CheckRules validates the rules of an identity that belongs to the given tenant. A rule for another tenant's
+// topics is allowed only if it is read-only and that tenant shares topics with this one. The error does not
+// reveal whether the other tenant exists.
 func CheckRules(tenant string, rules []Rule, sharesOf SharesOf) error {
 	for _, r := range rules {
 		if _, own := relativeToTenant(tenant, r.Topic); own {

@@ -25,8 +25,8 @@ func CheckTenant(name string) error {
 
 func isPart(text string) bool { return text != "" && len(text) <= maxPart && isWord(text, "._-") }
 
-// Resolve converts a client's topic name to the broker's. A short name refers to the default namespace of w's
-// tenant.
+// Resolve converts a topic name as a client spells it to the name that the broker uses. A short name refers to
+// the default namespace of w's tenant.
 func (w *Principal) Resolve(topic string) string {
 	if w.Tenant == DefaultTenant || topic == "" || strings.IndexByte(topic, '/') >= 0 {
 		return topic

@@ -77,8 +77,8 @@ func (m Meter) CheckStorage(ctx context.Context) error { return m.ReserveStorage
 // overdraftFactor is the multiple of its storage quota that an account may use to keep its consumers running.
 const overdraftFactor = 2
 
-// ReserveStorage charges bytes that the broker stores on the accounts' behalf, or returns an error if a storage quota
-// is exhausted. With overdraft, the limit is overdraftFactor times the quota.
+// ReserveStorage charges the accounts for bytes that the broker stores on their behalf, or returns an error if
+// a storage quota is exhausted. If overdraft is true, an account may use up to overdraftFactor times its quota.
 func (m Meter) ReserveStorage(ctx context.Context, bytes int, overdraft bool) error {
 	factor := uint64(1)
 	if overdraft {
@@ -107,7 +107,8 @@ func (m Meter) InDebt(use Use) bool {
 	return debt > 0
 }
 
-// debt returns the longest debt among m's accounts, with its account and limit.
+// debt returns the longest wait that a rate limit of m's accounts currently imposes, and the account and limit
+// that impose it.
 func (m Meter) debt(use Use) (longest time.Duration, in *Account, of acl.Limit) {
 	for _, a := range m {
 		for _, limit := range use.rates() {

@@ -24,7 +24,8 @@ type storage struct {
 	written atomic.Uint64
 
 	mu sync.Mutex
-	// measured is the result of the last measurement, and before the value of written when it started.
+	// measured is the number of stored bytes that the last measurement found. before is the value of the
+	// written counter when that measurement started.
 	measured, before uint64
 	due              time.Time
 	// measuring is closed when the running measurement finishes. It is nil if none is running.

@@ -44,7 +44,7 @@ func formatDuration(d time.Duration) string {
 	return text
 }
 
-// alter changes the queue's settings and propagates them to all parts.
+// alter changes the queue's settings and, if the queue is sharded, propagates them to all its parts.
 func (q *queue) alter(ctx context.Context, m *quirev1.AlterQueueRequest) (*quirev1.AlterQueueResponse, error) {
 	values := m.GetSettings().GetValues()
 	q.mu.Lock()

@@ -70,7 +70,8 @@ var errMeasureLimit = errors.New("reached the limit of groups and queues to meas
 type backlogSample struct {
 	name string
 	at   cursors.Cursor
-	// open counts the unsettled records before at, and dead the dead letters. Both are 0 for a group.
+	// open is the number of unsettled records before the stored cursor, and dead is the number of dead letters.
+	// Both are 0 for a group.
 	open, dead uint64
 	sharded    bool
 }

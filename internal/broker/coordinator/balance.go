@@ -12,9 +12,9 @@ const (
 	// spends between two polls. The interval grows with the group's size, because members without records
 	// report their position late; see logreader.Log.Fetch.
 	balanceInterval = 3 * time.Second
-	// After load has been moved off lagging members, the group returns to equal shares once no member has
-	// lagged for minResetDelay. If members lag again within resetBackoffWindow, the load is inherently skewed,
-	// and the delay doubles, up to maxResetDelay.
+	// After load has been moved off lagging members, the group divides the keys equally again once no member
+	// has lagged for minResetDelay. If members then lag again within resetBackoffWindow, the load is inherently
+	// skewed, and the delay doubles, up to maxResetDelay.
 	minResetDelay      = 5 * time.Second
 	maxResetDelay      = time.Hour
 	resetBackoffWindow = 10 * time.Minute
@@ -22,8 +22,9 @@ const (
 
 // balance is the state of a group's load balancing.
 type balance struct {
-	// lastCheck is the time of the last check, and end the end of the topic at that time. resolvingEnd is true
-	// while end is being fetched. moved is true if a member has committed since.
+	// lastCheck is the time of the last check for lagging members, and end is the topic's end cursor at that
+	// time. resolvingEnd is true while that cursor is being fetched. moved is true if a member has committed
+	// since the check.
 	lastCheck           time.Time
 	end                 cursors.Cursor
 	resolvingEnd, moved bool

@@ -30,8 +30,8 @@ func (c *Coordinator) Begin(m wire.Message) *wire.PendingResponse {
 	return nil
 }
 
-// openQueue returns the queue that a claim or settle request addresses, or nil unless this broker has loaded it
-// and still leads the range of its state.
+// openQueue returns the queue that a claim or settle request addresses. It returns nil unless this broker has
+// loaded the queue and still leads the range that stores the queue's state.
 func (c *Coordinator) openQueue(m wire.Message) *queue {
 	s, _ := targetOf(m)
 	if !isRoutable(m) || c.stores[0].Load() == nil || c.locate(c.ctx, &s) != nil || s.store.LeaderEpoch(s.key) == 0 {

@@ -72,8 +72,8 @@ func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.Cl
 	}
 }
 
-// whenReady waits until a record is ready for a claim of n records, and then calls take with q.mu held. It
-// returns false if no record is ready by the deadline until.
+// whenReady waits until a claim for n records can be served, and then calls the take callback with q.mu held.
+// It returns false if no record is ready by the given deadline.
 func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func(now time.Duration)) (bool, error) {
 	var short topUp
 	for look := uint64(0); ; {
@@ -87,7 +87,7 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 			return false, cmp.Or(q.closedErr, error(errNotCoordinator))
 		}
 		if q.state.Reorder() {
-			look = 0 // no records were read while the change was pending
+			look = 0 // check the log again: no records were read while the change of order was pending
 		}
 		q.pollSchedule()
 		q.used = time.Now()
@@ -153,9 +153,10 @@ func (q *queue) responseSizeLimiter() func(keyindex.Place) bool {
 	}
 }
 
-// deliver builds the response for leases. It reads the payloads that were not prefetched, and confirms that
-// this broker still owns the queue. Leases that do not make it into the response are undone and do not count as
-// attempts. If the first record is corrupt, it is postponed so that it does not block the others.
+// deliver builds a claim's response from the records that it has leased. It reads the payloads that were not
+// prefetched, and confirms that this broker still owns the queue. Leases that do not make it into the response
+// are undone and do not count as attempts. If the first record is corrupt, it is postponed so that it does not
+// block the others.
 func (q *queue) deliver(ctx context.Context, leases []rq.Lease, out []*quirev1.QueueRecord) (*quirev1.ClaimResponse, error) {
 	var err error
 	if slices.Contains(out, nil) {

@@ -81,13 +81,14 @@ type Coordinator struct {
 	mu       sync.Mutex
 	sessions map[sessionID]session
 	routes   map[string]*route
-	// readerCounts is indexed by the prefix of the state keys. waiting counts the long polls.
+	// readerCounts caches the number of groups or queues of each topic, by the prefix of their state keys.
+	// waiting counts the long polls in progress for each group or queue.
 	readerCounts map[string]readerCount
 	waiting      map[waitKey]int
 	// swept is the broker's count of deleted topics at the last successful sweep.
 	swept uint64
-	// moving is non-nil during a handover and reports whether a part number is affected. No new sessions are
-	// opened for such parts.
+	// moving is non-nil while this broker hands its groups and queues over to other brokers. It reports whether
+	// the handover includes a given queue part number. No new sessions are opened for those parts.
 	moving func(part int) bool
 
 	ctx   context.Context
@@ -165,7 +166,8 @@ type requestTarget struct {
 	// store and key are where the state is stored. They are set by locate.
 	store *statestore.Store
 	key   []byte
-	// part is the addressed part, or zero if the sender believes the queue to be unsharded.
+	// part is the part of a sharded queue that the request is for. It is zero if the sender believes that the
+	// queue is not sharded.
 	part rq.Part
 }
 
@@ -291,7 +293,8 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 		case err == nil:
 			return answer, nil
 		case s.creates && status.CodeOf(err) == status.ReaderNotFound:
-			// The session was opened by a concurrent request that does not create it. Retry.
+			// A concurrent request, which does not create a missing group or queue, opened the session first.
+			// Retry.
 		case ctx.Err() != nil:
 			return nil, canceled(ctx)
 		case status.CodeOf(err) != status.Unavailable && status.CodeOf(err) != status.Canceled:
@@ -375,7 +378,8 @@ func (c *Coordinator) session(ctx context.Context, s *requestTarget) (session, e
 	}
 }
 
-// mainStore returns the store that holds the states of groups, unsharded queues and first parts.
+// mainStore returns the state store for groups, for unsharded queues, and for the first part of each sharded
+// queue.
 func (c *Coordinator) mainStore(ctx context.Context) (*statestore.Store, error) {
 	return c.partStore(ctx, 0)
 }
@@ -383,8 +387,8 @@ func (c *Coordinator) mainStore(ctx context.Context) (*statestore.Store, error) 
 // errNotCoordinator means that this broker is not, or is no longer, the coordinator.
 var errNotCoordinator = status.New(status.Unavailable, "this broker is not the coordinator of the group or queue")
 
-// await blocks until wake fires or the duration long has elapsed. It returns an error if ctx is canceled or the
-// coordinator is closed.
+// await blocks until the wake channel fires or the given duration has elapsed. It returns an error if ctx is
+// canceled or the coordinator is closed.
 func (c *Coordinator) await(ctx context.Context, wake <-chan struct{}, long time.Duration) error {
 	timer := time.NewTimer(long)
 	defer timer.Stop()

@@ -41,12 +41,13 @@ func (q *queue) letterKey(id string) ([]byte, bool) {
 	return append(queuePrefix(q.key), place...), err == nil && len(place) == placeSize
 }
 
-// startDeadLettering submits any newly dying records to the dead-letter job. The caller must hold q.mu.
+// startDeadLettering passes the records that were newly marked for dead-lettering to the background job that
+// stores them. The caller must hold q.mu.
 func (q *queue) startDeadLettering() { q.submitMove(&q.deadLetterJob, q.state.DrainDying()) }
 
-// writeDeadLetters stores dead letters for a prefix of places, deletes any of those records from the schedule,
-// and returns the length of the prefix. It is safe to retry, because the records stay open until the write is
-// known to be durable.
+// writeDeadLetters stores dead letters for the first records in the given list, deletes any copies of them from
+// the schedule of delayed records, and returns how many it handled. It is safe to retry, because the records
+// stay open until the write is known to be durable.
 func (q *queue) writeDeadLetters(places []keyindex.Place, reserve reserveFunc) (int, error) {
 	records, err := q.readRecords(q.c.ctx, places, maxMoveBytes)
 	if err != nil {
@@ -108,8 +109,9 @@ func (q *queue) writeDeadLetters(places []keyindex.Place, reserve reserveFunc) (
 	return len(places), nil
 }
 
-// markLeaving adds the scheduled records in places to q.leaving, except those in later, and returns their
-// schedule keys.
+// markLeaving returns the schedule keys of the given records, and adds the records to q.leaving so that a scan
+// of the schedule does not deliver them again. It skips records that have no copy in the schedule, and those in
+// the later list.
 func (q *queue) markLeaving(places, later []keyindex.Place) (keys [][]byte) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -217,7 +219,7 @@ func (q *queue) settleDead(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 		return nil, status.New(status.InvalidArgument,
 			"number of dead letter IDs must be between 1 and %d, got %d", maxClaim, len(m.Ids))
 	}
-	if m.Redrive { // nothing is reserved, because each append replaces a dead letter
+	if m.Redrive { // reserve 0 bytes, because each append replaces a dead letter
 		if err := q.c.reserveStorage(ctx, q.topic, 0, false); err != nil {
 			return nil, err
 		}
@@ -247,9 +249,9 @@ func (q *queue) settleDead(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 	return &quirev1.SettleDeadLettersResponse{Unknown: unknown}, nil
 }
 
-// ensureDeadLettered returns once a state in which the given dead letters are no longer open is durable. They
-// must not be deleted earlier, or the next coordinator would write them again. It returns a retryable error if
-// one is still being written.
+// ensureDeadLettered waits until the queue's durable state no longer lists the records of the given dead
+// letters as open. The dead letters must not be deleted before that, or the next coordinator would write them
+// again. It returns a retryable error if one is still being written.
 func (q *queue) ensureDeadLettered(ctx context.Context, ids []string) error {
 	if err := q.finishHeldLetters(ctx, ids); err != nil {
 		return err
@@ -275,7 +277,8 @@ type storedLetter struct {
 	overflowed bool
 	// letter is the decoded dead letter. It is nil for a discard, which must also work for a damaged one.
 	letter *quirev1.DeadLetter
-	// marker is the cursor of the letter's redrive marker, or empty if it has none.
+	// marker is the end of the topic just before an earlier attempt to redrive the letter, as a cursor. It is
+	// empty if no attempt was recorded.
 	marker string
 }
 
@@ -356,7 +359,8 @@ func (q *queue) settleBatch(ctx context.Context, dead *statestore.Store, letters
 	q.state.DeadSettled(uint64(len(letters)))
 	q.unsaved = true
 	q.mu.Unlock()
-	// A marker must outlive its letter. A leftover marker is harmless and is deleted with the queue.
+	// Delete a redrive marker only after its dead letter. A leftover marker is harmless and is deleted with the
+	// queue.
 	if err := dead.Delete(ctx, markers...); err != nil {
 		q.c.log.Warn("failed to delete redrive markers", "topic", q.topic, "queue", q.name, "err", err)
 	}

@@ -36,7 +36,8 @@ func (q *queue) describe(ctx context.Context) (*quirev1.DescribeQueueResponse, e
 	return out, err
 }
 
-// describeOpen returns the statistics of this part's records before its cursor, and that cursor.
+// describeOpen returns the statistics of the unsettled records that this queue part has already read, and the
+// part's cursor.
 func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueResponse, cursors.Cursor, error) {
 	q.mu.Lock()
 	s := q.state
@@ -64,7 +65,8 @@ func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRespons
 	return out, at, err
 }
 
-// addPart adds another part's statistics to sum, and returns at merged with that part's cursor.
+// addPart adds the statistics of another part of a sharded queue to sum. It returns the given cursor merged
+// with that part's cursor.
 func addPart(sum *quirev1.DescribeQueueResponse, at cursors.Cursor, part *peerpb.QueuePartResponse) (cursors.Cursor, error) {
 	var d quirev1.DescribeQueueResponse
 	if err := d.UnmarshalVT(part.Description); err != nil {

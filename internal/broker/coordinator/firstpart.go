@@ -59,7 +59,8 @@ func (q *queue) publish(ctx context.Context) error {
 	return nil
 }
 
-// resume continues an unfinished propagation or deletion in the background. The caller must hold q.mu.
+// resume finishes, in the background, a settings change or a queue deletion that has not yet reached all parts
+// of a sharded queue. The caller must hold q.mu.
 func (q *queue) resume() {
 	deleting := q.state.Deleting
 	if q.resuming || !q.state.Pending && !deleting {

@@ -30,7 +30,7 @@ type group struct {
 	balance balance
 }
 
-// waiter is a member's request that waits for a generation other than the one that it knows.
+// waiter is a member's long poll for a new assignment. It waits until the member's generation number changes.
 type waiter struct {
 	member, generation uint64
 	// wake is closed when the member's generation changes or it leaves the group.
@@ -50,8 +50,8 @@ func (g *group) restore(ctx context.Context, stored []byte) (err error) {
 			return err
 		}
 		g.state.WholeRanges = !g.canShareRanges()
-		// In a state written by an older version, members may be waiting for each other. Normalizing the cursor
-		// resolves that.
+		// An older version may have stored a state in which members wait for each other. Normalizing the cursor
+		// unblocks them.
 		if normal, err := g.c.b.Normalize(g.topic, g.state.Cursor()); err == nil {
 			g.state.Advance(normal)
 		}
@@ -63,7 +63,7 @@ func (g *group) restore(ctx context.Context, stored []byte) (err error) {
 	return err
 }
 
-// partsLevel is the feature level from which all brokers can serve a partial range.
+// partsLevel is the feature level from which all brokers can serve a reader of only some of a range's keys.
 const partsLevel = 2
 
 // canShareRanges reports whether several members may read the same range.
@@ -212,8 +212,8 @@ func (g *group) confirmFenced(ctx context.Context, err error) error {
 	return cmp.Or(g.awaitSave(ctx, done), err)
 }
 
-// commit records m's position and, if letsGo is set, releases the revoked key ranges in share. The caller must
-// hold g.mu.
+// commit records member m's position from the cursor that it sent. If letsGo is set, the member also gives up
+// the key ranges that were revoked from it. The caller must hold g.mu.
 func (g *group) commit(m *rg.Member, share cursors.Cursor, letsGo bool) error {
 	take := g.state.Commit
 	if letsGo {
@@ -240,8 +240,8 @@ func (g *group) notify() {
 	}
 }
 
-// awaitAssignment returns the member's assignment as soon as its generation differs from the one that it knows.
-// If the wait times out, the response contains only the generation.
+// awaitAssignment returns the member's assignment as soon as its generation differs from the last one that the
+// member has seen. If the wait times out, the response contains only the generation.
 func (g *group) awaitAssignment(ctx context.Context, m *quirev1.SyncGroupRequest) (*quirev1.SyncGroupResponse, error) {
 	began, wait := time.Now(), min(time.Duration(m.WaitMs)*time.Millisecond, maxAssignmentWait)
 	for {
@@ -256,7 +256,7 @@ func (g *group) awaitAssignment(ctx context.Context, m *quirev1.SyncGroupRequest
 		}
 		out := &quirev1.SyncGroupResponse{Turn: member.Generation}
 		if member.Generation != m.HeardTurn {
-			// Members may not release partial ranges while some nodes cannot serve them.
+			// A member may give up some of a range's keys only if all nodes support reading part of a range.
 			out.Cursor, out.MayLetGo = g.state.Assignment(member).Encode(), !g.state.WholeRanges
 			done := g.save() // an assignment must be durable before a member sees it
 			g.mu.Unlock()

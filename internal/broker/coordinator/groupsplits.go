@@ -33,8 +33,9 @@ func (c *Coordinator) rangesFor(topic ident.TopicID) (n int, err error) {
 	return 2 * max(n, 1), err
 }
 
-// mergeGroupSplits merges one pair of ranges in each topic that was split for groups and no longer needs to be.
-// sparse records since when each topic has had too many ranges.
+// mergeGroupSplits undoes splits that older brokers made for consumer groups. It merges one pair of ranges in
+// each topic whose groups no longer need that many. The sparse map records since when each topic has had too
+// many ranges.
 func (c *Coordinator) mergeGroupSplits(sparse map[ident.TopicID]time.Time) error {
 	if !c.b.HasStateStore(stateTopic) {
 		return nil

@@ -16,7 +16,7 @@ func (c *Coordinator) HandOver(ctx context.Context, move func(context.Context)) 
 	c.handOver(ctx, func(int) bool { return true }, move)
 }
 
-// handOver is like HandOver, but only for the part numbers for which parts returns true.
+// handOver is like HandOver, but transfers only the queue parts whose numbers the given predicate selects.
 func (c *Coordinator) handOver(ctx context.Context, parts func(number int) bool, move func(context.Context)) {
 	c.handoverMu.Lock()
 	defer c.handoverMu.Unlock()

@@ -84,7 +84,8 @@ type waitKey struct {
 	topic, name string
 }
 
-// beginWait counts a long poll of this broker's clients. The caller must call end unless there is an error.
+// beginWait registers a client's long poll, or returns an error if too many are already waiting for the same
+// group or queue. After success, the caller must call the returned function when the poll ends.
 func (c *Coordinator) beginWait(s *requestTarget) (end func(), err error) {
 	key := waitKey{s.kind, s.topic, s.name}
 	c.mu.Lock()

@@ -16,7 +16,7 @@ import (
 type moveJob struct {
 	// failureMessage is logged when a batch fails.
 	failureMessage string
-	// moveBatch moves a prefix of the given records and returns its length.
+	// moveBatch moves the first records of the given list and returns how many it moved.
 	moveBatch func([]keyindex.Place, reserveFunc) (int, error)
 	waiting   []keyindex.Place
 	running   bool
@@ -37,9 +37,9 @@ const (
 	moveWaitTimeout = 2 * time.Second
 )
 
-// submitMove adds records to e and starts it if necessary. The job saves the queue's state before it moves
-// them, because otherwise the next coordinator could deliver a record that has also been moved. The caller must
-// hold q.mu.
+// submitMove adds records to the job e and starts the job if necessary. The job saves the queue's state before
+// it moves them, because otherwise the next coordinator could deliver a record that has also been moved. The
+// caller must hold q.mu.
 func (q *queue) submitMove(e *moveJob, places []keyindex.Place) {
 	if len(e.postponed) > 0 && q.c.b.Level() >= 2 {
 		places, e.postponed = append(places, e.postponed...), nil
@@ -66,8 +66,8 @@ func (q *queue) submitMove(e *moveJob, places []keyindex.Place) {
 				return // the next coordinator takes over
 			}
 			e.waiting = append(e.waiting, places...)
-			// Save the removal now. The ack of a scheduled record waits for a later write, so the record cannot
-			// come back from the log.
+			// Save now that the moved records have left the queue. The ack of a scheduled record waits for a
+			// later write of the state, so an acked record cannot be delivered again from the log.
 			_ = q.save()
 		}
 		e.running = false
@@ -85,7 +85,7 @@ func (q *queue) store(l *statestore.Store, changes []kv.Change) error {
 	return l.WriteFenced(q.c.ctx, q.confirmOwnership, changes...)
 }
 
-// awaitMove waits until e has handled the records submitted so far. It gives up without an error after
+// awaitMove waits until the job e has handled the records submitted so far. It gives up without an error after
 // moveWaitTimeout.
 func (q *queue) awaitMove(ctx context.Context, e *moveJob) error {
 	ctx, cancel := context.WithTimeout(ctx, moveWaitTimeout)

@@ -22,9 +22,10 @@ type message interface {
 	UnmarshalVT([]byte) error
 }
 
-// encodeStored appends the write that stores m, which contains r, to changes. If m is too large, r's value is
-// appended to values, which the caller must write first. It returns false if m needs an overflow entry and some
-// nodes are too old to read one.
+// encodeStored encodes m, a dead letter or scheduled record that contains the record r, and appends the write
+// that stores it to the changes list. If m is too large for one entry, r's value gets a separate overflow
+// entry. That write is appended to the values list, which the caller must apply first. encodeStored returns
+// false if m needs an overflow entry and some nodes are too old to read one.
 func (q *queue) encodeStored(key []byte, m message, r *quirev1.QueueRecord, values, changes *[]kv.Change) (bool, error) {
 	b, err := m.MarshalVT()
 	if err == nil && len(b) > q.c.cfg.MaxStored {
@@ -45,7 +46,8 @@ func (q *queue) encodeStored(key []byte, m message, r *quirev1.QueueRecord, valu
 // hasOverflow reports whether the record's value is stored under an overflow key.
 func hasOverflow(stored []byte) bool { return len(stored) > 0 && stored[0] == 0 }
 
-// decodeStored decodes stored into m. It does not load an overflow value.
+// decodeStored decodes a stored dead letter or scheduled record into m. It does not load a value that is in a
+// separate overflow entry.
 func decodeStored(stored []byte, m message) error {
 	if hasOverflow(stored) {
 		stored = stored[1:]
@@ -56,8 +58,9 @@ func decodeStored(stored []byte, m message) error {
 	return nil
 }
 
-// loadOverflow sets r.Value from the overflow entry, if stored has one. A missing overflow entry means that a
-// deletion was interrupted; loadOverflow then deletes the main entry and returns false.
+// loadOverflow loads r.Value if it was too large for the main entry and is in a separate overflow entry. A
+// missing overflow entry means that a deletion was interrupted; loadOverflow then deletes the main entry and
+// returns false.
 func loadOverflow(ctx context.Context, l *statestore.Store, key, stored []byte, r *quirev1.QueueRecord) (bool, error) {
 	if !hasOverflow(stored) {
 		return true, nil

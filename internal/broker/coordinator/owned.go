@@ -63,7 +63,7 @@ type ownedState struct {
 // session is a group or queue that this broker coordinates.
 type session interface {
 	base() *ownedState
-	// restore initializes the state from stored, or creates a new one if stored is nil.
+	// restore initializes the state from its stored encoding, or creates a new state if that is nil.
 	restore(ctx context.Context, stored []byte) error
 	// encode appends the state to b, and onDurable is called once that encoding is durable. Both are called
 	// with the lock held.
@@ -73,7 +73,7 @@ type session interface {
 	onTakeover(ctx context.Context) error
 	// flush completes, before a handover, any work that the stored state does not record.
 	flush(ctx context.Context) error
-	// admit returns an error if the request was routed to the wrong part.
+	// admit returns an error if the request was routed to the wrong part of a sharded queue.
 	admit(part rq.Part, m wire.Message) error
 	// delete permanently deletes the group or queue.
 	delete(ctx context.Context) error
@@ -139,7 +139,8 @@ func (h *ownedState) open() {
 	}
 }
 
-// stateOf strips the term and the serial from a stored value.
+// stateOf returns the encoded group or queue in a stored value, without the header of ownership term and serial
+// number.
 func stateOf(value []byte) []byte {
 	in := varint.Scanner{Rest: value}
 	in.Uvarint()
@@ -186,8 +187,8 @@ func (h *ownedState) saveInline() (done <-chan error, write func()) {
 	}
 }
 
-// addSaveWaiter returns a channel that receives the result of the next write. If first is true, no writer is
-// running and the caller must start one. The caller must hold h.mu.
+// addSaveWaiter returns a channel that receives the result of the next write. It also reports whether the
+// caller must start the writer, because none is running. The caller must hold h.mu.
 func (h *ownedState) addSaveWaiter() (_ <-chan error, first bool) {
 	done := make(chan error, 1)
 	if h.closedErr != nil {
@@ -266,7 +267,7 @@ func (h *ownedState) saveOnce() (more bool) {
 		default:
 			h.closeSession(err)
 		}
-		if status.CodeOf(err) != status.Unknown { // an ambiguous outcome goes unchanged to this write's waiters
+		if status.CodeOf(err) != status.Unknown { // if the outcome is unknown, this write's waiters must get that error
 			err = h.closedErr
 		}
 		for _, done := range waiting {

@@ -23,8 +23,8 @@ const (
 	pageBytes                  = 4 << 20
 )
 
-// next returns the next page, which has at most most keys and may be empty, and reports whether more pages
-// follow.
+// next returns the next page and reports whether more pages follow. The page has no more than the given number
+// of keys, and may be empty.
 func (p *pageIterator) next(ctx context.Context, most int) (items []kv.KeyValue, more bool, err error) {
 	if p.pageSize == 0 {
 		p.pageSize = firstPageKeys

@@ -61,7 +61,8 @@ func (q *queue) firstPart(ctx context.Context) (*rq.State, error) {
 	return rq.Load(stored, 0, 0)
 }
 
-// partState returns the state from which a part other than the first resumes: its stored state or its seed.
+// partState returns the state from which a part of a sharded queue, other than the first, resumes. That is the
+// part's own stored state or, if it has none yet, the initial state (seed) that the first part holds for it.
 func (q *queue) partState(ctx context.Context, stored []byte) ([]byte, error) {
 	first, err := q.firstPart(ctx)
 	if err != nil {
@@ -71,15 +72,17 @@ func (q *queue) partState(ctx context.Context, stored []byte) ([]byte, error) {
 		return state, nil
 	}
 	if stored, err = q.c.storedPart(ctx, q.key, q.part.Number); err != nil || first.PartState(q.part.Number, stored) != nil {
-		return nil, errNotCoordinator // another broker has initialized the part from its seed in the meantime
+		return nil, errNotCoordinator // another broker has initialized the part in the meantime
 	}
 	return nil, status.New(status.DataCorrupt,
 		"a shard of queue %q is missing, possibly because a backup was taken during its deletion: run `quire queue delete %s %s`", q.name, q.topic, q.name)
 }
 
-// onTakeover makes a part apply the first part's settings before it serves requests. It reads them after its
-// own first write, so any change that it misses is announced to this session. The first part instead resumes
-// any unfinished propagation or deletion.
+// onTakeover runs when this broker has become the coordinator of a queue part, before it serves requests.
+//
+// The first part resumes any settings change or deletion that has not reached all parts. Every other part
+// applies the settings that the first part has stored. It reads them after its own first write, so this session
+// is notified of any change that the read misses.
 func (q *queue) onTakeover(ctx context.Context) error {
 	if q.part.Number > 0 {
 		return q.syncWithFirstPart(ctx)
@@ -111,8 +114,8 @@ func (q *queue) syncWithFirstPart(ctx context.Context) error {
 	return nil
 }
 
-// admit rejects requests that were routed with an outdated layout, and all requests while the queue is being
-// deleted.
+// admit rejects requests whose sender has an outdated view of how the queue is sharded, and all requests while
+// the queue is being deleted.
 func (q *queue) admit(part rq.Part, m wire.Message) error {
 	if (isRoutable(m) || part.IsSharded()) && part != q.state.Part {
 		return errRerouted

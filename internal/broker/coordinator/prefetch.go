@@ -86,7 +86,7 @@ func (s *prefetchBuffer) has(p keyindex.Place) bool {
 	return ok
 }
 
-// add adds a record whose bytes are accounted to the slab in.
+// add buffers a record and accounts its bytes to the given slab.
 func (s *prefetchBuffer) add(p keyindex.Place, r *quirev1.QueueRecord, in *slab) {
 	if s.records == nil {
 		s.records = map[keyindex.Place]prefetchedRecord{}

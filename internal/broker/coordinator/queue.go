@@ -42,7 +42,8 @@ type queue struct {
 	// leaving holds settled records that a scan of the schedule must skip. The value is the due time if the
 	// record may still be in the schedule, or 0 if it is deleted but the running scan may already have read it.
 	leaving map[keyindex.Place]ident.Timestamp
-	// overflowed holds the open scheduled records that have an overflow entry; see encodeStored.
+	// overflowed holds the open records from the schedule whose values are so large that they are stored under
+	// a separate key; see encodeStored.
 	overflowed map[keyindex.Place]bool
 	used       time.Time
 	// deadLetterJob writes dead letters, and scheduleJob copies records to the schedule.
@@ -55,7 +56,8 @@ type queue struct {
 	// the queue into that many parts.
 	sharding   bool
 	shardCount int
-	// resuming is true while resume is propagating a change to the other parts.
+	// resuming is true while a background goroutine propagates a change to the other parts of a sharded queue;
+	// see resume.
 	resuming bool
 }
 

@@ -35,8 +35,10 @@ func (c *Coordinator) reserveStorage(ctx context.Context, topic string, bytes in
 // reserveFunc reserves storage for the writes of one batch of a moveJob.
 type reserveFunc func(writes ...[]kv.Change) error
 
-// reserveFor returns the reserveFunc of e. It uses the overdraft if holding the records would block others, because
-// the window is full or a dying record precedes the rest of its key.
+// reserveFor returns the function with which the job e reserves storage quota. The job may exceed the quota by
+// a bounded amount if waiting for space would block other records. That is so if the queue has its maximum
+// number of open records, and for dead letters of an ordered queue, which block the later records of their
+// keys.
 func (q *queue) reserveFor(e *moveJob) reserveFunc {
 	return func(writes ...[]kv.Change) error {
 		size := 0
@@ -50,8 +52,8 @@ func (q *queue) reserveFor(e *moveJob) reserveFunc {
 	}
 }
 
-// retryHeld checks in the background whether e's held records can be moved or delivered now. The caller must hold
-// q.mu.
+// retryHeld checks in the background whether the records that the job e held back for lack of storage quota can
+// be moved or delivered now. The caller must hold q.mu.
 func (q *queue) retryHeld(e *moveJob) {
 	if len(e.held) == 0 || e.retrying {
 		return
@@ -72,8 +74,9 @@ func (q *queue) retryHeld(e *moveJob) {
 	})
 }
 
-// unparkDue makes e's held delayed records claimable once they are due. An earlier coordinator may have copied them
-// without saving its state, so any copies are deleted first. Otherwise they would be delivered again after their ack.
+// unparkDue makes delayed records claimable once they are due, if the job e could not copy them to the schedule
+// for lack of storage quota. An earlier coordinator may have copied them without saving its state, so any
+// copies are deleted first. Otherwise the records would be delivered again after their ack.
 func (q *queue) unparkDue(e *moveJob) error {
 	var due []keyindex.Place
 	var keys [][]byte
@@ -106,8 +109,9 @@ func (q *queue) unparkDue(e *moveJob) error {
 	return nil
 }
 
-// finishHeldLetters completes the move of those held records among ids whose dead letters an earlier coordinator has
-// already stored. That needs no space, and the letters could not be discarded otherwise.
+// finishHeldLetters finishes dead-lettering the records with the given IDs that are waiting for storage quota
+// although an earlier coordinator has already stored their dead letters. This needs no extra space, and without
+// it those dead letters could not be discarded.
 func (q *queue) finishHeldLetters(ctx context.Context, ids []string) error {
 	e := &q.deadLetterJob
 	for _, id := range ids {
@@ -135,8 +139,8 @@ func (q *queue) finishHeldLetters(ctx context.Context, ids []string) error {
 	return nil
 }
 
-// finishHeldLetter rewrites the dead letter of a held record without reserving storage. If that fails, the record
-// stays held.
+// finishHeldLetter rewrites the existing dead letter of a record that is waiting for storage quota, without
+// charging the quota. If that fails, the record keeps waiting.
 func (q *queue) finishHeldLetter(p keyindex.Place) {
 	e := &q.deadLetterJob
 	q.mu.Lock()
@@ -155,8 +159,9 @@ func (q *queue) finishHeldLetter(p keyindex.Place) {
 	q.notify()
 }
 
-// describeHeld reports the records that a storage quota keeps from being moved. It asks the quota instead of the jobs,
-// which have not tried yet if the queue was just loaded.
+// describeHeld reports the records that cannot be dead-lettered or copied to the schedule because a storage
+// quota is exhausted. It checks the quota itself, because the background jobs have not tried to move anything
+// yet if the queue was just loaded.
 func (q *queue) describeHeld(out *quirev1.DescribeQueueResponse) {
 	q.mu.Lock()
 	dying, parking := q.state.Moving()

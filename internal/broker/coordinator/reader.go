@@ -33,7 +33,8 @@ const (
 // while too few records are ready. The fields are guarded by queue.mu.
 type reader struct {
 	running bool
-	// waitUntil is the latest deadline of the waiting claims, and maxWanted the size of the largest.
+	// waitUntil is the latest deadline of the waiting claims. maxWanted is the largest number of records that
+	// one of them wants.
 	waitUntil time.Time
 	maxWanted int
 	// ahead is the target number of ready records. claimed counts the records claimed since the last
@@ -48,20 +49,21 @@ type reader struct {
 	more       bool
 	emptyReads int
 	// A scan reads without waiting until it finds a claimable record or the end of the topic. Scans are
-	// numbered: started is the last one started, done the last one finished, and needed the last one that a
-	// claim has requested.
+	// numbered. These fields hold the numbers of the last scan that was started, the last that finished, and
+	// the last that a claim has requested.
 	started, done, needed uint64
-	// claims numbers the claims as they arrive. atEndSince is the last claim that had arrived before the reader
-	// last saw the end of the topic.
+	// claims is the sequence number of the latest claim. atEndSince is its value when the reader last saw the
+	// end of the topic, so the reader has caught up for all claims up to that number.
 	claims, atEndSince uint64
-	// reserved is the window capacity set aside for the fetch in flight.
+	// reserved is how many of the queue's slots for open records are set aside for the fetch in flight.
 	reserved int
 	// wake cancels the current long poll. It is nil if there is none.
 	wake context.CancelFunc
 	err  error
 }
 
-// recordClaim updates the read-ahead target after a claim that requested most records and received n.
+// recordClaim updates the read-ahead target after a claim, given the numbers of records that it received and
+// requested.
 func (r *reader) recordClaim(n, most int) {
 	r.claimed += n
 	r.ahead = min(max(r.ahead, most), maxReadAhead)
@@ -102,8 +104,8 @@ func (q *queue) readAhead() {
 	}
 }
 
-// refillLagging starts or wakes the reader if a lagging key is running out of open records. The caller must
-// hold q.mu.
+// refillLagging starts or wakes the reader if a key whose backlog was left in the log (a lagging key) is
+// running out of open records. The caller must hold q.mu.
 func (q *queue) refillLagging() {
 	if !q.state.NeedsRefill() {
 		return
@@ -114,10 +116,10 @@ func (q *queue) refillLagging() {
 	q.readAhead()
 }
 
-// requestScan requests a new scan for a claim of n records and returns the scan's number. If the scan finds
-// nothing, the reader long-polls up to the deadline until. If the reader is already long-polling and the
-// deadline has not passed, it will see new records anyway, and requestScan returns 0. The caller must hold
-// q.mu.
+// requestScan asks the reader to search the log on behalf of a claim of n records, and returns the number of
+// that scan. If the scan finds nothing, the reader long-polls until the given deadline. If the reader is
+// already long-polling and the deadline has not passed, it will see new records anyway, and requestScan returns
+// 0. The caller must hold q.mu.
 func (q *queue) requestScan(until time.Time, n int) uint64 {
 	r := &q.reader
 	if until.After(r.waitUntil) {
@@ -251,7 +253,7 @@ func (q *queue) fetchOnce(wait time.Duration) (more bool, err error) {
 	}
 	r.more = !d.AtEnd || lagging
 	if wait > 0 {
-		claims = r.claims // a long poll reads when it returns
+		claims = r.claims // a long poll also covers the claims that arrived while it waited
 	}
 	if d.AtEnd || d.Cursor == request.Start.Cursor {
 		r.atEndSince = claims
@@ -277,8 +279,8 @@ func (q *queue) fetchLimits() (records, bytes int) {
 	return min(records, 2*maxReadAhead, q.state.FreeSlots()), min(bytes, maxClaimBytes)
 }
 
-// ingest adds the records of d, which was fetched at the cursor from, to the state and the prefetch buffer. The
-// caller must hold q.mu.
+// ingest adds the records of the delivery d to the queue's state and to the prefetch buffer. It also takes the
+// cursor at which d was fetched. The caller must hold q.mu.
 func (q *queue) ingest(d *logreader.Delivery, from cursors.Cursor) error {
 	next, err := cursors.Decode(d.Cursor)
 	if err != nil {

@@ -45,8 +45,8 @@ func (q *queue) leaseOfReceipt(receipt string) (l rq.Lease, ok bool) {
 	return r.Lease, true
 }
 
-// slotOfReceipt returns the slot in a receipt. It is normally 0 for a malformed receipt, which the first part
-// then rejects.
+// slotOfReceipt returns a receipt's slot, the byte that routes it to one part of a sharded queue. A malformed
+// receipt normally yields 0 and so goes to the first part, which rejects it.
 func slotOfReceipt(receipt string) rq.Slot {
 	r, _ := parseReceipt(receipt)
 	return r.Slot

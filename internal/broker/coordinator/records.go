@@ -12,8 +12,8 @@ import (
 	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
-// fillRecord copies the key, value, times and headers of v into r. own must return a copy of its argument that
-// outlives v.
+// fillRecord copies the key, value, times and headers of v into r. The own callback must return a copy of its
+// argument that outlives v.
 func fillRecord(r *quirev1.QueueRecord, h *batch.Header, v *batch.View, own func([]byte) []byte) {
 	r.Key, r.Value, r.TimeUs, r.AppendTimeUs = own(v.Key), own(v.Value), int64(v.Time), int64(h.AppendTime)
 	for key, value := range v.Headers() {
@@ -26,8 +26,8 @@ func (q *queue) recordID(p keyindex.Place, r *quirev1.QueueRecord) string {
 	return rq.RecordID(ident.TopicID(q.key[1:]), p, ident.Timestamp(r.AppendTimeUs))
 }
 
-// fillMissing replaces the nil entries of out, which were not prefetched, by reading the records again. It
-// returns only a prefix of out if the total size exceeds most bytes or a later record cannot be read.
+// fillMissing reads the records that were not prefetched, and fills in their nil entries in the given slice. It
+// returns only a prefix of the slice if the total size exceeds the byte limit or a later record cannot be read.
 func (q *queue) fillMissing(ctx context.Context, places []keyindex.Place, out []*quirev1.QueueRecord, most int) ([]*quirev1.QueueRecord, error) {
 	var missing []keyindex.Place
 	for i, r := range out {
@@ -55,9 +55,9 @@ func (q *queue) fillMissing(ctx context.Context, places []keyindex.Place, out []
 	return out, nil
 }
 
-// readRecords reads the records at places from the log or the schedule, in order, until their total size
-// reaches most bytes. It always reads at least one. Records that no longer exist are returned as nil. If a read
-// fails, it returns the preceding records, or the error if there are none.
+// readRecords reads the records at the given locations from the log or the schedule, in order, until their
+// total size reaches the byte limit. It always reads at least one. Records that no longer exist are returned as
+// nil. If a read fails, it returns the preceding records, or the error if there are none.
 func (q *queue) readRecords(ctx context.Context, places []keyindex.Place, most int) ([]*quirev1.QueueRecord, error) {
 	scheduled := make([][]byte, len(places))
 	q.mu.Lock()
@@ -93,8 +93,8 @@ func (q *queue) readRecords(ctx context.Context, places []keyindex.Place, most i
 	return out, nil
 }
 
-// readFromLog reads the records at places, appends them to others, and subtracts their sizes from the byte
-// budget *left.
+// readFromLog reads the records at the given locations from the log, appends them to the given slice, and
+// subtracts their sizes from the remaining byte budget.
 func (q *queue) readFromLog(ctx context.Context, places []keyindex.Place, others []*quirev1.QueueRecord, left *int) ([]*quirev1.QueueRecord, error) {
 	found, n := make([]*quirev1.QueueRecord, len(places)), len(places)
 	err := q.c.b.RecordsAt(ctx, q.topic, places, func(i int, h *batch.Header, v *batch.View) {

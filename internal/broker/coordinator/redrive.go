@@ -64,7 +64,8 @@ func (q *queue) loadMarkers(ctx context.Context, dead *statestore.Store) (map[st
 	return markers, nil
 }
 
-// redrive appends the records of letters to the topic, except those that an interrupted redrive has appended.
+// redrive appends the records of the given dead letters to the topic again. It skips those that an earlier,
+// interrupted attempt has already appended.
 func (q *queue) redrive(ctx context.Context, dead *statestore.Store, letters []*storedLetter) error {
 	appended, err := q.findRedriven(ctx, letters)
 	if err != nil {
@@ -106,8 +107,9 @@ func (q *queue) redrive(ctx context.Context, dead *statestore.Store, letters []*
 	}
 }
 
-// writeMarkers stores the topic's current end for the letters that have no marker yet. An existing marker is kept,
-// because the append that followed it may still be applied.
+// writeMarkers stores the topic's current end beside each dead letter that is about to be redriven, so that a
+// retry knows where to search for the record. An existing marker is kept, because the append that followed it
+// may still be applied.
 func (q *queue) writeMarkers(ctx context.Context, dead *statestore.Store, letters []*storedLetter) error {
 	if q.c.b.Level() < markerLevel {
 		return nil
@@ -127,7 +129,8 @@ func (q *queue) writeMarkers(ctx context.Context, dead *statestore.Store, letter
 	return dead.Write(changes...)
 }
 
-// findRedriven returns the message IDs of those letters whose records an interrupted redrive has appended.
+// findRedriven searches the topic for records of the given dead letters that an interrupted redrive has already
+// appended, and returns their message IDs.
 func (q *queue) findRedriven(ctx context.Context, letters []*storedLetter) (map[string]bool, error) {
 	wanted := map[string]map[string]bool{} // message IDs by marker
 	for _, l := range letters {
@@ -148,7 +151,8 @@ func (q *queue) findRedriven(ctx context.Context, letters []*storedLetter) (map[
 	return found, nil
 }
 
-// searchMessages reads the topic from cursor, and moves each message ID that it meets from wanted to found.
+// searchMessages reads the topic from a cursor and looks for the message IDs in the wanted set. It moves each
+// one that occurs to the found set.
 func (q *queue) searchMessages(ctx context.Context, cursor string, wanted, found map[string]bool) error {
 	var r batch.Reader
 	for searched := 0; len(wanted) > 0; {
@@ -189,13 +193,15 @@ func (q *queue) searchMessages(ctx context.Context, cursor string, wanted, found
 }
 
 // redriveID returns the message ID with which a dead letter is redriven. It includes the queue and the time of
-// death, because the same record can die in several queues, and again in a queue that was deleted and re-created.
+// dead-lettering, because the same record can be dead-lettered in several queues, and again in a queue that was
+// deleted and re-created.
 func (q *queue) redriveID(letter *quirev1.DeadLetter) string {
 	return "redrive-" + letter.Record.Id + "-" + strconv.FormatUint(uint64(q.tag), 36) + "-" + strconv.FormatInt(letter.DiedUs, 36)
 }
 
-// redriveHeaders returns the headers of a redriven record: its own, with messageID in place of its message ID, and
-// its original IDs. Added headers that would exceed a record's limits are left out, and complete is then false.
+// redriveHeaders returns the headers for a redriven record. They are the record's own headers, with its message
+// ID replaced by the given one, plus headers that preserve its original IDs. Added headers that would exceed a
+// record's limits are left out, and the boolean result is then false.
 func redriveHeaders(r *quirev1.QueueRecord, messageID string) (headers []record.Header, complete bool) {
 	added := []record.Header{record.MessageID(messageID)}
 	redrivenBefore := slices.ContainsFunc(r.Headers, func(h *quirev1.Header) bool { return h.Key == record.OriginalIDHeader })

@@ -30,14 +30,14 @@ type route struct {
 	parts []partHint
 	// next is the round-robin index of the part to try first.
 	next int
-	// changed is closed and replaced when a watch ends.
+	// changed is closed and replaced when a long poll on an empty part returns; see watch.
 	changed chan struct{}
 }
 
 // partHint is a route's cached status of one part.
 type partHint struct {
-	// watched is true if the part was empty and a watch is waiting for it to have records. err is the error of
-	// the last call to the part.
+	// watched is true if the part was empty and a background long poll is waiting for it to have records. err
+	// is the error of the last call to the part.
 	watched bool
 	err     error
 }
@@ -53,7 +53,7 @@ func isRoutable(m wire.Message) bool {
 	return false
 }
 
-// routeOf returns the cached route of a queue, or nil if the queue is not known to be sharded.
+// routeOf returns the cached routing state of a sharded queue, or nil if the queue is not known to be sharded.
 func (c *Coordinator) routeOf(key []byte) *route {
 	c.mu.Lock()
 	defer c.mu.Unlock()

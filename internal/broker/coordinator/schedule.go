@@ -16,14 +16,14 @@ import (
 	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
-// Records with a long delay are copied to the schedule, an internal cache, so that they neither occupy the
-// queue's window nor hold back the log's retention (Q5). A key consists of queuePrefix, the due time and the
-// record's location, so a scan returns records in the order in which they become due.
+// Records with a long delay are copied to the schedule, an internal cache, so that they neither count towards
+// the queue's limit on open records nor hold back the log's retention (Q5). A key consists of queuePrefix, the
+// due time and the record's location, so a scan returns records in the order in which they become due.
 
 const (
 	scheduleTopic = statestore.Schedule
-	// A record delayed by at most maxInMemoryDelay stays in the queue's window, as long as fewer than
-	// maxInMemoryDelayed records are delayed.
+	// A record delayed by at most maxInMemoryDelay waits in memory instead of being copied to the schedule, as
+	// long as fewer than maxInMemoryDelayed records are delayed.
 	maxInMemoryDelay   = 10 * time.Second
 	maxInMemoryDelayed = 1000
 	// scheduleRetryInterval is the pause after a failed scan of the schedule.
@@ -41,25 +41,27 @@ func placeOf(key []byte) keyindex.Place {
 	return keyindex.Place{Range: ident.RangeID(binary.BigEndian.Uint64(at)), Offset: ident.Offset(binary.BigEndian.Uint64(at[8:]))}
 }
 
-// delay sets t.Delay or t.Due if notBefore is in the future. The caller must hold q.mu.
+// delay decides where a record waits if its notBefore time is in the future. It sets t.Delay to keep the record
+// in memory, or t.Due to move it to the schedule. The caller must hold q.mu.
 func (q *queue) delay(t *rq.FetchedRecord, notBefore, now ident.Timestamp) {
 	wait := notBefore.Sub(now)
 	switch {
 	case wait <= 0:
-	case wait <= maxInMemoryDelay && q.state.Delayed() < maxInMemoryDelayed && !q.state.Ordered: // in an ordered queue it would block its key
+	case wait <= maxInMemoryDelay && q.state.Delayed() < maxInMemoryDelayed && !q.state.Ordered: // in an ordered queue, a record waiting in memory would block its key
 		t.Delay = wait
 	default:
 		t.Due = notBefore
 	}
 }
 
-// park submits any records that are newly marked for the schedule to the schedule job. The caller must hold
-// q.mu.
+// park passes newly read records with a long delay to the background job that copies them to the schedule. The
+// caller must hold q.mu.
 func (q *queue) park() {
 	q.submitMove(&q.scheduleJob, q.state.DrainParking())
 }
 
-// copyToSchedule writes a prefix of places to the schedule and returns its length. It is idempotent.
+// copyToSchedule copies the first records of the given list to the schedule, and returns how many it handled.
+// It is idempotent.
 func (q *queue) copyToSchedule(places []keyindex.Place, reserve reserveFunc) (int, error) {
 	schedule, err := q.c.b.StateStore(q.c.ctx, scheduleTopic)
 	if err != nil {
@@ -115,20 +117,20 @@ func (q *queue) copyToSchedule(places []keyindex.Place, reserve reserveFunc) (in
 	return len(places), nil
 }
 
-// lowerNextDue ensures that the schedule is scanned once the time at is reached. The caller must hold q.mu.
+// lowerNextDue ensures that the schedule is scanned once the given time is reached. The caller must hold q.mu.
 func (q *queue) lowerNextDue(at ident.Timestamp) {
 	if q.nextDue == 0 || at < q.nextDue {
 		q.nextDue = at
 	}
 }
 
-// freeSlots returns the free capacity of the window, less the capacity reserved for the fetch in flight. The
-// caller must hold q.mu.
+// freeSlots returns how many more records the queue can hold open, excluding the capacity reserved for the
+// fetch in flight. The caller must hold q.mu.
 func (q *queue) freeSlots() int { return max(q.state.FreeSlots()-q.reader.reserved, 0) }
 
-// pollSchedule starts a background scan of the schedule if a record is due. A scan has to skip the records that
-// are already open, so it is put off until the window has space for a large batch or no record is ready. The
-// caller must hold q.mu.
+// pollSchedule starts a background scan of the schedule if a delayed record is due. A scan has to skip the
+// records that are already open, so it is put off until the queue has space for a large batch or no record is
+// ready. The caller must hold q.mu.
 func (q *queue) pollSchedule() {
 	few := q.freeSlots() == 0 || q.freeSlots() < maxReadAhead && q.state.Ready() > 0
 	if q.scanning || few || q.nextDue == 0 || q.nextDue > q.c.b.Now() || time.Now().Before(q.retryScanAt) {
@@ -151,8 +153,8 @@ func (q *queue) pollSchedule() {
 	})
 }
 
-// scanSchedule ingests due records, starting at the due time from. All records that were due earlier are
-// already open or settled.
+// scanSchedule adds the delayed records that have become due to the queue, starting at the given due time. All
+// records that were due earlier are already open or settled.
 func (q *queue) scanSchedule(from ident.Timestamp) error {
 	schedule, err := q.c.b.StateStore(q.c.ctx, scheduleTopic)
 	if err != nil {
@@ -180,15 +182,17 @@ func (q *queue) scanSchedule(from ident.Timestamp) error {
 	return nil
 }
 
-// scheduleScan counts the records of this part that a scan has left waiting or ingested.
+// scheduleScan tracks one scan of the schedule. It counts how many records of this queue part the scan has
+// added to the queue, and how many it has left waiting.
 type scheduleScan struct {
 	waiting, fired uint64
-	// over is true once the scan has reached a record, of any part, that is not due or does not fit.
+	// over is true once the scan has reached a record that is not due yet or does not fit in the queue, even if
+	// that record belongs to another part.
 	over bool
 }
 
-// ingestDue ingests the due records in one page of the schedule, as far as the window has space. The caller
-// must hold q.mu.
+// ingestDue adds the due records in one page of the schedule to the queue, up to its limit on open records. The
+// caller must hold q.mu.
 func (q *queue) ingestDue(items []kv.KeyValue, seen *scheduleScan) {
 	now, room := q.c.b.Now(), q.freeSlots()
 	var due []rq.FetchedRecord
@@ -260,8 +264,8 @@ func (q *queue) deleteScheduled(ctx context.Context, keys [][]byte) error {
 	return nil
 }
 
-// flush deletes the scheduled records whose acks were interrupted before the deletion. The next coordinator
-// would otherwise redeliver them.
+// flush deletes from the schedule any records that were acked but whose deletion was interrupted. The next
+// coordinator would otherwise redeliver them.
 func (q *queue) flush(ctx context.Context) error {
 	q.mu.Lock()
 	if len(q.leaving) == 0 {

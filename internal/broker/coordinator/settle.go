@@ -33,7 +33,8 @@ type pendingSettle struct {
 	saved     <-chan error
 }
 
-// applySettle applies verdict to each receipt in m, and calls save if the state must be written.
+// applySettle applies the ack, nack, reject or extension to each receipt in m. It calls the save callback if
+// the state must be written.
 func (q *queue) applySettle(m *quirev1.SettleRequest, verdict func(time.Duration, rq.Lease) rq.AckResult, save func() <-chan error) (s pendingSettle) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -53,11 +54,11 @@ func (q *queue) applySettle(m *quirev1.SettleRequest, verdict func(time.Duration
 			continue
 		}
 		if m.Verdict != quirev1.SettleRequest_VERDICT_ACK {
-			continue // a dying record stays in the schedule until its dead letter is written
+			continue // a scheduled record stays in the schedule until its dead letter is written
 		}
 		if l.Due > 0 { // also on a retry, in case the first attempt did not delete it
 			q.leaving[l.Place] = l.Due
-			q.overflowed[l.Place] = q.overflowed[l.Place] || l.Since == 0 // an earlier coordinator may have known of an overflow entry
+			q.overflowed[l.Place] = q.overflowed[l.Place] || l.Since == 0 // assume an overflow entry if an earlier coordinator granted the lease
 			s.scheduled = append(s.scheduled, q.dueKey(l.Due, l.Place))
 		}
 	}
@@ -68,7 +69,7 @@ func (q *queue) applySettle(m *quirev1.SettleRequest, verdict func(time.Duration
 		q.startDeadLettering()
 	}
 	if m.Verdict == quirev1.SettleRequest_VERDICT_NACK || q.state.Ready() > ready || crowded {
-		q.notify() // nacked records, or records that did not fit in the window, may now be claimable
+		q.notify() // nacked records, or records that the queue had no space for, may now be claimable
 	}
 	if m.Verdict != quirev1.SettleRequest_VERDICT_EXTEND && taken > 0 {
 		s.saved = save()

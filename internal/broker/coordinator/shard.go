@@ -86,9 +86,10 @@ func (q *queue) shard(parts int) error {
 	return nil
 }
 
-// encodeSharded appends the first part's state, with the other parts' seeds, to b. The caller must hold q.mu.
+// encodeSharded shards the queue and appends the first part's state to b. That state embeds the initial states
+// of the other parts. The caller must hold q.mu.
 func (q *queue) encodeSharded(b []byte) []byte {
-	id := binary.LittleEndian.Uint64(q.nonce[:]) ^ q.serial // both are random
+	id := binary.LittleEndian.Uint64(q.nonce[:]) ^ q.serial // the nonce and the serial are both random
 	cut, err := q.state.Shard(b, q.now(), q.c.b.Now(), q.nonce, id, q.shardCount)
 	if err != nil {
 		q.c.log.Error("failed to shard queue, leaving it unsharded", "topic", q.topic, "queue", q.name, "err", err)

@@ -30,7 +30,8 @@ func (q *queue) awaitsMore(t *topUp, n int) bool {
 	}
 	r := &q.reader
 	atEnd := r.atEndSince >= t.claim || r.wake != nil // a reader only long-polls at the end of the topic
-	// With lagging keys the rest of the topic may be a long backlog of those keys, and nothing of it claimable.
+	// If some keys have a backlog that was left in the log, the rest of the topic may consist of that backlog,
+	// with nothing claimable in it.
 	if atEnd || r.err != nil || q.state.HasLaggingKeys() {
 		return q.scanning
 	}

@@ -34,7 +34,8 @@ func (c *Coordinator) unread(ctx context.Context, topic string, from cursors.Cur
 	}
 }
 
-// countFrom fetches the next records at the cursor at, adds them to sum, and returns the cursor after them.
+// countFrom fetches the next records at the given cursor, adds their count to sum, and returns the cursor after
+// them.
 func (c *Coordinator) countFrom(ctx context.Context, topic string, at cursors.Cursor, sum *logreader.Lag) (cursors.Cursor, error) {
 	d, err := c.b.Fetch(ctx, logreader.FetchRequest{
 		Topic: topic, Start: logreader.Start{Kind: logreader.StartCursor, Cursor: at.Encode()}, MaxRecords: maxPageKeys, MaxBytes: maxCountBytes,
@@ -53,8 +54,8 @@ func (c *Coordinator) countFrom(ctx context.Context, topic string, at cursors.Cu
 	return cursors.Decode(d.Cursor)
 }
 
-// extrapolate estimates the number of records after at, given that found records lay between from and at. It
-// returns at least 1.
+// extrapolate estimates how many unread records remain when counting has stopped early. It takes the cursors at
+// which counting started and stopped, and the number of records found between them. It returns at least 1.
 func (c *Coordinator) extrapolate(ctx context.Context, from, at cursors.Cursor, found uint64) (uint64, error) {
 	began, _ := from.Bounds()
 	slowest, fastest := at.Bounds()

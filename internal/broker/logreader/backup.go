@@ -19,8 +19,8 @@ type RawChunk struct {
 	Lost bool
 }
 
-// ReadStored reads approximately the given number of bytes of a segment, starting at from. It stops at end,
-// which should be the End of an earlier result, or at the known committed end if end is 0.
+// ReadStored reads approximately the given number of bytes of a segment in its stored format, for a backup. The
+// end offset should be the End of an earlier result. If it is 0, the read stops at the known committed end.
 func (l *Log) ReadStored(ctx context.Context, in ident.RangeID, id ident.SegmentID, from, end ident.Offset, bytes int) (s RawChunk, err error) {
 	seg, err := l.findSegment(ctx, in, id)
 	if err != nil || seg == nil {

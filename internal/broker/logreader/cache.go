@@ -139,7 +139,7 @@ func (h *Cache) evictOldest() {
 	delete(h.maps, least)
 }
 
-// Cut rolls back a segment's key map after the log was truncated at from.
+// Cut rolls back a segment's key map after the log was truncated at the given offset.
 func (h *Cache) Cut(id ident.SegmentID, from ident.Offset) {
 	h.mu.Lock()
 	m := h.maps[id]
@@ -161,8 +161,9 @@ func (l *Log) indexedKey(f Filter) *ident.Position {
 	return &at
 }
 
-// readOrSkip reads the batches at the given place. If a single key is being read and the key map shows that it
-// is not there, it reads nothing, advances at to the next candidate, and sets moved.
+// readOrSkip reads the batches at the given location. If a single key is being read and the segment's key map
+// shows that it is not there, readOrSkip reads nothing. It then advances the location to the next offset that
+// may have the key, and returns moved as true.
 func (l *Log) readOrSkip(cr *catalog.Range, s *readResult, at *cursors.Place, limit storage.Limit) (list storage.Batches, moved bool, err error) {
 	open, ok := cr.Find(at.Offset)
 	if s.indexedKey == nil || !ok {

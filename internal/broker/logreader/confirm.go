@@ -7,8 +7,8 @@ import (
 	"github.com/quirelog/quire/internal/format/cursors"
 )
 
-// confirmTimeout is how long records that are ready for delivery wait for the leaders to confirm
-// that they are the last ones.
+// confirmTimeout is how long a read that has records to deliver waits for the range leaders to confirm that it
+// has reached the end of the topic.
 const confirmTimeout = 250 * time.Millisecond
 
 // readConfirmed is like read, but sets atEnd only if the leaders have confirmed the end.

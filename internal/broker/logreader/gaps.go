@@ -17,7 +17,8 @@ import (
 // it missed the original (K5). To tell which copies those are, the cursor remembers each gap until no more
 // copies from it can follow.
 
-// newCursorGap returns the gap for a reader that jumps from at to on within a key range.
+// newCursorGap returns the gap that a reader leaves in a key range when it jumps from the first location to the
+// second.
 func newCursorGap(keyRange keyspace.KeyRange, at, on cursors.Place) cursors.Gap {
 	return cursors.Gap{KeyRange: keyRange, Epoch: at.Epoch, Offset: at.Offset, To: on.Range, ToEpoch: on.Epoch, ToOffset: on.Offset}
 }
@@ -52,7 +53,7 @@ func (l *Log) addForgottenGaps(before []cursors.Entry, c *cursors.Cursor) {
 	}
 }
 
-// skipGaps advances each part past trimmed or lost records at its current offset, and reports whether any part
+// skipGaps advances the cursor past any trimmed or lost records at its current offsets, and reports whether it
 // moved.
 func (l *Log) skipGaps(s *readResult, parts []rangePart) (moved bool) {
 	for i := range parts {
@@ -72,9 +73,10 @@ func (l *Log) skipGaps(s *readResult, parts []rangePart) (moved bool) {
 	return moved
 }
 
-// skipTrimmed moves all cursor entries in the part's range to the first retained offset. In a compacted topic
-// it records the gap in the cursor, so that the reader gets copies of the live records. No Gap is reported if
-// only internal records were skipped. For a reader of part of a range, the reported count is an upper bound.
+// skipTrimmed moves all cursor entries that are in one range to the first offset that the range retains. In a
+// compacted topic it records the gap in the cursor, so that the reader gets copies of the live records. No Gap
+// is reported if only internal records were skipped. If the reader covers only some of the range's keys, the
+// reported count is an upper bound.
 func (l *Log) skipTrimmed(s *readResult, p *rangePart) {
 	cr := p.cr
 	to := cursors.Place{Range: cr.ID, Epoch: cr.EpochAt(cr.Start), Offset: cr.Start, Hidden: uint64(cr.Start) - cr.UserBefore}
@@ -132,9 +134,12 @@ func (g *Gap) merge(other *Gap) *Gap {
 // sizeUnknown reports whether the gap has no record count, not even an upper bound.
 func (g *Gap) sizeUnknown() bool { return !g.Known && g.Records == 0 }
 
-// applyControlBatch removes from the cursor the gaps that a control batch closes. If that would change the gaps
-// of a result that already has records, it returns false and the result must end before the batch. A client may
-// resume after any record of a delivery, and does so with the gaps of the delivery's start cursor.
+// applyControlBatch handles a control batch in which compaction declares that it has finished copying some
+// records. The cursor no longer needs its gaps for those records, so they are removed.
+//
+// If the result already has records and its gaps would change, applyControlBatch returns false, and the result
+// must end before the batch. This is because a client may resume after any record of a delivery, using the gaps
+// of the delivery's start cursor.
 func (s *readResult) applyControlBatch(raw []byte, p *rangePart) (bool, error) {
 	if len(s.next.Gaps) == 0 {
 		return true, nil

@@ -16,7 +16,7 @@ type Lag struct {
 	Records uint64
 	// Oldest is the append time of the oldest unread record, or 0 if there is none.
 	Oldest ident.Timestamp
-	// Estimated is set if Records is not exact, for example for a reader of part of a range.
+	// Estimated is set if Records is not exact, for example if the reader covers only some of a range's keys.
 	Estimated bool
 }
 

@@ -76,7 +76,8 @@ type Topic interface {
 	SyncWatermarks(context.Context) error
 	// SyncWatermarksIn is like SyncWatermarks for the ranges that overlap the given key ranges.
 	SyncWatermarksIn(context.Context, []keyspace.KeyRange) error
-	// LeasedIn reports, without blocking, whether the high watermarks of those ranges are current already.
+	// LeasedIn reports, without blocking, whether the high watermarks of the ranges that overlap the given key
+	// ranges are already known to be current.
 	LeasedIn([]keyspace.KeyRange) bool
 	// LearnFromReplicas raises the high watermarks to the commit offsets of the local replicas.
 	LearnFromReplicas()
@@ -113,7 +114,8 @@ type Log struct {
 	Notifier Notifier
 	// roundRobin rotates the range and the remote replica that a read starts with.
 	roundRobin atomic.Uint64
-	// lost maps the ID of each segment whose tail no replica has to the first lost offset.
+	// lost holds the segments whose last records are missing from every replica. It maps each segment's ID to
+	// the first lost offset.
 	lost sync.Map
 }
 

@@ -24,7 +24,8 @@ type rangePart struct {
 	cr *catalog.Range
 }
 
-// parts returns the parts of a normalized cursor that can be read now.
+// parts groups the readable entries of a normalized cursor by range and offset, so that each group can be read
+// together.
 func (s *State) parts(g *cursors.Graph, c *cursors.Cursor) []rangePart {
 	list := g.Parts(c)
 	parts := make([]rangePart, len(list))
@@ -35,17 +36,19 @@ func (s *State) parts(g *cursors.Graph, c *cursors.Cursor) []rangePart {
 	return parts
 }
 
-// place returns the current location of a part, which is stored in its first cursor entry.
+// place returns the location at which a group of cursor entries is being read. It is stored in the group's
+// first entry.
 func (s *readResult) place(p *rangePart) *cursors.Place { return &s.next.Entries[p.Entry].Place }
 
-// syncEntries copies the location of a part's first entry to its other entries.
+// syncEntries copies the location of the first cursor entry in a rangePart to the other entries in it.
 func (s *readResult) syncEntries(p *rangePart) {
 	for _, i := range p.More {
 		s.next.Entries[i].Place = *s.place(p)
 	}
 }
 
-// entryOf returns the index, within the part, of the entry that covers a record, or -1 if none does.
+// entryOf finds the cursor entry whose key range covers a record. It returns the entry's index within the
+// rangePart, or -1 if there is none.
 func (s *readResult) entryOf(p *rangePart, key []byte, offset ident.Offset) int {
 	if p.Whole {
 		return 0
@@ -62,7 +65,7 @@ func (s *readResult) entryAt(p *rangePart, at ident.Position) int {
 	return -1
 }
 
-// entry converts an index within the part to an index into the cursor's entries.
+// entry converts an index within the rangePart to an index into the cursor's entries.
 func (p *rangePart) entry(n int) int {
 	if n == 0 {
 		return p.Entry

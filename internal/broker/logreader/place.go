@@ -48,7 +48,7 @@ func (l *Log) CommittedAt(ctx context.Context, p keyindex.Place) (storage.Batche
 	return l.BatchAt(p)
 }
 
-// ReadAt positions r so that its next record is the one at p, which must be in the first batch of list.
+// ReadAt positions r so that its next record is the one at p, which must be in the first of the given batches.
 func ReadAt(r *batch.Reader, list storage.Batches, p keyindex.Place) error {
 	if len(list.List) == 0 {
 		return status.New(status.DataCorrupt, "indexed record is missing at offset %v of range %v", p.Offset, p.Range)
@@ -60,8 +60,8 @@ func ReadAt(r *batch.Reader, list storage.Batches, p keyindex.Place) error {
 	return nil
 }
 
-// RecordsAt rereads the records at the given places, which this or another broker has read before. It calls f
-// for each record that has not been trimmed. f must not retain v or its contents.
+// RecordsAt rereads the records at the given locations, which this or another broker has read before. It calls
+// f for each record that has not been trimmed. f must not retain v or its contents.
 func (l *Log) RecordsAt(ctx context.Context, places []keyindex.Place, f func(i int, h *batch.Header, v *batch.View)) error {
 	l.topic.Refresh()
 	for i, p := range places {

@@ -25,7 +25,7 @@ const (
 	maxScanBytes = 64 << 20
 	// filterReadBytes is the size of one segment read when only some of the records are wanted.
 	filterReadBytes = 1 << 20
-	// minPartBytes is the minimum byte budget of each part in a read of several ranges.
+	// minPartBytes is the minimum byte budget that each range gets when a read covers several.
 	minPartBytes = 64 << 10
 )
 
@@ -40,7 +40,7 @@ type readResult struct {
 	bytes    int
 	unpacked int    // uncompressed size of the slices
 	scanned  int    // bytes examined
-	shared   int    // part of scanned that came from the shared cache, which counts it in the metrics
+	shared   int    // bytes of scanned that came from the shared cache, which does its own metrics
 	advanced uint64 // records moved past, including those that were filtered out
 	// from is the cursor after the gap and before the first record.
 	from cursors.Cursor
@@ -108,7 +108,7 @@ func (l *Log) read(at cursors.Cursor, b readLimits, f Filter) (readResult, error
 		s.next = f.Cursor
 		parts := state.parts(graph, &s.next)
 		if l.skipGaps(&s, parts) {
-			continue // normalize again, since entries may now be at the same place
+			continue // normalize again, since cursor entries may now be at the same offset
 		}
 		s.from = cursors.Cursor{Topic: l.id, Entries: slices.Clone(s.next.Entries), Gaps: s.next.Gaps}
 		went, err := l.readRoundRobin(parts, &s, b)
@@ -129,9 +129,9 @@ func (l *Log) read(at cursors.Cursor, b readLimits, f Filter) (readResult, error
 	return s, nil
 }
 
-// readRoundRobin reads from all parts fairly, starting with a different one on each call. The first pass gives
-// each part an equal share of the byte limit, and the second distributes what is left. It reports whether any
-// part advanced, and sets s.atEnd if all parts have reached the end of an open range.
+// readRoundRobin reads fairly from all groups of cursor entries, starting with a different one on each call.
+// The first pass gives each group an equal share of the byte limit, and the second distributes what is left. It
+// reports whether any group advanced, and sets s.atEnd if all have reached the end of an open range.
 func (l *Log) readRoundRobin(parts []rangePart, s *readResult, b readLimits) (progressed bool, err error) {
 	n := len(parts)
 	if s.atEnd = n == 0; s.atEnd {
@@ -174,8 +174,9 @@ func (s *readResult) full(b readLimits) bool {
 	return s.records >= b.records || s.records > 0 && (s.bytes >= b.bytes || s.unpacked >= maxUnpackedBytes) || s.scanned >= maxScanBytes
 }
 
-// readPart reads one part until it reaches the limits, a gap, p.Until (the offset of other cursor entries in
-// the range), or the committed end. It reports whether it reached the committed end.
+// readPart reads from one range for a group of cursor entries. It stops at the read's limits, at a gap, at
+// p.Until (where other cursor entries in the range are waiting), or at the committed end. It reports whether it
+// reached the committed end.
 func (l *Log) readPart(s *readResult, p *rangePart, b readLimits) (end bool, err error) {
 	const attempts = 10
 	stale := 0
@@ -214,8 +215,9 @@ func (l *Log) readPart(s *readResult, p *rangePart, b readLimits) (end bool, err
 	return false, nil
 }
 
-// readNext reads the next batches of a part's range and adds the part's records to s. some is false at the end
-// of the range. done is true if the limits or p.Until were reached.
+// readNext reads the next batches of p's range and adds the records that p's cursor entries cover to the result
+// s. The result named some is false at the end of the range, and the one named done is true if the read's
+// limits or p.Until were reached.
 func (l *Log) readNext(s *readResult, p *rangePart, b readLimits) (some, done bool, err error) {
 	if l.canShareRead(s, p) {
 		return l.readShared(s, p, b)

@@ -37,9 +37,9 @@ func (l *Log) resolve(ctx context.Context, s Start) (cursors.Cursor, *Gap, error
 	return cursors.Cursor{}, nil, status.New(status.InvalidArgument, "unknown start position kind %d", s.Kind)
 }
 
-// resolveTime returns the cursor before the first records appended at or after a time. Without the
-// leaders it succeeds only if it finds such a record in every range: at an unconfirmed end, older
-// records could still follow.
+// resolveTime returns the cursor before the first records appended at or after a time. If the leaders are
+// unreachable, it succeeds only if it finds such a record in every range. The locally known end of a range may
+// be stale, so older records could still follow it.
 func (l *Log) resolveTime(ctx context.Context, at ident.Timestamp) (cursors.Cursor, error) {
 	unconfirmed := l.topic.SyncWatermarks(ctx)
 	if unconfirmed != nil {
@@ -201,8 +201,9 @@ func (l *Log) resolveCursor(ctx context.Context, token string) (cursors.Cursor, 
 	return l.locate(ctx, func() (cursors.Cursor, *Gap, error) { return l.validateCursor(c) })
 }
 
-// locate calls find, and retries it with newer knowledge of the topic as long as it returns cursor_invalid:
-// first that of the local replicas, then that of the control plane and the leaders.
+// locate calls the find callback, and retries it with fresher metadata as long as it returns cursor_invalid. It
+// first updates the high watermarks from the local replicas, and then syncs with the control plane and the
+// leaders.
 func (l *Log) locate(ctx context.Context, find func() (cursors.Cursor, *Gap, error)) (cursors.Cursor, *Gap, error) {
 	c, gap, err := find()
 	if status.CodeOf(err) == status.CursorInvalid {
@@ -268,7 +269,8 @@ func (l *Log) validatePlace(cr *catalog.Range, e *cursors.Entry) (*Gap, error) {
 	return &Gap{Reason: GapLost, Records: at.Users() - min(at.Users(), e.Place.Users()), Known: true}, nil
 }
 
-// sealedBelow returns the offset at which the epoch of at ended, or at.Offset if that is lower.
+// sealedBelow returns the offset at which the given location's epoch ended in the range, or the location's own
+// offset if that is lower.
 func sealedBelow(cr *catalog.Range, at cursors.Place) ident.Offset {
 	for _, g := range cr.All() {
 		if g.Epoch > at.Epoch {
@@ -325,8 +327,8 @@ func (s Start) RefineNotFound(host Host, err error) error {
 	return err
 }
 
-// newest is the cursor before the newest n records, divided over the ranges
-// that take appends.
+// newest returns the cursor before approximately the newest n records. It steps back from the end of each
+// active range by an equal share of n.
 func (l *Log) newest(n uint64) cursors.Cursor {
 	state := l.topic.State()
 	c := l.end()

@@ -6,8 +6,8 @@ import (
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
-// addBatches adds the part's records from stored batches to the result. It returns true if the limits or
-// p.Until were reached.
+// addBatches adds to the result the records of the stored batches that p's cursor entries cover. It returns
+// true if the read's limits or p.Until were reached.
 func (s *readResult) addBatches(batches [][]byte, p *rangePart, b readLimits) (bool, error) {
 	for _, raw := range batches {
 		h, err := batch.ParseHeader(raw)
@@ -41,7 +41,8 @@ func (s *readResult) addBatches(batches [][]byte, p *rangePart, b readLimits) (b
 	return false, nil
 }
 
-// span returns how many records of a batch precede the part's offset, and how many follow it before p.Until.
+// span returns how many records of a batch precede p's read offset, and how many are available from there up to
+// p.Until.
 func (s *readResult) span(h *batch.Header, p *rangePart) (skip, n int) {
 	if at := s.place(p).Offset; at > h.Base {
 		skip = int(at - h.Base)
@@ -53,8 +54,8 @@ func (s *readResult) span(h *batch.Header, p *rangePart) (skip, n int) {
 	return skip, n
 }
 
-// advance moves the part past the first passed of the n available records of a batch. It returns true if the
-// limits or p.Until were reached.
+// advance moves p's cursor entries past the records that were consumed from a batch, which may be fewer than
+// the n available. It returns true if the read's limits or p.Until were reached.
 func (s *readResult) advance(h *batch.Header, p *rangePart, skip, passed, n int, b readLimits) bool {
 	at := s.place(p)
 	s.advanced += uint64(h.Base + ident.Offset(skip+passed) - at.Offset)
@@ -91,7 +92,7 @@ func (s *readResult) copyMatching(raw []byte, h *batch.Header, skip, n int, p *r
 	return passed, err
 }
 
-// pickBuffers returns one reusable output buffer for each entry of a part.
+// pickBuffers returns one reusable output buffer for each cursor entry that is being read.
 func (s *readResult) pickBuffers(p *rangePart) []batch.Picked {
 	for len(s.picked) <= len(p.More) {
 		s.picked = append(s.picked, batch.Picked{})

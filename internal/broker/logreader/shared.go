@@ -167,9 +167,9 @@ func (p *sharedBatchCache) expire() {
 	}
 }
 
-// canShareRead reports whether a part should be read through the shared cache. Topics that do not fsync every
-// write are excluded: a crash can lose their committed records, and the offsets are then reused for different
-// ones.
+// canShareRead reports whether a read should go through the batch cache that group members share. Topics that
+// do not fsync every write are excluded: a crash can lose their committed records, and the offsets are then
+// reused for different ones.
 func (l *Log) canShareRead(s *readResult, p *rangePart) bool {
 	return !p.Whole && s.match == nil && len(s.next.Gaps) == 0 && !l.info().Settings.Weak()
 }

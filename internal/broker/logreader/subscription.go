@@ -33,7 +33,7 @@ type Subscription struct {
 	stalled bool
 	// dropped is the span that OverflowDropNewest will skip when the reader reaches it.
 	dropped *pendingSkip
-	// current records that the leaders have confirmed an end since the subscription began.
+	// current is set once the range leaders have confirmed the end of the topic during this subscription.
 	current bool
 
 	mu      sync.Mutex
@@ -45,7 +45,8 @@ type Subscription struct {
 	closed    chan struct{}
 }
 
-// pendingSkip is a scheduled jump: after that many more records, the reader continues at to.
+// pendingSkip describes backlog that a slow subscriber will skip. The subscriber first receives a set number of
+// further records, and its cursor then jumps ahead.
 type pendingSkip struct {
 	after uint64
 	to    cursors.Cursor

@@ -10,9 +10,10 @@ import (
 
 const tailRetryInterval = 50 * time.Millisecond
 
-// Tail calls deliver with the records of a topic until ctx is done, and retries after every error. If the topic
-// is deleted or the cursor becomes invalid, it continues at restart. missed is set if the delivery does not
-// continue the previous one; the deletion itself is reported as an empty delivery.
+// Tail passes the records of a topic to the deliver callback until ctx is done, and retries after every error.
+// If the topic is deleted or the cursor becomes invalid, it starts again from the restart position. The
+// callback's missed argument is true if a delivery does not continue the previous one. A deletion is reported
+// as an empty delivery.
 func Tail(ctx context.Context, fetch func(context.Context, FetchRequest) (Delivery, error), topic string,
 	from Start, restart func() Start, deliver func(d *Delivery, missed bool),
 ) {

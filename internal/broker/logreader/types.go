@@ -18,7 +18,8 @@ type Start struct {
 	Time ident.Timestamp
 	// Cursor is the token used with StartCursor.
 	Cursor string
-	// Position and Version are for StartVersion; see StartAtVersion.
+	// Position and Version are used with StartVersion. They give a key's position in the keyspace and the
+	// version at which reading begins; see StartAtVersion.
 	Position ident.Position
 	Version  keyindex.Version
 }
@@ -100,8 +101,8 @@ func (d *Delivery) Release() {
 	}
 }
 
-// Each decodes the delivery with r and calls f for each record, with the index of the start cursor's entry that
-// the record advances.
+// Each decodes the delivery with r and calls f for each record. It also passes the index of the entry in the
+// Start cursor that the record advances.
 func (d *Delivery) Each(r *batch.Reader, f func(v *batch.View, entry int) error) error {
 	damaged := func(err error) error { return status.New(status.DataCorrupt, "corrupt batch: %w", err) }
 	for i := range d.Slices {

@@ -26,7 +26,8 @@ func StartAtVersion(key []byte, v keyindex.Version) Start {
 func (l *Log) resolveVersion(ctx context.Context, at ident.Position, v keyindex.Version) (cursors.Cursor, *Gap, error) {
 	return l.locate(ctx, func() (cursors.Cursor, *Gap, error) {
 		info := l.info()
-		// Epochs rise along the ranges that have held a key, so the first range that reached v's is the only candidate.
+		// Each range that has held a key has higher epochs than the one before it. So only the first of them
+		// that reached v's epoch can contain the version.
 		i := slices.IndexFunc(info.Ranges, func(cr *catalog.Range) bool { return cr.KeyRange.Contains(at) && cr.Epoch >= v.Epoch })
 		if i < 0 {
 			return cursors.Cursor{}, nil, l.versionAhead()
@@ -47,8 +48,8 @@ func (l *Log) versionAhead() error {
 	return status.New(status.CursorInvalid, "the version is beyond the end of topic %q", l.name.Short())
 }
 
-// offsetOfVersion returns the offset in cr at which a read from v begins. If cr has no such place in
-// v's epoch, it returns the first offset of a later epoch, and a gap of unknown size.
+// offsetOfVersion returns the offset in range cr at which a read from version v begins. If cr does not have v's
+// offset in v's epoch, it returns the first offset of a later epoch, and a gap of unknown size.
 func offsetOfVersion(t *catalog.Topic, cr *catalog.Range, v keyindex.Version) (ident.Offset, *Gap) {
 	segments := cr.All()
 	later := slices.IndexFunc(segments, func(g catalog.OpenSegment) bool { return g.Epoch > v.Epoch })

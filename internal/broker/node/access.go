@@ -8,16 +8,16 @@ import (
 	"github.com/quirelog/quire/internal/metadata/controlplane"
 )
 
-// AccessEntries returns the access control entries, the token of their last change, and a channel that is
-// closed when they may have changed again.
+// AccessEntries returns the access control entries, a token that identifies their last change, and a channel
+// that is closed when they may have changed again.
 func (b *Broker) AccessEntries() (entries []*catalog.Access, token ident.Incarnation, changed <-chan struct{}) {
 	changed = b.accessChanged.Watch()
 	b.control.ViewRoot(func(s *catalog.State) { entries, token = s.Access() })
 	return entries, token, changed
 }
 
-// PutAccess changes an access control entry. It fails with catalog.ErrConflict unless before is the token of
-// the last change.
+// PutAccess changes an access control entry with a compare-and-set. The caller passes the change token from
+// AccessEntries, and gets catalog.ErrConflict if any entry has changed since.
 func (b *Broker) PutAccess(ctx context.Context, entry catalog.Access, before ident.Incarnation) error {
 	if err := b.RequireFeatureLevel(2, "access control"); err != nil {
 		return err

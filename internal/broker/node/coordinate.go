@@ -78,7 +78,8 @@ func (b *Broker) handleCoordinate(ctx context.Context, q *peerpb.CoordinateReque
 
 var errNoCoordinator = errors.New("the group and queue coordinator has not started yet")
 
-// retentionHolds is the broker's topics.RetentionHoldFunc. It fails until a coordinator is installed.
+// retentionHolds asks the coordinator which records of a topic its groups and queues still need, so that
+// retention keeps them. It fails until a coordinator is installed.
 func (b *Broker) retentionHolds(ctx context.Context, topic ident.TopicID) ([]cursors.Cursor, []keyindex.Place, error) {
 	h := b.coordinator.Load()
 	if h == nil {

@@ -58,8 +58,8 @@ func (b *Broker) Deleted(id ident.TopicID) (gone bool) {
 	return gone
 }
 
-// RecordsAt rereads the records at the given places, which this or another broker has read before. It calls f
-// for each record that has not been trimmed. f must not retain v or its contents.
+// RecordsAt rereads the records at the given locations, which this or another broker has read before. It calls
+// f for each record that has not been trimmed. f must not retain v or its contents.
 func (b *Broker) RecordsAt(ctx context.Context, topic string, places []keyindex.Place, f func(i int, h *batch.Header, v *batch.View)) error {
 	t, err := b.Lookup(topic)
 	if err != nil {
@@ -145,8 +145,8 @@ func (b *Broker) ListTopics(ctx context.Context, internal bool, after string, li
 	return b.ListTopicsOf(ctx, "", from, limit, func(n catalog.Name) bool { return internal || !n.IsInternal() })
 }
 
-// ListTopicsOf is like ListTopics, but lists only the tenant's topics for which shown returns true. An empty
-// tenant selects all tenants.
+// ListTopicsOf is like ListTopics, but lists only those topics of a tenant that the given predicate accepts. An
+// empty tenant selects all tenants.
 func (b *Broker) ListTopicsOf(ctx context.Context, tenant string, from catalog.Name, limit int, shown func(catalog.Name) bool) ([]topics.TopicInfo, bool, error) {
 	if limit <= 0 || limit > maxList {
 		limit = maxList

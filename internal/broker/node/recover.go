@@ -27,9 +27,9 @@ type RecoveryReport struct {
 	Topics []string
 }
 
-// Recover restores service after the permanent loss of a majority of nodes (R13). It removes the nodes named in
-// lost from the catalog in dir, which must not be in use by a broker. The cluster continues with the data in
-// dir and on the remaining nodes. Data that only the lost nodes had is lost.
+// Recover restores service after the permanent loss of a majority of nodes (R13). It removes the named nodes
+// from the catalog in dir, which must not be in use by a broker. The cluster continues with the data in dir and
+// on the remaining nodes. Data that only the lost nodes had is lost.
 func Recover(fs vfs.FS, dir string, lost []string) (out RecoveryReport, err error) {
 	store, err := storage.Open(fs, dir, storage.Config{})
 	if err != nil {

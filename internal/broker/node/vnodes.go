@@ -65,8 +65,9 @@ func (b *Broker) vnodeStatuses(ctx context.Context) (list []VnodeStatus) {
 	return list
 }
 
-// GrowVnodes splits the largest vnodes until their number reaches to. Once the request is stored, it survives
-// restarts. The errors are invalid_argument, not_supported, disk_full, unavailable and unknown_outcome.
+// GrowVnodes splits the largest vnodes (catalog shards) until the cluster has the given number of them. Once
+// the request is stored, it survives restarts. The errors are invalid_argument, not_supported, disk_full,
+// unavailable and unknown_outcome.
 func (b *Broker) GrowVnodes(ctx context.Context, to int) error {
 	return b.addVnodes(ctx, func(t catalog.Table) ([]catalog.Vnode, error) {
 		if to < t.Len() || to > catalog.MaxVnodes {
@@ -77,8 +78,9 @@ func (b *Broker) GrowVnodes(ctx context.Context, to int) error {
 	})
 }
 
-// SplitVnode moves half of a vnode's name space to a new vnode. It returns the errors of GrowVnodes, and
-// limit_reached.
+// SplitVnode moves half of a vnode's topic names to a new vnode. It fails with limit_reached if the vnode
+// already has the minimum size. The other errors are invalid_argument, not_supported, disk_full, unavailable
+// and unknown_outcome.
 func (b *Broker) SplitVnode(ctx context.Context, number int) error {
 	return b.addVnodes(ctx, func(t catalog.Table) ([]catalog.Vnode, error) {
 		if number < 0 || number >= catalog.MaxVnodes || !t.Has(catalog.Vnode(number)) {
@@ -93,7 +95,8 @@ func (b *Broker) SplitVnode(ctx context.Context, number int) error {
 	})
 }
 
-// addVnodes adds the vnodes returned by choose to the vnode table, and waits until they have been created.
+// addVnodes adds the vnodes that the callback chooses to the vnode table, and waits until they have been
+// created.
 func (b *Broker) addVnodes(ctx context.Context, choose func(catalog.Table) ([]catalog.Vnode, error)) error {
 	if err := b.checkCanAddVnodes(ctx); err != nil {
 		return err
@@ -134,8 +137,8 @@ func (b *Broker) checkCanAddVnodes(ctx context.Context) error {
 	return nil
 }
 
-// maintainVnodes periodically applies the root's decisions to the vnodes that this node leads. On the root's
-// leader, it also splits vnodes that have grown too large.
+// maintainVnodes periodically brings the vnodes (catalog shards) that this node leads in line with the root
+// vnode. On the root's leader, it also splits vnodes that have grown too large.
 func (b *Broker) maintainVnodes() {
 	ctx := b.Context()
 	ticker := time.NewTicker(b.cfg.MaintenanceInterval)

@@ -21,7 +21,7 @@ import (
 // Store is a key-value store backed by an internal cache topic.
 type Store struct{ keys Keys }
 
-// New returns a Store that stores its data in keys.
+// New returns a Store that keeps its data in the given key-value storage.
 func New(keys Keys) *Store { return &Store{keys} }
 
 // Keys is the storage under a Store, implemented by the broker's internal caches and by simulations. The write
@@ -138,8 +138,8 @@ func (s *Store) Scan(ctx context.Context, prefix, after []byte, limit int) (kv.K
 	return page, err
 }
 
-// Home returns the store that coordinates a key, which is the leader of the key's range. It returns zero for
-// the local store.
+// Home identifies the broker that coordinates a key, which is the leader of the key's range. It returns that
+// broker's store ID, or zero if it is this broker.
 func (s *Store) Home(key []byte) ident.StoreID { return s.keys.Home(key) }
 
 // LeaderEpoch returns the epoch in which this broker coordinates a key, or 0 if it cannot be sure that it does.

@@ -11,7 +11,8 @@ type ProduceRequest struct {
 	Topic string
 	// Batch is one encoded batch. The broker takes ownership of it, even if the call fails.
 	Batch []byte
-	// KeyRanges is the number of key ranges by which the client splits its batches. 0 disables boundary hints.
+	// KeyRanges is the number of key ranges by which the client splits its batches. If the topic has a
+	// different number, the response lists the current range boundaries. 0 turns that off.
 	KeyRanges int
 	// If makes the whole append conditional on the state of a key. All records must have that key.
 	If leader.Condition

@@ -41,8 +41,8 @@ func (r *Range) WaitForChange(ctx context.Context, moved <-chan struct{}) error 
 // errLoading replaces leader.ErrNoLeader on a single broker, which has no replicas to wait for.
 var errLoading = status.New(status.Unavailable, "the range is not ready yet: the broker is still loading it, or its disk is slow")
 
-// WaitError returns the error for a wait that was ended by ctx: leader.ErrNoLeader if that is the cause, and
-// canceled otherwise.
+// WaitError returns the error for a wait that ctx ended. It is leader.ErrNoLeader if that was the cause of the
+// cancellation, and a canceled error otherwise.
 func WaitError(ctx context.Context) error {
 	if cause := context.Cause(ctx); errors.Is(cause, leader.ErrNoLeader) {
 		return leader.ErrNoLeader

@@ -30,9 +30,9 @@ import (
 const (
 	// compactionReadBytes is the approximate size of one read from a segment being compacted.
 	compactionReadBytes = 256 << 10
-	// copyWindowDuration limits the uncommitted copies to this much time's worth of the compaction rate, so
-	// that a put in the same group commit is not delayed for long. The window is at least two batches of copies
-	// and at most maxCopyWindow bytes.
+	// copyWindowDuration limits how much data compaction may have appended but not yet committed: as much as it
+	// copies in this time at its configured rate. This keeps a put in the same group commit from being delayed
+	// for long. The limit is at least two batches of copies and at most maxCopyWindow bytes.
 	copyWindowDuration = 2500 * time.Microsecond
 	maxCopyWindow      = 1 << 20
 )
@@ -79,8 +79,8 @@ func (r *Range) sweepKeys(context.Context) error {
 	return nil
 }
 
-// compact starts a background compaction. If roll is set, the open segment is sealed first so that it is
-// included. The caller must hold the range lock.
+// compact starts a background compaction. If the roll argument is true, the open segment is sealed first so
+// that it is included. The caller must hold the range lock.
 func (r *Range) compact(roll bool) {
 	r.runCompactionJob(func(ctx context.Context) error {
 		if roll {
@@ -191,8 +191,9 @@ type compactor struct {
 	nextReadAt time.Time         // earliest time that the rate limit allows for the next read
 }
 
-// compactThrough copies the live records out of the sealed segments of the range's ancestors and the range
-// itself, up to and including range last, and trims the emptied segments. If last is 0, it copies nothing.
+// compactThrough copies the live records out of sealed segments and trims the emptied segments. It works
+// through the range's ancestors and then the range itself, and stops after the range with the given ID. If that
+// ID is 0, it copies nothing.
 func (r *Range) compactThrough(ctx context.Context, last ident.RangeID) error {
 	part, err := r.lockWritable(ctx, 0)
 	if err != nil {
@@ -274,8 +275,8 @@ func (c *compactor) copy(next *leader.Step) error {
 	return nil
 }
 
-// appendCopies waits for space in the window, appends one batch of copies, and returns the sources that still
-// have records.
+// appendCopies waits until few enough copies are uncommitted, and then appends one batch of live records. It
+// returns the source batches that still have records to examine.
 func (c *compactor) appendCopies(left []keyindex.Source) ([]keyindex.Source, error) {
 	if err := c.window.Acquire(c.ctx, leader.CopyBytes); err != nil {
 		return nil, err
@@ -322,8 +323,8 @@ func (b *Manager) copyWindow() int64 {
 	return min(max(b.cfg.CompactRate/int64(time.Second/copyWindowDuration), 2*leader.CopyBytes), maxCopyWindow)
 }
 
-// throttleCompaction accounts for bytes read since began and sleeps as needed to keep to Config.CompactRate. It
-// returns the start time for the next chunk.
+// throttleCompaction sleeps as long as needed to keep to Config.CompactRate, given the size of the last read
+// and the time at which it began. It returns the start time for the next chunk.
 func (b *Manager) throttleCompaction(began time.Time, bytes int) time.Time {
 	b.metrics.Compacted.Add(float64(bytes))
 	next := began.Add(time.Duration(float64(bytes) / float64(b.cfg.CompactRate) * float64(time.Second)))

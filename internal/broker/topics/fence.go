@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	// fenceInterval is how often an active session's fence is renewed. It is well below
-	// producers.NamedLifetime, after which a range that the session does not write to forgets it.
+	// fenceInterval is how often an active producer session is announced to all ranges again, so that they keep
+	// rejecting its earlier sessions. It is well below producers.NamedLifetime, after which a range expires an
+	// idle session.
 	fenceInterval = 24 * time.Hour
 	// maxFenced bounds the cache of completed fences. A miss only costs one more fence.
 	maxFenced = 100_000
@@ -38,8 +39,11 @@ func (t *Topic) AppendFenced(a leader.Append) {
 	}, func() { t.b.RejectAppend(&a, errClosed) })
 }
 
-// needsFence reports whether a session may have predecessors that this node has not fenced lately.
-// The fence of an upload renews it, and the upload decides when that is due.
+// needsFence reports whether all ranges must be told to reject a producer's earlier sessions before this
+// session appends. That is so if there may be earlier sessions and this node has not fenced them recently.
+//
+// For an upload, a fence serves to renew the upload's deduplication state. The upload decides when that is due,
+// so its request is always honoured if the feature level allows it.
 func (t *Topic) needsFence(id batch.ProducerID, session uint64) bool {
 	if session == producers.UploadSession {
 		return t.b.Level() >= producers.Level
@@ -48,8 +52,8 @@ func (t *Topic) needsFence(id batch.ProducerID, session uint64) bool {
 		!t.b.fenced.has(fencedSession{t.id, id, session}, t.b.replicas.Now())
 }
 
-// fence returns once every range has committed a fence for a session. Ranges that are split or merged
-// later inherit it.
+// fence makes every range reject a producer's sessions before the given one, and returns once all have
+// committed that. Ranges created by a later split or merge inherit the fence.
 func (t *Topic) fence(id batch.ProducerID, session uint64) error {
 	if !t.needsFence(id, session) {
 		return nil
@@ -87,7 +91,8 @@ type fencedSession struct {
 	session  uint64
 }
 
-// fenceCache remembers when this node completed the fence of a session. It is safe for concurrent use.
+// fenceCache remembers when this node last fenced the predecessors of each producer session in all ranges. It
+// is safe for concurrent use.
 type fenceCache struct {
 	mu sync.Mutex
 	at map[fencedSession]quorum.Instant

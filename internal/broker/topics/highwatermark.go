@@ -48,7 +48,8 @@ func (x *highWatermark) advance(now logreader.HighWatermark) (more bool) {
 	}
 	more = now.Open > x.Open || now.End > x.End
 	if now.Open == x.Open {
-		// A watermark from the local replica may understate the bytes; the leader's corrects it.
+		// A watermark from the local replica may understate the segment's size in bytes. The leader's watermark
+		// corrects it.
 		now.Bytes = max(now.Bytes, x.Bytes)
 	}
 	if x.written += now.Bytes; now.Open == x.Open {
@@ -157,8 +158,9 @@ func (t *Topic) syncWatermarksIn(ctx context.Context, keyRanges []keyspace.KeyRa
 	}
 }
 
-// leasedIn reports whether syncWatermarksIn has nothing to wait for, because this broker holds the lease or the
-// only replica of every range that overlaps the key ranges.
+// leasedIn reports whether the local high watermarks for the given key ranges are current without contacting
+// other brokers. That is so if this broker holds the lease or the only replica of every range that overlaps
+// them.
 func (t *Topic) leasedIn(keyRanges []keyspace.KeyRange) bool {
 	if t.b.cluster == nil {
 		return true

@@ -6,8 +6,9 @@ import (
 	"github.com/quirelog/quire/internal/metadata/planner"
 )
 
-// applyRetentionHolds reduces gone, the expired segments, to those that may be deleted. A segment is kept while
-// a group or queue needs it, unless it is also in over, the segments that exceed the hold limit.
+// applyRetentionHolds returns those of the expired segments that may be deleted. A segment is kept while a
+// group or queue still needs it, unless it is also in the second list, of segments that exceed the limit on
+// held data.
 func (t *Topic) applyRetentionHolds(info *catalog.Topic, gone, over []planner.Expiry) ([]planner.Expiry, error) {
 	behind, open, err := t.b.cfg.RetentionHolds(t.b.ctx, t.id)
 	if err != nil {

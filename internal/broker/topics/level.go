@@ -8,8 +8,8 @@ import (
 // or sent to other nodes. A single-node broker has the latest level.
 func (b *Manager) Level() int { return b.members.Level() }
 
-// RequireFeatureLevel returns not_supported unless all nodes support the given level. what names the feature in
-// the error message.
+// RequireFeatureLevel returns not_supported unless all nodes support the given level. The string argument names
+// the feature in the error message.
 func (b *Manager) RequireFeatureLevel(level int, what string) error {
 	if b.Level() >= level {
 		return nil

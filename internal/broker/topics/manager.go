@@ -86,7 +86,7 @@ type Config struct {
 }
 
 // RetentionHoldFunc returns the records that the groups and queues of a topic have yet to process: everything
-// after any of the cursors, and the individual records at the given places.
+// after any of the returned cursors, and the individual records at the returned locations.
 type RetentionHoldFunc func(ctx context.Context, topic ident.TopicID) (behind []cursors.Cursor, open []keyindex.Place, err error)
 
 // Manager owns the topics of a broker, their shared resources and their background loops. It is safe for
@@ -409,12 +409,12 @@ func (b *Manager) Elapsed() quorum.Instant { return b.replicas.Now() }
 // Nodes returns the nodes registered in the catalog.
 func (b *Manager) Nodes() []*catalog.Node { return b.control.Nodes() }
 
-// placeReplicas chooses the stores for the next segment of a range whose key range starts at from.
+// placeReplicas chooses the stores for the next segment of a range, given the first position of its key range.
 func (b *Manager) placeReplicas(t *catalog.Topic, id ident.RangeID, version uint64, from ident.Position) []ident.StoreID {
 	return b.members.Place(b.Nodes(), t, id, version, from, b.owner.Store)
 }
 
-// SpawnOr is like Spawn, but calls otherwise instead of f if the broker is closed.
+// SpawnOr is like Spawn, but if the broker is closed, it calls the fallback function instead of f.
 func (b *Manager) SpawnOr(f, otherwise func()) {
 	if !b.Spawn(f) {
 		otherwise()

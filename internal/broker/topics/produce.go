@@ -121,8 +121,8 @@ func (r *Range) retryAppend(a leader.Append) {
 }
 
 // migrateQueuedAppends moves the queued appends of ranges that were split or merged to their children, in
-// order. It must be called before next is published, so that no new append can overtake them. The caller must
-// call the returned function after publishing next, to dispatch the appends and wake readers.
+// order. It must be called before the new topic state is published, so that no new append can overtake them.
+// After publishing, the caller must call the returned function to dispatch the appends and wake readers.
 func (t *Topic) migrateQueuedAppends(before, next *topicState) (then func()) {
 	var refused []func()
 	toDispatch := t.inheritState(before, next)
@@ -160,9 +160,10 @@ func (t *Topic) migrateQueuedAppends(before, next *topicState) (then func()) {
 }
 
 // inheritState passes the in-memory producer state and key indexes of parent ranges to their new children, and
-// returns the children that were initialized this way. Any other child recovers its state from the log. Only
-// the last leader of a parent has its complete state, and that process is also the children's first leader. The
-// parents must be sealed, and next must not be published yet.
+// returns the children that were initialized this way. Any other child recovers its state from the log.
+//
+// Only the last leader of a parent has its complete state, and that process is also the children's first
+// leader. The parents must be sealed, and the new topic state must not be published yet.
 func (t *Topic) inheritState(before, next *topicState) (initialized map[*Range]bool) {
 	initialized = map[*Range]bool{}
 	ended := map[ident.RangeID]*Range{}
@@ -190,7 +191,7 @@ func (t *Topic) inheritState(before, next *topicState) (initialized map[*Range]b
 	return initialized
 }
 
-// waitFor returns the error received from done, or canceled if ctx is done first.
+// waitFor returns the error received from the channel, or a canceled error if ctx ends first.
 func waitFor(ctx context.Context, done <-chan error) error {
 	select {
 	case err := <-done:

@@ -49,7 +49,7 @@ type Range struct {
 	followerIndex followerIndex
 	// keyMemory is the estimated size of the leader's key index at the last maintenance.
 	keyMemory atomic.Int64
-	// keyQueues belongs to package kv; see KeyQueues.
+	// keyQueues holds per-range state of package kv, which this package only stores; see KeyQueues.
 	keyQueues     any
 	keyQueuesOnce sync.Once
 }

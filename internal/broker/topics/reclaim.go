@@ -11,7 +11,8 @@ import (
 	"github.com/quirelog/quire/internal/replication/leader"
 )
 
-// This file serves components that keep their state in a log with a key index and restate it themselves.
+// This file supports components that keep their state in a log with a key index and compact it themselves, by
+// appending the live state again and trimming the older segments.
 
 // RetentionGuard is called before retention deletes the listed segments of a topic, whose catalog entry is info. It
 // may append records. If it returns false, the deletion is postponed.
@@ -42,10 +43,10 @@ func (t *Topic) SealSegments(ctx context.Context) (*catalog.Topic, error) {
 	return t.Info(), nil
 }
 
-// TrimSealed deletes the segments that are sealed in cut, an earlier catalog entry of the topic, and reports whether
-// all of them are gone. It keeps those that groups or queues still need, as long as the topic is within
-// retention-hold-bytes or that setting is 0. A range is trimmed only after its parents, so the remaining records of
-// each key are always its newest.
+// TrimSealed deletes the segments that were already sealed in the given, earlier catalog entry of the topic,
+// and reports whether all of them are gone. It keeps those that groups or queues still need, as long as the
+// topic is within retention-hold-bytes or that setting is 0. A range is trimmed only after its parents, so the
+// remaining records of each key are always its newest.
 func (t *Topic) TrimSealed(ctx context.Context, cut *catalog.Topic) (complete bool, err error) {
 	t.Refresh()
 	info := t.Info()

@@ -51,8 +51,8 @@ func (t *Topic) split(ctx context.Context, key []byte) error {
 	}, false)
 }
 
-// splitAt splits the range returned by where, at the position returned with it. If where returns nil, it fails
-// with leader.ErrMoved.
+// splitAt splits a range. The callback selects the range and the position at which to split it. If it selects
+// no range, splitAt fails with leader.ErrMoved.
 func (t *Topic) splitAt(ctx context.Context, where func(*topicState) (*Range, ident.Position), byLoad bool) error {
 	var at ident.Position // chosen before the range is frozen
 	return t.splitOrMerge(ctx, func(state *topicState) ([]*Range, error) {
@@ -91,7 +91,7 @@ func (b *Manager) MergeTopic(ctx context.Context, name string) error {
 // merge merges the smallest pair of adjacent ranges. This process first becomes the leader of both.
 func (t *Topic) merge(ctx context.Context) error { return t.mergePair(ctx, (*topicState).smallestPair) }
 
-// mergePair merges the two adjacent ranges returned by pair.
+// mergePair merges the two adjacent ranges that the callback selects.
 func (t *Topic) mergePair(ctx context.Context, pair func(*topicState) []*Range) error {
 	return t.splitOrMerge(ctx, func(state *topicState) ([]*Range, error) {
 		if len(state.activeRanges) == 1 {
@@ -324,7 +324,7 @@ func (r *Range) freeze(ctx context.Context) (p quorum.Proposal, err error) {
 	case p := <-proposed:
 		return p, nil
 	case <-moved:
-		// Freezing is itself a state change. In that case the proposal has already been sent.
+		// Freezing also signals a state change. If that was the cause, the proposal is already in the channel.
 		select {
 		case p := <-proposed:
 			return p, nil

@@ -77,8 +77,8 @@ func (b *Manager) CloseProducer(topic string, id batch.ProducerID, session uint6
 	return nil
 }
 
-// ambiguousProducers holds the producers that had a forwarded batch retried after an unknown outcome. The first
-// attempt may still arrive, so CloseProducer must keep the state that deduplicates it.
+// ambiguousProducers is the set of producers for which a forwarded batch was retried after an unknown outcome.
+// The first attempt may still arrive, so CloseProducer must keep the state that deduplicates it.
 type ambiguousProducers struct {
 	mu  sync.Mutex
 	ids map[batch.ProducerID]struct{}

@@ -55,7 +55,8 @@ func newTopic(b *Manager, info *catalog.Topic) *Topic {
 	return t
 }
 
-// stateOf builds a snapshot from a catalog entry. It reuses the Range objects in before that are still active.
+// stateOf builds a snapshot from a catalog entry. It reuses the Range objects of the previous snapshot that are
+// still active.
 func (t *Topic) stateOf(info *catalog.Topic, before []*Range) *topicState {
 	routes := leader.RoutesOf(info)
 	s := &topicState{State: logreader.StateOf(info, routes.Ranges()), routes: routes}

@@ -17,8 +17,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// trimRange removes the sealed segments of range id that end at or before to, except for those that another
-// descendant of that range still needs. It reports whether any segment was removed.
+// trimRange removes a range's sealed segments that end at or before the given offset, except for those that
+// another descendant of that range still needs. It reports whether any segment was removed.
 func (r *Range) trimRange(ctx context.Context, id ident.RangeID, to ident.Offset) (bool, error) {
 	r.t.Refresh()
 	info := r.t.Info()
@@ -33,7 +33,8 @@ func (r *Range) trimRange(ctx context.Context, id ident.RangeID, to ident.Offset
 	return r.t.trimSegments(ctx, info, cr, to)
 }
 
-// trimSegments removes the sealed segments of cr that end at or before to, and reports whether it removed any.
+// trimSegments removes the sealed segments of cr that end at or before the given offset, and reports whether it
+// removed any.
 func (t *Topic) trimSegments(ctx context.Context, info *catalog.Topic, cr *catalog.Range, to ident.Offset) (bool, error) {
 	n := leader.SegmentsBefore(cr, to)
 	if n == 0 || n == len(cr.Segments) && !t.producerStateSurvivesTrim(info, cr) {
@@ -54,9 +55,9 @@ func (t *Topic) trimSegments(ctx context.Context, info *catalog.Topic, cr *catal
 	return true, nil
 }
 
-// safeTrimOffset returns the offset, at most to, below which no other descendant of range id needs that range's
-// log. Asking a descendant also makes it copy the records that it still needs, and the last one to finish trims
-// the log.
+// safeTrimOffset returns the offset below which no other descendant of an ancestor range needs that ancestor's
+// log, capped at the given offset. Asking a descendant also makes it copy the records that it still needs, and
+// the last one to finish trims the log.
 func (r *Range) safeTrimOffset(ctx context.Context, info *catalog.Topic, id ident.RangeID, to ident.Offset) (ident.Offset, error) {
 	ctx, cancel := context.WithTimeout(ctx, PeerCallTimeout)
 	defer cancel()

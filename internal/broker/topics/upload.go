@@ -22,7 +22,8 @@ type Upload struct {
 	Request ProduceRequest
 	// Produce is Manager.Produce, wrapped in the client's permission and quota checks.
 	Produce func(ProduceRequest, func(leader.Result, error))
-	// Cuts are the boundaries of the topic's ranges, as in leader.Result. Rejections correct them.
+	// Cuts are the key positions at which batches are split, so that each piece goes to one range; see
+	// leader.Result. They are updated when a rejection shows that the ranges have changed.
 	Cuts []ident.Position
 	// Window is the topic's duplicate-window if the upload has an idempotency key, and otherwise zero.
 	Window  time.Duration
@@ -30,12 +31,13 @@ type Upload struct {
 
 	// Appended is set once a batch was not entirely a duplicate.
 	Appended bool
-	// ShortWindow is the shortest leader.Result.ShortWindow so far.
+	// ShortWindow is the shortest effective deduplication window that any response has reported because message
+	// IDs were evicted early, or zero if none has.
 	ShortWindow time.Duration
 }
 
-// maxUploadRounds bounds how often one batch is divided again. Each round needs another split, or
-// progress by a concurrent attempt of the same upload.
+// maxUploadRounds limits how often one batch is split up and resent after a rejection. Each further round is
+// caused by a range split, or by a concurrent attempt of the same upload that has appended some of the records.
 const maxUploadRounds = 1000
 
 // uploadPart is the portion of a batch that belongs to one range, and its outcome.
@@ -71,7 +73,8 @@ func (u *Upload) Append(b []byte) error {
 	return err
 }
 
-// send appends parts concurrently, since they have no key in common, and waits for all outcomes.
+// send appends the per-range portions of a batch concurrently, since they have no key in common, and waits for
+// all outcomes.
 func (u *Upload) send(parts [][]byte) []uploadPart {
 	done := make(chan uploadPart, len(parts))
 	for _, b := range parts {
@@ -87,10 +90,12 @@ func (u *Upload) send(parts [][]byte) []uploadPart {
 	return sent
 }
 
-// firstRenewalDelay spares short uploads the renewal, which is a write to every range.
+// firstRenewalDelay is how long an upload runs before it first renews its deduplication state. A renewal writes
+// to every range, so short uploads should avoid it.
 const firstRenewalDelay = time.Second
 
-// renewalDue reports whether the next request must renew the upload in all ranges, and schedules the one after.
+// renewalDue reports whether the next request must renew the upload's deduplication state in all ranges, so
+// that it does not expire. If so, it also schedules the following renewal.
 func (u *Upload) renewalDue() bool {
 	now, interval := time.Now(), producers.UploadRenewalInterval(u.Window)
 	if u.renewAt.IsZero() {
@@ -103,7 +108,8 @@ func (u *Upload) renewalDue() bool {
 	return true
 }
 
-// handleOutcome processes the outcome of a part, and returns the batches to send in its place.
+// handleOutcome processes the response for one range's portion of a batch, and returns any batches that must be
+// sent instead of it.
 func (u *Upload) handleOutcome(p *uploadPart) (retry [][]byte, err error) {
 	refusal := leader.AsRejection(p.err)
 	switch {
@@ -119,8 +125,8 @@ func (u *Upload) handleOutcome(p *uploadPart) (retry [][]byte, err error) {
 	return u.divide(p.batch, refusal.Appended)
 }
 
-// divide returns one batch per range, without the records whose sequences are in skip. The broker
-// divides batches without sequences itself.
+// divide splits a batch into one batch per range, leaving out the records with the given sequence numbers. A
+// batch without sequence numbers is left for the broker to split.
 func (u *Upload) divide(b []byte, skip []uint64) ([][]byte, error) {
 	var in batch.Reader
 	if err := in.Reset(b); err != nil {

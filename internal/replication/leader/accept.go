@@ -19,8 +19,8 @@ import (
 var emptySpan = keyspace.KeyRange{First: 1}
 
 // Accept validates a batch for a topic and returns an Append with the metadata needed to route and deduplicate
-// it. split must be set if the topic has several ranges. The Append is returned even with an error, and the
-// caller must still complete it.
+// it. The split argument must be true if the topic has several ranges. The Append is returned even with an
+// error, and the caller must still complete it.
 func Accept(t *catalog.Topic, split bool, b []byte, began quorum.Instant, done func(Result, error)) (Append, error) {
 	a := Append{Batch: b, Began: began, Done: done, Span: emptySpan, Located: split}
 	limits := batch.Limits{MaxValue: int(t.Settings.MaxValueBytes), Keyed: t.Type == catalog.Cache, Each: a.noteRecord}

@@ -21,8 +21,9 @@ type Append struct {
 	// are no keys.
 	Span    keyspace.KeyRange
 	Located bool
-	// Ops, if not empty, are key operations from which the leader builds Batch; see KeyBatch. Single is set
-	// for the append of KeyWrite.Append. Loads holds the records that the driver has read for them.
+	// Ops, if not empty, are key operations from which the leader builds Batch; see KeyBatch. Single is set if
+	// the append was made by KeyWrite.Append for one operation. Loads holds existing records that the
+	// operations need, which the driver has read from the log.
 	Ops    []KeyWrite
 	Single bool
 	Loads  []Load
@@ -58,7 +59,8 @@ type Result struct {
 	// value after the write.
 	Version keyindex.Version
 	Sum     int64
-	// Keys holds the outcomes of a non-empty prefix of Append.Ops. Ambiguous is as in Append.
+	// Keys holds the outcomes of the first operations in Append.Ops: at least one, but not necessarily all.
+	// Ambiguous is set if an earlier attempt on another broker got no response and may be in the log.
 	Keys      []KeyOutcome
 	Ambiguous bool
 	// Cuts tells the client where to split later batches. It is set if the client assumed the wrong number of
@@ -67,8 +69,8 @@ type Result struct {
 	Cuts []ident.Position
 	// BatchBytes is the topic's preferred maximum batch size, if this batch exceeded it, and otherwise 0.
 	BatchBytes int
-	// ShortWindow is set if the write has a message ID and its range had to drop IDs early. It is the
-	// time for which the range still detects duplicates.
+	// ShortWindow is the effective deduplication window, if the write has a message ID and its range had to
+	// evict IDs before the configured window ended. Otherwise it is zero.
 	ShortWindow time.Duration
 }
 

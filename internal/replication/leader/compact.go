@@ -133,8 +133,8 @@ type Compaction struct {
 	r         *Leader
 	epoch     ident.Epoch
 	rollbacks int
-	// last is the last range whose segments are compacted. end is the base of the open segment when the
-	// compaction started.
+	// last is the last range whose segments are compacted. end is the first offset of the segment that was open
+	// when the compaction started.
 	last ident.RangeID
 	end  ident.Offset
 	// from is the segment being compacted, and at is the next offset to read from it.
@@ -142,7 +142,8 @@ type Compaction struct {
 	at   ident.Offset
 	// until is the offset that must be committed before the compaction moves on from that segment.
 	until ident.Offset
-	// held is set if other ranges blocked the last trim. It is cleared when the next segment is started.
+	// held is set if the last trim removed nothing because other ranges still needed the segments. It is
+	// cleared when the next segment is started.
 	held   bool
 	copies batch.Builder
 	// late holds copies that are delayed by one step, in tests that disable ruleKeyCopy.
@@ -150,8 +151,8 @@ type Compaction struct {
 	lateCount int
 }
 
-// Compact starts a compaction up to and including the segments of last, which is this range or one of its
-// ancestors. If last is zero, it copies nothing and only trims segments that are already free.
+// Compact starts a compaction that stops after the segments of the given range, which is this range or one of
+// its ancestors. If the ID is zero, it copies nothing and only trims segments that are no longer needed.
 func (r *Leader) Compact(last ident.RangeID) *Compaction {
 	open, _, _ := r.log.Committed()
 	return &Compaction{r: r, epoch: r.log.Epoch(), rollbacks: r.rollbacks, last: last, end: open.Base}
@@ -242,15 +243,15 @@ func (c *Compaction) needsMore() bool {
 	})
 }
 
-// Trimmed reports whether a Trim step removed any segment.
+// Trimmed tells the compaction whether a Trim step removed any segment.
 func (c *Compaction) Trimmed(some bool) { c.held = !some }
 
-// Copy appends one batch with the live records from left, and returns the sources that it has not finished.
-// Checking liveness and appending happen in one call, because a write in between would be overwritten by a
-// stale copy (K2).
+// Copy appends one batch with the live records of the given sources, and returns the sources that it has not
+// finished. Checking liveness and appending happen in one call, because a write in between would be overwritten
+// by a stale copy (K2).
 //
-// some reports whether there was anything to copy. If so, and err is nil, done is called when the batch is
-// committed or has failed.
+// The boolean result reports whether there was anything to copy. If so, and there is no error, the done
+// callback is called when the batch is committed or has failed.
 func (c *Compaction) Copy(left []keyindex.Source, done func(error)) (rest []keyindex.Source, some bool, err error) {
 	r := c.r
 	if c.Interrupted() {
@@ -278,7 +279,8 @@ func (c *Compaction) Copy(left []keyindex.Source, done func(error)) (rest []keyi
 			err = r.AppendInternal(b, n, done)
 		}
 	}
-	// Records were skipped because newer ones replace them, so those must be committed too.
+	// Some records were not copied because newer ones replace them. Those newer records must be committed
+	// before the segment is trimmed.
 	c.until = r.end
 	return left, some, err
 }

@@ -8,8 +8,9 @@ import (
 	"github.com/quirelog/quire/internal/state/producers"
 )
 
-// Fence returns an append without records that makes the range with this key range reject the sessions
-// of a producer before the given one. It fails with range_moved if that range has been split.
+// Fence returns an append without records that fences a producer: the range then rejects all of the producer's
+// sessions before the given one. The append is addressed to the range that covers keyRange, and fails with
+// range_moved if that range has been split.
 func Fence(id batch.ProducerID, session uint64, keyRange keyspace.KeyRange, began quorum.Instant, done func(Result, error)) Append {
 	return Append{
 		Fences: true, Span: keyRange, Located: true, Began: began, Done: done,
@@ -17,8 +18,9 @@ func Fence(id batch.ProducerID, session uint64, keyRange keyspace.KeyRange, bega
 	}
 }
 
-// fence is the part of tryAppend for an append made by Fence. It writes the record even if the session is
-// known: the state keeps a session whose batches were truncated, so the log may not have it.
+// fence executes an append made by Fence, writing a control record that fences the producer's earlier sessions.
+// It writes the record even if the session is already known. The in-memory state still has a session whose
+// batches were truncated, so the log may lack it.
 func (r *Leader) fence(a *Append, at ident.Timestamp) bool {
 	id, session := a.sequenced.fields.ID, a.sequenced.fields.Session
 	r.updatePolicy()

@@ -12,7 +12,7 @@ import (
 // stale reads, and lets this store take over without replaying the whole log.
 type Follower struct {
 	keys *KeyIndex
-	// in and at are the segment and offset up to which the log has been replayed.
+	// These fields hold the segment and the offset up to which the log has been replayed.
 	in ident.SegmentID
 	at ident.Offset
 	// completeAt is the last topic state for which the index was known to be complete.
@@ -36,13 +36,13 @@ func (f *Follower) Memory() int64 {
 	return f.keys.Memory()
 }
 
-// Behind reports whether the index has not yet reached offset end of the open segment.
+// Behind reports whether the index has not yet reached the given offset of the open segment.
 func (f *Follower) Behind(cr *catalog.Range, end ident.Offset) bool {
 	return f.keys == nil || f.in != cr.Open.ID || f.at < end
 }
 
-// Follow replays new records up to offset end of the open segment. After an error, the next call resumes at the
-// same point, or rebuilds the index if it cannot.
+// Follow replays new records up to the given offset of the open segment. After an error, the next call resumes
+// at the same point, or rebuilds the index if it cannot.
 func (f *Follower) Follow(x *Recovery, end ident.Offset, maps SegmentMaps) (err error) {
 	cr := x.Range
 	if f.keys == nil {
@@ -73,7 +73,7 @@ func (f *Follower) Follow(x *Recovery, end ident.Offset, maps SegmentMaps) (err 
 	return nil
 }
 
-// read replays segment g from the index's current position up to offset to.
+// read replays segment g from the index's current position up to the given offset.
 func (f *Follower) read(x *Recovery, g *catalog.OpenSegment, to ident.Offset) error {
 	cr := x.Range
 	if g.ID > f.in {
@@ -117,8 +117,8 @@ func (f *Follower) Keys(t *catalog.Topic, id ident.RangeID) *KeyIndex {
 	return f.keys
 }
 
-// Promote returns the key index for a new leader and resets the follower. It catches the follower's index up if
-// it can, which reused reports, and otherwise replays the whole log.
+// Promote returns the key index for a new leader and resets the follower. If possible it brings the follower's
+// index up to date, and returns reused as true. Otherwise it replays the whole log.
 func (f *Follower) Promote(x *Recovery, maps SegmentMaps) (keys *KeyIndex, reused bool, err error) {
 	cr := x.Range
 	if cr.Open == nil {

@@ -20,7 +20,8 @@ const (
 // explicitly.
 func (r *Leader) SkipGrace() { r.skipGraceUntil = r.now() }
 
-// pastGrace returns the prefix of oldest whose grace period has ended.
+// pastGrace returns those of the given compacted segments, from the oldest on, that have been kept long enough
+// for slow readers and may now be trimmed.
 func (r *Leader) pastGrace(oldest []keyindex.Extent) []keyindex.Extent {
 	now, most := r.now(), graceFactor*compactionThreshold(r.cfg.Env.Topic())
 	behind := r.keys.Usage().All

@@ -143,13 +143,15 @@ type Leader struct {
 	pending, orphaned pendingQueue
 	pendingBuf        pendingQueue // backing array of pending; see addPending
 	token             uint64
-	// returned is the number of appends at the front of queue that the log has returned.
+	// returned is the number of appends at the front of the queue that are there for a retry, because the log
+	// handed them back uncommitted.
 	returned int
 	// onDrained, if not nil, is called when pending becomes empty.
 	onDrained func()
 
 	first ident.Timestamp // time of the open segment's first append, or 0
-	// end is the offset after the last batch passed to the log. rollbacks counts how often it has moved back.
+	// end is the offset after the last batch passed to the log. rollbacks counts how often a truncation has
+	// lowered it.
 	end       ident.Offset
 	rollbacks int
 	// producers is the deduplication state. It is nil until it has been recovered.
@@ -162,14 +164,16 @@ type Leader struct {
 	// inherited, if not zero, is the epoch for which the producers and keys inherited from the parents are
 	// valid. In a later epoch another leader may have appended, so they must be recovered from the log.
 	inherited ident.Epoch
-	// skipGraceUntil is the time up to which segments get no grace period; see SkipGrace.
+	// skipGraceUntil is the append time up to which compacted segments are trimmed at once, instead of being
+	// kept for slow readers; see SkipGrace.
 	skipGraceUntil ident.Timestamp
 
 	// probing is set while the driver checks that the control plane is reachable before a roll. rollReason is
 	// the reason for that roll.
 	probing    bool
 	rollReason RollReason
-	// ending, if not nil, receives the proposal that ends the range; see Freeze.
+	// ending is non-nil while the range is being frozen for a split or merge. It receives the proposal that
+	// seals the range; see Freeze.
 	ending func(quorum.Proposal)
 	// ended is the reason why the range accepts no more appends. It is ErrMoved after a split or merge.
 	ended error

@@ -35,8 +35,8 @@ func (a *Append) noteRecord(v *batch.View) {
 }
 
 // dropDuplicateMessages returns an append without the records whose message IDs are already in the log. If all
-// records are duplicates, answered is set, and the append completes as a duplicate once the originals are
-// committed.
+// records are duplicates, it returns answered as true, and the append completes as a duplicate once the
+// originals are committed.
 func (r *Leader) dropDuplicateMessages(a *Append, at ident.Timestamp) (rest *Append, answered bool) {
 	messages := a.messages
 	if a.UploadKey != "" && r.producers.Messages() > 0 {
@@ -95,9 +95,9 @@ func (a *Append) without(indices []int) (*Append, error) {
 	return &rest, in.Err()
 }
 
-// cloneForRetry returns the append to retry after the log has returned or dropped a. It restores records that
-// were removed as duplicates, since their originals may have been rolled back too. The result does not share
-// a's batch, which replication may still be sending.
+// cloneForRetry returns a copy of an append to retry after the log has handed it back uncommitted or dropped
+// it. It restores records that were removed as duplicates, since their originals may have been rolled back too.
+// The copy has its own batch, because replication may still be sending the old one.
 func (a *Append) cloneForRetry() Append {
 	if a.original != nil {
 		return *a.original
@@ -109,8 +109,9 @@ func (a *Append) cloneForRetry() Append {
 	return next
 }
 
-// lineMessages returns a message for every record of an upload's batch. A record without a message ID gets the
-// one that it would have had if the upload was first tried before an upgrade to producers.Level.
+// lineMessages returns a message ID for every record of an upload's batch. Before feature level
+// producers.Level, uploads were deduplicated by IDs derived from the upload key. A record without an ID of its
+// own gets that derived ID, so that an upload first tried before the upgrade is still deduplicated.
 func (a *Append) lineMessages() []producers.Message {
 	var in batch.Reader
 	if in.Reset(a.Batch) != nil {
@@ -136,7 +137,8 @@ func (r *Leader) completeDuplicate(a *Append, first producers.Place, at ident.Ti
 	}}, ruleEarlyAnswer)
 }
 
-// deduplicate completes an append whose producer sequences are in the log already or are rejected.
+// deduplicate checks an append's producer sequence numbers. If they show that it is a duplicate or must be
+// rejected, deduplicate arranges for its completion and returns true.
 func (r *Leader) deduplicate(a *Append, at ident.Timestamp) (answered bool) {
 	if a.sequenced == nil && len(a.messages) == 0 {
 		return false
@@ -145,7 +147,8 @@ func (r *Leader) deduplicate(a *Append, at ident.Timestamp) (answered bool) {
 	return a.sequenced != nil && r.checkSequences(a, at)
 }
 
-// shortWindow returns Result.ShortWindow for an append, and counts it in the metrics.
+// shortWindow returns the effective deduplication window for an append if message IDs were evicted early, and
+// otherwise zero. It counts each such case in the metrics.
 func (r *Leader) shortWindow(a *Append, at ident.Timestamp) (covered time.Duration) {
 	if len(a.Ops) > 0 && a.Ops[0].hasID() {
 		covered = r.producers.ShortKeyWriteWindow(at)
@@ -162,7 +165,8 @@ func (r *Leader) shortWindow(a *Append, at ident.Timestamp) (covered time.Durati
 	return covered
 }
 
-// MinShortWindow returns the smaller of two values of Result.ShortWindow, ignoring a zero, which means unset.
+// MinShortWindow returns the shorter of two deduplication windows, treating zero as unset; see
+// Result.ShortWindow.
 func MinShortWindow(a, b time.Duration) time.Duration {
 	if a == 0 || b == 0 {
 		return a + b

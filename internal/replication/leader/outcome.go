@@ -82,9 +82,9 @@ func (r *Leader) outcomeError(res quorum.Result) error {
 		"the range lost its leader before the append was confirmed; it may or may not have been committed")
 }
 
-// requeue puts an append that the log returned back in the queue, to be validated again. It goes after earlier
-// returned appends and before all others, which preserves the order. The batch is copied, because replication
-// may still be sending the old bytes.
+// requeue queues an append again after the log has handed it back uncommitted, so that it is validated again.
+// It goes after the appends that were handed back earlier and before all others, which preserves the order. The
+// batch is copied, because replication may still be sending the old bytes.
 func (r *Leader) requeue(p *pending) {
 	switch {
 	case p.a.Done == nil:
@@ -116,7 +116,8 @@ func (r *Leader) reroute(p *pending) {
 	r.work.Dropped = append(r.work.Dropped, p.a.cloneForRetry())
 }
 
-// rollBack undoes all state derived from the records at and after from, which have left the log uncommitted.
+// rollBack undoes all state derived from the uncommitted records that were removed from the log, from the given
+// offset on.
 func (r *Leader) rollBack(from ident.Offset) {
 	if from >= r.end || r.breaks(ruleDiscard) {
 		return

@@ -18,8 +18,8 @@ type pending struct {
 	at        ident.Timestamp
 	res       Result
 	err       error
-	// cache is set if the batch's values are cached when it commits. load is set if the append has no result
-	// yet, and goes to Work.Load.
+	// cache is set if the batch's values go into the value cache when it commits. load is set if the append has
+	// no result yet, because the driver must first read the records that it needs; see Work.Load.
 	cache, load bool
 }
 
@@ -76,7 +76,7 @@ func (r *Leader) Shrink() (again ident.Timestamp) {
 }
 
 // completeAfterCommit completes p, which appends nothing, once all appends before it are committed. If a test
-// has disabled the rule unless, it completes p at once.
+// has disabled the given safety rule, it completes p at once.
 func (r *Leader) completeAfterCommit(p pending, unless rule) {
 	if len(r.pending) == 0 || r.breaks(unless) {
 		r.completePending(&p, p.err)
@@ -106,7 +106,8 @@ func (r *Leader) ackLocallyDurable() {
 		}
 		if p.a.Done != nil && !p.a.acked && !p.load {
 			early := *p
-			// The pending entry may be retried, so it keeps the pooled memory and needs its own operations.
+			// The append may still be retried after this early acknowledgement. The pending entry therefore
+			// keeps the pooled memory, and needs its own copy of the key operations.
 			early.a.sequenced, p.a.Ops = nil, CloneOps(p.a.Ops)
 			r.completePending(&early, p.err)
 			p.a.acked = true

@@ -121,8 +121,8 @@ func (x *Recovery) replayProducers(cr *catalog.Range, g *catalog.OpenSegment, fr
 	return state, nil
 }
 
-// lastSnapshot returns the offset of the last producer snapshot that starts before end, or the segment's base
-// if there is none. It searches backwards in windows of doubling size.
+// lastSnapshot returns the offset of the last producer snapshot that starts before the given offset, or the
+// segment's first offset if there is none. It searches backwards in windows of doubling size.
 func (x *Recovery) lastSnapshot(cr *catalog.Range, g *catalog.OpenSegment, end ident.Offset) (ident.Offset, error) {
 	const firstShare = 32
 	base := g.Base

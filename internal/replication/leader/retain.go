@@ -5,7 +5,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
-// SegmentsBefore returns the number of sealed segments of a range that end at or before offset to.
+// SegmentsBefore returns the number of sealed segments of a range that end at or before the given offset.
 func SegmentsBefore(cr *catalog.Range, to ident.Offset) (n int) {
 	for n < len(cr.Segments) && cr.Segments[n].End <= to {
 		n++

@@ -34,15 +34,17 @@ func (r *Leader) RollSegment(why RollReason) {
 	}
 }
 
-// OnControlPlaneProbe reports whether the control plane was reachable. If so, the roll proceeds.
+// OnControlPlaneProbe tells the leader whether the control plane was reachable. If so, the requested segment
+// roll proceeds.
 func (r *Leader) OnControlPlaneProbe(ok bool) {
 	if r.probing = false; ok {
 		r.roll()
 	}
 }
 
-// OnHigherPromise handles a follower that has promised a higher epoch. A new grant wins it back, unless another
-// process was granted that epoch.
+// OnHigherPromise handles a follower that rejects this leader's appends because it has promised a higher epoch
+// to a candidate. The leader rolls the segment to get a new epoch, which the follower accepts again, unless the
+// catalog has granted the promised epoch to another process.
 func (r *Leader) OnHigherPromise() { r.RollSegment(Renew) }
 
 // CheckDurability rolls the open segment if the topic's durability has changed since it was opened.
@@ -60,9 +62,9 @@ func (r *Leader) roll() {
 		return
 	}
 	if renew {
-		// Do not wait for pending appends, which may need the very follower that is being won back. Uncommitted
-		// ones are returned and retried. An operation that was waiting for them is abandoned, and its caller
-		// sees the state change.
+		// Do not wait for pending appends: they may need the very follower that rejects the current epoch.
+		// Uncommitted ones are handed back and retried. An operation that was waiting for them is abandoned,
+		// and its caller sees the state change.
 		r.rollReason, r.open, r.onDrained, r.ending = 0, false, nil, nil
 		_ = r.log.Regrant()
 		return

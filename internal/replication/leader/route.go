@@ -67,9 +67,9 @@ type Part struct {
 	Append
 }
 
-// Route assigns an append to its ranges. A batch without keys is assigned round-robin, by turn. A batch that
-// spans several ranges is split, preserving record order, unless it is idempotent: then it is rejected and the
-// producer must split it.
+// Route assigns an append to its ranges. A batch without keys is assigned round-robin, using the given counter.
+// A batch that spans several ranges is split, preserving record order, unless it is idempotent: then it is
+// rejected and the producer must split it.
 func (s *Routes) Route(a *Append, turn uint64) ([]Part, error) {
 	if len(s.ranges) == 1 {
 		return []Part{{0, *a}}, nil
@@ -96,8 +96,9 @@ func (s *Routes) Route(a *Append, turn uint64) ([]Part, error) {
 	return s.splitBatch(a)
 }
 
-// Hint returns the range boundaries for a client that splits its batches into keyRanges ranges, if that number
-// or this batch's span shows that its boundaries are outdated. Otherwise it returns nil.
+// Hint returns the topic's range boundaries if the client's are outdated, and nil otherwise. They are outdated
+// if the client assumes the wrong number of ranges, or if this batch spans several. A client that passes 0
+// ranges gets no hint.
 func (s *Routes) Hint(keyRanges int, span keyspace.KeyRange) []ident.Position {
 	switch {
 	case keyRanges == 0:
@@ -122,8 +123,8 @@ func (s *Routes) BatchBytes(n int) int {
 	return KeyedBatchBytes
 }
 
-// splitBatch builds one batch for each range that has keys of a. A record without a position stays with the
-// preceding record.
+// splitBatch splits an append into one batch for each range that owns some of its keys. A record that can go to
+// any range stays with the preceding record.
 func (s *Routes) splitBatch(a *Append) ([]Part, error) {
 	type target struct {
 		to      int
@@ -167,7 +168,7 @@ func (s *Routes) splitBatch(a *Append) ([]Part, error) {
 	parts := make([]Part, 0, len(targets))
 	for _, x := range targets {
 		if x.a.Records == 0 {
-			all.left-- // the default target for leading keyless records got none
+			all.left-- // the default range for leading keyless records received no record
 			continue
 		}
 		x.a.Batch, x.a.Done = x.builder.Finish(), all.partDone

@@ -51,8 +51,9 @@ func (a *Append) collectSequences(limits *batch.Limits) error {
 	return nil
 }
 
-// NumberOf returns the producer fields for a write that is not ordered relative to others. All sequence numbers
-// up to floor must have completed or been abandoned.
+// NumberOf returns the producer fields for an idempotent write that need not be ordered with the producer's
+// other writes. By passing floor, the producer declares that all its sequence numbers up to that one have
+// completed or been abandoned.
 func NumberOf(id [16]byte, session, sequence, floor uint64) *batch.Producer {
 	return &batch.Producer{ID: id, Session: session, First: sequence, Floor: floor, Prev: floor, KeyRange: keyspace.Full()}
 }
@@ -63,8 +64,8 @@ type Rejection struct {
 	Err *status.Error
 	// Cuts, for range_moved, lists the range boundaries as in Result.Cuts.
 	Cuts []ident.Position
-	// Appended, for partial_duplicate, lists the batch's sequence numbers that are in the log or at or below
-	// the producer's floor.
+	// Appended, for partial_duplicate, lists the batch's sequence numbers that must not be sent again. They are
+	// in the log already, or the producer has declared them completed or abandoned.
 	Appended []uint64
 }
 
@@ -87,9 +88,9 @@ func moved(t *catalog.Topic) *Rejection {
 	}
 }
 
-// checkSequences checks an idempotent batch against the producer state at log time at. It returns false if the
-// batch should be appended. Otherwise the batch is a duplicate or is rejected, and it completes once the log so
-// far is committed, because the decision depends on it (I13).
+// checkSequences checks an idempotent batch against the producer state at the given log time. It returns false
+// if the batch should be appended. Otherwise the batch is a duplicate or is rejected, and it completes once the
+// log so far is committed, because the decision depends on it (I13).
 func (r *Leader) checkSequences(a *Append, at ident.Timestamp) (answered bool) {
 	v := r.producers.Evaluate(&a.sequenced.fields, a.sequenced.records, at)
 	p := pending{a: *a}

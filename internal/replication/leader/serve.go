@@ -49,8 +49,9 @@ func (r *Leader) Recovered(epoch ident.Epoch, known RecoveredState, err error) b
 		r.failQueued(err)
 		return false
 	case known.Keys != nil && r.latestCatalogRange().Epoch > epoch:
-		// The grant came from an old view of the catalog, and the recovery has used a newer one. The index
-		// includes the records of later leaders, so this leader's open segment cannot continue it.
+		// This process became leader based on an old view of the catalog, and the recovery has used a newer
+		// one. The key index includes the records of later leaders, so this leader's open segment cannot
+		// continue it.
 		r.log.Resign()
 	default:
 		r.producers, r.keys = known.Producers, known.Keys
@@ -116,17 +117,18 @@ func (r *Leader) stepDown(why quorum.StepDownReason) {
 	case why == quorum.Transferred:
 		r.DispatchQueued() // the new leader is already known
 	default:
-		// Retry after a delay. If the catalog view was stale, it still is.
+		// Retry after a delay: an immediate election would use the same view of the catalog, which may be
+		// stale.
 		r.work.Retry = true
 	}
 }
 
-// OnQuorumLost handles a long silence of the quorum (R1). It asks for another store to take over, and starts
-// the retry timer so that waiting appends time out.
+// OnQuorumLost is called when a majority of the replicas has not responded for a long time (R1). It asks for
+// another store to take over, and starts the retry timer so that waiting appends time out.
 func (r *Leader) OnQuorumLost() { r.work.Yield, r.work.Retry = true, true }
 
-// quiesce stops new appends and calls do once all pending ones have completed. New appends are queued until the
-// range resumes.
+// quiesce stops new appends and runs the callback once all pending ones have completed. New appends are queued
+// until the range resumes.
 func (r *Leader) quiesce(do func()) {
 	r.open = false
 	if len(r.pending) == 0 {

@@ -8,8 +8,8 @@ import (
 // snapshot tracks the producer snapshots in the open segment. One is written at the start of the segment and
 // more at intervals, so that a new leader has little to replay.
 type snapshot struct {
-	// written is set if the segment has a snapshot, which ends at offset end. The next one is due when the
-	// segment reaches next bytes.
+	// written is set if the segment has a snapshot, and end is then the offset after that snapshot. next is the
+	// segment size in bytes at which another snapshot is due.
 	written bool
 	end     ident.Offset
 	next    uint64
@@ -29,7 +29,7 @@ const (
 
 func (s *snapshot) due(tail *quorum.Tail) bool { return !s.written || tail.Bytes >= s.next }
 
-// writeSnapshot appends a snapshot of the producer state at log time at, and schedules the next one.
+// writeSnapshot appends a snapshot of the producer state at the given log time, and schedules the next one.
 func (r *Leader) writeSnapshot(at ident.Timestamp) error {
 	before := r.log.Tail().Bytes
 	r.snapshot.written = false

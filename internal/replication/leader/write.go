@@ -121,7 +121,8 @@ func (r *Leader) afterAppend(a *Append, at ident.Timestamp) {
 	if r.producers == nil {
 		return
 	}
-	// This follows the storing of the IDs, so that the write that evicts some is warned too.
+	// Check the deduplication window after storing the message IDs, so that a write which itself evicts older
+	// IDs gets the warning too.
 	r.pending[len(r.pending)-1].res.ShortWindow = r.shortWindow(a, at)
 	if r.log.Tail().Bytes >= r.snapshot.bytes+r.rollBytes() {
 		r.RollSegment(Full)

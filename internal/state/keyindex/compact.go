@@ -10,8 +10,8 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 )
 
-// Oldest returns the extent to compact next, which is the first one with live keys. It returns false if there
-// is none, if that extent is the open segment, or if Sweep must finish first.
+// Oldest returns the segment to compact next, which is the first one with live keys. It returns false if there
+// is none, if that is the open segment, or if Sweep must finish first.
 func (x *Index) Oldest() (Extent, bool) {
 	if x.unswept {
 		return Extent{}, false
@@ -37,7 +37,7 @@ func (x *Index) Usage() (all, live uint64) {
 // maxRecordsPerCopy limits the number of records that one call of CopyLive examines.
 const maxRecordsPerCopy = 1000
 
-// Source iterates over one committed batch of an extent that is being compacted.
+// Source iterates over one committed batch of a segment that is being compacted.
 type Source struct {
 	id     ident.RangeID
 	reader batch.Reader
@@ -57,9 +57,9 @@ func (s *Source) Compression() batch.Compression { return s.reader.Header().Comp
 // End returns the offset after the batch's last record.
 func (s *Source) End() ident.Offset { return s.reader.Header().End() }
 
-// CopyLive calls add for each record of s that its key's entry still points to. add writes the copy to b, a
-// batch of compaction copies. To keep the range lock short, CopyLive stops when b reaches budget bytes or after
-// maxRecordsPerCopy records. It reports whether s has more records.
+// CopyLive calls the add callback for each record of s that the index still points to. The callback writes a
+// copy to b, a batch of compaction copies. To keep the time under the range lock short, CopyLive stops when b
+// reaches the byte budget or after maxRecordsPerCopy records. It reports whether s has more records.
 //
 // The caller must append b before any other batch. The copies are only valid at the current End: if a put came
 // in between, the log would have the key's old value after its new one (K2).
@@ -98,7 +98,7 @@ func (x *Index) CopyLive(s *Source, b *batch.Builder, budget int, add func(*Entr
 	return false, s.reader.Err()
 }
 
-// markExpired marks an expired key as deleted, so that it no longer keeps its extent alive.
+// markExpired marks an expired key as deleted, so that it no longer prevents its segment from being trimmed.
 func (x *Index) markExpired(key []byte) {
 	p := x.table.Set(key, keyspace.PositionOf(key))
 	e := *p
@@ -136,8 +136,9 @@ func parseEmptied(v *batch.View) (Place, bool) {
 	return p, !in.Bad && len(in.Rest) == 0
 }
 
-// noteControlRecord stores the location from an EmptiedRecord in f. Only records in the range's own log mark
-// extents as emptied.
+// noteControlRecord checks whether a control record declares how far compaction has copied the log (see
+// EmptiedRecord), and if so stores that location in f. Only records in the range's own log mark segments as
+// emptied.
 func (x *Index) noteControlRecord(h *batch.Header, v *batch.View, f *pendingBatch) {
 	if h.Kind != batch.Control {
 		return
@@ -150,13 +151,15 @@ func (x *Index) noteControlRecord(h *batch.Header, v *batch.View, f *pendingBatc
 	}
 }
 
-// Covers reports whether the index is still complete now that range id has been trimmed up to start. That
-// requires it to have replayed the copies of the trimmed records and the EmptiedRecord that follows them.
+// Covers reports whether the index is still complete after the given range has been trimmed up to the given
+// offset. It is complete if it has replayed the compacted copies of the trimmed records, and the EmptiedRecord
+// that follows them.
 func (x *Index) Covers(id ident.RangeID, start ident.Offset) bool {
 	return start == 0 || !x.copiedThrough.before(Place{id, start})
 }
 
-// markEmptied sets Emptied on all extents that end at or before end.
+// markEmptied records that compaction has copied the live records of all segments that end at or before the
+// given location.
 func (x *Index) markEmptied(end Place) {
 	for i := range x.extents {
 		if e := &x.extents[i]; !end.before(Place{e.Range, e.End}) {

@@ -22,8 +22,9 @@ type Extent struct {
 	Bytes uint64
 	// LastTime is the log clock after the last batch.
 	LastTime ident.Timestamp
-	// Live is the approximate number of bytes that the index still refers to, and Keys the number of keys that
-	// they belong to. For an inherited extent, both may be too high until Sweep has finished.
+	// Live is the approximate number of bytes that the index still refers to, and Keys is the number of keys
+	// that they belong to. For a segment inherited from a parent range, both may be too high until Sweep has
+	// finished.
 	Live, Keys uint64
 	// Emptied is set once a committed control record in the range's own log has declared that all live records
 	// were copied. See Index.EmptiedRecord.
@@ -53,7 +54,7 @@ func (e *Extent) compare(f *Extent) int {
 	return cmp.Or(cmp.Compare(e.Range, f.Range), cmp.Compare(e.Base, f.Base))
 }
 
-// checkContiguous returns ErrLog unless the batch directly continues the last extent and fits into it.
+// checkContiguous returns ErrLog unless the batch directly continues the last segment and fits into it.
 func (x *Index) checkContiguous(h *batch.Header) error {
 	n := len(x.extents)
 	if n == 0 || x.extents[n-1].Epoch != h.Epoch || x.End() != h.Base {
@@ -78,7 +79,7 @@ func (x *Index) commitBatch(f pendingBatch) {
 	}
 }
 
-// account adds (sign 1) or subtracts (sign -1) an entry from the live counts of its extent.
+// account adds an entry to the live bytes and keys of its segment if sign is 1, and subtracts it if sign is -1.
 func (x *Index) account(e *Entry, sign int) {
 	if e.Size == 0 {
 		return

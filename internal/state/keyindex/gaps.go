@@ -12,8 +12,8 @@ import (
 // copies of their records may follow.
 //
 // The reader sees each live record once: either the original, or the first copy after the gap that contained it
-// (K5). A checkpoint counts as a copy of all its deltas. A reader that hits a second gap before it has read all
-// copies from the first may see a copy twice, but misses none.
+// (K5). In a counter, a checkpoint record with the sum counts as a copy of all the deltas in that sum. A reader
+// that hits a second gap before it has read all copies from the first may see a copy twice, but misses none.
 type Gaps []cursors.Gap
 
 // Visible reports whether the reader should see record v of the batch with header h. Control records are never
@@ -25,7 +25,7 @@ func (g Gaps) Visible(h *batch.Header, v *batch.View) bool {
 	version, at := VersionOf(h, v), keyspace.PositionOf(v.Key)
 	return slices.ContainsFunc(g, func(gap cursors.Gap) bool {
 		from, to := Version{gap.Epoch, gap.Offset}, Version{gap.ToEpoch, gap.ToOffset}
-		// A checkpoint with a version after the gap may still include deltas from the gap.
+		// A counter's checkpoint may sum up deltas from the gap, even if its own version is after the gap.
 		return gap.KeyRange.Contains(at) && version.Compare(from) >= 0 && (version.Compare(to) < 0 || v.Kind == batch.Checkpoint)
 	})
 }

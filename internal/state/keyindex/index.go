@@ -18,14 +18,15 @@ type Index struct {
 	extents   []Extent
 	// dropped is the number of extents that were removed from the front of extents.
 	dropped uint32
-	// replaced holds bitmaps of dead records for the first few extents.
+	// replaced holds bitmaps of the overwritten records in the oldest few segments, which compaction can skip.
 	replaced []replaced
 	clock    ident.Timestamp // log clock of the committed log
 	tail     tail
-	// prefetched is the number of the first change in tail that Commit has not prefetched.
+	// prefetched is the number of the first uncommitted change whose table entry Commit has not yet loaded into
+	// the CPU cache.
 	prefetched int
-	// copiedThrough is the highest location named by a committed EmptiedRecord, in this range's log or an
-	// ancestor's.
+	// copiedThrough is the highest location up to which a committed control record, in this range's log or an
+	// ancestor's, declares that compaction has copied the live records; see EmptiedRecord.
 	copiedThrough Place
 	// unswept is set while the table may contain keys that were trimmed or belong to another range. sweep is
 	// the key at which Sweep continues.
@@ -126,8 +127,8 @@ func (x *Index) Replay(r *batch.Reader) error {
 	return r.Err()
 }
 
-// Commit applies the uncommitted batches that end at or before to. If seen is not nil, it is called for each
-// change, in log order.
+// Commit applies the uncommitted batches that end at or before the given offset. If the callback is not nil, it
+// is called for each change, in log order.
 func (x *Index) Commit(to ident.Offset, seen func(key string, e *Entry)) {
 	for len(x.tail.batches) > 0 && x.tail.batches[0].end <= to {
 		first, ahead := x.tail.first, x.tail.changes // prefetch across batches, which may have only one change each

@@ -71,7 +71,8 @@ type Entry struct {
 	Number int64
 	// Expiry is the log time at which the entry expires, or zero for never.
 	Expiry ident.Timestamp
-	// extent and relOffset locate the record: the number of its extent, and its offset from the extent's base.
+	// extent and relOffset locate the record. They are the index's number for its segment, and its offset from
+	// the start of that segment.
 	extent, relOffset uint32
 	// Size is the approximate size of the record, or 0 if the key is deleted.
 	Size uint32
@@ -79,18 +80,18 @@ type Entry struct {
 	keyEnd uint32
 }
 
-// KeepPlace makes e point to the same record as before. A counter uses it to keep pointing to the oldest record
-// that its sum depends on.
+// KeepPlace makes e point to the same record as the key's previous entry. A counter uses it to keep pointing to
+// the oldest record that its sum depends on.
 func (e *Entry) KeepPlace(before *Entry) { e.extent, e.relOffset = before.extent, before.relOffset }
 
 // Semantics defines how records change index entries. Each topic type has an implementation.
 type Semantics interface {
 	// Accepts reports whether records of the given kind affect their keys.
 	Accepts(batch.RecordKind) bool
-	// Replaces reports whether the result of Next for v is independent of the previous entry, which saves a
-	// lookup.
+	// Replaces reports whether record v determines its key's new entry regardless of the previous one, which
+	// saves a lookup.
 	Replaces(v *batch.View) bool
-	// Next returns a key's entry after record v. next is prefilled with the record's version, location and
-	// size. before is the previous entry, or zero for a new key.
+	// Next returns a key's entry after record v. It receives the previous entry, which is zero for a new key,
+	// and a new entry that is prefilled with the record's version, location and size.
 	Next(before, next *Entry, v *batch.View) Entry
 }

@@ -66,7 +66,7 @@ func reserve[T any](s []T, n int) []T {
 	return append(make([]T, 0, len(s)+n+len(s)/4), s...)
 }
 
-// sortedIndexes returns the cell indexes in key order, reusing places.
+// sortedIndexes returns the cell indexes in key order, reusing the given slice.
 func (l *leaf) sortedIndexes(places []int) []int {
 	places = places[:0]
 	for i := range l.cells {
@@ -90,7 +90,8 @@ func (l *leaf) subset(o *owner, places []int) *leaf {
 	return p
 }
 
-// copy returns a copy of the leaf for a new owner, with capacity for one more cell.
+// copy returns a copy of the leaf that the given copy-on-write owner may modify, with capacity for one more
+// cell.
 func (l *leaf) copy(o *owner) *leaf {
 	return &leaf{o, l.tags, reserve(slices.Clip(l.cells), 1), reserve(slices.Clip(l.keys), 1)}
 }

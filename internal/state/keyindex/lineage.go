@@ -23,7 +23,7 @@ func (x *Index) Child(id ident.RangeID, keyRange keyspace.KeyRange) (*Index, err
 	return c, nil
 }
 
-// sealed returns a copy of the extents for a child range, without an empty last one.
+// sealed returns a copy of the segment list for a child range, leaving out the last segment if it is empty.
 func (x *Index) sealed() []Extent {
 	n := len(x.extents)
 	if n > 0 && x.extents[n-1].Base == x.extents[n-1].End {
@@ -39,8 +39,8 @@ func (x *Index) clearEmptied() {
 	}
 }
 
-// Sweep removes the entries whose keys are outside the key range or whose records were trimmed. It processes at
-// most steps leaves of up to 64 keys, and reports whether work remains.
+// Sweep removes the entries whose keys are outside the key range or whose records were trimmed. It processes no
+// more than the given number of leaves, of up to 64 keys each, and reports whether work remains.
 func (x *Index) Sweep(steps int) bool {
 	for ; x.unswept && steps > 0; steps-- {
 		x.sweep, x.unswept = x.table.Sweep(x.sweep, func(key []byte, e *Entry) bool {

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// keySpan is the key interval [from, to). An empty to means no upper bound.
+// keySpan is a half-open interval of keys. An empty upper bound means that there is none.
 type keySpan struct{ from, to []byte }
 
 func (s *keySpan) has(key []byte) bool {
@@ -19,7 +19,8 @@ func (x *Index) Parts(bounds [][]byte) []*Index {
 	parts := []*Index{x}
 	for _, from := range bounds {
 		p := New(x.id, x.keyRange, x.semantics)
-		// Share one owner, so that the joined table can modify all nodes without copying them.
+		// Give all parts the same copy-on-write owner, so that the joined table can modify all nodes without
+		// copying them.
 		p.table.setOwner(x.table.owner)
 		p.part.from, parts[len(parts)-1].part.to = from, from
 		parts = append(parts, p)
@@ -46,8 +47,8 @@ func (t *Table) setOwner(o *owner) {
 	t.owner, t.nodes[0].owner, t.nodes[0].leaves[0].owner = o, o, o
 }
 
-// concat appends the nodes of another table with the same owner. All its keys must be at or after from, and all
-// keys of t before from.
+// concat appends the nodes of another table with the same copy-on-write owner. The given key must separate the
+// tables: all keys of t sort before it, and none of the other table's keys do.
 func (t *Table) concat(behind *Table, from string) {
 	lows := slices.Clone(behind.bounds.lows)
 	lows[0] = from

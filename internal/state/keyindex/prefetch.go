@@ -11,7 +11,8 @@ import (
 const PrefetchKeys = 16
 
 const (
-	// smallTable is the number of keys below which a table fits into the CPU cache and needs no hints.
+	// smallTable is the number of keys below which a table fits into the CPU cache, so that caching lookup
+	// results gains nothing.
 	smallTable = 2048
 	hintCount  = 2048
 )
@@ -55,8 +56,9 @@ func (t *Table) hintedLeaf(at ident.Position) *leaf {
 	return t.nodes[h.node].leaves[h.leaf]
 }
 
-// Prefetch loads the memory needed to look up the first PrefetchKeys of count keys into the CPU cache. A lookup
-// has three dependent cache misses. Performing each step for all keys at once makes the misses overlap.
+// Prefetch loads the memory needed to look up the given keys into the CPU cache, for at most PrefetchKeys keys.
+// A lookup has three dependent cache misses. Performing each step for all keys at once makes the misses
+// overlap.
 func (x *Index) Prefetch(count int, keyOf func(int) []byte) {
 	t := x.table
 	if count < 2 || !t.enableHints() {

@@ -18,8 +18,8 @@ type Page struct {
 	Items []ScanItem
 	// Next is the key after which the scan continues, or nil at the end.
 	Next []byte
-	// Tick is set if a key has expired by now, but not yet by the log clock. The caller must commit a control
-	// batch with the current time and retry.
+	// Tick is set if a key has expired by the current time, but not yet by the log clock. The caller must
+	// advance the log clock, by committing a control batch with the current time, and retry.
 	Tick bool
 }
 
@@ -30,8 +30,9 @@ const (
 	maxScanBytes = 4 << 20
 )
 
-// Scan returns up to limit live keys with a prefix, in key order. place is the Next of the previous page, or
-// nil for the first page. Each page is a snapshot, but later pages reflect later writes.
+// Scan returns up to limit live keys with a prefix, in key order. To continue a scan, pass the Next of the
+// previous page as the place argument; for the first page, pass nil. Each page is a snapshot, but later pages
+// reflect later writes.
 //
 // Next is simply the last key examined, so it stays valid across splits and merges. A scan of several ranges
 // can continue in all of them from the smallest Next.

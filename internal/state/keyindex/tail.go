@@ -27,8 +27,8 @@ type pendingBatch struct {
 	base, end     ident.Offset
 	bytes         uint32
 	clock         ident.Timestamp
-	through       Place // location from an EmptiedRecord in the range's own log
-	copiedThrough Place // like through, but also from an ancestor's log
+	through       Place // how far the batch declares the log compacted, if it is in this range's own log
+	copiedThrough Place // the same, but also set for a batch in an ancestor's log
 	changes       int   // number of its last change, plus one
 }
 
@@ -43,8 +43,8 @@ type change struct {
 
 func newTail() tail { return tail{first: 1} }
 
-// keptChanges limits the capacity that an empty tail retains. keyChunk limits the size of one allocation for
-// keys.
+// keptChanges limits the capacity that is retained when no changes are uncommitted. keyChunk limits the size of
+// one allocation for keys.
 const (
 	keptChanges = 1 << 10
 	keyChunk    = 16 << 10
@@ -128,7 +128,7 @@ func (t *tail) pop() (pendingBatch, []change) {
 	return f, done
 }
 
-// discard removes the batches that start at or after from.
+// discard removes the batches that start at or after the given offset.
 func (t *tail) discard(from ident.Offset) {
 	n := len(t.batches)
 	for n > 0 && t.batches[n-1].base >= from {

@@ -46,8 +46,8 @@ type ackHistory struct {
 	young, old map[uint64]struct{}
 	// youngSince is when the young generation started. The history has every ack since completeSince.
 	youngSince, completeSince time.Duration
-	// newest lists the most recent ack keys in order. The last fresh of them have never been stored, and the
-	// stored before those have been stored once.
+	// newest lists the most recent ack keys in order. fresh counts the keys at its end that have never been
+	// persisted, and stored counts the keys before those that have been persisted once.
 	newest        []uint64
 	fresh, stored int
 }
@@ -138,7 +138,8 @@ func (s *State) consistentWith(l Lease, v ackKind) bool {
 }
 
 // cursorPassed reports whether the cursor appears to be past p. It relies on child ranges having higher IDs
-// than their parents. A part of a sharded queue may have inherited records of any range.
+// than their parents. One part of a sharded queue may hold records of any range, which it took over when the
+// queue was sharded.
 func (s *State) cursorPassed(p keyindex.Place) bool {
 	later, here, behind := s.IsSharded(), false, false
 	for i := range s.cursor.Entries {

@@ -42,8 +42,8 @@ const (
 )
 
 // Store appends the queue's persistent state to b, in a format that all nodes at the given feature level can
-// read. now is the queue's monotonic time and day the wall-clock time; delays are stored as wall-clock
-// deadlines.
+// read. It takes both the queue's monotonic time (now) and the wall-clock time (day), because delays are stored
+// as wall-clock deadlines.
 //
 // Leases are not stored, so a coordinator that loads the state redelivers leased records; use HandOver to keep
 // them. Call MarkDurable once the write is durable.
@@ -51,7 +51,7 @@ func (s *State) Store(b []byte, now time.Duration, day ident.Timestamp, level in
 	return s.store(s.Layout.appendTo(b), now, day, level)
 }
 
-// store appends the part of the state that follows the layout.
+// store appends the encoded state, excluding the header of a sharded queue.
 func (s *State) store(b []byte, now time.Duration, day ident.Timestamp, level int) []byte {
 	s.ackedWriting, s.ackedUnwritten = append(s.ackedWriting, s.ackedUnwritten...), nil
 	version, flags := byte(version1), byte(0)
@@ -96,8 +96,8 @@ func (s *State) store(b []byte, now time.Duration, day ident.Timestamp, level in
 	return b
 }
 
-// MarkDurable notifies the queue that the last encoded state is durable. In an ordered queue this unblocks the
-// successors of the records whose acks that state contains. It reports whether there were any successors.
+// MarkDurable notifies the queue that the last encoded state is durable. In an ordered queue, this releases the
+// next record of each key whose ack was in that state. It reports whether any record was released.
 func (s *State) MarkDurable() (any bool) {
 	for _, r := range s.ackedWriting {
 		any = any || r.nextInKey != nil
@@ -155,7 +155,7 @@ func Load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 	return s, err
 }
 
-// load decodes the part of the state that follows the layout.
+// load decodes a state, excluding the header of a sharded queue.
 func load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 	in := varint.Scanner{Rest: b}
 	head := in.Take(2)

@@ -25,11 +25,11 @@ type keyChain struct {
 	n    int
 }
 
-// keyLimit returns the maximum number of open records per key. The limit shrinks as the window fills.
+// keyLimit returns the maximum number of open records per key. The limit shrinks as the queue fills up.
 func (s *State) keyLimit() int { return max(min(s.FreeSlots()/10, s.MaxPerKey), 1) }
 
-// deferRecord reports whether t must be left in the log for a later read. If t is the first deferred record of
-// its key, deferRecord adds its location to at.
+// deferRecord reports whether t must be left in the log for a later read, because its key has too many open
+// records. If t is the first deferred record of its key, its location is added to the given map.
 func (s *State) deferRecord(t *FetchedRecord, at map[uint64]cursors.Place) bool {
 	if _, lags := at[t.Key]; lags {
 		return true
@@ -42,7 +42,8 @@ func (s *State) deferRecord(t *FetchedRecord, at map[uint64]cursors.Place) bool 
 	return true
 }
 
-// markLagging marks the keys in at as lagging and moves their cursor entries back to the given locations.
+// markLagging marks the given keys as having a backlog in the log, and moves their cursor entries back to their
+// first deferred records.
 func (s *State) markLagging(at map[uint64]cursors.Place) {
 	if len(at) == 0 {
 		return
@@ -63,9 +64,9 @@ func (s *State) markLagging(at map[uint64]cursors.Place) {
 	s.cursor = s.cursor.With(stay)
 }
 
-// updateDeferredCount updates s.deferred after a read. share is true if the read covered only some of the keys,
-// and left is the number of records that it deferred. The count is exact unless a range has been split or
-// merged.
+// updateDeferredCount updates, after a read, the count of records that were left in the log because their keys
+// have a backlog. The share argument is true if the read covered only some of the keys, and the left argument
+// is the number of records that it deferred. The count is exact unless a range has been split or merged.
 func (s *State) updateDeferredCount(read *FetchResult, share bool, left int) {
 	taken := uint64(len(read.Records) - left)
 	switch {
@@ -76,7 +77,7 @@ func (s *State) updateDeferredCount(read *FetchResult, share bool, left int) {
 	case share:
 		before, all := recordsBetween(s.othersFrom, read.Start)
 		behind, too := recordsBetween(read.Start, read.Next)
-		known := taken + read.Lost // already counted elsewhere
+		known := taken + read.Lost // already counted as ingested or lost
 		s.deferred += max(before+behind, known) - known
 		s.deferredInexact = s.deferredInexact || !all || !too
 	default:
@@ -84,8 +85,8 @@ func (s *State) updateDeferredCount(read *FetchResult, share bool, left int) {
 	}
 }
 
-// countCaughtUp returns how many of the ingested records lie before the cursor of the non-lagging keys. Only
-// those were counted as deferred; a refill can read past that cursor.
+// countCaughtUp returns how many of the ingested records had been counted as deferred, which are those before
+// the cursor of the non-lagging keys. A read for lagging keys can also return records past that cursor.
 func (s *State) countCaughtUp(read []FetchedRecord) (n uint64) {
 	others, newest := map[ident.RangeID]ident.Offset{}, ident.RangeID(0)
 	for i := range s.cursor.Entries {
@@ -117,14 +118,14 @@ func (s *State) Lost(n uint64, known bool) uint64 {
 		n = min(n, s.deferred)
 		s.deferred -= n
 	}
-	if s.IsSharded() && !known && n > 0 { // every part sees the whole gap
+	if s.IsSharded() && !known && n > 0 { // each part of a sharded queue sees the whole gap, so count only its share
 		n = max(s.share(n), 1)
 	}
 	return n
 }
 
-// recordsBetween returns the number of user records between two cursors. all is false if the count is
-// incomplete because a range ended between them.
+// recordsBetween returns the number of user records between two cursors, and whether that count is complete. It
+// is incomplete if a range ended between the cursors.
 func recordsBetween(from, to cursors.Cursor) (n uint64, all bool) {
 	least := func(c cursors.Cursor) map[ident.RangeID]uint64 {
 		users := map[ident.RangeID]uint64{}
@@ -162,7 +163,8 @@ func singlePosition(p ident.Position) keyspace.KeyRange { return keyspace.KeyRan
 // HasLaggingKeys reports whether any key has records that were left in the log for later.
 func (s *State) HasLaggingKeys() bool { return len(s.lagging) > 0 }
 
-// NeedsRefill reports whether any lagging key is down to half of its limit of open records.
+// NeedsRefill reports whether a key with a backlog in the log should be read again, because it is down to half
+// of its limit of open records.
 func (s *State) NeedsRefill() bool {
 	for p := range s.lagging {
 		if s.keyChains[uint64(p)].n <= s.keyLimit()/2 {
@@ -211,8 +213,9 @@ func (s *State) nonLaggingRanges() (keyRanges []keyspace.KeyRange) {
 }
 
 // ReadFrom returns the cursor for the next read, and whether that read is a refill of lagging keys. If no key
-// is lagging, it returns the whole cursor. Otherwise the non-lagging keys are read only if others is true,
-// because that read may have to skip a long backlog. ok is false if there is nothing to read now.
+// is lagging, it returns the whole cursor. Otherwise the non-lagging keys are read only if the caller asks for
+// them with the others argument, because that read may have to skip a long backlog. ok is false if there is
+// nothing to read now.
 func (s *State) ReadFrom(others bool) (at cursors.Cursor, lagging, ok bool) {
 	if len(s.lagging) == 0 {
 		s.readingLagging = false
@@ -226,7 +229,8 @@ func (s *State) ReadFrom(others bool) (at cursors.Cursor, lagging, ok bool) {
 	return s.othersFrom, false, others
 }
 
-// clearLagging unmarks the keys covered by read, a refill that has reached the end of the topic.
+// clearLagging marks the keys that a read covered as no longer lagging, after that read has reached the end of
+// the topic.
 func (s *State) clearLagging(read cursors.Cursor) {
 	for _, b := range read.KeyRanges() {
 		maps.DeleteFunc(s.lagging, func(p ident.Position, _ bool) bool { return b.Contains(p) })

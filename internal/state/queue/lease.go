@@ -18,12 +18,12 @@ type Lease struct {
 	Due ident.Timestamp
 	// Receipt is a hash of the consumer's receipt. It does not change when another broker takes over.
 	Receipt uint64
-	// Slot routes the receipt to the part that owns the record.
+	// Slot is the byte of the receipt that routes it to the right part of a sharded queue.
 	Slot Slot
 }
 
-// Claim leases up to n ready records, oldest first, for the duration lease. It stops at the first record for
-// which fits returns false.
+// Claim leases up to n ready records, oldest first, for the given duration. It stops at the first record that
+// the fits callback rejects.
 func (s *State) Claim(now time.Duration, n int, lease time.Duration, fits func(keyindex.Place) bool) []Lease {
 	s.Expire(now)
 	n = min(n, len(s.ready))

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// maxSkewPercent is the share of the traffic in a single part at which sharding is no longer worth its cost.
+// maxSkewPercent limits how uneven a sharded queue may be. If one part would get this percentage of the
+// traffic, sharding is not worth its cost.
 const maxSkewPercent = 90
 
 // Meter measures a queue's delivery rate and key distribution to decide when to shard it. The zero value is
@@ -15,7 +16,7 @@ type Meter struct {
 	// time.
 	records            int
 	lastCheck, busyFor time.Duration
-	// sample counts deliveries by slot. It is nil unless the queue is busy.
+	// sample counts deliveries by the first byte of the key's position. It is nil unless the queue is busy.
 	sample *[slots]uint32
 }
 
@@ -28,8 +29,8 @@ func (m *Meter) Count(n int) (sampling bool) {
 // Sample records the key hash of a delivered record.
 func (m *Meter) Sample(key uint64) { m.sample[SlotOf(key)]++ }
 
-// Busy reports whether the queue has delivered at least rate records per second, in every interval between
-// calls, for the duration long. It must be called periodically.
+// Busy reports whether the queue has sustained the given rate, in records per second, for the given duration.
+// It must be called periodically, and the rate must be reached in every interval between calls.
 func (m *Meter) Busy(now time.Duration, rate int, long time.Duration) bool {
 	passed, records := now-m.lastCheck, m.records
 	m.lastCheck, m.records = now, 0

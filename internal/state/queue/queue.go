@@ -96,7 +96,8 @@ type record struct {
 	due      ident.Timestamp
 	attempts uint32
 	phase    phase
-	// slotNamed is true if the receipt of the current lease is known to contain the record's slot.
+	// slotNamed is true if the receipt of the current lease is known to contain the record's Slot, which routes
+	// it to the right part after sharding.
 	slotNamed bool
 	heapIndex int32 // index in State.ready or State.timed
 	// prev and next link all open records in ingestion order. prevInKey and nextInKey link those with the same
@@ -108,8 +109,8 @@ type record struct {
 type State struct {
 	Settings
 	Layout
-	// NameSlots makes leases carry the slots of their keys. Only brokers that support sharding can parse such
-	// receipts.
+	// NameSlots makes each receipt include the Slot of its record's key, which routes it to the right part of a
+	// sharded queue. Only brokers that support sharding can parse such receipts.
 	NameSlots bool
 	// reordering is true while a change of Ordered is waiting for all open records to be settled.
 	reordering bool
@@ -128,14 +129,15 @@ type State struct {
 	MaxPerKey      int
 	lagging        map[ident.Position]bool
 	readingLagging bool
-	// deferred estimates the records of lagging keys that the rest of the cursor has passed but that are not
-	// ingested.
+	// deferred estimates how many records were skipped and left in the log because their keys had too many open
+	// records.
 	deferred uint64
 	// deferredInexact is true if deferred may be too low because a range ended. othersFrom is the cursor at
 	// which the last read of the non-lagging keys started.
 	deferredInexact bool
 	othersFrom      cursors.Cursor
-	// dying and parking hold the locations that DrainDying and DrainParking will return next.
+	// dying holds the records newly marked for dead-lettering, and parking those newly marked for the schedule,
+	// until DrainDying and DrainParking return them.
 	dying, parking []keyindex.Place
 	// reasons holds the dead-letter reasons of dying records, where known.
 	reasons map[keyindex.Place]string
@@ -192,7 +194,8 @@ type FetchedRecord struct {
 	// instead, and the record is moved to the schedule until that time (Q5).
 	Delay time.Duration
 	Due   ident.Timestamp
-	// Epoch and Hidden are the values for a cursor positioned just before the record.
+	// Epoch is the record's leader epoch, and Hidden is the number of internal records before it in its range.
+	// Both are needed to build a cursor just before the record.
 	Epoch  ident.Epoch
 	Hidden uint64
 }
@@ -263,7 +266,7 @@ func (s *State) ParksUntil(p keyindex.Place) ident.Timestamp {
 	return 0
 }
 
-// MarkParked removes a record from the window after it has been copied to the schedule.
+// MarkParked removes an open record from the queue's memory after it has been copied to the schedule.
 func (s *State) MarkParked(p keyindex.Place) {
 	if r := s.records[p]; r != nil && r.phase == parking {
 		s.remove(r)
@@ -400,7 +403,7 @@ func (s *State) Attempts(p keyindex.Place) uint32 {
 	return 0
 }
 
-// Reason returns the dead-letter reason of a dying record, or "" if it is unknown.
+// Reason returns the reason of a record that is waiting to be dead-lettered, or "" if it is unknown.
 func (s *State) Reason(p keyindex.Place) string { return s.reasons[p] }
 
 // MarkDeadLettered removes a dying record whose dead letter has been stored. It reports whether the record was

@@ -18,7 +18,8 @@ type readCheckpoint struct {
 // maxReadCheckpoints limits the number of checkpoints. At the limit, every second one is dropped.
 const maxReadCheckpoints = 16
 
-// checkpointRead records that the records ingested next were read from the cursor from.
+// checkpointRead records the cursor at which the next ingested records were read, so that the read can be
+// undone.
 func (s *State) checkpointRead(from string) {
 	if len(s.checkpoints) == maxReadCheckpoints {
 		for i := range maxReadCheckpoints / 2 {
@@ -29,8 +30,8 @@ func (s *State) checkpointRead(from string) {
 	s.checkpoints = append(s.checkpoints, readCheckpoint{from, s.lastSeq + 1})
 }
 
-// pinThrough drops the checkpoints up to r, whose state has changed. Neither the read that returned r nor any
-// earlier read can be undone afterwards.
+// pinThrough prevents the read that returned r, and all earlier reads, from being undone. It is called when r's
+// state has changed, because reading r again would lose that change.
 func (s *State) pinThrough(r *record) {
 	for len(s.checkpoints) > 0 && s.checkpoints[0].firstSeq <= r.seq {
 		s.checkpoints = s.checkpoints[1:]

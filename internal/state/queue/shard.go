@@ -64,7 +64,7 @@ type Layout struct {
 	// Revision counts the changes that must be propagated to all parts.
 	Revision uint64
 
-	// Pending is true while some part may not have applied Revision, and Deleting while the queue is being
+	// Pending is true while some part may not have applied Revision. Deleting is true while the queue is being
 	// deleted. Like Seeds, they are set only in the first part.
 	Pending, Deleting bool
 	// Seeds holds the initial states of the other parts until each has stored its own.
@@ -177,8 +177,9 @@ func (s *State) narrow(l Layout) {
 	}
 }
 
-// PartState, called on the first part, returns the state from which part number must resume: stored if that
-// belongs to this layout, otherwise the part's seed. It returns nil if there is neither.
+// PartState, called on the first part, returns the state from which another part must resume. That is the
+// part's stored state if it has this queue's LayoutID, and otherwise its initial state from Seeds. It returns
+// nil if there is neither.
 func (s *State) PartState(number int, stored []byte) []byte {
 	// Pass malformed input through so that Load reports it.
 	if l, _, ok := loadLayout(stored); !ok || l.IsSharded() && l.LayoutID == s.LayoutID {

@@ -72,8 +72,8 @@ func (p *rangeDriver) copy(next *leader.Step) error {
 	return err
 }
 
-// trimCompacted trims range id up to offset to, or less if another range that descends from it still needs the
-// data.
+// trimCompacted trims a range up to the given offset, or less if another range that descends from it still
+// needs the data.
 func (p *rangeDriver) trimCompacted(id ident.RangeID, to ident.Offset) {
 	c, t := p.compaction, p.n.topic()
 	p.safeTrimOffset(t, p.Sharers(t, id), id, to, func(to ident.Offset) {
@@ -86,8 +86,8 @@ func (p *rangeDriver) trimCompacted(id ident.RangeID, to ident.Offset) {
 	})
 }
 
-// safeTrimOffset asks the leader of each range in others how much of range id it no longer needs. It calls then
-// with the minimum of those offsets and to.
+// safeTrimOffset asks the leaders of other descendants of a range how much of its log they no longer need. It
+// passes the lowest of those offsets, capped at the given one, to the callback.
 func (p *rangeDriver) safeTrimOffset(t *catalog.Topic, others []ident.RangeID, id ident.RangeID, to ident.Offset, then func(ident.Offset)) {
 	if len(others) == 0 {
 		then(to)
@@ -98,8 +98,8 @@ func (p *rangeDriver) safeTrimOffset(t *catalog.Topic, others []ident.RangeID, i
 	})
 }
 
-// askLeader runs ask on the leader of a range and passes the result to then. If no leader is serving, then is
-// never called.
+// askLeader runs a function on the leader of a range and passes its result to the callback. If no leader is
+// serving, the callback is never called.
 func (n *node) askLeader(t *catalog.Topic, id ident.RangeID, ask func(*rangeDriver) uint64, then func(uint64)) {
 	cr, ok := t.Range(id)
 	if !ok {
@@ -141,7 +141,7 @@ func (n *node) trim(t *catalog.Topic, cr *catalog.Range, count int) {
 	n.ifSnapshotted(t, n.driver(cr.ID).SnapshotHolders(t, cr), propose)
 }
 
-// ifSnapshotted calls then if the open segments of all keepers contain a producer snapshot.
+// ifSnapshotted runs the callback if the open segment of each given range contains a producer snapshot.
 func (n *node) ifSnapshotted(t *catalog.Topic, keepers []*catalog.Range, then func()) {
 	if len(keepers) == 0 {
 		then()

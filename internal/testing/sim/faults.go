@@ -135,7 +135,7 @@ func (s *sim) fault() {
 		if t := n.control.Catalog; n.Up && !n.Paused {
 			if topic, ok := t.Topic(s.topic); ok {
 				id := topic.Ranges[s.Rand.IntN(len(topic.Ranges))].ID
-				n.Input(func() { n.acquireLeadership(id) }) // an unprovoked takeover
+				n.Input(func() { n.acquireLeadership(id) }) // take over although the leader may be healthy
 			}
 		}
 	}

@@ -81,8 +81,8 @@ func (s *sim) majorityLost() bool {
 	})
 }
 
-// allClientsProgressed reports whether every writer and user has had a record acknowledged that it created
-// after the fault phase.
+// allClientsProgressed reports whether every writing client has received an acknowledgement for a record that
+// it created after the fault phase.
 func (s *sim) allClientsProgressed() bool {
 	done := map[int]bool{}
 	for _, f := range s.oracle.records[s.oracle.goal:] {
@@ -248,7 +248,7 @@ func (h *history) batch(k *segmentState, b []byte) {
 			h.o.s.check(h.values.AddCopy(at, v))
 			continue
 		}
-		id := v.Sequence - 1 // a user's change may have no value, so its ID is in the sequence number
+		id := v.Sequence - 1 // a key operation may have no value, so its sequence number carries its ID
 		if p, _ := h.reader.Producer(); v.Kind == batch.Value && p.ID[0] != userMark {
 			id = binary.BigEndian.Uint64(v.Value)
 		}

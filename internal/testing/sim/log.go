@@ -48,8 +48,8 @@ func (l segments) Read(_ *catalog.Range, g *catalog.OpenSegment, from, to ident.
 	}
 }
 
-// readable returns the batches of g that start before end, from the local disk or a reachable replica. It
-// returns false if no undamaged replica extends to end.
+// readable returns the batches of segment g that start before the given offset, from the local disk or a
+// reachable replica. It returns false if no undamaged replica reaches that offset.
 func (n *node) readable(g *catalog.OpenSegment, end ident.Offset) ([]world.Batch, bool) {
 	has := func(o *node) ([]world.Batch, bool) {
 		c := o.Disk.Copy(g.ID)

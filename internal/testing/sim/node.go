@@ -30,7 +30,7 @@ type node struct {
 	drivers        map[ident.RangeID]*rangeDriver
 	order          []*rangeDriver // in creation order, for deterministic iteration
 	dirty          []*rangeDriver
-	seen           *catalog.Topic // the topic as last processed by follow
+	seen           *catalog.Topic // the topic's catalog entry as last applied to the local ranges
 	routes         leader.Routes  // derived from seen
 	waiting        *leader.Budget
 	topics         int // topic count at the last checkTopics

@@ -121,8 +121,8 @@ func (o *oracle) saveCursor(c savedCursor) {
 	}
 }
 
-// checkRead verifies that a span is committed, is the same for all readers and comes after its parent ranges.
-// For a gap it checks the number of lost records.
+// checkRead verifies that a span of records that a reader received is committed, is the same for all readers
+// and comes after its parent ranges. For a gap it checks the number of lost records.
 func (o *oracle) checkRead(r *reader, p *readSpan) {
 	t := o.topic()
 	cr, ok := t.Range(p.rng)

@@ -40,7 +40,7 @@ func (u *user) sendBatch(n *node, current *keyhistory.Op) {
 	})
 }
 
-// batchOp generates one operation of a batch. The record of a get has no change.
+// batchOp generates one key operation of a batch. For a get, the tracked record's change is nil.
 func (u *user) batchOp() (*trackedRecord, leader.KeyWrite) {
 	s := u.s
 	if s.cfg.Type == catalog.Counter || s.Chance(3) {
@@ -106,7 +106,8 @@ func (p *rangeDriver) loadValues(a leader.Append) {
 	n.append(a)
 }
 
-// loadValue fills in l, unless its record has been trimmed. It returns false if no replica is readable.
+// loadValue reads the record that a key operation needs into l, unless it has been trimmed. It returns false if
+// no replica is readable.
 func (n *node) loadValue(l *leader.Load) bool {
 	cr := n.catalogRange(l.Place.Range)
 	if cr == nil || l.Place.Offset < cr.Start {

@@ -255,7 +255,7 @@ func (n *node) readRange(cr *catalog.Range, at *cursors.Place, d *delivery, budg
 	return went, false
 }
 
-// readSegment returns the committed batches of a segment, starting with the one that contains at.
+// readSegment returns the committed batches of a segment, starting with the one that contains the given offset.
 func (n *node) readSegment(cr *catalog.Range, g *catalog.OpenSegment, at ident.Offset) ([]world.Batch, bool) {
 	end, ok := ident.Offset(0), false
 	if cr.Open != nil && g.ID == cr.Open.ID {

@@ -106,8 +106,8 @@ func (n *node) vnodeMembers(v catalog.Vnode) (multiraft.Change, bool) {
 	return planner.VnodeMembers(m, root, n.alive)
 }
 
-// unsettledVnode describes a vnode that has pending work or that a running process lags on. It returns "" if
-// all vnodes have converged.
+// unsettledVnode describes a vnode that has not converged, because it has pending work or a running process has
+// not caught up with it. It returns "" if there is none.
 func (s *sim) unsettledVnode() string {
 	truth := s.oracle.truth
 	for _, state := range truth.Vnodes() {

@@ -219,8 +219,9 @@ func (w *writer) unsettled(keyRange keyspace.KeyRange) (open []*trackedRecord) {
 	return open
 }
 
-// prev returns the highest unacknowledged sequence number in keyRange below first, or floor if that is higher.
-// Abandoned records count, because they may still arrive.
+// prev returns the sequence number that a batch names as its predecessor, so that the leader can detect a gap.
+// That is the highest unacknowledged number in keyRange before the batch's first, but at least the writer's
+// floor, up to which all numbers are resolved. Abandoned records count, because they may still arrive.
 func (w *writer) prev(keyRange keyspace.KeyRange, floor, first uint64) uint64 {
 	prev := floor
 	for _, f := range w.open {
@@ -232,7 +233,8 @@ func (w *writer) prev(keyRange keyspace.KeyRange, floor, first uint64) uint64 {
 }
 
 // send sends a batch of records in keyRange that are new or due for a retry, and reports whether there were
-// any. A batch never spans an abandoned sequence number above the floor.
+// any. A batch never spans an abandoned sequence number, unless the writer has already declared that number
+// resolved.
 func (w *writer) send(keyRange keyspace.KeyRange) bool {
 	s := w.s
 	for len(w.open) > 0 && w.open[0].settled() {

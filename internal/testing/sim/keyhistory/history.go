@@ -60,7 +60,7 @@ func New() *History {
 	return &History{keys: map[string][]Value{}, others: map[string]keyindex.Version{}, clocks: map[ident.RangeID]ident.Timestamp{}}
 }
 
-// AdvanceClock advances a range's log clock to at and expires the values that are due (I20).
+// AdvanceClock advances a range's log clock to the given time and expires the values that are due (I20).
 func (h *History) AdvanceClock(t *catalog.Topic, id ident.RangeID, at ident.Timestamp) {
 	cr, ok := t.Range(id)
 	if !ok {
@@ -128,8 +128,8 @@ func (h *History) AddCopy(b *batch.Header, r *batch.View) error {
 	return nil
 }
 
-// Each visits the last record of every key. It calls users for keys written through Add, and then others for
-// keys written through AddOther, which have no sum.
+// Each visits the last record of every key. It calls the first callback for keys written through Add, and then
+// the second for keys written through AddOther, which have no sum.
 func (h *History) Each(users, others func(key string, last *Value)) {
 	for key, list := range h.keys {
 		users(key, &list[len(list)-1])

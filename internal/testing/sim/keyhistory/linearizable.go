@@ -45,8 +45,8 @@ type observation struct {
 }
 
 // CheckLinearizable verifies that ops are linearizable for each key, using the log as the order of writes. In
-// particular, no operation may return a state older than one that was returned before it started. expired is
-// the number of operations that observed an expired value. It sorts ops by end time.
+// particular, no operation may return a state older than one that was returned before it started. It returns
+// the number of operations that observed an expired value, and sorts ops by end time.
 func (h *History) CheckLinearizable(ops []*Op) (expired int, err error) {
 	slices.SortStableFunc(ops, func(a, b *Op) int { return cmp.Compare(a.Ended, b.Ended) })
 	told := map[string][]observation{} // ascending in both time and state
@@ -70,8 +70,8 @@ func (h *History) CheckLinearizable(ops []*Op) (expired int, err error) {
 	return expired, nil
 }
 
-// check returns an error if op may not return state, given that state least had been observed before op
-// started.
+// check returns an error if op may not return the given state of its key. The least argument is the newest
+// state that any client had observed before op started.
 func (h *History) check(op *Op, state, least int) error {
 	switch list := h.keys[op.Key]; {
 	case state < 0:
@@ -86,8 +86,8 @@ func (h *History) check(op *Op, state, least int) error {
 	return nil
 }
 
-// state returns the number of the state that op observed, or -1 if there is no such state. If op found no
-// value, it returns the first matching state at or after least.
+// state returns the number of the key state that op observed, or -1 if there is no such state. If op found no
+// value, it returns the first matching state that is not older than the given minimum.
 func (h *History) state(op *Op, least int) int {
 	list := h.keys[op.Key]
 	if op.Version != (keyindex.Version{}) {

@@ -106,8 +106,8 @@ type barrier struct {
 	done  func(ok bool)
 }
 
-// Sync waits for a linearizable read of the vnode that owns name. If told is called with true, the local
-// catalog reflects every change to name that was committed before the call.
+// Sync performs a linearizable read of the vnode that owns a topic name. If it passes true to the callback, the
+// local catalog reflects every change to that name that was committed before the call.
 func (c *Member) Sync(name catalog.Name, told func(ok bool)) {
 	looked := c.cfg.Witness.BeginRead(c, name)
 	v := c.Catalog.Of(name).Vnode()

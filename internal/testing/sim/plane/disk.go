@@ -77,8 +77,9 @@ func (d *stored) persist(p multiraft.Persist) {
 	}
 }
 
-// unstored reports whether a forked group so far exists only in its parent's log, which must then not be
-// compacted. A real broker avoids this by storing all groups whenever it compacts one.
+// unstored reports whether a Raft group created by a vnode split has no stored state of its own yet. It then
+// exists only in its parent's log, which must not be compacted. A real broker avoids this by storing all groups
+// whenever it compacts one.
 func (c *Member) unstored() bool {
 	return slices.ContainsFunc(c.host.Groups(), func(id multiraft.GroupID) bool {
 		s, err := c.host.Durable(id, c.Catalog.Index(controlplane.VnodeOf(id)))

@@ -25,8 +25,8 @@ type Disk struct {
 	waiting []op
 	round   int // number of waiting writes in the current group commit
 
-	// refused holds, per segment, the submission number up to which appends are rejected because an earlier
-	// append was.
+	// refused holds, for each segment with a rejected append, the submission number up to which later appends
+	// are rejected too.
 	refused map[ident.SegmentID]uint64
 	order   uint64
 	// unsyncedFrom holds, per segment, the offset from which data is only in the page cache. It is empty unless
@@ -34,7 +34,8 @@ type Disk struct {
 	unsyncedFrom map[ident.SegmentID]ident.Offset
 }
 
-// op is a queued write. do applies it, and told delivers the result to the process that submitted it.
+// op is a queued write. It has one function that applies the write, and one that delivers the result to the
+// process that submitted it.
 type op struct {
 	do   func() quorum.WriteOutcome
 	told func(quorum.WriteOutcome)
@@ -44,8 +45,8 @@ func newDisk(m *Machine) *Disk {
 	return &Disk{m: m, store: newStorage(), refused: map[ident.SegmentID]uint64{}, unsyncedFrom: map[ident.SegmentID]ident.Offset{}}
 }
 
-// Submit queues a write. do applies it during a group commit, and told receives the result unless the process
-// has crashed.
+// Submit queues a write. The first function applies it during a group commit. The second receives the result,
+// unless the process has crashed.
 func (d *Disk) Submit(do func() quorum.WriteOutcome, told func(quorum.WriteOutcome)) {
 	d.order++
 	d.waiting = append(d.waiting, op{do, told})

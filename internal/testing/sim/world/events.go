@@ -56,7 +56,7 @@ func (e *events) pop() event {
 	}
 }
 
-// After schedules do to run after d of simulated time.
+// After schedules a function to run after d of simulated time.
 func (w *World) After(d time.Duration, do func()) {
 	w.queue.push(event{w.Now.Add(d), w.Unique(), do})
 }
@@ -67,7 +67,7 @@ func (w *World) Unique() uint64 {
 	return w.number
 }
 
-// Every runs do repeatedly, at random intervals between least and most.
+// Every runs a function repeatedly, at random intervals within the given bounds.
 func (w *World) Every(least, most time.Duration, do func()) {
 	w.After(w.Between(least, most), func() {
 		do()
@@ -75,7 +75,7 @@ func (w *World) Every(least, most time.Duration, do func()) {
 	})
 }
 
-// Run executes all events due by until and advances the clock to that time.
+// Run executes all events that are due by the given time, and advances the clock to that time.
 func (w *World) Run(until quorum.Instant) {
 	for len(w.queue) > 0 && w.queue[0].at <= until {
 		o := w.queue.pop()
@@ -86,7 +86,7 @@ func (w *World) Run(until quorum.Instant) {
 	w.Now = until
 }
 
-// Between returns a random duration between least and most, inclusive.
+// Between returns a random duration within the given bounds, inclusive.
 func (w *World) Between(least, most time.Duration) time.Duration {
 	return least + time.Duration(w.Rand.Int64N(int64(most-least)+1))
 }

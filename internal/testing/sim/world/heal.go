@@ -15,7 +15,7 @@ func (d *Disk) HasComplete(g *catalog.SealedSegment) bool {
 }
 
 // CopyFrom queues a repair that copies sealed segment g from another disk. The repair is skipped if, when it
-// runs, the source is incomplete, d is full or already has the segment, or wanted returns false.
+// runs, the source is incomplete, d is full or already has the segment, or the wanted callback returns false.
 func (d *Disk) CopyFrom(from *Disk, rng ident.RangeID, g *catalog.SealedSegment, wanted func() bool) {
 	d.Submit(func() quorum.WriteOutcome {
 		if d.Full || !wanted() || d.HasComplete(g) || !from.HasComplete(g) {

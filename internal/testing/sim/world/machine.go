@@ -25,8 +25,8 @@ type Machine struct {
 	start, settle func()
 }
 
-// NewMachine adds a machine with no running process. The machine calls start to restart its process after a
-// crash; start must call Begin. It calls settle after each input so that the process can do the resulting work.
+// NewMachine adds a machine with no running process. The start callback restarts the process after a crash, and
+// must call Begin. The settle callback runs after each input, so that the process can do the resulting work.
 func (w *World) NewMachine(start, settle func()) *Machine {
 	m := &Machine{World: w, Number: w.machines, start: start, settle: settle}
 	m.Disk = newDisk(m)
@@ -53,8 +53,8 @@ func (m *Machine) WallClock() ident.Timestamp {
 	return 1e15 + ident.Timestamp(m.World.Now/1000) + m.Wall
 }
 
-// Periodic runs do about once per interval until the current process exits. Ticks are skipped while the process
-// is paused.
+// Periodic runs a function about once per interval until the current process exits. Ticks are skipped while the
+// process is paused.
 func (m *Machine) Periodic(every time.Duration, do func()) {
 	m.Later(m.World.Between(every*9/10, every*11/10), func() {
 		if !m.Paused {
@@ -64,7 +64,7 @@ func (m *Machine) Periodic(every time.Duration, do func()) {
 	})
 }
 
-// Later runs do after d, unless the current process has exited by then.
+// Later runs a function after the delay d, unless the current process has exited by then.
 func (m *Machine) Later(d time.Duration, do func()) {
 	life := m.Life
 	m.World.After(d, func() {
@@ -74,11 +74,11 @@ func (m *Machine) Later(d time.Duration, do func()) {
 	})
 }
 
-// InputAfter passes do to Input after d, unless the current process has exited by then.
+// InputAfter passes a function to Input after the delay d, unless the current process has exited by then.
 func (m *Machine) InputAfter(d time.Duration, do func()) { m.Later(d, func() { m.Input(do) }) }
 
-// Input runs do in the process, followed by the resulting work. The input is dropped if the process is down,
-// and queued up to a limit if it is paused.
+// Input runs a function in the machine's process, followed by the resulting work. The input is dropped if the
+// process is down, and queued up to a limit if it is paused.
 func (m *Machine) Input(do func()) {
 	switch {
 	case !m.Up:

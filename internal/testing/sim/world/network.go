@@ -29,8 +29,9 @@ func (m *Machine) SendOnce(to *Machine, deliver func()) {
 	})
 }
 
-// Call performs an RPC. It runs ask on the other machine, and runs the function that ask passes to answer back
-// on m, unless m's process has restarted in between.
+// Call simulates an RPC. It runs the given function on the other machine. That function responds by passing a
+// closure to its answer argument. The closure is sent back and runs on m, unless m's process has restarted in
+// the meantime.
 func (m *Machine) Call(to *Machine, ask func(answer func(then func()))) {
 	life := m.Life
 	m.SendOnce(to, func() {

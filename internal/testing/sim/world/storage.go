@@ -55,7 +55,7 @@ func tailAfter(t quorum.Tail, h *batch.Header, b []byte) quorum.Tail {
 	}
 }
 
-// Write queues w for a range and calls told with the result.
+// Write queues w for a range and passes the result to the callback.
 func (d *Disk) Write(rng ident.RangeID, w *quorum.Write, told func(quorum.WriteOutcome)) {
 	order := d.order + 1
 	d.Submit(func() quorum.WriteOutcome { return d.write(rng, w, order) }, told)
@@ -148,7 +148,7 @@ func (g *Copy) shorten(end ident.Offset) {
 	g.Batches = slices.Clip(g.Batches[:n])
 }
 
-// From returns the batches that contain offsets at or after at.
+// From returns the batches that contain the given offset or later ones.
 func (g *Copy) From(at ident.Offset) []Batch {
 	i, _ := slices.BinarySearchFunc(g.Batches, at, func(b Batch, at ident.Offset) int {
 		if b.End <= at {
@@ -165,8 +165,8 @@ func (d *Disk) Copy(id ident.SegmentID) *Copy { return d.store.segments[id] }
 // Open returns the segments of a range that are not yet sealed on this disk.
 func (d *Disk) Open(rng ident.RangeID) []ident.SegmentID { return d.store.open[rng] }
 
-// Has reports whether the replica of a segment is durable up to end. A damaged replica also counts, since it
-// may have lost data after acknowledging it.
+// Has reports whether the replica of a segment is durable up to the given offset. A damaged replica also
+// counts, since it may have lost data after acknowledging it.
 func (d *Disk) Has(id ident.SegmentID, end ident.Offset) bool {
 	g := d.store.segments[id]
 	soft, cached := d.unsyncedFrom[id]
@@ -200,7 +200,7 @@ func (d *Disk) Of(rng ident.RangeID) quorum.Disk {
 	return out
 }
 
-// Damage truncates one unsealed, non-empty replica for which open returns true, and marks it as damaged. It
+// Damage truncates one unsealed, non-empty replica that the predicate accepts, and marks it as damaged. It
 // reports whether there was such a replica.
 func (d *Disk) Damage(open func(ident.SegmentID) bool) bool {
 	for _, id := range slices.Sorted(maps.Keys(d.store.segments)) {

@@ -27,7 +27,7 @@ func numbers(v reflect.Value) (list []number) {
 	return list
 }
 
-// Add adds each counter in more to the same counter in to.
+// Add adds each counter of one tally to the same counter of the destination.
 func Add[T any](to, more *T) {
 	from := numbers(reflect.ValueOf(more).Elem())
 	for i, n := range numbers(reflect.ValueOf(to).Elem()) {
