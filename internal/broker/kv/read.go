@@ -128,6 +128,9 @@ const maxLockedLookups = 256
 // lock, and must confirm that the results are linearizable.
 func (k *Store) lookUp(r *topics.Range, b *ReadBatch) (stopped leader.Found) {
 	for n := 0; n < maxLockedLookups && !b.finished() && b.next() == r; n++ {
+		if ahead := b.Keys[b.Read:]; n%keyindex.PrefetchKeys == 0 {
+			r.Keys().Prefetch(len(ahead), func(i int) []byte { return ahead[i].Key })
+		}
 		l := &b.Keys[b.Read]
 		f := r.FindKey(l.Key, b.version)
 		v := cache.Value{Found: f.Found, Version: f.Version, Sum: f.Sum, Expiry: f.Expiry}

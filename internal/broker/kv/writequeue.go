@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -75,23 +76,27 @@ type writeGroup struct {
 	queue   *rangeQueues
 	batches []*WriteBatch
 	counts  []int
+	// halfDone is set by the first of sendWrites and complete to finish with the group. The second one sends
+	// the next group, so that groups that complete at once do not recurse.
+	halfDone atomic.Bool
 }
 
-// sendWrites sends the next group, or marks the queue as idle.
+// sendWrites sends groups until one is in flight, or marks the queue as idle.
 func (q *rangeQueues) sendWrites() {
-	g, t := q.nextGroup(), q.r.Topic()
-	if g == nil {
-		return
+	for g := q.nextGroup(); g != nil; g = q.nextGroup() {
+		if !q.r.RemoteLeader().IsZero() {
+			g.Number = q.sequence.next(len(g.Ops))
+		}
+		g.Submit, g.Done = q.r.Topic().Append, g.complete
+		if q.store.manager.Elapsed() < g.Began.Add(leader.AppendTimeout) {
+			g.Run()
+		} else {
+			g.complete(slices.Repeat([]leader.KeyOutcome{{Err: leader.ErrNoLeader}}, len(g.Ops)))
+		}
+		if !g.halfDone.Swap(true) {
+			return
+		}
 	}
-	if !q.r.RemoteLeader().IsZero() {
-		g.Number = q.sequence.next(len(g.Ops))
-	}
-	g.Submit, g.Done = t.Append, g.complete
-	if q.store.manager.Elapsed() >= g.Began.Add(leader.AppendTimeout) {
-		g.complete(slices.Repeat([]leader.KeyOutcome{{Err: leader.ErrNoLeader}}, len(g.Ops)))
-		return
-	}
-	g.Run()
 }
 
 // nextGroup dequeues operations up to the limits of a group. It returns nil if there are none.
@@ -149,8 +154,11 @@ func (g *writeGroup) complete(outcomes []leader.KeyOutcome) {
 		b.Outcomes = append(b.Outcomes, own...)
 		wake = k.advance(b, wake)
 	}
-	for _, q := range append(wake, g.queue) {
+	for _, q := range wake {
 		q.sendWrites()
+	}
+	if g.halfDone.Swap(true) {
+		g.queue.sendWrites()
 	}
 }
 

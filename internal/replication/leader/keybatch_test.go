@@ -82,3 +82,14 @@ func TestRetriedKeyOpsAreNotEvaluatedAgain(t *testing.T) {
 		t.Errorf("the retry appended %d batches and returned %+v", len(w.batches)-written, got)
 	}
 }
+
+// Operations of different clients share a batch, and a client reuses its buffer once its own have completed.
+func TestReturnedValueDoesNotAliasAnotherOperation(t *testing.T) {
+	r, w := serve(t, catalog.Cache)
+	k, buffer := []byte("k"), []byte("value")
+	submitOps(t, r, w, false, KeyWrite{Key: k, Value: buffer}, KeyWrite{Key: k, Change: KeyGet})
+	got := w.settle(r, quorum.Committed)[0].Result.Keys[1]
+	if clear(buffer); string(got.Bytes) != "value" {
+		t.Errorf("got %q, want value", got.Bytes)
+	}
+}

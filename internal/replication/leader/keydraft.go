@@ -2,7 +2,6 @@ package leader
 
 import (
 	"bytes"
-	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
@@ -23,6 +22,8 @@ type draft struct {
 	// operations look here first.
 	records []producers.Record
 	values  []draftValue
+	// filter has a bit for the position of each record, which saves most searches.
+	filter [filterBits / 64]uint64
 	// tick is set if an operation saw an expiry that log time has not reached.
 	tick bool
 	// The remaining fields are memory for one record at a time.
@@ -30,6 +31,8 @@ type draft struct {
 	delta       []byte
 	headers     [1]record.Header
 }
+
+const filterBits = 8 * MaxKeyOps
 
 type draftValue struct {
 	key []byte
@@ -79,16 +82,10 @@ func (r *Leader) tryKeyOps(a *Append, at ident.Timestamp) bool {
 	return true
 }
 
-// maxKeptDraftRecords limits the memory that a range keeps between drafts.
-const maxKeptDraftRecords = 256
-
 func (d *draft) reset() {
 	d.builder.Release()
 	clear(d.values)
 	*d = draft{records: d.records[:0], values: d.values[:0], delta: d.delta, headers: d.headers}
-	if cap(d.values) > maxKeptDraftRecords {
-		d.records, d.values = nil, nil
-	}
 }
 
 // draftOps evaluates operations until one belongs to another range, needs a value from disk, or does not fit.
@@ -99,6 +96,9 @@ func (r *Leader) draftOps(d *draft, a *Append, at ident.Timestamp) {
 	d.outcomes = make([]KeyOutcome, 0, len(a.Ops))
 	for i := 0; i < len(a.Ops) && returned < MaxReturnedBytes; i++ {
 		w, out := &a.Ops[i], &d.outcomes[:i+1][i]
+		if i%keyindex.PrefetchKeys == 0 && !w.IsBlind() {
+			r.keys.Prefetch(len(a.Ops)-i, func(n int) []byte { return a.Ops[i+n].Key })
+		}
 		position := keyspace.PositionOf(w.Key)
 		if d.now = (cache.Value{}); !r.cfg.KeyRange.Contains(position) || !w.IsBlind() && !r.readKey(d, a, w, position, at) {
 			return
@@ -138,6 +138,7 @@ func (d *draft) add(w *KeyWrite, next *cache.Value, isCounter bool, id producers
 	if err := d.builder.Add(&rec); err != nil {
 		return err
 	}
+	d.filter[id.Position%filterBits/64] |= 1 << (id.Position % 64)
 	d.records, d.values = append(d.records, id), append(d.values, draftValue{w.Key, *next})
 	return nil
 }
@@ -145,10 +146,13 @@ func (d *draft) add(w *KeyWrite, next *cache.Value, isCounter bool, id producers
 // readKey sets d.now to the state of the operation's key, including uncommitted and drafted records (K7). It
 // returns false if the value must be loaded first.
 func (r *Leader) readKey(d *draft, a *Append, w *KeyWrite, position ident.Position, at ident.Timestamp) bool {
-	for i, rec := range slices.Backward(d.records) {
-		if v := &d.values[i]; rec.Position == position && bytes.Equal(v.key, w.Key) {
+	for i := len(d.records) - 1; i >= 0 && d.filter[position%filterBits/64]&(1<<(position%64)) != 0; i-- {
+		if v := &d.values[i]; d.records[i].Position == position && bytes.Equal(v.key, w.Key) {
 			if v.Found {
 				d.now = v.Value
+			}
+			if w.Change == KeyGet || w.ReturnOld {
+				d.now.Bytes = bytes.Clone(d.now.Bytes) // they belong to another operation, which may complete first
 			}
 			return true
 		}

@@ -65,6 +65,9 @@ func (r *Leader) Shrink() (again ident.Timestamp) {
 	if len(r.pending) == 0 {
 		r.pending, r.pendingBuf = nil, nil
 	}
+	if r.keys != nil {
+		r.keys.scratch = draft{}
+	}
 	if !r.open {
 		return 0
 	}

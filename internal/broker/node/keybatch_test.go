@@ -1,0 +1,125 @@
+package node_test
+
+import (
+	"fmt"
+	"net"
+	"strconv"
+	"sync"
+	"testing"
+
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/status"
+)
+
+func writeBatch(b *node.Broker, ops ...leader.KeyWrite) []leader.KeyOutcome {
+	done := make(chan struct{})
+	w := &kv.WriteBatch{Topic: "c", Ops: ops, Done: func() { close(done) }}
+	b.WriteKeys(w)
+	<-done
+	return w.Outcomes
+}
+
+func readBatch(b *node.Broker, keys ...string) (values []string) {
+	done := make(chan struct{})
+	r := &kv.ReadBatch{Topic: "c", Done: func() { close(done) }}
+	for _, key := range keys {
+		r.Keys = append(r.Keys, kv.Lookup{Key: []byte(key)})
+	}
+	if !b.ReadKeys(r) {
+		<-done
+	}
+	for _, l := range r.Keys[:r.Read] {
+		values = append(values, fmt.Sprintf("%s %v", l.Bytes, l.Err))
+	}
+	return values
+}
+
+// openWithAttributes starts a cluster of three nodes that have the given attributes.
+func openWithAttributes(t *testing.T, attributes map[string]string) (nodes []*node.Broker) {
+	var join []string
+	for i := range 3 {
+		ln, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		b := open(t, faultfs.New(faultfs.Config{}), func(c *node.Config) {
+			c.Cluster = &node.ClusterConfig{
+				Name: fmt.Sprint("n", i), Listener: ln, Peer: ln.Addr().String(), Client: fmt.Sprint("127.0.0.1:", 1+i),
+				Secret: []byte("a secret of the tests"), Attributes: attributes, Join: join,
+			}
+		})
+		eventually(t, "the node in its cluster", func() bool {
+			s, err := b.ClusterStatus(t.Context())
+			return err == nil && len(s.Nodes) == i+1
+		})
+		if nodes = append(nodes, b); i == 0 {
+			join = []string{ln.Addr().String()}
+		}
+	}
+	return nodes
+}
+
+// Below feature level 5, operations for a remote leader are emulated with a read and a compare-and-set.
+func TestKeyBatchesWorkThroughEveryNode(t *testing.T) {
+	full := map[string]string{} // no attribute is left for the feature level, so the node appears to be at level 1
+	for i := range catalog.MaxAttributes {
+		full[fmt.Sprint("a", i)] = "b"
+	}
+	for level, attributes := range map[int]map[string]string{1: full, catalog.Level: nil} {
+		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
+			nodes := openWithAttributes(t, attributes)
+			createKeyed(t, nodes[0], "c", catalog.Cache)
+			for _, m := range nodes {
+				eventually(t, "the topic and the feature level", func() bool {
+					_, err := m.Lookup("c")
+					return err == nil && m.Level() == level
+				})
+			}
+			const rounds, step = 10, 100_000_000
+			var clients sync.WaitGroup
+			for i := range 2 * len(nodes) {
+				clients.Go(func() {
+					own := []byte(fmt.Sprint("own", i))
+					for round := range rounds {
+						out := writeBatch(nodes[i/2],
+							leader.KeyWrite{Key: []byte("shared"), Change: leader.KeyIncrement, Delta: step},
+							leader.KeyWrite{Key: own, Change: leader.KeyAppend, Value: []byte("x")},
+							leader.KeyWrite{Key: own, IfAbsent: true},
+							leader.KeyWrite{Key: own, Change: leader.KeyGet})
+						if out[0].Err != nil || out[1].Sum != int64(round+1) || status.CodeOf(out[2].Err) != status.ConditionFailed || len(out[3].Bytes) != round+1 {
+							t.Errorf("client %d, round %d: got %+v", i, round, out)
+						}
+					}
+				})
+			}
+			clients.Wait()
+			want := fmt.Sprint([]string{strconv.Itoa(6*rounds*step) + " <nil>", " <nil>", "xxxxxxxxxx <nil>"})
+			for i, m := range nodes {
+				if got := fmt.Sprint(readBatch(m, "shared", "missing", "own0")); got != want {
+					t.Errorf("node %d: got %s, want %s", i, got, want)
+				}
+			}
+		})
+	}
+}
+
+func TestKeyBatchLoadsValuesAndKeepsOrderAcrossRanges(t *testing.T) {
+	b := open(t, faultfs.New(faultfs.Config{}), func(c *node.Config) { c.ValueCacheBytes = 1 })
+	createKeyed(t, b, "c", catalog.Cache)
+	if err := b.SplitTopic(t.Context(), "c", nil); err != nil {
+		t.Fatal(err)
+	}
+	var ops []leader.KeyWrite
+	for i := range 24 {
+		ops = append(ops, leader.KeyWrite{Key: []byte(fmt.Sprint("k", i%8)), Change: leader.KeyAppend, Value: []byte("0123456789")})
+	}
+	for i, out := range writeBatch(b, ops...) {
+		if want := 10 * (i/8 + 1); out.Err != nil || out.Sum != int64(want) || out.Stored != want+2 {
+			t.Errorf("append %d: got %+v, want the length %d", i, out, want)
+		}
+	}
+}

@@ -1,4 +1,0 @@
-package redis
-
-// writer is the argument of newStreams.
-type writer struct{ commitBatch *commitBatch }
