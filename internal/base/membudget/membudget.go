@@ -47,8 +47,12 @@ type Shares struct {
 	Connections int64
 	// NativeRequests, NativeResponses, HTTP and Redis are for requests and responses in flight.
 	NativeRequests, NativeResponses, HTTP, Redis int64
+	// RedisShared is the part of Redis that several connections may fill. The rest is for copies, or one huge command.
+	RedisShared int64
 	// RedisStreams is for the state of loaded Redis streams.
 	RedisStreams int64
+	// RedisStream limits the index of one stream that is in use, which cannot be evicted and may exceed RedisStreams.
+	RedisStream int64
 
 	// WriteQueue, Waiting and PeerQueue limit the bytes of queued batches: those waiting to be written to disk,
 	// those waiting for a range to open its next segment, and those waiting to be sent to one other node. Such
@@ -98,7 +102,9 @@ func divide(total int64, servers Servers) Shares {
 	}
 	if servers.Redis {
 		s.Redis = share(12, 66*mib, gib)
+		s.RedisShared = part(6, 26*mib, gib)
 		s.RedisStreams = share(4, 0, math.MaxInt64)
+		s.RedisStream = total / 4
 	}
 	// Where the budget allows it, a quarter stays free for the catalog, the runtime and garbage.
 	s.KeyIndex = max(total/4*3-sum, total/4)

@@ -15,6 +15,8 @@ const (
 	maxQueue = 10_000
 	// pushBytes is the approximate maximum size of one delivery.
 	pushBytes = 1 << 20
+	// maxUnreservedBytes is the size of the largest delivery that needs no memory reservation.
+	maxUnreservedBytes = 64 << 10
 )
 
 // Subscription pushes a topic to one reader, with credit-based flow control. The reader's backlog is not
@@ -25,6 +27,7 @@ type Subscription struct {
 	filter     Filter
 	overflow   Overflow
 	maxBacklog uint64
+	memory     Reserver
 
 	// Owned by the caller of Next.
 	at  cursors.Cursor
@@ -67,7 +70,7 @@ func (l *Log) Subscribe(ctx context.Context, req SubscribeRequest) (*Subscriptio
 	}
 	return &Subscription{
 		l: l, filter: req.Filter, overflow: req.Overflow, maxBacklog: uint64(clampLimit(req.QueueRecords, maxQueue)),
-		at: at, gap: gap, granted: make(chan struct{}, 1), closed: make(chan struct{}),
+		memory: req.Memory, at: at, gap: gap, granted: make(chan struct{}, 1), closed: make(chan struct{}),
 	}, nil
 }
 
@@ -164,7 +167,7 @@ func (s *Subscription) push(ctx context.Context, room readLimits) (d Delivery, m
 			s.dropped = nil
 		}
 	}
-	st, err := s.l.readConfirmed(ctx, s.at, room, s.filter, &s.current)
+	st, reserved, err := s.readReserved(ctx, room)
 	if err != nil {
 		return Delivery{}, false, err
 	}
@@ -179,7 +182,35 @@ func (s *Subscription) push(ctx context.Context, room readLimits) (d Delivery, m
 	s.gap = nil
 	s.spend(st.records, st.bytes)
 	s.l.metrics.Fetch.Observe(time.Since(began).Seconds())
-	return s.l.delivery(&st), false, nil
+	d = s.l.delivery(&st)
+	d.Reserved = reserved
+	return d, false, nil
+}
+
+// readReserved reads at the cursor, and reserves memory for the result if it is large. Its size is only known after
+// the read. If that much is not available, readReserved discards the result, waits for the memory and reads again, so
+// that a waiting subscription holds no records.
+func (s *Subscription) readReserved(ctx context.Context, room readLimits) (st readResult, reserved int, err error) {
+	for {
+		st, err = s.l.readConfirmed(ctx, s.at, room, s.filter, &s.current)
+		if err != nil || s.memory == nil || st.bytes <= maxUnreservedBytes {
+			if reserved > 0 {
+				s.memory.Release(reserved)
+			}
+			return st, 0, err
+		}
+		if reserved > 0 {
+			return st, reserved, nil
+		}
+		if reserved = st.bytes; s.memory.TryReserve(reserved) {
+			return st, reserved, nil
+		}
+		(&Delivery{memory: st.memory}).Release()
+		st, room.bytes = readResult{}, min(room.bytes, reserved)
+		if err := s.memory.Reserve(ctx, reserved); err != nil {
+			return st, 0, err
+		}
+	}
 }
 
 // applyOverflowPolicy drops excess backlog when a stalled reader gets credit again.

@@ -1,6 +1,7 @@
 package logreader
 
 import (
+	"context"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -89,6 +90,9 @@ type Delivery struct {
 	// AtEnd reports that Cursor is past every record that was acknowledged before
 	// the fetch or the subscription began, at any broker.
 	AtEnd bool
+	// Reserved is the size for which a subscription has reserved SubscribeRequest.Memory. The caller must return it
+	// there; Release does not.
+	Reserved int
 
 	memory []storage.Batches
 }
@@ -190,4 +194,16 @@ type SubscribeRequest struct {
 	// QueueRecords is the backlog above which Overflow applies. 0 selects the default of 10,000, which is also
 	// the maximum.
 	QueueRecords int
+	// Memory, if not nil, is charged for large deliveries; see Delivery.Reserved.
+	Memory Reserver
+}
+
+// Reserver is a memory budget.
+type Reserver interface {
+	// TryReserve reserves memory for a delivery of n bytes if it is available now.
+	TryReserve(n int) bool
+	// Reserve waits until it has reserved memory for a delivery of n bytes.
+	Reserve(ctx context.Context, n int) error
+	// Release returns the memory for a delivery of n bytes.
+	Release(n int)
 }

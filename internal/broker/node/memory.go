@@ -45,6 +45,7 @@ func (b *Broker) reportBudget() {
 		b.log.Info("memory budget", attrs...)
 	}
 	b.ReportMemory("key_index", b.KeyIndexBytes)
+	b.ReportMemory("values", b.ValueCacheBytes)
 	b.ReportMemory("tail", b.store.TailBytes)
 	b.ReportMemory("positions", b.ReadCache().PositionBytes)
 	b.ReportMemory("shared_reads", b.ReadCache().SharedBytes)

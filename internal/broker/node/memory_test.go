@@ -1,8 +1,11 @@
 package node_test
 
 import (
+	"context"
 	"fmt"
 	"net"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,8 +13,10 @@ import (
 
 	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/storage"
@@ -82,5 +87,54 @@ func TestFollowerIndexObeysKeyIndexLimit(t *testing.T) {
 	eventually(t, "the follower drops its index", func() bool { return small.KeyIndexBytes() == 0 })
 	if putAndReadStale("after"); small.KeyIndexBytes() > limit {
 		t.Errorf("a stale read rebuilt an index of %d bytes, above the limit of %d", small.KeyIndexBytes(), limit)
+	}
+}
+
+// contendedMemory is a logreader.Reserver that always makes its caller wait.
+type contendedMemory struct{ held, waits int }
+
+func (m *contendedMemory) TryReserve(int) bool { return false }
+func (m *contendedMemory) Release(n int)       { m.held -= n }
+
+func (m *contendedMemory) Reserve(_ context.Context, n int) error {
+	m.held, m.waits = m.held+n, m.waits+1
+	return nil
+}
+
+func TestSubscriptionLosesNothingWhileWaitingForMemory(t *testing.T) {
+	b := open(t, vfs.NewMem())
+	create(t, b, "t", nil)
+	var want, got []string
+	for i := range 5 {
+		want = append(want, strings.Repeat(fmt.Sprint(i), 600_000))
+	}
+	produceAll(t, b, "t", want)
+	memory := &contendedMemory{}
+	s, err := b.Subscribe(t.Context(), logreader.SubscribeRequest{Topic: "t", Memory: memory})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	s.Grant(100, 100<<20)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for deliveries := 1; len(got) < len(want); deliveries++ {
+		d, err := s.Next(ctx)
+		if err != nil {
+			t.Fatalf("after %d records: %v", len(got), err)
+		}
+		if d.Reserved < 600_000 || d.Reserved != memory.held || memory.waits != deliveries {
+			t.Fatalf("delivery %d reports %d reserved bytes, and the budget has %+v", deliveries, d.Reserved, *memory)
+		}
+		if err := d.Each(new(batch.Reader), func(v *batch.View, _ int) error {
+			got = append(got, string(v.Value))
+			return nil
+		}); err != nil {
+			t.Fatal(err)
+		}
+		memory.Release(d.Reserved)
+	}
+	if !slices.Equal(got, want) {
+		t.Error("the delivered records differ from the written ones")
 	}
 }

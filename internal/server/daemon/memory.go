@@ -51,13 +51,21 @@ func (d *daemon) limitConnections() int {
 
 // sizeRedis applies the memory budget to the Redis server's configuration.
 func (d *daemon) sizeRedis(cfg *redis.Config) {
-	cfg.CommandMemory = d.cfg.Node.Memory.Redis
+	m := d.cfg.Node.Memory
+	cfg.CommandMemory = m.Redis
+	cfg.StreamLimits.CacheBytes, cfg.StreamLimits.MaxStreamBytes = m.RedisStreams, m.RedisStream
 }
 
 // reportMemory exports the memory use of the running servers.
 func (d *daemon) reportMemory() {
 	d.broker.ReportMemory("read_ahead", d.coordinator.ReadAheadBytes)
+	d.broker.ReportMemory("native_requests", d.native.RequestBytes)
+	d.broker.ReportMemory("native_responses", d.native.ResponseBytes)
+	if d.http != nil {
+		d.broker.ReportMemory("http", d.http.MemoryInUse)
+	}
 	if d.redis != nil {
+		d.broker.ReportMemory("redis_streams", d.redis.StreamBytes)
 		d.broker.ReportMemory("redis", d.redis.CommandBytes)
 	}
 }

@@ -108,7 +108,7 @@ func (q *request) readBody(maxBytes int) (value []byte, release func(), err erro
 	if room < 0 {
 		room = int64(maxBytes)
 	}
-	if release, err = q.reserveMemory(room); err != nil {
+	if release, err = q.reserveMemory(3 * room); err != nil { // the body, and two copies while its batch is built
 		return nil, nil, err
 	}
 	_ = q.w.control.SetReadDeadline(time.Now().Add(BodyTimeout))

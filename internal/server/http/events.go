@@ -65,7 +65,7 @@ func (q *request) subscribe(ctx context.Context, topic string, start api.Start, 
 		start = api.Start{Kind: api.StartCursor, Cursor: cmp.Or(d.Start, d.Cursor)}
 	}
 	f.cursor = start.Cursor
-	sub, err := q.session.Log().Subscribe(ctx, api.SubscribeRequest{Topic: topic, Start: start, Filter: filter})
+	sub, err := q.session.Log().Subscribe(ctx, api.SubscribeRequest{Topic: topic, Start: start, Filter: filter, Memory: deliveryMemory{q.s}})
 	if err != nil {
 		return f, causeIfDone(ctx, err)
 	}
@@ -192,6 +192,7 @@ func (q *request) forwardDeliveries(
 		err = send(func(e *eventWriter) error { return encode(e, &d) })
 		f.Grant(uint64(d.Records()), uint64(api.DeliveryBytes(&d)))
 		d.Release()
+		deliveryMemory{q.s}.Release(d.Reserved)
 		if err != nil {
 			return err
 		}

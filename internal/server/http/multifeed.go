@@ -72,7 +72,7 @@ func (q *request) followSeveral() error {
 		m.names, m.feeds, m.cursors = append(m.names, name), append(m.feeds, f), append(m.cursors, f.cursor)
 	}
 	for i := range m.feeds {
-		m.reading.Go(func() { m.read(reading, i) })
+		m.reading.Go(func() { m.read(reading, i, deliveryMemory{q.s}) })
 	}
 	return q.streamEvents(ctx, &feed{Subscription: m, cursor: m.id()}, nil, func(e *eventWriter, d *api.Delivery) error {
 		e.topic, e.cursorToID = m.names[m.at], func(cursor string) string {
@@ -102,12 +102,13 @@ func (m *multiFeed) id() string {
 }
 
 // read forwards one topic's deliveries to m.arrived until ctx is done or the feed fails.
-func (m *multiFeed) read(ctx context.Context, topic int) {
+func (m *multiFeed) read(ctx context.Context, topic int, memory deliveryMemory) {
 	for {
 		d, err := m.feeds[topic].Next(ctx)
 		select {
 		case m.arrived <- arrival{topic, d, err}:
 		case <-ctx.Done():
+			memory.Release(d.Reserved)
 			return
 		}
 		if err != nil {

@@ -3,6 +3,7 @@ package httpfront
 import (
 	"context"
 	"errors"
+	"math"
 	"net/http"
 	"strconv"
 	"time"
@@ -89,16 +90,23 @@ func (q *request) parseFetchRequest() (req api.FetchRequest, err error) {
 // searchTimeout, so that an empty response usually means the end of the topic.
 func (q *request) fetch(ctx context.Context, req api.FetchRequest, wait time.Duration) (api.Delivery, func(), error) {
 	until, search := time.Now().Add(wait), time.Now().Add(searchTimeout)
+	// A delivery consists of whole batches. If one exceeds the usual reservation, it is read again with a larger one.
+	room, limit := int64(readBytes), 2*readBytes
 	for {
-		release, err := q.reserveMemory(readBytes)
+		release, err := q.reserveMemory(room)
 		if err != nil {
 			return api.Delivery{}, nil, err
 		}
 		req.Wait, req.MaxBytes = 0, readBytes
-		d, err := q.session.Log().Fetch(q.Context(), req)
+		d, fits, err := q.session.Log().FetchWithin(q.Context(), req, limit)
 		if err != nil {
 			release()
 			return d, nil, causeIfDone(q.Context(), err)
+		}
+		if !fits {
+			release()
+			room, limit = deliveryCost(api.MaxFetchBytes), math.MaxInt
+			continue
 		}
 		if len(d.Slices) > 0 || d.Gap != nil || d.AtEnd && time.Until(until) <= 0 || !d.AtEnd && time.Now().After(search) {
 			return d, func() { d.Release(); release() }, nil
@@ -109,7 +117,7 @@ func (q *request) fetch(ctx context.Context, req api.FetchRequest, wait time.Dur
 			continue
 		}
 		req.Wait, req.MaxBytes = time.Until(until), pollBytes
-		d, err = q.session.Log().Fetch(ctx, req)
+		d, fits, err = q.session.Log().FetchWithin(ctx, req, 2*pollBytes)
 		if err = causeIfDone(ctx, err); errors.Is(err, errDraining) { // a shutdown only ends the wait
 			return api.Delivery{Cursor: req.Start.Cursor, AtEnd: true}, func() {}, nil
 		}
@@ -119,7 +127,9 @@ func (q *request) fetch(ctx context.Context, req api.FetchRequest, wait time.Dur
 		if len(d.Slices) > 0 || d.Gap != nil {
 			return d, d.Release, nil
 		}
-		req.Start.Cursor = d.Cursor
+		if fits {
+			req.Start.Cursor = d.Cursor
+		}
 	}
 }
 

@@ -179,27 +179,6 @@ func (q *request) clientGoneError() error {
 	return status.New(status.Canceled, "the client disconnected: %w", context.Cause(q.Context()))
 }
 
-// memoryTimeout is how long a request waits for a memory reservation.
-const memoryTimeout = 10 * time.Second
-
-// reserveMemory reserves n bytes of the server's memory budget and returns a function that releases them. It
-// fails with status.Overloaded after memoryTimeout.
-func (q *request) reserveMemory(n int64) (func(), error) {
-	n = min(n, q.s.memoryBytes)
-	if !q.s.memory.TryAcquire(n) {
-		ctx, cancel := context.WithTimeout(q.Context(), memoryTimeout)
-		defer cancel()
-		if q.s.memory.Acquire(ctx, n) != nil {
-			return nil, status.New(status.Overloaded, "request memory limit reached")
-		}
-	}
-	q.s.memoryInUse.Add(n)
-	return func() {
-		q.s.memoryInUse.Add(-n)
-		q.s.memory.Release(n)
-	}, nil
-}
-
 // maxCursorHeader is the length of the longest cursor that is sent in a header. Proxies reject long headers.
 const maxCursorHeader = 2 << 10
 

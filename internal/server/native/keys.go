@@ -150,11 +150,7 @@ func (c *conn) readKey(f wire.Frame) error {
 	}
 	c.tasks.Go(func() {
 		defer cancel(nil)
-		v, err := c.session.Keys().Read(ctx, q)
-		held := int64(0)
-		if err == nil {
-			held, err = c.reserveResponse(c.aborted, int64(len(v.Value)))
-		}
+		v, held, err := c.readReserved(ctx, q)
 		if err != nil {
 			c.fail(wire.TypeReadKeyRequest, id, errOrCause(ctx, err))
 			return
@@ -163,6 +159,31 @@ func (c *conn) readKey(f wire.Frame) error {
 		c.respond(wire.TypeReadKeyRequest, id, wire.TypeReadKeyResponse, answer, value, held, nil)
 	})
 	return nil
+}
+
+// readReserved reads a key and reserves response budget for its value. If the budget for a large value is not
+// available, it drops the value, waits, and reads again, so that a waiting request holds no memory.
+func (c *conn) readReserved(ctx context.Context, q api.KeyRead) (v api.KeyValue, held int64, err error) {
+	if v, err = c.session.Keys().Read(ctx, q); err != nil {
+		return v, 0, err
+	}
+	size := int64(len(v.Value))
+	if c.responses.try(size) {
+		return v, size, nil
+	}
+	if size <= maxPoll {
+		held, err = c.reserveResponse(c.aborted, size)
+		return v, held, err
+	}
+	v = api.KeyValue{}
+	if held, err = c.reserveResponse(ctx, size); err != nil {
+		return v, 0, err
+	}
+	if v, err = c.session.Keys().Read(ctx, q); err != nil {
+		c.responses.release(held)
+		return v, 0, err
+	}
+	return v, held, nil
 }
 
 func freshness(by quirev1.ReadBy) api.Freshness {

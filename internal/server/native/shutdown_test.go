@@ -72,6 +72,7 @@ func TestShutdownAbortsAfterDeadline(t *testing.T) {
 		s := serve(t, b, Config{})
 		p := s.connect()
 		p.produce(2, "batch")
+		synctest.Wait() // until the broker has the request
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		began := time.Now()

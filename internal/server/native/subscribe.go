@@ -35,6 +35,7 @@ func (c *conn) push(ctx context.Context, id uint64, w *window, m *quirev1.Subscr
 	if err != nil {
 		return err
 	}
+	req.Memory = responseMemory{c}
 	sub, err := c.session.Log().Subscribe(ctx, req)
 	if err != nil {
 		return err
@@ -59,10 +60,26 @@ func (c *conn) push(ctx context.Context, id uint64, w *window, m *quirev1.Subscr
 }
 
 func (c *conn) pushOne(ctx context.Context, id uint64, d *api.Delivery) error {
-	held, err := c.reserveResponse(ctx, deliverySize(d))
-	if err != nil {
-		return err
+	held := int64(d.Reserved)
+	if held == 0 {
+		var err error
+		if held, err = c.reserveResponse(ctx, deliverySize(d)); err != nil {
+			return err
+		}
 	}
 	message, payload := delivery(d)
 	return c.out.add(wire.TypeDelivery, id, message, payload, held, d.Release)
 }
+
+// responseMemory charges the deliveries of a subscription to its connection's response budget. A delivery is smaller
+// than a frame, and so than the budget.
+type responseMemory struct{ c *conn }
+
+func (m responseMemory) TryReserve(n int) bool { return m.c.responses.try(int64(n)) }
+
+func (m responseMemory) Reserve(ctx context.Context, n int) error {
+	_, err := m.c.reserveResponse(ctx, int64(n))
+	return err
+}
+
+func (m responseMemory) Release(n int) { m.c.responses.release(int64(n)) }

@@ -51,6 +51,7 @@ type memoryLoad struct {
 // memory budget, and keeps every acknowledged write.
 func TestBrokerStaysWithinMemoryBudget(t *testing.T) {
 	l := newMemoryLoad(t)
+	l.fillKeyIndex()
 	l.sendLargestRequests()
 	l.checkPeak("the largest requests")
 
@@ -181,6 +182,20 @@ func (l *memoryLoad) request(ctx context.Context, method, path string, body []by
 		return err
 	}
 	return errors.New(r.Status)
+}
+
+// fillKeyIndex uses three quarters of the key indexes' share, with few long keys.
+func (l *memoryLoad) fillKeyIndex() {
+	redis := l.redis()
+	for i := range 60 {
+		var pairs [][]byte
+		for j := range 200 {
+			pairs = append(pairs, fmt.Appendf(nil, "%-4000d", i*200+j), nil)
+		}
+		if err := redis("mset", pairs...); err != nil {
+			l.t.Fatal(err)
+		}
+	}
 }
 
 // sendLargestRequests checks that the largest legal request of each protocol succeeds.
@@ -331,15 +346,18 @@ func (l *memoryLoad) startSlowReaders(ctx context.Context) {
 				gets = append(gets, *redisCommand("get", largeKey(i+j))...)
 			}
 			l.hold(ctx, l.m.redis, &gets)
-			for _, path := range []string{"log/records?from=start", "redis/keys/" + string(largeKey(i))} {
-				l.hold(ctx, l.m.http, &net.Buffers{fmt.Appendf(nil, "GET /v1/topics/%s HTTP/1.1\r\nHost: localhost\r\n\r\n", path)})
+			get := func(path, accept string) {
+				const format = "GET /v1/topics/%s HTTP/1.1\r\nHost: localhost\r\nAccept: %s\r\n\r\n"
+				l.hold(ctx, l.m.http, &net.Buffers{fmt.Appendf(nil, format, path, accept)})
 			}
+			get("log/records?from=start", "*/*")
+			get("log/records?from=start", "text/event-stream")
+			get("redis/keys/"+string(largeKey(i)), "*/*")
 		}
 	})
 	for range 20 {
-		if _, err := l.c.dial(l.m).Subscribe(ctx, "log", client.FromStart()); err != nil {
-			l.t.Logf("subscribe: %v", err)
-		}
+		cl := l.c.dial(l.m)
+		l.workers.Go(func() { _, _ = cl.Subscribe(ctx, "log", client.FromStart()) }) // may time out under the load
 	}
 }
 
