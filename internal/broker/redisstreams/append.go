@@ -2,6 +2,7 @@ package redisstreams
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -66,8 +67,14 @@ func (q *Queue) produce(events []redisstream.Event, condition leader.Condition) 
 	}
 	done := make(chan response, 1)
 	s.broker.BatchWrites(func() {
-		s.broker.Produce(topics.ProduceRequest{Topic: q.topic, Batch: b.Finish(), If: condition},
+		accepted := new(atomic.Bool)
+		s.broker.Produce(topics.ProduceRequest{Topic: q.topic, Batch: b.Finish(), If: condition, Accepted: accepted},
 			func(res leader.Result, err error) { done <- response{res.Version, err} })
+		for _, o := range q.appending {
+			if ordered, ok := o.(OrderedOp); ok && accepted.Load() {
+				ordered.Accepted()
+			}
+		}
 	})
 	res := <-done
 	return res.version, res.err

@@ -33,6 +33,8 @@ type Queue struct {
 	// loaded is cleared when the state may lag behind the log. hinted is set during a replay that started at the
 	// version in redisstream.BaseHeader.
 	loaded, hinted bool
+	// appending holds the operations whose events are being appended.
+	appending []Op
 	// size is the queue's share of Store.bytes.
 	size int64
 	// servedTurn is the last redisstream.Turn for which this broker need not wait, or no longer.
@@ -126,7 +128,9 @@ func (q *Queue) round(ops []Op, until time.Time) ([]result, error) {
 			q.state.Rollback()
 			q.yield(ctx)
 		case len(events) > 0:
+			q.appending = ops[:len(results)]
 			err := q.append(events)
+			q.appending = nil
 			switch code := status.CodeOf(err); {
 			case err == nil:
 				return results, nil
@@ -198,4 +202,11 @@ func sizeOf(events []redisstream.Event) (size int) {
 		size += events[i].Size()
 	}
 	return size
+}
+
+// OrderedOp is an Op that wants to know early when later appends to its topic can no longer overtake it.
+type OrderedOp interface {
+	// Accepted is called before Done if the operation's events have their place in the log, but are not committed yet.
+	// That is known only on the leader of a topic with one range. It must not block.
+	Accepted()
 }

@@ -1,6 +1,8 @@
 package topics
 
 import (
+	"sync/atomic"
+
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -21,6 +23,9 @@ type ProduceRequest struct {
 	Fence bool
 	// UploadKey is the idempotency key of the upload that the batch belongs to, if any.
 	UploadKey string
+	// Accepted, if not nil, is set when this broker appends the batch as the leader of the topic's only range.
+	// Later appends then follow it, unless the leader fails before they are committed.
+	Accepted *atomic.Bool
 }
 
 // TopicInfo is the metadata of a topic that is visible to clients.

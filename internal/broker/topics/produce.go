@@ -41,7 +41,9 @@ func (b *Manager) Produce(req ProduceRequest, done func(leader.Result, error)) {
 			done(res, err)
 		}
 	}
-	a.UploadKey = req.UploadKey
+	if a.UploadKey = req.UploadKey; len(routes.Ranges()) == 1 {
+		a.Accepted = req.Accepted
+	}
 	if req.Fence {
 		t.AppendFenced(a)
 		return

@@ -37,6 +37,8 @@ type Append struct {
 	Fences bool
 	// UploadKey is the idempotency key of the upload that the batch belongs to, if any.
 	UploadKey string
+	// Accepted, if not nil, is set when the batch is passed to the log.
+	Accepted *atomic.Bool
 
 	// sequenced is set if the batch has producer sequence numbers. messages lists the records that have a
 	// message ID. condition, if not nil, must hold for the batch's key.

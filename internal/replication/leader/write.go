@@ -115,6 +115,9 @@ func (r *Leader) tryAppend(a *Append) bool {
 
 // afterAppend does the bookkeeping for a client's append that is in the log and in the producer state.
 func (r *Leader) afterAppend(a *Append, at ident.Timestamp) {
+	if a.Accepted != nil {
+		a.Accepted.Store(true)
+	}
 	if r.first == 0 {
 		r.first = at
 	}

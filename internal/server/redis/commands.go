@@ -236,7 +236,8 @@ func (c *conn) runStreamCommand(k *call) {
 	if c.reads++; k.command.returnsEntries() {
 		c.reads = maxRoundReads // a round holds at most one such reply
 	}
-	c.s.streams.submit(at.streams, at.key, &k.streamOps[0])
+	k.streamOps[0].at = at
+	c.chain.add(&k.streamOps[0])
 }
 
 // returnsEntries reports whether the size of a stream command's reply depends on the stream.

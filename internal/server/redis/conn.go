@@ -77,6 +77,7 @@ type conn struct {
 	// keys executes the commands on string keys. lastAccess is the last command of the round that uses a topic.
 	keys       keyPipeline
 	lastAccess *call
+	chain      streamChain
 	// size and reads track the current round against maxRoundBytes and maxRoundReads.
 	size, reads int
 	// replyBytes is counted against Config.CommandMemory until the replies have been sent.
@@ -299,6 +300,7 @@ func (c *conn) finishRound() error {
 	}
 	c.used, c.size, c.reads, c.lastAccess = 0, 0, 0, nil
 	c.keys.release()
+	c.chain.endRound()
 	return c.flush()
 }
 

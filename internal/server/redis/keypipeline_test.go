@@ -8,6 +8,9 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/replication/leader"
 )
 
 // pipeline sends the commands in one write and returns their replies.
@@ -115,4 +118,49 @@ func TestLargeRepliesAreReadInPieces(t *testing.T) {
 			})
 		})
 	}
+}
+
+// uncommittedBroker records the keys that are appended, and withholds the results until release is closed.
+type uncommittedBroker struct {
+	*node.Broker
+	release chan struct{}
+	keys    chan string
+}
+
+func (b uncommittedBroker) Produce(req topics.ProduceRequest, done func(leader.Result, error)) {
+	var r batch.Reader
+	if r.Reset(req.Batch) == nil && r.Next() {
+		b.keys <- string(r.Record().Key)
+	}
+	b.Broker.Produce(req, func(res leader.Result, err error) {
+		go func() {
+			<-b.release
+			done(res, err)
+		}()
+	})
+}
+
+func TestAppendsToSeveralStreamsAreOrderedAndShareCommits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		broker := openBroker(t)
+		newServer(t, Config{Broker: broker}).expect("xadd first 1-1 f v", "1-1") // elects the leader
+		b := uncommittedBroker{broker, make(chan struct{}), make(chan string, 100)}
+		c := newServer(t, Config{Broker: b})
+		var commands []string
+		for i := range 20 {
+			commands = append(commands, fmt.Sprintf("xadd s%d 1-1 f v", i))
+		}
+		done := make(chan []string)
+		go func() { done <- c.pipeline(append(commands, "xlen s0")...) }()
+		if synctest.Wait(); len(b.keys) != len(commands) {
+			t.Errorf("%d appends are in flight, want %d", len(b.keys), len(commands))
+		}
+		close(b.release)
+		replies := <-done
+		for i := range commands {
+			if key := <-b.keys; key != fmt.Sprint("s", i) || replies[i] != "1-1" {
+				t.Errorf("append %d: got the key %s and the reply %s", i, key, replies[i])
+			}
+		}
+	})
 }

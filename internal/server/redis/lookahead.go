@@ -39,8 +39,8 @@ func (a *lookahead) pop(k *call) {
 }
 
 // mustWait reports whether the next command could overtake the commands in flight, so that it belongs in the
-// next round. Three things keep their order by themselves: commands on string keys, commands on one stream, and
-// published messages.
+// next round. These keep their order by themselves: commands on string keys, commands on one stream, XADDs to
+// the streams of one topic, and published messages.
 func (c *conn) mustWait() bool {
 	next, last := c.ahead.command, c.lastAccess
 	switch {
@@ -50,7 +50,14 @@ func (c *conn) mustWait() bool {
 		return last.command.respond == nil
 	case next.stream != nil && last.command.stream != nil:
 		key := c.ahead.args[min(next.first, len(c.ahead.args)-1)]
-		return len(last.args) <= last.command.first || !bytes.Equal(key, last.args[last.command.first])
+		if len(last.args) <= last.command.first {
+			return true
+		}
+		before := last.args[last.command.first]
+		if next.name == "xadd" && last.command == next {
+			return len(c.db.prefixes) > 0 && c.db.locate(key).streams != c.db.locate(before).streams
+		}
+		return c.chain.crossesStreams() || !bytes.Equal(key, before)
 	}
 	return next != last.command || next.name != "publish"
 }

@@ -80,6 +80,8 @@ type streamOp struct {
 	anyType bool
 	// none is set if a read found no entries, so that the command may block.
 	none bool
+	// at is set if the operation is part of its connection's streamChain.
+	at keyLocation
 	// n is this key's contribution to the result of a multi-key command.
 	n int64
 
@@ -110,7 +112,7 @@ func (o *streamOp) Done(changed bool, err error) {
 		o.out.buf, o.n = o.out.buf[:0], 0
 		o.out.brokerError(err)
 	}
-	if o.call != nil {
+	if o.Accepted(); o.call != nil {
 		o.call.completePart()
 	} else if o.done != nil {
 		o.done(err)
