@@ -293,7 +293,7 @@ func (k *Store) valueAt(ctx context.Context, r *topics.Range, key []byte, p keyi
 
 // admitDiskRead waits until there is memory to read one value from the log, and returns how much it has acquired.
 func (k *Store) admitDiskRead(ctx context.Context, r *topics.Range) (int64, error) {
-	size := max(int64(r.Topic().Info().Settings.MaxValueBytes), leader.KeyedBatchBytes)
+	size := 2 * max(int64(r.Topic().Info().Settings.MaxValueBytes), leader.KeyedBatchBytes) // the batch and a copy
 	if k.diskReads.Acquire(ctx, size) != nil {
 		return 0, status.New(status.Overloaded, "too many values are being read from disk at once")
 	}

@@ -61,6 +61,9 @@ type conn struct {
 	stateMu sync.Mutex
 	state   clientState
 
+	// reserved is the memory that the connection's commands and replies count against Config.CommandMemory.
+	reserved atomic.Int64
+
 	// sub is nil until the client subscribes to something.
 	sub *subscriber
 	// open is a context that lasts as long as the connection; end cancels it.
@@ -126,7 +129,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 		backlog: backlog{server: s, src: eventloop.ReaderOf(nc)}, roundDone: make(chan struct{}, 1),
 	}
 	c.in = newReader(&c.backlog)
-	c.in.reserve = s.reserve
+	c.in.reserve = c.reserve
 	c.created = s.uptime()
 	c.timedSince = c.created
 	c.open, c.end = context.WithCancel(context.Background())
@@ -369,7 +372,7 @@ func (c *conn) reserveReply(k *call) {
 	switch {
 	case n <= 4*maxIdleBytes:
 		return
-	case c.s.reserve(n):
+	case c.reserve(n):
 	case k.command != nil && k.command.access == reads && !k.partlySent && k.command.name != "xreadgroup":
 		k.reply.buf = nil
 		k.reply.fail("TRYAGAIN reply memory limit reached across all clients")
@@ -377,13 +380,14 @@ func (c *conn) reserveReply(k *call) {
 		return
 	default:
 		c.s.reserved.Add(int64(n))
+		c.reserved.Add(int64(n))
 	}
 	c.replyBytes += n
 }
 
 func (c *conn) releaseReplies() {
 	if c.replyBytes > 0 {
-		c.s.reserve(-c.replyBytes)
+		c.reserve(-c.replyBytes)
 		c.replyBytes = 0
 	}
 }

@@ -178,6 +178,9 @@ func (p *keyPipeline) onValues() {
 			p.finish(o, &p.outcome)
 		}
 	}
+	// The replies have their own copies. Do not hold the values while a slow client reads those.
+	clear(p.read.Keys[:p.read.Read])
+	p.outcome = leader.KeyOutcome{}
 }
 
 // checkStreams looks in a stream topic for the keys of the operations up to end, and of later reads that found
@@ -280,6 +283,7 @@ func (p *keyPipeline) onWrites() {
 			return
 		}
 		p.finish(o, out)
+		out.Bytes = nil // the reply has its own copy
 	}
 }
 
@@ -333,7 +337,7 @@ func (p *keyPipeline) sendFinished() {
 		if c.meter != nil {
 			c.meter.CountRead(len(k.reply.buf))
 		}
-		k.reply.buf = k.reply.buf[:0]
+		k.reply.buf = nil // c.out has the copy that counts against the memory limit
 	} else if k.command.ignoresStreams {
 		p.abandon(k)
 	}

@@ -2,3 +2,19 @@ package redis
 
 // CommandBytes returns the memory that is counted against Config.CommandMemory.
 func (s *Server) CommandBytes() int64 { return s.reserved.Load() }
+
+// reserve counts bytes of a command or reply against the server's limits, and reports whether they fit. A negative
+// value releases memory.
+func (c *conn) reserve(bytes int) bool {
+	if shared := c.s.cfg.SharedMemory; bytes > 0 && shared > 0 {
+		used := c.s.reserved.Load()
+		if others := used - c.reserved.Load(); used+int64(bytes) > shared && others > shared/16 {
+			return false
+		}
+	}
+	if !c.s.reserve(bytes) {
+		return false
+	}
+	c.reserved.Add(int64(bytes))
+	return true
+}
