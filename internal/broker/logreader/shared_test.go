@@ -63,7 +63,7 @@ func TestWeakTopicBypassesSharedCache(t *testing.T) {
 
 func TestSharedCacheEvictsOldestAtLimit(t *testing.T) {
 	c := newFakeCluster(t)
-	const batches = maxSharedBytes>>19 + 4
+	const batches = defaultSharedBytes>>19 + 4
 	for range batches {
 		c.produce("k=" + strings.Repeat("x", 1<<19))
 	}
@@ -73,8 +73,8 @@ func TestSharedCacheEvictsOldestAtLimit(t *testing.T) {
 	cache := &c.log.maps.shared
 	cache.mu.Lock()
 	defer cache.mu.Unlock()
-	if n := len(cache.order); cache.bytes > maxSharedBytes || n == 0 || cache.order[n-1].header.End() != batches {
-		t.Errorf("the cache has %d bytes in %d batches, want the newest up to %d bytes", cache.bytes, n, maxSharedBytes)
+	if n := len(cache.order); cache.bytes > defaultSharedBytes || n == 0 || cache.order[n-1].header.End() != batches {
+		t.Errorf("the cache has %d bytes in %d batches, want the newest up to %d bytes", cache.bytes, n, defaultSharedBytes)
 	}
 }
 

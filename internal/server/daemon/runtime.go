@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"math"
+	"os"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
@@ -43,12 +44,12 @@ func readHeapStats() heapStats {
 }
 
 // ManageRuntime keeps the Go runtime within a memory budget, and returns unused memory to the operating system
-// when the process becomes idle. It leaves a limit alone that GOMEMLIMIT has set. It runs until ctx is canceled,
+// when the process becomes idle. It sets no limit if GOMEMLIMIT is set. It runs until ctx is canceled,
 // and is meant for a process that only runs a broker.
 func ManageRuntime(ctx context.Context, budget int64) {
 	var limiting sync.WaitGroup
 	defer limiting.Wait()
-	if budget > 0 && debug.SetMemoryLimit(-1) == math.MaxInt64 {
+	if budget > 0 && os.Getenv("GOMEMLIMIT") == "" {
 		limiting.Go(func() { limitRuntime(ctx, budget) })
 	}
 	releaseMemory(ctx, readHeapStats, debug.FreeOSMemory)
