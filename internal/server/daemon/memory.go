@@ -52,7 +52,7 @@ func (d *daemon) limitConnections() int {
 // sizeRedis applies the memory budget to the Redis server's configuration.
 func (d *daemon) sizeRedis(cfg *redis.Config) {
 	m := d.cfg.Node.Memory
-	cfg.CommandMemory = m.Redis
+	cfg.CommandMemory, cfg.SharedMemory = m.Redis, m.RedisShared
 	cfg.StreamLimits.CacheBytes, cfg.StreamLimits.MaxStreamBytes = m.RedisStreams, m.RedisStream
 }
 
