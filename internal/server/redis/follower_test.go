@@ -49,7 +49,7 @@ func TestBlockedReadersShareOneFollower(t *testing.T) {
 			readers[i] = connect(t, other.server)
 			readers[i].send(fmt.Sprintf("xread block 0 streams idle%d $", i))
 		}
-		synctest.Wait()
+		<-time.After(time.Second) // the follower checks every stream once when it starts
 		write := func() {
 			for range 100 {
 				writer.do("xadd busy * f v")
