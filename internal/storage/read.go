@@ -131,18 +131,7 @@ func (c *collector) collect(pos, end int64) error {
 		if err != nil {
 			return err
 		}
-		mem, buf := newChunk(n)
-		picked := len(c.out.List)
-		if err := readInto(buf, c.f, c.g.path, pos); err != nil {
-			mem.release()
-			return err
-		}
-		used, err := c.consume(buf, pos)
-		if len(c.out.List) > picked {
-			c.out.chunks = append(c.out.chunks, mem)
-		} else {
-			mem.release()
-		}
+		used, err := c.readChunk(pos, n)
 		if err != nil {
 			return err
 		}
@@ -153,6 +142,31 @@ func (c *collector) collect(pos, end int64) error {
 	}
 	c.g.noteEnd(c.next, pos)
 	return nil
+}
+
+// largeReadBytes is the size above which a read waits for Store.largeReads.
+const largeReadBytes = 2 << 20
+
+// readChunk reads n bytes at pos, collects the batches in them, and returns the number of bytes consumed.
+func (c *collector) readChunk(pos int64, n int) (int, error) {
+	if n > largeReadBytes {
+		slots := c.g.store.largeReads
+		slots <- struct{}{}
+		defer func() { <-slots }()
+	}
+	mem, buf := newChunk(n)
+	picked := len(c.out.List)
+	if err := readInto(buf, c.f, c.g.path, pos); err != nil {
+		mem.release()
+		return 0, err
+	}
+	used, err := c.consume(buf, pos)
+	if len(c.out.List) > picked {
+		c.out.chunks = append(c.out.chunks, mem)
+	} else {
+		mem.release()
+	}
+	return used, err
 }
 
 // chunkSize returns the number of bytes to read at pos: enough for one large batch, or a minimum-size chunk of

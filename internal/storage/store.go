@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/status"
 )
 
@@ -33,9 +34,12 @@ type Store struct {
 	syncedAppendRounds atomic.Uint64
 	commits            savedCommits
 
-	queue       queue
-	handles     *handleCache
-	tail        *tailCache
+	queue   queue
+	handles *handleCache
+	tail    *tailCache
+	// largeReads is a semaphore for reads of large batches from files. A reader learns the size of a batch only by
+	// reading it, so many readers at once would exceed any memory budget. It admits about as much as the tail cache holds.
+	largeReads  chan struct{}
 	space       *spaceMonitor
 	ballast     *ballast
 	files       *journalFiles
@@ -87,6 +91,7 @@ func Open(under vfs.FS, dir string, cfg Config) (*Store, error) {
 		fs: fsys, dir: dir, cfg: cfg, lock: lock,
 		queue:          queue{limit: cfg.QueueBytes, wake: make(chan struct{}, 1)},
 		tail:           &tailCache{limit: cfg.TailCacheBytes},
+		largeReads:     make(chan struct{}, max(cfg.TailCacheBytes/batch.MaxSize, 2)),
 		space:          &spaceMonitor{fs: fsys, dir: dir, min: cfg.MinFreeBytes},
 		files:          newJournalFiles(fsys, dir, &cfg),
 		segments:       map[ident.SegmentID]*Segment{},

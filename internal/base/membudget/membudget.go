@@ -115,14 +115,15 @@ func divide(total int64, servers Servers) Shares {
 // container's limit or the size of the machine. It never fails: with too little memory, the shares are those of
 // the minimum budget.
 //
-// The budget is four fifths of the available memory. Two shares differ from those of Divide, because the operator
-// has not dedicated the machine to the broker or planned for a key limit. The value cache stays small. And key
-// indexes may use up to two thirds of the budget, on the assumption that the buffers are not all full at once.
+// The budget is four fifths of the available memory. Three shares differ from those of Divide, because the operator
+// has not dedicated the machine to the broker or planned for a key limit. The value and stream caches stay small.
+// And key indexes may use up to two thirds of the budget, on the assumption that the buffers are not all full at once.
 func Default(available int64, servers Servers) Shares {
 	total := available / 5 * 4
 	s := divide(max(total, servers.Minimum()), servers)
 	s.Total = total
 	s.KeyIndex = max(s.KeyIndex, min(total/3*2, 4*gib))
+	s.RedisStreams = min(s.RedisStreams, 256*mib)
 	if s.Values = min(s.Values, 256*mib); !servers.Redis {
 		s.Values = min(s.Values, 64*mib)
 	}
