@@ -23,6 +23,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/redisstream"
 )
 
 // Broker is the subset of node.Broker that a Store uses.
@@ -179,20 +180,14 @@ func (s *Store) do(topic string, key []byte, run func(*Txn)) error {
 	return <-done
 }
 
-// KnownAbsent reports whether a non-blocking check proves that the key holds no stream.
-func (s *Store) KnownAbsent(topic string, key []byte) bool {
-	version, ok := s.broker.TryVersion(topic, key)
-	return ok && version == ""
-}
-
-// MayExist reports whether the key may hold a stream, judging only by this broker's local state. It does not block.
-func (s *Store) MayExist(topic string, key []byte) bool {
-	if version, ok := s.broker.TryVersion(topic, key); ok {
-		return version != ""
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.queues[streamName{topic, string(key)}] != nil
+// Drop deletes a stream after all earlier operations on it. done must not block.
+func (s *Store) Drop(topic string, key []byte, done func(existed bool, err error)) {
+	var existed bool
+	s.start(topic, key, funcOp{func(t *Txn) {
+		if existed = t.Exists; existed {
+			t.Emit(redisstream.Drop())
+		}
+	}, func(err error) { done(existed && err == nil, err) }})
 }
 
 // Exists reports whether the key holds a stream. A deleted stream ends with a tombstone, so it is not found.

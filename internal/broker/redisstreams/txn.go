@@ -27,9 +27,10 @@ type Txn struct {
 	// Fault fails the operation and discards its events.
 	Fault error
 
-	ctx    context.Context
-	queue  *Queue
-	events []redisstream.Event
+	ctx          context.Context
+	queue        *Queue
+	events       []redisstream.Event
+	emittedBytes int
 	// window holds the fields that were last read from the log, by version. windowEnd is the highest of these.
 	window    map[keyindex.Version][]byte
 	windowEnd keyindex.Version
@@ -48,7 +49,11 @@ func (t *Txn) Key() []byte { return t.queue.key }
 func (t *Txn) Emit(e redisstream.Event) {
 	t.Apply(&e, keyindex.Version{})
 	t.events = append(t.events, e)
+	t.emittedBytes += len(t.queue.key) + e.Size()
 }
+
+// EmittedBytes estimates the stored size of the events that were emitted so far, also by earlier operations.
+func (t *Txn) EmittedBytes() int { return t.emittedBytes }
 
 // Full reports whether the stream has reached Limits.MaxStreamBytes, and returns that limit. Operations that would
 // make a full stream grow must be rejected.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/server/redis"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
@@ -199,7 +199,7 @@ func (r *topicRestore) create(ctx context.Context, t *catalog.Topic, c *Copy) (c
 }
 
 // redisTopics are created by every broker that serves Redis, as soon as it starts.
-var redisTopics = []string{redis.StringTopic, redis.StreamTopic, redis.MessageTopic}
+var redisTopics = []string{api.RedisStringTopic, api.RedisStreamTopic, api.RedisMessageTopic}
 
 // adoptEmpty gives the settings to an existing Redis topic that has no records, so that it can be filled.
 // For any other topic it returns exists.

@@ -4,8 +4,10 @@ import (
 	"context"
 
 	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/redisstreams"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
@@ -21,10 +23,10 @@ type Backend interface {
 	keyBackend
 	coordinatorBackend
 	adminBackend
+	redisstreams.Broker
 	Ready() error
 	RequireFeatureLevel(level int, what string) error
 	Brokers() (Brokers, <-chan struct{})
-	BatchWrites(f func())
 }
 
 type logBackend interface {
@@ -41,6 +43,8 @@ type logBackend interface {
 
 type keyBackend interface {
 	WriteKey(w KeyWrite, done func(KeyResult, error))
+	WriteKeys(batches ...*kv.WriteBatch)
+	ReadKeys(b *kv.ReadBatch) (finished bool)
 	TryReadKey(q KeyRead) (KeyValue, bool)
 	ReadKey(ctx context.Context, q KeyRead) (KeyValue, error)
 	ScanKeys(ctx context.Context, q KeyScan) (KeyPage, error)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -29,6 +30,7 @@ import (
 	"github.com/quirelog/quire/internal/server/authz"
 	httpfront "github.com/quirelog/quire/internal/server/http"
 	"github.com/quirelog/quire/internal/server/native"
+	"github.com/quirelog/quire/internal/server/redis"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/record"
@@ -38,11 +40,11 @@ import (
 // testBroker is a broker with authentication, an audit log and real servers on in-memory connections. It must run in a
 // synctest bubble, because it derives charges from the time that a client would have to wait.
 type testBroker struct {
-	t            *testing.T
-	admin        *api.Session
-	guard        *authz.Guard
-	native, http *pipeListener
-	auditFile    *os.File
+	t                   *testing.T
+	admin               *api.Session
+	guard               *authz.Guard
+	native, http, redis *pipeListener
+	auditFile           *os.File
 	// meter belongs to the last client that logged in.
 	meter atomic.Pointer[quota.Meter]
 }
@@ -63,7 +65,7 @@ func startBroker(t *testing.T) *testBroker {
 	path, log := filepath.Join(t.TempDir(), "audit"), slog.New(slog.DiscardHandler)
 	audit, err := authz.OpenAudit(path, time.Now, log)
 	check(t, err)
-	b := &testBroker{t: t, native: newPipeListener(), http: newPipeListener()}
+	b := &testBroker{t: t, native: newPipeListener(), http: newPipeListener(), redis: newPipeListener()}
 	b.auditFile, err = os.Open(path)
 	check(t, err)
 	t.Cleanup(func() { _ = b.auditFile.Close() })
@@ -86,6 +88,15 @@ func startBroker(t *testing.T) *testBroker {
 	check(t, err)
 	httpServer, err := httpfront.New(httpfront.Config{Service: service, Metrics: prometheus.NewRegistry()})
 	check(t, err)
+	var prefixes []redis.Prefix
+	for i := range operations() {
+		prefixes = append(prefixes, redis.Prefix{Text: topicName(i) + ":", Topic: topicName(i)})
+	}
+	redisServer, err := redis.New(redis.Config{Service: service, Prefixes: prefixes})
+	check(t, err)
+	go func() { _ = redisServer.Serve(b.redis) }()
+	t.Cleanup(func() { _ = redisServer.Shutdown(context.Background()) })
+	time.Sleep(time.Second) // until it has created its topics
 	go func() { _ = nativeServer.Serve(b.native) }()
 	go func() { _ = httpServer.Serve(b.http) }()
 	t.Cleanup(func() { _, _ = nativeServer.Close(), httpServer.Shutdown(context.Background()) })
@@ -100,16 +111,27 @@ func oneRecord() []byte {
 
 func (b *testBroker) createTopic(name string, op *operation) {
 	ctx := b.t.Context()
-	_, err := b.admin.Admin().CreateTopic(ctx, name, cmp.Or(op.topicType, api.LogTopic), nil)
-	check(b.t, err)
+	var settings map[string]string
+	isStream := strings.HasPrefix(op.redis, "X")
+	if isStream {
+		settings = map[string]string{"key-index": "true"}
+	}
+	var err error
+	if op.topic == "" {
+		_, err = b.admin.Admin().CreateTopic(ctx, name, cmp.Or(op.topicType, api.LogTopic), settings)
+		check(b.t, err)
+	}
 	switch {
 	case op.empty:
 	case op.topicType == api.CacheTopic:
 		_, err = b.admin.Keys().Write(ctx, api.KeyWrite{Topic: name, Key: []byte("k"), Value: []byte("value")}, api.WriteOptions{})
 	default:
-		_, err = b.admin.Log().Append(ctx, name, &record.Record{Value: []byte("value"), Time: time.Now()}, api.WriteOptions{})
+		_, err = b.admin.Log().Append(ctx, name, &record.Record{Key: []byte("k"), Value: []byte("value"), Time: time.Now()}, api.WriteOptions{})
 	}
 	check(b.t, err)
+	if isStream && !op.empty {
+		b.sendRedis(b.createIdentity(identity{role: "admin"}, name+"-setup"), name, &operation{redis: "XGROUP CREATE KEY r 0"})
+	}
 }
 
 // createIdentity returns the login of a new identity. Unless it is an administrator, all its rates are one per second.
@@ -207,6 +229,26 @@ func (b *testBroker) sendHTTP(login, topic string, op *operation) (status.Code, 
 		check(b.t, json.Unmarshal(body, &problem))
 	}
 	return problem.Code, true
+}
+
+func (b *testBroker) sendRedis(login, topic string, op *operation) (status.Code, bool) {
+	if op.redis == "" {
+		return "", false
+	}
+	nc := b.redis.dial()
+	defer nc.Close()
+	_, err := fmt.Fprintf(nc, "AUTH %s\r\n%s\r\nQUIT\r\n", login, strings.ReplaceAll(op.redis, "KEY", topic+":k"))
+	check(b.t, err)
+	replies, err := io.ReadAll(nc)
+	check(b.t, err)
+	reply, ok := strings.CutPrefix(string(replies), "+OK\r\n")
+	switch {
+	case strings.HasPrefix(reply, "-NOPERM"):
+		return status.NotPermitted, true
+	case !ok, reply[0] == '-' && !strings.HasPrefix(reply, "-NOGROUP") && !strings.HasPrefix(reply, "-BUSYGROUP"):
+		b.t.Errorf("%s: %q", op.redis, replies)
+	}
+	return "", true
 }
 
 // pipeListener accepts in-memory connections.

@@ -37,6 +37,11 @@ type operation struct {
 	// route and body are the HTTP request, and redis is the Redis command. They are empty if there is none.
 	route, body string
 	redis       string
+	// redisSizeDiffers is set if the Redis command stores or returns other data than the native request.
+	redisSizeDiffers bool
+	// topic, if not empty, is the only topic on which the Redis command works. Otherwise KEY in the command stands for
+	// the key "k" of the operation's topic.
+	topic string
 }
 
 func operations() []operation {
@@ -48,23 +53,23 @@ func operations() []operation {
 	)
 	key, cache := []byte("k"), api.CacheTopic
 	return []operation{
-		{name: "append", needs: api.MayWrite, charges: "write", frame: wire.TypeProduceRequest, message: &quirev1.ProduceRequest{}, payload: oneRecord(), route: "POST" + topic + "/records", body: "value"},
-		{name: "fetch", needs: api.MayRead, charges: "read", frame: wire.TypeFetchRequest, message: &quirev1.FetchRequest{}, route: "GET" + topic + "/records"},
-		{name: "put", topicType: cache, needs: api.MayWrite, charges: "write", frame: wire.TypeWriteKeyRequest, message: &quirev1.WriteKeyRequest{Key: key}, payload: []byte("value"), route: "PUT" + topic + "/keys/k", body: "value", redis: "SET k value"},
-		{name: "delete key", topicType: cache, needs: api.MayWrite, charges: "write", frame: wire.TypeWriteKeyRequest, message: &quirev1.WriteKeyRequest{Key: key, Change: quirev1.WriteKeyRequest_CHANGE_DELETE}, route: "DELETE" + topic + "/keys/k", redis: "DEL k"},
-		{name: "touch", topicType: cache, needs: api.MayWrite, charges: "write", frame: wire.TypeWriteKeyRequest, message: &quirev1.WriteKeyRequest{Key: key, Change: quirev1.WriteKeyRequest_CHANGE_TOUCH}, route: "POST" + topic + "/keys/k/touch?ttl=0", redis: "PERSIST k"},
+		{name: "append", needs: api.MayWrite, charges: "write", frame: wire.TypeProduceRequest, message: &quirev1.ProduceRequest{}, payload: oneRecord(), route: "POST" + topic + "/records", body: "value", redis: "XADD KEY * f v", redisSizeDiffers: true},
+		{name: "fetch", needs: api.MayRead, charges: "read", frame: wire.TypeFetchRequest, message: &quirev1.FetchRequest{}, route: "GET" + topic + "/records", redis: "XRANGE KEY - +", redisSizeDiffers: true},
+		{name: "put", topicType: cache, needs: api.MayWrite, charges: "write", frame: wire.TypeWriteKeyRequest, message: &quirev1.WriteKeyRequest{Key: key}, payload: []byte("value"), route: "PUT" + topic + "/keys/k", body: "value", redis: "SET KEY value"},
+		{name: "delete key", topicType: cache, needs: api.MayWrite, charges: "write", frame: wire.TypeWriteKeyRequest, message: &quirev1.WriteKeyRequest{Key: key, Change: quirev1.WriteKeyRequest_CHANGE_DELETE}, route: "DELETE" + topic + "/keys/k", redis: "DEL KEY"},
+		{name: "touch", topicType: cache, needs: api.MayWrite, charges: "write", frame: wire.TypeWriteKeyRequest, message: &quirev1.WriteKeyRequest{Key: key, Change: quirev1.WriteKeyRequest_CHANGE_TOUCH, TtlUs: 3_600_000_000}, route: "POST" + topic + "/keys/k/touch?ttl=1h", redis: "EXPIRE KEY 3600"},
 		{name: "add", topicType: api.CounterTopic, empty: true, needs: api.MayWrite, charges: "write", frame: wire.TypeWriteKeyRequest, message: &quirev1.WriteKeyRequest{Key: key, Change: quirev1.WriteKeyRequest_CHANGE_ADD, Delta: 1}, route: "POST" + topic + "/keys/k/add"},
-		{name: "get", topicType: cache, needs: api.MayRead, charges: "read", frame: wire.TypeReadKeyRequest, message: &quirev1.ReadKeyRequest{Key: key}, route: "GET" + topic + "/keys/k", redis: "GET k"},
-		{name: "scan", topicType: cache, needs: api.MayRead, charges: "read", frame: wire.TypeScanKeysRequest, message: &quirev1.ScanKeysRequest{}, route: "GET" + topic + "/keys", redis: "SCAN 0"},
+		{name: "get", topicType: cache, needs: api.MayRead, charges: "read", frame: wire.TypeReadKeyRequest, message: &quirev1.ReadKeyRequest{Key: key}, route: "GET" + topic + "/keys/k", redis: "GET KEY"},
+		{name: "scan", topic: api.RedisStringTopic, topicType: cache, needs: api.MayRead, charges: "read", frame: wire.TypeScanKeysRequest, message: &quirev1.ScanKeysRequest{}, route: "GET" + topic + "/keys", redis: "SCAN 0 TYPE string", redisSizeDiffers: true},
 
-		{name: "claim", needs: api.MayShare, charges: "read", frame: wire.TypeClaimRequest, message: &quirev1.ClaimRequest{Queue: "q", Max: 1}, route: "POST" + queue + "/claim"},
-		{name: "settle", needs: api.MayShare, frame: wire.TypeSettleRequest, message: &quirev1.SettleRequest{Queue: "q", Verdict: quirev1.SettleRequest_VERDICT_ACK, Receipts: []string{"x"}}, route: "POST" + queue + "/settle", body: `{"ack":["x"]}`},
+		{name: "claim", needs: api.MayShare, charges: "read", frame: wire.TypeClaimRequest, message: &quirev1.ClaimRequest{Queue: "q", Max: 1}, route: "POST" + queue + "/claim", redis: "XREADGROUP GROUP r c STREAMS KEY >", redisSizeDiffers: true},
+		{name: "settle", needs: api.MayShare, frame: wire.TypeSettleRequest, message: &quirev1.SettleRequest{Queue: "q", Verdict: quirev1.SettleRequest_VERDICT_ACK, Receipts: []string{"x"}}, route: "POST" + queue + "/settle", body: `{"ack":["x"]}`, redis: "XACK KEY r 1-1"},
 		{name: "describe queue", needs: api.MayShare, frame: wire.TypeDescribeQueueRequest, message: &quirev1.DescribeQueueRequest{Queue: "q"}, route: "GET" + queue},
 		{name: "list queues", needs: api.MayShare, frame: wire.TypeListReadersRequest, message: &quirev1.ListReadersRequest{Queues: true}, route: "GET" + topic + "/queues"},
 		{name: "list dead letters", needs: api.MayShare, frame: wire.TypeListDeadLettersRequest, message: &quirev1.ListDeadLettersRequest{Queue: "q"}, route: "GET" + queue + "/dead"},
 		{name: "redrive", needs: api.MayShare, audit: "redrive dead letters", frame: wire.TypeSettleDeadLettersRequest, message: &quirev1.SettleDeadLettersRequest{Queue: "q", Redrive: true}, route: "POST" + queue + "/dead/redrive"},
 		{name: "discard", needs: api.MayShare, audit: "discard dead letters", frame: wire.TypeSettleDeadLettersRequest, message: &quirev1.SettleDeadLettersRequest{Queue: "q"}, route: "POST" + queue + "/dead/discard"},
-		{name: "join group", empty: true, needs: api.MayShare, frame: wire.TypeSyncGroupRequest, message: &quirev1.SyncGroupRequest{Group: "g", Member: 1, Join: true, SessionMs: 30_000}, route: "POST" + group + "/next"},
+		{name: "join group", empty: true, needs: api.MayShare, frame: wire.TypeSyncGroupRequest, message: &quirev1.SyncGroupRequest{Group: "g", Member: 1, Join: true, SessionMs: 30_000}, route: "POST" + group + "/next", redis: "XGROUP CREATE KEY g 0 MKSTREAM"},
 		{name: "describe group", needs: api.MayShare, frame: wire.TypeDescribeGroupRequest, message: &quirev1.DescribeGroupRequest{Group: "g"}, route: "GET" + group},
 		{name: "list groups", needs: api.MayShare, frame: wire.TypeListReadersRequest, message: &quirev1.ListReadersRequest{}, route: "GET" + topic + "/groups"},
 
@@ -78,8 +83,8 @@ func operations() []operation {
 		{name: "compact", topicType: cache, needs: api.MayManage, audit: "compact topic", frame: wire.TypeCompactTopicRequest, message: &quirev1.CompactTopicRequest{}, route: "POST" + topic + "/compact"},
 		{name: "alter queue", needs: api.MayManage, audit: "alter queue", frame: wire.TypeAlterQueueRequest, message: &quirev1.AlterQueueRequest{Queue: "q"}, route: "PATCH" + queue},
 		{name: "delete queue", needs: api.MayManage, audit: "delete group or queue", frame: wire.TypeDeleteReaderRequest, message: &quirev1.DeleteReaderRequest{Queue: "q"}, route: "DELETE" + queue},
-		{name: "reset group", needs: api.MayManage, audit: "reset group", frame: wire.TypeResetGroupRequest, message: &quirev1.ResetGroupRequest{Group: "g", Start: &quirev1.Start{At: &quirev1.Start_End{End: true}}}, route: "POST" + group + "/reset", body: `{"to":"end"}`},
-		{name: "delete group", needs: api.MayManage, audit: "delete group or queue", frame: wire.TypeDeleteReaderRequest, message: &quirev1.DeleteReaderRequest{Group: "g"}, route: "DELETE" + group},
+		{name: "reset group", needs: api.MayManage, audit: "reset group", frame: wire.TypeResetGroupRequest, message: &quirev1.ResetGroupRequest{Group: "g", Start: &quirev1.Start{At: &quirev1.Start_End{End: true}}}, route: "POST" + group + "/reset", body: `{"to":"end"}`, redis: "XGROUP SETID KEY r $"},
+		{name: "delete group", needs: api.MayManage, audit: "delete group or queue", frame: wire.TypeDeleteReaderRequest, message: &quirev1.DeleteReaderRequest{Group: "g"}, route: "DELETE" + group, redis: "XGROUP DESTROY KEY g"},
 
 		{name: "cluster status", needs: api.MayMonitor, frame: wire.TypeClusterStatusRequest, message: &quirev1.ClusterStatusRequest{}, route: "GET /v1/cluster"},
 		{name: "remove node", needs: api.MayAdminister, audit: "remove node", frame: wire.TypeRemoveNodeRequest, message: &quirev1.RemoveNodeRequest{}, route: "DELETE /v1/cluster/nodes/TOPIC"},
@@ -124,6 +129,7 @@ var servers = []struct {
 }{
 	{"native", (*testBroker).sendNative},
 	{"http", (*testBroker).sendHTTP},
+	{"redis", (*testBroker).sendRedis},
 }
 
 func TestOperationsFollowSameRulesOnEveryServer(t *testing.T) {
@@ -132,7 +138,7 @@ func TestOperationsFollowSameRulesOnEveryServer(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			b := startBroker(t)
 			for i, op := range operations() {
-				topic := fmt.Sprint("topic-", i)
+				topic := cmp.Or(op.topic, topicName(i))
 				b.createTopic(topic, &op)
 				for _, who := range identities {
 					name := fmt.Sprintf("%s by %s%s", op.name, who.right, who.role)
@@ -141,8 +147,14 @@ func TestOperationsFollowSameRulesOnEveryServer(t *testing.T) {
 						continue
 					}
 					got := b.outcome(code)
+					if server.name == "redis" && who.right == "write" && op.name == "join group" {
+						continue // released versions let writers create the groups of Redis streams
+					}
 					if problem := checkRules(&op, who, got); problem != "" {
 						t.Errorf("%s: %s %s: got %+v (%s)", server.name, name, problem, got, code)
+					}
+					if server.name == "redis" {
+						got = allowRedisDifferences(&op, got, first[name])
 					}
 					if want, seen := first[name]; !seen {
 						first[name] = got
@@ -154,6 +166,19 @@ func TestOperationsFollowSameRulesOnEveryServer(t *testing.T) {
 			}
 		})
 	}
+}
+
+func topicName(operation int) string { return fmt.Sprint("topic-", operation) }
+
+// allowRedisDifferences returns got without the differences from the native outcome that follow from the protocol.
+func allowRedisDifferences(op *operation, got, native outcome) outcome {
+	if got.Refusal == status.NotPermitted && native.Refusal == status.TopicNotFound { // a Redis client names no topic
+		got.Refusal = native.Refusal
+	}
+	if op.redisSizeDiffers && (got.Written > 0) == (native.Written > 0) && (got.BytesRead > 0) == (native.BytesRead > 0) {
+		got.Written, got.BytesRead = native.Written, native.BytesRead
+	}
+	return got
 }
 
 func checkRules(op *operation, who identity, got outcome) (problem string) {

@@ -3,19 +3,21 @@
 //
 // A broker has one [Service], which logs clients in and returns a [Session]. A broker without authentication runs the
 // same code with an unrestricted identity. A session groups its operations into [Log], [Keys], [Groups], [Queues],
-// [Streams] and [Admin]. All requests and results are plain data.
+// [Streams], [Redis] and [Admin]. Requests and results are plain data, except for the handler of a [RedisOp].
 //
 // # What every operation does
 //
 //  1. It checks the client's permission, and audits a refusal. A client without any permission on a topic gets the
 //     error for a missing topic.
 //  2. It resolves a short topic name in the client's tenant.
-//  3. If it reads or writes data, it waits for the client's quota or is rejected.
+//  3. If it reads or writes data, it waits for the client's quota or is rejected. Such a rejection is
+//     counted in the metrics, but not audited.
 //  4. It calls the [Backend].
 //  5. It charges the bytes that were read or written. An administrative change is audited instead.
 //
 // A server never charges a quota. It may ask whether calls can wait for one ([Session.HasQuota]), and it may have a
-// request admitted before it reads a body or reserves memory ([Session.Admit]).
+// request admitted before it reads a body or reserves memory ([Session.Admit]), or before the first of several calls
+// ([Redis.Admit]).
 //
 // # Adding an administrative operation
 //

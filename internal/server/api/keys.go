@@ -25,7 +25,14 @@ func (k Keys) Submit(ctx context.Context, w KeyWrite, done func(KeyResult, error
 }
 
 func (k Keys) submit(w *KeyWrite, done func(KeyResult, error)) {
-	k.s.meter.CountWrite(1, len(w.Key)+len(w.Value))
+	size := sizeOf(w)
+	if k.s.meter.CountWrite(1, size); k.s.HasQuota() && rewritesValue(w) {
+		respond := done
+		done = func(res KeyResult, err error) {
+			k.s.chargeExcess(res.Stored, size)
+			respond(res, err)
+		}
+	}
 	k.s.backend.WriteKey(*w, done)
 }
 
@@ -78,10 +85,6 @@ func (k Keys) Scan(ctx context.Context, q KeyScan) (KeyPage, error) {
 		return KeyPage{}, err
 	}
 	page, err := k.s.backend.ScanKeys(ctx, q)
-	size := 0
-	for i := range page.Items {
-		size += len(page.Items[i].Key) + len(page.Items[i].Value)
-	}
-	k.s.meter.CountRead(size)
+	k.s.chargeKeys(page.Items)
 	return page, err
 }

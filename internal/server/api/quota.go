@@ -22,6 +22,9 @@ const (
 // so a server must flush its responses first, and must not make them from an event loop.
 func (s *Session) HasQuota() bool { return s.meter != nil }
 
+// Throttled reports whether a request would have to wait for the client's quota.
+func (s *Session) Throttled(use Use) bool { return s.meter != nil && s.meter.InDebt(use) }
+
 // admission is the state of a request that was admitted before its first call.
 type admission struct {
 	use Use
@@ -81,6 +84,22 @@ func (s *Session) chargeDelivery(d *Delivery) {
 	if s.meter != nil {
 		s.meter.CountRead(DeliveryBytes(d))
 	}
+}
+
+// chargeExcess charges the bytes that a write has stored beyond those that were charged for its arguments.
+func (s *Session) chargeExcess(stored, charged int) {
+	if stored > charged {
+		s.meter.CountWrite(0, stored-charged)
+	}
+}
+
+// chargeKeys charges the keys and values of a scan.
+func (s *Session) chargeKeys(page []KeyValue) {
+	size := 0
+	for i := range page {
+		size += len(page[i].Key) + len(page[i].Value)
+	}
+	s.meter.CountRead(size)
 }
 
 // DeliveryBytes returns the total size of the batches in d.

@@ -26,6 +26,7 @@ type Service struct {
 	// keyLocks are lock stripes, indexed by key hash. They serialize this broker's read-modify-write requests on a
 	// key, which would otherwise make each other's conditional writes fail.
 	keyLocks [256]chan struct{}
+	commit   groupCommit
 }
 
 // New returns a Service. It starts no goroutine and needs no closing.

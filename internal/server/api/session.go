@@ -34,6 +34,15 @@ var ErrSessionOver = status.New(status.Unavailable, "the client's permissions ha
 // Close ends the session. It is idempotent.
 func (s *Session) Close() { s.login.Close() }
 
+// Name returns the name of the client's identity, which is empty on a broker without authentication.
+func (s *Session) Name() string { return s.who.Name }
+
+// Tenant returns the client's tenant.
+func (s *Session) Tenant() string { return s.who.Tenant }
+
+// isUnrestricted reports whether the broker runs without authentication.
+func (s *Session) isUnrestricted() bool { return !s.login.Authenticated() }
+
 // Permission is what an operation requires of a client.
 type Permission uint8
 

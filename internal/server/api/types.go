@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/cache"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/queue"
 )
@@ -36,6 +37,9 @@ const (
 	CacheTopic   = catalog.Cache
 	CounterTopic = catalog.Counter
 )
+
+// DefaultTenant is the tenant of all clients of a broker without authentication.
+const DefaultTenant = catalog.DefaultTenant
 
 // FeatureLevel is the highest feature level that this program supports.
 const FeatureLevel = catalog.Level
@@ -86,8 +90,16 @@ const MaxWait = logreader.MaxWait
 
 // The vocabulary of Keys.
 type (
-	// KeyWrite is a put, delete, add or touch.
+	// KeyWrite is an operation on one key.
 	KeyWrite = leader.KeyWrite
+	// KeyChange is the kind of a KeyWrite.
+	KeyChange = leader.KeyChange
+	// KeyCondition is a set of conditions of a KeyWrite.
+	KeyCondition = leader.KeyCondition
+	// KeyOutcome is the result of an operation of a WriteBatch.
+	KeyOutcome = leader.KeyOutcome
+	// KeyLookup is the read of one key of a ReadBatch.
+	KeyLookup = kv.Lookup
 	// KeyResult is the result of a successful KeyWrite.
 	KeyResult = kv.KeyResult
 	// KeyRead is a request for the value or the sum of a key.
@@ -102,17 +114,45 @@ type (
 	Freshness = topics.Freshness
 )
 
-// The kinds of KeyWrite, and the consistency levels.
+// The kinds of KeyWrite, its conditions and limits, and the consistency levels. The second group of kinds is for a
+// WriteBatch.
 const (
 	KeyPut    = leader.KeyPut
 	KeyDelete = leader.KeyDelete
 	KeyAdd    = leader.KeyAdd
 	KeyTouch  = leader.KeyTouch
 
+	KeyGet            = leader.KeyGet
+	KeyIncrement      = leader.KeyIncrement
+	KeyIncrementFloat = leader.KeyIncrementFloat
+	KeyAppend         = leader.KeyAppend
+	KeySetRange       = leader.KeySetRange
+
+	IfExists     = leader.IfExists
+	IfExpires    = leader.IfExpires
+	IfPersistent = leader.IfPersistent
+	IfLater      = leader.IfLater
+	IfEarlier    = leader.IfEarlier
+
+	MaxKeyOps    = leader.MaxKeyOps
+	MaxTTLMicros = leader.MaxTTLMicros
+
 	ByLease  = topics.ByLease
 	ByQuorum = topics.ByQuorum
 	Stale    = topics.Stale
 )
+
+// The errors of operations that compute a new value.
+var (
+	ErrTooLong    = cache.ErrTooLong
+	ErrNotInteger = cache.ErrNotInteger
+	ErrNotFloat   = cache.ErrNotFloat
+	ErrOverflow   = cache.ErrOverflow
+	ErrNotFinite  = cache.ErrNotFinite
+)
+
+// ParseInteger parses a decimal integer as KeyIncrement does.
+func ParseInteger(b []byte) (int64, bool) { return cache.ParseInteger(b) }
 
 // ParseTopicType parses the name of a topic type. The default is a log.
 func ParseTopicType(name string) (TopicType, error) {

@@ -3,11 +3,9 @@ package daemon
 import (
 	"sync/atomic"
 
-	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/internal/server/authz"
-	"github.com/quirelog/quire/internal/server/redis"
 	"github.com/quirelog/quire/status"
 )
 
@@ -38,17 +36,4 @@ func (c authenticator) login(claim tlsconf.Credentials) (*authz.Session, error) 
 		return nil, errStarting
 	}
 	return c.guard.Login(claim)
-}
-
-func (c authenticator) redis(claim tlsconf.Credentials) (redis.Login, error) {
-	s, err := c.login(claim)
-	if err != nil {
-		return redis.Login{}, err
-	}
-	return redis.Login{Name: s.Principal().Name, Tenant: s.Principal().Tenant, Meter: s.Meter(), Over: s.Over, Done: s.Close, May: func(change bool, topic string) error {
-		if change {
-			return s.Authorize(acl.Write, topic)
-		}
-		return s.Authorize(acl.Read, topic)
-	}}, nil
 }

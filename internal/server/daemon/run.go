@@ -110,16 +110,15 @@ func (d *daemon) openNative(authenticator) (err error) {
 	return err
 }
 
-func (d *daemon) openRedis(c authenticator) (err error) {
+func (d *daemon) openRedis(authenticator) (err error) {
 	if d.redisListener == nil {
 		return nil
 	}
 	cfg := redis.Config{
-		Broker: d.broker, Name: d.cfg.Name, Log: d.cfg.Node.Log, Registerer: d.cfg.Node.Registry,
+		Service: d.service, Name: d.cfg.Name, Log: d.cfg.Node.Log, Registerer: d.cfg.Node.Registry,
 		MaxConnections: min(d.connections, maxPortConnections), Prefixes: d.cfg.RedisPrefixes,
 	}
 	if d.authRequired {
-		cfg.Login = c.redis
 		d.redisListener = d.withTLS(d.redisListener)
 	}
 	d.sizeRedis(&cfg)

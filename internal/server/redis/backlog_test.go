@@ -38,7 +38,7 @@ func (c *pipeClient) expectNoReservedMemory() {
 
 func TestPipelineCanBeWrittenBeforeReading(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t)})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		const n = 30_000
 		var pipeline strings.Builder
 		for i := range n {
@@ -57,7 +57,7 @@ func TestPipelineCanBeWrittenBeforeReading(t *testing.T) {
 func TestPipelineOverLimitEndsWithError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		c := newServer(t, Config{Broker: openBroker(t), CommandMemory: 128 << 10, Log: slog.New(slog.NewTextHandler(&log, nil))})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t)), CommandMemory: 128 << 10, Log: slog.New(slog.NewTextHandler(&log, nil))})
 		c.write(strings.Repeat("incr "+strings.Repeat("n", 100)+"\r\n", 5000))
 		answered, got := 0, c.read()
 		for ; got == strconv.Itoa(answered+1); got = c.read() {
@@ -77,7 +77,7 @@ func TestPipelineOverLimitEndsWithError(t *testing.T) {
 
 func TestReadingClientMayExceedPipelineLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t), CommandMemory: 64 << 10})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t)), CommandMemory: 64 << 10})
 		const n = 50_000
 		go func() { _, _ = io.WriteString(c.nc, strings.Repeat("ping\r\n", n)) }() // a failure shows in the replies
 		synctest.Wait()
@@ -91,7 +91,7 @@ func TestReadingClientMayExceedPipelineLimit(t *testing.T) {
 
 func TestOversizedCommandIsSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t), CommandMemory: 256 << 10})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t)), CommandMemory: 256 << 10})
 		for command, want := range map[string]string{
 			"set k " + strings.Repeat("v", maxArgumentBytes+1) + " ex 10": "-ERR string exceeds maximum allowed size",
 			"set k " + strings.Repeat("v", 1<<20) + " ex 10":              "-ERR command memory limit reached",
@@ -110,7 +110,7 @@ func TestOversizedCommandIsSkipped(t *testing.T) {
 func TestShutdownAnswersReceivedCommands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
-		c := newServer(t, Config{Broker: broker})
+		c := newServer(t, Config{Service: serviceOf(broker)})
 		const n = 1500
 		c.write(strings.Repeat("incr n\r\nxadd s * f v\r\n", n) + "dbsize\r\n*2\r\n$4\r\nincr\r\n$1\r\n")
 		synctest.Wait()
@@ -130,7 +130,7 @@ func TestShutdownAnswersReceivedCommands(t *testing.T) {
 		if err := <-stopped; err != nil {
 			t.Error(err)
 		}
-		next := newServer(t, Config{Broker: broker})
+		next := newServer(t, Config{Service: serviceOf(broker)})
 		next.expect("get n", strconv.Itoa(n))
 		next.expect("xlen s", strconv.Itoa(n))
 	})

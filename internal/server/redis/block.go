@@ -20,20 +20,12 @@ func xreadCommand(grouped bool) func(*call) {
 			return
 		}
 		c := k.conn
-		if !c.s.isReady() {
-			k.reply.fail(errLoading)
-			return
+		topics := make([]string, len(r.keys))
+		for i, key := range r.keys {
+			topics[i] = c.redis.Locate(key).Streams
 		}
-		for _, key := range r.keys {
-			at := c.db.locate(key)
-			if at.streams == "" {
-				k.reply.fail(errWrongType)
-				return
-			}
-			if err := c.permitCall(k, at.streams); err != nil {
-				k.reply.brokerError(err)
-				return
-			}
+		if !k.admit(topics...) {
+			return
 		}
 		c.reads = maxRoundReads // the reply may be large, so it is sent before the next command starts
 		switch {
@@ -76,9 +68,10 @@ func (k *call) readStreams(r *xreadArgs, operation func(i int) func(*streamTxn))
 	k.begin(len(r.keys))
 	k.join = func(k *call) { k.joinStreams(r) }
 	for i, key := range r.keys {
-		k.streamOps[i] = streamOp{call: k, run: operation(i), out: &k.parts[i], anyType: r.waited}
-		at := k.conn.db.locate(key)
-		k.conn.s.streams.submit(at.streams, at.key, &k.streamOps[i])
+		o := &k.streamOps[i]
+		o.reset(k, operation(i), &k.parts[i])
+		o.request.AnyType = r.waited
+		k.conn.redis.Submit(k.conn.redis.Locate(key), &o.request)
 	}
 }
 
@@ -148,7 +141,7 @@ func (c *conn) block(k *call, r *xreadArgs) {
 		defer cancel()
 	}
 	c.whileOpen(ctx, func(ctx context.Context) {
-		woken, unwatch := c.db.watch(r.keys)
+		woken, unwatch := c.watch(r.keys)
 		defer unwatch()
 		for expired := false; ; {
 			k.readAndWait(r)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/redisstream"
 	"github.com/quirelog/quire/status"
@@ -20,7 +21,7 @@ import (
 func TestDollarIgnoresStaleState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
-		leader := newServer(t, Config{Broker: broker})
+		leader := newServer(t, Config{Service: serviceOf(broker)})
 		follower, _ := newFaultyServer(t, broker)
 		leader.expect("xadd s 1-1 f v", "1-1")
 		follower.expect("xlen s", "1")
@@ -65,7 +66,7 @@ func TestLostRacesEndWithTryAgain(t *testing.T) {
 func TestReadSucceedsWhileAnotherBrokerWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
-		leader := newServer(t, Config{Broker: broker})
+		leader := newServer(t, Config{Service: serviceOf(broker)})
 		follower, faulty := newFaultyServer(t, broker)
 		leader.do("xadd s * f v")
 		faulty.setHook(func(string, string) error {
@@ -84,21 +85,21 @@ func TestReadSucceedsWhileAnotherBrokerWrites(t *testing.T) {
 func TestGroupIsCheckpointedWithinRetention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
-		c := newServer(t, Config{Broker: broker})
-		if _, err := broker.AlterTopic(t.Context(), StreamTopic, map[string]string{"retention-bytes": "1MiB", "retention-age": "4m"}); err != nil {
+		c := newServer(t, Config{Service: serviceOf(broker)})
+		if _, err := broker.AlterTopic(t.Context(), api.RedisStreamTopic, map[string]string{"retention-bytes": "1MiB", "retention-age": "4m"}); err != nil {
 			t.Fatal(err)
 		}
 		c.fill()
 		expectRestated := func(when string, activity func()) {
 			t.Helper()
-			end, err := broker.Fetch(t.Context(), logreader.FetchRequest{Topic: StreamTopic, Start: logreader.Start{Kind: logreader.StartEnd}})
+			end, err := broker.Fetch(t.Context(), logreader.FetchRequest{Topic: api.RedisStreamTopic, Start: logreader.Start{Kind: logreader.StartEnd}})
 			if err != nil {
 				t.Fatal(err)
 			}
 			activity()
 			synctest.Wait()
 			d, err := broker.Fetch(t.Context(), logreader.FetchRequest{
-				Topic: StreamTopic, Start: logreader.Start{Kind: logreader.StartCursor, Cursor: end.Cursor}, Filter: logreader.Filter{Key: []byte("s")},
+				Topic: api.RedisStreamTopic, Start: logreader.Start{Kind: logreader.StartCursor, Cursor: end.Cursor}, Filter: logreader.Filter{Key: []byte("s")},
 			})
 			var tail redisstream.Stream
 			err = cmp.Or(err, d.Each(&batch.Reader{}, func(v *batch.View, _ int) error {

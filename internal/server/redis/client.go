@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // clientState is the part of a connection's state that other connections can see.
@@ -262,7 +264,9 @@ func clientKill(k *call) {
 		k.reply.fail(fault)
 		return
 	}
-	if !c.isAuthorized(writes, c.db.stringTopic, c.db.streamTopic, c.db.hub.topic) {
+	if t := c.redis.Topics; slices.ContainsFunc([]string{t.Strings, t.Streams, t.Messages}, func(topic string) bool {
+		return c.session.Authorize(api.MayWrite, topic) != nil
+	}) {
 		k.reply.fail("NOPERM CLIENT KILL needs the write permission on the topics redis*")
 		return
 	}

@@ -1,17 +1,16 @@
 package redis
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
-// action is the kind of access that a command needs to a topic.
+// action says whether a command reads or writes data. It selects its flags and its event loop, but no permission.
 type action string
 
 const (
@@ -33,10 +32,11 @@ type command struct {
 	// allows the key to hold a stream instead of failing with WRONGTYPE. ignoresStreams makes a stream count as
 	// a missing key, and typeOnly is set if the command treats strings and streams alike.
 	parse                             parser
-	respond                           func(*op, *leader.KeyOutcome)
+	respond                           func(*op, *api.KeyOutcome)
 	anyType, ignoresStreams, typeOnly bool
-	// reveals, if not nil, reports whether a write also returns stored data, and so needs the read permission.
-	reveals func(args [][]byte) bool
+	// kind is the request that a command makes, unless it is on string keys, where the operations speak for themselves.
+	// A subcommand may replace it.
+	kind api.RedisAccess
 	// join combines the per-key results of a multi-key command into one reply.
 	join func(*call)
 	// stream runs the command on one stream key.
@@ -54,18 +54,16 @@ type command struct {
 
 const errLoading = "LOADING Redis is loading the dataset in memory"
 
-func always([][]byte) bool { return true }
-
 // parser fills in the key operation of a command, or returns an error reply.
-type parser func(*op, *leader.KeyWrite) (fault string)
+type parser func(*op, *api.KeyWrite) (fault string)
 
 // singleKey returns a command that operates on one string key.
-func singleKey(name string, arity int, does action, parse parser, respond func(*op, *leader.KeyOutcome)) command {
+func singleKey(name string, arity int, does action, parse parser, respond func(*op, *api.KeyOutcome)) command {
 	return command{name: name, arity: arity, access: does, first: 1, last: 1, step: 1, parse: parse, respond: respond}
 }
 
 // multiKey returns a command that operates on several keys of any type, one every step arguments.
-func multiKey(name string, arity int, does action, step int, parse parser, respond func(*op, *leader.KeyOutcome), join func(*call)) command {
+func multiKey(name string, arity int, does action, step int, parse parser, respond func(*op, *api.KeyOutcome), join func(*call)) command {
 	c := singleKey(name, arity, does, parse, respond)
 	c.last, c.step, c.join, c.anyType = -1, step, join, true
 	return c
@@ -86,9 +84,9 @@ func (c command) onTypeOnly() command {
 	return c
 }
 
-// revealing marks a write whose reply contains stored data if when returns true.
-func (c command) revealing(when func([][]byte) bool) command {
-	c.reveals = when
+// as sets the kind of request that the command makes.
+func (c command) as(kind api.RedisAccess) command {
+	c.kind = kind
 	return c
 }
 
@@ -135,12 +133,7 @@ func (c *conn) run(k *call) {
 			"': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
 		return
 	}
-	if c.meter != nil && k.command.access != "" {
-		if err := c.checkQuota(k); err != nil {
-			k.reply.brokerError(err)
-			return
-		}
-	}
+	k.kind = k.command.kind
 	switch {
 	case k.command.run != nil:
 		k.command.run(k)
@@ -179,7 +172,26 @@ func unknownCommandError(args [][]byte) string {
 	return fmt.Sprintf("ERR unknown command '%s', with args beginning with: %s", args[0][:min(len(args[0]), 128)], said.String())
 }
 
-// runStringCommand checks permissions and queues the command in the key pipeline.
+// admit asks the broker to admit a command on the topics, and writes the error if it does not. An empty topic stands
+// for a key that cannot have the command's type.
+func (k *call) admit(topics ...string) bool {
+	c := k.conn
+	if !c.s.isReady() {
+		k.reply.fail(errLoading)
+		return false
+	}
+	if slices.Contains(topics, "") {
+		k.reply.fail(errWrongType)
+		return false
+	}
+	err := c.redis.Admit(c.s.serving, k.kind, k.args[1:], topics...)
+	if err != nil {
+		k.reply.brokerError(err)
+	}
+	return err == nil
+}
+
+// runStringCommand has the command admitted and queues it in the key pipeline.
 func (c *conn) runStringCommand(k *call) {
 	cmd := k.command
 	last := cmd.last
@@ -195,43 +207,51 @@ func (c *conn) runStringCommand(k *call) {
 		k.reply.fail(errLoading)
 		return
 	}
-	for i := range n {
-		at := c.db.locate(k.args[cmd.first+i*cmd.step])
-		err := c.permitCall(k, cmp.Or(at.strings, at.streams))
-		if err == nil && cmd.typeOnly && at.strings != "" && at.streams != "" { // the key may be a stream as well
-			err = c.permitCall(k, at.streams)
-		}
-		if err != nil {
-			k.reply.brokerError(err)
-			return
-		}
-		if at.strings == "" && !cmd.typeOnly {
-			k.reply.fail(errWrongType)
-			return
-		}
+	if (c.redis.NeedsAdmission() || len(c.s.cfg.Prefixes) > 0) && !c.admitKeys(k, n) {
+		return
 	}
-	if k.db, k.keys, k.join = c.db, n, cmd.join; cmd.ignoresStreams {
+	if k.keys, k.join = n, cmd.join; cmd.ignoresStreams {
 		k.reply.array(n)
 	}
 	c.keys.calls = append(c.keys.calls, k)
 }
 
-// runStreamCommand checks permissions and submits the command to the queue of its stream.
-func (c *conn) runStreamCommand(k *call) {
-	if !c.s.isReady() {
-		k.reply.fail(errLoading)
-		return
+// admitKeys has all n keys of a command admitted before the first is executed, and writes the error if they are not.
+func (c *conn) admitKeys(k *call, n int) bool {
+	var request api.KeyRequest
+	o, w := &c.keys.probe, &c.keys.probeWrite
+	defer func() { *o, *w = op{}, api.KeyWrite{} }()
+	for i := range n {
+		if fault := k.parseKey(i, o, w); fault != "" {
+			k.reply.fail(fault)
+			return false
+		}
+		if err := c.redis.AddKey(c.s.serving, &request, &o.RedisKey, w, k.command.typeOnly); err != nil {
+			k.reply.brokerError(err)
+			return false
+		}
+		if o.Strings == "" && !k.command.typeOnly {
+			k.reply.fail(errWrongType)
+			return false
+		}
 	}
-	at := c.db.locate(k.args[k.command.first])
-	if at.streams == "" {
-		k.reply.fail(errWrongType)
-		return
-	}
-	if err := c.permitCall(k, at.streams); err != nil {
+	last, err := c.redis.AdmitKeys(c.s.serving, &request)
+	if err != nil {
 		k.reply.brokerError(err)
+	} else if last {
+		c.reads = maxRoundReads
+	}
+	return err == nil
+}
+
+// runStreamCommand has the command admitted and submits it to the queue of its stream.
+func (c *conn) runStreamCommand(k *call) {
+	at := c.redis.Locate(k.args[k.command.first])
+	if !k.admit(at.Streams) {
 		return
 	}
-	k.streamOps = append(k.streamOps[:0], streamOp{call: k, run: k.command.stream, out: &k.reply})
+	k.streamOps = slices.Grow(k.streamOps[:0], 1)[:1]
+	k.streamOps[0].reset(k, k.command.stream, &k.reply)
 	k.begin(1)
 	if c.reads++; k.command.returnsEntries() {
 		c.reads = maxRoundReads // a round holds at most one such reply

@@ -1,30 +1,20 @@
 package redis
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
 
 	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/network/tlsconf"
-	"github.com/quirelog/quire/status"
 )
 
 func TestWritePermissionRevealsNoData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
-		owner := newServer(t, Config{Broker: broker})
-		writer := newServer(t, Config{Broker: broker, Login: func(tlsconf.Credentials) (Login, error) {
-			return Login{Tenant: catalog.DefaultTenant, Over: context.Background(), Done: func() {}, May: func(change bool, _ string) error {
-				if !change {
-					return status.New(status.NotPermitted, "no read permission")
-				}
-				return nil
-			}}, nil
-		}})
-		writer.expect("auth token", "OK")
+		owner := newServer(t, Config{Service: serviceOf(broker)})
+		writer := newServer(t, Config{Service: secureService(t, broker)})
+		writer.expect("auth write", "OK")
 		for _, command := range dataCommands {
 			owner.fill()
 			before, got := owner.dump(), writer.do(command)
@@ -43,7 +33,7 @@ func TestWritePermissionRevealsNoData(t *testing.T) {
 
 func TestDestructiveCommandsRejectUnknownArguments(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t)})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		c.fill()
 		before := c.dump()
 		for _, command := range []string{
@@ -64,7 +54,7 @@ func TestDestructiveCommandsRejectUnknownArguments(t *testing.T) {
 
 func TestDistantExpiryKeepsKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t)})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		const (
 			ahead = "9999999999"   // seconds, about 317 years
 			last  = "253402300799" // the last second of the year 9999
@@ -95,7 +85,7 @@ func TestDistantExpiryKeepsKey(t *testing.T) {
 
 func TestDistantPastExpiryDeletesKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t)})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		for _, command := range []string{"expire k -9999999999999", "pexpire k -9999999999999999", "pexpireat k -9223372036854775808"} {
 			c.expect("set k v", "OK")
 			c.expect(command, "1")
@@ -106,7 +96,7 @@ func TestDistantPastExpiryDeletesKey(t *testing.T) {
 
 func TestTransactionHasNoEffect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t)})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		for end, want := range map[string]string{"exec": "-EXECABORT", "discard": "OK", "reset": "RESET"} {
 			c.expect("multi", "OK")
 			c.expect("incr paid", "-"+errTransaction)
@@ -119,7 +109,7 @@ func TestTransactionHasNoEffect(t *testing.T) {
 
 func TestRejectedGroupReadTakesNoEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t)})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		c.fill()
 		before := c.dump()
 		c.expect("xreadgroup group g ann noack streams s missing > >", "-NOGROUP")
@@ -134,16 +124,16 @@ func TestRejectedGroupReadTakesNoEntries(t *testing.T) {
 func TestRereadCountsAsDelivery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
-		c := newServer(t, Config{Broker: broker})
+		c := newServer(t, Config{Service: serviceOf(broker)})
 		c.fill()
 		c.expect("xreadgroup group g ann streams s 0", "[[s [[1-1 [f secret]]]]]")
-		newServer(t, Config{Broker: broker}).expect("xpending s g - + 10", "[[1-1 ann 0 2]]")
+		newServer(t, Config{Service: serviceOf(broker)}).expect("xpending s g - + 10", "[[1-1 ann 0 2]]")
 	})
 }
 
 func TestClosedReaderTakesNoEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t)})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		c.expect("xgroup create s g $ mkstream", "OK")
 		gone := connect(t, c.server)
 		gone.send("xreadgroup group g gone block 0 streams s >")
@@ -163,8 +153,8 @@ func TestOversizedEntryFailsAlone(t *testing.T) {
 		if _, err := broker.CreateTopic(t.Context(), "small", catalog.Log, map[string]string{"key-index": "true", "max-value-bytes": "1KiB"}); err != nil {
 			t.Fatal(err)
 		}
-		faulty := &faultyBroker{Broker: broker}
-		c := newServer(t, Config{Broker: faulty, Prefixes: []Prefix{{"small:", "small"}}})
+		faulty := &faultyBroker{testBroker: broker}
+		c := newServer(t, Config{Service: serviceOf(faulty), Prefixes: []Prefix{{"small:", "small"}}})
 		// The first command waits in the broker until the others are queued, so that they share a batch.
 		resume := make(chan struct{})
 		faulty.setHook(func(string, string) error { <-resume; return nil })
@@ -186,7 +176,7 @@ func TestOversizedEntryFailsAlone(t *testing.T) {
 
 func TestTrimRemovesLargestID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t)})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		c.do("xadd s 1-1 f v")
 		c.do("xadd s 18446744073709551615-18446744073709551615 f v")
 		c.expect("xtrim s maxlen 0", "2")

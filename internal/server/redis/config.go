@@ -28,9 +28,8 @@ func (c *conn) parameters() map[string]any {
 	if c.seesProcess() {
 		all["maxmemory"] = memoryLimit()
 	}
-	if t, err := c.s.broker.Lookup(c.db.stringTopic); err == nil {
-		settings := t.Info().Settings
-		if all["appendfsync"] = "no"; settings.Values()["fsync"] == "always" {
+	if syncs, known := c.redis.SyncsStrings(); known {
+		if all["appendfsync"] = "no"; syncs {
 			all["appendfsync"] = "always"
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quirelog/quire/internal/auth/quota"
 	"github.com/quirelog/quire/internal/network/eventloop"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // Limits of a round, the batch of pipelined commands that a connection starts before it replies. Further
@@ -30,14 +30,13 @@ type conn struct {
 	nc net.Conn
 	// tryWriter writes to nc without blocking.
 	tryWriter eventloop.TryWriter
-	// db is the database of the client's tenant. prepared is set once its topics are known to exist.
-	db       *database
-	prepared bool
-	meter    quota.Meter
-	// authorize checks the client's permissions, and endSession releases its login. Both are nil before
-	// authentication.
-	authorize  func(change bool, topic string) error
-	endSession func()
+	// db holds what this server keeps for the client's tenant.
+	db *database
+	// session and redis are the client's access to the broker. They are nil before authentication.
+	session *api.Session
+	redis   *api.Redis
+	// stopWatching stops waiting for the end of session.
+	stopWatching func() bool
 	// loginTimer closes the connection unless authenticated is set before it fires.
 	loginTimer    *time.Timer
 	authenticated atomic.Bool
@@ -108,9 +107,10 @@ type call struct {
 	reply   reply
 	// silent suppresses the reply.
 	silent bool
-	// For a command on string keys, db is their database and keys is their number. sum and outcome combine their
-	// results. partlySent is set once the start of the reply has been sent.
-	db         *database
+	// kind is the request that the command makes; see command.kind.
+	kind api.RedisAccess
+	// For a command on string keys, keys is their number. sum and outcome combine their results. partlySent is set
+	// once the start of the reply has been sent.
 	keys       int
 	sum        int64
 	outcome    outcome
@@ -125,7 +125,7 @@ type call struct {
 
 func newConn(s *Server, nc net.Conn) *conn {
 	c := &conn{
-		s: s, nc: nc, tryWriter: eventloop.TryWriterOf(nc), db: s.main, prepared: true, id: s.ids.Add(1),
+		s: s, nc: nc, tryWriter: eventloop.TryWriterOf(nc), db: s.main, id: s.ids.Add(1),
 		backlog: backlog{server: s, src: eventloop.ReaderOf(nc)}, roundDone: make(chan struct{}, 1),
 	}
 	c.in = newReader(&c.backlog)
@@ -336,8 +336,10 @@ func (c *conn) finishBefore(k *call) {
 	c.timedSince = c.s.uptime()
 }
 
-// write appends the replies of completed calls to the output buffer, and updates the read quota and the
-// metrics.
+// finishEarlier is finishBefore for the command that is being started.
+func (c *conn) finishEarlier() { c.finishBefore(c.calls[c.used-1]) }
+
+// write appends the replies of completed calls to the output buffer, and updates the metrics.
 func (c *conn) write(calls []*call) {
 	before := len(c.out)
 	for _, k := range calls {
@@ -351,9 +353,6 @@ func (c *conn) write(calls []*call) {
 			c.out = k.reply.buf // the call gives up such a buffer below
 		default:
 			c.out = append(c.out, k.reply.buf...)
-		}
-		if c.meter != nil && k.command != nil && k.command.access != "" && k.command.use() == quota.Read {
-			c.meter.CountRead(len(k.reply.buf))
 		}
 		k.count()
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // timeUnit describes how to interpret a command's time argument.
@@ -48,7 +48,7 @@ func (u timeUnit) at(n int64, now ident.Timestamp) (ident.Timestamp, bool) {
 }
 
 // parseExpiry sets the expiry of w from the argument of an option such as EX, which must be positive.
-func parseExpiry(o *op, w *leader.KeyWrite, u timeUnit, arg []byte) (fault string) {
+func parseExpiry(o *op, w *api.KeyWrite, u timeUnit, arg []byte) (fault string) {
 	n, ok := integer(arg)
 	switch {
 	case !ok:
@@ -64,8 +64,8 @@ func expiryError(o *op) string {
 }
 
 // setExpiry makes w expire after, or at, n units. A duration is measured by the clock of the range's leader.
-func (u timeUnit) setExpiry(o *op, w *leader.KeyWrite, n int64) (fault string) {
-	now := o.call.db.broker.Now()
+func (u timeUnit) setExpiry(o *op, w *api.KeyWrite, n int64) (fault string) {
+	now := o.call.conn.s.store.Now()
 	at, ok := u.at(n, now)
 	switch {
 	case !ok:
@@ -76,14 +76,14 @@ func (u timeUnit) setExpiry(o *op, w *leader.KeyWrite, n int64) (fault string) {
 		w.ExpireAt = 1
 	default:
 		w.TTLMicros = int64(at - now)
-		w.TTL = time.Duration(min(w.TTLMicros, leader.MaxTTLMicros)) * time.Microsecond
+		w.TTL = time.Duration(min(w.TTLMicros, api.MaxTTLMicros)) * time.Microsecond
 	}
 	return ""
 }
 
 // parseExpire returns the parser of EXPIRE, PEXPIRE, EXPIREAT or PEXPIREAT.
 func parseExpire(u timeUnit) parser {
-	return func(o *op, w *leader.KeyWrite) (fault string) {
+	return func(o *op, w *api.KeyWrite) (fault string) {
 		if w.If, fault = expireFlags(o.args[3:]); fault != "" {
 			return fault
 		}
@@ -91,12 +91,12 @@ func parseExpire(u timeUnit) parser {
 		if !ok {
 			return errInteger
 		}
-		w.Change, w.If = leader.KeyTouch, w.If|leader.IfExists
+		w.Change, w.If = api.KeyTouch, w.If|api.IfExists
 		return u.setExpiry(o, w, n)
 	}
 }
 
-func replyExpire(o *op, out *leader.KeyOutcome) {
+func replyExpire(o *op, out *api.KeyOutcome) {
 	if o.stream {
 		o.call.reply.fail(errStreamTTL)
 		return
@@ -104,33 +104,33 @@ func replyExpire(o *op, out *leader.KeyOutcome) {
 	replyApplied(o, out)
 }
 
-func expireFlags(options [][]byte) (set leader.KeyCondition, fault string) {
+func expireFlags(options [][]byte) (set api.KeyCondition, fault string) {
 	for _, option := range options {
 		switch strings.ToLower(string(option)) {
 		case "nx":
-			set |= leader.IfPersistent
+			set |= api.IfPersistent
 		case "xx":
-			set |= leader.IfExpires
+			set |= api.IfExpires
 		case "gt":
-			set |= leader.IfLater
+			set |= api.IfLater
 		case "lt":
-			set |= leader.IfEarlier
+			set |= api.IfEarlier
 		default:
 			return set, "ERR Unsupported option " + string(option)
 		}
 	}
 	switch {
-	case set&leader.IfPersistent != 0 && set != leader.IfPersistent:
+	case set&api.IfPersistent != 0 && set != api.IfPersistent:
 		fault = errExpiryMode
-	case set&leader.IfLater != 0 && set&leader.IfEarlier != 0:
+	case set&api.IfLater != 0 && set&api.IfEarlier != 0:
 		fault = errGTandLT
 	}
 	return set, fault
 }
 
 // replyTTL returns the reply function of TTL, PTTL, EXPIRETIME or PEXPIRETIME.
-func replyTTL(u timeUnit) func(*op, *leader.KeyOutcome) {
-	return func(o *op, out *leader.KeyOutcome) {
+func replyTTL(u timeUnit) func(*op, *api.KeyOutcome) {
+	return func(o *op, out *api.KeyOutcome) {
 		switch left := int64(out.Expiry); {
 		case !out.Existed && !o.stream:
 			o.call.reply.int(-2)
@@ -138,7 +138,7 @@ func replyTTL(u timeUnit) func(*op, *leader.KeyOutcome) {
 			o.call.reply.int(-1)
 		default:
 			if !u.absolute {
-				left = max(left-int64(o.call.db.broker.Now()), 0)
+				left = max(left-int64(o.call.conn.s.store.Now()), 0)
 			}
 			if u.us == seconds.us {
 				left += u.us / 2 // rounded, as Redis does
@@ -148,8 +148,8 @@ func replyTTL(u timeUnit) func(*op, *leader.KeyOutcome) {
 	}
 }
 
-func parsePersist(_ *op, w *leader.KeyWrite) string {
-	w.Change, w.If = leader.KeyTouch, leader.IfExists|leader.IfExpires
+func parsePersist(_ *op, w *api.KeyWrite) string {
+	w.Change, w.If = api.KeyTouch, api.IfExists|api.IfExpires
 	return ""
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/status"
@@ -25,7 +26,7 @@ import (
 // faultyBroker is a real broker whose calls fail on demand. Like a broker that does not lead the key's
 // range, it has no shortcuts, so every read and write goes through a call that can fail.
 type faultyBroker struct {
-	*node.Broker
+	*testBroker
 	mu sync.Mutex
 	// hook, if not nil, runs before each call. If it returns an error, the call fails without effect.
 	hook func(method, topic string) error
@@ -53,7 +54,7 @@ func (b *faultyBroker) ReadKeys(r *kv.ReadBatch) bool {
 		r.Keys[0].Err, r.Read = err, 1
 		return true
 	}
-	return b.Broker.ReadKeys(r)
+	return b.testBroker.ReadKeys(r)
 }
 
 // WriteKeys executes the operations one at a time, so that each can fail by itself.
@@ -67,7 +68,7 @@ func (b *faultyBroker) WriteKeys(batches ...*kv.WriteBatch) {
 				if err := b.before("WriteKeys", w.Topic); err != nil {
 					one.Outcomes = []leader.KeyOutcome{{Err: err}}
 				} else {
-					b.Broker.WriteKeys(&one)
+					b.testBroker.WriteKeys(&one)
 					<-done
 				}
 				w.Outcomes = append(w.Outcomes, one.Outcomes[0])
@@ -82,40 +83,48 @@ func (b *faultyBroker) Produce(req topics.ProduceRequest, done func(leader.Resul
 		done(leader.Result{}, err)
 		return
 	}
-	b.Broker.Produce(req, done)
+	b.testBroker.Produce(req, done)
 }
 
 func (b *faultyBroker) ReadKey(ctx context.Context, q kv.KeyRead) (kv.KeyValue, error) {
 	if err := b.before("ReadKey", q.Topic); err != nil {
 		return kv.KeyValue{}, err
 	}
-	return b.Broker.ReadKey(ctx, q)
+	return b.testBroker.ReadKey(ctx, q)
 }
 
 func (b *faultyBroker) ScanKeys(ctx context.Context, q kv.KeyScan) (kv.KeyPage, error) {
 	if err := b.before("ScanKeys", q.Topic); err != nil {
 		return kv.KeyPage{}, err
 	}
-	return b.Broker.ScanKeys(ctx, q)
+	return b.testBroker.ScanKeys(ctx, q)
 }
 
 func (b *faultyBroker) Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error) {
 	if err := b.before("Fetch", req.Topic); err != nil {
 		return logreader.Delivery{}, err
 	}
-	return b.Broker.Fetch(ctx, req)
+	return b.testBroker.Fetch(ctx, req)
 }
 
 // openBroker opens a broker on an in-memory disk.
-func openBroker(t *testing.T) *node.Broker {
+func openBroker(t *testing.T) *testBroker {
 	t.Helper()
 	b, err := node.Open(node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Store: storage.Config{JournalFileBytes: 1 << 20}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = b.Close() })
-	return b
+	return &testBroker{api.NodeBackend(b, nil), b}
 }
+
+// testBroker is a real broker. Tests embed it to replace some of its methods.
+type testBroker struct {
+	api.Backend
+	node *node.Broker
+}
+
+func serviceOf(b api.Backend) *api.Service { return api.New(api.Config{Backend: b}) }
 
 // pipeClient is a client of a Server over an in-memory connection.
 type pipeClient struct {
@@ -141,10 +150,10 @@ func newServer(t *testing.T, cfg Config) *pipeClient {
 }
 
 // newFaultyServer is newServer with a faultyBroker in front of b.
-func newFaultyServer(t *testing.T, b *node.Broker) (*pipeClient, *faultyBroker) {
+func newFaultyServer(t *testing.T, b *testBroker) (*pipeClient, *faultyBroker) {
 	t.Helper()
-	faulty := &faultyBroker{Broker: b}
-	return newServer(t, Config{Broker: faulty}), faulty
+	faulty := &faultyBroker{testBroker: b}
+	return newServer(t, Config{Service: serviceOf(faulty)}), faulty
 }
 
 func connect(t *testing.T, s *Server) *pipeClient {
@@ -281,7 +290,7 @@ func TestBrokerFailureIsNeverHidden(t *testing.T) {
 
 func failEachCall(t *testing.T, command string, code status.Code) {
 	broker := openBroker(t)
-	healthy := newServer(t, Config{Broker: broker})
+	healthy := newServer(t, Config{Service: serviceOf(broker)})
 	healthy.fill()
 	before, want := healthy.dump(), healthy.do(command)
 	after := healthy.dump()
@@ -346,7 +355,7 @@ func TestBlockedReadReportsOutage(t *testing.T) {
 
 func TestBlockedReadReportsShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t)})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		c.expect("xlen s", "0")
 		c.send("xread block 0 streams s $")
 		synctest.Wait()

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // countCalls returns the number of calls that f and its consequences make to the broker.
@@ -22,12 +22,12 @@ func countCalls(b *faultyBroker, f func()) (calls int) {
 	return calls
 }
 
-func recreateTopic(t *testing.T, b *node.Broker, s *Server, topic string) {
+func recreateTopic(t *testing.T, b *testBroker, s *Server, topic string) {
 	t.Helper()
 	if err := b.DeleteTopic(t.Context(), topic); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.main.createTopics(); err != nil {
+	if err := s.store.CreateTopics(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -42,7 +42,7 @@ func (c *pipeClient) expectNext(want string) {
 func TestBlockedReadersShareOneFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
-		writer := newServer(t, Config{Broker: broker})
+		writer := newServer(t, Config{Service: serviceOf(broker)})
 		other, faulty := newFaultyServer(t, broker)
 		readers := make([]*pipeClient, 20)
 		for i := range readers {
@@ -72,7 +72,7 @@ func TestBlockedReadersShareOneFollower(t *testing.T) {
 func TestFollowerCatchesUpAfterOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
-		writer := newServer(t, Config{Broker: broker})
+		writer := newServer(t, Config{Service: serviceOf(broker)})
 		reader, faulty := newFaultyServer(t, broker)
 		reader.send("xread block 0 streams s $")
 		<-time.After(time.Second)
@@ -89,14 +89,14 @@ func TestFollowerCatchesUpAfterOutage(t *testing.T) {
 func TestFollowerSurvivesRecreatedTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
-		writer := newServer(t, Config{Broker: broker})
+		writer := newServer(t, Config{Service: serviceOf(broker)})
 		reader, faulty := newFaultyServer(t, broker)
 		reader.send("xread block 0 streams s $")
 		<-time.After(time.Second)
 		faulty.setHook(failAlways) // the reader's broker does not see the time without a topic
 		writer.expect("xadd other 1-1 f v", "1-1")
 		<-time.After(time.Second)
-		recreateTopic(t, broker, writer.server, StreamTopic)
+		recreateTopic(t, broker, writer.server, api.RedisStreamTopic)
 		writer.expect("xadd s 1-1 f v", "1-1")
 		faulty.setHook(nil)
 		reader.expectNext("[[s [[1-1 [f v]]]]]")
@@ -106,10 +106,10 @@ func TestFollowerSurvivesRecreatedTopic(t *testing.T) {
 func TestBlockedReadReportsDeletedTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
-		reader := newServer(t, Config{Broker: broker})
+		reader := newServer(t, Config{Service: serviceOf(broker)})
 		reader.send("xread block 0 streams s $")
 		synctest.Wait()
-		if err := broker.DeleteTopic(t.Context(), StreamTopic); err != nil {
+		if err := broker.DeleteTopic(t.Context(), api.RedisStreamTopic); err != nil {
 			t.Fatal(err)
 		}
 		began := time.Now()

@@ -4,13 +4,7 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
-	"time"
 
-	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/broker/topics"
-	"github.com/quirelog/quire/internal/format/batch"
-	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -36,9 +30,6 @@ func (s *Server) pubsubLimit(bytes int64) int64 { return min(bytes, s.cfg.Comman
 // with its channel as the key, so subscribers on other brokers receive it too. The hub tails that log while it
 // has at least one subscriber.
 type hub struct {
-	broker  Broker
-	topic   string
-	serving context.Context
 	// queued is the memory used by undelivered messages.
 	queued atomic.Int64
 
@@ -54,10 +45,10 @@ type hub struct {
 	stop        context.CancelFunc // nil while the log is not being tailed
 }
 
-func newHub(b Broker, topic string, serving context.Context) *hub {
+func newHub() *hub {
 	return &hub{
-		broker: b, topic: topic, serving: serving, subscribers: map[*conn]struct{}{},
-		channels: map[string]map[*conn]struct{}{}, patterns: map[string]map[*conn]struct{}{},
+		subscribers: map[*conn]struct{}{},
+		channels:    map[string]map[*conn]struct{}{}, patterns: map[string]map[*conn]struct{}{},
 	}
 }
 
@@ -79,15 +70,19 @@ func (h *hub) subscribe(c *conn, names [][]byte, pattern bool) error {
 		return err
 	}
 	if h.stop == nil {
-		ctx, cancel := context.WithTimeout(h.serving, commandTimeout)
-		defer cancel()
-		d, err := h.broker.Fetch(ctx, logreader.FetchRequest{Topic: h.topic, Start: logreader.Start{Kind: logreader.StartEnd}})
+		ctx, stop := context.WithCancel(c.s.serving)
+		err := c.redis.Subscribe(ctx, func(channel, message []byte) {
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			if ctx.Err() == nil { // otherwise the subscribers belong to a later subscription
+				h.broadcast(channel, message)
+			}
+		})
 		if err != nil {
+			stop()
 			return err
 		}
-		ctx, h.stop = context.WithCancel(h.serving)
-		h.queueLimit = c.s.pubsubLimit(maxTenantQueueBytes)
-		go h.follow(ctx, d.Cursor, h.broker.Now())
+		h.stop, h.queueLimit = stop, c.s.pubsubLimit(maxTenantQueueBytes)
 	}
 	list := h.subscriptions(pattern)
 	for _, name := range names {
@@ -164,27 +159,6 @@ func (h *hub) forget(c *conn) {
 	delete(h.subscribers, c)
 }
 
-// follow tails the log from cursor, which was its end at the time since, and delivers its messages until ctx is
-// done. If the topic is deleted and created again, it continues with the messages of the new one.
-func (h *hub) follow(ctx context.Context, cursor string, since ident.Timestamp) {
-	from := logreader.Start{Kind: logreader.StartCursor, Cursor: cursor}
-	restart := func() logreader.Start { return logreader.Start{Kind: logreader.StartTime, Time: since} }
-	logreader.Tail(ctx, h.broker.Fetch, h.topic, from, restart, func(d *logreader.Delivery, _ bool) {
-		if len(d.Slices) > 0 {
-			since = h.broker.Now()
-		}
-		var r batch.Reader
-		_ = d.Each(&r, func(v *batch.View, _ int) error { // the broker reports corrupt data when it reads it
-			h.mu.Lock()
-			defer h.mu.Unlock()
-			if ctx.Err() == nil { // otherwise the subscribers belong to a later call of follow
-				h.broadcast(v.Key, v.Value)
-			}
-			return ctx.Err()
-		})
-	})
-}
-
 // eachMatch calls f with the subscribers of a channel, and with those of each pattern that matches it. The caller
 // must hold h.mu.
 func (h *hub) eachMatch(channel []byte, f func(list map[*conn]struct{}, pattern *string)) {
@@ -240,14 +214,4 @@ func (h *hub) count(channel []byte) (n int) {
 	defer h.mu.Unlock()
 	h.eachMatch(channel, func(list map[*conn]struct{}, _ *string) { n += len(list) })
 	return n
-}
-
-// publish appends a message to the log and calls done with the result.
-func (h *hub) publish(channel, message []byte, done func(error)) {
-	b := batch.NewBuilder(batch.Options{})
-	if err := b.AddRecord(&record.Record{Key: channel, Value: message, Time: time.Now()}); err != nil {
-		done(leader.InvalidBatch(err))
-		return
-	}
-	h.broker.Produce(topics.ProduceRequest{Topic: h.topic, Batch: b.Finish()}, func(_ leader.Result, err error) { done(err) })
 }

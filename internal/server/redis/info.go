@@ -78,7 +78,7 @@ func (c *conn) serverInfo(t *infoText) {
 	if addr, ok := c.nc.LocalAddr().(*net.TCPAddr); ok {
 		t.field("tcp_port", addr.Port)
 	}
-	t.field("server_time_usec", int64(c.s.broker.Now()))
+	t.field("server_time_usec", int64(c.s.store.Now()))
 	up := int64(c.s.uptime().Seconds())
 	t.field("uptime_in_seconds", up)
 	t.field("uptime_in_days", up/86400)
@@ -169,10 +169,10 @@ func (c *conn) commandStatsInfo(t *infoText) {
 }
 
 func (c *conn) keyspaceInfo(t *infoText) {
-	if !c.isAuthorized(reads, c.db.topicsOf("")...) {
+	if !c.redis.MayCountKeys() {
 		return
 	}
-	if n := c.db.recentKeyCount(); n.keys > 0 {
-		fmt.Fprintf(t, "db0:keys=%d,expires=%d,avg_ttl=%d\r\n", n.keys, n.expiring, int64(n.ttlMillis/float64(max(n.expiring, 1))))
+	if n := c.db.recentKeyCount(c.redis); n.Keys > 0 {
+		fmt.Fprintf(t, "db0:keys=%d,expires=%d,avg_ttl=%d\r\n", n.Keys, n.Expiring, int64(n.TTLMillis/float64(max(n.Expiring, 1))))
 	}
 }

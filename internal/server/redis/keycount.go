@@ -1,41 +1,18 @@
 package redis
 
 import (
-	"context"
 	"sync"
 	"time"
 
-	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
-
-// keyCount is the size of a database. ttlMillis is the sum of the remaining lifetimes of the expiring keys.
-type keyCount struct {
-	keys, expiring int64
-	ttlMillis      float64
-}
-
-// countKeys visits every key, because the index keeps expired keys until they are compacted.
-func (s *database) countKeys(ctx context.Context) (n keyCount, err error) {
-	now := s.broker.Now()
-	err = s.forEachPage(ctx, nil, func(_ string, page []kv.KeyValue) error {
-		n.keys += int64(len(page))
-		for i := range page {
-			if expiry := page[i].Expiry; expiry != 0 {
-				n.expiring++
-				n.ttlMillis += float64(max(expiry-now, 0)) / 1000
-			}
-		}
-		return nil
-	})
-	return n, err
-}
 
 // keyCountCache holds the key count that INFO reports. Many clients send INFO whenever they connect, so it must
 // stay cheap however large the database is.
 type keyCountCache struct {
 	mu    sync.Mutex
-	count keyCount
+	count api.KeyCount
 	// validUntil is the server's uptime at which count must be refreshed.
 	validUntil time.Duration
 	// refreshed is closed when the running refresh ends. It is nil if none is running.
@@ -50,14 +27,14 @@ const (
 )
 
 // recentKeyCount returns the last known size of the database, and starts a refresh if that is too old.
-func (s *database) recentKeyCount() keyCount {
+func (s *database) recentKeyCount(r *api.Redis) api.KeyCount {
 	cache := &s.keyCount
 	cache.mu.Lock()
 	defer cache.mu.Unlock()
 	if cache.refreshed == nil && s.uptime() >= cache.validUntil {
 		refreshed := make(chan struct{})
 		cache.refreshed = refreshed
-		s.tasks.Go(s.refreshKeyCount)
+		s.tasks.Go(func() { s.refreshKeyCount(r) })
 		cache.mu.Unlock()
 		select {
 		case <-refreshed:
@@ -68,9 +45,9 @@ func (s *database) recentKeyCount() keyCount {
 	return cache.count
 }
 
-func (s *database) refreshKeyCount() {
+func (s *database) refreshKeyCount(r *api.Redis) {
 	began := s.uptime()
-	n, err := s.countKeys(s.serving)
+	n, err := r.CountKeys(s.serving)
 	cache, now := &s.keyCount, s.uptime()
 	cache.mu.Lock()
 	defer cache.mu.Unlock()

@@ -5,9 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quirelog/quire/internal/broker/kv"
-	"github.com/quirelog/quire/internal/replication/leader"
-	"github.com/quirelog/quire/internal/state/cache"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -17,11 +15,11 @@ const commandTimeout = 10 * time.Second
 // op is a command's operation on one key.
 type op struct {
 	call *call
-	keyLocation
+	api.RedisKey
 	// args is a window of the command's arguments in which args[1] is this key.
 	args [][]byte
 	// respond writes the reply, or adds to call.sum. An outcome has an error only if a condition failed.
-	respond func(*op, *leader.KeyOutcome)
+	respond func(*op, *api.KeyOutcome)
 	// checked is set once it is known whether the stream topic has the key. suspect is set if it has a record,
 	// which may be a tombstone. stream is set if the key holds a stream, and hidden if a string hides one.
 	checked, suspect, stream, hidden bool
@@ -36,8 +34,8 @@ type op struct {
 // broker keeps their order. A key may also hold a stream, which lives in another topic, so the pipeline looks
 // there before a write and after a read that found nothing. An operation that meets a stream runs by itself.
 //
-// The pipeline never blocks, and runs only on the connection's goroutine. After starting an asynchronous step it
-// returns, and the connection calls advance again once that step has completed.
+// The pipeline blocks only for a quota, and runs only on the connection's goroutine. After starting an asynchronous
+// step it returns, and the connection calls advance again once that step has completed.
 type keyPipeline struct {
 	c *conn
 	// calls[0] is the first command with keys that are not in a window yet, and key is the first such key.
@@ -45,24 +43,27 @@ type keyPipeline struct {
 	key   int
 	// ops is the window, and writes[i] is the request of ops[i]. The operations before next are finished.
 	ops    []op
-	writes []leader.KeyWrite
+	writes []api.KeyWrite
 	next   int
 	// paused is set if advance has stopped so that the replies can be sent.
 	paused bool
 	// resume, if not nil, handles the result of the step in flight.
 	resume func(*keyPipeline)
-	read   kv.ReadBatch
+	read   api.ReadBatch
 	// readOps holds the index in ops of each key of read.
 	readOps []int
-	write   kv.WriteBatch
-	outcome leader.KeyOutcome
+	write   api.WriteBatch
+	outcome api.KeyOutcome
+	// probe and probeWrite hold the operation that is being admitted, to save allocations.
+	probe      op
+	probeWrite api.KeyWrite
 }
 
 // busy reports whether any command has not finished.
 func (p *keyPipeline) busy() bool { return len(p.calls) > 0 || p.next < len(p.ops) }
 
-// advance executes operations until all have finished, a step is in flight, or the replies must be sent to
-// limit memory. No step may be in flight when it is called.
+// advance executes operations until all have finished, a step is in flight, or the replies must be sent, to
+// limit memory or before a wait for the quota. No step may be in flight when it is called.
 func (p *keyPipeline) advance() {
 	for waiting := false; !waiting; {
 		if resume := p.resume; resume != nil {
@@ -75,7 +76,8 @@ func (p *keyPipeline) advance() {
 		for p.next == len(p.ops) && len(p.ops)+len(p.calls) > 0 {
 			p.fill()
 		}
-		if p.paused = p.next < len(p.ops) && p.c.size >= maxRoundBytes; p.paused || p.next == len(p.ops) {
+		due := p.c.size >= maxRoundBytes || p.c.size > 0 && p.c.session.Throttled(api.Read)
+		if p.paused = p.next < len(p.ops) && due; p.paused || p.next == len(p.ops) {
 			return
 		}
 		waiting = p.step()
@@ -88,33 +90,38 @@ func (p *keyPipeline) fill() {
 	clear(p.writes)
 	p.ops, p.writes, p.next = p.ops[:0], p.writes[:0], 0
 	done := 0
-	for done < len(p.calls) && len(p.ops) < leader.MaxKeyOps {
-		k := p.calls[done]
-		at := k.command.first + p.key*k.command.step
+	for done < len(p.calls) && len(p.ops) < api.MaxKeyOps {
+		k, key, n := p.calls[done], p.key, len(p.ops)
 		if p.key++; p.key == k.keys {
 			done, p.key = done+1, 0
 		}
-		p.ops = append(p.ops, op{call: k, keyLocation: k.db.locate(k.args[at]), args: k.args[at-1:], respond: k.command.respond})
-		o := &p.ops[len(p.ops)-1]
-		p.writes = append(p.writes, leader.KeyWrite{Topic: o.strings, Key: o.key, Change: leader.KeyGet})
-		o.checked, o.suspect, o.missing = o.streams == "" || o.strings == "", o.strings == "", o.strings == ""
-		if k.command.parse == nil {
-			continue
-		}
-		if fault := k.command.parse(o, &p.writes[len(p.writes)-1]); fault != "" {
+		p.ops, p.writes = slices.Grow(p.ops, 1)[:n+1], slices.Grow(p.writes, 1)[:n+1]
+		if fault := k.parseKey(key, &p.ops[n], &p.writes[n]); fault != "" {
 			k.reply.fail(fault)
-			p.ops, p.writes = p.ops[:len(p.ops)-1], p.writes[:len(p.writes)-1]
+			p.ops, p.writes = p.ops[:n], p.writes[:n]
 		}
 	}
 	p.calls = slices.Delete(p.calls, 0, done)
+}
+
+// parseKey sets o and w to the operation on the command's i-th key, or returns an error reply.
+func (k *call) parseKey(i int, o *op, w *api.KeyWrite) (fault string) {
+	at := k.command.first + i*k.command.step
+	*o = op{call: k, RedisKey: k.conn.redis.Locate(k.args[at]), args: k.args[at-1:], respond: k.command.respond}
+	*w = api.KeyWrite{Topic: o.Strings, Key: o.Key, Change: api.KeyGet}
+	o.checked, o.suspect, o.missing = o.Streams == "" || o.Strings == "", o.Strings == "", o.Strings == ""
+	if k.command.parse == nil {
+		return ""
+	}
+	return k.command.parse(o, w)
 }
 
 // release drops the references to finished commands, and large buffers.
 func (p *keyPipeline) release() {
 	clear(p.read.Keys)
 	clear(p.write.Outcomes)
-	if p.outcome = (leader.KeyOutcome{}); cap(p.ops) > maxIdleCalls || cap(p.calls) > maxIdleCalls {
-		*p = keyPipeline{c: p.c, read: kv.ReadBatch{Done: p.read.Done}, write: kv.WriteBatch{Done: p.write.Done}}
+	if p.outcome = (api.KeyOutcome{}); cap(p.ops) > maxIdleCalls || cap(p.calls) > maxIdleCalls {
+		*p = keyPipeline{c: p.c, read: api.ReadBatch{Done: p.read.Done}, write: api.WriteBatch{Done: p.write.Done}}
 	}
 }
 
@@ -133,10 +140,10 @@ func (p *keyPipeline) step() (waiting bool) {
 	end, writes, unchecked := p.next, false, false
 	for ; end < len(p.ops); end++ {
 		x := &p.ops[end]
-		if x.strings != o.strings || x.streams != o.streams || x.missing != o.missing || x.finished || x.suspect || x.err != nil || x.hidden && x != o {
+		if x.Strings != o.Strings || x.Streams != o.Streams || x.missing != o.missing || x.finished || x.suspect || x.err != nil || x.hidden && x != o {
 			break
 		}
-		writes, unchecked = writes || p.writes[end].Change != leader.KeyGet, unchecked || !x.checked
+		writes, unchecked = writes || p.writes[end].Change != api.KeyGet, unchecked || !x.checked
 		if x.hidden {
 			end++
 			break
@@ -144,7 +151,7 @@ func (p *keyPipeline) step() (waiting bool) {
 	}
 	switch {
 	case o.missing, writes && unchecked:
-		return p.checkStreams(o.streams, end)
+		return p.checkStreams(o.Streams, end)
 	case writes:
 		return p.startWrites(end)
 	}
@@ -152,21 +159,25 @@ func (p *keyPipeline) step() (waiting bool) {
 	for i := p.next; i < end; i++ {
 		p.addRead(i, p.ops[i].call.command.typeOnly)
 	}
-	return p.startRead(o.strings, (*keyPipeline).onValues)
+	p.beginRead(o.Strings, (*keyPipeline).onValues)
+	return p.inFlight(p.c.session.Keys().ReadBatch(p.c.s.serving, &p.read))
 }
 
 func (p *keyPipeline) addRead(i int, noValue bool) {
-	p.read.Keys, p.readOps = append(p.read.Keys, kv.Lookup{Key: p.ops[i].key, NoValue: noValue}), append(p.readOps, i)
+	p.read.Keys, p.readOps = append(p.read.Keys, api.KeyLookup{Key: p.ops[i].Key, NoValue: noValue}), append(p.readOps, i)
 }
 
-func (p *keyPipeline) startRead(topic string, resume func(*keyPipeline)) (waiting bool) {
+func (p *keyPipeline) beginRead(topic string, resume func(*keyPipeline)) {
 	p.read.Topic, p.resume = topic, resume
 	p.c.pending.Add(1)
-	if p.c.s.broker.ReadKeys(&p.read) {
+}
+
+// inFlight ends the step that beginRead has begun if its read has finished at once, and reports whether it has not.
+func (p *keyPipeline) inFlight(finished bool) bool {
+	if finished {
 		p.c.pending.Add(-1)
-		return false
 	}
-	return true
+	return !finished
 }
 
 // onValues handles the result of a read of strings.
@@ -174,13 +185,13 @@ func (p *keyPipeline) onValues() {
 	for n := range p.read.Keys[:p.read.Read] {
 		l, o := &p.read.Keys[n], &p.ops[p.readOps[n]]
 		if o.missing = l.Err == nil && !l.Found && !o.checked && !o.call.command.ignoresStreams; !o.missing {
-			p.outcome = leader.KeyOutcome{Err: l.Err, Value: l.Value, Existed: l.Found}
+			p.outcome = api.KeyOutcome{Err: l.Err, Value: l.Value, Existed: l.Found}
 			p.finish(o, &p.outcome)
 		}
 	}
 	// The replies have their own copies. Do not hold the values while a slow client reads those.
 	clear(p.read.Keys[:p.read.Read])
-	p.outcome = leader.KeyOutcome{}
+	p.outcome = api.KeyOutcome{}
 }
 
 // checkStreams looks in a stream topic for the keys of the operations up to end, and of later reads that found
@@ -188,11 +199,12 @@ func (p *keyPipeline) onValues() {
 func (p *keyPipeline) checkStreams(topic string, end int) (waiting bool) {
 	p.read.Keys, p.readOps = p.read.Keys[:0], p.readOps[:0]
 	for i := p.next; i < len(p.ops); i++ {
-		if o := &p.ops[i]; !o.checked && (i < end || o.missing && o.streams == topic) {
+		if o := &p.ops[i]; !o.checked && (i < end || o.missing && o.Streams == topic) {
 			p.addRead(i, true)
 		}
 	}
-	return p.startRead(topic, (*keyPipeline).onStreams)
+	p.beginRead(topic, (*keyPipeline).onStreams)
+	return p.inFlight(p.c.redis.FindStreams(&p.read))
 }
 
 func (p *keyPipeline) onStreams() {
@@ -211,11 +223,7 @@ func (p *keyPipeline) inspect(o *op) (waiting bool) {
 		ctx, cancel := context.WithTimeout(s.running, commandTimeout)
 		defer cancel()
 		o.suspect = false
-		if o.stream, o.err = s.streams.exists(ctx, &o.keyLocation); o.stream && !o.missing {
-			var v kv.KeyValue
-			v, o.err = s.broker.ReadKey(ctx, kv.KeyRead{Topic: o.strings, Key: o.key})
-			o.stream, o.hidden = !v.Found, v.Found
-		}
+		o.stream, o.hidden, o.err = p.c.redis.Inspect(ctx, &o.RedisKey, o.missing)
 	}()
 	return true
 }
@@ -223,19 +231,19 @@ func (p *keyPipeline) inspect(o *op) (waiting bool) {
 var errConditionFailed = status.New(status.ConditionFailed, "the key holds a stream")
 
 // stepAlone handles an operation that has failed, found nothing, or met a stream.
-func (p *keyPipeline) stepAlone(o *op, w *leader.KeyWrite) (waiting bool) {
-	p.outcome = leader.KeyOutcome{Err: o.err}
+func (p *keyPipeline) stepAlone(o *op, w *api.KeyWrite) (waiting bool) {
+	p.outcome = api.KeyOutcome{Err: o.err}
 	switch {
 	case o.err != nil:
 	case o.stream && (!o.call.command.anyType || w.ReturnOld):
 		p.outcome.Err = status.New(status.WrongTopicType, "the key holds a stream")
-	case o.stream && w.Change == leader.KeyDelete:
+	case o.stream && w.Change == api.KeyDelete:
 		return p.dropStream(o)
-	case o.stream && w.Change == leader.KeyPut && !w.IfAbsent:
+	case o.stream && w.Change == api.KeyPut && !w.IfAbsent:
 		// The string is written first and hides the stream, so the key is never missing.
 		o.stream, o.hidden, w.If = false, true, 0
 		return false
-	case w.Change != leader.KeyGet:
+	case w.Change != api.KeyGet:
 		p.outcome.Err = errConditionFailed
 	}
 	p.finish(o, &p.outcome)
@@ -244,40 +252,40 @@ func (p *keyPipeline) stepAlone(o *op, w *leader.KeyWrite) (waiting bool) {
 
 // dropStream deletes the stream that a write has deleted or replaced, and then finishes o with p.outcome.
 func (p *keyPipeline) dropStream(o *op) (waiting bool) {
-	drop := &streamOp{run: dropStream, out: &reply{}, anyType: true, done: func(error) { p.c.completeStep() }}
+	var existed bool
+	var err error
 	p.resume = func(p *keyPipeline) {
 		switch {
-		case drop.err != nil && o.hidden && o.call.command.join == nil:
-			p.outcome.Err = partialError{drop.err}
-		case drop.err != nil:
-			p.outcome.Err = drop.err
+		case err != nil && o.hidden && o.call.command.join == nil:
+			p.outcome.Err = partialError{err}
+		case err != nil:
+			p.outcome.Err = err
 			o.call.outcome.add(o.hidden, nil)
-		case !o.hidden && drop.n == 0:
+		case !o.hidden && !existed:
 			p.outcome.Err = errConditionFailed
 		}
 		p.finish(o, &p.outcome)
 	}
 	p.c.pending.Add(1)
-	p.c.s.streams.submit(o.streams, o.key, drop)
+	p.c.redis.DropStream(&o.RedisKey, func(found bool, failure error) {
+		existed, err = found, failure
+		p.c.completeStep()
+	})
 	return true
 }
 
 // startWrites submits the operations up to end. During an event loop's commit they wait for those of the
 // loop's other connections.
 func (p *keyPipeline) startWrites(end int) (waiting bool) {
-	s := p.c.s
-	p.write.Topic, p.write.Ops, p.resume = p.ops[p.next].strings, p.writes[p.next:end], (*keyPipeline).onWrites
+	p.write.Topic, p.write.Ops, p.resume = p.ops[p.next].Strings, p.writes[p.next:end], (*keyPipeline).onWrites
 	p.c.pending.Add(1)
-	if !addToBatch(&s.commitBatch, &s.commitBatch.writes, &p.write) {
-		s.broker.WriteKeys(&p.write)
-	}
+	p.c.session.Keys().WriteBatch(p.c.s.serving, &p.write)
 	return true
 }
 
 func (p *keyPipeline) onWrites() {
 	for i := range p.write.Outcomes {
 		out, o := &p.write.Outcomes[i], &p.ops[p.next+i]
-		p.c.countStored(o, out.Stored)
 		if o.hidden && out.Err == nil && out.Stored > 0 {
 			p.outcome, o.replaced = *out, true // such an operation is alone in its run
 			return
@@ -288,7 +296,7 @@ func (p *keyPipeline) onWrites() {
 }
 
 // finish passes an operation's outcome to its command.
-func (p *keyPipeline) finish(o *op, out *leader.KeyOutcome) {
+func (p *keyPipeline) finish(o *op, out *api.KeyOutcome) {
 	k, err := o.call, out.Err
 	before := len(k.reply.buf)
 	o.finished = true
@@ -310,9 +318,9 @@ func (p *keyPipeline) finish(o *op, out *leader.KeyOutcome) {
 // keyError writes the reply for an operation that failed.
 func (r *reply) keyError(err error) {
 	switch known, _ := err.(*status.Error); known { // not a wrapped one, whose outcome is unknown
-	case cache.ErrTooLong:
+	case api.ErrTooLong:
 		r.fail(errTooLong)
-	case cache.ErrNotInteger, cache.ErrNotFloat, cache.ErrOverflow, cache.ErrNotFinite:
+	case api.ErrNotInteger, api.ErrNotFloat, api.ErrOverflow, api.ErrNotFinite:
 		r.fail("ERR " + known.Message)
 	default:
 		r.brokerError(err)
@@ -333,9 +341,6 @@ func (p *keyPipeline) sendFinished() {
 		}
 		if k.partlySent = true; !k.silent {
 			c.out = append(c.out, k.reply.buf...)
-		}
-		if c.meter != nil {
-			c.meter.CountRead(len(k.reply.buf))
 		}
 		k.reply.buf = nil // c.out has the copy that counts against the memory limit
 	} else if k.command.ignoresStreams {

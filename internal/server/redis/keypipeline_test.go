@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 
 	"github.com/quirelog/quire/internal/broker/kv"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -32,7 +31,7 @@ func TestPipelineEqualsSeparateCommands(t *testing.T) {
 		"strlen k", "incr k", "pexpireat k 4102444800001", "append k d", "pexpiretime k", "set k v ex 0", "getex k persist", "ttl k",
 	}
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t)})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		got := c.pipeline(commands...)
 		c.expect("flushall", "OK")
 		for i, command := range commands {
@@ -48,21 +47,21 @@ func TestPipelineEqualsSeparateCommands(t *testing.T) {
 
 // heldBroker delays key writes until release is closed.
 type heldBroker struct {
-	*node.Broker
+	*testBroker
 	release chan struct{}
 }
 
 func (b heldBroker) WriteKeys(batches ...*kv.WriteBatch) {
 	go func() {
 		<-b.release
-		b.Broker.WriteKeys(batches...)
+		b.testBroker.WriteKeys(batches...)
 	}()
 }
 
 func TestEntryIsNotVisibleBeforeEarlierString(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := heldBroker{openBroker(t), make(chan struct{})}
-		c := newServer(t, Config{Broker: b})
+		c := newServer(t, Config{Service: serviceOf(b)})
 		reader := connect(t, c.server)
 		done := make(chan []string)
 		go func() { done <- c.pipeline("incr k", "xadd s 1-1 f v") }()
@@ -77,12 +76,12 @@ func TestEntryIsNotVisibleBeforeEarlierString(t *testing.T) {
 
 // valueCounter counts the bytes of the values that it has returned.
 type valueCounter struct {
-	*node.Broker
+	*testBroker
 	bytes *int
 }
 
 func (b valueCounter) ReadKeys(r *kv.ReadBatch) bool {
-	finished := b.Broker.ReadKeys(r)
+	finished := b.testBroker.ReadKeys(r)
 	for i := 0; finished && i < r.Read; i++ {
 		*b.bytes += len(r.Keys[i].Bytes)
 	}
@@ -98,7 +97,7 @@ func TestLargeRepliesAreReadInPieces(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := valueCounter{openBroker(t), new(int)}
-				c := newServer(t, Config{Broker: b})
+				c := newServer(t, Config{Service: serviceOf(b)})
 				c.expect(fmt.Sprintf("setrange big %d x", size-1), fmt.Sprint(size))
 				if _, err := c.nc.Write([]byte(request)); err != nil {
 					t.Fatal(err)
@@ -122,7 +121,7 @@ func TestLargeRepliesAreReadInPieces(t *testing.T) {
 
 // uncommittedBroker records the keys that are appended, and withholds the results until release is closed.
 type uncommittedBroker struct {
-	*node.Broker
+	*testBroker
 	release chan struct{}
 	keys    chan string
 }
@@ -132,7 +131,7 @@ func (b uncommittedBroker) Produce(req topics.ProduceRequest, done func(leader.R
 	if r.Reset(req.Batch) == nil && r.Next() {
 		b.keys <- string(r.Record().Key)
 	}
-	b.Broker.Produce(req, func(res leader.Result, err error) {
+	b.testBroker.Produce(req, func(res leader.Result, err error) {
 		go func() {
 			<-b.release
 			done(res, err)
@@ -143,9 +142,9 @@ func (b uncommittedBroker) Produce(req topics.ProduceRequest, done func(leader.R
 func TestAppendsToSeveralStreamsAreOrderedAndShareCommits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
-		newServer(t, Config{Broker: broker}).expect("xadd first 1-1 f v", "1-1") // elects the leader
+		newServer(t, Config{Service: serviceOf(broker)}).expect("xadd first 1-1 f v", "1-1") // elects the leader
 		b := uncommittedBroker{broker, make(chan struct{}), make(chan string, 100)}
-		c := newServer(t, Config{Broker: b})
+		c := newServer(t, Config{Service: serviceOf(b)})
 		var commands []string
 		for i := range 20 {
 			commands = append(commands, fmt.Sprintf("xadd s%d 1-1 f v", i))

@@ -3,29 +3,12 @@ package redis
 import (
 	"context"
 	"crypto/tls"
-	"slices"
 	"time"
 
-	"github.com/quirelog/quire/internal/auth/quota"
 	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
-
-// Login is the session of an authenticated client.
-type Login struct {
-	// Name is the identity's name, which CLIENT LIST shows.
-	Name string
-	// Tenant owns the client's keys and channels. Meter enforces the client's quotas.
-	Tenant string
-	Meter  quota.Meter
-	// May returns an error unless the client is authorized to read the topic or, if change is set, to write to
-	// it.
-	May func(change bool, topic string) error
-	// Over is done when the client's permissions change or are revoked.
-	Over context.Context
-	// Done is called when the client disconnects, resets the connection or authenticates again.
-	Done func()
-}
 
 // loginTimeout is how long a connection may remain unauthenticated, when it is new or after RESET.
 const loginTimeout = 10 * time.Second
@@ -36,12 +19,12 @@ const (
 )
 
 // startAuth authenticates a new connection by its TLS client certificate, if it has one, and starts the login
-// timer. It rejects a plaintext connection to a TLS port, and does nothing if authentication is disabled.
+// timer. It rejects a plaintext connection to a TLS port, and needs no credentials if authentication is
+// disabled.
 func (c *conn) startAuth() error {
 	defer c.publishState()
-	if c.in.unauthenticated = c.unauthenticated(); !c.in.unauthenticated {
-		c.db.stats.countConnection()
-		return nil
+	if c.in.unauthenticated = true; !c.s.cfg.Service.RequiresLogin() {
+		return c.identify(tlsconf.Credentials{})
 	}
 	if _, plain := c.nc.(*tlsconf.Plain); plain {
 		return protocolError("this port requires TLS: use a rediss:// URL")
@@ -65,7 +48,7 @@ func (c *conn) startAuth() error {
 // or "" on success.
 func (k *call) login(user, password string) (fault string) {
 	c := k.conn
-	if c.s.cfg.Login == nil {
+	if !c.s.cfg.Service.RequiresLogin() {
 		if user == "default" {
 			return ""
 		}
@@ -90,26 +73,22 @@ func (k *call) login(user, password string) (fault string) {
 
 func (c *conn) identify(claim tlsconf.Credentials) error {
 	claim.From = c.nc.RemoteAddr().String()
-	l, err := c.s.cfg.Login(claim)
+	session, err := c.s.cfg.Service.Login(claim)
 	if err != nil {
 		return err
 	}
 	tlsconf.MarkAuthenticated(c.nc)
 	c.logout()
-	if c.sub != nil && (l.Tenant != c.db.tenant || l.May(false, c.db.hub.topic) != nil) {
+	c.session, c.redis, c.user = session, session.Redis(c.s.store, c.finishEarlier), session.Name()
+	if c.sub != nil && (session.Tenant() != c.db.tenant || session.Authorize(api.MayRead, c.redis.Topics.Messages) != nil) {
 		c.unsubscribeAll()
 	}
-	c.selectTenant(l.Tenant)
-	c.meter, c.user = l.Meter, l.Name
+	c.selectTenant(session.Tenant())
 	c.in.unauthenticated = false
 	if !c.authenticated.Swap(true) {
 		c.db.stats.countConnection()
 	}
-	stop := context.AfterFunc(l.Over, c.kill) // the client reconnects and gets its new permissions
-	c.authorize, c.endSession = l.May, func() {
-		stop()
-		l.Done()
-	}
+	c.stopWatching = context.AfterFunc(session.Over(), c.kill) // the client reconnects and gets its new permissions
 	return nil
 }
 
@@ -118,11 +97,11 @@ func (c *conn) logout() {
 	if c.loginTimer != nil && (c.authenticated.Load() || c.open.Err() != nil) {
 		c.loginTimer.Stop() // the client has authenticated or disconnected
 	}
-	if c.endSession != nil {
-		c.endSession()
+	if c.session != nil {
+		c.stopWatching()
+		c.session.Close()
 	}
-	c.authorize, c.endSession, c.meter = nil, nil, nil
-	c.in.unauthenticated = c.s.cfg.Login != nil
+	c.session, c.redis, c.in.unauthenticated = nil, nil, true
 }
 
 // allowedBeforeAuth reports whether an unauthenticated client may run the command.
@@ -135,40 +114,4 @@ func (c *command) allowedBeforeAuth() bool {
 }
 
 // unauthenticated reports whether authentication is required and the client has not completed it.
-func (c *conn) unauthenticated() bool { return c.s.cfg.Login != nil && c.authorize == nil }
-
-// isAuthorized reports whether the client may perform the action on all the topics. Unlike permit, it creates none.
-func (c *conn) isAuthorized(does action, topics ...string) bool {
-	return c.s.cfg.Login == nil || !slices.ContainsFunc(topics, func(topic string) bool {
-		return c.authorize(does == writes, topic) != nil
-	})
-}
-
-// permitCall returns an error unless the client has every permission on topic that the command needs.
-func (c *conn) permitCall(k *call, topic string) error {
-	if reveals := k.command.reveals; c.s.cfg.Login != nil && reveals != nil && reveals(k.args) {
-		if err := c.permit(reads, topic); err != nil {
-			return err
-		}
-	}
-	return c.permit(k.command.access, topic)
-}
-
-// permit returns an error unless the client is authorized to perform the action on topic. Every command that
-// accesses a topic calls it. On success it also creates the tenant's topics if necessary.
-func (c *conn) permit(does action, topic string) error {
-	switch {
-	case c.s.cfg.Login == nil:
-		return nil
-	case c.authorize == nil:
-		return status.New(status.LoginNeeded, "authentication required: send AUTH first")
-	}
-	err := c.authorize(does == writes, topic)
-	if status.CodeOf(err) == status.TopicNotFound { // a client without permission gets this code even if the topic exists
-		err = status.New(status.NotPermitted, "no permission to %s this key", does)
-	}
-	if err != nil {
-		return err
-	}
-	return c.prepare(topic)
-}
+func (c *conn) unauthenticated() bool { return c.session == nil }

@@ -55,7 +55,7 @@ func (c *conn) mustWait() bool {
 		}
 		before := last.args[last.command.first]
 		if next.name == "xadd" && last.command == next {
-			return len(c.db.prefixes) > 0 && c.db.locate(key).streams != c.db.locate(before).streams
+			return len(c.s.cfg.Prefixes) > 0 && c.redis.Locate(key).Streams != c.redis.Locate(before).Streams
 		}
 		return c.chain.crossesStreams() || !bytes.Equal(key, before)
 	}

@@ -18,3 +18,18 @@ func (c *conn) reserve(bytes int) bool {
 	c.reserved.Add(int64(bytes))
 	return true
 }
+
+// maxPipelineBytes returns the limit of one connection's backlog.
+func (s *Server) maxPipelineBytes() int { return int(s.cfg.CommandMemory / 2) }
+
+// reserve counts bytes against Config.CommandMemory and reports whether they fit. A negative value releases memory.
+func (s *Server) reserve(bytes int) bool {
+	if bytes == 0 || s.reserved.Add(int64(bytes)) <= s.cfg.CommandMemory || bytes < 0 {
+		return true
+	}
+	s.reserved.Add(-int64(bytes))
+	return false
+}
+
+// StreamBytes returns the estimated memory of the loaded streams.
+func (s *Server) StreamBytes() int64 { return s.store.StreamBytes() }

@@ -1,14 +1,10 @@
 package redis
 
 import (
-	"context"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/quirelog/quire/internal/network/tlsconf"
-	"github.com/quirelog/quire/status"
 )
 
 // expectParts runs a command and checks that its reply contains each part, or lacks it if the part starts with "!".
@@ -22,20 +18,9 @@ func (c *pipeClient) expectParts(command string, parts ...string) {
 	}
 }
 
-// loginAsTenant accepts any password as the name of a tenant. With the suffix ".ro" the client may only read.
-func loginAsTenant(claim tlsconf.Credentials) (Login, error) {
-	tenant, readOnly := strings.CutSuffix(claim.Login, ".ro")
-	return Login{Name: claim.Login, Tenant: tenant, Over: context.Background(), Done: func() {}, May: func(change bool, _ string) error {
-		if change && readOnly {
-			return status.New(status.NotPermitted, "no write permission")
-		}
-		return nil
-	}}, nil
-}
-
 func TestResetRestartsLoginTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t), Login: loginAsTenant})
+		c := newServer(t, Config{Service: secureService(t, openBroker(t))})
 		c.expect("auth default", "OK")
 		c.expect("reset", "RESET")
 		c.expect("auth default", "OK")
@@ -53,7 +38,7 @@ func TestResetRestartsLoginTimeout(t *testing.T) {
 
 func TestTransactionSurvivesRejectedCommands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t)})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		c.expect("watch k", "-ERR unknown command")
 		c.expect("multi", "OK")
 		c.expect("multi", "-ERR MULTI calls can not be nested")
@@ -68,7 +53,7 @@ func TestTransactionSurvivesRejectedCommands(t *testing.T) {
 
 func TestInfoReportsActivity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t)})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		for _, command := range []string{"set a x ex 100", "xadd s 1-1 f v", "get a", "mget a b c", "incr a"} {
 			c.do(command)
 		}
@@ -82,10 +67,10 @@ func TestInfoReportsActivity(t *testing.T) {
 
 func TestTenantSeesOnlyItsOwnClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		home := newServer(t, Config{Broker: openBroker(t), Login: loginAsTenant})
+		home := newServer(t, Config{Service: secureService(t, openBroker(t))})
 		reader, other, _ := connect(t, home.server), connect(t, home.server), connect(t, home.server)
 		home.expect("auth default", "OK")
-		reader.expect("auth default.ro", "OK")
+		reader.expect("auth read", "OK")
 		other.expect("auth acme", "OK")
 		home.expect("set k v", "OK")
 		reader.expect("client kill id 1", "-NOPERM")
@@ -95,7 +80,7 @@ func TestTenantSeesOnlyItsOwnClients(t *testing.T) {
 		other.expectParts("client list", "id=3 ", "!id=1 ", "!id=2 ", "!id=4 ")
 		other.expectParts("info all", "connected_clients:1\r", "blocked_clients:0\r", "!cmdstat_set", "!db0", "!used_memory", "!used_cpu")
 		other.expect("client kill id 2", "0")
-		home.expectParts("client list", "id=1 ", "flags=b", "cmd=xread user=default.ro", "!id=3 ", "!id=4 ")
+		home.expectParts("client list", "id=1 ", "flags=b", "cmd=xread user=read", "!id=3 ", "!id=4 ")
 		home.expectParts("info clients", "connected_clients:2\r", "blocked_clients:1\r")
 		home.expect("client kill type normal", "1")
 		reader.expectClosed()
@@ -107,7 +92,7 @@ func TestTenantSeesOnlyItsOwnClients(t *testing.T) {
 
 func TestClientReplySuppressesReplies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t)})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		for _, command := range []string{"client reply off", "incr n", "nonsense"} {
 			c.send(command)
 		}
@@ -136,7 +121,7 @@ func TestSlowlogOmitsArgumentsAndBlockedTime(t *testing.T) {
 
 func TestCommandDescribesKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t)})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		c.expect("command getkeys mset a 1 b 2", "[a b]")
 		c.expect("command getkeys xreadgroup group streams c streams a b > >", "[a b]")
 		c.expect("command getkeys ping", "-ERR The command has no key arguments")
@@ -149,7 +134,7 @@ func TestCommandDescribesKeys(t *testing.T) {
 
 func TestStringArgumentsAreCheckedInRedisOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t)})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		c.fill()
 		for command, want := range map[string]string{
 			"set b v ex 5 ex 100": "OK", "set b v ex 5 px 100": "-" + errSyntax, "getex new pxat 0": "nil",

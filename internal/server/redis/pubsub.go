@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 func pubsubCommands() []command {
@@ -11,7 +13,7 @@ func pubsubCommands() []command {
 		return command{name: name, arity: arity, access: reads, run: func(k *call) { k.conn.updateSubscriptions(k, pattern, on) }}
 	}
 	return []command{
-		{name: "publish", arity: 3, access: writes, run: publish},
+		{name: "publish", arity: 3, access: writes, kind: api.RedisWrite, run: publish},
 		subscribe("subscribe", -2, false, true),
 		subscribe("unsubscribe", -1, false, false),
 		subscribe("psubscribe", -2, true, true),
@@ -28,12 +30,7 @@ func pubsubCommands() []command {
 
 func publish(k *call) {
 	c := k.conn
-	if !c.s.isReady() {
-		k.reply.fail(errLoading)
-		return
-	}
-	if err := c.permit(writes, c.db.hub.topic); err != nil {
-		k.reply.brokerError(err)
+	if !k.admit(c.redis.Topics.Messages) {
 		return
 	}
 	if err := checkNameLength(k.args[1], false); err != nil {
@@ -43,7 +40,7 @@ func publish(k *call) {
 	// The callback runs on a goroutine that completes the writes of all tenants, so patterns are matched here.
 	receivers := c.db.hub.count(k.args[1])
 	k.begin(1)
-	c.db.hub.publish(k.args[1], k.args[2], func(err error) {
+	c.redis.Publish(k.args[1], k.args[2], func(_ api.AppendResult, err error) {
 		if err != nil {
 			k.reply.brokerError(err)
 		} else {
@@ -56,12 +53,7 @@ func publish(k *call) {
 // updateSubscriptions adds (if on is set) or removes the subscriptions that k names, and writes one reply for
 // each. Unsubscribing without names removes all channels, or all patterns.
 func (c *conn) updateSubscriptions(k *call, pattern, on bool) {
-	if !c.s.isReady() {
-		k.reply.fail(errLoading)
-		return
-	}
-	if err := c.permit(reads, c.db.hub.topic); err != nil {
-		k.reply.brokerError(err)
+	if !k.admit(c.redis.Topics.Messages) {
 		return
 	}
 	c.enterPubSub()
@@ -128,7 +120,7 @@ func (c *conn) enterPubSub() {
 		c.sub.held = true
 	}
 	c.sub.mu.Lock()
-	c.sub.resp3, c.sub.meter = c.resp3, c.meter
+	c.sub.resp3, c.sub.redis = c.resp3, c.redis
 	c.sub.mu.Unlock()
 }
 
@@ -161,8 +153,7 @@ func (c *conn) restricted(cmd *command) bool {
 // pubsub implements PUBSUB. It reports only the subscriptions on this broker.
 func pubsub(k *call) {
 	h, r := k.conn.db.hub, &k.reply
-	if err := k.conn.permit(reads, k.conn.db.hub.topic); err != nil {
-		r.brokerError(err)
+	if !k.admit(k.conn.redis.Topics.Messages) {
 		return
 	}
 	h.mu.Lock()

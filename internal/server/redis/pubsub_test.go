@@ -8,30 +8,30 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // callbackBroker runs each Produce callback through around.
 type callbackBroker struct {
-	*node.Broker
+	*testBroker
 	around func(callback func())
 }
 
 func (b callbackBroker) Produce(req topics.ProduceRequest, done func(leader.Result, error)) {
-	b.Broker.Produce(req, func(res leader.Result, err error) { b.around(func() { done(res, err) }) })
+	b.testBroker.Produce(req, func(res leader.Result, err error) { b.around(func() { done(res, err) }) })
 }
 
 // The callbacks of all tenants' writes share a goroutine. One that matched patterns would deadlock here.
 func TestPublishCallbackDoesNotMatchPatterns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var sub *pipeClient
-		sub = newServer(t, Config{Broker: callbackBroker{openBroker(t), func(callback func()) {
+		sub = newServer(t, Config{Service: serviceOf(callbackBroker{openBroker(t), func(callback func()) {
 			sub.server.main.hub.mu.Lock()
 			defer sub.server.main.hub.mu.Unlock()
 			callback()
-		}}})
+		}})})
 		sub.expect("psubscribe n*", "[psubscribe n* 1]")
 		connect(t, sub.server).expect("publish news hello", "1")
 		sub.expectNext("[pmessage n* news hello]")
@@ -41,13 +41,13 @@ func TestPublishCallbackDoesNotMatchPatterns(t *testing.T) {
 func TestSubscriberSurvivesRecreatedTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
-		sub := newServer(t, Config{Broker: broker})
+		sub := newServer(t, Config{Service: serviceOf(broker)})
 		pub := connect(t, sub.server)
 		sub.expect("subscribe news", "[subscribe news 1]")
 		for i := range 2 {
 			pub.expect(fmt.Sprint("publish news ", i), "1")
 			sub.expectNext(fmt.Sprintf("[message news %d]", i))
-			recreateTopic(t, broker, sub.server, MessageTopic)
+			recreateTopic(t, broker, sub.server, api.RedisMessageTopic)
 		}
 	})
 }
@@ -55,7 +55,7 @@ func TestSubscriberSurvivesRecreatedTopic(t *testing.T) {
 func TestSubscriptionsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const memory = 8 << 20
-		c := newServer(t, Config{Broker: openBroker(t), CommandMemory: 4 * memory})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t)), CommandMemory: 4 * memory})
 		names := func(n, width int) string {
 			var b strings.Builder
 			for i := range n {
@@ -88,7 +88,7 @@ func TestSubscriptionsAreLimited(t *testing.T) {
 
 func TestSlowestSubscribersAreDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		pub := newServer(t, Config{Broker: openBroker(t)})
+		pub := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		h, payload := pub.server.main.hub, make([]byte, 7<<20)
 		subscribe := func(channel string) *pipeClient {
 			c := connect(t, pub.server)
@@ -126,7 +126,7 @@ func TestSlowestSubscribersAreDisconnected(t *testing.T) {
 
 func TestNoMessageFollowsUnsubscribe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		sub := newServer(t, Config{Broker: openBroker(t)})
+		sub := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		sub.expect("subscribe news", "[subscribe news 1]")
 		var c *conn
 		for c = range sub.server.main.hub.subscribers {

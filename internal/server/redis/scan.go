@@ -2,7 +2,6 @@ package redis
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"strconv"
 	"strings"
@@ -10,8 +9,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/quirelog/quire/internal/broker/kv"
-	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -67,27 +65,6 @@ func (c *cursors) get(cursor scanCursor) ([]byte, bool) {
 	return key, ok
 }
 
-// walk calls f with each page of keys in topic that have the prefix and sort after the key after, until f
-// returns false. A page holds at most limit keys.
-func (s *database) walk(ctx context.Context, topic string, prefix, after []byte, limit int, f func(page []kv.KeyValue, next []byte) bool) error {
-	for {
-		page, err := s.broker.ScanKeys(ctx, kv.KeyScan{Topic: topic, Prefix: prefix, After: after, Limit: limit, KeysOnly: true})
-		if err != nil {
-			return err
-		}
-		found := page.Items[:0]
-		for _, v := range page.Items {
-			if v.Found {
-				found = append(found, v)
-			}
-		}
-		if !f(found, page.Next) || page.Next == nil {
-			return nil
-		}
-		after = page.Next
-	}
-}
-
 // resolvePageKeys is the page size of the search for a cursor's key.
 const resolvePageKeys = 256
 
@@ -96,14 +73,14 @@ const resolvePageKeys = 256
 //
 // A client that alternates between brokers is only a few pages past the last cursor that this broker issued, so the
 // search starts there and wraps around.
-func (s *database) resolveCursor(ctx context.Context, topic string, prefix []byte, cursor uint64) (key []byte, err error) {
-	if key, ok := s.cursors.get(scanCursor{s.tenant, cursor}); ok {
+func (c *conn) resolveCursor(ctx context.Context, topic string, prefix []byte, cursor uint64) (key []byte, err error) {
+	if key, ok := c.s.cursors.get(scanCursor{c.db.tenant, cursor}); ok {
 		return key, nil
 	}
 	search := func(after, until []byte) error {
-		return s.walk(ctx, topic, prefix, after, resolvePageKeys, func(page []kv.KeyValue, next []byte) bool {
+		return c.redis.Walk(ctx, api.KeyScan{Topic: topic, Prefix: prefix, After: after, Limit: resolvePageKeys}, func(page []api.KeyValue, next []byte) bool {
 			for i := range page {
-				if cursorOf(page[i].Key, topic == s.streamTopic) == cursor {
+				if cursorOf(page[i].Key, topic == c.redis.Topics.Streams) == cursor {
 					key = page[i].Key
 				}
 			}
@@ -111,7 +88,7 @@ func (s *database) resolveCursor(ctx context.Context, topic string, prefix []byt
 		})
 	}
 	var last []byte
-	if p := s.lastScanned[cursor&1].Load(); p != nil {
+	if p := c.db.lastScanned[cursor&1].Load(); p != nil {
 		last = *p
 	}
 	if err = search(last, nil); err == nil && key == nil && last != nil {
@@ -121,41 +98,34 @@ func (s *database) resolveCursor(ctx context.Context, topic string, prefix []byt
 }
 
 // issueCursor returns the cursor that continues a scan of topic after key.
-func (s *database) issueCursor(topic string, key []byte) uint64 {
-	cursor := cursorOf(key, topic == s.streamTopic)
-	s.cursors.put(scanCursor{s.tenant, cursor}, key)
-	s.lastScanned[cursor&1].Store(&key)
+func (c *conn) issueCursor(topic string, key []byte) uint64 {
+	cursor := cursorOf(key, topic == c.redis.Topics.Streams)
+	c.s.cursors.put(scanCursor{c.db.tenant, cursor}, key)
+	c.db.lastScanned[cursor&1].Store(&key)
 	return cursor
 }
 
 // topicsOf returns the topics that hold keys of the given Redis type, or of all types if typ is empty.
-func (s *database) topicsOf(typ string) []string {
+func (c *conn) topicsOf(typ string) []string {
 	switch typ {
 	case "":
-		return []string{s.stringTopic, s.streamTopic}
+		return []string{c.redis.Topics.Strings, c.redis.Topics.Streams}
 	case "string":
-		return []string{s.stringTopic}
+		return []string{c.redis.Topics.Strings}
 	case "stream":
-		return []string{s.streamTopic}
+		return []string{c.redis.Topics.Streams}
 	}
 	return nil
 }
 
-// longRunning wraps the handler of a slow command that covers the whole key space. The wrapper checks
-// permissions and sends the replies to earlier commands. f runs to its end even if the client disconnects or the
+// longRunning wraps the handler of a slow command that covers all keys of a type; see topicsOf. The wrapper has the
+// command admitted and sends the replies to earlier commands. f runs to its end even if the client disconnects or the
 // server begins to stop, so that FLUSHDB is not left half done.
-func longRunning(f func(context.Context, *call) error) func(*call) {
+func longRunning(typ string, f func(context.Context, *call) error) func(*call) {
 	return func(k *call) {
 		c := k.conn
-		if !c.s.isReady() {
-			k.reply.fail(errLoading)
+		if !k.admit(c.topicsOf(typ)...) {
 			return
-		}
-		for _, topic := range c.db.topicsOf("") {
-			if err := c.permitCall(k, topic); err != nil {
-				k.reply.brokerError(err)
-				return
-			}
 		}
 		c.finishBefore(k)
 		if err := f(c.s.running, k); err != nil {
@@ -168,11 +138,11 @@ func longRunning(f func(context.Context, *call) error) func(*call) {
 func keyspaceCommands() []command {
 	return []command{
 		{name: "scan", arity: -2, access: reads, run: scan},
-		{name: "keys", arity: 2, access: reads, run: longRunning(keysCommand)},
-		{name: "dbsize", arity: 1, access: reads, run: longRunning(dbSize)},
-		{name: "randomkey", arity: 1, access: reads, run: longRunning(randomKey)},
-		{name: "flushdb", arity: -1, access: writes, run: flushCommand},
-		{name: "flushall", arity: -1, access: writes, run: flushCommand},
+		{name: "keys", arity: 2, access: reads, run: longRunning("", keysCommand)},
+		{name: "dbsize", arity: 1, access: reads, run: longRunning("", dbSize)},
+		{name: "randomkey", arity: 1, access: reads, run: longRunning("", randomKey)},
+		{name: "flushdb", arity: -1, access: writes, kind: api.RedisDelete, run: flushCommand},
+		{name: "flushall", arity: -1, access: writes, kind: api.RedisDelete, run: flushCommand},
 	}
 }
 
@@ -207,26 +177,27 @@ func scan(k *call) {
 			return
 		}
 	}
-	longRunning(func(ctx context.Context, k *call) error {
-		return k.conn.db.scan(ctx, cursor, pattern, k.conn.db.topicsOf(typ), int(min(count, 10_000)), &k.reply)
+	longRunning(typ, func(ctx context.Context, k *call) error {
+		return k.conn.scan(ctx, cursor, pattern, k.conn.topicsOf(typ), int(min(count, 10_000)), &k.reply)
 	})(k)
 }
 
 // scan writes the reply to SCAN: the next cursor and one page of keys.
-func (s *database) scan(ctx context.Context, cursor uint64, pattern []byte, topics []string, count int, out *reply) (err error) {
+func (c *conn) scan(ctx context.Context, cursor uint64, pattern []byte, topics []string, count int, out *reply) (err error) {
 	var after []byte
 	if cursor&1 == 1 && len(topics) == 2 {
 		topics = topics[1:]
 	}
 	if cursor != 0 && len(topics) > 0 {
-		if after, err = s.resolveCursor(ctx, topics[0], literalPrefix(pattern), cursor); err != nil {
+		if after, err = c.resolveCursor(ctx, topics[0], literalPrefix(pattern), cursor); err != nil {
 			return err
 		}
 	}
 	var found [][]byte
 	next := uint64(0)
 	for _, topic := range topics {
-		err := s.walk(ctx, topic, literalPrefix(pattern), after, max(count, 1), func(page []kv.KeyValue, more []byte) bool {
+		q := api.KeyScan{Topic: topic, Prefix: literalPrefix(pattern), After: after, Limit: max(count, 1)}
+		err := c.redis.Walk(ctx, q, func(page []api.KeyValue, more []byte) bool {
 			for i := range page {
 				if matches(pattern, page[i].Key) {
 					found = append(found, page[i].Key)
@@ -234,7 +205,7 @@ func (s *database) scan(ctx context.Context, cursor uint64, pattern []byte, topi
 			}
 			// The cursor must stand for a key that exists, or no other broker could resolve it.
 			if count -= len(page); more != nil && len(page) > 0 {
-				next = s.issueCursor(topic, page[len(page)-1].Key)
+				next = c.issueCursor(topic, page[len(page)-1].Key)
 			}
 			return next == 0
 		})
@@ -254,55 +225,45 @@ func (s *database) scan(ctx context.Context, cursor uint64, pattern []byte, topi
 	return nil
 }
 
-// forEachPage calls f with each page of the string and stream keys that have the prefix. It stops at the first
-// error.
-func (s *database) forEachPage(ctx context.Context, prefix []byte, f func(topic string, page []kv.KeyValue) error) (err error) {
-	for _, topic := range s.topicsOf("") {
-		e := s.walk(ctx, topic, prefix, nil, 0, func(page []kv.KeyValue, _ []byte) bool {
-			err = f(topic, page)
-			return err == nil
-		})
-		if err != nil || e != nil {
-			return cmp.Or(err, e)
-		}
-	}
-	return nil
-}
-
 // maxKeysBytes limits the size of the reply to KEYS.
 const maxKeysBytes = 64 << 20
 
 func keysCommand(ctx context.Context, k *call) error {
 	pattern, n, list := k.args[1], 0, reply{}
-	err := k.conn.db.forEachPage(ctx, literalPrefix(pattern), func(_ string, page []kv.KeyValue) error {
-		for i := range page {
-			if matches(pattern, page[i].Key) {
-				list.bulk(page[i].Key)
-				n++
+	for _, topic := range k.conn.topicsOf("") {
+		err := k.conn.redis.Walk(ctx, api.KeyScan{Topic: topic, Prefix: literalPrefix(pattern)}, func(page []api.KeyValue, _ []byte) bool {
+			for i := range page {
+				if matches(pattern, page[i].Key) {
+					list.bulk(page[i].Key)
+					n++
+				}
 			}
+			return len(list.buf) <= maxKeysBytes
+		})
+		if err != nil {
+			return err
 		}
 		if len(list.buf) > maxKeysBytes {
 			return status.New(status.InvalidArgument, "more than %d MiB of keys match: list them with SCAN", maxKeysBytes>>20)
 		}
-		return nil
-	})
+	}
 	k.reply.array(n)
 	k.reply.buf = append(k.reply.buf, list.buf...)
-	return err
+	return nil
 }
 
 func dbSize(ctx context.Context, k *call) error {
-	n, err := k.conn.db.countKeys(ctx)
-	k.reply.int(n.keys)
+	n, err := k.conn.redis.CountKeys(ctx)
+	k.reply.int(n.Keys)
 	return err
 }
 
 // randomKey implements RANDOMKEY. It picks among the first 1000 keys of each type, using the clock as the
 // source of randomness.
 func randomKey(ctx context.Context, k *call) error {
-	var found []kv.KeyValue
-	for _, topic := range k.conn.db.topicsOf("") {
-		err := k.conn.db.walk(ctx, topic, nil, nil, 1000, func(page []kv.KeyValue, _ []byte) bool {
+	var found []api.KeyValue
+	for _, topic := range k.conn.topicsOf("") {
+		err := k.conn.redis.Walk(ctx, api.KeyScan{Topic: topic, Limit: 1000}, func(page []api.KeyValue, _ []byte) bool {
 			found = append(found, page...)
 			return len(page) == 0
 		})
@@ -314,7 +275,7 @@ func randomKey(ctx context.Context, k *call) error {
 		k.reply.null()
 		return nil
 	}
-	k.reply.bulk(found[uint64(k.conn.s.broker.Now())%uint64(len(found))].Key)
+	k.reply.bulk(found[uint64(k.conn.s.store.Now())%uint64(len(found))].Key)
 	return nil
 }
 
@@ -325,35 +286,13 @@ func flushCommand(k *call) {
 		k.reply.fail(errSyntax)
 		return
 	}
-	longRunning(flush)(k)
+	longRunning("", flush)(k)
 }
 
 // flush deletes all keys individually. It is not atomic: keys written concurrently may survive.
 func flush(ctx context.Context, k *call) error {
-	s := k.conn.db
 	var all outcome
-	err := s.forEachPage(ctx, nil, func(topic string, page []kv.KeyValue) error {
-		done, deletes := make(chan error, len(page)), kv.WriteBatch{Topic: topic}
-		for i := range page {
-			if topic == s.streamTopic {
-				s.streams.submit(topic, page[i].Key, &streamOp{run: dropStream, out: &reply{}, anyType: true, done: func(err error) { done <- err }})
-				continue
-			}
-			deletes.Ops = append(deletes.Ops, leader.KeyWrite{Topic: topic, Key: page[i].Key, Change: leader.KeyDelete})
-		}
-		if len(deletes.Ops) > 0 {
-			deletes.Done = func() {
-				for i := range deletes.Outcomes {
-					done <- deletes.Outcomes[i].Err
-				}
-			}
-			s.broker.WriteKeys(&deletes)
-		}
-		for range page {
-			all.add(true, <-done)
-		}
-		return all.err
-	})
+	err := k.conn.redis.Flush(ctx, func(err error) { all.add(true, err) })
 	all.add(false, err)
 	k.reply.ok()
 	return all.error()

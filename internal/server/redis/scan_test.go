@@ -13,7 +13,7 @@ func TestScanContinuesThroughAnyBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
 		first, faulty := newFaultyServer(t, broker)
-		clients := []*pipeClient{first, newServer(t, Config{Broker: broker})}
+		clients := []*pipeClient{first, newServer(t, Config{Service: serviceOf(broker)})}
 		var want, got []string
 		mset := "mset"
 		for i := range 3000 {
@@ -29,7 +29,7 @@ func TestScanContinuesThroughAnyBroker(t *testing.T) {
 		faulty.setHook(func(string, string) error { pages++; return nil })
 		for cursor := "0"; calls == 0 || cursor != "0" && calls < 100; calls++ {
 			if calls == 11 {
-				clients[1] = newServer(t, Config{Broker: broker}) // a restart
+				clients[1] = newServer(t, Config{Service: serviceOf(broker)}) // a restart
 			}
 			fields := strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(clients[calls%2].do("scan " + cursor + " count 100")))
 			cursor, got = fields[0], append(got, fields[1:]...)
@@ -48,7 +48,7 @@ func TestScanContinuesThroughAnyBroker(t *testing.T) {
 
 func TestScanOfSmallDatabaseTakesOneCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t)})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		c.fill()
 		c.expect("scan 0", "[0 [a b s t]]")
 	})

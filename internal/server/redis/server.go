@@ -25,39 +25,19 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/base/tasks"
-	"github.com/quirelog/quire/internal/broker/kv"
-	"github.com/quirelog/quire/internal/broker/redisstreams"
-	"github.com/quirelog/quire/internal/broker/topics"
-	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/eventloop"
-	"github.com/quirelog/quire/internal/network/tlsconf"
-	"github.com/quirelog/quire/status"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
-// StringTopic and StreamTopic hold the strings and streams whose keys match no configured prefix.
-const (
-	StringTopic = "redis"
-	StreamTopic = "redis.streams"
-	// MessageTopic holds published messages long enough for subscribers to read them.
-	MessageTopic = "redis.messages"
-)
+// Prefix maps the keys that start with its text to a topic.
+type Prefix = api.RedisPrefix
 
 // maxStringBytes is the maximum size of a string value.
 const maxStringBytes = 8128 << 10
 
-// Broker is the subset of node.Broker that the server uses. Errors with a code are of type *status.Error.
-type Broker interface {
-	redisstreams.Broker
-	CreateTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (topics.TopicInfo, error)
-	// WriteKeys and ReadKeys execute ordered batches of key operations without blocking.
-	WriteKeys(batches ...*kv.WriteBatch)
-	ReadKeys(b *kv.ReadBatch) (finished bool)
-	ScanKeys(ctx context.Context, q kv.KeyScan) (kv.KeyPage, error)
-}
-
-// Config configures a Server. Broker is required.
+// Config configures a Server. Service is required.
 type Config struct {
-	Broker Broker
+	Service *api.Service
 	// Name is the program's name and version, as reported by INFO.
 	Name string
 	// Log receives messages for operators. If it is nil, they are discarded.
@@ -67,8 +47,6 @@ type Config struct {
 	// Prefixes map keys to topics other than the default ones. The first matching prefix whose topic belongs to
 	// the client's tenant wins.
 	Prefixes []Prefix
-	// Login authenticates a client. If it is nil, authentication is disabled and every client has full access.
-	Login func(tlsconf.Credentials) (Login, error)
 	// MaxConnections limits the number of open connections. The default is 10,000.
 	MaxConnections int
 	// CommandMemory limits the bytes that all connections together may hold for large commands and for pipelined
@@ -78,7 +56,7 @@ type Config struct {
 	// the others hold almost nothing. It lets a small broker accept the largest command, but not several at once.
 	SharedMemory int64
 	// StreamLimits limits the memory of streams.
-	StreamLimits redisstreams.Limits
+	StreamLimits api.RedisStreamLimits
 	// Stall is how long a client may stall while reading a reply or sending the rest of a command. It is
 	// disconnected after at most twice this time. The default is 30 seconds.
 	Stall time.Duration
@@ -86,15 +64,15 @@ type Config struct {
 
 // Server serves Redis clients on one listener.
 type Server struct {
-	cfg    Config
-	broker Broker
+	cfg   Config
+	store *api.RedisStore
+	// storeStopped is closed when the store's background work has ended. It is nil until that has started.
+	storeStopped chan struct{}
 	// main is the database of the default tenant.
 	main    *database
-	streams *streams
 	cursors cursors
 	// writers and readers are the event loops for connections that only write or only read.
 	writers, readers eventloop.Loops
-	commitBatch      commitBatch
 	// table lists the commands in the order that COMMAND reports, and commands indexes them by name.
 	table    []command
 	commands map[string]*command
@@ -141,15 +119,15 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{
-		cfg: cfg, broker: cfg.Broker, tenants: map[string]*database{}, metrics: m, started: time.Now(),
+		cfg: cfg, tenants: map[string]*database{}, metrics: m, started: time.Now(),
 		conns: map[*conn]struct{}{}, ready: make(chan struct{}), table: commandTable(), commands: commands(m),
 	}
 	s.running, s.abort = context.WithCancel(context.Background())
 	s.serving, s.stop = context.WithCancel(s.running)
 	s.runID = fmt.Sprintf("%x", rand.Text()[:20])
-	s.writers.Commit = s.commit
-	s.main = s.newDatabase(catalog.DefaultTenant)
-	s.streams = startStreams(s.running, &cfg, cfg.StreamLimits, &s.commitBatch)
+	s.writers.Commit = cfg.Service.Commit
+	s.main = s.newDatabase(api.DefaultTenant)
+	s.store = cfg.Service.NewRedisStore(s.running, api.RedisConfig{Log: cfg.Log, Prefixes: cfg.Prefixes, StreamLimits: cfg.StreamLimits})
 	return s, nil
 }
 
@@ -167,11 +145,16 @@ func (s *Server) Serve(ln net.Listener) error {
 	return eventloop.Accept(s.serving, ln, s.cfg.Log, s.admit)
 }
 
-// prepare creates the default tenant's topics, retrying with backoff. Until it succeeds, commands that need
-// them fail with LOADING.
+// prepare starts the store and creates the default tenant's topics, retrying with backoff. Until it succeeds, commands
+// that need them fail with LOADING.
 func (s *Server) prepare() {
+	s.storeStopped = make(chan struct{})
+	go func() {
+		defer close(s.storeStopped)
+		s.store.Run()
+	}()
 	for pause := 50 * time.Millisecond; ; pause = min(2*pause, 5*time.Second) {
-		err := s.main.createTopics()
+		err := s.store.CreateTopics(s.serving)
 		if err == nil {
 			close(s.ready)
 			return
@@ -184,30 +167,7 @@ func (s *Server) prepare() {
 	}
 }
 
-func (s *Server) create(name string, typ catalog.TopicType, settings map[string]string) error {
-	_, err := s.broker.Lookup(name)
-	if status.CodeOf(err) != status.TopicNotFound {
-		return err
-	}
-	if _, err = s.broker.CreateTopic(s.serving, name, typ, settings); status.CodeOf(err) == status.TopicExists {
-		return nil // another broker created it first
-	}
-	return err
-}
-
 func (s *Server) isReady() bool { return isClosed(s.ready) }
-
-// maxPipelineBytes returns the limit of one connection's backlog.
-func (s *Server) maxPipelineBytes() int { return int(s.cfg.CommandMemory / 2) }
-
-// reserve counts bytes against Config.CommandMemory and reports whether they fit. A negative value releases memory.
-func (s *Server) reserve(bytes int) bool {
-	if bytes == 0 || s.reserved.Add(int64(bytes)) <= s.cfg.CommandMemory || bytes < 0 {
-		return true
-	}
-	s.reserved.Add(-int64(bytes))
-	return false
-}
 
 // admit starts serving a connection, or rejects it if the server is shutting down or at its connection limit.
 func (s *Server) admit(nc net.Conn) {
@@ -243,9 +203,11 @@ func (s *Server) admit(nc net.Conn) {
 // been answered. If ctx is done first, it closes the remaining connections and returns the context's cause.
 func (s *Server) Shutdown(ctx context.Context) error {
 	defer func() {
-		s.abort()
+		if s.abort(); s.storeStopped == nil {
+			return
+		}
 		select {
-		case <-s.streams.stopped:
+		case <-s.storeStopped:
 		case <-ctx.Done():
 		}
 	}()

@@ -143,7 +143,7 @@ func TestPrefixMapsKeysToTopic(t *testing.T) {
 }
 
 func TestAliasedKeyIncrementsAreSerialized(t *testing.T) {
-	addr, _ := startBoth(t, server.Prefix{Text: "alias:", Topic: server.StringTopic})
+	addr, _ := startBoth(t, server.Prefix{Text: "alias:", Topic: "redis"})
 	const pairs = 500
 	c := dial(t, addr)
 	c.send(strings.Repeat(encode("incr", "n")+encode("incr", "alias:n"), pairs))

@@ -129,7 +129,7 @@ func hello(k *call) {
 func auth(k *call) {
 	switch len(k.args) {
 	case 2:
-		if k.conn.s.cfg.Login != nil {
+		if k.conn.s.cfg.Service.RequiresLogin() {
 			if fault := k.login("default", string(k.args[1])); fault != "" {
 				k.reply.fail(fault)
 			} else {
@@ -172,9 +172,11 @@ func reset(k *call) {
 	c := k.conn
 	c.finishBefore(k) // earlier commands are charged to the session that ends here
 	c.unsubscribeAll()
-	c.logout()
-	if c.authenticated.Swap(false) { // an unauthenticated client must not extend its time
-		c.loginTimer.Reset(loginTimeout)
+	if c.s.cfg.Service.RequiresLogin() {
+		c.logout()
+		if c.authenticated.Swap(false) { // an unauthenticated client must not extend its time
+			c.loginTimer.Reset(loginTimeout)
+		}
 	}
 	c.resp3, c.name, c.inTransaction, c.repliesOff = false, "", false, false
 	k.reply.resp3, k.silent = false, false
@@ -182,7 +184,7 @@ func reset(k *call) {
 }
 
 func timeCommand(k *call) {
-	now := int64(k.conn.s.broker.Now())
+	now := int64(k.conn.s.store.Now())
 	k.reply.array(2)
 	k.reply.text(strconv.FormatInt(now/1_000_000, 10))
 	k.reply.text(strconv.FormatInt(now%1_000_000, 10))

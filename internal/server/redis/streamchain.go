@@ -23,9 +23,9 @@ func (c *streamChain) endRound() { c.first, c.several = nil, false }
 // add submits o after the operations that were added before it.
 func (c *streamChain) add(o *streamOp) {
 	if c.first == nil && !c.several {
-		c.first = o.at.key
+		c.first = o.at.Key
 	}
-	c.several = c.several || string(c.first) != string(o.at.key)
+	c.several = c.several || string(c.first) != string(o.at.Key)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.waiting = append(c.waiting, o)
@@ -46,18 +46,18 @@ func (c *streamChain) release(o *streamOp) {
 func (c *streamChain) submitReady() {
 	n := 0
 	for _, o := range c.waiting {
-		if b := c.blocker; b != nil && (b.at.streams != o.at.streams || string(b.at.key) != string(o.at.key)) {
+		if b := c.blocker; b != nil && (b.at.Streams != o.at.Streams || string(b.at.Key) != string(o.at.Key)) {
 			break
 		}
 		c.blocker, n = o, n+1
-		o.call.conn.s.streams.submit(o.at.streams, o.at.key, o)
+		o.call.conn.redis.Submit(o.at, &o.request)
 	}
 	c.waiting = append(c.waiting[:0], c.waiting[n:]...)
 }
 
-// Accepted implements redisstreams.OrderedOp.
+// Accepted implements api.RedisHandler.
 func (o *streamOp) Accepted() {
-	if o.at.streams != "" {
+	if o.at.Streams != "" {
 		o.call.conn.chain.release(o)
 	}
 }

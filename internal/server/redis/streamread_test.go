@@ -7,13 +7,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quirelog/quire/internal/broker/redisstreams"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 func TestConsumerTimesAndDeliveryCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
-		c := newServer(t, Config{Broker: broker})
+		c := newServer(t, Config{Service: serviceOf(broker)})
 		c.fill()
 		c.do("xreadgroup group g eve noack streams s >")
 		<-time.After(time.Second)
@@ -22,7 +22,7 @@ func TestConsumerTimesAndDeliveryCounts(t *testing.T) {
 		<-time.After(time.Second)
 		c.expect("xreadgroup group g ann streams s 0", "[[s [[2-1 [f secret]]]]]")
 		<-time.After(time.Second)
-		for _, c := range []*pipeClient{c, newServer(t, Config{Broker: broker})} {
+		for _, c := range []*pipeClient{c, newServer(t, Config{Service: serviceOf(broker)})} {
 			c.expect("xpending s g - + 10", "[[1-1 bob 2500 3] [2-1 ann 1000 2]]")
 			c.expect("xinfo consumers s g", "[[name ann pending 1 idle 1000 inactive 2000] "+
 				"[name bob pending 1 idle 2000 inactive 2000] [name eve pending 0 idle 3000 inactive -1]]")
@@ -35,7 +35,7 @@ func TestConsumerTimesAndDeliveryCounts(t *testing.T) {
 
 func TestStreamRepliesAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Broker: openBroker(t)})
+		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		const tooLarge, entryBytes, entries = "-ERR reply exceeds the limit", 6 << 20, 4
 		c.do("xgroup create s g 0 mkstream")
 		for i := range entries {
@@ -73,7 +73,7 @@ func TestStreamRepliesAreLimited(t *testing.T) {
 func TestDeletedStreamUnblocksGroupReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
-		reader, other := newServer(t, Config{Broker: broker}), newServer(t, Config{Broker: broker})
+		reader, other := newServer(t, Config{Service: serviceOf(broker)}), newServer(t, Config{Service: serviceOf(broker)})
 		other.expect("xgroup create s g $ mkstream", "OK")
 		reader.send("xreadgroup group g ann block 0 streams s >")
 		<-time.After(time.Second)
@@ -87,9 +87,8 @@ func TestDeletedStreamUnblocksGroupReader(t *testing.T) {
 func TestFullStreamCanBeDrained(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
-		writer, c := newServer(t, Config{Broker: broker}), newServer(t, Config{Broker: broker})
-		s := c.server
-		s.streams = startStreams(t.Context(), &s.cfg, redisstreams.Limits{MaxStreamBytes: 1000}, &s.commitBatch)
+		writer := newServer(t, Config{Service: serviceOf(broker)})
+		c := newServer(t, Config{Service: serviceOf(broker), StreamLimits: api.RedisStreamLimits{MaxStreamBytes: 1000}})
 		go func() { _, _ = writer.nc.Write([]byte(strings.Repeat("xadd s 1-* f v\r\n", maxDelivered+1))) }()
 		for range maxDelivered + 1 {
 			writer.read()

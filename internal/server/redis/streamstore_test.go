@@ -17,6 +17,7 @@ import (
 	logcursors "github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/redisstream"
 	"github.com/quirelog/quire/record"
@@ -24,19 +25,19 @@ import (
 )
 
 // openTrimmableBroker opens a broker whose groups and queues need no records.
-func openTrimmableBroker(t *testing.T) *node.Broker {
+func openTrimmableBroker(t *testing.T) *testBroker {
 	b := openBroker(t)
 	holdRecords(b)
 	return b
 }
 
-func holdRecords(b *node.Broker, held ...keyindex.Place) {
-	b.SetCoordinator(node.CoordinatorHooks{RetentionHolds: func(context.Context, ident.TopicID) ([]logcursors.Cursor, []keyindex.Place, error) {
+func holdRecords(b *testBroker, held ...keyindex.Place) {
+	b.node.SetCoordinator(node.CoordinatorHooks{RetentionHolds: func(context.Context, ident.TopicID) ([]logcursors.Cursor, []keyindex.Place, error) {
 		return nil, held, nil
 	}})
 }
 
-func topicBytes(t *testing.T, b *node.Broker, name string) uint64 {
+func topicBytes(t *testing.T, b *testBroker, name string) uint64 {
 	t.Helper()
 	topic, err := b.Lookup(name)
 	if err != nil {
@@ -55,20 +56,20 @@ func (c *pipeClient) churn(key string, n int) {
 	}
 }
 
-func produceNative(t *testing.T, b *node.Broker, r record.Record) {
+func produceNative(t *testing.T, b *testBroker, r record.Record) {
 	t.Helper()
 	builder, done := batch.NewBuilder(batch.Options{}), make(chan error, 1)
 	if err := builder.AddRecord(&r); err != nil {
 		t.Fatal(err)
 	}
-	b.Produce(topics.ProduceRequest{Topic: StreamTopic, Batch: builder.Finish()}, func(_ leader.Result, err error) { done <- err })
+	b.Produce(topics.ProduceRequest{Topic: api.RedisStreamTopic, Batch: builder.Finish()}, func(_ leader.Result, err error) { done <- err })
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
 }
 
 // fillIdle creates streams of every kind, and returns a function that describes them through a client.
-func fillIdle(t *testing.T, b *node.Broker, c *pipeClient) (describe func(*pipeClient) string) {
+func fillIdle(t *testing.T, b *testBroker, c *pipeClient) (describe func(*pipeClient) string) {
 	c.fill()
 	for i := range 40 { // too large for one step of a rewrite
 		c.do(fmt.Sprintf("xadd large %d-1 f %s", i+1, strings.Repeat("y", 10<<10)))
@@ -95,24 +96,24 @@ func fillIdle(t *testing.T, b *node.Broker, c *pipeClient) (describe func(*pipeC
 func TestTrimmedEntriesFreeDiskSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openTrimmableBroker(t)
-		c := newServer(t, Config{Broker: broker})
+		c := newServer(t, Config{Service: serviceOf(broker)})
 		stale, _ := newFaultyServer(t, broker) // also reclaims, at the same moments
 		describe := fillIdle(t, broker, c)
 		describe(stale)
-		if _, err := broker.AlterTopic(t.Context(), StreamTopic, map[string]string{"max-ranges": "4"}); err != nil {
+		if _, err := broker.AlterTopic(t.Context(), api.RedisStreamTopic, map[string]string{"max-ranges": "4"}); err != nil {
 			t.Fatal(err)
 		}
 		c.expect("xack s g 1-1", "1") // only in the trimmed part of the log
 		want := describe(c)
 		for round := range 2 {
 			c.churn("capped", 100)
-			if err := broker.SplitTopic(t.Context(), StreamTopic, []byte{"sx"[round]}); err != nil {
+			if err := broker.SplitTopic(t.Context(), api.RedisStreamTopic, []byte{"sx"[round]}); err != nil {
 				t.Fatal(err)
 			}
 			c.churn("gone", 20)
 			c.expect("del gone", "1")
 			<-time.After(30 * time.Second)
-			if n := topicBytes(t, broker, StreamTopic); n > 1<<20 {
+			if n := topicBytes(t, broker, api.RedisStreamTopic); n > 1<<20 {
 				t.Fatalf("round %d: the topic has %d bytes for about 460 KiB of entries", round, n)
 			}
 		}
@@ -147,15 +148,15 @@ func TestInterruptedReclaimLosesNothing(t *testing.T) {
 				return nil
 			})
 			<-time.After(30 * time.Second)
-			if n := topicBytes(t, broker, StreamTopic); appends >= 0 || n < 1<<20 {
+			if n := topicBytes(t, broker, api.RedisStreamTopic); appends >= 0 || n < 1<<20 {
 				t.Fatalf("the topic has %d bytes, and %d appends are left", n, appends)
 			}
-			newServer(t, Config{Broker: broker})
+			newServer(t, Config{Service: serviceOf(broker)})
 			<-time.After(30 * time.Second)
-			if n := topicBytes(t, broker, StreamTopic); n > 1<<20 {
+			if n := topicBytes(t, broker, api.RedisStreamTopic); n > 1<<20 {
 				t.Errorf("the topic still has %d bytes", n)
 			}
-			if got := describe(newServer(t, Config{Broker: broker})); got != want {
+			if got := describe(newServer(t, Config{Service: serviceOf(broker)})); got != want {
 				t.Errorf("got %.600s\nwant %.600s", got, want)
 			}
 		})
@@ -165,8 +166,8 @@ func TestInterruptedReclaimLosesNothing(t *testing.T) {
 func TestNativeQueueDelaysTrim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
-		newServer(t, Config{Broker: broker}).churn("s", 100)
-		topic, err := broker.Lookup(StreamTopic)
+		newServer(t, Config{Service: serviceOf(broker)}).churn("s", 100)
+		topic, err := broker.Lookup(api.RedisStreamTopic)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -184,7 +185,7 @@ func TestNativeQueueDelaysTrim(t *testing.T) {
 }
 
 // levelFourBroker is a broker of a cluster that is being upgraded.
-type levelFourBroker struct{ *node.Broker }
+type levelFourBroker struct{ *testBroker }
 
 func (levelFourBroker) Level() int { return 4 }
 
@@ -192,8 +193,8 @@ func TestSomeLogsAreNeverTrimmed(t *testing.T) {
 	for _, reason := range []string{"mapped topic", "feature level", "record without a key"} {
 		t.Run(reason, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				broker, topic := openTrimmableBroker(t), StreamTopic
-				cfg := Config{Broker: broker}
+				broker, topic := openTrimmableBroker(t), api.RedisStreamTopic
+				cfg := Config{Service: serviceOf(broker)}
 				switch reason {
 				case "mapped topic":
 					topic, cfg.Prefixes = "orders", []Prefix{{Text: "o:", Topic: "orders"}}
@@ -201,7 +202,7 @@ func TestSomeLogsAreNeverTrimmed(t *testing.T) {
 						t.Fatal(err)
 					}
 				case "feature level":
-					cfg.Broker = levelFourBroker{broker}
+					cfg.Service = serviceOf(levelFourBroker{broker})
 				}
 				c := newServer(t, cfg)
 				if reason == "record without a key" {
@@ -220,12 +221,12 @@ func TestSomeLogsAreNeverTrimmed(t *testing.T) {
 
 // countingBroker counts the records that are fetched by key.
 type countingBroker struct {
-	*node.Broker
+	*testBroker
 	records int
 }
 
 func (b *countingBroker) Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error) {
-	d, err := b.Broker.Fetch(ctx, req)
+	d, err := b.testBroker.Fetch(ctx, req)
 	if req.Filter.Key != nil {
 		b.records += d.Records()
 	}
@@ -235,8 +236,8 @@ func (b *countingBroker) Fetch(ctx context.Context, req logreader.FetchRequest) 
 func TestLoadSkipsRewrittenHistory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openTrimmableBroker(t)
-		counting := &countingBroker{Broker: broker}
-		c, fresh := newServer(t, Config{Broker: broker}), newServer(t, Config{Broker: counting})
+		counting := &countingBroker{testBroker: broker}
+		c, fresh := newServer(t, Config{Service: serviceOf(broker)}), newServer(t, Config{Service: serviceOf(counting)})
 		synctest.Wait() // the clock stands still from here on, so the log is not trimmed
 		c.churn("s", 300)
 		synctest.Wait()
@@ -251,13 +252,13 @@ func TestLoadSkipsRewrittenHistory(t *testing.T) {
 func TestWrongBaseHintIsIgnored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
-		c := newServer(t, Config{Broker: broker})
+		c := newServer(t, Config{Service: serviceOf(broker)})
 		c.fill()
 		for i, hint := range []keyindex.Version{{Epoch: 1, Offset: 3}, {Epoch: 1, Offset: 1 << 30}, {Epoch: 99}} {
 			produceNative(t, broker, record.Record{Key: []byte("s"), Value: []byte("v"), Headers: []record.Header{
 				{Key: redisstream.Header, Value: fmt.Appendf(nil, "%d-1", 10+i)}, {Key: redisstream.BaseHeader, Value: []byte(hint.String())},
 			}})
-			newServer(t, Config{Broker: broker}).expect("xlen s", fmt.Sprint(3+i))
+			newServer(t, Config{Service: serviceOf(broker)}).expect("xlen s", fmt.Sprint(3+i))
 		}
 	})
 }
@@ -265,17 +266,17 @@ func TestWrongBaseHintIsIgnored(t *testing.T) {
 func TestIdleGroupsSurviveRetention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openTrimmableBroker(t)
-		c := newServer(t, Config{Broker: broker})
+		c := newServer(t, Config{Service: serviceOf(broker)})
 		c.fill()
 		settings := map[string]string{"retention-bytes": "128KiB", "segment-bytes": "64KiB"}
-		if _, err := broker.AlterTopic(t.Context(), StreamTopic, settings); err != nil {
+		if _, err := broker.AlterTopic(t.Context(), api.RedisStreamTopic, settings); err != nil {
 			t.Fatal(err)
 		}
 		for range 2 {
 			c.churn("other", 30)
 			<-time.After(10 * time.Second)
 		}
-		fresh := newServer(t, Config{Broker: broker})
+		fresh := newServer(t, Config{Service: serviceOf(broker)})
 		fresh.expect("xlen s", "0")
 		fresh.expect("xpending s g", "[1 1-1 1-1 [[ann 1]]]")
 		fresh.expect("xadd s 2-1 f v", "-ERR The ID specified in XADD is equal or smaller")
@@ -284,16 +285,16 @@ func TestIdleGroupsSurviveRetention(t *testing.T) {
 
 // distantBroker delays appends and fetches, like a broker that does not lead the range.
 type distantBroker struct {
-	*node.Broker
+	*testBroker
 	delay time.Duration
 }
 
 func (b distantBroker) Produce(req topics.ProduceRequest, done func(leader.Result, error)) {
-	time.AfterFunc(b.delay, func() { b.Broker.Produce(req, done) })
+	time.AfterFunc(b.delay, func() { b.testBroker.Produce(req, done) })
 }
 
 func (b distantBroker) Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error) {
-	d, err := b.Broker.Fetch(ctx, req)
+	d, err := b.testBroker.Fetch(ctx, req)
 	<-time.After(b.delay)
 	return d, err
 }
@@ -301,8 +302,8 @@ func (b distantBroker) Fetch(ctx context.Context, req logreader.FetchRequest) (l
 func TestBusyBrokerDoesNotStarveAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openTrimmableBroker(t)
-		near := newServer(t, Config{Broker: distantBroker{broker, 7 * time.Millisecond}})
-		far := newServer(t, Config{Broker: distantBroker{broker, 30 * time.Millisecond}})
+		near := newServer(t, Config{Service: serviceOf(distantBroker{broker, 7 * time.Millisecond})})
+		far := newServer(t, Config{Service: serviceOf(distantBroker{broker, 30 * time.Millisecond})})
 		far.do("xadd s * f v")
 		ctx, stop := context.WithCancel(t.Context())
 		var busy sync.WaitGroup

@@ -4,8 +4,7 @@ import (
 	"bytes"
 	"math"
 
-	"github.com/quirelog/quire/internal/replication/leader"
-	"github.com/quirelog/quire/internal/state/cache"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // This file translates the string commands. A parse function turns the arguments into a key operation, which is
@@ -25,29 +24,29 @@ const (
 )
 
 // integer parses a decimal integer as strictly as Redis does.
-func integer(b []byte) (int64, bool) { return cache.ParseInteger(b) }
+func integer(b []byte) (int64, bool) { return api.ParseInteger(b) }
 
 // stringCommands returns the commands that the key pipeline executes.
 func stringCommands() []command {
 	return []command{
 		singleKey("get", 2, reads, nil, replyValue),
-		singleKey("set", -3, writes, parseSet, replyOK).acceptingAnyType().revealing(setReturnsOld),
+		singleKey("set", -3, writes, parseSet, replyOK).acceptingAnyType(),
 		singleKey("setnx", 3, writes, parseSetNX, replyApplied).acceptingAnyType(),
 		singleKey("setex", 4, writes, parseSetEX(seconds), replyOK).acceptingAnyType(),
 		singleKey("psetex", 4, writes, parseSetEX(millis), replyOK).acceptingAnyType(),
-		singleKey("getset", 3, writes, parseGetSet, replyValue).revealing(always),
-		singleKey("getdel", 2, writes, parseGetDel, replyValue).revealing(always),
-		singleKey("getex", -2, writes, parseGetEX, replyValue).revealing(always),
-		singleKey("append", 3, writes, withValue(leader.KeyAppend), replyNewLength),
+		singleKey("getset", 3, writes, parseGetSet, replyValue),
+		singleKey("getdel", 2, writes, parseGetDel, replyValue),
+		singleKey("getex", -2, writes, parseGetEX, replyValue),
+		singleKey("append", 3, writes, withValue(api.KeyAppend), replyNewLength),
 		singleKey("strlen", 2, reads, nil, replyLength),
 		singleKey("getrange", 4, reads, parseGetRange, replyRange),
 		singleKey("substr", 4, reads, parseGetRange, replyRange),
 		singleKey("setrange", 4, writes, parseSetRange, replyNewLength),
-		singleKey("incr", 2, writes, parseIncr(1), replyInteger).revealing(always),
-		singleKey("decr", 2, writes, parseIncr(-1), replyInteger).revealing(always),
-		singleKey("incrby", 3, writes, parseIncr(1), replyInteger).revealing(always),
-		singleKey("decrby", 3, writes, parseIncr(-1), replyInteger).revealing(always),
-		singleKey("incrbyfloat", 3, writes, withValue(leader.KeyIncrementFloat), replyFloat).revealing(always),
+		singleKey("incr", 2, writes, parseIncr(1), replyInteger),
+		singleKey("decr", 2, writes, parseIncr(-1), replyInteger),
+		singleKey("incrby", 3, writes, parseIncr(1), replyInteger),
+		singleKey("decrby", 3, writes, parseIncr(-1), replyInteger),
+		singleKey("incrbyfloat", 3, writes, withValue(api.KeyIncrementFloat), replyFloat),
 		singleKey("expire", -3, writes, parseExpire(seconds), replyExpire).acceptingAnyType(),
 		singleKey("pexpire", -3, writes, parseExpire(millis), replyExpire).acceptingAnyType(),
 		singleKey("expireat", -3, writes, parseExpire(atSeconds), replyExpire).acceptingAnyType(),
@@ -58,7 +57,7 @@ func stringCommands() []command {
 		singleKey("pexpiretime", 2, reads, nil, replyTTL(atMillis)).acceptingAnyType(),
 		singleKey("persist", 2, writes, parsePersist, replyApplied).acceptingAnyType(),
 		multiKey("mget", -2, reads, 1, nil, replyElement, joinArray).ignoringStreams(),
-		multiKey("mset", -3, writes, 2, withValue(leader.KeyPut), countApplied, joinOK),
+		multiKey("mset", -3, writes, 2, withValue(api.KeyPut), countApplied, joinOK),
 		multiKey("del", -2, writes, 1, parseDel, countApplied, joinSum).onTypeOnly(),
 		multiKey("unlink", -2, writes, 1, parseDel, countApplied, joinSum).onTypeOnly(),
 		multiKey("exists", -2, reads, 1, nil, countExisting, joinSum).onTypeOnly(),
@@ -67,8 +66,8 @@ func stringCommands() []command {
 }
 
 // withValue returns the parser of a command whose only argument after the key is the operation's value.
-func withValue(change leader.KeyChange) parser {
-	return func(o *op, w *leader.KeyWrite) string {
+func withValue(change api.KeyChange) parser {
+	return func(o *op, w *api.KeyWrite) string {
 		w.Change, w.Value = change, o.args[2]
 		return ""
 	}
@@ -103,20 +102,14 @@ func parseSetOptions(options [][]byte) (s setOptions, ok bool) {
 	return s, true
 }
 
-// setReturnsOld reports whether a SET has the option GET.
-func setReturnsOld(args [][]byte) bool {
-	s, _ := parseSetOptions(args[3:])
-	return s.get
-}
-
-func parseSet(o *op, w *leader.KeyWrite) string {
+func parseSet(o *op, w *api.KeyWrite) string {
 	s, ok := parseSetOptions(o.args[3:])
 	if !ok {
 		return errSyntax
 	}
-	w.Change, w.Value, w.IfAbsent, w.KeepTTL, w.ReturnOld = leader.KeyPut, o.args[2], s.nx, s.keep, s.get
+	w.Change, w.Value, w.IfAbsent, w.KeepTTL, w.ReturnOld = api.KeyPut, o.args[2], s.nx, s.keep, s.get
 	if s.xx {
-		w.If = leader.IfExists
+		w.If = api.IfExists
 	}
 	if s.get {
 		o.respond = replyValue
@@ -127,34 +120,34 @@ func parseSet(o *op, w *leader.KeyWrite) string {
 	return ""
 }
 
-func parseSetNX(o *op, w *leader.KeyWrite) string {
-	w.Change, w.Value, w.IfAbsent = leader.KeyPut, o.args[2], true
+func parseSetNX(o *op, w *api.KeyWrite) string {
+	w.Change, w.Value, w.IfAbsent = api.KeyPut, o.args[2], true
 	return ""
 }
 
 func parseSetEX(u timeUnit) parser {
-	return func(o *op, w *leader.KeyWrite) string {
-		w.Change, w.Value = leader.KeyPut, o.args[3]
+	return func(o *op, w *api.KeyWrite) string {
+		w.Change, w.Value = api.KeyPut, o.args[3]
 		return parseExpiry(o, w, u, o.args[2])
 	}
 }
 
-func parseGetSet(o *op, w *leader.KeyWrite) string {
-	w.Change, w.Value, w.ReturnOld = leader.KeyPut, o.args[2], true
+func parseGetSet(o *op, w *api.KeyWrite) string {
+	w.Change, w.Value, w.ReturnOld = api.KeyPut, o.args[2], true
 	return ""
 }
 
-func parseDel(_ *op, w *leader.KeyWrite) string {
-	w.Change, w.If = leader.KeyDelete, leader.IfExists
+func parseDel(_ *op, w *api.KeyWrite) string {
+	w.Change, w.If = api.KeyDelete, api.IfExists
 	return ""
 }
 
-func parseGetDel(o *op, w *leader.KeyWrite) string {
+func parseGetDel(o *op, w *api.KeyWrite) string {
 	w.ReturnOld = true
 	return parseDel(o, w)
 }
 
-func parseGetEX(o *op, w *leader.KeyWrite) string {
+func parseGetEX(o *op, w *api.KeyWrite) string {
 	var unit timeUnit
 	var expiry []byte
 	persist := false
@@ -177,10 +170,10 @@ func parseGetEX(o *op, w *leader.KeyWrite) string {
 	}
 	fault := parseExpiry(o, w, unit, expiry)
 	if fault == "" {
-		w.Change, w.If = leader.KeyTouch, leader.IfExists
+		w.Change, w.If = api.KeyTouch, api.IfExists
 		return ""
 	}
-	o.respond = func(o *op, out *leader.KeyOutcome) { // Redis checks the time only if the key exists
+	o.respond = func(o *op, out *api.KeyOutcome) { // Redis checks the time only if the key exists
 		if out.Existed {
 			o.call.reply.fail(fault)
 		} else {
@@ -190,7 +183,7 @@ func parseGetEX(o *op, w *leader.KeyWrite) string {
 	return ""
 }
 
-func parseGetRange(o *op, _ *leader.KeyWrite) string {
+func parseGetRange(o *op, _ *api.KeyWrite) string {
 	_, from := integer(o.args[2])
 	if _, to := integer(o.args[3]); !from || !to {
 		return errInteger
@@ -198,7 +191,7 @@ func parseGetRange(o *op, _ *leader.KeyWrite) string {
 	return ""
 }
 
-func parseSetRange(o *op, w *leader.KeyWrite) string {
+func parseSetRange(o *op, w *api.KeyWrite) string {
 	offset, ok := integer(o.args[2])
 	switch {
 	case !ok:
@@ -208,14 +201,14 @@ func parseSetRange(o *op, w *leader.KeyWrite) string {
 	case len(o.args[3]) == 0:
 		o.respond = replyLength
 	default:
-		w.Change, w.Delta, w.Value = leader.KeySetRange, offset, o.args[3]
+		w.Change, w.Delta, w.Value = api.KeySetRange, offset, o.args[3]
 	}
 	return ""
 }
 
 // parseIncr returns the parser of INCR, DECR, INCRBY or DECRBY.
 func parseIncr(sign int64) parser {
-	return func(o *op, w *leader.KeyWrite) string {
+	return func(o *op, w *api.KeyWrite) string {
 		n, ok := int64(1), true
 		if len(o.args) > 2 {
 			n, ok = integer(o.args[2])
@@ -226,13 +219,13 @@ func parseIncr(sign int64) parser {
 		case sign < 0 && n == math.MinInt64:
 			return errDecrement
 		}
-		w.Change, w.Delta = leader.KeyIncrement, sign*n
+		w.Change, w.Delta = api.KeyIncrement, sign*n
 		return ""
 	}
 }
 
 // replyValue writes the value that the key had before the operation.
-func replyValue(o *op, out *leader.KeyOutcome) {
+func replyValue(o *op, out *api.KeyOutcome) {
 	if !out.Existed {
 		o.call.reply.null()
 		return
@@ -240,12 +233,12 @@ func replyValue(o *op, out *leader.KeyOutcome) {
 	o.call.reply.bulk(out.Bytes)
 }
 
-func replyElement(o *op, out *leader.KeyOutcome) {
+func replyElement(o *op, out *api.KeyOutcome) {
 	countExisting(o, out)
 	replyValue(o, out)
 }
 
-func replyOK(o *op, out *leader.KeyOutcome) {
+func replyOK(o *op, out *api.KeyOutcome) {
 	if out.Err != nil {
 		o.call.reply.null()
 		return
@@ -253,18 +246,18 @@ func replyOK(o *op, out *leader.KeyOutcome) {
 	o.call.reply.ok()
 }
 
-func replyApplied(o *op, out *leader.KeyOutcome)   { o.call.reply.bool(out.Err == nil) }
-func replyLength(o *op, out *leader.KeyOutcome)    { o.call.reply.int(int64(len(out.Bytes))) }
-func replyNewLength(o *op, out *leader.KeyOutcome) { o.call.reply.int(out.Sum) }
-func replyFloat(o *op, out *leader.KeyOutcome)     { o.call.reply.bulk(out.Bytes) }
+func replyApplied(o *op, out *api.KeyOutcome)   { o.call.reply.bool(out.Err == nil) }
+func replyLength(o *op, out *api.KeyOutcome)    { o.call.reply.int(int64(len(out.Bytes))) }
+func replyNewLength(o *op, out *api.KeyOutcome) { o.call.reply.int(out.Sum) }
+func replyFloat(o *op, out *api.KeyOutcome)     { o.call.reply.bulk(out.Bytes) }
 
-func replyInteger(o *op, out *leader.KeyOutcome) {
+func replyInteger(o *op, out *api.KeyOutcome) {
 	n, _ := integer(out.Bytes) // formatted by the leader
 	o.call.reply.int(n)
 }
 
 // replyRange writes the bytes between two inclusive indexes. Negative indexes count from the end.
-func replyRange(o *op, out *leader.KeyOutcome) {
+func replyRange(o *op, out *api.KeyOutcome) {
 	from, _ := integer(o.args[2])
 	to, _ := integer(o.args[3])
 	n, reversed := int64(len(out.Bytes)), from < 0 && to < 0 && from > to
@@ -280,7 +273,7 @@ func replyRange(o *op, out *leader.KeyOutcome) {
 	o.call.reply.bulk(out.Bytes[from : to+1])
 }
 
-func replyType(o *op, out *leader.KeyOutcome) {
+func replyType(o *op, out *api.KeyOutcome) {
 	switch {
 	case out.Existed:
 		o.call.reply.simple("string")
@@ -291,13 +284,13 @@ func replyType(o *op, out *leader.KeyOutcome) {
 	}
 }
 
-func countApplied(o *op, out *leader.KeyOutcome) {
+func countApplied(o *op, out *api.KeyOutcome) {
 	if out.Err == nil {
 		o.call.sum++
 	}
 }
 
-func countExisting(o *op, out *leader.KeyOutcome) {
+func countExisting(o *op, out *api.KeyOutcome) {
 	if out.Existed || o.stream {
 		o.call.sum++
 	}

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/quirelog/quire/internal/auth/quota"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // maxQueueBytes limits the undelivered messages of a subscriber. A client that falls further behind is
@@ -96,7 +96,7 @@ type subscriber struct {
 	bytes  int
 	queued chan struct{}
 	resp3  bool
-	meter  quota.Meter
+	redis  *api.Redis
 }
 
 func (s *subscriber) names(pattern bool) map[string]struct{} {
@@ -188,7 +188,7 @@ func (c *conn) writeMessages() {
 		}
 		s.writing.Lock()
 		s.mu.Lock()
-		resp3, meter := s.resp3, s.meter
+		resp3, redis := s.resp3, s.redis
 		s.mu.Unlock()
 		list := s.peek(messageWriteBytes)
 		n, err := c.sendMessages(list, resp3)
@@ -198,8 +198,7 @@ func (c *conn) writeMessages() {
 			c.kill()
 			return
 		}
-		meter.CountRead(n)
-		meter.Wait(c.open, quota.Read)
+		redis.Delivered(c.open, n)
 	}
 }
 

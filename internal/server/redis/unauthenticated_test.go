@@ -10,12 +10,14 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/internal/server/authz"
 )
 
 // An unauthenticated client is disconnected after loginTimeout and cannot send large commands.
 func TestUnauthenticatedClientIsLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := New(Config{Login: func(tlsconf.Credentials) (Login, error) { return Login{}, errors.New("nobody") }})
+		s, err := New(Config{Service: closedService()})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -51,7 +53,7 @@ func TestUnauthenticatedClientIsLimited(t *testing.T) {
 
 // FuzzStranger sends arbitrary bytes without valid credentials. The broker is nil, so reaching it would panic.
 func FuzzStranger(f *testing.F) {
-	s, err := New(Config{Login: func(tlsconf.Credentials) (Login, error) { return Login{}, errors.New("nobody") }})
+	s, err := New(Config{Service: closedService()})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -70,4 +72,9 @@ func FuzzStranger(f *testing.F) {
 			t.Errorf("%d bytes stay borrowed", n)
 		}
 	})
+}
+
+// closedService has no broker and accepts no credentials.
+func closedService() *api.Service {
+	return api.New(api.Config{Authenticate: func(tlsconf.Credentials) (*authz.Session, error) { return nil, errors.New("nobody") }})
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quirelog/quire/internal/state/redisstream"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // claimArgs holds the parsed arguments of XCLAIM or XAUTOCLAIM.
@@ -16,9 +16,9 @@ type claimArgs struct {
 	// delivered and retries are the delivery time and count to set on claimed entries. retries is negative without
 	// RETRYCOUNT.
 	delivered, retries int64
-	last               redisstream.ID
+	last               api.RedisID
 	// from and count are the start and the size of the scan of XAUTOCLAIM.
-	from  redisstream.ID
+	from  api.RedisID
 	count int64
 }
 
@@ -27,19 +27,19 @@ type claimArgs struct {
 type claimer struct {
 	claimArgs
 	t *streamTxn
-	g *redisstream.Group
+	g *api.RedisGroup
 	// gone lists the pending entries that are no longer in the stream. counts has the new delivery count of each
 	// entry in claims.
-	gone   []redisstream.ID
-	claims []redisstream.Claim
-	counts map[redisstream.ID]int64
+	gone   []api.RedisID
+	claims []api.RedisClaim
+	counts map[api.RedisID]int64
 }
 
 // claim claims an entry and writes it to the reply, unless it is not pending or not idle for long enough.
-func (c *claimer) claim(id redisstream.ID) {
+func (c *claimer) claim(id api.RedisID) {
 	e, p := c.t.Entry(id), c.g.Pending(id)
 	if count, again := c.counts[id]; again {
-		p = &redisstream.Pending{Delivered: c.delivered, Count: count}
+		p = &api.RedisPending{Delivered: c.delivered, Count: count}
 	}
 	switch {
 	case e == nil && p != nil:
@@ -58,9 +58,9 @@ func (c *claimer) claim(id redisstream.ID) {
 		count++
 	}
 	if c.counts == nil {
-		c.counts = map[redisstream.ID]int64{}
+		c.counts = map[api.RedisID]int64{}
 	}
-	c.claims, c.counts[id] = append(c.claims, redisstream.Claim{ID: id, Count: count}), count
+	c.claims, c.counts[id] = append(c.claims, api.RedisClaim{ID: id, Count: count}), count
 	if c.justID {
 		c.t.out.id(id)
 	} else {
@@ -76,17 +76,17 @@ func (c *claimer) finish() {
 	}
 	t.out.insertArray(0, len(c.claims))
 	if c.last.Compare(c.g.Last) > 0 {
-		t.emit(redisstream.SetGroup(c.group, c.last, c.g.Read))
+		t.emit(api.SetGroupEvent(c.group, c.last, c.g.Read))
 	}
 	if len(c.gone) > 0 {
-		t.emit(redisstream.Acknowledge(c.group, c.gone))
+		t.emit(api.AcknowledgeEvent(c.group, c.gone))
 	}
 	if len(c.claims) == 0 {
 		t.touchConsumer(c.g, c.group, c.consumer)
 		return
 	}
-	t.emit(redisstream.Activate(c.group, c.consumer, t.now))
-	t.emit(redisstream.Assign(c.group, c.consumer, c.delivered, c.claims))
+	t.emit(api.ActivateEvent(c.group, c.consumer, t.now))
+	t.emit(api.AssignEvent(c.group, c.consumer, c.delivered, c.claims))
 }
 
 func xclaim(t *streamTxn) {
@@ -100,9 +100,9 @@ func xclaim(t *streamTxn) {
 		t.out.fail("ERR Invalid min-idle-time argument for XCLAIM")
 		return
 	}
-	var list []redisstream.ID
+	var list []api.RedisID
 	for args = args[5:]; len(args) > 0; args = args[1:] {
-		id, ok := redisstream.ParseID(args[0], 0)
+		id, ok := api.ParseRedisID(args[0], 0)
 		if !ok {
 			break
 		}
@@ -150,7 +150,7 @@ func (c *claimArgs) options(args [][]byte, now int64) (fault string) {
 			}
 			c.retries = n
 		case "lastid":
-			if c.last, ok = redisstream.ParseID(args[i], 0); !ok {
+			if c.last, ok = api.ParseRedisID(args[i], 0); !ok {
 				return errStreamID
 			}
 		default:
@@ -195,9 +195,9 @@ func xautoclaim(t *streamTxn, a claimArgs) {
 	if c.delivered = t.now; c.g == nil {
 		return
 	}
-	var next redisstream.ID
+	var next api.RedisID
 	attempts, count := 10*c.count, int(min(c.count, maxDelivered))
-	c.g.EachPending(c.from, redisstream.MaxID, func(id redisstream.ID, _ *redisstream.Pending) bool {
+	c.g.EachPending(c.from, api.MaxRedisID, func(id api.RedisID, _ *api.RedisPending) bool {
 		if attempts == 0 || len(c.claims)+len(c.gone) == count || len(t.out.buf) >= replyPageBytes || t.fault != nil {
 			next = id
 			return false

@@ -1,6 +1,10 @@
 package redis
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/quirelog/quire/internal/server/api"
+)
 
 // streamCommands returns the commands that operate on streams.
 func streamCommands() []command {
@@ -8,23 +12,23 @@ func streamCommands() []command {
 		return command{name: name, arity: arity, access: does, first: 1, last: 1, step: 1, stream: run}
 	}
 	return []command{
-		one("xadd", -5, writes, xadd),
+		one("xadd", -5, writes, xadd).as(api.RedisWrite),
 		one("xlen", 2, reads, xlen),
 		parsed("xrange", -4, reads, parseXRange, xrange),
 		parsed("xrevrange", -4, reads, parseXRange, xrange),
-		one("xtrim", -4, writes, xtrim),
-		one("xdel", -3, writes, xdel),
-		one("xsetid", -3, writes, xsetid),
-		one("xack", -4, writes, xack),
+		one("xtrim", -4, writes, xtrim).as(api.RedisDelete),
+		one("xdel", -3, writes, xdel).as(api.RedisDelete),
+		one("xsetid", -3, writes, xsetid).as(api.RedisWrite),
+		one("xack", -4, writes, xack).as(api.RedisSettle),
 		parsed("xpending", -3, reads, parseXPending, xpending),
-		one("xclaim", -6, writes, xclaim).revealing(always),
-		parsed("xautoclaim", -6, writes, parseXAutoClaim, xautoclaim).revealing(always),
+		one("xclaim", -6, writes, xclaim).as(api.RedisConsume),
+		parsed("xautoclaim", -6, writes, parseXAutoClaim, xautoclaim).as(api.RedisConsume),
 		parsed("xgroup", -2, writes, parseXGroup, xgroup).withSubcommands(
-			subcommand{name: "create", arity: -5, usage: "key group id|$ [MKSTREAM] [ENTRIESREAD n]"},
-			subcommand{name: "setid", arity: -5, usage: "key group id|$ [ENTRIESREAD n]"},
-			subcommand{name: "destroy", arity: 4, usage: "key group"},
-			subcommand{name: "createconsumer", arity: 5, usage: "key group consumer"},
-			subcommand{name: "delconsumer", arity: 5, usage: "key group consumer"},
+			subcommand{name: "create", run: setKind(api.RedisJoin), arity: -5, usage: "key group id|$ [MKSTREAM] [ENTRIESREAD n]"},
+			subcommand{name: "setid", run: setKind(api.RedisResetGroup), arity: -5, usage: "key group id|$ [ENTRIESREAD n]"},
+			subcommand{name: "destroy", run: setKind(api.RedisDeleteGroup), arity: 4, usage: "key group"},
+			subcommand{name: "createconsumer", run: setKind(api.RedisJoin), arity: 5, usage: "key group consumer"},
+			subcommand{name: "delconsumer", run: setKind(api.RedisSettle), arity: 5, usage: "key group consumer"},
 		),
 		command{name: "xinfo", arity: -2, access: reads, step: 1, stream: xinfo, run: submitToStream}.withSubcommands(
 			subcommand{name: "stream", arity: -3, usage: "key [FULL [COUNT n]]"},
@@ -32,9 +36,11 @@ func streamCommands() []command {
 			subcommand{name: "consumers", arity: 4, usage: "key group"},
 		),
 		{name: "xread", arity: -4, access: reads, run: xreadCommand(false)},
-		{name: "xreadgroup", arity: -7, access: writes, reveals: always, run: xreadCommand(true)},
+		{name: "xreadgroup", arity: -7, access: writes, kind: api.RedisConsume, run: xreadCommand(true)},
 	}
 }
+
+func setKind(kind api.RedisAccess) func(*call) { return func(k *call) { k.kind = kind } }
 
 func submitToStream(k *call) { k.conn.runStreamCommand(k) }
 
@@ -57,10 +63,16 @@ func parsed[T any](name string, arity int, does action, parse func([][]byte) (T,
 }
 
 // withSubcommands returns the command with one of the subcommands as its first argument and the key as its
-// second. The command's handler serves all of them.
+// second. The command's handler serves all of them, after a subcommand's own if it has one.
 func (c command) withSubcommands(list ...subcommand) command {
 	for i := range list {
-		list[i].run = c.run
+		first, then := list[i].run, c.run
+		if list[i].run = then; first != nil {
+			list[i].run = func(k *call) {
+				first(k)
+				then(k)
+			}
+		}
 	}
 	c.first, c.last, c.run = 2, 2, subcommands(list...)
 	return c

@@ -4,11 +4,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quirelog/quire/internal/state/redisstream"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // requireGroup returns the named group. If there is none, it writes an error and returns nil.
-func (t *streamTxn) requireGroup(name string) *redisstream.Group {
+func (t *streamTxn) requireGroup(name string) *api.RedisGroup {
 	g := t.Group(name)
 	if g == nil {
 		t.out.fail("NOGROUP No such key '" + string(t.call.args[1]) + "' or consumer group '" + name + "'")
@@ -62,7 +62,7 @@ func xgroup(t *streamTxn, a xgroupArgs) {
 		t.setGroup(a)
 	case "destroy":
 		if g != nil {
-			t.emit(redisstream.DropGroup(group))
+			t.emit(api.DropGroupEvent(group))
 		}
 		t.out.bool(g != nil)
 	case "createconsumer":
@@ -71,14 +71,14 @@ func xgroup(t *streamTxn, a xgroupArgs) {
 			return
 		}
 		if made {
-			t.emit(redisstream.AddConsumer(group, string(args[4]), t.now))
+			t.emit(api.AddConsumerEvent(group, string(args[4]), t.now))
 		}
 		t.out.bool(made)
 	case "delconsumer":
 		pending := 0
 		if c := g.Consumer(string(args[4])); c != nil {
 			pending = c.Pending
-			t.emit(redisstream.DropConsumer(group, string(args[4])))
+			t.emit(api.DropConsumerEvent(group, string(args[4])))
 		}
 		t.out.int(int64(pending))
 	}
@@ -87,15 +87,15 @@ func xgroup(t *streamTxn, a xgroupArgs) {
 // setGroup implements XGROUP CREATE and XGROUP SETID.
 func (t *streamTxn) setGroup(a xgroupArgs) {
 	args := t.call.args
-	last, ok := redisstream.ID{}, true
+	last, ok := api.RedisID{}, true
 	switch string(args[4]) {
 	case "$":
 		last = t.Last
 	case "-":
 	case "+":
-		last = redisstream.MaxID
+		last = api.MaxRedisID
 	default:
-		last, ok = redisstream.ParseID(args[4], 0)
+		last, ok = api.ParseRedisID(args[4], 0)
 	}
 	switch group := string(args[3]); {
 	case len(args) > 8:
@@ -106,7 +106,7 @@ func (t *streamTxn) setGroup(a xgroupArgs) {
 		t.out.fail("BUSYGROUP Consumer Group name already exists")
 	case a.sub == "create" && len(t.Groups()) > 0 && t.full(): // the first group may be needed to drain the stream
 	default:
-		t.emit(redisstream.SetGroup(group, last, a.read))
+		t.emit(api.SetGroupEvent(group, last, a.read))
 		t.out.ok()
 	}
 }
@@ -123,10 +123,10 @@ func xack(t *streamTxn) {
 		t.out.fail(errStreamID)
 		return
 	}
-	slices.SortFunc(list, redisstream.ID.Compare)
-	list = slices.DeleteFunc(slices.Compact(list), func(id redisstream.ID) bool { return g.Pending(id) == nil })
+	slices.SortFunc(list, api.RedisID.Compare)
+	list = slices.DeleteFunc(slices.Compact(list), func(id api.RedisID) bool { return g.Pending(id) == nil })
 	if len(list) > 0 {
-		t.emit(redisstream.Acknowledge(group, list))
+		t.emit(api.AcknowledgeEvent(group, list))
 	}
 	t.out.int(int64(len(list)))
 }

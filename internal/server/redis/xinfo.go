@@ -7,12 +7,12 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/quirelog/quire/internal/state/redisstream"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 func number(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
 
-func consumersOf(g *redisstream.Group) []string { return slices.Sorted(maps.Keys(g.Consumers())) }
+func consumersOf(g *api.RedisGroup) []string { return slices.Sorted(maps.Keys(g.Consumers())) }
 
 func xinfo(t *streamTxn) {
 	args := t.call.args
@@ -55,9 +55,9 @@ func (t *streamTxn) writeSummary() {
 }
 
 // writeFirstEntry writes the first entry that the iterator yields, or null if the stream is empty.
-func (t *streamTxn) writeFirstEntry(each func(from, to redisstream.ID, f func(redisstream.ID, *redisstream.Entry) bool)) {
+func (t *streamTxn) writeFirstEntry(each func(from, to api.RedisID, f func(api.RedisID, *api.RedisEntry) bool)) {
 	found := false
-	each(redisstream.ID{}, redisstream.MaxID, func(id redisstream.ID, e *redisstream.Entry) bool {
+	each(api.RedisID{}, api.MaxRedisID, func(id api.RedisID, e *api.RedisEntry) bool {
 		t.entry(id, e)
 		found = true
 		return false
@@ -76,7 +76,7 @@ func (t *streamTxn) writeIntOrNull(n int64, known bool) {
 }
 
 // writeProgress writes the three fields that describe a group's position in the stream.
-func (t *streamTxn) writeProgress(g *redisstream.Group) {
+func (t *streamTxn) writeProgress(g *api.RedisGroup) {
 	t.out.text("last-delivered-id")
 	t.out.id(g.Last)
 	t.out.text("entries-read")
@@ -151,7 +151,7 @@ func (t *streamTxn) writeFullInfo(args [][]byte) {
 	t.out.mapHeader(9)
 	t.writeSummary()
 	t.out.text("entries")
-	t.entries(redisstream.ID{}, redisstream.MaxID, count, false)
+	t.entries(api.RedisID{}, api.MaxRedisID, count, false)
 	t.out.text("groups")
 	names := slices.Sorted(maps.Keys(t.Groups()))
 	t.out.array(len(names))
@@ -172,10 +172,10 @@ func (t *streamTxn) writeFullInfo(args [][]byte) {
 
 // writePendingAndConsumers writes up to count pending entries of the group, and then each consumer with up to
 // count of its own.
-func (t *streamTxn) writePendingAndConsumers(g *redisstream.Group, count int64) {
-	owned := map[string][]redisstream.ID{}
+func (t *streamTxn) writePendingAndConsumers(g *api.RedisGroup, count int64) {
+	owned := map[string][]api.RedisID{}
 	start, n := len(t.out.buf), 0
-	g.EachPending(redisstream.ID{}, redisstream.MaxID, func(id redisstream.ID, p *redisstream.Pending) bool {
+	g.EachPending(api.RedisID{}, api.MaxRedisID, func(id api.RedisID, p *api.RedisPending) bool {
 		if count == 0 || int64(len(owned[p.Consumer])) < count {
 			owned[p.Consumer] = append(owned[p.Consumer], id)
 		}

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quirelog/quire/internal/state/redisstream"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // pendingArgs holds the parsed arguments of XPENDING. Without a range, summary is set.
@@ -52,7 +52,7 @@ func xpending(t *streamTxn, a pendingArgs) {
 		return
 	}
 	n := 0
-	g.EachPending(a.from, a.to, func(id redisstream.ID, p *redisstream.Pending) bool {
+	g.EachPending(a.from, a.to, func(id api.RedisID, p *api.RedisPending) bool {
 		idle := max(t.now-p.Delivered, 0)
 		if a.count > 0 && idle >= a.idle && (a.consumer == nil || p.Consumer == *a.consumer) {
 			t.out.array(4)
@@ -67,7 +67,7 @@ func xpending(t *streamTxn, a pendingArgs) {
 	t.out.insertArray(0, n)
 }
 
-func (t *streamTxn) pendingSummary(g *redisstream.Group) {
+func (t *streamTxn) pendingSummary(g *api.RedisGroup) {
 	t.out.array(4)
 	t.out.int(int64(g.PendingLen()))
 	if g.PendingLen() == 0 {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/quirelog/quire/internal/state/redisstream"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -38,7 +38,7 @@ func (r *reply) insertArray(start, n int) {
 }
 
 // entry writes an entry with its fields, or with null if e is nil.
-func (t *streamTxn) entry(id redisstream.ID, e *redisstream.Entry) {
+func (t *streamTxn) entry(id api.RedisID, e *api.RedisEntry) {
 	if t.fault != nil {
 		return // the reply will be the error, and each further read could wait for its timeout
 	}
@@ -52,13 +52,13 @@ func (t *streamTxn) entry(id redisstream.ID, e *redisstream.Entry) {
 }
 
 // entries writes up to count entries of an inclusive ID range. A count that is not positive means no limit.
-func (t *streamTxn) entries(from, to redisstream.ID, count int64, back bool) {
+func (t *streamTxn) entries(from, to api.RedisID, count int64, back bool) {
 	each := t.Each
 	if back {
 		each = t.EachReverse
 	}
 	start, n := len(t.out.buf), 0
-	each(from, to, func(id redisstream.ID, e *redisstream.Entry) bool {
+	each(from, to, func(id api.RedisID, e *api.RedisEntry) bool {
 		t.entry(id, e)
 		n++
 		return t.fits() && int64(n) != count
@@ -70,19 +70,19 @@ func xlen(t *streamTxn) { t.out.int(int64(t.Len())) }
 
 // parseBound parses the start (if from is set) or end of an ID range. "-" and "+" are the lowest and highest
 // ID, and the prefix "(" makes the bound exclusive.
-func parseBound(b []byte, from bool) (id redisstream.ID, fault string) {
+func parseBound(b []byte, from bool) (id api.RedisID, fault string) {
 	switch string(b) {
 	case "-":
-		return redisstream.ID{}, ""
+		return api.RedisID{}, ""
 	case "+":
-		return redisstream.MaxID, ""
+		return api.MaxRedisID, ""
 	}
 	rest, open := bytes.CutPrefix(b, []byte{'('})
 	seq := uint64(0)
 	if !from {
 		seq = math.MaxUint64
 	}
-	id, ok := redisstream.ParseID(rest, seq)
+	id, ok := api.ParseRedisID(rest, seq)
 	if !ok {
 		return id, errStreamID
 	}
@@ -100,7 +100,7 @@ func parseBound(b []byte, from bool) (id redisstream.ID, fault string) {
 
 // rangeArgs holds an inclusive ID range and the number of entries requested from it.
 type rangeArgs struct {
-	from, to redisstream.ID
+	from, to api.RedisID
 	count    int64
 }
 
@@ -152,7 +152,7 @@ type xreadArgs struct {
 	keys, ids       [][]byte
 	// from holds, for each stream, the ID after which to read. It is nil for ">", and for "$" until that is
 	// resolved.
-	from []*redisstream.ID
+	from []*api.RedisID
 	// fromEnd marks the streams whose ID is $.
 	fromEnd []bool
 	// sizes holds the bytes read from each stream, and size their sum. The streams are read concurrently.
@@ -200,7 +200,7 @@ func parseXRead(args [][]byte, grouped bool) (r *xreadArgs, fault string) {
 				return nil, "ERR Unbalanced 'xread' list of streams: for each stream key an ID or '$' must be specified."
 			}
 			r.keys, r.ids = rest[:len(rest)/2], rest[len(rest)/2:]
-			r.from, r.fromEnd = make([]*redisstream.ID, len(r.keys)), make([]bool, len(r.keys))
+			r.from, r.fromEnd = make([]*api.RedisID, len(r.keys)), make([]bool, len(r.keys))
 			r.sizes = make([]int, len(r.keys))
 			if grouped && !r.grouped {
 				return nil, "ERR Missing GROUP option for XREADGROUP"
@@ -228,7 +228,7 @@ func (r *xreadArgs) parseIDs() (fault string) {
 				return "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option."
 			}
 		default:
-			from, ok := redisstream.ParseID(id, 0)
+			from, ok := api.ParseRedisID(id, 0)
 			if !ok {
 				return errStreamID
 			}
@@ -265,9 +265,9 @@ func (r *xreadArgs) setSize(i, size int) int64 {
 
 // readAfter writes up to count entries of the i-th stream that follow an ID, and returns their IDs. Once the
 // reply holds a page, each stream adds only one entry, and above the reply limit none.
-func (r *xreadArgs) readAfter(t *streamTxn, i int, after redisstream.ID, count int64) (list []redisstream.ID) {
+func (r *xreadArgs) readAfter(t *streamTxn, i int, after api.RedisID, count int64) (list []api.RedisID) {
 	if from, more := after.Next(); r.setSize(i, 0) <= maxStreamReplyBytes && more {
-		t.Each(from, redisstream.MaxID, func(id redisstream.ID, e *redisstream.Entry) bool {
+		t.Each(from, api.MaxRedisID, func(id api.RedisID, e *api.RedisEntry) bool {
 			t.entry(id, e)
 			list = append(list, id)
 			return r.setSize(i, len(t.out.buf)) < replyPageBytes && int64(len(list)) != count && t.fault == nil
@@ -280,7 +280,7 @@ func (r *xreadArgs) readAfter(t *streamTxn, i int, after redisstream.ID, count i
 }
 
 // findGroup returns the group in stream number i. If there is none, it writes an error and returns nil.
-func (r *xreadArgs) findGroup(t *streamTxn, i int) *redisstream.Group {
+func (r *xreadArgs) findGroup(t *streamTxn, i int) *api.RedisGroup {
 	g := t.Group(r.group)
 	if g == nil {
 		fault := "NOGROUP No such key '" + string(r.keys[i]) + "' or consumer group '" + r.group + "' in XREADGROUP with GROUP option"
@@ -294,7 +294,7 @@ func (r *xreadArgs) findGroup(t *streamTxn, i int) *redisstream.Group {
 
 // admitGroup is findGroup, but also rejects a read that would grow a long pending list of a full stream. A short
 // list may grow, because otherwise consumers could not drain the stream.
-func (r *xreadArgs) admitGroup(t *streamTxn, i int) *redisstream.Group {
+func (r *xreadArgs) admitGroup(t *streamTxn, i int) *api.RedisGroup {
 	g := r.findGroup(t, i)
 	if g != nil && r.from[i] == nil && !r.noack && g.PendingLen() >= maxDelivered && t.full() {
 		return nil
@@ -324,7 +324,7 @@ func (r *xreadArgs) readGroup(t *streamTxn, i int) {
 	case t.none:
 		t.touchConsumer(g, r.group, r.consumer)
 	default:
-		t.emit(redisstream.Deliver(r.group, r.consumer, t.now, list, !r.noack))
+		t.emit(api.DeliverEvent(r.group, r.consumer, t.now, list, !r.noack))
 	}
 }
 
@@ -333,21 +333,21 @@ func (r *xreadArgs) readGroup(t *streamTxn, i int) {
 const maxDelivered = 10_000
 
 // touchConsumer updates a consumer's last-seen time in memory, or creates the consumer if it does not exist.
-func (t *streamTxn) touchConsumer(g *redisstream.Group, group, consumer string) {
+func (t *streamTxn) touchConsumer(g *api.RedisGroup, group, consumer string) {
 	if c := g.Consumer(consumer); c != nil {
 		c.Seen = t.now
 		return
 	}
-	t.emit(redisstream.AddConsumer(group, consumer, t.now))
+	t.emit(api.AddConsumerEvent(group, consumer, t.now))
 }
 
 // readPending writes the consumer's unacknowledged entries of the i-th stream, including those deleted from the
 // stream. As in Redis, this counts as another delivery of each entry that still exists.
-func (r *xreadArgs) readPending(t *streamTxn, i int, g *redisstream.Group) {
-	var claims []redisstream.Claim
+func (r *xreadArgs) readPending(t *streamTxn, i int, g *api.RedisGroup) {
+	var claims []api.RedisClaim
 	n, full := 0, r.setSize(i, 0) > maxStreamReplyBytes
 	if from, more := r.from[i].Next(); more {
-		g.EachPending(from, redisstream.MaxID, func(id redisstream.ID, p *redisstream.Pending) bool {
+		g.EachPending(from, api.MaxRedisID, func(id api.RedisID, p *api.RedisPending) bool {
 			if p.Consumer != r.consumer {
 				return true
 			}
@@ -356,7 +356,7 @@ func (r *xreadArgs) readPending(t *streamTxn, i int, g *redisstream.Group) {
 			}
 			e := t.Entry(id)
 			if t.entry(id, e); e != nil {
-				claims = append(claims, redisstream.Claim{ID: id, Count: p.Count + 1})
+				claims = append(claims, api.RedisClaim{ID: id, Count: p.Count + 1})
 			}
 			n++
 			return r.setSize(i, len(t.out.buf)) < replyPageBytes && int64(n) != r.count && t.fault == nil
@@ -368,6 +368,6 @@ func (r *xreadArgs) readPending(t *streamTxn, i int, g *redisstream.Group) {
 	}
 	t.touchConsumer(g, r.group, r.consumer)
 	for part := range slices.Chunk(claims, maxDelivered) {
-		t.emit(redisstream.Assign(r.group, r.consumer, t.now, part))
+		t.emit(api.AssignEvent(r.group, r.consumer, t.now, part))
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"strings"
 
-	"github.com/quirelog/quire/internal/state/redisstream"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // Error replies of stream commands, with the same text as in Redis.
@@ -29,7 +29,7 @@ const (
 type trimOptions struct {
 	byLength, byID bool
 	length         int64
-	first          redisstream.ID
+	first          api.RedisID
 	limit          int64 // maximum number of entries to remove; 0 means no limit
 	create         bool  // create a missing stream; cleared by NOMKSTREAM
 	// rest holds the arguments after the options.
@@ -58,7 +58,7 @@ func parseTrimOptions(args [][]byte, add bool) (t trimOptions, fault string) {
 			}
 			ok := true
 			if t.byLength, t.byID = option == "maxlen", option == "minid"; t.byID {
-				if t.first, ok = redisstream.ParseID(args[i], 0); !ok {
+				if t.first, ok = api.ParseRedisID(args[i], 0); !ok {
 					return t, errStreamID
 				}
 			} else if t.length, ok = integer(args[i]); !ok {
@@ -96,7 +96,7 @@ func parseTrimOptions(args [][]byte, add bool) (t trimOptions, fault string) {
 }
 
 // makesRoom reports whether an XADD with these options removes at least one entry of s.
-func (t *trimOptions) makesRoom(s *redisstream.Stream) bool {
+func (t *trimOptions) makesRoom(s *api.RedisStream) bool {
 	return t.byLength && t.length <= int64(s.Len()) || t.byID && s.Len() > 0 && s.First().Compare(t.first) < 0
 }
 
@@ -105,9 +105,9 @@ func (t *streamTxn) trim(how *trimOptions) int64 {
 	if !how.byLength && !how.byID {
 		return 0
 	}
-	first, n := redisstream.ID{}, int64(0)
+	first, n := api.RedisID{}, int64(0)
 	over := int64(t.Len()) - how.length
-	t.Each(redisstream.ID{}, redisstream.MaxID, func(id redisstream.ID, _ *redisstream.Entry) bool {
+	t.Each(api.RedisID{}, api.MaxRedisID, func(id api.RedisID, _ *api.RedisEntry) bool {
 		if how.byLength && n >= over || how.byID && id.Compare(how.first) >= 0 || how.limit > 0 && n == how.limit {
 			return false
 		}
@@ -117,10 +117,10 @@ func (t *streamTxn) trim(how *trimOptions) int64 {
 	})
 	if n > 0 {
 		if next, ok := first.Next(); ok {
-			t.emit(redisstream.Trim(next))
+			t.emit(api.TrimEvent(next))
 		} else { // no ID is greater, so a trim cannot remove this entry
-			t.emit(redisstream.Trim(first))
-			t.emit(redisstream.Remove([]redisstream.ID{first}))
+			t.emit(api.TrimEvent(first))
+			t.emit(api.RemoveEvent([]api.RedisID{first}))
 		}
 	}
 	return n
@@ -129,7 +129,7 @@ func (t *streamTxn) trim(how *trimOptions) int64 {
 func xadd(t *streamTxn) {
 	args := t.call.args[2:]
 	how, fault := parseTrimOptions(args, true)
-	var id redisstream.ID
+	var id api.RedisID
 	idFault := ""
 	if fault == "" && len(how.rest) > 0 {
 		id, idFault = t.nextID(how.rest[0])
@@ -147,21 +147,21 @@ func xadd(t *streamTxn) {
 	case !t.Exists && !how.create:
 		t.out.null()
 		return
-	case !how.makesRoom(t.Stream) && t.full():
+	case !how.makesRoom(t.RedisStream) && t.full():
 		return
 	}
-	t.emit(redisstream.Add(id, redisstream.AppendStrings(nil, how.rest[1:]...)))
+	t.emit(api.AddEvent(id, how.rest[1:]))
 	t.trim(&how)
 	t.out.id(id)
 }
 
 // nextID resolves and validates the ID argument of XADD. "*" generates an ID from the current time, and
 // "<ms>-*" generates only the sequence number.
-func (t *streamTxn) nextID(arg []byte) (id redisstream.ID, fault string) {
+func (t *streamTxn) nextID(arg []byte) (id api.RedisID, fault string) {
 	ms, auto := bytes.CutSuffix(arg, []byte("-*"))
 	switch {
 	case string(arg) == "*":
-		id = redisstream.ID{Ms: uint64(t.now)}
+		id = api.RedisID{Ms: uint64(t.now)}
 		if id.Compare(t.Last) > 0 {
 			return id, ""
 		}
@@ -172,7 +172,7 @@ func (t *streamTxn) nextID(arg []byte) (id redisstream.ID, fault string) {
 		return next, ""
 	case auto:
 		ok := false
-		if id, ok = redisstream.ParseID(ms, 0); !ok || bytes.IndexByte(ms, '-') >= 0 {
+		if id, ok = api.ParseRedisID(ms, 0); !ok || bytes.IndexByte(ms, '-') >= 0 {
 			return id, errStreamID
 		}
 		if id.Ms == t.Last.Ms {
@@ -184,10 +184,10 @@ func (t *streamTxn) nextID(arg []byte) (id redisstream.ID, fault string) {
 		}
 	default:
 		ok := false
-		if id, ok = redisstream.ParseID(arg, 0); !ok {
+		if id, ok = api.ParseRedisID(arg, 0); !ok {
 			return id, errStreamID
 		}
-		if id == (redisstream.ID{}) {
+		if id == (api.RedisID{}) {
 			return id, errIDZero
 		}
 	}
@@ -215,22 +215,22 @@ func xdel(t *streamTxn) {
 		t.out.fail(errStreamID)
 		return
 	}
-	var there []redisstream.ID
-	seen := map[redisstream.ID]bool{}
+	var there []api.RedisID
+	seen := map[api.RedisID]bool{}
 	for _, id := range list {
 		if t.Entry(id) != nil && !seen[id] {
 			there, seen[id] = append(there, id), true
 		}
 	}
 	if len(there) > 0 {
-		t.emit(redisstream.Remove(there))
+		t.emit(api.RemoveEvent(there))
 	}
 	t.out.int(int64(len(there)))
 }
 
-func idsOf(args [][]byte) (list []redisstream.ID, ok bool) {
+func idsOf(args [][]byte) (list []api.RedisID, ok bool) {
 	for _, a := range args {
-		id, ok := redisstream.ParseID(a, 0)
+		id, ok := api.ParseRedisID(a, 0)
 		if !ok {
 			return nil, false
 		}
@@ -241,12 +241,12 @@ func idsOf(args [][]byte) (list []redisstream.ID, ok bool) {
 
 func xsetid(t *streamTxn) {
 	args := t.call.args
-	last, ok := redisstream.ParseID(args[2], 0)
+	last, ok := api.ParseRedisID(args[2], 0)
 	if !ok {
 		t.out.fail(errStreamID)
 		return
 	}
-	added, deleted := int64(-1), redisstream.ID{}
+	added, deleted := int64(-1), api.RedisID{}
 	for i := 3; i < len(args); i += 2 {
 		option := strings.ToLower(string(args[i]))
 		switch {
@@ -260,7 +260,7 @@ func xsetid(t *streamTxn) {
 				return
 			}
 		case option == "maxdeletedid" && i+1 < len(args):
-			if deleted, ok = redisstream.ParseID(args[i+1], 0); !ok {
+			if deleted, ok = api.ParseRedisID(args[i+1], 0); !ok {
 				t.out.fail(errStreamID)
 				return
 			}
@@ -273,8 +273,8 @@ func xsetid(t *streamTxn) {
 			return
 		}
 	}
-	top := redisstream.ID{}
-	t.EachReverse(redisstream.ID{}, redisstream.MaxID, func(id redisstream.ID, _ *redisstream.Entry) bool {
+	top := api.RedisID{}
+	t.EachReverse(api.RedisID{}, api.MaxRedisID, func(id api.RedisID, _ *api.RedisEntry) bool {
 		top = id
 		return false
 	})
@@ -295,15 +295,15 @@ func xsetid(t *streamTxn) {
 	if added < 0 {
 		added = int64(t.Added)
 	}
-	if deleted == (redisstream.ID{}) {
+	if deleted == (api.RedisID{}) {
 		deleted = t.Deleted
 	}
-	t.emit(redisstream.SetLast(last, deleted, uint64(added)))
+	t.emit(api.SetLastEvent(last, deleted, uint64(added)))
 	t.out.ok()
 }
 
 // id writes a stream ID as a bulk string.
-func (r *reply) id(id redisstream.ID) {
+func (r *reply) id(id api.RedisID) {
 	var room [48]byte
 	r.bulk(id.Append(room[:0]))
 }

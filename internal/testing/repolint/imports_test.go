@@ -41,9 +41,6 @@ var protocolServers = []string{"internal/server/native", "internal/server/http",
 // behindAPI lists the groups that a protocol server may use only through internal/server/api.
 var behindAPI = []string{"storage", "auth", "state", "metadata", "replication", "broker", "server"}
 
-// bypassesAPI is the server that does not use the request API yet.
-const bypassesAPI = "internal/server/redis"
-
 // brokerGroups lists the groups that only a broker needs. A program that imports the client must not link them.
 var brokerGroups = []string{"storage", "metadata", "replication", "broker", "server"}
 
@@ -140,7 +137,7 @@ func apiProblems(t *tree) (problems []string) {
 	pkgs := t.packages()
 	for _, server := range protocolServers {
 		for _, s := range pkgs[server] {
-			if s.test || server == bypassesAPI {
+			if s.test {
 				continue
 			}
 			for _, imp := range s.internalImports() {

@@ -1,0 +1,76 @@
+package api
+
+import (
+	"sync"
+
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/redisstreams"
+)
+
+// Commit runs one iteration of an event loop as a group commit.
+//
+// It calls begin, which starts the requests of the loop's connections. Meanwhile write batches and changes to Redis
+// streams are only collected. Commit then submits them together, so that they share a sync. A single stream with no
+// other writes runs inline, which saves starting a goroutine.
+//
+// Requests that were queued behind these writes go into the next iteration. The result reports whether there are any.
+func (s *Service) Commit(begin func()) (more bool) {
+	g := &s.commit
+	g.open()
+	begin()
+	writes, streams := drainCommit(g, &g.writes), drainCommit(g, &g.streams)
+	if len(streams) == 1 && len(writes) == 0 {
+		more = g.close()
+		streams[0].RunOnce()
+		return more
+	}
+	s.cfg.Backend.BatchWrites(func() {
+		for _, q := range streams {
+			go q.Run()
+		}
+		s.cfg.Backend.WriteKeys(writes...)
+	})
+	return g.close()
+}
+
+// groupCommit collects the work that becomes runnable while an event loop is in Commit.
+type groupCommit struct {
+	mu      sync.Mutex
+	loops   int
+	writes  []*kv.WriteBatch
+	streams []*redisstreams.Queue
+}
+
+func (g *groupCommit) open() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.loops++
+}
+
+func (g *groupCommit) close() (more bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.loops--
+	return len(g.writes)+len(g.streams) > 0
+}
+
+// drainCommit removes and returns the contents of list, which is a field of g.
+func drainCommit[T any](g *groupCommit, list *[]T) (all []T) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if len(*list) > 0 {
+		all, *list = *list, make([]T, 0, len(*list)) // the next iteration is likely to be of similar size
+	}
+	return all
+}
+
+// addToCommit appends one to list, which is a field of g. It returns false if no loop is in Commit, in which case the
+// caller must do the work itself.
+func addToCommit[T any](g *groupCommit, list *[]T, one T) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.loops > 0 {
+		*list = append(*list, one)
+	}
+	return g.loops > 0
+}

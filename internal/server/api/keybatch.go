@@ -1,0 +1,165 @@
+package api
+
+import (
+	"context"
+	"slices"
+
+	"github.com/quirelog/quire/internal/broker/kv"
+)
+
+// ReadBatch is a list of keys of one topic, which are read in order. It may be reused but not copied.
+type ReadBatch struct {
+	kv.ReadBatch
+	// Done is called if the read does not finish at once, from any goroutine. It must not block.
+	Done func()
+
+	s *Session
+	// chargeAndFinish is created once, to save an allocation for each read.
+	chargeAndFinish func()
+}
+
+// maxBatchReadBytes is the size of the values after which a ReadBatch reads no further key.
+const maxBatchReadBytes = 1 << 20
+
+// ReadBatch reads the first b.Read keys, at least one. If it returns false, it calls b.Done later. It blocks only for
+// the client's quota.
+func (k Keys) ReadBatch(ctx context.Context, b *ReadBatch) (finished bool) {
+	s := k.s
+	if err := s.begin(ctx, MayRead, Read, &b.Topic); err != nil {
+		for i := range b.Keys {
+			b.Keys[i] = KeyLookup{Key: b.Keys[i].Key, Err: err}
+		}
+		b.Read = len(b.Keys)
+		return true
+	}
+	if !s.HasQuota() {
+		return s.readBatch(b)
+	}
+	if b.s = s; b.chargeAndFinish == nil {
+		b.chargeAndFinish = func() {
+			b.charge()
+			b.Done()
+		}
+	}
+	b.ReadBatch.Done, b.MaxBytes = b.chargeAndFinish, s.meter.ReadSize(maxBatchReadBytes)
+	if finished = s.backend.ReadKeys(&b.ReadBatch); finished {
+		b.charge()
+	}
+	return finished
+}
+
+// readBatch reads keys without checking or charging anything.
+func (s *Session) readBatch(b *ReadBatch) (finished bool) {
+	b.ReadBatch.Done, b.MaxBytes = b.Done, maxBatchReadBytes
+	return s.backend.ReadKeys(&b.ReadBatch)
+}
+
+func (b *ReadBatch) charge() {
+	size := 0
+	for i := range b.Keys[:b.Read] {
+		size += len(b.Keys[i].Key) + len(b.Keys[i].Bytes)
+	}
+	b.s.meter.CountRead(size)
+}
+
+// WriteBatch is a list of operations on one topic that take effect in order. It may be reused but not copied.
+type WriteBatch struct {
+	kv.WriteBatch
+	// Done is called exactly once, from any goroutine, and must not block.
+	Done func()
+
+	s               *Session
+	chargeAndFinish func()
+}
+
+// WriteBatch executes the first len(b.Outcomes) operations, at least one, and then calls b.Done. It blocks only for
+// the client's quota. During Service.Commit, the operations wait for those of other clients.
+//
+// A batch may hold parts of several requests, and the write quotas must not reject only a part of one. So each
+// operation must belong to a KeyRequest that has been admitted.
+func (k Keys) WriteBatch(ctx context.Context, b *WriteBatch) {
+	s := k.s
+	if err := s.limitBatch(ctx, b); err != nil {
+		b.Outcomes = append(b.Outcomes[:0], KeyOutcome{Err: err})
+		b.Done()
+		return
+	}
+	if b.WriteBatch.Done = b.Done; s.HasQuota() {
+		if b.s = s; b.chargeAndFinish == nil {
+			b.chargeAndFinish = func() {
+				b.charge()
+				b.Done()
+			}
+		}
+		b.WriteBatch.Done = b.chargeAndFinish
+	}
+	if g := &s.service.commit; !addToCommit(g, &g.writes, &b.WriteBatch) {
+		s.backend.WriteKeys(&b.WriteBatch)
+	}
+}
+
+// limitBatch resolves the topic of b, and ends b before the first operation that the client may not run now. If that is
+// the first of all, it returns the reason.
+func (s *Session) limitBatch(ctx context.Context, b *WriteBatch) error {
+	if s.isUnrestricted() {
+		return nil
+	}
+	if err := authorizeKey(&b.Ops[0], func(p Permission) error { return s.resolve(p, &b.Topic) }); err != nil {
+		return err
+	}
+	if returnsValue(&b.Ops[0]) {
+		if err := s.admit(ctx, Read); err != nil {
+			return err
+		}
+	}
+	if len(b.Ops) == 1 {
+		return nil
+	}
+	mayRead, mayWrite, throttled := s.tryResolve(MayRead, &b.Topic), s.tryResolve(MayWrite, &b.Topic), s.Throttled(Read)
+	if mayRead && mayWrite && !throttled {
+		return nil
+	}
+	if i := slices.IndexFunc(b.Ops[1:], func(w KeyWrite) bool {
+		return needsRead(&w) && !mayRead || w.Change != KeyGet && !mayWrite || returnsValue(&w) && throttled
+	}); i >= 0 {
+		b.Ops = b.Ops[:1+i]
+	}
+	return nil
+}
+
+func (b *WriteBatch) charge() {
+	for i := range b.Outcomes {
+		w, out := &b.Ops[i], &b.Outcomes[i]
+		if b.s.chargeExcess(out.Stored, sizeOf(w)); returnsValue(w) {
+			b.s.meter.CountRead(len(w.Key) + len(out.Bytes))
+		}
+	}
+}
+
+func sizeOf(w *KeyWrite) int { return len(w.Key) + len(w.Value) }
+
+// returnsValue reports whether the outcome of w has the value that the key had before.
+func returnsValue(w *KeyWrite) bool { return w.Change == KeyGet || w.ReturnOld }
+
+// needsRead reports whether the outcome of w has stored data.
+func needsRead(w *KeyWrite) bool {
+	return returnsValue(w) || w.Change == KeyIncrement || w.Change == KeyIncrementFloat
+}
+
+// rewritesValue reports whether w stores a value that is not among its arguments, and so can store much more than those.
+func rewritesValue(w *KeyWrite) bool {
+	return w.Change == KeyTouch || w.Change == KeyAppend || w.Change == KeySetRange
+}
+
+// authorizeKey calls check with each permission that w needs, and returns the first error.
+func authorizeKey(w *KeyWrite, check func(Permission) error) error {
+	if w.Change != KeyGet {
+		if err := check(MayWrite); err != nil {
+			return err
+		}
+	}
+	if needsRead(w) {
+		return check(MayRead)
+	}
+	return nil
+}

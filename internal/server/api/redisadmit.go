@@ -1,0 +1,165 @@
+package api
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/status"
+)
+
+// RedisAccess is what a request does to streams, to channels or to the whole database.
+type RedisAccess uint8
+
+// The kinds of RedisAccess. Those on groups follow the rules of Groups and Queues.
+const (
+	RedisRead RedisAccess = iota
+	RedisWrite
+	RedisDelete
+	// RedisJoin creates a group or a consumer.
+	RedisJoin
+	// RedisConsume delivers entries to a consumer.
+	RedisConsume
+	// RedisSettle acknowledges entries or removes a consumer.
+	RedisSettle
+	RedisResetGroup
+	RedisDeleteGroup
+)
+
+var redisRules = [...]struct {
+	needs Permission
+	// legacy, if not 0, is accepted instead of needs, because earlier releases required it.
+	legacy acl.Rights
+	audit  string
+}{
+	RedisRead:        {needs: MayRead},
+	RedisWrite:       {needs: MayWrite},
+	RedisDelete:      {needs: MayWrite},
+	RedisJoin:        {needs: MayShare, legacy: acl.Write},
+	RedisConsume:     {needs: MayShare, legacy: acl.Read | acl.Write},
+	RedisSettle:      {needs: MayShare, legacy: acl.Read | acl.Write},
+	RedisResetGroup:  {needs: ResetGroup.Permission, audit: ResetGroup.Audit},
+	RedisDeleteGroup: {needs: MayManage, audit: "delete group or queue"},
+}
+
+// authorize returns nil if the client may access topic, and otherwise audits the refusal.
+func (r *Redis) authorize(a RedisAccess, topic string) error {
+	if rule := &redisRules[a]; rule.legacy == 0 || !r.s.who.Allows(rule.legacy, topic) {
+		return r.require(rule.needs, topic)
+	}
+	return nil
+}
+
+// require is Session.Authorize for a client that names keys and not topics.
+func (r *Redis) require(p Permission, topic string) error {
+	if r.s.isUnrestricted() {
+		return nil
+	}
+	err := r.s.resolve(p, &topic)
+	if err != nil && status.CodeOf(err) == status.TopicNotFound { // the topic is only hidden
+		return status.New(status.NotPermitted, "no permission to %s this key", topicRights[p])
+	}
+	return err
+}
+
+// prepare creates the tenant's topics when a permitted request first uses one of them.
+func (r *Redis) prepare(ctx context.Context, topic string) error {
+	if t := &r.Topics; r.hasTopics || topic != t.Strings && topic != t.Streams && topic != t.Messages {
+		return nil
+	}
+	err := r.store.createTopics(ctx, r.Topics)
+	r.hasTopics = err == nil
+	return err
+}
+
+func (r *Redis) admit(ctx context.Context, use Use) error {
+	if r.s.Throttled(use) {
+		r.beforeWait()
+	}
+	return r.s.admit(ctx, use)
+}
+
+// admitWrite charges a write when it is admitted, so that a pipeline cannot queue more than the quota allows.
+func (r *Redis) admitWrite(ctx context.Context, use Use, records, bytes int) error {
+	err := r.admit(ctx, use)
+	if err == nil {
+		r.s.meter.CountWrite(records, bytes)
+	}
+	return err
+}
+
+// Admit checks the permission of a request on all its topics, and waits for the client's quota or rejects the
+// request. A write is charged for its arguments args now, and for what else it stores later.
+func (r *Redis) Admit(ctx context.Context, a RedisAccess, args [][]byte, topics ...string) error {
+	for _, topic := range topics {
+		if err := r.authorize(a, topic); err != nil {
+			return err
+		}
+		if err := r.prepare(ctx, topic); err != nil {
+			return err
+		}
+	}
+	if !r.s.HasQuota() {
+		return nil
+	}
+	switch a {
+	case RedisRead:
+		return r.admit(ctx, Read)
+	case RedisWrite:
+		return r.admitWrite(ctx, Write, 1, totalBytes(args))
+	case RedisDelete:
+		return r.admitWrite(ctx, Free, 1, totalBytes(args))
+	case RedisConsume:
+		if err := r.admit(ctx, Read); err != nil {
+			return err
+		}
+		fallthrough
+	case RedisJoin: // the state of groups is stored in the topic, but consumers must be able to drain a full one
+		return r.s.meter.ReserveStorage(ctx, totalBytes(args), true)
+	}
+	return nil
+}
+
+func totalBytes(list [][]byte) (n int) {
+	for _, b := range list {
+		n += len(b)
+	}
+	return n
+}
+
+// KeyRequest sums up the key operations of one request. The zero value has none.
+type KeyRequest struct {
+	use            Use
+	records, bytes int
+	rewrites       bool
+}
+
+// NeedsAdmission reports whether the client has limits. If not, AddKey and AdmitKeys may be skipped.
+func (r *Redis) NeedsAdmission() bool { return !r.s.isUnrestricted() }
+
+// AddKey checks the permissions of w and adds it to req. anyType is set if w also applies to a stream with that key.
+func (r *Redis) AddKey(ctx context.Context, req *KeyRequest, at *RedisKey, w *KeyWrite, anyType bool) error {
+	topic := cmp.Or(at.Strings, at.Streams)
+	err := authorizeKey(w, func(p Permission) error {
+		if err := r.require(p, topic); err != nil || !anyType || at.Streams == "" {
+			return err
+		}
+		return r.require(p, at.Streams)
+	})
+	if err != nil {
+		return err
+	}
+	if w.Change != KeyGet {
+		*req = KeyRequest{useOf(w), req.records + 1, req.bytes + sizeOf(w), req.rewrites || rewritesValue(w)}
+	}
+	return r.prepare(ctx, topic)
+}
+
+// AdmitKeys applies the write quotas to req and charges its arguments. If last is set, its full cost is known only
+// afterwards, so it must finish before the connection's next request is admitted.
+func (r *Redis) AdmitKeys(ctx context.Context, req *KeyRequest) (last bool, err error) {
+	if req.records == 0 || !r.s.HasQuota() {
+		return false, nil
+	}
+	return req.rewrites, r.admitWrite(ctx, req.use, req.records, req.bytes)
+}

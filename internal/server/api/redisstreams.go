@@ -1,0 +1,152 @@
+package api
+
+import (
+	"strings"
+
+	"github.com/quirelog/quire/internal/broker/redisstreams"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/redisstream"
+	"github.com/quirelog/quire/status"
+)
+
+// The vocabulary of Redis streams.
+type (
+	// RedisTxn is the context in which a RedisHandler runs.
+	RedisTxn = redisstreams.Txn
+	// RedisStream is the state of a stream.
+	RedisStream = redisstream.Stream
+	// RedisEntry is an entry of a stream.
+	RedisEntry = redisstream.Entry
+	// RedisID identifies a RedisEntry.
+	RedisID = redisstream.ID
+	// RedisGroup is a consumer group of a stream.
+	RedisGroup = redisstream.Group
+	// RedisPending is an entry that has been delivered but not acknowledged.
+	RedisPending = redisstream.Pending
+	// RedisClaim is an entry with its new delivery count.
+	RedisClaim = redisstream.Claim
+	// RedisEvent is one change to a stream.
+	RedisEvent = redisstream.Event
+	// RedisStreamLimits limits the memory of streams.
+	RedisStreamLimits = redisstreams.Limits
+)
+
+// The highest RedisID, the parser of IDs, and the constructors of each RedisEvent.
+var (
+	MaxRedisID   = redisstream.MaxID
+	ParseRedisID = redisstream.ParseID
+
+	TrimEvent         = redisstream.Trim
+	RemoveEvent       = redisstream.Remove
+	SetLastEvent      = redisstream.SetLast
+	SetGroupEvent     = redisstream.SetGroup
+	DropGroupEvent    = redisstream.DropGroup
+	AddConsumerEvent  = redisstream.AddConsumer
+	DropConsumerEvent = redisstream.DropConsumer
+	DeliverEvent      = redisstream.Deliver
+	ActivateEvent     = redisstream.Activate
+	AssignEvent       = redisstream.Assign
+	AcknowledgeEvent  = redisstream.Acknowledge
+)
+
+// AddEvent returns an event that appends an entry with the given field names and values.
+func AddEvent(id RedisID, fields [][]byte) RedisEvent {
+	return redisstream.Add(id, redisstream.AppendStrings(nil, fields...))
+}
+
+// RedisHandler implements an operation on one stream.
+type RedisHandler interface {
+	// Run reads the stream, emits events, and returns the size of its result. It may be called several times, and only
+	// the last call counts.
+	Run(t *RedisTxn) (resultBytes int)
+	// Accepted may be called before Done, once later appends to the topic cannot overtake the events. It must not block.
+	Accepted()
+	// Done is called once and must not block. If err is nil, the last Run took effect, and changed reports whether it
+	// emitted events. Otherwise the operation had no effect, unless the code of err means an unknown outcome.
+	Done(changed bool, err error)
+}
+
+// RedisOp is an operation on one stream. It must not be modified until its handler is done.
+type RedisOp struct {
+	Handler RedisHandler
+	Access  RedisAccess
+	// Args are the arguments with which the operation was admitted.
+	Args [][]byte
+	// AnyType makes a key that holds a string count as a missing stream instead of a type error.
+	AnyType bool
+
+	r     *Redis
+	topic string
+	// stored and returned are the bytes that the last Run has emitted and returned.
+	stored, returned int
+}
+
+// Submit queues an admitted operation after all earlier ones on its stream. It does not block, and calls the handler only
+// from other goroutines.
+func (r *Redis) Submit(at RedisKey, op *RedisOp) {
+	if err := r.authorize(op.Access, at.Streams); err != nil {
+		go op.Handler.Done(false, err)
+		return
+	}
+	op.r, op.topic = r, at.Streams
+	g, joinsCommit := &r.s.service.commit, op.Access != RedisRead
+	if q := r.store.streams.Submit(at.Streams, at.Key, (*storeOp)(op)); q != nil && !(joinsCommit && addToCommit(g, &g.streams, q)) {
+		go q.Run()
+	}
+}
+
+// storeOp implements redisstreams.Op and redisstreams.OrderedOp.
+type storeOp RedisOp
+
+func (op *storeOp) Accepted() { op.Handler.Accepted() }
+
+func (op *storeOp) Run(t *RedisTxn) {
+	if !t.Exists && !op.AnyType {
+		if t.Fault = op.r.store.checkNotString(t); t.Fault != nil {
+			return
+		}
+	}
+	before := t.EmittedBytes()
+	op.returned = op.Handler.Run(t)
+	op.stored = t.EmittedBytes() - before
+}
+
+var errNoGroup = status.New(status.ReaderNotFound, "the stream has no such group")
+
+func (op *storeOp) Done(changed bool, err error) {
+	switch s, action := op.r.s, redisRules[op.Access].audit; {
+	case action != "" && err == nil && !changed:
+		_ = s.login.Audit(action, op.topic, errNoGroup)
+	case action != "":
+		_ = s.login.Audit(action, op.topic, err)
+	case err != nil, !s.HasQuota():
+	case op.Access == RedisWrite, op.Access == RedisDelete:
+		s.chargeExcess(op.stored, totalBytes(op.Args))
+	case op.Access == RedisRead, op.Access == RedisConsume:
+		s.meter.CountRead(op.returned)
+	}
+	op.Handler.Done(changed, err)
+}
+
+// checkNotString returns a status.WrongTopicType error if the key of a tenant's stream topic holds a string.
+func (st *RedisStore) checkNotString(t *RedisTxn) error {
+	scope, ok := strings.CutSuffix(t.Topic(), RedisStreamTopic)
+	if !ok || scope != "" && !strings.HasSuffix(scope, "/"+catalog.DefaultNamespace+"/") {
+		return nil
+	}
+	topic := scope + RedisStringTopic
+	if version, ok := st.backend.TryVersion(topic, t.Key()); ok && version == "" {
+		return nil
+	}
+	v, err := st.backend.ReadKey(t.Context(), KeyRead{Topic: topic, Key: t.Key()})
+	if err == nil && v.Found {
+		return status.New(status.WrongTopicType, "the key holds a string")
+	}
+	return err
+}
+
+// Watch sends to wake, without blocking, whenever the stream of an admitted read may have new entries, until unwatch is
+// called.
+func (r *Redis) Watch(at RedisKey, wake chan<- struct{}) (unwatch func()) {
+	return r.store.streams.Watch(at.Streams, at.Key, wake)
+}
