@@ -38,20 +38,18 @@ func (c *conn) registerCoordinatorRequest(f wire.Frame) (a coordinatorRequest, o
 }
 
 func (c *conn) callCoordinator(a coordinatorRequest) {
-	c.await(a, func(ctx context.Context) (wire.Message, error) {
-		return dispatch(ctx, c.session, a.typ, a.request)
-	})
+	c.await(a, func(ctx context.Context) (wire.Message, int64, error) { return c.dispatch(ctx, a.typ, a.request) })
 }
 
-// await calls wait on another goroutine and sends its result as the response.
-func (c *conn) await(a coordinatorRequest, wait func(context.Context) (wire.Message, error)) {
+// await calls wait on another goroutine and sends its result as the response. wait also returns the response
+// budget that it holds.
+func (c *conn) await(a coordinatorRequest, wait func(context.Context) (wire.Message, int64, error)) {
 	c.work(func() {
 		defer a.cancel(nil)
 		stop := context.AfterFunc(c.stopping, func() { a.cancel(context.Cause(c.stopping)) })
-		answer, err := wait(a.ctx)
+		answer, held, err := wait(a.ctx)
 		stop()
-		held := int64(0)
-		if err == nil {
+		if err == nil && held == 0 {
 			held, err = c.reserveResponse(c.aborted, int64(answer.SizeVT()))
 		}
 		if err != nil {

@@ -8,6 +8,35 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 )
 
+// pageReservation is the response budget that a request for a page of keys or dead letters holds while it reads.
+const pageReservation = 4 << 20
+
+// dispatch serves a request, but reads no records while the response budget is exhausted. held is the budget that has
+// been reserved for the answer. If it is 0, the caller must reserve that.
+func (c *conn) dispatch(ctx context.Context, t wire.Type, m wire.Message) (answer wire.Message, held int64, err error) {
+	s := c.session
+	switch t {
+	case wire.TypeScanKeysRequest, wire.TypeListDeadLettersRequest:
+		if s, err = s.Admit(ctx, api.Read); err == nil {
+			held, err = c.reserveResponse(ctx, pageReservation)
+		}
+	case wire.TypeClaimRequest: // it may wait long for records, so it only waits for its turn and holds nothing
+		var turn int64
+		turn, err = c.reserveResponse(ctx, 1)
+		c.responses.release(turn)
+	}
+	if err == nil {
+		answer, err = dispatch(ctx, s, t, m)
+	}
+	if err != nil || held == 0 {
+		c.responses.release(held)
+		return answer, 0, err
+	}
+	size := min(int64(answer.SizeVT()), held)
+	c.responses.release(held - size)
+	return answer, size, nil
+}
+
 // dispatch serves a request that has one response and may block.
 func dispatch(ctx context.Context, s *api.Session, t wire.Type, m wire.Message) (wire.Message, error) {
 	switch m := m.(type) {

@@ -34,9 +34,8 @@ func (c *conn) topic(f wire.Frame) error {
 		case <-c.aborted.Done():
 			return
 		}
-		answer, err := dispatch(c.aborted, c.session, t, m)
-		var held int64
-		if err == nil {
+		answer, held, err := c.dispatch(c.aborted, t, m)
+		if err == nil && held == 0 {
 			held, err = c.reserveResponse(c.aborted, int64(answer.SizeVT()))
 		}
 		if err != nil {

@@ -74,7 +74,11 @@ func (w *workerBatch) begin(f wire.Frame, _ int64) error {
 	if !ok {
 		return err
 	}
-	switch b := (pendingRequest{tryQueueRequest(w.c.session.Queues(), a.request), a}); {
+	b := pendingRequest{coordinatorRequest: a}
+	if a.typ != wire.TypeClaimRequest || !w.c.responses.wouldBlock(1) {
+		b.PendingResponse = tryQueueRequest(w.c.session.Queues(), a.request)
+	}
+	switch {
 	case b.PendingResponse == nil:
 		w.declined = true
 		w.c.callCoordinator(a)
@@ -111,12 +115,16 @@ func (w *workerBatch) save(m *eventloop.Member) {
 func (w *workerBatch) respond(b *pendingRequest) {
 	c := w.c
 	if !b.Ready() {
-		c.await(b.coordinatorRequest, b.Answer)
+		pending := b.PendingResponse
+		c.await(b.coordinatorRequest, func(ctx context.Context) (wire.Message, int64, error) {
+			answer, err := pending.Answer(ctx)
+			return answer, 0, err
+		})
 		return
 	}
 	answer, err := b.Answer(b.ctx)
 	if err != nil || !c.responses.try(int64(answer.SizeVT())) {
-		c.await(b.coordinatorRequest, func(context.Context) (wire.Message, error) { return answer, err })
+		c.await(b.coordinatorRequest, func(context.Context) (wire.Message, int64, error) { return answer, 0, err })
 		return
 	}
 	w.expected++
