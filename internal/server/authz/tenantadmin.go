@@ -66,6 +66,9 @@ func (b *aclSnapshot) checkDelegatedCreate(who *acl.Principal, q *quirev1.Access
 		return status.New(status.NotPermitted, "roles belong to the cluster, so assigning one requires the admin role: use --allow or --tenant-admin")
 	case q.External && (e == nil || !e.identity.External):
 		return status.New(status.NotPermitted, "external names belong to the cluster, so admitting one requires the admin role")
+	case q.External && !who.Expires.IsZero() && (len(q.Allow) > 0 || q.TenantAdmin):
+		return status.New(status.NotPermitted, "the token of %s expires and cannot grant permissions to the external identity %s, "+
+			"which does not: use an administrator whose token does not expire", who.Name, q.Name)
 	case e == nil && !strings.HasPrefix(q.Name, prefix):
 		return status.New(status.NotPermitted, "the name of a new identity must start with %s, such as %[1]s%s", prefix, q.Name)
 	case e == nil && b.entries[entryName(q)] != nil:

@@ -150,6 +150,9 @@ func TestTenantAdminCannotOutliveItsToken(t *testing.T) {
 		wantCode(t, g, brief, &accessRequest{Action: actionCreate, Name: "acme/admin", ExpiresS: 3601}, status.NotPermitted)
 		wantCode(t, g, brief, &accessRequest{Action: actionCreate, Name: "acme/shop", TenantAdmin: true, ExpiresS: 60}, status.NotPermitted)
 		askAs(t, g, brief, &accessRequest{Action: actionCreate, Name: "acme/shop", ExpiresS: 3600})
+		// A certificate or an identity provider can log an external identity in at any later time.
+		ask(t, g, &accessRequest{Action: actionCreate, Name: "ada", Tenant: "acme", Allow: []string{"read:x"}, External: true})
+		wantCode(t, g, brief, &accessRequest{Action: actionCreate, Name: "ada", TenantAdmin: true, External: true}, status.NotPermitted)
 	})
 }
 
