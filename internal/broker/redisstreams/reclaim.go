@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -41,21 +43,25 @@ const (
 	// A survey reads the whole log. The next one waits for a multiple of the time that this took, which is larger if
 	// this broker has only added entries.
 	surveyPauseFactor, idleSurveyPauseFactor = 20, 200
-	// standbyDelay gives the leader of the topic's first range the chance to do the work. It is also the pause after
-	// a failure.
-	standbyDelay          = time.Minute
-	maxConcurrentRewrites = 16
+	// standbyDelay gives the leader of the topic's first range the chance to do the work.
+	standbyDelay = time.Minute
+	// The pause after a failure doubles, because each attempt may copy a part of the failing stream again.
+	minRetryPause, maxRetryPause = time.Minute, time.Hour
+	maxConcurrentRewrites        = 16
 )
 
 type reclaimState struct {
-	// cut, if not nil, shows the segments that are redundant and wait to be trimmed.
-	cut *catalog.Topic
+	// cut, if not nil, shows the segments that are being reclaimed. It is kept after a failure, so that the next attempt
+	// skips the streams that were already copied. redundant is set when the segments only wait to be trimmed.
+	cut       *catalog.Topic
+	redundant bool
 	// surveyedBytes is the size of the topic at the last survey that found no work.
 	surveyedBytes uint64
 	// surveyed is when the last survey ended, and surveyTime is how long it took.
 	surveyed   time.Time
 	surveyTime time.Duration
 	retryAt    time.Time
+	retryPause time.Duration
 }
 
 func (s *Store) runReclaimer() {
@@ -69,7 +75,8 @@ func (s *Store) runReclaimer() {
 			if l := value.(*logState); l.topic.Gone() {
 				s.logs.Delete(id)
 			} else if err := s.reclaim(l); err != nil && s.ctx.Err() == nil {
-				l.retryAt = time.Now().Add(standbyDelay)
+				l.retryPause = min(max(2*l.retryPause, minRetryPause), maxRetryPause)
+				l.retryAt = time.Now().Add(l.retryPause)
 				s.cfg.Log.Warn("failed to reclaim the space of Redis streams", "topic", l.topic.Name(), "err", err)
 			}
 			return s.ctx.Err() == nil
@@ -83,25 +90,37 @@ func (s *Store) reclaim(l *logState) error {
 	if !s.mayRewrite(t) || time.Now().Before(l.retryAt) {
 		return nil
 	}
-	if l.cut != nil {
+	if l.redundant {
 		complete, err := t.TrimSealed(s.ctx, l.cut)
 		if complete {
-			l.cut = nil
+			l.cut, l.redundant, l.retryPause = nil, false, 0
 		}
 		return err
 	}
-	size := t.Bytes()
+	if l.cut == nil {
+		if err := s.cutIfMostlyDead(l); err != nil || l.cut == nil {
+			return err
+		}
+	}
+	err := s.makeRedundant(t, l.cut)
+	l.redundant = err == nil
+	return err
+}
+
+// cutIfMostlyDead surveys a topic if that is due, and sets l.cut if it is worth rewriting.
+func (s *Store) cutIfMostlyDead(l *logState) error {
+	size := l.topic.Bytes()
 	if !l.surveyIsDue(size) {
 		return nil
 	}
 	began := time.Now()
 	l.changed.Store(false)
-	mostlyDead, err := s.survey(t)
+	mostlyDead, err := s.survey(l.topic)
 	l.surveyed, l.surveyTime = time.Now(), min(time.Since(began), maxSurveyTime(size))
 	if err == nil && !mostlyDead {
-		l.surveyedBytes = size
+		l.surveyedBytes, l.retryPause = size, 0
 	} else if err == nil {
-		l.cut, err = s.rewriteAll(t)
+		l.cut, err = l.topic.SealSegments(s.ctx)
 	}
 	return err
 }
@@ -129,12 +148,25 @@ func (l *logState) surveyIsDue(size uint64) bool {
 	return time.Since(l.surveyed) >= pause
 }
 
-// rewriteAll seals the open segments and makes all sealed segments redundant. It returns the cut.
-func (s *Store) rewriteAll(t *topics.Topic) (*catalog.Topic, error) {
-	cut, err := t.SealSegments(s.ctx)
-	if err != nil {
-		return nil, err
+// makeRedundant returns when no stream needs the sealed segments of cut.
+//
+// A topic with weak durability acknowledges a copy that a failover can still lose. Sealing makes the surviving copies
+// durable, and another pass then finds the lost ones.
+func (s *Store) makeRedundant(t *topics.Topic, cut *catalog.Topic) error {
+	for sealed := false; ; sealed = true {
+		wrote, err := s.rewriteAll(t, cut)
+		if err != nil || sealed && !wrote || !cut.Settings.Weak() && !t.Info().Settings.Weak() {
+			return err
+		}
+		if _, err := t.SealSegments(s.ctx); err != nil {
+			return err
+		}
 	}
+}
+
+// rewriteAll rewrites the streams that need records before the cut, and reports whether there were any.
+func (s *Store) rewriteAll(t *topics.Topic, cut *catalog.Topic) (wrote bool, err error) {
+	var written atomic.Uint64
 	// seen only saves work, because a stream that has been rewritten is skipped anyway.
 	const maxSeenBytes, seenOverhead = 4 << 20, 48
 	seen, seenBytes := map[string]bool{}, 0
@@ -149,18 +181,18 @@ func (s *Store) rewriteAll(t *topics.Topic) (*catalog.Topic, error) {
 		}
 		seen[string(r.Key)] = true
 		if after := firstVersionAfter(cut, r.Key); at.Compare(after) < 0 {
-			job := rewriteJob{topic: t.Name(), key: bytes.Clone(r.Key), entries: true, after: after}
-			rewrites.Go(func() error { return s.rewrite(job) })
+			job := rewriteJob{topic: t.Name(), key: bytes.Clone(r.Key), entries: true, after: after, written: &written}
+			rewrites.Go(func() error {
+				if err := s.rewrite(job); err != nil {
+					return fmt.Errorf("rewrite stream %q: %w", job.key, err)
+				}
+				return nil
+			})
 		}
 		return failed.Err()
 	})
-	if err = cmp.Or(rewrites.Wait(), err); err == nil && t.Info().Settings.Weak() {
-		_, err = t.SealSegments(s.ctx) // the copies were acknowledged before they were durable
-	}
-	if err != nil {
-		return nil, err
-	}
-	return cut, nil
+	err = cmp.Or(rewrites.Wait(), err)
+	return written.Load() > 0, err
 }
 
 // firstVersionAfter returns a version that is higher than those of the key's records in the sealed segments of cut.
