@@ -59,6 +59,9 @@ type BackupPart struct {
 	From      uint64
 	// End is the End of an earlier response. Pass 0 to have the broker report the end of the acknowledged data.
 	End uint64
+	// FollowsRewrites declares that the caller copies a topic of Redis streams again if a span of it is gone. Brokers
+	// move the live entries of such a topic, so otherwise the request for that span fails.
+	FollowsRewrites bool
 }
 
 // BackupRecords holds the data read for a [BackupPart].
@@ -75,8 +78,10 @@ type BackupRecords struct {
 func (a *Admin) BackupRecords(ctx context.Context, p BackupPart) (BackupRecords, error) {
 	var resp quirev1.BackupRecordsResponse
 	_, err := a.c.do(ctx, call{
-		typ:     wire.TypeBackupRecordsRequest,
-		req:     &quirev1.BackupRecordsRequest{Topic: p.Topic, Log: p.Log, File: p.File, From: p.From, End: p.End},
+		typ: wire.TypeBackupRecordsRequest,
+		req: &quirev1.BackupRecordsRequest{
+			Topic: p.Topic, Log: p.Log, File: p.File, From: p.From, End: p.End, FollowsRewrites: p.FollowsRewrites,
+		},
 		want:    wire.TypeBackupRecordsResponse,
 		resp:    &resp,
 		level:   2,

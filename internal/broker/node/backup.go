@@ -8,6 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/redisstream"
 	"github.com/quirelog/quire/status"
 )
 
@@ -94,5 +95,11 @@ func (b *Broker) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRequ
 		}
 	}
 	s, err := t.Log().ReadStored(ctx, ident.RangeID(q.Log), ident.SegmentID(q.File), ident.Offset(q.From), ident.Offset(q.End), backupBytes)
+	// An older client would take a sealed segment for expired and omit it, although it has not copied the entries that
+	// moved out of it. Without an end, the request is for an open segment, and every client then starts again.
+	if s.Gone && q.End > 0 && !q.FollowsRewrites && !t.Gone() && t.Info().RewritesStreams() && b.Level() >= redisstream.RewriteLevel {
+		return nil, status.New(status.NotSupported, "entries of Redis streams were moved during the backup, and this version of "+
+			"`quire backup` would miss them: run it again, or upgrade it to the version of the brokers")
+	}
 	return &quirev1.BackupRecordsResponse{Gone: s.Gone, End: uint64(s.End), Batches: s.Batches, Lost: s.Lost}, err
 }

@@ -96,7 +96,7 @@ func (c *backupJob) copyRange(ctx context.Context, state *catalog.State, t *cata
 func (c *backupJob) copySegment(
 	ctx context.Context, t *catalog.Topic, r *catalog.Range, open *catalog.OpenSegment, sealed *catalog.SealedSegment,
 ) (catalog.Seal, error) {
-	q := client.BackupPart{Topic: t.ID[:], Log: uint64(r.ID), File: uint64(open.ID), From: uint64(open.Base)}
+	q := client.BackupPart{Topic: t.ID[:], Log: uint64(r.ID), File: uint64(open.ID), From: uint64(open.Base), FollowsRewrites: true}
 	if sealed != nil {
 		if there, err := c.has(open.ID, sealed.End); err != nil || there {
 			if err == nil && !c.matchesStored(sealed) {

@@ -3076,9 +3076,12 @@ type BackupRecordsRequest struct {
 	From  uint64 `protobuf:"varint,4,opt,name=from,proto3" json:"from,omitempty"`
 	// The `end` of an earlier response. 0 requests an end offset that covers all writes acknowledged
 	// so far.
-	End           uint64 `protobuf:"varint,5,opt,name=end,proto3" json:"end,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	End uint64 `protobuf:"varint,5,opt,name=end,proto3" json:"end,omitempty"`
+	// The client copies a topic of Redis streams again if one of its files is gone, because the live
+	// entries have then moved. Without this field, such a request fails with not_supported.
+	FollowsRewrites bool `protobuf:"varint,6,opt,name=follows_rewrites,json=followsRewrites,proto3" json:"follows_rewrites,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *BackupRecordsRequest) Reset() {
@@ -3144,6 +3147,13 @@ func (x *BackupRecordsRequest) GetEnd() uint64 {
 		return x.End
 	}
 	return 0
+}
+
+func (x *BackupRecordsRequest) GetFollowsRewrites() bool {
+	if x != nil {
+		return x.FollowsRewrites
+	}
+	return false
 }
 
 type BackupRecordsResponse struct {
@@ -7550,13 +7560,14 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x15BackupCatalogResponse\x12\x16\n" +
 	"\x06chunks\x18\x01 \x03(\fR\x06chunks\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\tR\x04more\x12\x14\n" +
-	"\x05store\x18\x03 \x01(\fR\x05store\"x\n" +
+	"\x05store\x18\x03 \x01(\fR\x05store\"\xa3\x01\n" +
 	"\x14BackupRecordsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x10\n" +
 	"\x03log\x18\x02 \x01(\x04R\x03log\x12\x12\n" +
 	"\x04file\x18\x03 \x01(\x04R\x04file\x12\x12\n" +
 	"\x04from\x18\x04 \x01(\x04R\x04from\x12\x10\n" +
-	"\x03end\x18\x05 \x01(\x04R\x03end\"k\n" +
+	"\x03end\x18\x05 \x01(\x04R\x03end\x12)\n" +
+	"\x10follows_rewrites\x18\x06 \x01(\bR\x0ffollowsRewrites\"k\n" +
 	"\x15BackupRecordsResponse\x12\x12\n" +
 	"\x04gone\x18\x01 \x01(\bR\x04gone\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\x04R\x03end\x12\x18\n" +
