@@ -39,6 +39,10 @@ func (r *Leader) deduplicateKeyOps(a *Append, at ident.Timestamp) (byID, answere
 	switch {
 	case v.Decision == producers.Append, r.ignoresDecision(&v):
 		return false, false
+	case a.returned && v.Results != nil && v.Results[0].Status == producers.BelowFloor:
+		// The early acknowledgement let the producer raise its floor, which has outlived the record.
+		a.sequenced = nil
+		return false, false
 	case v.Results == nil:
 		r.completeAfterCommit(pending{a: *a, err: r.rejectionError(a, &v)}, ruleEarlyAnswer)
 		return false, true
@@ -85,4 +89,37 @@ func (r *Leader) completeRetry(a *Append, known []producers.Result, at ident.Tim
 		p.a.Loads, p.load = append(missing, a.Loads...), true
 	}
 	r.completeAfterCommit(p, ruleEarlyAnswer)
+}
+
+// appliedOps returns a copy of the operations that have an outcome, for retrying them after an early
+// acknowledgement. Those that appended nothing become gets, which keeps the sequence numbers of the others.
+func appliedOps(ops []KeyWrite, outcomes []KeyOutcome) []KeyWrite {
+	ops = CloneOps(ops[:len(outcomes)])
+	for i := range ops {
+		if outcomes[i].Stored == 0 || outcomes[i].Duplicate {
+			ops[i].Change = KeyGet
+		}
+	}
+	return ops
+}
+
+// retries returns the appends that repeat a. After an early acknowledgement nobody would submit the operations
+// that an append leaves out, for example after a split, so each write gets an append of its own.
+func (a *Append) retries(returned bool) (list []Append) {
+	if !a.acked || a.Ops == nil {
+		return []Append{*a}
+	}
+	for i, w := range a.Ops {
+		if w.Change == KeyGet {
+			continue
+		}
+		if w.Number = nil; a.sequenced != nil {
+			w.Number = new(a.sequenced.fields)
+			w.Number.First = a.sequenced.records[i].Sequence
+		}
+		one := w.Append(a.Began, a.Done)
+		one.acked, one.returned = true, returned
+		list = append(list, one)
+	}
+	return list
 }

@@ -1,6 +1,8 @@
 package leader
 
 import (
+	"slices"
+
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/status"
@@ -96,11 +98,12 @@ func (r *Leader) requeue(p *pending) {
 	if p.token != 0 {
 		p.a = p.a.cloneForRetry()
 	}
-	r.cfg.QueueBudget.add(p.a.Size())
-	r.queue = append(r.queue, Append{})
-	copy(r.queue[r.returned+1:], r.queue[r.returned:])
-	r.queue[r.returned] = p.a
-	r.returned++
+	retries := p.a.retries(true)
+	for i := range retries {
+		r.cfg.QueueBudget.add(retries[i].Size())
+	}
+	r.queue = slices.Insert(r.queue, r.returned, retries...)
+	r.returned += len(retries)
 }
 
 // reroute passes a dropped append to the driver, which retries it at the new leader. Its order is preserved
@@ -113,7 +116,8 @@ func (r *Leader) reroute(p *pending) {
 		r.completePending(p, ErrNoLeader) // the internal caller or the next leader redoes it
 		return
 	}
-	r.work.Dropped = append(r.work.Dropped, p.a.cloneForRetry())
+	retry := p.a.cloneForRetry()
+	r.work.Dropped = append(r.work.Dropped, retry.retries(false)...)
 }
 
 // rollBack undoes all state derived from the uncommitted records that were removed from the log, from the given

@@ -111,7 +111,8 @@ func (r *Leader) ackLocallyDurable() {
 			early := *p
 			// The append may still be retried after this early acknowledgement. The pending entry therefore
 			// keeps the pooled memory, and needs its own copy of the key operations.
-			early.a.sequenced, p.a.Ops = nil, CloneOps(p.a.Ops)
+			early.a.sequenced, p.a.Ops = nil, appliedOps(p.a.Ops, p.res.Keys)
+			p.a.Loads = nil
 			r.completePending(&early, p.err)
 			p.a.acked = true
 		}
