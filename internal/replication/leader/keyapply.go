@@ -73,6 +73,9 @@ func (w *KeyWrite) Apply(now *cache.Value, isCounter bool, at ident.Timestamp, m
 		}
 	case KeyTouch:
 		next.Bytes, next.Sum, next.Expiry = now.Bytes, now.Sum, expiry
+		if isCounter {
+			next.Sum, out.Err = (&counter.Sum{Sum: now.Sum}).Plus(w.Delta)
+		}
 	case KeyAdd:
 		next.Sum, out.Err = (&counter.Sum{Sum: now.Sum}).Plus(w.Delta)
 		if !now.Found || expiry != 0 && !w.KeepTTL {

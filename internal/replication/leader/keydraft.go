@@ -125,6 +125,9 @@ func (r *Leader) draftOps(d *draft, a *Append, at ident.Timestamp) {
 // the last record fully describes the counter.
 func (d *draft) add(w *KeyWrite, next *cache.Value, isCounter bool, id producers.Record) error {
 	rec := batch.Record{Kind: batch.Value, Key: w.Key, Value: next.Bytes, Time: next.Written, Expiry: next.Expiry}
+	if rec.Key == nil {
+		rec.Key = []byte{} // an empty key arrives from a peer as nil, which would mean a record without a key
+	}
 	switch {
 	case !next.Found:
 		rec.Kind = batch.Tombstone
