@@ -231,11 +231,17 @@ func (r *Range) dispatchWork(w *leader.Work) {
 		r.forward(w.Forward[i].To, w.Forward[i].Append)
 	}
 	for _, a := range w.Load {
-		r.b.SpawnOr(func() { r.loadValues(a) }, func() { r.b.RejectAppend(&a, errClosed) })
+		r.b.continueAppend(&a, func() { r.loadValues(a) })
 	}
 	for _, a := range w.Dropped {
-		r.b.SpawnOr(func() { r.retryAppend(a) }, func() { r.b.RejectAppend(&a, errClosed) })
+		r.b.continueAppend(&a, func() { r.retryAppend(a) })
 	}
+}
+
+// continueAppend runs f in a goroutine, or rejects the append if the broker is closed. The caller may hold the
+// range lock, so even the rejection needs a goroutine: its callback may submit another append.
+func (b *Manager) continueAppend(a *leader.Append, f func()) {
+	b.SpawnOr(f, func() { go b.RejectAppend(a, errClosed) })
 }
 
 // probeControlPlane checks whether the control plane is reachable and passes the result to the leader state

@@ -54,7 +54,7 @@ func (r *Range) forward(to ident.StoreID, a leader.Append) {
 		body, err = membership.Marshal(req)
 	}
 	if err != nil {
-		r.b.SpawnOr(func() { r.b.RejectAppend(&a, err) }, func() { r.b.RejectAppend(&a, errClosed) })
+		r.b.continueAppend(&a, func() { r.b.RejectAppend(&a, err) })
 		return
 	}
 	// The leader modifies only its own copy of the batch, so a.Batch can be sent again.
@@ -73,12 +73,17 @@ func (r *Range) onForwardResponse(a leader.Append, m peer.Message, err error) {
 		answer.Result, answer.Err = parseForwardResponse(&a, &m)
 	}
 	code := status.CodeOf(err)
+	if code == status.Overloaded || code == status.FrameTooLarge {
+		// A request that cannot be sent fails within forward, which holds the range lock.
+		r.b.continueAppend(&a, func() { r.b.RejectAppend(&a, err) })
+		return
+	}
 	if code == status.Unavailable || code == status.Unknown && a.Producer() != nil {
 		if code == status.Unknown {
 			r.b.ambiguousProducers.add(a.Producer().ID)
 			a.Ambiguous = true
 		}
-		r.b.SpawnOr(func() { r.retryAppend(a) }, func() { r.b.RejectAppend(&a, errClosed) })
+		r.b.continueAppend(&a, func() { r.retryAppend(a) })
 		return
 	}
 	r.b.completeAppend(&answer, r.b.replicas.Now())
