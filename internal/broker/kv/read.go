@@ -3,6 +3,7 @@ package kv
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/keyspace"
@@ -47,6 +48,8 @@ type ReadBatch struct {
 	written bool
 	bytes   int
 	began   quorum.Instant
+	// timedOut lists the ranges that the batch has waited for in vain. Their other keys fail at once.
+	timedOut []*topics.Range
 }
 
 const maxReadBytes = 1 << 20
@@ -96,7 +99,7 @@ func (k *Store) ReadKeys(b *ReadBatch) (finished bool) {
 }
 
 func (b *ReadBatch) reset(t *topics.Topic) {
-	if b.topic, b.Read, b.bytes = t, 0, 0; b.MaxBytes == 0 {
+	if b.topic, b.Read, b.bytes, b.timedOut = t, 0, 0, nil; b.MaxBytes == 0 {
 		b.MaxBytes = maxReadBytes
 	}
 }
@@ -162,9 +165,16 @@ func (k *Store) continueRead(b *ReadBatch) {
 func (k *Store) readInBackground(b *ReadBatch) {
 	k.manager.SpawnOr(func() {
 		for !k.readMemory(b) {
+			r := b.next()
+			if slices.Contains(b.timedOut, r) {
+				b.fail(leader.ErrNoLeader)
+				continue
+			}
 			left := time.Duration(b.began.Add(topics.LeaderReadTimeout) - k.manager.Elapsed())
 			ctx, cancel := context.WithTimeoutCause(k.manager.Context(), left, leader.ErrNoLeader)
-			k.readNext(ctx, b)
+			if k.readNext(ctx, b); status.CodeOf(b.Keys[b.Read-1].Err) == status.Unavailable {
+				b.timedOut = append(b.timedOut, r)
+			}
 			cancel()
 			b.began = k.manager.Elapsed()
 		}

@@ -2,6 +2,7 @@ package kv
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -27,6 +28,8 @@ type WriteBatch struct {
 	queue    *rangeQueues
 	began    quorum.Instant
 	returned int
+	// timedOut lists the queues that the batch has waited for in vain. Their other operations fail at once.
+	timedOut []*rangeQueues
 }
 
 // WriteKeys executes the batches without waiting for their results. Batches for the same range share log
@@ -37,7 +40,7 @@ func (k *Store) WriteKeys(batches ...*WriteBatch) {
 	var wake []*rangeQueues
 	for _, b := range batches {
 		var err error
-		b.Outcomes, b.queue, b.returned = b.Outcomes[:0], nil, 0
+		b.Outcomes, b.queue, b.returned, b.timedOut = b.Outcomes[:0], nil, 0, nil
 		if b.topic, err = k.manager.Lookup(b.Topic); err != nil {
 			for range b.Ops {
 				b.Outcomes = append(b.Outcomes, leader.KeyOutcome{Err: err})
@@ -60,6 +63,10 @@ func (k *Store) advance(b *WriteBatch, wake []*rangeQueues) []*rangeQueues {
 			continue
 		}
 		q := k.queuesOf(b.topic.ActiveRange(keyspace.PositionOf(w.Key)))
+		if slices.Contains(b.timedOut, q) {
+			b.Outcomes = append(b.Outcomes, leader.KeyOutcome{Err: leader.ErrNoLeader})
+			continue
+		}
 		if q != b.queue {
 			b.queue, b.began = q, k.manager.Elapsed()
 		}

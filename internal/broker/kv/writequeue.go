@@ -151,6 +151,9 @@ func (g *writeGroup) complete(outcomes []leader.KeyOutcome) {
 				b.began = now
 			}
 		}
+		if n := len(own); n > 0 && isTimeout(own[n-1].Err) {
+			b.timedOut = append(b.timedOut, g.queue)
+		}
 		b.Outcomes = append(b.Outcomes, own...)
 		wake = k.advance(b, wake)
 	}
@@ -164,4 +167,9 @@ func (g *writeGroup) complete(outcomes []leader.KeyOutcome) {
 
 func isOldLeader(out leader.KeyOutcome) bool {
 	return out.Err != nil && errors.Is(out.Err, topics.ErrOldLeader)
+}
+
+// isTimeout reports whether an operation has waited in vain for a leader or a quorum.
+func isTimeout(err error) bool {
+	return err != nil && (errors.Is(err, leader.ErrNoLeader) || status.CodeOf(err) == status.NoQuorum)
 }
