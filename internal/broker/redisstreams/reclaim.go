@@ -205,6 +205,7 @@ func firstVersionAfter(cut *catalog.Topic, key []byte) keyindex.Version {
 // survey is a random sample of a log's bytes, each represented by the record that contains it.
 type survey struct {
 	samples []sample
+	random  *rand.Rand
 	// stride is the mean number of bytes between two samples, and skip is the number until the next.
 	stride, skip float64
 }
@@ -220,7 +221,7 @@ const maxSamples = 128
 
 // survey reports whether more than half of a topic's bytes are probably dead.
 func (s *Store) survey(t *topics.Topic) (mostlyDead bool, err error) {
-	x := survey{stride: 1}
+	x := survey{stride: 1, random: rand.New(rand.NewPCG(t.Bytes(), 0))} // a log that has grown gets another sample
 	if err := s.scan(t, x.add); err != nil {
 		return false, err
 	}
@@ -266,7 +267,7 @@ func (x *survey) add(r *record.Record, at keyindex.Version) error {
 	}
 	e, _ := redisstream.Decode(r, r.AppendTime)
 	e.Fields, e.Args = nil, nil
-	for one := (sample{bytes.Clone(r.Key), e, at}); x.skip < 0; x.skip += rand.ExpFloat64() * x.stride {
+	for one := (sample{bytes.Clone(r.Key), e, at}); x.skip < 0; x.skip += x.random.ExpFloat64() * x.stride {
 		if x.samples = append(x.samples, one); len(x.samples) == maxSamples {
 			for i := range maxSamples / 2 {
 				x.samples[i] = x.samples[2*i]
