@@ -217,3 +217,21 @@ func TestWaitingClaimsAreLimited(t *testing.T) {
 	}
 	d.want(d.await(1), "b/1")
 }
+
+func TestShardedQueueWaitsForStorage(t *testing.T) {
+	d := openTrio(t, vfs.NewMem(), 0)
+	d.create("t")
+	quota := d.fillQuota()
+	rejectOnePerShard := func(suffix string) {
+		d.produce("t", oneEach('a', suffix)...)
+		d.settle(quirev1.SettleRequest_VERDICT_REJECT, d.wantAll(oneEach('a', suffix)...)...)
+	}
+	rejectOnePerShard("1")
+	d.cut()
+	rejectOnePerShard("2")
+	if got := d.describe(); got.OverQuota != 6 || len(d.dead()) > 0 {
+		t.Errorf("while the quota is used up: %v", got)
+	}
+	quota.full.Store(false)
+	eventually(t, "six dead letters", func() bool { return len(d.dead()) == 6 && d.describe().Depth == 0 })
+}
