@@ -65,7 +65,7 @@ func checkReclaimed(t *testing.T, s *Store, log *topics.Topic) {
 	}
 }
 
-func TestFailingRewriteDoesNotFillTheDisk(t *testing.T) {
+func TestFailingRewriteNeitherTrimsNorFillsTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, log := openMostlyDead(t)
 		mustDo(t, s, "large", addEntryOf(8<<10))
@@ -75,7 +75,7 @@ func TestFailingRewriteDoesNotFillTheDisk(t *testing.T) {
 		<-time.After(30 * time.Second)
 		once := log.Bytes()
 		<-time.After(4 * time.Minute)
-		if n := log.Bytes(); once <= before || n > once+1<<10 {
+		if n := log.Bytes(); once <= before || n < once || n > once+1<<10 {
 			t.Errorf("the topic grew from %d to %d bytes in the first attempt, and to %d in later ones", before, once, n)
 		}
 		mustDo(t, s, "large", func(t *Txn) { t.Emit(redisstream.Drop()) })
