@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/state/cache"
@@ -94,5 +95,71 @@ func TestAcknowledgedOpBelowFloorIsRetried(t *testing.T) {
 	returnAndRetry(t, r, w, sealedAt)
 	if got := shortValue(r, n); got != "2" {
 		t.Errorf("got %q after two increments, want 2", got)
+	}
+}
+
+// Each batch declares the one before it completed, and that floor would survive a rollback.
+func TestAcknowledgedBatchBelowFloorIsRetried(t *testing.T) {
+	r, w := serve(t, catalog.Log)
+	produce(t, r, w, 1, nil)
+	w.settle(r, quorum.Committed)
+	sealedAt, sealed := w.tail, len(w.batches)
+	w.topic.Settings.Ack = catalog.AckPrimary
+	for _, n := range []uint64{2, 2, 3} { // with a duplicate
+		produce(t, r, w, n, nil)
+		r.Completions()
+	}
+	w.settle(r, quorum.Returned)
+	cr := w.topic.Ranges[0]
+	cr.Segments = make([]catalog.SealedSegment, 1)
+	cr.Segments[0].ID, cr.Segments[0].Epoch, cr.Segments[0].End = 1, 1, sealedAt.End
+	cr.Open = &catalog.OpenSegment{ID: 2, Epoch: 1, Base: sealedAt.End}
+	w.tail, w.batches = sealedAt, w.batches[:sealed]
+	r.OnStateChange(quorum.Serving, 0)
+	if work, _ := r.Work(); work.Recover != 0 {
+		x := r.Recovery(w.topic, segments{w}, nil)
+		state, err := x.Producers()
+		r.Recovered(work.Recover, RecoveredState{Producers: state}, err)
+	}
+	var got []uint64
+	for _, b := range w.batches {
+		if h, _ := batch.ParseHeader(b); h.HasProducer {
+			p, _ := batch.ProducerOf(b)
+			got = append(got, p.First)
+		}
+	}
+	if !slices.Equal(got, []uint64{1, 2, 3}) {
+		t.Errorf("the log has the sequence numbers %v, want 1, 2 and 3", got)
+	}
+}
+
+// The value leaves the cache before the retry. Waiting for the disk would let the put overtake the append.
+func TestAcknowledgedOpIsRetriedWithoutLoad(t *testing.T) {
+	r, w := serve(t, catalog.Cache)
+	k := []byte("k")
+	submitOps(t, r, w, false, KeyWrite{Key: k, Value: []byte("a value that is not short")})
+	w.settle(r, quorum.Committed)
+	sealedAt := w.tail
+	w.topic.Settings.Ack, r.cfg.Values = catalog.AckPrimary, everyValue{}
+	for _, op := range []KeyWrite{{Key: k, Change: KeyAppend, Value: []byte("x")}, {Key: k, Value: []byte("1")}} {
+		submitOps(t, r, w, false, op)
+		r.Completions()
+	}
+	r.cfg.Values = nil
+	returnAndRetry(t, r, w, sealedAt)
+	if work, _ := r.Work(); len(work.Load) > 0 || shortValue(r, k) != "1" {
+		t.Errorf("%d operations wait for the disk, and the value is %q, want none and 1", len(work.Load), shortValue(r, k))
+	}
+}
+
+// The append was told that its condition failed, so it must not be evaluated again.
+func TestAcknowledgedRejectionIsNotRetried(t *testing.T) {
+	r, w := serve(t, catalog.Log)
+	w.topic.Settings.Ack = catalog.AckPrimary
+	produce(t, r, w, 1, nil)
+	r.completeAfterCommit(pending{a: Append{Done: func(Result, error) {}}, err: errNoValue}, ruleNone)
+	r.Completions()
+	if w.settle(r, quorum.Returned); len(r.queue) != 1 {
+		t.Errorf("%d appends are retried, want only the successful one", len(r.queue))
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/state/cache"
 	"github.com/quirelog/quire/internal/state/counter"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -26,6 +27,8 @@ type draft struct {
 	filter [filterBits / 64]uint64
 	// tick is set if an operation saw an expiry that log time has not reached.
 	tick bool
+	// read becomes pending.read.
+	read []Load
 	// The remaining fields are memory for one record at a time.
 	now, cached cache.Value
 	delta       []byte
@@ -55,7 +58,7 @@ func (r *Leader) tryKeyOps(a *Append, at ident.Timestamp) bool {
 	d.builder = batch.Acquire(options)
 	defer d.reset()
 	r.draftOps(d, a, at)
-	p := pending{a: *a, at: at, res: Result{Keys: d.outcomes}}
+	p := pending{a: *a, at: at, res: Result{Keys: d.outcomes}, read: d.read}
 	switch {
 	case len(d.outcomes) == 0:
 		p.a.Loads, p.load = r.missingValues(a), true
@@ -174,5 +177,12 @@ func (r *Leader) readKey(d *draft, a *Append, w *KeyWrite, position ident.Positi
 		now = checkCommitted(r.keys, w.Key, at)
 	}
 	d.now, d.tick = cache.Value{Found: now.Holds, Version: now.Current, Expiry: now.Expiry}, d.tick || now.Tick
-	return !now.Holds || !w.needsRecord(now.Expiry != 0) || r.findValue(a, w.Key, &cache.Item{Place: now.Place, Short: now.Short}, &d.now)
+	if !now.Holds || !w.needsRecord(now.Expiry != 0) {
+		return true
+	}
+	found := r.findValue(a, w.Key, &cache.Item{Place: now.Place, Short: now.Short}, &d.now)
+	if found && now.Short == 0 && w.Change != KeyGet && r.cfg.Env.Topic().Settings.Ack == catalog.AckPrimary {
+		d.read = append(d.read, Load{Key: bytes.Clone(w.Key), Version: now.Current, Place: now.Place, Value: d.now})
+	}
+	return found
 }

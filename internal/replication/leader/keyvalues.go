@@ -72,6 +72,13 @@ func (r *Leader) findValue(a *Append, key []byte, item *cache.Item, v *cache.Val
 	return false
 }
 
+// committedValues removes the values that are not committed. After a rollback, another value may get their version.
+func (r *Leader) committedValues(read []Load) []Load {
+	return slices.DeleteFunc(read, func(l Load) bool {
+		return r.keys == nil || r.keys.Find(l.Key, keyindex.Version{}, 0).Version != l.Version
+	})
+}
+
 // missingValues lists the records that the append's operations need and that are not in memory.
 func (r *Leader) missingValues(a *Append) (loads []Load) {
 	size := 0

@@ -98,8 +98,16 @@ func (r *Leader) requeue(p *pending) {
 	if p.token != 0 {
 		p.a = p.a.cloneForRetry()
 	}
-	retries := p.a.retries(true)
+	if p.a.acked && p.a.sequenced != nil && p.a.Ops == nil {
+		// The early acknowledgement let the producer raise its floor or start a new session. A rollback keeps
+		// both, and the retry would be discarded, so the state is recovered from the log instead.
+		r.producers = nil
+	}
+	retries, loads := p.a.retries(true), r.committedValues(p.read)
 	for i := range retries {
+		if p.a.acked {
+			retries[i].Loads = loads
+		}
 		r.cfg.QueueBudget.add(retries[i].Size())
 	}
 	r.queue = slices.Insert(r.queue, r.returned, retries...)

@@ -21,6 +21,9 @@ type pending struct {
 	// cache is set if the batch's values go into the value cache when it commits. load is set if the append has
 	// no result yet, because the driver must first read the records that it needs; see Work.Load.
 	cache, load bool
+	// read holds the values that the key operations have read, if they may be acknowledged early. Their retry
+	// must not wait for the disk, because later writes of the same client would overtake it.
+	read []Load
 }
 
 // pendingQueue holds pending entries in log order. The first entry is always an append.
@@ -114,7 +117,9 @@ func (r *Leader) ackLocallyDurable() {
 			early.a.sequenced, p.a.Ops = nil, appliedOps(p.a.Ops, p.res.Keys)
 			p.a.Loads = nil
 			r.completePending(&early, p.err)
-			p.a.acked = true
+			if p.a.acked = true; p.err != nil {
+				p.a = Append{} // a rejection is final, so there is nothing to retry
+			}
 		}
 	}
 }
