@@ -85,10 +85,15 @@ func (k *Store) writeAndWait(t *topics.Topic, w leader.KeyWrite, s *sequence, ou
 			*out = leader.KeyOutcome{Err: err}
 			return
 		}
-		out.Version, _ = keyindex.ParseVersion(res.Version) // issued by the leader
-		if out.Duplicate = res.Repeated; t.Info().Type == catalog.Counter {
-			out.Sum = res.Sum
-		}
+		res.addTo(out, t.Info().Type)
 	})
 	<-done
+}
+
+// addTo completes the outcome of an emulated operation with the result of its write.
+func (res *KeyResult) addTo(out *leader.KeyOutcome, typ catalog.TopicType) {
+	out.Version, _ = keyindex.ParseVersion(res.Version) // issued by the leader
+	if out.Duplicate, out.ShortWindow = res.Repeated, res.ShortWindow; typ == catalog.Counter {
+		out.Sum = res.Sum
+	}
 }

@@ -142,5 +142,7 @@ func resultOf(out *leader.KeyOutcome) (KeyResult, error) {
 	if out.Err != nil {
 		return KeyResult{}, out.Err
 	}
-	return KeyResult{Version: out.Version.String(), Sum: out.Sum, Repeated: out.Duplicate, Stored: out.Stored}, nil
+	return KeyResult{
+		Version: out.Version.String(), Sum: out.Sum, Repeated: out.Duplicate, Stored: out.Stored, ShortWindow: out.ShortWindow,
+	}, nil
 }

@@ -123,3 +123,25 @@ func TestEmptyKeyIsForwarded(t *testing.T) {
 		}
 	})
 }
+
+// Topic.Append skips the sender's check, like a node that has not yet seen a lower max-value-bytes.
+func TestOversizedValueFailsOnlyItsOwnOperation(t *testing.T) {
+	inSite(t, func(t *testing.T, s *site) {
+		s.startWithCache()
+		for name, b := range s.brokers {
+			topic := firstRange(t, b).Topic()
+			large := make([]byte, topic.Info().Settings.MaxValueBytes+1)
+			done := make(chan []leader.KeyOutcome, 1)
+			group := leader.KeyBatch{
+				Ops:    []leader.KeyWrite{{Key: []byte("a")}, {Key: []byte("b"), Value: large}, {Key: []byte("c")}},
+				Began:  b.Elapsed(),
+				Submit: topic.Append,
+				Done:   func(out []leader.KeyOutcome) { done <- out },
+			}
+			group.Run()
+			if out := <-done; out[0].Err != nil || status.CodeOf(out[1].Err) != status.RecordTooLarge || out[2].Err != nil {
+				t.Errorf("node %s: got the errors %v, %v and %v", name, out[0].Err, out[1].Err, out[2].Err)
+			}
+		}
+	})
+}

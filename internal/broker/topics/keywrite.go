@@ -10,6 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -131,6 +132,8 @@ func (b *Manager) handleKeyWrites(m *peer.Message, answer func(peer.Message, err
 
 func (r *Range) parseKeyOps(list []*peerpb.WriteKeyRequest) ([]leader.KeyWrite, error) {
 	ops, info, name := make([]leader.KeyWrite, len(list)), r.t.Info(), r.t.Name()
+	// The sender may know another limit. The leader applies its own to each operation, so that the others succeed.
+	unlimited := catalog.Settings{MaxValueBytes: math.MaxUint64}
 	for i, q := range list {
 		var number *batch.Producer
 		if len(q.Producer) > 0 {
@@ -143,7 +146,7 @@ func (r *Range) parseKeyOps(list []*peerpb.WriteKeyRequest) ([]leader.KeyWrite, 
 			IfAbsent: q.IfAbsent, IfVersion: q.IfVersion, If: leader.KeyCondition(q.Conditions), ReturnOld: q.ReturnOld,
 		}
 		copy(ops[i].ID[:], q.MessageId)
-		if err := ops[i].Check(info.Type, &info.Settings); err != nil {
+		if err := ops[i].Check(info.Type, &unlimited); err != nil {
 			return nil, err
 		}
 	}
@@ -166,7 +169,7 @@ func keyResponse(typ peer.Type, res *leader.Result) wire.Message {
 	if all[0].ShortWindowUs = res.ShortWindow.Microseconds(); typ == membership.TypeWriteKey {
 		return &all[0]
 	}
-	return &peerpb.WriteKeysResponse{Outcomes: list}
+	return &peerpb.WriteKeysResponse{Outcomes: list, Ambiguous: res.Ambiguous}
 }
 
 // parseKeyResponse decodes the response to forwarded key operations.
@@ -185,6 +188,7 @@ func parseKeyResponse(a *leader.Append, typ peer.Type, body []byte) (res leader.
 		return res, status.New(status.Unknown, "the leader returned %d outcomes for %d key operations", n, len(a.Ops))
 	}
 	res.Keys, res.ShortWindow = make([]leader.KeyOutcome, len(all.Outcomes)), time.Duration(all.Outcomes[0].ShortWindowUs)*time.Microsecond
+	res.Ambiguous = all.Ambiguous
 	for i, m := range all.Outcomes {
 		out := &res.Keys[i]
 		out.Version, out.Sum, out.Duplicate = keyindex.Version{Epoch: ident.Epoch(m.Epoch), Offset: ident.Offset(m.Offset)}, m.Sum, m.Repeated

@@ -127,7 +127,7 @@ func (a *Completion) Finish() (Result, error, bool) {
 		return Result{}, err, true
 	}
 	res := &a.Result
-	res.Ambiguous = a.Ambiguous
+	res.Ambiguous = res.Ambiguous || a.Ambiguous
 	for i := 0; a.Ambiguous && i < len(res.Keys); i++ {
 		a.Ops[i].markAmbiguous(&res.Keys[i])
 	}

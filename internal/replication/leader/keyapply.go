@@ -1,6 +1,8 @@
 package leader
 
 import (
+	"time"
+
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/state/cache"
 	"github.com/quirelog/quire/internal/state/counter"
@@ -21,6 +23,8 @@ type KeyOutcome struct {
 	Stored int
 	// Duplicate is set if an earlier attempt had already applied the operation.
 	Duplicate bool
+	// ShortWindow is as in Result. Only package kv sets it.
+	ShortWindow time.Duration
 }
 
 var (
@@ -58,6 +62,10 @@ func (w *KeyWrite) Apply(now *cache.Value, isCounter bool, at ident.Timestamp, m
 	*out = KeyOutcome{Value: *now, Existed: now.Found}
 	if w.Change != KeyGet && !w.ReturnOld {
 		out.Bytes = nil
+	}
+	if len(w.Value) > maxBytes {
+		out.Err = w.valueTooLarge(uint64(maxBytes))
+		return next, false
 	}
 	expiry := w.expiry(at)
 	if out.Err = w.checkConditions(now, isCounter, expiry); out.Err != nil || w.Change == KeyGet {

@@ -115,7 +115,7 @@ func (w *KeyWrite) Check(typ catalog.TopicType, settings *catalog.Settings) erro
 	case len(w.Key) > record.MaxKey:
 		return status.New(status.RecordTooLarge, "key must be at most %d bytes, got %d", record.MaxKey, len(w.Key))
 	case uint64(len(w.Value)) > settings.MaxValueBytes:
-		return status.New(status.RecordTooLarge, "value must be at most %d bytes, got %d", settings.MaxValueBytes, len(w.Value))
+		return w.valueTooLarge(settings.MaxValueBytes)
 	case w.Change > KeySetRange:
 		return status.New(status.InvalidArgument, "unknown key operation %d", w.Change)
 	case w.Change == KeySetRange && w.Delta < 0:
@@ -134,6 +134,10 @@ func (w *KeyWrite) Check(typ catalog.TopicType, settings *catalog.Settings) erro
 	}
 	_, err := ParseVersion(w.IfVersion)
 	return err
+}
+
+func (w *KeyWrite) valueTooLarge(limit uint64) error {
+	return status.New(status.RecordTooLarge, "value must be at most %d bytes, got %d", limit, len(w.Value))
 }
 
 // NeedsLevel2 describes the feature of the write that requires feature level 2, or returns "" if there is none.

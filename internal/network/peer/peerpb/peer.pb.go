@@ -585,8 +585,10 @@ func (x *WriteKeysRequest) GetOperations() []*WriteKeyRequest {
 
 // WriteKeysResponse has one outcome for each operation that was executed.
 type WriteKeysResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Outcomes      []*WriteKeyResponse    `protobuf:"bytes,1,rep,name=outcomes,proto3" json:"outcomes,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Outcomes []*WriteKeyResponse    `protobuf:"bytes,1,rep,name=outcomes,proto3" json:"outcomes,omitempty"`
+	// Set if the node forwarded the operations again and lost a response, so those without an outcome may be in the log.
+	Ambiguous     bool `protobuf:"varint,2,opt,name=ambiguous,proto3" json:"ambiguous,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -626,6 +628,13 @@ func (x *WriteKeysResponse) GetOutcomes() []*WriteKeyResponse {
 		return x.Outcomes
 	}
 	return nil
+}
+
+func (x *WriteKeysResponse) GetAmbiguous() bool {
+	if x != nil {
+		return x.Ambiguous
+	}
+	return false
 }
 
 // ReadKeysRequest reads a prefix of keys under the leader's lease. It requires feature level 5.
@@ -2921,9 +2930,10 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x10WriteKeysRequest\x12>\n" +
 	"\n" +
 	"operations\x18\x01 \x03(\v2\x1e.quire.peer.v1.WriteKeyRequestR\n" +
-	"operations\"P\n" +
+	"operations\"n\n" +
 	"\x11WriteKeysResponse\x12;\n" +
-	"\boutcomes\x18\x01 \x03(\v2\x1f.quire.peer.v1.WriteKeyResponseR\boutcomes\"\x86\x01\n" +
+	"\boutcomes\x18\x01 \x03(\v2\x1f.quire.peer.v1.WriteKeyResponseR\boutcomes\x12\x1c\n" +
+	"\tambiguous\x18\x02 \x01(\bR\tambiguous\"\x86\x01\n" +
 	"\x0fReadKeysRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x12\n" +
