@@ -264,9 +264,9 @@ func (r *restartable) splitOrMerge(round int) {
 	r.t.Helper()
 	var err error
 	if round%5 < 3 {
-		err = r.node.SplitTopic(r.t.Context(), "numbers", nil)
+		err = r.node.Topics.SplitTopic(r.t.Context(), "numbers", nil)
 	} else {
-		err = r.node.MergeTopic(r.t.Context(), "numbers")
+		err = r.node.Topics.MergeTopic(r.t.Context(), "numbers")
 	}
 	if err != nil && status.CodeOf(err) != status.InvalidArgument {
 		r.t.Error(err)

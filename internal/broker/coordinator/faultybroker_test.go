@@ -57,14 +57,14 @@ func (b *faultyBroker) Produce(req topics.ProduceRequest, done func(leader.Resul
 	case b.loseAppend.Swap(false):
 		done(leader.Result{}, errLost)
 	case b.loseResponse.Swap(false):
-		b.Broker.Produce(req, func(leader.Result, error) { done(leader.Result{}, errLost) })
+		b.Broker.Topics.Produce(req, func(leader.Result, error) { done(leader.Result{}, errLost) })
 	default:
-		b.Broker.Produce(req, done)
+		b.Broker.Topics.Produce(req, done)
 	}
 }
 
 func (b *faultyBroker) StateStore(ctx context.Context, name string) (*statestore.Store, error) {
-	own, err := b.OpenInternalCache(ctx, name)
+	own, err := b.Keys.OpenInternalCache(ctx, name)
 	return statestore.New(faultyKeys{own, b}), err
 }
 

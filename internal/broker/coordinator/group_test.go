@@ -69,7 +69,7 @@ func TestLegacyGroupSplitsAreMerged(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	d.create("t")
 	for range 3 {
-		if err := d.SplitTopic(t.Context(), "t", nil); err != nil {
+		if err := d.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -76,7 +76,7 @@ func (b *noDeleteBroker) Now() ident.Timestamp {
 }
 
 func (b *noDeleteBroker) StateStore(ctx context.Context, name string) (*statestore.Store, error) {
-	own, err := b.OpenInternalCache(ctx, name)
+	own, err := b.Keys.OpenInternalCache(ctx, name)
 	return statestore.New(noDeleteKeys{own, &b.failDeletes}), err
 }
 

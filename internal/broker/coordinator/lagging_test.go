@@ -33,7 +33,7 @@ func TestKeyBacklogDoesNotBlockOtherKeys(t *testing.T) {
 	d.want(cold, "c0/1")
 	d.settle(ack, cold...)
 	d.settle(ack, held...)
-	if err := d.SplitTopic(t.Context(), "t", nil); err != nil {
+	if err := d.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
 		t.Fatal(err)
 	}
 	d.produce("t", "h12000", "c1")

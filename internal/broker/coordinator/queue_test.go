@@ -90,7 +90,7 @@ func (d *session) produce(topic string, values ...string) {
 func (d *session) append(topic string, b *batch.Builder) {
 	d.t.Helper()
 	done := make(chan error, 1)
-	d.Produce(topics.ProduceRequest{Topic: topic, Batch: b.Finish()}, func(_ leader.Result, err error) { done <- err })
+	d.Topics.Produce(topics.ProduceRequest{Topic: topic, Batch: b.Finish()}, func(_ leader.Result, err error) { done <- err })
 	if err := <-done; err != nil {
 		d.t.Fatal(err)
 	}
@@ -396,7 +396,7 @@ func TestQueueIsDeletedWithTopic(t *testing.T) {
 	d.settle(quirev1.SettleRequest_VERDICT_REJECT, records[0])
 	d.settle(ack, records[1])
 	eventually(t, "a dead letter and one in the schedule", func() bool { return len(d.dead()) == 1 && d.describe().Delayed == 1 })
-	if err := d.DeleteTopic(t.Context(), "t"); err != nil {
+	if err := d.Topics.DeleteTopic(t.Context(), "t"); err != nil {
 		t.Fatal(err)
 	}
 	d.awaitEmpty("_quire.readers", "_quire.dead", "_quire.delayed")

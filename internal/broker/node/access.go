@@ -19,16 +19,16 @@ func (b *Broker) AccessEntries() (entries []*catalog.Access, token ident.Incarna
 // PutAccess changes an access control entry with a compare-and-set. The caller passes the change token from
 // AccessEntries, and gets catalog.ErrConflict if any entry has changed since.
 func (b *Broker) PutAccess(ctx context.Context, entry catalog.Access, before ident.Incarnation) error {
-	if err := b.RequireFeatureLevel(2, "access control"); err != nil {
+	if err := b.Topics.RequireFeatureLevel(2, "access control"); err != nil {
 		return err
 	}
-	_, err := b.Propose(ctx, catalog.PutAccess{Entry: entry, Before: before, Token: ident.NewIncarnation()})
+	_, err := b.Topics.Propose(ctx, catalog.PutAccess{Entry: entry, Before: before, Token: ident.NewIncarnation()})
 	return err
 }
 
 // catalogChanged is the control plane's callback for each command that changes the catalog.
 func (b *Broker) catalogChanged(x controlplane.Change) {
-	b.OnCatalogChange(x)
+	b.Topics.OnCatalogChange(x)
 	if x.Nodes || x.All {
 		b.accessChanged.Notify()
 	}

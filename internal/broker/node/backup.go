@@ -82,7 +82,7 @@ func (b *Broker) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRequ
 	if info == nil {
 		return &quirev1.BackupRecordsResponse{Gone: true}, nil
 	}
-	t, err := b.LookupName(info.Name)
+	t, err := b.Topics.LookupName(info.Name)
 	if err != nil {
 		return nil, err
 	}

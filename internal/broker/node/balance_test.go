@@ -24,7 +24,7 @@ func produceLarge(b *node.Broker, topic string, key int) error {
 		return err
 	}
 	done := make(chan error, 1)
-	b.Produce(topics.ProduceRequest{Topic: topic, Batch: build.Finish()}, func(_ leader.Result, err error) { done <- err })
+	b.Topics.Produce(topics.ProduceRequest{Topic: topic, Batch: build.Finish()}, func(_ leader.Result, err error) { done <- err })
 	return <-done
 }
 
@@ -72,7 +72,7 @@ func TestRangesSplitAndMergeWithLoad(t *testing.T) {
 	c.startInZones("", "", "")
 	b := c.nodes[0].Broker
 	create(t, b, "t", map[string]string{"split-rate": "64KiB"})
-	if err := b.SplitTopic(t.Context(), "t", nil); err != nil {
+	if err := b.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
 		t.Fatal(err)
 	}
 	stop := load(t, b, "t", 100)
@@ -83,7 +83,7 @@ func TestRangesSplitAndMergeWithLoad(t *testing.T) {
 				byLoad++
 			}
 		}
-		topic, err := b.Lookup("t")
+		topic, err := b.Topics.Lookup("t")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -144,7 +144,7 @@ func TestLargeRangeStaysSplitUntilTrimmed(t *testing.T) {
 		}
 		<-time.After(15 * time.Minute)
 		has("above the size, and idle for long,", 2)
-		if _, err := b.AlterTopic(t.Context(), "t", map[string]string{"retention-bytes": "128KiB"}); err != nil {
+		if _, err := b.Topics.AlterTopic(t.Context(), "t", map[string]string{"retention-bytes": "128KiB"}); err != nil {
 			t.Fatal(err)
 		}
 		<-time.After(time.Minute)
@@ -156,7 +156,7 @@ func TestManualSplitSurvivesLightLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := open(t, faultfs.New(faultfs.Config{}))
 		create(t, b, "t", map[string]string{"split-bytes": "0"}) // so that its size does not keep it split
-		if err := b.SplitTopic(t.Context(), "t", nil); err != nil {
+		if err := b.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 		for i := range 600 { // keep writing, because the balancer skips idle topics

@@ -31,11 +31,11 @@ func TestReturningLeaderSeesInterveningWrites(t *testing.T) {
 	put(t, first, "c", "k", "one")
 	add(first, 1)
 	for _, topic := range []string{"c", "n"} {
-		if err := first.SplitTopic(t.Context(), topic, nil); err != nil {
+		if err := first.Topics.SplitTopic(t.Context(), topic, nil); err != nil {
 			t.Fatal(err)
 		}
 		// Merging makes the second broker the leader of both halves.
-		eventually(t, "a merge by the second one", func() bool { return second.MergeTopic(t.Context(), topic) == nil })
+		eventually(t, "a merge by the second one", func() bool { return second.Topics.MergeTopic(t.Context(), topic) == nil })
 	}
 	put(t, second, "c", "k", "two")
 	add(second, 2)
@@ -43,10 +43,10 @@ func TestReturningLeaderSeesInterveningWrites(t *testing.T) {
 		return fmt.Sprint(value(t, first, "c", "k")) == "two"
 	})
 	for _, topic := range []string{"c", "n"} {
-		if err := second.SplitTopic(t.Context(), topic, nil); err != nil {
+		if err := second.Topics.SplitTopic(t.Context(), topic, nil); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "a merge by the first one", func() bool { return first.MergeTopic(t.Context(), topic) == nil })
+		eventually(t, "a merge by the first one", func() bool { return first.Topics.MergeTopic(t.Context(), topic) == nil })
 	}
 	if got := value(t, first, "c", "k"); got != "two" {
 		t.Errorf("%q, want the last value", got)
@@ -75,10 +75,10 @@ func TestPartitionedLeaderServesNoReads(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	if v, err := first.ReadKey(ctx, kv.KeyRead{Topic: "c", Key: []byte("k")}); err == nil {
+	if v, err := first.Keys.ReadKey(ctx, kv.KeyRead{Topic: "c", Key: []byte("k")}); err == nil {
 		t.Errorf("ReadKey = %q, want an error", v.Value)
 	}
-	if v, err := first.ReadKey(ctx, kv.KeyRead{Topic: "n", Key: []byte("k"), Sum: true}); err == nil {
+	if v, err := first.Keys.ReadKey(ctx, kv.KeyRead{Topic: "n", Key: []byte("k"), Sum: true}); err == nil {
 		t.Errorf("ReadKey returned sum %d, want an error", v.Sum)
 	}
 }
@@ -97,10 +97,10 @@ func TestSkewedLeaderClockExpiresNothing(t *testing.T) {
 	if _, err := write(first, w); err != nil {
 		t.Fatal(err)
 	}
-	if err := first.SplitTopic(t.Context(), "c", nil); err != nil {
+	if err := first.Topics.SplitTopic(t.Context(), "c", nil); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "a merge by the one whose clock is ahead", func() bool { return second.MergeTopic(t.Context(), "c") == nil })
+	eventually(t, "a merge by the one whose clock is ahead", func() bool { return second.Topics.MergeTopic(t.Context(), "c") == nil })
 	put(t, second, "c", "other", "v") // advances the log clock
 	if got := value(t, second, "c", "k"); got != "v" {
 		t.Errorf("%q, want a value that has ten minutes to live", got)
@@ -115,14 +115,14 @@ func TestOldLeaderDoesNotContestMerge(t *testing.T) {
 		"writes": func(b *node.Broker, i int) {
 			_, _ = write(b, leader.KeyWrite{Topic: "n", Key: fmt.Append(nil, i), Change: leader.KeyAdd, Delta: 1})
 		},
-		"compactions": func(b *node.Broker, _ int) { _ = b.CompactTopic(t.Context(), "n") },
+		"compactions": func(b *node.Broker, _ int) { _ = b.Topics.CompactTopic(t.Context(), "n") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newTestCluster(t, 3)
 			first, second := c.nodes[0].Broker, c.nodes[1].Broker
 			createKeyed(t, first, "n", catalog.Counter)
 			born := describe(t, first, "n").Epoch
-			if err := first.SplitTopic(t.Context(), "n", nil); err != nil {
+			if err := first.Topics.SplitTopic(t.Context(), "n", nil); err != nil {
 				t.Fatal(err)
 			}
 			if err := c.nodes[2].Close(); err != nil { // the second broker now needs the first for a majority
@@ -142,7 +142,7 @@ func TestOldLeaderDoesNotContestMerge(t *testing.T) {
 					}
 				})
 			}
-			eventually(t, "a merge", func() bool { return second.MergeTopic(t.Context(), "n") == nil })
+			eventually(t, "a merge", func() bool { return second.Topics.MergeTopic(t.Context(), "n") == nil })
 			close(merged)
 			others.Wait()
 			d, err := second.DescribeTopic(t.Context(), "n")

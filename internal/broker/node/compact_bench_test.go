@@ -54,7 +54,7 @@ func compaction(b *testing.B, perSecond int64) {
 				i++
 			}
 			done := make(chan error, 1)
-			br.Produce(topics.ProduceRequest{Topic: "c", Batch: one.Finish()}, func(_ leader.Result, err error) { done <- err })
+			br.Topics.Produce(topics.ProduceRequest{Topic: "c", Batch: one.Finish()}, func(_ leader.Result, err error) { done <- err })
 			if err := <-done; err != nil {
 				b.Fatal(err)
 			}
@@ -64,7 +64,7 @@ func compaction(b *testing.B, perSecond int64) {
 		var took time.Duration
 		during := putsFor(b, br, func() {
 			began := time.Now()
-			if err := br.CompactTopic(context.Background(), "c"); err != nil {
+			if err := br.Topics.CompactTopic(context.Background(), "c"); err != nil {
 				b.Fatal(err)
 			}
 			for {

@@ -143,7 +143,7 @@ func TestCompactedStreamShowsEachValueOnce(t *testing.T) {
 	for i := range 3000 {
 		put(t, b, "c", "hot", fmt.Sprintf("%04d", i)+pad)
 	}
-	if err := b.CompactTopic(t.Context(), "c"); err != nil {
+	if err := b.Topics.CompactTopic(t.Context(), "c"); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "nothing but copies", func() bool { return bytesOf(t, b, "c") < (keys+1)*1100 })
@@ -185,7 +185,7 @@ func TestCaughtUpReaderSeesNoCompactionGap(t *testing.T) {
 	_, all := read(t, b, "c", "", 1000)
 	for range 2 {
 		start := describe(t, b, "c").Start
-		if err := b.CompactTopic(t.Context(), "c"); err != nil {
+		if err := b.Topics.CompactTopic(t.Context(), "c"); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "a compacted cache", func() bool { return describe(t, b, "c").Start > start })
@@ -225,11 +225,11 @@ func TestParentLogIsDeletedAfterCompaction(t *testing.T) {
 	createSmall(t, b, "c", catalog.Cache)
 	all := fill(t, b, "c", 200)
 	for range 3 {
-		if err := b.SplitTopic(t.Context(), "c", nil); err != nil {
+		if err := b.Topics.SplitTopic(t.Context(), "c", nil); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := b.MergeTopic(t.Context(), "c"); err != nil {
+	if err := b.Topics.MergeTopic(t.Context(), "c"); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 1500 {
@@ -273,14 +273,14 @@ func TestCompactionStopsAtLastLiveKey(t *testing.T) {
 			}
 		}
 		whole := bytesOf(t, b, "n")
-		if err := b.CompactTopic(t.Context(), "n"); err != nil {
+		if err := b.Topics.CompactTopic(t.Context(), "n"); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "a compacted counter", func() bool { return bytesOf(t, b, "n") < whole/100 })
 		if read := counted(t, metrics, "quire_compaction_bytes_total"); read > int(whole/4) {
 			t.Errorf("%d bytes of %d were read", read, whole)
 		}
-		if v, err := b.ReadKey(t.Context(), kv.KeyRead{Topic: "n", Key: key, Sum: true}); err != nil || v.Sum != 2000 {
+		if v, err := b.Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "n", Key: key, Sum: true}); err != nil || v.Sum != 2000 {
 			t.Errorf("the sum is %d, %v", v.Sum, err)
 		}
 	})
@@ -289,7 +289,7 @@ func TestCompactionStopsAtLastLiveKey(t *testing.T) {
 func TestManualCompactionKeepsLiveData(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "log", nil)
-	if err := b.CompactTopic(t.Context(), "log"); status.CodeOf(err) != status.WrongTopicType {
+	if err := b.Topics.CompactTopic(t.Context(), "log"); status.CodeOf(err) != status.WrongTopicType {
 		t.Errorf("CompactTopic of a log = %v, want wrong_topic_type", err)
 	}
 	createKeyed(t, b, "n", catalog.Counter)
@@ -310,12 +310,12 @@ func TestManualCompactionKeepsLiveData(t *testing.T) {
 	if before.Dead < 10*before.Live || before.Reclaimable != 0 {
 		t.Errorf("before: %+v", before)
 	}
-	if err := b.CompactTopic(t.Context(), "n"); err != nil {
+	if err := b.Topics.CompactTopic(t.Context(), "n"); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "a compacted counter", func() bool { u := usage(); return u.Dead < before.Dead/10 && u.Reclaimable == 0 })
 	for i := range count {
-		v, err := b.ReadKey(t.Context(), kv.KeyRead{Topic: "n", Key: []byte(fmt.Sprint("k", i)), Sum: true})
+		v, err := b.Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "n", Key: []byte(fmt.Sprint("k", i)), Sum: true})
 		if err != nil || v.Sum != times {
 			t.Errorf("k%d is %d, %v", i, v.Sum, err)
 		}
@@ -333,7 +333,7 @@ func TestManualCompactionToleratesStaleCatalog(t *testing.T) {
 		for range 3 {
 			put(t, c.nodes[0].Broker, name, "k", "v")
 		}
-		if err := c.nodes[i%3].CompactTopic(t.Context(), name); err != nil {
+		if err := c.nodes[i%3].Topics.CompactTopic(t.Context(), name); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, name+" compacted", func() bool { return describe(t, c.nodes[0].Broker, name).Start > 0 })
@@ -361,7 +361,7 @@ func TestCompactionWaitsForInFlightPuts(t *testing.T) {
 	})
 	for range 20 {
 		end := describe(t, b, "c").End
-		if err := b.CompactTopic(t.Context(), "c"); err != nil {
+		if err := b.Topics.CompactTopic(t.Context(), "c"); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "a compacted cache", func() bool { return describe(t, b, "c").Start >= end })
@@ -374,7 +374,7 @@ func TestReplicatedCacheStaysSmall(t *testing.T) {
 	c := newTestCluster(t, 3)
 	createSmall(t, c.nodes[0].Broker, "c", catalog.Cache)
 	all := fill(t, c.nodes[0].Broker, "c", 50)
-	if err := c.nodes[1].SplitTopic(t.Context(), "c", nil); err != nil {
+	if err := c.nodes[1].Topics.SplitTopic(t.Context(), "c", nil); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 1200 {
@@ -382,7 +382,7 @@ func TestReplicatedCacheStaysSmall(t *testing.T) {
 		all[key] = fmt.Sprint(i, all["k20"])
 		put(t, c.nodes[i%3].Broker, "c", key, all[key])
 		// A stale read may return an old value, but must not miss the key.
-		got, err := c.nodes[(i+1)%3].ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k30"), By: topics.Stale})
+		got, err := c.nodes[(i+1)%3].Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k30"), By: topics.Stale})
 		if err != nil || string(got.Value) != all["k30"] {
 			t.Fatalf("k30 is %.20s at another broker: %v", got.Value, err)
 		}
@@ -400,7 +400,7 @@ func TestReplicatedCacheStaysSmall(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "a value after its leader ended", func() bool {
-		v, err := c.nodes[1].ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k20")})
+		v, err := c.nodes[1].Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k20")})
 		return err == nil && v.Found
 	})
 	checkAll(t, c.nodes[2].Broker, "c", "after a failover", all)
@@ -423,7 +423,7 @@ func TestCompactionIsTransparentToClients(t *testing.T) {
 					t.Errorf("put %d of %s: %v", i, key, err)
 					return
 				}
-				if got, err := b.ReadKey(context.Background(), kv.KeyRead{Topic: "c", Key: []byte(key)}); err != nil || string(got.Value) != want {
+				if got, err := b.Keys.ReadKey(context.Background(), kv.KeyRead{Topic: "c", Key: []byte(key)}); err != nil || string(got.Value) != want {
 					t.Errorf("%s is %.4s, want %.4s: %v", key, got.Value, want, err)
 					return
 				}
@@ -446,9 +446,9 @@ func TestCompactionIsTransparentToClients(t *testing.T) {
 			}
 			followed[key] = now
 		}
-		change := b.SplitTopic
+		change := b.Topics.SplitTopic
 		if step%2 == 1 {
-			change = func(ctx context.Context, topic string, _ []byte) error { return b.MergeTopic(ctx, topic) }
+			change = func(ctx context.Context, topic string, _ []byte) error { return b.Topics.MergeTopic(ctx, topic) }
 		}
 		if step < reshapes {
 			if err := change(t.Context(), "c", nil); err != nil {
@@ -491,12 +491,12 @@ func TestCompactionCopiesMatchOriginals(t *testing.T) {
 			}
 		}
 		done := make(chan error, 1)
-		b.Produce(topics.ProduceRequest{Topic: "c", Batch: one.Finish()}, func(_ leader.Result, err error) { done <- err })
+		b.Topics.Produce(topics.ProduceRequest{Topic: "c", Batch: one.Finish()}, func(_ leader.Result, err error) { done <- err })
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := b.CompactTopic(t.Context(), "c"); err != nil {
+	if err := b.Topics.CompactTopic(t.Context(), "c"); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the log begins with copies", func() bool { return describe(t, b, "c").Start >= batches*records })
@@ -512,10 +512,10 @@ func TestParentLogStaysWhileChildNeedsIt(t *testing.T) {
 	b := open(t, vfs.NewMem(), func(c *node.Config) { c.MaintenanceInterval = time.Hour })
 	createSmall(t, b, "c", catalog.Cache)
 	all := fill(t, b, "c", 200)
-	if err := b.SplitTopic(t.Context(), "c", nil); err != nil {
+	if err := b.Topics.SplitTopic(t.Context(), "c", nil); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.CompactTopic(t.Context(), "c"); err != nil {
+	if err := b.Topics.CompactTopic(t.Context(), "c"); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the log of the range that was split is gone", func() bool { return describe(t, b, "c").Bytes == 0 })
@@ -543,7 +543,7 @@ func TestRetriedAddKeepsSumAfterCompaction(t *testing.T) {
 	check(b, "at first")
 	check(b, "again")
 	end := describe(t, b, "n").End
-	if err := b.CompactTopic(t.Context(), "n"); err != nil {
+	if err := b.Topics.CompactTopic(t.Context(), "n"); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "a compacted counter", func() bool { return describe(t, b, "n").Start >= end })

@@ -55,7 +55,7 @@ func TestForwardedKeyReadsSurviveSplitsAndMerges(t *testing.T) {
 	for _, m := range c.nodes {
 		readers.Go(func() {
 			for ctx.Err() == nil {
-				if v, err := m.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k")}); err != nil || string(v.Value) != "v" {
+				if v, err := m.Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k")}); err != nil || string(v.Value) != "v" {
 					t.Errorf("read: %q, %v", v.Value, err)
 					return
 				}
@@ -63,7 +63,7 @@ func TestForwardedKeyReadsSurviveSplitsAndMerges(t *testing.T) {
 		})
 		readers.Go(func() {
 			for ctx.Err() == nil {
-				if page, err := m.ScanKeys(t.Context(), kv.KeyScan{Topic: "c", KeysOnly: true}); err != nil || len(page.Items) != 1 {
+				if page, err := m.Keys.ScanKeys(t.Context(), kv.KeyScan{Topic: "c", KeysOnly: true}); err != nil || len(page.Items) != 1 {
 					t.Errorf("scan: %d keys, %v", len(page.Items), err)
 					return
 				}
@@ -71,10 +71,10 @@ func TestForwardedKeyReadsSurviveSplitsAndMerges(t *testing.T) {
 		})
 	}
 	for range 4 {
-		if err := first.SplitTopic(t.Context(), "c", nil); err != nil {
+		if err := first.Topics.SplitTopic(t.Context(), "c", nil); err != nil {
 			t.Fatal(err)
 		}
-		if err := first.MergeTopic(t.Context(), "c"); err != nil {
+		if err := first.Topics.MergeTopic(t.Context(), "c"); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -83,7 +83,7 @@ func TestForwardedKeyReadsSurviveSplitsAndMerges(t *testing.T) {
 // replicaCommitted returns the commit offset of a broker's replica of the only range of a topic.
 func replicaCommitted(t *testing.T, b *node.Broker, name string) ident.Offset {
 	t.Helper()
-	topic, err := b.Lookup(name)
+	topic, err := b.Topics.Lookup(name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,13 +113,13 @@ func TestSurvivorServesCommittedRecordsOnly(t *testing.T) {
 			_, middle := readAll(t, first, "t", logreader.Start{}, 0)
 			produceAll(t, first, "t", numbers(10, 20))
 			put(t, first, "c", "k", "committed")
-			topic, err := first.Lookup("t")
+			topic, err := first.Topics.Lookup("t")
 			if err != nil {
 				t.Fatal(err)
 			}
 			committed := topic.Log().Committed(topic.Info().Ranges[0]).Offset
 			stale := func() (string, error) {
-				v, err := b.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k"), By: topics.Stale})
+				v, err := b.Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k"), By: topics.Stale})
 				return string(v.Value), err
 			}
 			// Neither check asks the leader, so a follower's high watermark stays at the beginning.
@@ -141,13 +141,13 @@ func TestSurvivorServesCommittedRecordsOnly(t *testing.T) {
 			writers.Wait()
 
 			if restart {
-				served := len(b.AllTopics())
+				served := len(b.Topics.AllTopics())
 				if err := b.Close(); err != nil {
 					t.Fatal(err)
 				}
 				c.begin(survivor)
 				b = c.nodes[survivor].Broker
-				eventually(t, "the replay of the catalog", func() bool { return len(b.AllTopics()) >= served })
+				eventually(t, "the replay of the catalog", func() bool { return len(b.Topics.AllTopics()) >= served })
 			}
 
 			var end string
@@ -176,7 +176,7 @@ func TestSurvivorServesCommittedRecordsOnly(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 			defer cancel()
-			if v, err := b.ReadKey(ctx, kv.KeyRead{Topic: "c", Key: []byte("k")}); err == nil {
+			if v, err := b.Keys.ReadKey(ctx, kv.KeyRead{Topic: "c", Key: []byte("k")}); err == nil {
 				t.Errorf("a plain read returned %q without a majority", v.Value)
 			}
 		})

@@ -89,11 +89,11 @@ func (b *Broker) retentionHolds(ctx context.Context, topic ident.TopicID) ([]cur
 }
 
 // HasStateStore reports whether the named state store exists.
-func (b *Broker) HasStateStore(name string) bool { return b.HasInternalCache(name) }
+func (b *Broker) HasStateStore(name string) bool { return b.Keys.HasInternalCache(name) }
 
 // StateStore returns the named state store, creating its internal topic if necessary.
 func (b *Broker) StateStore(ctx context.Context, name string) (*statestore.Store, error) {
-	keys, err := b.OpenInternalCache(ctx, name)
+	keys, err := b.Keys.OpenInternalCache(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -119,17 +119,17 @@ func (q peerHandler) Down(s ident.StoreID) { q.b.forwarded.cancelFrom(s, nil) }
 func (q peerHandler) Request(from peer.Remote, m peer.Message, answer func(peer.Message, error)) {
 	b := q.b
 	if m.Type == membership.TypeMissing {
-		b.RespondAsync(b.Context(), &m, answer, b.handleMissing)
+		b.Topics.RespondAsync(b.Topics.Context(), &m, answer, b.handleMissing)
 		return
 	}
 	if m.Type != membership.TypeCoordinate {
-		if !b.Store.HandlePeerRequest(&m, answer) {
-			b.Manager.HandlePeerRequest(&m, answer)
+		if !b.Keys.HandlePeerRequest(&m, answer) {
+			b.Topics.HandlePeerRequest(&m, answer)
 		}
 		return
 	}
-	ctx, end := b.forwarded.register(b.Context(), from.Store, &m)
-	b.RespondAsync(ctx, &m, func(m peer.Message, err error) { end(); answer(m, err) }, func(ctx context.Context) (wire.Message, []byte, error) {
+	ctx, end := b.forwarded.register(b.Topics.Context(), from.Store, &m)
+	b.Topics.RespondAsync(ctx, &m, func(m peer.Message, err error) { end(); answer(m, err) }, func(ctx context.Context) (wire.Message, []byte, error) {
 		var q peerpb.CoordinateRequest
 		if err := q.UnmarshalVT(m.Body); err != nil {
 			return nil, nil, err

@@ -20,13 +20,13 @@ func (b *Broker) DrainNode(ctx context.Context, name string, drain bool) error {
 	if b.cluster == nil {
 		return errNoNodes
 	}
-	if err := b.RequireFeatureLevel(2, "draining a node"); err != nil {
+	if err := b.Topics.RequireFeatureLevel(2, "draining a node"); err != nil {
 		return err
 	}
 	if err := b.control.Root().Barrier(ctx); err != nil {
 		return err
 	}
-	nodes := slices.DeleteFunc(b.Nodes(), func(n *catalog.Node) bool { return n.Lost })
+	nodes := slices.DeleteFunc(b.Topics.Nodes(), func(n *catalog.Node) bool { return n.Lost })
 	at := slices.IndexFunc(nodes, func(n *catalog.Node) bool { return n.Name == name })
 	if at < 0 {
 		return noNode(name)
@@ -37,7 +37,7 @@ func (b *Broker) DrainNode(ctx context.Context, name string, drain bool) error {
 	if drain && !others {
 		return status.New(status.NodeNeeded, "cannot drain node %s: no other live node can take over its data", name)
 	}
-	_, err := b.Propose(ctx, catalog.DrainNode{Store: nodes[at].Store, Drain: drain})
+	_, err := b.Topics.Propose(ctx, catalog.DrainNode{Store: nodes[at].Store, Drain: drain})
 	return err
 }
 
@@ -47,7 +47,7 @@ func (b *Broker) Rebalance(ctx context.Context, begin bool) error {
 	if b.cluster == nil {
 		return errNoNodes
 	}
-	if err := b.RequireFeatureLevel(2, "rebalancing"); err != nil {
+	if err := b.Topics.RequireFeatureLevel(2, "rebalancing"); err != nil {
 		return err
 	}
 	if err := b.control.Barrier(ctx); err != nil {
@@ -57,7 +57,7 @@ func (b *Broker) Rebalance(ctx context.Context, begin bool) error {
 	if begin {
 		b.control.View(func(s *catalog.Catalog) { before = s.NextSegment() })
 	}
-	_, err := b.Propose(ctx, catalog.Rebalance{Before: before})
+	_, err := b.Topics.Propose(ctx, catalog.Rebalance{Before: before})
 	return err
 }
 
@@ -73,15 +73,15 @@ func (b *Broker) drainLoop() {
 	defer ticker.Stop()
 	for {
 		select {
-		case <-b.Context().Done():
+		case <-b.Topics.Context().Done():
 			return
 		case <-ticker.C:
 		}
 		if n := b.self(); n == nil || !n.Draining {
 			continue
 		}
-		nodes := b.Nodes()
-		owned := slices.DeleteFunc(b.OwnedRanges(), func(r *topics.Range) bool {
+		nodes := b.Topics.Nodes()
+		owned := slices.DeleteFunc(b.Topics.OwnedRanges(), func(r *topics.Range) bool {
 			_, any := b.transferTarget(nodes, r)
 			return !any
 		})
@@ -91,10 +91,10 @@ func (b *Broker) drainLoop() {
 		var leading errgroup.Group
 		leading.SetLimit(maxConcurrentTransfers)
 		for _, r := range owned { // an idle range must be acquired before it can be transferred
-			leading.Go(func() error { return r.EnsureLeader(b.Context()) })
+			leading.Go(func() error { return r.EnsureLeader(b.Topics.Context()) })
 		}
 		_ = leading.Wait() // a range that has moved in the meantime needs no transfer
-		b.HandOver(b.Context())
+		b.HandOver(b.Topics.Context())
 	}
 }
 

@@ -32,7 +32,7 @@ func (b *Broker) transferAll(ctx context.Context) {
 	}
 	// Transfer internal topics first. They hold the state of groups and queues, on which many requests wait.
 	var own, others []*topics.Range
-	for _, r := range b.LedRanges() {
+	for _, r := range b.Topics.LedRanges() {
 		if r.Topic().Info().Name.IsInternal() {
 			own = append(own, r)
 		} else {
@@ -45,7 +45,7 @@ func (b *Broker) transferAll(ctx context.Context) {
 
 // transferRanges transfers leadership of the ranges concurrently and returns how many were transferred.
 func (b *Broker) transferRanges(ctx context.Context, ranges []*topics.Range) int {
-	nodes := b.Nodes()
+	nodes := b.Topics.Nodes()
 	var moved atomic.Int64
 	var moving errgroup.Group
 	moving.SetLimit(maxConcurrentTransfers)

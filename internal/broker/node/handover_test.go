@@ -20,7 +20,7 @@ func TestHandOverTransfersAllRanges(t *testing.T) {
 	leaders := func() map[ident.StoreID]int {
 		n := map[ident.StoreID]int{}
 		for i := range topics {
-			topic, err := c.nodes[0].Lookup(fmt.Sprint("t", i))
+			topic, err := c.nodes[0].Topics.Lookup(fmt.Sprint("t", i))
 			if err != nil {
 				t.Fatal(err)
 			}

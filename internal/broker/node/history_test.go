@@ -36,7 +36,7 @@ func appendIf(b *node.Broker, topic string, c leader.Condition, raw []byte) (str
 		err error
 	}
 	ch := make(chan result, 1)
-	b.Produce(topics.ProduceRequest{Topic: topic, Batch: raw, If: c}, func(r leader.Result, err error) { ch <- result{r, err} })
+	b.Topics.Produce(topics.ProduceRequest{Topic: topic, Batch: raw, If: c}, func(r leader.Result, err error) { ch <- result{r, err} })
 	r := <-ch
 	return r.Version.String(), r.err
 }
@@ -86,9 +86,9 @@ func TestConditionalAppend(t *testing.T) {
 		}
 		switch i % 50 {
 		case 10, 20:
-			err = b.SplitTopic(context.Background(), "log", nil)
+			err = b.Topics.SplitTopic(context.Background(), "log", nil)
 		case 30:
-			err = b.MergeTopic(context.Background(), "log")
+			err = b.Topics.MergeTopic(context.Background(), "log")
 		case 40:
 			if err = b.Close(); err == nil {
 				b = open(t, fs)
@@ -121,7 +121,7 @@ func TestConcurrentConditionalAppendsHaveOneWinner(t *testing.T) {
 		}
 		answers := make(chan result, 3)
 		for _, n := range c.nodes {
-			n.Produce(topics.ProduceRequest{Topic: "log", Batch: keyed("k", fmt.Sprint(i)), If: leader.Condition{IfVersion: version}},
+			n.Topics.Produce(topics.ProduceRequest{Topic: "log", Batch: keyed("k", fmt.Sprint(i)), If: leader.Condition{IfVersion: version}},
 				func(r leader.Result, err error) { answers <- result{r, err} })
 		}
 		first := 0
@@ -182,7 +182,7 @@ func TestInvalidConditionsAreRejected(t *testing.T) {
 			t.Errorf("%s, %+v: %v, want %s", x.topic, x.c, err, x.want)
 		}
 	}
-	if _, err := b.AlterTopic(context.Background(), "plain", map[string]string{"key-index": "true"}); status.CodeOf(err) != status.InvalidArgument {
+	if _, err := b.Topics.AlterTopic(context.Background(), "plain", map[string]string{"key-index": "true"}); status.CodeOf(err) != status.InvalidArgument {
 		t.Errorf("enabling the index on an existing log = %v, want invalid_argument", err)
 	}
 }

@@ -45,10 +45,10 @@ func TestAddWithMessageIDCountsOnce(t *testing.T) {
 	var firsts []kv.KeyResult
 	for i, event := range []func() error{
 		func() error { return nil },
-		func() error { return b.SplitTopic(t.Context(), "n", nil) },
+		func() error { return b.Topics.SplitTopic(t.Context(), "n", nil) },
 		func() error { fs = fs.CrashClone(vfs.CrashCloneCfg{}); b = open(t, fs); return nil },
-		func() error { return b.CompactTopic(t.Context(), "n") },
-		func() error { return b.MergeTopic(t.Context(), "n") },
+		func() error { return b.Topics.CompactTopic(t.Context(), "n") },
+		func() error { return b.Topics.MergeTopic(t.Context(), "n") },
 		func() error { fs = fs.CrashClone(vfs.CrashCloneCfg{}); b = open(t, fs); return nil },
 	} {
 		for k := range 4 { // one ID for several keys
@@ -83,7 +83,7 @@ func TestMessageIDsTakeNoProducerSlots(t *testing.T) {
 		}
 		if i < adds {
 			w := withID(t, leader.KeyWrite{Topic: "n", Key: []byte("total"), Change: leader.KeyAdd, Delta: 1}, fmt.Sprint(i))
-			b.WriteKey(w, func(_ kv.KeyResult, err error) { results <- err })
+			b.Keys.WriteKey(w, func(_ kv.KeyResult, err error) { results <- err })
 		}
 	}
 	if res := addOnce(t, b, "total", "0"); !res.Repeated || res.Sum != 1 {
@@ -131,13 +131,13 @@ func TestNewSessionFencesEveryRange(t *testing.T) {
 	c := newTestCluster(t, 3)
 	create(t, c.nodes[0].Broker, "t", nil)
 	for range 2 {
-		if err := c.nodes[0].SplitTopic(t.Context(), "t", nil); err != nil {
+		if err := c.nodes[0].Topics.SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 	}
 	var old batch.Producer
 	for i := range 2 {
-		id, session, err := c.nodes[1].OpenProducer("t", "billing")
+		id, session, err := c.nodes[1].Topics.OpenProducer("t", "billing")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -164,12 +164,12 @@ func TestLongUploadIsRememberedByRangesThatItLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := open(t, vfs.NewMem(), func(c *node.Config) { c.MaintenanceInterval = time.Minute })
 		create(t, b, "t", nil)
-		if err := b.SplitTopic(t.Context(), "t", nil); err != nil {
+		if err := b.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 		const lines = 40
 		for range 2 {
-			u := topics.Upload{Request: topics.ProduceRequest{Topic: "t", UploadKey: "u"}, Produce: b.Produce, Window: 2 * time.Minute}
+			u := topics.Upload{Request: topics.ProduceRequest{Topic: "t", UploadKey: "u"}, Produce: b.Topics.Produce, Window: 2 * time.Minute}
 			for line := uint64(1); line <= lines; line++ {
 				h := batch.Producer{ID: producers.UploadID("u"), Session: producers.UploadSession, Floor: line - 1, Prev: line - 1, KeyRange: keyspace.Full()}
 				if err := u.Append(sequences(h, line, line, fmt.Sprint("key", min(line, 10)))); err != nil {

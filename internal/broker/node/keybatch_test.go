@@ -18,7 +18,7 @@ import (
 func writeBatch(b *node.Broker, ops ...leader.KeyWrite) []leader.KeyOutcome {
 	done := make(chan struct{})
 	w := &kv.WriteBatch{Topic: "c", Ops: ops, Done: func() { close(done) }}
-	b.WriteKeys(w)
+	b.Keys.WriteKeys(w)
 	<-done
 	return w.Outcomes
 }
@@ -29,7 +29,7 @@ func readBatch(b *node.Broker, keys ...string) (values []string) {
 	for _, key := range keys {
 		r.Keys = append(r.Keys, kv.Lookup{Key: []byte(key)})
 	}
-	if !b.ReadKeys(r) {
+	if !b.Keys.ReadKeys(r) {
 		<-done
 	}
 	for _, l := range r.Keys[:r.Read] {
@@ -75,8 +75,8 @@ func TestKeyBatchesWorkThroughEveryNode(t *testing.T) {
 			createKeyed(t, nodes[0], "c", catalog.Cache)
 			for _, m := range nodes {
 				eventually(t, "the topic and the feature level", func() bool {
-					_, err := m.Lookup("c")
-					return err == nil && m.Level() == level
+					_, err := m.Topics.Lookup("c")
+					return err == nil && m.Topics.Level() == level
 				})
 			}
 			const rounds, step = 10, 100_000_000
@@ -110,7 +110,7 @@ func TestKeyBatchesWorkThroughEveryNode(t *testing.T) {
 func TestKeyBatchLoadsValuesAndKeepsOrderAcrossRanges(t *testing.T) {
 	b := open(t, faultfs.New(faultfs.Config{}), func(c *node.Config) { c.ValueCacheBytes = 1 })
 	createKeyed(t, b, "c", catalog.Cache)
-	if err := b.SplitTopic(t.Context(), "c", nil); err != nil {
+	if err := b.Topics.SplitTopic(t.Context(), "c", nil); err != nil {
 		t.Fatal(err)
 	}
 	var ops []leader.KeyWrite

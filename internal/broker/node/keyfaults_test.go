@@ -30,7 +30,7 @@ func (s *site) startWithCache() {
 
 func firstRange(t *testing.T, b *node.Broker) *topics.Range {
 	t.Helper()
-	topic, err := b.Lookup("c")
+	topic, err := b.Topics.Lookup("c")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,9 +56,9 @@ func TestWriteRefusedByPeerLimitCompletesWithoutRangeLock(t *testing.T) {
 		next := make(chan struct{})
 		w := leader.KeyWrite{Topic: "c", Key: []byte("k"), Number: leader.NumberOf(randomProducerID(1), 1, 1, 0)}
 		for range 16_385 { // one more than the calls in flight to a node
-			follower.WriteKey(w, func(_ kv.KeyResult, err error) {
+			follower.Keys.WriteKey(w, func(_ kv.KeyResult, err error) {
 				if status.CodeOf(err) == status.Overloaded {
-					once.Do(func() { follower.WriteKey(w, func(kv.KeyResult, error) {}); close(next) })
+					once.Do(func() { follower.Keys.WriteKey(w, func(kv.KeyResult, error) {}); close(next) })
 				}
 			})
 		}
@@ -70,7 +70,7 @@ func TestKeyBatchWaitsOnceForEachUnavailableRange(t *testing.T) {
 	inSite(t, func(t *testing.T, s *site) {
 		s.startWithCache()
 		b := s.brokers["a"]
-		if err := b.SplitTopic(t.Context(), "c", nil); err != nil {
+		if err := b.Topics.SplitTopic(t.Context(), "c", nil); err != nil {
 			t.Fatal(err)
 		}
 		s.stop("b", "c")

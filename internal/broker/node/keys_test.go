@@ -30,7 +30,7 @@ func write(b *node.Broker, w leader.KeyWrite) (kv.KeyResult, error) {
 		err error
 	}
 	ch := make(chan result, 1)
-	b.WriteKey(w, func(r kv.KeyResult, err error) { ch <- result{r, err} })
+	b.Keys.WriteKey(w, func(r kv.KeyResult, err error) { ch <- result{r, err} })
 	r := <-ch
 	return r.KeyResult, r.err
 }
@@ -47,7 +47,7 @@ func put(t testing.TB, b *node.Broker, topic, key, value string) string {
 // value returns the value of a key, or "-" if it has none.
 func value(t testing.TB, b *node.Broker, topic, key string) string {
 	t.Helper()
-	v, err := b.ReadKey(context.Background(), kv.KeyRead{Topic: topic, Key: []byte(key)})
+	v, err := b.Keys.ReadKey(context.Background(), kv.KeyRead{Topic: topic, Key: []byte(key)})
 	if err != nil {
 		t.Fatalf("get %s: %v", key, err)
 	}
@@ -73,7 +73,7 @@ func TestCacheReturnsNewestValue(t *testing.T) {
 		if got != "two - -" && got != "two--" {
 			t.Errorf("%s: %s", when, got)
 		}
-		old, err := b.ReadKey(context.Background(), kv.KeyRead{Topic: "c", Key: []byte("ada"), Version: first})
+		old, err := b.Keys.ReadKey(context.Background(), kv.KeyRead{Topic: "c", Key: []byte("ada"), Version: first})
 		if err != nil || string(old.Value) != "one" {
 			t.Errorf("%s: the first value: %+v, %v", when, old, err)
 		}
@@ -90,11 +90,11 @@ func TestCacheReturnsNewestValue(t *testing.T) {
 	if _, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("ada"), Value: []byte("two"), IfVersion: second}); err != nil {
 		t.Errorf("put at the current version: %v", err)
 	}
-	if err := b.SplitTopic(context.Background(), "c", nil); err != nil {
+	if err := b.Topics.SplitTopic(context.Background(), "c", nil); err != nil {
 		t.Fatal(err)
 	}
 	check("after a split")
-	if err := b.MergeTopic(context.Background(), "c"); err != nil {
+	if err := b.Topics.MergeTopic(context.Background(), "c"); err != nil {
 		t.Fatal(err)
 	}
 	check("after a merge")
@@ -122,7 +122,7 @@ func TestCounterReturnsSum(t *testing.T) {
 	if _, err := write(b, leader.KeyWrite{Topic: "n", Key: []byte("b"), Change: leader.KeyAdd, Delta: 1 << 62}); status.CodeOf(err) != status.SumOverflow {
 		t.Errorf("add beyond 64 bits = %v, want sum_overflow", err)
 	}
-	if err := b.SplitTopic(context.Background(), "n", nil); err != nil {
+	if err := b.Topics.SplitTopic(context.Background(), "n", nil); err != nil {
 		t.Fatal(err)
 	}
 	add("a", 1, -1)
@@ -131,7 +131,7 @@ func TestCounterReturnsSum(t *testing.T) {
 	}
 	b = open(t, fs)
 	add("a", 1, 0)
-	v, err := b.ReadKey(context.Background(), kv.KeyRead{Topic: "n", Key: []byte("b"), Sum: true})
+	v, err := b.Keys.ReadKey(context.Background(), kv.KeyRead{Topic: "n", Key: []byte("b"), Sum: true})
 	if err != nil || v.Sum != 1<<62 {
 		t.Errorf("%+v, %v", v, err)
 	}
@@ -165,14 +165,14 @@ func TestScanReturnsKeysInOrder(t *testing.T) {
 	for i := range n {
 		put(t, b, "c", fmt.Sprintf("k%03d", (i*7)%n), fmt.Sprint(i))
 		if i%100 == 50 {
-			if err := b.SplitTopic(context.Background(), "c", nil); err != nil {
+			if err := b.Topics.SplitTopic(context.Background(), "c", nil); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	q := kv.KeyScan{Topic: "c", Prefix: []byte("k"), Limit: 7}
 	for i := 0; i < n; {
-		page, err := b.ScanKeys(context.Background(), q)
+		page, err := b.Keys.ScanKeys(context.Background(), q)
 		if err != nil || page.Next == nil && i+len(page.Items) < n {
 			t.Fatalf("scan ended early after %d keys: %v", i, err)
 		}
@@ -205,7 +205,7 @@ func TestCachesAndCountersWorkInCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "a value after its leader ended", func() bool {
-		v, err := c.nodes[1].ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k")})
+		v, err := c.nodes[1].Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k")})
 		return err == nil && string(v.Value) == "29"
 	})
 }
@@ -222,7 +222,7 @@ func TestTopicsReadByKeyWantSmallBatches(t *testing.T) {
 		want  int
 	}{{"c", large, 64 << 10}, {"c", encode("small"), 0}, {"log", large, 0}} {
 		got := make(chan int, 1)
-		b.Produce(topics.ProduceRequest{Topic: c.topic, Batch: c.batch}, func(r leader.Result, err error) {
+		b.Topics.Produce(topics.ProduceRequest{Topic: c.topic, Batch: c.batch}, func(r leader.Result, err error) {
 			if err != nil {
 				t.Error(err)
 			}
@@ -265,7 +265,7 @@ func TestCountersHaveNoRetention(t *testing.T) {
 		t.Errorf("CreateTopic = %v, want invalid_argument", err)
 	}
 	createKeyed(t, b, "n", catalog.Counter)
-	if _, err := b.AlterTopic(t.Context(), "n", old); status.CodeOf(err) != status.InvalidArgument {
+	if _, err := b.Topics.AlterTopic(t.Context(), "n", old); status.CodeOf(err) != status.InvalidArgument {
 		t.Errorf("AlterTopic = %v, want invalid_argument", err)
 	}
 }

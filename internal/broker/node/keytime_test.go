@@ -91,7 +91,7 @@ func TestTouchChangesOnlyExpiry(t *testing.T) {
 	for range 5 {
 		b.pass(40 * time.Second)
 		version := b.do(touch, "").Version
-		v, err := b.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k")})
+		v, err := b.Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k")})
 		if err != nil || string(v.Value) != "v" || v.Version != version {
 			t.Fatalf("%+v of version %s, %v", v, version, err)
 		}
@@ -137,7 +137,7 @@ func (b *timed) counters(topic string) (list []string) {
 	b.t.Helper()
 	q := kv.KeyScan{Topic: topic, Limit: 2, Sums: true}
 	for more := true; more; more = q.After != nil {
-		page, err := b.ScanKeys(b.t.Context(), q)
+		page, err := b.Keys.ScanKeys(b.t.Context(), q)
 		if err != nil {
 			b.t.Fatal(err)
 		}
@@ -165,11 +165,11 @@ func TestCountersAreListedDeletedAndExpire(t *testing.T) {
 			var err error
 			switch how {
 			case "":
-				err = b.SplitTopic(t.Context(), "n", nil)
+				err = b.Topics.SplitTopic(t.Context(), "n", nil)
 			case " after a split":
 				b.restart()
 			case " after a restart":
-				err = b.MergeTopic(t.Context(), "n")
+				err = b.Topics.MergeTopic(t.Context(), "n")
 			}
 			if err != nil {
 				t.Fatal(err)
@@ -217,7 +217,7 @@ func TestKeyWritesRequireFeatureLevel(t *testing.T) {
 	})
 	eventually(t, "the node in its cluster", func() bool {
 		s, err := b.ClusterStatus(t.Context())
-		return err == nil && len(s.Nodes) == 1 && b.Level() == 1
+		return err == nil && len(s.Nodes) == 1 && b.Topics.Level() == 1
 	})
 	createKeyed(t, b, "c", catalog.Cache)
 	createKeyed(t, b, "n", catalog.Counter)
@@ -233,7 +233,7 @@ func TestKeyWritesRequireFeatureLevel(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, err := b.ScanKeys(t.Context(), kv.KeyScan{Topic: "n", Sums: true}); status.CodeOf(err) != status.NotSupported {
+	if _, err := b.Keys.ScanKeys(t.Context(), kv.KeyScan{Topic: "n", Sums: true}); status.CodeOf(err) != status.NotSupported {
 		t.Errorf("scan of counters = %v, want not_supported", err)
 	}
 	if _, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("k"), Change: leader.KeyTouch, TTL: time.Minute}); err != nil {

@@ -30,7 +30,7 @@ func TestSingleBrokerReportsThatRangeIsLoading(t *testing.T) {
 			return nil
 		})))
 		opened.Store(true)
-		_, err := b.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k")})
+		_, err := b.Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k")})
 		close(slow)
 		if status.CodeOf(err) != status.Unavailable || !strings.Contains(err.Error(), "still loading") {
 			t.Errorf("a read while the index is loaded: %v", err)

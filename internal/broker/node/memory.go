@@ -44,9 +44,9 @@ func (b *Broker) reportBudget() {
 	if m.Total > 0 {
 		b.log.Info("memory budget", attrs...)
 	}
-	b.ReportMemory("key_index", b.KeyIndexBytes)
-	b.ReportMemory("values", b.ValueCacheBytes)
+	b.ReportMemory("key_index", b.Topics.KeyIndexBytes)
+	b.ReportMemory("values", b.Keys.ValueCacheBytes)
 	b.ReportMemory("tail", b.store.TailBytes)
-	b.ReportMemory("positions", b.ReadCache().PositionBytes)
-	b.ReportMemory("shared_reads", b.ReadCache().SharedBytes)
+	b.ReportMemory("positions", b.Topics.ReadCache().PositionBytes)
+	b.ReportMemory("shared_reads", b.Topics.ReadCache().SharedBytes)
 }

@@ -41,7 +41,7 @@ func TestBrokerOpensKeysThatExceedTheirShare(t *testing.T) {
 		_, err := write(b, leader.KeyWrite{Topic: "c", Key: fmt.Append(nil, time.Now().UnixNano())})
 		return status.CodeOf(err) == status.LimitReached
 	})
-	if v, err := b.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("99")}); err != nil || string(v.Value) != "old" {
+	if v, err := b.Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("99")}); err != nil || string(v.Value) != "old" {
 		t.Errorf("an existing key: got %q, %v", v.Value, err)
 	}
 }
@@ -74,19 +74,19 @@ func TestFollowerIndexObeysKeyIndexLimit(t *testing.T) {
 	putAndReadStale := func(key string) {
 		put(t, first.Broker, "c", key, "v")
 		eventually(t, "a stale read finds the key", func() bool {
-			v, err := small.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte(key), By: topics.Stale})
+			v, err := small.Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte(key), By: topics.Stale})
 			return err == nil && v.Found
 		})
 	}
 	putAndReadStale("first")
-	eventually(t, "the follower has an index", func() bool { return small.KeyIndexBytes() > 0 })
+	eventually(t, "the follower has an index", func() bool { return small.Topics.KeyIndexBytes() > 0 })
 	for i := range 100 {
 		put(t, first.Broker, "c", fmt.Sprint(i), "v")
 	}
 	putAndReadStale("last")
-	eventually(t, "the follower drops its index", func() bool { return small.KeyIndexBytes() == 0 })
-	if putAndReadStale("after"); small.KeyIndexBytes() > limit {
-		t.Errorf("a stale read rebuilt an index of %d bytes, above the limit of %d", small.KeyIndexBytes(), limit)
+	eventually(t, "the follower drops its index", func() bool { return small.Topics.KeyIndexBytes() == 0 })
+	if putAndReadStale("after"); small.Topics.KeyIndexBytes() > limit {
+		t.Errorf("a stale read rebuilt an index of %d bytes, above the limit of %d", small.Topics.KeyIndexBytes(), limit)
 	}
 }
 

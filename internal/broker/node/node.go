@@ -145,11 +145,12 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Broker is the broker of one node. It gets its topic operations from the embedded topics.Manager, and its
-// key-value operations from kv.Store.
+// Broker is the broker of one node. Clients reach it through package api.
 type Broker struct {
-	*topics.Manager
-	*kv.Store
+	// Topics has the operations on topics, and Keys those on the keys of caches and counters.
+	Topics *topics.Manager
+	Keys   *kv.Store
+
 	cfg      Config
 	log      *slog.Logger
 	store    *storage.Store
@@ -194,13 +195,13 @@ func Open(cfg Config) (*Broker, error) {
 	b.store = store
 	b.owner = catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()}
 	b.members = membership.NewMembers(b.owner.Store, cfg.Cluster == nil)
-	b.Manager = topics.New(topics.Config{
+	b.Topics = topics.New(topics.Config{
 		Owner: b.owner, Store: store, Members: b.members, Clock: b.clock, Log: b.log, Metrics: b.metrics, RetentionHolds: b.retentionHolds,
 		MaxTopics: cfg.MaxTopics, WaitingBytes: cfg.Memory.Waiting, SnapshotBytes: cfg.SnapshotBytes,
 		HistoryBytes: cfg.Memory.Positions, KeyIndexBytes: cfg.Memory.KeyIndex, CompactRate: cfg.CompactRate, MaintenanceInterval: cfg.MaintenanceInterval,
 	})
-	b.ReadCache().LimitShared(cfg.Memory.SharedReads)
-	b.Store = kv.New(b.Manager, cfg.Memory.Values)
+	b.Topics.ReadCache().LimitShared(cfg.Memory.SharedReads)
+	b.Keys = kv.New(b.Topics, cfg.Memory.Values)
 	controlConfig := controlplane.Config{Clock: cfg.Clock, Log: cfg.Log, Changed: b.catalogChanged, Voters: []ident.StoreID{store.Identity()}}
 	if cfg.Cluster != nil {
 		if b.cluster, err = b.newCluster(*cfg.Cluster); err != nil {
@@ -211,36 +212,36 @@ func Open(cfg Config) (*Broker, error) {
 	if b.control, err = controlplane.Open(store, controlConfig); err != nil {
 		return nil, errors.Join(err, b.cluster.Close(), store.Close())
 	}
-	b.SetControlPlane(b.control)
+	b.Topics.SetControlPlane(b.control)
 	if n := len(b.control.Root().Membership().Members); cfg.Cluster == nil && n > 1 {
 		b.control.Close()
 		return nil, errors.Join(membership.StandaloneError(n), store.Close())
 	}
 	b.replicas, err = replica.Open(replica.Config{
-		Store: store, Self: b.owner, Clock: cfg.Clock, Send: b.cluster.SendReplica, Catalog: b.Catalog(), SingleNode: cfg.Cluster == nil, Log: cfg.Log,
+		Store: store, Self: b.owner, Clock: cfg.Clock, Send: b.cluster.SendReplica, Catalog: b.Topics.Catalog(), SingleNode: cfg.Cluster == nil, Log: cfg.Log,
 	})
 	if err != nil {
 		b.control.Close()
 		return nil, errors.Join(err, b.cluster.Close(), store.Close())
 	}
 	b.cluster.Attach(b.control, b.replicas)
-	served := b.Serve(b.replicas, b.cluster)
+	served := b.Topics.Serve(b.replicas, b.cluster)
 	if b.cluster != nil {
 		b.startRepairer()
-		b.Spawn(b.drainLoop)
+		b.Topics.Spawn(b.drainLoop)
 	}
-	b.Spawn(b.watchStoreFailure)
+	b.Topics.Spawn(b.watchStoreFailure)
 	b.sizes.register(cfg.Registry, cfg.VnodeSnapshotBytes)
-	b.Spawn(b.maintainVnodes)
+	b.Topics.Spawn(b.maintainVnodes)
 	balancer := balancer.New(balancer.Config{
-		Topics: b.Manager, Members: b.members, Self: b.owner.Store, Interval: cfg.BalanceInterval, Log: b.log, Registry: cfg.Registry,
+		Topics: b.Topics, Members: b.members, Self: b.owner.Store, Interval: cfg.BalanceInterval, Log: b.log, Registry: cfg.Registry,
 	})
-	b.Spawn(func() { balancer.Run(b.Context()) })
+	b.Topics.Spawn(func() { balancer.Run(b.Topics.Context()) })
 	if b.cluster != nil {
 		b.cluster.Run()
 	}
 	if cfg.ScrubInterval > 0 {
-		b.Spawn(b.scrub)
+		b.Topics.Spawn(b.scrub)
 	}
 	b.reportBudget()
 	r := store.Recovery()
@@ -254,7 +255,7 @@ func (b *Broker) newCluster(cfg ClusterConfig) (*membership.Cluster, error) {
 	cfg.SendQueueBytes = int(b.cfg.Memory.PeerQueue)
 	return membership.New(membership.Broker{
 		Owner: b.owner, Store: b.store, Members: b.members, Clock: b.clock, Log: b.log, Registry: b.cfg.Registry,
-		Context: b.Context(), Go: func(f func()) { b.Spawn(f) }, Propose: b.Propose, Requests: peerHandler{b},
+		Context: b.Topics.Context(), Go: func(f func()) { b.Topics.Spawn(f) }, Propose: b.Topics.Propose, Requests: peerHandler{b},
 	}, cfg, b.brokersChanged.Notify)
 }
 
@@ -299,7 +300,7 @@ func (b *Broker) Refused() <-chan error {
 
 // Ready returns nil if the broker can serve requests, and the reason otherwise.
 func (b *Broker) Ready() error {
-	if b.Context().Err() != nil {
+	if b.Topics.Context().Err() != nil {
 		return membership.ErrClosed
 	}
 	if err := b.store.Err(); err != nil {
@@ -324,12 +325,12 @@ func (b *Broker) ClientAddresses() []string {
 // Close fails queued requests, flushes submitted writes, and releases the data directory. It is idempotent.
 func (b *Broker) Close() error {
 	b.closeOnce.Do(func() {
-		b.Stop()
+		b.Topics.Stop()
 		b.replicas.Close()
 		b.control.Close()
 		_ = b.cluster.Close()
 		b.closeErr = b.store.Close()
-		b.FailRanges(membership.ErrClosed)
+		b.Topics.FailRanges(membership.ErrClosed)
 	})
 	return b.closeErr
 }
@@ -337,9 +338,9 @@ func (b *Broker) Close() error {
 // watchStoreFailure fails all ranges if the store fails.
 func (b *Broker) watchStoreFailure() {
 	select {
-	case <-b.Context().Done():
+	case <-b.Topics.Context().Done():
 	case <-b.store.Done():
-		b.FailRanges(b.store.Err())
+		b.Topics.FailRanges(b.store.Err())
 	}
 }
 
@@ -350,11 +351,11 @@ func (b *Broker) scrub() {
 	defer timer.Stop()
 	for {
 		select {
-		case <-b.Context().Done():
+		case <-b.Topics.Context().Done():
 			return
 		case <-timer.C:
 		}
-		_ = b.store.Scrub(b.Context(), b.cfg.ScrubRate, func(err error) {
+		_ = b.store.Scrub(b.Topics.Context(), b.cfg.ScrubRate, func(err error) {
 			b.metrics.Damaged()
 			b.log.Error("scrub found corrupt data", "err", err)
 		})

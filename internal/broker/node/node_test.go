@@ -57,7 +57,7 @@ func encode(values ...string) []byte {
 
 func produce(b *node.Broker, topic string, values ...string) error {
 	ch := make(chan error, 1)
-	b.Produce(topics.ProduceRequest{Topic: topic, Batch: encode(values...)}, func(_ leader.Result, err error) { ch <- err })
+	b.Topics.Produce(topics.ProduceRequest{Topic: topic, Batch: encode(values...)}, func(_ leader.Result, err error) { ch <- err })
 	return <-ch
 }
 
@@ -168,7 +168,7 @@ func TestPipelinedAppendsKeepTheirOrderThroughRolls(t *testing.T) {
 	var wg sync.WaitGroup
 	wg.Add(n)
 	for i := range n {
-		b.Produce(topics.ProduceRequest{Topic: "t", Batch: encode(fmt.Sprint("v", i))}, func(_ leader.Result, err error) {
+		b.Topics.Produce(topics.ProduceRequest{Topic: "t", Batch: encode(fmt.Sprint("v", i))}, func(_ leader.Result, err error) {
 			defer wg.Done()
 			if err != nil {
 				t.Error(err)
@@ -222,7 +222,7 @@ func TestCursorErrorsDistinguishDeletedTopics(t *testing.T) {
 	if c := status.CodeOf(fetch("other", cursor)); c != status.CursorInvalid {
 		t.Errorf("cursor of another topic: %v", c)
 	}
-	if err := b.DeleteTopic(context.Background(), "t"); err != nil {
+	if err := b.Topics.DeleteTopic(context.Background(), "t"); err != nil {
 		t.Fatal(err)
 	}
 	if c := status.CodeOf(fetch("t", cursor)); c != status.CursorTopicGone {

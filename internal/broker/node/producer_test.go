@@ -69,7 +69,7 @@ func (a produceResult) String() string {
 
 func produceAsync(b *node.Broker, topic string, raw []byte) <-chan produceResult {
 	ch := make(chan produceResult, 1)
-	b.Produce(topics.ProduceRequest{Topic: topic, Batch: raw}, func(res leader.Result, err error) { ch <- produceResult{res, err} })
+	b.Topics.Produce(topics.ProduceRequest{Topic: topic, Batch: raw}, func(res leader.Result, err error) { ch <- produceResult{res, err} })
 	return ch
 }
 
@@ -105,8 +105,8 @@ func TestProducerRetryIsDeduplicated(t *testing.T) {
 			}
 		}
 	}
-	split := reshape(func(ctx context.Context, name string) error { return b.SplitTopic(ctx, name, nil) })
-	merge := reshape(func(ctx context.Context, name string) error { return b.MergeTopic(ctx, name) })
+	split := reshape(func(ctx context.Context, name string) error { return b.Topics.SplitTopic(ctx, name, nil) })
+	merge := reshape(func(ctx context.Context, name string) error { return b.Topics.MergeTopic(ctx, name) })
 	roll := func() {
 		for range 2 {
 			if err := send(b, "t", numbered("filler", 0, 5000)); err != nil {
@@ -174,12 +174,12 @@ func TestChildRangesDeduplicateRetries(t *testing.T) {
 	h := batch.Producer{ID: randomProducerID(1), Session: 1}
 	expectProduce(t, b, "t", sequences(h, 1, 5, "k"), "appended")
 	for range 4 {
-		if err := b.SplitTopic(context.Background(), "t", nil); err != nil {
+		if err := b.Topics.SplitTopic(context.Background(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 		expectProduce(t, b, "t", sequences(h, 1, 5, "k"), "repeated")
 	}
-	if err := b.MergeTopic(context.Background(), "t"); err != nil {
+	if err := b.Topics.MergeTopic(context.Background(), "t"); err != nil {
 		t.Fatal(err)
 	}
 	expectProduce(t, b, "t", sequences(h, 1, 5, "k"), "repeated")
@@ -253,7 +253,7 @@ func TestRetryAfterFullDiskIsNotDuplicate(t *testing.T) {
 			break
 		}
 	}
-	if err := b.DeleteTopic(context.Background(), "big"); err != nil {
+	if err := b.Topics.DeleteTopic(context.Background(), "big"); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "an append after space returned", func() bool {
@@ -346,7 +346,7 @@ func TestInvalidProducerBatchesAreRejected(t *testing.T) {
 	narrow := batch.Producer{ID: randomProducerID(2), Session: 1, KeyRange: keyspace.KeyRange{First: 1, Last: 1}}
 	expectProduce(t, b, "t", sequences(narrow, 1, 1), "invalid_argument")
 
-	if err := b.CloseProducer("no", randomProducerID(100), 1); status.CodeOf(err) != status.TopicNotFound {
+	if err := b.Topics.CloseProducer("no", randomProducerID(100), 1); status.CodeOf(err) != status.TopicNotFound {
 		t.Errorf("CloseProducer on a missing topic = %v, want topic_not_found", err)
 	}
 }
@@ -358,11 +358,11 @@ func TestClosedProducerStaysClosedAfterRestart(t *testing.T) {
 	create(t, b, "t", nil)
 	h := batch.Producer{ID: randomProducerID(1), Session: 1}
 	expectProduce(t, b, "t", sequences(h, 1, 1), "appended")
-	if err := b.CloseProducer("t", h.ID, 1); err != nil {
+	if err := b.Topics.CloseProducer("t", h.ID, 1); err != nil {
 		t.Fatal(err)
 	}
 	expectProduce(t, b, "t", sequences(h, 1, 1), "appended") // violates the protocol, but shows that the state is gone
-	if err := b.CloseProducer("t", h.ID, 1); err != nil {
+	if err := b.Topics.CloseProducer("t", h.ID, 1); err != nil {
 		t.Fatal(err)
 	}
 	if err := b.Close(); err != nil {
@@ -394,7 +394,7 @@ func TestProducerBatchSpanningRangesIsRejected(t *testing.T) {
 	keys := []string{"k0", "k1", "k2"}
 	at := func(key string) ident.Position { return keyspace.PositionOf([]byte(key)) }
 	slices.SortFunc(keys, func(x, y string) int { return cmp.Compare(at(x), at(y)) })
-	if err := b.SplitTopic(context.Background(), "t", []byte(keys[1])); err != nil {
+	if err := b.Topics.SplitTopic(context.Background(), "t", []byte(keys[1])); err != nil {
 		t.Fatal(err)
 	}
 	a := <-produceAsync(b, "t", sequences(h, 1, 3))

@@ -18,7 +18,7 @@ import (
 
 // QueueTopic returns the ID of a topic, with wrong_topic_type if the topic cannot be read as a queue.
 func (b *Broker) QueueTopic(name string) (ident.TopicID, error) {
-	t, err := b.Lookup(name)
+	t, err := b.Topics.Lookup(name)
 	if err != nil {
 		return ident.TopicID{}, err
 	}
@@ -30,7 +30,7 @@ func (b *Broker) QueueTopic(name string) (ident.TopicID, error) {
 
 // Ranges returns the number of active ranges of a topic.
 func (b *Broker) Ranges(topic string) (int, error) {
-	t, err := b.Lookup(topic)
+	t, err := b.Topics.Lookup(topic)
 	if err != nil {
 		return 0, err
 	}
@@ -39,7 +39,7 @@ func (b *Broker) Ranges(topic string) (int, error) {
 
 // TopicID returns the ID of the named topic.
 func (b *Broker) TopicID(name string) (ident.TopicID, error) {
-	t, err := b.Lookup(name)
+	t, err := b.Topics.Lookup(name)
 	if err != nil {
 		return ident.TopicID{}, err
 	}
@@ -61,7 +61,7 @@ func (b *Broker) Deleted(id ident.TopicID) (gone bool) {
 // RecordsAt rereads the records at the given locations, which this or another broker has read before. It calls
 // f for each record that has not been trimmed. f must not retain v or its contents.
 func (b *Broker) RecordsAt(ctx context.Context, topic string, places []keyindex.Place, f func(i int, h *batch.Header, v *batch.View)) error {
-	t, err := b.Lookup(topic)
+	t, err := b.Topics.Lookup(topic)
 	if err != nil {
 		return err
 	}
@@ -70,34 +70,34 @@ func (b *Broker) RecordsAt(ctx context.Context, topic string, places []keyindex.
 
 // Fetch reads records from a topic; see logreader.Log.Fetch. It can also fail with topic_not_found.
 func (b *Broker) Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error) {
-	t, err := b.Lookup(req.Topic)
+	t, err := b.Topics.Lookup(req.Topic)
 	if err != nil {
-		return logreader.Delivery{}, req.Start.RefineNotFound(b.Host(), err)
+		return logreader.Delivery{}, req.Start.RefineNotFound(b.Topics.Host(), err)
 	}
 	return t.Log().Fetch(ctx, req)
 }
 
 // Subscribe creates a subscription to a topic; see logreader.Log.Subscribe. It can also fail with topic_not_found.
 func (b *Broker) Subscribe(ctx context.Context, req logreader.SubscribeRequest) (*logreader.Subscription, error) {
-	t, err := b.Lookup(req.Topic)
+	t, err := b.Topics.Lookup(req.Topic)
 	if err != nil {
-		return nil, req.Start.RefineNotFound(b.Host(), err)
+		return nil, req.Start.RefineNotFound(b.Topics.Host(), err)
 	}
 	return t.Log().Subscribe(ctx, req)
 }
 
 // Resolve returns the normalized cursor for a start position. It returns the same errors as Fetch.
 func (b *Broker) Resolve(ctx context.Context, topic string, s logreader.Start) (cursors.Cursor, error) {
-	t, err := b.Lookup(topic)
+	t, err := b.Topics.Lookup(topic)
 	if err != nil {
-		return cursors.Cursor{}, s.RefineNotFound(b.Host(), err)
+		return cursors.Cursor{}, s.RefineNotFound(b.Topics.Host(), err)
 	}
 	return t.Log().Resolve(ctx, s)
 }
 
 // Normalize returns the canonical form of a cursor for the topic's current ranges.
 func (b *Broker) Normalize(topic string, c cursors.Cursor) (cursors.Cursor, error) {
-	t, err := b.Lookup(topic)
+	t, err := b.Topics.Lookup(topic)
 	if err != nil {
 		return c, err
 	}
@@ -106,7 +106,7 @@ func (b *Broker) Normalize(topic string, c cursors.Cursor) (cursors.Cursor, erro
 
 // Lag returns the lag of a cursor, counting all records acknowledged before the call.
 func (b *Broker) Lag(ctx context.Context, topic string, c cursors.Cursor) (logreader.Lag, error) {
-	t, err := b.Lookup(topic)
+	t, err := b.Topics.Lookup(topic)
 	if err != nil {
 		return logreader.Lag{}, err
 	}
@@ -120,7 +120,7 @@ func (b *Broker) Behind(ctx context.Context, topic ident.TopicID, readers []curs
 	if info == nil {
 		return "", nil, status.New(status.TopicNotFound, "the topic was deleted")
 	}
-	t, err := b.LookupName(info.Name)
+	t, err := b.Topics.LookupName(info.Name)
 	if err != nil {
 		return "", nil, err
 	}

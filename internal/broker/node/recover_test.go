@@ -73,7 +73,7 @@ func loseMostNodes(t *testing.T, vnodes int) {
 	got, _ := readAll(t, last.Broker, "t", logreader.Start{}, len(want)+1)
 	same(t, got[:len(want)], want)
 	eventually(t, "a value of a cache", func() bool {
-		v, err := last.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k")})
+		v, err := last.Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k")})
 		return err == nil && string(v.Value) == "v"
 	})
 	for _, topic := range []string{"gone", "half"} {

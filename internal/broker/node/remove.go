@@ -28,7 +28,7 @@ func (b *Broker) removeNode(ctx context.Context, name string, acceptLoss bool) e
 	if err := b.control.Barrier(ctx); err != nil {
 		return err
 	}
-	nodes := b.Nodes()
+	nodes := b.Topics.Nodes()
 	named := func(lost bool) int {
 		return slices.IndexFunc(nodes, func(n *catalog.Node) bool { return n.Name == name && n.Lost == lost })
 	}
@@ -44,7 +44,7 @@ func (b *Broker) removeNode(ctx context.Context, name string, acceptLoss bool) e
 	case b.hasAssignedSegments(nodes[at].Store):
 		return status.New(status.NodeNeeded, "node %s has not finished draining: see `quire cluster status` for progress", name)
 	}
-	if err := b.RequireFeatureLevel(2, "removing a node"); err != nil {
+	if err := b.Topics.RequireFeatureLevel(2, "removing a node"); err != nil {
 		return err
 	}
 	if topic := b.topicDependingOn(ctx, nodes, nodes[at].Store); topic != "" && !acceptLoss {
@@ -52,7 +52,7 @@ func (b *Broker) removeNode(ctx context.Context, name string, acceptLoss bool) e
 			"topic %s depends on node %s: the live nodes lack some of its records or a majority of its replicas",
 			topic, name)
 	}
-	if _, err := b.Propose(ctx, catalog.RemoveNode{Store: nodes[at].Store, Process: nodes[at].Process, AcceptLoss: acceptLoss}); err != nil {
+	if _, err := b.Topics.Propose(ctx, catalog.RemoveNode{Store: nodes[at].Store, Process: nodes[at].Process, AcceptLoss: acceptLoss}); err != nil {
 		return err
 	}
 	return b.control.Follow(ctx) // wait until every vnode knows of the removal (C4)

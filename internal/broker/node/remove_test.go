@@ -46,7 +46,7 @@ func TestDeadNodeIsRemoved(t *testing.T) {
 		err := b.RemoveNode(t.Context(), "n2")
 		return status.CodeOf(err) == status.NodeNeeded && strings.Contains(err.Error(), "single")
 	})
-	if err := b.DeleteTopic(t.Context(), "single"); err != nil {
+	if err := b.Topics.DeleteTopic(t.Context(), "single"); err != nil {
 		t.Fatal(err)
 	}
 	// One of two replicas is not a majority, so the leader must first roll to a segment on another node.

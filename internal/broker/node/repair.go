@@ -16,8 +16,8 @@ import (
 // startRepairer starts the background job that fetches missing and damaged segments from other nodes.
 func (b *Broker) startRepairer() {
 	b.repairer = repair.New(repair.Config{
-		Self: b.owner.Store, Store: b.store, Control: b.control, Members: b.members, Propose: b.Propose, Forget: b.replicas.Forget,
-		Ask: b.fetchMissing, Stream: b.Stream, Interval: b.cfg.MaintenanceInterval, Log: b.log,
+		Self: b.owner.Store, Store: b.store, Control: b.control, Members: b.members, Propose: b.Topics.Propose, Forget: b.replicas.Forget,
+		Ask: b.fetchMissing, Stream: b.Topics.Stream, Interval: b.cfg.MaintenanceInterval, Log: b.log,
 	})
 	gauge := func(name, help string, f func() float64) {
 		b.cfg.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, f))
@@ -31,7 +31,7 @@ func (b *Broker) startRepairer() {
 		_, bytes := b.repairer.Backlog()
 		return float64(bytes)
 	})
-	b.Spawn(func() { b.repairer.Run(b.Context()) })
+	b.Topics.Spawn(func() { b.repairer.Run(b.Topics.Context()) })
 }
 
 // fetchMissing asks another broker which of its assigned segments it lacks.

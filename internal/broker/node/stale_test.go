@@ -25,7 +25,7 @@ func TestStaleReadIsServedLocally(t *testing.T) {
 	}
 	createKeyed(t, b, "n", catalog.Counter)
 	stale := func(b *node.Broker, topic, key string) (string, error) {
-		v, err := b.ReadKey(t.Context(), kv.KeyRead{Topic: topic, Key: []byte(key), Sum: topic == "n", By: topics.Stale})
+		v, err := b.Keys.ReadKey(t.Context(), kv.KeyRead{Topic: topic, Key: []byte(key), Sum: topic == "n", By: topics.Stale})
 		return fmt.Sprint(v.Found, string(v.Value), v.Sum), err
 	}
 	told := func(want string) {
@@ -47,7 +47,7 @@ func TestStaleReadIsServedLocally(t *testing.T) {
 			told(fmt.Sprint(true, fmt.Sprint(i), 0))
 		}
 		if i == 4 { // split early, so that no compaction is still in flight at the end
-			if err := b.SplitTopic(context.Background(), "c", nil); err != nil {
+			if err := b.Topics.SplitTopic(context.Background(), "c", nil); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -71,7 +71,7 @@ func TestStaleReadIsServedLocally(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	for _, by := range []topics.Freshness{topics.ByLease, topics.ByQuorum} {
-		if _, err := c.nodes[2].ReadKey(ctx, kv.KeyRead{Topic: "c", Key: []byte("k"), By: by}); status.CodeOf(err) == "" {
+		if _, err := c.nodes[2].Keys.ReadKey(ctx, kv.KeyRead{Topic: "c", Key: []byte("k"), By: by}); status.CodeOf(err) == "" {
 			t.Errorf("linearizable read succeeded with one of three brokers up")
 		}
 	}
@@ -88,7 +88,7 @@ func TestNewLeaderReusesFollowerIndex(t *testing.T) {
 	}
 	for _, n := range c.nodes[1:] {
 		eventually(t, "a broker that follows", func() bool {
-			v, err := n.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("19"), By: topics.Stale})
+			v, err := n.Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("19"), By: topics.Stale})
 			return err == nil && string(v.Value) == "v19"
 		})
 	}
@@ -102,7 +102,7 @@ func TestNewLeaderReusesFollowerIndex(t *testing.T) {
 			want = "new"
 		}
 		eventually(t, "a value after the first one ended", func() bool {
-			v, err := c.nodes[1].ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: fmt.Append(nil, i)})
+			v, err := c.nodes[1].Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: fmt.Append(nil, i)})
 			if err == nil && string(v.Value) != want {
 				t.Fatalf("%q, want %q", v.Value, want)
 			}
@@ -135,7 +135,7 @@ func TestQuorumReadIsLinearizable(t *testing.T) {
 	createKeyed(t, c.nodes[0].Broker, "c", catalog.Cache)
 	for i := range 10 {
 		put(t, c.nodes[i%3].Broker, "c", "k", fmt.Sprint(i))
-		v, err := c.nodes[(i+1)%3].ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k"), By: topics.ByQuorum})
+		v, err := c.nodes[(i+1)%3].Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k"), By: topics.ByQuorum})
 		if err != nil || string(v.Value) != fmt.Sprint(i) {
 			t.Fatalf("read %s after writing %d, %v", v.Value, i, err)
 		}

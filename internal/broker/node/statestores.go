@@ -18,11 +18,11 @@ import (
 func (b *Broker) BusyQueueRate() int { return cmp.Or(b.cfg.BusyQueueRate, 20_000) }
 
 // NodeCount returns the number of nodes that are not leaving the cluster. It is at least 1.
-func (b *Broker) NodeCount() int { return max(planner.Remaining(b.Nodes()), 1) }
+func (b *Broker) NodeCount() int { return max(planner.Remaining(b.Topics.Nodes()), 1) }
 
 // NodeName returns this node's name, or "" if it is the only node.
 func (b *Broker) NodeName() string {
-	nodes := b.Nodes()
+	nodes := b.Topics.Nodes()
 	if len(nodes) < 2 {
 		return ""
 	}
@@ -43,7 +43,7 @@ func (b *Broker) PlanMove(stores []string, which int) func(context.Context) {
 			led[leader.StoreFor(other.Catalog(), b.members.Alive)]++
 		}
 	}
-	to, ok := planner.TransferTarget(b.Nodes(), func(s ident.StoreID) bool {
+	to, ok := planner.TransferTarget(b.Topics.Nodes(), func(s ident.StoreID) bool {
 		return led[s]+2 <= led[b.owner.Store] && b.members.Alive(s) && !b.members.Full(s)
 	}, r.Catalog())
 	if !ok {
@@ -54,7 +54,7 @@ func (b *Broker) PlanMove(stores []string, which int) func(context.Context) {
 			b.log.Warn("failed to transfer leadership", "topic", stores[which], "range", r.ID(), "err", err)
 			return
 		}
-		b.log.Info("moved queue shards to another node", "topic", stores[which], "node", membership.NameOf(b.Nodes(), to.Store))
+		b.log.Info("moved queue shards to another node", "topic", stores[which], "node", membership.NameOf(b.Topics.Nodes(), to.Store))
 	}
 }
 
@@ -68,7 +68,7 @@ func (b *Broker) stateStoreRange(name string) *topics.Range {
 	if !known {
 		return nil
 	}
-	t, err := b.LookupName(n)
+	t, err := b.Topics.LookupName(n)
 	if err != nil {
 		return nil
 	}

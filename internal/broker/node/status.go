@@ -98,7 +98,7 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	defer cancel()
 	s := ClusterStatus{Vnodes: b.vnodeStatuses(limited), Warnings: b.sizes.currentWarnings()}
 	s.Led = s.Vnodes[catalog.Root].Led
-	nodes := b.Nodes()
+	nodes := b.Topics.Nodes()
 	// Without a leader there is no liveness information, so use this broker's own connections.
 	alive := b.members.Alive
 	if !s.Led && b.cluster != nil {
@@ -145,15 +145,15 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 
 // DescribeTopic extends topics.Manager.DescribeTopic with the nodes that hold each segment.
 func (b *Broker) DescribeTopic(ctx context.Context, name string) (topics.TopicDescription, error) {
-	d, err := b.Manager.DescribeTopic(ctx, name)
+	d, err := b.Topics.DescribeTopic(ctx, name)
 	if err != nil || b.cluster == nil {
 		return d, err
 	}
 	limited, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	nodes := slices.DeleteFunc(b.Nodes(), func(n *catalog.Node) bool { return n.Lost })
+	nodes := slices.DeleteFunc(b.Topics.Nodes(), func(n *catalog.Node) bool { return n.Lost })
 	slices.SortFunc(nodes, func(x, y *catalog.Node) int { return cmp.Compare(x.Name, y.Name) })
-	t, err := b.Lookup(name)
+	t, err := b.Topics.Lookup(name)
 	if err != nil {
 		return d, err
 	}

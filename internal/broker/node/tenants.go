@@ -23,11 +23,11 @@ func (b *Broker) CreateTopic(ctx context.Context, name string, typ catalog.Topic
 			return topics.TopicInfo{}, err
 		}
 	}
-	return b.Manager.CreateTopic(ctx, name, typ, settings)
+	return b.Topics.CreateTopic(ctx, name, typ, settings)
 }
 
 func (b *Broker) checkTenant(ctx context.Context, tenant string) error {
-	if err := b.RequireFeatureLevel(3, "creating a topic in a non-default tenant or namespace"); err != nil || tenant == catalog.DefaultTenant {
+	if err := b.Topics.RequireFeatureLevel(3, "creating a topic in a non-default tenant or namespace"); err != nil || tenant == catalog.DefaultTenant {
 		return err
 	}
 	if err := b.SyncCatalog(ctx); err != nil {
@@ -71,7 +71,7 @@ const (
 // either.
 func (b *Broker) StoredBytes(ctx context.Context, list []*catalog.Topic) uint64 {
 	var sum atomic.Uint64
-	sum.Store(b.Manager.StoredBytes(ctx, list))
+	sum.Store(b.Topics.StoredBytes(ctx, list))
 	ctx, cancel := context.WithTimeout(ctx, stateBytesTimeout)
 	defer cancel()
 	stores := statestore.Stores{}

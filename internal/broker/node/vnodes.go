@@ -50,7 +50,7 @@ func (b *Broker) vnodeStatuses(ctx context.Context) (list []VnodeStatus) {
 	if b.cluster == nil {
 		return list
 	}
-	nodes := b.Nodes()
+	nodes := b.Topics.Nodes()
 	for i := range list {
 		s := &list[i]
 		v := b.control.Vnode(catalog.Vnode(s.Number))
@@ -107,7 +107,7 @@ func (b *Broker) addVnodes(ctx context.Context, choose func(catalog.Table) ([]ca
 	if err != nil {
 		return err
 	}
-	if _, err := b.Propose(ctx, catalog.AddVnodes{Vnodes: vnodes}); err != nil {
+	if _, err := b.Topics.Propose(ctx, catalog.AddVnodes{Vnodes: vnodes}); err != nil {
 		return err
 	}
 	b.log.Info("adding vnodes to the catalog", "vnodes", vnodes)
@@ -120,10 +120,10 @@ func (b *Broker) addVnodes(ctx context.Context, choose func(catalog.Table) ([]ca
 
 // checkCanAddVnodes returns an error if the feature level is too low, a disk is full, or a vnode has no leader.
 func (b *Broker) checkCanAddVnodes(ctx context.Context) error {
-	if err := b.RequireFeatureLevel(catalog.VnodeLevel, "adding a vnode"); err != nil {
+	if err := b.Topics.RequireFeatureLevel(catalog.VnodeLevel, "adding a vnode"); err != nil {
 		return err
 	}
-	if b.store.Full() || slices.ContainsFunc(b.Nodes(), func(n *catalog.Node) bool { return b.members.Alive(n.Store) && b.members.Full(n.Store) }) {
+	if b.store.Full() || slices.ContainsFunc(b.Topics.Nodes(), func(n *catalog.Node) bool { return b.members.Alive(n.Store) && b.members.Full(n.Store) }) {
 		return status.New(status.DiskFull, "cannot split a vnode while any node's disk is full: every node must store the new vnode")
 	}
 	ctx, cancel := context.WithTimeout(ctx, membership.CutOffAfter)
@@ -140,7 +140,7 @@ func (b *Broker) checkCanAddVnodes(ctx context.Context) error {
 // maintainVnodes periodically brings the vnodes (catalog shards) that this node leads in line with the root
 // vnode. On the root's leader, it also splits vnodes that have grown too large.
 func (b *Broker) maintainVnodes() {
-	ctx := b.Context()
+	ctx := b.Topics.Context()
 	ticker := time.NewTicker(b.cfg.MaintenanceInterval)
 	defer ticker.Stop()
 	for tick := 0; ; tick++ {

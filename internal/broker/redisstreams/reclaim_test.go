@@ -22,7 +22,7 @@ import (
 func openMostlyDead(t *testing.T) (*Store, *topics.Topic) {
 	t.Helper()
 	s := openStore(t, Limits{})
-	s.broker.(*node.Broker).SetCoordinator(node.CoordinatorHooks{
+	s.broker.(nodeBroker).SetCoordinator(node.CoordinatorHooks{
 		RetentionHolds: func(context.Context, ident.TopicID) ([]cursors.Cursor, []keyindex.Place, error) { return nil, nil, nil },
 	})
 	mustDo(t, s, "live", addEntries(1000))
@@ -45,7 +45,7 @@ func addEntryOf(bytes int) func(*Txn) {
 
 func alter(t *testing.T, s *Store, setting, value string) {
 	t.Helper()
-	if _, err := s.broker.(*node.Broker).AlterTopic(t.Context(), topic, map[string]string{setting: value}); err != nil {
+	if _, err := s.broker.(nodeBroker).AlterTopic(t.Context(), topic, map[string]string{setting: value}); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -7,7 +7,9 @@ import (
 	"runtime"
 	"testing"
 
+	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/state/redisstream"
 	"github.com/quirelog/quire/internal/storage"
@@ -27,7 +29,7 @@ func openStore(t *testing.T, limits Limits) *Store {
 	if _, err := b.CreateTopic(t.Context(), topic, catalog.Log, map[string]string{"key-index": "true"}); err != nil {
 		t.Fatal(err)
 	}
-	return New(t.Context(), Config{Broker: b, Limits: limits})
+	return New(t.Context(), Config{Broker: nodeBroker{b, nodeParts{b.Topics, b.Keys}}, Limits: limits})
 }
 
 func mustDo(t *testing.T, s *Store, key string, run func(*Txn)) {
@@ -140,4 +142,15 @@ func TestFailedOperationHasNoEffect(t *testing.T) {
 			t.Errorf("got %d entries, want 3", txn.Len())
 		}
 	})
+}
+
+// nodeBroker implements Broker. The node's own methods take precedence over those of its parts.
+type nodeBroker struct {
+	*node.Broker
+	nodeParts
+}
+
+type nodeParts struct {
+	*topics.Manager
+	*kv.Store
 }

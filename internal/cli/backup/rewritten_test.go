@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/cli/backup"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
@@ -116,9 +117,9 @@ func reclaimRedisStreams(t *testing.T, disk *faultfs.FS) {
 		b.SetCoordinator(node.CoordinatorHooks{
 			RetentionHolds: func(context.Context, ident.TopicID) ([]cursors.Cursor, []keyindex.Place, error) { return nil, nil, nil },
 		})
-		go redisstreams.New(t.Context(), redisstreams.Config{Broker: b}).Run()
+		go redisstreams.New(t.Context(), redisstreams.Config{Broker: api.NodeBackend(b, nil)}).Run()
 		<-time.After(30 * time.Second)
-		log, err := b.Lookup(catalog.RedisStreamTopic)
+		log, err := b.Topics.Lookup(catalog.RedisStreamTopic)
 		must(t, err)
 		if log.Info().Ranges[0].Start == 0 {
 			t.Fatal("the topic was not trimmed")

@@ -106,7 +106,7 @@ func appendToKey(t *testing.T, b *node.Broker, value string) {
 		t.Fatal(err)
 	}
 	done := make(chan error, 1)
-	b.Produce(topics.ProduceRequest{Topic: "orders", Batch: records.Finish()}, func(_ leader.Result, err error) { done <- err })
+	b.Topics.Produce(topics.ProduceRequest{Topic: "orders", Batch: records.Finish()}, func(_ leader.Result, err error) { done <- err })
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}

@@ -80,15 +80,24 @@ type adminBackend interface {
 }
 
 // NodeBackend returns the Backend of a node and its coordinator.
-func NodeBackend(b *node.Broker, c *coordinator.Coordinator) Backend { return &nodeBackend{b, c} }
+func NodeBackend(b *node.Broker, c *coordinator.Coordinator) Backend {
+	return &nodeBackend{b, nodeParts{b.Topics, b.Keys}, c}
+}
+
+// nodeParts is embedded one level deeper than the node, so that the node's own methods take precedence.
+type nodeParts struct {
+	*topics.Manager
+	*kv.Store
+}
 
 type nodeBackend struct {
 	*node.Broker
+	nodeParts
 	coordinatorBackend
 }
 
 func (n *nodeBackend) Topic(name string) (*catalog.Topic, error) {
-	t, err := n.Lookup(name)
+	t, err := n.Topics.Lookup(name)
 	if err != nil {
 		return nil, err
 	}

@@ -124,18 +124,18 @@ func appendAudit(ctx context.Context, b *node.Broker, key string, lines [][]byte
 
 // openAuditTopic returns the audit topic, creating it if necessary.
 func openAuditTopic(ctx context.Context, b *node.Broker) (*topics.Topic, error) {
-	if err := b.RequireFeatureLevel(tenantLevel, "the audit topic"); err != nil {
+	if err := b.Topics.RequireFeatureLevel(tenantLevel, "the audit topic"); err != nil {
 		return nil, err
 	}
 	name := catalog.Name{Tenant: catalog.DefaultTenant, Namespace: catalog.DefaultNamespace, Topic: acl.AuditTopic}
-	if t, err := b.LookupName(name); status.CodeOf(err) != status.TopicNotFound {
+	if t, err := b.Topics.LookupName(name); status.CodeOf(err) != status.TopicNotFound {
 		return t, err
 	}
-	_, err := b.Create(ctx, name, catalog.Log, map[string]string{"retention-bytes": "128MiB", "segment-bytes": "8MiB"})
+	_, err := b.Topics.Create(ctx, name, catalog.Log, map[string]string{"retention-bytes": "128MiB", "segment-bytes": "8MiB"})
 	if err != nil && status.CodeOf(err) != status.TopicExists {
 		return nil, err
 	}
-	return b.LookupName(name)
+	return b.Topics.LookupName(name)
 }
 
 // isAuditRead reports whether topic is the audit topic and the client may read it.

@@ -1,0 +1,28 @@
+package node
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/replication/leader"
+)
+
+// This file has the methods of Topics that the coordinator and the guard need from a Broker.
+
+// Level returns the cluster's feature level.
+func (b *Broker) Level() int { return b.Topics.Level() }
+
+// RequireFeatureLevel returns an error that names the feature what if the cluster's feature level is below level.
+func (b *Broker) RequireFeatureLevel(level int, what string) error {
+	return b.Topics.RequireFeatureLevel(level, what)
+}
+
+// Produce appends a batch; see topics.Manager.Produce.
+func (b *Broker) Produce(req topics.ProduceRequest, done func(leader.Result, error)) {
+	b.Topics.Produce(req, done)
+}
+
+// MergeTopic merges two ranges of a topic; see topics.Manager.MergeTopic.
+func (b *Broker) MergeTopic(ctx context.Context, name string) error {
+	return b.Topics.MergeTopic(ctx, name)
+}
