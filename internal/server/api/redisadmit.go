@@ -28,7 +28,7 @@ const (
 
 var redisRules = [...]struct {
 	needs Permission
-	// legacy, if not 0, is accepted instead of needs, because earlier releases required it.
+	// legacy, if not 0, is accepted instead of needs, because earlier releases allowed the request with it.
 	legacy acl.Rights
 	audit  string
 }{
@@ -38,8 +38,8 @@ var redisRules = [...]struct {
 	RedisJoin:        {needs: MayShare, legacy: acl.Write},
 	RedisConsume:     {needs: MayShare, legacy: acl.Read | acl.Write},
 	RedisSettle:      {needs: MayShare, legacy: acl.Read | acl.Write},
-	RedisResetGroup:  {needs: ResetGroup.Permission, audit: ResetGroup.Audit},
-	RedisDeleteGroup: {needs: MayManage, audit: "delete group or queue"},
+	RedisResetGroup:  {needs: ResetGroup.Permission, legacy: acl.Read | acl.Write, audit: ResetGroup.Audit},
+	RedisDeleteGroup: {needs: MayManage, legacy: acl.Read | acl.Write, audit: "delete group or queue"},
 }
 
 // authorize returns nil if the client may access topic, and otherwise audits the refusal.

@@ -57,8 +57,8 @@ func TestGroupCommandsNeedGroupPermissions(t *testing.T) {
 			"xautoclaim s g ann 0 0":             "share read-write",
 			"xack s g 1-1":                       "share read-write",
 			"xgroup delconsumer s g ann":         "share read-write",
-			"xgroup setid s g 0":                 "manage",
-			"xgroup destroy s g":                 "manage",
+			"xgroup setid s g 0":                 "manage read-write",
+			"xgroup destroy s g":                 "manage read-write",
 			"xpending s g":                       "read share read-write",
 		} {
 			var got []string
