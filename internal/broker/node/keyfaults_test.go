@@ -134,7 +134,7 @@ func TestOversizedValueFailsOnlyItsOwnOperation(t *testing.T) {
 			done := make(chan []leader.KeyOutcome, 1)
 			group := leader.KeyBatch{
 				Ops:    []leader.KeyWrite{{Key: []byte("a")}, {Key: []byte("b"), Value: large}, {Key: []byte("c")}},
-				Began:  b.Elapsed(),
+				Began:  b.Topics.Elapsed(),
 				Submit: topic.Append,
 				Done:   func(out []leader.KeyOutcome) { done <- out },
 			}
