@@ -129,17 +129,47 @@ func (k *Store) readKey(ctx context.Context, t *topics.Topic, q KeyRead) (KeyVal
 	return keyValueOf(q.Key, &v), err
 }
 
-// readOne reads a batch of one key and waits for it.
-func (k *Store) readOne(ctx context.Context, t *topics.Topic, q *KeyRead) (cache.Value, error) {
+// StartReadKey is the asynchronous form of ReadKey. done is called exactly once, possibly before StartReadKey
+// returns, and must not block. q.Key must not be modified until then.
+func (k *Store) StartReadKey(q KeyRead, done func(KeyValue, error)) {
+	var b *ReadBatch
+	t, err := k.manager.Lookup(q.Topic)
+	if err == nil {
+		b, err = k.batchOf(t, &q)
+	}
+	if err != nil {
+		done(KeyValue{}, err)
+		return
+	}
+	b.Done = func() { done(keyValueOf(b.Keys[0].Key, &b.Keys[0].Value), b.Keys[0].Err) }
+	if k.readMemory(b) {
+		b.Done()
+	} else {
+		k.continueRead(b)
+	}
+}
+
+// batchOf validates a read and returns it as a batch of one key.
+func (k *Store) batchOf(t *topics.Topic, q *KeyRead) (*ReadBatch, error) {
 	if err := q.checkTopic(t.Info()); err != nil {
-		return cache.Value{}, err
+		return nil, err
 	}
 	version, err := leader.ParseVersion(q.Version)
 	if err != nil {
-		return cache.Value{}, err
+		return nil, err
 	}
 	b := &ReadBatch{Keys: []Lookup{{Key: q.Key}}, By: q.By, version: version, written: true, began: k.manager.Elapsed()}
-	if b.reset(t); !k.readMemory(b) {
+	b.reset(t)
+	return b, nil
+}
+
+// readOne reads a batch of one key and waits for it.
+func (k *Store) readOne(ctx context.Context, t *topics.Topic, q *KeyRead) (cache.Value, error) {
+	b, err := k.batchOf(t, q)
+	if err != nil {
+		return cache.Value{}, err
+	}
+	if !k.readMemory(b) {
 		done := make(chan struct{})
 		b.Keys[0].Key, b.Done = bytes.Clone(q.Key), func() { close(done) } // the read may outlive this call
 		k.continueRead(b)

@@ -46,6 +46,7 @@ type keyBackend interface {
 	WriteKeys(batches ...*kv.WriteBatch)
 	ReadKeys(b *kv.ReadBatch) (finished bool)
 	TryReadKey(q KeyRead) (KeyValue, bool)
+	StartReadKey(q KeyRead, done func(KeyValue, error))
 	ReadKey(ctx context.Context, q KeyRead) (KeyValue, error)
 	ScanKeys(ctx context.Context, q KeyScan) (KeyPage, error)
 }

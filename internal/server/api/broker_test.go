@@ -42,6 +42,7 @@ import (
 type testBroker struct {
 	t                   *testing.T
 	admin               *api.Session
+	service             *api.Service
 	guard               *authz.Guard
 	native, http, redis *pipeListener
 	auditFile           *os.File
@@ -84,6 +85,7 @@ func startBroker(t *testing.T) *testBroker {
 		return s, err
 	}
 	service := api.New(cfg)
+	b.service = service
 	nativeServer, err := native.New(service, native.Config{})
 	check(t, err)
 	httpServer, err := httpfront.New(httpfront.Config{Service: service, Metrics: prometheus.NewRegistry()})

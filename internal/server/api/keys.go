@@ -79,6 +79,29 @@ func (k Keys) Read(ctx context.Context, q KeyRead) (KeyValue, error) {
 	return v, err
 }
 
+// StartRead starts a Read without blocking, and calls done exactly once, from any goroutine. done must not block. If
+// the client has a quota or a scope, for which a read may have to wait, StartRead does nothing and returns false.
+func (k Keys) StartRead(q KeyRead, done func(KeyValue, error)) bool {
+	if k.s.HasQuota() || !k.s.tryResolve(MayRead, &q.Topic) {
+		return false
+	}
+	k.s.backend.StartReadKey(q, done)
+	return true
+}
+
+// ReadAgain repeats a read whose value of the given size was charged but then dropped, for lack of memory. It does not
+// wait for the quota, and charges only the bytes by which the value has grown.
+func (k Keys) ReadAgain(ctx context.Context, q KeyRead, charged int) (KeyValue, error) {
+	if err := k.s.resolve(MayRead, &q.Topic); err != nil {
+		return KeyValue{}, err
+	}
+	v, err := k.s.backend.ReadKey(ctx, q)
+	if grown := len(v.Value) - charged; grown > 0 {
+		k.s.meter.CountRead(grown)
+	}
+	return v, err
+}
+
 // Scan returns one page of keys in sorted order.
 func (k Keys) Scan(ctx context.Context, q KeyScan) (KeyPage, error) {
 	if err := k.s.begin(ctx, MayRead, Read, &q.Topic); err != nil {

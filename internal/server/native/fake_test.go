@@ -38,7 +38,7 @@ func (b *fakeBroker) Produce(req topics.ProduceRequest, done func(leader.Result,
 	done(leader.Result{AppendTime: 42}, nil)
 }
 
-// WriteKey, TryReadKey, ReadKey and ScanKeys behave like a broker without keys.
+// WriteKey, TryReadKey, ReadKey, StartReadKey and ScanKeys behave like a broker without keys.
 func (b *fakeBroker) WriteKey(_ leader.KeyWrite, done func(kv.KeyResult, error)) {
 	done(kv.KeyResult{Version: "v"}, nil)
 }
@@ -49,6 +49,10 @@ func (b *fakeBroker) TryReadKey(kv.KeyRead) (kv.KeyValue, bool) {
 
 func (b *fakeBroker) ReadKey(context.Context, kv.KeyRead) (kv.KeyValue, error) {
 	return kv.KeyValue{}, nil
+}
+
+func (b *fakeBroker) StartReadKey(_ kv.KeyRead, done func(kv.KeyValue, error)) {
+	done(kv.KeyValue{}, nil)
 }
 
 func (b *fakeBroker) ScanKeys(context.Context, kv.KeyScan) (kv.KeyPage, error) {

@@ -126,7 +126,7 @@ func keyOf(b []byte) []byte {
 	return b
 }
 
-// readKey serves a key read inline if it needs no waiting, and otherwise on a new goroutine.
+// readKey serves a key read inline if it needs no waiting, and otherwise starts a pendingRead.
 func (c *conn) readKey(f wire.Frame) error {
 	var m quirev1.ReadKeyRequest
 	if err := f.Unmarshal(&m); err != nil {
@@ -143,47 +143,15 @@ func (c *conn) readKey(f wire.Frame) error {
 		}
 		return nil
 	}
-	ctx, cancel := context.WithCancelCause(c.aborted)
-	if ok, err := c.register(f, &request{cancel: cancel}); !ok {
-		cancel(nil)
+	r := &pendingRead{c: c, id: id, query: q}
+	r.cancel = r.abandon
+	if ok, err := c.register(f, &r.request); !ok {
 		return err
 	}
-	c.tasks.Go(func() {
-		defer cancel(nil)
-		v, held, err := c.readReserved(ctx, q)
-		if err != nil {
-			c.fail(wire.TypeReadKeyRequest, id, errOrCause(ctx, err))
-			return
-		}
-		answer, value := keyResponse(&v)
-		c.respond(wire.TypeReadKeyRequest, id, wire.TypeReadKeyResponse, answer, value, held, nil)
-	})
+	if !c.session.Keys().StartRead(q, r.complete) {
+		r.block(c.tasks.Go, func(ctx context.Context) (api.KeyValue, int64, error) { return c.readReserved(ctx, q) })
+	}
 	return nil
-}
-
-// readReserved reads a key and reserves response budget for its value. If the budget for a large value is not
-// available, it drops the value, waits, and reads again, so that a waiting request holds no memory.
-func (c *conn) readReserved(ctx context.Context, q api.KeyRead) (v api.KeyValue, held int64, err error) {
-	if v, err = c.session.Keys().Read(ctx, q); err != nil {
-		return v, 0, err
-	}
-	size := int64(len(v.Value))
-	if c.responses.try(size) {
-		return v, size, nil
-	}
-	if size <= maxPoll {
-		held, err = c.reserveResponse(c.aborted, size)
-		return v, held, err
-	}
-	v = api.KeyValue{}
-	if held, err = c.reserveResponse(ctx, size); err != nil {
-		return v, 0, err
-	}
-	if v, err = c.session.Keys().Read(ctx, q); err != nil {
-		c.responses.release(held)
-		return v, 0, err
-	}
-	return v, held, nil
 }
 
 func freshness(by quirev1.ReadBy) api.Freshness {
