@@ -83,6 +83,8 @@ type Broker struct {
 type Requests interface {
 	Message(from peer.Remote, m *peer.Message) error
 	Request(from peer.Remote, m peer.Message, answer func(peer.Message, error))
+	// Coalesce is as in peer.Config.
+	Coalesce(dispatch func())
 	// Down reports that the connection to a broker was lost.
 	Down(ident.StoreID)
 }
@@ -143,6 +145,7 @@ func (c *Cluster) peerConfig() peer.Config {
 		Written: c.Store.Written, Admit: c.progress.admit, Refused: c.onConnectError,
 		Vacant: c.empty, Sought: c.sightings.dialed, FoundVacant: c.invite, BulkBytes: c.cfg.SendQueueBytes,
 		Secret: c.cfg.Secret, Secure: c.cfg.Secure, Handler: handler{c}, Dial: c.cfg.Dial, Log: c.Log, Registerer: c.Registry,
+		Coalesce: func(dispatch func()) { c.Requests.Coalesce(dispatch) },
 	}
 }
 

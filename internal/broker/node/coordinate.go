@@ -112,6 +112,9 @@ func (q peerHandler) Message(from peer.Remote, m *peer.Message) error {
 	return nil
 }
 
+// Coalesce lets forwarded writes that arrive together share their replication messages and syncs.
+func (q peerHandler) Coalesce(dispatch func()) { q.b.Topics.BatchWrites(dispatch) }
+
 // Down cancels all requests forwarded by a store whose connection was lost.
 func (q peerHandler) Down(s ident.StoreID) { q.b.forwarded.cancelFrom(s, nil) }
 

@@ -189,7 +189,7 @@ func (b *Manager) handleProduce(m *peer.Message, answer func(peer.Message, error
 // is expected to take it over.
 func (r *Range) SubmitFromPeer(a leader.Append) error {
 	part := r.lock()
-	defer part.FlushAndUnlock()
+	defer part.UnlockAfterAppend()
 	return r.AppendForwarded(a)
 }
 

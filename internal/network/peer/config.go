@@ -72,6 +72,9 @@ type Config struct {
 	FoundVacant func(peer ident.StoreID)
 	// Handler receives incoming messages. Required.
 	Handler Handler
+	// Coalesce must call dispatch, which passes the Handler several bulk requests that have arrived together and does
+	// not block. The Handler can then defer work that they share until dispatch returns. Default: only calls dispatch.
+	Coalesce func(dispatch func())
 	// Dial opens connections. Default: TCP.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	// Log receives messages for operators. Default: nothing is logged.
@@ -116,6 +119,9 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.FoundVacant == nil {
 		c.FoundVacant = func(ident.StoreID) {}
+	}
+	if c.Coalesce == nil {
+		c.Coalesce = func(dispatch func()) { dispatch() }
 	}
 	if c.Dial == nil {
 		c.Dial = new(net.Dialer).DialContext

@@ -77,7 +77,11 @@ func (c *conn) run() {
 	r := bufio.NewReaderSize(c, readBuffer)
 	for {
 		f, err := readFrame(r)
-		if err == nil {
+		switch {
+		case err != nil:
+		case f.kind == request && c.lane == Bulk && hasRequest(r):
+			err = c.dispatchRequests(f, r)
+		default:
 			err = c.dispatch(&f)
 		}
 		if err != nil {
@@ -121,6 +125,18 @@ func (c *conn) lost(sent bool) error {
 		return status.New(status.Unknown, "lost the connection to node %s before it responded: %v", c.remote.Name, c.closeCause())
 	}
 	return status.New(status.Unavailable, "lost the connection to node %s: %v", c.remote.Name, c.closeCause())
+}
+
+// dispatchRequests dispatches f and the buffered requests that follow it in one call of Config.Coalesce.
+func (c *conn) dispatchRequests(f frame, r *bufio.Reader) (err error) {
+	c.mesh.cfg.Coalesce(func() {
+		for err = c.dispatch(&f); err == nil && hasRequest(r); {
+			if f, err = readFrame(r); err == nil {
+				err = c.dispatch(&f)
+			}
+		}
+	})
+	return err
 }
 
 func (c *conn) dispatch(f *frame) error {

@@ -106,6 +106,16 @@ func readFrame(r *bufio.Reader) (frame, error) {
 	return f, err
 }
 
+// hasRequest reports whether the next frame is a request that readFrame can read without blocking.
+func hasRequest(r *bufio.Reader) bool {
+	if r.Buffered() < headSize {
+		return false
+	}
+	b, _ := r.Peek(headSize) // cannot fail: the header is buffered
+	le := binary.LittleEndian
+	return kind(b[16]) == request && headSize+uint64(le.Uint32(b))+uint64(le.Uint32(b[4:])) <= uint64(r.Buffered())
+}
+
 func readBytes(r io.Reader, n uint32) ([]byte, error) {
 	if n == 0 {
 		return nil, nil
