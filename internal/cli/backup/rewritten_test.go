@@ -143,7 +143,6 @@ func TestRestoreKeepsReclaimedRedisStreams(t *testing.T) {
 	_, err = dir.Restore(t.Context(), backup.Target{FS: disk, Path: "/data"})
 	must(t, err)
 	restored, imported := serve(t, disk, false, 0), serve(t, newDisk(), false, 0)
-	imported.redis("XLEN events") // waits for the server's topics
 	_, err = dir.RestoreTopics(t.Context(), backup.TopicTarget{Client: dial(t, imported.nativeAddr)})
 	must(t, err)
 	for name, s := range map[string]*server{"source": from, "new directory": restored, "running broker": imported} {

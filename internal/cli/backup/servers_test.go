@@ -56,6 +56,9 @@ func serve(t *testing.T, disk *faultfs.FS, secure bool, skew time.Duration) *ser
 	if !<-ready {
 		t.Fatal("the broker did not start")
 	}
+	if !secure {
+		s.redis("EXISTS ready") // waits for the Redis topics, which are created after the broker is ready
+	}
 	return s
 }
 
