@@ -69,6 +69,17 @@ var refinements = []struct {
 	{api.ErrStreamTrimmed, http.StatusGone, "use offset=now to continue from the end of the stream"},
 }
 
+// hasCause reports whether err is or wraps cause itself. errors.Is would match any status error with the same code.
+func hasCause(err, cause error) bool {
+	if _, coded := cause.(*status.Error); !coded {
+		return errors.Is(err, cause)
+	}
+	for err != nil && err != cause {
+		err = errors.Unwrap(err)
+	}
+	return err != nil
+}
+
 // httpError adds HTTP-specific details to a status error. A zero status or hint defaults to the one for the
 // error's code.
 type httpError struct {
@@ -100,7 +111,7 @@ func problem(err error, own *httpError) (code int, body map[string]any) {
 	}
 	row, again := status.Lookup(known.Code), known.Retryable()
 	for _, r := range refinements {
-		if own.hint == "" && errors.Is(err, r.cause) {
+		if own.hint == "" && hasCause(err, r.cause) {
 			own = &httpError{status: cmp.Or(own.status, r.status), hint: r.hint, extra: own.extra}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -42,6 +43,18 @@ func TestPermanentLimitHasNoRetryAfter(t *testing.T) {
 		again, retryAfter := strings.Contains(w.Body.String(), `"again":true`), w.Header().Get("Retry-After") != ""
 		if again == err.Permanent || retryAfter == err.Permanent {
 			t.Errorf("%v: Retry-After %v, body %s", err, retryAfter, w.Body)
+		}
+	}
+}
+
+func TestSpecificHintIsNotGivenToOtherErrorsOfItsCode(t *testing.T) {
+	for _, specific := range []*status.Error{api.ErrReadScope, api.ErrMemberToken} {
+		general := status.Lookup(specific.Code).Remedy()
+		if _, p := problem(status.New(specific.Code, "another reason"), &httpError{}); p["hint"] != general {
+			t.Errorf("hint for %s is %q, want %q", specific.Code, p["hint"], general)
+		}
+		if _, p := problem(fmt.Errorf("wrapped: %w", specific), &httpError{}); p["hint"] == general {
+			t.Errorf("%q has only the general hint", specific)
 		}
 	}
 }
