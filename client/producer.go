@@ -79,10 +79,12 @@ type Producer struct {
 
 	// accepted and completed count records. Records up to flushTo are sent without lingering.
 	accepted, completed, flushTo uint64
-	buffered                     int
-	retry                        retryState
-	closing                      bool
-	ended                        bool // the sender has exited and failed all remaining records
+	// refused is set if the broker refused access to the topic for the batch that finished last.
+	refused  bool
+	buffered int
+	retry    retryState
+	closing  bool
+	ended    bool // the sender has exited and failed all remaining records
 	// progress is closed when records complete or the producer closes. It is nil if no goroutine is waiting.
 	progress chan struct{}
 	// failed is the number of records that failed since the last Flush, and first is the first error.

@@ -96,7 +96,7 @@ func (k *producerBatch) setResult(err error) {
 	if !k.ambiguousSince.IsZero() {
 		err = afterUnknown(err)
 	}
-	k.state, k.err = batchDone, err
+	k.state, k.err, k.p.refused = batchDone, err, isAccessRefused(err)
 }
 
 // fits reports whether a record of roughly size bytes fits in the batch.

@@ -131,6 +131,12 @@ func (p *Producer) routingAllows(k *producerBatch) bool {
 	return true
 }
 
+// isAccessRefused reports whether err says that the client may not write the topic, or cannot see it. A request to
+// release deduplication state would then be refused too, and add a second entry to the audit log.
+func isAccessRefused(err error) bool {
+	return err != nil && (status.CodeOf(err) == status.NotPermitted || status.CodeOf(err) == status.TopicNotFound)
+}
+
 // farewellTimeout limits the best-effort requests that are sent during shutdown.
 const farewellTimeout = time.Second
 
@@ -142,6 +148,9 @@ const farewellTimeout = time.Second
 func (p *Producer) releaseSession(ctx context.Context) {
 	if p.accepted == 0 || p.cfg.name != "" {
 		return // there is no state, or it is needed to fence the next session
+	}
+	if p.refused {
+		return
 	}
 	cn := p.c.link.current()
 	if cn == nil || cn != p.conn || p.reconnected {

@@ -65,6 +65,13 @@ func (s *sequencer) finish(by *identity, as *batch.Producer, doubted bool) {
 	s.ambiguous = s.ambiguous || doubted
 }
 
+// skipRelease removes a topic from those on which Close releases deduplication state.
+func (s *sequencer) skipRelease(topic string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.topics = slices.DeleteFunc(slices.Clone(s.topics), func(t string) bool { return t == topic }) // Close may be reading the list
+}
+
 // write performs an idempotent write, retrying while its outcome is unknown. request builds the call for the
 // given sequence numbers.
 //
@@ -78,6 +85,9 @@ func (c *Client) write(ctx context.Context, topic string, records int, request f
 		_, err = c.doWithRetries(ctx, &call)
 	}
 	c.sequencer.finish(by, &as, call.ambiguous || isAmbiguous(err))
+	if isAccessRefused(err) {
+		c.sequencer.skipRelease(topic)
+	}
 	if status.CodeOf(err) == status.LimitReached && !call.ambiguous {
 		if call, err = request(nil); err == nil {
 			_, err = c.doWithRetries(ctx, &call)
