@@ -10,6 +10,7 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"os/signal"
 	"strings"
@@ -110,7 +111,31 @@ func (a *app) root() *cobra.Command {
 			cmd.RunE = needsSubcommand
 		}
 	}
+	nameExpectedArgs(root)
 	return root
+}
+
+// nameExpectedArgs makes cmd and its subcommands report a wrong number of arguments with the names from their usage
+// lines. It does not repeat the arguments, which may be secret.
+func nameExpectedArgs(cmd *cobra.Command) {
+	for _, sub := range cmd.Commands() {
+		nameExpectedArgs(sub)
+	}
+	check := cmd.Args
+	_, expected, _ := strings.Cut(cmd.Use, " ")
+	if check == nil || expected == "" {
+		return
+	}
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if check(cmd, args) == nil {
+			return nil
+		}
+		noun := "arguments"
+		if len(args) == 1 {
+			noun = "argument"
+		}
+		return fmt.Errorf("`%s` expects %s, got %d %s", cmd.CommandPath(), expected, len(args), noun)
+	}
 }
 
 const (
