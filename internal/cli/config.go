@@ -91,7 +91,7 @@ func serveSettings() []setting {
 		},
 		{"insecure", "false", "disable TLS and authentication on all addresses, including those reachable from the network"},
 		{"memory", "auto", "memory budget that sizes all caches and buffers, such as 512MiB or 4GiB; auto is 80% of " +
-			"the container's limit or the machine's memory"},
+			"the container's limit or the machine's memory; at least 128MiB, or 256MiB with the Redis port"},
 		{"log-format", "text", "log format: text or json"},
 		{"log-level", "info", "minimum log level: debug, info, warn or error"},
 	}

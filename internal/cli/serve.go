@@ -70,6 +70,10 @@ func (a *app) serve(ctx context.Context, cfg serveConfig) error {
 	if m, least := cfg.memory.Total, cfg.servers().Minimum(); m > 0 && m < least {
 		log.log.Warn("less memory is available than the smallest budget; heavy load can exhaust it", "budget_mib", m>>20, "minimum_mib", least>>20)
 	}
+	if m, available := cfg.memory.Total, daemon.AvailableMemory(); available > 0 && m > available {
+		log.log.Warn("the memory budget exceeds the memory of the machine or container; lower --memory, or the broker may be killed under load",
+			"budget_mib", m>>20, "available_mib", available>>20)
+	}
 	serving, served := context.WithCancel(ctx)
 	var releasing sync.WaitGroup
 	defer releasing.Wait()

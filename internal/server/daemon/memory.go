@@ -12,9 +12,9 @@ import (
 	"github.com/quirelog/quire/internal/storage"
 )
 
-// DefaultMemory returns the shares of the budget that follows from the limit of the process's container or the size
-// of the machine. If neither is known, all components use their own defaults.
-func DefaultMemory(servers membudget.Servers) membudget.Shares {
+// AvailableMemory returns the limit of the process's container or the size of the machine, whichever is less. It
+// returns 0 if neither is known.
+func AvailableMemory() int64 {
 	available := uint64(math.MaxInt64)
 	for _, source := range []memlimit.Provider{memlimit.FromCgroup, memlimit.FromSystem} {
 		if n, err := source(); err == nil && n > 0 {
@@ -22,9 +22,19 @@ func DefaultMemory(servers membudget.Servers) membudget.Shares {
 		}
 	}
 	if available == math.MaxInt64 {
+		return 0
+	}
+	return int64(available)
+}
+
+// DefaultMemory returns the shares of the budget that follows from AvailableMemory. If that is unknown, all components
+// use their own defaults.
+func DefaultMemory(servers membudget.Servers) membudget.Shares {
+	available := AvailableMemory()
+	if available == 0 {
 		return membudget.Shares{}
 	}
-	return membudget.Default(int64(available), servers)
+	return membudget.Default(available, servers)
 }
 
 // connectionLimit returns the limit of client connections on all ports together. The store may use half of the
