@@ -2,10 +2,16 @@ package coordinator_test
 
 import (
 	"context"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/node"
 )
 
 // Consumers keep their leases across a planned restart, and can settle them with their old receipts.
@@ -35,5 +41,34 @@ func TestLeasesSurvivePlannedRestart(t *testing.T) {
 	d = open(t, fs)
 	if got := d.await(10); len(got) != 2 {
 		t.Errorf("claimed %d records after a broker crash, want 2", len(got))
+	}
+}
+
+// loggingBroker gives the coordinator its own logger and registry.
+type loggingBroker struct {
+	*node.Broker
+	log *slog.Logger
+}
+
+func (b loggingBroker) Log() *slog.Logger { return b.log }
+
+func (loggingBroker) Registry() prometheus.Registerer { return prometheus.NewRegistry() }
+
+func TestLosingQueueWithLeasesIsLogged(t *testing.T) {
+	var out strings.Builder
+	log := slog.New(slog.NewTextHandler(&out, nil))
+	d := openAs(t, vfs.NewMem(), 0, coordinator.Config{}, func(b *node.Broker) coordinator.Broker { return loggingBroker{b, log} })
+	d.create("t")
+	d.produce("t", "a1", "b1")
+	held := d.claim(2, time.Minute)
+
+	// A second coordinator takes the queue over, which the first one learns from its next write.
+	other := &session{t, d.Broker, coordinator.New(d.Broker, coordinator.Config{})}
+	defer other.Coordinator.Close()
+	other.claim(1, time.Minute)
+	d.Coordinator.HandOver(t.Context(), func(context.Context) {})
+	d.Coordinator.Close()
+	if got := out.String(); len(held) != 2 || strings.Count(got, "stopped coordinating a queue") != 1 || !strings.Contains(got, "leases=2") {
+		t.Errorf("log after losing a queue with %d leases:\n%s", len(held), got)
 	}
 }

@@ -81,6 +81,8 @@ type session interface {
 	serve(ctx context.Context, m wire.Message) (wire.Message, error)
 	// maintain is called periodically.
 	maintain()
+	// onClose is called once, with the lock held, when this broker gives up ownership because of err.
+	onClose(err error)
 	// notify wakes the requests that are waiting for a state change. It is called with the lock held.
 	notify()
 }
@@ -88,6 +90,8 @@ type session interface {
 func (h *ownedState) base() *ownedState { return h }
 
 func (h *ownedState) onDurable() {}
+
+func (h *ownedState) onClose(error) {}
 
 func (h *ownedState) onTakeover(context.Context) error { return nil }
 
@@ -231,6 +235,7 @@ func (h *ownedState) closeSession(err error) {
 	if h.closedErr == nil {
 		h.closedErr = err
 		h.c.forget(h.id())
+		h.session.onClose(err)
 		h.session.notify()
 	}
 }

@@ -108,6 +108,21 @@ func (q *queue) encode(b []byte) []byte {
 	return q.state.Store(b, q.now(), q.c.b.Now(), q.c.b.Level())
 }
 
+// onClose logs the loss of a queue that has leases, because their receipts become stale unless they were handed over.
+// The caller must hold q.mu.
+func (q *queue) onClose(err error) {
+	select {
+	case <-q.opened:
+	default:
+		return // the takeover failed, so this broker never served the queue
+	}
+	if err == errDeleted || q.state.Leased() == 0 {
+		return
+	}
+	q.c.log.Info("stopped coordinating a queue that has leases", "topic", q.topic, "queue", q.name, "part", q.part.Number,
+		"leases", q.state.Leased(), "planned", q.moving || q.last, "reason", err)
+}
+
 // onDurable unblocks the records that were waiting for an ack to become durable. The caller must hold q.mu.
 func (q *queue) onDurable() {
 	if q.state.MarkDurable() {
