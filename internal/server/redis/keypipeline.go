@@ -341,6 +341,7 @@ func (p *keyPipeline) sendFinished() {
 		}
 		if k.partlySent = true; !k.silent {
 			c.out = append(c.out, k.reply.buf...)
+			c.db.stats.countOutput(len(k.reply.buf))
 		}
 		k.reply.buf = nil // c.out has the copy that counts against the memory limit
 	} else if k.command.ignoresStreams {

@@ -114,6 +114,11 @@ func TestLargeRepliesAreReadInPieces(t *testing.T) {
 					}
 				}
 				c.expect("ping", "PONG")
+				sent := len(fmt.Sprintf(":%d\r\n+PONG\r\n", size)) + count*(len(fmt.Sprintf("$%d\r\n\r\n", size))+size)
+				if name == "mget" {
+					sent += len(fmt.Sprintf("*%d\r\n", count))
+				}
+				c.expectParts("info stats", fmt.Sprintf("total_net_output_bytes:%d\r", sent))
 			})
 		})
 	}

@@ -52,6 +52,13 @@ func (s *stats) countConnection() {
 	s.connections++
 }
 
+// countOutput counts the part of a reply that is sent before its call has completed.
+func (s *stats) countOutput(bytes int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.outputBytes += int64(bytes)
+}
+
 // recordStats adds completed calls, whose replies take outputBytes, to the tenant's figures.
 func (c *conn) recordStats(calls []*call, outputBytes int) {
 	if len(calls) == 0 || c.unauthenticated() {
