@@ -112,6 +112,9 @@ func (b *releasedBroker) redis(command string) string {
 	if err != nil {
 		b.t.Fatal(err)
 	}
+	if strings.HasPrefix(string(reply), "-LOADING") { // the server is still creating its topics
+		return b.redis(command)
+	}
 	return strings.Join(strings.Fields(redisLengths.ReplaceAllString(strings.TrimSuffix(string(reply), "+OK\r\n"), "")), " ")
 }
 
