@@ -65,6 +65,10 @@ func (d *releasedData) http(m *machine, method, path, body, idempotencyKey strin
 func (d *releasedData) redis(m *machine, args ...string) string {
 	d.c.t.Helper()
 	r := &redisClient{addr: m.redis}
+	eventually(d.c.t, "the Redis topics", func() bool { // a node that has just started replies LOADING
+		_, err := r.do("EXISTS", "rounds")
+		return err == nil
+	})
 	items, err := r.do(args...)
 	if err != nil {
 		d.c.t.Fatalf("%v at %s: %v", args, m.name, err)
