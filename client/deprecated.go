@@ -164,11 +164,6 @@ func At(t time.Time) From { return FromTime(t) }
 // Deprecated: Use FromCursor.
 func Cursor(cursor string) From { return FromCursor(cursor) }
 
-// PutOption is the former name of [WriteOption].
-//
-// Deprecated: Use WriteOption.
-type PutOption = WriteOption
-
 // Description is the former name of [TopicDescription].
 //
 // Deprecated: Use TopicDescription.

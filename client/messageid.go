@@ -6,6 +6,9 @@ import (
 	"github.com/quirelog/quire/internal/state/producers"
 )
 
+// PutOption is the same type as [WriteOption].
+type PutOption = WriteOption
+
 // MessageID makes a put, delete, add or touch idempotent. A later write of the same kind, to the same key
 // and with the same ID changes nothing and returns the result of the first, whichever program sends it.
 // A queue worker that passes its job's ID therefore adds to a counter exactly once per job.
@@ -13,7 +16,7 @@ import (
 // The ID has 1 to 255 bytes and is the same as an Idempotency-Key over HTTP. It is remembered for two
 // hours, or for the topic's duplicate-window if that is longer; see [OnShortDuplicateWindow] for the
 // limit. For records, use the header [github.com/quirelog/quire/record.MessageID].
-func MessageID(id string) WriteOption {
+func MessageID(id string) PutOption {
 	return func(p *put) {
 		if id == "" || len(id) > producers.MaxMessageIDBytes {
 			p.err = invalid("a message ID must have 1 to %d bytes, got %d", producers.MaxMessageIDBytes, len(id))
