@@ -154,7 +154,7 @@ func TestOversizedEntryFailsAlone(t *testing.T) {
 			t.Fatal(err)
 		}
 		faulty := &faultyBroker{testBroker: broker}
-		c := newServer(t, Config{Service: serviceOf(faulty), Prefixes: []Prefix{{"small:", "small"}}})
+		c := newServer(t, Config{Service: serviceOf(faulty), Prefixes: []Prefix{{Text: "small:", Topic: "small"}}})
 		// The first command waits in the broker until the others are queued, so that they share a batch.
 		resume := make(chan struct{})
 		faulty.setHook(func(string, string) error { <-resume; return nil })
