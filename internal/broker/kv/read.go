@@ -133,6 +133,9 @@ func (k *Store) lookUp(r *topics.Range, b *ReadBatch) (stopped leader.Found) {
 	for n := 0; n < maxLockedLookups && !b.finished() && b.next() == r; n++ {
 		if ahead := b.Keys[b.Read:]; n%keyindex.PrefetchKeys == 0 {
 			r.Keys().Prefetch(len(ahead), func(i int) []byte { return ahead[i].Key })
+			if len(ahead) > 1 && !ahead[0].NoValue && r.Keys().Cache.Index != nil {
+				k.values.prefetch(b.topic, ahead)
+			}
 		}
 		l := &b.Keys[b.Read]
 		f := r.FindKey(l.Key, b.version)

@@ -3,10 +3,12 @@ package kv
 import (
 	"encoding/binary"
 	"math"
+	"runtime"
 	"slices"
 	"sync"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/state/cache"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -142,6 +144,38 @@ func (c *valueCache) get(id valueID, v *cache.Value) bool {
 		copy(c.allocate(id, len(b)), b)
 	}
 	return true
+}
+
+// prefetch loads the buckets and then the entries of up to keyindex.PrefetchKeys keys into the CPU cache, so that
+// their memory latencies overlap.
+func (c *valueCache) prefetch(t *topics.Topic, keys []Lookup) {
+	var buckets [keyindex.PrefetchKeys]*bucket
+	var tags [keyindex.PrefetchKeys]uint16
+	var entries [keyindex.PrefetchKeys][]byte
+	var sum byte
+	n := min(len(keys), len(buckets))
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i := range n {
+		buckets[i], tags[i] = c.bucket(valueIDOf(t, keyspace.PositionOf(keys[i].Key), keyindex.Version{}))
+	}
+	for _, b := range buckets[:n] {
+		sum += byte(b[0].tag)
+	}
+	for i, b := range buckets[:n] {
+		if s := *b.find(tags[i]); c.chunkOf(s) != nil {
+			entries[i] = c.chunkOf(s).entries[s.offset:]
+		}
+	}
+	const cacheLine, prefetchBytes = 64, 320
+	for at := 0; at < prefetchBytes; at += cacheLine {
+		for _, entry := range entries[:n] {
+			if at < len(entry) {
+				sum += entry[at]
+			}
+		}
+	}
+	runtime.KeepAlive(sum)
 }
 
 // put adds a copy of a value, unless it is larger than an eighth of the cache.

@@ -9,7 +9,7 @@ import (
 // Limits of the key operations that one append executes.
 const (
 	// MaxKeyOps is the maximum number of operations.
-	MaxKeyOps = 512
+	MaxKeyOps = 1024
 	// MaxReturnedBytes is the size of the returned values after which no further operation is started.
 	MaxReturnedBytes = 1 << 20
 )
