@@ -3,6 +3,7 @@ package kv
 import (
 	"context"
 	"slices"
+	"sync"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
@@ -35,9 +36,44 @@ func (q *rangeQueues) addRead(b *ReadBatch) {
 		q.reading++
 	}
 	q.mu.Unlock()
-	if send {
+	if send && !q.store.held.add(q) {
 		q.sendReads()
 	}
+}
+
+// heldReads tracks the running calls of CombineReads, and the queues that wait for one of them to end.
+type heldReads struct {
+	mu     sync.Mutex
+	calls  int
+	queues []*rangeQueues
+}
+
+// CombineReads calls f, which must not block. Reads for a remote leader that begin in the meantime are sent once f, or
+// that of a concurrent call, has returned. They then complete together, so writes that depend on them share a commit.
+func (k *Store) CombineReads(f func()) {
+	h := &k.held
+	h.mu.Lock()
+	h.calls++
+	h.mu.Unlock()
+	f()
+	h.mu.Lock()
+	h.calls--
+	queues := h.queues
+	h.queues = nil
+	h.mu.Unlock()
+	for _, q := range queues {
+		q.sendReads()
+	}
+}
+
+// add reports whether a call of CombineReads will call q.sendReads.
+func (h *heldReads) add(q *rangeQueues) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.calls > 0 {
+		h.queues = append(h.queues, q)
+	}
+	return h.calls > 0
 }
 
 // sendReads sends the queued reads in one request, or gives up the caller's share of q.reading.

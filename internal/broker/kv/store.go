@@ -32,6 +32,7 @@ type Store struct {
 	diskReads *semaphore.Weighted
 	// sequences holds idle producers for emulated operations.
 	sequences sync.Pool
+	held      heldReads
 }
 
 // minDiskReadBytes is the least memory for concurrent reads from the log. It exceeds the largest value.

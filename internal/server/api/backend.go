@@ -45,6 +45,7 @@ type keyBackend interface {
 	WriteKey(w KeyWrite, done func(KeyResult, error))
 	WriteKeys(batches ...*kv.WriteBatch)
 	ReadKeys(b *kv.ReadBatch) (finished bool)
+	CombineReads(f func())
 	TryReadKey(q KeyRead) (KeyValue, bool)
 	StartReadKey(q KeyRead, done func(KeyValue, error))
 	ReadKey(ctx context.Context, q KeyRead) (KeyValue, error)

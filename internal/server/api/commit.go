@@ -17,7 +17,7 @@ import (
 func (s *Service) Commit(begin func()) (more bool) {
 	g := &s.commit
 	g.open()
-	begin()
+	s.cfg.Backend.CombineReads(begin)
 	writes, streams := drainCommit(g, &g.writes), drainCommit(g, &g.streams)
 	if len(streams) == 1 && len(writes) == 0 {
 		more = g.close()

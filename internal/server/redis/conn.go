@@ -316,7 +316,13 @@ func (c *conn) await() {
 		if c.pending.Store(1); !c.keys.busy() {
 			return
 		}
-		if c.keys.advance(); c.keys.paused {
+		if c.keys.checking {
+			// The write that waited for the check joins the loop's commit, or it would take a sync for itself.
+			c.member.Load().Commit(c.keys.advance)
+		} else {
+			c.keys.advance()
+		}
+		if c.keys.paused {
 			c.keys.sendFinished()
 		}
 	}

@@ -47,6 +47,8 @@ type keyPipeline struct {
 	next   int
 	// paused is set if advance has stopped so that the replies can be sent.
 	paused bool
+	// checking is set while the step in flight looks for streams.
+	checking bool
 	// resume, if not nil, handles the result of the step in flight.
 	resume func(*keyPipeline)
 	read   api.ReadBatch
@@ -204,10 +206,12 @@ func (p *keyPipeline) checkStreams(topic string, end int) (waiting bool) {
 		}
 	}
 	p.beginRead(topic, (*keyPipeline).onStreams)
+	p.checking = true
 	return p.inFlight(p.c.redis.FindStreams(&p.read))
 }
 
 func (p *keyPipeline) onStreams() {
+	p.checking = false
 	for n := range p.read.Keys[:p.read.Read] {
 		l, o := &p.read.Keys[n], &p.ops[p.readOps[n]]
 		o.checked, o.suspect, o.err = true, l.Found && !o.call.command.ignoresStreams, l.Err
