@@ -7,3 +7,6 @@ lint:
 breaking:
   use:
     - FILE
+  except:
+    # The generated Go packages are internal, so their import paths are not part of the protocol.
+    - FILE_SAME_GO_PACKAGE

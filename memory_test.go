@@ -31,7 +31,7 @@ func TestSmallestBudgetServesLargestRecordAndKeepsRuntimeLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	if _, err := c.CreateTopic(t.Context(), "t", client.TopicConfig{Settings: map[string]string{"max-value-bytes": "8128KiB"}}); err != nil {
+	if _, err := c.Admin().CreateTopic(t.Context(), "t", client.TopicConfig{Settings: map[string]string{"max-value-bytes": "8128KiB"}}); err != nil {
 		t.Fatal(err)
 	}
 	value := bytes.Repeat([]byte{7}, record.MaxValueBound)

@@ -90,7 +90,7 @@ func newMemoryLoad(t *testing.T) *memoryLoad {
 	l.m.extra = []string{"--redis", l.m.redis, "--memory", fmt.Sprint(memoryBudget)}
 	c.start(l.m)
 	settings := map[string]string{"max-value-bytes": fmt.Sprint(largestValue)}
-	if _, err := c.dial(l.m).CreateTopic(t.Context(), "log", client.TopicConfig{Settings: settings}); err != nil {
+	if _, err := c.dial(l.m).Admin().CreateTopic(t.Context(), "log", client.TopicConfig{Settings: settings}); err != nil {
 		t.Fatal(err)
 	}
 	r := l.redis()
