@@ -16,7 +16,7 @@ type PutOption = WriteOption
 // The ID has 1 to 255 bytes and is the same as an Idempotency-Key over HTTP. It is remembered for two
 // hours, or for the topic's duplicate-window if that is longer; see [OnShortDuplicateWindow] for the
 // limit. For records, use the header [github.com/quirelog/quire/record.MessageID].
-func MessageID(id string) WriteOption {
+func MessageID(id string) PutOption {
 	return func(p *put) {
 		if id == "" || len(id) > producers.MaxMessageIDBytes {
 			p.err = invalid("a message ID must have 1 to %d bytes, got %d", producers.MaxMessageIDBytes, len(id))
