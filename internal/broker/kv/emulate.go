@@ -16,7 +16,8 @@ import (
 // A remote leader below topics.KeyBatchLevel accepts only single puts, deletes and adds. During an upgrade,
 // other operations are emulated with a read and a compare-and-set.
 
-// emulate executes operations one at a time in a new goroutine, and passes done the outcomes of a prefix.
+// emulate executes ops one at a time in a new goroutine, and then calls done with their outcomes. It stops
+// early once the returned values reach leader.MaxReturnedBytes, so there may be fewer outcomes than operations.
 func (k *Store) emulate(t *topics.Topic, ops []leader.KeyWrite, done func([]leader.KeyOutcome)) {
 	k.manager.SpawnOr(func() {
 		s := k.sequences.Get().(*sequence)
@@ -46,7 +47,8 @@ func (k *Store) emulateOne(t *topics.Topic, w *leader.KeyWrite, s *sequence) (ou
 		if err != nil {
 			return leader.KeyOutcome{Err: err}
 		}
-		// The leader checks a caller's own version, since the write may be a duplicate.
+		// If the caller supplied a version condition, leave it to the leader to check. The write may be a retry
+		// that was already applied, which would fail the condition here.
 		op, at := *w, k.manager.Clock().Timestamp()
 		op.IfVersion = ""
 		next, write := op.Apply(&now, false, at, int(t.Info().Settings.MaxValueBytes), &out)
@@ -90,7 +92,7 @@ func (k *Store) writeAndWait(t *topics.Topic, w leader.KeyWrite, s *sequence, ou
 	<-done
 }
 
-// addTo completes the outcome of an emulated operation with the result of its write.
+// addTo copies the version, the sum and the deduplication details of a write's result into out.
 func (res *KeyResult) addTo(out *leader.KeyOutcome, typ catalog.TopicType) {
 	out.Version, _ = keyindex.ParseVersion(res.Version) // issued by the leader
 	if out.Duplicate, out.ShortWindow = res.Repeated, res.ShortWindow; typ == catalog.Counter {

@@ -107,7 +107,8 @@ func (o *InternalCache) rangeOf(key []byte) *topics.Range {
 	return o.t.ActiveRange(keyspace.PositionOf(key))
 }
 
-// Home returns the store that leads the key's range, or zero if there is no remote leader.
+// Home returns the ID of the remote broker that leads the key's range. It returns zero if the leader is local
+// or unknown.
 func (o *InternalCache) Home(key []byte) ident.StoreID {
 	o.t.Refresh()
 	r := o.rangeOf(key)

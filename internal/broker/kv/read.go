@@ -32,10 +32,10 @@ type Lookup struct {
 type ReadBatch struct {
 	Topic string
 	Keys  []Lookup
-	// Sum and By are as in KeyRead.
+	// Sum must be set if and only if the topic is a counter. By is the consistency level of the reads.
 	Sum bool
 	By  topics.Freshness
-	// MaxBytes is the size of the values after which no further key is read. 0 selects maxReadBytes.
+	// MaxBytes ends the batch early once the values read so far reach this size. 0 selects maxReadBytes.
 	MaxBytes int
 	// Read is set to the number of keys that were read, which is at least one.
 	Read int
@@ -43,18 +43,20 @@ type ReadBatch struct {
 	Done func()
 
 	topic *topics.Topic
-	// version, if not zero, selects an old version of the only key. written is set if Written is required.
+	// version, if not zero, asks for that version instead of the newest; the batch then has a single key.
+	// written is set if the caller needs the time at which each value was written.
 	version keyindex.Version
 	written bool
 	bytes   int
 	began   quorum.Instant
-	// timedOut lists the ranges that the batch has waited for in vain. Their other keys fail at once.
+	// timedOut lists the ranges in which a read of this batch has timed out. The batch's remaining keys in
+	// those ranges fail immediately.
 	timedOut []*topics.Range
 }
 
 const maxReadBytes = 1 << 20
 
-// finished reports whether the batch needs no more keys.
+// finished reports whether the batch is complete, so that no further key should be read.
 func (b *ReadBatch) finished() bool { return b.Read == len(b.Keys) || b.bytes >= b.MaxBytes }
 
 // next returns the range of the next key.
@@ -126,9 +128,9 @@ func (k *Store) readMemory(b *ReadBatch) bool {
 // maxLockedLookups limits the keys that are looked up under one acquisition of a range's lock.
 const maxLockedLookups = 256
 
-// lookUp reads the next keys of a locally led range from memory. If it stops at a key that has expired only by
-// the wall clock, or whose value is on disk, it returns that key's index entry. The caller must hold the range
-// lock, and must confirm that the results are linearizable.
+// lookUp reads the batch's next keys from the memory of a range that this broker leads. It stops at a key whose
+// value is on disk, or that has expired by the wall clock but not yet by the log's timestamps, and returns that
+// key's index entry. The caller must hold the range lock, and must confirm that the results are linearizable.
 func (k *Store) lookUp(r *topics.Range, b *ReadBatch) (stopped leader.Found) {
 	for n := 0; n < maxLockedLookups && !b.finished() && b.next() == r; n++ {
 		if ahead := b.Keys[b.Read:]; n%keyindex.PrefetchKeys == 0 {
@@ -216,8 +218,8 @@ func (k *Store) readNext(ctx context.Context, b *ReadBatch) {
 	}
 }
 
-// readLocal reads the next keys of a locally led range. If it reads none and returns no error, the caller must
-// retry, for example because this process is not the leader.
+// readLocal reads the batch's next keys from a range that this broker leads. If it reads none and returns no
+// error, the caller must retry, for example because leadership has moved.
 func (k *Store) readLocal(ctx context.Context, r *topics.Range, b *ReadBatch) error {
 	part, err := r.LockForRead(ctx)
 	if part == nil || err != nil {

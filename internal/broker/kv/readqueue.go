@@ -18,8 +18,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// This file combines the reads for a remote leader, and handles them there. A read joins only a request that
-// is sent after the read began, so it stays linearizable.
+// This file batches concurrent key reads into one request to a remote leader, and handles such requests on the
+// leader. A read is only added to a request that has not been sent yet, so it stays linearizable.
 
 // Limits of the requests for one range.
 const (
@@ -41,15 +41,17 @@ func (q *rangeQueues) addRead(b *ReadBatch) {
 	}
 }
 
-// heldReads tracks the running calls of CombineReads, and the queues that wait for one of them to end.
+// heldReads delays remote reads while CombineReads is running. It counts the running calls and lists the queues
+// whose reads are sent when one of those calls returns.
 type heldReads struct {
 	mu     sync.Mutex
 	calls  int
 	queues []*rangeQueues
 }
 
-// CombineReads calls f, which must not block. Reads for a remote leader that begin in the meantime are sent once f, or
-// that of a concurrent call, has returned. They then complete together, so writes that depend on them share a commit.
+// CombineReads calls f, which must not block, and holds back reads for remote leaders while f runs. They are
+// sent when this call or a concurrent call of CombineReads ends. Batched this way, the reads complete together,
+// so writes that depend on them share a commit.
 func (k *Store) CombineReads(f func()) {
 	h := &k.held
 	h.mu.Lock()
@@ -66,7 +68,8 @@ func (k *Store) CombineReads(f func()) {
 	}
 }
 
-// add reports whether a call of CombineReads will call q.sendReads.
+// add postpones q's reads until a running CombineReads ends, and returns true. If none is running, it returns
+// false and the caller must send the reads.
 func (h *heldReads) add(q *rangeQueues) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -76,7 +79,8 @@ func (h *heldReads) add(q *rangeQueues) bool {
 	return h.calls > 0
 }
 
-// sendReads sends the queued reads in one request, or gives up the caller's share of q.reading.
+// sendReads sends the queued reads to the leader in one request. The caller must have counted that request in
+// q.reading; if there is nothing to send, sendReads decrements the count again.
 func (q *rangeQueues) sendReads() {
 	req := peerpb.ReadKeysRequest{Topic: topicIDBytes(q.r), Range: uint64(q.r.ID())}
 	var counts []int
@@ -114,8 +118,8 @@ func (q *rangeQueues) sendReads() {
 	q.store.manager.Cluster().Start(q.r.RemoteLeader(), peer.Small, peer.Message{Type: membership.TypeReadKeys, Body: body}, done)
 }
 
-// completeReads distributes a response, which may cover only a prefix of the request. After an error, each batch
-// continues by itself, with retries.
+// completeReads copies the results in a leader's response to the batches that made up the request. The response
+// may cover only the first keys. After an error, each batch is retried separately.
 func (q *rangeQueues) completeReads(batches []*ReadBatch, counts []int, body []byte, err error) {
 	var res peerpb.ReadKeysResponse
 	failed := err != nil || res.UnmarshalVT(body) != nil || len(res.Values) == 0
@@ -177,7 +181,8 @@ func (k *Store) handleReads(m *peer.Message, answer func(peer.Message, error)) {
 	})
 }
 
-// readAsLeader reads keys for another broker as long as they belong to a locally led range.
+// readAsLeader serves another broker's read request. It stops at the first key that is outside the range led by
+// this broker.
 func (k *Store) readAsLeader(ctx context.Context, r *topics.Range, b *ReadBatch) error {
 	for !b.finished() {
 		if !r.IsLedLocally() || b.next() != r {

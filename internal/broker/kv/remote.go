@@ -15,7 +15,8 @@ import (
 
 // This file forwards reads and scans to a remote leader, and handles them there.
 
-// readRemote reads the next key by itself. If it does not and returns no error, the caller must retry.
+// readRemote reads the batch's next key from the remote leader, in a request of its own. If it gets no result
+// and returns no error, the caller must retry.
 func (k *Store) readRemote(ctx context.Context, r *topics.Range, to ident.StoreID, b *ReadBatch) error {
 	var res peerpb.KeyValue
 	_, err := k.manager.Cluster().Call(ctx, to, peer.Small, membership.TypeReadKey, &peerpb.ReadKeyRequest{

@@ -113,7 +113,7 @@ func keysOf(items []keyindex.ScanItem) (keys []KeyValue) {
 type KeyScan struct {
 	Topic  string
 	Prefix []byte
-	// After is the Next of the previous page, or nil for the first page.
+	// After is the position at which to resume: KeyPage.Next of the previous page, or nil for the first page.
 	After []byte
 	// Limit is the maximum number of keys in the page. 0 selects 10,000, which is also the maximum.
 	Limit int
@@ -127,7 +127,7 @@ type KeyScan struct {
 type KeyPage struct {
 	// Items may be short or empty even if more pages follow.
 	Items []KeyValue
-	// Next is the After for the next page, or nil on the last page.
+	// Next is the position to pass as KeyScan.After to get the next page. It is nil on the last page.
 	Next []byte
 }
 
@@ -192,7 +192,8 @@ func (k *Store) scanKeys(ctx context.Context, t *topics.Topic, q *KeyScan) (page
 	if err := asked.Wait(); err != nil || slices.Contains(oks, false) {
 		return page, false, err
 	}
-	// The merged page is complete only up to the smallest Next, so it must end there.
+	// Each range's page may end at a different key. The merged page must end at the lowest of these keys,
+	// because keys after it may be missing.
 	for _, p := range pages {
 		if p.Next != nil && (page.Next == nil || bytes.Compare(p.Next, page.Next) < 0) {
 			page.Next = p.Next

@@ -30,7 +30,7 @@ type Store struct {
 	values  valueCache
 	// diskReads limits the memory of concurrent reads from the log, each of which holds a whole batch.
 	diskReads *semaphore.Weighted
-	// sequences holds idle producers for emulated operations.
+	// sequences pools the idempotent producers that emulate uses to write to leaders of an older release.
 	sequences sync.Pool
 	held      heldReads
 }
@@ -52,11 +52,12 @@ type KeyResult struct {
 	Version string
 	// Sum is the counter's value after an add.
 	Sum int64
-	// Repeated is set if the write was a duplicate. Version and Sum are then those of the first attempt.
+	// Repeated is set if the write was a duplicate. Version and Sum then describe the original write.
 	Repeated bool
 	// Stored is the size of the key and value that were appended.
 	Stored int
-	// ShortWindow is as in leader.Result.
+	// ShortWindow is the effective deduplication window if the range had to evict message IDs early, and
+	// otherwise zero.
 	ShortWindow time.Duration
 }
 
@@ -108,7 +109,7 @@ func keyValueOf(key []byte, v *cache.Value) KeyValue {
 	return KeyValue{Key: key, Found: v.Found, Value: v.Bytes, Sum: v.Sum, Version: v.Version.String(), Expiry: v.Expiry, Written: v.Written}
 }
 
-// state is the inverse of keyValueOf.
+// state converts v to a cache.Value.
 func (v *KeyValue) state() cache.Value {
 	version, _ := keyindex.ParseVersion(v.Version) // issued by a broker
 	return cache.Value{Found: v.Found, Version: version, Bytes: v.Value, Sum: v.Sum, Expiry: v.Expiry, Written: v.Written}

@@ -35,7 +35,7 @@ type valueCache struct {
 	dropped uint32
 	// bytes is the memory of the chunks and the table.
 	bytes int64
-	// live is the sum over all chunks.
+	// live is the number and size of the entries, in all chunks, that the hash table still points to.
 	live usage
 }
 
@@ -74,7 +74,8 @@ const (
 	// valueHeaderBytes is the size of the header before each value: ID (32 bytes), expiry (8), write time (8)
 	// and length (4).
 	valueHeaderBytes = 52
-	// bucketBytes is the cache capacity per bucket of the largest table, which thus takes one sixteenth of the limit.
+	// bucketBytes limits the hash table to one bucket for this many bytes of cache capacity. The table thus
+	// takes at most one sixteenth of the cache's memory.
 	bucketBytes = 1 << 10
 	// The table starts with minBuckets, and doubles when it has more than keysPerBucket keys in an average bucket.
 	minBuckets    = 1 << 10
@@ -186,7 +187,8 @@ func (c *valueCache) put(id valueID, v *cache.Value) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// Moving live values frees nothing, so a large value must pay for more than its own size.
+	// Reclaim up to four times the size of the new value. Live entries in a reclaimed chunk are only moved, not
+	// freed, so reclaiming just the value's own size would not keep up.
 	for budget := 4 * size; budget > 0 && c.mostlyOverwritten(); {
 		budget -= c.reclaimOldest()
 	}

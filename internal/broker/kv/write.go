@@ -13,22 +13,25 @@ import (
 // WriteBatch is a list of operations on one topic that take effect in order.
 type WriteBatch struct {
 	Topic string
-	// Ops must not have a Number or an ID; use WriteKey for those. The Store makes its own retries idempotent.
+	// Ops must not set Number or ID, the client's deduplication fields; use WriteKey for such writes. The Store
+	// makes its own retries idempotent.
 	Ops []leader.KeyWrite
-	// Outcomes receives the outcome of each operation that was executed. Once those have returned
-	// leader.MaxReturnedBytes of values, the remaining operations may be skipped, and the caller submits them
-	// again. The slice is reused.
+	// Outcomes receives the outcome of each operation that was executed. Once the returned values total
+	// leader.MaxReturnedBytes, the remaining operations may be skipped, and the caller must submit them again.
+	// The slice is reused.
 	Outcomes []leader.KeyOutcome
 	// Done is called exactly once, from any goroutine, and must not block. Until then the batch and the memory
 	// of its operations must not be modified.
 	Done func()
 
 	topic *topics.Topic
-	// queue is the queue that the batch was last in, and began is when it last made progress there.
+	// queue is the range queue to which the batch was last added. began is when the batch entered that queue or
+	// last made progress in it.
 	queue    *rangeQueues
 	began    quorum.Instant
 	returned int
-	// timedOut lists the queues that the batch has waited for in vain. Their other operations fail at once.
+	// timedOut lists the range queues in which an operation of this batch has timed out. The batch's remaining
+	// operations on those ranges fail immediately.
 	timedOut []*rangeQueues
 }
 
@@ -53,8 +56,9 @@ func (k *Store) WriteKeys(batches ...*WriteBatch) {
 	}
 }
 
-// advance queues a batch at the range of its next operation, or completes it. If that range's queue was idle,
-// it is appended to wake, and the caller must call its sendWrites.
+// advance adds b to the write queue of the range that its next operation belongs to, or completes b if no
+// operation remains. If that queue was idle, advance appends it to the slice wake, and the caller must call the
+// queue's sendWrites.
 func (k *Store) advance(b *WriteBatch, wake []*rangeQueues) []*rangeQueues {
 	for len(b.Outcomes) < len(b.Ops) && b.returned < leader.MaxReturnedBytes {
 		w := &b.Ops[len(b.Outcomes)]
@@ -110,8 +114,8 @@ func (k *Store) WriteKey(w leader.KeyWrite, done func(KeyResult, error)) {
 	k.WriteKeys(b)
 }
 
-// writeKey submits a write as a batch of one, without queueing it. A log batch has only one producer, so a
-// write with the client's own number cannot share one.
+// writeKey submits a single write directly, bypassing the range's queue. A log batch has only one producer, so
+// a write that carries the client's own sequence number cannot be batched with others.
 func (k *Store) writeKey(t *topics.Topic, w leader.KeyWrite, done func(KeyResult, error)) {
 	if err := k.check(t, &w); err != nil {
 		done(KeyResult{}, err)

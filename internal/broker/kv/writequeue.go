@@ -25,8 +25,8 @@ type rangeQueues struct {
 
 	mu     sync.Mutex
 	writes []*WriteBatch
-	// writing is set while a goroutine or a group in flight is responsible for sending the queued writes. Only
-	// that one may use sequence.
+	// writing is set while a group of writes is being sent or is in flight. Its sender is then responsible for
+	// sending the queued writes too, and has exclusive use of the sequence field.
 	writing  bool
 	sequence sequence
 	reads    []*ReadBatch
@@ -43,7 +43,8 @@ type sequence struct {
 	last uint64
 }
 
-// next reserves n sequence numbers, and abandons all earlier ones.
+// next reserves n sequence numbers and returns the producer fields for a batch that uses them. The fields tell
+// the leader that no earlier sequence number will be sent again.
 func (s *sequence) next(n int) *batch.Producer {
 	if s.last == 0 {
 		_, _ = rand.Read(s.id[:]) // rand.Read never fails
@@ -70,14 +71,16 @@ const (
 	opOverheadBytes = 32
 )
 
-// writeGroup is the next operations of several batches: counts[i] operations of batches[i].
+// writeGroup is a set of operations that are sent to a range's leader in one request. They come from several
+// batches: counts[i] consecutive operations from batches[i].
 type writeGroup struct {
 	leader.KeyBatch
 	queue   *rangeQueues
 	batches []*WriteBatch
 	counts  []int
-	// halfDone is set by the first of sendWrites and complete to finish with the group. The second one sends
-	// the next group, so that groups that complete at once do not recurse.
+	// halfDone decides who sends the next group. Both sendWrites and complete set it when they are finished
+	// with this group, and whichever comes second sends the next one. This avoids recursion when a group
+	// completes synchronously.
 	halfDone atomic.Bool
 }
 
@@ -131,7 +134,8 @@ func (q *rangeQueues) nextGroup() *writeGroup {
 	return g
 }
 
-// complete distributes the outcomes of a prefix of the group, and sends the next group.
+// complete passes the outcomes to the batches that the operations came from, and sends the next group. The
+// outcomes may cover only the first operations of the group.
 func (g *writeGroup) complete(outcomes []leader.KeyOutcome) {
 	k, now := g.queue.store, g.queue.store.manager.Elapsed()
 	var wake []*rangeQueues
@@ -169,7 +173,7 @@ func isOldLeader(out leader.KeyOutcome) bool {
 	return out.Err != nil && errors.Is(out.Err, topics.ErrOldLeader)
 }
 
-// isTimeout reports whether an operation has waited in vain for a leader or a quorum.
+// isTimeout reports whether an operation timed out while waiting for a leader or a quorum.
 func isTimeout(err error) bool {
 	return err != nil && (errors.Is(err, leader.ErrNoLeader) || status.CodeOf(err) == status.NoQuorum)
 }

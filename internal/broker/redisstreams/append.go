@@ -80,15 +80,17 @@ func (q *Queue) produce(events []redisstream.Event, condition leader.Condition) 
 	return res.version, res.err
 }
 
-// A broker that always has an append in flight wins every race against one that must catch up first. So a broker that
-// has lost maxLostRaces in a row appends a turn without a condition. That fails the next append of the others, which
-// then wait until the stream changes again, or for maxYieldTime.
+// Appends to a stream are conditional, so a broker that writes continuously can starve one that must first
+// catch up with the log. After maxLostRaces consecutive conflicts, the starved broker unconditionally appends a
+// redisstream.Turn event. That event makes the other brokers' next append fail. They then pause until the
+// stream changes again, or for at most maxYieldTime.
 const (
 	maxLostRaces = 2
 	maxYieldTime = 500 * time.Millisecond
 )
 
-// requestTurn asks the other brokers to let this one append next. A failure only means another race.
+// requestTurn asks the other brokers to let this one append next. Errors are ignored: the broker then simply
+// competes for the next append as before.
 func (q *Queue) requestTurn() {
 	if q.store.broker.Level() >= redisstream.RewriteLevel && q.state.Exists {
 		q.servedTurn, _ = q.produce([]redisstream.Event{redisstream.Turn()}, leader.Condition{})
@@ -98,7 +100,7 @@ func (q *Queue) requestTurn() {
 // mustYield reports whether another broker has asked to append next.
 func (q *Queue) mustYield() bool { return q.history.Waiting && q.history.Version != q.servedTurn }
 
-// yield waits until another broker has used its turn.
+// yield waits, for at most maxYieldTime, until the broker that asked to append next has done so.
 func (q *Queue) yield(ctx context.Context) {
 	const minPause, maxPause = 200 * time.Microsecond, 10 * time.Millisecond
 	q.servedTurn = q.history.Version

@@ -12,8 +12,8 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 )
 
-// followers detects writes through other brokers and protocols to the streams on which readers are blocked. It
-// runs one goroutine for each topic that has such streams. The zero value is ready to use.
+// followers tails the log for streams that have blocked readers, to detect writes made through other brokers or
+// protocols. It runs one goroutine for each topic that has such streams. The zero value is ready to use.
 type followers struct {
 	mu     sync.Mutex
 	topics map[string]*follower

@@ -38,8 +38,8 @@ func (q *Queue) reset() {
 	q.state, q.history, q.loaded, q.hinted = redisstream.Stream{}, redisstream.History{}, false, false
 }
 
-// load brings the state up to date unless it is already loaded. stale is set if the state has just been found to
-// differ from the log.
+// load brings the stream's state up to date with the log, unless it is already loaded. The caller sets stale if
+// it has just found that the state differs from the log.
 func (q *Queue) load(ctx context.Context, stale bool) error {
 	if q.loaded {
 		return nil
@@ -53,8 +53,9 @@ func (q *Queue) load(ctx context.Context, stale bool) error {
 		q.log = q.store.logOf(t)
 		q.reset()
 	}
-	// A new stream needs no replay. On a broker other than the leader a deleted stream looks the same, but an append
-	// must name the version of its last record, which only a replay finds.
+	// A new stream needs no replay. But a broker other than the leader cannot tell a new stream from a deleted
+	// one. A conditional append to a deleted stream needs the version of its last record, which only a replay
+	// finds.
 	var start keyindex.Version
 	if q.history.Version == start {
 		newest, current, err := q.current(ctx)
@@ -84,7 +85,7 @@ func (q *Queue) findBase(ctx context.Context, newest keyindex.Version) (base key
 	if newest == base || !q.log.topic.Info().HoldsRedisStreams() {
 		return base
 	}
-	// A lasting error is reported by the replay.
+	// Ignore errors: if one persists, the replay reports it.
 	_, _ = q.fetch(ctx, logreader.StartAtVersion(q.key, newest), 1, func(r *record.Record, at keyindex.Version) error {
 		if hint, ok := redisstream.HeaderOf(r, redisstream.BaseHeader); ok {
 			base, _ = keyindex.ParseVersion(string(hint))
@@ -99,8 +100,8 @@ func (q *Queue) findBase(ctx context.Context, newest keyindex.Version) (base key
 // errRestart means that a replay has missed records and must start again at the beginning of the log.
 var errRestart = errors.New("records were trimmed during the replay")
 
-// catchUp replays the records that the state lacks. If the state is empty and hint is not zero, it tries to start
-// there.
+// catchUp replays the records that have not been applied to the state yet. If the state is empty and hint is
+// not zero, it first tries to start at the version hint instead of at the beginning of the log.
 func (q *Queue) catchUp(ctx context.Context, hint keyindex.Version) error {
 	var from logreader.Start
 	switch {
@@ -112,7 +113,8 @@ func (q *Queue) catchUp(ctx context.Context, hint keyindex.Version) error {
 	for gaps := map[string]bool{}; ; from = (logreader.Start{}) {
 		err := q.replay(ctx, from, gaps)
 		invalid := from.Kind == logreader.StartVersion && status.CodeOf(err) == status.CursorInvalid
-		// A replay from a hint is complete only if it has seen a deletion or a whole rewrite.
+		// A replay that started in the middle of the log yields the full state only if it included a deletion
+		// of the stream or a complete rewrite.
 		if invalid || errors.Is(err, errRestart) || err == nil && q.hinted && q.history.Base == (keyindex.Version{}) {
 			q.reset()
 			continue
@@ -122,9 +124,10 @@ func (q *Queue) catchUp(ctx context.Context, hint keyindex.Version) error {
 	}
 }
 
-// replay applies the records from a position to the end of the log. If the state is not empty, the first of them must
-// be the last that it has applied: trimming removes the oldest records first, so that proves that none was missed. gaps
-// holds the gaps that have already caused a restart and are evidently permanent.
+// replay applies the stream's records from the given position to the end of the log. If the state is not empty,
+// the first record read must be the last one already applied. Trimming removes the oldest records first, so
+// finding that record proves that none was missed. gaps holds the gaps in the log that have already caused a
+// restart and are therefore treated as permanent.
 func (q *Queue) replay(ctx context.Context, from logreader.Start, gaps map[string]bool) error {
 	connected := q.history.Version == keyindex.Version{}
 	for {

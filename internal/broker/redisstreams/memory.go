@@ -21,8 +21,8 @@ func (s *Store) fieldCacheLimit() int {
 	return int(s.cfg.CacheBytes / 4)
 }
 
-// account evicts the fields that the stream may not keep, and updates the total. It belongs to the goroutine that
-// runs the queue.
+// account evicts entry fields that exceed the stream's cache limit, and updates the store's total memory use.
+// Only the goroutine that runs the queue may call it.
 func (q *Queue) account() {
 	q.state.EvictFields(q.store.fieldCacheLimit())
 	size := queueOverhead + 2*int64(len(q.key)) + q.state.Size()

@@ -30,16 +30,18 @@ type Queue struct {
 	log     *logState
 	state   redisstream.Stream
 	history redisstream.History
-	// loaded is cleared when the state may lag behind the log. hinted is set during a replay that started at the
-	// version in redisstream.BaseHeader.
+	// loaded is cleared when the state may lag behind the log. hinted is set during a replay that skipped the
+	// stream's older records, starting at the version suggested by redisstream.BaseHeader.
 	loaded, hinted bool
 	// appending holds the operations whose events are being appended.
 	appending []Op
-	// size is the queue's share of Store.bytes.
+	// size is the memory of this stream that is currently counted in Store.bytes.
 	size int64
-	// servedTurn is the last redisstream.Turn for which this broker need not wait, or no longer.
+	// servedTurn is the version of the last request to append next (redisstream.Turn) that this broker can
+	// ignore, because it made the request itself or has already waited for it.
 	servedTurn keyindex.Version
-	// lastCheckpoint and checkpointLogBytes are the time and logState.appended at the last checkpoint.
+	// lastCheckpoint is when the stream's groups were last checkpointed. checkpointLogBytes is the value of the
+	// topic's appended-bytes counter (logState.appended) at that time.
 	lastCheckpoint     time.Time
 	checkpointLogBytes uint64
 }
@@ -94,7 +96,8 @@ func (q *Queue) runWaiting() (more bool) {
 	return more
 }
 
-// result is the outcome of one operation, provided that its round succeeds.
+// result is the tentative outcome of one operation. It becomes final once the log confirms the state that the
+// operation ran against.
 type result struct {
 	changed bool
 	err     error
@@ -103,12 +106,12 @@ type result struct {
 // errContended reports that an operation was not applied. It is retryable.
 var errContended = status.New(status.Overloaded, "other brokers kept changing the stream, and the command was not applied")
 
-// round runs operations until they fill a batch. It returns a result for each of the first operations, which are
-// complete; an error applies to all of these.
+// round runs the first operations of ops, as many as fit into one log batch, and returns a result for each.
+// These operations are then complete; a returned error applies to all of them.
 //
-// The operations run against the state in memory, which may be stale. The log then confirms the result: writes are
-// appended on the condition that the stream has not changed, and reads compare versions. If the state was stale, it
-// is brought up to date and the operations run again, up to the time until.
+// The operations run against the state in memory, which may be stale. The log then confirms the result: writes
+// are appended on the condition that the stream has not changed, and reads compare versions. If the state was
+// stale, it is brought up to date and the operations run again. Retries stop at the given deadline.
 func (q *Queue) round(ops []Op, until time.Time) ([]result, error) {
 	ctx, cancel := context.WithDeadline(context.Background(), until.Add(contentionTimeout))
 	defer cancel()
@@ -174,7 +177,7 @@ func (q *Queue) apply(ctx context.Context, ops []Op) (results []result, events [
 	n := min(len(ops), maxEvents)
 	t := &Txn{Stream: &q.state, Now: int64(q.store.broker.Now()) / 1_000, ctx: ctx, queue: q, events: make([]redisstream.Event, 0, n)}
 	if q.history.Waiting && !q.state.Exists {
-		t.Emit(redisstream.Drop()) // a turn that followed a deletion makes the key look like a stream
+		t.Emit(redisstream.Drop()) // a Turn event appended after a deletion makes the key look like a stream
 	}
 	results = make([]result, 0, n)
 	for size := 0; len(results) < n && len(t.events) < maxEvents && size < maxEventBytes; {
@@ -204,9 +207,9 @@ func sizeOf(events []redisstream.Event) (size int) {
 	return size
 }
 
-// OrderedOp is an Op that wants to know early when later appends to its topic can no longer overtake it.
+// OrderedOp is an Op that is notified before it commits, as soon as its order in the log is fixed.
 type OrderedOp interface {
-	// Accepted is called before Done if the operation's events have their place in the log, but are not committed yet.
-	// That is known only on the leader of a topic with one range. It must not block.
+	// Accepted is called before Done, once the operation's events are ordered in the log but not yet committed.
+	// It is called only on the leader of a topic with one range. It must not block.
 	Accepted()
 }

@@ -40,10 +40,12 @@ const (
 	reclaimInterval = 5 * time.Second
 	// minReclaimBytes is the size below which a topic is left alone.
 	minReclaimBytes = 1 << 20
-	// A survey reads the whole log. The next one waits for a multiple of the time that this took, which is larger if
-	// this broker has only added entries.
+	// A survey, which estimates how much of the log is garbage, reads the whole log. The pause before the next
+	// survey is the duration of the last one times surveyPauseFactor, or times idleSurveyPauseFactor if this
+	// broker has only added entries since.
 	surveyPauseFactor, idleSurveyPauseFactor = 20, 200
-	// standbyDelay gives the leader of the topic's first range the chance to do the work.
+	// standbyDelay is how long other brokers wait before reclaiming, so that the leader of the topic's first
+	// range normally does the work.
 	standbyDelay = time.Minute
 	// The pause after a failure doubles, because each attempt may copy a part of the failing stream again.
 	minRetryPause, maxRetryPause = time.Minute, time.Hour
@@ -51,11 +53,12 @@ const (
 )
 
 type reclaimState struct {
-	// cut, if not nil, shows the segments that are being reclaimed. It is kept after a failure, so that the next attempt
-	// skips the streams that were already copied. redundant is set when the segments only wait to be trimmed.
+	// cut is the topic's catalog entry from when its segments were sealed for reclaiming, or nil if no reclaim
+	// is in progress. It is kept after a failure, so that the next attempt skips the streams that were already
+	// copied. redundant is set once no stream needs those segments, so that they can be trimmed.
 	cut       *catalog.Topic
 	redundant bool
-	// surveyedBytes is the size of the topic at the last survey that found no work.
+	// surveyedBytes is the size of the topic when it was last found to have too little garbage to reclaim.
 	surveyedBytes uint64
 	// surveyed is when the last survey ended, and surveyTime is how long it took.
 	surveyed   time.Time
@@ -84,7 +87,8 @@ func (s *Store) runReclaimer() {
 	}
 }
 
-// reclaim takes the steps that are due for a topic.
+// reclaim advances the reclaiming of a topic's disk space: it estimates the garbage, seals segments, rewrites
+// streams or trims the log, depending on what is due.
 func (s *Store) reclaim(l *logState) error {
 	t := l.topic
 	if !s.mayRewrite(t) || time.Now().Before(l.retryAt) {
@@ -107,7 +111,8 @@ func (s *Store) reclaim(l *logState) error {
 	return err
 }
 
-// cutIfMostlyDead surveys a topic if that is due, and sets l.cut if it is worth rewriting.
+// cutIfMostlyDead estimates a topic's garbage if an estimate is due. If more than half of the log is garbage,
+// it seals the open segments and stores the resulting catalog entry in l.cut.
 func (s *Store) cutIfMostlyDead(l *logState) error {
 	size := l.topic.Bytes()
 	if !l.surveyIsDue(size) {
@@ -125,7 +130,8 @@ func (s *Store) cutIfMostlyDead(l *logState) error {
 	return err
 }
 
-// maxSurveyTime limits the time that counts as the cost of a survey, because under load most of it is spent waiting.
+// maxSurveyTime caps the measured duration of a garbage estimate, from which the pause before the next one is
+// computed. Under load most of that duration is spent waiting, not working.
 func maxSurveyTime(size uint64) time.Duration {
 	const base, perMiB = 100 * time.Millisecond, 5 * time.Millisecond
 	return base + time.Duration(size>>20)*perMiB
@@ -148,10 +154,11 @@ func (l *logState) surveyIsDue(size uint64) bool {
 	return time.Since(l.surveyed) >= pause
 }
 
-// makeRedundant returns when no stream needs the sealed segments of cut.
+// makeRedundant rewrites streams until none of them needs the segments that are sealed in the catalog entry
+// cut.
 //
-// A topic with weak durability acknowledges a copy that a failover can still lose. Sealing makes the surviving copies
-// durable, and another pass then finds the lost ones.
+// A topic with weak durability acknowledges a copy that a failover can still lose. Sealing makes the surviving
+// copies durable, and another pass then finds the lost ones.
 func (s *Store) makeRedundant(t *topics.Topic, cut *catalog.Topic) error {
 	for sealed := false; ; sealed = true {
 		wrote, err := s.rewriteAll(t, cut)
@@ -164,7 +171,8 @@ func (s *Store) makeRedundant(t *topics.Topic, cut *catalog.Topic) error {
 	}
 }
 
-// rewriteAll rewrites the streams that need records before the cut, and reports whether there were any.
+// rewriteAll rewrites every stream that still needs records in the segments being reclaimed, and reports
+// whether there were any.
 func (s *Store) rewriteAll(t *topics.Topic, cut *catalog.Topic) (wrote bool, err error) {
 	var written atomic.Uint64
 	// seen only saves work, because a stream that has been rewritten is skipped anyway.
@@ -195,7 +203,8 @@ func (s *Store) rewriteAll(t *topics.Topic, cut *catalog.Topic) (wrote bool, err
 	return written.Load() > 0, err
 }
 
-// firstVersionAfter returns a version that is higher than those of the key's records in the sealed segments of cut.
+// firstVersionAfter returns the version at which the key's open segment starts in the catalog entry cut. All
+// records of the key in sealed segments have lower versions.
 func firstVersionAfter(cut *catalog.Topic, key []byte) keyindex.Version {
 	at := keyspace.PositionOf(key)
 	open := cut.Ranges[slices.IndexFunc(cut.Ranges, func(r *catalog.Range) bool { return !r.Sealed() && r.KeyRange.Contains(at) })].Open
@@ -216,7 +225,7 @@ type sample struct {
 	at    keyindex.Version
 }
 
-// maxSamples is the size at which a sample is halved.
+// maxSamples is the number of samples at which half of them are discarded.
 const maxSamples = 128
 
 // survey reports whether more than half of a topic's bytes are probably dead.

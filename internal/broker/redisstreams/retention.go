@@ -25,8 +25,8 @@ import (
 // checkpointsPerRetention is how many times a stream in use is checkpointed within the topic's retention limit.
 const checkpointsPerRetention = 4
 
-// needsCheckpoint reports whether the stream has groups whose records retention may remove soon. After the stream is
-// loaded the age of these records is unknown, so any retention counts as soon.
+// needsCheckpoint reports whether the stream has groups whose records retention may remove soon. The age of
+// these records is unknown just after the stream is loaded, so any retention limit then requires a checkpoint.
 func (q *Queue) needsCheckpoint() bool {
 	if len(q.state.Groups()) == 0 {
 		return false

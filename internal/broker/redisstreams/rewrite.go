@@ -10,21 +10,25 @@ import (
 	"github.com/quirelog/quire/internal/state/redisstream"
 )
 
-// rewriteJob is a request to restate a stream in the log.
+// rewriteJob is a request to append a stream's current state to the log, so that its older records are no
+// longer needed.
 type rewriteJob struct {
 	topic string
 	key   []byte
 	// entries is set for a complete rewrite. Otherwise the job is a checkpoint of the metadata and the groups.
 	entries bool
-	// after skips the rewrite if the stream needs no records before this version.
+	// after makes the rewrite conditional: it is skipped if the stream needs no records older than this
+	// version.
 	after keyindex.Version
-	// hinted makes the last record point to the start of the rewrite, at the cost of another batch.
+	// hinted makes the rewrite's last record point to its first, so that later replays can begin there. The
+	// first record's version must be known for that, so the rewrite takes at least two batches.
 	hinted bool
 	// written, if not nil, is increased by the estimated size of the events.
 	written *atomic.Uint64
 }
 
-// rewriteStepBytes is the approximate size of one batch of a rewrite. Commands on the stream wait for at most one.
+// rewriteStepBytes is the approximate size of one batch of a rewrite. A rewrite delays a command on the stream
+// by at most one such batch.
 const rewriteStepBytes = 256 << 10
 
 // mayRewrite reports whether the streams of a topic may be rewritten with their entries.

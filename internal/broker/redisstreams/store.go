@@ -91,9 +91,10 @@ type logState struct {
 	topic *topics.Topic
 	// appended estimates the bytes that operations have appended through this broker.
 	appended atomic.Uint64
-	// changed is set when an event other than a new entry is appended, and cleared by a survey.
+	// changed is set when an event other than a new entry is appended, and cleared when the topic's garbage is
+	// estimated.
 	changed atomic.Bool
-	// The guard's fields are used only by the topic's retention goroutine, and the reclaimer's only by Run.
+	// guardState is used only by the topic's retention goroutine, and reclaimState only by Run.
 	guardState
 	reclaimState
 }

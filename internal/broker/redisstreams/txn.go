@@ -31,7 +31,8 @@ type Txn struct {
 	queue        *Queue
 	events       []redisstream.Event
 	emittedBytes int
-	// window holds the fields that were last read from the log, by version. windowEnd is the highest of these.
+	// window caches the entry fields that were last read from the log, keyed by record version. windowEnd is
+	// the highest version in it.
 	window    map[keyindex.Version][]byte
 	windowEnd keyindex.Version
 }
@@ -76,8 +77,8 @@ func (t *Txn) Fields(e *redisstream.Entry) []byte {
 	return t.window[e.At]
 }
 
-// readWindow reads the fields of the entries from version at on. The number of records doubles as long as the
-// operation reads forward.
+// readWindow fills t.window with the fields of consecutive entries, starting at the given version. It reads
+// ahead further each time, as long as the operation keeps moving forward.
 func (t *Txn) readWindow(at keyindex.Version) error {
 	const maxWindowEntries = 4096
 	q, records := t.queue, 1

@@ -79,8 +79,8 @@ func ignoreMissing(err error) error {
 	return err
 }
 
-// wrapOSError converts an operating system error to a status error, prefixed with doing. Errors that already
-// have a code are returned unchanged.
+// wrapOSError converts an operating system error to a status error whose message starts with a description of
+// the failed action. Errors that already have a code are returned unchanged.
 func wrapOSError(doing string, err error) error {
 	switch {
 	case err == nil:
@@ -97,7 +97,8 @@ func wrapOSError(doing string, err error) error {
 	return status.New(status.Internal, "%s: %w", doing, err)
 }
 
-// checkFreeSpace returns an error if the disk at path cannot hold bytes more bytes plus reservedBytes.
+// checkFreeSpace returns an error unless the disk at path has room for the given number of bytes plus
+// reservedBytes.
 func checkFreeSpace(fsys vfs.FS, path string, bytes uint64) error {
 	usage, err := fsys.GetDiskUsage(path)
 	if errors.Is(err, vfs.ErrUnsupported) {

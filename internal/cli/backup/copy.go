@@ -18,7 +18,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// copyTopics copies all topics in state except those named in without.
+// copyTopics copies all topics in state, except for the excluded ones.
 func (c *backupJob) copyTopics(ctx context.Context, state *catalog.State, without []string) error {
 	for _, t := range slices.Collect(state.After(catalog.Name{})) {
 		if slices.Contains(without, t.Name.Short()) {
@@ -197,7 +197,8 @@ func (c *backupJob) resumePoint(ctx context.Context, open *catalog.OpenSegment, 
 	return w, err
 }
 
-// progress reports that bytes more bytes are stored. The total counts only sealed segments.
+// progress adds to the count of stored bytes and reports it to the Progress callback. The reported total covers
+// only sealed segments.
 func (c *backupJob) progress(bytes uint64) {
 	if c.done += bytes; c.cfg.Progress != nil && c.all > 0 {
 		c.cfg.Progress(min(c.done, c.all), c.all)

@@ -42,9 +42,9 @@ type Config struct {
 // reservedBytes is the disk space that a backup or restore leaves free.
 const reservedBytes = 64 << 20
 
-// ledgers lists the internal topics with the state of groups and queues, the scheduled records and the dead
-// letters. They are copied in this order and before the other topics. A record that has left one of them is
-// therefore found in a later ledger or in its topic.
+// ledgers lists the internal topics that hold the state of groups and queues, the scheduled records and the
+// dead letters. They are copied in this order and before the other topics. A record that moves out of one of
+// them during the backup is therefore found in a topic that is copied later.
 var ledgers = append(statestore.StateTopics(), "_quire.delayed", "_quire.dead")
 
 // Created is the result of Create.
@@ -96,7 +96,7 @@ type backupJob struct {
 	// manifest or because this job copied it.
 	have   map[ident.SegmentID]catalog.Seal
 	topics []*catalog.Topic
-	// ends holds the seals of the copies of open segments.
+	// ends holds, for each segment that is still open, the end offset and checksum of the part that was copied.
 	ends map[ident.SegmentID]catalog.Seal
 	// lost holds the segments whose tail no broker has.
 	lost   map[ident.SegmentID]Lost
@@ -136,7 +136,8 @@ func (c *backupJob) run(ctx context.Context) (Created, error) {
 			return Created{}, err
 		}
 	}
-	// Fetch the catalog after copying the ledgers, so that no stored cursor is ahead of its topic.
+	// Fetch the catalog after copying the state of groups and queues, so that no stored cursor is ahead of its
+	// topic.
 	if state, _, err = c.catalog(ctx, "", ""); err != nil {
 		return Created{}, err
 	}
@@ -287,7 +288,7 @@ func (a *Summary) count(t *catalog.Topic, lost map[ident.SegmentID]Lost) {
 	}
 }
 
-// storesOf returns the store IDs of self and of all nodes in s.
+// storesOf returns the store IDs of all nodes in the catalog, together with the ID passed as self.
 func storesOf(s *catalog.State, self []byte) []string {
 	list := []string{hex.EncodeToString(self)}
 	for _, n := range s.Nodes() {

@@ -17,7 +17,7 @@ import (
 // maxConcurrentKeys is the number of keys that are written concurrently.
 const maxConcurrentKeys = 256
 
-// restoreKeys copies the values of a cache or counter to the topic as, and returns the number of keys. To
+// restoreKeys copies the values of a cache or counter to the target topic, and returns the number of keys. To
 // compute the current values from the log, it restores the topic into a temporary embedded broker and scans it.
 func (r *topicRestore) restoreKeys(ctx context.Context, t *catalog.Topic, as string) (uint64, error) {
 	dir, err := os.MkdirTemp(r.to.Scratch, "quire-restore-")

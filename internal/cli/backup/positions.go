@@ -14,7 +14,8 @@ import (
 type positionMap struct {
 	// positions is sorted by the requested version, and therefore by index.
 	positions []position
-	// oldResolved and newResolved count the positions whose record was found in each log.
+	// oldResolved and newResolved count the requested versions whose record has been found in the backup's log
+	// and in the restored log, respectively.
 	oldResolved, newResolved int
 	oldRecords, newRecords   uint64
 	// last is the version of the key's last record in the restored log.

@@ -90,7 +90,8 @@ func (d *Dir) Restore(ctx context.Context, to Target) (Restored, error) {
 	return Restored{a, later, coverage}, wrapOSError("restore to "+to.Path, r.run(ctx))
 }
 
-// relaxSettings removes the settings described at Restored.Later from state and returns them.
+// relaxSettings removes from state the topic settings that a single node cannot satisfy, and retention limits
+// that would delete records immediately. It returns the removed settings.
 func relaxSettings(state *catalog.State, now ident.Timestamp) (later []Setting, err error) {
 	for _, t := range slices.Collect(state.After(catalog.Name{})) {
 		s, own := t.Settings, t.Settings.Values()

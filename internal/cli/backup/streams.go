@@ -85,7 +85,8 @@ func hasHeader(rec *record.Record, name string) bool {
 	return slices.ContainsFunc(rec.Headers, func(h record.Header) bool { return h.Key == name })
 }
 
-// partsOf returns the inherited parts of a stream, followed by the part with its own records.
+// partsOf returns the spans of records that make up a stream: those inherited from the streams it was forked
+// from, followed by its own.
 func partsOf(s *durablestream.Stream) []durablestream.Part {
 	parts := s.After(durablestream.Offset{})
 	if n := len(parts); n > 0 && !hasOwnEnd(s, parts[n-1]) {
@@ -94,17 +95,18 @@ func partsOf(s *durablestream.Stream) []durablestream.Part {
 	return parts
 }
 
-// hasOwnEnd reports whether a stream ends within its own part. A fork without data of its own ends in its source.
+// hasOwnEnd reports whether the stream's tail lies in its own records. That is false for a fork that has no
+// data of its own, whose tail lies in the stream it was forked from.
 func hasOwnEnd(s *durablestream.Stream, own durablestream.Part) bool {
 	return s.End().Compare(own.Offset(own.Begin)) >= 0
 }
 
-// endVersion returns the version of the record at which a part ends.
+// endVersion converts the stream offset at which p ends to the version of the corresponding log record.
 func endVersion(p durablestream.Part) durablestream.Offset {
 	return durablestream.Offset{Epoch: p.End.Epoch - min(p.Shift, p.End.Epoch), Offset: p.End.Offset}
 }
 
-// copy notes a record of the backup, and returns the record to append in its place.
+// copy indexes a record of the backup, and returns the record to append to the restored log.
 func (x *streamIndex) copy(rec record.Record, version keyindex.Version) record.Record {
 	if m := x.positions[string(rec.Key)]; m != nil {
 		m.seeOld(durablestream.Offset(version))
@@ -116,8 +118,8 @@ func (x *streamIndex) copy(rec record.Record, version keyindex.Version) record.R
 	return rec
 }
 
-// relocate appends a state with the restored log's versions to each Durable Stream. All records must have been copied.
-// It returns the names of the live streams that lack records.
+// relocate appends a new state record to each Durable Stream, in which the record versions refer to the
+// restored log. All records must have been copied. It returns the names of the live streams that lack records.
 func (x *streamIndex) relocate(ctx context.Context, c *client.Client, topic string) (incomplete []string, err error) {
 	if len(x.durable) == 0 {
 		return nil, nil
@@ -196,7 +198,8 @@ func (x *streamIndex) translate(s *durablestream.Stream) (next durablestream.Sta
 		complete = complete && found && begin.old == p.Begin
 		p.Begin, p.Shift = begin.restored, next.Shift
 		p.End = p.Offset(end.restored)
-		// As in a new fork, the offsets of the next part start in the epoch after this one's end.
+		// Stream offsets must keep increasing. As in a new fork, shift the following records' offsets into the
+		// epoch after the end of this inherited span.
 		next.Parts, next.Shift = append(next.Parts, p), p.End.Epoch+1
 	}
 	begin, _ := x.positions[s.Name].find(own.Begin)

@@ -201,8 +201,8 @@ func (r *topicRestore) create(ctx context.Context, t *catalog.Topic, c *Copy) (c
 // redisTopics are created by every broker that serves Redis, as soon as it starts.
 var redisTopics = []string{api.RedisStringTopic, api.RedisStreamTopic, api.RedisMessageTopic}
 
-// adoptEmpty gives the settings to an existing Redis topic that has no records, so that it can be filled.
-// For any other topic it returns exists.
+// adoptEmpty applies the settings to an existing Redis topic that has no records, so that the backup can be
+// restored into it. For any other topic it returns the "already exists" error that the caller passed in.
 func (r *topicRestore) adoptEmpty(ctx context.Context, t *catalog.Topic, name string, settings map[string]string, exists error) (client.Topic, error) {
 	if !slices.Contains(redisTopics, name) {
 		return client.Topic{}, exists
@@ -255,7 +255,7 @@ func (r *topicRestore) progress(bytes uint64) {
 	}
 }
 
-// restoreLog appends the records of t to the topic as, and returns their number.
+// restoreLog appends the records of t to the target topic, and returns their number.
 func (r *topicRestore) restoreLog(ctx context.Context, t *catalog.Topic, as string, streams *streamIndex) (records uint64, err error) {
 	p := r.to.Client.NewProducer(as)
 	var failed firstError // later errors are consequences of the first

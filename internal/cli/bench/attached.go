@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// attachedReaders is the number of group members, and also of queue workers.
+// attachedReaders is both the number of group members and the number of queue workers.
 const attachedReaders = 2
 
 // attached is a consumer group and a key-ordered queue that read a topic while its ranges are split and merged.

@@ -75,8 +75,8 @@ type workers struct {
 	mu    sync.Mutex
 	seen  []bitmap
 	last  map[string]uint64 // per key, the sequence number of the last record plus one
-	// done counts the processed records, and first those processed in the first second. started is when the
-	// last member received its first record, and over is when the latest record was processed.
+	// done counts all processed records. first counts the records processed in the first second. started is the
+	// time by which every member had received a record. over is when the latest record was processed.
 	done, first   uint64
 	started, over time.Time
 }

@@ -23,7 +23,8 @@ import (
 // group-committed: everything that arrives during one sync is written and synced together in the next. On the
 // client side, one reader per connection wakes the callers.
 type exchange struct {
-	// callers share the connections, and each has one request in flight.
+	// callers is the number of concurrent clients, each with one request in flight. They share the given number
+	// of connections.
 	callers, connections int
 	// steps is the sequence of requests that each caller repeats.
 	steps []request

@@ -25,7 +25,7 @@ func (p Plan) Topic(worker int, n uint64) int {
 	return int((uint64(worker) + n*uint64(p.Workers)) % uint64(p.Topics))
 }
 
-// share returns the worker's index i among the workers that write to its topics, and the number of those
+// share returns the worker's index among the workers that write to the same topics, and the number of those
 // workers.
 func (p Plan) share(worker int) (i, of int) {
 	if p.Workers < p.Topics {
@@ -61,8 +61,9 @@ type Content struct {
 	shares []share
 }
 
-// share is a worker's key set: own keys, at the indexes first, first+of, first+2*of and so on. If there are
-// fewer keys than workers, lane is the worker's lane (see Content.lane); otherwise it is -1.
+// share is the set of keys that one worker writes. Key indexes start at the field first and advance in steps of
+// the field of, and the field own is the number of keys. If there are fewer keys than workers, record order is
+// checked per worker and lane is the index used for that check; otherwise lane is -1.
 type share struct{ first, of, own, lane int }
 
 // NewContent returns a generator for values of payload bytes and the given number of distinct keys per topic.
@@ -148,7 +149,7 @@ func (c *Content) lane(worker, key int) int {
 	return key
 }
 
-// lanes returns the maximum number of lanes in a topic.
+// lanes returns the maximum number of separately ordered record sequences in a topic; see lane.
 func (c *Content) lanes() int { return max(len(c.keys), c.plan.Workers) }
 
 // matchesFill reports whether b equals the bytes that fill generates from x.

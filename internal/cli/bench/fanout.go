@@ -59,7 +59,8 @@ type fan struct {
 	times       *Latencies
 	gate        *Gate
 	subscribers []*subscriber
-	// acked and took, if not nil, track the pauses between acknowledgements and between deliveries.
+	// acked tracks the pauses between acknowledgements, and took tracks the pauses between deliveries. Either
+	// may be nil.
 	acked, took *pauses
 	began, over time.Time
 	// target is the number of records that each subscriber must receive, or 0 until writing has finished.

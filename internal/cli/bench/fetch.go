@@ -82,7 +82,8 @@ type reader struct {
 	client *client.Client
 	v      *Verifier
 	read   uint64
-	// places collects the cursors for probe, one per `every` records. If every is 0, none are collected.
+	// places collects cursors from which single fetches are timed later. The field every is the number of
+	// records between two of them, or 0 to collect none.
 	every  uint64
 	places []place
 }

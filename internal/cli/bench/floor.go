@@ -35,8 +35,8 @@ type Floor struct {
 	// a time.
 	AnsweredRate   float64 `json:"answered_per_second,omitempty"`
 	AnsweredWrites float64 `json:"answered_writes_per_second,omitempty"`
-	// Growing is the bandwidth of appending to a file with one sync per FlushBytes, which is the broker's
-	// average in this run.
+	// Growing is the bandwidth of appending to a file and syncing after every FlushBytes bytes. FlushBytes is
+	// the average amount that the broker wrote per sync in this run.
 	FlushBytes int     `json:"flush_bytes"`
 	Growing    float64 `json:"growing_bytes_per_second"`
 	// Received is like Growing, but the data arrives over TCP and is checksummed at both ends while the
@@ -112,9 +112,9 @@ const (
 	streamFile   = 256 << 20
 )
 
-// syncFloor measures small syncs in dir. It adds the latencies of local syncs to syncs, and of syncs requested
-// over loopback TCP to answered. The latter sync one file per replica concurrently, because brokers that share
-// a disk sync at the same time, so a majority takes as long as all of them.
+// syncFloor measures the latency of small syncs in dir. Local syncs are recorded in the histogram syncs, and
+// syncs requested over loopback TCP in the histogram answered. Each TCP request syncs one file per replica
+// concurrently: brokers that share a disk sync at the same time, so a majority takes as long as all of them.
 func syncFloor(ctx context.Context, dir string, long time.Duration, copies int, syncs, answered *Latencies) (n int, err error) {
 	err = withPrepared(dir, copies, func(files []vfs.File) error {
 		var disks []func() error
@@ -159,8 +159,8 @@ func smallSync(f vfs.File) func() error {
 	}
 }
 
-// fileFloors measures Floor.Growing and Floor.Received with flush bytes per sync. The first file is kept until
-// the end, because some disks overwrite previously used blocks twice as fast.
+// fileFloors measures Floor.Growing and Floor.Received, syncing after the given number of bytes. The first file
+// is kept until the end, because some disks overwrite previously used blocks twice as fast.
 func fileFloors(ctx context.Context, dir string, long time.Duration, flush int) (growing, received float64, err error) {
 	err = withFile(dir, func(f vfs.File) error {
 		if growing, err = growingFloor(ctx, f, long, flush); err != nil {

@@ -24,7 +24,8 @@ type readCount struct {
 	_ [56]byte
 }
 
-// NewGate returns a gate that lets writers get at most ahead records in front of the slowest of the readers.
+// NewGate returns a gate for the given number of readers. The parameter ahead is the maximum number of records
+// by which the writers may lead the slowest reader.
 func NewGate(ahead uint64, readers int) *Gate {
 	return &Gate{
 		ahead: ahead, step: max(ahead/8, 1), read: make([]readCount, readers),

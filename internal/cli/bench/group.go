@@ -60,8 +60,8 @@ type GroupTimes struct {
 	Joins     int     `json:"joins_made"`
 	SettleP50 float64 `json:"join_settled_p50_us"`
 	SettleMax float64 `json:"join_settled_max_us"`
-	// KeptPolls, KeptP50, KeptP99 and KeptMax describe the polls during a rebalance by members whose assignment
-	// kept its size.
+	// KeptPolls, KeptP50, KeptP99 and KeptMax are the count and latencies of polls made during a rebalance.
+	// They cover only members whose assignment stayed the same size.
 	KeptPolls int     `json:"kept_polls"`
 	KeptP50   float64 `json:"kept_poll_p50_us"`
 	KeptP99   float64 `json:"kept_poll_p99_us"`
@@ -74,8 +74,8 @@ const readerName = "bench"
 // groupRun holds the state of the group workload.
 type groupRun struct {
 	*run
-	// polls holds steady-state poll latencies, and kept those of unaffected members during a join. settled
-	// holds the rebalance durations.
+	// These are latency histograms: polls for steady-state polls, commits for commits, kept for polls by
+	// unaffected members while another member joins, and settled for the duration of each rebalance.
 	polls, commits, kept, settled *Latencies
 	joins, keptPolls              int
 
@@ -92,7 +92,7 @@ type groupRun struct {
 	over time.Time // time of the last non-empty poll
 }
 
-// The values of phase modulo phases.
+// The phases of a join-and-leave cycle. The current one is groupRun.phase modulo the number of phases.
 const (
 	quiet = iota
 	joining

@@ -40,9 +40,9 @@ func (r *run) groups(ctx context.Context) error {
 
 // GroupsTimes reports how writers and many groups affect each other.
 type GroupsTimes struct {
-	// Without is the median write rate without groups. Ratio is the rate with groups relative to the same
-	// round's rate without them. Least is that ratio with the baseline server (see exchange) in place of the
-	// groups; it is 0 if the broker's disk is not accessible.
+	// Without is the median write rate without groups. Ratio is the write rate with groups divided by the rate
+	// without them in the same round. Least is the same ratio when the groups' requests go to the baseline
+	// server (see exchange) instead of the broker; it is 0 if the broker's disk is not accessible.
 	Without float64 `json:"per_second_without_groups"`
 	Ratio   Spread  `json:"rate_with_groups"`
 	Least   Spread  `json:"rate_with_least_server"`
@@ -60,7 +60,7 @@ type groupsRun struct {
 	times   *Latencies
 	written uint64
 	took    time.Duration
-	// without, ratios and least hold one value per round.
+	// These slices have one value per round, from which GroupsTimes.Without, Ratio and Least are computed.
 	without, ratios, least []float64
 
 	polls, commits *Latencies

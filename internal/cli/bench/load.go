@@ -105,8 +105,8 @@ func paceOf(worker, workers int, rate float64) pace {
 	return pace{every * time.Duration(worker) / time.Duration(workers), every}
 }
 
-// wait blocks until operation n is due and returns its scheduled time. at is the current time; both are
-// relative to the start of the load. ok is false if ended is closed first.
+// wait blocks until operation n is due and returns its scheduled time. The caller passes the current time; both
+// times are relative to the start of the load. ok is false if the channel is closed first.
 func (p pace) wait(ended <-chan struct{}, n uint64, at time.Duration) (due time.Duration, ok bool) {
 	if p.every == 0 {
 		return at, true

@@ -245,7 +245,7 @@ func (h *overHTTP) lines(ctx context.Context) error {
 	})
 }
 
-// readAll reads back the records that lines wrote.
+// readAll reads back the records that were uploaded as JSON Lines.
 func (h *overHTTP) readAll(ctx context.Context, path string) error {
 	for n, cursor := 0, "start"; n < h.Records; {
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+h.addr+path+"?from="+cursor, nil)

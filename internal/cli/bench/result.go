@@ -126,7 +126,7 @@ func (r *Result) setUsage(u usage, own time.Duration, ownKnown bool) {
 	r.Syncs, r.Fdatasyncs = by, &all
 }
 
-// ratios computes the ratios to the Floor.
+// ratios computes the ratios of the results to the hardware baseline in r.Floor.
 func (r *Result) ratios() {
 	f := r.Floor
 	if f == nil {

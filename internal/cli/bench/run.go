@@ -55,7 +55,7 @@ type run struct {
 
 	content *Content
 	ledger  *Ledger
-	// syncs and answered hold the latencies measured by syncFloor.
+	// syncs and answered hold the baseline latencies of local syncs and of syncs requested over loopback TCP.
 	syncs, answered *Latencies
 	result          *Result
 	// measured is set once the result contains measurements.

@@ -62,7 +62,8 @@ func (r *run) writeTo(ctx context.Context, addr string, s Settings) (*Result, er
 	return Run(ctx, Produce, s, Options{Addr: addr, Timeout: r.Timeout})
 }
 
-// pairs alternates runs against the plaintext and the secure broker, and summarizes compare over the pairs.
+// pairs alternates runs against the plaintext and the secure broker. It calls compare on each pair of results
+// and summarizes the values.
 func (r *run) pairs(ctx context.Context, url string, s Settings, compare func(plain, secure *Result) float64) (Spread, error) {
 	var all []float64
 	for range r.Alternations {

@@ -12,7 +12,8 @@ type Verifier struct {
 	ledger  *Ledger
 
 	topic int
-	// last holds, for each lane of the topic, the latest sequence number plus one.
+	// last holds the latest sequence number plus one for each key of the topic, or for each worker if workers
+	// share keys.
 	last []uint64
 	seen []bitmap
 	read uint64

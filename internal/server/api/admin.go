@@ -15,8 +15,8 @@ type Admin struct{ s *Session }
 // Admin returns the session's administrative operations.
 func (s *Session) Admin() Admin { return Admin{s} }
 
-// perform checks the permission of op, calls do, and audits the outcome if op is a change. If *target is a topic, it
-// is resolved before do is called.
+// perform checks the client's permission for op, runs the callback, and audits the outcome if op changes
+// anything. If *target is a topic name, it is first qualified with the client's tenant.
 func (s *Session) perform(op *Operation, target *string, do func() error) (err error) {
 	if op.Permission.OnTopic() {
 		err = s.resolve(op.Permission, target)
@@ -52,7 +52,7 @@ func (a Admin) CreateTopic(ctx context.Context, name string, typ TopicType, sett
 		}
 		return err
 	})
-	if status.CodeOf(err) == status.TopicNotFound && !s.who.CanSee(name) { // "not found" would be absurd here
+	if status.CodeOf(err) == status.TopicNotFound && !s.who.CanSee(name) { // "not found" would be misleading for a create request
 		err = status.New(status.NotPermitted, "%s does not have permission to manage a topic with this name", s.who.Name)
 	}
 	return t, err
@@ -126,8 +126,8 @@ func (a Admin) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsReques
 	return a.s.backend.BackupRecords(ctx, q)
 }
 
-// Access manages identities, roles, tenants and quotas. Who may do that depends on the entry that is changed, so
-// package authz decides it together with the change.
+// Access manages identities, roles, tenants and quotas. The required permission depends on the entry that is
+// changed, so package authz checks it while applying the change.
 func (a Admin) Access(ctx context.Context, q *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
 	return a.s.login.Access(ctx, q)
 }

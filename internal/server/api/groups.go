@@ -13,7 +13,8 @@ type Groups struct{ s *Session }
 // Groups returns the session's operations on consumer groups.
 func (s *Session) Groups() Groups { return Groups{s} }
 
-// Sync is one step of the membership protocol, for a client that runs it itself. Other clients use a Member.
+// Sync performs one step of the group membership protocol, for clients that implement that protocol themselves.
+// Other clients use a Member.
 func (g Groups) Sync(ctx context.Context, req *quirev1.SyncGroupRequest) (*quirev1.SyncGroupResponse, error) {
 	return share[*quirev1.SyncGroupResponse](ctx, g.s, wire.TypeSyncGroupRequest, req, &req.Topic)
 }

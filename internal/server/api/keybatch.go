@@ -14,15 +14,16 @@ type ReadBatch struct {
 	Done func()
 
 	s *Session
-	// chargeAndFinish is created once, to save an allocation for each read.
+	// chargeAndFinish is the completion callback that charges the client's quota and calls Done. It is cached
+	// here to save an allocation for each read.
 	chargeAndFinish func()
 }
 
-// maxBatchReadBytes is the size of the values after which a ReadBatch reads no further key.
+// maxBatchReadBytes ends a ReadBatch early once the values read so far reach this size.
 const maxBatchReadBytes = 1 << 20
 
-// ReadBatch reads the first b.Read keys, at least one. If it returns false, it calls b.Done later. It blocks only for
-// the client's quota.
+// ReadBatch reads keys from the start of b, at least one, and sets b.Read to their number. If it returns false,
+// the read is still running and calls b.Done later. It blocks only for the client's quota.
 func (k Keys) ReadBatch(ctx context.Context, b *ReadBatch) (finished bool) {
 	s := k.s
 	if err := s.begin(ctx, MayRead, Read, &b.Topic); err != nil {
@@ -72,8 +73,9 @@ type WriteBatch struct {
 	chargeAndFinish func()
 }
 
-// WriteBatch executes the first len(b.Outcomes) operations, at least one, and then calls b.Done. It blocks only for
-// the client's quota. During Service.Commit, the operations wait for those of other clients.
+// WriteBatch executes operations from the start of b, at least one, and then calls b.Done. b.Outcomes then has
+// one element for each executed operation. WriteBatch blocks only for the client's quota. During
+// Service.Commit, the operations are held back to be committed with those of other clients.
 //
 // A batch may hold parts of several requests, and the write quotas must not reject only a part of one. So each
 // operation must belong to a KeyRequest that has been admitted.
@@ -98,8 +100,8 @@ func (k Keys) WriteBatch(ctx context.Context, b *WriteBatch) {
 	}
 }
 
-// limitBatch resolves the topic of b, and ends b before the first operation that the client may not run now. If that is
-// the first of all, it returns the reason.
+// limitBatch resolves the topic of b, and truncates b at the first operation that the client's permissions or
+// quota do not allow now. If b's first operation is not allowed, it returns the error instead.
 func (s *Session) limitBatch(ctx context.Context, b *WriteBatch) error {
 	if s.isUnrestricted() {
 		return nil
@@ -138,15 +140,16 @@ func (b *WriteBatch) charge() {
 
 func sizeOf(w *KeyWrite) int { return len(w.Key) + len(w.Value) }
 
-// returnsValue reports whether the outcome of w has the value that the key had before.
+// returnsValue reports whether w returns the key's existing value to the client.
 func returnsValue(w *KeyWrite) bool { return w.Change == KeyGet || w.ReturnOld }
 
-// needsRead reports whether the outcome of w has stored data.
+// needsRead reports whether the result of w reveals stored data, so that w requires the read permission.
 func needsRead(w *KeyWrite) bool {
 	return returnsValue(w) || w.Change == KeyIncrement || w.Change == KeyIncrementFloat
 }
 
-// rewritesValue reports whether w stores a value that is not among its arguments, and so can store much more than those.
+// rewritesValue reports whether w computes its new value from the existing one, and so can store many more
+// bytes than its arguments contain.
 func rewritesValue(w *KeyWrite) bool {
 	return w.Change == KeyTouch || w.Change == KeyAppend || w.Change == KeySetRange
 }

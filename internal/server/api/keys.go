@@ -15,7 +15,8 @@ func useOf(w *KeyWrite) Use {
 	return Write
 }
 
-// Submit starts a write. It blocks and calls done as Log.Produce does.
+// Submit starts a write. It blocks only for the client's quota. done is called exactly once, from any
+// goroutine, and must return quickly.
 func (k Keys) Submit(ctx context.Context, w KeyWrite, done func(KeyResult, error)) {
 	if err := k.s.begin(ctx, MayWrite, useOf(&w), &w.Topic); err != nil {
 		done(KeyResult{}, err)
@@ -79,8 +80,9 @@ func (k Keys) Read(ctx context.Context, q KeyRead) (KeyValue, error) {
 	return v, err
 }
 
-// StartRead starts a Read without blocking, and calls done exactly once, from any goroutine. done must not block. If
-// the client has a quota or a scope, for which a read may have to wait, StartRead does nothing and returns false.
+// StartRead starts a Read without blocking, and calls done exactly once, from any goroutine. done must not
+// block. If the client has a quota, or its permission cannot be confirmed immediately, StartRead does nothing
+// and returns false; the caller must then use Read.
 func (k Keys) StartRead(q KeyRead, done func(KeyValue, error)) bool {
 	if k.s.HasQuota() || !k.s.tryResolve(MayRead, &q.Topic) {
 		return false

@@ -78,9 +78,9 @@ func (m *Member) sync(ctx context.Context, req *quirev1.SyncGroupRequest) (*quir
 	return res, err
 }
 
-// ErrLate ends a request that is a late duplicate: the member has committed a later position since the request was
-// first sent. Such a request must not follow a new generation, because the member may be processing records of the
-// keys that it would give up.
+// ErrLate is returned for a delayed duplicate request: the member has committed a later position since the
+// request was first sent. Such a request must not accept a new assignment, because that would release keys
+// whose records the member may still be processing.
 var ErrLate = errors.New("the member has already moved past this request")
 
 // checkLate returns ErrLate if res shows that the request is a late duplicate, and then moves the member to its
@@ -130,7 +130,8 @@ func (m *Member) Heartbeat(ctx context.Context) error {
 	return err
 }
 
-// Commit commits all records delivered to the member, and follows a rebalance.
+// Commit commits all records delivered to the member, and adopts its new assignment if the group has
+// rebalanced.
 func (m *Member) Commit(ctx context.Context) error {
 	changed, err := m.commit(ctx, false)
 	if err == nil && changed {
@@ -174,8 +175,9 @@ func (m *Member) commit(ctx context.Context, leave bool) (changed bool, err erro
 	return res.Cursor != "" && res.Turn != m.generation, m.checkLate(res)
 }
 
-// adoptUnlessLate is adoptAssignment for a member that may have a cursor. It first commits the cursor, even if
-// that was already done, to detect whether another request has advanced the member in the meantime.
+// adoptUnlessLate adopts the member's new assignment, or returns ErrLate if another request has advanced the
+// member in the meantime. To detect that, it first commits the member's cursor, if there is one, even if it was
+// already committed.
 func (m *Member) adoptUnlessLate(ctx context.Context) error {
 	if m.uncommitted = m.cursor != ""; m.uncommitted {
 		if _, err := m.commit(ctx, false); err != nil {

@@ -35,7 +35,7 @@ type Command struct {
 	Stop         bool
 }
 
-// NumberCommand returns the arguments of an operation on a number.
+// NumberCommand returns the Command for an operation whose only argument is the number n.
 func NumberCommand(n int) Command { return Command{Target: strconv.Itoa(n), Number: n} }
 
 // IsCommand reports whether op has no result, and is performed with Admin.Run.
@@ -110,7 +110,8 @@ var Operations = []*Operation{
 	Rebalance, GrowVnodes, SplitVnode, BackUpCatalog, BackUpRecords,
 }
 
-// These rows of Operations have names because they have a result, or arguments besides the names in their route.
+// These entries of Operations are named so that servers can refer to them. Each returns a result, or takes
+// arguments that are not part of its URL path.
 var (
 	ListTopics = &Operation{
 		Permission: MayDescribe, Frame: wire.TypeListTopicsRequest,

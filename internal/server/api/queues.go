@@ -23,7 +23,8 @@ func coordinate[R wire.Message](ctx context.Context, s *Session, t wire.Type, re
 	return m.(R), nil
 }
 
-// share serves a request that needs MayShare and is not charged. topic points into req.
+// share checks that the client may consume the topic, and forwards a group or queue request to its coordinator.
+// It charges no quota. topic must point to the topic field of req, which is replaced with the resolved name.
 func share[R wire.Message](ctx context.Context, s *Session, t wire.Type, req wire.Message, topic *string) (res R, err error) {
 	if err := s.resolve(MayShare, topic); err != nil {
 		return res, err
@@ -31,7 +32,8 @@ func share[R wire.Message](ctx context.Context, s *Session, t wire.Type, req wir
 	return coordinate[R](ctx, s, t, req)
 }
 
-// shareRecords is like share for a response that contains records, which is charged as a read.
+// shareRecords is like share, for a request whose response contains records. It charges them to the client's
+// read quota.
 func shareRecords[R wire.Message](ctx context.Context, s *Session, t wire.Type, req wire.Message, topic *string) (res R, err error) {
 	if err := s.begin(ctx, MayShare, Read, topic); err != nil {
 		return res, err
@@ -42,7 +44,8 @@ func shareRecords[R wire.Message](ctx context.Context, s *Session, t wire.Type, 
 	return res, err
 }
 
-// manage serves a request that is the administrative operation op.
+// manage forwards an administrative request on a group or queue to its coordinator, with the permission check
+// and auditing that op specifies.
 func manage[R wire.Message](ctx context.Context, s *Session, op *Operation, req wire.Message, topic *string) (res R, err error) {
 	err = s.perform(op, topic, func() (err error) {
 		res, err = coordinate[R](ctx, s, op.Frame, req)
@@ -66,7 +69,8 @@ func (q Queues) TryClaim(req *quirev1.ClaimRequest) *wire.PendingResponse {
 	return q.try(req, &req.Topic)
 }
 
-// TrySettle is to Settle as TryClaim is to Claim.
+// TrySettle starts a settle request without blocking. If it returns nil, it had no effect and the caller must
+// use Settle.
 func (q Queues) TrySettle(req *quirev1.SettleRequest) *wire.PendingResponse {
 	return q.try(req, &req.Topic)
 }

@@ -25,16 +25,17 @@ func (s *Session) HasQuota() bool { return s.meter != nil }
 // Throttled reports whether a request would have to wait for the client's quota.
 func (s *Session) Throttled(use Use) bool { return s.meter != nil && s.meter.InDebt(use) }
 
-// admission is the state of a request that was admitted before its first call.
+// admission is the state of a request that passed the quota check in advance, through Session.Admit.
 type admission struct {
 	use Use
-	// spent is set once a call has used the admission.
+	// spent is set once the request's first call has skipped its own quota check.
 	spent atomic.Bool
 }
 
-// Admit waits for the client's quota, or rejects the request, before a server spends shared memory on it. It returns a
-// session for the calls of that one request. The first of them does not wait again, and the later ones are slowed down
-// but not rejected by a rate limit, since the response may have begun. Closing either session closes both.
+// Admit applies the client's quota to a request in advance, before a server spends shared memory on it. It
+// waits or rejects the request, and returns a session to use for that request only. The first call on that
+// session skips the quota check. Later calls may be delayed but are not rejected by a rate limit, since the
+// response may have begun. Closing either session closes both.
 func (s *Session) Admit(ctx context.Context, use Use) (*Session, error) {
 	if s.meter == nil {
 		return s, nil
@@ -86,7 +87,7 @@ func (s *Session) chargeDelivery(d *Delivery) {
 	}
 }
 
-// chargeExcess charges the bytes that a write has stored beyond those that were charged for its arguments.
+// chargeExcess charges the difference if a write stored more bytes than were already charged for its arguments.
 func (s *Session) chargeExcess(stored, charged int) {
 	if stored > charged {
 		s.meter.CountWrite(0, stored-charged)

@@ -37,7 +37,8 @@ type RedisPrefix struct{ Text, Topic string }
 type RedisConfig struct {
 	// Log receives messages for operators. If it is nil, they are discarded.
 	Log *slog.Logger
-	// Of the Prefixes, the first that matches a key and whose topic belongs to the client's tenant applies.
+	// Prefixes map keys to other topics. The first prefix that matches a key, and whose topic belongs to the
+	// client's tenant, applies.
 	Prefixes     []RedisPrefix
 	StreamLimits RedisStreamLimits
 }
@@ -64,7 +65,7 @@ func (st *RedisStore) Run() { st.streams.Run() }
 // StreamBytes returns the estimated memory of the loaded streams.
 func (st *RedisStore) StreamBytes() int64 { return st.streams.CachedBytes() }
 
-// Now returns the time by which keys expire.
+// Now returns the current time of the clock that determines key expiry.
 func (st *RedisStore) Now() ident.Timestamp { return st.backend.Now() }
 
 // CreateTopics creates the topics of the default tenant. Other tenants get theirs with their first permitted request.
@@ -100,9 +101,9 @@ func (st *RedisStore) createTopics(ctx context.Context, names RedisTopics) error
 
 // Redis is one connection's access to its tenant's Redis database.
 //
-// A Redis command can take several calls, and must have no effect if it is rejected. So it is first admitted as a
-// whole, by Admit or AdmitKeys. The calls that change or return data check the permission again.
-// Admission is not safe for concurrent use.
+// A Redis command can take several calls, and must have no effect if it is rejected. So Admit or AdmitKeys
+// first checks permissions and quotas for the whole command, which is called admitting it. The calls that
+// change or return data check the permission again. Admission is not safe for concurrent use.
 type Redis struct {
 	// Topics must not be modified.
 	Topics RedisTopics

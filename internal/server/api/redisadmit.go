@@ -8,10 +8,12 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// RedisAccess is what a request does to streams, to channels or to the whole database.
+// RedisAccess classifies a request on streams, channels or the whole database, to select the permission and
+// quota that apply.
 type RedisAccess uint8
 
-// The kinds of RedisAccess. Those on groups follow the rules of Groups and Queues.
+// The kinds of RedisAccess. Requests on consumer groups are authorized like the corresponding operations of
+// Groups and Queues.
 const (
 	RedisRead RedisAccess = iota
 	RedisWrite
@@ -28,7 +30,8 @@ const (
 
 var redisRules = [...]struct {
 	needs Permission
-	// legacy, if not 0, is accepted instead of needs, because earlier releases allowed the request with it.
+	// legacy, if not 0, is an alternative permission that is also accepted, because earlier releases allowed
+	// the request with it.
 	legacy acl.Rights
 	audit  string
 }{
@@ -50,7 +53,8 @@ func (r *Redis) authorize(a RedisAccess, topic string) error {
 	return nil
 }
 
-// require is Session.Authorize for a client that names keys and not topics.
+// require checks a permission on a topic, like Session.Authorize. Redis clients see keys rather than topics, so
+// a topic that is hidden from the client yields a permission error instead of "topic not found".
 func (r *Redis) require(p Permission, topic string) error {
 	if r.s.isUnrestricted() {
 		return nil
@@ -89,7 +93,7 @@ func (r *Redis) admitWrite(ctx context.Context, use Use, records, bytes int) err
 }
 
 // Admit checks the permission of a request on all its topics, and waits for the client's quota or rejects the
-// request. A write is charged for its arguments args now, and for what else it stores later.
+// request. A write is charged now for the size of args, and later for any additional bytes that it stores.
 func (r *Redis) Admit(ctx context.Context, a RedisAccess, args [][]byte, topics ...string) error {
 	for _, topic := range topics {
 		if err := r.authorize(a, topic); err != nil {
@@ -127,7 +131,8 @@ func totalBytes(list [][]byte) (n int) {
 	return n
 }
 
-// KeyRequest sums up the key operations of one request. The zero value has none.
+// KeyRequest accumulates the key operations of one request for the quota check. The zero value has no
+// operations.
 type KeyRequest struct {
 	use            Use
 	records, bytes int
@@ -155,8 +160,9 @@ func (r *Redis) AddKey(ctx context.Context, req *KeyRequest, at *RedisKey, w *Ke
 	return r.prepare(ctx, topic)
 }
 
-// AdmitKeys applies the write quotas to req and charges its arguments. If last is set, its full cost is known only
-// afterwards, so it must finish before the connection's next request is admitted.
+// AdmitKeys applies the write quotas to req and charges its arguments. The result last is true if the request's
+// full cost is known only after it has run. It must then finish before the connection's next request is
+// admitted.
 func (r *Redis) AdmitKeys(ctx context.Context, req *KeyRequest) (last bool, err error) {
 	if req.records == 0 || !r.s.HasQuota() {
 		return false, nil

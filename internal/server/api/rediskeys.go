@@ -8,8 +8,9 @@ import (
 	"github.com/quirelog/quire/internal/broker/kv"
 )
 
-// FindStreams is Keys.ReadBatch for a stream topic, to find the keys of admitted operations that may hold a stream. Any
-// operation on a key reveals its type, so this needs no further permission. It returns no values and is not charged.
+// FindStreams looks up keys in the topic that stores streams, to find out which of them may hold a stream. It
+// completes like Keys.ReadBatch, but returns no values and is not charged. The keys must belong to admitted
+// operations. Any operation on a key reveals its type, so no further permission is needed.
 func (r *Redis) FindStreams(b *ReadBatch) (finished bool) {
 	for i := range b.Keys {
 		b.Keys[i].NoValue = true
@@ -17,8 +18,9 @@ func (r *Redis) FindStreams(b *ReadBatch) (finished bool) {
 	return r.s.readBatch(b)
 }
 
-// Inspect reports whether a key that FindStreams has found holds a stream, or a string that hides a stream. noString is
-// set if it is known to hold no string.
+// Inspect determines the type of a key that FindStreams has found. stream is true if the key holds a stream.
+// hidden is true instead if a string with the same key exists and takes precedence over the stream. The caller
+// sets noString if it already knows that there is no such string.
 func (r *Redis) Inspect(ctx context.Context, at *RedisKey, noString bool) (stream, hidden bool, err error) {
 	if stream, err = r.store.streams.Exists(ctx, at.Streams, at.Key); !stream || noString {
 		return stream, false, err
@@ -77,8 +79,8 @@ func (r *Redis) MayCountKeys() bool {
 	return r.s.tryResolve(MayRead, &t.Strings) && r.s.tryResolve(MayRead, &t.Streams)
 }
 
-// CountKeys visits every key, because the index keeps expired keys until they are compacted. Like other descriptions,
-// it is not charged.
+// CountKeys counts the keys of the database. It must visit every key, because the index keeps expired keys
+// until they are compacted. Like other metadata requests, it is not charged to the quota.
 func (r *Redis) CountKeys(ctx context.Context) (n KeyCount, err error) {
 	now := r.store.Now()
 	for _, topic := range []string{r.Topics.Strings, r.Topics.Streams} {

@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The vocabulary of Redis streams.
+// Aliases for the Redis stream types, so that servers need not import the packages that define them.
 type (
 	// RedisTxn is the context in which a RedisHandler runs.
 	RedisTxn = redisstreams.Txn
@@ -77,7 +77,8 @@ type RedisOp struct {
 
 	r     *Redis
 	topic string
-	// stored and returned are the bytes that the last Run has emitted and returned.
+	// stored is the size of the events that the handler's last Run emitted, and returned is the size of its
+	// result.
 	stored, returned int
 }
 

@@ -98,7 +98,8 @@ func (s *Session) resolveStream(p Permission, topic *string, stream string) erro
 	return err
 }
 
-// tryResolve is like resolve for fast paths. It leaves a refusal, and its audit, to the slow path.
+// tryResolve is like resolve, but only reports whether the client has the permission. It is for fast paths: on
+// false, the caller falls back to the slow path, which audits and returns the error.
 func (s *Session) tryResolve(p Permission, topic *string) bool {
 	if s.login.Scope != nil || !s.who.Allows(topicRights[p], *topic) {
 		return false

@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The vocabulary of Streams.
+// Aliases for the types that Streams uses, so that servers need not import the packages that define them.
 type (
 	// Stream is the state of a Durable Stream.
 	Stream = streamstore.Stream
@@ -37,7 +37,7 @@ const (
 	MaxStreamAppendBytes = streamstore.MaxAppendBytes
 )
 
-// The reasons of a StreamRejection that have their own responses.
+// The reasons for a StreamRejection that the protocol maps to specific responses.
 const (
 	StreamFenced      = durablestream.Fenced
 	StreamEpochStart  = durablestream.EpochStart

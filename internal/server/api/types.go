@@ -17,7 +17,8 @@ import (
 	"github.com/quirelog/quire/internal/state/queue"
 )
 
-// The vocabulary of topics and clusters.
+// Aliases for the types that describe topics and clusters, so that servers need not import the packages that
+// define them.
 type (
 	// TopicInfo is the name, type and settings of a topic.
 	TopicInfo = topics.TopicInfo
@@ -44,13 +45,13 @@ const DefaultTenant = catalog.DefaultTenant
 // FeatureLevel is the highest feature level that this program supports.
 const FeatureLevel = catalog.Level
 
-// The vocabulary of Log.
+// Aliases for the types that Log uses.
 type (
 	// AppendResult is the result of a successful append.
 	AppendResult = leader.Result
 	// Condition makes a write depend on the absence or the version of a key.
 	Condition = leader.Condition
-	// Rejection is an append error that tells a producer how to divide its retry.
+	// Rejection is an append error that tells a producer how to split the batch before retrying.
 	Rejection = leader.Rejection
 	// FetchRequest is a request for one Delivery.
 	FetchRequest = logreader.FetchRequest
@@ -88,7 +89,7 @@ const (
 // MaxWait is the longest that a fetch waits for records.
 const MaxWait = logreader.MaxWait
 
-// The vocabulary of Keys.
+// Aliases for the types that Keys uses.
 type (
 	// KeyWrite is an operation on one key.
 	KeyWrite = leader.KeyWrite

@@ -17,8 +17,8 @@ const (
 	// UploadBytes is the approximate memory of an Upload: the batch that is filling, and the copies of the one in
 	// flight.
 	UploadBytes = 4 * uploadBatchBytes
-	// smallUploadBytes is the size up to which an upload without a message ID leaves no state in its ranges, like a
-	// single append.
+	// smallUploadBytes is the largest upload without a message ID that is sent without a producer ID. Like a
+	// single append, it then leaves no deduplication state in the topic's ranges.
 	smallUploadBytes = 256 << 10
 )
 
@@ -44,7 +44,8 @@ type Upload struct {
 	maxValue int
 	// firstSequence is the producer sequence of line 1.
 	firstSequence uint64
-	// lineKey, if set, gives each line a message ID. It replaces sequences below producers.Level.
+	// lineKey, if set, is the key from which each line's message ID is derived. It is used for deduplication
+	// instead of sequence numbers while the cluster's feature level is below producers.Level.
 	lineKey string
 
 	// These fields belong to the appending goroutine. producer is nil if the lines have no sequence numbers.
@@ -59,7 +60,8 @@ type UploadResult struct {
 	Records int
 	// FailedLine is the first line of the batch that was rejected, or 0.
 	FailedLine int
-	// Repeated is set if all records were duplicates. ShortWindow is as in AppendResult.
+	// Repeated is set if all records were duplicates. ShortWindow is the effective deduplication window if
+	// message IDs were evicted early, and otherwise zero.
 	Repeated    bool
 	ShortWindow time.Duration
 }
@@ -157,9 +159,10 @@ func (u *Upload) sendAll(ctx context.Context, failed func()) error {
 	}
 }
 
-// finish encodes the next batch and sets its producer floor. All earlier lines of the upload are in the log by
-// now, so the floor can be just below the batch. A named producer may have other requests in flight, so its floor
-// trails by producerWindow, as for single writes.
+// finish encodes the next batch and sets the producer's low watermark (Floor), at or below which no sequence
+// number will be sent again. All earlier lines of the upload are in the log by now, so the watermark can be
+// just below the batch. A named producer may have other requests in flight, so its watermark trails by
+// producerWindow, as for single writes.
 func (u *Upload) finish(b *batch.Builder, lines lineSpan) []byte {
 	if p := u.producer; p != nil && lines.records > 0 {
 		first := u.sequenceOf(lines.first)

@@ -30,7 +30,8 @@ type WriteOptions struct {
 type Idempotency struct {
 	// MessageID identifies a single write. For an upload it names a short-lived producer.
 	MessageID string
-	// LegacyScope distinguishes key writes with the same MessageID on nodes below feature level 4.
+	// LegacyScope is hashed with MessageID to derive the producer ID by which nodes below feature level 4
+	// deduplicate a key write. Writes with different scopes are not duplicates there.
 	LegacyScope string
 	Producer    NamedProducer
 }
@@ -38,7 +39,8 @@ type Idempotency struct {
 // MaxIDBytes limits the length of a message ID or a producer's name.
 const MaxIDBytes = producers.MaxMessageIDBytes
 
-// NamedProducer numbers the requests of one program. The zero value is no producer.
+// NamedProducer identifies an idempotent write by a client-chosen producer name, epoch and sequence number. The
+// zero value means that the write has no producer.
 type NamedProducer struct {
 	Name string
 	// Epoch and Sequence start at 1. A higher epoch fences all lower ones in the whole topic.

@@ -21,8 +21,8 @@ func newHits() *prometheus.CounterVec {
 // Metrics returns the collector of the quota metrics.
 func (g *Guard) Metrics() prometheus.Collector { return g.hits }
 
-// openAccounts attaches a quota account to every entry of next that has a quota. An entry whose quota and
-// permissions are unchanged keeps its account from old, and with it its usage.
+// openAccounts attaches a quota account to every entry of the new snapshot that has a quota. An entry whose
+// quota and permissions are unchanged keeps its account, and so its usage, from the old snapshot.
 func (g *Guard) openAccounts(next, old *aclSnapshot) {
 	for name, e := range next.entries {
 		switch was := old.entries[name]; {
@@ -48,8 +48,8 @@ func tenantOf(name string, e *entry) string {
 	return strings.TrimPrefix(name, tenantPrefix)
 }
 
-// newAccount creates the account of a tenant or an identity. A tenant's covers all its topics. An identity's
-// counts the topics that it may manage, and the storage of those that it may write.
+// newAccount creates the quota account of a tenant or an identity. A tenant's account covers all of its topics.
+// An identity's account counts the topics that it may manage, and the storage of the topics that it may write.
 func (g *Guard) newAccount(name string, e *entry) *quota.Account {
 	tenant, who := tenantOf(name, e), e.principal
 	topics := func(right acl.Rights) []*catalog.Topic {
@@ -88,9 +88,9 @@ func (b *aclSnapshot) meter(who *acl.Principal) (m quota.Meter) {
 	return m
 }
 
-// ReserveStorage implements coordinator.Quotas. It charges the topic's tenant, and each identity that both writes
-// and consumes the topic. The quota of a pure producer counts this data too, but does not hold up other
-// identities' consumers.
+// ReserveStorage implements coordinator.Quotas. It charges the topic's tenant, and each identity that both
+// writes and consumes the topic. The data also counts toward the quota of an identity that only writes, but
+// that quota does not block other identities' consumers.
 func (g *Guard) ReserveStorage(ctx context.Context, topic string, bytes int, overdraft bool) error {
 	name, err := catalog.ParseName(topic)
 	if err != nil || !g.authRequired {

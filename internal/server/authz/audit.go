@@ -24,8 +24,8 @@ const (
 	// the log. Failures beyond failuresPerSecond and failureBurst are only counted.
 	failuresPerSecond = 10
 	failureBurst      = 100
-	// floodPerSecond is the part of that rate available to throttled hosts. The rest is reserved for other
-	// hosts.
+	// floodPerSecond is the part of failuresPerSecond that hosts throttled for repeated failures may use. The
+	// rest is reserved for other hosts.
 	floodPerSecond = 1
 	// maxAboutBytes limits the client-supplied text in an event. It fits the longest topic name.
 	maxAboutBytes = 750

@@ -41,10 +41,10 @@ func (g *Guard) updateEntry(ctx context.Context, f func(*aclSnapshot) (catalog.A
 	}
 }
 
-// Bootstrap creates the cluster's certificate authority if it has none. If first is not nil and there is no
-// administrator, it also creates one and reports that in made. first must save the credentials. It is called
-// before the identity is stored, so that they cannot be lost, and may be called again after a conflict with
-// another node.
+// Bootstrap creates the cluster's certificate authority if it has none. If the callback is not nil and there is
+// no administrator, it also creates one and returns true. The callback must save the new administrator's
+// credentials. It is called before the identity is stored, so that they cannot be lost, and may be called again
+// after a conflict with another node.
 func (g *Guard) Bootstrap(ctx context.Context, first func(login, pin string) error) (made bool, err error) {
 	err = g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
 		if b.authority != nil {
@@ -111,8 +111,8 @@ func (b *aclSnapshot) checkKeepsAdmin(name string, next *acl.Identity) error {
 	return nil
 }
 
-// HandleAccess serves a request that manages identities, roles, tenants or quotas. A nil who is authorized for
-// everything.
+// HandleAccess serves a request that manages identities, roles, tenants or quotas. A nil principal is
+// authorized for everything.
 func (g *Guard) HandleAccess(ctx context.Context, who *acl.Principal, q *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
 	if q.Action == quirev1.AccessRequest_ACTION_EXPORT {
 		return g.export(ctx, who, q.Name)
@@ -222,7 +222,7 @@ func (g *Guard) create(ctx context.Context, who *acl.Principal, q *quirev1.Acces
 			}
 			next.Tenant = who.Tenant
 		}
-		keptTokens := 0 // the existing tokens, if their permissions stay the same
+		keptTokens := 0 // number of existing tokens whose permissions stay the same
 		if e := b.entries[name]; e != nil {
 			next.Tokens, next.Tenant, next.Quota = e.identity.Tokens, e.identity.Tenant, e.identity.Quota
 			if len(rules)+len(q.Roles) == 0 && !q.TenantAdmin {

@@ -33,8 +33,8 @@ type Catalog interface {
 	PutAccess(ctx context.Context, entry catalog.Access, before ident.Incarnation) error
 	// SyncCatalog waits until this node has applied all changes made before the call.
 	SyncCatalog(ctx context.Context) error
-	// RequireFeatureLevel returns an error that names the feature what if the cluster's feature level is below
-	// level.
+	// RequireFeatureLevel returns an error if the cluster's feature level is below the given one. The string
+	// names the feature in the error message.
 	RequireFeatureLevel(level int, what string) error
 	// TopicsOf lists a tenant's topics, and StoredBytes returns the total size of the given topics.
 	TopicsOf(tenant string) []*catalog.Topic

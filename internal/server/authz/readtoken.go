@@ -11,9 +11,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A read token logs in as the identity that created it, with the same parent token, so its session ends whenever a
-// session of the parent would. Its permissions are computed at each login: the token's scope, less whatever the
-// identity can no longer read.
+// A read token acts as the identity that created it and is tied to the token that the identity logged in with,
+// its parent. A read token's session therefore ends whenever a session of the parent token would. Its
+// permissions are computed at each login: the token's scope, minus anything that the identity can no longer
+// read.
 
 // readTokenKey returns the key that signs read tokens.
 func (b *aclSnapshot) readTokenKey() ([]byte, error) {
@@ -84,7 +85,8 @@ func (s *Session) useReadToken(token string) (time.Time, error) {
 	return time.UnixMilli(claims.ExpiresMs), nil
 }
 
-// restrict returns who with only the permission to read the scope. A nil scope restricts nothing.
+// restrict returns the principal with its permissions reduced to reading the scope. A nil scope restricts
+// nothing.
 func restrict(who *acl.Principal, scope *readtoken.Scope) *acl.Principal {
 	if scope == nil {
 		return who

@@ -35,7 +35,7 @@ type Session struct {
 	token *acl.Hash
 	// expires is when the credentials expire, or zero for never.
 	expires time.Time
-	// end is nil for the session of Unrestricted.
+	// end cancels Over. It is nil for the session that Unrestricted returns, which never ends.
 	end context.CancelFunc
 }
 
@@ -68,13 +68,15 @@ func (s *Session) Close() {
 	}
 }
 
-// sameAccess reports whether who has the same permissions and quota accounts in the snapshot in as this client.
+// sameAccess reports whether the given principal, in the given snapshot, has the same permissions and quota
+// accounts as this session.
 func (s *Session) sameAccess(who *acl.Principal, in *aclSnapshot) bool {
 	return who.SameRights(s.principal) && slices.Equal(in.meter(who), s.meter)
 }
 
-// Authorize returns nil if the client has right on topic, and otherwise audits the refusal. A client without any
-// permission on the topic gets the same error as for a missing topic. If right is 0, any permission is enough.
+// Authorize returns nil if the client has the given permission on topic, and otherwise audits the refusal. A
+// client without any permission on the topic gets the same error as for a missing topic. A permission of 0
+// means that any permission is enough.
 func (s *Session) Authorize(right acl.Rights, topic string) error {
 	who, action := s.principal, "describe"
 	if right != 0 && who.Allows(right, topic) || right == 0 && who.CanSee(topic) {

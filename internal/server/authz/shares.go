@@ -73,8 +73,8 @@ func (g *Guard) withShares(b *aclSnapshot, owner string, shares []acl.TopicShare
 	return g.encodeEntry(tenantPrefix+owner, &next)
 }
 
-// updateTenant is updateEntry for creating or deleting a tenant. Once f would succeed, it first removes all shares
-// with the tenant's name, so that a new tenant never inherits one.
+// updateTenant creates or deletes a tenant's catalog entry, like updateEntry. After checking that f would
+// succeed, it first removes all topic shares that name the tenant, so that a new tenant never inherits one.
 func (g *Guard) updateTenant(ctx context.Context, tenant string, f func(*aclSnapshot) (catalog.Access, error)) error {
 	toTenant := func(s acl.TopicShare) bool { return s.Reader == tenant }
 	for {
@@ -94,8 +94,8 @@ func (g *Guard) updateTenant(ctx context.Context, tenant string, f func(*aclSnap
 	}
 }
 
-// listShares returns all shares to a cluster administrator, and to a tenant's administrator those from and to its
-// tenant.
+// listShares returns the topic shares that the principal may see. A cluster administrator sees all of them. A
+// tenant's administrator sees those granted by or to its tenant.
 func (b *aclSnapshot) listShares(who *acl.Principal) (list []*quirev1.Share) {
 	for _, owner := range b.tenants() {
 		for _, s := range b.sharesOf(owner) {

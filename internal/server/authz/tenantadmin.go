@@ -18,10 +18,11 @@ const (
 	maxTenantAccessBytes = 2 << 20
 )
 
-// isClusterAdmin reports whether who may administer all tenants. A nil who needs no authentication.
+// isClusterAdmin reports whether the principal may administer all tenants. A nil principal, used when
+// authentication is off, may.
 func isClusterAdmin(who *acl.Principal) bool { return who == nil || who.Admin }
 
-// checkAction returns an error unless who may send requests of q's kind.
+// checkAction returns an error unless the principal may perform the action that q requests.
 func checkAction(who *acl.Principal, q *quirev1.AccessRequest) error {
 	if isClusterAdmin(who) {
 		return nil
@@ -46,8 +47,8 @@ func checkAction(who *acl.Principal, q *quirev1.AccessRequest) error {
 	return status.New(status.NotPermitted, "the admin role is required to view or change access control")
 }
 
-// visibleEntry returns the named entry, or nil if it does not exist or is hidden from who. Only cluster
-// administrators see roles, tenants and the identities of other tenants.
+// visibleEntry returns the named entry, or nil if it does not exist or is hidden from the principal. Only
+// cluster administrators see roles, tenants and the identities of other tenants.
 func (b *aclSnapshot) visibleEntry(who *acl.Principal, name string) *entry {
 	if e := b.entries[name]; e != nil && (isClusterAdmin(who) || e.principal != nil && e.principal.Tenant == who.Tenant) {
 		return e
@@ -77,8 +78,9 @@ func (b *aclSnapshot) checkDelegatedCreate(who *acl.Principal, q *quirev1.Access
 	return nil
 }
 
-// checkDelegatedEntry returns an error if a tenant's administrator may not store an identity's entry. quota holds
-// the limits that the request changes, and granted the tokens that gain permissions by it.
+// checkDelegatedEntry returns an error if a tenant's administrator may not store an identity's entry. quota
+// holds the limits that the request changes, which must not exceed the tenant's. granted holds the tokens that
+// gain permissions, which must not outlive the administrator's own token.
 func (b *aclSnapshot) checkDelegatedEntry(who *acl.Principal, stored catalog.Access, quota map[string]uint64, granted []acl.Token) error {
 	if e := b.visibleEntry(who, identityPrefix+who.Name); e == nil || !e.principal.TenantAdmin {
 		return status.New(status.NotPermitted, "%s no longer administers tenant %s", who.Name, who.Tenant)

@@ -27,8 +27,8 @@ func AvailableMemory() int64 {
 	return int64(available)
 }
 
-// DefaultMemory returns the shares of the budget that follows from AvailableMemory. If that is unknown, all components
-// use their own defaults.
+// DefaultMemory derives a memory budget from AvailableMemory and divides it among the broker's components. If
+// the available memory is unknown, all components use their own defaults.
 func DefaultMemory(servers membudget.Servers) membudget.Shares {
 	available := AvailableMemory()
 	if available == 0 {

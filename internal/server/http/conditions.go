@@ -22,7 +22,7 @@ import (
 type tagList struct {
 	present bool
 	any     bool     // the value is *
-	tags    []string // without quotes and without the changes that proxies make
+	tags    []string // without quotes, W/ or a compression suffix added by a proxy
 }
 
 // preconditions are the conditions of a request. The zero value has none.
@@ -93,7 +93,8 @@ func (p *preconditions) hold(exists bool, tag string) bool {
 	return (!p.match.present || p.match.matches(exists, tag)) && !p.noneMatch.matches(exists, tag)
 }
 
-// readStatus returns the status that replaces a successful response with an ETag header, or 0 to send the response.
+// readStatus evaluates the preconditions of a read against the response's ETag. It returns the status to send
+// instead of the response, or 0 if the response should be sent.
 func (p *preconditions) readStatus(etag string) int {
 	switch tag := strings.Trim(etag, `"`); {
 	case p.match.present && !p.match.matches(true, tag):
@@ -156,8 +157,8 @@ func (q *request) asPrecondition(err error) error {
 	return err
 }
 
-// checkStream evaluates the conditions of a write to a stream. The ETag of a read is FROM:TO, so it matches, wherever
-// the read began, if the stream still ends at TO.
+// checkStream evaluates the preconditions of a write to a stream. The ETag of a read has the form FROM:TO, the
+// offsets that the read covered. It matches if the stream still ends at TO, regardless of FROM.
 func (q *request) checkStream(s *api.Stream, live bool) error {
 	p := q.conditions
 	p.match.tags, p.noneMatch.tags = streamEnds(p.match.tags), streamEnds(p.noneMatch.tags)

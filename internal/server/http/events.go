@@ -218,9 +218,9 @@ type eventWriter struct {
 
 func (e *eventWriter) text(s string) { e.buf = append(e.buf, s...) }
 
-// position writes the ID at which the stream starts. Browsers do not expose an ID that has no data to the page.
-// A page that must open a new EventSource when its token expires needs that ID, so visible sends it as a
-// "cursor" event.
+// position writes the event ID at which the stream starts. Browsers hide an ID from the page unless its event
+// has data, but a page needs the ID to open a new EventSource when its token expires. If visible is true, the
+// ID is therefore sent as a "cursor" event with data.
 func (e *eventWriter) position(id string, visible bool) {
 	if !visible {
 		e.text("id: " + id + "\n\n")

@@ -87,8 +87,9 @@ func (q *request) member(token string) (*api.Member, error) {
 	return q.session.Groups().Member(q.topic, q.pathValue("group"), token)
 }
 
-// interrupted ends a next request that failed with err. A late duplicate succeeds, with no records and a token for
-// the member's position, and so does a wait that the server's shutdown has ended.
+// interrupted handles an error of a request for a group's next batch. Two cases are answered as a success, with
+// no records and a token for the member's position: a delayed duplicate request, and a wait ended by the
+// server's shutdown.
 func (q *request) interrupted(m *api.Member, err error) error {
 	if errors.Is(err, api.ErrLate) || errors.Is(err, errDraining) {
 		return q.respondBatch(m, &api.Delivery{})

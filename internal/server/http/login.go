@@ -75,7 +75,7 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) (*api.Sess
 	s.closeIdleSession(nc)
 	session, err := s.service.Login(claim)
 	if err != nil {
-		w.Header().Set("Connection", "close") // no quota would count the connection
+		w.Header().Set("Connection", "close") // an open connection would not count against any quota
 	} else if nc != nil {
 		tlsconf.MarkAuthenticated(nc)
 	}

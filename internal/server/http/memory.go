@@ -49,7 +49,8 @@ func (s *Server) releaseMemory(n int64) {
 	s.memory.Release(n)
 }
 
-// deliveryCost returns the memory for sending a delivery of n bytes: the batches, and a record as JSON.
+// deliveryCost estimates the memory needed to send a delivery of n bytes: its batches, plus the JSON encoding
+// of one record.
 func deliveryCost(n int) int64 { return 3 * int64(n) }
 
 // deliveryMemory charges the deliveries of a subscription to the server's memory budget.

@@ -55,7 +55,8 @@ var statuses = map[status.Code]int{
 	status.DiskFull:           http.StatusInsufficientStorage,
 }
 
-// refinements lists the errors of package api that have a more specific hint than their code, or another status.
+// refinements lists the errors of package api that need a different HTTP status or a more specific hint than
+// the default for their error code.
 var refinements = []struct {
 	cause  error
 	status int
@@ -103,7 +104,7 @@ func invalid(format string, args ...any) *status.Error {
 }
 
 // problem returns the HTTP status and the RFC 9457 problem document for err. The fields come from the table of
-// error codes unless own overrides them.
+// error codes unless the given httpError overrides them.
 func problem(err error, own *httpError) (code int, body map[string]any) {
 	var known *status.Error
 	if !errors.As(err, &known) {

@@ -6,8 +6,8 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 )
 
-// admit applies the client's quota before the request takes memory that other clients need. Routes that take none
-// leave that to their calls.
+// admit applies the client's quota before the request reserves shared memory. For routes that reserve none, it
+// does nothing: the calls into package api apply the quota.
 func (q *request) admit() (err error) {
 	if !q.session.HasQuota() || !q.route.holdsData {
 		return nil

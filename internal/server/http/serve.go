@@ -201,13 +201,14 @@ type responseWriter struct {
 	control *http.ResponseController
 	stall   time.Duration
 	started bool
-	// conditions are the preconditions of a read until they are evaluated. If they fail, replacedBy is the status that
-	// is sent instead of the handler's response.
+	// conditions holds the preconditions of a read, and is cleared once they are evaluated. If they fail,
+	// replacedBy is the status that is sent instead of the handler's response.
 	conditions *preconditions
 	replacedBy int
 }
 
-// admit reports whether the handler's response, which has the given status, is sent.
+// admit evaluates the preconditions once the handler's status code is known, and reports whether the handler's
+// response should be sent.
 func (a *responseWriter) admit(code int) bool {
 	if a.conditions != nil && code < http.StatusMultipleChoices {
 		a.replacedBy = a.conditions.readStatus(a.Header().Get("ETag"))

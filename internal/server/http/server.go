@@ -173,7 +173,7 @@ func (s *Server) trackConn(c net.Conn, now http.ConnState) {
 	case http.StateNew:
 		s.open.Add(1)
 		s.unusedConns.Store(c, nil)
-		if s.shuttingDown.Load() { // accepted just before the listener closed, and too late for the sweep
+		if s.shuttingDown.Load() { // accepted just before the listener closed, after Shutdown closed the unused connections
 			_ = c.Close()
 		}
 		return
@@ -207,7 +207,7 @@ var errDraining = status.New(status.Unavailable, "the broker is stopping")
 // each connection after its next response.
 func (s *Server) PrepareShutdown() { s.draining.Store(true) }
 
-// Drain is PrepareShutdown, and also ends event streams, and long polls with an empty response.
+// Drain calls PrepareShutdown, ends event streams, and completes long polls with an empty response.
 func (s *Server) Drain() {
 	s.PrepareShutdown()
 	s.drain(errDraining)

@@ -254,9 +254,9 @@ func (r *streamReader) send(text []byte) error {
 	return nil
 }
 
-// cursorEpoch is the origin of Stream-Cursor values, which count cursorIntervals. Clients that poll in the same
-// interval use the same URL, so caches can collapse their requests. Each client's cursor always advances, so it
-// never gets the same cached response twice.
+// cursorEpoch is the time from which Stream-Cursor values are counted, in units of cursorInterval. Clients that
+// poll in the same interval use the same URL, so caches can collapse their requests. Each client's cursor
+// always advances, so it never gets the same cached response twice.
 var cursorEpoch = time.Date(2024, 10, 9, 0, 0, 0, 0, time.UTC)
 
 const (

@@ -160,7 +160,8 @@ func (u *upload) next(in *bufio.Reader) ([]byte, error) {
 // Read implements io.Reader on the request body. It first flushes the queued records, because the read may
 // block.
 func (u *upload) Read(p []byte) (int, error) {
-	// The deadline is set first, so that it cannot undo an interruptRead that the checks below miss.
+	// Set the deadline before the checks below. In the other order, it could overwrite the deadline of an
+	// interruptRead that happens just after the checks.
 	_ = u.q.w.control.SetReadDeadline(time.Now().Add(BodyTimeout))
 	if err := cmp.Or(u.records.Flush(), u.canceled()); err != nil {
 		return 0, err

@@ -37,8 +37,8 @@ type conn struct {
 	worker    chan func()    // hands a request to the idle worker; see work
 	notices   bool           // the client accepts unsolicited frames
 
-	// streak decides when the connection joins an event loop. coalescing is set while that loop will flush the
-	// acknowledgements.
+	// streak counts consecutive requests of one kind, to decide when the connection joins an event loop.
+	// coalescing is set while that loop is responsible for flushing the acknowledgements.
 	streak     eventloop.Streak
 	coalescing atomic.Bool
 
@@ -181,9 +181,10 @@ func (c *conn) reportReadError(err error) bool {
 	return false
 }
 
-// respond completes request id of type t with a response of type as. held is the budget reserved for the
-// response, and done, if non-nil, is called once it is written. If no other request is in flight, there is
-// nothing to coalesce with, so respond tries a non-blocking write itself.
+// respond sends the response that completes a request. t is the request's frame type, and the second type is
+// the response's. held is the memory budget reserved for the response, and done, if non-nil, is called once it
+// is written. If no other request is in flight, there is nothing to coalesce with, so respond tries a
+// non-blocking write itself.
 func (c *conn) respond(t wire.Type, id uint64, as wire.Type, m wire.Message, payload [][]byte, held int64, done func()) {
 	if left := c.requests.end(id); left > 0 {
 		c.finishRequest(t, id, c.out.add(as, id, m, payload, held, done))

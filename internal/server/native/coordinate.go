@@ -24,7 +24,9 @@ type coordinatorRequest struct {
 	cancel  context.CancelCauseFunc
 }
 
-// registerCoordinatorRequest decodes and registers a group or queue request. ok and err are as for register.
+// registerCoordinatorRequest decodes a group or queue request and adds it to the requests in flight. ok is
+// false if the request must not be served, for example because too many are in flight. A non-nil error is a
+// protocol violation.
 func (c *conn) registerCoordinatorRequest(f wire.Frame) (a coordinatorRequest, ok bool, err error) {
 	a = coordinatorRequest{typ: f.Type, id: f.ID, request: wire.New(f.Type)}
 	if err := f.Unmarshal(a.request); err != nil {

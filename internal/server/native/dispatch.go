@@ -11,8 +11,8 @@ import (
 // pageReservation is the response budget that a request for a page of keys or dead letters holds while it reads.
 const pageReservation = 4 << 20
 
-// dispatch serves a request, but reads no records while the response budget is exhausted. held is the budget that has
-// been reserved for the answer. If it is 0, the caller must reserve that.
+// dispatch serves a request. Before it reads any records, it waits for room in the memory budget for responses.
+// held is the number of bytes reserved for the response; if it is 0, the caller must reserve them.
 func (c *conn) dispatch(ctx context.Context, t wire.Type, m wire.Message) (answer wire.Message, held int64, err error) {
 	s := c.session
 	switch t {
@@ -20,7 +20,7 @@ func (c *conn) dispatch(ctx context.Context, t wire.Type, m wire.Message) (answe
 		if s, err = s.Admit(ctx, api.Read); err == nil {
 			held, err = c.reserveResponse(ctx, pageReservation)
 		}
-	case wire.TypeClaimRequest: // it may wait long for records, so it only waits for its turn and holds nothing
+	case wire.TypeClaimRequest: // a claim may block for long, so wait for free budget but do not hold any
 		var turn int64
 		turn, err = c.reserveResponse(ctx, 1)
 		c.responses.release(turn)

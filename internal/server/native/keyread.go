@@ -17,14 +17,15 @@ type pendingRead struct {
 	query api.KeyRead
 
 	mu sync.Mutex
-	// ended is set by the first of complete and abandon to take responsibility for the response.
+	// ended ensures that only one response is sent. It is set by complete or abandon, whichever runs first.
 	ended bool
-	// interrupt is set once a goroutine has that responsibility instead.
+	// interrupt cancels the goroutine that has taken over the read and will send the response. It is nil if
+	// there is none.
 	interrupt context.CancelCauseFunc
 }
 
-// end reports whether the caller must send the response. Otherwise it returns the function that cancels the read's
-// goroutine, if there is one.
+// end marks the read as ended, and reports whether this was the first call, whose caller must send the
+// response. It also returns the function that cancels the read's goroutine, if there is one.
 func (r *pendingRead) end() (first bool, interrupt context.CancelCauseFunc) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -47,7 +48,8 @@ func (r *pendingRead) complete(v api.KeyValue, err error) {
 	if err != nil {
 		r.abandon(err)
 	} else if !c.responses.try(int64(size)) {
-		// The connection may already be waiting for c.tasks, so the goroutine cannot join those.
+		// The connection may already be waiting on c.tasks, so this goroutine must not be added to that
+		// WaitGroup.
 		r.block(func(f func()) { go f() }, c.reserveValue(r.query, v))
 	} else if first, _ := r.end(); first {
 		r.respond(&v, int64(size), nil)
@@ -96,8 +98,8 @@ func (c *conn) readReserved(ctx context.Context, q api.KeyRead) (api.KeyValue, i
 	return c.reserveValue(q, v)(ctx)
 }
 
-// reserveValue returns the function that waits for the response budget for v. It drops a large value and reads it
-// again after the wait, so that a waiting request holds little memory.
+// reserveValue returns a function that blocks until there is room for v in the response budget. A large value
+// is dropped and read again after the wait, so that a waiting request holds little memory.
 func (c *conn) reserveValue(q api.KeyRead, v api.KeyValue) blockingRead {
 	size := len(v.Value)
 	if size <= maxPoll {

@@ -72,7 +72,7 @@ func (c *writeKeyDecoder) read(f wire.Frame) (*quirev1.WriteKeyRequest, error) {
 	return &c.request, err
 }
 
-// keyWrite converts a request to a api.KeyWrite. number provides the storage for its producer sequence.
+// keyWrite converts a request to an api.KeyWrite. number provides the storage for its producer sequence.
 func keyWrite(m *quirev1.WriteKeyRequest, value []byte, number *batch.Producer) (api.KeyWrite, error) {
 	w := api.KeyWrite{
 		Topic: m.Topic, Key: keyOf(m.Key), Value: value, TTL: time.Duration(min(m.TtlUs, maxTTL)) * time.Microsecond,

@@ -48,8 +48,9 @@ type reservation struct {
 	done func() // called when the frame is written; may be nil
 }
 
-// releaseWritten removes the reservations of the frames within the first written bytes and calls their done
-// functions. It returns the amount that the caller must release to the budget.
+// releaseWritten is called when the given number of bytes from the start of the buffer have been written. It
+// removes the reservations of the completed frames and calls their done functions. It returns the amount that
+// the caller must release to the budget.
 func (l *writeBuffer) releaseWritten(written int) (held int64) {
 	n := 0
 	for ; n < len(l.reservations) && l.reservations[n].end <= written; n++ {

@@ -216,8 +216,9 @@ func (c *conn) produce(f wire.Frame, held int64) error {
 	return nil
 }
 
-// beginWrite is called before a write is submitted. A quota then blocks the reader, which keeps writes in order and
-// makes them queue in the client's memory rather than the broker's.
+// beginWrite counts a write as in flight before it is submitted. If the client has a quota, it also flushes
+// staged responses, because submitting may block the reader. Blocking keeps writes in order and makes them
+// queue in the client's memory rather than the broker's.
 func (c *conn) beginWrite() {
 	if c.session.HasQuota() {
 		c.flushStaged()

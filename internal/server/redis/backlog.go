@@ -19,10 +19,11 @@ import (
 type backlog struct {
 	server *Server
 	src    io.Reader
-	// chunks holds the unread input, except for the first offset bytes. capacity is the chunks' total capacity.
+	// chunks holds the buffered input. offset is the number of bytes at its start that were already consumed.
+	// capacity is the chunks' total capacity.
 	chunks           [][]byte
 	offset, capacity int
-	// err is returned after the chunks. Once it is set, further input is discarded.
+	// err is returned by Read once the buffered input is consumed. After it is set, further input is discarded.
 	err error
 	// closed is set once the client has closed its side of the connection, or a read has failed.
 	closed bool

@@ -107,7 +107,8 @@ func clientCommand() func(*call) {
 	)
 }
 
-// acceptOnOff handles the switches that concern eviction, which the server never does.
+// acceptOnOff accepts and ignores the ON or OFF argument of the CLIENT subcommands that control eviction. The
+// server never evicts.
 func acceptOnOff(k *call) {
 	if value := strings.ToLower(string(k.args[2])); value != "on" && value != "off" {
 		k.reply.fail(errSyntax)
@@ -119,7 +120,8 @@ func acceptOnOff(k *call) {
 // maxNameBytes limits the name of a client and the name and version of its library.
 const maxNameBytes = 1024
 
-// checkName returns the error reply for an invalid name, or "". what is the subject of the message.
+// checkName returns the error reply for an invalid name, or "". The first argument describes the name in the
+// error message.
 func checkName(what string, name []byte) string {
 	switch {
 	case len(name) > maxNameBytes:

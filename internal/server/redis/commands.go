@@ -10,7 +10,8 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 )
 
-// action says whether a command reads or writes data. It selects its flags and its event loop, but no permission.
+// action classifies a command as reading or writing data. It determines the command's flags and its event loop,
+// but not the permission that it needs.
 type action string
 
 const (
@@ -28,14 +29,15 @@ type command struct {
 	// counts from the end.
 	first, last, step int
 
-	// parse and respond translate the command for one string key; see strings.go. parse may be nil. anyType
-	// allows the key to hold a stream instead of failing with WRONGTYPE. ignoresStreams makes a stream count as
-	// a missing key, and typeOnly is set if the command treats strings and streams alike.
+	// parse converts the command's arguments for one string key into a key operation, and may be nil. respond
+	// converts the outcome into the reply; see strings.go. anyType allows the key to hold a stream instead of
+	// failing with WRONGTYPE. ignoresStreams makes a stream count as a missing key, and typeOnly is set if the
+	// command treats strings and streams alike.
 	parse                             parser
 	respond                           func(*op, *api.KeyOutcome)
 	anyType, ignoresStreams, typeOnly bool
-	// kind is the request that a command makes, unless it is on string keys, where the operations speak for themselves.
-	// A subcommand may replace it.
+	// kind selects the permission and quota that the command needs. A subcommand may override it. It is unused
+	// for commands on string keys, which are checked per key operation.
 	kind api.RedisAccess
 	// join combines the per-key results of a multi-key command into one reply.
 	join func(*call)
@@ -84,7 +86,7 @@ func (c command) onTypeOnly() command {
 	return c
 }
 
-// as sets the kind of request that the command makes.
+// as returns the command with the given kind, which selects the permission and quota that it needs.
 func (c command) as(kind api.RedisAccess) command {
 	c.kind = kind
 	return c
@@ -172,8 +174,9 @@ func unknownCommandError(args [][]byte) string {
 	return fmt.Sprintf("ERR unknown command '%s', with args beginning with: %s", args[0][:min(len(args[0]), 128)], said.String())
 }
 
-// admit asks the broker to admit a command on the topics, and writes the error if it does not. An empty topic stands
-// for a key that cannot have the command's type.
+// admit checks the client's permission and quota for a command on the topics. On failure it writes the error
+// reply and returns false. An empty topic name means that the key cannot have the command's type, and yields
+// WRONGTYPE.
 func (k *call) admit(topics ...string) bool {
 	c := k.conn
 	if !c.s.isReady() {
@@ -191,7 +194,8 @@ func (k *call) admit(topics ...string) bool {
 	return err == nil
 }
 
-// runStringCommand has the command admitted and queues it in the key pipeline.
+// runStringCommand checks permissions and quotas for a command on string keys, and queues it in the key
+// pipeline.
 func (c *conn) runStringCommand(k *call) {
 	cmd := k.command
 	last := cmd.last
@@ -216,7 +220,8 @@ func (c *conn) runStringCommand(k *call) {
 	c.keys.calls = append(c.keys.calls, k)
 }
 
-// admitKeys has all n keys of a command admitted before the first is executed, and writes the error if they are not.
+// admitKeys checks permissions and quotas for all n keys of a command before any is executed. On failure it
+// writes the error reply and returns false.
 func (c *conn) admitKeys(k *call, n int) bool {
 	var request api.KeyRequest
 	o, w := &c.keys.probe, &c.keys.probeWrite
@@ -244,7 +249,8 @@ func (c *conn) admitKeys(k *call, n int) bool {
 	return err == nil
 }
 
-// runStreamCommand has the command admitted and submits it to the queue of its stream.
+// runStreamCommand checks permissions and quotas for a stream command, and submits it to the queue of its
+// stream.
 func (c *conn) runStreamCommand(k *call) {
 	at := c.redis.Locate(k.args[k.command.first])
 	if !k.admit(at.Streams) {
@@ -254,7 +260,7 @@ func (c *conn) runStreamCommand(k *call) {
 	k.streamOps[0].reset(k, k.command.stream, &k.reply)
 	k.begin(1)
 	if c.reads++; k.command.returnsEntries() {
-		c.reads = maxRoundReads // a round holds at most one such reply
+		c.reads = maxRoundReads // the reply may be large, so send it before starting more commands
 	}
 	k.streamOps[0].at = at
 	c.chain.add(&k.streamOps[0])

@@ -35,7 +35,7 @@ type conn struct {
 	// session and redis are the client's access to the broker. They are nil before authentication.
 	session *api.Session
 	redis   *api.Redis
-	// stopWatching stops waiting for the end of session.
+	// stopWatching unregisters the callback that closes the connection when its session ends.
 	stopWatching func() bool
 	// loginTimer closes the connection unless authenticated is set before it fires.
 	loginTimer    *time.Timer
@@ -53,10 +53,11 @@ type conn struct {
 	inTransaction bool
 	// repliesOff and skipReply are set by CLIENT REPLY. blocked is set while a command waits for data.
 	repliesOff, skipReply, blocked bool
-	// created is the server's uptime when the client connected, and timedSince is the uptime from which the running
-	// commands are timed.
+	// created is the server's uptime when the client connected. timedSince is the uptime from which the
+	// duration of the running commands is measured for the statistics.
 	created, timedSince time.Duration
-	// state is the copy of these fields that other connections read. Only this connection changes it.
+	// state is a copy of the connection's details that other connections may read, as for CLIENT LIST. Only
+	// this connection changes it.
 	stateMu sync.Mutex
 	state   clientState
 
@@ -72,15 +73,17 @@ type conn struct {
 	// calls[:used] are the commands of the current round. The rest are kept for reuse.
 	calls []*call
 	used  int
-	// pending counts the unfinished commands of the round, plus one that the connection's goroutine holds until
-	// it waits. The command that brings it to zero sends on roundDone.
+	// pending counts the unfinished commands of the current batch, plus one while the connection's goroutine is
+	// not yet waiting for them. The command that brings it to zero sends on roundDone.
 	pending   atomic.Int32
 	roundDone chan struct{}
-	// keys executes the commands on string keys. lastAccess is the last command of the round that uses a topic.
+	// keys executes the commands on string keys. lastAccess is the most recent command of the current batch
+	// that uses a topic; it determines whether the next command must wait.
 	keys       keyPipeline
 	lastAccess *call
 	chain      streamChain
-	// size and reads track the current round against maxRoundBytes and maxRoundReads.
+	// size is the bytes of completed replies in the current batch of commands, limited by maxRoundBytes. reads
+	// counts its operations of unknown size, limited by maxRoundReads.
 	size, reads int
 	// replyBytes is counted against Config.CommandMemory until the replies have been sent.
 	replyBytes int
@@ -90,7 +93,8 @@ type conn struct {
 	writeDeadline time.Time
 	partial       bool
 
-	// streak decides when the connection joins an event loop. member is its membership in that loop, or nil.
+	// streak counts consecutive commands of one kind, to decide when the connection joins an event loop. member
+	// is its membership in that loop, or nil.
 	streak eventloop.Streak
 	member atomic.Pointer[eventloop.Member]
 	// startFunc caches the method value startCommands. mayBlock is set when startCommands stopped at a command
@@ -107,10 +111,11 @@ type call struct {
 	reply   reply
 	// silent suppresses the reply.
 	silent bool
-	// kind is the request that the command makes; see command.kind.
+	// kind selects the permission and quota that this call needs; see command.kind.
 	kind api.RedisAccess
-	// For a command on string keys, keys is their number. sum and outcome combine their results. partlySent is set
-	// once the start of the reply has been sent.
+	// These fields are for commands on string keys. keys is the number of keys. sum accumulates an integer
+	// reply over the keys, and outcome combines their errors. partlySent is set once the start of the reply has
+	// been sent.
 	keys       int
 	sum        int64
 	outcome    outcome
@@ -203,7 +208,7 @@ func (c *conn) reportFatal(err error) {
 
 // round starts the buffered commands. If no complete command is buffered, it reads until one arrives.
 func (c *conn) round() error {
-	c.pending.Store(1) // keeps the round open while commands are being started
+	c.pending.Store(1) // keeps the count above zero while commands are being started
 	for m := c.member.Load(); ; {
 		if a := &c.ahead; c.in.start < c.in.end || a.ready {
 			if m.Commit(c.startFunc); c.mayBlock {
@@ -295,7 +300,7 @@ func (c *conn) finishRound() error {
 	c.write(c.calls[:c.used])
 	c.publishState()
 	if c.in.releaseParsed() {
-		c.calls = nil // they refer to a large buffer or have many operations
+		c.calls = nil // do not reuse calls that refer to a large buffer or have many operations
 	}
 	if len(c.calls) > maxIdleCalls {
 		clear(c.calls[maxIdleCalls:])
@@ -317,7 +322,8 @@ func (c *conn) await() {
 			return
 		}
 		if c.keys.checking {
-			// The write that waited for the check joins the loop's commit, or it would take a sync for itself.
+			// A write may have been waiting for the check whether its key holds a stream. Submit it in the
+			// event loop's group commit, so that it does not need a disk sync of its own.
 			c.member.Load().Commit(c.keys.advance)
 		} else {
 			c.keys.advance()
@@ -342,7 +348,7 @@ func (c *conn) finishBefore(k *call) {
 	c.timedSince = c.s.uptime()
 }
 
-// finishEarlier is finishBefore for the command that is being started.
+// finishEarlier waits for all commands before the one that is being started, and sends their replies.
 func (c *conn) finishEarlier() { c.finishBefore(c.calls[c.used-1]) }
 
 // write appends the replies of completed calls to the output buffer, and updates the metrics.
@@ -356,7 +362,7 @@ func (c *conn) write(calls []*call) {
 		switch {
 		case k.silent && (k.command == nil || !k.command.isSubscription()): // confirmations are push messages
 		case len(c.out) == 0 && len(k.reply.buf) > maxIdleBytes:
-			c.out = k.reply.buf // the call gives up such a buffer below
+			c.out = k.reply.buf // no copy is needed, because the call drops a large buffer below
 		default:
 			c.out = append(c.out, k.reply.buf...)
 		}
@@ -370,8 +376,8 @@ func (c *conn) write(calls []*call) {
 	}
 }
 
-// reserveReply counts a large reply against Config.CommandMemory. If it does not fit, a command that only reads
-// fails instead. Other commands have taken effect, so their replies exceed the limit.
+// reserveReply counts a large reply against Config.CommandMemory. If it does not fit, a read-only command fails
+// instead. Other commands have already taken effect, so their replies are allowed to exceed the limit.
 func (c *conn) reserveReply(k *call) {
 	n := len(k.reply.buf)
 	switch {
@@ -476,7 +482,8 @@ func (k *call) completePart() {
 	}
 }
 
-// completeStep releases one count of c.pending. It may be called from any goroutine.
+// completeStep decrements c.pending when an asynchronous step has finished, and wakes the connection if it was
+// the last. It may be called from any goroutine.
 func (c *conn) completeStep() {
 	if c.pending.Add(-1) == 0 {
 		c.roundDone <- struct{}{}

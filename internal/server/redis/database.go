@@ -7,7 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 )
 
-// database is what the server keeps for one tenant: its subscribers and its figures.
+// database holds the server's state for one tenant: its subscribers and its statistics.
 type database struct {
 	*Server
 	tenant string
@@ -16,7 +16,8 @@ type database struct {
 	clients, blocked atomic.Int64
 	stats            stats
 	keyCount         keyCountCache
-	// lastScanned is the key of the newest SCAN cursor, for strings and for streams.
+	// lastScanned holds the key at which the most recently issued SCAN cursor resumes, separately for strings
+	// and for streams.
 	lastScanned [2]atomic.Pointer[[]byte]
 }
 

@@ -29,8 +29,9 @@ var (
 // may round an expiry up by a fraction of a second.
 const lastExpiryMillis = 253_402_300_799_000
 
-// at returns the expiry that n units mean now. Times in the past become the earliest expiry, and times
-// after lastExpiryMillis become that. Like Redis, it reports false if the milliseconds overflow 64 bits.
+// at converts a time argument of n units to an expiry timestamp. Times in the past are clamped to the earliest
+// expiry, and times too far ahead to lastExpiryMillis. Like Redis, it reports false if the milliseconds
+// overflow 64 bits.
 func (u timeUnit) at(n int64, now ident.Timestamp) (ident.Timestamp, bool) {
 	perMilli := u.us / 1_000
 	if n > math.MaxInt64/perMilli || n < math.MinInt64/perMilli {
@@ -63,7 +64,8 @@ func expiryError(o *op) string {
 	return "ERR invalid expire time in '" + o.call.command.name + "' command"
 }
 
-// setExpiry makes w expire after, or at, n units. A duration is measured by the clock of the range's leader.
+// setExpiry sets the expiry of w from a time argument of n units, which is either a duration or a Unix time. A
+// duration is measured by the clock of the range's leader.
 func (u timeUnit) setExpiry(o *op, w *api.KeyWrite, n int64) (fault string) {
 	now := o.call.conn.s.store.Now()
 	at, ok := u.at(n, now)

@@ -23,7 +23,7 @@ const (
 	maxTenantQueueBytes = 64 << 20
 )
 
-// pubsubLimit returns one of the limits in bytes, lowered to fit a small memory budget.
+// pubsubLimit returns the given byte limit, lowered if necessary to fit a small memory budget.
 func (s *Server) pubsubLimit(bytes int64) int64 { return min(bytes, s.cfg.CommandMemory/4) }
 
 // hub delivers pub/sub messages to one tenant's subscribers on this broker. Each message is appended to a log
@@ -33,15 +33,16 @@ type hub struct {
 	// queued is the memory used by undelivered messages.
 	queued atomic.Int64
 
-	// mu is held while patterns are matched, so that a tenant uses at most one core for that. It must not be
-	// locked by a goroutine or under a lock that other tenants share.
+	// mu is held while patterns are matched, so that a tenant uses at most one core for matching. It may be
+	// held for long, so it must not be acquired on a goroutine that serves other tenants, or while holding a
+	// lock that they need.
 	mu       sync.Mutex
 	channels map[string]map[*conn]struct{}
 	patterns map[string]map[*conn]struct{}
 	// subscribers has the connections that may have subscriptions or undelivered messages.
 	subscribers map[*conn]struct{}
 	bytes       int                // counted against maxSubscriptionBytes
-	queueLimit  int64              // of queued; set with the first subscription
+	queueLimit  int64              // limit on queued; set with the first subscription
 	stop        context.CancelFunc // nil while the log is not being tailed
 }
 
@@ -60,8 +61,8 @@ func (h *hub) subscriptions(pattern bool) map[string]map[*conn]struct{} {
 	return h.channels
 }
 
-// subscribe subscribes c to messages published from now on, for all names or none. The first subscription starts
-// tailing the log.
+// subscribe subscribes c to messages published from now on. It adds either all of the names or, on error, none.
+// The first subscription starts tailing the log.
 func (h *hub) subscribe(c *conn, names [][]byte, pattern bool) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -20,7 +20,8 @@ type keyCountCache struct {
 }
 
 const (
-	// A count is reused for keyCountReuse times as long as it took, which limits the share of time spent counting.
+	// A key count stays valid for keyCountReuse times the duration of the counting, which limits the share of
+	// time spent counting.
 	keyCountReuse = 100
 	// keyCountTimeout is how long INFO waits for a new count before it reports the previous one.
 	keyCountTimeout = 50 * time.Millisecond

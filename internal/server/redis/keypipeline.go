@@ -16,47 +16,56 @@ const commandTimeout = 10 * time.Second
 type op struct {
 	call *call
 	api.RedisKey
-	// args is a window of the command's arguments in which args[1] is this key.
+	// args is a subslice of the command's arguments, positioned so that args[1] is this operation's key.
 	args [][]byte
-	// respond writes the reply, or adds to call.sum. An outcome has an error only if a condition failed.
+	// respond writes the reply, or adds to call.sum for a multi-key command. The only error that it can receive
+	// in the outcome is a failed condition.
 	respond func(*op, *api.KeyOutcome)
-	// checked is set once it is known whether the stream topic has the key. suspect is set if it has a record,
-	// which may be a tombstone. stream is set if the key holds a stream, and hidden if a string hides one.
+	// Streams are stored in a separate topic, and these flags track what is known about the key there. checked
+	// is set once that topic has been searched. suspect is set if it has a record for the key, which may be a
+	// tombstone. stream is set if the key holds a stream. hidden is set if a stream exists but a string with
+	// the same key takes precedence.
 	checked, suspect, stream, hidden bool
-	// missing is set if a read found no string. replaced is set if a hidden stream must now be deleted.
+	// missing is set if a read found no string. replaced is set if a write has succeeded and the stream with
+	// the same key must now be deleted.
 	missing, replaced, finished bool
 	err                         error
 }
 
 // keyPipeline executes a connection's commands on string keys, in order.
 //
-// It turns the queued commands into a window of key operations and passes these to the broker as one batch. The
-// broker keeps their order. A key may also hold a stream, which lives in another topic, so the pipeline looks
-// there before a write and after a read that found nothing. An operation that meets a stream runs by itself.
+// It parses the next queued commands into a list of key operations, called the window, and passes these to the
+// broker as one batch. The broker keeps their order. A key may also hold a stream, which lives in another
+// topic, so the pipeline looks there before a write and after a read that found nothing. An operation whose key
+// holds a stream is not batched.
 //
-// The pipeline blocks only for a quota, and runs only on the connection's goroutine. After starting an asynchronous
-// step it returns, and the connection calls advance again once that step has completed.
+// The pipeline blocks only for a quota, and runs only on the connection's goroutine. After starting an
+// asynchronous step it returns, and the connection calls advance again once that step has completed.
 type keyPipeline struct {
 	c *conn
-	// calls[0] is the first command with keys that are not in a window yet, and key is the first such key.
+	// calls holds the queued commands that still have keys to be parsed into operations. key is the index of
+	// the next such key of calls[0].
 	calls []*call
 	key   int
-	// ops is the window, and writes[i] is the request of ops[i]. The operations before next are finished.
+	// ops holds the parsed operations that are being executed, and writes[i] is the broker request for ops[i].
+	// next is the index of the first unfinished operation.
 	ops    []op
 	writes []api.KeyWrite
 	next   int
 	// paused is set if advance has stopped so that the replies can be sent.
 	paused bool
-	// checking is set while the step in flight looks for streams.
+	// checking is set while an asynchronous lookup is finding out whether keys hold streams.
 	checking bool
 	// resume, if not nil, handles the result of the step in flight.
 	resume func(*keyPipeline)
 	read   api.ReadBatch
-	// readOps holds the index in ops of each key of read.
+	// readOps maps the keys of the current read back to their operations: read.Keys[i] belongs to
+	// ops[readOps[i]].
 	readOps []int
 	write   api.WriteBatch
 	outcome api.KeyOutcome
-	// probe and probeWrite hold the operation that is being admitted, to save allocations.
+	// probe and probeWrite are scratch space for parsing an operation during the permission and quota check, to
+	// save allocations.
 	probe      op
 	probeWrite api.KeyWrite
 }
@@ -64,8 +73,9 @@ type keyPipeline struct {
 // busy reports whether any command has not finished.
 func (p *keyPipeline) busy() bool { return len(p.calls) > 0 || p.next < len(p.ops) }
 
-// advance executes operations until all have finished, a step is in flight, or the replies must be sent, to
-// limit memory or before a wait for the quota. No step may be in flight when it is called.
+// advance executes operations until all have finished or an asynchronous step is in flight. It also pauses when
+// the replies must be sent first, either to limit memory or before a wait for the quota. No step may be in
+// flight when it is called.
 func (p *keyPipeline) advance() {
 	for waiting := false; !waiting; {
 		if resume := p.resume; resume != nil {
@@ -86,7 +96,7 @@ func (p *keyPipeline) advance() {
 	}
 }
 
-// fill parses the next operations into a new window. A command with invalid arguments gets its reply here.
+// fill parses the next queued commands into p.ops. A command with invalid arguments gets its error reply here.
 func (p *keyPipeline) fill() {
 	clear(p.ops)
 	clear(p.writes)
@@ -174,7 +184,8 @@ func (p *keyPipeline) beginRead(topic string, resume func(*keyPipeline)) {
 	p.c.pending.Add(1)
 }
 
-// inFlight ends the step that beginRead has begun if its read has finished at once, and reports whether it has not.
+// inFlight takes the result of starting a read, and reports whether that read is still running. If it finished
+// synchronously, inFlight undoes beginRead's increment of the connection's pending count.
 func (p *keyPipeline) inFlight(finished bool) bool {
 	if finished {
 		p.c.pending.Add(-1)
@@ -191,13 +202,15 @@ func (p *keyPipeline) onValues() {
 			p.finish(o, &p.outcome)
 		}
 	}
-	// The replies have their own copies. Do not hold the values while a slow client reads those.
+	// The replies have their own copies of the values. Drop these, so that a slow client does not keep both in
+	// memory.
 	clear(p.read.Keys[:p.read.Read])
 	p.outcome = api.KeyOutcome{}
 }
 
-// checkStreams looks in a stream topic for the keys of the operations up to end, and of later reads that found
-// no string.
+// checkStreams starts a lookup in the stream topic to find out which keys may hold a stream. It covers the
+// unchecked operations before index end, and any later reads that found no string. It reports whether the
+// lookup is still running.
 func (p *keyPipeline) checkStreams(topic string, end int) (waiting bool) {
 	p.read.Keys, p.readOps = p.read.Keys[:0], p.readOps[:0]
 	for i := p.next; i < len(p.ops); i++ {
@@ -218,7 +231,8 @@ func (p *keyPipeline) onStreams() {
 	}
 }
 
-// inspect finds out whether a key with a record in the stream topic holds a stream, and whether a string hides it.
+// inspect starts a goroutine that finds out whether o's key holds a stream, and whether a string with the same
+// key takes precedence. It is used for keys that have a record in the stream topic.
 func (p *keyPipeline) inspect(o *op) (waiting bool) {
 	s := p.c.s
 	p.c.pending.Add(1)
@@ -234,7 +248,8 @@ func (p *keyPipeline) inspect(o *op) (waiting bool) {
 
 var errConditionFailed = status.New(status.ConditionFailed, "the key holds a stream")
 
-// stepAlone handles an operation that has failed, found nothing, or met a stream.
+// stepAlone handles an operation that cannot be batched, because it has failed, found no value, or has a key
+// that holds a stream.
 func (p *keyPipeline) stepAlone(o *op, w *api.KeyWrite) (waiting bool) {
 	p.outcome = api.KeyOutcome{Err: o.err}
 	switch {
@@ -244,7 +259,8 @@ func (p *keyPipeline) stepAlone(o *op, w *api.KeyWrite) (waiting bool) {
 	case o.stream && w.Change == api.KeyDelete:
 		return p.dropStream(o)
 	case o.stream && w.Change == api.KeyPut && !w.IfAbsent:
-		// The string is written first and hides the stream, so the key is never missing.
+		// Write the string before deleting the stream. The string takes precedence, so the key never appears to
+		// be missing.
 		o.stream, o.hidden, w.If = false, true, 0
 		return false
 	case w.Change != api.KeyGet:
@@ -278,8 +294,8 @@ func (p *keyPipeline) dropStream(o *op) (waiting bool) {
 	return true
 }
 
-// startWrites submits the operations up to end. During an event loop's commit they wait for those of the
-// loop's other connections.
+// startWrites submits the operations before index end as one batch. During an event loop's group commit, they
+// are held back to be committed with the writes of the loop's other connections.
 func (p *keyPipeline) startWrites(end int) (waiting bool) {
 	p.write.Topic, p.write.Ops, p.resume = p.ops[p.next].Strings, p.writes[p.next:end], (*keyPipeline).onWrites
 	p.c.pending.Add(1)
@@ -291,7 +307,7 @@ func (p *keyPipeline) onWrites() {
 	for i := range p.write.Outcomes {
 		out, o := &p.write.Outcomes[i], &p.ops[p.next+i]
 		if o.hidden && out.Err == nil && out.Stored > 0 {
-			p.outcome, o.replaced = *out, true // such an operation is alone in its run
+			p.outcome, o.replaced = *out, true // an operation that replaces a stream is never batched
 			return
 		}
 		p.finish(o, out)
@@ -321,7 +337,7 @@ func (p *keyPipeline) finish(o *op, out *api.KeyOutcome) {
 
 // keyError writes the reply for an operation that failed.
 func (r *reply) keyError(err error) {
-	switch known, _ := err.(*status.Error); known { // not a wrapped one, whose outcome is unknown
+	switch known, _ := err.(*status.Error); known { // no unwrapping: the outcome of a wrapped error is unknown
 	case api.ErrTooLong:
 		r.fail(errTooLong)
 	case api.ErrNotInteger, api.ErrNotFloat, api.ErrOverflow, api.ErrNotFinite:
@@ -331,7 +347,7 @@ func (r *reply) keyError(err error) {
 	}
 }
 
-// sendFinished sends the replies that are complete, and the part that exists of the next one.
+// sendFinished sends the replies that are complete, and whatever has been written of the next reply so far.
 func (p *keyPipeline) sendFinished() {
 	c, k := p.c, p.ops[p.next].call
 	n := slices.Index(c.calls[:c.used], k)

@@ -38,9 +38,9 @@ func (a *lookahead) pop(k *call) {
 	clear(a.args) // do not keep a large read buffer alive
 }
 
-// mustWait reports whether the next command could overtake the commands in flight, so that it belongs in the
-// next round. These keep their order by themselves: commands on string keys, commands on one stream, XADDs to
-// the streams of one topic, and published messages.
+// mustWait reports whether the next command must wait for the commands in flight, because it could otherwise
+// overtake them. No wait is needed within these classes, which are already executed in order: commands on
+// string keys, commands on one stream, XADDs to the streams of one topic, and published messages.
 func (c *conn) mustWait() bool {
 	next, last := c.ahead.command, c.lastAccess
 	switch {

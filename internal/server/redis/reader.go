@@ -14,8 +14,8 @@ const (
 	maxArgumentBytes = maxStringBytes
 	// maxCommandBytes limits the size of a whole command.
 	maxCommandBytes = 64 << 20
-	// Running a command takes about argumentOverhead bytes for each argument. That memory is reserved for
-	// argumentsPerReservation arguments at a time, and the first of these groups is free.
+	// Running a command takes about argumentOverhead bytes for each argument. That memory is reserved in steps
+	// of argumentsPerReservation arguments. The first step needs no reservation.
 	argumentOverhead        = 256
 	argumentsPerReservation = 256
 )
@@ -67,8 +67,8 @@ type reader struct {
 	// of the next one; the last two are -1 until known. spans locates the arguments parsed so far.
 	at, missing, length int
 	spans               []span
-	// rejected is the reason why the current command is being skipped, and skip is the number of bytes of the
-	// current argument that would remain to be dropped.
+	// rejected is the reason why the current command is being skipped. skip is the number of bytes of the
+	// current argument that are still to be discarded.
 	rejected error
 	skip     int
 	// reservedCurrent and reservedParsed are the bytes reserved for the arguments of the current command and of

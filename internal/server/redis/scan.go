@@ -118,9 +118,9 @@ func (c *conn) topicsOf(typ string) []string {
 	return nil
 }
 
-// longRunning wraps the handler of a slow command that covers all keys of a type; see topicsOf. The wrapper has the
-// command admitted and sends the replies to earlier commands. f runs to its end even if the client disconnects or the
-// server begins to stop, so that FLUSHDB is not left half done.
+// longRunning wraps f, the handler of a slow command that covers all keys of a type; see topicsOf. The wrapper
+// checks permissions and quotas, and sends the replies to earlier commands. f runs to its end even if the
+// client disconnects or the server begins to stop, so that FLUSHDB is not left half done.
 func longRunning(typ string, f func(context.Context, *call) error) func(*call) {
 	return func(k *call) {
 		c := k.conn

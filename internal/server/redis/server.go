@@ -52,8 +52,9 @@ type Config struct {
 	// CommandMemory limits the bytes that all connections together may hold for large commands and for pipelined
 	// commands that have not started. One connection's pipeline may use half of it. The default is 1 GiB.
 	CommandMemory int64
-	// SharedMemory, if not 0, is a lower limit for large commands and replies that a connection may exceed only while
-	// the others hold almost nothing. It lets a small broker accept the largest command, but not several at once.
+	// SharedMemory, if not 0, is a soft limit, below CommandMemory, on the memory for large commands and
+	// replies. A connection may exceed it only while the others hold almost nothing. It lets a small broker
+	// accept the largest command, but not several at once.
 	SharedMemory int64
 	// StreamLimits limits the memory of streams.
 	StreamLimits api.RedisStreamLimits

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// stats holds one tenant's figures on this broker, for INFO and SLOWLOG.
+// stats holds one tenant's statistics on this broker, for INFO and SLOWLOG.
 //
-// The commands of a round run concurrently and share a sync, so each is charged an equal share of the round's
+// Pipelined commands run concurrently and share a sync, so each is charged an equal share of their total
 // duration. Time spent blocked or sending replies is not included.
 type stats struct {
 	mu sync.Mutex

@@ -2,15 +2,16 @@ package redis
 
 import "sync"
 
-// streamChain keeps a connection's XADDs to different streams in order without a commit for each. An operation
-// is submitted once the one before it has its place in the log, or has completed.
+// streamChain keeps a connection's XADDs to different streams in order without waiting for each to commit. An
+// operation is submitted once the previous one has been ordered in the log, or has completed.
 type streamChain struct {
 	mu sync.Mutex
-	// blocker is the last operation that was submitted, until it has its place. waiting follows it.
+	// blocker is the last submitted operation, or nil once its order in the log is fixed. waiting holds the
+	// later operations, which have not been submitted yet.
 	blocker *streamOp
 	waiting []*streamOp
-	// first is the key of the round's first operation, and several is set if a later one has another key. They belong to the
-	// connection's goroutine.
+	// first is the stream key of the first operation in the current batch of commands. several is set if a
+	// later operation has a different key. Only the connection's goroutine uses these fields.
 	first   []byte
 	several bool
 }
@@ -42,7 +43,9 @@ func (c *streamChain) release(o *streamOp) {
 	}
 }
 
-// submitReady submits the next operations on one stream, whose queue keeps their order. The caller must hold c.mu.
+// submitReady submits waiting operations until it reaches one for a different stream than the operation before
+// it. Operations on the same stream need not wait, because that stream's queue keeps their order. The caller
+// must hold c.mu.
 func (c *streamChain) submitReady() {
 	n := 0
 	for _, o := range c.waiting {

@@ -32,9 +32,10 @@ type streamOp struct {
 	changed bool
 	// none is set if a read found no entries, so that the command may block.
 	none bool
-	// at is set if the operation is part of its connection's streamChain.
+	// at locates the stream's topic and key. It is set only if the operation is ordered through its
+	// connection's streamChain.
 	at api.RedisKey
-	// view is the argument of run. It is stored here to save an allocation.
+	// view is the streamTxn that is passed to the command's handler. It is stored here to save an allocation.
 	view streamTxn
 }
 

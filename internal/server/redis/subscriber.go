@@ -83,8 +83,9 @@ func (r *reply) messageHeader(q queuedMessage) {
 type subscriber struct {
 	// channels and patterns are the connection's subscriptions.
 	channels, patterns map[string]struct{}
-	// writing serializes writes to the connection. held is set while the connection's goroutine holds writing
-	// for the rest of a round, so that the reply to SUBSCRIBE precedes any message.
+	// writing is the mutex that serializes writes to the connection. held is set while the connection's
+	// goroutine keeps it locked until the current replies are sent, so that the reply to SUBSCRIBE precedes any
+	// message.
 	writing sync.Mutex
 	held    bool
 	// dropped is set once the client has been disconnected for being slow. It is guarded by hub.mu.
@@ -121,8 +122,8 @@ func (s *subscriber) wake() {
 	}
 }
 
-// peek returns the oldest messages, up to the one with which their size exceeds limit. They stay in the queue
-// while they are written, so that they count against the limits.
+// peek returns the oldest queued messages, stopping after the first one that brings their total size above
+// limit. They stay in the queue while they are written, so that they count against the limits.
 func (s *subscriber) peek(limit int) []queuedMessage {
 	s.mu.Lock()
 	defer s.mu.Unlock()

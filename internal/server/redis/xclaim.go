@@ -48,7 +48,7 @@ func (c *claimer) claim(id api.RedisID) {
 	case e == nil, p == nil && !c.force, p != nil && max(c.t.now-p.Delivered, 0) < c.idle:
 		return
 	}
-	count := int64(1) // of an entry that FORCE makes pending
+	count := int64(1) // the delivery count if FORCE makes the entry pending
 	if p != nil {
 		count = p.Count
 	}
@@ -188,8 +188,8 @@ func parseXAutoClaim(args [][]byte) (c claimArgs, fault string) {
 	return c, ""
 }
 
-// xautoclaim examines up to ten times COUNT pending entries. It stops early, and returns the cursor from which
-// to continue, if the reply holds a page or maxDelivered entries.
+// xautoclaim implements XAUTOCLAIM. It examines up to ten times COUNT pending entries. It stops early, and
+// returns the cursor from which to continue, once the reply reaches replyPageBytes or maxDelivered entries.
 func xautoclaim(t *streamTxn, a claimArgs) {
 	c := claimer{t: t, claimArgs: a, g: t.requireGroup(a.group)}
 	if c.delivered = t.now; c.g == nil {

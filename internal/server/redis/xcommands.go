@@ -62,8 +62,8 @@ func parsed[T any](name string, arity int, does action, parse func([][]byte) (T,
 	}
 }
 
-// withSubcommands returns the command with one of the subcommands as its first argument and the key as its
-// second. The command's handler serves all of them, after a subcommand's own if it has one.
+// withSubcommands returns c configured to take a subcommand as its first argument and the key as its second.
+// c's handler runs for every subcommand, after the subcommand's own handler if it has one.
 func (c command) withSubcommands(list ...subcommand) command {
 	for i := range list {
 		first, then := list[i].run, c.run

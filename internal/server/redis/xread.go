@@ -238,8 +238,8 @@ func (r *xreadArgs) parseIDs() (fault string) {
 	return ""
 }
 
-// readStream returns the operation that reads the i-th stream. If there are no new entries, it sets none and
-// writes no reply.
+// readStream returns the operation that reads the i-th stream. If there are no new entries, the operation
+// writes no reply and sets streamOp.none, so that the command may block.
 func (r *xreadArgs) readStream(i int) func(*streamTxn) {
 	return func(t *streamTxn) {
 		if r.grouped {
@@ -264,7 +264,7 @@ func (r *xreadArgs) setSize(i, size int) int64 {
 }
 
 // readAfter writes up to count entries of the i-th stream that follow an ID, and returns their IDs. Once the
-// reply holds a page, each stream adds only one entry, and above the reply limit none.
+// whole reply reaches replyPageBytes, each stream adds only one entry. Above maxStreamReplyBytes, it adds none.
 func (r *xreadArgs) readAfter(t *streamTxn, i int, after api.RedisID, count int64) (list []api.RedisID) {
 	if from, more := after.Next(); r.setSize(i, 0) <= maxStreamReplyBytes && more {
 		t.Each(from, api.MaxRedisID, func(id api.RedisID, e *api.RedisEntry) bool {
@@ -292,8 +292,9 @@ func (r *xreadArgs) findGroup(t *streamTxn, i int) *api.RedisGroup {
 	return g
 }
 
-// admitGroup is findGroup, but also rejects a read that would grow a long pending list of a full stream. A short
-// list may grow, because otherwise consumers could not drain the stream.
+// admitGroup returns the group like findGroup. It also rejects the read if the stream is at its memory limit
+// and the group already has many pending entries. A short pending list may still grow, because otherwise
+// consumers could not drain the stream.
 func (r *xreadArgs) admitGroup(t *streamTxn, i int) *api.RedisGroup {
 	g := r.findGroup(t, i)
 	if g != nil && r.from[i] == nil && !r.noack && g.PendingLen() >= maxDelivered && t.full() {

@@ -57,8 +57,8 @@ func (st Store) fork(ctx context.Context, s *Stream, c *durablestream.Config, bo
 	return &change{data, next}, st.registerFork(ctx, source, s.Name)
 }
 
-// inherited reads the first n bytes, or JSON messages, of the append that follows the offset at in source. The
-// fork stores its own copy of this partial append.
+// inherited returns the first n bytes, or JSON messages, of the source stream's first append after the given
+// offset. A fork that starts in the middle of an append stores its own copy of this prefix.
 func (st Store) inherited(ctx context.Context, source *Stream, at durablestream.Offset, n int64) ([][]byte, error) {
 	if n == 0 {
 		return nil, nil
@@ -115,7 +115,7 @@ func (st Store) hasLiveForks(ctx context.Context, s *Stream, depth int) (bool, e
 	return len(by) > 0, err
 }
 
-// liveForks returns those of names that are forks of s and are live or have live forks themselves.
+// liveForks filters names down to the forks of s that either still exist or have forks that do.
 func (st Store) liveForks(ctx context.Context, s *Stream, names []string, depth int) (by []string, err error) {
 	for _, name := range names {
 		f, err := st.load(ctx, name)

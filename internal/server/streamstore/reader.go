@@ -117,7 +117,7 @@ func (r *Reader) readPart(ctx context.Context, p *durablestream.Part, maxBytes i
 	req := recordsFrom(p.Name, keyindex.Version(p.After(r.Position)))
 	req.MaxBytes = fetchBytes
 	var reader batch.Reader
-	whole, size := 0, 0 // records of data that belong to complete appends, and total bytes
+	whole, size := 0, 0 // number of records in complete appends, and total bytes read
 	for {
 		d, err := r.store.Topic.Fetch(ctx, req)
 		if err != nil {

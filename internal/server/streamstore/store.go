@@ -50,7 +50,8 @@ type Stream struct {
 	version string
 }
 
-// These errors are the causes of status errors that the Durable Streams protocol has its own responses for.
+// These errors are wrapped in status errors, so that the HTTP server can send the specific responses that the
+// Durable Streams protocol requires.
 var (
 	ErrNotFound   = errors.New("not found")
 	ErrHasForks   = errors.New("was deleted but still has forks")

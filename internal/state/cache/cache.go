@@ -41,8 +41,8 @@ type semantics struct{}
 
 func (semantics) Accepts(k batch.RecordKind) bool { return k == batch.Value || k == batch.Tombstone }
 
-// Replaces is true except for copies made by compaction, whose version may be older than the key's current one
-// (K1).
+// Replaces reports whether a record always supersedes the key's current value. That is true except for copies
+// made by compaction, whose version may be older than the key's current one (K1).
 func (semantics) Replaces(v *batch.View) bool { return v.Original.Epoch == 0 }
 
 // Next keeps the entry with the highest version. A copy has the version of its original, so it only changes the
@@ -76,13 +76,14 @@ func (s State) item(e *keyindex.Entry) Item {
 type GetResult struct {
 	Item  Item
 	Found bool
-	// Tick is set if the value has expired by now, but not yet by the log clock. The caller must commit a
-	// control batch with the current time and retry.
+	// Tick is set if the value has expired by the caller's clock, but the newest append time in the log is
+	// still before the expiry. The caller must commit a control batch with the current time and retry.
 	Tick bool
 }
 
-// Get looks up a key in the committed log. now is used only to set Tick. A stale read, which cannot append,
-// should treat a result with Tick as not found.
+// Get looks up a key in the committed log. The current time is used only to set Tick, which flags a value whose
+// expiry is not yet recorded in the log. A stale read, which cannot append, should treat such a value as not
+// found.
 func (s State) Get(key []byte, now ident.Timestamp) GetResult {
 	e := s.Index.Get(key)
 	if !e.Live(s.Clock()) {

@@ -17,7 +17,8 @@ type Condition struct {
 
 // Decision is the result of Evaluate.
 type Decision struct {
-	// Holds is set if the record may be appended. It must get the time at which the condition was evaluated.
+	// Holds is set if the condition is met and the record may be appended. The record's append time must be the
+	// time at which the condition was evaluated.
 	Holds bool
 	// Current is the key's version, or zero if it has no value. Expiry is the value's expiry, for puts that
 	// keep it.
@@ -27,8 +28,9 @@ type Decision struct {
 	Place keyindex.Place
 	Short Short
 	Size  int
-	// Tick is set if the condition failed because of an expiry that the log clock has not reached. The caller
-	// must append a control batch with the evaluation time and evaluate again.
+	// Tick is set if the condition failed because the value has expired, but the newest append time in the log
+	// is still before the expiry. The caller must append a control batch with the evaluation time and evaluate
+	// again.
 	Tick bool
 }
 

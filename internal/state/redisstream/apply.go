@@ -4,8 +4,8 @@ import (
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
-// Apply applies an event whose record has version at. The change can be rolled back until the next Commit. The
-// log may contain records from other writers, so an event that does not fit the state is ignored.
+// Apply applies an event, given the version of its log record. The change can be rolled back until the next
+// Commit. The log may contain records from other writers, so an event that does not fit the state is ignored.
 func (s *Stream) Apply(e *Event, at keyindex.Version) {
 	if e.Name == "" {
 		s.add(e.ID, Entry{At: at, Fields: e.Fields})
@@ -98,7 +98,8 @@ func (s *Stream) add(id ID, e Entry) {
 	s.entries.put(id, e)
 }
 
-// remove deletes an entry. It advances s.Deleted, because entries can no longer be counted across the hole.
+// remove deletes an entry and raises s.Deleted, the highest deleted ID. That marks the groups' read counters as
+// unreliable across the deleted entry.
 func (s *Stream) remove(id ID) {
 	e, had := s.entries.remove(id)
 	if !had {

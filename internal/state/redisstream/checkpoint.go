@@ -11,25 +11,26 @@ const (
 	maxClaims     = 1000
 )
 
-// Rewrite is the progress of restating a stream in the log, so that its older records are no longer needed.
+// Rewrite tracks the progress of appending a stream's current state to the log, so that its older records are
+// no longer needed.
 //
-// A rewrite proceeds in steps. Each step restates a part of the current state, so its events change nothing for a
-// reader that has seen the whole log, and other writes may come between the steps. A reader that starts anywhere
-// before the first step has the exact state after the last. A rewrite can therefore be abandoned at any point, and
-// several can overlap. FORMAT.md describes the events.
+// A rewrite proceeds in steps. Each step writes a part of the current state again, so its events change nothing
+// for a reader that has seen the whole log, and other writes may come between the steps. A reader that starts
+// anywhere before the first step has the exact state after the last. A rewrite can therefore be abandoned at
+// any point, and several can overlap. FORMAT.md describes the events.
 //
-// The zero value restates only the metadata and the groups, with events that every feature level reads.
+// The zero value rewrites only the metadata and the groups, with events that every feature level reads.
 type Rewrite struct {
-	// Entries includes the entries, which requires RewriteLevel. Token must then identify this rewrite among those
-	// of the stream.
+	// Entries makes the rewrite copy the stream's entries too, which requires RewriteLevel. Token must then
+	// distinguish this rewrite from all others of the stream.
 	Entries bool
 	Token   string
 
 	phase phase
-	// next is the next entry or pending entry. last is the stream's last ID at the first step: later entries were
-	// appended after that step and need no copy.
+	// next is the ID of the next entry or pending entry to copy. last is the stream's last ID when the rewrite
+	// began: later entries were appended after that and need no copy.
 	next, last ID
-	// group and consumer are the lowest names that are not complete.
+	// group and consumer are the names at which copying resumes. Groups and consumers are copied in name order.
 	group, consumer string
 }
 
@@ -61,9 +62,10 @@ func (b *step) add(e Event) {
 
 func (b *step) full() bool { return b.budget <= 0 || len(b.events) >= maxStepEvents }
 
-// Step returns the next events, of about budget bytes, and the progress once they are in the log. They must be
-// appended in one batch, on the condition that s is current, and must not be applied. fields returns the fields of
-// an entry; the step ends early and is invalid if it returns nil.
+// Step returns the events of the rewrite's next step, about budget bytes in total, and the Rewrite to continue
+// with once they are in the log. The events must be appended in one batch, on the condition that s is current,
+// and must not be applied to s. The callback returns the fields of an entry; if it returns nil, the step ends
+// early and is invalid.
 func (r Rewrite) Step(s *Stream, budget int, fields func(*Entry) []byte) (Rewrite, []Event) {
 	if !s.Exists {
 		r.phase = phaseDone
@@ -72,7 +74,8 @@ func (r Rewrite) Step(s *Stream, budget int, fields func(*Entry) []byte) (Rewrit
 	b, first := step{budget: budget}, r.phase == phaseBegin
 	metadata := SetLast(s.Last, s.Deleted, s.Added)
 	if first {
-		// The IDs of entries written through other protocols depend on the last ID, so it comes first.
+		// Write the metadata first. It has the stream's last ID, from which the IDs of entries written through
+		// other protocols are derived.
 		b.add(metadata)
 		if r.phase = phaseGroups; r.Entries {
 			b.add(Event{Name: beginRewrite, Args: [][]byte{text(r.Token)}})
@@ -82,7 +85,7 @@ func (r Rewrite) Step(s *Stream, budget int, fields func(*Entry) []byte) (Rewrit
 	if r.phase == phaseEntries && !b.full() {
 		r.copyEntries(s, &b, fields)
 		if r.phase == phaseGroups && !first {
-			b.add(metadata) // a reader that lacked entries has missed their deletion
+			b.add(metadata) // again, since a replay that lacked some entries has missed their deletion
 		}
 	}
 	if r.phase == phaseGroups {
@@ -91,7 +94,8 @@ func (r Rewrite) Step(s *Stream, budget int, fields func(*Entry) []byte) (Rewrit
 	switch {
 	case !r.Done() || !r.Entries:
 	case first:
-		// One event replaces the first three and the end marker, which matters for many small streams.
+		// The whole rewrite fits into one step. A single snapshot event then replaces the metadata, begin,
+		// clear and end events, which saves space when there are many small streams.
 		b.events = b.events[2:]
 		b.events[0] = Event{Name: snapshot, Args: append(metadata.Args, number(int64(len(b.events)-1)))}
 	default:
@@ -132,7 +136,8 @@ func (r *Rewrite) copyGroups(s *Stream, b *step) {
 	r.phase = phaseDone
 }
 
-// copyGroup continues to restate the group r.group, and reports whether it is complete.
+// copyGroup adds the next events that recreate the group g, and reports whether the group is now completely
+// copied.
 func (r *Rewrite) copyGroup(g *Group, b *step) (complete bool) {
 	b.add(SetGroup(r.group, g.Last, g.Read))
 	before := len(b.events)

@@ -13,8 +13,8 @@ type Group struct {
 
 // Consumer is a member of a group.
 type Consumer struct {
-	// Seen is the time of the consumer's last request, and Active the last time that it received or claimed
-	// an entry to acknowledge. Both are in Unix milliseconds, and 0 means never.
+	// Seen is the time of the consumer's last request. Active is when it last received or claimed an entry that
+	// needs an acknowledgement. Both are in Unix milliseconds, and 0 means never.
 	Seen, Active int64
 	// Pending is the number of entries that the consumer has not acknowledged.
 	Pending int
@@ -103,8 +103,9 @@ func (s *Stream) Lag(g *Group) (lag int64, known bool) {
 	return int64(s.Added) - read, read >= 0
 }
 
-// CountWith returns the value of g.Read after id is delivered as the group's next entry, or -1 if it is
-// unknown. The counter only advances if no entry between the two was trimmed or deleted.
+// CountWith returns the value that g.Read will have after id is delivered as the group's next entry, or -1 if
+// it is unknown. The counter is simply incremented only if no entry between the last delivered ID and id was
+// trimmed or deleted.
 func (s *Stream) CountWith(g *Group, id ID) int64 {
 	if g.Read >= 0 && g.Last.Compare(s.First()) >= 0 && !s.removedAfter(g.Last) {
 		return g.Read + 1

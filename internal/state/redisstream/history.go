@@ -9,10 +9,10 @@ import (
 type History struct {
 	// Version is the version of the newest record.
 	Version keyindex.Version
-	// Base is the newest known record from which a replay results in the exact state: a deletion, or the start of a
-	// complete rewrite. It is zero if there is none.
+	// Base is the version of the newest known record at which a replay can start and still produce the exact
+	// state: a deletion, or the start of a complete rewrite. It is zero if there is none.
 	Base keyindex.Version
-	// Waiting is set if the newest record is a Turn.
+	// Waiting is set if the newest record is a Turn event, by which a writer asks to append next.
 	Waiting bool
 
 	// previous is the version of the record before the newest.
@@ -21,10 +21,12 @@ type History struct {
 	baseEnd keyindex.Version
 	// bytes estimates the size of the records from Base on.
 	bytes int64
-	// open is the newest rewrite whose end has not been seen.
+	// open describes the most recent rewrite that has begun in the log but whose end event has not been
+	// replayed yet. It is nil if there is none.
 	open *openRewrite
-	// nextCheck is the value of bytes at which NeedsRewrite next measures the stream, unless the stream shrinks to
-	// half of checkedLen entries first.
+	// NeedsRewrite measures the stream only occasionally, because that is expensive. It does so again when the
+	// history reaches nextCheck bytes, or when the stream shrinks to half of checkedLen, its entry count at the
+	// last measurement.
 	nextCheck  int64
 	checkedLen int
 }
@@ -74,8 +76,9 @@ const (
 	historyFactor   = 4
 )
 
-// NeedsRewrite reports whether a replay of s costs much more than its live size. It takes amortized constant time,
-// and does not report the same need again before the history has grown.
+// NeedsRewrite reports whether replaying the stream's records would read much more data than its current state
+// holds. It takes amortized constant time. After returning true, it does not do so again until the history has
+// grown.
 func (h *History) NeedsRewrite(s *Stream) bool {
 	if h.bytes < minHistoryBytes || h.bytes < h.nextCheck && 2*s.Len() >= h.checkedLen {
 		return false
@@ -97,8 +100,8 @@ func (s *Stream) liveBytes() (n int64) {
 	return n
 }
 
-// IsLive estimates whether a rewrite would have to repeat the record with version at, whose event is e. Only the name
-// and the ID of the event are used.
+// IsLive estimates whether the record with the given version and event is still part of the stream's state, so
+// that a rewrite would have to copy it. Only the name and the ID of the event are used.
 func (h *History) IsLive(s *Stream, e *Event, at keyindex.Version) (live bool) {
 	switch {
 	case !s.Exists || at.Compare(h.Base) < 0:

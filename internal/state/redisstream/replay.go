@@ -11,7 +11,7 @@ import (
 
 // Names of the events that require RewriteLevel, each with its arguments. Only Replay applies them.
 const (
-	snapshot     = "snapshot"  // as setLast, then the number of following records that complete the state
+	snapshot     = "snapshot"  // the arguments of setLast, then the number of following records in the snapshot
 	beginRewrite = "rewrite"   // token
 	clearRange   = "clear"     // first ID, last ID
 	copyEntry    = "copy"      // stored like an entry, with the ID in copyHeader
@@ -26,7 +26,8 @@ const copyHeader = "redis-stream-id"
 // versions change when a backup is restored into a running cluster.
 const BaseHeader = "redis-stream-base"
 
-// Turn returns an event by which a writer that keeps losing races asks the others to let it append next.
+// Turn returns an event by which a writer whose conditional appends keep failing asks the other writers to let
+// it append next.
 func Turn() Event { return Event{Name: turn} }
 
 // recordOverhead estimates the bytes that a record takes in the log besides its key and value.
@@ -60,9 +61,9 @@ func HeaderOf(r *record.Record, name string) (value []byte, ok bool) {
 	return value, ok
 }
 
-// Decode returns the event of a record. The fields of an entry are a copy, but arguments point into the record. An
-// entry that was written through another protocol has the ID that it gets unless the stream's last ID is as high.
-// ok is false for a malformed event.
+// Decode returns the event of a record. The fields of an entry are a copy, but arguments point into the record.
+// An entry that was written through another protocol gets a provisional ID from its append time; Replay raises
+// that ID if it is not above the stream's last ID. ok is false for a malformed event.
 func Decode(r *record.Record, appended time.Time) (e Event, ok bool) {
 	name, marked := HeaderOf(r, Header)
 	switch {

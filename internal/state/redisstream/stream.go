@@ -23,8 +23,8 @@ type Stream struct {
 	groups  map[string]*Group
 	// undo holds the steps that roll back the events applied since the last Commit. They run in reverse order.
 	undo []func()
-	// addUndoLen is len(undo) after the last step that rolls back added entries. While the two are equal,
-	// further additions share that step.
+	// addUndoLen is the length that the undo list had just after an undo step for new entries was last pushed.
+	// While that step is still the newest, further new entries share it instead of pushing another.
 	addUndoLen int
 	// bytes is the size of the entry fields held in memory. evictedTo is the ID at which EvictFields resumes.
 	bytes     int
