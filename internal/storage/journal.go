@@ -44,10 +44,10 @@ const (
 type entry struct {
 	kind     entryKind
 	instance uint64
-	meta     Meta   // create
-	pos      int64  // data: position in the segment file
-	data     []byte // data: whole batches
-	tip      tip    // mark, truncate, seal
+	meta     Meta   // for a creation
+	pos      int64  // for a data entry: position in the segment file
+	data     []byte // for a data entry: whole batches
+	tip      tip    // for a mark, truncation or seal: the segment's end position
 }
 
 // round is a decoded journal round: the entries of one group commit.

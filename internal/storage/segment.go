@@ -100,7 +100,7 @@ type tip struct {
 	first  ident.Timestamp
 }
 
-// advance moves the tip past batch b, whose header is h.
+// advance moves the end position past batch b, whose header is h.
 func (t *tip) advance(h *batch.Header, b []byte) {
 	if t.length == headerSize {
 		t.first = h.AppendTime
@@ -112,7 +112,7 @@ func (t *tip) advance(h *batch.Header, b []byte) {
 	t.tail.LastTime = h.AppendTime
 }
 
-// continues reports whether the batch with header h is a valid next batch after the tip.
+// continues reports whether the batch with header h is a valid next batch at this end position.
 func (t *tip) continues(m *Meta, h *batch.Header) bool {
 	return h.Epoch == m.Epoch && h.Base == t.tail.Base && h.Chain == t.tail.Chain &&
 		h.UserBefore == t.tail.UserBefore && h.AppendTime >= t.tail.LastTime

@@ -37,21 +37,25 @@ type Shares struct {
 	// Total is the budget.
 	Total int64
 
-	// KeyIndex is for the key indexes of leaders and followers.
+	// KeyIndex limits the in-memory key indexes of all ranges that the broker leads or follows.
 	KeyIndex int64
-	// Values, Tail and Positions are for the caches of values, of the newest batches, and of key positions in logs.
+	// Values limits the cache of key values, Tail the cache of recently appended batches, and Positions the
+	// per-segment filters that locate a key's records in a log.
 	Values, Tail, Positions int64
-	// SharedReads is for batches that the members of a group share, and ReadAhead for the prefetched records of queues.
+	// SharedReads limits the cache of decoded batches that the members of a consumer group share. ReadAhead
+	// limits the records that queues prefetch.
 	SharedReads, ReadAhead int64
 	// Connections is for the fixed cost of client connections, at ConnectionBytes each.
 	Connections int64
 	// NativeRequests, NativeResponses, HTTP and Redis are for requests and responses in flight.
 	NativeRequests, NativeResponses, HTTP, Redis int64
-	// RedisShared is the part of Redis that several connections may fill. The rest is for copies, or one huge command.
+	// RedisShared is how much of the Redis share several connections may use at once for large commands and
+	// replies. The remainder is left for copies of that data, or for a single very large command.
 	RedisShared int64
 	// RedisStreams is for the state of loaded Redis streams.
 	RedisStreams int64
-	// RedisStream limits the index of one stream that is in use, which cannot be evicted and may exceed RedisStreams.
+	// RedisStream limits the in-memory index of a single Redis stream. A stream that is in use cannot be
+	// evicted, so this limit may be higher than RedisStreams.
 	RedisStream int64
 
 	// WriteQueue, Waiting and PeerQueue limit the bytes of queued batches: those waiting to be written to disk,
@@ -159,5 +163,6 @@ func (s Shares) List() (list []Share) {
 	return list
 }
 
-// PerConnection returns how much of a native server's share one connection may use, or 0 for the default.
+// PerConnection returns how many bytes one connection may use, given the native server's total limit for
+// requests or for responses. A limit of 0 yields 0, which selects the default.
 func PerConnection(share int64) int64 { return min(share, max(share/4, 16*mib), 64*mib) }

@@ -1,6 +1,6 @@
 // Package balancer adapts the ranges of topics to their write load. It splits busy or large ranges, merges them
 // again when the load subsides, and moves leaders from busy nodes to idle ones. The decision logic is in
-// package reconcile.
+// package planner.
 //
 // Each broker samples the write rates of the ranges that it leads at a fixed interval, and makes changes one at
 // a time. Splits and merges need several consecutive samples beyond a threshold, which prevents flapping. A

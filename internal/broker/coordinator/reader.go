@@ -52,8 +52,9 @@ type reader struct {
 	// numbered. These fields hold the numbers of the last scan that was started, the last that finished, and
 	// the last that a claim has requested.
 	started, done, needed uint64
-	// claims is the sequence number of the latest claim. atEndSince is its value when the reader last saw the
-	// end of the topic, so the reader has caught up for all claims up to that number.
+	// Claims are numbered, and the claims field holds the latest number. atEndSince is the number of the latest
+	// claim that had arrived when the reader last saw the end of the topic. Claims up to that number need not
+	// wait for another read.
 	claims, atEndSince uint64
 	// reserved is how many of the queue's slots for open records are set aside for the fetch in flight.
 	reserved int

@@ -186,8 +186,8 @@ func (q *queue) scanSchedule(from ident.Timestamp) error {
 // added to the queue, and how many it has left waiting.
 type scheduleScan struct {
 	waiting, fired uint64
-	// over is true once the scan has reached a record that is not due yet or does not fit in the queue, even if
-	// that record belongs to another part.
+	// over is set once the scan of delayed records has reached one that is not due yet or does not fit in the
+	// queue, even if that record belongs to another part of a sharded queue.
 	over bool
 }
 

@@ -65,7 +65,7 @@ func (s *readResult) entryAt(p *rangePart, at ident.Position) int {
 	return -1
 }
 
-// entry converts an index within the rangePart to an index into the cursor's entries.
+// entry converts an index within this group of cursor entries to an index into the whole cursor.
 func (p *rangePart) entry(n int) int {
 	if n == 0 {
 		return p.Entry

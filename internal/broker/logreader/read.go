@@ -40,7 +40,7 @@ type readResult struct {
 	bytes    int
 	unpacked int    // uncompressed size of the slices
 	scanned  int    // bytes examined
-	shared   int    // bytes of scanned that came from the shared cache, which does its own metrics
+	shared   int    // scanned bytes that came from the shared cache, which has its own metrics
 	advanced uint64 // records moved past, including those that were filtered out
 	// from is the cursor after the gap and before the first record.
 	from cursors.Cursor

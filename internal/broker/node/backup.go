@@ -95,8 +95,10 @@ func (b *Broker) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRequ
 		}
 	}
 	s, err := t.Log().ReadStored(ctx, ident.RangeID(q.Log), ident.SegmentID(q.File), ident.Offset(q.From), ident.Offset(q.End), backupBytes)
-	// An older client would take a sealed segment for expired and omit it, although it has not copied the entries that
-	// moved out of it. Without an end, the request is for an open segment, and every client then starts again.
+	// Compaction may have moved live Redis stream entries out of this segment and deleted it. An older client
+	// would assume that a missing sealed segment had expired, and its backup would silently lack those entries.
+	// A request without an end offset is safe: it is for an open segment, and every client restarts if that is
+	// gone.
 	if s.Gone && q.End > 0 && !q.FollowsRewrites && !t.Gone() && t.Info().RewritesStreams() && b.Level() >= redisstream.RewriteLevel {
 		return nil, status.New(status.NotSupported, "entries of Redis streams were moved during the backup, and this version of "+
 			"`quire backup` would miss them: run it again, or upgrade it to the version of the brokers")

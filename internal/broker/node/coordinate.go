@@ -118,7 +118,7 @@ func (q peerHandler) Coalesce(dispatch func()) { q.b.Topics.BatchWrites(dispatch
 // Down cancels all requests forwarded by a store whose connection was lost.
 func (q peerHandler) Down(s ident.StoreID) { q.b.forwarded.cancelFrom(s, nil) }
 
-// Request routes a request to the repairer, the coordinator, or the keys or topics package.
+// Request routes a request from another broker to the repairer, the coordinator, package kv or package topics.
 func (q peerHandler) Request(from peer.Remote, m peer.Message, answer func(peer.Message, error)) {
 	b := q.b
 	if m.Type == membership.TypeMissing {

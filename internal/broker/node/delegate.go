@@ -7,7 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/replication/leader"
 )
 
-// This file has the methods of Topics that the coordinator and the guard need from a Broker.
+// This file has the Broker methods that only delegate to topics.Manager, for the coordinator and package authz.
 
 // Level returns the cluster's feature level.
 func (b *Broker) Level() int { return b.Topics.Level() }

@@ -14,7 +14,8 @@ type missingSegment struct {
 	due time.Time
 	// delay is the delay after the last failed attempt, zero if none has failed.
 	delay time.Duration
-	// members is the value of Members.Generation when that attempt began.
+	// members is the version of the cluster's membership (Members.Generation) when the last failed attempt
+	// began.
 	members uint64
 }
 

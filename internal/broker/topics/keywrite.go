@@ -30,10 +30,12 @@ var ErrOldLeader = status.New(status.NotSupported, "the range's leader may run a
 
 // ValueStore supplies the values that key operations read.
 type ValueStore interface {
-	// GetCached and PutCached implement leader.Values for a topic.
+	// GetCached and PutCached look up and add a key's value in the broker's cache of committed values. They
+	// must not block; see leader.Values.
 	GetCached(t *Topic, key []byte, v *cache.Value) bool
 	PutCached(t *Topic, key []byte, v *cache.Value)
-	// LoadValues fills in the loads from the log.
+	// LoadValues reads the record of each given leader.Load from the log and stores it in the Load's Value
+	// field.
 	LoadValues(context.Context, *Range, []leader.Load) error
 }
 
@@ -49,7 +51,8 @@ func (v topicValues) Get(key []byte, into *cache.Value) bool {
 
 func (v topicValues) Put(key []byte, value *cache.Value) { v.t.b.values.PutCached(v.t, key, value) }
 
-// loadValues reads the records that an append needs and submits it again.
+// loadValues reads from the log the current values that an append's key operations depend on, and then
+// resubmits the append. It rejects the append if the read fails or times out.
 func (r *Range) loadValues(a leader.Append) {
 	left := time.Duration(a.Began.Add(leader.AppendTimeout) - r.b.replicas.Now())
 	ctx, cancel := context.WithTimeoutCause(r.b.ctx, left, leader.ErrNoLeader)
@@ -132,7 +135,8 @@ func (b *Manager) handleKeyWrites(m *peer.Message, answer func(peer.Message, err
 
 func (r *Range) parseKeyOps(list []*peerpb.WriteKeyRequest) ([]leader.KeyWrite, error) {
 	ops, info, name := make([]leader.KeyWrite, len(list)), r.t.Info(), r.t.Name()
-	// The sender may know another limit. The leader applies its own to each operation, so that the others succeed.
+	// Skip the value size check here, because the sender may have a different view of the topic's limit. The
+	// leader checks each operation itself, so an oversized value does not fail the whole batch.
 	unlimited := catalog.Settings{MaxValueBytes: math.MaxUint64}
 	for i, q := range list {
 		var number *batch.Producer
@@ -200,7 +204,8 @@ func parseKeyResponse(a *leader.Append, typ peer.Type, body []byte) (res leader.
 	return res, nil
 }
 
-// KeyQueues returns the state that package kv keeps for the range, which create makes on first use.
+// KeyQueues returns package kv's per-range state, which is opaque to this package. The first call builds it
+// with the create callback, and later calls return the same value.
 func (r *Range) KeyQueues(create func(*Range) any) any {
 	r.keyQueuesOnce.Do(func() { r.keyQueues = create(r) })
 	return r.keyQueues

@@ -1,5 +1,5 @@
 // Package topics runs the topics of one broker. It connects the packages that make the decisions (leader,
-// stream and reconcile) to the disk, the catalog and the other brokers.
+// logreader and planner) to the disk, the catalog and the other brokers.
 //
 // A [Manager] holds one [Topic] per topic in the catalog. A Topic holds an immutable snapshot of its catalog
 // entry, and one [Range] per range that accepts appends. Every broker has these objects, whether or not it
@@ -118,7 +118,8 @@ type Manager struct {
 	names map[string]*Topic
 
 	ambiguousProducers ambiguousProducers
-	// fenced has the producer sessions that this node has fenced in all ranges of their topic.
+	// fenced caches the producer sessions whose earlier sessions this node has already fenced in all ranges of
+	// the topic.
 	fenced fenceCache
 	// written holds the topics with new writes, and needsMaintenance the topics to visit on the next
 	// maintenance tick.

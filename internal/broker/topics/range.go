@@ -35,8 +35,9 @@ type Range struct {
 	// stateChanged is closed at the next change of leadership state. It is nil if no goroutine is waiting.
 	stateChanged chan struct{}
 
-	// idleState is non-nil while the range needs no maintenance. Each unlock replaces it with pendingIdle,
-	// which only markIdle sets.
+	// idleState is non-nil while the range needs no maintenance. Each unlock overwrites it with pendingIdle,
+	// which is nil unless markIdle was called under the lock, so any other use of the range clears the idle
+	// mark.
 	idleState   atomic.Pointer[idleState]
 	pendingIdle *idleState
 

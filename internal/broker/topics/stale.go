@@ -73,9 +73,10 @@ func (r *Range) catchUpFollowerIndex() {
 	}, s.unlock)
 }
 
-// fits reports whether the index may be built or extended under the broker's limit for all key indexes. A leader
-// with a larger limit can make the index grow indefinitely, so fits drops it if the total exceeds the limit by a
-// quarter. It is built again when there is room for its last size. The caller must hold s.mu.
+// fits reports whether the follower index may be built or extended, given the broker's memory limit for all key
+// indexes. A follower cannot reject keys, so a leader with a higher limit could make the index grow
+// indefinitely. fits therefore drops the index once the broker's total exceeds the limit by 25%. It is rebuilt
+// when an index of its last size fits again. The caller must hold s.mu.
 func (s *followerIndex) fits(limit int64) bool {
 	total := s.totalMemory.Load()
 	if !s.Known() {

@@ -20,7 +20,7 @@ const (
 	MaxAccessBytes = 64 << 20
 )
 
-// Access is an access-control entry. Its value is opaque to the catalog; package access encodes and decodes it.
+// Access is an access-control entry. Its value is opaque to the catalog; package acl encodes and decodes it.
 // Like Topic, it is immutable.
 type Access struct {
 	Name  string

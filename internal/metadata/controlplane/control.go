@@ -1,7 +1,7 @@
 // Package controlplane runs the Raft groups of a store and replicates the catalog on them. A command is made durable
 // on a majority of a group's voters and applied on every member. A single store is its own majority.
 //
-// A Driver connects the pure Raft host of package consensus to the disk, the network, the clock and the state
+// A Driver connects the pure Raft host of package multiraft to the disk, the network, the clock and the state
 // machines. The logs of all groups share one segment, which is written through the store's journal, so Raft
 // writes join the same group commits as user records. FORMAT.md specifies the log format. A Control runs the
 // catalog on a Driver, with one group per vnode. Every store is a member of every group.

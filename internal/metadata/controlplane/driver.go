@@ -42,8 +42,8 @@ type Driver struct {
 	lazy map[multiraft.GroupID]lazyHard
 	// lazyFor is how long the deferred hard states have been waiting to be written.
 	lazyFor time.Duration
-	// waitingBatch is the latest host batch that had nothing to write and is waiting for earlier writes to
-	// complete.
+	// waitingBatch is the number of the latest Raft Ready that had nothing to write. It is reported as stored
+	// once all earlier writes have completed.
 	waitingBatch uint64
 	// rejected is the error with which a full disk rejected a log record. It stays set until restartHost runs.
 	rejected error

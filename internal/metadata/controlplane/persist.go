@@ -105,8 +105,8 @@ func (d *Driver) flushLazy() {
 	}
 }
 
-// storedAfterPending reports a batch that has nothing to write as stored, once all earlier writes have
-// completed.
+// storedAfterPending handles a Raft Ready that has nothing to write. It reports the Ready as stored once all
+// earlier writes have completed.
 func (d *Driver) storedAfterPending(batch uint64) {
 	if d.outstanding > 0 {
 		d.waitingBatch = batch

@@ -47,7 +47,8 @@ type Append struct {
 	condition *condition
 	// acked is set if the append was acknowledged early and is only waiting to commit.
 	acked bool
-	// returned is set if the log has handed the key operation back after that, so no attempt of it is in the log.
+	// returned is set on the retry of a key operation that was acknowledged early and then rolled back. No
+	// earlier attempt of it is in the log.
 	returned bool
 	// original, if not nil, is the append as it was before dropDuplicateMessages removed records.
 	original *Append

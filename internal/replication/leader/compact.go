@@ -146,7 +146,8 @@ type Compaction struct {
 	// cleared when the next segment is started.
 	held   bool
 	copies batch.Builder
-	// late holds copies that are delayed by one step, in tests that disable ruleKeyCopy.
+	// late is for fault injection: with ruleKeyCopy disabled, it delays compacted records by one step, so they
+	// may be stale when appended.
 	late      []byte
 	lateCount int
 }
@@ -302,7 +303,7 @@ func (r *Leader) free() []keyindex.Extent {
 	return own
 }
 
-// FreeOf returns the offset below which this range no longer needs the log of its ancestor id.
+// FreeOf returns the offset below which this range no longer needs the log of the given ancestor range.
 func (r *Leader) FreeOf(id ident.RangeID) (to ident.Offset) {
 	r.keys.Forget(r.cfg.Env.Topic())
 	if !slices.ContainsFunc(r.keys.Extents(), func(e keyindex.Extent) bool { return e.Range == id }) {

@@ -14,16 +14,19 @@ import (
 type KeyOutcome struct {
 	// Err is why the operation was rejected, or why its outcome is unknown.
 	Err error
-	// Value describes the key after the operation. Bytes is set only for a get, for an increment, and with
-	// ReturnOld, where it is the previous value. Sum is the new length after KeyAppend and KeySetRange.
+	// Value describes the key after the operation. Its Bytes field holds the result of a get or an increment,
+	// or the previous value if ReturnOld was requested, and is nil otherwise. After KeyAppend and KeySetRange,
+	// its Sum field holds the new length of the value.
 	cache.Value
-	// Existed reports whether the key had a value before. It is set only if the operation looked at the key.
+	// Existed reports whether the key had a value before the operation. It is always false for a blind write,
+	// which does not look the key up.
 	Existed bool
 	// Stored is the size of the key and value that were appended, or 0 if nothing was.
 	Stored int
 	// Duplicate is set if an earlier attempt had already applied the operation.
 	Duplicate bool
-	// ShortWindow is as in Result. Only package kv sets it.
+	// ShortWindow is the effective deduplication window if the range had to evict message IDs early, and zero
+	// otherwise. Only package kv sets it.
 	ShortWindow time.Duration
 }
 
@@ -50,14 +53,15 @@ func (w *KeyWrite) IsBlind() bool {
 	return w.Change <= KeyDelete && !w.IfAbsent && w.IfVersion == "" && w.If == 0 && !w.KeepTTL && !w.ReturnOld
 }
 
-// needsRecord reports whether the operation needs more of a cache key than the index holds: its bytes, or its
-// expiry, which the index rounds.
+// needsRecord reports whether the operation needs the key's stored record and not just its index entry. That is
+// so if it uses the current value, or keeps the exact expiry, which the index only stores rounded.
 func (w *KeyWrite) needsRecord(expires bool) bool {
 	return w.Change > KeyDelete || w.ReturnOld || w.KeepTTL && expires
 }
 
-// Apply evaluates the operation on a key's current state at log time at. It returns the key's next state and
-// whether that must be written. It sets out, except for the new version.
+// Apply evaluates the operation against a key's current state at the given log time. It returns the key's next
+// state and whether that must be written to the log. It also fills in the outcome, except for the new version,
+// which the caller assigns.
 func (w *KeyWrite) Apply(now *cache.Value, isCounter bool, at ident.Timestamp, maxBytes int, out *KeyOutcome) (next cache.Value, write bool) {
 	*out = KeyOutcome{Value: *now, Existed: now.Found}
 	if w.Change != KeyGet && !w.ReturnOld {
@@ -113,7 +117,8 @@ func (w *KeyWrite) Apply(now *cache.Value, isCounter bool, at ident.Timestamp, m
 	return next, true
 }
 
-// describeValue sets the part of the outcome that depends on the bytes that the operation stored.
+// describeValue fills in the result fields that derive from the key's new value: the value itself after an
+// increment, or its length after KeyAppend and KeySetRange.
 func (w *KeyWrite) describeValue(stored []byte, out *KeyOutcome) {
 	switch w.Change {
 	case KeyIncrement, KeyIncrementFloat:
@@ -123,7 +128,8 @@ func (w *KeyWrite) describeValue(stored []byte, out *KeyOutcome) {
 	}
 }
 
-// checkConditions returns the reason for rejecting the operation, if any. expiry is the one that it would set.
+// checkConditions returns an error if the key's current state does not meet the operation's conditions. The
+// expiry argument is the expiry time that the operation would set.
 func (w *KeyWrite) checkConditions(now *cache.Value, isCounter bool, expiry ident.Timestamp) error {
 	var version keyindex.Version
 	if w.IfVersion != "" {
@@ -149,7 +155,8 @@ func (w *KeyWrite) checkConditions(now *cache.Value, isCounter bool, expiry iden
 }
 
 // markAmbiguous changes a rejection to unknown_outcome, because an earlier attempt got no response and may
-// still be applied. An outdated version never matches again, so that rejection stays accurate.
+// still be applied. A failed IfVersion condition is left unchanged: an outdated version can never match again,
+// not even for the earlier attempt.
 func (w *KeyWrite) markAmbiguous(out *KeyOutcome) {
 	if out.Err == nil || w.IfVersion != "" && status.CodeOf(out.Err) == status.ConditionFailed {
 		return

@@ -10,7 +10,8 @@ import (
 const (
 	// MaxKeyOps is the maximum number of operations.
 	MaxKeyOps = 1024
-	// MaxReturnedBytes is the size of the returned values after which no further operation is started.
+	// MaxReturnedBytes limits the total size of the values in a response. Once it is reached, no further
+	// operation is started.
 	MaxReturnedBytes = 1 << 20
 )
 
@@ -65,7 +66,8 @@ func (b *KeyBatch) onResult(res Result, err error) {
 	for i := range res.Keys {
 		b.returned += len(res.Keys[i].Bytes)
 	}
-	// After a lost response the remaining operations may be in the log, so they must keep their numbers.
+	// After a lost response, the remaining operations may already be in the log. Continue even past the size
+	// limit, so that they are retried with the same sequence numbers and deduplicated.
 	b.ambiguous = res.Ambiguous
 	if len(b.outcomes) == len(b.Ops) || b.returned >= MaxReturnedBytes && !b.ambiguous {
 		b.Done(b.outcomes)

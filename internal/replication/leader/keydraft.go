@@ -19,17 +19,19 @@ type draft struct {
 	builder  *batch.Builder
 	fields   batch.Producer
 	outcomes []KeyOutcome
-	// records and values have one element for each record. The index does not have these records yet, so later
-	// operations look here first.
+	// records and values hold the deduplication data and the resulting key state of each record in the batch.
+	// The key index does not include these records yet, so later operations of the batch look here first.
 	records []producers.Record
 	values  []draftValue
-	// filter has a bit for the position of each record, which saves most searches.
+	// filter is a one-hash Bloom filter of the keys in the batch. It lets most lookups skip the linear search.
 	filter [filterBits / 64]uint64
-	// tick is set if an operation saw an expiry that log time has not reached.
+	// tick is set if an operation found a key that has expired by the current time, but not yet by the log's
+	// clock. A record that advances the log's clock must then commit before the result is reported.
 	tick bool
-	// read becomes pending.read.
+	// read holds the existing values that the operations have read, if the topic acknowledges writes before
+	// they commit. They are kept so that a retry need not read them from disk; see pending.read.
 	read []Load
-	// The remaining fields are memory for one record at a time.
+	// The remaining fields are scratch space, reused for each record to avoid allocations.
 	now, cached cache.Value
 	delta       []byte
 	headers     [1]record.Header
@@ -42,8 +44,8 @@ type draftValue struct {
 	cache.Value
 }
 
-// tryKeyOps is the part of tryAppend for key operations. It evaluates a prefix of them in order, against all
-// appended records, and appends their records as one batch.
+// tryKeyOps implements tryAppend for key operations. It evaluates as many of them as it can, in order and
+// against the log including its uncommitted records, and appends the resulting records as one batch.
 func (r *Leader) tryKeyOps(a *Append, at ident.Timestamp) bool {
 	byID, answered := r.deduplicateKeyOps(a, at)
 	if answered {
@@ -124,8 +126,8 @@ func (r *Leader) draftOps(d *draft, a *Append, at ident.Timestamp) {
 	}
 }
 
-// add adds the record that gives a key the state next. Every delta of a counter carries its expiry and sum, so
-// the last record fully describes the counter.
+// add adds a record that sets the operation's key to the given state. A counter's delta record also carries the
+// expiry and the resulting sum, so the last record fully describes the counter.
 func (d *draft) add(w *KeyWrite, next *cache.Value, isCounter bool, id producers.Record) error {
 	rec := batch.Record{Kind: batch.Value, Key: w.Key, Value: next.Bytes, Time: next.Written, Expiry: next.Expiry}
 	if rec.Key == nil {
@@ -149,8 +151,8 @@ func (d *draft) add(w *KeyWrite, next *cache.Value, isCounter bool, id producers
 	return nil
 }
 
-// readKey sets d.now to the state of the operation's key, including uncommitted and drafted records (K7). It
-// returns false if the value must be loaded first.
+// readKey sets d.now to the current state of the operation's key, including uncommitted records and those
+// already in this batch (K7). It returns false if the value must first be read from disk.
 func (r *Leader) readKey(d *draft, a *Append, w *KeyWrite, position ident.Position, at ident.Timestamp) bool {
 	for i := len(d.records) - 1; i >= 0 && d.filter[position%filterBits/64]&(1<<(position%64)) != 0; i-- {
 		if v := &d.values[i]; d.records[i].Position == position && bytes.Equal(v.key, w.Key) {
@@ -158,7 +160,7 @@ func (r *Leader) readKey(d *draft, a *Append, w *KeyWrite, position ident.Positi
 				d.now = v.Value
 			}
 			if w.Change == KeyGet || w.ReturnOld {
-				d.now.Bytes = bytes.Clone(d.now.Bytes) // they belong to another operation, which may complete first
+				d.now.Bytes = bytes.Clone(d.now.Bytes) // the bytes belong to another operation, which may complete first
 			}
 			return true
 		}

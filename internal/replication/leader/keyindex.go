@@ -77,7 +77,7 @@ func (x *KeyIndex) append(maps SegmentMaps, b []byte) error {
 	return maps.Append(x.open, b)
 }
 
-// truncateMaps truncates the open segment's key map at offset from.
+// truncateMaps removes the records at and after the given offset from the open segment's map of key locations.
 func (x *KeyIndex) truncateMaps(maps SegmentMaps, from ident.Offset) {
 	if maps != nil && x.Log.Index != nil {
 		maps.Cut(x.open, from)
@@ -92,7 +92,8 @@ func (x *KeyIndex) Read(b []byte) error {
 	return x.Replay(&x.reader)
 }
 
-// rewriteLive adds the live records of s to b, up to about budget bytes, and reports whether s has more.
+// rewriteLive copies the records of s that are still live into b for compaction, until b has about the given
+// size in bytes. It reports whether s has more records.
 func (x *KeyIndex) rewriteLive(s *keyindex.Source, b *batch.Builder, budget int) (more bool, err error) {
 	if x.Cache.Index != nil {
 		return x.Cache.CopyLive(s, b, budget)
@@ -100,7 +101,8 @@ func (x *KeyIndex) rewriteLive(s *keyindex.Source, b *batch.Builder, budget int)
 	return x.Counter.CopyLive(s, b, budget)
 }
 
-// hasAll reports whether the index has seen the compacted copies of all trimmed segments.
+// hasAll reports whether the index is complete although segments have been trimmed. For that it must have
+// replayed the copies that compaction made of their live records.
 func (x *KeyIndex) hasAll(t *catalog.Topic, cr *catalog.Range) bool {
 	if !t.Type.Compacts() || t.Settings.RetentionBytes > 0 || t.Settings.RetentionAge > 0 {
 		return true

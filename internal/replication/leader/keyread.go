@@ -17,8 +17,9 @@ type Found struct {
 	Expiry  ident.Timestamp
 	Sum     int64
 	Short   cache.Short
-	// Tick is set if the key has expired by the wall clock but not yet by log time. A time record must be
-	// committed before the expiry is reported (K6).
+	// Tick is set if the key has expired by the wall clock but not yet by the log's clock. The leader must
+	// commit a record that advances the log's clock before it reports the key as expired, so that all replicas
+	// agree (K6).
 	Tick bool
 }
 
@@ -60,8 +61,8 @@ func (r *Leader) FindKey(key []byte, version keyindex.Version) Found {
 	return f
 }
 
-// checkCommitted looks up a key in the committed records only. For a condition that violates K7, so it is used
-// only by tests that disable ruleKeyAppended.
+// checkCommitted looks up a key in the committed records only. That is wrong for a conditional write, which
+// must see uncommitted records too (K7). It exists for fault injection, in tests that disable ruleKeyAppended.
 func checkCommitted(x *KeyIndex, key []byte, at ident.Timestamp) cache.Decision {
 	if a := x.Cache.Get(key, at); a.Found && !a.Tick {
 		return cache.Decision{Holds: true, Current: a.Item.Version}

@@ -6,8 +6,9 @@ import (
 	"github.com/quirelog/quire/internal/state/producers"
 )
 
-// deduplicateKeyOps completes an append whose operations were attempted before, or whose sequence numbers are
-// rejected. byID is set if the message ID of a single write replaces its sequence number.
+// deduplicateKeyOps checks whether an append's key operations are a retry or have invalid sequence numbers. In
+// either case it arranges for the response and returns true as its second result. The first result is true if
+// the append is a single write that is deduplicated by message ID instead of by sequence number.
 func (r *Leader) deduplicateKeyOps(a *Append, at ident.Timestamp) (byID, answered bool) {
 	if a.sequenced == nil {
 		return false, false
@@ -18,13 +19,15 @@ func (r *Leader) deduplicateKeyOps(a *Append, at ident.Timestamp) (byID, answere
 			r.completeRetry(a, []producers.Result{{Status: producers.Appended, Place: first}}, at)
 			return true, true
 		}
-		// The first attempt may have been stored as a producer, before an upgrade.
+		// Before an upgrade, the first attempt may have been recorded under a producer ID instead of the
+		// message ID. Rely on the message ID alone only if that is ruled out.
 		if !r.producers.Policy.Unscoped && !r.producers.Knows(w.Number.ID, at) {
 			return true, false
 		}
 	}
-	// After a split, only some of the operations belong to this range. All of those are looked up, not only the
-	// ones that this append could execute: a later one in the log shows that the earlier ones were evaluated.
+	// After a split, only some of the operations belong to this range. Look up all of those, not only the
+	// leading ones that this append could execute. A rejected operation leaves no record, but finding a later
+	// one in the log proves that it was already evaluated.
 	all, prefix := a.sequenced.records, 0
 	for prefix < len(all) && r.cfg.KeyRange.Contains(all[prefix].Position) {
 		prefix++
@@ -40,7 +43,9 @@ func (r *Leader) deduplicateKeyOps(a *Append, at ident.Timestamp) (byID, answere
 	case v.Decision == producers.Append, r.ignoresDecision(&v):
 		return false, false
 	case a.returned && v.Results != nil && v.Results[0].Status == producers.BelowFloor:
-		// The early acknowledgement let the producer raise its floor, which has outlived the record.
+		// The write was acknowledged before it committed and was then rolled back. The producer has since
+		// declared its sequence number complete, so the retry would be mistaken for a duplicate. Append it
+		// without deduplication.
 		a.sequenced = nil
 		return false, false
 	case v.Results == nil:
@@ -55,8 +60,9 @@ func (r *Leader) deduplicateKeyOps(a *Append, at ident.Timestamp) (byID, answere
 	return false, true
 }
 
-// completeRetry completes operations that an earlier attempt has evaluated, once that attempt is committed. An
-// operation that left no record must not run again, since it would follow operations that came after it.
+// completeRetry responds to retried operations with the results of their first attempt, once that attempt is
+// committed. An operation that left no record in the log is not run again, because it would take effect after
+// later operations of its batch. It fails with ErrResultLost instead.
 func (r *Leader) completeRetry(a *Append, known []producers.Result, at ident.Timestamp) {
 	p := pending{a: *a, res: Result{Keys: make([]KeyOutcome, len(known)), ShortWindow: r.shortWindow(a, at)}}
 	var missing []Load
@@ -70,7 +76,7 @@ func (r *Leader) completeRetry(a *Append, known []producers.Result, at ident.Tim
 		case status == producers.BelowFloor && w.Change == KeyAdd:
 			out.Sum, _ = r.keys.Counter.Sum(w.Key, 0) // the original result is gone; use the current sum
 		case w.Change > KeyGet:
-			// The result follows from the stored value.
+			// Reconstruct the result of an increment, append or range write from the value that it stored.
 			if l := a.loaded(w.Key, out.Version); l != nil && l.Value.Found {
 				out.Stored = len(w.Key) + len(l.Value.Bytes)
 				w.describeValue(l.Value.Bytes, out)
@@ -91,8 +97,9 @@ func (r *Leader) completeRetry(a *Append, known []producers.Result, at ident.Tim
 	r.completeAfterCommit(p, ruleEarlyAnswer)
 }
 
-// appliedOps returns a copy of the operations that have an outcome, for retrying them after an early
-// acknowledgement. Those that appended nothing become gets, which keeps the sequence numbers of the others.
+// appliedOps returns a copy of the operations that were executed. It is kept when they are acknowledged before
+// they commit, in case they must be retried. Operations that wrote nothing are replaced with gets instead of
+// being removed, so that the others keep their sequence numbers.
 func appliedOps(ops []KeyWrite, outcomes []KeyOutcome) []KeyWrite {
 	ops = CloneOps(ops[:len(outcomes)])
 	for i := range ops {
@@ -103,8 +110,9 @@ func appliedOps(ops []KeyWrite, outcomes []KeyOutcome) []KeyWrite {
 	return ops
 }
 
-// retries returns the appends that repeat a. After an early acknowledgement nobody would submit the operations
-// that an append leaves out, for example after a split, so each write gets an append of its own.
+// retries returns the appends to submit in order to retry this one, normally just a copy of it. Key operations
+// that were already acknowledged get one append per write. A single append might execute only some of them, for
+// example after a split, and no caller is left to submit the rest.
 func (a *Append) retries(returned bool) (list []Append) {
 	if !a.acked || a.Ops == nil {
 		return []Append{*a}

@@ -26,7 +26,8 @@ type Load struct {
 	Value   cache.Value
 }
 
-// maxLoadBytes is the size of the values after which no further one is loaded for an append.
+// maxLoadBytes limits the total size of the values that are read from disk at once for one append. The last
+// value may exceed it.
 const maxLoadBytes = 4 << 20
 
 // loaded returns the record that the driver has loaded for a key's version, or nil.
@@ -39,7 +40,9 @@ func (a *Append) loaded(key []byte, version keyindex.Version) *Load {
 	return nil
 }
 
-// findValue completes v, the index's view of a key, from memory. It reports whether that was possible.
+// findValue fills in the value of a key whose version is in v, without reading from disk. It tries the index,
+// the value cache, the records already loaded for the append, and the uncommitted batches. It reports whether
+// it found the value.
 func (r *Leader) findValue(a *Append, key []byte, item *cache.Item, v *cache.Value) bool {
 	switch {
 	case item.Short != 0:
@@ -72,7 +75,8 @@ func (r *Leader) findValue(a *Append, key []byte, item *cache.Item, v *cache.Val
 	return false
 }
 
-// committedValues removes the values that are not committed. After a rollback, another value may get their version.
+// committedValues filters the given values in place, keeping those that are still their key's latest committed
+// version. Uncommitted ones cannot be reused: after a rollback, another value may get the same version.
 func (r *Leader) committedValues(read []Load) []Load {
 	return slices.DeleteFunc(read, func(l Load) bool {
 		return r.keys == nil || r.keys.Find(l.Key, keyindex.Version{}, 0).Version != l.Version

@@ -81,18 +81,19 @@ type KeyWrite struct {
 	Uncached bool
 	// Delta is the amount to add.
 	Delta int64
-	// Number, if not nil, holds the producer fields that deduplicate retries. Its Prev equals its Floor,
-	// because key writes are not ordered relative to each other.
+	// Number, if not nil, holds the producer ID, session and sequence number that deduplicate retries. It names
+	// no preceding record (Prev equals Floor), because key writes are not ordered relative to each other.
 	Number *batch.Producer
 	// ID is the digest of the write's message ID, or zero. Set it with Identify.
 	ID producers.MessageID
 }
 
-// Identify gives the write a message ID: within the duplicate window, a later write with the same key,
-// kind of change and ID changes nothing and returns the result of this one. Key and Change must be set.
+// Identify gives the write a message ID: within the duplicate window, a later write with the same key, kind of
+// change and ID changes nothing and returns the result of this one. Key and Change must be set.
 //
-// Nodes below producers.Level deduplicate only by producer, so the write also gets a producer of its
-// own in Number, unless the caller has chosen one. At that level the leader does not store it.
+// Nodes below feature level producers.Level deduplicate only by producer. For them, Identify also sets Number
+// to a single-use producer derived from the ID, unless the caller has set it. From that level on, the leader
+// does not store this producer.
 func (w *KeyWrite) Identify(id []byte) error {
 	if len(id) > producers.MaxMessageIDBytes {
 		return status.New(status.InvalidArgument, "a message ID must have at most %d bytes, got %d", producers.MaxMessageIDBytes, len(id))
@@ -204,7 +205,7 @@ const MaxTTLMicros = math.MaxInt64/int64(time.Microsecond) - 1
 // lastExpiry is the end of the year 9999, the latest time that RFC 3339 can represent.
 const lastExpiry = 253_402_300_799_999_000
 
-// expiry returns when a key that is written at a time expires, or zero if it does not.
+// expiry returns the expiry time of a key that this operation writes at the given time, or zero for none.
 func (w *KeyWrite) expiry(at ident.Timestamp) ident.Timestamp {
 	if w.TTL <= 0 || w.ExpireAt != 0 {
 		return min(w.ExpireAt, lastExpiry)
@@ -216,10 +217,11 @@ func (w *KeyWrite) expiry(at ident.Timestamp) ident.Timestamp {
 	return min(at+ident.Timestamp(min(micros, lastExpiry)), lastExpiry)
 }
 
-// completeRead completes p, which appends nothing, once the records that it read are committed. Even a rejection
-// reveals the key's state, so it must be linearizable. Without a valid lease, completeRead first appends a time
-// record, whose commit proves that this process was still the leader. It also does so if tick is set, because
-// the result depends on an expiry that log time has not reached.
+// completeRead completes a request that appends nothing, such as a get or a rejected write, once the records
+// that it read are committed. Even a rejection reveals the key's state, so it must be linearizable. Without a
+// valid lease, completeRead first appends an empty control record, whose commit proves that this process was
+// still the leader. It also appends one if the tick argument is set, which means that the result depends on an
+// expiry that the log's clock has not reached yet.
 func (r *Leader) completeRead(p pending, tick bool, at ident.Timestamp) error {
 	if tick || !r.log.Leased() && !r.breaks(ruleKeyRefusal) {
 		if err := r.appendTimeRecord(at); err != nil {
@@ -230,8 +232,8 @@ func (r *Leader) completeRead(p pending, tick bool, at ident.Timestamp) error {
 	return nil
 }
 
-// appendTimeRecord appends an empty control record that advances log time to at. A key counts as expired only
-// once log time has reached its expiry, so that all replicas agree (K6).
+// appendTimeRecord appends an empty control record that advances the log's clock to the given time. A key
+// counts as expired only once that clock has reached its expiry, so that all replicas agree (K6).
 func (r *Leader) appendTimeRecord(at ident.Timestamp) error {
 	return r.appendControl(at, pending{a: r.internalAppend(func(error) {})}, &batch.Record{})
 }

@@ -109,9 +109,10 @@ func (a *Append) cloneForRetry() Append {
 	return next
 }
 
-// lineMessages returns a message ID for every record of an upload's batch. Before feature level
-// producers.Level, uploads were deduplicated by IDs derived from the upload key. A record without an ID of its
-// own gets that derived ID, so that an upload first tried before the upgrade is still deduplicated.
+// lineMessages returns a message ID for every record in a batch of a bulk upload. Below feature level
+// producers.Level, uploads were deduplicated by per-record IDs derived from the upload's idempotency key. A
+// record without an ID of its own gets that derived ID, so that an upload first tried before the upgrade is
+// still deduplicated.
 func (a *Append) lineMessages() []producers.Message {
 	var in batch.Reader
 	if in.Reset(a.Batch) != nil {

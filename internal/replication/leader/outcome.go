@@ -99,8 +99,9 @@ func (r *Leader) requeue(p *pending) {
 		p.a = p.a.cloneForRetry()
 	}
 	if p.a.acked && p.a.sequenced != nil && p.a.Ops == nil {
-		// The early acknowledgement let the producer raise its floor or start a new session. A rollback keeps
-		// both, and the retry would be discarded, so the state is recovered from the log instead.
+		// The write was acknowledged before it committed, so the producer may since have declared its sequence
+		// number complete or started a new session. A rollback undoes neither, and the retry would be
+		// discarded. Rebuild the deduplication state from the log instead.
 		r.producers = nil
 	}
 	retries, loads := p.a.retries(true), r.committedValues(p.read)

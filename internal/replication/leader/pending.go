@@ -21,8 +21,9 @@ type pending struct {
 	// cache is set if the batch's values go into the value cache when it commits. load is set if the append has
 	// no result yet, because the driver must first read the records that it needs; see Work.Load.
 	cache, load bool
-	// read holds the values that the key operations have read, if they may be acknowledged early. Their retry
-	// must not wait for the disk, because later writes of the same client would overtake it.
+	// read holds the existing values that the key operations have read, if the topic acknowledges writes before
+	// they commit. A retry after a rollback reuses them. If it had to wait for the disk, later writes of the
+	// same client would overtake it.
 	read []Load
 }
 

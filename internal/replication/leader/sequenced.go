@@ -52,8 +52,8 @@ func (a *Append) collectSequences(limits *batch.Limits) error {
 }
 
 // NumberOf returns the producer fields for an idempotent write that need not be ordered with the producer's
-// other writes. By passing floor, the producer declares that all its sequence numbers up to that one have
-// completed or been abandoned.
+// other writes. The floor argument is the producer's low watermark: all its writes up to that sequence number
+// have completed or been abandoned.
 func NumberOf(id [16]byte, session, sequence, floor uint64) *batch.Producer {
 	return &batch.Producer{ID: id, Session: session, First: sequence, Floor: floor, Prev: floor, KeyRange: keyspace.Full()}
 }

@@ -30,15 +30,16 @@ type peer struct {
 	// loading is set while the next batches for the store are being read or fetched.
 	loading bool
 	commit  ident.Offset // the commit offset that the store has acknowledged
-	// seq is the sequence number of the last message sent. rewound is its value at the last rewind; responses
-	// to messages up to it cannot rewind next again.
+	// seq is the sequence number of the last message sent. rewound is its value when the leader last went back
+	// to resend from an earlier offset. Responses to messages up to that number are outdated and must not cause
+	// another resend.
 	seq, rewound        uint64
 	sentAt, respondedAt Instant
 	// confirmSent is the number of the latest quorum read sent to the store, and confirm is the latest that it
 	// has confirmed.
 	confirmSent, confirm uint64
-	// followerProcess is the store's process that last accepted an Append in this epoch. tailProcess is the one
-	// that reported durable.
+	// followerProcess identifies the process on the store that last accepted an Append in this epoch.
+	// tailProcess identifies the process that reported the store's durable end offset.
 	followerProcess, tailProcess ident.Incarnation
 }
 

@@ -12,9 +12,10 @@ type Range struct {
 	cfg Config
 	now Instant
 
-	// Follower state. promise is the highest promised epoch, and promising the highest submitted to the disk.
-	// replicas holds the locally unsealed segments, and order their IDs in ascending order. The segments in
-	// closed, and all up to closedThrough, are sealed locally.
+	// Follower state. promise is the highest epoch that this store has promised, and promising is the highest
+	// that has been submitted to the disk. replicas holds the segments that are not sealed locally, and order
+	// lists their IDs in ascending order. A segment is sealed locally if its ID is in the closed list or is at
+	// most closedThrough.
 	promise, promising ident.Epoch
 	replicas           map[ident.SegmentID]*replica
 	order              []ident.SegmentID
@@ -22,8 +23,8 @@ type Range struct {
 	closedThrough      ident.SegmentID
 	fences             []pendingFence
 
-	// Disk state. serial is the last write issued, and stored the last completed. pending holds the writes in
-	// between, and writing is their size in bytes.
+	// Disk state. Writes are numbered: serial is the number of the last one issued, and stored that of the last
+	// one completed. pending holds the writes in flight, and writing is their total size in bytes.
 	serial, stored uint64
 	pending        fifo[pendingWrite]
 	writing        int

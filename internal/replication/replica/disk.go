@@ -14,11 +14,12 @@ import (
 // later writes are queued.
 type disk struct {
 	r *Driver
-	// queued holds the writes that arrived while a blocking write is running, which blocked indicates.
+	// blocked is set while a blocking write is running, and queued holds the writes that have arrived in the
+	// meantime.
 	queued  []quorum.Write
 	blocked bool
-	// completed is the last serial reported to the core. outOfOrder holds outcomes that arrived before their
-	// predecessors.
+	// completed is the serial number of the last write whose outcome was reported to the replication state
+	// machine. outOfOrder holds the outcomes of later writes that finished before their predecessors.
 	completed  uint64
 	outOfOrder []completion
 	// lastAppend is the serial of the last append that the store accepted. unreported holds durable appends

@@ -12,7 +12,7 @@ import (
 type tail struct {
 	batches []pendingBatch
 	changes []change
-	first   int // the number of changes[0]
+	first   int // sequence number of the oldest uncommitted change, changes[0]
 	// last holds the number of the newest change in each hash bucket. Its length is a power of two.
 	last []int
 	// keys and changeBuf are the backing storage of changes.
@@ -28,7 +28,7 @@ type pendingBatch struct {
 	bytes         uint32
 	clock         ident.Timestamp
 	through       Place // how far the batch declares the log compacted, if it is in this range's own log
-	copiedThrough Place // the same, but also set for a batch in an ancestor's log
+	copiedThrough Place // how far the batch declares the log compacted, even in an ancestor's log
 	changes       int   // number of its last change, plus one
 }
 

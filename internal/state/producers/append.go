@@ -82,7 +82,7 @@ func runsIn(runs []run, keyRange keyspace.KeyRange, records []Record, place Plac
 		}
 		next := run{r.Sequence, 1, place}
 		next.place.Offset += ident.Offset(n)
-		next.place.Sum += r.Sum // added, not assigned, to keep the large sum of worstCasePlace
+		next.place.Sum += r.Sum // add, not assign: a size estimate starts from a worst-case sum
 		if n := len(runs); n > 0 && next.follows(&runs[n-1]) {
 			runs[n-1].count++
 		} else {

@@ -111,7 +111,7 @@ func (p *producer) continuedBy(h *batch.Producer, records []Record) bool {
 	e := &p.entries[0]
 	return h.KeyRange.Contains(e.keyRange.First) && h.KeyRange.Contains(e.keyRange.Last) &&
 		h.First > e.top && (h.Prev == e.top || h.Prev <= max(e.floor, h.Floor)) &&
-		len(e.set)+2*firstRunBytes+runBytes*(len(records)+1) <= MaxWindow // raising the floor re-encodes the first run
+		len(e.set)+2*firstRunBytes+runBytes*(len(records)+1) <= MaxWindow // raising the low watermark re-encodes the first sequence numbers
 }
 
 // evaluator checks a batch against a producer's entries, which it decodes on demand.

@@ -93,8 +93,9 @@ type entry struct {
 	keyRange keyspace.KeyRange
 	floor    uint64
 	set      set
-	// top is the highest sequence number in the set, or the floor if the set is empty. next is the log location
-	// after that record. Most batches continue directly from top, and can be handled without decoding the set.
+	// top is the highest sequence number that has been appended, or the producer's low watermark (floor) if
+	// none above that is tracked. next is the log location after that record. Most batches continue directly
+	// from top, and can be handled without decoding the stored sequence numbers.
 	top  uint64
 	next Place
 }
@@ -207,7 +208,7 @@ func (e *entry) floorAfter(h *batch.Producer) uint64 {
 	return e.floor
 }
 
-// raiseFloor raises e's floor and removes the sequence numbers up to it from the set.
+// raiseFloor raises the producer's low watermark in e, and forgets the sequence numbers at or below it.
 func (e *entry) raiseFloor(floor uint64) {
 	switch {
 	case floor >= e.top:
@@ -222,7 +223,8 @@ func (e *entry) raiseFloor(floor uint64) {
 // maxReusedSetBytes is the largest set buffer that setRuns reuses.
 const maxReusedSetBytes = 64
 
-// setRuns replaces the set with runs, which must be above the floor.
+// setRuns replaces the tracked sequence numbers with the given runs, which must be above the producer's low
+// watermark.
 func (e *entry) setRuns(runs []run) {
 	if cap(e.set) > maxReusedSetBytes {
 		e.set = nil
@@ -231,7 +233,7 @@ func (e *entry) setRuns(runs []run) {
 	e.updateTop(runs)
 }
 
-// updateTop sets top and next from the last of runs.
+// updateTop caches the highest sequence number in the given runs, and the log location after its record.
 func (e *entry) updateTop(runs []run) {
 	if n := len(runs); n > 0 {
 		e.top = runs[n-1].end()
@@ -239,7 +241,7 @@ func (e *entry) updateTop(runs []run) {
 	}
 }
 
-// add inserts runs into the set.
+// add inserts runs of consecutive sequence numbers into the entry's set of appended ones.
 func (e *entry) add(runs []run) {
 	if first := &runs[0]; first.first <= e.top || first.first == e.top+1 && first.place == e.next {
 		e.setRuns(union(e.runs(), runs))
@@ -269,9 +271,9 @@ func joinEntries(entries []entry, h *batch.Producer) []entry {
 	return joined
 }
 
-// next returns a producer's entries, prepared for adding a batch with fields h. It splits them at the bounds of
-// the batch's key range, raises their floors to the batch's floor, and merges neighbours that have become
-// equal.
+// next returns a producer's per-key-range entries, prepared for adding a batch with fields h. It splits them at
+// the bounds of the batch's key range, raises their low watermarks to the batch's, and merges neighbours that
+// have become equal.
 func (s *State) next(p *producer, h *batch.Producer) []entry {
 	entries := splitEntries(s.session(p, h.Session), h)
 	for i := range entries {

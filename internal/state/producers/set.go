@@ -61,9 +61,10 @@ const (
 	runBitsV1 = runBits - 1
 )
 
-// appendRuns appends the encoding of runs to b. Each run is encoded relative to the previous one, and the floor
-// and expect arguments are the base for the first. For a new set, pass its floor and a zero Place. To extend a
-// set, pass its highest sequence number and the log location after that record.
+// appendRuns appends the encoding of runs of sequence numbers to b. Each run is delta-encoded against the
+// previous one, and the first against the given sequence number and log location. For a new set, pass the
+// producer's low watermark and a zero Place. To extend a set, pass its highest sequence number and the log
+// location after that record.
 func appendRuns(b []byte, floor uint64, expect Place, runs []run) set {
 	for i := range runs {
 		r := &runs[i]
@@ -122,8 +123,8 @@ func (b set) parse(floor uint64, bits uint) ([]run, bool) {
 	}
 }
 
-// above raises the set's floor in place, removing the sequence numbers at or below the new floor. The new floor
-// must be below the highest sequence number in the set. Only the first remaining run is re-encoded.
+// above removes, in place, the sequence numbers at or below the producer's new low watermark, which must be
+// below the highest number in the set. Only the first remaining run is re-encoded.
 func (b set) above(floor, higher uint64) set {
 	for w := (runScanner{in: varint.Scanner{Rest: b}, bits: runBits, floor: floor}); ; {
 		if more, ok := w.next(); !ok || !more {

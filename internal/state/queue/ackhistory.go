@@ -46,8 +46,9 @@ type ackHistory struct {
 	young, old map[uint64]struct{}
 	// youngSince is when the young generation started. The history has every ack since completeSince.
 	youngSince, completeSince time.Duration
-	// newest lists the most recent ack keys in order. fresh counts the keys at its end that have never been
-	// persisted, and stored counts the keys before those that have been persisted once.
+	// newest lists the most recent acks in order, for inclusion in the stored state. Each is written twice.
+	// fresh counts the acks at the end of the list that have not been written yet, and stored counts the
+	// preceding ones that have been written once.
 	newest        []uint64
 	fresh, stored int
 }
@@ -111,8 +112,8 @@ func (s *State) endLease(now time.Duration, l Lease, v ackKind) (*record, AckRes
 	}
 	switch {
 	case v == acked && s.Due(l.Place) > 0 && s.acks.contains(l, v):
-		// This coordinator found the acked record still in the schedule, but the previous coordinator's delete
-		// may yet be applied.
+		// The acked record was still in the store of delayed records when this coordinator loaded it. The
+		// previous coordinator may have accepted the ack, and its delete may yet be applied.
 		return nil, AckUnknown
 	case v == acked && s.records[l.Place] != nil:
 		return nil, AckIgnored

@@ -85,8 +85,9 @@ func (s *State) updateDeferredCount(read *FetchResult, share bool, left int) {
 	}
 }
 
-// countCaughtUp returns how many of the ingested records had been counted as deferred, which are those before
-// the cursor of the non-lagging keys. A read for lagging keys can also return records past that cursor.
+// countCaughtUp returns how many of the ingested records had earlier been skipped and left in the log because
+// their keys had a backlog. Those are the records before the cursor of all other keys. A read of the backlog
+// can also return newer records, which are not counted.
 func (s *State) countCaughtUp(read []FetchedRecord) (n uint64) {
 	others, newest := map[ident.RangeID]ident.Offset{}, ident.RangeID(0)
 	for i := range s.cursor.Entries {
@@ -147,9 +148,9 @@ func recordsBetween(from, to cursors.Cursor) (n uint64, all bool) {
 	return n, all
 }
 
-// Ahead returns the cursor of the non-lagging keys and the approximate number of deferred records before it. A
-// part of a sharded queue cannot distinguish deferred records from those of other parts, so it returns its
-// whole cursor and 0.
+// Ahead returns the read position of the keys without a backlog, and approximately how many records before it
+// were skipped because their keys have one. A part of a sharded queue cannot distinguish those records from the
+// records of other parts, so it returns its whole cursor and 0.
 func (s *State) Ahead() (cursors.Cursor, uint64) {
 	if len(s.lagging) == 0 || s.IsSharded() {
 		return s.cursor, 0
@@ -174,8 +175,9 @@ func (s *State) NeedsRefill() bool {
 	return false
 }
 
-// OthersDue reports whether the non-lagging keys should be read next: the last read was a refill, and they have
-// fewer than n open records. Without this check they would starve for as long as a lagging key has records.
+// OthersDue reports whether the keys without a backlog should be read next. That is so if the last read covered
+// only keys with a backlog, and the others have fewer than n open records. Without this check they would starve
+// for as long as any backlog lasts.
 func (s *State) OthersDue(n int) bool {
 	if !s.readingLagging {
 		return false

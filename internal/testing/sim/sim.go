@@ -2,11 +2,10 @@
 // from one seed, so it can be replayed exactly.
 //
 // The simulation drives the production state machines: quorum replicates ranges, leader deduplicates writes and
-// indexes keys, consensus replicates the catalog, lineage orders reads, and reconcile places segments and
-// voters. Only the environment, the clients and the oracle are specific to the simulation. The network delays,
-// drops, duplicates and reorders messages, and partitions in one or both directions. Disks lose unsynced
-// writes, fail, fill up and hang. Clocks drift and jump. Processes crash, pause, and restart with or without
-// their disk.
+// indexes keys, multiraft replicates the catalog, cursors orders reads, and planner places segments and voters.
+// Only the environment, the clients and the oracle are specific to the simulation. The network delays, drops,
+// duplicates and reorders messages, and partitions in one or both directions. Disks lose unsynced writes, fail,
+// fill up and hang. Clocks drift and jump. Processes crash, pause, and restart with or without their disk.
 //
 // A run has two phases. In the first, clients read and write while faults are injected. An oracle with a global
 // view checks the invariants of docs/rules.md after each step and stops the run at the first violation. In the

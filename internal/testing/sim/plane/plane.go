@@ -142,7 +142,7 @@ func (c *Member) Tick() {
 // Busy reports whether Process has work to do.
 func (c *Member) Busy() bool { return c.host.HasReady() }
 
-// Process handles the consensus host's output until there is none left.
+// Process handles the Raft host's output until there is none left.
 func (c *Member) Process() {
 	w := c.m.World
 	for c.host.HasReady() {
