@@ -180,7 +180,7 @@ func result(ctx context.Context, name string, args ...string) (r bench.Result, e
 		return r, fmt.Errorf("invalid result %q: %w", out, err)
 	}
 	if r.Errors > 0 || !r.Verified {
-		return r, fmt.Errorf("%d errors, verified: %v", r.Errors, r.Verified)
+		return r, fmt.Errorf("the benchmark run failed: %d errors, data verified: %v", r.Errors, r.Verified)
 	}
 	return r, nil
 }

@@ -50,7 +50,7 @@ func readHTTPResponse(in *bufio.Reader, op operation, keys []int) error {
 		return checkValue(keys[0], body)
 	case op == opIncr:
 		if sum, err := strconv.Atoi(string(bytes.TrimSpace(body))); err != nil || sum < 1 {
-			return fmt.Errorf("got %q, want a positive sum", body)
+			return fmt.Errorf("incrementing a counter returned %q, expected a positive number", body)
 		}
 	}
 	return nil

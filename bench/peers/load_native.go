@@ -56,7 +56,7 @@ func nativeSender(ctx context.Context, c *client.Client, op operation) sender {
 		case opIncr:
 			sum, err := counter.Add(ctx, key, 1, ttl)
 			if err == nil && sum < 1 {
-				err = fmt.Errorf("got %d, want a positive sum", sum)
+				err = fmt.Errorf("incrementing a counter returned %d, expected a positive number", sum)
 			}
 			return err
 		}

@@ -38,7 +38,7 @@ func (g *Segment) Read(from ident.Offset, limit Limit) (Batches, error) {
 	case from == durable.tail.Base:
 		return Batches{}, nil
 	case from < g.meta.Base || from > durable.tail.Base:
-		return Batches{}, fmt.Errorf("%w: %d not in [%d,%d]", ErrOutOfRange, from, g.meta.Base, durable.tail.Base)
+		return Batches{}, fmt.Errorf("%w: got offset %d, must be between %d and %d", ErrOutOfRange, from, g.meta.Base, durable.tail.Base)
 	}
 	if out := g.store.tail.get(g, from, durable.tail.Base, limit); len(out) > 0 {
 		return Batches{List: out}, nil
@@ -385,7 +385,7 @@ func (g *Segment) tipAt(o ident.Offset) (tip, error) {
 	}
 	t := g.meta.startTip()
 	if o < g.meta.Base || o > durable.tail.Base {
-		return tip{}, fmt.Errorf("%w: %d not in [%d,%d]", ErrOutOfRange, o, g.meta.Base, durable.tail.Base)
+		return tip{}, fmt.Errorf("%w: got offset %d, must be between %d and %d", ErrOutOfRange, o, g.meta.Base, durable.tail.Base)
 	}
 	f, err := g.store.handles.get(g)
 	if err != nil {

@@ -152,7 +152,7 @@ func (k *Store) handleReads(m *peer.Message, answer func(peer.Message, error)) {
 	var q peerpb.ReadKeysRequest
 	err := q.UnmarshalVT(m.Body)
 	if err == nil && (len(q.Keys) == 0 || len(q.Keys) != len(q.NoValue)) {
-		err = status.New(status.ProtocolViolation, "a read request has %d keys and %d flags", len(q.Keys), len(q.NoValue))
+		err = status.New(status.ProtocolViolation, "peer read request has %d keys and %d omit-value flags, expected at least one key and one flag per key", len(q.Keys), len(q.NoValue))
 	}
 	var r *topics.Range
 	if err == nil {

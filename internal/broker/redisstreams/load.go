@@ -98,7 +98,7 @@ func (q *Queue) findBase(ctx context.Context, newest keyindex.Version) (base key
 }
 
 // errRestart means that a replay has missed records and must start again at the beginning of the log.
-var errRestart = errors.New("records were trimmed during the replay")
+var errRestart = errors.New("records were trimmed from the log while Redis streams were being loaded from it")
 
 // catchUp replays the records that have not been applied to the state yet. If the state is empty and hint is
 // not zero, it first tries to start at the version hint instead of at the beginning of the log.

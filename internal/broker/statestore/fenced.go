@@ -60,7 +60,7 @@ func (s *Store) WriteFenced(ctx context.Context, confirm func(context.Context) e
 func (s *Store) currentVersion(ctx context.Context, key []byte) (string, error) {
 	current, err := s.keys.Value(ctx, key)
 	if err == nil && !current.Found {
-		err = status.New(status.Unavailable, "the key was deleted while it was being reserved")
+		err = status.New(status.Unavailable, "cannot store group or queue state: its key was deleted or expired while the write was being prepared")
 	}
 	return current.Version, err
 }

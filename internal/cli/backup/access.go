@@ -60,7 +60,7 @@ func exportAccess(ctx context.Context, from Source) (*acl.Export, error) {
 			return export, nil
 		}
 		if next <= after {
-			return nil, status.New(status.ProtocolViolation, "the broker's export does not advance after %q", after)
+			return nil, status.New(status.ProtocolViolation, "cannot export tenants and identities: the broker's next page does not advance past entry %q", after)
 		}
 		after = next
 	}

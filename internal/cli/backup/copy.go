@@ -32,7 +32,7 @@ func (c *backupJob) copyTopics(ctx context.Context, state *catalog.State, withou
 }
 
 // errSegmentGone means that compaction or retention removed a segment before it could be copied.
-var errSegmentGone = errors.New("the log was compacted")
+var errSegmentGone = errors.New("compaction or retention removed a segment before it could be copied")
 
 // maxCopyAttempts limits how often the copy of a topic is restarted because segments were removed.
 const maxCopyAttempts = 20

@@ -36,13 +36,13 @@ func (r *run) failover(ctx context.Context) error {
 		return err
 	}
 	if err := <-killed; err != nil {
-		return status.New(status.Internal, "kill a node: %w", err)
+		return status.New(status.Internal, "the benchmark could not kill a node of its cluster to simulate a crash: %w", err)
 	}
 	first := NewLatencies()
 	for i := range o.first {
 		d := time.Duration(o.first[i].Load())
 		if d == 0 {
-			return status.New(status.Unavailable, "topic %d accepted no writes after the kill", i)
+			return status.New(status.Unavailable, "benchmark topic %d accepted no writes after a node was killed to test failover", i)
 		}
 		first.Add(i, d)
 	}

@@ -355,10 +355,10 @@ func trips(conn net.Conn, l *Latencies, more func() bool) error {
 	for more() {
 		start := time.Now()
 		if _, err := conn.Write(b); err != nil {
-			return fmt.Errorf("send: %w", err)
+			return fmt.Errorf("write to the loopback connection: %w", err)
 		}
 		if _, err := io.ReadFull(conn, b); err != nil {
-			return fmt.Errorf("receive: %w", err)
+			return fmt.Errorf("read from the loopback connection: %w", err)
 		}
 		l.Add(0, time.Since(start))
 	}

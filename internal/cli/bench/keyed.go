@@ -198,7 +198,7 @@ func (l *KeyedLoad) add(ctx context.Context, s KeyStore, worker, at int) error {
 func (l *KeyedLoad) sum(ctx context.Context, s KeyStore, _, at int) error {
 	sum, err := s.Sum(ctx, l.content.keys[at])
 	if err == nil && sum != l.sums[at].Load() {
-		err = status.New(status.DataCorrupt, "key %x has the sum %d, want %d", l.content.keys[at], sum, l.sums[at].Load())
+		err = status.New(status.DataCorrupt, "counter with key %x has the value %d, but the benchmark's acknowledged increments add up to %d", l.content.keys[at], sum, l.sums[at].Load())
 	}
 	return err
 }

@@ -20,7 +20,7 @@ func (r *run) rebuild(ctx context.Context) error {
 	began := time.Now()
 	if r.cluster != nil {
 		if err := r.cluster.kill(0); err != nil {
-			return status.New(status.Internal, "kill a node: %w", err)
+			return status.New(status.Internal, "the benchmark could not kill a node of its cluster to simulate a crash: %w", err)
 		}
 	} else {
 		r.broker.Kill()

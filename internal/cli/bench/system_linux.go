@@ -27,7 +27,7 @@ func dropCache(dir string) error {
 			return fmt.Errorf("sync %s: %w", d.Name(), err)
 		}
 		if err := unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil {
-			return fmt.Errorf("drop %s: %w", d.Name(), err)
+			return fmt.Errorf("evict file %s: %w", d.Name(), err)
 		}
 		return nil
 	})

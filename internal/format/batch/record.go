@@ -64,7 +64,7 @@ func (r *Record) checkEncodable(k Kind) error {
 	case r.Kind == Tombstone && (r.Key == nil || len(r.Value) > 0):
 		return fmt.Errorf("%w: a tombstone must have a key and no value", ErrMalformed)
 	case r.Original != Original{} && (k != Restated || r.Original.Epoch == 0):
-		return fmt.Errorf("%w: an original position requires a restated batch and a nonzero epoch", ErrMalformed)
+		return fmt.Errorf("%w: a record's original position must have a nonzero epoch and is allowed only in a batch rewritten by compaction", ErrMalformed)
 	}
 	return nil
 }

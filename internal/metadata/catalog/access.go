@@ -52,7 +52,7 @@ func (c PutAccess) apply(s *State) (Result, error) {
 	case s.accessToken == c.Token:
 		return Result{Repeated: true}, nil
 	case s.accessToken != c.Before:
-		return Result{}, fmt.Errorf("%w: the last ACL change is %v, expected %v", ErrConflict, s.accessToken, c.Before)
+		return Result{}, fmt.Errorf("%w: cannot update the ACL: its latest change has ID %v, but the request expected %v", ErrConflict, s.accessToken, c.Before)
 	case !found && !remove && len(s.access) >= MaxAccess:
 		return Result{}, status.New(status.LimitReached, "reached the limit of %d ACL entries", len(s.access))
 	case !remove && s.accessBytes()+len(c.Entry.Value) > MaxAccessBytes:

@@ -26,7 +26,7 @@ func (c NoteLoss) apply(s *State) (Result, error) {
 	case int(c.Before) < len(s.losses):
 		return Result{Repeated: true}, nil
 	case int(c.Before) > len(s.losses):
-		return Result{}, fmt.Errorf("%w: vnode %d has recorded %d lost nodes, expected %d", ErrConflict, s.vnode, len(s.losses), c.Before)
+		return Result{}, fmt.Errorf("%w: cannot mark a node as lost: vnode %d has recorded %d lost nodes, but the request expected %d", ErrConflict, s.vnode, len(s.losses), c.Before)
 	}
 	s.applyLoss(c.Loss)
 	return Result{}, nil

@@ -34,7 +34,7 @@ func (c PutNode) apply(s *State) (Result, error) {
 	case known.Process == c.Node.Process:
 		return Result{Repeated: true}, nil
 	case known.Process != c.Before:
-		return Result{}, fmt.Errorf("%w: store %v has process %v, expected %v", ErrConflict, c.Node.Store, known.Process, c.Before)
+		return Result{}, fmt.Errorf("%w: cannot register the node with store %v: its registered process is %v, but the request expected %v", ErrConflict, c.Node.Store, known.Process, c.Before)
 	case !found && len(s.nodes) >= MaxNodes:
 		return Result{}, status.New(status.LimitReached, "the cluster has reached the limit of %d registered nodes", len(s.nodes))
 	}
@@ -58,7 +58,7 @@ func (c RemoveNode) apply(s *State) (Result, error) {
 	case n.Lost:
 		return Result{Repeated: true}, nil
 	case n.Process != c.Process:
-		return Result{}, fmt.Errorf("%w: store %v has process %v, expected %v", ErrConflict, c.Store, n.Process, c.Process)
+		return Result{}, fmt.Errorf("%w: cannot remove the node with store %v: its registered process is %v, but the request expected %v", ErrConflict, c.Store, n.Process, c.Process)
 	}
 	s.markLost(n, c.AcceptLoss)
 	return Result{}, nil

@@ -11,7 +11,7 @@ import (
 
 func (c Grant) apply(s *State) (Result, error) {
 	if c.Owner.Store.IsZero() || c.Owner.Process.IsZero() {
-		return Result{}, fmt.Errorf("%w: grant of range %v has no owner", ErrMalformed, c.Range)
+		return Result{}, fmt.Errorf("%w: the command that grants leadership of range %v has no store ID or process ID for the new leader", ErrMalformed, c.Range)
 	}
 	t, r, err := s.findOpen(c.Topic, c.Range)
 	if err != nil {

@@ -31,7 +31,7 @@ func (c CreateTopic) apply(s *State) (Result, error) {
 		return Result{}, fmt.Errorf("%w: topic %s %v was already created and deleted", ErrConflict, d.Name, c.ID)
 	}
 	if forgotten := s.deletions - uint64(len(s.tombstones)); c.Deletions < forgotten || c.Deletions > s.deletions {
-		return Result{}, fmt.Errorf("%w: name %s was checked at deletion count %d, outside the retained history of %d to %d",
+		return Result{}, fmt.Errorf("%w: cannot create topic %s: the request was prepared after %d topic deletions, but the catalog can only check requests prepared after %d to %d",
 			ErrConflict, c.Name, c.Deletions, forgotten, s.deletions)
 	}
 	if _, ok := s.byName[c.Name]; ok {
@@ -147,7 +147,7 @@ func (s *State) checkSpread(settings Settings, counts func(*Node) bool) error {
 
 func (c AlterTopic) apply(s *State) (Result, error) {
 	if c.Token.IsZero() {
-		return Result{}, fmt.Errorf("%w: alter topic %v: missing token", ErrMalformed, c.Topic)
+		return Result{}, fmt.Errorf("%w: alter topic %v: missing idempotency token", ErrMalformed, c.Topic)
 	}
 	t, err := s.find(c.Topic)
 	if err != nil {
@@ -180,7 +180,7 @@ func (c OpenSession) apply(s *State) (Result, error) {
 		return Result{}, err
 	}
 	if t.Sessions != c.Sessions {
-		return Result{}, fmt.Errorf("%w: topic %s has session count %d, expected %d", ErrConflict, t.Name, t.Sessions, c.Sessions)
+		return Result{}, fmt.Errorf("%w: cannot start a producer session: the session counter of topic %s is %d, but the request expected %d", ErrConflict, t.Name, t.Sessions, c.Sessions)
 	}
 	next := *t
 	next.Sessions++

@@ -232,7 +232,7 @@ func (s *State) checkRetired(used *usedIDs) error {
 		}
 		if same := r.Segment == last.Segment && r.Topic == last.Topic; !same && !(live && t.has(r.Segment)) {
 			if err := used.segment(r.Segment, s.nextSegment); err != nil {
-				return fmt.Errorf("retired: %w", err)
+				return fmt.Errorf("segment pending deletion: %w", err)
 			}
 		}
 		last = r
@@ -257,7 +257,7 @@ func (s *State) checkTombstones() error {
 	}
 	for _, t := range s.tombstones {
 		if err := t.Name.check(); err != nil {
-			return fmt.Errorf("tombstone: %w", err)
+			return fmt.Errorf("tombstone of a deleted topic: %w", err)
 		}
 		if _, live := s.byID[t.ID]; live || t.ID.IsZero() || s.tombstonesByID[t.ID] != t {
 			return fmt.Errorf("tombstone of topic %s has a zero, duplicate or live ID %v", t.Name, t.ID)

@@ -18,7 +18,7 @@ func (r *Range) check() error {
 	case r.Owner.Store.IsZero() || r.Owner.Process.IsZero():
 		return errors.New("missing owner")
 	case r.Start > counterBound || r.UserBefore > uint64(r.Start):
-		return fmt.Errorf("invalid start: %d user records before offset %d", r.UserBefore, r.Start)
+		return fmt.Errorf("invalid start of the range's log: %d user records are counted before start offset %d", r.UserBefore, r.Start)
 	case len(r.Segments) > MaxSegments+grantReserve:
 		return fmt.Errorf("%d segments exceed the limit of %d", len(r.Segments), MaxSegments+grantReserve)
 	}

@@ -84,7 +84,7 @@ func (t Table) with(vnodes []Vnode) (Table, error) {
 			continue
 		}
 		if child, ok := next.Child(v.Parent()); !next.Has(v.Parent()) || !ok || child != v {
-			return nil, fmt.Errorf("no split of the vnodes %v produces vnode %d", next, v)
+			return nil, fmt.Errorf("vnode table %v has no vnode that can be split to create vnode %d", next, v)
 		}
 		next = append(next, v)
 	}

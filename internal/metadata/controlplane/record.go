@@ -197,7 +197,7 @@ func scanPart(s *varint.Scanner) (p part, err error) {
 	p.tag = tag(s.Take(1)[0])
 	p.group = multiraft.GroupID(s.Uvarint())
 	if (p.group == 0) != (p.tag == tagHeadComplete) {
-		return p, status.New(status.DataCorrupt, "raft log record part %d has invalid group %d", p.tag, p.group)
+		return p, status.New(status.DataCorrupt, "raft log record has a part of type %d with invalid raft group ID %d", p.tag, p.group)
 	}
 	switch p.tag {
 	case tagSelf:
@@ -223,7 +223,7 @@ func scanPart(s *varint.Scanner) (p part, err error) {
 		err = status.New(status.DataCorrupt, "raft log record has unknown part type %d", p.tag)
 	}
 	if err != nil && status.CodeOf(err) != status.DataCorrupt {
-		err = status.New(status.DataCorrupt, "decode raft log record part %d: %w", p.tag, err)
+		err = status.New(status.DataCorrupt, "decode raft log record part of type %d: %w", p.tag, err)
 	}
 	return p, err
 }

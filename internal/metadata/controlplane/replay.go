@@ -14,7 +14,7 @@ import (
 
 var (
 	// errUnfinished means that a log's head is incomplete, so the previous log is still authoritative.
-	errUnfinished = errors.New("the head of the log is incomplete")
+	errUnfinished = errors.New("the initial snapshots at the start of the raft log are incomplete")
 	// errBeforeRaft means that a log has the legacy format from before the catalog used Raft.
 	errBeforeRaft = errors.New("the log has the legacy pre-Raft format")
 )

@@ -10,7 +10,7 @@ import (
 
 // ErrRepeated is returned for a command whose token has already been applied. The state reflects the first
 // application.
-var ErrRepeated = status.New(status.ConditionFailed, "a command with this token was already applied")
+var ErrRepeated = status.New(status.ConditionFailed, "a catalog command with the same idempotency token was already applied")
 
 // replica is this store's member of one Raft group: its state machine and the callers waiting on it.
 type replica struct {

@@ -105,7 +105,7 @@ func (d *frameDecoder) each(f func()) {
 func (d *frameDecoder) flag() bool {
 	b := d.Take(1)
 	if b != nil && b[0] > 1 {
-		d.err = errors.New("a flag is neither 0 nor 1")
+		d.err = errors.New("a boolean field is neither 0 nor 1")
 	}
 	return b != nil && b[0] == 1
 }

@@ -158,7 +158,7 @@ func (h *Host) Restore(id GroupID, s State) error {
 	last := s.Meta.Index
 	for i := range s.Entries {
 		if last++; s.Entries[i].Index != last {
-			return status.New(status.DataCorrupt, "group %s: found entry %d, expected %d", id, s.Entries[i].Index, last)
+			return status.New(status.DataCorrupt, "group %s: the stored raft log has entry %d where entry %d was expected", id, s.Entries[i].Index, last)
 		}
 	}
 	if s.Hard.Commit > last {

@@ -20,7 +20,7 @@ type Follower struct {
 }
 
 // errTrimmed means that the next records to replay have been trimmed.
-var errTrimmed = errors.New("the log was trimmed past the follower's key index")
+var errTrimmed = errors.New("records were trimmed from the log before the follower added them to its key index")
 
 // Drop discards the index. Call it when this store no longer replicates the range.
 func (f *Follower) Drop() { f.keys = nil }

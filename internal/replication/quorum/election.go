@@ -50,7 +50,7 @@ func (r *Range) AcquireLeadership(now Instant, v View) error {
 	case r.state != Idle:
 		return fmt.Errorf("quorum: cannot acquire leadership of range %v in state %v", r.cfg.Range, r.state)
 	case v.Range.ID != r.cfg.Range || v.Range.Open == nil:
-		return fmt.Errorf("quorum: cannot acquire leadership of range %v: the view (of range %v) does not match or has no open segment", r.cfg.Range, v.Range.ID)
+		return fmt.Errorf("quorum: cannot acquire leadership of range %v: the catalog entry (of range %v) is for another range or has no open segment", r.cfg.Range, v.Range.ID)
 	}
 	r.resolveOrphans(&v)
 	r.view = v

@@ -13,7 +13,7 @@ var (
 	ErrNotLeader = errors.New("not the leader of the range")
 	// ErrFrozen means that the open segment is being sealed. The driver keeps the batch and retries it after
 	// any Returned appends.
-	ErrFrozen = errors.New("the range is frozen")
+	ErrFrozen = errors.New("the range has paused appends while its open segment is being sealed")
 	// ErrOverloaded means that there are too many uncommitted bytes or pending reads.
 	ErrOverloaded = errors.New("too many uncommitted bytes")
 	// ErrDiskFull means that the only replica of the open segment is out of disk space.

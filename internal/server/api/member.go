@@ -81,7 +81,7 @@ func (m *Member) sync(ctx context.Context, req *quirev1.SyncGroupRequest) (*quir
 // ErrLate is returned for a delayed duplicate request: the member has committed a later position since the
 // request was first sent. Such a request must not accept a new assignment, because that would release keys
 // whose records the member may still be processing.
-var ErrLate = errors.New("the member has already moved past this request")
+var ErrLate = errors.New("the request is a late duplicate: the group member has since committed a later position")
 
 // checkLate returns ErrLate if res shows that the request is a late duplicate, and then moves the member to its
 // committed position.

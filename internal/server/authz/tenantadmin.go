@@ -66,7 +66,7 @@ func (b *aclSnapshot) checkDelegatedCreate(who *acl.Principal, q *quirev1.Access
 	case len(q.Roles) > 0:
 		return status.New(status.NotPermitted, "roles belong to the cluster, so assigning one requires the admin role: use --allow or --tenant-admin")
 	case q.External && (e == nil || !e.identity.External):
-		return status.New(status.NotPermitted, "external names belong to the cluster, so admitting one requires the admin role")
+		return status.New(status.NotPermitted, "creating an external identity requires the admin role, because external names are shared by all tenants")
 	case q.External && !who.Expires.IsZero() && (len(q.Allow) > 0 || q.TenantAdmin):
 		return status.New(status.NotPermitted, "the token of %s expires and cannot grant permissions to the external identity %s, "+
 			"which does not: use an administrator whose token does not expire", who.Name, q.Name)
@@ -95,7 +95,7 @@ func (b *aclSnapshot) checkDelegatedEntry(who *acl.Principal, stored catalog.Acc
 	if tenant := b.entries[tenantPrefix+who.Tenant]; tenant != nil {
 		for limit, most := range tenant.identity.Quota {
 			if n := quota[acl.Limit(limit).String()]; most > 0 && n > most {
-				return status.New(status.NotPermitted, "quota %s=%d exceeds the %d of tenant %s", acl.Limit(limit), n, most, who.Tenant)
+				return status.New(status.NotPermitted, "quota %s=%d exceeds the limit of %d set for tenant %s", acl.Limit(limit), n, most, who.Tenant)
 			}
 		}
 	}

@@ -285,7 +285,7 @@ func (s *State) next(p *producer, h *batch.Producer) []entry {
 // check returns an error if a batch's producer fields and records are inconsistent.
 func (s *State) check(h *batch.Producer, records []Record) error {
 	if len(records) == 0 || records[0].Sequence != h.First {
-		return fmt.Errorf("the first record must have sequence %d", h.First)
+		return fmt.Errorf("the first record of a producer's batch must have sequence %d, as declared in the batch", h.First)
 	}
 	if h.Floor > h.Prev || h.Prev >= h.First {
 		return fmt.Errorf("producer sequences must satisfy floor <= prev < first, got %d, %d, %d", h.Floor, h.Prev, h.First)

@@ -87,7 +87,7 @@ func (h *History) Add(c *Change, version keyindex.Version, r *batch.View) error 
 	if n := len(list); n > 0 {
 		last := &list[n-1]
 		if version.Compare(last.Version) <= 0 {
-			return fmt.Errorf("K1: %s has version %v behind %v", c.Key, version, last.Version)
+			return fmt.Errorf("K1: versions of key %s do not increase: the log has %v after %v", c.Key, version, last.Version)
 		}
 		next.Sum += last.Sum
 		if next.sent = max(c.Sent, last.sent); last.Live {
@@ -99,7 +99,7 @@ func (h *History) Add(c *Change, version keyindex.Version, r *batch.View) error 
 	}
 	w := c.Cond
 	if w.Absent && before != (keyindex.Version{}) || w.Version != (keyindex.Version{}) && w.Version != before {
-		return fmt.Errorf("K7: record %d of %s was appended if %+v, and the key has %v", c.ID, c.Key, w, before)
+		return fmt.Errorf("K7: record %d of key %s was appended although its condition %+v does not match the key's version %v", c.ID, c.Key, w, before)
 	}
 	if r.Expiry > 0 {
 		const step = 100_000 // expiry times are rounded up to 100 ms
@@ -120,10 +120,10 @@ func (h *History) AddCopy(b *batch.Header, r *batch.View) error {
 		last = list[len(list)-1]
 	}
 	if at := keyindex.VersionOf(b, r); at != last.Version {
-		return fmt.Errorf("K2: a copy of version %v of %s is appended behind version %v", at, r.Key, last.Version)
+		return fmt.Errorf("K2: compaction rewrote version %v of key %s, but the latest version is %v", at, r.Key, last.Version)
 	}
 	if sum, _ := counter.ParseNumber(r.Value); r.Kind == batch.Checkpoint && sum != last.Sum {
-		return fmt.Errorf("K4: a checkpoint of %s has %d, and its deltas are %d", r.Key, sum, last.Sum)
+		return fmt.Errorf("K4: a checkpoint of counter %s has the value %d, but its deltas add up to %d", r.Key, sum, last.Sum)
 	}
 	return nil
 }

@@ -75,13 +75,13 @@ func (h *History) CheckLinearizable(ops []*Op) (expired int, err error) {
 func (h *History) check(op *Op, state, least int) error {
 	switch list := h.keys[op.Key]; {
 	case state < 0:
-		return fmt.Errorf("K7: %v, and the log has no such state behind %d", op, least)
+		return fmt.Errorf("K7: %v: the result matches no state of the key in the log at or after state %d", op, least)
 	case state < least:
-		return fmt.Errorf("K7: %v, and something newer was told before that began", op)
+		return fmt.Errorf("K7: %v: stale result: a client had seen a newer state before the operation started", op)
 	case state > 1 && list[state/2-1].sent > op.Ended:
-		return fmt.Errorf("K7: %v, and that was not sent yet", op)
+		return fmt.Errorf("K7: %v: the result comes from a write that was sent after the operation ended", op)
 	case state > 1 && op.Sum != list[state/2-1].Sum || state == 0 && op.Sum != 0:
-		return fmt.Errorf("I12: %v, and the sum in the log is another", op)
+		return fmt.Errorf("I12: %v: the returned sum differs from the sum in the log", op)
 	}
 	return nil
 }
