@@ -70,7 +70,7 @@ func TestHTTPResponsesAreVerified(t *testing.T) {
 		{opSet, response("201 Created", "{}"), ""},
 		{opSet, response("307 Temporary Redirect", ""), "307"},
 		{opIncr, response("200 OK", "3\n"), ""},
-		{opIncr, response("200 OK", "{}"), "positive sum"},
+		{opIncr, response("200 OK", "{}"), "expected a positive number"},
 	} {
 		checkVerification(t, c.response, c.wantErr, func(in *bufio.Reader) error { return readHTTPResponse(in, c.op, []int{1}) })
 	}
