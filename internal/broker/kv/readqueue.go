@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -13,9 +12,6 @@ import (
 	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
-	"github.com/quirelog/quire/internal/state/cache"
-	"github.com/quirelog/quire/internal/state/keyindex"
-	"github.com/quirelog/quire/status"
 )
 
 // This file batches concurrent key reads into one request to a remote leader, and handles such requests on the
@@ -87,11 +83,13 @@ func (q *rangeQueues) sendReads() {
 	q.mu.Lock()
 	for _, b := range q.reads {
 		n := 0
-		for _, l := range b.Keys[b.Read:] {
-			if len(req.Keys) == maxRequestKeys || n > 0 && b.topic.ActiveRange(keyspace.PositionOf(l.Key)) != q.r {
+		for i := b.Read; i < len(b.Keys); i++ {
+			l := &b.Keys[i]
+			if len(req.KeySizes) == maxRequestKeys || n > 0 && b.topic.ActiveRange(keyspace.PositionOf(l.Key)) != q.r {
 				break
 			}
-			req.Keys, req.NoValue, n = append(req.Keys, l.Key), append(req.NoValue, l.NoValue), n+1
+			addKey(&req, l)
+			n++
 		}
 		if n == 0 {
 			break
@@ -107,7 +105,7 @@ func (q *rangeQueues) sendReads() {
 		return
 	}
 	done := func(m peer.Message, err error) {
-		q.completeReads(batches, counts, m.Body, err)
+		q.completeReads(batches, counts, &m, err)
 		q.sendReads()
 	}
 	body, err := membership.Marshal(&req)
@@ -120,23 +118,21 @@ func (q *rangeQueues) sendReads() {
 
 // completeReads copies the results in a leader's response to the batches that made up the request. The response
 // may cover only the first keys. After an error, each batch is retried separately.
-func (q *rangeQueues) completeReads(batches []*ReadBatch, counts []int, body []byte, err error) {
-	var res peerpb.ReadKeysResponse
-	failed := err != nil || res.UnmarshalVT(body) != nil || len(res.Values) == 0
-	values, now := res.Values, q.store.manager.Elapsed()
+func (q *rangeQueues) completeReads(batches []*ReadBatch, counts []int, m *peer.Message, err error) {
+	var results readResults
+	if err == nil {
+		err = results.decode(m)
+	}
+	now := q.store.manager.Elapsed()
 	for i, b := range batches {
-		if failed {
+		if err != nil {
 			q.store.readInBackground(b)
 			continue
 		}
-		own := values[:min(counts[i], len(values))]
-		values = values[len(own):]
-		for _, m := range own {
+		for range min(counts[i], results.left()) {
+			v := results.next()
 			if b.began = now; !b.finished() {
-				b.add(&cache.Value{
-					Found: m.Found, Version: keyindex.Version{Epoch: ident.Epoch(m.Epoch), Offset: ident.Offset(m.Offset)},
-					Bytes: m.Value, Sum: m.Sum, Expiry: ident.Timestamp(m.ExpiryUs), Written: ident.Timestamp(m.WrittenUs),
-				})
+				b.add(&v)
 			}
 		}
 		if q.store.readMemory(b) {
@@ -150,10 +146,7 @@ func (q *rangeQueues) completeReads(batches []*ReadBatch, counts []int, body []b
 // handleReads answers a combined request, inline if its keys are in memory.
 func (k *Store) handleReads(m *peer.Message, answer func(peer.Message, error)) {
 	var q peerpb.ReadKeysRequest
-	err := q.UnmarshalVT(m.Body)
-	if err == nil && (len(q.Keys) == 0 || len(q.Keys) != len(q.NoValue)) {
-		err = status.New(status.ProtocolViolation, "peer read request has %d keys and %d omit-value flags, expected at least one key and one flag per key", len(q.Keys), len(q.NoValue))
-	}
+	keys, err := decodeReadRequest(m.Body, &q)
 	var r *topics.Range
 	if err == nil {
 		r, err = k.manager.ActiveRange(q.Topic, q.Range)
@@ -162,13 +155,11 @@ func (k *Store) handleReads(m *peer.Message, answer func(peer.Message, error)) {
 		answer(peer.Message{}, err)
 		return
 	}
-	b := &ReadBatch{Keys: make([]Lookup, len(q.Keys)), written: q.Written}
-	for i := range b.Keys {
-		b.Keys[i].Key, b.Keys[i].NoValue = q.Keys[i], q.NoValue[i]
-	}
+	b := &ReadBatch{Keys: keys, written: q.Written}
 	if b.reset(r.Topic()); k.readMemory(b) {
-		body, err := membership.Marshal(readResponse(b))
-		answer(peer.Message{Type: m.Type, Body: body}, err)
+		res, payload := encodeReadResults(b.Keys[:b.Read])
+		body, err := membership.Marshal(res)
+		answer(peer.Message{Type: m.Type, Body: body, Payload: payload}, err)
 		return
 	}
 	k.manager.RespondAsync(k.manager.Context(), m, answer, func(ctx context.Context) (wire.Message, []byte, error) {
@@ -177,7 +168,8 @@ func (k *Store) handleReads(m *peer.Message, answer func(peer.Message, error)) {
 		if err := k.readAsLeader(ctx, r, b); b.Read == 0 {
 			return nil, nil, err
 		}
-		return readResponse(b), nil, nil
+		res, payload := encodeReadResults(b.Keys[:b.Read])
+		return res, payload, nil
 	})
 }
 
@@ -193,14 +185,4 @@ func (k *Store) readAsLeader(ctx context.Context, r *topics.Range, b *ReadBatch)
 		}
 	}
 	return nil
-}
-
-func readResponse(b *ReadBatch) *peerpb.ReadKeysResponse {
-	all, res := make([]peerpb.KeyState, b.Read), &peerpb.ReadKeysResponse{Values: make([]*peerpb.KeyState, b.Read)}
-	for i := range all {
-		v, m := &b.Keys[i], &all[i]
-		m.Found, m.Epoch, m.Offset, m.Value, m.Sum = v.Found, uint64(v.Version.Epoch), uint64(v.Version.Offset), v.Bytes, v.Sum
-		m.ExpiryUs, m.WrittenUs, res.Values[i] = int64(v.Expiry), int64(v.Written), m
-	}
-	return res
 }

@@ -74,7 +74,7 @@ func (x ReshapeRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ReshapeRequest_Change.Descriptor instead.
 func (ReshapeRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{20, 0}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{19, 0}
 }
 
 type QueuePartRequest_Kind int32
@@ -140,7 +140,7 @@ func (x QueuePartRequest_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use QueuePartRequest_Kind.Descriptor instead.
 func (QueuePartRequest_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{36, 0}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{35, 0}
 }
 
 // ProduceRequest forwards a batch to the leader of its range. The batch is the payload.
@@ -637,12 +637,15 @@ func (x *WriteKeysResponse) GetAmbiguous() bool {
 	return false
 }
 
-// ReadKeysRequest reads a prefix of keys under the leader's lease. It requires feature level 5.
+// ReadKeysRequest reads a prefix of keys under the leader's lease. It requires feature level 5. Like the response, it
+// stores its items by column, so that decoding allocates once for each field instead of once for each key.
 type ReadKeysRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Range uint64                 `protobuf:"varint,2,opt,name=range,proto3" json:"range,omitempty"`
-	Keys  [][]byte               `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`
+	// The keys, concatenated, and the length of each.
+	Keys     []byte   `protobuf:"bytes,3,opt,name=keys,proto3" json:"keys,omitempty"`
+	KeySizes []uint32 `protobuf:"varint,6,rep,packed,name=key_sizes,json=keySizes,proto3" json:"key_sizes,omitempty"`
 	// One flag for each key, set if its value is not needed.
 	NoValue []bool `protobuf:"varint,4,rep,packed,name=no_value,json=noValue,proto3" json:"no_value,omitempty"`
 	// Set if written_us is needed.
@@ -695,9 +698,16 @@ func (x *ReadKeysRequest) GetRange() uint64 {
 	return 0
 }
 
-func (x *ReadKeysRequest) GetKeys() [][]byte {
+func (x *ReadKeysRequest) GetKeys() []byte {
 	if x != nil {
 		return x.Keys
+	}
+	return nil
+}
+
+func (x *ReadKeysRequest) GetKeySizes() []uint32 {
+	if x != nil {
+		return x.KeySizes
 	}
 	return nil
 }
@@ -716,10 +726,19 @@ func (x *ReadKeysRequest) GetWritten() bool {
 	return false
 }
 
-// ReadKeysResponse has one element for each key that was read.
+// ReadKeysResponse has one element in each repeated field for each key that was read.
 type ReadKeysResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Values        []*KeyState            `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Found     []bool                 `protobuf:"varint,2,rep,packed,name=found,proto3" json:"found,omitempty"`
+	Epochs    []uint64               `protobuf:"varint,3,rep,packed,name=epochs,proto3" json:"epochs,omitempty"`
+	Offsets   []uint64               `protobuf:"varint,4,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
+	Sums      []int64                `protobuf:"zigzag64,5,rep,packed,name=sums,proto3" json:"sums,omitempty"`
+	ExpiryUs  []int64                `protobuf:"fixed64,6,rep,packed,name=expiry_us,json=expiryUs,proto3" json:"expiry_us,omitempty"`
+	WrittenUs []int64                `protobuf:"fixed64,7,rep,packed,name=written_us,json=writtenUs,proto3" json:"written_us,omitempty"`
+	// The length of each value. The values are concatenated in the payload of the frame.
+	ValueSizes []uint32 `protobuf:"varint,8,rep,packed,name=value_sizes,json=valueSizes,proto3" json:"value_sizes,omitempty"`
+	// The XXH3 hash of the payload, which the frame's checksum does not cover.
+	PayloadHash   uint64 `protobuf:"fixed64,9,opt,name=payload_hash,json=payloadHash,proto3" json:"payload_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -754,102 +773,58 @@ func (*ReadKeysResponse) Descriptor() ([]byte, []int) {
 	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{6}
 }
 
-func (x *ReadKeysResponse) GetValues() []*KeyState {
-	if x != nil {
-		return x.Values
-	}
-	return nil
-}
-
-// KeyState is the value or sum of a key, with its version.
-type KeyState struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Found         bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Offset        uint64                 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
-	Value         []byte                 `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
-	Sum           int64                  `protobuf:"zigzag64,5,opt,name=sum,proto3" json:"sum,omitempty"`
-	ExpiryUs      int64                  `protobuf:"varint,6,opt,name=expiry_us,json=expiryUs,proto3" json:"expiry_us,omitempty"`
-	WrittenUs     int64                  `protobuf:"varint,7,opt,name=written_us,json=writtenUs,proto3" json:"written_us,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *KeyState) Reset() {
-	*x = KeyState{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[7]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *KeyState) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*KeyState) ProtoMessage() {}
-
-func (x *KeyState) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[7]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use KeyState.ProtoReflect.Descriptor instead.
-func (*KeyState) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{7}
-}
-
-func (x *KeyState) GetFound() bool {
+func (x *ReadKeysResponse) GetFound() []bool {
 	if x != nil {
 		return x.Found
 	}
-	return false
+	return nil
 }
 
-func (x *KeyState) GetEpoch() uint64 {
+func (x *ReadKeysResponse) GetEpochs() []uint64 {
 	if x != nil {
-		return x.Epoch
-	}
-	return 0
-}
-
-func (x *KeyState) GetOffset() uint64 {
-	if x != nil {
-		return x.Offset
-	}
-	return 0
-}
-
-func (x *KeyState) GetValue() []byte {
-	if x != nil {
-		return x.Value
+		return x.Epochs
 	}
 	return nil
 }
 
-func (x *KeyState) GetSum() int64 {
+func (x *ReadKeysResponse) GetOffsets() []uint64 {
 	if x != nil {
-		return x.Sum
+		return x.Offsets
 	}
-	return 0
+	return nil
 }
 
-func (x *KeyState) GetExpiryUs() int64 {
+func (x *ReadKeysResponse) GetSums() []int64 {
+	if x != nil {
+		return x.Sums
+	}
+	return nil
+}
+
+func (x *ReadKeysResponse) GetExpiryUs() []int64 {
 	if x != nil {
 		return x.ExpiryUs
 	}
-	return 0
+	return nil
 }
 
-func (x *KeyState) GetWrittenUs() int64 {
+func (x *ReadKeysResponse) GetWrittenUs() []int64 {
 	if x != nil {
 		return x.WrittenUs
+	}
+	return nil
+}
+
+func (x *ReadKeysResponse) GetValueSizes() []uint32 {
+	if x != nil {
+		return x.ValueSizes
+	}
+	return nil
+}
+
+func (x *ReadKeysResponse) GetPayloadHash() uint64 {
+	if x != nil {
+		return x.PayloadHash
 	}
 	return 0
 }
@@ -877,7 +852,7 @@ type WriteKeyResponse struct {
 
 func (x *WriteKeyResponse) Reset() {
 	*x = WriteKeyResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -889,7 +864,7 @@ func (x *WriteKeyResponse) String() string {
 func (*WriteKeyResponse) ProtoMessage() {}
 
 func (x *WriteKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -902,7 +877,7 @@ func (x *WriteKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteKeyResponse.ProtoReflect.Descriptor instead.
 func (*WriteKeyResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *WriteKeyResponse) GetEpoch() uint64 {
@@ -1004,7 +979,7 @@ type ReadKeyRequest struct {
 
 func (x *ReadKeyRequest) Reset() {
 	*x = ReadKeyRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1016,7 +991,7 @@ func (x *ReadKeyRequest) String() string {
 func (*ReadKeyRequest) ProtoMessage() {}
 
 func (x *ReadKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1029,7 +1004,7 @@ func (x *ReadKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadKeyRequest.ProtoReflect.Descriptor instead.
 func (*ReadKeyRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReadKeyRequest) GetTopic() []byte {
@@ -1084,7 +1059,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1096,7 +1071,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1109,7 +1084,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *KeyValue) GetKey() []byte {
@@ -1183,7 +1158,7 @@ type ScanKeysRequest struct {
 
 func (x *ScanKeysRequest) Reset() {
 	*x = ScanKeysRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1195,7 +1170,7 @@ func (x *ScanKeysRequest) String() string {
 func (*ScanKeysRequest) ProtoMessage() {}
 
 func (x *ScanKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1208,7 +1183,7 @@ func (x *ScanKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanKeysRequest.ProtoReflect.Descriptor instead.
 func (*ScanKeysRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ScanKeysRequest) GetTopic() []byte {
@@ -1263,7 +1238,7 @@ type ScanKeysResponse struct {
 
 func (x *ScanKeysResponse) Reset() {
 	*x = ScanKeysResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1275,7 +1250,7 @@ func (x *ScanKeysResponse) String() string {
 func (*ScanKeysResponse) ProtoMessage() {}
 
 func (x *ScanKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1288,7 +1263,7 @@ func (x *ScanKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanKeysResponse.ProtoReflect.Descriptor instead.
 func (*ScanKeysResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ScanKeysResponse) GetItems() []*KeyValue {
@@ -1320,7 +1295,7 @@ type ReachRequest struct {
 
 func (x *ReachRequest) Reset() {
 	*x = ReachRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1332,7 +1307,7 @@ func (x *ReachRequest) String() string {
 func (*ReachRequest) ProtoMessage() {}
 
 func (x *ReachRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1345,7 +1320,7 @@ func (x *ReachRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReachRequest.ProtoReflect.Descriptor instead.
 func (*ReachRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReachRequest) GetTopic() []byte {
@@ -1401,7 +1376,7 @@ type ReachResponse struct {
 
 func (x *ReachResponse) Reset() {
 	*x = ReachResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1413,7 +1388,7 @@ func (x *ReachResponse) String() string {
 func (*ReachResponse) ProtoMessage() {}
 
 func (x *ReachResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1426,7 +1401,7 @@ func (x *ReachResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReachResponse.ProtoReflect.Descriptor instead.
 func (*ReachResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReachResponse) GetSegment() uint64 {
@@ -1498,7 +1473,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1510,7 +1485,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1523,7 +1498,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReadRequest) GetSegment() uint64 {
@@ -1567,7 +1542,7 @@ type SeekRequest struct {
 
 func (x *SeekRequest) Reset() {
 	*x = SeekRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1579,7 +1554,7 @@ func (x *SeekRequest) String() string {
 func (*SeekRequest) ProtoMessage() {}
 
 func (x *SeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1592,7 +1567,7 @@ func (x *SeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekRequest.ProtoReflect.Descriptor instead.
 func (*SeekRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SeekRequest) GetSegment() uint64 {
@@ -1625,7 +1600,7 @@ type SeekResponse struct {
 
 func (x *SeekResponse) Reset() {
 	*x = SeekResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1637,7 +1612,7 @@ func (x *SeekResponse) String() string {
 func (*SeekResponse) ProtoMessage() {}
 
 func (x *SeekResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1650,7 +1625,7 @@ func (x *SeekResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekResponse.ProtoReflect.Descriptor instead.
 func (*SeekResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SeekResponse) GetOffset() uint64 {
@@ -1671,7 +1646,7 @@ type CountRequest struct {
 
 func (x *CountRequest) Reset() {
 	*x = CountRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1683,7 +1658,7 @@ func (x *CountRequest) String() string {
 func (*CountRequest) ProtoMessage() {}
 
 func (x *CountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1696,7 +1671,7 @@ func (x *CountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountRequest.ProtoReflect.Descriptor instead.
 func (*CountRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CountRequest) GetSegment() uint64 {
@@ -1722,7 +1697,7 @@ type CountResponse struct {
 
 func (x *CountResponse) Reset() {
 	*x = CountResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1734,7 +1709,7 @@ func (x *CountResponse) String() string {
 func (*CountResponse) ProtoMessage() {}
 
 func (x *CountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1747,7 +1722,7 @@ func (x *CountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountResponse.ProtoReflect.Descriptor instead.
 func (*CountResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CountResponse) GetUsers() uint64 {
@@ -1771,7 +1746,7 @@ type ReshapeRequest struct {
 
 func (x *ReshapeRequest) Reset() {
 	*x = ReshapeRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1783,7 +1758,7 @@ func (x *ReshapeRequest) String() string {
 func (*ReshapeRequest) ProtoMessage() {}
 
 func (x *ReshapeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1796,7 +1771,7 @@ func (x *ReshapeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReshapeRequest.ProtoReflect.Descriptor instead.
 func (*ReshapeRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReshapeRequest) GetTopic() string {
@@ -1844,7 +1819,7 @@ type CompactRequest struct {
 
 func (x *CompactRequest) Reset() {
 	*x = CompactRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1856,7 +1831,7 @@ func (x *CompactRequest) String() string {
 func (*CompactRequest) ProtoMessage() {}
 
 func (x *CompactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1869,7 +1844,7 @@ func (x *CompactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactRequest.ProtoReflect.Descriptor instead.
 func (*CompactRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CompactRequest) GetTopic() []byte {
@@ -1920,7 +1895,7 @@ type CompactResponse struct {
 
 func (x *CompactResponse) Reset() {
 	*x = CompactResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1932,7 +1907,7 @@ func (x *CompactResponse) String() string {
 func (*CompactResponse) ProtoMessage() {}
 
 func (x *CompactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1945,7 +1920,7 @@ func (x *CompactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactResponse.ProtoReflect.Descriptor instead.
 func (*CompactResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CompactResponse) GetLiveBytes() uint64 {
@@ -1980,7 +1955,7 @@ type TakeRequest struct {
 
 func (x *TakeRequest) Reset() {
 	*x = TakeRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1992,7 +1967,7 @@ func (x *TakeRequest) String() string {
 func (*TakeRequest) ProtoMessage() {}
 
 func (x *TakeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2005,7 +1980,7 @@ func (x *TakeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeRequest.ProtoReflect.Descriptor instead.
 func (*TakeRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TakeRequest) GetTopic() []byte {
@@ -2035,7 +2010,7 @@ type CloseProducerRequest struct {
 
 func (x *CloseProducerRequest) Reset() {
 	*x = CloseProducerRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2047,7 +2022,7 @@ func (x *CloseProducerRequest) String() string {
 func (*CloseProducerRequest) ProtoMessage() {}
 
 func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2060,7 +2035,7 @@ func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseProducerRequest.ProtoReflect.Descriptor instead.
 func (*CloseProducerRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CloseProducerRequest) GetTopic() []byte {
@@ -2100,7 +2075,7 @@ type Done struct {
 
 func (x *Done) Reset() {
 	*x = Done{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2112,7 +2087,7 @@ func (x *Done) String() string {
 func (*Done) ProtoMessage() {}
 
 func (x *Done) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2125,7 +2100,7 @@ func (x *Done) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Done.ProtoReflect.Descriptor instead.
 func (*Done) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 // ProposeRequest forwards a command to the leader of the control plane.
@@ -2141,7 +2116,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2153,7 +2128,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2166,7 +2141,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ProposeRequest) GetToken() []byte {
@@ -2206,7 +2181,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2218,7 +2193,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2231,7 +2206,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Node) GetStore() []byte {
@@ -2293,7 +2268,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2305,7 +2280,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2318,7 +2293,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *JoinRequest) GetNode() *Node {
@@ -2338,7 +2313,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2350,7 +2325,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2363,7 +2338,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *JoinResponse) GetNodes() []*Node {
@@ -2385,7 +2360,7 @@ type FoundingResponse struct {
 
 func (x *FoundingResponse) Reset() {
 	*x = FoundingResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2397,7 +2372,7 @@ func (x *FoundingResponse) String() string {
 func (*FoundingResponse) ProtoMessage() {}
 
 func (x *FoundingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2410,7 +2385,7 @@ func (x *FoundingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundingResponse.ProtoReflect.Descriptor instead.
 func (*FoundingResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{30}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *FoundingResponse) GetNode() *Node {
@@ -2438,7 +2413,7 @@ type Presence struct {
 
 func (x *Presence) Reset() {
 	*x = Presence{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2450,7 +2425,7 @@ func (x *Presence) String() string {
 func (*Presence) ProtoMessage() {}
 
 func (x *Presence) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2463,7 +2438,7 @@ func (x *Presence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Presence.ProtoReflect.Descriptor instead.
 func (*Presence) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{31}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Presence) GetTerm() uint64 {
@@ -2499,7 +2474,7 @@ type Renewal struct {
 
 func (x *Renewal) Reset() {
 	*x = Renewal{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2511,7 +2486,7 @@ func (x *Renewal) String() string {
 func (*Renewal) ProtoMessage() {}
 
 func (x *Renewal) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2524,7 +2499,7 @@ func (x *Renewal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Renewal.ProtoReflect.Descriptor instead.
 func (*Renewal) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{32}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Renewal) GetSent() int64 {
@@ -2579,7 +2554,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2591,7 +2566,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2604,7 +2579,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{33}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Grant) GetSent() int64 {
@@ -2631,7 +2606,7 @@ type Exception struct {
 
 func (x *Exception) Reset() {
 	*x = Exception{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2643,7 +2618,7 @@ func (x *Exception) String() string {
 func (*Exception) ProtoMessage() {}
 
 func (x *Exception) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2656,7 +2631,7 @@ func (x *Exception) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exception.ProtoReflect.Descriptor instead.
 func (*Exception) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{34}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Exception) GetRange() uint64 {
@@ -2690,7 +2665,7 @@ type CoordinateRequest struct {
 
 func (x *CoordinateRequest) Reset() {
 	*x = CoordinateRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[35]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2702,7 +2677,7 @@ func (x *CoordinateRequest) String() string {
 func (*CoordinateRequest) ProtoMessage() {}
 
 func (x *CoordinateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[35]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2715,7 +2690,7 @@ func (x *CoordinateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinateRequest.ProtoReflect.Descriptor instead.
 func (*CoordinateRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{35}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CoordinateRequest) GetType() uint32 {
@@ -2759,7 +2734,7 @@ type QueuePartRequest struct {
 
 func (x *QueuePartRequest) Reset() {
 	*x = QueuePartRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[36]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2771,7 +2746,7 @@ func (x *QueuePartRequest) String() string {
 func (*QueuePartRequest) ProtoMessage() {}
 
 func (x *QueuePartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[36]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2784,7 +2759,7 @@ func (x *QueuePartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuePartRequest.ProtoReflect.Descriptor instead.
 func (*QueuePartRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{36}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *QueuePartRequest) GetTopic() string {
@@ -2827,7 +2802,7 @@ type QueuePartResponse struct {
 
 func (x *QueuePartResponse) Reset() {
 	*x = QueuePartResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[37]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2839,7 +2814,7 @@ func (x *QueuePartResponse) String() string {
 func (*QueuePartResponse) ProtoMessage() {}
 
 func (x *QueuePartResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[37]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2852,7 +2827,7 @@ func (x *QueuePartResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuePartResponse.ProtoReflect.Descriptor instead.
 func (*QueuePartResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{37}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *QueuePartResponse) GetDescription() []byte {
@@ -2933,24 +2908,25 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"operations\"n\n" +
 	"\x11WriteKeysResponse\x12;\n" +
 	"\boutcomes\x18\x01 \x03(\v2\x1f.quire.peer.v1.WriteKeyResponseR\boutcomes\x12\x1c\n" +
-	"\tambiguous\x18\x02 \x01(\bR\tambiguous\"\x86\x01\n" +
+	"\tambiguous\x18\x02 \x01(\bR\tambiguous\"\xa3\x01\n" +
 	"\x0fReadKeysRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x12\n" +
-	"\x04keys\x18\x03 \x03(\fR\x04keys\x12\x19\n" +
+	"\x04keys\x18\x03 \x01(\fR\x04keys\x12\x1b\n" +
+	"\tkey_sizes\x18\x06 \x03(\rR\bkeySizes\x12\x19\n" +
 	"\bno_value\x18\x04 \x03(\bR\anoValue\x12\x18\n" +
-	"\awritten\x18\x05 \x01(\bR\awritten\"C\n" +
-	"\x10ReadKeysResponse\x12/\n" +
-	"\x06values\x18\x01 \x03(\v2\x17.quire.peer.v1.KeyStateR\x06values\"\xb2\x01\n" +
-	"\bKeyState\x12\x14\n" +
-	"\x05found\x18\x01 \x01(\bR\x05found\x12\x14\n" +
-	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
-	"\x06offset\x18\x03 \x01(\x04R\x06offset\x12\x14\n" +
-	"\x05value\x18\x04 \x01(\fR\x05value\x12\x10\n" +
-	"\x03sum\x18\x05 \x01(\x12R\x03sum\x12\x1b\n" +
-	"\texpiry_us\x18\x06 \x01(\x03R\bexpiryUs\x12\x1d\n" +
+	"\awritten\x18\x05 \x01(\bR\awritten\"\xee\x01\n" +
+	"\x10ReadKeysResponse\x12\x14\n" +
+	"\x05found\x18\x02 \x03(\bR\x05found\x12\x16\n" +
+	"\x06epochs\x18\x03 \x03(\x04R\x06epochs\x12\x18\n" +
+	"\aoffsets\x18\x04 \x03(\x04R\aoffsets\x12\x12\n" +
+	"\x04sums\x18\x05 \x03(\x12R\x04sums\x12\x1b\n" +
+	"\texpiry_us\x18\x06 \x03(\x10R\bexpiryUs\x12\x1d\n" +
 	"\n" +
-	"written_us\x18\a \x01(\x03R\twrittenUs\"\xbf\x02\n" +
+	"written_us\x18\a \x03(\x10R\twrittenUs\x12\x1f\n" +
+	"\vvalue_sizes\x18\b \x03(\rR\n" +
+	"valueSizes\x12!\n" +
+	"\fpayload_hash\x18\t \x01(\x06R\vpayloadHash\"\xbf\x02\n" +
 	"\x10WriteKeyResponse\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x10\n" +
@@ -3133,7 +3109,7 @@ func file_quire_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_quire_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_quire_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_quire_peer_v1_peer_proto_goTypes = []any{
 	(ReshapeRequest_Change)(0),   // 0: quire.peer.v1.ReshapeRequest.Change
 	(QueuePartRequest_Kind)(0),   // 1: quire.peer.v1.QueuePartRequest.Kind
@@ -3144,57 +3120,55 @@ var file_quire_peer_v1_peer_proto_goTypes = []any{
 	(*WriteKeysResponse)(nil),    // 6: quire.peer.v1.WriteKeysResponse
 	(*ReadKeysRequest)(nil),      // 7: quire.peer.v1.ReadKeysRequest
 	(*ReadKeysResponse)(nil),     // 8: quire.peer.v1.ReadKeysResponse
-	(*KeyState)(nil),             // 9: quire.peer.v1.KeyState
-	(*WriteKeyResponse)(nil),     // 10: quire.peer.v1.WriteKeyResponse
-	(*ReadKeyRequest)(nil),       // 11: quire.peer.v1.ReadKeyRequest
-	(*KeyValue)(nil),             // 12: quire.peer.v1.KeyValue
-	(*ScanKeysRequest)(nil),      // 13: quire.peer.v1.ScanKeysRequest
-	(*ScanKeysResponse)(nil),     // 14: quire.peer.v1.ScanKeysResponse
-	(*ReachRequest)(nil),         // 15: quire.peer.v1.ReachRequest
-	(*ReachResponse)(nil),        // 16: quire.peer.v1.ReachResponse
-	(*ReadRequest)(nil),          // 17: quire.peer.v1.ReadRequest
-	(*SeekRequest)(nil),          // 18: quire.peer.v1.SeekRequest
-	(*SeekResponse)(nil),         // 19: quire.peer.v1.SeekResponse
-	(*CountRequest)(nil),         // 20: quire.peer.v1.CountRequest
-	(*CountResponse)(nil),        // 21: quire.peer.v1.CountResponse
-	(*ReshapeRequest)(nil),       // 22: quire.peer.v1.ReshapeRequest
-	(*CompactRequest)(nil),       // 23: quire.peer.v1.CompactRequest
-	(*CompactResponse)(nil),      // 24: quire.peer.v1.CompactResponse
-	(*TakeRequest)(nil),          // 25: quire.peer.v1.TakeRequest
-	(*CloseProducerRequest)(nil), // 26: quire.peer.v1.CloseProducerRequest
-	(*Done)(nil),                 // 27: quire.peer.v1.Done
-	(*ProposeRequest)(nil),       // 28: quire.peer.v1.ProposeRequest
-	(*Node)(nil),                 // 29: quire.peer.v1.Node
-	(*JoinRequest)(nil),          // 30: quire.peer.v1.JoinRequest
-	(*JoinResponse)(nil),         // 31: quire.peer.v1.JoinResponse
-	(*FoundingResponse)(nil),     // 32: quire.peer.v1.FoundingResponse
-	(*Presence)(nil),             // 33: quire.peer.v1.Presence
-	(*Renewal)(nil),              // 34: quire.peer.v1.Renewal
-	(*Grant)(nil),                // 35: quire.peer.v1.Grant
-	(*Exception)(nil),            // 36: quire.peer.v1.Exception
-	(*CoordinateRequest)(nil),    // 37: quire.peer.v1.CoordinateRequest
-	(*QueuePartRequest)(nil),     // 38: quire.peer.v1.QueuePartRequest
-	(*QueuePartResponse)(nil),    // 39: quire.peer.v1.QueuePartResponse
-	nil,                          // 40: quire.peer.v1.Node.AttributesEntry
+	(*WriteKeyResponse)(nil),     // 9: quire.peer.v1.WriteKeyResponse
+	(*ReadKeyRequest)(nil),       // 10: quire.peer.v1.ReadKeyRequest
+	(*KeyValue)(nil),             // 11: quire.peer.v1.KeyValue
+	(*ScanKeysRequest)(nil),      // 12: quire.peer.v1.ScanKeysRequest
+	(*ScanKeysResponse)(nil),     // 13: quire.peer.v1.ScanKeysResponse
+	(*ReachRequest)(nil),         // 14: quire.peer.v1.ReachRequest
+	(*ReachResponse)(nil),        // 15: quire.peer.v1.ReachResponse
+	(*ReadRequest)(nil),          // 16: quire.peer.v1.ReadRequest
+	(*SeekRequest)(nil),          // 17: quire.peer.v1.SeekRequest
+	(*SeekResponse)(nil),         // 18: quire.peer.v1.SeekResponse
+	(*CountRequest)(nil),         // 19: quire.peer.v1.CountRequest
+	(*CountResponse)(nil),        // 20: quire.peer.v1.CountResponse
+	(*ReshapeRequest)(nil),       // 21: quire.peer.v1.ReshapeRequest
+	(*CompactRequest)(nil),       // 22: quire.peer.v1.CompactRequest
+	(*CompactResponse)(nil),      // 23: quire.peer.v1.CompactResponse
+	(*TakeRequest)(nil),          // 24: quire.peer.v1.TakeRequest
+	(*CloseProducerRequest)(nil), // 25: quire.peer.v1.CloseProducerRequest
+	(*Done)(nil),                 // 26: quire.peer.v1.Done
+	(*ProposeRequest)(nil),       // 27: quire.peer.v1.ProposeRequest
+	(*Node)(nil),                 // 28: quire.peer.v1.Node
+	(*JoinRequest)(nil),          // 29: quire.peer.v1.JoinRequest
+	(*JoinResponse)(nil),         // 30: quire.peer.v1.JoinResponse
+	(*FoundingResponse)(nil),     // 31: quire.peer.v1.FoundingResponse
+	(*Presence)(nil),             // 32: quire.peer.v1.Presence
+	(*Renewal)(nil),              // 33: quire.peer.v1.Renewal
+	(*Grant)(nil),                // 34: quire.peer.v1.Grant
+	(*Exception)(nil),            // 35: quire.peer.v1.Exception
+	(*CoordinateRequest)(nil),    // 36: quire.peer.v1.CoordinateRequest
+	(*QueuePartRequest)(nil),     // 37: quire.peer.v1.QueuePartRequest
+	(*QueuePartResponse)(nil),    // 38: quire.peer.v1.QueuePartResponse
+	nil,                          // 39: quire.peer.v1.Node.AttributesEntry
 }
 var file_quire_peer_v1_peer_proto_depIdxs = []int32{
 	4,  // 0: quire.peer.v1.WriteKeysRequest.operations:type_name -> quire.peer.v1.WriteKeyRequest
-	10, // 1: quire.peer.v1.WriteKeysResponse.outcomes:type_name -> quire.peer.v1.WriteKeyResponse
-	9,  // 2: quire.peer.v1.ReadKeysResponse.values:type_name -> quire.peer.v1.KeyState
-	12, // 3: quire.peer.v1.ScanKeysResponse.items:type_name -> quire.peer.v1.KeyValue
-	0,  // 4: quire.peer.v1.ReshapeRequest.change:type_name -> quire.peer.v1.ReshapeRequest.Change
-	40, // 5: quire.peer.v1.Node.attributes:type_name -> quire.peer.v1.Node.AttributesEntry
-	29, // 6: quire.peer.v1.JoinRequest.node:type_name -> quire.peer.v1.Node
-	29, // 7: quire.peer.v1.JoinResponse.nodes:type_name -> quire.peer.v1.Node
-	29, // 8: quire.peer.v1.FoundingResponse.node:type_name -> quire.peer.v1.Node
-	36, // 9: quire.peer.v1.Renewal.dropped:type_name -> quire.peer.v1.Exception
-	36, // 10: quire.peer.v1.Grant.except:type_name -> quire.peer.v1.Exception
-	1,  // 11: quire.peer.v1.QueuePartRequest.kind:type_name -> quire.peer.v1.QueuePartRequest.Kind
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	9,  // 1: quire.peer.v1.WriteKeysResponse.outcomes:type_name -> quire.peer.v1.WriteKeyResponse
+	11, // 2: quire.peer.v1.ScanKeysResponse.items:type_name -> quire.peer.v1.KeyValue
+	0,  // 3: quire.peer.v1.ReshapeRequest.change:type_name -> quire.peer.v1.ReshapeRequest.Change
+	39, // 4: quire.peer.v1.Node.attributes:type_name -> quire.peer.v1.Node.AttributesEntry
+	28, // 5: quire.peer.v1.JoinRequest.node:type_name -> quire.peer.v1.Node
+	28, // 6: quire.peer.v1.JoinResponse.nodes:type_name -> quire.peer.v1.Node
+	28, // 7: quire.peer.v1.FoundingResponse.node:type_name -> quire.peer.v1.Node
+	35, // 8: quire.peer.v1.Renewal.dropped:type_name -> quire.peer.v1.Exception
+	35, // 9: quire.peer.v1.Grant.except:type_name -> quire.peer.v1.Exception
+	1,  // 10: quire.peer.v1.QueuePartRequest.kind:type_name -> quire.peer.v1.QueuePartRequest.Kind
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_quire_peer_v1_peer_proto_init() }
@@ -3202,16 +3176,16 @@ func file_quire_peer_v1_peer_proto_init() {
 	if File_quire_peer_v1_peer_proto != nil {
 		return
 	}
+	file_quire_peer_v1_peer_proto_msgTypes[10].OneofWrappers = []any{}
 	file_quire_peer_v1_peer_proto_msgTypes[11].OneofWrappers = []any{}
-	file_quire_peer_v1_peer_proto_msgTypes[12].OneofWrappers = []any{}
-	file_quire_peer_v1_peer_proto_msgTypes[20].OneofWrappers = []any{}
+	file_quire_peer_v1_peer_proto_msgTypes[19].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_peer_v1_peer_proto_rawDesc), len(file_quire_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   39,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
