@@ -42,7 +42,7 @@ func NewBuilder(o Options) *Builder {
 }
 
 // maxPooledBytes is the largest buffer that a pooled Builder may retain.
-const maxPooledBytes = 256 << 10
+const maxPooledBytes = 1 << 20
 
 var builders = sync.Pool{New: func() any { return new(Builder) }}
 
