@@ -53,11 +53,8 @@ func (w *KeyWrite) IsBlind() bool {
 	return w.Change <= KeyDelete && !w.IfAbsent && w.IfVersion == "" && w.If == 0 && !w.KeepTTL && !w.ReturnOld
 }
 
-// needsRecord reports whether the operation needs the key's stored record and not just its index entry. That is
-// so if it uses the current value, or keeps the exact expiry, which the index only stores rounded.
-func (w *KeyWrite) needsRecord(expires bool) bool {
-	return w.Change > KeyDelete || w.ReturnOld || w.KeepTTL && expires
-}
+// needsValue reports whether the operation uses the key's current value, and not just its index entry.
+func (w *KeyWrite) needsValue() bool { return w.Change > KeyDelete || w.ReturnOld }
 
 // Apply evaluates the operation against a key's current state at the given log time. It returns the key's next
 // state and whether that must be written to the log. It also fills in the outcome, except for the new version,

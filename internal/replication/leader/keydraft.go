@@ -28,6 +28,9 @@ type draft struct {
 	// tick is set if an operation found a key that has expired by the current time, but not yet by the log's
 	// clock. A record that advances the log's clock must then commit before the result is reported.
 	tick bool
+	// cache is set if the batch has a value that belongs in the value cache. The short result of an increment
+	// does not: it is inline in the index, where the next increment finds it.
+	cache bool
 	// read holds the existing values that the operations have read, if the topic acknowledges writes before
 	// they commit. They are kept so that a retry need not read them from disk; see pending.read.
 	read []Load
@@ -70,7 +73,7 @@ func (r *Leader) tryKeyOps(a *Append, at ident.Timestamp) bool {
 		err := r.completeRead(p, d.tick, at)
 		return err == nil || r.handleAppendError(a, err)
 	}
-	p.a.Batch, p.cache = d.builder.Finish(), r.keys.Cache.Index != nil && !a.Ops[0].Uncached
+	p.a.Batch, p.cache = d.builder.Finish(), r.keys.Cache.Index != nil && d.cache
 	base, err := r.appendToLog(p.a.Batch, len(d.records), at, p)
 	if err != nil {
 		return r.handleAppendError(a, err)
@@ -146,6 +149,7 @@ func (d *draft) add(w *KeyWrite, next *cache.Value, isCounter bool, id producers
 	if err := d.builder.Add(&rec); err != nil {
 		return err
 	}
+	d.cache = d.cache || !w.Uncached && (w.Change != KeyIncrement || len(next.Bytes) > cache.MaxShort)
 	d.filter[id.Position%filterBits/64] |= 1 << (id.Position % 64)
 	d.records, d.values = append(d.records, id), append(d.values, draftValue{w.Key, *next})
 	return nil
@@ -175,11 +179,11 @@ func (r *Leader) readKey(d *draft, a *Append, w *KeyWrite, position ident.Positi
 		return true
 	}
 	now := r.keys.Cache.Evaluate(w.Key, cache.Condition{Exists: true}, at)
-	if r.breaks(ruleKeyAppended) && !w.needsRecord(true) {
+	if r.breaks(ruleKeyAppended) && !w.needsValue() {
 		now = checkCommitted(r.keys, w.Key, at)
 	}
 	d.now, d.tick = cache.Value{Found: now.Holds, Version: now.Current, Expiry: now.Expiry}, d.tick || now.Tick
-	if !now.Holds || !w.needsRecord(now.Expiry != 0) {
+	if !now.Holds || !w.needsValue() {
 		return true
 	}
 	found := r.findValue(a, w.Key, &cache.Item{Place: now.Place, Short: now.Short}, &d.now)

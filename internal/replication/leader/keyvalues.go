@@ -90,7 +90,7 @@ func (r *Leader) missingValues(a *Append) (loads []Load) {
 		w := &a.Ops[i]
 		now := r.keys.Cache.Evaluate(w.Key, cache.Condition{}, 0)
 		v := cache.Value{Version: now.Current}
-		if now.Size == 0 || !w.needsRecord(now.Expiry != 0) || slices.ContainsFunc(loads, func(l Load) bool { return l.Version == v.Version }) {
+		if now.Size == 0 || !w.needsValue() || slices.ContainsFunc(loads, func(l Load) bool { return l.Version == v.Version }) {
 			continue
 		}
 		if !r.findValue(a, w.Key, &cache.Item{Place: now.Place, Short: now.Short}, &v) {

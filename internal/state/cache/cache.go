@@ -51,7 +51,7 @@ func (semantics) Next(before, next *keyindex.Entry, v *batch.View) keyindex.Entr
 	if next.Version.Compare(before.Version) < 0 {
 		return *before
 	}
-	next.Expiry, next.Number = keyindex.ExpiryOf(v.Expiry), int64(ShortOf(v.Value, v.Expiry))
+	next.Expiry, next.Number = v.Expiry, int64(ShortOf(v.Value))
 	if v.Kind == batch.Tombstone {
 		next.Size = 0
 	}

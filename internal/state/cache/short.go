@@ -1,10 +1,6 @@
 package cache
 
-import (
-	"encoding/binary"
-
-	"github.com/quirelog/quire/internal/base/ident"
-)
+import "encoding/binary"
 
 // MaxShort is the maximum length of a value that is stored inline in the index. Small numbers and flags fit,
 // and are read without a second lookup.
@@ -14,10 +10,9 @@ const MaxShort = 7
 // that the value is not inline.
 type Short uint64
 
-// ShortOf returns the inline form of a value, or zero if the value is too long or has an expiry. The index
-// stores only a rounded expiry, so such values must be read from their record.
-func ShortOf(value []byte, expiry ident.Timestamp) Short {
-	if len(value) > MaxShort || expiry != 0 {
+// ShortOf returns the inline form of a value, or zero if the value is too long.
+func ShortOf(value []byte) Short {
+	if len(value) > MaxShort {
 		return 0
 	}
 	b := [8]byte{MaxShort: byte(len(value) + 1)}

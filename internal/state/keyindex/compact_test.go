@@ -148,7 +148,7 @@ func (w *model) lookUp(r *rng, key string) {
 	if want == nil {
 		return
 	}
-	if tick := w.value(key, true, w.now) == nil; got.Tick != tick || got.Item.Version != want.version || got.Item.Expiry != want.expiry {
+	if tick := w.value(key, true, w.now) == nil; got.Tick != tick || got.Item.Version != want.version || roundedUp(got.Item.Expiry) != want.expiry {
 		w.t.Fatalf("%q is %+v, want %+v and tick %v", key, got, want, tick)
 	}
 	h, v := w.read(got.Item.Place)

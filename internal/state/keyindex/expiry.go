@@ -11,7 +11,7 @@ import (
 // clock, and rounding limits those appends to ten per second.
 const expiryStep = ident.Timestamp(100 * time.Millisecond / time.Microsecond)
 
-// ExpiryOf rounds a record's expiry up to the granularity of the index. Zero, for no expiry, stays zero.
+// ExpiryOf returns the log time at which a record expires: its expiry, rounded up to expiryStep. Zero, for no expiry, stays zero.
 func ExpiryOf(t ident.Timestamp) ident.Timestamp {
 	if t <= 0 {
 		return min(t, 0) // no expiry, or one before 1970
@@ -23,7 +23,9 @@ func ExpiryOf(t ident.Timestamp) ident.Timestamp {
 }
 
 // Expired reports whether the entry has expired at the given log time.
-func (e *Entry) Expired(at ident.Timestamp) bool { return e.Expiry != 0 && e.Expiry <= at }
+func (e *Entry) Expired(at ident.Timestamp) bool {
+	return e.Expiry != 0 && e.Expiry <= at && ExpiryOf(e.Expiry) <= at
+}
 
 // Live reports whether the entry is neither deleted nor expired at the given log time.
 func (e *Entry) Live(at ident.Timestamp) bool { return e.Size > 0 && !e.Expired(at) }

@@ -69,7 +69,7 @@ type Entry struct {
 	Version Version
 	// Number is the sum of a counter, or the inline value of a cache key.
 	Number int64
-	// Expiry is the log time at which the entry expires, or zero for never.
+	// Expiry is the expiry of the key, or zero for never. It takes effect at ExpiryOf(Expiry).
 	Expiry ident.Timestamp
 	// extent and relOffset locate the record. They are the index's number for its segment, and its offset from
 	// the start of that segment.
