@@ -5,6 +5,8 @@
 // and kills the broker in the middle of a load. Every printed figure is measured in that run, and the demo
 // fails if a guarantee is violated.
 //
+// RunLive implements `quire demo --console`, which keeps a cluster busy for the web console.
+//
 // The caller supplies the command that starts the broker.
 package demo
 
