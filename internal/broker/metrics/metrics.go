@@ -4,23 +4,30 @@ package metrics
 import (
 	"log/slog"
 	"math"
+	"runtime"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quirelog/quire/internal/base/buildinfo"
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/status"
 )
 
 // Metrics holds the broker's metrics. It implements storage.Observer.
 type Metrics struct {
 	registry *prometheus.Registry
 
-	Produce        prometheus.Histogram
-	ProduceRecords prometheus.Counter
-	ProduceBytes   prometheus.Counter
-	ProduceErrors  prometheus.Counter
+	Produce           prometheus.Histogram
+	ProduceRecords    prometheus.Counter
+	ProduceBytes      prometheus.Counter
+	ProduceErrors     prometheus.Counter
+	conditionFailures prometheus.Counter
+	// Traffic counts records and bytes per topic.
+	Traffic *Traffic
 	// ProduceRepeated counts duplicate batches. Like ProduceErrors, it does not count individual records.
 	ProduceRepeated    prometheus.Counter
 	Stream             logreader.Metrics
@@ -61,12 +68,16 @@ func New(r *prometheus.Registry, log *slog.Logger) *Metrics {
 		return c
 	}
 	m := &Metrics{
-		registry:        r,
-		log:             log,
-		Produce:         histogram("quire_produce_seconds", "Latency of produce requests in seconds.", seconds),
-		ProduceRecords:  counter("quire_produce_records_total", "Total number of produced records acknowledged."),
-		ProduceBytes:    counter("quire_produce_bytes_total", "Total bytes of produced batches acknowledged."),
-		ProduceErrors:   counter("quire_produce_errors_total", "Total number of produce requests that were rejected or failed."),
+		registry:       r,
+		log:            log,
+		Produce:        histogram("quire_produce_seconds", "Latency of produce requests in seconds.", seconds),
+		ProduceRecords: counter("quire_produce_records_total", "Total number of produced records acknowledged."),
+		ProduceBytes:   counter("quire_produce_bytes_total", "Total bytes of produced batches acknowledged."),
+		ProduceErrors: counter("quire_produce_errors_total",
+			"Total number of produce requests that were rejected or failed, other than by their own condition."),
+		conditionFailures: counter("quire_produce_condition_failures_total",
+			"Total number of produce requests whose condition did not hold, such as a lost compare-and-set."),
+		Traffic:         newTraffic(),
 		ProduceRepeated: counter("quire_produce_repeated_total", "Total number of retried batches that were deduplicated."),
 		Stream: logreader.Metrics{
 			Fetch: histogram("quire_fetch_seconds",
@@ -92,7 +103,10 @@ func New(r *prometheus.Registry, log *slog.Logger) *Metrics {
 		syncs:     map[storage.SyncKind]prometheus.Observer{},
 		KeyMemory: prometheus.NewGauge(prometheus.GaugeOpts{Name: "quire_key_index_bytes", Help: "Approximate memory used by key indexes, in bytes."}),
 	}
-	r.MustRegister(m.KeyMemory)
+	r.MustRegister(m.KeyMemory, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "quire_build_info", Help: "Always 1. The labels identify the build of this broker.",
+		ConstLabels: prometheus.Labels{"version": buildinfo.Version(), "commit": buildinfo.Commit(), "goversion": runtime.Version()},
+	}, func() float64 { return 1 }))
 	syncs := prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "quire_fsync_seconds", Help: "Duration of fsync and fdatasync calls in seconds.", Buckets: seconds,
 	}, []string{"kind"})
@@ -124,12 +138,32 @@ func (m *Metrics) RegisterGauges(store *storage.Store, topics func() int) {
 		}
 		return float64(free)
 	})
+	gauge("quire_disk_full", "1 if this broker rejects appends because its disk is full.", func() float64 { return Bool(store.Full()) })
+	m.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "quire_damaged_segments_total", Help: "Total number of segments in which a read or a scrub found corrupt data.",
+	}, func() float64 { return float64(store.DamagedSegments()) }))
 	gauge("quire_recovery_seconds", "Duration of recovery at startup, in seconds.", func() float64 {
 		return store.Recovery().Took.Seconds()
 	})
 	gauge("quire_recovery_torn_bytes", "Bytes of incomplete writes discarded by recovery at startup.", func() float64 {
 		return float64(store.Recovery().Torn)
 	})
+}
+
+// RegisterTraffic registers the counters per topic. exists reports whether a topic has not been deleted.
+func (m *Metrics) RegisterTraffic(exists func(ident.TopicID) bool) {
+	m.Traffic.exists = exists
+	m.registry.MustRegister(m.Traffic)
+}
+
+// ProduceFailed counts a produce request that returned err. A failed condition is the normal outcome of contention for
+// a lock or a version, so it is not counted as an error.
+func (m *Metrics) ProduceFailed(err error) {
+	if status.CodeOf(err) == status.ConditionFailed {
+		m.conditionFailures.Inc()
+		return
+	}
+	m.ProduceErrors.Inc()
 }
 
 // Round records the statistics of one group commit, for storage.Observer.

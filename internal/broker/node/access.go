@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -13,6 +14,9 @@ import (
 func (b *Broker) AccessEntries() (entries []*catalog.Access, token ident.Incarnation, changed <-chan struct{}) {
 	changed = b.accessChanged.Watch()
 	b.control.ViewRoot(func(s *catalog.State) { entries, token = s.Access() })
+	if i := slices.IndexFunc(entries, isLastBackup); i >= 0 {
+		entries = slices.Concat(entries[:i], entries[i+1:])
+	}
 	return entries, token, changed
 }
 

@@ -244,6 +244,7 @@ func Open(cfg Config) (*Broker, error) {
 		b.Topics.Spawn(b.scrub)
 	}
 	b.reportBudget()
+	b.registerMetrics()
 	r := store.Recovery()
 	b.log.Info("store open", "store", store.Identity(), "segments", r.Segments, "topics", served,
 		"replayed_rounds", r.Rounds, "replayed_bytes", r.Replayed, "kept_bytes", r.Kept, "torn_bytes", r.Torn, "took", r.Took)

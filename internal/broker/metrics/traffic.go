@@ -1,0 +1,148 @@
+package metrics
+
+import (
+	"maps"
+	"sync"
+	"sync/atomic"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+)
+
+const (
+	// maxTrafficTopics is the number of topics that get series of their own.
+	maxTrafficTopics = 1000
+	// otherTopics is the label under which all further topics are summed. It is not a valid topic name.
+	otherTopics = "(other)"
+)
+
+// The indexes of a topic's counters.
+const (
+	appendedRecords = iota
+	appendedBytes
+	fetchedRecords
+	fetchedBytes
+	trafficCounters
+)
+
+type topicTraffic struct {
+	name   string
+	counts [trafficCounters]atomic.Uint64
+}
+
+// Traffic counts records and bytes per topic. A topic gets its own series at its first append or fetch, if there is
+// room, and keeps them until it is deleted. Exporting only the busiest topics instead would move counts between
+// series, which breaks rate().
+type Traffic struct {
+	descs [trafficCounters]*prometheus.Desc
+	// exists reports whether a topic still exists. It is set before the collector is registered.
+	exists func(ident.TopicID) bool
+
+	// topics is copied on write under mu, so counting a batch takes a map lookup and two atomic additions.
+	topics atomic.Pointer[map[ident.TopicID]*topicTraffic]
+	mu     sync.Mutex
+	other  topicTraffic
+}
+
+func newTraffic() *Traffic {
+	desc := func(name, help string) *prometheus.Desc {
+		return prometheus.NewDesc(name, help, []string{"topic"}, nil)
+	}
+	t := &Traffic{descs: [...]*prometheus.Desc{
+		appendedRecords: desc("quire_topic_appended_records_total",
+			"Total number of records appended to the topic with this broker as the leader."),
+		appendedBytes: desc("quire_topic_appended_bytes_total",
+			"Total bytes of batches appended to the topic with this broker as the leader."),
+		fetchedRecords: desc("quire_topic_fetched_records_total",
+			"Total number of the topic's records read by fetches, subscriptions, groups and queues on this broker."),
+		fetchedBytes: desc("quire_topic_fetched_bytes_total",
+			"Total bytes of the topic's batches read by fetches, subscriptions, groups and queues on this broker."),
+	}}
+	t.topics.Store(&map[ident.TopicID]*topicTraffic{})
+	return t
+}
+
+// Appended counts records that this broker has appended as the leader.
+func (t *Traffic) Appended(id ident.TopicID, name catalog.Name, records, bytes int) {
+	c := t.of(id, name)
+	c.counts[appendedRecords].Add(uint64(records))
+	c.counts[appendedBytes].Add(uint64(bytes))
+}
+
+// Fetched counts records that this broker has delivered to a reader.
+func (t *Traffic) Fetched(id ident.TopicID, name catalog.Name, records, bytes int) {
+	c := t.of(id, name)
+	c.counts[fetchedRecords].Add(uint64(records))
+	c.counts[fetchedBytes].Add(uint64(bytes))
+}
+
+// of returns the counters of a topic, or the shared ones if there is no room for it.
+func (t *Traffic) of(id ident.TopicID, name catalog.Name) *topicTraffic {
+	if c := t.find(id); c != nil {
+		return c
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if c := t.find(id); c != nil {
+		return c
+	}
+	topics := maps.Clone(*t.topics.Load())
+	c := &topicTraffic{name: name.Short()}
+	topics[id] = c
+	t.topics.Store(&topics)
+	return c
+}
+
+// find is like of, but returns nil for a topic that has yet to be added.
+func (t *Traffic) find(id ident.TopicID) *topicTraffic {
+	topics := *t.topics.Load()
+	if c := topics[id]; c != nil || len(topics) < maxTrafficTopics {
+		return c
+	}
+	return &t.other
+}
+
+// dropDeleted frees the series of deleted topics.
+func (t *Traffic) dropDeleted() {
+	var deleted []ident.TopicID
+	for id := range *t.topics.Load() {
+		if !t.exists(id) {
+			deleted = append(deleted, id)
+		}
+	}
+	if len(deleted) == 0 {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	topics := maps.Clone(*t.topics.Load())
+	for _, id := range deleted {
+		delete(topics, id)
+	}
+	t.topics.Store(&topics)
+}
+
+// Describe implements prometheus.Collector.
+func (t *Traffic) Describe(ch chan<- *prometheus.Desc) {
+	for _, d := range t.descs {
+		ch <- d
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (t *Traffic) Collect(ch chan<- prometheus.Metric) {
+	t.dropDeleted()
+	topics := *t.topics.Load()
+	for i, desc := range t.descs {
+		// Sum by name, because a recreated topic may be known before the deletion of its predecessor is.
+		sums := map[string]uint64{otherTopics: t.other.counts[i].Load()}
+		for _, c := range topics {
+			sums[c.name] += c.counts[i].Load()
+		}
+		for name, n := range sums {
+			ch <- prometheus.MustNewConstMetric(desc, prometheus.CounterValue, float64(n), name)
+		}
+	}
+}

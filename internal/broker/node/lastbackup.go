@@ -1,0 +1,54 @@
+package node
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/status"
+)
+
+const (
+	// lastBackupEntry names the catalog entry that holds the time of the last backup, in microseconds since the Unix
+	// epoch, as 8 bytes in big-endian order. It is stored with the access entries because every node has a durable copy
+	// of them that it can read without a quorum. AccessEntries hides it, so it is not itself backed up.
+	lastBackupEntry = "last-backup"
+	// lastBackupLevel is the feature level from which all nodes know lastBackupEntry.
+	lastBackupLevel = 6
+	// recordBackupAttempts limits the retries after concurrent changes to the access entries.
+	recordBackupAttempts = 10
+)
+
+func isLastBackup(e *catalog.Access) bool { return e.Name == lastBackupEntry }
+
+// recordBackup stores the current time as the time of the last backup.
+func (b *Broker) recordBackup(ctx context.Context) error {
+	if err := b.Topics.RequireFeatureLevel(lastBackupLevel, "recording the time of a backup"); err != nil {
+		return err
+	}
+	entry := catalog.Access{Name: lastBackupEntry, Value: binary.BigEndian.AppendUint64(nil, uint64(b.Now()))}
+	for range recordBackupAttempts {
+		if err := b.SyncCatalog(ctx); err != nil {
+			return err
+		}
+		_, token, _ := b.AccessEntries()
+		if err := b.PutAccess(ctx, entry, token); !errors.Is(err, catalog.ErrConflict) {
+			return err
+		}
+	}
+	return status.New(status.Overloaded, "cannot record the time of the backup: too many concurrent changes to identities")
+}
+
+// lastBackup returns the time of the last backup according to the local catalog, or 0 if none was recorded.
+func (b *Broker) lastBackup() ident.Timestamp {
+	var entries []*catalog.Access
+	b.control.ViewRoot(func(s *catalog.State) { entries, _ = s.Access() })
+	i := slices.IndexFunc(entries, isLastBackup)
+	if i < 0 || len(entries[i].Value) < 8 {
+		return 0
+	}
+	return ident.Timestamp(binary.BigEndian.Uint64(entries[i].Value))
+}

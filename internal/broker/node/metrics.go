@@ -1,0 +1,195 @@
+package node
+
+import (
+	"context"
+	"iter"
+	"math"
+	"slices"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/metrics"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/controlplane"
+)
+
+// registerMetrics registers the metrics that need the assembled broker.
+func (b *Broker) registerMetrics() {
+	gauge := func(name, help string, f func() float64) prometheus.Collector {
+		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, f)
+	}
+	b.metrics.RegisterTraffic(func(id ident.TopicID) bool { return b.Topics.Stream(id) != nil })
+	b.cfg.Registry.MustRegister(
+		newNodeCollector(b), b.rangeSampler(), b.tenantSampler(),
+		gauge("quire_disk_size_bytes", "Size of the disk of the data directory, in bytes.", func() float64 {
+			usage, err := b.cfg.FS.GetDiskUsage(b.cfg.Dir)
+			if err != nil {
+				return math.NaN()
+			}
+			return float64(usage.TotalBytes)
+		}),
+		gauge("quire_last_backup_timestamp_seconds",
+			"Time at which the cluster's last backup was completed, in seconds since the Unix epoch, or 0 if there is none.",
+			func() float64 { return float64(b.lastBackup()) / 1e6 }),
+	)
+}
+
+// spawn implements metrics.Source.Spawn.
+func (b *Broker) spawn(f func(context.Context)) bool {
+	return b.Topics.Spawn(func() { f(b.Topics.Context()) })
+}
+
+// clusterView is what this broker knows about the nodes without asking any of them. The health metrics use it, because
+// they are needed most when the other nodes do not respond.
+type clusterView struct {
+	// nodes is empty on a single-node broker.
+	nodes []*catalog.Node
+	alive func(ident.StoreID) bool
+}
+
+func (b *Broker) clusterView() clusterView {
+	v := clusterView{alive: b.members.Alive}
+	v.nodes = slices.DeleteFunc(b.Topics.Nodes(), func(n *catalog.Node) bool { return n.Lost })
+	// Liveness is broadcast by the leader. Without one, use this broker's own connections.
+	if _, known := b.control.Root().Leader(); b.cluster != nil && (!known || b.members.CutOff()) {
+		present := b.cluster.Present(v.nodes)
+		v.alive = func(id ident.StoreID) bool { return slices.Contains(present, id) }
+	}
+	return v
+}
+
+// hasLeader reports whether a vnode has a live leader and a live majority.
+func (v clusterView) hasLeader(vnode controlplane.Vnode) bool {
+	leader, known := vnode.Leader()
+	voters, live := vnode.Membership().Voters(), 0
+	for _, s := range voters {
+		if v.alive(s) {
+			live++
+		}
+	}
+	return known && v.alive(leader) && live > len(voters)/2
+}
+
+// nodeCollector exports the state of the nodes and of the control plane.
+type nodeCollector struct {
+	b                                             *Broker
+	nodes, live, alive, led, leading, vnodesUnled *prometheus.Desc
+}
+
+func newNodeCollector(b *Broker) *nodeCollector {
+	desc := func(name, help string, labels ...string) *prometheus.Desc {
+		return prometheus.NewDesc(name, help, labels, nil)
+	}
+	return &nodeCollector{
+		b:           b,
+		nodes:       desc("quire_nodes", "Number of nodes in the cluster; 1 on a single-node broker."),
+		live:        desc("quire_nodes_alive", "Number of nodes that this broker considers alive, including itself."),
+		alive:       desc("quire_node_alive", "1 if this broker considers the node alive.", "node"),
+		led:         desc("quire_control_plane_has_leader", "1 if this broker is in contact with a leader of the control plane."),
+		leading:     desc("quire_control_plane_is_leader", "1 if this broker is the leader of the control plane."),
+		vnodesUnled: desc("quire_vnodes_leaderless", "Number of catalog vnodes for which this broker knows no live leader."),
+	}
+}
+
+// Describe implements prometheus.Collector.
+func (c *nodeCollector) Describe(ch chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{c.nodes, c.live, c.alive, c.led, c.leading, c.vnodesUnled} {
+		ch <- d
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (c *nodeCollector) Collect(ch chan<- prometheus.Metric) {
+	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
+		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
+	}
+	view := c.b.clusterView()
+	live, leaderless := 0.0, 0.0
+	for _, n := range view.nodes {
+		alive := metrics.Bool(view.alive(n.Store))
+		gauge(c.alive, alive, n.Name)
+		live += alive
+	}
+	for _, v := range c.b.control.Vnodes() {
+		leaderless += metrics.Bool(!view.hasLeader(v))
+	}
+	root := c.b.control.Root()
+	led := view.hasLeader(root)
+	gauge(c.nodes, float64(max(len(view.nodes), 1)))
+	gauge(c.live, max(live, 1))
+	gauge(c.led, metrics.Bool(led))
+	gauge(c.leading, metrics.Bool(led && root.Leading()))
+	gauge(c.vnodesUnled, leaderless)
+}
+
+// rangeSampler returns the collector of the replication state of all ranges, which visits the whole catalog.
+func (b *Broker) rangeSampler() prometheus.Collector {
+	desc := func(name, help string) *prometheus.Desc { return prometheus.NewDesc(name, help, nil, nil) }
+	ranges := desc("quire_ranges", "Number of active ranges in the cluster.")
+	leaderless := desc("quire_ranges_leaderless",
+		"Number of ranges in the cluster that cannot get a leader. An idle range that could elect one is not counted.")
+	blocked := desc("quire_ranges_blocked",
+		"Number of ranges in the cluster without a majority of live replicas that have free disk space.")
+	under := desc("quire_ranges_under_replicated", "Number of ranges in the cluster with fewer live replicas than wanted.")
+	segments := desc("quire_segments_under_replicated",
+		"Number of sealed segments in the cluster that are assigned to fewer live nodes than wanted.")
+	measure := func(_ context.Context, s *metrics.Sample) error {
+		view := b.clusterView()
+		onLiveNode := func(s ident.StoreID, _ ident.SegmentID) bool { return view.alive(s) }
+		var sum TopicHealth
+		unled := 0
+		for topics, led := range b.topicsByVnode(view) {
+			for _, t := range topics {
+				h := health(t, view.nodes, view.alive, b.members.Full, onLiveNode)
+				sum.Ranges += h.Ranges
+				sum.Blocked += h.Blocked
+				sum.UnderReplicated += h.UnderReplicated
+				sum.UnderReplicatedSegments += h.UnderReplicatedSegments
+				unled += leaderlessRanges(t, view.alive, led)
+			}
+		}
+		s.Add(ranges, float64(sum.Ranges))
+		s.Add(leaderless, float64(unled))
+		s.Add(blocked, float64(sum.Blocked))
+		s.Add(under, float64(sum.UnderReplicated))
+		s.Add(segments, float64(sum.UnderReplicatedSegments))
+		return nil
+	}
+	return metrics.NewSampler(metrics.Source{
+		Name: "ranges", Descs: []*prometheus.Desc{ranges, leaderless, blocked, under, segments},
+		Measure: measure, Spawn: b.spawn, Log: b.log,
+	})
+}
+
+// topicsByVnode iterates over the topics of each vnode, together with whether that vnode has a leader. The catalog is
+// not locked during the loop body.
+func (b *Broker) topicsByVnode(view clusterView) iter.Seq2[[]*catalog.Topic, bool] {
+	return func(yield func([]*catalog.Topic, bool) bool) {
+		for _, v := range b.control.Vnodes() {
+			var topics []*catalog.Topic
+			b.control.View(func(c *catalog.Catalog) {
+				if s := c.State(v.Number); slices.Contains(c.Vnodes(), s) { // a vnode is hidden until its split is applied
+					topics = slices.Collect(s.After(catalog.Name{}))
+				}
+			})
+			if !yield(topics, view.hasLeader(v)) {
+				return
+			}
+		}
+	}
+}
+
+// leaderlessRanges returns the number of a topic's ranges that cannot get a leader. Failover happens on demand, so a
+// dead owner alone does not count. It takes a majority of the replicas, and a catalog command to replace the owner.
+func leaderlessRanges(t *catalog.Topic, alive func(ident.StoreID) bool, vnodeHasLeader bool) (n int) {
+	for _, r := range t.Ranges {
+		if r.Open == nil {
+			continue
+		}
+		if countReplicas(r.Open, alive) <= len(r.Open.Replicas)/2 || !alive(r.Owner.Store) && !vnodeHasLeader {
+			n++
+		}
+	}
+	return n
+}

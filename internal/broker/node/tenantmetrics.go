@@ -1,0 +1,66 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/broker/metrics"
+)
+
+// maxMeasuredTenants limits the number of tenants whose storage is exported.
+const maxMeasuredTenants = 1000
+
+// tenantSampler returns the collector of the storage of tenants that have a storage quota. Measuring a tenant contacts
+// the leaders of all its ranges, so only the leader of the control plane does it.
+func (b *Broker) tenantSampler() prometheus.Collector {
+	used := prometheus.NewDesc("quire_tenant_storage_bytes",
+		"Storage that counts toward the tenant's quota, in bytes. Only the leader of the control plane exports it.", []string{"tenant"}, nil)
+	limit := prometheus.NewDesc("quire_tenant_storage_quota_bytes",
+		"Storage quota of the tenant, in bytes. Only the leader of the control plane exports it.", []string{"tenant"}, nil)
+	measure := func(ctx context.Context, s *metrics.Sample) error {
+		if !b.control.Root().Leading() {
+			return nil
+		}
+		quotas := b.storageQuotas()
+		for i, q := range quotas {
+			if i == maxMeasuredTenants {
+				return fmt.Errorf("%d tenants have a storage quota, and only %d are measured", len(quotas), maxMeasuredTenants)
+			}
+			bytes := b.StoredBytes(ctx, b.TopicsOf(q.tenant))
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			s.Add(used, float64(bytes), q.tenant)
+			s.Add(limit, float64(q.bytes), q.tenant)
+		}
+		return nil
+	}
+	return metrics.NewSampler(metrics.Source{
+		Name: "tenants", Descs: []*prometheus.Desc{used, limit}, Measure: measure, Spawn: b.spawn, Log: b.log,
+	})
+}
+
+type storageQuota struct {
+	tenant string
+	bytes  uint64
+}
+
+// storageQuotas returns the tenants that have a storage quota, in name order.
+func (b *Broker) storageQuotas() (list []storageQuota) {
+	entries, _, _ := b.AccessEntries()
+	for _, e := range entries {
+		name, ok := strings.CutPrefix(e.Name, acl.TenantEntry)
+		if !ok {
+			continue
+		}
+		// The guard logs entries that cannot be decoded.
+		if tenant, err := acl.Decode(e.Value); err == nil && tenant.Quota[acl.Storage] > 0 {
+			list = append(list, storageQuota{name, tenant.Quota[acl.Storage]})
+		}
+	}
+	return list
+}
