@@ -2952,7 +2952,9 @@ type BackupCatalogRequest struct {
 	// Return only this topic, or nothing if it was deleted.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// Otherwise, return topics whose names sort after this one; empty starts at the first.
-	After         string `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`
+	After string `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`
+	// Read nothing, and record that a backup has just been completed, for monitoring. Requires level 6.
+	Completed     bool `protobuf:"varint,3,opt,name=completed,proto3" json:"completed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2999,6 +3001,13 @@ func (x *BackupCatalogRequest) GetAfter() string {
 		return x.After
 	}
 	return ""
+}
+
+func (x *BackupCatalogRequest) GetCompleted() bool {
+	if x != nil {
+		return x.Completed
+	}
+	return false
 }
 
 type BackupCatalogResponse struct {
@@ -7553,10 +7562,11 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"created_us\x18\x02 \x01(\x03R\tcreatedUs\x12\x1d\n" +
 	"\n" +
 	"expires_us\x18\x03 \x01(\x03R\texpiresUs\x12\x17\n" +
-	"\aused_us\x18\x04 \x01(\x03R\x06usedUs\"B\n" +
+	"\aused_us\x18\x04 \x01(\x03R\x06usedUs\"`\n" +
 	"\x14BackupCatalogRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
-	"\x05after\x18\x02 \x01(\tR\x05after\"Y\n" +
+	"\x05after\x18\x02 \x01(\tR\x05after\x12\x1c\n" +
+	"\tcompleted\x18\x03 \x01(\bR\tcompleted\"Y\n" +
 	"\x15BackupCatalogResponse\x12\x16\n" +
 	"\x06chunks\x18\x01 \x03(\fR\x06chunks\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\tR\x04more\x12\x14\n" +
