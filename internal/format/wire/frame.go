@@ -123,6 +123,21 @@ const (
 	TypeDeleteReaderResponse      Type = 81
 	TypeAccessRequest             Type = 82
 	TypeAccessResponse            Type = 83
+
+	TypePauseRequest               Type = 84
+	TypePauseResponse              Type = 85
+	TypeResetQueueRequest          Type = 86
+	TypeResetQueueResponse         Type = 87
+	TypePreviewResetRequest        Type = 88
+	TypePreviewResetResponse       Type = 89
+	TypeListReaderLagRequest       Type = 90
+	TypeListReaderLagResponse      Type = 91
+	TypePeekQueueRequest           Type = 92
+	TypePeekQueueResponse          Type = 93
+	TypeCountDeadReasonsRequest    Type = 94
+	TypeCountDeadReasonsResponse   Type = 95
+	TypeSettleDeadByReasonRequest  Type = 96
+	TypeSettleDeadByReasonResponse Type = 97
 )
 
 // messages maps each frame type to a constructor for its message.
@@ -202,6 +217,21 @@ var messages = map[Type]func() Message{
 	TypeDeleteReaderResponse:      func() Message { return new(quirev1.DeleteReaderResponse) },
 	TypeAccessRequest:             func() Message { return new(quirev1.AccessRequest) },
 	TypeAccessResponse:            func() Message { return new(quirev1.AccessResponse) },
+
+	TypePauseRequest:               func() Message { return new(quirev1.PauseRequest) },
+	TypePauseResponse:              func() Message { return new(quirev1.PauseResponse) },
+	TypeResetQueueRequest:          func() Message { return new(quirev1.ResetQueueRequest) },
+	TypeResetQueueResponse:         func() Message { return new(quirev1.ResetQueueResponse) },
+	TypePreviewResetRequest:        func() Message { return new(quirev1.PreviewResetRequest) },
+	TypePreviewResetResponse:       func() Message { return new(quirev1.PreviewResetResponse) },
+	TypeListReaderLagRequest:       func() Message { return new(quirev1.ListReaderLagRequest) },
+	TypeListReaderLagResponse:      func() Message { return new(quirev1.ListReaderLagResponse) },
+	TypePeekQueueRequest:           func() Message { return new(quirev1.PeekQueueRequest) },
+	TypePeekQueueResponse:          func() Message { return new(quirev1.PeekQueueResponse) },
+	TypeCountDeadReasonsRequest:    func() Message { return new(quirev1.CountDeadReasonsRequest) },
+	TypeCountDeadReasonsResponse:   func() Message { return new(quirev1.CountDeadReasonsResponse) },
+	TypeSettleDeadByReasonRequest:  func() Message { return new(quirev1.SettleDeadByReasonRequest) },
+	TypeSettleDeadByReasonResponse: func() Message { return new(quirev1.SettleDeadByReasonResponse) },
 }
 
 // New returns an empty message of type t, or nil if t is unknown.

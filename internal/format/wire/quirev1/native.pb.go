@@ -5666,7 +5666,9 @@ type ClaimRequest struct {
 	// The lease duration, from 1 s to 12 h; 0 means 30 s.
 	LeaseMs uint64 `protobuf:"varint,4,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
 	// How long to wait for the first record.
-	WaitMs        uint32 `protobuf:"varint,5,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	WaitMs uint32 `protobuf:"varint,5,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	// The name under which the queue lists the consumer. If it is empty, the broker chooses one.
+	Consumer      string `protobuf:"bytes,6,opt,name=consumer,proto3" json:"consumer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5734,6 +5736,13 @@ func (x *ClaimRequest) GetWaitMs() uint32 {
 		return x.WaitMs
 	}
 	return 0
+}
+
+func (x *ClaimRequest) GetConsumer() string {
+	if x != nil {
+		return x.Consumer
+	}
+	return ""
 }
 
 type ClaimResponse struct {
@@ -6038,8 +6047,11 @@ type DescribeQueueResponse struct {
 	Brokers []string `protobuf:"bytes,9,rep,name=brokers,proto3" json:"brokers,omitempty"`
 	// Records that stay in the queue because a storage quota leaves no space for their dead letters
 	// or scheduled copies, and the message of that quota's error.
-	OverQuota     uint64 `protobuf:"varint,10,opt,name=over_quota,json=overQuota,proto3" json:"over_quota,omitempty"`
-	QuotaError    string `protobuf:"bytes,11,opt,name=quota_error,json=quotaError,proto3" json:"quota_error,omitempty"`
+	OverQuota  uint64 `protobuf:"varint,10,opt,name=over_quota,json=overQuota,proto3" json:"over_quota,omitempty"`
+	QuotaError string `protobuf:"bytes,11,opt,name=quota_error,json=quotaError,proto3" json:"quota_error,omitempty"`
+	Paused     bool   `protobuf:"varint,12,opt,name=paused,proto3" json:"paused,omitempty"`
+	// The consumers that hold a lease or have claimed in the last 30 s, sorted by name; at most 1,000.
+	Consumers     []*QueueConsumer `protobuf:"bytes,13,rep,name=consumers,proto3" json:"consumers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6151,6 +6163,82 @@ func (x *DescribeQueueResponse) GetQuotaError() string {
 	return ""
 }
 
+func (x *DescribeQueueResponse) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
+func (x *DescribeQueueResponse) GetConsumers() []*QueueConsumer {
+	if x != nil {
+		return x.Consumers
+	}
+	return nil
+}
+
+type QueueConsumer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The number of records leased to the consumer.
+	InFlight uint64 `protobuf:"varint,2,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
+	// When it last asked for records.
+	LastClaimUs   int64 `protobuf:"varint,3,opt,name=last_claim_us,json=lastClaimUs,proto3" json:"last_claim_us,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueConsumer) Reset() {
+	*x = QueueConsumer{}
+	mi := &file_quire_v1_native_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueConsumer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueConsumer) ProtoMessage() {}
+
+func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_native_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueConsumer.ProtoReflect.Descriptor instead.
+func (*QueueConsumer) Descriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *QueueConsumer) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *QueueConsumer) GetInFlight() uint64 {
+	if x != nil {
+		return x.InFlight
+	}
+	return 0
+}
+
+func (x *QueueConsumer) GetLastClaimUs() int64 {
+	if x != nil {
+		return x.LastClaimUs
+	}
+	return 0
+}
+
 // AlterQueueRequest changes the settings that it names.
 type AlterQueueRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6163,7 +6251,7 @@ type AlterQueueRequest struct {
 
 func (x *AlterQueueRequest) Reset() {
 	*x = AlterQueueRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[80]
+	mi := &file_quire_v1_native_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6175,7 +6263,7 @@ func (x *AlterQueueRequest) String() string {
 func (*AlterQueueRequest) ProtoMessage() {}
 
 func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[80]
+	mi := &file_quire_v1_native_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6188,7 +6276,7 @@ func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueRequest.ProtoReflect.Descriptor instead.
 func (*AlterQueueRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{80}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *AlterQueueRequest) GetTopic() string {
@@ -6221,7 +6309,7 @@ type AlterQueueResponse struct {
 
 func (x *AlterQueueResponse) Reset() {
 	*x = AlterQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6233,7 +6321,7 @@ func (x *AlterQueueResponse) String() string {
 func (*AlterQueueResponse) ProtoMessage() {}
 
 func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6246,7 +6334,7 @@ func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueResponse.ProtoReflect.Descriptor instead.
 func (*AlterQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *AlterQueueResponse) GetSettings() *QueueSettings {
@@ -6271,7 +6359,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6283,7 +6371,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6296,7 +6384,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *DeadLetter) GetId() string {
@@ -6341,7 +6429,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6353,7 +6441,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6366,7 +6454,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ListDeadLettersRequest) GetTopic() string {
@@ -6409,7 +6497,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6421,7 +6509,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6434,7 +6522,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ListDeadLettersResponse) GetLetters() []*DeadLetter {
@@ -6466,7 +6554,7 @@ type SettleDeadLettersRequest struct {
 
 func (x *SettleDeadLettersRequest) Reset() {
 	*x = SettleDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6478,7 +6566,7 @@ func (x *SettleDeadLettersRequest) String() string {
 func (*SettleDeadLettersRequest) ProtoMessage() {}
 
 func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6491,7 +6579,7 @@ func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SettleDeadLettersRequest) GetTopic() string {
@@ -6532,7 +6620,7 @@ type SettleDeadLettersResponse struct {
 
 func (x *SettleDeadLettersResponse) Reset() {
 	*x = SettleDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6544,7 +6632,7 @@ func (x *SettleDeadLettersResponse) String() string {
 func (*SettleDeadLettersResponse) ProtoMessage() {}
 
 func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6557,7 +6645,7 @@ func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SettleDeadLettersResponse) GetUnknown() []uint32 {
@@ -6598,7 +6686,7 @@ type SyncGroupRequest struct {
 
 func (x *SyncGroupRequest) Reset() {
 	*x = SyncGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6610,7 +6698,7 @@ func (x *SyncGroupRequest) String() string {
 func (*SyncGroupRequest) ProtoMessage() {}
 
 func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6623,7 +6711,7 @@ func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupRequest.ProtoReflect.Descriptor instead.
 func (*SyncGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SyncGroupRequest) GetTopic() string {
@@ -6734,7 +6822,7 @@ type SyncGroupResponse struct {
 
 func (x *SyncGroupResponse) Reset() {
 	*x = SyncGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6746,7 +6834,7 @@ func (x *SyncGroupResponse) String() string {
 func (*SyncGroupResponse) ProtoMessage() {}
 
 func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6759,7 +6847,7 @@ func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupResponse.ProtoReflect.Descriptor instead.
 func (*SyncGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SyncGroupResponse) GetTurn() uint64 {
@@ -6796,7 +6884,7 @@ type ListReadersRequest struct {
 
 func (x *ListReadersRequest) Reset() {
 	*x = ListReadersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6808,7 +6896,7 @@ func (x *ListReadersRequest) String() string {
 func (*ListReadersRequest) ProtoMessage() {}
 
 func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6821,7 +6909,7 @@ func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersRequest.ProtoReflect.Descriptor instead.
 func (*ListReadersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ListReadersRequest) GetTopic() string {
@@ -6855,7 +6943,7 @@ type ListReadersResponse struct {
 
 func (x *ListReadersResponse) Reset() {
 	*x = ListReadersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6867,7 +6955,7 @@ func (x *ListReadersResponse) String() string {
 func (*ListReadersResponse) ProtoMessage() {}
 
 func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6880,7 +6968,7 @@ func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersResponse.ProtoReflect.Descriptor instead.
 func (*ListReadersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ListReadersResponse) GetNames() []string {
@@ -6907,7 +6995,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6919,7 +7007,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6932,7 +7020,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *DescribeGroupRequest) GetTopic() string {
@@ -6955,13 +7043,14 @@ type DescribeGroupResponse struct {
 	Cursor        string         `protobuf:"bytes,1,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	Lag           *Lag           `protobuf:"bytes,2,opt,name=lag,proto3" json:"lag,omitempty"`
 	Members       []*GroupMember `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
+	Paused        bool           `protobuf:"varint,4,opt,name=paused,proto3" json:"paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6973,7 +7062,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6986,7 +7075,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *DescribeGroupResponse) GetCursor() string {
@@ -7010,19 +7099,28 @@ func (x *DescribeGroupResponse) GetMembers() []*GroupMember {
 	return nil
 }
 
+func (x *DescribeGroupResponse) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
 // Lag is how far a reader is behind the end.
 type Lag struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records uint64                 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"`
 	// The append time of the oldest unread record; 0 if there is none.
-	OldestUs      int64 `protobuf:"varint,2,opt,name=oldest_us,json=oldestUs,proto3" json:"oldest_us,omitempty"`
+	OldestUs int64 `protobuf:"varint,2,opt,name=oldest_us,json=oldestUs,proto3" json:"oldest_us,omitempty"`
+	// The number of records is not exact, for example for a reader of only some keys of a range.
+	Estimated     bool `protobuf:"varint,3,opt,name=estimated,proto3" json:"estimated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7034,7 +7132,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7047,7 +7145,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Lag) GetRecords() uint64 {
@@ -7064,6 +7162,13 @@ func (x *Lag) GetOldestUs() int64 {
 	return 0
 }
 
+func (x *Lag) GetEstimated() bool {
+	if x != nil {
+		return x.Estimated
+	}
+	return false
+}
+
 type GroupMember struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Member uint64                 `protobuf:"varint,1,opt,name=member,proto3" json:"member,omitempty"`
@@ -7077,7 +7182,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7089,7 +7194,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7102,7 +7207,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *GroupMember) GetMember() uint64 {
@@ -7145,7 +7250,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7157,7 +7262,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7170,7 +7275,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ResetGroupRequest) GetTopic() string {
@@ -7203,7 +7308,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7215,7 +7320,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7228,7 +7333,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ResetGroupResponse) GetCursor() string {
@@ -7251,7 +7356,7 @@ type DeleteReaderRequest struct {
 
 func (x *DeleteReaderRequest) Reset() {
 	*x = DeleteReaderRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7263,7 +7368,7 @@ func (x *DeleteReaderRequest) String() string {
 func (*DeleteReaderRequest) ProtoMessage() {}
 
 func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7276,7 +7381,7 @@ func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReaderRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *DeleteReaderRequest) GetTopic() string {
@@ -7308,7 +7413,7 @@ type DeleteReaderResponse struct {
 
 func (x *DeleteReaderResponse) Reset() {
 	*x = DeleteReaderResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7320,7 +7425,7 @@ func (x *DeleteReaderResponse) String() string {
 func (*DeleteReaderResponse) ProtoMessage() {}
 
 func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7333,7 +7438,7 @@ func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReaderResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
 }
 
 var File_quire_v1_native_proto protoreflect.FileDescriptor
@@ -7790,13 +7895,14 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\atime_us\x18\x06 \x01(\x03R\x06timeUs\x12$\n" +
 	"\x0eappend_time_us\x18\a \x01(\x03R\fappendTimeUs\x12\x0e\n" +
 	"\x02id\x18\b \x01(\tR\x02idB\x06\n" +
-	"\x04_key\"\x80\x01\n" +
+	"\x04_key\"\x9c\x01\n" +
 	"\fClaimRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03max\x18\x03 \x01(\rR\x03max\x12\x19\n" +
 	"\blease_ms\x18\x04 \x01(\x04R\aleaseMs\x12\x17\n" +
-	"\await_ms\x18\x05 \x01(\rR\x06waitMs\"@\n" +
+	"\await_ms\x18\x05 \x01(\rR\x06waitMs\x12\x1a\n" +
+	"\bconsumer\x18\x06 \x01(\tR\bconsumer\"@\n" +
 	"\rClaimResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.quire.v1.QueueRecordR\arecords\"\xcf\x02\n" +
 	"\rSettleRequest\x12\x14\n" +
@@ -7822,7 +7928,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"B\n" +
 	"\x14DescribeQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
-	"\x05queue\x18\x02 \x01(\tR\x05queue\"\xd0\x02\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\"\x9f\x03\n" +
 	"\x15DescribeQueueResponse\x123\n" +
 	"\bsettings\x18\x01 \x01(\v2\x17.quire.v1.QueueSettingsR\bsettings\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\x04R\x05depth\x12\x1b\n" +
@@ -7837,7 +7943,13 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"over_quota\x18\n" +
 	" \x01(\x04R\toverQuota\x12\x1f\n" +
 	"\vquota_error\x18\v \x01(\tR\n" +
-	"quotaError\"t\n" +
+	"quotaError\x12\x16\n" +
+	"\x06paused\x18\f \x01(\bR\x06paused\x125\n" +
+	"\tconsumers\x18\r \x03(\v2\x17.quire.v1.QueueConsumerR\tconsumers\"d\n" +
+	"\rQueueConsumer\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
+	"\tin_flight\x18\x02 \x01(\x04R\binFlight\x12\"\n" +
+	"\rlast_claim_us\x18\x03 \x01(\x03R\vlastClaimUs\"t\n" +
 	"\x11AlterQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x123\n" +
@@ -7896,14 +8008,16 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x04more\x18\x02 \x01(\bR\x04more\"B\n" +
 	"\x14DescribeGroupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
-	"\x05group\x18\x02 \x01(\tR\x05group\"\x81\x01\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\"\x99\x01\n" +
 	"\x15DescribeGroupResponse\x12\x16\n" +
 	"\x06cursor\x18\x01 \x01(\tR\x06cursor\x12\x1f\n" +
 	"\x03lag\x18\x02 \x01(\v2\r.quire.v1.LagR\x03lag\x12/\n" +
-	"\amembers\x18\x03 \x03(\v2\x15.quire.v1.GroupMemberR\amembers\"<\n" +
+	"\amembers\x18\x03 \x03(\v2\x15.quire.v1.GroupMemberR\amembers\x12\x16\n" +
+	"\x06paused\x18\x04 \x01(\bR\x06paused\"Z\n" +
 	"\x03Lag\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x1b\n" +
-	"\toldest_us\x18\x02 \x01(\x03R\boldestUs\"p\n" +
+	"\toldest_us\x18\x02 \x01(\x03R\boldestUs\x12\x1c\n" +
+	"\testimated\x18\x03 \x01(\bR\testimated\"p\n" +
 	"\vGroupMember\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\x04R\x06member\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -7950,7 +8064,7 @@ func file_quire_v1_native_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_v1_native_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 105)
+var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 106)
 var file_quire_v1_native_proto_goTypes = []any{
 	(GapReason)(0),                    // 0: quire.v1.GapReason
 	(Overflow)(0),                     // 1: quire.v1.Overflow
@@ -8039,35 +8153,36 @@ var file_quire_v1_native_proto_goTypes = []any{
 	(*QueueSettings)(nil),             // 84: quire.v1.QueueSettings
 	(*DescribeQueueRequest)(nil),      // 85: quire.v1.DescribeQueueRequest
 	(*DescribeQueueResponse)(nil),     // 86: quire.v1.DescribeQueueResponse
-	(*AlterQueueRequest)(nil),         // 87: quire.v1.AlterQueueRequest
-	(*AlterQueueResponse)(nil),        // 88: quire.v1.AlterQueueResponse
-	(*DeadLetter)(nil),                // 89: quire.v1.DeadLetter
-	(*ListDeadLettersRequest)(nil),    // 90: quire.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),   // 91: quire.v1.ListDeadLettersResponse
-	(*SettleDeadLettersRequest)(nil),  // 92: quire.v1.SettleDeadLettersRequest
-	(*SettleDeadLettersResponse)(nil), // 93: quire.v1.SettleDeadLettersResponse
-	(*SyncGroupRequest)(nil),          // 94: quire.v1.SyncGroupRequest
-	(*SyncGroupResponse)(nil),         // 95: quire.v1.SyncGroupResponse
-	(*ListReadersRequest)(nil),        // 96: quire.v1.ListReadersRequest
-	(*ListReadersResponse)(nil),       // 97: quire.v1.ListReadersResponse
-	(*DescribeGroupRequest)(nil),      // 98: quire.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),     // 99: quire.v1.DescribeGroupResponse
-	(*Lag)(nil),                       // 100: quire.v1.Lag
-	(*GroupMember)(nil),               // 101: quire.v1.GroupMember
-	(*ResetGroupRequest)(nil),         // 102: quire.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),        // 103: quire.v1.ResetGroupResponse
-	(*DeleteReaderRequest)(nil),       // 104: quire.v1.DeleteReaderRequest
-	(*DeleteReaderResponse)(nil),      // 105: quire.v1.DeleteReaderResponse
-	nil,                               // 106: quire.v1.TopicSettings.ValuesEntry
-	nil,                               // 107: quire.v1.AccessRequest.QuotaEntry
-	nil,                               // 108: quire.v1.Tenant.QuotaEntry
-	nil,                               // 109: quire.v1.Identity.QuotaEntry
-	nil,                               // 110: quire.v1.Node.AttributesEntry
-	nil,                               // 111: quire.v1.QueueSettings.ValuesEntry
+	(*QueueConsumer)(nil),             // 87: quire.v1.QueueConsumer
+	(*AlterQueueRequest)(nil),         // 88: quire.v1.AlterQueueRequest
+	(*AlterQueueResponse)(nil),        // 89: quire.v1.AlterQueueResponse
+	(*DeadLetter)(nil),                // 90: quire.v1.DeadLetter
+	(*ListDeadLettersRequest)(nil),    // 91: quire.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),   // 92: quire.v1.ListDeadLettersResponse
+	(*SettleDeadLettersRequest)(nil),  // 93: quire.v1.SettleDeadLettersRequest
+	(*SettleDeadLettersResponse)(nil), // 94: quire.v1.SettleDeadLettersResponse
+	(*SyncGroupRequest)(nil),          // 95: quire.v1.SyncGroupRequest
+	(*SyncGroupResponse)(nil),         // 96: quire.v1.SyncGroupResponse
+	(*ListReadersRequest)(nil),        // 97: quire.v1.ListReadersRequest
+	(*ListReadersResponse)(nil),       // 98: quire.v1.ListReadersResponse
+	(*DescribeGroupRequest)(nil),      // 99: quire.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),     // 100: quire.v1.DescribeGroupResponse
+	(*Lag)(nil),                       // 101: quire.v1.Lag
+	(*GroupMember)(nil),               // 102: quire.v1.GroupMember
+	(*ResetGroupRequest)(nil),         // 103: quire.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),        // 104: quire.v1.ResetGroupResponse
+	(*DeleteReaderRequest)(nil),       // 105: quire.v1.DeleteReaderRequest
+	(*DeleteReaderResponse)(nil),      // 106: quire.v1.DeleteReaderResponse
+	nil,                               // 107: quire.v1.TopicSettings.ValuesEntry
+	nil,                               // 108: quire.v1.AccessRequest.QuotaEntry
+	nil,                               // 109: quire.v1.Tenant.QuotaEntry
+	nil,                               // 110: quire.v1.Identity.QuotaEntry
+	nil,                               // 111: quire.v1.Node.AttributesEntry
+	nil,                               // 112: quire.v1.QueueSettings.ValuesEntry
 }
 var file_quire_v1_native_proto_depIdxs = []int32{
 	9,   // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
-	106, // 1: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
+	107, // 1: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
 	13,  // 2: quire.v1.Topic.settings:type_name -> quire.v1.TopicSettings
 	13,  // 3: quire.v1.CreateTopicRequest.settings:type_name -> quire.v1.TopicSettings
 	14,  // 4: quire.v1.CreateTopicResponse.topic:type_name -> quire.v1.Topic
@@ -8080,17 +8195,17 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	14,  // 11: quire.v1.AlterTopicResponse.topic:type_name -> quire.v1.Topic
 	3,   // 12: quire.v1.PlanRequest.plan:type_name -> quire.v1.PlanRequest.Plan
 	4,   // 13: quire.v1.AccessRequest.action:type_name -> quire.v1.AccessRequest.Action
-	107, // 14: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
+	108, // 14: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
 	43,  // 15: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
 	42,  // 16: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
 	44,  // 17: quire.v1.AccessResponse.shares:type_name -> quire.v1.Share
-	108, // 18: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
+	109, // 18: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
 	45,  // 19: quire.v1.Identity.tokens:type_name -> quire.v1.Token
-	109, // 20: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
+	110, // 20: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
 	53,  // 21: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
 	54,  // 22: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
 	52,  // 23: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
-	110, // 24: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
+	111, // 24: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
 	61,  // 25: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
 	62,  // 26: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
 	65,  // 27: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
@@ -8107,22 +8222,23 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	78,  // 38: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
 	79,  // 39: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
 	6,   // 40: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
-	111, // 41: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
+	112, // 41: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
 	84,  // 42: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	84,  // 43: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
-	84,  // 44: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	79,  // 45: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
-	89,  // 46: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
-	61,  // 47: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
-	100, // 48: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
-	101, // 49: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
-	100, // 50: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
-	61,  // 51: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
-	52,  // [52:52] is the sub-list for method output_type
-	52,  // [52:52] is the sub-list for method input_type
-	52,  // [52:52] is the sub-list for extension type_name
-	52,  // [52:52] is the sub-list for extension extendee
-	0,   // [0:52] is the sub-list for field type_name
+	87,  // 43: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
+	84,  // 44: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
+	84,  // 45: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	79,  // 46: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
+	90,  // 47: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
+	61,  // 48: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
+	101, // 49: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
+	102, // 50: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
+	101, // 51: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
+	61,  // 52: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
+	53,  // [53:53] is the sub-list for method output_type
+	53,  // [53:53] is the sub-list for method input_type
+	53,  // [53:53] is the sub-list for extension type_name
+	53,  // [53:53] is the sub-list for extension extendee
+	0,   // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_native_proto_init() }
@@ -8151,7 +8267,7 @@ func file_quire_v1_native_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_native_proto_rawDesc), len(file_quire_v1_native_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   105,
+			NumMessages:   106,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
