@@ -140,6 +140,18 @@ const (
 	TypeSettleDeadByReasonResponse Type = 97
 )
 
+// Frame types of admin.proto.
+const (
+	TypeListClientsRequest  Type = 120
+	TypeListClientsResponse Type = 121
+	TypeCloseClientRequest  Type = 122
+	TypeCloseClientResponse Type = 123
+	TypeAccessFileRequest   Type = 124
+	TypeAccessFileResponse  Type = 125
+	TypeWhoamiRequest       Type = 126
+	TypeWhoamiResponse      Type = 127
+)
+
 // messages maps each frame type to a constructor for its message.
 var messages = map[Type]func() Message{
 	TypeHelloRequest:              func() Message { return new(quirev1.HelloRequest) },
@@ -177,6 +189,14 @@ var messages = map[Type]func() Message{
 	TypeBrokers:                   func() Message { return new(quirev1.Brokers) },
 	TypeClusterStatusRequest:      func() Message { return new(quirev1.ClusterStatusRequest) },
 	TypeClusterStatusResponse:     func() Message { return new(quirev1.ClusterStatusResponse) },
+	TypeListClientsRequest:        func() Message { return new(quirev1.ListClientsRequest) },
+	TypeListClientsResponse:       func() Message { return new(quirev1.ListClientsResponse) },
+	TypeCloseClientRequest:        func() Message { return new(quirev1.CloseClientRequest) },
+	TypeCloseClientResponse:       func() Message { return new(quirev1.CloseClientResponse) },
+	TypeAccessFileRequest:         func() Message { return new(quirev1.AccessFileRequest) },
+	TypeAccessFileResponse:        func() Message { return new(quirev1.AccessFileResponse) },
+	TypeWhoamiRequest:             func() Message { return new(quirev1.WhoamiRequest) },
+	TypeWhoamiResponse:            func() Message { return new(quirev1.WhoamiResponse) },
 	TypeCompactTopicRequest:       func() Message { return new(quirev1.CompactTopicRequest) },
 	TypeCompactTopicResponse:      func() Message { return new(quirev1.CompactTopicResponse) },
 	TypePlanRequest:               func() Message { return new(quirev1.PlanRequest) },
@@ -242,10 +262,10 @@ func New(t Type) Message {
 	return nil
 }
 
-// HasPayload reports whether raw batches or a value may follow a message of type t.
+// HasPayload reports whether raw batches, a value or a file may follow a message of type t.
 func (t Type) HasPayload() bool {
 	switch t {
-	case TypeProduceRequest, TypeDelivery, TypeWriteKeyRequest, TypeReadKeyResponse:
+	case TypeProduceRequest, TypeDelivery, TypeWriteKeyRequest, TypeReadKeyResponse, TypeAccessFileRequest:
 		return true
 	}
 	return false

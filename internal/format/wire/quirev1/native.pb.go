@@ -470,7 +470,9 @@ type HelloRequest struct {
 	// The client accepts unsolicited frames: Brokers and PingResponse.
 	Notices bool `protobuf:"varint,4,opt,name=notices,proto3" json:"notices,omitempty"`
 	// The client's credentials as NAME.TOKEN, or empty if it has none. Sent only over TLS.
-	Login         string `protobuf:"bytes,5,opt,name=login,proto3" json:"login,omitempty"`
+	Login string `protobuf:"bytes,5,opt,name=login,proto3" json:"login,omitempty"`
+	// Name and version of the client's library, such as quire-go/1.2.0.
+	Library       string `protobuf:"bytes,6,opt,name=library,proto3" json:"library,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -536,6 +538,13 @@ func (x *HelloRequest) GetNotices() bool {
 func (x *HelloRequest) GetLogin() string {
 	if x != nil {
 		return x.Login
+	}
+	return ""
+}
+
+func (x *HelloRequest) GetLibrary() string {
+	if x != nil {
+		return x.Library
 	}
 	return ""
 }
@@ -3294,7 +3303,10 @@ type ClusterStatusResponse struct {
 	// The shards of the catalog, by number.
 	Vnodes []*Vnode `protobuf:"bytes,10,rep,name=vnodes,proto3" json:"vnodes,omitempty"`
 	// Conditions that need an operator before they cause a failure, each a sentence that says what to do.
-	Warnings      []string `protobuf:"bytes,11,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,11,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Level 6: what needs attention, worst first, and the usage of each node that has responded.
+	Problems      []*Problem   `protobuf:"bytes,12,rep,name=problems,proto3" json:"problems,omitempty"`
+	Usage         []*NodeUsage `protobuf:"bytes,13,rep,name=usage,proto3" json:"usage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3402,6 +3414,20 @@ func (x *ClusterStatusResponse) GetVnodes() []*Vnode {
 func (x *ClusterStatusResponse) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
+	}
+	return nil
+}
+
+func (x *ClusterStatusResponse) GetProblems() []*Problem {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+func (x *ClusterStatusResponse) GetUsage() []*NodeUsage {
+	if x != nil {
+		return x.Usage
 	}
 	return nil
 }
@@ -7445,7 +7471,7 @@ var File_quire_v1_native_proto protoreflect.FileDescriptor
 
 const file_quire_v1_native_proto_rawDesc = "" +
 	"\n" +
-	"\x15quire/v1/native.proto\x12\bquire.v1\"\x98\x01\n" +
+	"\x15quire/v1/native.proto\x12\bquire.v1\x1a\x14quire/v1/admin.proto\"\xb2\x01\n" +
 	"\fHelloRequest\x12\x1f\n" +
 	"\vmin_version\x18\x01 \x01(\rR\n" +
 	"minVersion\x12\x1f\n" +
@@ -7453,7 +7479,8 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"maxVersion\x12\x16\n" +
 	"\x06client\x18\x03 \x01(\tR\x06client\x12\x18\n" +
 	"\anotices\x18\x04 \x01(\bR\anotices\x12\x14\n" +
-	"\x05login\x18\x05 \x01(\tR\x05login\"\x8e\x02\n" +
+	"\x05login\x18\x05 \x01(\tR\x05login\x12\x18\n" +
+	"\alibrary\x18\x06 \x01(\tR\alibrary\"\x8e\x02\n" +
 	"\rHelloResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x16\n" +
 	"\x06broker\x18\x02 \x01(\tR\x06broker\x12&\n" +
@@ -7688,7 +7715,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x03end\x18\x02 \x01(\x04R\x03end\x12\x18\n" +
 	"\abatches\x18\x03 \x01(\fR\abatches\x12\x12\n" +
 	"\x04lost\x18\x04 \x01(\bR\x04lost\"\x16\n" +
-	"\x14ClusterStatusRequest\"\xfb\x02\n" +
+	"\x14ClusterStatusRequest\"\xd5\x03\n" +
 	"\x15ClusterStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12$\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x0e.quire.v1.NodeR\x05nodes\x12\x10\n" +
@@ -7701,7 +7728,9 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\aexposed\x18\t \x03(\tR\aexposed\x12'\n" +
 	"\x06vnodes\x18\n" +
 	" \x03(\v2\x0f.quire.v1.VnodeR\x06vnodes\x12\x1a\n" +
-	"\bwarnings\x18\v \x03(\tR\bwarnings\"\xc5\x01\n" +
+	"\bwarnings\x18\v \x03(\tR\bwarnings\x12-\n" +
+	"\bproblems\x18\f \x03(\v2\x11.quire.v1.ProblemR\bproblems\x12)\n" +
+	"\x05usage\x18\r \x03(\v2\x13.quire.v1.NodeUsageR\x05usage\"\xc5\x01\n" +
 	"\x05Vnode\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x14\n" +
 	"\x05parts\x18\x02 \x01(\rR\x05parts\x12\x16\n" +
@@ -8179,6 +8208,8 @@ var file_quire_v1_native_proto_goTypes = []any{
 	nil,                               // 110: quire.v1.Identity.QuotaEntry
 	nil,                               // 111: quire.v1.Node.AttributesEntry
 	nil,                               // 112: quire.v1.QueueSettings.ValuesEntry
+	(*Problem)(nil),                   // 113: quire.v1.Problem
+	(*NodeUsage)(nil),                 // 114: quire.v1.NodeUsage
 }
 var file_quire_v1_native_proto_depIdxs = []int32{
 	9,   // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
@@ -8205,40 +8236,42 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	53,  // 21: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
 	54,  // 22: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
 	52,  // 23: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
-	111, // 24: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
-	61,  // 25: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
-	62,  // 26: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
-	65,  // 27: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
-	66,  // 28: quire.v1.Delivery.gap:type_name -> quire.v1.Gap
-	0,   // 29: quire.v1.Gap.reason:type_name -> quire.v1.GapReason
-	61,  // 30: quire.v1.SubscribeRequest.start:type_name -> quire.v1.Start
-	62,  // 31: quire.v1.SubscribeRequest.filter:type_name -> quire.v1.Filter
-	1,   // 32: quire.v1.SubscribeRequest.overflow:type_name -> quire.v1.Overflow
-	68,  // 33: quire.v1.SubscribeRequest.credit:type_name -> quire.v1.Credit
-	5,   // 34: quire.v1.WriteKeyRequest.change:type_name -> quire.v1.WriteKeyRequest.Change
-	71,  // 35: quire.v1.WriteKeyRequest.number:type_name -> quire.v1.WriteNumber
-	2,   // 36: quire.v1.ReadKeyRequest.by:type_name -> quire.v1.ReadBy
-	77,  // 37: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
-	78,  // 38: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
-	79,  // 39: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
-	6,   // 40: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
-	112, // 41: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
-	84,  // 42: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	87,  // 43: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
-	84,  // 44: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
-	84,  // 45: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	79,  // 46: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
-	90,  // 47: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
-	61,  // 48: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
-	101, // 49: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
-	102, // 50: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
-	101, // 51: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
-	61,  // 52: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
-	53,  // [53:53] is the sub-list for method output_type
-	53,  // [53:53] is the sub-list for method input_type
-	53,  // [53:53] is the sub-list for extension type_name
-	53,  // [53:53] is the sub-list for extension extendee
-	0,   // [0:53] is the sub-list for field type_name
+	113, // 24: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
+	114, // 25: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
+	111, // 26: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
+	61,  // 27: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
+	62,  // 28: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
+	65,  // 29: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
+	66,  // 30: quire.v1.Delivery.gap:type_name -> quire.v1.Gap
+	0,   // 31: quire.v1.Gap.reason:type_name -> quire.v1.GapReason
+	61,  // 32: quire.v1.SubscribeRequest.start:type_name -> quire.v1.Start
+	62,  // 33: quire.v1.SubscribeRequest.filter:type_name -> quire.v1.Filter
+	1,   // 34: quire.v1.SubscribeRequest.overflow:type_name -> quire.v1.Overflow
+	68,  // 35: quire.v1.SubscribeRequest.credit:type_name -> quire.v1.Credit
+	5,   // 36: quire.v1.WriteKeyRequest.change:type_name -> quire.v1.WriteKeyRequest.Change
+	71,  // 37: quire.v1.WriteKeyRequest.number:type_name -> quire.v1.WriteNumber
+	2,   // 38: quire.v1.ReadKeyRequest.by:type_name -> quire.v1.ReadBy
+	77,  // 39: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
+	78,  // 40: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
+	79,  // 41: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
+	6,   // 42: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
+	112, // 43: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
+	84,  // 44: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	87,  // 45: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
+	84,  // 46: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
+	84,  // 47: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	79,  // 48: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
+	90,  // 49: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
+	61,  // 50: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
+	101, // 51: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
+	102, // 52: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
+	101, // 53: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
+	61,  // 54: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
+	55,  // [55:55] is the sub-list for method output_type
+	55,  // [55:55] is the sub-list for method input_type
+	55,  // [55:55] is the sub-list for extension type_name
+	55,  // [55:55] is the sub-list for extension extendee
+	0,   // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_native_proto_init() }
@@ -8246,6 +8279,7 @@ func file_quire_v1_native_proto_init() {
 	if File_quire_v1_native_proto != nil {
 		return
 	}
+	file_quire_v1_admin_proto_init()
 	file_quire_v1_native_proto_msgTypes[15].OneofWrappers = []any{}
 	file_quire_v1_native_proto_msgTypes[21].OneofWrappers = []any{}
 	file_quire_v1_native_proto_msgTypes[54].OneofWrappers = []any{
