@@ -99,6 +99,8 @@ type Metrics struct {
 	Records, Bytes, Scanned prometheus.Counter
 	// Gaps counts skipped records, labeled by reason.
 	Gaps *prometheus.CounterVec
+	// Delivered, if not nil, counts the records and bytes of each delivery by topic.
+	Delivered func(id ident.TopicID, name catalog.Name, records, bytes int)
 }
 
 // Log reads the log of one topic. It is safe for concurrent use.

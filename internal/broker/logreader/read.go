@@ -65,6 +65,9 @@ func (l *Log) delivery(s *readResult) Delivery {
 	m := l.metrics
 	m.Records.Add(float64(s.records))
 	m.Bytes.Add(float64(s.bytes))
+	if m.Delivered != nil && s.records > 0 {
+		m.Delivered(l.id, l.name, s.records, s.bytes)
+	}
 	if s.gap != nil {
 		m.Gaps.WithLabelValues(s.gap.Reason.String()).Add(float64(s.gap.Records))
 	}

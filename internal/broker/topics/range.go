@@ -197,7 +197,7 @@ func (r *Range) Release() func() {
 	return func() {
 		now := r.b.replicas.Now()
 		for i := range answers {
-			r.b.completeAppend(&answers[i], now)
+			r.b.completeAppend(&answers[i], now, r.t)
 		}
 		leader.RecycleCompletions(answers)
 		if news {
@@ -258,8 +258,9 @@ func (r *Range) probeControlPlane() {
 func (r *Range) Confirmed(read quorum.Read) { r.highWatermark.completeRead(read) }
 
 // completeAppend updates the produce metrics and calls the append's callback, unless the append has already
-// been completed.
-func (b *Manager) completeAppend(a *leader.Completion, now quorum.Instant) {
+// been completed. led is the topic if the local leader completed the append, and otherwise nil, so that a forwarded
+// append counts only once toward the topic's traffic.
+func (b *Manager) completeAppend(a *leader.Completion, now quorum.Instant, led *Topic) {
 	m := b.metrics
 	res, err, due := a.Finish()
 	switch {
@@ -267,13 +268,17 @@ func (b *Manager) completeAppend(a *leader.Completion, now quorum.Instant) {
 		return
 	case a.Internal && a.Records == 0, a.Fences:
 	case err != nil:
-		m.ProduceErrors.Inc()
+		m.ProduceFailed(err)
 	case res.Duplicate:
 		m.ProduceRepeated.Inc()
 	default:
 		m.Produce.Observe(time.Duration(now - a.Began).Seconds())
-		m.ProduceRecords.Add(float64(a.Appended(&res)))
+		records := a.Appended(&res)
+		m.ProduceRecords.Add(float64(records))
 		m.ProduceBytes.Add(float64(len(a.Batch)))
+		if led != nil {
+			m.Traffic.Appended(led.id, led.name, records, len(a.Batch))
+		}
 	}
 	a.Done(res, err)
 }
@@ -281,7 +286,7 @@ func (b *Manager) completeAppend(a *leader.Completion, now quorum.Instant) {
 // RejectAppend completes an append that was never written, with the given error.
 func (b *Manager) RejectAppend(a *leader.Append, err error) {
 	refused := leader.Reject(a, err)
-	b.completeAppend(&refused, b.replicas.Now())
+	b.completeAppend(&refused, b.replicas.Now(), nil)
 }
 
 // TransferLeadership hands the range to another process, and blocks until this process is no longer the leader.

@@ -86,7 +86,7 @@ func (r *Range) onForwardResponse(a leader.Append, m peer.Message, err error) {
 		r.b.continueAppend(&a, func() { r.retryAppend(a) })
 		return
 	}
-	r.b.completeAppend(&answer, r.b.replicas.Now())
+	r.b.completeAppend(&answer, r.b.replicas.Now(), nil)
 }
 
 // parseForwardResponse decodes the leader's response to a forwarded append or key write.
