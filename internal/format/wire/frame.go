@@ -152,6 +152,18 @@ const (
 	TypeWhoamiResponse      Type = 127
 )
 
+// Frame types that browse and trim the records of a topic. They require feature level 6.
+const (
+	TypeReadBackwardRequest  Type = 104
+	TypeReadBackwardResponse Type = 105
+	TypeGetRecordRequest     Type = 106
+	TypeGetRecordResponse    Type = 107
+	TypeHistogramRequest     Type = 108
+	TypeHistogramResponse    Type = 109
+	TypeTrimTopicRequest     Type = 110
+	TypeTrimTopicResponse    Type = 111
+)
+
 // messages maps each frame type to a constructor for its message.
 var messages = map[Type]func() Message{
 	TypeHelloRequest:              func() Message { return new(quirev1.HelloRequest) },
@@ -167,6 +179,14 @@ var messages = map[Type]func() Message{
 	TypeAlterTopicResponse:        func() Message { return new(quirev1.AlterTopicResponse) },
 	TypeDeleteTopicRequest:        func() Message { return new(quirev1.DeleteTopicRequest) },
 	TypeDeleteTopicResponse:       func() Message { return new(quirev1.DeleteTopicResponse) },
+	TypeReadBackwardRequest:       func() Message { return new(quirev1.ReadBackwardRequest) },
+	TypeReadBackwardResponse:      func() Message { return new(quirev1.ReadBackwardResponse) },
+	TypeGetRecordRequest:          func() Message { return new(quirev1.GetRecordRequest) },
+	TypeGetRecordResponse:         func() Message { return new(quirev1.GetRecordResponse) },
+	TypeHistogramRequest:          func() Message { return new(quirev1.HistogramRequest) },
+	TypeHistogramResponse:         func() Message { return new(quirev1.HistogramResponse) },
+	TypeTrimTopicRequest:          func() Message { return new(quirev1.TrimTopicRequest) },
+	TypeTrimTopicResponse:         func() Message { return new(quirev1.TrimTopicResponse) },
 	TypeProduceRequest:            func() Message { return new(quirev1.ProduceRequest) },
 	TypeProduceResponse:           func() Message { return new(quirev1.ProduceResponse) },
 	TypeFetchRequest:              func() Message { return new(quirev1.FetchRequest) },

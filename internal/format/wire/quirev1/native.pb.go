@@ -35,6 +35,8 @@ const (
 	// The records were superseded by newer values of the same keys. Those that are still current were
 	// rewritten later in the log.
 	GapReason_GAP_REASON_COMPACTION GapReason = 4
+	// An operator trimmed the topic.
+	GapReason_GAP_REASON_TRIM GapReason = 5
 )
 
 // Enum value maps for GapReason.
@@ -45,6 +47,7 @@ var (
 		2: "GAP_REASON_OVERFLOW",
 		3: "GAP_REASON_LOST",
 		4: "GAP_REASON_COMPACTION",
+		5: "GAP_REASON_TRIM",
 	}
 	GapReason_value = map[string]int32{
 		"GAP_REASON_UNSPECIFIED": 0,
@@ -52,6 +55,7 @@ var (
 		"GAP_REASON_OVERFLOW":    2,
 		"GAP_REASON_LOST":        3,
 		"GAP_REASON_COMPACTION":  4,
+		"GAP_REASON_TRIM":        5,
 	}
 )
 
@@ -1423,8 +1427,14 @@ type Range struct {
 	Rate uint64 `protobuf:"varint,13,opt,name=rate,proto3" json:"rate,omitempty"`
 	// A key that receives so many of the writes that a split would not help, and its share in
 	// percent. Absent if there is no such key.
-	HotKey        []byte `protobuf:"bytes,14,opt,name=hot_key,json=hotKey,proto3,oneof" json:"hot_key,omitempty"`
-	HotPercent    uint32 `protobuf:"varint,15,opt,name=hot_percent,json=hotPercent,proto3" json:"hot_percent,omitempty"`
+	HotKey     []byte `protobuf:"bytes,14,opt,name=hot_key,json=hotKey,proto3,oneof" json:"hot_key,omitempty"`
+	HotPercent uint32 `protobuf:"varint,15,opt,name=hot_percent,json=hotPercent,proto3" json:"hot_percent,omitempty"`
+	// Level 6: the node that leads an active range; the approximate times at which the range was
+	// created and, unless it is active, replaced; and created, split, load-split or merge.
+	Leader        string `protobuf:"bytes,16,opt,name=leader,proto3" json:"leader,omitempty"`
+	CreatedUs     int64  `protobuf:"varint,17,opt,name=created_us,json=createdUs,proto3" json:"created_us,omitempty"`
+	EndedUs       int64  `protobuf:"varint,18,opt,name=ended_us,json=endedUs,proto3" json:"ended_us,omitempty"`
+	Origin        string `protobuf:"bytes,19,opt,name=origin,proto3" json:"origin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1562,6 +1572,34 @@ func (x *Range) GetHotPercent() uint32 {
 		return x.HotPercent
 	}
 	return 0
+}
+
+func (x *Range) GetLeader() string {
+	if x != nil {
+		return x.Leader
+	}
+	return ""
+}
+
+func (x *Range) GetCreatedUs() int64 {
+	if x != nil {
+		return x.CreatedUs
+	}
+	return 0
+}
+
+func (x *Range) GetEndedUs() int64 {
+	if x != nil {
+		return x.EndedUs
+	}
+	return 0
+}
+
+func (x *Range) GetOrigin() string {
+	if x != nil {
+		return x.Origin
+	}
+	return ""
 }
 
 // Segment describes a segment for operators.
@@ -4334,7 +4372,9 @@ type Filter struct {
 	//
 	//	*Filter_Key
 	//	*Filter_KeyPrefix
-	By            isFilter_By `protobuf_oneof:"by"`
+	By isFilter_By `protobuf_oneof:"by"`
+	// Level 6: a record must have each of these headers, with exactly this value.
+	Headers       []*Header `protobuf:"bytes,3,rep,name=headers,proto3" json:"headers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4390,6 +4430,13 @@ func (x *Filter) GetKeyPrefix() []byte {
 		if x, ok := x.By.(*Filter_KeyPrefix); ok {
 			return x.KeyPrefix
 		}
+	}
+	return nil
+}
+
+func (x *Filter) GetHeaders() []*Header {
+	if x != nil {
+		return x.Headers
 	}
 	return nil
 }
@@ -7540,7 +7587,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"live_bytes\x18\x01 \x01(\x04R\tliveBytes\x12\x1d\n" +
 	"\n" +
 	"dead_bytes\x18\x02 \x01(\x04R\tdeadBytes\x12+\n" +
-	"\x11reclaimable_bytes\x18\x03 \x01(\x04R\x10reclaimableBytes\"\xc8\x03\n" +
+	"\x11reclaimable_bytes\x18\x03 \x01(\x04R\x10reclaimableBytes\"\xb2\x04\n" +
 	"\x05Range\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x0efirst_position\x18\x02 \x01(\x04R\rfirstPosition\x12#\n" +
@@ -7559,7 +7606,12 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x04rate\x18\r \x01(\x04R\x04rate\x12\x1c\n" +
 	"\ahot_key\x18\x0e \x01(\fH\x00R\x06hotKey\x88\x01\x01\x12\x1f\n" +
 	"\vhot_percent\x18\x0f \x01(\rR\n" +
-	"hotPercentB\n" +
+	"hotPercent\x12\x16\n" +
+	"\x06leader\x18\x10 \x01(\tR\x06leader\x12\x1d\n" +
+	"\n" +
+	"created_us\x18\x11 \x01(\x03R\tcreatedUs\x12\x19\n" +
+	"\bended_us\x18\x12 \x01(\x03R\aendedUs\x12\x16\n" +
+	"\x06origin\x18\x13 \x01(\tR\x06originB\n" +
 	"\n" +
 	"\b_hot_key\"\xb5\x01\n" +
 	"\aSegment\x12\x0e\n" +
@@ -7808,11 +7860,12 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x03end\x18\x02 \x01(\bH\x00R\x03end\x12\x19\n" +
 	"\atime_us\x18\x03 \x01(\x03H\x00R\x06timeUs\x12\x18\n" +
 	"\x06cursor\x18\x04 \x01(\tH\x00R\x06cursorB\x04\n" +
-	"\x02at\"C\n" +
+	"\x02at\"o\n" +
 	"\x06Filter\x12\x12\n" +
 	"\x03key\x18\x01 \x01(\fH\x00R\x03key\x12\x1f\n" +
 	"\n" +
-	"key_prefix\x18\x02 \x01(\fH\x00R\tkeyPrefixB\x04\n" +
+	"key_prefix\x18\x02 \x01(\fH\x00R\tkeyPrefix\x12*\n" +
+	"\aheaders\x18\x03 \x03(\v2\x10.quire.v1.HeaderR\aheadersB\x04\n" +
 	"\x02by\"\xcc\x01\n" +
 	"\fFetchRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12%\n" +
@@ -8062,13 +8115,14 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x14\n" +
 	"\x05queue\x18\x03 \x01(\tR\x05queue\"\x16\n" +
-	"\x14DeleteReaderResponse*\x8a\x01\n" +
+	"\x14DeleteReaderResponse*\x9f\x01\n" +
 	"\tGapReason\x12\x1a\n" +
 	"\x16GAP_REASON_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14GAP_REASON_RETENTION\x10\x01\x12\x17\n" +
 	"\x13GAP_REASON_OVERFLOW\x10\x02\x12\x13\n" +
 	"\x0fGAP_REASON_LOST\x10\x03\x12\x19\n" +
-	"\x15GAP_REASON_COMPACTION\x10\x04*\x85\x01\n" +
+	"\x15GAP_REASON_COMPACTION\x10\x04\x12\x13\n" +
+	"\x0fGAP_REASON_TRIM\x10\x05*\x85\x01\n" +
 	"\bOverflow\x12\x18\n" +
 	"\x14OVERFLOW_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eOVERFLOW_BLOCK\x10\x01\x12\x18\n" +
@@ -8239,39 +8293,40 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	113, // 24: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
 	114, // 25: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
 	111, // 26: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
-	61,  // 27: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
-	62,  // 28: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
-	65,  // 29: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
-	66,  // 30: quire.v1.Delivery.gap:type_name -> quire.v1.Gap
-	0,   // 31: quire.v1.Gap.reason:type_name -> quire.v1.GapReason
-	61,  // 32: quire.v1.SubscribeRequest.start:type_name -> quire.v1.Start
-	62,  // 33: quire.v1.SubscribeRequest.filter:type_name -> quire.v1.Filter
-	1,   // 34: quire.v1.SubscribeRequest.overflow:type_name -> quire.v1.Overflow
-	68,  // 35: quire.v1.SubscribeRequest.credit:type_name -> quire.v1.Credit
-	5,   // 36: quire.v1.WriteKeyRequest.change:type_name -> quire.v1.WriteKeyRequest.Change
-	71,  // 37: quire.v1.WriteKeyRequest.number:type_name -> quire.v1.WriteNumber
-	2,   // 38: quire.v1.ReadKeyRequest.by:type_name -> quire.v1.ReadBy
-	77,  // 39: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
-	78,  // 40: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
-	79,  // 41: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
-	6,   // 42: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
-	112, // 43: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
-	84,  // 44: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	87,  // 45: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
-	84,  // 46: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
-	84,  // 47: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	79,  // 48: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
-	90,  // 49: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
-	61,  // 50: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
-	101, // 51: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
-	102, // 52: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
-	101, // 53: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
-	61,  // 54: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
-	55,  // [55:55] is the sub-list for method output_type
-	55,  // [55:55] is the sub-list for method input_type
-	55,  // [55:55] is the sub-list for extension type_name
-	55,  // [55:55] is the sub-list for extension extendee
-	0,   // [0:55] is the sub-list for field type_name
+	78,  // 27: quire.v1.Filter.headers:type_name -> quire.v1.Header
+	61,  // 28: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
+	62,  // 29: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
+	65,  // 30: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
+	66,  // 31: quire.v1.Delivery.gap:type_name -> quire.v1.Gap
+	0,   // 32: quire.v1.Gap.reason:type_name -> quire.v1.GapReason
+	61,  // 33: quire.v1.SubscribeRequest.start:type_name -> quire.v1.Start
+	62,  // 34: quire.v1.SubscribeRequest.filter:type_name -> quire.v1.Filter
+	1,   // 35: quire.v1.SubscribeRequest.overflow:type_name -> quire.v1.Overflow
+	68,  // 36: quire.v1.SubscribeRequest.credit:type_name -> quire.v1.Credit
+	5,   // 37: quire.v1.WriteKeyRequest.change:type_name -> quire.v1.WriteKeyRequest.Change
+	71,  // 38: quire.v1.WriteKeyRequest.number:type_name -> quire.v1.WriteNumber
+	2,   // 39: quire.v1.ReadKeyRequest.by:type_name -> quire.v1.ReadBy
+	77,  // 40: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
+	78,  // 41: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
+	79,  // 42: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
+	6,   // 43: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
+	112, // 44: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
+	84,  // 45: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	87,  // 46: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
+	84,  // 47: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
+	84,  // 48: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	79,  // 49: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
+	90,  // 50: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
+	61,  // 51: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
+	101, // 52: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
+	102, // 53: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
+	101, // 54: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
+	61,  // 55: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
+	56,  // [56:56] is the sub-list for method output_type
+	56,  // [56:56] is the sub-list for method input_type
+	56,  // [56:56] is the sub-list for extension type_name
+	56,  // [56:56] is the sub-list for extension extendee
+	0,   // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_native_proto_init() }
