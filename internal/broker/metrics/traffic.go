@@ -44,6 +44,8 @@ type Traffic struct {
 	topics atomic.Pointer[map[ident.TopicID]*topicTraffic]
 	mu     sync.Mutex
 	other  topicTraffic
+	// dropped holds the final counts of deleted topics, for Totals. mu protects it.
+	dropped [trafficCounters]uint64
 }
 
 func newTraffic() *Traffic {
@@ -119,9 +121,28 @@ func (t *Traffic) dropDeleted() {
 	defer t.mu.Unlock()
 	topics := maps.Clone(*t.topics.Load())
 	for _, id := range deleted {
+		if c := topics[id]; c != nil { // a concurrent scrape may have dropped it
+			for i := range c.counts {
+				t.dropped[i] += c.counts[i].Load()
+			}
+		}
 		delete(topics, id)
 	}
 	t.topics.Store(&topics)
+}
+
+// Totals returns the sums over all topics, including deleted ones, so they never decrease.
+func (t *Traffic) Totals() (recordsAppended, bytesAppended, recordsFetched, bytesFetched uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	sum := t.dropped
+	for i := range sum {
+		sum[i] += t.other.counts[i].Load()
+		for _, c := range *t.topics.Load() {
+			sum[i] += c.counts[i].Load()
+		}
+	}
+	return sum[appendedRecords], sum[appendedBytes], sum[fetchedRecords], sum[fetchedBytes]
 }
 
 // Describe implements prometheus.Collector.

@@ -172,6 +172,7 @@ type Broker struct {
 	// coordinator is nil until SetCoordinator is called.
 	coordinator atomic.Pointer[CoordinatorHooks]
 	forwarded   forwardedRequests
+	clients     atomic.Value // the ClientHandler that SetClientHandler installs
 	sizes       vnodeSizes
 	memoryUse   memoryUse
 
