@@ -38,6 +38,7 @@ const (
 	TypeMissing   // requires feature level 2
 	TypeWriteKeys // requires feature level 5
 	TypeReadKeys  // requires feature level 5
+	TypeRefresh   // requires feature level 6
 )
 
 // Request types for nodes that are not in a cluster.
