@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"maps"
 	"runtime"
-	"runtime/debug"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/quirelog/quire/internal/base/buildinfo"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -27,33 +27,22 @@ type build struct {
 	Formats map[string]int `json:"formats"`
 }
 
-// buildVersion reads what the linker recorded. A build outside version
-// control has version "devel" and commit "unknown".
 func buildVersion() build {
-	b := build{
-		Version: "devel", Commit: "unknown", Go: runtime.Version(),
-		System: runtime.GOOS + "/" + runtime.GOARCH,
+	return build{
+		Version: buildinfo.Version(), Commit: buildinfo.Commit(), Dirty: buildinfo.Modified(),
+		Go: runtime.Version(), System: runtime.GOOS + "/" + runtime.GOARCH,
 		Formats: map[string]int{
 			"batch": batch.Version, "catalog": catalog.SnapshotVersion, "protocol": wire.Version,
 			"raft": controlplane.RecordVersion,
 		},
 	}
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return b
-	}
-	if v := info.Main.Version; v != "" && v != "(devel)" {
-		b.Version = v
-	}
-	for _, s := range info.Settings {
-		switch s.Key {
-		case "vcs.revision":
-			b.Commit = s.Value
-		case "vcs.modified":
-			b.Dirty = s.Value == "true"
-		}
-	}
-	return b
+}
+
+// addVersionFlag makes `quire --version` print the first line of `quire version`.
+func addVersionFlag(root *cobra.Command) {
+	root.Version = buildinfo.Version()
+	root.Flags().Bool("version", false, "print the version") // declared here so that cobra does not add -v
+	root.SetVersionTemplate("quire {{.Version}}\n")
 }
 
 func (a *app) versionCommand() *cobra.Command {
