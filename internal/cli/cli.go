@@ -105,6 +105,7 @@ func (a *app) root() *cobra.Command {
 		a.versionCommand(),
 	)
 	addCompletion(root)
+	addVersionFlag(root)
 	root.SetHelpCommand(helpCommand())
 	for _, cmd := range root.Commands() {
 		if cmd.HasSubCommands() {
