@@ -35,10 +35,13 @@ const (
 	TypeCompact
 	TypeCoordinate
 	TypeGiveUp
-	TypeMissing   // requires feature level 2
-	TypeWriteKeys // requires feature level 5
-	TypeReadKeys  // requires feature level 5
-	TypeRefresh   // requires feature level 6
+	TypeMissing     // requires feature level 2
+	TypeWriteKeys   // requires feature level 5
+	TypeReadKeys    // requires feature level 5
+	TypeRefresh     // requires feature level 6
+	TypeUsage       // requires feature level 6
+	TypeListClients // requires feature level 6
+	TypeCloseClient // requires feature level 6
 )
 
 // Request types for nodes that are not in a cluster.
