@@ -272,7 +272,7 @@ func (b *Balancer) relieve(ctx context.Context, list []ledRange) {
 		return
 	}
 	m.SetLoad(to.Store, m.Load(to.Store)+l.load.Rate) // an estimate until the target reports its own load
-	b.recordChange("leader", "transferred leadership to a less loaded node", l, "node", membership.NameOf(b.cfg.Topics.Nodes(), to.Store))
+	b.recordChange("leader", "transferred leadership to a less loaded node", l, "to", membership.NameOf(b.cfg.Topics.Nodes(), to.Store))
 }
 
 func (b *Balancer) recordChange(change, what string, l ledRange, more ...any) {

@@ -33,7 +33,7 @@ func (c handler) Message(from peer.Remote, m peer.Message) {
 		err = c.Requests.Message(from, &m)
 	}
 	if err != nil {
-		c.Log.Warn("dropped peer message", "node", from.Name, "type", m.Type, "err", err)
+		c.Log.Warn("dropped peer message", "peer", from.Name, "type", m.Type, "err", err)
 	}
 }
 
@@ -64,7 +64,7 @@ func (c *Cluster) presence(m *peer.Message) error {
 
 // Up implements peer.Handler.
 func (c handler) Up(r peer.Remote) {
-	c.Log.Info("peer connected", "node", r.Name, "store", r.Store)
+	c.Log.Info("peer connected", "peer", r.Name, "store", r.Store)
 	c.locked.Store(0)
 	c.Go(func() { c.replicas.Connected(r.Store) })
 }

@@ -54,7 +54,7 @@ func (b *Broker) PlanMove(stores []string, which int) func(context.Context) {
 			b.log.Warn("failed to transfer leadership", "topic", stores[which], "range", r.ID(), "err", err)
 			return
 		}
-		b.log.Info("moved queue shards to another node", "topic", stores[which], "node", membership.NameOf(b.Topics.Nodes(), to.Store))
+		b.log.Info("moved queue shards to another node", "topic", stores[which], "to", membership.NameOf(b.Topics.Nodes(), to.Store))
 	}
 }
 
