@@ -52,6 +52,22 @@ func (a *Admin) BackupCatalog(ctx context.Context, topic, after string) (BackupC
 	return BackupCatalog{resp.Chunks, resp.More, resp.Store}, nil
 }
 
+// RecordBackup reports that a backup has just been completed. The brokers export the time as the metric
+// quire_last_backup_timestamp_seconds. `quire backup create` calls it; so may a program that backs the cluster up by
+// other means. It needs the role backup or admin, and fails with not_supported below feature level 6.
+func (a *Admin) RecordBackup(ctx context.Context) error {
+	_, err := a.c.do(ctx, call{
+		typ:     wire.TypeBackupCatalogRequest,
+		req:     &quirev1.BackupCatalogRequest{Completed: true},
+		want:    wire.TypeBackupCatalogResponse,
+		resp:    &quirev1.BackupCatalogResponse{},
+		level:   6,
+		retries: unlimitedRetries,
+		op:      "recording the time of a backup",
+	})
+	return err
+}
+
 // BackupPart identifies a span of a topic's stored data, using the IDs from [BackupCatalog].
 type BackupPart struct {
 	Topic     []byte

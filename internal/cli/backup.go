@@ -98,6 +98,9 @@ func (a *app) backupCreate(ctx context.Context, dir string, cfg backup.Config) e
 	if err != nil {
 		return explainBackup(dir, err)
 	}
+	if err := c.Admin().RecordBackup(ctx); err != nil && status.CodeOf(err) != status.NotSupported {
+		fmt.Fprintf(a.stderr, "the backup is complete, but monitoring will not show it: %v\n", err)
+	}
 	a.warnBackupCoverage(&done.Summary)
 	for _, l := range done.Lost {
 		fmt.Fprintf(a.stderr, "topic %s: the cluster has lost %d records, which are also missing from the backup\n", l.Topic, l.Records)

@@ -103,6 +103,7 @@ func New(r *prometheus.Registry, log *slog.Logger) *Metrics {
 		syncs:     map[storage.SyncKind]prometheus.Observer{},
 		KeyMemory: prometheus.NewGauge(prometheus.GaugeOpts{Name: "quire_key_index_bytes", Help: "Approximate memory used by key indexes, in bytes."}),
 	}
+	m.Stream.Delivered = m.Traffic.Fetched
 	r.MustRegister(m.KeyMemory, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "quire_build_info", Help: "Always 1. The labels identify the build of this broker.",
 		ConstLabels: prometheus.Labels{"version": buildinfo.Version(), "commit": buildinfo.Commit(), "goversion": runtime.Version()},

@@ -19,8 +19,12 @@ const (
 	catalogBytesPerSegment = 100
 )
 
-// BackupCatalog returns the catalog entry of one topic, or a page of the entries of all topics, for a backup.
+// BackupCatalog returns the catalog entry of one topic, or a page of the entries of all topics, for a backup. The
+// last request of a backup only records its completion.
 func (b *Broker) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequest) (*quirev1.BackupCatalogResponse, error) {
+	if q.Completed {
+		return &quirev1.BackupCatalogResponse{}, b.recordBackup(ctx)
+	}
 	name, err := catalog.Name{}, error(nil)
 	if text := q.Topic + q.After; text != "" {
 		if name, err = catalog.ParseInternalName(text); err != nil {
