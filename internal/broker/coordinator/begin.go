@@ -62,7 +62,7 @@ func (q *queue) beginClaim(m *quirev1.ClaimRequest) *wire.PendingResponse {
 	}
 	q.pollSchedule()
 	q.used = time.Now()
-	leases, out := q.lease(q.now(), n, lease, q.prefetch.has)
+	leases, out := q.lease(q.seeConsumer(m), q.now(), n, lease, q.prefetch.has)
 	if len(leases) == 0 {
 		return nil
 	}

@@ -51,6 +51,7 @@ type nodes interface {
 // sources looks up and manages the topics that groups and queues read.
 type sources interface {
 	TopicID(name string) (ident.TopicID, error)
+	TopicName(id ident.TopicID) (name string, ok bool)
 	QueueTopic(name string) (ident.TopicID, error)
 	Ranges(topic string) (int, error)
 	MergeTopic(ctx context.Context, topic string) error

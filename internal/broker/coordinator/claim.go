@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -44,6 +47,10 @@ func parseClaim(m *quirev1.ClaimRequest) (n int, lease time.Duration, err error)
 	if m.Max > maxClaim {
 		return 0, 0, status.New(status.InvalidArgument, "claim size must be at most %d, got %d", maxClaim, m.Max)
 	}
+	if len(m.Consumer) > maxName || !utf8.ValidString(m.Consumer) || strings.ContainsFunc(m.Consumer, unicode.IsControl) {
+		return 0, 0, status.New(status.InvalidArgument,
+			"consumer name must be at most %d bytes of UTF-8 without control characters, got %.300q", maxName, m.Consumer)
+	}
 	lease, err = leaseDuration(m.LeaseMs)
 	return int(max(m.Max, 1)), lease, err
 }
@@ -55,11 +62,14 @@ func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.Cl
 		return nil, err
 	}
 	until := time.Now().Add(time.Duration(m.WaitMs) * time.Millisecond)
+	q.mu.Lock()
+	holder := q.seeConsumer(m)
+	q.mu.Unlock()
 	for {
 		var leases []rq.Lease
 		var out []*quirev1.QueueRecord
 		ready, err := q.whenReady(ctx, until, n, func(now time.Duration) {
-			leases, out = q.lease(now, n, lease, q.responseSizeLimiter())
+			leases, out = q.lease(holder, now, n, lease, q.responseSizeLimiter())
 		})
 		if !ready {
 			return &quirev1.ClaimResponse{}, err
@@ -70,6 +80,11 @@ func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.Cl
 		}
 		// All leased records were gone from the log, or the first was unreadable. Try again.
 	}
+}
+
+// seeConsumer records the consumer of a claim. The caller must hold q.mu.
+func (q *queue) seeConsumer(m *quirev1.ClaimRequest) rq.ConsumerID {
+	return q.state.SeeConsumer(q.now(), cmp.Or(m.Consumer, "unnamed"))
 }
 
 // whenReady waits until a claim for n records can be served, and then calls the take callback with q.mu held.
@@ -85,6 +100,18 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 		if q.closedErr != nil || q.moving {
 			defer q.mu.Unlock()
 			return false, cmp.Or(q.closedErr, error(errNotCoordinator))
+		}
+		if !q.state.Delivers() {
+			changed := q.changed
+			q.used, look = time.Now(), 0
+			q.mu.Unlock()
+			if time.Until(until) <= 0 {
+				return false, nil
+			}
+			if err := q.c.await(ctx, changed, time.Until(until)); err != nil {
+				return false, err
+			}
+			continue
 		}
 		if q.state.Reorder() {
 			look = 0 // check the log again: no records were read while the change of order was pending
@@ -130,9 +157,11 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 
 // lease leases up to n records and removes their payloads from the prefetch buffer. A payload is nil if it was
 // not buffered, as is always the case for a redelivery. The caller must hold q.mu.
-func (q *queue) lease(now time.Duration, n int, lease time.Duration, fits func(keyindex.Place) bool) ([]rq.Lease, []*quirev1.QueueRecord) {
+func (q *queue) lease(
+	holder rq.ConsumerID, now time.Duration, n int, lease time.Duration, fits func(keyindex.Place) bool,
+) ([]rq.Lease, []*quirev1.QueueRecord) {
 	q.state.NameSlots = q.c.b.Level() >= shardingLevel
-	leases := q.state.Claim(now, n, lease, fits)
+	leases := q.state.ClaimFor(holder, now, n, lease, fits)
 	out := make([]*quirev1.QueueRecord, len(leases))
 	for i, l := range leases {
 		out[i] = q.prefetch.take(l.Place)

@@ -200,6 +200,8 @@ func targetOf(m wire.Message) (s requestTarget, ok bool) {
 		s.creates, s.start = m.Join, logreader.StartOf(m.Start)
 	case *quirev1.ResetGroupRequest:
 		s.creates, s.start = true, logreader.StartOf(m.Start)
+	case *quirev1.ResetQueueRequest:
+		s.creates = !m.Purge
 	case *quirev1.ClaimRequest, *quirev1.AlterQueueRequest:
 		s.creates = true
 	}
@@ -255,6 +257,9 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 	if !ok {
 		return nil, errUnexpectedRequest
 	}
+	if err := c.prepareControl(ctx, &s, m); err != nil {
+		return nil, err
+	}
 	if poll, ok := m.(interface{ GetWaitMs() uint32 }); ok && poll.GetWaitMs() > 0 {
 		end, err := c.beginWait(&s)
 		if err != nil {
@@ -300,7 +305,7 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 		case status.CodeOf(err) != status.Unavailable && status.CodeOf(err) != status.Canceled:
 			return nil, err
 		case time.Since(since) > coordinatorTimeout:
-			return nil, errNoCoordinator
+			return nil, timeoutError(m)
 		case isRoutable(m) && c.reroute(ctx, &s) != via:
 			continue
 		}

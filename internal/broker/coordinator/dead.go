@@ -23,9 +23,11 @@ const placeSize = 16
 
 func queuePrefix(key []byte) []byte { return statestore.QueuePrefix(key) }
 
-func (q *queue) deadKey(p keyindex.Place) []byte {
-	b := binary.BigEndian.AppendUint64(queuePrefix(q.key), uint64(p.Range))
-	return binary.BigEndian.AppendUint64(b, uint64(p.Offset))
+func (q *queue) deadKey(p keyindex.Place) []byte { return appendPlace(queuePrefix(q.key), p) }
+
+// appendPlace appends a record location to a key. placeOf decodes it.
+func appendPlace(key []byte, p keyindex.Place) []byte {
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(key, uint64(p.Range)), uint64(p.Offset))
 }
 
 // letterID returns the user-visible ID of the dead letter at key.
@@ -127,11 +129,7 @@ func (q *queue) markLeaving(places, later []keyindex.Place) (keys [][]byte) {
 // listDead returns a page of dead letters, ordered by range and offset. Before the first page, it waits briefly
 // for pending dead letters to be written, so that earlier rejects are included.
 func (q *queue) listDead(ctx context.Context, m *quirev1.ListDeadLettersRequest) (*quirev1.ListDeadLettersResponse, error) {
-	const few, most = 100, 1000
-	limit := int(min(m.Limit, most))
-	if limit == 0 {
-		limit = few
-	}
+	limit := pageLimit(m.Limit)
 	var after []byte
 	var elsewhere uint64
 	var err error
@@ -250,7 +248,7 @@ func (q *queue) settleDead(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 }
 
 // ensureDeadLettered waits until the queue's durable state no longer lists the records of the given dead
-// letters as open. The dead letters must not be deleted before that, or the next coordinator would write them
+// letters as dying. The dead letters must not be deleted before that, or the next coordinator would write them
 // again. It returns a retryable error if one is still being written.
 func (q *queue) ensureDeadLettered(ctx context.Context, ids []string) error {
 	if err := q.finishHeldLetters(ctx, ids); err != nil {
@@ -258,7 +256,7 @@ func (q *queue) ensureDeadLettered(ctx context.Context, ids []string) error {
 	}
 	q.mu.Lock()
 	for _, id := range ids {
-		if key, ok := q.letterKey(id); ok && q.state.Has(placeOf(key)) {
+		if key, ok := q.letterKey(id); ok && q.state.IsDying(placeOf(key)) {
 			q.mu.Unlock()
 			return status.New(status.Unavailable, "dead letter %s is still being written", id)
 		}

@@ -3,6 +3,8 @@ package coordinator
 import (
 	"cmp"
 	"context"
+	"slices"
+	"time"
 
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -13,18 +15,9 @@ import (
 
 // describe returns the queue's settings and statistics, summed over all parts.
 func (q *queue) describe(ctx context.Context) (*quirev1.DescribeQueueResponse, error) {
-	out, at, err := q.describeOpen(ctx)
+	out, at, err := q.describeParts(ctx)
 	if err != nil {
 		return nil, err
-	}
-	others, err := q.callOtherParts(ctx, q.partRequest(peerpb.QueuePartRequest_KIND_DESCRIBE))
-	if err != nil {
-		return nil, err
-	}
-	for _, other := range others {
-		if at, err = addPart(out, at, other); err != nil {
-			return nil, err
-		}
 	}
 	unread := q.c.b.Lag
 	if q.state.IsSharded() {
@@ -36,6 +29,24 @@ func (q *queue) describe(ctx context.Context) (*quirev1.DescribeQueueResponse, e
 	return out, err
 }
 
+// describeParts is like describeOpen for all parts together.
+func (q *queue) describeParts(ctx context.Context) (*quirev1.DescribeQueueResponse, cursors.Cursor, error) {
+	out, at, err := q.describeOpen(ctx)
+	if err != nil {
+		return nil, at, err
+	}
+	others, err := q.callOtherParts(ctx, q.partRequest(peerpb.QueuePartRequest_KIND_DESCRIBE))
+	if err != nil {
+		return nil, at, err
+	}
+	for _, other := range others {
+		if at, err = addPart(out, at, other); err != nil {
+			return nil, at, err
+		}
+	}
+	return out, at, nil
+}
+
 // describeOpen returns the statistics of the unsettled records that this queue part has already read, and the
 // part's cursor.
 func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueResponse, cursors.Cursor, error) {
@@ -44,7 +55,12 @@ func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRespons
 	at, left := s.Ahead()
 	out := &quirev1.DescribeQueueResponse{
 		Settings: q.settings(), Depth: uint64(s.Open()) + s.Scheduled + left, InFlight: uint64(s.Leased()), Delayed: s.Delayed(),
-		Missed: s.Missed, Dead: s.Dead, Full: s.FreeSlots() == 0,
+		Missed: s.Missed, Dead: s.Dead, Full: s.FreeSlots() == 0, Paused: s.Paused,
+	}
+	for _, c := range s.Consumers() {
+		out.Consumers = append(out.Consumers, &quirev1.QueueConsumer{
+			Name: c.Name, InFlight: uint64(c.Leases), LastClaimUs: q.wallClockMicros(c.LastClaim),
+		})
 	}
 	oldest := s.Oldest()
 	q.mu.Unlock()
@@ -80,8 +96,30 @@ func addPart(sum *quirev1.DescribeQueueResponse, at cursors.Cursor, part *peerpb
 	sum.OverQuota, sum.QuotaError = sum.OverQuota+d.OverQuota, cmp.Or(sum.QuotaError, d.QuotaError)
 	sum.Full, sum.OldestUs = sum.Full || d.Full, earlier(sum.OldestUs, d.OldestUs)
 	sum.Brokers = append(sum.Brokers, d.Brokers...)
+	sum.Consumers = mergeConsumers(sum.Consumers, d.Consumers)
 	share, err := cursors.Decode(part.Cursor)
 	return at.With(share), err
+}
+
+// mergeConsumers combines the consumers of two parts. The result is sorted by name and has at most
+// rq.MaxConsumers entries.
+func mergeConsumers(a, b []*quirev1.QueueConsumer) (merged []*quirev1.QueueConsumer) {
+	all := slices.Concat(a, b)
+	slices.SortFunc(all, func(x, y *quirev1.QueueConsumer) int { return cmp.Compare(x.Name, y.Name) })
+	for _, c := range all {
+		if n := len(merged); n > 0 && merged[n-1].Name == c.Name {
+			merged[n-1].InFlight += c.InFlight
+			merged[n-1].LastClaimUs = max(merged[n-1].LastClaimUs, c.LastClaimUs)
+		} else if n < rq.MaxConsumers {
+			merged = append(merged, c)
+		}
+	}
+	return merged
+}
+
+// wallClockMicros converts a time on the queue's clock to microseconds since the Unix epoch.
+func (q *queue) wallClockMicros(at time.Duration) int64 {
+	return int64(q.c.b.Now()) + (at - q.now()).Microseconds()
 }
 
 // earlier returns the earlier of two times, treating 0 as unset.

@@ -309,6 +309,10 @@ func (g *group) serve(ctx context.Context, m wire.Message) (wire.Message, error)
 		return g.describe(ctx)
 	case *quirev1.ResetGroupRequest:
 		return g.reset(ctx, m)
+	case *quirev1.PreviewResetRequest:
+		return g.previewReset(ctx, m)
+	case *quirev1.PauseRequest:
+		return g.pause(ctx, m)
 	}
 	return nil, errUnexpectedRequest
 }
@@ -320,7 +324,7 @@ func (g *group) describe(ctx context.Context) (*quirev1.DescribeGroupResponse, e
 	}
 	g.mu.Lock()
 	at := g.state.Cursor()
-	out := &quirev1.DescribeGroupResponse{Cursor: at.Encode()}
+	out := &quirev1.DescribeGroupResponse{Cursor: at.Encode(), Paused: g.state.Paused()}
 	var shares []cursors.Cursor
 	for _, m := range g.state.Members() {
 		shares = append(shares, at.Share(m.Owned()))
@@ -339,7 +343,7 @@ func (g *group) describe(ctx context.Context) (*quirev1.DescribeGroupResponse, e
 
 func (c *Coordinator) lag(ctx context.Context, topic string, at cursors.Cursor) (*quirev1.Lag, error) {
 	lag, err := c.b.Lag(ctx, topic, at)
-	return &quirev1.Lag{Records: lag.Records, OldestUs: int64(lag.Oldest)}, err
+	return &quirev1.Lag{Records: lag.Records, OldestUs: int64(lag.Oldest), Estimated: lag.Estimated}, err
 }
 
 // reset moves the group's cursor and fences all members.

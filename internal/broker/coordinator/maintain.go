@@ -87,6 +87,8 @@ func (q *queue) maintain() {
 		return
 	}
 	q.shardIfBusy()
+	q.startSweep()
+	q.state.ExpireConsumers(q.now())
 	ready := q.state.Ready()
 	q.state.Expire(q.now())
 	q.startDeadLettering()

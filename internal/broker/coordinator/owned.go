@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -110,7 +111,7 @@ func (h *ownedState) open() {
 		err = errNotCoordinator
 	}
 	if err == nil && stored == nil && !h.creates && h.part.Number == 0 {
-		err = status.New(status.ReaderNotFound, "topic %q has no group or queue %q", h.topic, h.name)
+		err = cmp.Or(h.checkKind(ctx), error(status.New(status.ReaderNotFound, "topic %q has no group or queue %q", h.topic, h.name)))
 	}
 	if err == nil && stored == nil && h.part.Number == 0 {
 		err = h.c.admitReader(ctx, &h.requestTarget)

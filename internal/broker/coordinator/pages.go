@@ -23,6 +23,15 @@ const (
 	pageBytes                  = 4 << 20
 )
 
+// pageLimit returns the number of entries in a page of a listing, given the limit in the request.
+func pageLimit(requested uint32) int {
+	const byDefault, most = 100, 1000
+	if requested == 0 {
+		return byDefault
+	}
+	return int(min(requested, most))
+}
+
 // next returns the next page and reports whether more pages follow. The page has no more than the given number
 // of keys, and may be empty.
 func (p *pageIterator) next(ctx context.Context, most int) (items []kv.KeyValue, more bool, err error) {

@@ -28,6 +28,9 @@ func (c *Coordinator) storedPart(ctx context.Context, key []byte, number int) ([
 // storedParts loads the states of all parts of a queue, given the stored state of the first part.
 func (c *Coordinator) storedParts(ctx context.Context, key, stored []byte) ([]*rq.State, error) {
 	first, err := rq.Load(stored, 0, 0)
+	if err == nil {
+		err = first.ApplyReset(first)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -40,6 +43,9 @@ func (c *Coordinator) storedParts(ctx context.Context, key, stored []byte) ([]*r
 			continue // the queue is being deleted
 		}
 		part, err := rq.Load(stored, 0, 0)
+		if err == nil {
+			err = part.ApplyReset(first)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -61,20 +67,19 @@ func (q *queue) firstPart(ctx context.Context) (*rq.State, error) {
 	return rq.Load(stored, 0, 0)
 }
 
-// partState returns the state from which a part of a sharded queue, other than the first, resumes. That is the
+// partState returns the first part of a sharded queue, and the state from which another part resumes. That is the
 // part's own stored state or, if it has none yet, the initial state (seed) that the first part holds for it.
-func (q *queue) partState(ctx context.Context, stored []byte) ([]byte, error) {
-	first, err := q.firstPart(ctx)
-	if err != nil {
-		return nil, err
+func (q *queue) partState(ctx context.Context, stored []byte) (first *rq.State, state []byte, err error) {
+	if first, err = q.firstPart(ctx); err != nil {
+		return nil, nil, err
 	}
 	if state := first.PartState(q.part.Number, stored); state != nil {
-		return state, nil
+		return first, state, nil
 	}
 	if stored, err = q.c.storedPart(ctx, q.key, q.part.Number); err != nil || first.PartState(q.part.Number, stored) != nil {
-		return nil, errNotCoordinator // another broker has initialized the part in the meantime
+		return nil, nil, errNotCoordinator // another broker has initialized the part in the meantime
 	}
-	return nil, status.New(status.DataCorrupt,
+	return nil, nil, status.New(status.DataCorrupt,
 		"a shard of queue %q is missing, possibly because a backup was taken during its deletion: run `quire queue delete %s %s`", q.name, q.topic, q.name)
 }
 
@@ -94,7 +99,7 @@ func (q *queue) onTakeover(ctx context.Context) error {
 }
 
 // syncWithFirstPart applies the first part's stored settings. It closes the session if the queue has been
-// deleted or replaced.
+// deleted, replaced or reset.
 func (q *queue) syncWithFirstPart(ctx context.Context) error {
 	first, err := q.firstPart(ctx)
 	gone := status.CodeOf(err) == status.ReaderNotFound || err == nil && first.LayoutID != q.state.LayoutID
@@ -110,7 +115,12 @@ func (q *queue) syncWithFirstPart(ctx context.Context) error {
 		q.closeSession(errNotCoordinator)
 		return errNoPart
 	}
+	if q.state.NeedsReset(first) {
+		q.closeSession(errReset) // the next session applies the reset when it loads the state
+		return errReset
+	}
 	q.state.ApplySettings(first)
+	q.notify() // the queue may have been resumed
 	return nil
 }
 

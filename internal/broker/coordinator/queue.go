@@ -26,7 +26,7 @@ type queue struct {
 	nonce [8]byte
 	tag   uint32
 
-	// state is guarded by mu, except for its Part and LayoutID, which are immutable.
+	// state is guarded by mu, except for its Part, LayoutID and Generation, which are immutable.
 	state *rq.State
 	// prefetch holds the payloads of records that were read but not yet claimed.
 	prefetch prefetchBuffer
@@ -50,6 +50,10 @@ type queue struct {
 	deadLetterJob, scheduleJob moveJob
 	// deadLock is held while dead letters are redriven or discarded, so that two requests cannot both redrive one.
 	deadLock chan struct{}
+	// resetLock is held while a reset is prepared. sweeping is true while the scheduled records that a reset has
+	// removed are being deleted.
+	resetLock chan struct{}
+	sweeping  bool
 
 	meter rq.Meter
 	// sharding is true while the queue is being sharded. shardCount, if positive, makes the next write shard
@@ -69,7 +73,8 @@ func newQueue(memory *prefetchBudget) session {
 	q := &queue{
 		prefetch: prefetchBuffer{memory: memory}, reader: reader{ahead: minReadAhead},
 		began: time.Now(), used: time.Now(), changed: make(chan struct{}), deadLock: make(chan struct{}, 1),
-		leaving: map[keyindex.Place]ident.Timestamp{}, overflowed: map[keyindex.Place]bool{},
+		resetLock: make(chan struct{}, 1),
+		leaving:   map[keyindex.Place]ident.Timestamp{}, overflowed: map[keyindex.Place]bool{},
 	}
 	q.deadLetterJob = moveJob{failureMessage: "dead letters are not written yet", moveBatch: q.writeDeadLetters}
 	q.scheduleJob = moveJob{failureMessage: "failed to write delayed records to the schedule", moveBatch: q.copyToSchedule}
@@ -80,8 +85,9 @@ func newQueue(memory *prefetchBudget) session {
 // restore loads the stored state, or creates the state of a new queue.
 func (q *queue) restore(ctx context.Context, stored []byte) (err error) {
 	q.tag = uint32(xxh3.Hash(q.key))
+	var first *rq.State
 	if q.part.Number > 0 {
-		if stored, err = q.partState(ctx, stored); err != nil {
+		if first, stored, err = q.partState(ctx, stored); err != nil {
 			return err
 		}
 	}
@@ -89,9 +95,15 @@ func (q *queue) restore(ctx context.Context, stored []byte) (err error) {
 		if seal, clock, handed := rq.HandoverInfo(stored, q.c.b.Now()); handed {
 			q.nonce, q.began = seal, time.Now().Add(-clock)
 		}
-		q.state, err = rq.Load(stored, q.now(), q.c.b.Now())
+		if q.state, err = rq.Load(stored, q.now(), q.c.b.Now()); err != nil {
+			return err
+		}
 		q.nextDue = 1 // scan the schedule on the first claim
-		return err
+		if first == nil {
+			first = q.state
+			first.AbortReset()
+		}
+		return q.state.ApplyReset(first)
 	}
 	at, err := q.c.b.Resolve(ctx, q.topic, logreader.Start{})
 	q.state = rq.New(rq.Settings{MaxAttempts: rq.DefaultAttempts}, at)
@@ -116,7 +128,7 @@ func (q *queue) onClose(err error) {
 	default:
 		return // the takeover failed, so this broker never served the queue
 	}
-	if err == errDeleted || q.state.Leased() == 0 {
+	if err == errDeleted || err == errReset || q.state.NeedsReset(q.state) || q.state.Leased() == 0 {
 		return
 	}
 	q.c.log.Info("stopped coordinating a queue that has leases", "topic", q.topic, "queue", q.name, "part", q.part.Number,
@@ -172,6 +184,18 @@ func (q *queue) serve(ctx context.Context, m wire.Message) (wire.Message, error)
 		return q.listDead(ctx, m)
 	case *quirev1.SettleDeadLettersRequest:
 		return q.settleDead(ctx, m)
+	case *quirev1.PauseRequest:
+		return q.pause(ctx, m)
+	case *quirev1.ResetQueueRequest:
+		return q.reset(ctx, m)
+	case *quirev1.PreviewResetRequest:
+		return q.previewReset(ctx, m)
+	case *quirev1.PeekQueueRequest:
+		return q.peek(ctx, m)
+	case *quirev1.CountDeadReasonsRequest:
+		return q.countReasons(ctx, m)
+	case *quirev1.SettleDeadByReasonRequest:
+		return q.settleByReason(ctx, m)
 	case *peerpb.QueuePartRequest:
 		return q.servePart(ctx, m)
 	}

@@ -25,18 +25,23 @@ func (q *queue) receipt(l rq.Lease) string {
 	b = binary.AppendUvarint(b, uint64(l.Attempt))
 	b = binary.AppendUvarint(b, uint64(l.Since/time.Millisecond))
 	b = binary.AppendUvarint(b, uint64(l.Due))
-	b = binary.LittleEndian.AppendUint32(b, q.tag)
+	b = binary.LittleEndian.AppendUint32(b, q.receiptTag())
 	if l.Slot > 0 {
 		b = append(b, byte(l.Slot))
 	}
 	return "r" + base64.RawURLEncoding.EncodeToString(b)
 }
 
-// leaseOfReceipt decodes a receipt. ok is false if it is malformed or belongs to another queue. A receipt with
-// another coordinator's nonce yields a lease with Since set to 0, which is never active.
+// receiptTag identifies the queue and its generation, so that a reset invalidates all earlier receipts.
+func (q *queue) receiptTag() uint32 {
+	return q.tag ^ uint32(q.state.Generation) ^ uint32(q.state.Generation>>32)
+}
+
+// leaseOfReceipt decodes a receipt. ok is false if it is malformed, belongs to another queue, or predates a reset. A
+// receipt with another coordinator's nonce yields a lease with Since set to 0, which is never active.
 func (q *queue) leaseOfReceipt(receipt string) (l rq.Lease, ok bool) {
 	r, ok := parseReceipt(receipt)
-	if !ok || r.Since > 0 && r.tag != q.tag {
+	if !ok || r.Since > 0 && r.tag != q.receiptTag() {
 		return l, false
 	}
 	if r.nonce != q.nonce {

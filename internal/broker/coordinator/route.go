@@ -126,7 +126,7 @@ func (r *route) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Messag
 		return nil, err
 	}
 	until := time.Now().Add(time.Duration(m.WaitMs) * time.Millisecond)
-	now := &quirev1.ClaimRequest{Topic: m.Topic, Queue: m.Queue, Max: m.Max, LeaseMs: m.LeaseMs}
+	now := &quirev1.ClaimRequest{Topic: m.Topic, Queue: m.Queue, Max: m.Max, LeaseMs: m.LeaseMs, Consumer: m.Consumer}
 	var asked [rq.MaxParts]bool
 	var failed error
 	for ctx.Err() == nil {

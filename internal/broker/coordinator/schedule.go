@@ -17,7 +17,7 @@ import (
 )
 
 // Records with a long delay are copied to the schedule, an internal cache, so that they neither count towards
-// the queue's limit on open records nor hold back the log's retention (Q5). A key consists of queuePrefix, the
+// the queue's limit on open records nor hold back the log's retention (Q5). A key consists of schedulePrefix, the
 // due time and the record's location, so a scan returns records in the order in which they become due.
 
 const (
@@ -30,10 +30,32 @@ const (
 	scheduleRetryInterval = 100 * time.Millisecond
 )
 
+// schedulePrefix returns the key prefix of the queue's scheduled records. It sorts after the keys of all earlier
+// generations.
+func (q *queue) schedulePrefix() []byte {
+	if q.state.Generation == 0 {
+		return queuePrefix(q.key)
+	}
+	return binary.BigEndian.AppendUint64(append(queuePrefix(q.key), 0xff), q.state.Generation)
+}
+
+// dueSize is the size of a due time in a key of the schedule.
+const dueSize = 8
+
+// dueOf returns the due time in a key of the schedule.
+func dueOf(key []byte) ident.Timestamp {
+	return ident.Timestamp(binary.BigEndian.Uint64(key[len(key)-placeSize-dueSize:]))
+}
+
+// ownGeneration removes the entries of later generations from a page of the schedule. The prefix of generation 0 also
+// covers those.
+func (q *queue) ownGeneration(items []kv.KeyValue) []kv.KeyValue {
+	size := len(q.schedulePrefix()) + dueSize + placeSize
+	return slices.DeleteFunc(items, func(v kv.KeyValue) bool { return len(v.Key) != size })
+}
+
 func (q *queue) dueKey(at ident.Timestamp, p keyindex.Place) []byte {
-	b := binary.BigEndian.AppendUint64(queuePrefix(q.key), uint64(at))
-	b = binary.BigEndian.AppendUint64(b, uint64(p.Range))
-	return binary.BigEndian.AppendUint64(b, uint64(p.Offset))
+	return appendPlace(binary.BigEndian.AppendUint64(q.schedulePrefix(), uint64(at)), p)
 }
 
 func placeOf(key []byte) keyindex.Place {
@@ -163,7 +185,7 @@ func (q *queue) scanSchedule(from ident.Timestamp) error {
 	q.mu.Lock()
 	known := q.state.Scheduled
 	q.mu.Unlock()
-	prefix := queuePrefix(q.key)
+	prefix := q.schedulePrefix()
 	list := pageIterator{store: schedule, prefix: prefix, after: binary.BigEndian.AppendUint64(slices.Clip(prefix), uint64(from))}
 	var seen scheduleScan
 	for more := true; more && !seen.over; {
@@ -172,7 +194,7 @@ func (q *queue) scanSchedule(from ident.Timestamp) error {
 			return err
 		}
 		q.mu.Lock()
-		q.ingestDue(items, &seen)
+		q.ingestDue(q.ownGeneration(items), &seen)
 		if !more && q.state.Scheduled == known-min(known, seen.fired) {
 			q.state.Scheduled = seen.waiting // the scan is complete and nothing was added meanwhile, so its count is exact
 		}
@@ -198,7 +220,7 @@ func (q *queue) ingestDue(items []kv.KeyValue, seen *scheduleScan) {
 	var due []rq.FetchedRecord
 	for i := range items {
 		key := items[i].Key
-		t := rq.FetchedRecord{Place: placeOf(key), Due: ident.Timestamp(binary.BigEndian.Uint64(key[len(key)-placeSize-8:]))}
+		t := rq.FetchedRecord{Place: placeOf(key), Due: dueOf(key)}
 		if _, settled := q.leaving[t.Place]; settled || q.state.Has(t.Place) {
 			continue
 		}

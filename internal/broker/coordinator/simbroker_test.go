@@ -72,7 +72,7 @@ func (b *simBroker) Now() ident.Timestamp            { return now() }
 // Level returns the feature level, which rises during the run.
 func (b *simBroker) Level() int {
 	if b.w.lateWrites.Load() {
-		return 4
+		return max(int(b.w.level.Load()), 4)
 	}
 	if b.w.cuts {
 		return max(int(b.w.level.Load()), 1)

@@ -231,6 +231,7 @@ func (s *simTopic) endCursor(at cursors.Cursor) (cursors.Cursor, error) {
 // The following methods implement the topic operations of coordinator.Broker.
 
 func (b *simBroker) TopicID(string) (ident.TopicID, error)    { return simTopicID, nil }
+func (b *simBroker) TopicName(ident.TopicID) (string, bool)   { return "t", true }
 func (b *simBroker) QueueTopic(string) (ident.TopicID, error) { return simTopicID, nil }
 
 func (b *simBroker) Ranges(string) (int, error) {

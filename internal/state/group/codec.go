@@ -1,6 +1,7 @@
 package group
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -22,6 +23,8 @@ var ErrCorrupt = errors.New("corrupt consumer group state")
 const (
 	version1 = 1
 	version2 = 2
+	// pausedVersion is a byte that precedes the state of a paused group.
+	pausedVersion = 3
 )
 
 // Append appends the group's persistent state to b. Heartbeat times are not stored, so every member gets a full
@@ -30,6 +33,9 @@ func (s *State) Append(b []byte) []byte {
 	version := byte(version2)
 	if s.WholeRanges {
 		version = version1
+	}
+	if s.paused {
+		b = append(b, pausedVersion)
 	}
 	b = append(b, version)
 	token := s.cursor.Encode()
@@ -73,6 +79,7 @@ func appendKeyRanges(b []byte, version byte, keyRanges []keyspace.KeyRange) []by
 
 // Load decodes a state written by Append.
 func Load(b []byte, now time.Duration) (*State, error) {
+	b, paused := bytes.CutPrefix(b, []byte{pausedVersion})
 	in := varint.Scanner{Rest: b}
 	v := in.Take(1)
 	if in.Bad || v[0] != version1 && v[0] != version2 {
@@ -85,6 +92,7 @@ func Load(b []byte, now time.Duration) (*State, error) {
 		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	s := New(at)
+	s.paused = paused
 	for n := in.Uvarint(); n > 0 && !in.Bad && len(s.members) < MaxMembers; n-- {
 		m := &Member{ID: in.Uvarint(), Generation: in.Uvarint(), Session: time.Duration(in.Uvarint()) * time.Millisecond, lastSeen: now}
 		m.Name = string(in.Take(in.Uvarint()))

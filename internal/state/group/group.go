@@ -87,6 +87,9 @@ type State struct {
 	// cannot serve a partial range; see Upgrade.
 	WholeRanges bool
 
+	// paused withholds all key ranges from the members; see SetPaused.
+	paused bool
+
 	cursor  cursors.Cursor
 	members []*Member // sorted by ID
 	// parts is the number of parts into which the keyspace is divided. plan is the target assignment, or nil if
@@ -310,6 +313,19 @@ func (s *State) Upgrade(parts bool) (changed bool) {
 	s.WholeRanges = !parts
 	s.replan()
 	return len(s.members) > 0
+}
+
+// Paused reports whether the group is paused.
+func (s *State) Paused() bool { return s.paused }
+
+// SetPaused pauses or resumes the group. Members read the topic directly, so a pause revokes all key ranges, as a
+// rebalance would. The members commit the records that they are processing, and stay in the group with empty
+// assignments. The plan is kept, so that each member gets its keys back on resume.
+//
+// All nodes must be able to read format version 3 before a group is paused.
+func (s *State) SetPaused(paused bool) {
+	s.paused, s.lastRebalance = paused, 0 // bypass the rate limit
+	s.rebalance()
 }
 
 // Reset moves the group's cursor forward or backward and fences all members.

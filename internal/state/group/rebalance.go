@@ -71,6 +71,7 @@ func (s *State) rebalance() {
 	for _, p := range s.plan {
 		others := now.overlapping(p.keyRange).excluding(p.member)
 		switch {
+		case s.paused:
 		case len(others) == 0:
 			p.member.next = append(p.member.next, p.keyRange)
 		case s.WholeRanges:

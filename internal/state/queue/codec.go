@@ -20,6 +20,7 @@ const (
 	version1 = iota + 1
 	version2
 	version3
+	version4
 )
 
 // level2 is the feature level from which all nodes can read format version 2.
@@ -48,7 +49,7 @@ const (
 // Leases are not stored, so a coordinator that loads the state redelivers leased records; use HandOver to keep
 // them. Call MarkDurable once the write is durable.
 func (s *State) Store(b []byte, now time.Duration, day ident.Timestamp, level int) []byte {
-	return s.store(s.Layout.appendTo(b), now, day, level)
+	return s.store(s.appendHeaders(b), now, day, level)
 }
 
 // store appends the encoded state, excluding the header of a sharded queue.
@@ -144,13 +145,14 @@ func (r *record) append(b []byte, now time.Duration, day ident.Timestamp) []byte
 
 // Load decodes a state written by Store, HandOver or Shard.
 func Load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
+	control, _, _ := loadControl(b) // loadLayout rejects a malformed one
 	layout, b, ok := loadLayout(b)
 	if !ok {
 		return nil, fmt.Errorf("%w: invalid layout", ErrCorrupt)
 	}
 	s, err := load(b, now, day)
 	if err == nil {
-		s.Layout = layout
+		s.Layout, s.Control = layout, control
 	}
 	return s, err
 }

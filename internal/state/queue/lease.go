@@ -23,16 +23,23 @@ type Lease struct {
 }
 
 // Claim leases up to n ready records, oldest first, for the given duration. It stops at the first record that
-// the fits callback rejects.
+// the fits callback rejects. A paused queue leases nothing.
 func (s *State) Claim(now time.Duration, n int, lease time.Duration, fits func(keyindex.Place) bool) []Lease {
-	s.Expire(now)
+	return s.ClaimFor(0, now, n, lease, fits)
+}
+
+// ClaimFor is like Claim, and attributes the leases to a consumer; see SeeConsumer.
+func (s *State) ClaimFor(holder ConsumerID, now time.Duration, n int, lease time.Duration, fits func(keyindex.Place) bool) []Lease {
+	if s.Expire(now); !s.Delivers() {
+		return nil
+	}
 	n = min(n, len(s.ready))
 	out := make([]Lease, 0, n)
 	for len(out) < n && fits(s.ready[0].place) {
 		r := s.ready.pop()
 		s.pinThrough(r)
 		r.attempts++
-		r.slotNamed = s.NameSlots
+		r.slotNamed, r.holder = s.NameSlots, holder
 		r.phase, r.until = leased, now+lease
 		s.timed.push(r)
 		s.leased++

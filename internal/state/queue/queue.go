@@ -30,7 +30,7 @@
 // # Invariants
 //
 // A record has at most one lease, an attempt number is issued only once, and a settled record is never
-// delivered again (I11).
+// delivered again (I11). Only an operator's reset starts a record's attempts anew; see Control.
 //
 // The package is a deterministic state machine without I/O. Times are durations since an arbitrary origin that
 // is fixed for the life of a State.
@@ -99,7 +99,8 @@ type record struct {
 	// slotNamed is true if the receipt of the current lease is known to contain the record's Slot, which routes
 	// it to the right part after sharding.
 	slotNamed bool
-	heapIndex int32 // index in State.ready or State.timed
+	heapIndex int32      // index in State.ready or State.timed
+	holder    ConsumerID // the consumer that last claimed the record
 	// prev and next link all open records in ingestion order. prevInKey and nextInKey link those with the same
 	// key.
 	prev, next, prevInKey, nextInKey *record
@@ -109,6 +110,7 @@ type record struct {
 type State struct {
 	Settings
 	Layout
+	Control
 	// NameSlots makes each receipt include the Slot of its record's key, which routes it to the right part of a
 	// sharded queue. Only brokers that support sharding can parse such receipts.
 	NameSlots bool
@@ -143,6 +145,10 @@ type State struct {
 	reasons map[keyindex.Place]string
 	// checkpoints marks the reads that ReleaseReadAhead can still undo, oldest first.
 	checkpoints []readCheckpoint
+
+	// consumers holds the recent consumers by name. lastConsumer is the highest ID given to one.
+	consumers    map[string]*Consumer
+	lastConsumer ConsumerID
 
 	leased int
 	acks   ackHistory
@@ -232,6 +238,9 @@ func (s *State) Ingest(now time.Duration, read FetchResult) {
 	lag, left := map[uint64]cursors.Place{}, 0
 	for i := range read.Records {
 		t := &read.Records[i]
+		if s.Generation > 0 && s.Has(t.Place) {
+			continue // a reset moved the cursor before a record that is becoming a dead letter
+		}
 		if s.deferRecord(t, lag) {
 			left++
 			continue
@@ -374,6 +383,9 @@ func (s *State) drainOpen(list *[]keyindex.Place) []keyindex.Place {
 
 // Has reports whether the record at p is open.
 func (s *State) Has(p keyindex.Place) bool { return s.records[p] != nil }
+
+// IsDying reports whether the record at p is waiting to be written as a dead letter.
+func (s *State) IsDying(p keyindex.Place) bool { return s.Has(p) && s.records[p].phase == dying }
 
 // LogLocations returns the locations of the open records that have no copy in the schedule and so depend on the
 // log.

@@ -174,6 +174,7 @@ func (s *State) narrow(l Layout) {
 	}
 	if l.Number > 0 {
 		s.Missed, s.Dead = 0, 0
+		s.Control = Control{Paused: s.Paused, Generation: s.Generation}
 	}
 }
 
@@ -196,6 +197,7 @@ func (s *State) PartState(number int, stored []byte) []byte {
 func (s *State) ApplySettings(first *State) {
 	if first.Revision >= s.Revision {
 		s.Revision, s.MaxAttempts, s.Backoff = first.Revision, first.MaxAttempts, first.Backoff
+		s.Paused, s.suspended = first.Paused, first.suspended
 		s.reordering = first.Ordered != s.Ordered
 		s.Reorder()
 	}

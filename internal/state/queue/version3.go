@@ -37,11 +37,11 @@ func (l *Layout) appendTo(b []byte) []byte {
 	return b
 }
 
-// loadLayout decodes the header written by appendTo and returns the state that follows it. The returned seeds
-// alias b.
+// loadLayout decodes the header written by appendTo and returns the state that follows it. It skips a version 4
+// header. The returned seeds alias b.
 func loadLayout(b []byte) (l Layout, state []byte, ok bool) {
-	if len(b) == 0 || b[0] != version3 {
-		return l, b, true
+	if _, b, ok = loadControl(b); !ok || len(b) == 0 || b[0] != version3 {
+		return l, b, ok
 	}
 	in := varint.Scanner{Rest: b[1:]}
 	head := in.Take(4)

@@ -1,0 +1,99 @@
+package coordinator
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/status"
+)
+
+// controlLevel is the feature level from which all brokers serve the requests of readers.proto, and can read the state
+// of a queue or group that is paused or was purged.
+const controlLevel = 6
+
+// prepareControl checks an operator's request before it is sent to the coordinator. A reset creates a missing group or
+// queue, so its mistakes must be found first.
+func (c *Coordinator) prepareControl(ctx context.Context, s *requestTarget, m wire.Message) error {
+	switch m.(type) {
+	case *quirev1.ResetGroupRequest:
+		return c.checkCreation(ctx, s)
+	case *quirev1.PauseRequest, *quirev1.ResetQueueRequest, *quirev1.PreviewResetRequest, *quirev1.PeekQueueRequest,
+		*quirev1.CountDeadReasonsRequest, *quirev1.SettleDeadByReasonRequest:
+		if level := c.b.Level(); level < controlLevel {
+			return status.New(status.NotSupported, "this operation requires feature level %d, but the cluster has level %d: "+
+				"finish the upgrade, see `quire cluster nodes`", controlLevel, level)
+		}
+	}
+	reset, ok := m.(*quirev1.ResetQueueRequest)
+	if !ok {
+		return nil
+	}
+	if reset.Id == 0 { // Handle retries too
+		var drawn [8]byte
+		_, _ = rand.Read(drawn[:]) // never fails
+		reset.Id = binary.LittleEndian.Uint64(drawn[:]) | 1
+	}
+	if reset.Purge {
+		reset.Start = &quirev1.Start{At: &quirev1.Start_End{End: true}}
+		return nil
+	}
+	if err := c.checkCreation(ctx, s); err != nil {
+		return err
+	}
+	_, err := c.resolveTarget(ctx, s.topic, reset.Start)
+	return err
+}
+
+// checkCreation returns an error if s does not exist and its name belongs to the other kind of reader.
+func (c *Coordinator) checkCreation(ctx context.Context, s *requestTarget) error {
+	if err := c.locate(ctx, s); err != nil {
+		return err
+	}
+	if v, err := s.store.Get(ctx, s.key); err != nil || v.Found {
+		return err
+	}
+	return s.checkKind(ctx)
+}
+
+// checkKind returns an error if the topic has a queue with the name of the missing group s, or the reverse.
+func (s *requestTarget) checkKind(ctx context.Context) error {
+	other, is, isNot := queueKind, "queue", "group"
+	if s.kind == queueKind {
+		other, is, isNot = groupKind, isNot, is
+	}
+	if v, err := s.store.Get(ctx, append([]byte{byte(other)}, s.key[1:]...)); err != nil || !v.Found {
+		return err
+	}
+	return status.New(status.ReaderNotFound, "%q of topic %q is a %s, not a %s: use `quire %[3]s`", s.name, s.topic, is, isNot)
+}
+
+// timeoutError returns the error for a request that found no coordinator within coordinatorTimeout.
+func timeoutError(m wire.Message) error {
+	switch m.(type) {
+	case *quirev1.PauseRequest, *quirev1.ResetQueueRequest: // stored by the first part, perhaps, but not yet by all
+		return status.New(status.Unknown, "the change may still take effect: %w", errNoCoordinator)
+	}
+	return errNoCoordinator
+}
+
+// pause stops or restarts deliveries, and responds once all parts have done so.
+func (q *queue) pause(ctx context.Context, m *quirev1.PauseRequest) (*quirev1.PauseResponse, error) {
+	q.mu.Lock()
+	q.state.SetPaused(!m.Resume)
+	q.notify()
+	q.mu.Unlock()
+	return &quirev1.PauseResponse{}, q.publish(ctx)
+}
+
+// pause revokes or restores the assignments of all members.
+func (g *group) pause(ctx context.Context, m *quirev1.PauseRequest) (*quirev1.PauseResponse, error) {
+	g.mu.Lock()
+	g.state.SetPaused(!m.Resume)
+	g.notify()
+	done := g.save()
+	g.mu.Unlock()
+	return &quirev1.PauseResponse{}, g.awaitSave(ctx, done)
+}

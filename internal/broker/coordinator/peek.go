@@ -1,0 +1,140 @@
+package coordinator
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/binary"
+	"slices"
+
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/status"
+)
+
+// peekPosition is the position in a listing of leased or delayed records. The listing covers the open records of each
+// part in turn, and then, for delayed records, the schedule.
+type peekPosition struct {
+	// source is a part number, or inSchedule.
+	source int
+	// due and place identify the last record that was listed. due is 0 except in the schedule.
+	due   uint64
+	place keyindex.Place
+}
+
+const inSchedule = rq.MaxParts
+
+func (p peekPosition) encode() string {
+	b := binary.BigEndian.AppendUint64([]byte{byte(p.source)}, p.due)
+	return "p" + base64.RawURLEncoding.EncodeToString(appendPlace(b, p.place))
+}
+
+func decodePeekPosition(token string) (p peekPosition, err error) {
+	if token == "" {
+		return p, nil
+	}
+	b, err := base64.RawURLEncoding.DecodeString(token[1:])
+	if err != nil || token[0] != 'p' || len(b) != 1+dueSize+placeSize || b[0] > inSchedule {
+		return p, errPageToken(token)
+	}
+	return peekPosition{int(b[0]), uint64(dueOf(b)), placeOf(b)}, nil
+}
+
+func errPageToken(token string) error {
+	return status.New(status.InvalidArgument, "invalid page cursor %.100q: use the cursor of the previous page", token)
+}
+
+// peek returns a page of leased or delayed records. The first part passes the request on if the page is in another.
+func (q *queue) peek(ctx context.Context, m *quirev1.PeekQueueRequest) (*quirev1.PeekQueueResponse, error) {
+	at, err := decodePeekPosition(m.After)
+	switch {
+	case err != nil:
+		return nil, err
+	case at.source == inSchedule:
+		return q.peekSchedule(ctx, at, pageLimit(m.Limit))
+	case at.source == q.state.Number:
+		return q.peekOpen(ctx, at, m.Delayed, pageLimit(m.Limit))
+	case q.state.Number > 0 || at.source >= q.state.Of:
+		return nil, errPageToken(m.After)
+	}
+	res, err := q.c.callPart(ctx, q.requestTarget, rq.Part{Number: at.source, Of: q.state.Of}, wire.TypePeekQueueRequest, m)
+	if err != nil {
+		return nil, err
+	}
+	return res.(*quirev1.PeekQueueResponse), nil
+}
+
+// peekOpen returns a page of this part's open records that are leased or delayed.
+func (q *queue) peekOpen(ctx context.Context, at peekPosition, delayed bool, limit int) (*quirev1.PeekQueueResponse, error) {
+	q.mu.Lock()
+	all := q.state.Peek(q.now(), delayed, at.place)
+	q.mu.Unlock()
+	if err := q.confirmOwnership(ctx); err != nil {
+		return nil, err
+	}
+	places := make([]keyindex.Place, min(len(all), limit))
+	for i := range places {
+		places[i] = all[i].Place
+	}
+	records, err := q.readRecords(ctx, places, pageBytes)
+	if err != nil {
+		return nil, err
+	}
+	out := &quirev1.PeekQueueResponse{}
+	for i, r := range records {
+		if at.place = places[i]; r != nil {
+			r.Attempt, r.Id = all[i].Attempts, q.recordID(places[i], r)
+			out.Records = append(out.Records, &quirev1.PeekedRecord{Record: r, UntilUs: q.wallClockMicros(all[i].Until), Consumer: all[i].Consumer})
+		}
+	}
+	switch {
+	case len(records) < len(all):
+		out.Next = at.encode()
+	case at.source+1 < q.state.Of:
+		out.Next = peekPosition{source: at.source + 1}.encode()
+	case delayed:
+		out.Next = peekPosition{source: inSchedule}.encode()
+	}
+	return out, nil
+}
+
+// peekSchedule returns a page of the scheduled records of all parts that are not due yet, the earliest first.
+func (q *queue) peekSchedule(ctx context.Context, at peekPosition, limit int) (*quirev1.PeekQueueResponse, error) {
+	schedule, err := q.c.b.StateStore(ctx, scheduleTopic)
+	if err != nil {
+		return nil, err
+	}
+	if now := uint64(q.c.b.Now()); at.due < now {
+		at = peekPosition{source: inSchedule, due: now}
+	}
+	prefix := q.schedulePrefix()
+	list := pageIterator{store: schedule, prefix: prefix, after: appendPlace(binary.BigEndian.AppendUint64(slices.Clip(prefix), at.due), at.place)}
+	out := &quirev1.PeekQueueResponse{}
+	for size, more := 0, true; more; {
+		items, hasNext, err := list.next(ctx, limit+1-len(out.Records)) // one more shows whether another page follows
+		if err != nil {
+			return nil, err
+		}
+		more = hasNext
+		for _, item := range q.ownGeneration(items) {
+			r := &quirev1.QueueRecord{}
+			if err := decodeStored(item.Value, r); err != nil {
+				return nil, err
+			}
+			if there, err := loadOverflow(ctx, schedule, item.Key, item.Value, r); err != nil {
+				return nil, err
+			} else if !there {
+				continue
+			}
+			if size += r.SizeVT(); len(out.Records) == limit || size > pageBytes && len(out.Records) > 0 {
+				out.Next = at.encode()
+				return out, nil
+			}
+			at.due, at.place = uint64(dueOf(item.Key)), placeOf(item.Key)
+			r.Attempt, r.Id = 0, q.recordID(at.place, r) // the stored attempt is the schedule tag
+			out.Records = append(out.Records, &quirev1.PeekedRecord{Record: r, UntilUs: int64(at.due)})
+		}
+	}
+	return out, nil
+}

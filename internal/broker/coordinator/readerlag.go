@@ -1,0 +1,195 @@
+package coordinator
+
+import (
+	"context"
+	"encoding/base64"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	rg "github.com/quirelog/quire/internal/state/group"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	rq "github.com/quirelog/quire/internal/state/queue"
+)
+
+const (
+	// lagConcurrency limits how many groups and queues of one page are measured at a time.
+	lagConcurrency = 16
+	// lagTimeout limits the measuring of one page, so that an unavailable topic does not hide the others.
+	lagTimeout = 4 * time.Second
+)
+
+// listedReader is an entry of a listing, and the key of its state.
+type listedReader struct {
+	*quirev1.ReaderLag
+	key []byte
+}
+
+// ListReaderLag returns a page of the groups and queues of the topics that visible accepts, with their lag.
+//
+// It scans the keys of the stored states, so its cost does not depend on the number of topics, and it loads no group
+// or queue into memory. The page cursor names the last entry, and so reveals nothing about other topics.
+func (c *Coordinator) ListReaderLag(
+	ctx context.Context, m *quirev1.ListReaderLagRequest, visible func(topic string) bool,
+) (*quirev1.ListReaderLagResponse, error) {
+	prefixes, err := c.listPrefixes(m)
+	if err != nil {
+		return nil, err
+	}
+	after, err := base64.RawURLEncoding.DecodeString(m.After)
+	if err != nil || len(after) > 0 && (len(after) <= 1+len(ident.TopicID{}) || kind(after[0]) != groupKind && kind(after[0]) != queueKind) {
+		return nil, errPageToken(m.After)
+	}
+	out := &quirev1.ListReaderLagResponse{}
+	if !c.b.HasStateStore(stateTopic) {
+		return out, nil
+	}
+	store, err := c.mainStore(ctx)
+	if err != nil {
+		return nil, err
+	}
+	limit := pageLimit(m.Limit)
+	found, err := c.findReaders(ctx, store, prefixes, after, limit+1, visible)
+	if err != nil {
+		return nil, err
+	}
+	if len(found) > limit {
+		found, out.Next = found[:limit], base64.RawURLEncoding.EncodeToString(found[limit-1].key)
+	}
+	out.Readers = c.measureReaders(ctx, store, found)
+	return out, nil
+}
+
+// listPrefixes returns the prefixes of the state keys that m selects, in key order.
+func (c *Coordinator) listPrefixes(m *quirev1.ListReaderLagRequest) (prefixes [][]byte, err error) {
+	var topic []byte
+	if m.Topic != "" {
+		id, err := c.b.TopicID(m.Topic)
+		if err != nil {
+			return nil, err
+		}
+		topic = id[:]
+	}
+	if !m.OmitGroups {
+		prefixes = append(prefixes, append([]byte{byte(groupKind)}, topic...))
+	}
+	if !m.OmitQueues {
+		prefixes = append(prefixes, append([]byte{byte(queueKind)}, topic...))
+	}
+	return prefixes, nil
+}
+
+// findReaders returns up to limit visible groups and queues whose state keys follow after.
+func (c *Coordinator) findReaders(
+	ctx context.Context, store *statestore.Store, prefixes [][]byte, after []byte, limit int, visible func(string) bool,
+) (found []listedReader, err error) {
+	for _, prefix := range prefixes {
+		var from []byte
+		if len(after) > 0 && after[0] > prefix[0] {
+			continue
+		} else if len(after) > 0 && after[0] == prefix[0] {
+			from = after
+		}
+		for more := true; more; more = from != nil {
+			var keys [][]byte
+			if keys, from, err = store.ScanKeys(ctx, prefix, from); err != nil {
+				return nil, err
+			}
+			for _, key := range keys {
+				topic, ok := c.b.TopicName(ident.TopicID(key[1:]))
+				if !ok || !visible(topic) {
+					continue
+				}
+				r := &quirev1.ReaderLag{Topic: topic, Name: string(key[1+len(ident.TopicID{}):]), IsQueue: kind(key[0]) == queueKind}
+				if found = append(found, listedReader{r, key}); len(found) == limit {
+					return found, nil
+				}
+			}
+		}
+	}
+	return found, nil
+}
+
+// measureReaders fills in the figures of each entry, or its error. It omits entries that were deleted meanwhile.
+func (c *Coordinator) measureReaders(ctx context.Context, store *statestore.Store, found []listedReader) (list []*quirev1.ReaderLag) {
+	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
+	defer cancel()
+	deleted := make([]bool, len(found))
+	var measuring errgroup.Group
+	measuring.SetLimit(lagConcurrency)
+	for i, r := range found {
+		measuring.Go(func() error {
+			v, err := store.Get(ctx, r.key)
+			switch {
+			case err != nil:
+			case !v.Found:
+				deleted[i] = true
+			case r.IsQueue:
+				err = c.measureQueue(ctx, r, stateOf(v.Value))
+			default:
+				err = c.measureGroup(ctx, r, stateOf(v.Value))
+			}
+			if err != nil {
+				r.Lag, r.Error = nil, messageOf(err)
+			}
+			return nil
+		})
+	}
+	_ = measuring.Wait() // errors are reported per entry
+	for i, r := range found {
+		if !deleted[i] {
+			list = append(list, r.ReaderLag)
+		}
+	}
+	return list
+}
+
+func (c *Coordinator) measureGroup(ctx context.Context, r listedReader, state []byte) error {
+	g, err := rg.Load(state, 0)
+	if err != nil {
+		return err
+	}
+	r.Paused, r.Members = g.Paused(), uint32(len(g.Members()))
+	r.Lag, err = c.lag(ctx, r.Topic, g.Cursor())
+	return err
+}
+
+func (c *Coordinator) measureQueue(ctx context.Context, r listedReader, state []byte) error {
+	parts, err := c.storedParts(ctx, r.key, state)
+	if err != nil {
+		return err
+	}
+	var at cursors.Cursor
+	var held uint64
+	var oldest []keyindex.Place
+	for i, q := range parts {
+		ahead, deferred := q.Ahead()
+		if i > 0 {
+			ahead = at.With(ahead)
+		}
+		dying, _ := q.Moving()
+		at, held, r.Dead = ahead, held+deferred+uint64(q.Open()-dying)+q.Scheduled, r.Dead+q.Dead+uint64(dying)
+		oldest = append(oldest, q.Oldest()...)
+	}
+	r.Paused, r.Dead = parts[0].Paused, rq.DeadTotal(r.Dead)
+	unread := c.b.Lag
+	if len(parts) > 1 {
+		unread = c.unread
+	}
+	lag, err := unread(ctx, r.Topic, at)
+	if err != nil {
+		return err
+	}
+	r.Lag = &quirev1.Lag{Records: lag.Records + held, OldestUs: int64(lag.Oldest), Estimated: lag.Estimated}
+	if len(oldest) == 0 {
+		return nil
+	}
+	return c.b.RecordsAt(ctx, r.Topic, oldest, func(_ int, h *batch.Header, _ *batch.View) {
+		r.Lag.OldestUs = earlier(r.Lag.OldestUs, int64(h.AppendTime))
+	})
+}

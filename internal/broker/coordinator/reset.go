@@ -1,0 +1,197 @@
+package coordinator
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/status"
+)
+
+// errReset ends the session of a queue part that must be loaded again to apply a reset.
+var errReset = status.New(status.Unavailable, "the queue was just purged or reset")
+
+// reset purges the queue or moves it to another position; see rq.Control for the steps.
+//
+// Committing a reset ends this session, so the first attempt always returns errReset. Handle retries it in the next
+// session, which recognizes the request's ID and waits until all parts have applied the reset.
+func (q *queue) reset(ctx context.Context, m *quirev1.ResetQueueRequest) (*quirev1.ResetQueueResponse, error) {
+	select {
+	case q.resetLock <- struct{}{}:
+		defer func() { <-q.resetLock }()
+	case <-ctx.Done():
+		return nil, canceled(ctx)
+	}
+	q.mu.Lock()
+	effect, repeated := q.state.FindReset(m.Id)
+	ending := q.state.NeedsReset(q.state)
+	q.mu.Unlock()
+	switch {
+	case ending:
+		return nil, errReset
+	case repeated:
+		return &quirev1.ResetQueueResponse{Effect: effectMessage(effect)}, q.publish(ctx)
+	}
+	to, effect, err := q.prepareReset(ctx, m.Start)
+	q.mu.Lock()
+	if err != nil {
+		defer q.mu.Unlock()
+		q.state.AbortReset()
+		q.unsaved = true
+		q.resume()
+		q.notify()
+		return nil, err
+	}
+	q.state.CommitReset(m.Id, to, effect, uint64(q.c.b.Now()))
+	done := q.saveLast()
+	q.mu.Unlock()
+	if err := q.awaitSave(ctx, done); err != nil {
+		return nil, err
+	}
+	return nil, errReset
+}
+
+// prepareReset stops the deliveries of all parts, and then returns the target of a reset and its effect.
+func (q *queue) prepareReset(ctx context.Context, start *quirev1.Start) (to cursors.Cursor, e rq.Effect, err error) {
+	q.mu.Lock()
+	q.state.Suspend()
+	q.mu.Unlock()
+	if err := q.publish(ctx); err != nil {
+		return to, e, err
+	}
+	if _, err := q.awaitLetters(ctx); err != nil { // some may need their copies in the schedule
+		return to, e, err
+	}
+	return q.planReset(ctx, start)
+}
+
+// planReset returns the target of a reset and its effect. It changes nothing.
+func (q *queue) planReset(ctx context.Context, start *quirev1.Start) (to cursors.Cursor, e rq.Effect, err error) {
+	open, at, err := q.describeParts(ctx)
+	if err != nil {
+		return to, e, err
+	}
+	if to, err = q.c.resolveTarget(ctx, q.topic, start); err != nil {
+		return to, e, err
+	}
+	forward, back, estimated, err := q.c.distance(ctx, q.topic, at, to)
+	e = rq.EffectOf(open.Depth, forward, back, logreader.StartOf(start) == logreader.Start{})
+	e.Leased, e.Estimated = open.InFlight, e.Estimated || estimated
+	return to, e, err
+}
+
+// resolveTarget returns the cursor to which a queue is reset.
+func (c *Coordinator) resolveTarget(ctx context.Context, topic string, start *quirev1.Start) (cursors.Cursor, error) {
+	to, err := c.b.Resolve(ctx, topic, logreader.StartOf(start))
+	if err == nil && slices.ContainsFunc(to.Entries, func(e cursors.Entry) bool { return e.Unassigned() }) {
+		err = status.New(status.InvalidArgument, "the cursor covers only some keys of topic %q: use the cursor of a stream or a whole group", topic)
+	}
+	return to, err
+}
+
+// distance returns how many records a reader at the cursor from would skip, and how many it would read again, if it
+// moved to the cursor to. Both can be positive, because each key range moves on its own.
+func (c *Coordinator) distance(ctx context.Context, topic string, from, to cursors.Cursor) (forward, back uint64, estimated bool, err error) {
+	points := []cursors.Cursor{from, to, from.Later(to)}
+	counted := make([]uint64, len(points))
+	whole := true
+	for i, at := range points {
+		lag, err := c.b.Lag(ctx, topic, at)
+		if err == nil && lag.Estimated {
+			whole = false
+			lag, err = c.unread(ctx, topic, at)
+		}
+		if err != nil {
+			return 0, 0, false, err
+		}
+		counted[i] = lag.Records
+	}
+	if whole { // count again in one step, so that concurrent appends cancel out
+		if _, counted, err = c.b.Behind(ctx, from.Topic, points); err != nil {
+			return 0, 0, false, err
+		}
+	}
+	forward, back = counted[0]-min(counted[0], counted[2]), counted[1]-min(counted[1], counted[2])
+	if to.Reached(from) {
+		back = 0
+	}
+	if from.Reached(to) {
+		forward = 0
+	}
+	return forward, back, !whole, nil
+}
+
+func effectMessage(e rq.Effect) *quirev1.ResetEffect {
+	return &quirev1.ResetEffect{Skipped: e.Skipped, Repeated: e.Repeated, Leased: e.Leased, Estimated: e.Estimated}
+}
+
+func (q *queue) previewReset(ctx context.Context, m *quirev1.PreviewResetRequest) (*quirev1.PreviewResetResponse, error) {
+	_, effect, err := q.planReset(ctx, m.Start)
+	return &quirev1.PreviewResetResponse{Effect: effectMessage(effect)}, err
+}
+
+func (g *group) previewReset(ctx context.Context, m *quirev1.PreviewResetRequest) (*quirev1.PreviewResetResponse, error) {
+	if err := g.confirmOwnership(ctx); err != nil {
+		return nil, err
+	}
+	g.mu.Lock()
+	at := g.state.Cursor()
+	g.mu.Unlock()
+	to, err := g.c.b.Resolve(ctx, g.topic, logreader.StartOf(m.Start))
+	if err != nil {
+		return nil, err
+	}
+	e := &quirev1.ResetEffect{}
+	e.Skipped, e.Repeated, e.Estimated, err = g.c.distance(ctx, g.topic, at, to)
+	return &quirev1.PreviewResetResponse{Effect: e}, err
+}
+
+// startSweep starts deleting the scheduled records of earlier generations, once all parts have applied the last reset.
+// The caller must hold q.mu.
+func (q *queue) startSweep() {
+	if !q.state.Sweeping || q.state.Pending || q.sweeping {
+		return
+	}
+	q.sweeping = true
+	q.c.tasks.Go(func() {
+		err := q.sweepBefore(overflowKey(queuePrefix(q.key)), overflowKey(q.schedulePrefix()))
+		if err == nil {
+			err = q.sweepBefore(queuePrefix(q.key), q.schedulePrefix())
+		}
+		if isPermanent(err) && q.c.ctx.Err() == nil {
+			q.c.log.Warn("failed to delete the delayed records of a purged queue", "topic", q.topic, "queue", q.name, "err", err)
+		}
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if q.sweeping = false; err == nil {
+			q.state.Sweeping, q.unsaved = false, true
+		}
+	})
+}
+
+// sweepBefore deletes the keys of the schedule that have the prefix and sort before end.
+func (q *queue) sweepBefore(prefix, end []byte) error {
+	ctx := q.c.ctx
+	schedule, err := q.c.b.StateStore(ctx, scheduleTopic)
+	if err != nil {
+		return err
+	}
+	for after := []byte(nil); ; {
+		keys, next, err := schedule.ScanKeys(ctx, prefix, after)
+		if err != nil {
+			return err
+		}
+		n, _ := slices.BinarySearchFunc(keys, end, bytes.Compare)
+		if err := q.confirmOwnership(ctx); err != nil { // the queue may have been deleted and created again
+			return err
+		}
+		if err := schedule.Delete(ctx, keys[:n]...); err != nil || next == nil || n < len(keys) {
+			return err
+		}
+		after = next
+	}
+}
