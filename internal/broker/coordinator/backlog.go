@@ -6,135 +6,161 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	brokermetrics "github.com/quirelog/quire/internal/broker/metrics"
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/cursors"
 	rg "github.com/quirelog/quire/internal/state/group"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/status"
 )
 
 const (
 	// maxMeasuredReaders limits the number of groups, and the number of queues, for which a broker exports
 	// metrics.
 	maxMeasuredReaders = 1000
-	// collectTimeout limits the duration of one collection.
-	collectTimeout = 5 * time.Second
+	// measureConcurrency is the number of topics measured at once, so that an unavailable one does not hide the others.
+	measureConcurrency = 16
 )
 
-// backlogCollector exports per-group and per-queue metrics for the groups and queues that this broker is
-// responsible for. It reads the stored states, so it also covers those without active consumers, whose backlog
-// matters most.
-type backlogCollector struct {
-	c                    *Coordinator
-	lag, unsettled, dead *prometheus.Desc
+// backlogSource measures the groups and queues that this broker is responsible for. It reads the stored states, so it
+// also covers those without active consumers, whose backlog matters most.
+type backlogSource struct {
+	c *Coordinator
+	// backlog and age hold the descriptors for groups and for queues.
+	backlog, age     map[kind]*prometheus.Desc
+	dead, unmeasured *prometheus.Desc
 }
 
-func newBacklogCollector(c *Coordinator) *backlogCollector {
-	desc := func(name, help, reader string) *prometheus.Desc {
-		return prometheus.NewDesc(name, help, []string{"topic", reader}, nil)
+func newBacklogCollector(c *Coordinator) prometheus.Collector {
+	var all []*prometheus.Desc
+	desc := func(name, help string, labels ...string) *prometheus.Desc {
+		all = append(all, prometheus.NewDesc(name, help, labels, nil))
+		return all[len(all)-1]
 	}
-	return &backlogCollector{
-		c: c, lag: desc("quire_group_lag_records", "Number of records that the consumer group has not yet committed.", "group"),
-		unsettled: desc("quire_queue_unsettled_records",
-			"Number of records in the queue that have not yet been acknowledged or dead-lettered.", "queue"),
-		dead: desc("quire_queue_dead_letters", "Number of dead letters in the queue.", "queue"),
+	b := &backlogSource{
+		c: c,
+		backlog: map[kind]*prometheus.Desc{
+			groupKind: desc("quire_group_lag_records", "Number of records that the consumer group has not yet committed.", "topic", "group"),
+			queueKind: desc("quire_queue_unsettled_records",
+				"Number of records in the queue that have not yet been acknowledged or dead-lettered.", "topic", "queue"),
+		},
+		age: map[kind]*prometheus.Desc{
+			groupKind: desc("quire_group_oldest_record_age_seconds",
+				"Age of the oldest record that the consumer group has not yet committed, in seconds, or 0 if there is none.", "topic", "group"),
+			queueKind: desc("quire_queue_oldest_record_age_seconds",
+				"Age of the queue's oldest unacknowledged record, in seconds, or 0 if there is none. Records scheduled for later are excluded.",
+				"topic", "queue"),
+		},
+		dead: desc("quire_queue_dead_letters", "Number of dead letters in the queue.", "topic", "queue"),
+		unmeasured: desc("quire_readers_unmeasured",
+			"Number of groups and queues without metrics because this broker has more than 1,000 of either."),
 	}
+	return brokermetrics.NewSampler(brokermetrics.Source{
+		Name: "readers", Descs: all, Measure: b.measure, Log: c.log,
+		Spawn: func(f func(context.Context)) bool { return c.tasks.Go(func() { f(c.ctx) }) },
+	})
 }
 
-// Describe implements prometheus.Collector.
-func (b *backlogCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{b.lag, b.unsettled, b.dead} {
-		ch <- d
-	}
-}
-
-// Collect implements prometheus.Collector. It omits groups and queues that cannot be read within
-// collectTimeout.
-func (b *backlogCollector) Collect(ch chan<- prometheus.Metric) {
-	if !b.c.b.HasStateStore(stateTopic) {
-		return
-	}
-	ctx, cancel := context.WithTimeout(b.c.ctx, collectTimeout)
-	defer cancel()
-	for _, k := range []kind{groupKind, queueKind} {
-		if err := b.collect(ctx, k, ch); err != nil && !errors.Is(err, errMeasureLimit) {
-			b.c.log.Debug("failed to collect metrics for some groups or queues", "err", err)
-		}
-	}
-}
-
-// errMeasureLimit stops the scan at maxMeasuredReaders.
-var errMeasureLimit = errors.New("reached the limit of groups and queues to measure")
-
-// backlogSample is the stored position of one group or queue.
-type backlogSample struct {
+// storedReader is the stored position of one group or queue.
+type storedReader struct {
+	kind kind
 	name string
 	at   cursors.Cursor
-	// open is the number of unsettled records before the stored cursor, and dead is the number of dead letters.
-	// Both are 0 for a group.
+	// The remaining fields are for queues. open is the number of unsettled records before the cursor, and dead is the
+	// number of dead letters.
 	open, dead uint64
 	sharded    bool
+	// firstOpen has the location of each part's first open record in the log. firstDue is the time for which the first
+	// open record was scheduled, or 0.
+	firstOpen []keyindex.Place
+	firstDue  ident.Timestamp
 }
 
-// collect emits the metrics of all groups or all queues. It batches them by topic so that each topic's end is
-// looked up once.
-func (b *backlogCollector) collect(ctx context.Context, k kind, ch chan<- prometheus.Metric) error {
+// measure implements metrics.Source.Measure. It batches the readers by topic, so that each topic's end is looked up
+// once.
+func (b *backlogSource) measure(ctx context.Context, s *brokermetrics.Sample) error {
+	if !b.c.b.HasStateStore(stateTopic) {
+		return nil
+	}
+	byTopic := map[ident.TopicID][]storedReader{}
+	groupsOver, groupErr := b.scan(ctx, groupKind, byTopic)
+	queuesOver, queueErr := b.scan(ctx, queueKind, byTopic)
+	s.Add(b.unmeasured, float64(groupsOver+queuesOver))
+	var measuring errgroup.Group
+	measuring.SetLimit(measureConcurrency)
+	for id, list := range byTopic {
+		measuring.Go(func() error { return b.measureTopic(ctx, id, list, s) })
+	}
+	return errors.Join(groupErr, queueErr, measuring.Wait())
+}
+
+// scan adds this broker's groups or queues to byTopic, and returns how many exceed maxMeasuredReaders. It skips those
+// whose state cannot be loaded, and then returns the last such error.
+func (b *backlogSource) scan(ctx context.Context, k kind, byTopic map[ident.TopicID][]storedReader) (over int, err error) {
 	store, err := b.c.mainStore(ctx)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	var topic ident.TopicID
-	var list []backlogSample
+	const nameStart = 1 + len(ident.TopicID{})
+	var loadErr error
 	total := 0
 	err = b.c.scanStates(ctx, []byte{byte(k)}, func(key, value []byte) error {
-		if len(key) <= 1+len(topic) || !store.Home(key).IsZero() {
+		if len(key) <= nameStart || !store.Home(key).IsZero() {
 			return nil
 		}
-		if id := ident.TopicID(key[1 : 1+len(topic)]); id != topic {
-			if err := b.emit(ctx, k, topic, list, ch); err != nil {
-				return err
-			}
-			topic, list = id, nil
+		if total++; total > maxMeasuredReaders {
+			return nil
 		}
-		m, err := b.measure(ctx, key, stateOf(value))
+		r, err := b.load(ctx, key, stateOf(value))
 		if err != nil {
-			return err
+			loadErr = err
+			return ctx.Err()
 		}
-		m.name = string(key[1+len(topic):])
-		list = append(list, m)
-		if total++; total == maxMeasuredReaders {
-			return errMeasureLimit
-		}
+		r.kind, r.name = k, string(key[nameStart:])
+		id := ident.TopicID(key[1:nameStart])
+		byTopic[id] = append(byTopic[id], r)
 		return nil
 	})
-	return errors.Join(err, b.emit(ctx, k, topic, list, ch))
+	return max(total-maxMeasuredReaders, 0), errors.Join(err, loadErr)
 }
 
-// measure decodes the stored state of a group or queue into a sample.
-func (b *backlogCollector) measure(ctx context.Context, key, state []byte) (m backlogSample, err error) {
+// load decodes the stored state of a group or queue.
+func (b *backlogSource) load(ctx context.Context, key, state []byte) (r storedReader, err error) {
 	if kind(key[0]) == groupKind {
 		var g *rg.State
 		if g, err = rg.Load(state, 0); err == nil {
-			m.at = g.Cursor()
+			r.at = g.Cursor()
 		}
-		return m, err
+		return r, err
 	}
 	parts, err := b.c.storedParts(ctx, key, state)
 	for i, q := range parts {
 		at, left := q.Ahead()
-		if m.sharded = i > 0; m.sharded {
-			at = m.at.With(at)
+		if r.sharded = i > 0; r.sharded {
+			at = r.at.With(at)
 		}
 		given := uint64(len(q.DrainDying())) // will become dead letters once the queue is loaded
-		m.at, m.open, m.dead = at, m.open+left+uint64(q.Open())-given+q.Scheduled, m.dead+q.Dead+given
+		r.at, r.open, r.dead = at, r.open+left+uint64(q.Open())-given+q.Scheduled, r.dead+q.Dead+given
+		if uint64(q.Open()) == given {
+			continue
+		}
+		r.firstDue = earlier(r.firstDue, q.Due(q.Oldest()[0]))
+		if places := q.LogLocations(); len(places) > 0 {
+			r.firstOpen = append(r.firstOpen, places[0])
+		}
 	}
-	m.dead = rq.DeadTotal(m.dead)
-	return m, err
+	r.dead = rq.DeadTotal(r.dead)
+	return r, err
 }
 
-// emit sends the metrics of one topic's groups or queues to ch.
-func (b *backlogCollector) emit(ctx context.Context, k kind, id ident.TopicID, list []backlogSample, ch chan<- prometheus.Metric) error {
-	if len(list) == 0 || b.c.b.Deleted(id) {
+// measureTopic adds the metrics of one topic's groups and queues to s.
+func (b *backlogSource) measureTopic(ctx context.Context, id ident.TopicID, list []storedReader, s *brokermetrics.Sample) error {
+	if b.c.b.Deleted(id) {
 		return nil
 	}
 	readers := make([]cursors.Cursor, len(list))
@@ -145,23 +171,47 @@ func (b *backlogCollector) emit(ctx context.Context, k kind, id ident.TopicID, l
 	if err != nil {
 		return err
 	}
-	gauge := func(d *prometheus.Desc, n uint64, name string) {
-		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(n), topic, name)
-	}
-	for i, m := range list {
-		if k == groupKind {
-			gauge(b.lag, behind[i], m.name)
+	var corrupt error
+	for i := range list {
+		r := &list[i]
+		if r.kind == queueKind {
+			s.Add(b.dead, float64(r.dead), topic, r.name)
+		}
+		lag, err := b.lag(ctx, topic, r, behind[i])
+		if err != nil && status.CodeOf(err) != status.DataCorrupt {
+			return err
+		}
+		if err == nil || !r.sharded { // only a sharded queue reads records to count them
+			s.Add(b.backlog[r.kind], float64(lag.Records+r.open), topic, r.name)
+		}
+		if err != nil {
+			corrupt = err
 			continue
 		}
-		if m.sharded {
-			lag, err := b.c.unread(ctx, topic, m.at)
-			if err != nil {
-				return err
-			}
-			behind[i] = lag.Records
+		age := time.Duration(0)
+		if lag.Oldest > 0 {
+			age = time.Duration(max(b.c.b.Now()-lag.Oldest, 0)) * time.Microsecond
 		}
-		gauge(b.unsettled, behind[i]+m.open, m.name)
-		gauge(b.dead, m.dead, m.name)
+		s.Add(b.age[r.kind], age.Seconds(), topic, r.name)
 	}
-	return nil
+	return corrupt
+}
+
+// lag returns the number of records after a reader's cursor, and the time since which its oldest unread or open record
+// has been waiting. behind is that number according to the offsets alone.
+func (b *backlogSource) lag(ctx context.Context, topic string, r *storedReader, behind uint64) (lag logreader.Lag, err error) {
+	switch {
+	case r.sharded:
+		lag, err = b.c.unread(ctx, topic, r.at)
+	case behind > 0:
+		lag, err = b.c.b.Lag(ctx, topic, r.at)
+		lag.Records = behind
+	}
+	lag.Oldest = earlier(lag.Oldest, r.firstDue)
+	for i := 0; err == nil && i < len(r.firstOpen); i++ {
+		err = b.c.b.RecordsAt(ctx, topic, r.firstOpen[i:i+1], func(_ int, h *batch.Header, _ *batch.View) {
+			lag.Oldest = earlier(lag.Oldest, h.AppendTime)
+		})
+	}
+	return lag, err
 }
