@@ -31,9 +31,9 @@ const (
 // also covers those without active consumers, whose backlog matters most.
 type backlogSource struct {
 	c *Coordinator
-	// backlog and age hold the descriptors for groups and for queues.
-	backlog, age     map[kind]*prometheus.Desc
-	dead, unmeasured *prometheus.Desc
+	// backlog, age and paused hold the descriptors for groups and for queues.
+	backlog, age, paused map[kind]*prometheus.Desc
+	dead, unmeasured     *prometheus.Desc
 }
 
 func newBacklogCollector(c *Coordinator) prometheus.Collector {
@@ -56,6 +56,10 @@ func newBacklogCollector(c *Coordinator) prometheus.Collector {
 				"Age of the queue's oldest unacknowledged record, in seconds, or 0 if there is none. Records scheduled for later are excluded.",
 				"topic", "queue"),
 		},
+		paused: map[kind]*prometheus.Desc{
+			groupKind: desc("quire_group_paused", "1 if the consumer group is paused, otherwise 0.", "topic", "group"),
+			queueKind: desc("quire_queue_paused", "1 if the queue is paused, otherwise 0.", "topic", "queue"),
+		},
 		dead: desc("quire_queue_dead_letters", "Number of dead letters in the queue.", "topic", "queue"),
 		unmeasured: desc("quire_readers_unmeasured",
 			"Number of groups and queues without metrics because this broker has more than 1,000 of either."),
@@ -68,9 +72,12 @@ func newBacklogCollector(c *Coordinator) prometheus.Collector {
 
 // storedReader is the stored position of one group or queue.
 type storedReader struct {
-	kind kind
-	name string
-	at   cursors.Cursor
+	kind   kind
+	name   string
+	at     cursors.Cursor
+	paused bool
+	// members is the number of members of a group.
+	members int
 	// The remaining fields are for queues. open is the number of unsettled records before the cursor, and dead is the
 	// number of dead letters.
 	open, dead uint64
@@ -116,7 +123,7 @@ func (b *backlogSource) scan(ctx context.Context, k kind, byTopic map[ident.Topi
 		if total++; total > maxMeasuredReaders {
 			return nil
 		}
-		r, err := b.load(ctx, key, stateOf(value))
+		r, err := b.c.loadReader(ctx, key, stateOf(value))
 		if err != nil {
 			loadErr = err
 			return ctx.Err()
@@ -129,20 +136,22 @@ func (b *backlogSource) scan(ctx context.Context, k kind, byTopic map[ident.Topi
 	return max(total-maxMeasuredReaders, 0), errors.Join(err, loadErr)
 }
 
-// load decodes the stored state of a group or queue.
-func (b *backlogSource) load(ctx context.Context, key, state []byte) (r storedReader, err error) {
+// loadReader decodes the stored state of a group or queue.
+func (c *Coordinator) loadReader(ctx context.Context, key, state []byte) (r storedReader, err error) {
 	if kind(key[0]) == groupKind {
 		var g *rg.State
 		if g, err = rg.Load(state, 0); err == nil {
-			r.at = g.Cursor()
+			r.at, r.paused, r.members = g.Cursor(), g.Paused(), len(g.Members())
 		}
 		return r, err
 	}
-	parts, err := b.c.storedParts(ctx, key, state)
+	parts, err := c.storedParts(ctx, key, state)
 	for i, q := range parts {
 		at, left := q.Ahead()
 		if r.sharded = i > 0; r.sharded {
 			at = r.at.With(at)
+		} else {
+			r.paused = q.Paused
 		}
 		given := uint64(len(q.DrainDying())) // will become dead letters once the queue is loaded
 		r.at, r.open, r.dead = at, r.open+left+uint64(q.Open())-given+q.Scheduled, r.dead+q.Dead+given
@@ -174,10 +183,15 @@ func (b *backlogSource) measureTopic(ctx context.Context, id ident.TopicID, list
 	var corrupt error
 	for i := range list {
 		r := &list[i]
+		paused := 0.0
+		if r.paused {
+			paused = 1
+		}
+		s.Add(b.paused[r.kind], paused, topic, r.name)
 		if r.kind == queueKind {
 			s.Add(b.dead, float64(r.dead), topic, r.name)
 		}
-		lag, err := b.lag(ctx, topic, r, behind[i])
+		lag, err := b.c.storedLag(ctx, topic, r, behind[i])
 		if err != nil && status.CodeOf(err) != status.DataCorrupt {
 			return err
 		}
@@ -197,19 +211,19 @@ func (b *backlogSource) measureTopic(ctx context.Context, id ident.TopicID, list
 	return corrupt
 }
 
-// lag returns the number of records after a reader's cursor, and the time since which its oldest unread or open record
+// storedLag returns the number of records after a reader's cursor, and the time since which its oldest unread or open record
 // has been waiting. behind is that number according to the offsets alone.
-func (b *backlogSource) lag(ctx context.Context, topic string, r *storedReader, behind uint64) (lag logreader.Lag, err error) {
+func (c *Coordinator) storedLag(ctx context.Context, topic string, r *storedReader, behind uint64) (lag logreader.Lag, err error) {
 	switch {
 	case r.sharded:
-		lag, err = b.c.unread(ctx, topic, r.at)
+		lag, err = c.unread(ctx, topic, r.at)
 	case behind > 0:
-		lag, err = b.c.b.Lag(ctx, topic, r.at)
+		lag, err = c.b.Lag(ctx, topic, r.at)
 		lag.Records = behind
 	}
 	lag.Oldest = earlier(lag.Oldest, r.firstDue)
 	for i := 0; err == nil && i < len(r.firstOpen); i++ {
-		err = b.c.b.RecordsAt(ctx, topic, r.firstOpen[i:i+1], func(_ int, h *batch.Header, _ *batch.View) {
+		err = c.b.RecordsAt(ctx, topic, r.firstOpen[i:i+1], func(_ int, h *batch.Header, _ *batch.View) {
 			lag.Oldest = earlier(lag.Oldest, h.AppendTime)
 		})
 	}

@@ -135,7 +135,7 @@ func TestPurgeRemovesEverythingButDeadLetters(t *testing.T) {
 		if got := d.resetQueue(7, true); got != want {
 			t.Errorf("retried purge = %s, want %s", got, want)
 		}
-		time.Sleep(21 * time.Second)
+		<-time.After(21 * time.Second) // simulated time
 		d.want(d.claim(10, 0), "after/1")
 		if got := d.describe(); got.Depth != 1 || got.Delayed != 0 || len(d.dead()) != 1 {
 			t.Errorf("queue = %v, want one record and one dead letter", got)
@@ -168,7 +168,7 @@ func TestQueueResetRepeatsRecordsAndInvalidatesReceipts(t *testing.T) {
 		if n := ask[*quirev1.SettleDeadByReasonResponse](d, wire.TypeSettleDeadByReasonRequest, discard).Settled; n != 1 {
 			t.Errorf("discarded %d dead letters of records that are leased again, want 1", n)
 		}
-		time.Sleep(16 * time.Second)
+		<-time.After(16 * time.Second) // simulated time
 		d.want(d.claim(10, 0), "scheduled/1")
 	})
 }
@@ -286,7 +286,7 @@ func TestReaderListShowsLagOfVisibleTopics(t *testing.T) {
 		d.joins(1)
 		d.settle(ack, d.claim(2, time.Hour)[0])
 		d.setPaused(true)
-		time.Sleep(2 * time.Second)
+		<-time.After(2 * time.Second) // simulated time
 		want := []string{"t/g lag=3 age=2s paused=false", "t/q lag=2 age=2s paused=true"}
 		if got := d.listLag("secret"); !slices.Equal(got, want) {
 			t.Errorf("list = %q, want %q", got, want)

@@ -168,7 +168,7 @@ func TestQueuesAndGroupsPerTopicAreLimited(t *testing.T) {
 	d := openWith(t, fs, 0, coordinator.Config{MaxReaders: 3})
 	d.create("t")
 	claim := func(queue string) wire.Message { return &quirev1.ClaimRequest{Topic: "t", Queue: queue} }
-	reset := func(group string) wire.Message { return &quirev1.ResetGroupRequest{Topic: "t", Group: group} }
+	reset := func(group string) wire.Message { return &quirev1.ResetGroupRequest{Topic: "t", Group: "g" + group} }
 	for _, name := range []string{"a", "b", "c"} {
 		ask[wire.Message](d, wire.TypeClaimRequest, claim(name))
 		ask[wire.Message](d, wire.TypeResetGroupRequest, reset(name))

@@ -9,12 +9,8 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/statestore"
-	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
-	rg "github.com/quirelog/quire/internal/state/group"
-	"github.com/quirelog/quire/internal/state/keyindex"
-	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
 const (
@@ -129,10 +125,8 @@ func (c *Coordinator) measureReaders(ctx context.Context, store *statestore.Stor
 			case err != nil:
 			case !v.Found:
 				deleted[i] = true
-			case r.IsQueue:
-				err = c.measureQueue(ctx, r, stateOf(v.Value))
 			default:
-				err = c.measureGroup(ctx, r, stateOf(v.Value))
+				err = c.measureReader(ctx, r, stateOf(v.Value))
 			}
 			if err != nil {
 				r.Lag, r.Error = nil, messageOf(err)
@@ -149,47 +143,18 @@ func (c *Coordinator) measureReaders(ctx context.Context, store *statestore.Stor
 	return list
 }
 
-func (c *Coordinator) measureGroup(ctx context.Context, r listedReader, state []byte) error {
-	g, err := rg.Load(state, 0)
+// measureReader fills in an entry from its stored state.
+func (c *Coordinator) measureReader(ctx context.Context, r listedReader, state []byte) error {
+	stored, err := c.loadReader(ctx, r.key, state)
 	if err != nil {
 		return err
 	}
-	r.Paused, r.Members = g.Paused(), uint32(len(g.Members()))
-	r.Lag, err = c.lag(ctx, r.Topic, g.Cursor())
+	r.Paused, r.Members, r.Dead = stored.paused, uint32(stored.members), stored.dead
+	_, behind, err := c.b.Behind(ctx, ident.TopicID(r.key[1:]), []cursors.Cursor{stored.at})
+	if err != nil {
+		return err
+	}
+	lag, err := c.storedLag(ctx, r.Topic, &stored, behind[0])
+	r.Lag = &quirev1.Lag{Records: lag.Records + stored.open, OldestUs: int64(lag.Oldest), Estimated: lag.Estimated}
 	return err
-}
-
-func (c *Coordinator) measureQueue(ctx context.Context, r listedReader, state []byte) error {
-	parts, err := c.storedParts(ctx, r.key, state)
-	if err != nil {
-		return err
-	}
-	var at cursors.Cursor
-	var held uint64
-	var oldest []keyindex.Place
-	for i, q := range parts {
-		ahead, deferred := q.Ahead()
-		if i > 0 {
-			ahead = at.With(ahead)
-		}
-		dying, _ := q.Moving()
-		at, held, r.Dead = ahead, held+deferred+uint64(q.Open()-dying)+q.Scheduled, r.Dead+q.Dead+uint64(dying)
-		oldest = append(oldest, q.Oldest()...)
-	}
-	r.Paused, r.Dead = parts[0].Paused, rq.DeadTotal(r.Dead)
-	unread := c.b.Lag
-	if len(parts) > 1 {
-		unread = c.unread
-	}
-	lag, err := unread(ctx, r.Topic, at)
-	if err != nil {
-		return err
-	}
-	r.Lag = &quirev1.Lag{Records: lag.Records + held, OldestUs: int64(lag.Oldest), Estimated: lag.Estimated}
-	if len(oldest) == 0 {
-		return nil
-	}
-	return c.b.RecordsAt(ctx, r.Topic, oldest, func(_ int, h *batch.Header, _ *batch.View) {
-		r.Lag.OldestUs = earlier(r.Lag.OldestUs, int64(h.AppendTime))
-	})
 }
