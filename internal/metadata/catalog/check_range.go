@@ -19,6 +19,8 @@ func (r *Range) check() error {
 		return errors.New("missing owner")
 	case r.Start > counterBound || r.UserBefore > uint64(r.Start):
 		return fmt.Errorf("invalid start of the range's log: %d user records are counted before start offset %d", r.UserBefore, r.Start)
+	case r.Floor.Offset > r.End() || r.Floor.UserBefore > uint64(r.Floor.Offset):
+		return fmt.Errorf("invalid floor %+v: the sealed segments end at offset %d", r.Floor, r.End())
 	case len(r.Segments) > MaxSegments+grantReserve:
 		return fmt.Errorf("%d segments exceed the limit of %d", len(r.Segments), MaxSegments+grantReserve)
 	}

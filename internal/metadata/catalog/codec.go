@@ -11,7 +11,7 @@ import (
 )
 
 // CommandVersion is the newest command format version that this build can read.
-const CommandVersion = 7
+const CommandVersion = 8
 
 // releasedVersion is the format version that all nodes can read, whatever their feature level. Anything that it
 // can represent is encoded in it, so that mixed-version clusters interoperate.
@@ -113,6 +113,8 @@ func minCommandVersion(c Command) uint32 {
 		first = 3
 	case FoundCluster, PutNode:
 		first = 4
+	case RaiseFloors:
+		return 8
 	case AddVnodes, SplitVnode, NoteLoss:
 		return 7
 	case AssignReplicas, RemoveNode, DrainNode, Rebalance, NoteWritten, PutAccess:
@@ -190,6 +192,12 @@ func commandToPB(c Command) (*pb.Command, error) {
 		m.Command = &pb.Command_Trim{Trim: &pb.Trim{
 			Topic: idBytes(c.Topic), TopicVersion: c.TopicVersion, Range: uint64(c.Range), Through: uint64(c.Through),
 		}}
+	case RaiseFloors:
+		raise := &pb.RaiseFloors{Topic: idBytes(c.Topic)}
+		for _, f := range c.Floors {
+			raise.Floors = append(raise.Floors, &pb.RangeFloor{Range: uint64(f.Range), Offset: uint64(f.Offset), UserBefore: f.UserBefore})
+		}
+		m.Command = &pb.Command_RaiseFloors{RaiseFloors: raise}
 	case ConfirmRetired:
 		confirm := &pb.ConfirmRetired{}
 		for _, r := range c.Retired {
@@ -299,6 +307,12 @@ func commandFromPB(m *pb.Command) (Command, error) {
 			Topic: d.id(m2.Topic), TopicVersion: m2.TopicVersion, Range: ident.RangeID(m2.Range),
 			Through: ident.SegmentID(m2.Through),
 		}
+	case *pb.Command_RaiseFloors:
+		raise := RaiseFloors{Topic: d.id(m.RaiseFloors.Topic)}
+		for _, f := range m.RaiseFloors.Floors {
+			raise.Floors = append(raise.Floors, RangeFloor{ident.RangeID(f.Range), Floor{ident.Offset(f.Offset), f.UserBefore}})
+		}
+		c = raise
 	case *pb.Command_ConfirmRetired:
 		var confirm ConfirmRetired
 		for _, r := range m.ConfirmRetired.Retired {

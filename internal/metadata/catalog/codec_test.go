@@ -59,6 +59,7 @@ func commands() []Command {
 		AddVnodes{Vnodes: []Vnode{1, 3}},
 		SplitVnode{Child: 3},
 		NoteLoss{Vnode: 3, Before: 2, Loss: Loss{Store: store1, Process: identity(3), Accepted: true, Heir: store2}},
+		RaiseFloors{Topic: identity(1), Floors: []RangeFloor{{2, Floor{150, 148}}, {3, Floor{7, 7}}}},
 	}
 }
 
@@ -123,7 +124,7 @@ func TestUnmarshalRejectsInvalidCommands(t *testing.T) {
 		code status.Code
 	}{
 		{"nothing", nil, "has no version", status.DataCorrupt},
-		{"newer", bytesOf(newer), "catalog command has version 8, but this program supports up to version 7", status.DataNewer},
+		{"newer", bytesOf(newer), "catalog command has version 9, but this program supports up to version 8", status.DataNewer},
 		{"no version", bytesOf(noVersion), "has no version", status.DataCorrupt},
 		{"no kind", bytesOf(noKind), "unknown command kind", status.DataCorrupt},
 		{"unknown kind", withField99(bytesOf(noKind)), "unknown command kind", status.DataCorrupt},

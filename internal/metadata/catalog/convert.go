@@ -160,6 +160,7 @@ func rangeToPB(r *Range) *pb.Range {
 		Id: uint64(r.ID), FirstPosition: uint64(r.KeyRange.First), LastPosition: uint64(r.KeyRange.Last),
 		Epoch: uint64(r.Epoch), Owner: ownerToPB(r.Owner), Version: r.Version,
 		Start: uint64(r.Start), UserBefore: r.UserBefore, LastTimeUs: int64(r.LastTime), ByLoad: r.ByLoad,
+		Floor: uint64(r.Floor.Offset), FloorUserBefore: r.Floor.UserBefore,
 	}
 	for _, id := range r.Parents {
 		m.Parents = append(m.Parents, uint64(id))
@@ -179,6 +180,7 @@ func (d *decoder) rng(m *pb.Range) *Range {
 		KeyRange: keyspace.KeyRange{First: ident.Position(m.FirstPosition), Last: ident.Position(m.LastPosition)},
 		Epoch:    ident.Epoch(m.Epoch), Owner: d.owner(m.Owner), Version: m.Version,
 		Start: ident.Offset(m.Start), UserBefore: m.UserBefore, LastTime: ident.Timestamp(m.LastTimeUs), ByLoad: m.ByLoad,
+		Floor: Floor{ident.Offset(m.Floor), m.FloorUserBefore},
 	}
 	for _, id := range m.Parents {
 		r.Parents = append(r.Parents, ident.RangeID(id))

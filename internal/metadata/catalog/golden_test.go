@@ -35,15 +35,17 @@ func TestGoldenCommands(t *testing.T) {
 
 func TestGoldenSnapshot(t *testing.T) {
 	name := fmt.Sprintf("testdata/snapshot-v%d.txt", SnapshotVersion)
+	want := example(t)
+	apply(t, want, RaiseFloors{Topic: identity(1), Floors: []RangeFloor{{1, Floor{150, 148}}}})
 	var lines []string
-	for i, b := range snapshot(example(t)) {
+	for i, b := range snapshot(want) {
 		lines = append(lines, fmt.Sprintf("chunk-%d %x", i, b))
 	}
 	s, err := load(golden(t, name, lines))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !slices.EqualFunc(snapshot(s), snapshot(example(t)), slices.Equal) {
+	if !slices.EqualFunc(snapshot(s), snapshot(want), slices.Equal) {
 		t.Errorf("%s decodes to a different state", name)
 	}
 }
@@ -69,7 +71,7 @@ func golden(t *testing.T, name string, lines []string) [][]byte {
 
 // All earlier format versions must stay readable. Version 1 had no splits or merges, version 2 no sessions,
 // version 3 no replica slots or nodes, version 4 no zone settings, version 5 no duplicate window or per-topic
-// epochs, and version 6 only the default namespace.
+// epochs, version 6 only the default namespace, and version 7 no floors.
 func TestEarlierCommandsAreRead(t *testing.T) {
 	for version := uint32(1); version < CommandVersion; version++ {
 		var then []Command
@@ -88,6 +90,9 @@ func TestEarlierCommandsAreRead(t *testing.T) {
 
 // asOf returns c without the fields that the given format version lacks.
 func asOf(version uint32, c Command) Command {
+	if version >= 7 {
+		return c
+	}
 	if create, ok := c.(CreateTopic); ok {
 		create.AnyNamespace, create.Settings.SplitBytes = false, 64<<30
 		c = create
@@ -161,7 +166,8 @@ func TestEarlierSnapshotsAreRead(t *testing.T) {
 	for version := uint32(2); version < SnapshotVersion; version++ {
 		chunks := stored(t, fmt.Sprintf("testdata/snapshot-v%d.txt", version))
 		got, err = load(chunks)
-		if err != nil || !slices.EqualFunc(slices.Collect(got.snapshot(version)), chunks, slices.Equal) {
+		// A snapshot is written in the oldest version that can represent it.
+		if err != nil || !slices.EqualFunc(slices.Collect(got.snapshot(min(version, got.minVersion()))), chunks, slices.Equal) {
 			t.Errorf("version %d snapshot decodes to a different state: %v", version, err)
 		}
 	}

@@ -244,7 +244,7 @@ func (l *Loader) addRange(r *Range) error {
 	if l.stage != atTopics || l.topic == nil {
 		return errOrder
 	}
-	if l.version < 2 && len(r.Parents)+len(r.Children) > 0 || l.version < 6 && r.ByLoad {
+	if l.version < 2 && len(r.Parents)+len(r.Children) > 0 || l.version < 6 && r.ByLoad || l.version < 8 && r.Floor != (Floor{}) {
 		return errUnknownFields
 	}
 	l.rng = r

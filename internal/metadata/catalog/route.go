@@ -30,6 +30,8 @@ func (c *Catalog) Route(cmd Command) Vnode {
 		return c.vnodeOfTopic(cmd.Topic)
 	case Trim:
 		return c.vnodeOfTopic(cmd.Topic)
+	case RaiseFloors:
+		return c.vnodeOfTopic(cmd.Topic)
 	case SplitVnode:
 		return cmd.Child.Parent()
 	case NoteLoss:

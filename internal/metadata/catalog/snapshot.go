@@ -10,7 +10,7 @@ import (
 )
 
 // SnapshotVersion is the newest snapshot format version that this build can read.
-const SnapshotVersion = 7
+const SnapshotVersion = 8
 
 // MaxChunk is the maximum size of a snapshot chunk in bytes.
 const MaxChunk = 256 << 10
@@ -22,13 +22,16 @@ func (s *State) Snapshot() iter.Seq[[]byte] { return s.snapshot(s.minVersion()) 
 
 // minVersion returns the oldest format version that can represent the state, but at least releasedVersion.
 func (s *State) minVersion() uint32 {
-	if s.sharded() {
-		return 7
-	}
 	version := uint32(releasedVersion)
+	if s.sharded() {
+		version = 7
+	}
 	for _, t := range s.ordered {
+		if slices.ContainsFunc(t.Ranges, func(r *Range) bool { return r.Floor != Floor{} }) {
+			return 8
+		}
 		if _, listed := s.namespace(t.Name); !listed {
-			return 7
+			version = 7
 		}
 		version = max(version, minSettingsVersion(t.Settings))
 		if slices.ContainsFunc(t.Ranges, func(r *Range) bool { return r.ByLoad }) {

@@ -165,6 +165,9 @@ type Range struct {
 	// ByLoad is set if the range's lower boundary was created by a split for write load. When the load
 	// subsides, the range is merged with its lower neighbour.
 	ByLoad bool
+	// Floor marks the records that an operator has removed; see RaiseFloors. It is at most End. Unlike Start, it can
+	// lie inside a segment, and it stays in place when retention moves Start past it.
+	Floor Floor
 }
 
 // Sealed reports whether the range has permanently stopped accepting appends.

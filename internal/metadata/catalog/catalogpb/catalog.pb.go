@@ -206,6 +206,7 @@ type Command struct {
 	//	*Command_AddVnodes
 	//	*Command_SplitVnode
 	//	*Command_NoteLoss
+	//	*Command_RaiseFloors
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -444,6 +445,15 @@ func (x *Command) GetNoteLoss() *NoteLoss {
 	return nil
 }
 
+func (x *Command) GetRaiseFloors() *RaiseFloors {
+	if x != nil {
+		if x, ok := x.Command.(*Command_RaiseFloors); ok {
+			return x.RaiseFloors
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -537,6 +547,11 @@ type Command_NoteLoss struct {
 	NoteLoss *NoteLoss `protobuf:"bytes,22,opt,name=note_loss,json=noteLoss,proto3,oneof"`
 }
 
+type Command_RaiseFloors struct {
+	// Since version 8.
+	RaiseFloors *RaiseFloors `protobuf:"bytes,23,opt,name=raise_floors,json=raiseFloors,proto3,oneof"`
+}
+
 func (*Command_CreateTopic) isCommand_Command() {}
 
 func (*Command_AlterTopic) isCommand_Command() {}
@@ -578,6 +593,8 @@ func (*Command_AddVnodes) isCommand_Command() {}
 func (*Command_SplitVnode) isCommand_Command() {}
 
 func (*Command_NoteLoss) isCommand_Command() {}
+
+func (*Command_RaiseFloors) isCommand_Command() {}
 
 // SnapshotChunk is one part of a snapshot: its zero-based index and a run of consecutive items.
 type SnapshotChunk struct {
@@ -2595,6 +2612,119 @@ func (x *Trim) GetThrough() uint64 {
 	return 0
 }
 
+// RaiseFloors hides the oldest records of some ranges from readers.
+type RaiseFloors struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Floors        []*RangeFloor          `protobuf:"bytes,2,rep,name=floors,proto3" json:"floors,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RaiseFloors) Reset() {
+	*x = RaiseFloors{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RaiseFloors) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RaiseFloors) ProtoMessage() {}
+
+func (x *RaiseFloors) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RaiseFloors.ProtoReflect.Descriptor instead.
+func (*RaiseFloors) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *RaiseFloors) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *RaiseFloors) GetFloors() []*RangeFloor {
+	if x != nil {
+		return x.Floors
+	}
+	return nil
+}
+
+type RangeFloor struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Range         uint64                 `protobuf:"varint,1,opt,name=range,proto3" json:"range,omitempty"`
+	Offset        uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	UserBefore    uint64                 `protobuf:"varint,3,opt,name=user_before,json=userBefore,proto3" json:"user_before,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RangeFloor) Reset() {
+	*x = RangeFloor{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RangeFloor) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RangeFloor) ProtoMessage() {}
+
+func (x *RangeFloor) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RangeFloor.ProtoReflect.Descriptor instead.
+func (*RangeFloor) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *RangeFloor) GetRange() uint64 {
+	if x != nil {
+		return x.Range
+	}
+	return 0
+}
+
+func (x *RangeFloor) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *RangeFloor) GetUserBefore() uint64 {
+	if x != nil {
+		return x.UserBefore
+	}
+	return 0
+}
+
 type ConfirmRetired struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Retired       []*Retired             `protobuf:"bytes,1,rep,name=retired,proto3" json:"retired,omitempty"`
@@ -2604,7 +2734,7 @@ type ConfirmRetired struct {
 
 func (x *ConfirmRetired) Reset() {
 	*x = ConfirmRetired{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2616,7 +2746,7 @@ func (x *ConfirmRetired) String() string {
 func (*ConfirmRetired) ProtoMessage() {}
 
 func (x *ConfirmRetired) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2629,7 +2759,7 @@ func (x *ConfirmRetired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRetired.ProtoReflect.Descriptor instead.
 func (*ConfirmRetired) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{29}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ConfirmRetired) GetRetired() []*Retired {
@@ -2650,7 +2780,7 @@ type Namespace struct {
 
 func (x *Namespace) Reset() {
 	*x = Namespace{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2662,7 +2792,7 @@ func (x *Namespace) String() string {
 func (*Namespace) ProtoMessage() {}
 
 func (x *Namespace) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2675,7 +2805,7 @@ func (x *Namespace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Namespace.ProtoReflect.Descriptor instead.
 func (*Namespace) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{30}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Namespace) GetTenant() string {
@@ -2715,7 +2845,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2727,7 +2857,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2740,7 +2870,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{31}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Node) GetStore() []byte {
@@ -2830,7 +2960,7 @@ type Attribute struct {
 
 func (x *Attribute) Reset() {
 	*x = Attribute{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2842,7 +2972,7 @@ func (x *Attribute) String() string {
 func (*Attribute) ProtoMessage() {}
 
 func (x *Attribute) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2855,7 +2985,7 @@ func (x *Attribute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attribute.ProtoReflect.Descriptor instead.
 func (*Attribute) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{32}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Attribute) GetName() string {
@@ -2883,7 +3013,7 @@ type Name struct {
 
 func (x *Name) Reset() {
 	*x = Name{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2895,7 +3025,7 @@ func (x *Name) String() string {
 func (*Name) ProtoMessage() {}
 
 func (x *Name) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2908,7 +3038,7 @@ func (x *Name) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Name.ProtoReflect.Descriptor instead.
 func (*Name) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{33}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Name) GetTenant() string {
@@ -2964,7 +3094,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2976,7 +3106,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2989,7 +3119,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{34}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Settings) GetAck() Ack {
@@ -3128,7 +3258,7 @@ type Owner struct {
 
 func (x *Owner) Reset() {
 	*x = Owner{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3140,7 +3270,7 @@ func (x *Owner) String() string {
 func (*Owner) ProtoMessage() {}
 
 func (x *Owner) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3153,7 +3283,7 @@ func (x *Owner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Owner.ProtoReflect.Descriptor instead.
 func (*Owner) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{35}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Owner) GetStore() []byte {
@@ -3188,7 +3318,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3200,7 +3330,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3213,7 +3343,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{36}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Topic) GetId() []byte {
@@ -3290,14 +3420,18 @@ type Range struct {
 	Parents  []uint64 `protobuf:"varint,11,rep,packed,name=parents,proto3" json:"parents,omitempty"`
 	Children []uint64 `protobuf:"varint,12,rep,packed,name=children,proto3" json:"children,omitempty"`
 	// Since version 6: the range's lower boundary was created by an automatic split.
-	ByLoad        bool `protobuf:"varint,13,opt,name=by_load,json=byLoad,proto3" json:"by_load,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ByLoad bool `protobuf:"varint,13,opt,name=by_load,json=byLoad,proto3" json:"by_load,omitempty"`
+	// Since version 8: the offset below which an operator has removed the records, and the number of
+	// user records before it.
+	Floor           uint64 `protobuf:"varint,14,opt,name=floor,proto3" json:"floor,omitempty"`
+	FloorUserBefore uint64 `protobuf:"varint,15,opt,name=floor_user_before,json=floorUserBefore,proto3" json:"floor_user_before,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Range) Reset() {
 	*x = Range{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3309,7 +3443,7 @@ func (x *Range) String() string {
 func (*Range) ProtoMessage() {}
 
 func (x *Range) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3322,7 +3456,7 @@ func (x *Range) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Range.ProtoReflect.Descriptor instead.
 func (*Range) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{37}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Range) GetId() uint64 {
@@ -3416,6 +3550,20 @@ func (x *Range) GetByLoad() bool {
 	return false
 }
 
+func (x *Range) GetFloor() uint64 {
+	if x != nil {
+		return x.Floor
+	}
+	return 0
+}
+
+func (x *Range) GetFloorUserBefore() uint64 {
+	if x != nil {
+		return x.FloorUserBefore
+	}
+	return 0
+}
+
 type OpenSegment struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Id         uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3433,7 +3581,7 @@ type OpenSegment struct {
 
 func (x *OpenSegment) Reset() {
 	*x = OpenSegment{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3445,7 +3593,7 @@ func (x *OpenSegment) String() string {
 func (*OpenSegment) ProtoMessage() {}
 
 func (x *OpenSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3458,7 +3606,7 @@ func (x *OpenSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSegment.ProtoReflect.Descriptor instead.
 func (*OpenSegment) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{38}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *OpenSegment) GetId() uint64 {
@@ -3520,7 +3668,7 @@ type SealedSegment struct {
 
 func (x *SealedSegment) Reset() {
 	*x = SealedSegment{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3532,7 +3680,7 @@ func (x *SealedSegment) String() string {
 func (*SealedSegment) ProtoMessage() {}
 
 func (x *SealedSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3545,7 +3693,7 @@ func (x *SealedSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedSegment.ProtoReflect.Descriptor instead.
 func (*SealedSegment) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{39}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SealedSegment) GetOpened() *OpenSegment {
@@ -3575,7 +3723,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3587,7 +3735,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3600,7 +3748,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{40}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Seal) GetEnd() uint64 {
@@ -3650,7 +3798,7 @@ type Retired struct {
 
 func (x *Retired) Reset() {
 	*x = Retired{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3662,7 +3810,7 @@ func (x *Retired) String() string {
 func (*Retired) ProtoMessage() {}
 
 func (x *Retired) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3675,7 +3823,7 @@ func (x *Retired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retired.ProtoReflect.Descriptor instead.
 func (*Retired) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{41}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Retired) GetSegment() uint64 {
@@ -3711,7 +3859,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3723,7 +3871,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3736,7 +3884,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{42}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Tombstone) GetId() []byte {
@@ -3764,7 +3912,7 @@ var File_quire_catalog_v1_catalog_proto protoreflect.FileDescriptor
 
 const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\n" +
-	"\x1equire/catalog/v1/catalog.proto\x12\x10quire.catalog.v1\"\xbb\n" +
+	"\x1equire/catalog/v1/catalog.proto\x12\x10quire.catalog.v1\"\xff\n" +
 	"\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12B\n" +
@@ -3795,7 +3943,8 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"add_vnodes\x18\x14 \x01(\v2\x1b.quire.catalog.v1.AddVnodesH\x00R\taddVnodes\x12?\n" +
 	"\vsplit_vnode\x18\x15 \x01(\v2\x1c.quire.catalog.v1.SplitVnodeH\x00R\n" +
 	"splitVnode\x129\n" +
-	"\tnote_loss\x18\x16 \x01(\v2\x1a.quire.catalog.v1.NoteLossH\x00R\bnoteLossB\t\n" +
+	"\tnote_loss\x18\x16 \x01(\v2\x1a.quire.catalog.v1.NoteLossH\x00R\bnoteLoss\x12B\n" +
+	"\fraise_floors\x18\x17 \x01(\v2\x1d.quire.catalog.v1.RaiseFloorsH\x00R\vraiseFloorsB\t\n" +
 	"\acommand\"[\n" +
 	"\rSnapshotChunk\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x124\n" +
@@ -3945,7 +4094,16 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12#\n" +
 	"\rtopic_version\x18\x02 \x01(\x04R\ftopicVersion\x12\x14\n" +
 	"\x05range\x18\x03 \x01(\x04R\x05range\x12\x18\n" +
-	"\athrough\x18\x04 \x01(\x04R\athrough\"E\n" +
+	"\athrough\x18\x04 \x01(\x04R\athrough\"Y\n" +
+	"\vRaiseFloors\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\fR\x05topic\x124\n" +
+	"\x06floors\x18\x02 \x03(\v2\x1c.quire.catalog.v1.RangeFloorR\x06floors\"[\n" +
+	"\n" +
+	"RangeFloor\x12\x14\n" +
+	"\x05range\x18\x01 \x01(\x04R\x05range\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x1f\n" +
+	"\vuser_before\x18\x03 \x01(\x04R\n" +
+	"userBefore\"E\n" +
 	"\x0eConfirmRetired\x123\n" +
 	"\aretired\x18\x01 \x03(\v2\x19.quire.catalog.v1.RetiredR\aretired\"A\n" +
 	"\tNamespace\x12\x16\n" +
@@ -4010,7 +4168,7 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x05token\x18\x06 \x01(\fR\x05token\x12\x1d\n" +
 	"\n" +
 	"created_us\x18\a \x01(\x03R\tcreatedUs\x12\x1a\n" +
-	"\bsessions\x18\b \x01(\x04R\bsessions\"\x9d\x03\n" +
+	"\bsessions\x18\b \x01(\x04R\bsessions\"\xdf\x03\n" +
 	"\x05Range\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x0efirst_position\x18\x02 \x01(\x06R\rfirstPosition\x12#\n" +
@@ -4027,7 +4185,9 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	" \x01(\v2\x1d.quire.catalog.v1.OpenSegmentR\x04open\x12\x18\n" +
 	"\aparents\x18\v \x03(\x04R\aparents\x12\x1a\n" +
 	"\bchildren\x18\f \x03(\x04R\bchildren\x12\x17\n" +
-	"\aby_load\x18\r \x01(\bR\x06byLoad\"\xb0\x01\n" +
+	"\aby_load\x18\r \x01(\bR\x06byLoad\x12\x14\n" +
+	"\x05floor\x18\x0e \x01(\x04R\x05floor\x12*\n" +
+	"\x11floor_user_before\x18\x0f \x01(\x04R\x0ffloorUserBefore\"\xb0\x01\n" +
 	"\vOpenSegment\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
@@ -4085,7 +4245,7 @@ func file_quire_catalog_v1_catalog_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_catalog_v1_catalog_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(TopicType)(0),         // 0: quire.catalog.v1.TopicType
 	(Ack)(0),               // 1: quire.catalog.v1.Ack
@@ -4119,20 +4279,22 @@ var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(*Loss)(nil),           // 29: quire.catalog.v1.Loss
 	(*AssignReplicas)(nil), // 30: quire.catalog.v1.AssignReplicas
 	(*Trim)(nil),           // 31: quire.catalog.v1.Trim
-	(*ConfirmRetired)(nil), // 32: quire.catalog.v1.ConfirmRetired
-	(*Namespace)(nil),      // 33: quire.catalog.v1.Namespace
-	(*Node)(nil),           // 34: quire.catalog.v1.Node
-	(*Attribute)(nil),      // 35: quire.catalog.v1.Attribute
-	(*Name)(nil),           // 36: quire.catalog.v1.Name
-	(*Settings)(nil),       // 37: quire.catalog.v1.Settings
-	(*Owner)(nil),          // 38: quire.catalog.v1.Owner
-	(*Topic)(nil),          // 39: quire.catalog.v1.Topic
-	(*Range)(nil),          // 40: quire.catalog.v1.Range
-	(*OpenSegment)(nil),    // 41: quire.catalog.v1.OpenSegment
-	(*SealedSegment)(nil),  // 42: quire.catalog.v1.SealedSegment
-	(*Seal)(nil),           // 43: quire.catalog.v1.Seal
-	(*Retired)(nil),        // 44: quire.catalog.v1.Retired
-	(*Tombstone)(nil),      // 45: quire.catalog.v1.Tombstone
+	(*RaiseFloors)(nil),    // 32: quire.catalog.v1.RaiseFloors
+	(*RangeFloor)(nil),     // 33: quire.catalog.v1.RangeFloor
+	(*ConfirmRetired)(nil), // 34: quire.catalog.v1.ConfirmRetired
+	(*Namespace)(nil),      // 35: quire.catalog.v1.Namespace
+	(*Node)(nil),           // 36: quire.catalog.v1.Node
+	(*Attribute)(nil),      // 37: quire.catalog.v1.Attribute
+	(*Name)(nil),           // 38: quire.catalog.v1.Name
+	(*Settings)(nil),       // 39: quire.catalog.v1.Settings
+	(*Owner)(nil),          // 40: quire.catalog.v1.Owner
+	(*Topic)(nil),          // 41: quire.catalog.v1.Topic
+	(*Range)(nil),          // 42: quire.catalog.v1.Range
+	(*OpenSegment)(nil),    // 43: quire.catalog.v1.OpenSegment
+	(*SealedSegment)(nil),  // 44: quire.catalog.v1.SealedSegment
+	(*Seal)(nil),           // 45: quire.catalog.v1.Seal
+	(*Retired)(nil),        // 46: quire.catalog.v1.Retired
+	(*Tombstone)(nil),      // 47: quire.catalog.v1.Tombstone
 }
 var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	8,  // 0: quire.catalog.v1.Command.create_topic:type_name -> quire.catalog.v1.CreateTopic
@@ -4141,7 +4303,7 @@ var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	11, // 3: quire.catalog.v1.Command.grant:type_name -> quire.catalog.v1.Grant
 	12, // 4: quire.catalog.v1.Command.roll:type_name -> quire.catalog.v1.Roll
 	31, // 5: quire.catalog.v1.Command.trim:type_name -> quire.catalog.v1.Trim
-	32, // 6: quire.catalog.v1.Command.confirm_retired:type_name -> quire.catalog.v1.ConfirmRetired
+	34, // 6: quire.catalog.v1.Command.confirm_retired:type_name -> quire.catalog.v1.ConfirmRetired
 	14, // 7: quire.catalog.v1.Command.split:type_name -> quire.catalog.v1.Split
 	15, // 8: quire.catalog.v1.Command.merge:type_name -> quire.catalog.v1.Merge
 	16, // 9: quire.catalog.v1.Command.open_session:type_name -> quire.catalog.v1.OpenSession
@@ -4156,51 +4318,53 @@ var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	26, // 18: quire.catalog.v1.Command.add_vnodes:type_name -> quire.catalog.v1.AddVnodes
 	27, // 19: quire.catalog.v1.Command.split_vnode:type_name -> quire.catalog.v1.SplitVnode
 	28, // 20: quire.catalog.v1.Command.note_loss:type_name -> quire.catalog.v1.NoteLoss
-	5,  // 21: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
-	6,  // 22: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
-	33, // 23: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
-	39, // 24: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
-	40, // 25: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
-	42, // 26: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
-	44, // 27: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
-	45, // 28: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
-	7,  // 29: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
-	34, // 30: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
-	25, // 31: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
-	29, // 32: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
-	36, // 33: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
-	0,  // 34: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
-	37, // 35: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
-	38, // 36: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
-	37, // 37: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
-	43, // 38: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
-	38, // 39: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
-	43, // 40: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
-	43, // 41: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
-	13, // 42: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
-	13, // 43: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
-	13, // 44: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
-	34, // 45: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
-	23, // 46: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
-	25, // 47: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
-	29, // 48: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
-	44, // 49: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
-	35, // 50: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
-	1,  // 51: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
-	2,  // 52: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
-	36, // 53: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
-	0,  // 54: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
-	37, // 55: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
-	38, // 56: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
-	41, // 57: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
-	41, // 58: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
-	43, // 59: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
-	36, // 60: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
-	61, // [61:61] is the sub-list for method output_type
-	61, // [61:61] is the sub-list for method input_type
-	61, // [61:61] is the sub-list for extension type_name
-	61, // [61:61] is the sub-list for extension extendee
-	0,  // [0:61] is the sub-list for field type_name
+	32, // 21: quire.catalog.v1.Command.raise_floors:type_name -> quire.catalog.v1.RaiseFloors
+	5,  // 22: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
+	6,  // 23: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
+	35, // 24: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
+	41, // 25: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
+	42, // 26: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
+	44, // 27: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
+	46, // 28: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
+	47, // 29: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
+	7,  // 30: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
+	36, // 31: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
+	25, // 32: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
+	29, // 33: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
+	38, // 34: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
+	0,  // 35: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
+	39, // 36: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
+	40, // 37: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
+	39, // 38: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
+	45, // 39: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
+	40, // 40: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
+	45, // 41: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
+	45, // 42: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
+	13, // 43: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
+	13, // 44: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
+	13, // 45: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
+	36, // 46: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
+	23, // 47: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
+	25, // 48: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
+	29, // 49: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
+	33, // 50: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
+	46, // 51: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
+	37, // 52: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
+	1,  // 53: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
+	2,  // 54: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
+	38, // 55: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
+	0,  // 56: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
+	39, // 57: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
+	40, // 58: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
+	43, // 59: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
+	43, // 60: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
+	45, // 61: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
+	38, // 62: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
+	63, // [63:63] is the sub-list for method output_type
+	63, // [63:63] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_quire_catalog_v1_catalog_proto_init() }
@@ -4230,6 +4394,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 		(*Command_AddVnodes)(nil),
 		(*Command_SplitVnode)(nil),
 		(*Command_NoteLoss)(nil),
+		(*Command_RaiseFloors)(nil),
 	}
 	file_quire_catalog_v1_catalog_proto_msgTypes[2].OneofWrappers = []any{
 		(*SnapshotItem_Header)(nil),
@@ -4249,7 +4414,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_catalog_v1_catalog_proto_rawDesc), len(file_quire_catalog_v1_catalog_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   43,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,81 @@
+package catalog
+
+import (
+	"fmt"
+
+	"github.com/quirelog/quire/internal/base/ident"
+)
+
+// FloorLevel is the feature level that RaiseFloors requires.
+const FloorLevel = 6
+
+// MaxFloors limits the entries of one RaiseFloors, so that it fits into a command.
+const MaxFloors = 1_000
+
+// Floor is an offset of a range below which readers get no records, even if the records are still stored.
+type Floor struct {
+	Offset ident.Offset
+	// UserBefore is the number of user records in the range before Offset.
+	UserBefore uint64
+}
+
+// First returns the first offset that readers may read: the higher of the range's start and its floor.
+func (r *Range) First() Floor {
+	if r.Floor.Offset > r.Start {
+		return r.Floor
+	}
+	return Floor{r.Start, r.UserBefore}
+}
+
+// RaiseFloors removes the oldest records of some ranges of a log topic from the view of readers. It deletes no
+// segment, because the leaders may still need them to recover the producer state; a later Trim does that.
+//
+// A floor must lie within the sealed segments. The tail of an open segment can be lost if the topic does not sync
+// every write, and a floor inside it would then hide the new records that reuse its offsets. Floors never move down,
+// which makes the command idempotent.
+type RaiseFloors struct {
+	Topic ident.TopicID
+	// Floors holds at most MaxFloors entries, sorted by range. Ranges that the topic has forgotten are ignored.
+	Floors []RangeFloor
+}
+
+// RangeFloor is the new floor of one range.
+type RangeFloor struct {
+	Range ident.RangeID
+	Floor
+}
+
+func (c RaiseFloors) apply(s *State) (Result, error) {
+	if len(c.Floors) > MaxFloors {
+		return Result{}, fmt.Errorf("%w: cannot raise %d floors at once, maximum is %d", ErrMalformed, len(c.Floors), MaxFloors)
+	}
+	t, err := s.find(c.Topic)
+	if err != nil {
+		return Result{}, err
+	}
+	if t.Type != Log {
+		return Result{}, fmt.Errorf("%w: %v topic %s cannot have a floor", ErrMalformed, t.Type, t.Name)
+	}
+	var raised []*Range
+	for i, f := range c.Floors {
+		if i > 0 && f.Range <= c.Floors[i-1].Range || f.UserBefore > uint64(f.Offset) {
+			return Result{}, fmt.Errorf("%w: floor %+v is out of order or counts too many records", ErrMalformed, f)
+		}
+		r, ok := t.Range(f.Range)
+		if !ok || f.Offset <= r.Floor.Offset {
+			continue
+		}
+		if f.Offset > r.End() {
+			return Result{}, fmt.Errorf("%w: range %v is sealed up to offset %d, not %d", ErrConflict, r.ID, r.End(), f.Offset)
+		}
+		next := *r
+		next.Floor = f.Floor
+		raised = append(raised, &next)
+	}
+	if len(raised) == 0 {
+		return Result{Repeated: true, Topic: t}, nil
+	}
+	t = t.with(raised...)
+	s.put(t)
+	return Result{Topic: t}, nil
+}
