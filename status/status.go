@@ -32,6 +32,7 @@ const (
 	WrongTopicType     Code = "wrong_topic_type"
 	NoKeyIndex         Code = "no_key_index"
 	KeyNotFound        Code = "key_not_found"
+	RecordNotFound     Code = "record_not_found"
 	NodeExists         Code = "node_exists"
 	NodeLost           Code = "node_lost"
 	NodeNeeded         Code = "node_needed"
@@ -143,6 +144,7 @@ var table = []Row{
 	{WrongTopicType, false, NotApplied, 1, "the operation is not supported for this topic type", "check the topic's type with `quire topic describe`, and use a topic of the required type"},
 	{NoKeyIndex, false, NotApplied, 1, "the topic has no key index", "use a topic that was created with --key-index"},
 	{KeyNotFound, false, NotApplied, 3, "the key has no value", "check the key with `quire cache scan`; it may have expired or been deleted"},
+	{RecordNotFound, false, NotApplied, 3, "the record does not exist", "check the ID and the topic; retention, compaction or a trim may have removed the record"},
 	{NodeExists, false, NotApplied, 4, "another node already has this name", "choose another name, or stop the other node and wait a second for the name to be released"},
 	{NodeLost, false, NotApplied, 4, "the node was removed or replaced", "start it as a new node with an empty data directory"},
 	{NodeNeeded, false, NotApplied, 4, "the node is still alive, or holds the only copy of some data", "if the node is alive, run `quire cluster drain` and remove it when the drain completes; if it is dead, restart it or delete the topic named in the message"},

@@ -1,32 +1,12 @@
 package logreader
 
 import (
-	"bytes"
 	"context"
 	"time"
 
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/status"
 )
-
-type matcher func(key []byte, hasKey bool) bool
-
-func (f Filter) match() matcher {
-	switch {
-	case f.Key != nil:
-		return func(key []byte, hasKey bool) bool { return hasKey && bytes.Equal(key, f.Key) }
-	case f.Prefix != nil:
-		return func(key []byte, hasKey bool) bool { return hasKey && bytes.HasPrefix(key, f.Prefix) }
-	}
-	return nil
-}
-
-func (f Filter) check() error {
-	if f.Key != nil && f.Prefix != nil {
-		return status.New(status.InvalidArgument, "a filter cannot have both a key and a prefix")
-	}
-	return nil
-}
 
 // Fetch reads records from req.Start onwards. If there are none, it waits up to req.Wait for the first one. The
 // errors are cursor_invalid, cursor_topic_gone, invalid_argument, data_corrupt, unavailable, and canceled if
@@ -40,6 +20,13 @@ func (l *Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 	if err != nil {
 		return Delivery{}, err
 	}
+	if req.End != nil {
+		end, err := l.resolveBound(ctx, *req.End)
+		if err != nil {
+			return Delivery{}, err
+		}
+		req.Filter.until, req.Wait = boundaryOf(l.info(), end), 0
+	}
 	limit := readLimits{clampLimit(req.MaxRecords, maxFetchRecords), clampLimit(req.MaxBytes, MaxFetchBytes)}
 	var expired <-chan time.Time
 	if wait := min(req.Wait, MaxWait); wait > 0 {
@@ -48,7 +35,7 @@ func (l *Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 		expired = timer.C
 	}
 	var late <-chan time.Time
-	for current := false; ; {
+	for current := req.End != nil; ; { // resolving the end has confirmed it
 		changed := l.Notifier.Watch()
 		s, err := l.readConfirmed(ctx, at, limit, req.Filter, &current)
 		if err != nil {

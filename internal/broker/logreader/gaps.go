@@ -58,7 +58,7 @@ func (l *Log) addForgottenGaps(before []cursors.Entry, c *cursors.Cursor) {
 func (l *Log) skipGaps(s *readResult, parts []rangePart) (moved bool) {
 	for i := range parts {
 		p := &parts[i]
-		if s.place(p).Offset < p.cr.Start {
+		if s.place(p).Offset < p.cr.First().Offset {
 			l.skipTrimmed(s, p)
 			moved = true
 		}
@@ -79,15 +79,18 @@ func (l *Log) skipGaps(s *readResult, parts []rangePart) (moved bool) {
 // reported count is an upper bound.
 func (l *Log) skipTrimmed(s *readResult, p *rangePart) {
 	cr := p.cr
-	to := cursors.Place{Range: cr.ID, Epoch: cr.EpochAt(cr.Start), Offset: cr.Start, Hidden: uint64(cr.Start) - cr.UserBefore}
-	gap := Gap{Reason: GapRetention, Records: cr.UserBefore - min(cr.UserBefore, s.place(p).Users()), Known: p.Whole}
+	to := firstPlace(cr)
+	gap := Gap{Reason: GapRetention, Records: to.Users() - min(to.Users(), s.place(p).Users()), Known: p.Whole}
+	if s.place(p).Offset < cr.Floor.Offset {
+		gap.Reason = GapTrim
+	}
 	compacted := l.info().Type.Compacts()
 	if compacted {
 		gap.Reason, gap.Known = GapCompaction, false
 	}
 	for i := range s.next.Entries {
 		e := &s.next.Entries[i]
-		if e.Place.Range != cr.ID || e.Place.Offset >= cr.Start {
+		if e.Place.Range != cr.ID || e.Place.Offset >= to.Offset {
 			continue
 		}
 		if compacted {

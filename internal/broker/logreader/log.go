@@ -1,7 +1,8 @@
 // Package logreader reads the committed records of a topic from a cursor onwards, across ranges, segments and
 // replicas. [Log.Fetch] serves pull reads and long polls, and [Log.Subscribe] serves push reads with flow
 // control. Any broker can serve a read. The package learns about the catalog and the high watermarks through
-// the [Host] and [Topic] interfaces.
+// the [Host] and [Topic] interfaces. [Log.ReadBackward], [Log.Record] and [Log.Histogram] serve people who browse a
+// topic. No read returns a record below catalog.Range.First, although such records may still be stored.
 //
 // # The read path
 //
@@ -133,10 +134,10 @@ func (l *Log) info() *catalog.Topic { return l.topic.State().Info }
 func StateOf(info *catalog.Topic, activeRanges []*catalog.Range) *State {
 	g := cursors.Graph{Next: info.Ranges[len(info.Ranges)-1].ID + 1}
 	for _, cr := range info.Ranges {
+		first := firstPlace(cr)
 		r := cursors.Range{
-			ID: cr.ID, KeyRange: cr.KeyRange, First: cr.Epoch, Start: cr.Start, StartEpoch: cr.EpochAt(cr.Start),
-			StartHidden: uint64(cr.Start) - cr.UserBefore,
-			End:         cr.End(), Sealed: cr.Sealed(), Children: cr.Children,
+			ID: cr.ID, KeyRange: cr.KeyRange, First: cr.Epoch, Start: first.Offset, StartEpoch: first.Epoch,
+			StartHidden: first.Hidden, End: cr.End(), Sealed: cr.Sealed(), Children: cr.Children,
 		}
 		if len(cr.Segments) > 0 {
 			r.First = cr.Segments[0].Epoch
@@ -164,7 +165,7 @@ func (l *Log) Trimmed(id ident.RangeID, at ident.Offset) bool {
 	gone := func() bool {
 		l.topic.Refresh()
 		cr, ok := l.info().Range(id)
-		return !ok || at < cr.Start
+		return !ok || at < cr.First().Offset
 	}
 	if gone() {
 		return true

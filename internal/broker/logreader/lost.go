@@ -39,6 +39,17 @@ func (l *Log) lostAt(cr *catalog.Range, offset ident.Offset) *lostGap {
 	}
 }
 
+// markLost is called when no replica has the record at an offset. If the loss is permanent, it remembers that for
+// lostAt and returns true.
+func (l *Log) markLost(cr *catalog.Range, offset ident.Offset) bool {
+	open, ok := cr.Find(offset)
+	if !ok || !l.info().Settings.Weak() && !l.allReplicasLost(&open) {
+		return false
+	}
+	l.lost.Store(open.ID, offset)
+	return true
+}
+
 // allReplicasLost reports whether every node that had a replica of the segment is marked as permanently lost.
 func (l *Log) allReplicasLost(g *catalog.OpenSegment) bool {
 	gone := false

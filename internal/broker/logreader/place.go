@@ -18,7 +18,7 @@ var ErrCompacted = errors.New("the record was moved or removed by compaction")
 // watermark.
 func (l *Log) BatchAt(p keyindex.Place) (storage.Batches, error) {
 	cr, ok := l.info().Range(p.Range)
-	if !ok || p.Offset < cr.Start {
+	if !ok || p.Offset < cr.First().Offset {
 		return storage.Batches{}, ErrCompacted
 	}
 	list, err := l.ReadRange(cr, p.Offset, storage.Limit{Records: 1})

@@ -46,7 +46,7 @@ type readResult struct {
 	from cursors.Cursor
 	next cursors.Cursor
 	gap  *Gap
-	// match, if not nil, filters records by key. indexedKey, if not nil, is the position of the single key
+	// match, if not nil, filters the records. indexedKey, if not nil, is the position of the single key
 	// being read from a topic with a key index.
 	match      matcher
 	indexedKey *ident.Position
@@ -58,7 +58,7 @@ type readResult struct {
 }
 
 func (l *Log) delivery(s *readResult) Delivery {
-	d := Delivery{Slices: s.slices, memory: s.memory, Cursor: s.next.Encode(), Gap: s.gap, AtEnd: s.atEnd}
+	d := Delivery{Slices: s.slices, memory: s.memory, Cursor: s.next.Encode(), Gap: s.gap, AtEnd: s.atEnd, Scanned: s.scanned}
 	if len(s.slices) > 0 || s.gap != nil {
 		d.Start = s.from.Encode()
 	}
@@ -84,6 +84,8 @@ func (g GapReason) String() string {
 		return "lost"
 	case GapCompaction:
 		return "compaction"
+	case GapTrim:
+		return "trim"
 	}
 	return "unknown"
 }
@@ -96,6 +98,7 @@ func (g GapReason) String() string {
 // the first record of a result.
 func (l *Log) read(at cursors.Cursor, b readLimits, f Filter) (readResult, error) {
 	s := readResult{next: at, match: f.match(), indexedKey: l.indexedKey(f)}
+	until := f.until
 	defer func() { l.metrics.Scanned.Add(float64(s.scanned - s.shared)) }()
 	for {
 		state := l.topic.State()
@@ -114,13 +117,16 @@ func (l *Log) read(at cursors.Cursor, b readLimits, f Filter) (readResult, error
 			continue // normalize again, since cursor entries may now be at the same offset
 		}
 		s.from = cursors.Cursor{Topic: l.id, Entries: slices.Clone(s.next.Entries), Gaps: s.next.Gaps}
-		went, err := l.readRoundRobin(parts, &s, b)
+		went, err := l.readRoundRobin(until.limitParts(&s, parts), &s, b)
 		if err != nil {
 			return s, err
 		}
 		if s.records > 0 || s.scanned >= maxScanBytes || s.atEnd && !l.topic.Refresh() || !s.atEnd && !went {
 			break
 		}
+	}
+	if until != nil {
+		s.atEnd = until.reachedBy(l.info(), s.next)
 	}
 	if s.records == 0 {
 		// No record matched, so the start cursor can move past everything that was scanned.
@@ -185,7 +191,7 @@ func (l *Log) readPart(s *readResult, p *rangePart, b readLimits) (end bool, err
 	stale := 0
 	at := s.place(p)
 	for !s.full(b) {
-		if p.Until > 0 && at.Offset >= p.Until || at.Offset < p.cr.Start || l.lostAt(p.cr, at.Offset) != nil {
+		if p.Until > 0 && at.Offset >= p.Until || at.Offset < p.cr.First().Offset || l.lostAt(p.cr, at.Offset) != nil {
 			return false, nil // a gap is reported by the next read
 		}
 		some, done, err := l.readNext(s, p, b)
@@ -201,11 +207,9 @@ func (l *Log) readPart(s *readResult, p *rangePart, b readLimits) (end bool, err
 			stale++
 			continue
 		case errors.Is(err, errLost):
-			open, ok := p.cr.Find(at.Offset)
-			if !ok || !l.info().Settings.Weak() && !l.allReplicasLost(&open) {
+			if !l.markLost(p.cr, at.Offset) {
 				return false, err
 			}
-			l.lost.Store(open.ID, at.Offset)
 			return false, nil // the gap is reported by the next read
 		case err != nil:
 			return false, cmp.Or(l.topic.Err(), err) // deleting a topic also deletes its files, so report the deletion

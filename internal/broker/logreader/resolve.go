@@ -62,25 +62,35 @@ func (l *Log) atOpenEnd(e cursors.Entry) bool {
 // start returns the cursor before the first retained records. Earlier records are not reported as a gap, even
 // if they spanned several ranges.
 func (l *Log) start() (cursors.Cursor, error) {
+	c := l.graph(l.topic.State()).Start(l.id)
+	l.addStartGaps(&c)
+	c, _, err := l.skipRemoved(c)
+	return c, err
+}
+
+// skipRemoved moves a cursor past the records that retention, compaction or a trim has removed, and returns the gap.
+func (l *Log) skipRemoved(c cursors.Cursor) (cursors.Cursor, *Gap, error) {
 	state := l.topic.State()
 	graph := l.graph(state)
-	s := readResult{next: graph.Start(l.id)}
-	l.addStartGaps(&s.next)
+	s := readResult{next: c}
 	for moved := true; moved; {
 		f, err := graph.Normalize(s.next)
 		if err != nil {
-			return s.next, err
+			return s.next, nil, err
+		}
+		if f.Forgotten {
+			s.gap = s.gap.merge(&Gap{Reason: GapRetention})
 		}
 		s.next, moved = f.Cursor, false
 		parts := state.parts(graph, &s.next)
 		for i := range parts {
-			if p := &parts[i]; s.place(p).Offset < p.cr.Start {
+			if p := &parts[i]; s.place(p).Offset < p.cr.First().Offset {
 				l.skipTrimmed(&s, p)
 				moved = true
 			}
 		}
 	}
-	return s.next, nil
+	return s.next, s.gap, nil
 }
 
 // end returns the cursor at the known high watermarks of the active ranges.
@@ -154,6 +164,8 @@ func (l *Log) seekTime(at ident.Timestamp) (cursors.Cursor, error) {
 				if e.Place, err = l.seekRange(cr, at); err != nil {
 					return c, err
 				}
+				// A trim may have removed all records of the range, and some of its children's.
+				passed = passed || cr.Sealed() && e.Place.Offset == cr.End()
 			}
 		}
 		if !passed {
@@ -163,7 +175,10 @@ func (l *Log) seekTime(at ident.Timestamp) (cursors.Cursor, error) {
 }
 
 func (l *Log) seekRange(cr *catalog.Range, at ident.Timestamp) (cursors.Place, error) {
-	i := sort.Search(len(cr.Segments), func(i int) bool { return cr.Segments[i].LastTime >= at })
+	first := firstPlace(cr)
+	i := sort.Search(len(cr.Segments), func(i int) bool {
+		return cr.Segments[i].LastTime >= at && cr.Segments[i].End > first.Offset
+	})
 	switch {
 	case i < len(cr.Segments):
 		return l.seekIn(cr, &cr.Segments[i].OpenSegment, at)
@@ -179,6 +194,9 @@ func (l *Log) seekIn(cr *catalog.Range, open *catalog.OpenSegment, at ident.Time
 	to, err := seg.SeekTime(at)
 	if err != nil {
 		return p, err
+	}
+	if to < cr.Floor.Offset {
+		return firstPlace(cr), nil
 	}
 	users, err := seg.UserBefore(to)
 	p.Offset, p.Hidden = to, uint64(to)-users
@@ -339,7 +357,7 @@ func (l *Log) newest(n uint64) cursors.Cursor {
 		if cr == nil {
 			continue
 		}
-		l.setOffset(cr, p, p.Offset-min(p.Offset-min(p.Offset, cr.Start), share))
+		l.setOffset(cr, p, p.Offset-min(p.Offset-min(p.Offset, cr.First().Offset), share))
 	}
 	return c
 }

@@ -7,7 +7,8 @@ import (
 )
 
 // addBatches adds to the result the records of the stored batches that p's cursor entries cover. It returns
-// true if the read's limits or p.Until were reached.
+// true if the read's limits or p.Until were reached. A batch that begins below the range's floor is always copied, so
+// that the removed records do not leave the broker.
 func (s *readResult) addBatches(batches [][]byte, p *rangePart, b readLimits) (bool, error) {
 	for _, raw := range batches {
 		h, err := batch.ParseHeader(raw)
@@ -22,7 +23,7 @@ func (s *readResult) addBatches(batches [][]byte, p *rangePart, b readLimits) (b
 				return true, err
 			}
 		case h.Kind == batch.Restated && len(s.next.Gaps) == 0:
-		case h.Kind == batch.Data && p.Whole && s.match == nil && !shouldCopy(&h, min(n, b.records-s.records)):
+		case h.Kind == batch.Data && p.Whole && s.match == nil && h.Base >= p.cr.Floor.Offset && !shouldCopy(&h, min(n, b.records-s.records)):
 			if s.records > 0 && s.bytes+len(raw) > maxResponseBytes {
 				return true, nil
 			}
@@ -83,7 +84,7 @@ func (s *readResult) copyMatching(raw []byte, h *batch.Header, skip, n int, p *r
 	picked, gaps := s.pickBuffers(p), keyindex.Gaps(s.next.Gaps)
 	room := batch.Budget{Records: records, Bytes: maxResponseBytes - s.bytes}
 	passed, err = batch.Pick(raw, skip, n, room, picked, func(v *batch.View) int {
-		if s.match != nil && !s.match(v.Key, v.Key != nil) || !gaps.Visible(h, v) {
+		if s.match != nil && !s.match(v) || !gaps.Visible(h, v) {
 			return -1
 		}
 		return s.entryOf(p, v.Key, v.Offset)

@@ -50,20 +50,13 @@ const (
 	StartVersion
 )
 
-// Filter selects records by key. The zero value selects all records.
-type Filter struct {
-	// Key, if not nil, selects the records with exactly this key.
-	Key []byte
-	// Prefix, if not nil, selects the records whose key begins with it. At most one of Key and Prefix may be
-	// set.
-	Prefix []byte
-}
-
 // FetchRequest holds the parameters of Fetch.
 type FetchRequest struct {
 	Topic  string
 	Start  Start
 	Filter Filter
+	// End, if not nil, is the position at which the read stops. Delivery.AtEnd then refers to it, and Wait is ignored.
+	End *Start
 	// MaxRecords and MaxBytes limit the response. 0 selects the defaults, 10,000 and 8 MiB, which are also the
 	// maximums. The first record is delivered regardless of its size.
 	MaxRecords int
@@ -93,6 +86,8 @@ type Delivery struct {
 	// Reserved is the size for which a subscription has reserved SubscribeRequest.Memory. The caller must return it
 	// there; Release does not.
 	Reserved int
+	// Scanned is the uncompressed size of the batches that were examined.
+	Scanned int
 
 	memory []storage.Batches
 }
@@ -159,6 +154,8 @@ const (
 	// GapCompaction: compaction removed the records. Copies of those that are still live follow later in the
 	// log.
 	GapCompaction
+	// GapTrim: an operator removed the records.
+	GapTrim
 )
 
 // Gap describes a run of records that a reader missed.

@@ -51,7 +51,7 @@ func (l *Log) eachUnread(c cursors.Cursor, f func(unreadSpan)) {
 			if !ok || e.Unassigned() || e.Place.Range > cr.ID {
 				continue
 			}
-			at := cr.Start
+			at := cr.First().Offset
 			if e.Place.Range == cr.ID {
 				at = max(at, e.Place.Offset)
 			}

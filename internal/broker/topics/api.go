@@ -83,6 +83,13 @@ type RangeDescription struct {
 	Parents, Children []ident.RangeID
 	// ByLoad is set if the range's lower boundary was created by an automatic split due to write load.
 	ByLoad bool
+	// Leader names the node that was last granted leadership of an active range.
+	Leader string
+	// Created and Ended are the approximate times at which the range was created and replaced. Ended is 0 while the
+	// range is active.
+	Created, Ended ident.Timestamp
+	// Origin is "split", "load-split" or "merge", or "created" for a range without remembered parents.
+	Origin string
 	Load
 }
 

@@ -3,6 +3,7 @@ package topics
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -32,6 +33,11 @@ func (t *Topic) maintain(now ident.Timestamp, clockOK bool) {
 		if t.b.cluster != nil && state.Info.Type.Compacts() {
 			r.catchUpFollowerIndex()
 			t.b.needsMaintenance.add(t)
+		}
+	}
+	if slices.ContainsFunc(state.Info.Ranges, hasSegmentBelowFloor) {
+		if t.b.needsMaintenance.add(t); state.activeRanges[0].RemoteLeader().IsZero() {
+			t.deleteBelowFloors(state.Info)
 		}
 	}
 	if s.RetentionBytes == 0 && s.RetentionAge == 0 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -278,6 +279,9 @@ func (t *Topic) onTopicChanged() {
 	t.Refresh()
 	for _, r := range t.state.Load().activeRanges {
 		r.onSettingsChanged()
+	}
+	if slices.ContainsFunc(t.Info().Ranges, hasSegmentBelowFloor) {
+		t.b.needsMaintenance.add(t)
 	}
 }
 

@@ -113,7 +113,8 @@ func (m *merge) close() {
 	}
 }
 
-// advance reads the next batch of user records. It returns false at the end of the range.
+// advance reads the next batch of user records, and skips those below the range's floor.
+// It returns false at the end of the range.
 func (l *rangeReader) advance() (bool, error) {
 	for {
 		b, err, ok := l.next()
@@ -123,7 +124,8 @@ func (l *rangeReader) advance() (bool, error) {
 		if err := l.batch.Reset(b); err != nil {
 			return false, err
 		}
-		if l.batch.Header().Kind == batch.Data {
+		if h, floor := l.batch.Header(), l.in.Floor.Offset; h.Kind == batch.Data && h.End() > floor {
+			l.batch.Skip(int(floor - min(floor, h.Base)))
 			return true, nil
 		}
 	}

@@ -152,7 +152,7 @@ func (r *Leader) checkCondition(c *condition) error {
 // retained reports whether the record at a location is still in the log.
 func (r *Leader) retained(at keyindex.Place) bool {
 	cr, ok := r.cfg.Env.Topic().Range(at.Range)
-	return ok && at.Offset >= cr.Start
+	return ok && at.Offset >= cr.First().Offset
 }
 
 // PositionOf returns a record's position in the keyspace, derived from its key or else its message ID. It

@@ -23,6 +23,7 @@ var statuses = map[status.Code]int{
 	status.NotPermitted:       http.StatusForbidden,
 	status.TopicNotFound:      http.StatusNotFound,
 	status.TenantNotFound:     http.StatusNotFound,
+	status.RecordNotFound:     http.StatusNotFound,
 	status.KeyNotFound:        http.StatusNotFound,
 	status.ReaderNotFound:     http.StatusNotFound,
 	status.DeadLetterNotFound: http.StatusNotFound,

@@ -1,0 +1,162 @@
+package logreader
+
+import (
+	"cmp"
+	"context"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/status"
+)
+
+const (
+	defaultHistogramSteps = 60
+	// MaxHistogramSteps limits the steps of a histogram.
+	MaxHistogramSteps = 200
+	// histogramConcurrency is the number of ranges that are counted at a time.
+	histogramConcurrency = 8
+	// maxHistogramTime, the end of the year 9999, keeps the arithmetic on times from overflowing.
+	maxHistogramTime ident.Timestamp = 253_402_300_800_000_000
+)
+
+// HistogramRequest holds the parameters of Histogram.
+type HistogramRequest struct {
+	Topic string
+	// From is the beginning of the topic or a time. To is its end or a time.
+	From, To Start
+	// Steps is the number of intervals. 0 selects the default of 60.
+	Steps int
+}
+
+// Histogram holds the number of readable records in consecutive intervals of append time.
+type Histogram struct {
+	// Interval i begins at From + i*Step. No interval extends past To.
+	From, To, Step ident.Timestamp
+	Counts         []uint64
+	// Ranges breaks Counts down by range. It omits the ranges without records in any interval.
+	Ranges []RangeCounts
+}
+
+// RangeCounts is one range's part of a Histogram.
+type RangeCounts struct {
+	ID     ident.RangeID
+	Counts []uint64
+}
+
+// Histogram counts records by append time. It scans nothing: it seeks to the start of each interval, and subtracts
+// the running record counts that the batches there carry. now is the current time, which stands for the topic's end.
+func (l *Log) Histogram(ctx context.Context, req HistogramRequest, now ident.Timestamp) (Histogram, error) {
+	steps := cmp.Or(req.Steps, defaultHistogramSteps)
+	if steps < 1 || steps > MaxHistogramSteps {
+		return Histogram{}, status.New(status.InvalidArgument, "a histogram must have between 1 and %d steps, got %d", MaxHistogramSteps, steps)
+	}
+	if err := l.topic.SyncWatermarks(ctx); err != nil {
+		return Histogram{}, err
+	}
+	info := l.info()
+	from, to, err := l.histogramSpan(info, &req, now)
+	if err != nil {
+		return Histogram{}, err
+	}
+	h := Histogram{From: from, To: to, Step: (to-from-1)/ident.Timestamp(steps) + 1, Counts: make([]uint64, steps)}
+	byRange := make([][]uint64, len(info.Ranges))
+	counting, ctx := errgroup.WithContext(ctx)
+	counting.SetLimit(histogramConcurrency)
+	for i, cr := range info.Ranges {
+		counting.Go(func() (err error) {
+			byRange[i], err = l.countRange(ctx, cr, &h)
+			return err
+		})
+	}
+	if err := counting.Wait(); err != nil {
+		return Histogram{}, err
+	}
+	for i, counts := range byRange {
+		for step, n := range counts {
+			h.Counts[step] += n
+		}
+		if counts != nil {
+			h.Ranges = append(h.Ranges, RangeCounts{info.Ranges[i].ID, counts})
+		}
+	}
+	return h, nil
+}
+
+func (l *Log) histogramSpan(info *catalog.Topic, req *HistogramRequest, now ident.Timestamp) (from, to ident.Timestamp, err error) {
+	from, to = req.From.Time, req.To.Time
+	switch {
+	case req.From.Kind != StartBeginning && req.From.Kind != StartTime, req.To.Kind != StartEnd && req.To.Kind != StartTime:
+		return 0, 0, status.New(status.InvalidArgument, "a histogram must begin at start or a time, and end at end or a time")
+	case req.To.Kind == StartEnd:
+		to = now + 1
+	}
+	if req.From.Kind == StartBeginning {
+		if from, err = l.oldestAppendTime(info); err != nil {
+			return 0, 0, err
+		}
+		from = min(cmp.Or(from, info.Created), to-1)
+	}
+	if from < 0 || to > maxHistogramTime || from >= to {
+		return 0, 0, status.New(status.InvalidArgument, "a histogram must begin before it ends, between the years 1970 and 9999")
+	}
+	return from, to, nil
+}
+
+// oldestAppendTime returns the append time of the oldest readable record, or 0 if there is none.
+func (l *Log) oldestAppendTime(info *catalog.Topic) (oldest ident.Timestamp, err error) {
+	younger := map[ident.RangeID]bool{} // the descendants of ranges with records
+	for _, cr := range info.Ranges {
+		if !younger[cr.ID] {
+			at, err := l.firstAppendTime(cr, cr.First().Offset, l.Committed(cr).Offset)
+			if err != nil {
+				return 0, err
+			}
+			if at == 0 {
+				continue
+			}
+			oldest = min(cmp.Or(oldest, at), at)
+		}
+		for _, id := range cr.Children {
+			younger[id] = true
+		}
+	}
+	return oldest, nil
+}
+
+// countRange returns the counts of one range, or nil if they are all zero. It bisects the intervals, so that a period
+// without records costs no further seeks.
+func (l *Log) countRange(ctx context.Context, cr *catalog.Range, h *Histogram) ([]uint64, error) {
+	var err error
+	usersBefore := func(step int) uint64 {
+		if err == nil && ctx.Err() != nil {
+			err = status.New(status.Canceled, "the histogram was canceled: %w", ctx.Err())
+		}
+		if err != nil {
+			return 0
+		}
+		p, seekErr := l.seekRange(cr, min(h.From+h.Step*ident.Timestamp(step), h.To))
+		err = seekErr
+		return p.Users()
+	}
+	steps := len(h.Counts)
+	first, last := usersBefore(0), usersBefore(steps)
+	if err != nil || first >= last {
+		return nil, err
+	}
+	counts := make([]uint64, steps)
+	var bisect func(from, to int, before, after uint64)
+	bisect = func(from, to int, before, after uint64) {
+		if before == after || to-from == 1 {
+			counts[from] = after - before
+			return
+		}
+		middle := (from + to) / 2
+		n := min(max(usersBefore(middle), before), after) // records may have arrived since the last seek
+		bisect(from, middle, before, n)
+		bisect(middle, to, n, after)
+	}
+	bisect(0, steps, first, last)
+	return counts, err
+}

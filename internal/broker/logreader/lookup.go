@@ -1,0 +1,124 @@
+package logreader
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"strings"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/varint"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
+)
+
+const (
+	// maxRecordCursor is the length of the longest cursor that is attached to a record. A cursor with more than
+	// maxRecordCursorEntries entries is always longer, and is not even encoded.
+	maxRecordCursor        = 1 << 10
+	maxRecordCursorEntries = maxRecordCursor / 4
+)
+
+// StoredRecord is a copy of a record, with its identity in the log.
+type StoredRecord struct {
+	record.Record
+	ID, Version string
+	// Cursor is the position just before the record. It is empty if it would be longer than 1 KiB.
+	Cursor string
+	// Counter is set if the value is an encoded change of a counter.
+	Counter bool
+}
+
+// Size returns the approximate size of the record in a response.
+func (r *StoredRecord) Size() int {
+	const times = 48
+	n := times + len(r.Key) + len(r.Value) + len(r.ID) + len(r.Version) + len(r.Cursor)
+	for _, h := range r.Headers {
+		n += len(h.Key) + len(h.Value)
+	}
+	return n
+}
+
+func (l *Log) storedRecord(in ident.RangeID, h *batch.Header, v *batch.View, before cursors.Cursor) StoredRecord {
+	r := StoredRecord{
+		Record: v.ToRecord(), ID: queue.RecordID(l.id, keyindex.Place{Range: in, Offset: v.Offset}, v.AppendTime),
+		Version: keyindex.VersionOf(h, v).String(), Counter: v.Kind == batch.Delta || v.Kind == batch.Checkpoint,
+	}
+	if len(before.Entries) <= maxRecordCursorEntries {
+		if token := before.Encode(); len(token) <= maxRecordCursor {
+			r.Cursor = token
+		}
+	}
+	return r
+}
+
+// Record returns the record with the given ID. In the record's cursor, the other ranges are at the record's append
+// time. The errors are record_not_found, invalid_argument, data_corrupt and unavailable.
+func (l *Log) Record(ctx context.Context, id string) (StoredRecord, error) {
+	p, ok := placeOfID(id)
+	if !ok {
+		return StoredRecord{}, status.New(status.InvalidArgument, "%.80q is not a record ID", id)
+	}
+	notFound := status.New(status.RecordNotFound, "topic %q has no record with ID %s", l.name.Short(), id)
+	if _, known := l.info().Range(p.Range); !known { // the range may be newer than the local catalog
+		if err := l.host.BarrierOf(ctx, l.name); err != nil {
+			return StoredRecord{}, err
+		}
+	}
+	list, err := l.CommittedAt(ctx, p)
+	if errors.Is(err, ErrCompacted) || err == nil && len(list.List) == 0 {
+		return StoredRecord{}, notFound
+	}
+	if err != nil {
+		return StoredRecord{}, err
+	}
+	defer list.Release()
+	var r batch.Reader
+	if err := ReadAt(&r, list, p); err != nil {
+		return StoredRecord{}, err
+	}
+	if !r.Next() {
+		return StoredRecord{}, status.New(status.DataCorrupt, "corrupt batch: %w", r.Err())
+	}
+	h, v := r.Header(), r.Record()
+	if h.Kind == batch.Control || queue.RecordID(l.id, p, v.AppendTime) != id {
+		return StoredRecord{}, notFound
+	}
+	before, err := l.cursorBefore(p, h.AppendTime)
+	if err != nil {
+		return StoredRecord{}, err
+	}
+	return l.storedRecord(p.Range, h, v, before), nil
+}
+
+// cursorBefore returns a cursor that has read the range of p up to p, and the unrelated ranges up to a time.
+func (l *Log) cursorBefore(p keyindex.Place, at ident.Timestamp) (cursors.Cursor, error) {
+	c, err := l.seekTime(at)
+	if err != nil {
+		return c, err
+	}
+	info := l.info()
+	b := boundaryOf(info, c)
+	if cr, ok := info.Range(p.Range); ok {
+		for _, ancestor := range info.Lineage(cr) { // their last records may have the same time
+			b[ancestor.ID] = ancestor.End()
+		}
+		b[cr.ID] = max(p.Offset, cr.First().Offset)
+	}
+	return l.cursorAt(info, b)
+}
+
+// placeOfID returns the location that an ID from queue.RecordID encodes. The caller must check the rest of the ID
+// against the record at that location.
+func placeOfID(id string) (keyindex.Place, bool) {
+	const hashBytes = 8
+	text, prefixed := strings.CutPrefix(id, "i")
+	b, err := base64.RawURLEncoding.DecodeString(text)
+	s := varint.Scanner{Rest: b}
+	p := keyindex.Place{Range: ident.RangeID(s.Uvarint()), Offset: ident.Offset(s.Uvarint())}
+	return p, prefixed && err == nil && !s.Bad && len(s.Rest) == hashBytes
+}

@@ -1,0 +1,53 @@
+package logreader
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/metadata/catalog"
+)
+
+// TrimPlan describes what removing the records before a position would do.
+type TrimPlan struct {
+	// Before is the position as a cursor. Unlike the end or a future time, it does not move when records are appended.
+	Before string
+	// Floors holds the new floor of each range that loses records, parents first.
+	Floors []catalog.RangeFloor
+	// Records counts the removed records. Bytes is the size of the segments that hold no others.
+	Records, Bytes uint64
+}
+
+// PlanTrim computes the floors that remove the records before a position. The errors are those of Fetch.
+func (l *Log) PlanTrim(ctx context.Context, before Start) (TrimPlan, error) {
+	at, err := l.resolveBound(ctx, before)
+	if err != nil {
+		return TrimPlan{}, err
+	}
+	info := l.info()
+	b := boundaryOf(info, at)
+	if at, err = l.cursorAt(info, b); err != nil {
+		return TrimPlan{}, err
+	}
+	plan := TrimPlan{Before: at.Encode()}
+	for _, cr := range info.Ranges {
+		if b[cr.ID] == cr.First().Offset {
+			continue
+		}
+		p, err := l.placeAt(cr, b[cr.ID])
+		if err != nil {
+			return TrimPlan{}, err
+		}
+		plan.Floors = append(plan.Floors, catalog.RangeFloor{Range: cr.ID, Floor: catalog.Floor{Offset: p.Offset, UserBefore: p.Users()}})
+		plan.Records += p.Users() - cr.First().UserBefore
+		for i := range cr.Segments {
+			if g := &cr.Segments[i]; g.End > cr.First().Offset && g.End <= p.Offset {
+				plan.Bytes += g.Bytes
+			}
+		}
+		if cr.Open != nil {
+			if now := l.topic.HighWatermark(cr); now.End == p.Offset {
+				plan.Bytes += now.Bytes
+			}
+		}
+	}
+	return plan, nil
+}

@@ -1,0 +1,196 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/network/peer"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/durablestream"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/status"
+)
+
+// This file implements `quire topic trim`. A trim seals the open segments that it reaches into, raises the floors of
+// the ranges in the catalog, and waits for the other nodes to apply that. The segments below the floors are deleted
+// in the background, under the same rule as for retention: only once the producer state no longer depends on them.
+
+// TrimResult describes a trim, or what a trim would do.
+type TrimResult struct {
+	logreader.TrimPlan
+	// Unconfirmed names the nodes that did not confirm that they have applied the trim. Such a node may serve the
+	// removed records until it has caught up with the catalog.
+	Unconfirmed []string
+}
+
+// PlanTrim returns what Trim would do with the records before a position, and the cursor to pass to it.
+func (t *Topic) PlanTrim(ctx context.Context, before logreader.Start) (TrimResult, error) {
+	if err := t.checkCanTrim(); err != nil {
+		return TrimResult{}, err
+	}
+	plan, err := t.log.PlanTrim(ctx, before)
+	return TrimResult{TrimPlan: plan}, err
+}
+
+// Trim removes the records before a cursor. It accepts no other kind of position, because the end or an age would
+// cover newer records when the request is retried.
+func (t *Topic) Trim(ctx context.Context, before logreader.Start) (TrimResult, error) {
+	if before.Kind != logreader.StartCursor {
+		return TrimResult{}, status.New(status.InvalidArgument,
+			"a trim requires a cursor, so that a retry cannot remove newer records: get one from a dry run")
+	}
+	ctx, cancel := context.WithTimeout(ctx, leader.AppendTimeout)
+	defer cancel()
+	for {
+		res, err := t.PlanTrim(ctx, before)
+		if err != nil {
+			return TrimResult{}, err
+		}
+		sealed, err := t.sealBelow(ctx, res.Floors)
+		if err != nil {
+			return TrimResult{}, err
+		}
+		if !sealed {
+			continue // plan again, because a failover may have lost an unsynced tail
+		}
+		for floors := range slices.Chunk(res.Floors, catalog.MaxFloors) {
+			if _, err := t.b.Propose(ctx, catalog.RaiseFloors{Topic: t.id, Floors: floors}); err != nil {
+				return TrimResult{}, err
+			}
+		}
+		t.onTopicChanged()
+		res.Unconfirmed = t.refreshOtherNodes(ctx)
+		return res, nil
+	}
+}
+
+// checkCanTrim rejects the topics whose current state is derived from their old records.
+func (t *Topic) checkCanTrim() error {
+	info := t.Info()
+	switch {
+	case info.Type != catalog.Log:
+		return status.New(status.WrongTopicType,
+			"cannot trim %v topic %q, whose values depend on its old records: delete keys instead", info.Type, t.Name())
+	case info.Name.IsInternal():
+		return status.New(status.WrongTopicType, "cannot trim internal topic %q", t.Name())
+	case info.HoldsRedisStreams() || t.retentionGuard.Load() != nil:
+		return status.New(status.WrongTopicType, "cannot trim topic %q, which holds Redis streams: use XTRIM instead", t.Name())
+	case info.Name.Topic == durablestream.Topic && info.Settings.KeyIndex:
+		return status.New(status.WrongTopicType, "cannot trim topic %q, which holds Durable Streams: delete streams instead", t.Name())
+	}
+	return t.b.RequireFeatureLevel(catalog.FloorLevel, "trimming a topic")
+}
+
+// sealBelow reports whether all floors are within sealed segments. If not, it tries to seal the open ones.
+func (t *Topic) sealBelow(ctx context.Context, floors []catalog.RangeFloor) (sealed bool, err error) {
+	state := t.state.Load()
+	var sealing errgroup.Group
+	sealing.SetLimit(16)
+	sealed = true
+	for _, f := range floors {
+		cr, ok := state.Info.Range(f.Range)
+		if !ok || f.Offset <= cr.End() {
+			continue
+		}
+		sealed = false
+		r := state.activeRange(cr.KeyRange.First)
+		sealing.Go(func() error {
+			_, err := r.requestCompaction(ctx, &peerpb.CompactRequest{Begin: true})
+			if err != nil && !t.Gone() && status.CodeOf(err) != status.LimitReached && r.WaitForChange(ctx, nil) == nil {
+				return nil // the leader may have changed, or the range was split or merged
+			}
+			return err
+		})
+	}
+	if err := sealing.Wait(); err != nil || sealed {
+		return sealed, err
+	}
+	if ctx.Err() != nil {
+		return false, status.New(status.Unavailable, "timed out sealing the open segments of topic %q; nothing was trimmed", t.Name())
+	}
+	return false, t.barrier(ctx)
+}
+
+// refreshOtherNodes makes all other nodes catch up with the topic's catalog entry, and returns the names of those that
+// did not confirm it.
+func (t *Topic) refreshOtherNodes(ctx context.Context) (unconfirmed []string) {
+	ctx, cancel := context.WithTimeout(ctx, PeerCallTimeout)
+	defer cancel()
+	nodes := t.b.Nodes()
+	failed := make([]bool, len(nodes))
+	var asked errgroup.Group
+	for i, n := range nodes {
+		if n.Lost || n.Store == t.b.owner.Store {
+			continue
+		}
+		asked.Go(func() error {
+			_, err := t.b.cluster.Call(ctx, n.Store, peer.Small, membership.TypeRefresh, &peerpb.ReachRequest{Topic: t.id[:]}, &peerpb.Done{})
+			failed[i] = err != nil
+			return nil
+		})
+	}
+	_ = asked.Wait() // the goroutines always return nil
+	for i, n := range nodes {
+		if failed[i] {
+			unconfirmed = append(unconfirmed, n.Name)
+		}
+	}
+	return unconfirmed
+}
+
+// handleRefresh returns once this broker's readers see all changes to a topic that were committed before the request.
+func (b *Manager) handleRefresh(ctx context.Context, q *peerpb.ReachRequest) (wire.Message, error) {
+	if err := b.control.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	b.syncTopic(membership.StoreOf(q.Topic))
+	return &peerpb.Done{}, nil
+}
+
+// TrimFilter returns a function that reports whether an operator has removed the record at a location, or nil if the
+// topic was never trimmed. It is for callers that hold copies of records, and ignores retention.
+func (t *Topic) TrimFilter() func(keyindex.Place) bool {
+	info := t.Info()
+	if !slices.ContainsFunc(info.Ranges, func(cr *catalog.Range) bool { return cr.Floor.Offset > 0 }) {
+		return nil
+	}
+	return func(p keyindex.Place) bool {
+		cr, ok := info.Range(p.Range)
+		return ok && p.Offset < cr.Floor.Offset
+	}
+}
+
+func hasSegmentBelowFloor(cr *catalog.Range) bool {
+	return len(cr.Segments) > 0 && cr.Segments[0].End <= cr.Floor.Offset
+}
+
+// deleteBelowFloors starts a goroutine that deletes the segments without readable records, parents first, unless
+// one is already deleting segments. Maintenance calls it again until none is left.
+func (t *Topic) deleteBelowFloors(info *catalog.Topic) {
+	if !t.trimming.CompareAndSwap(false, true) {
+		return
+	}
+	t.b.SpawnOr(func() {
+		defer t.trimming.Store(false)
+		for _, cr := range info.Ranges {
+			if !hasSegmentBelowFloor(cr) {
+				continue
+			}
+			deleted, err := t.trimSegments(t.b.ctx, t.Info(), cr, cr.Floor.Offset)
+			if err != nil && !errors.Is(err, context.Canceled) {
+				t.b.log.Warn("failed to delete the segments of trimmed records", "topic", t.Name(), "err", err)
+			}
+			if !deleted {
+				return
+			}
+		}
+	}, func() { t.trimming.Store(false) })
+}
