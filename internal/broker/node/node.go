@@ -173,6 +173,7 @@ type Broker struct {
 	coordinator atomic.Pointer[CoordinatorHooks]
 	forwarded   forwardedRequests
 	clients     atomic.Value // the ClientHandler that SetClientHandler installs
+	started     time.Time    // when the traffic counters began
 	sizes       vnodeSizes
 	memoryUse   memoryUse
 
@@ -193,7 +194,7 @@ func Open(cfg Config) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	b.store = store
+	b.store, b.started = store, cfg.Clock()
 	b.owner = catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()}
 	b.members = membership.NewMembers(b.owner.Store, cfg.Cluster == nil)
 	b.Topics = topics.New(topics.Config{
