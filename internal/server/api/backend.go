@@ -55,6 +55,7 @@ type keyBackend interface {
 type coordinatorBackend interface {
 	Handle(ctx context.Context, t wire.Type, request wire.Message) (wire.Message, error)
 	Begin(request wire.Message) *wire.PendingResponse
+	ListReaderLag(ctx context.Context, m *quirev1.ListReaderLagRequest, visible func(topic string) bool) (*quirev1.ListReaderLagResponse, error)
 }
 
 type adminBackend interface {
