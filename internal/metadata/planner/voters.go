@@ -31,9 +31,12 @@ func Voters(m multiraft.Membership, nodes []*catalog.Node, live func(ident.Store
 			store: r.Store, votes: m.Voter(r.ID), live: !lost[r.Store] && !leaves[r.Store] && live(r.Store), lost: lost[r.Store],
 		})
 	}
-	c := revote(members)
-	if len(c.Voters)+len(c.Remove) == 0 {
-		c = updateLearners(m, members, nodes, live)
+	c, learners := revote(members), updateLearners(m, members, nodes, live)
+	// A node that replaces a lost one becomes a learner before any live voter is removed. Otherwise a group of three
+	// would shrink to a single voter, only to grow again.
+	shrinks := slices.ContainsFunc(members, func(r member) bool { return r.live && slices.Contains(c.Remove, r.store) })
+	if len(c.Voters)+len(c.Remove) == 0 || shrinks && len(learners.Learners) > 0 {
+		c = learners
 	}
 	return c, len(c.Voters)+len(c.Learners)+len(c.Remove) > 0
 }

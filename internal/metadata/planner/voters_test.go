@@ -69,6 +69,7 @@ func TestVoters(t *testing.T) {
 		"a lost one comes and goes":          {[]int{1, 2, 3}, []int{4}, lost(5, 4), nil, change{Remove: stores(4), Learners: stores(5)}},
 		"two left of three, first":           {[]int{1, 2, 3}, nil, lost(3, 1), nil, change{Remove: stores(1)}},
 		"two left of three, then":            {[]int{2, 3}, nil, lost(3, 1), nil, change{Remove: stores(3)}},
+		"two left of three, and a new node":  {[]int{2, 3}, nil, lost(4, 1), nil, change{Learners: stores(4)}},
 		"four of five, the dead one leaves":  {[]int{1, 2, 3, 4, 5}, nil, lost(5, 2), []int{3}, change{Remove: stores(2, 3)}},
 		"never a majority at once":           {[]int{1, 2, 3}, []int{4, 5}, lost(5, 2, 3), nil, change{Voters: stores(4), Remove: stores(3)}},
 	} {
