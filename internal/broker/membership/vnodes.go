@@ -63,3 +63,17 @@ func (c *Cluster) followRoot() {
 	}
 	changing.Wait()
 }
+
+// VotersSettled reports whether the control plane's leader considers this node alive, and no Raft group has a
+// membership change in progress or due. Until then, a node that replaces a lost one may not have its vote yet.
+func (c *Cluster) VotersSettled() bool {
+	root := c.control.Root().Membership()
+	if _, due := planner.Voters(root, c.members(), c.Members.Alive); due || root.Joint() {
+		return false
+	}
+	return slices.Contains(c.Members.list(), c.Owner.Store) && !slices.ContainsFunc(c.control.Vnodes()[1:], func(v controlplane.Vnode) bool {
+		m := v.Membership()
+		_, due := planner.VnodeMembers(m, root, c.Members.Alive)
+		return due || m.Joint()
+	})
+}

@@ -1,0 +1,69 @@
+package node
+
+import (
+	"context"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/repair"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/planner"
+	"github.com/quirelog/quire/status"
+)
+
+// InSync returns nil if the cluster is as redundant as its live nodes can make it, and otherwise what is still
+// catching up. A rolling upgrade waits for it before it stops the next node.
+//
+// It waits only for work that the cluster will complete without an operator. A replica on a dead node or a full disk
+// does not count, or a cluster that has lost a node could never be restarted. For the same reason the rules are those
+// of the planner, and not a fixed number of replicas.
+func (b *Broker) InSync(ctx context.Context) error {
+	if b.cluster == nil {
+		return nil
+	}
+	if err := b.control.Barrier(ctx); err != nil {
+		return status.New(status.Unavailable, "the catalog is not current: %w", err)
+	}
+	if !b.cluster.VotersSettled() {
+		return status.New(status.Unavailable, "the voters of the control plane are still changing")
+	}
+	nodes, all := b.Topics.Nodes(), b.control.Topics() // list topics first, so that the inventory covers all their segments
+	has := b.repairer.Inventory(ctx, nodes, b.members.Alive)
+	for _, t := range all {
+		if b.catchingUp(t, nodes, has) {
+			return status.New(status.Unavailable, "topic %s is still restoring its replicas", t.Name.Short())
+		}
+	}
+	return nil
+}
+
+// catchingUp reports whether a segment of t has too few replicas and is going to get another.
+func (b *Broker) catchingUp(t *catalog.Topic, nodes []*catalog.Node, has repair.Holds) bool {
+	layout := planner.LayoutOf(t.Settings, max(planner.Remaining(nodes), 1))
+	alive := func(s ident.StoreID) bool {
+		return b.members.Alive(s) && slices.ContainsFunc(nodes, func(n *catalog.Node) bool { return n.Store == s && !n.Lost })
+	}
+	writable := func(s ident.StoreID) bool { return alive(s) && !b.members.Full(s) }
+	for _, r := range t.Ranges {
+		for i := range r.Segments {
+			g := &r.Segments[i]
+			whole := func(s ident.StoreID) bool { return g.On(s) && has(s, g.ID) }
+			if n := countReplicas(&g.OpenSegment, whole); n == 0 || n >= layout.Slots {
+				continue // there is no replica to copy from, or no need to
+			}
+			next, _ := planner.Assign(nodes, alive, layout, planner.Sealed{ID: g.ID, Have: g.Replicas}, whole)
+			if slices.ContainsFunc(next, func(s ident.StoreID) bool { return writable(s) && !whole(s) }) {
+				return true
+			}
+		}
+		if r.Open == nil {
+			continue
+		}
+		canRoll := countReplicas(r.Open, writable) > len(r.Open.Replicas)/2
+		if canRoll && countReplicas(r.Open, alive) < layout.Slots &&
+			planner.UnderReplicated(nodes, t.Settings, r.Open.Replicas) && b.members.PlacementWouldImprove(nodes, t, r.ID, r) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,132 @@
+package node_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/testing/testscale"
+)
+
+// awaitInSync waits for a node as a rolling upgrade does, and returns the cluster's status at that moment.
+func (s *site) awaitInSync(name string) node.ClusterStatus {
+	s.t.Helper()
+	if err := s.awaitJoin(name); err != nil {
+		s.t.Fatalf("%s has not joined: %v", name, err)
+	}
+	for deadline := time.Now().Add(time.Minute); ; tasks.Pause(s.t.Context(), 20*time.Millisecond) {
+		err := s.brokers[name].InSync(s.t.Context())
+		if err == nil {
+			break
+		}
+		if time.Now().After(deadline) {
+			s.t.Fatalf("%s is not in sync: %v", name, err)
+		}
+	}
+	status, err := s.brokers[name].ClusterStatus(s.t.Context())
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return status
+}
+
+// startAt starts a node at a peer address that no join list has.
+func (s *site) startAt(name, host string) {
+	l := &pipeListener{addr: host + peerPort, conns: make(chan net.Conn), closed: make(chan struct{})}
+	s.startWith(name, func(c *node.ClusterConfig) {
+		_ = c.Listener.Close()
+		c.Listener, c.Peer = l, l.addr
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.listeners[l.addr] = l
+	})
+}
+
+// Three nodes with one configuration start in a random order and are restarted at random moments while they form the
+// cluster. Then each loses its disk or its address, as soon as the previous one is in sync.
+func TestRandomStartsAndDiskLossesKeepOneCluster(t *testing.T) {
+	t.Parallel()
+	for seed := range testscale.Pick[uint64](1, 12) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			inSite(t, func(t *testing.T, s *site) {
+				random := rand.New(rand.NewPCG(seed, 0))
+				pause := func() { // often none, so that nodes also start at once
+					tasks.Pause(t.Context(), time.Duration(random.IntN(2)*random.IntN(3500))*time.Millisecond)
+				}
+				names := []string{"n1", "n2", "n3"}
+				s.join = peers(names...)
+				for _, i := range random.Perm(3) {
+					s.start(names[i])
+					pause()
+				}
+				for range random.IntN(4) {
+					name := names[random.IntN(3)]
+					s.stop(name)
+					pause()
+					s.start(name)
+					pause()
+				}
+				cluster := s.joined(names...)
+				topics := someTopics(t, s.brokers["n2"], 2)
+				s.awaitInSync("n1")
+				for _, i := range random.Perm(3) {
+					name := names[i]
+					if random.IntN(3) == 0 {
+						s.stop(name)
+						pause()
+						s.startAt(name, "moved")
+						s.awaitInSync(name)
+						hasTopics(t, s.brokers[name], topics)
+					}
+					s.wipe(name)
+					pause()
+					s.start(name)
+					status := s.awaitInSync(name)
+					if status.Cluster != cluster || len(status.Nodes) != 3 || status.UnhealthyTopics > 0 {
+						t.Fatalf("%s is in sync after losing its disk, but cluster %s has the status %+v", name, cluster, status)
+					}
+					for _, n := range status.Nodes {
+						if n.Role < node.RoleVoter {
+							t.Fatalf("%s is in sync, but %s has the role %v", name, n.Name, n.Role)
+						}
+					}
+				}
+				hasTopics(t, s.brokers["n1"], topics)
+				if n := s.logged("founded a new cluster"); n > 1 {
+					t.Errorf("%d log lines report a new cluster", n)
+				}
+			})
+		})
+	}
+}
+
+func TestInSyncNeedsMajorityButNotDeadNodes(t *testing.T) {
+	t.Parallel()
+	inSite(t, func(t *testing.T, s *site) {
+		s.join = peers("n1", "n2", "n3")
+		s.start("n1", "n2", "n3")
+		s.joined("n1", "n2", "n3")
+		topics := someTopics(t, s.brokers["n1"], 2)
+		s.stop("n1", "n2", "n3")
+
+		s.start("n2")
+		tasks.Pause(t.Context(), 2*time.Second)
+		limited, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if ready, inSync := s.brokers["n2"].Ready(), s.brokers["n2"].InSync(limited); ready != nil || inSync == nil {
+			t.Fatalf("a member without a majority must be ready but not in sync, got %v and %v", ready, inSync)
+		}
+
+		s.start("n3") // n1 never returns
+		s.awaitInSync("n2")
+		hasTopics(t, s.brokers["n3"], topics)
+		if status := s.awaitInSync("n3"); status.UnhealthyTopics == 0 {
+			t.Errorf("the status does not show the replicas of the dead node: %+v", status)
+		}
+	})
+}
