@@ -1,55 +1,198 @@
-# Prometheus alert rules for the metrics of `quire serve`. Adjust the thresholds to your workload.
+# Prometheus alert rules for `quire serve`. They expect one scrape job per cluster, named quire. Adjust the thresholds
+# to your workload. docs/monitoring.md explains the severities, and has a section for each alert.
+#
+# Every broker reports its own view of the cluster. Rules about the cluster take the minimum, so that one isolated
+# broker does not raise them.
 groups:
-  - name: quire
+  - name: quire-availability
     rules:
       - alert: QuireIsDown
         expr: up{job="quire"} == 0
         for: 1m
-        annotations: {summary: "{{ $labels.instance }} is not responding"}
-      - alert: QuireDiskFillsUp
-        expr: quire_disk_free_bytes < 10e9
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is not responding"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quireisdown
+      - alert: QuireAllNodesAreDown
+        expr: max by (job) (up{job="quire"}) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No broker of {{ $labels.job }} is responding"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quireallnodesaredown
+      - alert: QuireNodeIsDead
+        expr: min by (job, node) (quire_node_alive and on (job, instance) quire_control_plane_has_leader == 1) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster considers node {{ $labels.node }} dead"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirenodeisdead
+      - alert: QuireHasNoLeader
+        expr: min by (job) (quire_vnodes_leaderless) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The control plane of {{ $labels.job }} has no leader, so ranges cannot fail over"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirehasnoleader
+      - alert: QuireRangesAreUnavailable
+        expr: min by (job) (quire_ranges_leaderless) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} ranges cannot get a leader and reject writes"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirerangesareunavailable
+      - alert: QuireRangesAreUnderReplicated
+        expr: min by (job) (quire_ranges_under_replicated + quire_segments_under_replicated) > 0
         for: 5m
-        annotations: {summary: "{{ $labels.instance }} is low on disk space; it rejects appends below 64 MiB"}
-      - alert: QuireRefusesAppends
-        expr: rate(quire_produce_errors_total[5m]) > 0
-        for: 5m
-        annotations: {summary: "Produce requests to {{ $labels.instance }} are failing: see `quire cluster status`"}
-      - alert: QuireDiskIsSlow
-        expr: histogram_quantile(0.99, sum by (instance, le) (rate(quire_commit_round_seconds_bucket[5m]))) > 0.25
-        for: 10m
-        annotations: {summary: "Disk writes on {{ $labels.instance }} are slow"}
-      - alert: QuireDataIsDamaged
-        expr: increase(quire_scrub_damage_total[1d]) > 0
-        annotations: {summary: "{{ $labels.instance }} has found damaged data. A cluster repairs it from the other replicas; stop a single broker and run `quire doctor`"}
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} ranges and segments have too few live replicas"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirerangesareunderreplicated
       - alert: QuireLacksCopies
         expr: quire_missing_copies > 0 and delta(quire_missing_copies_bytes[15m]) >= 0
         for: 15m
-        annotations: {summary: "{{ $labels.instance }} is not catching up on its missing replicas: see `quire cluster status`, and its log"}
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is not catching up on its missing replicas"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirelackscopies
+      - alert: QuireRefusesAppends
+        expr: rate(quire_produce_errors_total[3m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Produce requests to {{ $labels.instance }} keep failing"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirerefusesappends
+      - alert: QuireHasTwoClusters
+        expr: increase(quire_peer_foreign_cluster_total[5m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} found a node of another cluster at a peer address"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirehastwoclusters
+  - name: quire-storage
+    rules:
+      - alert: QuireDiskFillsUp
+        expr: quire_disk_free_bytes / quire_disk_size_bytes < 0.15
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk left"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirediskfillsup
+      - alert: QuireDiskIsFull
+        expr: quire_disk_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is full"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirediskisfull
+      - alert: QuireDiskIsSlow
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(quire_commit_round_seconds_bucket[5m]))) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Disk writes on {{ $labels.instance }} are slow"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirediskisslow
+      - alert: QuireDataIsDamaged
+        expr: increase(quire_damaged_segments_total[1d]) > 0 or increase(quire_scrub_damage_total[1d]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has found damaged data"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quiredataisdamaged
+      - alert: QuireTenantNearsQuota
+        expr: max by (job, tenant) (quire_tenant_storage_bytes / quire_tenant_storage_quota_bytes) > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Tenant {{ $labels.tenant }} uses {{ $value | humanizePercentage }} of its storage quota"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quiretenantnearsquota
+      - alert: QuireBackupIsOld
+        expr: time() - max by (job) (quire_last_backup_timestamp_seconds > 0) > 26 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last backup of {{ $labels.job }} was completed {{ $value | humanizeDuration }} ago"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirebackupisold
+      - alert: QuireHasNoBackup
+        expr: max by (job) (quire_last_backup_timestamp_seconds) == 0
+        for: 2d
+        labels: {severity: info}
+        annotations:
+          summary: "No backup of {{ $labels.job }} has been recorded"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirehasnobackup
+  - name: quire-consumers
+    rules:
+      - alert: QuireGroupIsStalled
+        expr: max by (job, topic, group) (quire_group_oldest_record_age_seconds unless quire_group_paused == 1) > 10 * 60
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Group {{ $labels.group }} of {{ $labels.topic }} has an uncommitted record that is {{ $value | humanizeDuration }} old"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quiregroupisstalled
+      - alert: QuireQueueIsStalled
+        expr: max by (job, topic, queue) (quire_queue_oldest_record_age_seconds unless quire_queue_paused == 1) > 10 * 60
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Queue {{ $labels.queue }} of {{ $labels.topic }} has an unacknowledged record that is {{ $value | humanizeDuration }} old"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirequeueisstalled
       - alert: QuireGroupFallsBehind
-        expr: quire_group_lag_records > 10000 and delta(quire_group_lag_records[15m]) > 0
+        expr: quire_group_lag_records > 10000 and delta(quire_group_lag_records[15m]) > 0 unless quire_group_paused == 1
         for: 15m
-        annotations: {summary: "Group {{ $labels.group }} of {{ $labels.topic }} is falling behind: see `quire why`"}
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} of {{ $labels.topic }} is falling behind"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quiregroupfallsbehind
       - alert: QuireQueueFallsBehind
-        expr: quire_queue_unsettled_records > 10000 and delta(quire_queue_unsettled_records[15m]) > 0
+        expr: quire_queue_unsettled_records > 10000 and delta(quire_queue_unsettled_records[15m]) > 0 unless quire_queue_paused == 1
         for: 15m
-        annotations: {summary: "Queue {{ $labels.queue }} of {{ $labels.topic }} has a growing backlog: see `quire why`"}
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} of {{ $labels.topic }} has a growing backlog"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirequeuefallsbehind
       - alert: QuireHasDeadLetters
         expr: quire_queue_dead_letters > 0
-        annotations: {summary: "Queue {{ $labels.queue }} of {{ $labels.topic }} has dead letters: see `quire queue dead list`"}
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} of {{ $labels.topic }} has {{ $value }} dead letters"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirehasdeadletters
+      - alert: QuireReaderIsPaused
+        expr: max by (job, topic, group, queue) (quire_group_paused or quire_queue_paused) == 1
+        for: 1d
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.group }}{{ $labels.queue }} of {{ $labels.topic }} has been paused for a day"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirereaderispaused
+  - name: quire-configuration
+    rules:
       - alert: QuireCertificateEnds
         expr: quire_certificate_expiry_timestamp_seconds - time() < 7 * 86400
-        annotations: {summary: "The certificate in tls-cert of {{ $labels.instance }} expires within a week: renew the file"}
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate in tls-cert of {{ $labels.instance }} expires within a week"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirecertificateends
       - alert: QuireIsOpen
         expr: quire_insecure > 0
         for: 1d
-        annotations: {summary: "{{ $labels.instance }} accepts remote clients without authentication: remove --insecure"}
-      - alert: QuireHasTwoClusters
-        expr: increase(quire_peer_foreign_cluster_total[5m]) > 0
-        annotations: {summary: "{{ $labels.instance }} found a node of another cluster at a peer address: see its log"}
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} accepts remote clients without authentication"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quireisopen
       - alert: QuireVnodeIsTooLarge
         expr: quire_vnode_snapshot_bytes >= quire_vnode_snapshot_limit_bytes / 2
         for: 15m
-        annotations: {summary: "A vnode's snapshot has reached half of its size limit; above the limit, no node can join: see `quire cluster status`"}
+        labels: {severity: warning}
+        annotations:
+          summary: "A vnode's snapshot has reached half of its size limit"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirevnodeistoolarge
       - alert: QuireDropsMessageIDs
         expr: increase(quire_limit_hits_total{limit="message_ids"}[5m]) > 0
-        annotations: {summary: "A range receives more message IDs than it can keep for its duplicate window, so late retries are applied twice. Split the topic or shorten its duplicate-window."}
+        labels: {severity: warning}
+        annotations:
+          summary: "A range on {{ $labels.instance }} receives more message IDs than it can keep, so late retries are applied twice"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quiredropsmessageids
+      - alert: QuireMetricsAreIncomplete
+        expr: (quire_measurement_complete == 0 or quire_readers_unmeasured > 0) unless on (job) quire_ranges_leaderless > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} omits some metrics, so their alerts cannot fire"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quiremetricsareincomplete

@@ -32,15 +32,15 @@ type metric struct {
 }
 
 var (
-	// metricLiteral matches the name of a metric in Go source, and alertMetric matches one in an alert rule.
+	// metricLiteral matches the name of a metric in Go source, and alertMetric matches one in a query or a document.
 	metricLiteral = regexp.MustCompile(`"(quire_[a-z_]*[a-z])"`)
-	alertMetric   = regexp.MustCompile(`\b(quire_[a-z_]+?)(?:_bucket)?\b`)
+	alertMetric   = regexp.MustCompile(`\b(quire_[a-z_]*?[a-z])(?:_bucket)?\b`)
 	// metricDesc matches the string form of a prometheus.Desc, which has no accessors.
-	metricDesc = regexp.MustCompile(`^Desc\{fqName: "(\w+)", help: (".*?[^\\]"), .*variableLabels: \{(.*)\}\}$`)
+	metricDesc = regexp.MustCompile(`^Desc\{fqName: "(\w+)", help: (".*?[^\\]"), .*constLabels: \{(.*)\}, variableLabels: \{(.*)\}\}$`)
 )
 
 // TestMetricsPageListsAllMetrics compares docs/metrics.md with the registry of a running broker. It also checks that
-// this broker has every metric that the sources define or an alert uses.
+// this broker has every metric that the sources define or that an alert, the dashboard or the runbook uses.
 func TestMetricsPageListsAllMetrics(t *testing.T) {
 	metrics := describeMetrics(t, startFullBroker(t))
 	var b strings.Builder
@@ -58,7 +58,9 @@ func TestMetricsPageListsAllMetrics(t *testing.T) {
 			}
 		}
 	}
-	check("packaging/alerts.yaml", alertMetric)
+	for _, file := range []string{alertsFile, dashboardFile, runbookFile} {
+		check(file, alertMetric)
+	}
 	for _, s := range repository(t).ofModule() {
 		if !s.test && slices.Contains(s.imports(), "github.com/prometheus/client_golang/prometheus") {
 			check(s.path, metricLiteral)
@@ -103,7 +105,8 @@ func describeMetrics(t *testing.T, registry *prometheus.Registry) map[string]met
 		if m.help, err = strconv.Unquote(match[2]); err != nil {
 			t.Errorf("cannot parse the help of %s: %v", name, err)
 		}
-		for label := range strings.FieldsFuncSeq(match[3], func(r rune) bool { return r == ',' }) {
+		for label := range strings.FieldsFuncSeq(match[3]+","+match[4], func(r rune) bool { return r == ',' }) {
+			label, _, _ = strings.Cut(label, "=") // constant labels have a value
 			m.labels = append(m.labels, "`"+label+"`")
 		}
 		metrics[name] = m
