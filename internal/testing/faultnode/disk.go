@@ -17,13 +17,16 @@ func (f *faults) disk(under vfs.FS) vfs.FS {
 	return disk{errorfs.Wrap(under, errorfs.InjectorFunc(f.operation)), f}
 }
 
-// GetDiskUsage implements vfs.FS. It reports no free space while the disk is set to full.
+// GetDiskUsage implements vfs.FS. It overrides the free space while the disk is set to full or empty.
 func (d disk) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 	usage, err := d.FS.GetDiskUsage(path)
 	d.f.mu.Lock()
 	defer d.f.mu.Unlock()
-	if d.f.full {
+	switch d.f.space {
+	case "full":
 		usage.AvailBytes = 0
+	case "empty":
+		usage.AvailBytes = usage.TotalBytes
 	}
 	return usage, err
 }

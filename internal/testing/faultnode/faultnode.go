@@ -5,7 +5,7 @@
 // fault is in effect, or an error message:
 //
 //	sync ok|fail|hang              make file syncs succeed, fail or block
-//	disk ok|full                   report free space, or none
+//	disk ok|full|empty             report the real free space, none, or the whole disk
 //	clock 1h                       set the clock offset
 //	peer ADDR|all ok|cut|mute|deaf on connections that this node dialed, block
 //	                               nothing, both directions, writes, or reads
@@ -27,6 +27,8 @@ import (
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/server/daemon"
@@ -54,6 +56,7 @@ func Main(args []string, stderr io.Writer) int {
 	flags.BoolVar(&cluster.Secure, "secure-peers", false, "whether connections between nodes are encrypted")
 	flags.IntVar(&cfg.Node.BusyQueueRate, "busy-queue", 0, "records a second from which on a queue is cut; 0 is the default")
 	memory := flags.Int64("memory", 0, "memory budget in bytes; 0 uses the fixed default sizes")
+	adminURL := flags.String("admin-url", "", "require TLS and logins, and write the first administrator's URL to this file")
 	if flags.Parse(args) != nil {
 		return 2
 	}
@@ -62,6 +65,12 @@ func Main(args []string, stderr io.Writer) int {
 		if cfg.Node.Memory, err = membudget.Divide(*memory, membudget.Servers{HTTP: cfg.HTTP != "", Redis: cfg.Redis != ""}); err != nil {
 			fmt.Fprintln(stderr, "faultnode:", err)
 			return 2
+		}
+	}
+	if *adminURL != "" {
+		cfg.Secure = true
+		cfg.FirstAdmin = func(url string) (func(), error) {
+			return func() {}, os.WriteFile(*adminURL, []byte(url), 0o600)
 		}
 	}
 	if *join != "" {
@@ -92,6 +101,8 @@ func run(cfg daemon.Config, control string, stderr io.Writer) error {
 	cfg.Node.Log = slog.New(slog.NewTextHandler(stderr, nil))
 	// Use little disk space, because tests run many nodes with little data.
 	cfg.Node.Store = storage.Config{JournalFileBytes: 4 << 20, BallastReserve: -1}
+	cfg.Node.Registry = prometheus.NewRegistry()
+	cfg.Node.Registry.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	cfg.Name = "faultnode"
 	cfg.Ready = func(native, http, _ net.Addr) {
 		fmt.Fprintf(stderr, "quire ready listen=%v http=%v peer=%s control=%v\n", native, http, cfg.Cluster.Peer, port.Addr())

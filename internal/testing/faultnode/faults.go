@@ -14,7 +14,7 @@ type faults struct {
 	mu      sync.Mutex
 	changed chan struct{} // closed and replaced on each change
 	sync    string
-	full    bool
+	space   string
 	clock   time.Duration
 	peers   map[string]linkFault // by peer address; the key "" is the default
 }
@@ -72,8 +72,8 @@ func (f *faults) change(words []string) (err error) {
 	switch {
 	case subject == "sync" && (what == "ok" || what == "fail" || what == "hang"):
 		f.sync = what
-	case subject == "disk" && (what == "ok" || what == "full"):
-		f.full = what == "full"
+	case subject == "disk" && (what == "ok" || what == "full" || what == "empty"):
+		f.space = what
 	case subject == "clock":
 		f.clock, err = time.ParseDuration(what)
 	case subject == "peer" && len(words) > 2:
