@@ -7,9 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/url"
-	"strings"
-	"time"
 
 	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/network/tlsconf"
@@ -19,33 +16,18 @@ import (
 // parseURL applies the credentials and pin of quire://NAME.TOKEN@HOST:PORT,…?pin=PIN to cfg and returns the
 // addresses. Its errors do not quote the URL, which contains a secret.
 func (cfg *config) parseURL(text string) (addrs string, err error) {
-	text = text[len(tlsconf.Scheme):]
-	text, query, _ := strings.Cut(text, "?")
-	if i := strings.LastIndexByte(text, '@'); i >= 0 {
-		login, err := url.PathUnescape(text[:i])
-		if err != nil {
-			return "", invalid("credentials in the URL have invalid percent-encoding")
-		}
-		if _, _, err := acl.ParseCredential(login); err != nil {
-			return "", err
-		}
-		cfg.login, text = login, text[i+1:]
-	}
-	options, err := url.ParseQuery(query)
+	u, err := tlsconf.ParseURL(text)
 	if err != nil {
-		return "", invalid("URL has an invalid query string")
+		return "", err
 	}
-	cfg.tls = &tls.Config{MinVersion: tls.VersionTLS12, DynamicRecordSizingDisabled: true}
-	for name, values := range options {
-		if name != "pin" || len(values) != 1 {
-			return "", invalid("unknown or repeated URL parameter %q: only a single pin is allowed", name)
-		}
-		if err := tlsconf.CheckPin(values[0]); err != nil {
+	if u.HasLogin {
+		if _, _, err := acl.ParseCredential(u.Login); err != nil {
 			return "", err
 		}
-		cfg.tls = tlsconf.Trust(values[0], time.Now)
+		cfg.login = u.Login
 	}
-	return strings.TrimSuffix(text, "/"), nil
+	cfg.tls = u.TLS
+	return u.Addresses, nil
 }
 
 // secure performs a TLS handshake on nc if the client is configured for TLS.

@@ -1,8 +1,8 @@
 // Package readtoken encodes short-lived tokens that allow only reading. They exist for clients that cannot send a
 // header, such as a browser's EventSource, and are the only credentials accepted in a URL.
 //
-// A token carries its claims and an HMAC of them, so nothing is stored and every node can verify it. The package is
-// pure. FORMAT.md describes the encoding.
+// A token carries its claims and an HMAC of them, so nothing is stored and every node can verify it. The console's
+// login cookie has the same encoding. The package is pure. FORMAT.md describes the encoding.
 package readtoken
 
 import (
@@ -62,9 +62,7 @@ func Sign(c *Claims, key []byte) (string, error) {
 	if n := len(c.Topics) + len(c.Streams); n == 0 || n > MaxNames {
 		return "", status.New(status.InvalidArgument, "a read token must name between 1 and %d topics or streams, got %d", MaxNames, n)
 	}
-	claims, _ := json.Marshal(c) // strings and numbers always encode
-	body := append([]byte{version}, claims...)
-	token := Prefix + encoding.EncodeToString(append(body, mac(key, body)...))
+	token := Prefix + seal(c, key)
 	if len(token) > MaxBytes {
 		return "", status.New(status.InvalidArgument, "the read token would have %d bytes, and the limit is %d: name fewer topics or streams", len(token), MaxBytes)
 	}
@@ -78,19 +76,34 @@ var ErrInvalid = status.New(status.LoginNeeded, "the read token is not valid, ha
 // identity and the parent token are still valid.
 func Verify(token string, key []byte, now time.Time) (*Claims, error) {
 	text, ok := strings.CutPrefix(token, Prefix)
-	if !ok || len(token) > MaxBytes || len(key) == 0 {
-		return nil, ErrInvalid
+	if c := unseal(text, key, now); ok && c != nil {
+		return c, nil
+	}
+	return nil, ErrInvalid
+}
+
+// seal encodes and signs the claims.
+func seal(c *Claims, key []byte) string {
+	claims, _ := json.Marshal(c) // strings and numbers always encode
+	body := append([]byte{version}, claims...)
+	return encoding.EncodeToString(append(body, mac(key, body)...))
+}
+
+// unseal returns the claims that seal has encoded, or nil if they are malformed, forged or expired.
+func unseal(text string, key []byte, now time.Time) *Claims {
+	if len(text) > MaxBytes-len(Prefix) || len(key) == 0 {
+		return nil
 	}
 	b, err := encoding.DecodeString(text)
 	if err != nil || len(b) <= sha256.Size {
-		return nil, ErrInvalid
+		return nil
 	}
 	body, sum := b[:len(b)-sha256.Size], b[len(b)-sha256.Size:]
 	var c Claims
 	if !hmac.Equal(sum, mac(key, body)) || body[0] != version || json.Unmarshal(body[1:], &c) != nil || now.UnixMilli() >= c.ExpiresMs {
-		return nil, ErrInvalid
+		return nil
 	}
-	return &c, nil
+	return &c
 }
 
 func mac(key, body []byte) []byte {

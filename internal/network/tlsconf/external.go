@@ -130,6 +130,8 @@ type Credentials struct {
 	Login string
 	// ReadToken replaces Login and Names if it is set. Only the HTTP server accepts one.
 	ReadToken string
+	// Cookie is the value of a login cookie. It also replaces Login and Names.
+	Cookie string
 	// Names lists the identities in the client's verified certificate.
 	Names []string
 	// From is the client's network address.

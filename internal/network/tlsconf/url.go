@@ -1,8 +1,13 @@
 package tlsconf
 
 import (
+	"crypto/tls"
+	"net/url"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/quirelog/quire/status"
 )
 
 // maxURLAddresses limits the addresses that are added to a URL. A client needs only one that responds, and learns the
@@ -23,8 +28,47 @@ func AddressList(preferred, more []string) string {
 
 // ReplaceAddresses replaces the broker addresses in a connection URL, keeping its login and CA pin. It returns
 // false if the input is not a URL of the form that [URL] produces.
-func ReplaceAddresses(url, addrs string) (string, bool) {
-	login, rest, hasLogin := strings.Cut(url, "@")
+func ReplaceAddresses(text, addrs string) (string, bool) {
+	login, rest, hasLogin := strings.Cut(text, "@")
 	_, query, hasQuery := strings.Cut(rest, "?")
-	return login + "@" + addrs + "?" + query, strings.HasPrefix(url, Scheme) && hasLogin && hasQuery
+	return login + "@" + addrs + "?" + query, strings.HasPrefix(text, Scheme) && hasLogin && hasQuery
+}
+
+// ConnectionURL holds the parts of quire://NAME.TOKEN@HOST:PORT,…?pin=PIN.
+type ConnectionURL struct {
+	// Login is NAME.TOKEN. It is not validated.
+	Login    string
+	HasLogin bool
+	// Addresses are separated by commas.
+	Addresses string
+	// TLS trusts the pinned certificate authority, or those of the system if the URL has no pin.
+	TLS *tls.Config
+}
+
+// ParseURL parses a connection URL, which must start with Scheme. Its errors do not quote the URL, which contains a
+// secret.
+func ParseURL(text string) (u ConnectionURL, err error) {
+	text, query, _ := strings.Cut(text[len(Scheme):], "?")
+	if i := strings.LastIndexByte(text, '@'); i >= 0 {
+		if u.Login, err = url.PathUnescape(text[:i]); err != nil {
+			return u, status.New(status.InvalidArgument, "credentials in the URL have invalid percent-encoding")
+		}
+		u.HasLogin, text = true, text[i+1:]
+	}
+	options, err := url.ParseQuery(query)
+	if err != nil {
+		return u, status.New(status.InvalidArgument, "URL has an invalid query string")
+	}
+	u.Addresses = strings.TrimSuffix(text, "/")
+	u.TLS = &tls.Config{MinVersion: tls.VersionTLS12, DynamicRecordSizingDisabled: true}
+	for name, values := range options {
+		if name != "pin" || len(values) != 1 {
+			return u, status.New(status.InvalidArgument, "unknown or repeated URL parameter %q: only a single pin is allowed", name)
+		}
+		if err := CheckPin(values[0]); err != nil {
+			return u, err
+		}
+		u.TLS = Trust(values[0], time.Now)
+	}
+	return u, nil
 }

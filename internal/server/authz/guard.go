@@ -177,11 +177,16 @@ func (g *Guard) Login(claim tlsconf.Credentials) (*Session, error) {
 // login checks the credentials in claim and opens s. After a failure, s.name is set if the credentials yielded
 // a name.
 func (g *Guard) login(s *Session, claim tlsconf.Credentials) error {
-	var ends time.Time // expiry of a read token or a provider's token
+	var ends time.Time // expiry of a read token, a cookie or a provider's token
 	switch {
 	case claim.ReadToken != "":
 		var err error
 		if ends, err = s.useReadToken(claim.ReadToken); err != nil {
+			return err
+		}
+	case claim.Cookie != "":
+		var err error
+		if ends, err = s.useCookie(claim.Cookie); err != nil {
 			return err
 		}
 	case g.provider != nil && oidc.IsToken(claim.Login):

@@ -16,12 +16,40 @@ import (
 // permissions are computed at each login: the token's scope, minus anything that the identity can no longer
 // read.
 
-// readTokenKey returns the key that signs read tokens.
-func (b *aclSnapshot) readTokenKey() ([]byte, error) {
+const readTokenPurpose = "quire read token"
+
+// signingKey returns the key that all nodes use for a purpose.
+func (b *aclSnapshot) signingKey(purpose string) ([]byte, error) {
 	if b.authority == nil {
 		return nil, status.New(status.Unavailable, "this node has not loaded the cluster's certificate authority yet")
 	}
-	return b.authority.DeriveKey("quire read token")
+	return b.authority.DeriveKey(purpose)
+}
+
+// claims returns claims for the session's identity and token. They expire after ttl, or with the session's credentials.
+func (s *Session) claims(ttl time.Duration) readtoken.Claims {
+	claims := readtoken.Claims{Identity: s.name, ExpiresMs: earliest(s.guard.clock().Add(ttl), s.expires).UnixMilli()}
+	if s.token != nil {
+		claims.Parent = s.token.ID()
+	}
+	return claims
+}
+
+// adopt gives the session the identity and the parent token of verified claims. It reports false if that token has been
+// revoked.
+func (s *Session) adopt(claims *readtoken.Claims, b *aclSnapshot) bool {
+	if s.name = claims.Identity; claims.Parent == "" {
+		return true
+	}
+	if e := b.entries[identityPrefix+s.name]; e != nil {
+		for _, t := range e.identity.Tokens {
+			if t.Hash.ID() == claims.Parent {
+				s.token = &t.Hash
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // NewReadToken returns a token that grants read access to scope for ttl, or until the session's own credentials
@@ -46,12 +74,9 @@ func (s *Session) NewReadToken(scope readtoken.Scope, ttl time.Duration) (token 
 			return "", expires, status.New(status.InvalidArgument, "a read token is limited to tenant %s, but topic %q belongs to another tenant", who.Tenant, topic)
 		}
 	}
-	expires = earliest(g.clock().Add(ttl), s.expires).Truncate(time.Millisecond)
-	claims := readtoken.Claims{Identity: s.name, ExpiresMs: expires.UnixMilli(), Scope: scope}
-	if s.token != nil {
-		claims.Parent = s.token.ID()
-	}
-	key, err := g.acl.Load().readTokenKey()
+	claims := s.claims(ttl)
+	claims.Scope, expires = scope, time.UnixMilli(claims.ExpiresMs)
+	key, err := g.acl.Load().signingKey(readTokenPurpose)
 	if err != nil {
 		return "", expires, err
 	}
@@ -62,7 +87,7 @@ func (s *Session) NewReadToken(scope readtoken.Scope, ttl time.Duration) (token 
 // useReadToken fills in the session's identity, parent token and scope, and returns the token's expiry.
 func (s *Session) useReadToken(token string) (time.Time, error) {
 	b := s.guard.acl.Load()
-	key, err := b.readTokenKey()
+	key, err := b.signingKey(readTokenPurpose)
 	if err != nil {
 		return time.Time{}, err
 	}
@@ -70,17 +95,8 @@ func (s *Session) useReadToken(token string) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, err
 	}
-	s.name, s.Scope = claims.Identity, &claims.Scope
-	if claims.Parent != "" {
-		var tokens []acl.Token
-		if e := b.entries[identityPrefix+s.name]; e != nil {
-			tokens = e.identity.Tokens
-		}
-		i := slices.IndexFunc(tokens, func(t acl.Token) bool { return t.Hash.ID() == claims.Parent })
-		if i < 0 {
-			return time.Time{}, readtoken.ErrInvalid
-		}
-		s.token = new(tokens[i].Hash)
+	if s.Scope = &claims.Scope; !s.adopt(claims, b) {
+		return time.Time{}, readtoken.ErrInvalid
 	}
 	return time.UnixMilli(claims.ExpiresMs), nil
 }

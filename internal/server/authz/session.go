@@ -33,6 +33,8 @@ type Session struct {
 	// token is the hash of the login token, or nil if a certificate or an identity provider authenticated the
 	// client.
 	token *acl.Hash
+	// byCookie is set if the client presented a login cookie.
+	byCookie bool
 	// expires is when the credentials expire, or zero for never.
 	expires time.Time
 	// end cancels Over. It is nil for the session that Unrestricted returns, which never ends.
