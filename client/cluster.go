@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"time"
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -28,10 +29,37 @@ type ClusterStatus struct {
 	Vnodes []Vnode
 	// Warnings describe conditions that need an operator before they cause a failure.
 	Warnings []string
+	// Problems lists what needs attention, the critical problems first. Usage has an element for each node that has
+	// responded. Brokers of earlier releases report neither.
+	Problems []Problem
+	Usage    []NodeUsage
 
 	// Deprecated: Use UnhealthyTopics instead of AilingTopics, and Unhealthy instead of Ailing.
 	AilingTopics int
 	Ailing       []TopicHealth
+}
+
+// Problem is a condition of a cluster that needs attention.
+type Problem struct {
+	// Kind is a stable identifier, such as "node_dead" or "no_quorum".
+	Kind string
+	// Critical indicates that some requests fail because of the problem.
+	Critical               bool
+	Summary, Cause, Remedy string
+	// Node is the affected node, and Topic the most affected topic. Either may be empty.
+	Node, Topic string
+}
+
+// NodeUsage is the disk space and the traffic of one node.
+type NodeUsage struct {
+	// Node is empty for a standalone broker.
+	Node string
+	// DiskFreeBytes and DiskSizeBytes are both 0 if the file system does not report them.
+	DiskFreeBytes, DiskSizeBytes uint64
+	// The counters run since Started. An append counts at the leader of its range, and a fetch at the node that serves it.
+	Started                        time.Time
+	AppendedRecords, AppendedBytes uint64
+	FetchedRecords, FetchedBytes   uint64
 }
 
 // Node describes a node of a cluster. Listen, HTTP and Peer are host:port addresses, or empty if the node has
@@ -171,6 +199,15 @@ func (a *Admin) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	}
 	for _, v := range m.Vnodes {
 		s.Vnodes = append(s.Vnodes, vnodeOf(v))
+	}
+	for _, p := range m.Problems {
+		s.Problems = append(s.Problems, Problem{p.Kind, p.Critical, p.Summary, p.Cause, p.Remedy, p.Node, p.Topic})
+	}
+	for _, u := range m.Usage {
+		s.Usage = append(s.Usage, NodeUsage{
+			Node: u.Node, DiskFreeBytes: u.DiskFreeBytes, DiskSizeBytes: u.DiskSizeBytes, Started: time.UnixMicro(u.StartedUs),
+			AppendedRecords: u.AppendedRecords, AppendedBytes: u.AppendedBytes, FetchedRecords: u.FetchedRecords, FetchedBytes: u.FetchedBytes,
+		})
 	}
 	s.Ailing = s.Unhealthy
 	return s, err

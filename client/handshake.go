@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"sync"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/buildinfo"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/eventloop"
@@ -62,9 +64,12 @@ func dialBroker(ctx context.Context, cfg *config, addr string, timeout time.Dura
 	return &dialedConn{addr, nc, ear, r, hello}, nil
 }
 
+// library returns the name and version of this package, which brokers show in their list of clients.
+var library = sync.OnceValue(func() string { return "quire-go/" + buildinfo.Version() })
+
 func handshake(nc net.Conn, r *wire.Reader, name, login string) (*quirev1.HelloResponse, error) {
 	b, err := wire.AppendFrame([]byte(wire.Preface), wire.TypeHelloRequest, helloID, &quirev1.HelloRequest{
-		MinVersion: wire.Version, MaxVersion: wire.Version, Client: name, Notices: true, Login: login,
+		MinVersion: wire.Version, MaxVersion: wire.Version, Client: name, Notices: true, Login: login, Library: library(),
 	}, 0)
 	if err != nil {
 		return nil, err

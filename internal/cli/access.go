@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/auth/acl"
 )
 
 func (a *app) accessCommand() *cobra.Command {
@@ -23,7 +24,7 @@ func (a *app) accessCommand() *cobra.Command {
 	}
 	cmd.AddCommand(
 		a.accessCreateCommand(), a.accessRoleCommand(), a.accessListCommand(), a.accessRevokeCommand(), a.accessExplainCommand(), a.accessCACommand(),
-		a.accessQuotaCommand(),
+		a.accessQuotaCommand(), a.accessWhoamiCommand(),
 	)
 	return cmd
 }
@@ -205,9 +206,13 @@ func (a *app) accessRevokeCommand() *cobra.Command {
 		Args:    cobra.RangeArgs(1, 2),
 	}
 	cmd.Flags().BoolVar(&who.Role, "role", false, "treat NAME as a role")
+	yes := yesFlag(cmd)
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		who.Name = args[0]
 		token := strings.Join(args[1:], "")
+		if err := a.confirm(ctx, *yes, "%s", acl.Redact(revocationLoss(&who, token))); err != nil {
+			return err
+		}
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			err := c.Admin().Revoke(ctx, who, token)
 			if err == nil && a.json {
@@ -217,6 +222,17 @@ func (a *app) accessRevokeCommand() *cobra.Command {
 		})
 	})
 	return cmd
+}
+
+// revocationLoss states what `access revoke` destroys.
+func revocationLoss(who *client.Access, token string) string {
+	switch {
+	case token != "":
+		return fmt.Sprintf("This revokes token %s of %s and disconnects the clients that use it. It cannot be restored.", token, who.Name)
+	case who.Role:
+		return fmt.Sprintf("This deletes role %s. Identities that have it lose its permissions.", who.Name)
+	}
+	return fmt.Sprintf("This deletes identity %s with its permissions and tokens, and disconnects its clients.", who.Name)
 }
 
 func (a *app) accessExplainCommand() *cobra.Command {

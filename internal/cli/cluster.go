@@ -19,7 +19,7 @@ func (a *app) clusterCommand() *cobra.Command {
 		Example: "  quire cluster dev --nodes 3 --data ./quire-cluster\n  quire cluster status",
 		GroupID: groupBroker,
 	}
-	cmd.AddCommand(a.clusterDevCommand(), a.clusterStatusCommand(), a.clusterNodesCommand(),
+	cmd.AddCommand(a.clusterDevCommand(), a.clusterStatusCommand(), a.clusterNodesCommand(), a.clusterClientsCommand(),
 		a.clusterDrainCommand(), a.clusterRemoveCommand(), a.clusterRebalanceCommand(), a.clusterRecoverCommand(), a.clusterVnodesCommand())
 	return cmd
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strconv"
@@ -18,20 +19,22 @@ import (
 
 // summaryOut is the first JSON line of `cluster status`.
 type summaryOut struct {
-	Type            string   `json:"type"`
-	Cluster         string   `json:"cluster"`
-	Nodes           int      `json:"nodes"`
-	Dead            []string `json:"dead"`
-	Leader          string   `json:"leader"`
-	Voters          int      `json:"voters"`
-	VotersWanted    int      `json:"voters_wanted"`
-	Topics          int      `json:"topics"`
-	AilingTopics    int      `json:"ailing_topics"` // deprecated: use unhealthy_topics
-	UnhealthyTopics int      `json:"unhealthy_topics"`
-	Rebalancing     bool     `json:"rebalancing"`
-	Exposed         []string `json:"exposed,omitempty"`
-	Leaderless      []int    `json:"leaderless_vnodes,omitempty"`
-	Warnings        []string `json:"warnings,omitempty"`
+	Type            string            `json:"type"`
+	Cluster         string            `json:"cluster"`
+	Nodes           int               `json:"nodes"`
+	Dead            []string          `json:"dead"`
+	Leader          string            `json:"leader"`
+	Voters          int               `json:"voters"`
+	VotersWanted    int               `json:"voters_wanted"`
+	Topics          int               `json:"topics"`
+	AilingTopics    int               `json:"ailing_topics"` // deprecated: use unhealthy_topics
+	UnhealthyTopics int               `json:"unhealthy_topics"`
+	Rebalancing     bool              `json:"rebalancing"`
+	Exposed         []string          `json:"exposed,omitempty"`
+	Leaderless      []int             `json:"leaderless_vnodes,omitempty"`
+	Warnings        []string          `json:"warnings,omitempty"`
+	Problems        []jsonl.Problem   `json:"problems,omitempty"`
+	Usage           []jsonl.NodeUsage `json:"usage,omitempty"`
 }
 
 // unhealthyOut is the JSON line that `cluster status` prints for each unhealthy topic.
@@ -91,6 +94,7 @@ func outageOf(s *client.ClusterStatus) error {
 
 func (a *app) clusterRemoveCommand() *cobra.Command {
 	var acceptLoss bool
+	var yes *bool
 	cmd := &cobra.Command{
 		Use:   "remove NODE",
 		Short: "Remove a drained or permanently dead node",
@@ -100,6 +104,13 @@ func (a *app) clusterRemoveCommand() *cobra.Command {
 		Example: "  quire cluster remove n3",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
+			loss := "It can never rejoin with its data directory."
+			if acceptLoss {
+				loss = "Records that only this node holds are LOST, including acknowledged ones."
+			}
+			if err := a.confirm(ctx, *yes, "This removes node %s from the cluster. %s", args[0], loss); err != nil {
+				return err
+			}
 			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 				remove := c.Admin().RemoveNode
 				if acceptLoss {
@@ -117,6 +128,7 @@ func (a *app) clusterRemoveCommand() *cobra.Command {
 			})
 		}),
 	}
+	yes = yesFlag(cmd)
 	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false,
 		"remove a dead node even if it holds the only replica; that data is LOST, including acknowledged records")
 	return cmd
@@ -195,13 +207,24 @@ func summary(s *client.ClusterStatus) summaryOut {
 			out.Voters++
 		}
 	}
+	for _, p := range s.Problems {
+		out.Problems = append(out.Problems, jsonl.Problem{
+			Kind: p.Kind, Severity: jsonl.Severity(p.Critical), Summary: p.Summary, Cause: p.Cause, Remedy: p.Remedy, Node: p.Node, Topic: p.Topic,
+		})
+	}
+	for _, u := range s.Usage {
+		out.Usage = append(out.Usage, jsonl.NodeUsage{
+			Node: u.Node, Started: jsonTime(u.Started), DiskFreeBytes: u.DiskFreeBytes, DiskSizeBytes: u.DiskSizeBytes,
+			AppendedRecords: u.AppendedRecords, AppendedBytes: u.AppendedBytes, FetchedRecords: u.FetchedRecords, FetchedBytes: u.FetchedBytes,
+		})
+	}
 	return out
 }
 
 func (a *app) printStatus(s *client.ClusterStatus) error {
 	out := summary(s)
 	if !a.json {
-		return a.printHealth(s, out)
+		return cmp.Or(a.printHealth(s, out), a.printProblems(s))
 	}
 	if err := a.printJSON(out); err != nil {
 		return err
@@ -247,6 +270,9 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 	if full := fullDisks(s); len(full) > 0 {
 		fmt.Fprintf(a.stdout, "disks: full%s; free space or lower retention\n", prefixedList(" on ", full))
 	}
+	if free := freeSpace(s); len(free) > 0 {
+		fmt.Fprintln(a.stdout, prefixedList("free space: ", free))
+	}
 	a.printPlans(s)
 	if s.UnhealthyTopics == 0 {
 		_, err := fmt.Fprintf(a.stdout, "topics: all %d, internal ones included, have their copies\n", s.Topics)
@@ -270,6 +296,28 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 		})
 	}
 	return a.table("TOPIC COPIES ZONES RANGES BLOCKED UNDER-REPLICATED OLD-SEGMENTS", rows)
+}
+
+// printProblems prints the cause and the remedy of each problem, except for the warnings that printHealth has printed.
+func (a *app) printProblems(s *client.ClusterStatus) error {
+	var text strings.Builder
+	for _, p := range s.Problems {
+		if p.Kind != "exposed" && p.Kind != "warning" {
+			fmt.Fprintf(&text, "\n%s: %s\n  cause: %s\n  do: %s\n", jsonl.Severity(p.Critical), printable(p.Summary), printable(p.Cause), printable(p.Remedy))
+		}
+	}
+	_, err := io.WriteString(a.stdout, text.String())
+	return err
+}
+
+// freeSpace returns the free disk space of each node that has reported it.
+func freeSpace(s *client.ClusterStatus) (list []string) {
+	for _, u := range s.Usage {
+		if u.DiskSizeBytes > 0 {
+			list = append(list, u.Node+" "+sizeText(int64(u.DiskFreeBytes)))
+		}
+	}
+	return list
 }
 
 // fullDisks returns the names of the nodes whose disks are full.

@@ -165,4 +165,9 @@ func (a *app) printPlans(s *client.ClusterStatus) {
 }
 
 // sizeText formats a byte count with a binary unit.
-func sizeText(n int64) string { return fmt.Sprintf("% .1f", decor.SizeB1024(n)) }
+func sizeText(n int64) string {
+	if n < 1024 {
+		return fmt.Sprintf("%d B", n)
+	}
+	return fmt.Sprintf("% .1f", decor.SizeB1024(n))
+}

@@ -14,6 +14,7 @@ import (
 func (a *app) clusterRecoverCommand() *cobra.Command {
 	var lost []string
 	var acceptLoss bool
+	var yes *bool
 	cmd := &cobra.Command{
 		Use:   "recover DIR --lost NODE,… --accept-loss",
 		Short: "Recover a cluster after the permanent loss of a majority of nodes",
@@ -26,13 +27,17 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 			"node.",
 		Example: "  quire cluster recover /var/lib/quire --lost n2,n3 --accept-loss",
 		Args:    cobra.ExactArgs(1),
-		RunE: a.run(func(_ context.Context, args []string) error {
+		RunE: a.run(func(ctx context.Context, args []string) error {
 			if len(lost) == 0 {
 				return withHint(usage("--lost is required"), "list all lost nodes with --lost, separated by commas")
 			}
 			if !acceptLoss {
 				return withHint(usage("recovery may lose acknowledged records"),
 					"restart the lost nodes if at all possible; otherwise pass --accept-loss")
+			}
+			if err := a.confirm(ctx, *yes, "This removes %s from the cluster permanently. Records that only those nodes hold are LOST, "+
+				"including acknowledged ones.", strings.Join(lost, ", ")); err != nil {
+				return err
 			}
 			out, err := node.Recover(vfs.Default, args[0], lost)
 			if err != nil {
@@ -42,6 +47,7 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 		}),
 	}
 	cmd.Flags().StringSliceVar(&lost, "lost", nil, "names of the permanently lost nodes, separated by commas")
+	yes = yesFlag(cmd)
 	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "accept the loss of data that only the lost nodes had")
 	return cmd
 }

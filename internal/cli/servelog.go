@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/server/daemon"
 	"github.com/quirelog/quire/status"
 )
 
@@ -21,6 +22,8 @@ type serveLog struct {
 	out  io.Writer
 	json bool
 	log  *slog.Logger
+	// listeners has the settings that determine the console's URL.
+	listeners daemon.Config
 }
 
 func newServeLog(out io.Writer, cfg *serveConfig) *serveLog {
@@ -30,7 +33,10 @@ func newServeLog(out io.Writer, cfg *serveConfig) *serveLog {
 		options.ReplaceAttr = asText
 		handler = slog.NewJSONHandler(escapeIfTerminal(out), &options)
 	}
-	return &serveLog{out: out, json: cfg.logJSON, log: slog.New(handler).With("node", cfg.node)}
+	return &serveLog{
+		out: out, json: cfg.logJSON, log: slog.New(handler).With("node", cfg.node),
+		listeners: daemon.Config{Listen: cfg.listen, HTTP: cfg.http, Redis: cfg.redis, Secure: cfg.secure, Insecure: cfg.insecure, Advertise: cfg.advertise},
+	}
 }
 
 // asText makes the JSON handler log a fmt.Stringer as its string, as the text handler does. Otherwise an ID
@@ -51,8 +57,8 @@ func (l *serveLog) logAlways(level slog.Level, message string, attrs ...any) {
 	log.Log(context.Background(), level, message, attrs...)
 }
 
-// ready prints the addresses that the broker listens on. Scripts search for this line, so the JSON form uses
-// the same text as its message.
+// ready prints the console's URL and the addresses that the broker listens on. Scripts search for the line with the
+// addresses, so the JSON form uses the same text as its message.
 func (l *serveLog) ready(native, http, redis net.Addr) {
 	line, attrs := "quire ready", []any{}
 	for _, on := range []struct {
@@ -61,6 +67,12 @@ func (l *serveLog) ready(native, http, redis net.Addr) {
 	}{{"listen", native}, {"http", http}, {"redis", redis}} {
 		if on.addr != nil {
 			line, attrs = line+" "+on.name+"="+on.addr.String(), append(attrs, on.name, on.addr.String())
+		}
+	}
+	if http != nil {
+		url := l.listeners.ConsoleURL(http)
+		if attrs = append(attrs, "console", url); !l.json {
+			fmt.Fprintln(l.out, "quire: the console is at "+url)
 		}
 	}
 	if l.json {

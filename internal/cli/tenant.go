@@ -146,7 +146,11 @@ func (a *app) tenantDeleteCommand() *cobra.Command {
 		Use: "delete NAME", Short: "Delete a tenant that has no topics and no identities", Args: cobra.ExactArgs(1),
 		Example: "  quire tenant delete acme",
 	}
+	yes := yesFlag(cmd)
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
+		if err := a.confirm(ctx, *yes, "This deletes tenant %s with its quotas, and the shares from and to it.", args[0]); err != nil {
+			return err
+		}
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 			err := c.Admin().DeleteTenant(ctx, args[0])
 			if err == nil && a.json {

@@ -9,6 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/repair"
 	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/multiraft"
 	"github.com/quirelog/quire/internal/metadata/planner"
@@ -35,6 +36,13 @@ type ClusterStatus struct {
 	Vnodes []VnodeStatus
 	// Warnings describe conditions that need an operator before they cause a failure.
 	Warnings []string
+	// Node is the name of the node whose view this is, and Time is when it was taken.
+	Node string
+	Time time.Time
+	// Usage has an element for each node that has responded, or one without a name on a single-node broker.
+	Usage []*quirev1.NodeUsage
+	// diskFull is set if this node has no disk space for appends.
+	diskFull bool
 }
 
 // Role is a node's Raft role in the control plane.
@@ -92,11 +100,18 @@ type TopicHealth struct {
 // statusTimeout is how long a status request waits for the control plane and the other nodes.
 const statusTimeout = time.Second
 
+// minInventoryTimeout is how long the nodes have to list their segments if a control plane without a leader has used up
+// statusTimeout. Without it, all segments of the surviving nodes would be reported as missing.
+const minInventoryTimeout = 250 * time.Millisecond
+
 // ClusterStatus reports the state of all nodes and topics. It works even if the control plane has no leader.
 func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	limited, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	s := ClusterStatus{Vnodes: b.vnodeStatuses(limited), Warnings: b.sizes.currentWarnings()}
+	s := ClusterStatus{Node: b.name(), Time: b.cfg.Clock(), Warnings: b.sizes.currentWarnings(), diskFull: b.store.Full()}
+	usage := make(chan []*quirev1.NodeUsage, 1)
+	go func() { usage <- b.clusterUsage(limited) }()
+	s.Vnodes = b.vnodeStatuses(limited)
 	s.Led = s.Vnodes[catalog.Root].Led
 	nodes := b.Topics.Nodes()
 	// Without a leader there is no liveness information, so use this broker's own connections.
@@ -127,7 +142,11 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 			s.Cluster, s.Rebalancing = state.Cluster().String(), state.Rebalancing() > 0
 		})
 	}
-	has := b.repairer.Inventory(limited, nodes, alive)
+	deadline, _ := limited.Deadline()
+	listing, stop := context.WithTimeout(ctx, max(time.Until(deadline), minInventoryTimeout))
+	defer stop()
+	has := b.repairer.Inventory(listing, nodes, alive)
+	s.Usage = <-usage
 	loads := loadsOf(s.Nodes)
 	for _, t := range all {
 		loads.add(t, has)

@@ -86,6 +86,7 @@ func (k Keys) WriteBatch(ctx context.Context, b *WriteBatch) {
 		b.Done()
 		return
 	}
+	s.conn.recordBatch(b)
 	if b.WriteBatch.Done = b.Done; s.HasQuota() {
 		if b.s = s; b.chargeAndFinish == nil {
 			b.chargeAndFinish = func() {
@@ -117,7 +118,7 @@ func (s *Session) limitBatch(ctx context.Context, b *WriteBatch) error {
 	if len(b.Ops) == 1 {
 		return nil
 	}
-	mayRead, mayWrite, throttled := s.tryResolve(MayRead, &b.Topic), s.tryResolve(MayWrite, &b.Topic), s.Throttled(Read)
+	mayRead, mayWrite, throttled := s.allows(MayRead, b.Topic), s.allows(MayWrite, b.Topic), s.Throttled(Read)
 	if mayRead && mayWrite && !throttled {
 		return nil
 	}

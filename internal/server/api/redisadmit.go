@@ -50,6 +50,7 @@ func (r *Redis) authorize(a RedisAccess, topic string) error {
 	if rule := &redisRules[a]; rule.legacy == 0 || !r.s.who.Allows(rule.legacy, topic) {
 		return r.require(rule.needs, topic)
 	}
+	r.s.conn.recordUse(redisRules[a].needs, topic)
 	return nil
 }
 
@@ -57,6 +58,7 @@ func (r *Redis) authorize(a RedisAccess, topic string) error {
 // a topic that is hidden from the client yields a permission error instead of "topic not found".
 func (r *Redis) require(p Permission, topic string) error {
 	if r.s.isUnrestricted() {
+		r.s.conn.recordUse(p, topic)
 		return nil
 	}
 	err := r.s.resolve(p, &topic)

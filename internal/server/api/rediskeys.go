@@ -75,8 +75,7 @@ type KeyCount struct {
 
 // MayCountKeys reports whether the client has the permissions for CountKeys.
 func (r *Redis) MayCountKeys() bool {
-	t := r.Topics
-	return r.s.tryResolve(MayRead, &t.Strings) && r.s.tryResolve(MayRead, &t.Streams)
+	return r.s.allows(MayRead, r.Topics.Strings) && r.s.allows(MayRead, r.Topics.Streams)
 }
 
 // CountKeys counts the keys of the database. It must visit every key, because the index keeps expired keys

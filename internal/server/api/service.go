@@ -17,6 +17,10 @@ type Config struct {
 	Guard *authz.Guard
 	// Authenticate checks a client's credentials. If it is nil, all clients are unrestricted.
 	Authenticate func(tlsconf.Credentials) (*authz.Session, error)
+	// Cluster reaches the other nodes. Without it, the broker reports itself as standalone.
+	Cluster Cluster
+	// HTTPAddress is the address at which clients reach this broker's HTTP server, if it has one.
+	HTTPAddress string
 }
 
 // Service is the entry point of a broker's request API. It is safe for concurrent use.
@@ -25,8 +29,9 @@ type Service struct {
 	unrestricted *Session
 	// keyLocks are lock stripes, indexed by key hash. They serialize this broker's read-modify-write requests on a
 	// key, which would otherwise make each other's conditional writes fail.
-	keyLocks [256]chan struct{}
-	commit   groupCommit
+	keyLocks    [256]chan struct{}
+	commit      groupCommit
+	connections connections
 }
 
 // New returns a Service. It starts no goroutine and needs no closing.
@@ -43,7 +48,8 @@ func New(cfg Config) *Service {
 func (s *Service) RequiresLogin() bool { return s.cfg.Authenticate != nil }
 
 // Login returns a client's session, which the caller must close. A session counts as one connection in the client's
-// quota. A broker without authentication ignores the credentials.
+// quota. A broker without authentication ignores the credentials. A server uses [Connection.Login] instead, so that
+// the client is listed.
 func (s *Service) Login(c tlsconf.Credentials) (*Session, error) {
 	if !s.RequiresLogin() {
 		return s.unrestricted, nil

@@ -19,6 +19,8 @@ type Session struct {
 	login   *authz.Session
 	who     *acl.Principal
 	meter   quota.Meter
+	// conn is the connection that the client logged in on. It is nil for a session of Service.Login.
+	conn *Connection
 	// admission is set in the sessions that Admit returns.
 	admission *admission
 }
@@ -59,7 +61,17 @@ const (
 	MayMonitor
 	MayBackUp
 	MayAdminister
+	// MayManageAccess is held by administrators of the cluster, and by those of a tenant for their own tenant.
+	MayManageAccess
 )
+
+// clusterPermissions has the name of each permission on the cluster, and the roles that grant it.
+var clusterPermissions = [...]struct{ name, needs string }{
+	MayMonitor:      {"monitor", "the monitor or admin role"},
+	MayBackUp:       {"backup", "the backup or admin role"},
+	MayAdminister:   {"administer", "the admin role"},
+	MayManageAccess: {"manage_access", "the admin role or a tenant administrator"},
+}
 
 var topicRights = [...]acl.Rights{MayDescribe: 0, MayRead: acl.Read, MayWrite: acl.Write, MayShare: acl.Share, MayManage: acl.Manage}
 
@@ -71,18 +83,25 @@ func (p Permission) OnTopic() bool { return int(p) < len(topicRights) }
 func (s *Session) Authorize(p Permission, topic string) error {
 	switch {
 	case p.OnTopic():
-		return s.resolve(p, &topic)
+		return s.check(p, topic, "")
 	case p == MayBackUp:
 		return s.login.AuthorizeBackup()
-	case s.who.Admin, p == MayMonitor && s.who.Monitor:
+	case s.hasRole(p):
 		return nil
 	}
-	roles := "admin"
-	if p == MayMonitor {
-		roles = "monitor or admin"
+	return s.login.Audit("administer", "", status.New(status.NotPermitted,
+		"%s does not have permission for this cluster operation: %s is required", s.who.Name, clusterPermissions[p].needs))
+}
+
+// hasRole reports whether the client has a permission on the cluster.
+func (s *Session) hasRole(p Permission) bool {
+	switch {
+	case s.who.Admin, p == MayMonitor && s.who.Monitor:
+		return true
+	case p == MayBackUp:
+		return s.who.Backup
 	}
-	return s.login.Audit("administer", "",
-		status.New(status.NotPermitted, "%s does not have permission for this cluster operation: the %s role is required", s.who.Name, roles))
+	return p == MayManageAccess && s.who.TenantAdmin
 }
 
 // resolve checks a permission on *topic, and qualifies the name with the client's tenant.
@@ -90,22 +109,36 @@ func (s *Session) resolve(p Permission, topic *string) error { return s.resolveS
 
 // resolveStream is like resolve for one Durable Stream of the topic, or for all of the topic if stream is empty.
 func (s *Session) resolveStream(p Permission, topic *string, stream string) error {
-	if scope := s.login.Scope; scope != nil && !scope.Allows(s.shortName(*topic), stream) {
-		return s.RefuseReadToken(*topic)
+	err := s.check(p, *topic, stream)
+	if *topic = s.who.Resolve(*topic); err == nil {
+		s.conn.recordUse(p, *topic)
 	}
-	err := s.login.Authorize(topicRights[p], *topic)
-	*topic = s.who.Resolve(*topic)
 	return err
+}
+
+// check returns nil if the client has a permission on a topic or on one of its streams, and otherwise audits the
+// refusal.
+func (s *Session) check(p Permission, topic, stream string) error {
+	if scope := s.login.Scope; scope != nil && !scope.Allows(s.shortName(topic), stream) {
+		return s.RefuseReadToken(topic)
+	}
+	return s.login.Authorize(topicRights[p], topic)
 }
 
 // tryResolve is like resolve, but only reports whether the client has the permission. It is for fast paths: on
 // false, the caller falls back to the slow path, which audits and returns the error.
 func (s *Session) tryResolve(p Permission, topic *string) bool {
-	if s.login.Scope != nil || !s.who.Allows(topicRights[p], *topic) {
+	if !s.allows(p, *topic) {
 		return false
 	}
 	*topic = s.who.Resolve(*topic)
+	s.conn.recordUse(p, *topic)
 	return true
+}
+
+// allows reports whether the client has a permission on a topic, without side effects. It is false for a read token.
+func (s *Session) allows(p Permission, topic string) bool {
+	return s.login.Scope == nil && s.who.Allows(topicRights[p], topic)
 }
 
 // shortName removes the client's tenant and the default namespace from a topic name.

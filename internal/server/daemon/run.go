@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/server/authz"
+	"github.com/quirelog/quire/internal/server/console"
 	httpfront "github.com/quirelog/quire/internal/server/http"
 	"github.com/quirelog/quire/internal/server/native"
 	"github.com/quirelog/quire/internal/server/redis"
@@ -39,11 +40,13 @@ func (d *daemon) serve() (err error) {
 	d.guard = authz.New(guarded)
 	d.coordinator.SetQuotas(d.guard)
 	known := authenticator{d.guard, d.broker, &d.catalogSynced}
-	service := api.Config{Backend: api.NodeBackend(d.broker, d.coordinator), Guard: d.guard}
+	service := api.Config{Backend: api.NodeBackend(d.broker, d.coordinator), Guard: d.guard, Cluster: d.broker}
+	service.HTTPAddress = d.advertisedAddr(d.httpListener, d.cfg.HTTP)
 	if d.authRequired {
 		service.Authenticate = known.login
 	}
 	d.service = api.New(service)
+	d.broker.SetClientHandler(d.service)
 	for _, open := range []func(authenticator) error{d.openGuard, d.openHTTP, d.openNative, d.openRedis} {
 		if err := open(known); err != nil {
 			d.guard.Close()
@@ -85,7 +88,7 @@ func (d *daemon) openHTTP(c authenticator) error {
 		MaxConnections: max(min(d.connections, maxPortConnections)/4, 256), MemoryBytes: d.cfg.Node.Memory.HTTP,
 		// If the native server is local only, so is the HTTP API. Other hosts can still read the metrics.
 		Local: local,
-		Hosts: d.cfg.HTTPHosts, Origins: d.cfg.HTTPOrigins,
+		Hosts: d.cfg.HTTPHosts, Origins: d.cfg.HTTPOrigins, Console: console.Files,
 	}
 	if d.authRequired {
 		cfg.Local, cfg.TLS, cfg.Throttle = false, d.certs.Config(), d.guard.Throttle()

@@ -16,8 +16,10 @@ import (
 //
 //   - cross-origin requests that change state (CSRF),
 //   - cross-origin reads, which a page could use to create load even though it cannot see the responses,
-//   - API requests with an unknown Host header, since a page whose own host name resolves to 127.0.0.1
-//     could otherwise read the responses (DNS rebinding).
+//   - API and console requests with an unknown Host header, since a page whose own host name resolves to
+//     127.0.0.1 could otherwise read the responses (DNS rebinding),
+//   - API responses that would be loaded as code. A stream has the content type that its writer chose, and the
+//     console's content security policy trusts everything from this origin.
 //
 // The origins in Config.Origins are exempt from the cross-origin checks.
 type browserGuard struct {
@@ -55,12 +57,20 @@ var (
 		status: http.StatusForbidden, err: status.New(status.InvalidArgument, "the Host header is not an allowed host name for this broker"),
 		hint: "use the broker's IP address, or start the broker with --http-host NAME",
 	}
+	errLoadedAsCode = &httpError{
+		status: http.StatusForbidden, err: status.New(status.InvalidArgument, "API responses cannot be loaded as a script, style sheet or worker"),
+		hint: "read the data with fetch",
+	}
 )
 
 // guard wraps next with the cross-origin and Host checks, and answers CORS preflight requests.
 func (b *browserGuard) guard(next http.Handler) http.Handler {
 	checked := b.cross.Handler(next)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, consolePath) && !b.authRequired && !b.isOwnHost(r.Host) {
+			writeError(w, r, errHost)
+			return
+		}
 		if !strings.HasPrefix(r.URL.Path, "/v1/") {
 			checked.ServeHTTP(w, r) // health checks and metrics accept any host name
 			return
@@ -76,6 +86,8 @@ func (b *browserGuard) guard(next http.Handler) http.Handler {
 		switch {
 		case !b.authRequired && !b.isOwnHost(r.Host):
 			writeError(w, r, errHost)
+		case isLoadedAsCode(r):
+			writeError(w, r, errLoadedAsCode)
 		case known && r.Method == http.MethodOptions:
 			w.WriteHeader(http.StatusNoContent)
 		case !known && isCrossOriginFetch(r):
@@ -86,13 +98,15 @@ func (b *browserGuard) guard(next http.Handler) http.Handler {
 	})
 }
 
-// setCORSHeaders allows pages from origin to send any API request and read the response.
+// setCORSHeaders allows pages from origin to send any API request and read the response. It must never allow
+// credentials or consoleHeader, which would let those pages use the login cookie.
 func setCORSHeaders(h http.Header, origin string) {
 	h.Set("Access-Control-Allow-Origin", origin)
 	h.Set("Access-Control-Allow-Methods", "GET, HEAD, POST, PUT, PATCH, DELETE")
 	h.Set("Access-Control-Allow-Headers",
 		"Accept, Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match, Last-Event-ID, Producer-Epoch, Producer-Id, Producer-Seq, "+
-			"Stream-Closed, Stream-Expires-At, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Stream-Forked-From, Stream-Seq, Stream-TTL")
+			"Stream-Closed, Stream-Expires-At, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Stream-Forked-From, Stream-Seq, Stream-TTL, "+
+			"Traceparent, Tracestate")
 	h.Set("Access-Control-Expose-Headers",
 		"ETag, Location, Producer-Epoch, Producer-Expected-Seq, Producer-Received-Seq, Producer-Seq, Quire-Cursor, Quire-Duplicate-Window, "+
 			"Quire-Expires, Quire-Repeated, Quire-Written, Retry-After, Stream-Closed, Stream-Cursor, Stream-Expires-At, Stream-Next-Offset, Stream-SSE-Data-Encoding, "+
@@ -105,6 +119,15 @@ func setCORSHeaders(h http.Header, origin string) {
 func isCrossOriginFetch(r *http.Request) bool {
 	site := r.Header.Get("Sec-Fetch-Site")
 	return (site == "cross-site" || site == "same-site") && r.Header.Get("Sec-Fetch-Mode") != "navigate"
+}
+
+// isLoadedAsCode reports whether a browser would execute the response, or apply it as a style sheet.
+func isLoadedAsCode(r *http.Request) bool {
+	switch r.Header.Get("Sec-Fetch-Dest") {
+	case "script", "style", "xslt", "worker", "sharedworker", "serviceworker", "audioworklet", "paintworklet":
+		return true
+	}
+	return false
 }
 
 // isOwnHost reports whether a Host header names this broker. A configured name that starts with a dot matches

@@ -22,6 +22,11 @@ type clusterInfo struct {
 	Exposed         []string            `json:"exposed,omitempty"`
 	Vnodes          []jsonl.Vnode       `json:"vnodes"`
 	Warnings        []string            `json:"warnings,omitempty"`
+	// Node is the node that has responded, and Time is when it took the figures.
+	Node     string            `json:"node"`
+	Time     string            `json:"time"`
+	Problems []jsonl.Problem   `json:"problems"`
+	Usage    []jsonl.NodeUsage `json:"usage"`
 }
 
 func (q *request) describeCluster() error {
@@ -29,7 +34,22 @@ func (q *request) describeCluster() error {
 	if err != nil {
 		return err
 	}
-	out := clusterInfo{s.Cluster, s.Led, s.VotersWanted, s.Topics, s.UnhealthyTopics, []jsonl.Node{}, s.Rebalancing, []jsonl.TopicHealth{}, s.Exposed, nil, s.Warnings}
+	out := clusterInfo{
+		Cluster: s.Cluster, Led: s.Led, VotersWanted: s.VotersWanted, Topics: s.Topics, UnhealthyTopics: s.UnhealthyTopics,
+		Nodes: []jsonl.Node{}, Rebalancing: s.Rebalancing, Unhealthy: []jsonl.TopicHealth{}, Exposed: s.Exposed, Warnings: s.Warnings,
+		Node: s.Node, Time: jsonl.Time(s.Time), Problems: []jsonl.Problem{}, Usage: []jsonl.NodeUsage{},
+	}
+	for _, p := range s.Problems() {
+		out.Problems = append(out.Problems, jsonl.Problem{
+			Kind: p.Kind, Severity: jsonl.Severity(p.Critical), Summary: p.Summary, Cause: p.Cause, Remedy: p.Remedy, Node: p.Node, Topic: p.Topic,
+		})
+	}
+	for _, u := range s.Usage {
+		out.Usage = append(out.Usage, jsonl.NodeUsage{
+			Node: u.Node, Started: jsonl.Micros(u.StartedUs), DiskFreeBytes: u.DiskFreeBytes, DiskSizeBytes: u.DiskSizeBytes,
+			AppendedRecords: u.AppendedRecords, AppendedBytes: u.AppendedBytes, FetchedRecords: u.FetchedRecords, FetchedBytes: u.FetchedBytes,
+		})
+	}
 	for _, v := range s.Vnodes {
 		out.Vnodes = append(out.Vnodes, jsonl.Vnode(v))
 	}
@@ -47,6 +67,7 @@ func (q *request) describeCluster() error {
 			Zones: h.Zones, ZonesWanted: h.ZonesWanted,
 		})
 	}
+	q.w.Header().Set("Cache-Control", "no-store")
 	return q.writeJSON(out)
 }
 

@@ -21,8 +21,11 @@ var errPlain = &httpError{
 // caller must call the returned function when the request ends.
 func (q *request) login() (leave func(), err error) {
 	if !q.s.service.RequiresLogin() {
-		q.session, err = q.s.service.Login(tlsconf.Credentials{})
+		q.session, err = q.s.openSession(q.Request, tlsconf.Credentials{})
 		return func() {}, err
+	}
+	if q.URL.EscapedPath() == loginPath { // its handlers do not use the session
+		return func() {}, nil
 	}
 	session, err := q.s.authenticate(q.w, q.Request)
 	if err != nil {
@@ -57,8 +60,8 @@ func (b sessionBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// authenticate logs in with the request's credentials: a read token, an Authorization header or a TLS client
-// certificate. The caller must pass the session to endSession.
+// authenticate logs in with the request's credentials: a read token, an Authorization header, the console's cookie
+// or a TLS client certificate. The caller must pass the session to endSession.
 func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) (*api.Session, error) {
 	if s.tls != nil && r.TLS == nil {
 		return nil, errPlain
@@ -71,9 +74,18 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) (*api.Sess
 	if token != "" {
 		claim = tlsconf.Credentials{ReadToken: token, From: r.RemoteAddr}
 	}
+	if token == "" && claim.Login == "" && isFromConsole(r) {
+		// The console finds out in this way that it must show its login form, which is not a failed login.
+		if claim.Cookie = s.cookieOf(r); claim.Cookie == "" && len(claim.Names) == 0 {
+			return nil, errNotLoggedIn
+		}
+	}
 	nc := connOf(r)
 	s.closeIdleSession(nc)
-	session, err := s.service.Login(claim)
+	session, err := s.openSession(r, claim)
+	if claim.Cookie != "" && status.CodeOf(err) == status.LoginNeeded {
+		s.removeCookie(w)
+	}
 	if err != nil {
 		w.Header().Set("Connection", "close") // an open connection would not count against any quota
 	} else if nc != nil {

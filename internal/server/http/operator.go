@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// handler routes paths under /v1/ to the client API and all others to the operator routes.
+// handler routes paths under /v1/ to the client API, those under /console/ to its files, and all others to the operator routes.
 func (s *Server) handler(metrics prometheus.Gatherer) http.Handler {
 	operators := s.operators(metrics)
 	// The API bypasses http.ServeMux, which cleans paths that contain .. or // and would redirect to a
@@ -21,6 +21,12 @@ func (s *Server) handler(metrics prometheus.Gatherer) http.Handler {
 	return s.browsers.guard(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/v1/") {
 			s.serve(w, r)
+			return
+		}
+		if s.console != nil && isConsoleRequest(r) {
+			if err := s.serveConsole(w, r); err != nil {
+				writeError(w, r, err)
+			}
 			return
 		}
 		if err := s.authorizeOperator(w, r); err != nil {

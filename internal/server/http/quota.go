@@ -9,7 +9,7 @@ import (
 // admit applies the client's quota before the request reserves shared memory. For routes that reserve none, it
 // does nothing: the calls into package api apply the quota.
 func (q *request) admit() (err error) {
-	if !q.session.HasQuota() || !q.route.holdsData {
+	if !q.route.holdsData || !q.session.HasQuota() {
 		return nil
 	}
 	use := api.Write

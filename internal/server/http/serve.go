@@ -16,9 +16,10 @@ import (
 // request holds the state of one API request. Route handlers are its methods.
 type request struct {
 	*http.Request
-	s       *Server
-	w       *responseWriter
-	route   *route
+	s     *Server
+	w     *responseWriter
+	route *route
+	// session is nil on the routes of loginPath, if the broker requires a login.
 	session *api.Session
 	// topic is the name of the request's topic, including scope. scope is the "tenant/namespace/" given in the
 	// path, or empty.
@@ -136,7 +137,7 @@ func (q *request) permit() error {
 	case excess != nil:
 		q.w.Header().Set("Connection", "close")
 		return excess
-	case q.session.UsesReadToken() && !q.route.takesReadToken():
+	case q.session != nil && q.session.UsesReadToken() && !q.route.takesReadToken():
 		return q.session.RefuseReadToken(q.topic)
 	}
 	q.s.log.Debug("request", "method", q.Method, "path", q.route.path, "does", q.route.access, "topic", q.topic)

@@ -1,5 +1,6 @@
 // Package httpfront implements the broker's HTTP server. It serves liveness, readiness, metrics and profiles
-// for operators, and the full client API under /v1/. The API's routes are listed in routes.go.
+// for operators, the files of the web console, and the full client API under /v1/. The API's routes are listed in
+// routes.go.
 //
 // The server only translates requests into calls of package api, which has all the rules. It keeps no state
 // between requests, so any broker can serve a client's next request. The memory that a request can use is
@@ -13,6 +14,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"io/fs"
 	"log/slog"
 	"net"
 	"net/http"
@@ -78,6 +80,8 @@ type Config struct {
 	Hosts []string
 	// Origins are the web origins that may use the API (CORS), such as https://console.example.com.
 	Origins []string
+	// Console holds the files that are served under /console/, with index.html at its root. It may be nil.
+	Console fs.FS
 }
 
 // Server serves HTTP on one listener.
@@ -87,6 +91,7 @@ type Server struct {
 	log         *slog.Logger
 	browsers    *browserGuard
 	routes      []route
+	console     consoleFiles
 	http        *http.Server
 	connections int
 	open        atomic.Int64 // number of open connections
@@ -104,6 +109,8 @@ type Server struct {
 	draining atomic.Bool
 	// idleSessions maps an idle net.Conn to the *api.Session of its last request; see endSession.
 	idleSessions sync.Map
+	// clients maps a net.Conn that has sent an API request to its *client.
+	clients sync.Map
 	// unusedConns is the set of connections that have not sent a request yet.
 	unusedConns sync.Map
 	// shuttingDown is set before the unused connections are closed.
@@ -131,6 +138,9 @@ func New(cfg Config) (*Server, error) {
 		ready: cfg.Ready, service: cfg.Service, log: cfg.Log, browsers: b, routes: table(), connections: cfg.MaxConnections,
 		memory: semaphore.NewWeighted(cfg.MemoryBytes), local: cfg.Local, stall: cfg.Stall, metrics: newMetrics(),
 		tls: cfg.TLS, throttle: cfg.Throttle, memoryBytes: cfg.MemoryBytes,
+	}
+	if s.console, err = newConsoleFiles(cfg.Console); err != nil {
+		return nil, err
 	}
 	if cfg.Registerer != nil {
 		if err := cfg.Registerer.Register(s.metrics); err != nil {
@@ -180,6 +190,7 @@ func (s *Server) trackConn(c net.Conn, now http.ConnState) {
 	case http.StateClosed, http.StateHijacked:
 		s.open.Add(-1)
 		s.closeIdleSession(c)
+		s.forgetClient(c)
 	}
 	s.unusedConns.Delete(c)
 }

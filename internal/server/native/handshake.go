@@ -38,7 +38,7 @@ func (c *conn) handshake() error {
 			"the client supports protocol versions %d to %d, but this broker requires version %d",
 			hello.MinVersion, hello.MaxVersion, wire.Version)}
 	}
-	if err := c.login(hello.Login); err != nil {
+	if err := c.login(&hello); err != nil {
 		return &violation{f.ID, err}
 	}
 	c.srv.cfg.Log.Debug("connected", "client", c.nc.RemoteAddr().String(), "name", hello.Client)

@@ -19,7 +19,7 @@ const maxMessage = 64 << 10
 var requestTypes = func() map[wire.Type]bool {
 	all := map[wire.Type]bool{}
 	for _, t := range []wire.Type{
-		wire.TypePingRequest, wire.TypeCredit, wire.TypeCancel, wire.TypeAccessRequest,
+		wire.TypePingRequest, wire.TypeCredit, wire.TypeCancel, wire.TypeAccessRequest, wire.TypeWhoamiRequest,
 		wire.TypeProduceRequest, wire.TypeOpenProducerRequest, wire.TypeCloseProducerRequest,
 		wire.TypeFetchRequest, wire.TypeSubscribeRequest,
 		wire.TypeWriteKeyRequest, wire.TypeReadKeyRequest, wire.TypeScanKeysRequest,
@@ -160,6 +160,8 @@ func (c *conn) begin(f wire.Frame, held int64) error {
 		return c.writeKey(f, held)
 	case wire.TypeReadKeyRequest:
 		return c.readKey(f)
+	case wire.TypeListClientsRequest, wire.TypeCloseClientRequest, wire.TypeWhoamiRequest:
+		return c.topic(f)
 	}
 	if f.Type >= wire.TypeClaimRequest && f.Type != wire.TypeAccessRequest {
 		return c.coordinate(f)

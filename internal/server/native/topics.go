@@ -100,7 +100,7 @@ func clusterStatus(s *api.ClusterStatus) *quirev1.ClusterStatusResponse {
 	m := &quirev1.ClusterStatusResponse{
 		Cluster: s.Cluster, Led: s.Led, VotersWanted: uint32(s.VotersWanted),
 		Topics: uint32(s.Topics), AilingTopics: uint32(s.UnhealthyTopics), Rebalancing: s.Rebalancing, Exposed: s.Exposed,
-		Warnings: s.Warnings,
+		Warnings: s.Warnings, Problems: s.Problems(), Usage: s.Usage,
 	}
 	for _, n := range s.Nodes {
 		m.Nodes = append(m.Nodes, &quirev1.Node{

@@ -1,0 +1,89 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+)
+
+// operatorLevel is the feature level of the requests on connections, access files and the client's own identity.
+const operatorLevel = 6
+
+// Connection describes a client's connection to a broker.
+type Connection struct {
+	// ID identifies the connection for [Admin.CloseConnection].
+	ID string
+	// Node is empty for a standalone broker.
+	Node string
+	// Protocol is "native", "http" or "redis".
+	Protocol string
+	// Identity is empty if the broker does not require authentication.
+	Identity, Tenant string
+	Address          string
+	// Name is the name of the application, and Library the name and version of its client library. The client reports
+	// both, so they may be empty or untrue.
+	Name, Library string
+	Connected     time.Time
+	// Reads, Writes and Consumes are the topics on which the connection has used the permissions read, write and share.
+	// The broker records 16 topics for each connection, and sets MoreTopics if there were more.
+	Reads, Writes, Consumes []string
+	MoreTopics              bool
+}
+
+// ConnectionQuery selects a page of connections. Its zero value selects the first 100 of all.
+type ConnectionQuery struct {
+	// Identity, Topic and Protocol are filters, unless they are empty.
+	Identity, Topic, Protocol string
+	// Cursor is the Next of the previous page.
+	Cursor string
+	// Limit is the maximum size of the page, up to 1,000.
+	Limit int
+}
+
+// ConnectionPage is a part of the list of connections.
+type ConnectionPage struct {
+	Connections []Connection
+	// Next is empty after the last page.
+	Next string
+	// Unreachable maps each node whose connections are missing to the reason.
+	Unreachable map[string]string
+}
+
+// Connections returns a page of the client connections of all nodes and protocols, ordered by node and then by age. It
+// requires the monitor or admin role.
+func (a *Admin) Connections(ctx context.Context, q ConnectionQuery) (ConnectionPage, error) {
+	if q.Limit < 0 {
+		return ConnectionPage{}, invalid("limit must not be negative, got %d", q.Limit)
+	}
+	var m quirev1.ListClientsResponse
+	_, err := a.c.do(ctx, call{
+		typ: wire.TypeListClientsRequest, want: wire.TypeListClientsResponse, resp: &m,
+		req: &quirev1.ListClientsRequest{
+			After: q.Cursor, Limit: uint32(min(q.Limit, 1000)), Identity: q.Identity, Topic: q.Topic, Protocol: q.Protocol,
+		},
+		level: operatorLevel, retries: unlimitedRetries, op: "listing connections",
+	})
+	page := ConnectionPage{Next: m.Next, Unreachable: m.Unreachable}
+	for _, c := range m.Clients {
+		page.Connections = append(page.Connections, Connection{
+			ID: c.Id, Node: c.Node, Protocol: c.Protocol, Identity: c.Identity, Tenant: c.Tenant, Address: c.Address,
+			Name: c.Name, Library: c.Library, Connected: time.UnixMicro(c.ConnectedUs),
+			Reads: c.Reads, Writes: c.Writes, Consumes: c.Consumes, MoreTopics: c.MoreTopics,
+		})
+	}
+	return page, err
+}
+
+// CloseConnection closes a client connection of any node. Most clients reconnect at once; [Admin.Revoke] keeps one out. It
+// requires the admin role, and fails with [github.com/quirelog/quire/status.InvalidArgument] if there is no such
+// connection.
+func (a *Admin) CloseConnection(ctx context.Context, id string) error {
+	_, err := a.c.do(ctx, call{
+		typ: wire.TypeCloseClientRequest, req: &quirev1.CloseClientRequest{Id: id},
+		want: wire.TypeCloseClientResponse, resp: &quirev1.CloseClientResponse{},
+		level: operatorLevel, op: "closing connection " + id,
+	})
+	return err
+}

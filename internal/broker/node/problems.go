@@ -1,0 +1,163 @@
+package node
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+)
+
+// maxProblems limits the problems in a status. Only a cluster with about as many failed nodes reaches it.
+const maxProblems = 100
+
+// problem is a condition that needs attention, with its cause and remedy.
+type problem = quirev1.Problem
+
+// Problems lists what is wrong in s, the critical problems first. The command line and the console both show this list.
+func (s *ClusterStatus) Problems() []*quirev1.Problem {
+	all := slices.Concat(s.controlPlaneProblems(), s.topicProblems(), s.nodeProblems(), s.warningProblems())
+	slices.SortStableFunc(all, func(a, b *problem) int { return severity(b) - severity(a) })
+	return all[:min(len(all), maxProblems)]
+}
+
+func severity(p *problem) int {
+	if p.Critical {
+		return 1
+	}
+	return 0
+}
+
+// nodesWhere returns the names of the nodes that match.
+func (s *ClusterStatus) nodesWhere(match func(*NodeStatus) bool) (names []string) {
+	for i := range s.Nodes {
+		if match(&s.Nodes[i]) {
+			names = append(names, s.Nodes[i].Name)
+		}
+	}
+	return names
+}
+
+func isDead(n *NodeStatus) bool  { return !n.Alive }
+func isVoter(n *NodeStatus) bool { return n.Role >= RoleVoter }
+
+func (s *ClusterStatus) controlPlaneProblems() []*problem {
+	voters := s.nodesWhere(isVoter)
+	missing := s.nodesWhere(func(n *NodeStatus) bool { return isVoter(n) && isDead(n) })
+	leaderless := slices.DeleteFunc(slices.Clone(s.Vnodes), func(v VnodeStatus) bool { return v.Led })
+	switch {
+	case s.Cluster == "":
+	case len(s.Nodes) == 0:
+		return []*problem{{
+			Kind: "not_joined", Critical: true, Summary: "this node has not joined a cluster yet",
+			Cause:  "it has not reached the other nodes, or they have not admitted it",
+			Remedy: "check the node's log to see what it is waiting for",
+		}}
+	case !s.Led && len(missing) > 0 && 2*len(missing) >= len(voters):
+		return []*problem{{
+			Kind: "no_quorum", Critical: true, Summary: "the cluster has lost its quorum",
+			Cause: fmt.Sprintf("node %s reaches only %d of %d voters, so topics cannot be changed and its list of topics may be outdated",
+				s.Node, len(voters)-len(missing), len(voters)),
+			Remedy: "start or reconnect " + strings.Join(missing, ", ") + "; if they are lost permanently, see `quire cluster recover --help`",
+		}}
+	case !s.Led:
+		return []*problem{{
+			Kind: "no_leader", Critical: true, Summary: "the control plane has no leader",
+			Cause:  "an election is in progress, or the leader did not respond within a second",
+			Remedy: "wait a few seconds; if it persists, check the network between the nodes and their disks",
+		}}
+	case len(leaderless) > 0:
+		return []*problem{{
+			Kind: "vnodes_leaderless", Critical: true, Summary: fmt.Sprintf("%d of %d vnodes have no leader", len(leaderless), len(s.Vnodes)),
+			Cause:  "they are electing one or have too few live voters, so their topics cannot be changed",
+			Remedy: "start the voters that `quire cluster vnodes list` shows for them",
+		}}
+	}
+	return nil
+}
+
+// topicProblems returns one problem for each kind of unhealthy topic, which names the most affected topic.
+func (s *ClusterStatus) topicProblems() (all []*problem) {
+	add := func(p *problem, match func(*TopicHealth) bool) {
+		n := 0
+		for i := range s.Unhealthy {
+			if h := &s.Unhealthy[i]; match(h) {
+				if n++; n == 1 {
+					p.Topic = h.Topic
+				}
+			}
+		}
+		subject := "topic " + p.Topic + " has "
+		switch {
+		case n == 0:
+			return
+		case s.UnhealthyTopics > len(s.Unhealthy):
+			subject = fmt.Sprintf("at least %d of %d topics have ", n, s.Topics)
+		case n > 1:
+			subject = fmt.Sprintf("%d of %d topics have ", n, s.Topics)
+		}
+		p.Summary = subject + p.Summary
+		all = append(all, p)
+	}
+	add(&problem{
+		Kind: "topics_blocked", Critical: true, Summary: "ranges that reject writes",
+		Cause:  "most of their replicas are on nodes that are down or have full disks",
+		Remedy: "start the missing nodes, or free space on full disks; clients then resume automatically",
+	}, func(h *TopicHealth) bool { return h.Blocked > 0 })
+	copies := &problem{
+		Kind: "topics_under_replicated", Summary: "fewer copies than configured",
+		Cause:  "nodes are still copying segments",
+		Remedy: "wait: missing copies are restored automatically as long as a live node has the data",
+	}
+	if dead := s.nodesWhere(isDead); len(dead) > 0 {
+		copies.Cause = "copies on " + strings.Join(dead, ", ") + " are unavailable"
+		copies.Remedy = "start or replace the missing nodes; the copies are then restored automatically"
+	}
+	add(copies, func(h *TopicHealth) bool { return h.UnderReplicated+h.UnderReplicatedSegments > 0 })
+	add(&problem{
+		Kind: "too_few_zones", Summary: "replicas in too few zones",
+		Cause:  "the live replicas of some ranges span fewer zones than spread-min requires",
+		Remedy: "start or add nodes in the missing zones",
+	}, func(h *TopicHealth) bool { return h.TooFewZones > 0 })
+	return all
+}
+
+func (s *ClusterStatus) nodeProblems() (all []*problem) {
+	for _, name := range s.nodesWhere(isDead) {
+		all = append(all, &problem{
+			Kind: "node_dead", Node: name, Summary: "node " + name + " is down",
+			Cause: "it has stopped, or the network to it has failed",
+			Remedy: "start it again; if it is lost permanently, start an empty node with the same name, or run " +
+				"`quire cluster remove " + name + "`",
+		})
+	}
+	for _, name := range s.nodesWhere(func(n *NodeStatus) bool { return n.Alive && n.DiskFull }) {
+		all = append(all, &problem{
+			Kind: "disk_full", Node: name, Summary: "the disk of node " + name + " is full",
+			Cause:  "its free space is below the reserve, so it accepts no appends",
+			Remedy: "free disk space or lower the retention of large topics",
+		})
+	}
+	if s.Cluster == "" && s.diskFull {
+		all = append(all, &problem{
+			Kind: "disk_full", Critical: true, Summary: "the disk is full",
+			Cause:  "its free space is below the reserve, so the broker accepts no appends",
+			Remedy: "free disk space or lower the retention of large topics",
+		})
+	}
+	return all
+}
+
+func (s *ClusterStatus) warningProblems() (all []*problem) {
+	if len(s.Exposed) > 0 {
+		all = append(all, &problem{
+			Kind: "exposed", Summary: "anyone who can reach " + strings.Join(s.Exposed, ", ") + " over the network has full access",
+			Cause: "--insecure turns off TLS and authentication", Remedy: "restart without --insecure, and give each client a credential URL",
+		})
+	}
+	for _, warning := range s.Warnings {
+		cause, remedy, _ := strings.Cut(warning, ". ") // a warning states the condition, and then what to do
+		all = append(all, &problem{Kind: "warning", Summary: "a limit of the catalog is near", Cause: cause, Remedy: remedy})
+	}
+	return all
+}

@@ -1,0 +1,50 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/network/peer"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+)
+
+// usage returns this node's disk space and traffic counters.
+func (b *Broker) usage() *quirev1.NodeUsage {
+	u := &quirev1.NodeUsage{Node: b.name(), StartedUs: b.started.UnixMicro()}
+	u.AppendedRecords, u.AppendedBytes, u.FetchedRecords, u.FetchedBytes = b.metrics.Traffic.Totals()
+	if disk, err := b.cfg.FS.GetDiskUsage(b.cfg.Dir); err == nil {
+		u.DiskFreeBytes, u.DiskSizeBytes = disk.AvailBytes, disk.TotalBytes
+	}
+	return u
+}
+
+// clusterUsage returns the usage of the nodes that respond before ctx is done, sorted by name. Nothing is cached, so a
+// dead node has no figures instead of old ones.
+func (b *Broker) clusterUsage(ctx context.Context) []*quirev1.NodeUsage {
+	all := []*quirev1.NodeUsage{b.usage()}
+	if b.cluster == nil || b.Level() < inspectLevel {
+		return all
+	}
+	var mu sync.Mutex
+	var calls sync.WaitGroup
+	for _, store := range b.cluster.Present(b.Topics.Nodes()) {
+		if store == b.owner.Store {
+			continue
+		}
+		calls.Go(func() {
+			u := new(quirev1.NodeUsage)
+			if _, err := b.cluster.Call(ctx, store, peer.Small, membership.TypeUsage, &peerpb.Done{}, u); err == nil {
+				mu.Lock()
+				defer mu.Unlock()
+				all = append(all, u)
+			}
+		})
+	}
+	calls.Wait()
+	slices.SortFunc(all, func(x, y *quirev1.NodeUsage) int { return cmp.Compare(x.Node, y.Node) })
+	return all
+}

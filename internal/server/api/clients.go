@@ -1,0 +1,232 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/status"
+)
+
+// The operations on client connections.
+var (
+	ListClients = &Operation{
+		Permission: MayMonitor, Frame: wire.TypeListClientsRequest,
+		Route: "GET /v1/cluster/clients", Summary: "List the client connections of all nodes",
+	}
+	CloseClient = &Operation{
+		Permission: MayAdminister, Audit: "close client", Frame: wire.TypeCloseClientRequest,
+		Route: "DELETE /v1/cluster/clients/{client}", Summary: "Close a client connection of any node",
+	}
+)
+
+// The sizes of a page of connections.
+const (
+	DefaultClientPage = 100
+	MaxClientPage     = 1000
+)
+
+const (
+	clientsLevel = 6
+	// clientsTimeout is how long a request waits for another node.
+	clientsTimeout = 2 * time.Second
+)
+
+// clientID identifies a connection in the cluster. Its text is NODE:NUMBER, or only the number on a single node.
+type clientID struct {
+	node   string
+	number uint64
+}
+
+func (id clientID) String() string {
+	return strings.TrimPrefix(id.node+":", ":") + strconv.FormatUint(id.number, 36)
+}
+
+func parseClientID(text string) (id clientID, err error) {
+	i := strings.LastIndexByte(text, ':')
+	if id.number, err = strconv.ParseUint(text[i+1:], 36, 64); err != nil {
+		return id, invalid("invalid client ID %q: use an ID from `quire cluster clients`", truncated(text, maxSoftwareBytes))
+	}
+	id.node = text[:max(i, 0)]
+	return id, nil
+}
+
+// clientQuery is a validated ListClientsRequest.
+type clientQuery struct {
+	after                     clientID
+	limit                     int
+	identity, topic, protocol string
+}
+
+func parseClientQuery(m *quirev1.ListClientsRequest) (q clientQuery, err error) {
+	q = clientQuery{limit: int(min(cmp.Or(m.Limit, DefaultClientPage), MaxClientPage)), identity: m.Identity, protocol: m.Protocol}
+	if !slices.Contains([]string{"", Native, HTTP, RESP}, m.Protocol) {
+		return q, invalid("protocol must be %s, %s or %s, got %q", Native, HTTP, RESP, m.Protocol)
+	}
+	if m.Topic != "" {
+		name, err := catalog.ParseName(m.Topic)
+		if err != nil {
+			return q, err
+		}
+		q.topic = name.Short()
+	}
+	if m.After != "" {
+		q.after, err = parseClientID(m.After)
+	}
+	return q, err
+}
+
+func (q *clientQuery) matches(c *quirev1.ClientConnection) bool {
+	return (q.identity == "" || c.Identity == q.identity) && (q.protocol == "" || c.Protocol == q.protocol) &&
+		(q.topic == "" || slices.Contains(slices.Concat(c.Reads, c.Writes, c.Consumes), q.topic))
+}
+
+// ListClients returns a page of the connections of all nodes, ordered by node and then by age. A node that does not
+// respond is reported in the response instead of failing the request.
+func (a Admin) ListClients(ctx context.Context, m *quirev1.ListClientsRequest) (*quirev1.ListClientsResponse, error) {
+	if err := a.s.Authorize(ListClients.Permission, ""); err != nil {
+		return nil, err
+	}
+	q, err := parseClientQuery(m)
+	if err != nil {
+		return nil, err
+	}
+	service := a.s.service
+	cluster := service.directory()
+	if len(cluster.Nodes) == 0 {
+		return service.ListLocalClients(m)
+	}
+	if err := a.s.backend.RequireFeatureLevel(clientsLevel, "listing clients"); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, clientsTimeout)
+	defer cancel()
+	pages, errs := make([]*quirev1.ListClientsResponse, len(cluster.Nodes)), make([]error, len(cluster.Nodes))
+	var calls sync.WaitGroup
+	for i, n := range cluster.Nodes {
+		switch {
+		case n.Name < q.after.node:
+		case n.Name == cluster.Self:
+			pages[i], errs[i] = service.ListLocalClients(m)
+		default:
+			calls.Go(func() { pages[i], errs[i] = service.cfg.Cluster.ListClientsOn(ctx, n.Name, m) })
+		}
+	}
+	calls.Wait()
+	all := &quirev1.ListClientsResponse{Unreachable: map[string]string{}}
+	more := false
+	for i, page := range pages {
+		if errs[i] != nil {
+			all.Unreachable[cluster.Nodes[i].Name] = errs[i].Error()
+			continue
+		}
+		all.Clients, more = append(all.Clients, page.GetClients()...), more || page.GetNext() != ""
+	}
+	if more || len(all.Clients) > q.limit { // a node has more only if its own page is full
+		all.Clients = all.Clients[:min(len(all.Clients), q.limit)]
+		all.Next = all.Clients[len(all.Clients)-1].Id
+	}
+	return all, nil
+}
+
+// ListLocalClients implements node.ClientHandler. It checks no permission.
+func (s *Service) ListLocalClients(m *quirev1.ListClientsRequest) (*quirev1.ListClientsResponse, error) {
+	q, err := parseClientQuery(m)
+	if err != nil {
+		return nil, err
+	}
+	s.connections.mu.Lock()
+	open := slices.Collect(maps.Values(s.connections.open))
+	s.connections.mu.Unlock()
+	slices.SortFunc(open, func(a, b *Connection) int { return cmp.Compare(a.number, b.number) })
+	page, self := &quirev1.ListClientsResponse{}, s.directory().Self
+	for _, c := range open {
+		if self == q.after.node && c.number <= q.after.number {
+			continue
+		}
+		switch described := c.describe(self); {
+		case described == nil || !q.matches(described):
+		case len(page.Clients) == q.limit:
+			page.Next = page.Clients[q.limit-1].Id
+			return page, nil
+		default:
+			page.Clients = append(page.Clients, described)
+		}
+	}
+	return page, nil
+}
+
+// describe returns the connection's entry in a list, or nil if its client has not logged in.
+func (c *Connection) describe(node string) *quirev1.ClientConnection {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.tenant == "" {
+		return nil
+	}
+	return &quirev1.ClientConnection{
+		Id: clientID{node, c.number}.String(), Node: node, Protocol: c.info.Protocol, Address: c.info.Address,
+		Identity: c.identity, Tenant: c.tenant, ConnectedUs: c.connected.UnixMicro(),
+		Name: strings.ToValidUTF8(c.name, "\uFFFD"), Library: strings.ToValidUTF8(c.library, "\uFFFD"),
+		Reads: c.topicsUsedWith(MayRead), Writes: c.topicsUsedWith(MayWrite), Consumes: c.topicsUsedWith(MayShare),
+		MoreTopics: c.moreTopics.Load(),
+	}
+}
+
+// topicsUsedWith returns the sorted names of the topics on which the connection has used p.
+func (c *Connection) topicsUsedWith(p Permission) (names []string) {
+	for _, use := range c.usedTopics() {
+		if use.used.Load()&(1<<p) == 0 {
+			continue
+		}
+		if name, err := catalog.ParseName(use.topic); err == nil {
+			names = append(names, name.Short())
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// CloseClient closes a connection of any node. It does not keep the client from connecting again.
+func (a Admin) CloseClient(ctx context.Context, m *quirev1.CloseClientRequest) error {
+	return a.s.perform(CloseClient, new(truncated(m.Id, maxTopicNameBytes)), func() error {
+		id, err := parseClientID(m.Id)
+		if err != nil {
+			return err
+		}
+		service := a.s.service
+		if self := service.directory().Self; self == "" || id.node == "" || id.node == self {
+			return service.CloseLocalClient(m)
+		}
+		ctx, cancel := context.WithTimeout(ctx, clientsTimeout)
+		defer cancel()
+		err = service.cfg.Cluster.CloseClientOn(ctx, id.node, m)
+		if err != nil && ctx.Err() != nil {
+			return status.New(status.Timeout, "node %s did not respond within %v", id.node, clientsTimeout)
+		}
+		return err
+	})
+}
+
+// CloseLocalClient implements node.ClientHandler. It checks no permission.
+func (s *Service) CloseLocalClient(m *quirev1.CloseClientRequest) error {
+	id, err := parseClientID(m.Id)
+	if err != nil {
+		return err
+	}
+	s.connections.mu.Lock()
+	c := s.connections.open[id.number]
+	s.connections.mu.Unlock()
+	if c == nil || id.node != s.directory().Self {
+		return invalid("client connection %q not found: it may have ended; see `quire cluster clients`", m.Id)
+	}
+	c.info.Close()
+	return nil
+}

@@ -1,0 +1,19 @@
+package api
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+)
+
+// Directory lists the nodes of a cluster.
+type Directory = node.Directory
+
+// Cluster gives a Service access to the other nodes, whose own Services answer the requests on clients. [node.Broker]
+// implements it.
+type Cluster interface {
+	Directory() Directory
+	ListClientsOn(ctx context.Context, node string, q *quirev1.ListClientsRequest) (*quirev1.ListClientsResponse, error)
+	CloseClientOn(ctx context.Context, node string, q *quirev1.CloseClientRequest) error
+}
