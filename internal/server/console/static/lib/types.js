@@ -1,0 +1,61 @@
+// The responses of the HTTP API, as far as the console uses them. /v1/openapi.json has the full definitions.
+
+/**
+ * @typedef {import('./json.js').Int} Int
+ * @typedef {import('./text.js').Bytes} Bytes
+ *
+ * @typedef {{allowed: boolean, needs?: string}} Permission
+ * @typedef {Record<'read' | 'write' | 'share' | 'manage', Permission>} TopicPermissions
+ * @typedef {{
+ *   name: string, tenant: string, login_required: boolean, method: string, node: string, version: string,
+ *   http?: string[], permissions: Record<'monitor' | 'administer' | 'manage_access', Permission>,
+ *   topics?: Record<string, TopicPermissions>,
+ * }} Identity
+ *
+ * @typedef {{severity: string, summary: string, cause: string, remedy: string, kind?: string, node?: string,
+ *   topic?: string, href?: string}} Problem
+ * @typedef {{
+ *   node: string, alive: boolean, role: string, listen: string, http: string, attributes: Record<string, string> | null,
+ *   disk_full: boolean, draining: boolean, leads: Int, copies: Int, copy_bytes: Int, missing: Int,
+ * }} Node
+ * @typedef {{
+ *   node: string, started: string, disk_free_bytes?: Int, disk_size_bytes?: Int, appended_records: Int,
+ *   appended_bytes: Int, fetched_records: Int, fetched_bytes: Int,
+ * }} Usage
+ * @typedef {{
+ *   led: boolean, time: string, node: string, topics: number, rebalancing: boolean, nodes: Node[],
+ *   problems: Problem[], usage: Usage[],
+ * }} Cluster
+ *
+ * @typedef {{
+ *   id: Int, first_position: string, last_position: string, epoch: Int, records: Int, bytes: Int,
+ *   bytes_per_second: Int, hot_key?: Bytes, hot_percent?: number, parents: Int[], children: Int[], leader?: string,
+ *   created?: string, ended?: string, origin?: string,
+ * }} Range
+ * @typedef {{name: string, type: string, created: string, settings: Record<string, string>, records: Int,
+ *   bytes: Int}} TopicBase
+ * @typedef {TopicBase & {ranges: number, bytes_per_second: Int}} TopicRow
+ * @typedef {TopicBase & {ranges: Range[]}} Topic
+ * @typedef {{topic: Topic, may: TopicPermissions}} TopicProps
+ * @typedef {{from: string, to: string, step_us: number, counts: Int[], ranges?: {id: Int, counts: Int[]}[]}} Histogram
+ *
+ * @typedef {{
+ *   key: Bytes, value: Bytes, headers: Record<string, Bytes | Bytes[]>, time: string, append_time: string,
+ *   record_id: string, cursor?: string, deleted?: boolean, delta?: Int, sum?: Int, expires?: string, not_before?: string,
+ * }} LogRecord
+ * @typedef {LogRecord & {id: string, attempts?: number, attempt?: number, died?: string, reason?: string,
+ *   until?: string, consumer?: string}} Job
+ * @typedef {{key: Bytes, value?: Bytes, sum?: Int, version?: string, expires?: string | null, written?: string}} Item
+ *
+ * @typedef {{lag_records: Int, lag_seconds: number, estimated?: boolean}} Lag
+ * @typedef {Lag & {topic: string, kind: string, name: string, paused?: boolean, members?: number, dead?: Int,
+ *   error?: string}} Reader
+ * @typedef {Lag & {paused?: boolean, members: (Lag & {member: string, parts: number})[]}} Group
+ * @typedef {{
+ *   depth: Int, in_flight: Int, delayed: Int, dead: Int, missed: Int, oldest_seconds: number, paused?: boolean,
+ *   settings: Record<string, string>, consumers?: {name: string, in_flight: Int, idle_seconds: number}[],
+ * }} Queue
+ * @typedef {{cause: string, what: string, do?: string, also?: string}} Why
+ */
+
+export {};

@@ -1,0 +1,78 @@
+import { get } from '../lib/api.js';
+import { count, duration, plural, rate } from '../lib/format.js';
+import { usePoll, useSamples } from '../lib/poll.js';
+import { lagThreshold } from '../lib/problems.js';
+import { readerLink, topicLink, useRoute } from '../lib/router.js';
+import { usePermissions } from '../lib/session.js';
+import { command } from '../lib/shell.js';
+import { html } from '../lib/view.js';
+import { LineChart } from '../ui/chart.js';
+import { Command } from '../ui/command.js';
+import { Badge, Card, Header, Stat, Tabs } from '../ui/page.js';
+import { Diagnosis } from '../ui/problem.js';
+import { Settings } from '../ui/settings.js';
+import { Empty, Loaded } from '../ui/states.js';
+import { table } from '../ui/table.js';
+import { DeadLetters } from './deadletters.js';
+import { Jobs } from './jobs.js';
+import { ReaderActions, readerRoute } from './readeractions.js';
+
+/**
+ * @import {Queue, TopicPermissions} from '../lib/types.js'
+ * @import {Name} from './readeractions.js'
+ */
+
+const tabs = [['dead', 'Dead letters'], ['leased', 'In flight'], ['delayed', 'Delayed'], ['workers', 'Workers'], ['settings', 'Settings']];
+
+/** @param {{topic: string, name: string}} props */
+export function QueuePage({ topic, name }) {
+	const { tab = 'dead' } = useRoute().params;
+	const reader = { topic, kind: 'queue', name };
+	/** @type {import('../lib/poll.js').Polled<Queue>} */
+	const queue = usePoll((signal) => get(readerRoute(reader), { signal }), [topic, name], 1000);
+	const samples = useSamples(queue, (q) => [Number(q.depth), Number(q.in_flight)]);
+	const may = usePermissions(topic).data;
+	const render = (/** @type {Queue} */ q) => html`
+		<div class="stats">
+			<${Stat} label="Depth" value=${count(q.depth)} note=${Number(q.missed) > 0 ? `${plural(q.missed, 'record')} missed` : 'not yet acknowledged'} />
+			<${Stat} label="Oldest" value=${duration(q.oldest_seconds)} note="age of the oldest record" tone=${q.oldest_seconds >= lagThreshold ? 'warning' : ''} />
+			<${Stat} label="In flight" value=${count(q.in_flight)} note="leased to workers" />
+			<${Stat} label="Delayed" value=${count(q.delayed)} note="not yet due" />
+			<${Stat} label="Workers" value=${count(q.consumers?.length ?? 0)} note="in the last 30 s" />
+			<${Stat} label="Dead letters" value=${count(q.dead)} note="failed for good" tone=${Number(q.dead) > 0 ? 'warning' : ''} />
+		</div>
+		<div class="columns">
+			<${Card} title="Depth over time"><${LineChart} samples=${samples} names=${['Depth', 'In flight']} format=${rate} /><//>
+			<${Diagnosis} ...${reader} />
+		</div>
+		<${Tabs} tabs=${tabs.map(([id, label]) => [id, label, `${readerLink(reader)}?tab=${id}`])} current=${tab} />
+		${may && renderTab(tab, reader, q, may)}`;
+	return html`
+		<${Header} title=${name} crumbs=${[['Queues', '#/queues']]} badges=${queue.data?.paused && html`<${Badge} tone="warning">paused<//>`}
+			lead=${html`Queue of <a href=${topicLink(topic)}>${topic}</a>`}>
+			${may && queue.data && html`<${ReaderActions} reader=${reader} paused=${queue.data.paused} dead=${queue.data.dead} permission=${may.manage} />`}
+		<//>
+		<${Loaded} from=${queue}>${render}<//>`;
+}
+
+/** @param {string} tab @param {Name} reader @param {Queue} queue @param {TopicPermissions} may */
+function renderTab(tab, reader, queue, may) {
+	const args = [reader.topic, reader.name];
+	if (tab === 'leased' || tab === 'delayed') return html`<${Jobs} reader=${reader} state=${tab} />`;
+	if (tab !== 'workers' && tab !== 'settings') return html`<${DeadLetters} reader=${reader} total=${queue.dead} permission=${may.share} />`;
+	const target = { route: readerRoute(reader), subcommand: 'queue set', args };
+	return html`
+		<${Card}>${tab === 'workers' ? workerTable(queue, args) : html`<${Settings} values=${queue.settings} target=${target} permission=${may.manage} />`}<//>
+		<${Command} line=${command('queue describe', args)} />`;
+}
+
+/** @param {Queue} queue @param {string[]} args */
+const workerTable = ({ consumers = [] }, args) =>
+	table(consumers ?? [], [
+		['Worker', (c) => c.name || html`<span class="faint">unnamed</span>`, 'fill'],
+		['In flight', (c) => count(c.in_flight), 'number'],
+		['Last claim', (c) => `${duration(c.idle_seconds)} ago`, 'number'],
+	], {
+		id: (c) => c.name,
+		empty: html`<${Empty} title="No workers">None has claimed records in the last 30 seconds. Try <code>${command('queue claim', args)}</code>.<//>`,
+	});

@@ -1,0 +1,87 @@
+// The lists of groups and queues.
+import { get } from '../lib/api.js';
+import { count, duration } from '../lib/format.js';
+import { usePoll } from '../lib/poll.js';
+import { lagThreshold } from '../lib/problems.js';
+import { readerLink, topicLink, useRoute } from '../lib/router.js';
+import { command } from '../lib/shell.js';
+import { html } from '../lib/view.js';
+import { Command } from '../ui/command.js';
+import { Filter } from '../ui/filter.js';
+import { Badge, Bar, Card, Header } from '../ui/page.js';
+import { Empty, Forbidden, Loaded } from '../ui/states.js';
+import { Pager, table } from '../ui/table.js';
+
+/**
+ * @import {Lag, Reader, TopicProps} from '../lib/types.js'
+ * @typedef {import('../ui/table.js').Column<Reader>} Column
+ */
+
+/** @param {{kind: 'group' | 'queue'}} props */
+export function ReadersPage({ kind }) {
+	const { topic } = useRoute().params;
+	const [title, lead] =
+		kind === 'queue'
+			? ['Queues', 'Workers claim records one by one, with retries and dead letters.']
+			: ['Groups', 'The members of a consumer group share the keys of a topic, and read each key in order.'];
+	return html`
+		<${Header} title=${title} lead=${lead} />
+		<div class="toolbar"><${Filter} param="topic" label="Topic" placeholder="Exact name of a topic" onEnter /></div>
+		<${ReaderList} kind=${kind} topic=${topic} />`;
+}
+
+/** @param {TopicProps} props */
+export const ReadersTab = ({ topic, may }) =>
+	may.share.allowed ? html`<${ReaderList} topic=${topic.name} />` : html`<${Card}><${Forbidden} permission=${may.share} /><//>`;
+
+/** @param {{kind?: string, topic?: string}} props */
+function ReaderList({ kind, topic }) {
+	const { from } = useRoute().params;
+	const page = usePoll((signal) => get('readers', { query: { kind, topic, from, max: 50 }, signal }), [kind, topic, from], 3000);
+	const render = (/** @type {{readers: Reader[], cursor?: string}} */ { readers, cursor }) => {
+		/** @type {(Column | false)[]} */
+		const columns = [
+			['Name', nameCell],
+			kind ? ['Topic', (r) => html`<a href=${topicLink(r.topic)}>${r.topic}</a>`, 'fill'] : ['Kind', (r) => r.kind, 'fill'],
+			kind !== 'queue' && ['Members', (r) => r.kind === 'group' && !r.error && count(r.members ?? 0), 'number wide'],
+			kind !== 'group' && ['Dead letters', (r) => r.kind === 'queue' && !r.error && deadCell(r), 'number'],
+			[kind === 'queue' ? 'Depth' : 'Lag', (r) => (r.error ? '–' : lagRecords(r)), 'number'],
+			[kind === 'queue' ? 'Oldest' : 'Behind', secondsCell(readers), 'number wide'],
+		];
+		return html`${table(readers, columns.filter((c) => c !== false), { id: readerLink, empty: noReaders(kind, topic) })}<${Pager} next=${cursor} />`;
+	};
+	return html`<${Card}><${Loaded} from=${page}>${render}<//><//><${Command} line=${command('readers', [], { kind, topic })} />`;
+}
+
+/** @param {string=} kind @param {string} topic */
+function noReaders(kind, topic = 'TOPIC') {
+	const line = kind === 'queue' ? command('queue claim', [topic, 'NAME']) : command('consume', [topic], { group: 'NAME' });
+	return html`<${Empty} title=${kind ? `No ${kind}s` : 'No groups or queues'}>The first consumer creates one, for example with <code>${line}</code>.<//>`;
+}
+
+/** @param {Reader} r */
+const nameCell = (r) => html`
+	<a class="row-link" href=${readerLink(r)}>${r.name}</a>
+	${r.paused && html`<${Badge} tone="warning">paused<//>`}
+	${r.error && html`<span class="badge critical" title=${r.error}>unavailable</span>`}`;
+
+/** @param {Reader} r */
+const deadCell = ({ dead = 0 }) => (Number(dead) > 0 ? html`<${Badge} tone="warning">${count(dead)}<//>` : '0');
+
+/** Formats a lag, with a tilde if it is an estimate. @param {Lag} lag */
+export const lagRecords = (lag) => `${lag.estimated ? '~' : ''}${count(lag.lag_records)}`;
+
+/** Returns a cell that compares a lag in seconds with the others. @param {Lag[]} all */
+export function secondsCell(all) {
+	const max = Math.max(lagThreshold, ...all.map((lag) => lag.lag_seconds));
+	return (/** @type {Lag & {error?: string}} */ { lag_seconds: seconds, error }) =>
+		html`${error ? '–' : duration(seconds)}<${Bar} value=${seconds} max=${max} tone=${seconds >= lagThreshold ? 'warning' : ''} />`;
+}
+
+/** Renders groups and queues for the overview. @param {Reader[]} readers */
+export const readerSummary = (readers) =>
+	table(readers, [
+		['Name', (r) => html`${nameCell(r)} <span class="faint">${r.kind} of ${r.topic}</span>`, 'fill'],
+		['Lag', (r) => (r.error ? '–' : lagRecords(r)), 'number wide'],
+		['Behind', secondsCell(readers), 'number'],
+	], { id: readerLink, empty: noReaders() });

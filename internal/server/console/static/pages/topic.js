@@ -1,0 +1,55 @@
+// The frame of a topic's tabs.
+import { get, path } from '../lib/api.js';
+import { plural, size } from '../lib/format.js';
+import { usePoll } from '../lib/poll.js';
+import { topicLink } from '../lib/router.js';
+import { usePermissions } from '../lib/session.js';
+import { html } from '../lib/view.js';
+import { Badge, Header, Tabs } from '../ui/page.js';
+import { Empty, Loaded } from '../ui/states.js';
+import { KeysTab } from './keys.js';
+import { activeRanges, RangesTab } from './ranges.js';
+import { ReadersTab } from './readers.js';
+import { RecordsTab } from './records.js';
+import { SettingsTab } from './settings.js';
+
+/** @import {Topic, TopicPermissions} from '../lib/types.js' */
+
+/** @type {[string, string, Function][]} */
+const allTabs = [
+	['keys', 'Keys', KeysTab],
+	['records', 'Records', RecordsTab],
+	['ranges', 'Ranges', RangesTab],
+	['readers', 'Groups and queues', ReadersTab],
+	['settings', 'Settings', SettingsTab],
+];
+
+/** @param {{name: string, tab?: string}} props */
+export function TopicPage({ name, tab }) {
+	/** @type {import('../lib/poll.js').Polled<Topic>} */
+	const described = usePoll((signal) => get(path`topics/${name}`, { query: { segments: 'false' }, signal }), [name], 3000);
+	const permissions = usePermissions(name);
+	const topic = described.error?.status === 404 ? undefined : described.data;
+	return html`
+		<${Header} title=${name} crumbs=${[['Topics', '#/topics']]} badges=${topic && html`<${Badge}>${topic.type}<//>`}
+			lead=${topic && !described.stale ? summarize(topic) : '\u00a0'} />
+		<${Loaded} from=${permissions.data || described.error ? described : { error: permissions.error }}>
+			${(/** @type {Topic} */ data) => permissions.data && renderTabs(data, permissions.data, tab)}
+		<//>`;
+}
+
+/** @param {Topic} topic */
+function summarize(topic) {
+	const active = activeRanges(topic);
+	const written = active.reduce((sum, r) => sum + Number(r.bytes_per_second), 0);
+	return [plural(topic.records, 'record'), size(topic.bytes), plural(active.length, 'range'), `${size(written)}/s written`].join(' · ');
+}
+
+/** @param {Topic} topic @param {TopicPermissions} may @param {string=} requested */
+function renderTabs(topic, may, requested) {
+	const tabs = allTabs.filter(([id]) => id !== 'keys' || topic.type !== 'log');
+	const [current, , Tab] = tabs.find(([id]) => id === (requested ?? id)) ?? [];
+	return html`
+		<${Tabs} tabs=${tabs.map(([id, label]) => [id, label, topicLink(topic.name, id)])} current=${current} />
+		${Tab ? html`<${Tab} topic=${topic} may=${may} />` : html`<${Empty} title="No such tab">Choose one above.<//>`}`;
+}

@@ -1,0 +1,88 @@
+import { list, path, request } from '../lib/api.js';
+import { count, size } from '../lib/format.js';
+import { useDebounced, usePoll } from '../lib/poll.js';
+import { navigate, topicLink, useRoute } from '../lib/router.js';
+import { usePermissions } from '../lib/session.js';
+import { command } from '../lib/shell.js';
+import { html, useState } from '../lib/view.js';
+import { Action, Field, Form } from '../ui/action.js';
+import { Command } from '../ui/command.js';
+import { Filter } from '../ui/filter.js';
+import { Badge, Bar, Card, Header } from '../ui/page.js';
+import { Empty, Loaded, Notice } from '../ui/states.js';
+import { Pager, table } from '../ui/table.js';
+
+/** @import {TopicRow} from '../lib/types.js' */
+
+export function TopicsPage() {
+	const { prefix, from } = useRoute().params;
+	const page = usePoll((signal) => list('topics', { query: { prefix, from, max: 50, stats: true }, signal }), [prefix, from], 3000);
+	const empty = prefix ? html`<${Empty} title="No topic begins with “${prefix}”">The filter matches the start of a name.<//>` : noTopics();
+	return html`
+		<${Header} title="Topics" lead="A topic is a log, a cache or a set of counters.">
+			<${Action} label="Create topic" kind="primary" icon="plus"><${CreateForm} /><//>
+		<//>
+		<div class="toolbar"><${Filter} param="prefix" label="Name begins with" /></div>
+		<${Card}>
+			<${Loaded} from=${page}>
+				${(/** @type {import('../lib/api.js').Page<TopicRow>} */ { items, next }) => html`
+					${table(items, [
+						['Name', nameCell, 'fill'],
+						['Type', (t) => html`<${Badge}>${t.type}<//>`],
+						['Ranges', (t) => html`<a href=${topicLink(t.name, 'ranges')}>${count(t.ranges)}</a>`, 'number wide'],
+						['Records', (t) => count(t.records), 'number'],
+						['Size', (t) => size(t.bytes), 'number wide'],
+						['Writes', writesCell(items), 'number wide'],
+					], { id: (t) => t.name, empty })}
+					<${Pager} next=${next} />`}
+			<//>
+		<//>
+		<${Command} line=${command('topic list', [], { prefix })} />`;
+}
+
+const noTopics = () => html`<${Empty} title="No topics yet">Create a topic, or run <code>quire demo --console</code> to explore live data.<//>`;
+
+/** @param {TopicRow} topic */
+const nameCell = ({ name }) => html`<a class="row-link" href=${topicLink(name)}>${name}</a>`;
+
+/** @param {TopicRow[]} topics */
+function writesCell(topics) {
+	const max = Math.max(...topics.map((t) => Number(t.bytes_per_second)));
+	return (/** @type {TopicRow} */ t) => html`${size(t.bytes_per_second)}/s<${Bar} value=${Number(t.bytes_per_second)} max=${max} />`;
+}
+
+/** Renders topics for the overview. @param {TopicRow[]} topics */
+export const topicSummary = (topics) =>
+	table(topics, [
+		['Name', nameCell, 'fill'],
+		['Records', (t) => count(t.records), 'number wide'],
+		['Writes', writesCell(topics), 'number'],
+	], { id: (t) => t.name, empty: noTopics() });
+
+function CreateForm() {
+	const [name, setName] = useState('');
+	const [type, setType] = useState('log');
+	const [age, setAge] = useState('');
+	const manage = usePermissions(useDebounced(name)).data?.manage;
+	const retention = (type !== 'counter' && age) || undefined;
+	async function run() {
+		const options = { json: { type, settings: { retention_age: retention } }, headers: { 'If-None-Match': '*' } };
+		const created = await request('PUT', path`topics/${name}`, options).catch((error) => {
+			throw error.status === 412 ? Object.assign(error, { message: `a topic named ${name} already exists`, hint: 'choose another name' }) : error;
+		});
+		navigate(topicLink(created.name));
+		return `Created ${created.name}`;
+	}
+	return html`
+		<${Form} submit="Create" run=${run} ready=${!/^\.{0,2}$/.test(name) && manage?.allowed !== false}
+			command=${command('topic create', [name || 'NAME'], { type: type !== 'log' && type, 'retention-age': retention })}>
+			<${Field} label="Name" value=${name} set=${setName} placeholder="orders" />
+			<${Field} label="Type" value=${type} set=${setType} options=${[
+				['log', 'Log: records for streams, groups and queues'],
+				['cache', 'Cache: the latest value of each key'],
+				['counter', 'Counter: a sum for each key'],
+			]} />
+			${type !== 'counter' && html`<${Field} label="Keep records for" value=${age} set=${setAge} placeholder="7d" help="Leave it empty to keep everything." />`}
+			${manage?.allowed === false && html`<${Notice} tone="warning" title="Needs ${manage.needs}" />`}
+		<//>`;
+}
