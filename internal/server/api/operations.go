@@ -85,7 +85,7 @@ var Operations = []*Operation{
 		decode: reader(false), run: deleteReader,
 	},
 
-	DescribeCluster,
+	DescribeCluster, ListClients, CloseClient,
 	{
 		Permission: MayAdminister, Audit: "remove node", Frame: wire.TypeRemoveNodeRequest,
 		Route: "DELETE /v1/cluster/nodes/{node}", Summary: "Permanently remove a dead node",

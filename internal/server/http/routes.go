@@ -76,7 +76,8 @@ const (
 
 // table returns all routes of the client API.
 func table() []route {
-	all := slices.Concat(recordRoutes(), keyRoutes(), queueRoutes(), groupRoutes(), streamRoutes(), adminRoutes(), helpRoutes())
+	all := slices.Concat(recordRoutes(), keyRoutes(), queueRoutes(), groupRoutes(), streamRoutes(), adminRoutes(), helpRoutes(),
+		accessRoutes(), loginRoutes())
 	for i := range all {
 		all[i].parts = strings.Split(all[i].path[1:], "/")
 	}
@@ -266,6 +267,8 @@ func adminRoutes() (all []route) {
 		api.AlterQueue:      {serve: (*request).alterQueue, requestBodies: []any{settingChanges{}}, responseBodies: []any{settingsResponse{}}},
 		api.ResetGroup:      {serve: (*request).resetGroup, requestBodies: []any{resetRequest{}}, responseBodies: []any{cursorInfo{}}},
 		api.DescribeCluster: {serve: (*request).describeCluster, responseBodies: []any{clusterInfo{}}},
+		api.ListClients:     listClientsRoute,
+		api.CloseClient:     {serve: (*request).closeClient},
 		api.Rebalance:       {serve: (*request).rebalance, query: []param{{name: "stop", description: "stop rebalancing"}}},
 		api.GrowVnodes:      {serve: (*request).growVnodes, query: []param{{name: "to", description: "target number of vnodes"}}},
 		api.SplitVnode:      {serve: (*request).splitVnode},

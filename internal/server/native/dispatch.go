@@ -92,6 +92,12 @@ func dispatchAdmin(ctx context.Context, s *api.Session, t wire.Type, m wire.Mess
 	case *quirev1.ClusterStatusRequest:
 		cluster, err := admin.ClusterStatus(ctx)
 		return clusterStatus(&cluster), err
+	case *quirev1.ListClientsRequest:
+		return admin.ListClients(ctx, m)
+	case *quirev1.CloseClientRequest:
+		return &quirev1.CloseClientResponse{}, admin.CloseClient(ctx, m)
+	case *quirev1.WhoamiRequest:
+		return s.Whoami(m.Topics)
 	case *quirev1.AccessRequest:
 		return admin.Access(ctx, m)
 	case *quirev1.BackupCatalogRequest:

@@ -29,6 +29,9 @@ func (c *conn) publishState() {
 	c.stateMu.Lock()
 	defer c.stateMu.Unlock()
 	s := &c.state
+	if s.name != c.name || s.libName != c.libName || s.libVersion != c.libVersion {
+		c.client.SetSoftware(c.name, strings.Trim(c.libName+"/"+c.libVersion, "/"))
+	}
 	s.database, s.user, s.name, s.libName, s.libVersion = c.db, c.user, c.name, c.libName, c.libVersion
 	s.protocol, s.inTransaction, s.blocked, s.lastActive = 2, c.inTransaction, c.blocked, c.timedSince
 	if c.unauthenticated() {

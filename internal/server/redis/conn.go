@@ -35,6 +35,8 @@ type conn struct {
 	// session and redis are the client's access to the broker. They are nil before authentication.
 	session *api.Session
 	redis   *api.Redis
+	// client is the entry in the list of the broker's connections.
+	client *api.Connection
 	// stopWatching unregisters the callback that closes the connection when its session ends.
 	stopWatching func() bool
 	// loginTimer closes the connection unless authenticated is set before it fires.
@@ -146,7 +148,9 @@ func newConn(s *Server, nc net.Conn) *conn {
 
 // serve runs the connection until the client disconnects or quits, an error occurs, or the server stops.
 func (c *conn) serve() {
+	c.client = c.s.cfg.Service.Connect(api.ConnectionInfo{Protocol: api.RESP, Address: c.nc.RemoteAddr().String(), Close: c.kill})
 	defer c.closeGracefully()
+	defer c.client.Disconnect()
 	defer c.backlog.release()
 	defer func() { c.db.clients.Add(-1) }()
 	defer c.in.release()

@@ -73,7 +73,7 @@ func (k *call) login(user, password string) (fault string) {
 
 func (c *conn) identify(claim tlsconf.Credentials) error {
 	claim.From = c.nc.RemoteAddr().String()
-	session, err := c.s.cfg.Service.Login(claim)
+	session, err := c.client.Login(claim)
 	if err != nil {
 		return err
 	}
