@@ -43,6 +43,7 @@ func (q *request) appendValue(maxBytes int, indexed bool) error {
 	if err != nil {
 		return err
 	}
+	copyTraceContext(&rec, q.Header)
 	opts, err := q.writeOptions()
 	if err != nil {
 		return err
