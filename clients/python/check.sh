@@ -1,0 +1,22 @@
+#!/usr/bin/env bash
+# Lints and type-checks the client, builds its wheel, and runs the tests and fault scenarios against the installed wheel.
+# QUIRE names the broker binary. README.md lists the Python packages that must be installed.
+set -euo pipefail
+cd "$(dirname "$0")"
+out=$(mktemp -d)
+trap 'rm -rf "$out"' EXIT
+
+ruff format --check .
+ruff check .
+mypy src examples
+python -m build --no-isolation --wheel --outdir "$out" >/dev/null
+python -m pip install --quiet --no-index --no-deps --root-user-action ignore --target "$out/site" "$out"/*.whl
+
+export PYTHONPATH=$out/site
+python -m pytest -q
+node ../scenarios/run.js -- python tests/driver.py asyncio &
+asyncio=$!
+result=0
+node ../scenarios/run.js -- python tests/driver.py blocking || result=$?
+wait $asyncio || result=$?
+exit $result

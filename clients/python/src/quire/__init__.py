@@ -1,0 +1,52 @@
+"""Client for Quire. Use Quire in blocking code and AsyncQuire with asyncio."""
+
+from ._blocking import Cache, Counter, Group, Job, Producer, Queue, Quire, Topic
+from ._client import AsyncQuire
+from ._errors import QuireError, Reject
+from ._group import AsyncGroup
+from ._jobs import AsyncJob
+from ._keys import AsyncCache, AsyncCounter
+from ._loops import AsyncLoop
+from ._options import Options
+from ._producer import AsyncProducer
+from ._queue import AsyncQueue
+from ._reading import AsyncReading
+from ._records import CacheItem, Change, DeadLetter, Gap, Record, Sum
+from ._runner import Loop, Reading
+from ._topic import AsyncTopic
+from ._tracing import Tracing
+from ._version import __version__
+
+__all__ = [
+    "AsyncCache",
+    "AsyncCounter",
+    "AsyncGroup",
+    "AsyncJob",
+    "AsyncLoop",
+    "AsyncProducer",
+    "AsyncQueue",
+    "AsyncQuire",
+    "AsyncReading",
+    "AsyncTopic",
+    "Cache",
+    "CacheItem",
+    "Change",
+    "Counter",
+    "DeadLetter",
+    "Gap",
+    "Group",
+    "Job",
+    "Loop",
+    "Options",
+    "Producer",
+    "Queue",
+    "Quire",
+    "QuireError",
+    "Reading",
+    "Record",
+    "Reject",
+    "Sum",
+    "Topic",
+    "Tracing",
+    "__version__",
+]

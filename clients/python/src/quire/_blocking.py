@@ -1,0 +1,236 @@
+"""The blocking API. Its objects may be shared between threads, except for loops."""
+
+import asyncio
+import concurrent.futures
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from typing import Self, Unpack
+
+from ._client import AsyncQuire
+from ._group import AsyncGroup
+from ._jobs import AsyncJob
+from ._keys import AsyncCache, AsyncCounter
+from ._newrecord import Fields
+from ._options import Options
+from ._producer import AsyncProducer
+from ._queue import AsyncQueue
+from ._records import Record
+from ._runner import Loop, Reading, Runner, Wrapper, blocking, looping, wrapping
+from ._topic import AsyncTopic
+from ._values import Duration
+from ._worker import Pool, log_failure
+
+# How often process checks its stop event, in seconds. A thread cannot wait for an event and a future at once.
+_STOP_CHECK_INTERVAL = 0.05
+
+
+class Job(Record, Wrapper[AsyncJob]):
+    """A record that was claimed from a queue. Its methods raise stale_receipt if its lease has ended."""
+
+    def __init__(self, runner: Runner, inner: AsyncJob) -> None:
+        Record.__init__(self, inner._line)
+        Wrapper.__init__(self, runner, inner)
+        self.receipt = inner.receipt
+        """Identifies this delivery."""
+        self.attempt = inner.attempt
+        """How many times the record has been delivered, including this time."""
+        self.lease_lost: threading.Event = inner._lost_for_threads
+        """Set when an extension finds that the lease was lost. Another worker may have the job by then."""
+
+    @property
+    def settled(self) -> bool:
+        """Whether ack, nack or reject has been called."""
+        return self._inner.settled
+
+    ack = blocking(AsyncJob.ack)
+    nack = blocking(AsyncJob.nack)
+    reject = blocking(AsyncJob.reject)
+    extend = blocking(AsyncJob.extend)
+
+
+class Queue(Wrapper[AsyncQueue]):
+    """A work queue. In a loop over it, a job's lease is extended while the body runs.
+
+    The job is acknowledged when the loop asks for the next one, and returned to the queue if the loop ends first.
+    """
+
+    def __iter__(self) -> Iterator[Job]:
+        return iter(self.jobs())
+
+    def jobs(self) -> Loop[Job]:
+        """Return a loop over jobs, which can also be closed from outside."""
+        return Loop(self._runner, self._inner.jobs(), lambda job: Job(self._runner, job))
+
+    def claim(self, max_jobs: int = 1, wait: Duration = 0) -> list[Job]:
+        """Claim jobs, waiting for the first. The caller must extend and settle them."""
+        return [Job(self._runner, job) for job in self._runner.run(self._inner.claim(max_jobs, wait))]
+
+    def process(
+        self,
+        handler: Callable[[Job], object],
+        *,
+        concurrency: int = 1,
+        stop: threading.Event | None = None,
+        on_error: Callable[[Exception, Job], object] | None = None,
+    ) -> None:
+        """Run a handler on each job, in threads, until `stop` is set or Ctrl-C. Then wait for running handlers.
+
+        Returning acknowledges the job. An exception retries it after a delay that doubles from one second to a
+        minute, and Reject makes it a dead letter. Leases are extended while handlers run.
+        """
+        if asyncio.iscoroutinefunction(handler):
+            raise TypeError("the handler is a coroutine function; use AsyncQuire for it")
+
+        def work(job: AsyncJob) -> None:
+            try:
+                with self._inner._span(job):
+                    handler(Job(self._runner, job))
+            except (SystemExit, KeyboardInterrupt, StopIteration) as error:  # an asyncio future cannot carry these
+                raise RuntimeError(f"the handler raised {error!r}") from error
+
+        def report(error: Exception, job: AsyncJob) -> None:
+            if on_error is None:
+                log_failure(error, job)
+            else:
+                on_error(error, Job(self._runner, job))
+
+        threads = concurrent.futures.ThreadPoolExecutor(max(concurrency, 1), "quire-handler")
+        pool = Pool(
+            self._inner._claim_for_loop,
+            lambda job: asyncio.wrap_future(threads.submit(work, job)),
+            concurrency,
+            lambda error, job: asyncio.wrap_future(threads.submit(report, error, job)),
+        )
+        stopping, requested = asyncio.Event(), stop or threading.Event()
+        done = self._runner.submit(pool.run(stopping, lambda: not requested.is_set()))
+        try:
+            while not done.done() and not requested.is_set():
+                concurrent.futures.wait([done], _STOP_CHECK_INTERVAL)
+        finally:
+            if not done.done():
+                self._runner.loop.call_soon_threadsafe(stopping.set)
+            try:
+                done.result()
+            finally:
+                threads.shutdown(wait=False)
+
+    settle = blocking(AsyncQueue.settle)
+    describe = blocking(AsyncQueue.describe)
+    configure = blocking(AsyncQueue.configure)
+    delete = blocking(AsyncQueue.delete)
+    dead_letters = looping(AsyncQueue.dead_letters)
+    redrive = blocking(AsyncQueue.redrive)
+    discard = blocking(AsyncQueue.discard)
+
+
+class Group(Wrapper[AsyncGroup]):
+    """A consumer group. Each loop over it is one member.
+
+    A batch is committed when the loop asks for the record after it. When the loop ends, the member leaves and its
+    unfinished batch goes to the other members.
+    """
+
+    def __iter__(self) -> Iterator[Record]:
+        return iter(self.records())
+
+    records = looping(AsyncGroup.records)
+    describe = blocking(AsyncGroup.describe)
+    reset = blocking(AsyncGroup.reset)
+    delete = blocking(AsyncGroup.delete)
+
+
+class Producer(Wrapper[AsyncProducer]):
+    """Appends records in order and in batches, with one upload in flight. Retries are deduplicated."""
+
+    def send(self, value: object, **fields: Unpack[Fields]) -> concurrent.futures.Future[None]:
+        """Queue a record, waiting if the queue is full. The future completes when a majority has it on disk."""
+        inner, loop = self._inner, self._runner.loop
+        line = inner._encode(value, fields)
+        if inner._backlog.full:
+            self._runner.run(inner._wait_for_room())
+        result: concurrent.futures.Future[None] = concurrent.futures.Future()
+        result.set_running_or_notify_cancel()  # a queued record cannot be canceled
+        inner._backlog.add(line, result, lambda: loop.call_soon_threadsafe(inner._start))
+        return result
+
+    flush = blocking(AsyncProducer.flush)
+    close = blocking(AsyncProducer.close)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class Topic(Wrapper[AsyncTopic]):
+    """A log, which can be read as a stream, by a consumer group or as a work queue.
+
+    Text and bytes are stored unchanged, and other values as JSON.
+    """
+
+    @property
+    def name(self) -> str:
+        return self._inner.name
+
+    append = blocking(AsyncTopic.append)
+    append_if = blocking(AsyncTopic.append_if)
+    producer = wrapping(AsyncTopic.producer, Producer)
+    read = wrapping(AsyncTopic.read, Reading)
+    end_cursor = blocking(AsyncTopic.end_cursor)
+    event_source_url = blocking(AsyncTopic.event_source_url)
+    group = wrapping(AsyncTopic.group, Group)
+    queue = wrapping(AsyncTopic.queue, Queue)
+
+
+class Cache(Wrapper[AsyncCache]):
+    """Holds the newest value of each key. Only the first write to a key with a given message_id is applied."""
+
+    get = blocking(AsyncCache.get)
+    put = blocking(AsyncCache.put)
+    delete = blocking(AsyncCache.delete)
+    touch = blocking(AsyncCache.touch)
+    scan = looping(AsyncCache.scan)
+    watch = looping(AsyncCache.watch)
+
+
+class Counter(Wrapper[AsyncCounter]):
+    """Holds an exact 64-bit sum for each key. Only the first write to a key with a given message_id is applied."""
+
+    add = blocking(AsyncCounter.add)
+    get = blocking(AsyncCounter.get)
+    delete = blocking(AsyncCounter.delete)
+    touch = blocking(AsyncCounter.touch)
+    scan = looping(AsyncCounter.scan)
+    watch = looping(AsyncCounter.watch)
+
+
+class Quire(Wrapper[AsyncQuire]):
+    """A client of one cluster. Share it between the threads of a process.
+
+    `addresses` are HTTP addresses of brokers, as a list or separated by commas, or a credential URL from
+    `quire access create`. The default is QUIRE_URL, then QUIRE_HTTP, then http://127.0.0.1:4680.
+    """
+
+    def __init__(self, addresses: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:
+        inner = AsyncQuire(addresses, **options)
+        super().__init__(Runner(inner.close), inner)
+
+    topic = wrapping(AsyncQuire.topic, Topic)
+    cache = wrapping(AsyncQuire.cache, Cache)
+    counter = wrapping(AsyncQuire.counter, Counter)
+    create = blocking(AsyncQuire.create)
+    describe = blocking(AsyncQuire.describe)
+    configure = blocking(AsyncQuire.configure)
+    topics = looping(AsyncQuire.topics)
+    delete = blocking(AsyncQuire.delete)
+
+    def close(self) -> None:
+        """Wait for queued records, and close the connections. This also happens when the interpreter exits."""
+        self._runner.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()

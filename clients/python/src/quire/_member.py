@@ -1,0 +1,130 @@
+"""Membership in a consumer group."""
+
+import asyncio
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+
+from ._connection import Connection
+from ._errors import QuireError, log
+from ._loops import Source, cancel_and_wait
+from ._records import GapHandler, Record, report_gap
+from ._request import POLL_WAIT, Line, Page, Request, json_body, parse_record_page, write_headers
+from ._values import duration_text
+
+# Leaving only saves the other members the wait for the session to expire, so it must not delay shutdown for long.
+_LEAVE_TIMEOUT = 5
+_HEARTBEATS_PER_SESSION = 3
+
+
+@dataclass(frozen=True)
+class MemberConfig:
+    name: str | None
+    max_records: int
+    session: float
+    on_gap: GapHandler | None
+    on_fenced: Callable[[list[Record]], object] | None
+
+
+class Member(Source[Record]):
+    """Commits a batch when it fetches the next one, and joins again after it was fenced."""
+
+    def __init__(self, connection: Connection, path: str, start: Callable[[], str], config: MemberConfig) -> None:
+        super().__init__(connection)
+        self._path, self._start, self._config = path, start, config
+        self._token: str | None = None  # identifies the current batch; sending it as `done` commits the batch
+        self._lines: deque[Line] = deque()
+        self._uncommitted: list[Record] = []
+        self._batch_finished = False
+        self._fenced = False
+        self._unreported: list[Record] | None = None  # the argument of a due on_fenced call
+        self._heartbeats: asyncio.Task[None] | None = None
+
+    def poll(self) -> Record | None:
+        while self._lines and not self._fenced:
+            line = self._lines.popleft()
+            if line["type"] == "record":
+                self._uncommitted.append(record := Record(line))
+                return record
+            if line["type"] == "gap":
+                report_gap(line, self._config.on_gap)
+        self.notify()
+        self._batch_finished = not self.closed
+        return None
+
+    def notify(self) -> None:
+        records, self._unreported = self._unreported, None
+        if records is not None and self._config.on_fenced is not None:
+            self._config.on_fenced(records)
+        elif records:
+            log.warning("the group reassigned this member's keys; %d records may be delivered again", len(records))
+
+    async def _fill(self) -> bool:
+        await self._stop_heartbeats()
+        if not self._fenced:
+            try:
+                page = await self._next()
+            except QuireError as error:
+                if error.code != "member_fenced":
+                    raise
+                self._fenced = True
+            else:
+                self._token, self._lines = page.cursor, deque(page.lines)
+                self._uncommitted, self._batch_finished = [], False
+                self._heartbeats = asyncio.create_task(self._send_heartbeats())
+                return True
+        await self._release()
+        return True
+
+    async def _next(self) -> Page:
+        config = self._config
+        if self._token is not None:
+            request = self._post("next", done=self._token, max=config.max_records, wait=f"{POLL_WAIT}s")
+            return await self.connection.call(replace(request, wait=POLL_WAIT, long_running=True), parse_record_page)
+        # A join does not wait for records, because the member cannot leave until it has its first token.
+        headers = write_headers()
+
+        def join() -> Request:
+            session = duration_text("session", config.session)
+            fields = {"member": config.name, "from": self._start(), "session": session, "max": config.max_records}
+            return replace(self._post("next", **fields), headers=headers, long_running=True)
+
+        return await self.connection.call(join, parse_record_page)
+
+    async def _send_heartbeats(self) -> None:
+        interval = self._config.session / _HEARTBEATS_PER_SESSION
+        clock = asyncio.get_running_loop().time
+        due = clock()
+        while not self._fenced:
+            due = max(due + interval, clock())
+            await asyncio.sleep(due - clock())
+            # Other errors need no handling: if the session expires because of them, the next commit reports it.
+            self._fenced = await self._is_fenced_by("heartbeat", interval, done=self._token)
+
+    async def _stop_heartbeats(self) -> None:
+        if self._heartbeats is not None:
+            await cancel_and_wait(self._heartbeats)
+
+    async def _release(self) -> None:
+        """Leave the group, and commit the batch if the loop has finished it."""
+        await self._stop_heartbeats()
+        if self._token is not None:
+            commit = self._batch_finished and not self._fenced
+            if commit:
+                self._fenced = await self._is_fenced_by("leave", _LEAVE_TIMEOUT, done=self._token)
+            if not commit or self._fenced:
+                await self._is_fenced_by("leave", _LEAVE_TIMEOUT, done=self._token, commit=False)
+        if self._fenced:
+            self._unreported = self._uncommitted
+        self._token, self._lines, self._uncommitted, self._fenced = None, deque(), [], False
+
+    async def _is_fenced_by(self, action: str, timeout: float, **fields: object) -> bool:
+        try:
+            await self.connection.send(replace(self._post(action, **fields), timeout=timeout))
+        except QuireError as error:
+            log.debug("%s failed: %s", action, error)
+            return error.code == "member_fenced"
+        return False
+
+    def _post(self, action: str, **fields: object) -> Request:
+        return Request("POST", f"{self._path}/{action}", json_body(fields))

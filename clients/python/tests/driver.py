@@ -1,0 +1,232 @@
+"""The driver for ../../scenarios: python driver.py blocking|asyncio
+
+One event loop runs the commands. With the blocking API, each call into the client runs in a thread.
+"""
+
+import asyncio
+import base64
+import concurrent.futures
+import json
+import os
+import sys
+import threading
+import traceback
+
+import quire
+
+BLOCKING = sys.argv[1] == "blocking"
+
+
+async def call(function, *args, **kwargs):
+    return await (asyncio.to_thread(function, *args, **kwargs) if BLOCKING else function(*args, **kwargs))
+
+
+def decode(value):
+    return base64.b64decode(value["base64"]) if isinstance(value, dict) else value
+
+
+def encode(value):
+    try:
+        return None if value is None else value.decode()
+    except UnicodeDecodeError:
+        return {"base64": base64.b64encode(value).decode()}
+
+
+def pick(args, *names):
+    return {name: args[name] for name in names if name in args}
+
+
+def fields(record):
+    headers = {name: decode(value) for name, value in record.get("headers", {}).items()}
+    return {"key": decode(record.get("key")), "headers": headers, **pick(record, "message_id", "delay")}
+
+
+def show(item):
+    match item:
+        case quire.Change():
+            return {"type": item.type, "key": encode(item.key), **(show(item.item) or {})}
+        case quire.CacheItem():
+            key, value = encode(item.key), encode(item.value)
+            return {"key": key, "value": value, "version": item.version, "expires": item.expires is not None}
+        case quire.Sum():
+            return {"key": encode(item.key), "sum": str(item.sum)}
+        case quire.Record():
+            headers = {name: encode(value) for name, value in item.headers.items()}
+            job = {name: getattr(item, name, None) for name in ("attempt", "receipt")}
+            return {"key": encode(item.key), "value": encode(item.value), "headers": headers, **job}
+
+
+def show_error(error):
+    if isinstance(error, quire.QuireError):
+        return {"code": error.code, "unknown": error.unknown, "message": str(error)}
+    return {"message": "".join(traceback.format_exception(error))}
+
+
+class Stepper:
+    """Steps through a loop as `for` would."""
+
+    def __init__(self, loop, fenced=None):
+        self.loop, self.fenced = loop, fenced
+        self.iterator = iter(loop) if BLOCKING else aiter(loop)
+
+    async def next(self):
+        self.current = await call(next if BLOCKING else anext, self.iterator, None)
+        return self.current
+
+    async def finish(self, value, outcome):
+        await call(getattr(self.current, {"ok": "ack", "fail": "nack", "reject": "reject"}[outcome]))
+
+    async def close(self):
+        await call(self.loop.close)
+
+
+class Processor:
+    """Runs Queue.process with a handler that waits until the runner finishes its job."""
+
+    def __init__(self, queue, concurrency):
+        self.stop = threading.Event() if BLOCKING else asyncio.Event()
+        self.running, self.started, loop = {}, asyncio.Queue(), asyncio.get_running_loop()
+
+        def start(job):
+            outcome = concurrent.futures.Future()
+            self.running[job.text] = job, outcome
+            loop.call_soon_threadsafe(self.started.put_nowait, job)
+            return outcome.result() if BLOCKING else asyncio.wrap_future(outcome)
+
+        options = {"concurrency": concurrency, "stop": self.stop, "on_error": lambda *_: None}
+        self.done = asyncio.create_task(call(queue.process, start, **options))
+        self.done.add_done_callback(lambda _: self.started.put_nowait(None))
+
+    async def next(self):
+        return await self.started.get() or await self.done
+
+    async def finish(self, value, outcome):
+        result = self.running[value][1]
+        if outcome == "ok":
+            result.set_result(None)
+        else:
+            result.set_exception(quire.Reject("rejected") if outcome == "reject" else ValueError("failed"))
+
+    async def close(self):
+        self.stop.set()
+        await self.done
+
+
+async def take(loop, count=None):
+    items = []
+    while len(items) != count and (item := await loop.next()) is not None:
+        items.append(item)
+    return items
+
+
+class Session:
+    def __init__(self, args):
+        timeouts = {
+            name: args[f"{name}_ms"] / 1000 for name in ("request_timeout", "retry_timeout") if f"{name}_ms" in args
+        }
+        self.client = (quire.Quire if BLOCKING else quire.AsyncQuire)(args["addresses"], **timeouts)
+        self.loops, self.producers = {}, {}
+
+    def open(self, args):
+        topic, key, prefix = self.client.topic(args["topic"]), decode(args.get("key")), decode(args.get("prefix"))
+        start, fenced = args.get("from", "start"), []
+        match args["kind"]:
+            case "read":
+                return Stepper(topic.read(start, key=key, key_prefix=prefix, **pick(args, "until_end")))
+            case "group":
+                options = {"max_records": args.get("max", 100), "on_fenced": fenced.append, **pick(args, "session")}
+                return Stepper(topic.group("g", start=start, **options).records(), fenced)
+            case "queue":
+                return Stepper(topic.queue("q", **pick(args, "lease")).jobs())
+            case "process":
+                return Processor(topic.queue("q", **pick(args, "lease")), args.get("concurrency", 1))
+        keys = (self.client.cache if args["kind"] == "watch" else self.client.counter)(topic.name)
+        return Stepper(keys.watch(key=key, prefix=prefix, **pick(args, "retained")))
+
+    async def produce(self, topic, args):
+        handle = args.get("producer", "main")
+        producer = self.producers.setdefault(handle, topic.producer(args.get("name")))
+        if not BLOCKING:
+            results = [await producer.send(decode(r["value"]), **fields(r)) for r in args["records"]]
+        else:
+            # The scenarios queue all records at once, so the client's thread must wait until they are queued.
+            queued = threading.Event()
+            self.client._runner.loop.call_soon_threadsafe(queued.wait)
+            results = [asyncio.wrap_future(producer.send(decode(r["value"]), **fields(r))) for r in args["records"]]
+            queued.set()
+        return [show_error(e) if e else "ok" for e in await asyncio.gather(*results, return_exceptions=True)]
+
+    async def execute(self, args):
+        name, loop = args.get("topic", "unused"), self.loops.get(args.get("loop", "main"))
+        topic, cache, counter = self.client.topic(name), self.client.cache(name), self.client.counter(name)
+        key, record = decode(args.get("key")), args.get("record")
+        options = pick(args, "ttl", "keep_ttl", "if_version", "if_absent", "message_id")
+        match args["op"]:
+            case "disconnect":
+                await asyncio.gather(*(loop.close() for loop in self.loops.values()), return_exceptions=True)
+                await call(self.client.close)
+            case "append" | "append_if":
+                return await call(getattr(topic, args["op"]), decode(record["value"]), **fields(record), **options)
+            case "produce":
+                return await self.produce(topic, args)
+            case "fan_out":
+                for read in await take(Stepper(topic.read(until_end=True))):
+                    for value in args["values"]:
+                        await call(self.client.topic(args["to"]).append, value, key=read.key, headers=read.headers)
+            case "get":
+                return show(await call(cache.get, key))
+            case "put":
+                return await call(cache.put, key, decode(args["value"]), **options)
+            case "delete" | "touch":
+                return await call(getattr(cache, args["op"]), key, **options)
+            case "scan" | "scan_sums":
+                keys = cache if args["op"] == "scan" else counter
+                prefix = decode(args.get("prefix", ""))
+                if BLOCKING:
+                    return [show(item) for item in await call(list, keys.scan(prefix))]
+                return [show(item) async for item in keys.scan(prefix)]
+            case "add":
+                return str(await call(counter.add, key, int(args["delta"]), **options))
+            case "get_sum":
+                return str(await call(counter.get, key))
+            case "delete_sum":
+                await call(counter.delete, key)
+            case "open":
+                self.loops[args.get("loop", "main")] = self.open(args)
+            case "next":
+                return [show(item) for item in await take(loop, args.get("count"))]
+            case "close":
+                await loop.close()
+            case "cursor":
+                return loop.loop.cursor
+            case "fenced":
+                return [[show(record) for record in records] for records in loop.fenced]
+            case "finish":
+                await loop.finish(args["value"], args["outcome"])
+            case "lease_lost":
+                await call(loop.running[args["value"]][0].lease_lost.wait)
+            case op:
+                raise ValueError(f"unknown command {op}")
+
+
+async def main():
+    asyncio.get_running_loop().set_default_executor(concurrent.futures.ThreadPoolExecutor(64))
+    sessions, tasks = {}, []
+
+    async def respond(args):
+        try:
+            if args["op"] == "connect":
+                sessions[args["client"]], response = Session(args), {"result": None}
+            else:
+                response = {"result": await sessions[args["client"]].execute(args)}
+        except Exception as error:
+            response = {"error": show_error(error)}
+        print(json.dumps({"id": args["id"], **response}), flush=True)
+
+    print(json.dumps({"id": 0, "name": f"Python, {sys.argv[1]}"}), flush=True)
+    while line := await asyncio.to_thread(sys.stdin.buffer.readline):
+        tasks.append(asyncio.create_task(respond(json.loads(line))))
+    os._exit(0)  # a failed scenario may have left threads that wait for ever
+
+
+asyncio.run(main())
