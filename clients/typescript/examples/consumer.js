@@ -6,7 +6,7 @@ const { positionals: [topic = 'orders'], values } = parseArgs({ allowPositionals
 const stop = new AbortController();
 process.once('SIGINT', () => stop.abort());
 
-const quire = new Quire(process.env.QUIRE_HTTP ?? 'http://127.0.0.1:4680');
+const quire = new Quire(); // connects to QUIRE_URL
 try {
 	for await (const record of quire.topic(topic).group(values.group, { signal: stop.signal })) {
 		console.log(record.key, record.text);

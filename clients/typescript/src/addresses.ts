@@ -2,11 +2,18 @@ import { invalidArgument } from './errors.js';
 
 const credentialScheme = /^quire:\/\//i;
 
-/** The brokers to connect to, and the token of a credential URL. */
+/** The brokers to connect to, and the token and pin of a credential URL. */
 export interface Addresses {
 	/** Base URLs without a trailing slash. */
 	urls: string[];
 	token: string | undefined;
+	pin: string | undefined;
+}
+
+/** Returns the address for a client that is given none: QUIRE_URL, then QUIRE_HTTP, then the local broker. */
+export function defaultAddress(): string {
+	const env = (globalThis as { process?: { env?: Record<string, string | undefined> } }).process?.env;
+	return [env?.QUIRE_URL, env?.QUIRE_HTTP].find((value) => value !== undefined && value !== '') ?? 'http://127.0.0.1:4680';
 }
 
 /**
@@ -27,7 +34,8 @@ export function parseAddresses(addresses: string | string[], hasToken: boolean, 
 	if (urls.length === 0) {
 		throw invalidArgument('no broker address was given', 'pass one such as http://127.0.0.1:4680');
 	}
-	return { urls: [...new Set(urls)], token };
+	const pin = entries.map((entry) => /^quire:\/\/.*[?&]pin=([\w-]+)/i.exec(entry)?.[1]).find((found) => found !== undefined);
+	return { urls: [...new Set(urls)], token, pin };
 }
 
 /** Returns the NAME.TOKEN of `quire://NAME.TOKEN@HOST:PORT,…?pin=PIN`, or undefined for any other text. */

@@ -4,10 +4,12 @@ import type { Reply, Request } from './request.js';
 import { RetryState } from './retry.js';
 import { EventParser, type ServerEvent } from './sse.js';
 import { sleep } from './time.js';
+import type { Tracing } from './tracing.js';
 
 /** The client's options after validation, with defaults applied. */
 export interface Config extends Transport {
 	urls: string[];
+	tracing: Tracing | undefined;
 	retryTimeout: number;
 	reconnectTimeout: number;
 	onRetry: ((error: QuireError) => void) | undefined;
@@ -40,6 +42,10 @@ export class Connection {
 	/** The base URL of the broker that gets the next request. */
 	get address(): string {
 		return this.#config.urls[this.#current] ?? '';
+	}
+
+	get tracing(): Tracing | undefined {
+		return this.#config.tracing;
 	}
 
 	/** Sends a request whose response body is not needed. */

@@ -20,5 +20,6 @@ export type { CallOptions } from './request.js';
 export type { TopicSettings } from './settings.js';
 export type { Token } from './token.js';
 export { Topic } from './topic.js';
+export type { Tracing } from './tracing.js';
 export type { Change, WatchOptions } from './watch.js';
 export type { Condition } from './write.js';

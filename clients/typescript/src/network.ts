@@ -16,7 +16,7 @@ export function networkError(thrown: unknown, address: string, token: string | u
 	// The original exception is not kept: its properties can hold the request, including the token.
 	const options = { cause: Object.assign(new Error(reason), { code }) };
 	if (certificateCodes.test(code)) {
-		const hint = 'save the output of `quire access ca` to a file and name it in NODE_EXTRA_CA_CERTS; check the host name and the clock';
+		const hint = 'use the URL that `quire access create` printed, or name the output of `quire access ca` in NODE_EXTRA_CA_CERTS; check the host name and the clock';
 		return new QuireError('untrusted', `the TLS certificate of ${broker} is not trusted: ${reason}`, hint, false, false, undefined, options);
 	}
 	if (notTLSCodes.test(code)) {

@@ -1,7 +1,9 @@
 import { parseAddresses } from './addresses.js';
 import type { Config } from './connection.js';
 import { invalidArgument, type QuireError } from './errors.js';
+import { fetchWithPin } from './pin.js';
 import type { Token } from './token.js';
+import type { Tracing } from './tracing.js';
 
 /** The options of a client. Times are in milliseconds. */
 export interface Options {
@@ -24,6 +26,8 @@ export interface Options {
 	 * recognizes duplicates. Default: one warning on the console for each topic.
 	 */
 	onShortDuplicateWindow?: (topic: string, seconds: number) => void;
+	/** Adds trace context to appended records, and wraps the handlers of `Queue.process`. */
+	tracing?: Tracing;
 	/** Replaces the global fetch, for example to use a proxy or a client certificate. */
 	fetch?: typeof fetch;
 }
@@ -43,11 +47,12 @@ export function resolveOptions(addresses: string | string[], options: Options): 
 	if (!Number.isInteger(httpPort) || httpPort < 1 || httpPort > 65_535) {
 		throw invalidArgument(`httpPort must be between 1 and 65535, got ${httpPort}`);
 	}
-	const { urls, token } = parseAddresses(addresses, options.token !== undefined, httpPort);
+	const { urls, token, pin } = parseAddresses(addresses, options.token !== undefined, httpPort);
 	return {
 		urls,
 		token: options.token ?? token,
-		fetch: options.fetch,
+		fetch: options.fetch ?? (pin === undefined ? undefined : fetchWithPin(pin)),
+		tracing: options.tracing,
 		requestTimeout,
 		retryTimeout,
 		reconnectTimeout,

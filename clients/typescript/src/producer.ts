@@ -2,6 +2,7 @@ import type { Connection } from './connection.js';
 import { QuireError, withOutcome } from './errors.js';
 import { anonymousIdentity, namedIdentity, type UploadIdentity } from './identity.js';
 import { encodeLine, type NewRecord } from './newrecord.js';
+import { withTraceContext } from './tracing.js';
 import { upload } from './upload.js';
 
 // Sizes count the characters of encoded lines.
@@ -53,7 +54,7 @@ export class Producer {
 
 	/** Queues a record. The promise resolves when a majority of replicas has it on disk. */
 	append(record: NewRecord): Promise<void> {
-		const line = encodeLine(record);
+		const line = encodeLine(withTraceContext(this.#connection.tracing, this.#topic, record));
 		if (this.#closed) {
 			return Promise.reject(new QuireError('canceled', 'the producer is closed'));
 		}

@@ -42,9 +42,11 @@ export interface QueueInfo {
 export class Queue implements AsyncIterable<Job> {
 	readonly #connection: Connection;
 	readonly #path: string;
+	readonly #topic: string;
 	readonly #options: QueueOptions;
 
-	constructor(connection: Connection, path: string, options: QueueOptions) {
+	constructor(connection: Connection, path: string, options: QueueOptions, topic = '') {
+		this.#topic = topic;
 		this.#connection = connection;
 		this.#path = path;
 		this.#options = options;
@@ -67,7 +69,9 @@ export class Queue implements AsyncIterable<Job> {
 	 */
 	async process(handler: JobHandler, options: ProcessOptions = {}): Promise<void> {
 		const signal = options.signal ?? this.#options.signal;
-		await processJobs((max, stopped) => this.#claim(max, pollWait, stopped, true), handler, signal ? { ...options, signal } : options);
+		const { tracing } = this.#connection;
+		const traced: JobHandler = tracing === undefined ? handler : (job) => tracing.process(this.#topic, job, () => handler(job));
+		await processJobs((max, stopped) => this.#claim(max, pollWait, stopped, true), traced, signal ? { ...options, signal } : options);
 	}
 
 	// Every claim uses up one of a job's attempts, even if the job is never started. Prefetching would let one job that

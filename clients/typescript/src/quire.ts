@@ -1,3 +1,4 @@
+import { defaultAddress } from './addresses.js';
 import { Cache } from './cache.js';
 import { Connection } from './connection.js';
 import { Counter } from './counter.js';
@@ -28,8 +29,9 @@ export class Quire {
 	/**
 	 * `addresses` are the HTTP addresses of one or more brokers, as a list or separated by commas, or a credential URL
 	 * from `quire access create`. An address without a scheme uses HTTPS if there is a token, and HTTP otherwise.
+	 * The default is the environment variable QUIRE_URL, then QUIRE_HTTP, then `http://127.0.0.1:4680`.
 	 */
-	constructor(addresses: string | string[] = 'http://127.0.0.1:4680', options: Options = {}) {
+	constructor(addresses: string | string[] = defaultAddress(), options: Options = {}) {
 		this.#connection = new Connection(resolveOptions(addresses, options));
 	}
 

@@ -10,6 +10,7 @@ import { Producer, type ProducerOptions } from './producer.js';
 import { Queue, type QueueOptions } from './queue.js';
 import { type Reading, type ReadOptions, TopicReading } from './reading.js';
 import type { CallOptions } from './request.js';
+import { withTraceContext } from './tracing.js';
 import { upload } from './upload.js';
 import { type Condition, writeHeaders } from './write.js';
 
@@ -30,7 +31,7 @@ export class Topic {
 
 	/** Appends one record. The promise resolves when a majority of replicas has it on disk. */
 	async append(record: NewRecord, options: CallOptions = {}): Promise<void> {
-		await upload(this.#connection, this.name, anonymousIdentity, [encodeLine(record)], options.signal);
+		await upload(this.#connection, this.name, anonymousIdentity, [encodeLine(this.#traced(record))], options.signal);
 	}
 
 	/** Appends one record if its key meets a condition, and returns the key's new version. The topic needs `key_index`. */
@@ -38,7 +39,7 @@ export class Topic {
 		if (options.ifVersion === undefined && options.ifAbsent !== true) {
 			throw invalidArgument('appendIf needs ifVersion or ifAbsent', 'use append for a record without a condition');
 		}
-		const { query, body, messageId } = encodeSingle(record);
+		const { query, body, messageId } = encodeSingle(this.#traced(record));
 		const path = withQuery(`${this.#path}/records`, query);
 		const headers = { ...writeHeaders(options, messageId), 'Content-Type': 'application/octet-stream' };
 		return this.#connection.call(
@@ -73,6 +74,10 @@ export class Topic {
 
 	/** Returns a work queue, which delivers each record to one worker at a time, under a lease. */
 	queue(name: string, options: QueueOptions = {}): Queue {
-		return new Queue(this.#connection, `${this.#path}/queues/${pathSegment(name)}`, options);
+		return new Queue(this.#connection, `${this.#path}/queues/${pathSegment(name)}`, options, this.name);
+	}
+
+	#traced(record: NewRecord): NewRecord {
+		return withTraceContext(this.#connection.tracing, this.name, record);
 	}
 }

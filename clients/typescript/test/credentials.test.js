@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { writeFile } from 'node:fs/promises';
+import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { inspect } from 'node:util';
@@ -102,4 +102,29 @@ test('a printed credential URL logs in and creates a URL for EventSource', async
 		console.log(text);`;
 	const env = { ...process.env, NODE_EXTRA_CA_CERTS: ca, CREDENTIALS: cli('access', 'create', 'shop', '--allow', 'manage,read,write:orders') };
 	assert.match(execFileSync(process.execPath, ['--input-type=module', '--eval', program], { env, encoding: 'utf8' }), /event: record\ndata: .*a book/);
+});
+
+test('a credential URL in QUIRE_URL is enough in Node, and only for its own cluster', async (t) => {
+	const [broker, other] = await Promise.all([startBroker(t, '--secure'), startBroker(t, '--secure')]);
+	const args = ['--addr', `@${join(broker.dir, 'data', 'admin-url')}`, 'access', 'create', 'shop', '--role', 'admin'];
+	process.env.QUIRE_URL = execFileSync(process.env.QUIRE, args, { encoding: 'utf8', stdio: 'pipe' });
+	t.after(() => delete process.env.QUIRE_URL);
+	const connect = ({ address }) => new Quire(undefined, { httpPort: Number(new URL(address).port) });
+
+	const quire = connect(broker);
+	await quire.create('sessions', 'cache');
+	const cache = quire.cache('sessions');
+	await cache.put('ada', 'é', { messageId: 'é' });
+	await cache.put('ada', new Uint8Array([1]), { messageId: 'é' });
+	assert.equal((await cache.get('ada')).text, 'é');
+	for await (const change of cache.watch({ retained: true })) {
+		if (change.type === 'put') break;
+	}
+	await cache.delete('ada');
+	await assert.rejects(connect(other).create('t'), { code: 'untrusted', unknown: false, message: /pinned/ });
+
+	await broker.kill();
+	await rm(join(broker.dir, 'data'), { recursive: true });
+	await broker.start();
+	await assert.rejects(quire.describe('sessions'), { code: 'untrusted' });
 });

@@ -15,7 +15,7 @@ await quire.create('orders');
 await quire.topic('orders').append({ key: 'ann', value: '1 book' });
 const example = join(directory, 'node_modules/@quirelog/client/examples/consumer.js');
 const consumer = spawn(process.execPath, [example, 'orders', '--group', 'workers'], {
-	env: { ...process.env, QUIRE_HTTP: broker.address }, stdio: ['ignore', 'pipe', 'inherit'],
+	env: { ...process.env, QUIRE_URL: broker.address }, stdio: ['ignore', 'pipe', 'inherit'],
 });
 const line = await new Promise((found) => consumer.stdout.once('data', (chunk) => found(String(chunk).trim())));
 consumer.kill('SIGINT');
