@@ -34,7 +34,7 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 					return a.printPlanState(c.Admin().CancelDrain(ctx, args[0]), "node", args[0], "stays")
 				}
 				if err := c.Admin().DrainNode(ctx, args[0]); err != nil || noWait {
-					return a.printPlanState(err, "node", args[0], "is drained; `quire cluster status` says how far it is")
+					return a.printPlanState(err, "node", args[0], "is being drained; `quire cluster status` shows the progress")
 				}
 				return a.printPlanState(a.waitDrained(ctx, c, args[0]), "node", args[0], "is drained: `quire cluster remove "+args[0]+"` removes it")
 			})
@@ -62,7 +62,7 @@ func (a *app) clusterRebalanceCommand() *cobra.Command {
 					return a.printPlanState(c.Admin().CancelRebalance(ctx), "segments", "", "stay where they are")
 				}
 				if err := c.Admin().Rebalance(ctx); err != nil || noWait {
-					return a.printPlanState(err, "segments", "", "are moved; `quire cluster status` says how far it is")
+					return a.printPlanState(err, "segments", "", "are being moved; `quire cluster status` shows the progress")
 				}
 				return a.printPlanState(a.waitRebalanced(ctx, c), "segments", "", "are where they belong")
 			})

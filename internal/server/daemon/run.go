@@ -89,6 +89,7 @@ func (d *daemon) openHTTP(c authenticator) error {
 		// If the native server is local only, so is the HTTP API. Other hosts can still read the metrics.
 		Local: local,
 		Hosts: d.cfg.HTTPHosts, Origins: d.cfg.HTTPOrigins, Console: console.Files,
+		InSync: d.inSyncProbe(),
 	}
 	if d.authRequired {
 		cfg.Local, cfg.TLS, cfg.Throttle = false, d.certs.Config(), d.guard.Throttle()

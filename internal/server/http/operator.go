@@ -77,13 +77,17 @@ func (s *Server) healthz(w http.ResponseWriter, _ *http.Request) {
 	fmt.Fprintln(w, "ok")
 }
 
-// readyz is the readiness probe. It fails if the broker is not serving or is draining.
-func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
+// readyz is the readiness probe. It fails if the broker is not serving or is draining. With the parameter
+// in-sync, it also fails while replicas are catching up.
+func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	ready := s.ready
 	if ready == nil {
 		ready = s.service.Ready
 	}
 	err := ready()
+	if err == nil && s.inSync != nil && r.URL.Query().Has("in-sync") {
+		err = s.inSync()
+	}
 	if s.draining.Load() {
 		err = errDraining
 	}

@@ -55,6 +55,8 @@ type Config struct {
 	Service *api.Service
 	// Ready is the check behind /readyz. Default: Service.Ready.
 	Ready func() error
+	// InSync is the additional check behind /readyz?in-sync. If it is nil, there is none.
+	InSync func() error
 	// Metrics is the source of /metrics.
 	Metrics prometheus.Gatherer
 	// Log receives messages for operators. If it is nil, they are discarded.
@@ -88,6 +90,7 @@ type Config struct {
 type Server struct {
 	service     *api.Service
 	ready       func() error
+	inSync      func() error
 	log         *slog.Logger
 	browsers    *browserGuard
 	routes      []route
@@ -137,7 +140,7 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{
 		ready: cfg.Ready, service: cfg.Service, log: cfg.Log, browsers: b, routes: table(), connections: cfg.MaxConnections,
 		memory: semaphore.NewWeighted(cfg.MemoryBytes), local: cfg.Local, stall: cfg.Stall, metrics: newMetrics(),
-		tls: cfg.TLS, throttle: cfg.Throttle, memoryBytes: cfg.MemoryBytes,
+		tls: cfg.TLS, throttle: cfg.Throttle, memoryBytes: cfg.MemoryBytes, inSync: cfg.InSync,
 	}
 	if s.console, err = newConsoleFiles(cfg.Console); err != nil {
 		return nil, err
