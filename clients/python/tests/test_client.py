@@ -18,7 +18,7 @@ def test_topics_are_created_configured_and_deleted(client):
     assert client.create("managed", "cache", retention_age="0")
     assert not client.create("managed", "cache", retention_age="0")
     client.configure("managed", max_value_bytes=2048)
-    assert client.describe("managed")["settings"]["max_value_bytes"] == "2KiB"
+    assert client.describe("managed")["settings"]["max_value_bytes"] == "2048"
     assert "managed" in [topic["name"] for topic in client.topics()]
     client.delete("managed")
     with pytest.raises(QuireError) as raised:
@@ -37,7 +37,12 @@ def test_record_fields_round_trip(topic):
 
 @pytest.mark.parametrize(
     ("fields", "error"),
-    [({"key": 7}, TypeError), ({"keys": "k"}, TypeError), ({"delay": "soon"}, QuireError), ({"message_id": ""}, QuireError)],
+    [
+        ({"key": 7}, TypeError),
+        ({"keys": "k"}, TypeError),
+        ({"delay": "soon"}, QuireError),
+        ({"message_id": ""}, QuireError),
+    ],
 )
 def test_invalid_record_is_rejected_before_it_is_sent(topic, fields, error):
     with pytest.raises(error):

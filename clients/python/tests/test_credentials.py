@@ -47,7 +47,10 @@ def test_token_function_and_ssl_context_are_used(start_broker):
         assert client.create("t")
     with Quire(broker.http, token=url) as client, pytest.raises(QuireError, match="untrusted"):
         client.create("t")
-    with Quire(f"https://{broker.http}", ssl_context=context) as client, pytest.raises(QuireError, match="login_needed"):
+    with (
+        Quire(f"https://{broker.http}", ssl_context=context) as client,
+        pytest.raises(QuireError, match="login_needed"),
+    ):
         client.create("t")
 
 
@@ -65,7 +68,9 @@ def test_addresses_are_parsed():
     assert (parsed.urls, parsed.token) == (["https://a:9", "https://[::1]:9", "https://c:9"], f"t/app.{SECRET}")
 
 
-@pytest.mark.parametrize("form", ["https://{}@a", "{}@a", "quire://{}@a b", "quire://{}@a?pin=x", "ftp://{}", "a?t={}", "a:{}", ""])
+@pytest.mark.parametrize(
+    "form", ["https://{}@a", "{}@a", "quire://{}@a b", "quire://{}@a?pin=x", "ftp://{}", "a?t={}", "a:{}", ""]
+)
 def test_invalid_address_is_rejected_without_being_quoted(form):
     with pytest.raises(QuireError, match="invalid_argument") as raised:
         Quire(form.format(SECRET))

@@ -34,7 +34,8 @@ class AsyncQuire:
         """Return a handle for an existing counter."""
         return AsyncCounter(self._connection, name)
 
-    async def create(self, /, name: str, type: Literal["log", "cache", "counter"] = "log", **settings: str | int | bool
+    async def create(
+        self, /, name: str, type: Literal["log", "cache", "counter"] = "log", **settings: str | int | bool
     ) -> bool:
         """Create a topic. Return False if it already exists with this type and these settings."""
         body = json_body({"type": type, "settings": encode_settings(settings)})
