@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/testing/testscale"
 	"github.com/quirelog/quire/record"
 )
 
@@ -213,7 +214,7 @@ func crossing(t *testing.T, befall func(r *restartable, round int), read func(co
 	})
 	running.Go(func() {
 		defer close(stop)
-		for round := range 20 {
+		for round := range testscale.Pick(8, 20) {
 			for range 100 {
 				<-l.acks
 			}

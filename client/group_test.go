@@ -11,6 +11,7 @@ import (
 	"github.com/quirelog/quire"
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/testing/testscale"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -96,7 +97,8 @@ func shared(t *testing.T) *client.Client {
 func TestGroupMembersShareTopic(t *testing.T) {
 	t.Parallel()
 	c := shared(t)
-	const keys, rounds, each = 40, 12, 25
+	const keys, rounds = 40, 12
+	each := testscale.Pick(5, 25)
 	g := &groupChecker{t: t, c: c, next: map[string]int{}, by: map[string]int{}}
 	all, stop := context.WithCancel(t.Context())
 	defer stop()

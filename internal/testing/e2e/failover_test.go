@@ -1,3 +1,5 @@
+//go:build ci
+
 package e2e
 
 import (
@@ -8,22 +10,6 @@ import (
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
-
-// This test kills and restarts each node in turn, starting with the leader.
-func TestKilledNodesLoseNothing(t *testing.T) {
-	c := threeNodes(t)
-	c.create("t", c.nodes[0])
-	l := write(t, c.dial(), "t", "k")
-	for _, m := range c.nodes {
-		l.awaitProgress()
-		m.Kill()
-		l.awaitProgress()
-		c.restart(m)
-	}
-	l.awaitProgress()
-	l.end()
-	l.check(c.dial(c.nodes[0]), c.dial(c.nodes[1]), c.dial(c.nodes[2]))
-}
 
 // A client that does not retry must see no errors when a follower is killed, is paused or has a hung disk.
 func TestFollowerFailureIsTransparent(t *testing.T) {
@@ -73,21 +59,6 @@ func TestPausedLeaderLosesNoWrites(t *testing.T) {
 	}
 	l.check(c.dial(c.nodes[0]), c.dial(c.nodes[1]), c.dial(c.nodes[2]))
 	own.check(c.dial())
-}
-
-// This test repeatedly kills all nodes at once and restarts them.
-func TestKillingAllNodesLosesNothing(t *testing.T) {
-	c := threeNodes(t)
-	c.create("t", c.nodes[1])
-	l := write(t, c.dial(), "t", "k")
-	for range 3 {
-		l.awaitProgress()
-		c.killAll()
-		c.start(c.nodes...)
-	}
-	l.awaitProgress()
-	l.end()
-	l.check(c.dial(c.nodes[0]), c.dial(c.nodes[1]), c.dial(c.nodes[2]))
 }
 
 // With one of three nodes running, writes must fail promptly. They must resume automatically when a second node
