@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/vbauerster/mpb/v8/decor"
 
+	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/cli/backup"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
@@ -98,9 +99,7 @@ func (a *app) backupCreate(ctx context.Context, dir string, cfg backup.Config) e
 	if err != nil {
 		return explainBackup(dir, err)
 	}
-	if err := c.Admin().RecordBackup(ctx); err != nil && status.CodeOf(err) != status.NotSupported {
-		fmt.Fprintf(a.stderr, "the backup is complete, but monitoring will not show it: %v\n", err)
-	}
+	a.recordBackup(ctx, c)
 	a.warnBackupCoverage(&done.Summary)
 	for _, l := range done.Lost {
 		fmt.Fprintf(a.stderr, "topic %s: the cluster has lost %d records, which are also missing from the backup\n", l.Topic, l.Records)
@@ -115,6 +114,18 @@ func (a *app) backupCreate(ctx context.Context, dir string, cfg backup.Config) e
 	_, err = fmt.Fprintf(a.stdout, "backup %s: topics=%d records=%d bytes=%d copied=%d removed=%d\n",
 		done.Name, done.Topics, done.Records, done.Bytes, done.Copied, done.Removed)
 	return err
+}
+
+// recordBackupTimeout limits the wait for a cluster that serves a backup but cannot change its catalog.
+const recordBackupTimeout = 10 * time.Second
+
+// recordBackup reports a completed backup for monitoring. The backup is valid even if that fails.
+func (a *app) recordBackup(ctx context.Context, c *client.Client) {
+	ctx, cancel := context.WithTimeout(ctx, recordBackupTimeout)
+	defer cancel()
+	if err := c.Admin().RecordBackup(ctx); err != nil && status.CodeOf(err) != status.NotSupported {
+		fmt.Fprintf(a.stderr, "the backup is complete, but monitoring will not show it: %v\n", err)
+	}
 }
 
 // explainBackup adds a hint suited to a backup directory. The default hints in package status assume a broker's
