@@ -3,6 +3,7 @@ package jsonl
 import (
 	"encoding/json"
 	"fmt"
+	"time"
 )
 
 // Range is the JSON form of a topic's range in operator views. Key positions are hexadecimal strings, because
@@ -28,6 +29,23 @@ type Range struct {
 	// more records.
 	Parents  []uint64 `json:"parents"`
 	Children []uint64 `json:"children"`
+	// Leader names the node that leads an active range. Origin is created, split, load-split or merge. Created and
+	// Ended are the approximate times at which the range was created and replaced.
+	Leader  string `json:"leader,omitempty"`
+	Origin  string `json:"origin,omitempty"`
+	Created string `json:"created,omitempty"`
+	Ended   string `json:"ended,omitempty"`
+}
+
+// SetHistory sets the range's leader, origin and lifetime. It omits a zero time.
+func (r *Range) SetHistory(leader, origin string, created, ended time.Time) {
+	r.Leader, r.Origin = leader, origin
+	if !created.IsZero() {
+		r.Created = Time(created)
+	}
+	if !ended.IsZero() {
+		r.Ended = Time(ended)
+	}
 }
 
 // Segment is the JSON form of a segment of a range.

@@ -59,7 +59,7 @@ type (
 	SubscribeRequest = logreader.SubscribeRequest
 	// Start is the position at which a read starts. The zero value is the beginning of the topic.
 	Start = logreader.Start
-	// Filter selects records by key or key prefix.
+	// Filter selects records by key, key prefix or headers.
 	Filter = logreader.Filter
 	// Delivery is a sequence of stored batches. Its bytes are shared and must not be modified.
 	Delivery = logreader.Delivery
@@ -84,6 +84,7 @@ const (
 	GapOverflow   = logreader.GapOverflow
 	GapLost       = logreader.GapLost
 	GapCompaction = logreader.GapCompaction
+	GapTrim       = logreader.GapTrim
 )
 
 // MaxWait is the longest that a fetch waits for records.

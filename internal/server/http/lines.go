@@ -2,6 +2,7 @@ package httpfront
 
 import (
 	"io"
+	"strconv"
 	"sync"
 
 	"github.com/quirelog/quire/internal/format/batch"
@@ -28,10 +29,12 @@ type lineWriter struct {
 	// versions adds each record's version. It is set when reading a single key.
 	versions bool
 	// ids adds each record's stable ID, by which a consumer can recognize a redelivery.
-	ids    bool
-	reader batch.Reader
-	buf    []byte
-	err    error
+	ids bool
+	// scanned, if not 0, is the number of bytes that a filter examined. It is added to the cursor line.
+	scanned int
+	reader  batch.Reader
+	buf     []byte
+	err     error
 }
 
 // linesPool pools lineWriters so that their buffers are reused.
@@ -52,7 +55,10 @@ func (l *lineWriter) release() {
 }
 
 // delivery writes the gap, if any, and the records of d.
-func (l *lineWriter) delivery(d *api.Delivery) error {
+func (l *lineWriter) delivery(d *api.Delivery) error { return l.deliveryWith(d, nil) }
+
+// deliveryWith is like delivery. If cursorAfter is not nil, it adds the cursor that this returns to each record.
+func (l *lineWriter) deliveryWith(d *api.Delivery, cursorAfter func(v *batch.View, entry int) string) error {
 	if d.Gap != nil {
 		l.gap(d.Gap)
 	}
@@ -66,8 +72,10 @@ func (l *lineWriter) delivery(d *api.Delivery) error {
 	return d.Each(&l.reader, func(v *batch.View, entry int) error {
 		l.record(v)
 		if l.ids {
-			l.buf = append(l.buf[:len(l.buf)-1], `,"record_id":`...)
-			l.buf = append(jsonl.AppendString(l.buf, api.RecordID(&begin, entry, v)), '}')
+			l.buf = jsonl.AddField(l.buf, "record_id", api.RecordID(&begin, entry, v))
+		}
+		if cursorAfter != nil {
+			l.buf = jsonl.AddField(l.buf, "cursor", cursorAfter(v, entry))
 		}
 		l.endLine()
 		return l.err
@@ -100,6 +108,9 @@ func (l *lineWriter) cursor(cursor string, atEnd bool) {
 	l.buf = jsonl.AppendString(append(l.buf, `{"type":"cursor","cursor":`...), cursor)
 	if atEnd {
 		l.buf = append(l.buf, `,"at_end":true`...)
+	}
+	if l.scanned > 0 {
+		l.buf = strconv.AppendInt(append(l.buf, `,"scanned_bytes":`...), int64(l.scanned), 10)
 	}
 	l.buf = append(l.buf, '}')
 	l.endLine()

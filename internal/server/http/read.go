@@ -32,7 +32,20 @@ func (q *request) read() error {
 		return err
 	}
 	if q.accepts("text/event-stream") {
+		if err := q.rejectParams("server-sent events", "to", "last", "before", "ids"); err != nil {
+			return err
+		}
 		return q.follow(req)
+	}
+	if q.query.Has("last") || q.query.Has("before") {
+		return q.readBackward(&req)
+	}
+	if req.End, err = q.parseEnd(); err != nil {
+		return err
+	}
+	ids, err := q.flag("ids")
+	if err != nil {
+		return err
 	}
 	if req.MaxRecords, err = q.number("max", maxRead, maxRead); err != nil {
 		return err
@@ -57,13 +70,16 @@ func (q *request) read() error {
 	q.setCursorHeader(d.Cursor)
 	out := newLineWriter(q.w)
 	defer out.release()
-	out.versions = req.Filter.Key != nil
+	out.versions, out.ids = req.Filter.Key != nil, ids
 	write := out.delivery
 	if q.accepts(recordCursorsParameter) {
 		write = out.deliveryWithCursors
 	}
 	if err := write(&d); err != nil {
 		return err
+	}
+	if f := &req.Filter; f.Key != nil || f.Prefix != nil || f.Headers != nil {
+		out.scanned = d.Scanned
 	}
 	out.cursor(d.Cursor, d.AtEnd)
 	return out.flush()
@@ -73,6 +89,9 @@ func (q *request) read() error {
 func (q *request) parseFetchRequest() (req api.FetchRequest, err error) {
 	req.Topic = q.topic
 	if req.Filter, err = q.filter(); err != nil {
+		return req, err
+	}
+	if req.Filter.Headers, err = q.headerFilter(); err != nil {
 		return req, err
 	}
 	switch from := q.query.Get("from"); {
@@ -85,6 +104,18 @@ func (q *request) parseFetchRequest() (req api.FetchRequest, err error) {
 	return req, err
 }
 
+// parseEnd returns the position at which a forward read stops, or nil if it has none.
+func (q *request) parseEnd() (*api.Start, error) {
+	if !q.query.Has("to") {
+		return nil, nil
+	}
+	if err := q.rejectParams("a read with an upper bound", "wait"); err != nil {
+		return nil, err
+	}
+	end, err := parseStart(q.query.Get("to"))
+	return &end, err
+}
+
 // fetch reads one delivery, waiting up to wait for a record. It reserves memory for the read, and the caller
 // must call the returned function to release it. If a filter matches nothing, fetch keeps scanning for up to
 // searchTimeout, so that an empty response usually means the end of the topic.
@@ -92,6 +123,7 @@ func (q *request) fetch(ctx context.Context, req api.FetchRequest, wait time.Dur
 	until, search := time.Now().Add(wait), time.Now().Add(searchTimeout)
 	// A delivery consists of whole batches. If one exceeds the usual reservation, it is read again with a larger one.
 	room, limit := int64(readBytes), 2*readBytes
+	scanned := 0
 	for {
 		release, err := q.reserveMemory(room)
 		if err != nil {
@@ -108,6 +140,8 @@ func (q *request) fetch(ctx context.Context, req api.FetchRequest, wait time.Dur
 			room, limit = deliveryCost(api.MaxFetchBytes), math.MaxInt
 			continue
 		}
+		scanned += d.Scanned
+		d.Scanned = scanned
 		if len(d.Slices) > 0 || d.Gap != nil || d.AtEnd && time.Until(until) <= 0 || !d.AtEnd && time.Now().After(search) {
 			return d, func() { d.Release(); release() }, nil
 		}
@@ -125,6 +159,7 @@ func (q *request) fetch(ctx context.Context, req api.FetchRequest, wait time.Dur
 			return d, nil, err
 		}
 		if len(d.Slices) > 0 || d.Gap != nil {
+			d.Scanned += scanned
 			return d, d.Release, nil
 		}
 		if fits {
@@ -144,6 +179,8 @@ func reasonOf(r api.GapReason) string {
 		return "lost"
 	case api.GapCompaction:
 		return "compaction"
+	case api.GapTrim:
+		return "trim"
 	}
 	return "reason " + strconv.Itoa(int(r))
 }

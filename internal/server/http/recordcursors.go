@@ -1,10 +1,6 @@
 package httpfront
 
-import (
-	"github.com/quirelog/quire/internal/format/batch"
-	"github.com/quirelog/quire/internal/format/jsonl"
-	"github.com/quirelog/quire/internal/server/api"
-)
+import "github.com/quirelog/quire/internal/server/api"
 
 // recordCursorsParameter in the Accept header of a read requests a cursor in each record. It is a media type
 // parameter because older brokers ignore those, while they reject an unknown query parameter.
@@ -13,18 +9,7 @@ const recordCursorsParameter = "cursors=each"
 // deliveryWithCursors writes a delivery and adds to each record the cursor that resumes after it. It follows the rule
 // for event IDs: if cursors are longer than maxEventID, only the last record has one.
 func (l *lineWriter) deliveryWithCursors(d *api.Delivery) error {
-	if d.Gap != nil {
-		l.gap(d.Gap)
-	}
 	position := eventWriter{lineWriter: l}
 	position.begin(d)
-	return d.Each(&l.reader, func(v *batch.View, entry int) error {
-		l.record(v)
-		if cursor := position.advance(v, entry); cursor != "" {
-			l.buf = append(l.buf[:len(l.buf)-1], `,"cursor":`...)
-			l.buf = append(jsonl.AppendString(l.buf, cursor), '}')
-		}
-		l.endLine()
-		return l.err
-	})
+	return l.deliveryWith(d, position.advance)
 }

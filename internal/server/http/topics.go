@@ -40,6 +40,10 @@ type usage struct {
 }
 
 func (q *request) describeTopic() error {
+	withSegments, err := q.flag("segments")
+	if err != nil {
+		return err
+	}
 	d, err := q.session.Admin().DescribeTopic(q.Context(), q.topic)
 	if err != nil {
 		return err
@@ -55,6 +59,10 @@ func (q *request) describeTopic() error {
 			Start: uint64(r.Start), End: uint64(r.End), Records: r.Records, Bytes: r.Bytes,
 			ByLoad: r.ByLoad, Rate: r.Rate, HotKey: jsonl.Key(r.HotKey), HotPercent: r.HotPercent,
 			Segments: []jsonl.Segment{}, Parents: numbers(r.Parents), Children: numbers(r.Children),
+		}
+		row.SetHistory(r.Leader, r.Origin, r.Created.Time(), r.Ended.Time())
+		if q.query.Has("segments") && !withSegments {
+			r.Segments = nil
 		}
 		for _, s := range r.Segments {
 			row.Segments = append(row.Segments, jsonl.Segment{
@@ -75,8 +83,12 @@ func numbers(ids []ident.RangeID) []uint64 {
 	return out
 }
 
-// listTopics lists the topics of the namespace in the path, or all topics if the path names none.
+// listTopics lists the topics of the namespace in the path, or all topics if the path names none. A request with
+// any parameter gets one page.
 func (q *request) listTopics() error {
+	if len(q.query) > 0 {
+		return q.listTopicPage()
+	}
 	after := ""
 	return list(q, func() (out []topicInfo, more bool, err error) {
 		page, more, err := q.session.Admin().ListTopics(q.Context(), false, after, 0)

@@ -7,6 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
 
@@ -18,15 +19,18 @@ func positions(list []ident.Position) []uint64 {
 	return out
 }
 
-func filterOf(m *quirev1.Filter) api.Filter {
+func filterOf(m *quirev1.Filter) (f api.Filter) {
 	// An empty key or prefix is a valid filter, so it must not become nil.
 	switch by := m.GetBy().(type) {
 	case *quirev1.Filter_Key:
-		return api.Filter{Key: append([]byte{}, by.Key...)}
+		f.Key = append([]byte{}, by.Key...)
 	case *quirev1.Filter_KeyPrefix:
-		return api.Filter{Prefix: append([]byte{}, by.KeyPrefix...)}
+		f.Prefix = append([]byte{}, by.KeyPrefix...)
 	}
-	return api.Filter{}
+	for _, h := range m.GetHeaders() {
+		f.Headers = append(f.Headers, record.Header{Key: h.Key, Value: h.Value})
+	}
+	return f
 }
 
 func fetchRequest(m *quirev1.FetchRequest) api.FetchRequest {
@@ -69,7 +73,7 @@ func bounded(n uint32) int { return int(min(n, math.MaxInt32)) }
 func delivery(d *api.Delivery) (*quirev1.Delivery, [][]byte) {
 	m := &quirev1.Delivery{Start: d.Start, Cursor: d.Cursor, AtEnd: d.AtEnd}
 	if d.Gap != nil {
-		m.Gap = &quirev1.Gap{Reason: gapReason(d.Gap.Reason), Records: d.Gap.Records, Known: d.Gap.Known}
+		m.Gap = gapMessage(d.Gap)
 	}
 	if len(d.Slices) == 0 {
 		return m, nil
@@ -98,6 +102,10 @@ func deliverySize(d *api.Delivery) int64 {
 	return n
 }
 
+func gapMessage(g *api.Gap) *quirev1.Gap {
+	return &quirev1.Gap{Reason: gapReason(g.Reason), Records: g.Records, Known: g.Known}
+}
+
 func gapReason(r api.GapReason) quirev1.GapReason {
 	switch r {
 	case api.GapRetention:
@@ -108,6 +116,8 @@ func gapReason(r api.GapReason) quirev1.GapReason {
 		return quirev1.GapReason_GAP_REASON_LOST
 	case api.GapCompaction:
 		return quirev1.GapReason_GAP_REASON_COMPACTION
+	case api.GapTrim:
+		return quirev1.GapReason_GAP_REASON_TRIM
 	}
 	return quirev1.GapReason_GAP_REASON_UNSPECIFIED
 }

@@ -1,0 +1,30 @@
+package jsonl
+
+// Histogram is the JSON form of a topic's record counts by append time.
+type Histogram struct {
+	From   string   `json:"from"`
+	To     string   `json:"to"`
+	Step   int64    `json:"step_us"`
+	Counts []uint64 `json:"counts"`
+}
+
+// Trim is the JSON form of a trim or its preview.
+type Trim struct {
+	// Before is the cursor before which the records are removed.
+	Before  string `json:"before"`
+	Records uint64 `json:"records"`
+	// Bytes is the size of the segments that hold only removed records.
+	Bytes  uint64 `json:"bytes"`
+	DryRun bool   `json:"dry_run,omitempty"`
+	// Unconfirmed names the nodes that may serve the removed records until they have caught up with the cluster.
+	Unconfirmed []string `json:"unconfirmed_nodes,omitempty"`
+}
+
+// AddField adds a string field to the non-empty JSON object at the end of dst. It omits an empty value.
+func AddField(dst []byte, name, value string) []byte {
+	if value == "" {
+		return dst
+	}
+	dst = append(AppendString(append(dst[:len(dst)-1], ','), name), ':')
+	return append(AppendString(dst, value), '}')
+}
