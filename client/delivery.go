@@ -14,6 +14,7 @@ import (
 type Gap struct {
 	// Reason is one of:
 	//   - "retention": the records were removed before the reader reached them.
+	//   - "trim": an operator removed them with [Admin.TrimTopic].
 	//   - "overflow": a slow subscriber skipped them, as configured by [SubscribeOverflow].
 	//   - "lost": a topic that does not sync every write lost its tail in a crash.
 	//   - "compaction": in a cache or counter topic, newer values replaced them.
@@ -101,6 +102,8 @@ func gapOf(g *quirev1.Gap) *Gap {
 		reason = "lost"
 	case quirev1.GapReason_GAP_REASON_COMPACTION:
 		reason = "compaction"
+	case quirev1.GapReason_GAP_REASON_TRIM:
+		reason = "trim"
 	}
 	return &Gap{Reason: reason, Records: g.Records, Known: g.Known}
 }

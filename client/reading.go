@@ -54,7 +54,7 @@ func (c *Client) Read(ctx context.Context, topic string, from From, opts ...Read
 	if err := checkFilter(r.cfg.filter); err != nil {
 		return nil, err
 	}
-	end, err := c.fetchEnd(ctx, topic, from.kind != fromEnd)
+	end, err := r.fetchBound(from)
 	switch {
 	case errors.Is(err, errEndUnknown):
 		// No leader can report the end. Read without a bound until a delivery reports it.
@@ -75,6 +75,14 @@ func (c *Client) Read(ctx context.Context, topic string, from From, opts ...Read
 		return nil, err
 	}
 	return r, r.open(&d)
+}
+
+// fetchBound returns a delivery that begins where the read stops.
+func (r *Reader) fetchBound(from From) (delivery, error) {
+	if r.cfg.to == nil || from.kind == fromEnd {
+		return r.c.fetchEnd(r.ctx, r.topic, from.kind != fromEnd)
+	}
+	return r.c.fetch(r.ctx, r.topic, *r.cfg.to, fetchConfig{maxRecords: 1, maxBytes: 1})
 }
 
 // All returns an iterator over the records. If records are missing, it yields a [*GapError] and continues. Any

@@ -1,7 +1,9 @@
 package client
 
 import (
+	"slices"
 	"time"
+	"unicode/utf8"
 
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/record"
@@ -52,7 +54,18 @@ func (cfg *fetchConfig) check() error {
 	return checkFilter(cfg.filter)
 }
 
-type readConfig struct{ filter *quirev1.Filter }
+type readConfig struct {
+	filter *quirev1.Filter
+	to     *From
+}
+
+type upperBound From
+
+func (o upperBound) setRead(cfg *readConfig) { cfg.to = (*From)(&o) }
+
+// ReadTo makes a [Reader] stop at a position before the end of the topic. With [FromTime], it yields only the records
+// that were appended before that time.
+func ReadTo(at From) ReadOption { return upperBound(at) }
 
 type subscribeConfig struct {
 	filter       *quirev1.Filter
@@ -80,14 +93,31 @@ func checkFilter(f *quirev1.Filter) error {
 	if n := max(len(f.GetKey()), len(f.GetKeyPrefix())); n > record.MaxKey {
 		return invalid("key filter must be at most %d bytes, got %d", record.MaxKey, n)
 	}
+	size := 0
+	for _, h := range f.GetHeaders() {
+		if size += len(h.Key) + len(h.Value); !utf8.ValidString(h.Key) {
+			return invalid("header filter must have a UTF-8 name, got %q", h.Key)
+		}
+	}
+	if n := len(f.GetHeaders()); n > record.MaxHeaders || size > record.MaxHeaderBytes {
+		return invalid("header filters are limited to %d headers and %d bytes, got %d and %d", record.MaxHeaders, record.MaxHeaderBytes, n, size)
+	}
 	return nil
 }
 
-// FilterOption filters records by key on the broker. It can be passed to [Client.Fetch], [Client.Read] and
-// [Client.Subscribe].
+// levelOfFilter returns the feature level that a broker needs to apply all of a filter.
+func levelOfFilter(f *quirev1.Filter) uint32 {
+	if len(f.GetHeaders()) > 0 {
+		return browseLevel
+	}
+	return 0
+}
+
+// FilterOption filters records by key or header on the broker. It can be passed to [Client.Fetch],
+// [Client.FetchBackward], [Client.Read] and [Client.Subscribe].
 type FilterOption struct{ filter *quirev1.Filter }
 
-// FilterKey selects the records with exactly this key. If several filters are given, the last one applies.
+// FilterKey selects the records with exactly this key. If several key filters are given, the last one applies.
 func FilterKey(key []byte) FilterOption {
 	if key == nil {
 		key = []byte{}
@@ -103,9 +133,24 @@ func FilterKeyPrefix(prefix []byte) FilterOption {
 	return FilterOption{&quirev1.Filter{By: &quirev1.Filter_KeyPrefix{KeyPrefix: prefix}}}
 }
 
-func (o FilterOption) setFetch(cfg *fetchConfig)         { cfg.filter = o.filter }
-func (o FilterOption) setRead(cfg *readConfig)           { cfg.filter = o.filter }
-func (o FilterOption) setSubscribe(cfg *subscribeConfig) { cfg.filter = o.filter }
+// FilterHeader selects the records that have a header with this name and value. A record must match all header filters,
+// and the key filter if there is one. A broker that is too old to apply it causes [status.NotSupported].
+func FilterHeader(name string, value []byte) FilterOption {
+	return FilterOption{&quirev1.Filter{Headers: []*quirev1.Header{{Key: name, Value: value}}}}
+}
+
+// addTo returns the combination of an earlier filter, which may be nil, with this one. It modifies neither.
+func (o FilterOption) addTo(f *quirev1.Filter) *quirev1.Filter {
+	both := &quirev1.Filter{By: o.filter.GetBy(), Headers: slices.Concat(f.GetHeaders(), o.filter.GetHeaders())}
+	if len(o.filter.GetHeaders()) > 0 {
+		both.By = f.GetBy()
+	}
+	return both
+}
+
+func (o FilterOption) setFetch(cfg *fetchConfig)         { cfg.filter = o.addTo(cfg.filter) }
+func (o FilterOption) setRead(cfg *readConfig)           { cfg.filter = o.addTo(cfg.filter) }
+func (o FilterOption) setSubscribe(cfg *subscribeConfig) { cfg.filter = o.addTo(cfg.filter) }
 
 type fetchOption func(*fetchConfig)
 

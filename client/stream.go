@@ -105,6 +105,9 @@ func (s *Subscription) subscribe() (*stream, error) {
 		if err != nil {
 			return nil, err
 		}
+		if err := cn.requireLevel(levelOfFilter(s.cfg.filter)); err != nil {
+			return nil, err
+		}
 		st := &stream{cn: cn, since: time.Now(), limit: s.cfg.bytes + wire.MaxFrame, more: make(chan struct{}, 1)}
 		st.id, err = cn.start(s.open, wire.TypeSubscribeRequest, s.request(), nil, st)
 		if _, broken := asBroken(err); broken {

@@ -82,6 +82,11 @@ type RangeInfo struct {
 	Rate       uint64
 	HotKey     []byte
 	HotPercent int
+	// Leader names the node that leads an active range. Origin is "created", "split", "load-split" or "merge". Created
+	// and Ended are the approximate times at which the range was created and replaced. Older brokers report none of
+	// these.
+	Leader, Origin string
+	Created, Ended time.Time
 }
 
 // SegmentInfo describes a segment, one file of a range's log.
@@ -316,6 +321,7 @@ func rangeOf(r *quirev1.Range) RangeInfo {
 		ID: r.Id, First: r.FirstPosition, Last: r.LastPosition, Epoch: r.Epoch,
 		Start: r.StartOffset, End: r.EndOffset, Records: r.Records, Bytes: r.Bytes,
 		Parents: r.Parents, Children: r.Children, ByLoad: r.ByLoad, Rate: r.Rate, HotKey: r.HotKey, HotPercent: int(r.HotPercent),
+		Leader: r.Leader, Origin: r.Origin, Created: ident.Timestamp(r.CreatedUs).Time(), Ended: ident.Timestamp(r.EndedUs).Time(),
 	}
 	for _, s := range r.Segments {
 		info.Segments = append(info.Segments, SegmentInfo{

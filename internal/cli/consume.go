@@ -18,11 +18,16 @@ type consumeFlags struct {
 	max    uint64
 	follow bool
 	key    *string
-	prefix *string
-	format string
-	group  string
-	member string
-	every  uint64
+	// filters holds the key filter and the header filters.
+	filters []client.FilterOption
+	to      *client.From
+	last    int
+	id      string
+	ids     bool
+	format  string
+	group   string
+	member  string
+	every   uint64
 }
 
 func (a *app) consumeCommand() *cobra.Command {
@@ -33,6 +38,8 @@ func (a *app) consumeCommand() *cobra.Command {
 		Long: "Print the records of a topic, in order per key. The command exits after the last record\n" +
 			"that was committed when it started. With --follow it waits for new records until it is\n" +
 			"interrupted.\n\n" +
+			"--last N prints only the newest N records between --from and --to, oldest first and merged\n" +
+			"by append time. The broker applies the filters, and a record must match all of them.\n\n" +
 			"The last line on stderr is a cursor; pass it to --from to resume at that position. With\n" +
 			"--json the cursor is the last line on stdout, and missing records (for example, removed\n" +
 			"by retention) are reported as objects of type gap. With --key each record includes its\n" +
@@ -46,6 +53,8 @@ func (a *app) consumeCommand() *cobra.Command {
 			"the next command in a pipe did not read, as with `| head`, are redelivered.",
 		Example: "  quire consume orders\n" +
 			"  quire consume orders --from 2016-01-01T00:00:00Z --max 10 --json\n" +
+			"  quire consume orders --last 10 --header region=eu\n" +
+			"  quire consume orders --from 2h --to 1h --json --ids\n" +
 			"  quire consume orders --from 90m --follow\n" +
 			"  quire consume orders --key alice --follow --format kv",
 		GroupID: groupData,
@@ -53,6 +62,11 @@ func (a *app) consumeCommand() *cobra.Command {
 	}
 	flags := cmd.Flags()
 	from := flags.String("from", "start", "start position: "+positionHelp)
+	to := flags.String("to", "end", "stop at this position, which has the same forms as --from")
+	flags.IntVar(&f.last, "last", 0, "print only the newest N records, at most 100000")
+	flags.StringVar(&f.id, "id", "", "print only the record with this ID")
+	flags.BoolVar(&f.ids, "ids", false, "with --json, add each record's ID as record_id")
+	headers := flags.StringArray("header", nil, "print only records with this header, as NAME=VALUE; repeatable")
 	flags.Uint64Var(&f.max, "max", 0, "stop after this many records; 0 means no limit")
 	flags.BoolVar(&f.follow, "follow", false, "keep waiting for new records at the end of the topic")
 	key := flags.String("key", "", "print only records with this key")
@@ -62,12 +76,31 @@ func (a *app) consumeCommand() *cobra.Command {
 	flags.StringVar(&f.member, "member", "", "display name of this group member")
 	flags.Uint64Var(&f.every, "commit-every", 0, "commit after at most this many records; 0 commits after each batch")
 	cmd.MarkFlagsMutuallyExclusive("key", "key-prefix", "group")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+	cmd.MarkFlagsMutuallyExclusive("to", "follow")
+	cmd.MarkFlagsMutuallyExclusive("last", "max")
+	for _, name := range []string{"to", "last", "header", "ids"} {
+		cmd.MarkFlagsMutuallyExclusive("group", name)
+	}
+	for _, name := range []string{"from", "to", "last", "follow", "key", "key-prefix", "header", "group"} {
+		cmd.MarkFlagsMutuallyExclusive("id", name)
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if f.filters, err = parseHeaderFilters(*headers); err != nil {
+			return err
+		}
 		if flags.Changed("key") {
-			f.key = key
+			f.key, f.filters = key, append(f.filters, client.FilterKey([]byte(*key)))
 		}
 		if flags.Changed("key-prefix") {
-			f.prefix = prefix
+			f.filters = append(f.filters, client.FilterKeyPrefix([]byte(*prefix)))
+		}
+		switch {
+		case flags.Changed("last") && (f.last < 1 || f.last > maxLast):
+			return usage("--last must be between 1 and %d, got %d", maxLast, f.last)
+		case flags.Changed("id") && f.id == "":
+			return usage("--id must not be empty")
+		case f.ids && !a.json:
+			return usage("--ids requires --json")
 		}
 		if f.format != "value" && f.format != "kv" {
 			return usage("--format must be value or kv, got %q", f.format)
@@ -83,6 +116,12 @@ func (a *app) consumeCommand() *cobra.Command {
 			if f.from, err = a.parsePosition(*from); err != nil {
 				return err
 			}
+			if flags.Changed("to") {
+				f.to = new(client.From)
+				if *f.to, err = a.parsePosition(*to); err != nil {
+					return err
+				}
+			}
 			return consume(ctx, args[0], f)
 		})(cmd, args)
 	}
@@ -94,6 +133,7 @@ type recordReader interface {
 	All() iter.Seq2[record.Record, error]
 	Cursor() string
 	Version() string
+	RecordID() string
 }
 
 func (a *app) consume(ctx context.Context, topic string, f consumeFlags) error {
@@ -111,6 +151,9 @@ func (a *app) consume(ctx context.Context, topic string, f consumeFlags) error {
 
 	p := a.newPrinter(f, stop)
 	p.isCounter = a.counterDetector(reading, c, topic)
+	if f.ids {
+		p.recordID = r.RecordID
+	}
 	err = p.print(r, f.max)
 	if e := p.flush(); e != nil {
 		err = e
@@ -130,16 +173,22 @@ func (a *app) consume(ctx context.Context, topic string, f consumeFlags) error {
 	return err
 }
 
-// openReader starts a subscription if --follow is set, and otherwise a read up to the current end of the topic.
+// openReader returns the reader that the flags select: one record, the newest records, a subscription, or a read up
+// to --to or the current end of the topic.
 func openReader(ctx context.Context, c *client.Client, topic string, f consumeFlags) (recordReader, error) {
+	switch {
+	case f.id != "":
+		return readByID(ctx, c, topic, f.id)
+	case f.last > 0:
+		return readLast(ctx, c, topic, f)
+	}
 	var reads []client.ReadOption
 	var subscribes []client.SubscribeOption
-	filter := func(by client.FilterOption) { reads, subscribes = append(reads, by), append(subscribes, by) }
-	switch {
-	case f.key != nil:
-		filter(client.FilterKey([]byte(*f.key)))
-	case f.prefix != nil:
-		filter(client.FilterKeyPrefix([]byte(*f.prefix)))
+	for _, filter := range f.filters {
+		reads, subscribes = append(reads, filter), append(subscribes, filter)
+	}
+	if f.to != nil {
+		reads = append(reads, client.ReadTo(*f.to))
 	}
 	if f.follow {
 		return c.Subscribe(ctx, topic, f.from, subscribes...)

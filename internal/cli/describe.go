@@ -65,6 +65,7 @@ func descriptionJSON(d client.TopicDescription) descriptionOut {
 			Records: r.Records, Bytes: r.Bytes, ByLoad: r.ByLoad, Rate: r.Rate, HotKey: jsonl.Key(r.HotKey), HotPercent: r.HotPercent,
 			Segments: []jsonl.Segment{}, Parents: append([]uint64{}, r.Parents...), Children: append([]uint64{}, r.Children...),
 		}
+		ro.SetHistory(r.Leader, r.Origin, r.Created, r.Ended)
 		for _, s := range r.Segments {
 			ro.Segments = append(ro.Segments, jsonl.Segment{
 				ID: s.ID, Epoch: s.Epoch, Start: s.Start, End: s.End, Sealed: s.Sealed, Bytes: s.Bytes, Nodes: append([]string{}, s.Nodes...),
@@ -81,7 +82,8 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 		Short: "Show the settings, ranges and segments of a topic",
 		Long: "Show the settings, ranges and segments of a topic.\n\n" +
 			"Rows r1, r2, … are ranges, and the indented rows s1, s2, … are their segments. POSITIONS\n" +
-			"is the part of the keyspace that a range covers. START and END are offsets.\n\n" +
+			"is the part of the keyspace that a range covers. START and END are offsets. NODES shows\n" +
+			"the leader of a range, and the replicas of a segment.\n\n" +
 			"EPOCH identifies a leadership term and increases when a range gets a new leader. It is\n" +
 			"not a count of failovers: a topic's first epoch is derived from a range ID, so a new\n" +
 			"topic can start at a large number such as 327681.",
@@ -134,9 +136,13 @@ func (a *app) printDescription(d descriptionOut, from *client.TopicDescription) 
 	}
 	rows = rows[:0]
 	for _, r := range d.Ranges {
+		leader := ""
+		if r.Leader != "" {
+			leader = "leader " + r.Leader
+		}
 		rows = append(rows, []string{
 			"r" + number(r.ID), r.First + "-" + r.Last, number(r.Epoch), number(r.Start), number(r.End),
-			number(r.Bytes), records(r.Records), "",
+			number(r.Bytes), records(r.Records), leader,
 		})
 		for _, s := range r.Segments {
 			state := "open"

@@ -26,6 +26,8 @@ type printer struct {
 	appendData func(line, data []byte) []byte
 	// isCounter, if not nil, reports whether a record is a change of a counter, whose value is printed in decimal.
 	isCounter func(record.Record) bool
+	// recordID, if not nil, returns the ID of the record being printed. It requires --json.
+	recordID func() string
 	// reader tracks how much of the output has been read from the pipe. Only group members use it.
 	reader pipeReader
 	// stop cancels the read. It is called when a timed flush fails.
@@ -65,6 +67,9 @@ func (p *printer) record(rec record.Record, version string) error {
 		p.line = jsonl.AppendCounterText(p.line, &rec)
 	default:
 		p.line = p.appendData(p.line, rec.Value)
+	}
+	if p.recordID != nil {
+		p.line = jsonl.AddField(p.line, "record_id", p.recordID())
 	}
 	return p.write(append(p.line, '\n'))
 }

@@ -25,6 +25,8 @@ func (a *app) topicCommand() *cobra.Command {
 		a.withTopicCompletion(a.topicDescribeCommand(), cobra.ShellCompDirectiveNoFileComp),
 		a.withTopicCompletion(a.topicSetCommand(), cobra.ShellCompDirectiveNoFileComp),
 		a.withTopicCompletion(a.topicDeleteCommand(), cobra.ShellCompDirectiveNoFileComp),
+		a.withTopicCompletion(a.topicTrimCommand(), cobra.ShellCompDirectiveNoFileComp),
+		a.withTopicCompletion(a.topicHistogramCommand(), cobra.ShellCompDirectiveNoFileComp),
 		a.withTopicCompletion(a.topicSplitCommand(), cobra.ShellCompDirectiveNoFileComp),
 		a.withTopicCompletion(a.topicMergeCommand(), cobra.ShellCompDirectiveNoFileComp),
 		a.withTopicCompletion(a.topicReassignCommand(), cobra.ShellCompDirectiveNoFileComp),
@@ -165,24 +167,47 @@ func (a *app) runTopicRequest(
 }
 
 func (a *app) topicDeleteCommand() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:     "delete NAME",
 		Short:   "Delete a topic and its records",
 		Example: "  quire topic delete orders",
 		Args:    cobra.ExactArgs(1),
-		RunE: a.run(func(ctx context.Context, args []string) error {
-			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-				if err := c.Admin().DeleteTopic(ctx, args[0]); err != nil {
-					return err
-				}
-				if a.json {
-					return a.printJSON(map[string]string{"deleted": args[0]})
-				}
-				_, err := fmt.Fprintf(a.stdout, "deleted %s\n", args[0])
-				return err
-			})
-		}),
 	}
+	yes := yesFlag(cmd)
+	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
+		if a.willAsk(*yes) {
+			if err := a.confirmTopicDeletion(ctx, args[0]); err != nil {
+				return err
+			}
+		}
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
+			if err := c.Admin().DeleteTopic(ctx, args[0]); err != nil {
+				return err
+			}
+			if a.json {
+				return a.printJSON(map[string]string{"deleted": args[0]})
+			}
+			_, err := fmt.Fprintf(a.stdout, "deleted %s\n", args[0])
+			return err
+		})
+	})
+	return cmd
+}
+
+func (a *app) confirmTopicDeletion(ctx context.Context, name string) error {
+	var d client.TopicDescription
+	err := a.withClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
+		d, err = c.Admin().DescribeTopic(ctx, name)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	contents := number(d.Records()) + " records"
+	if d.Type != client.TopicLog {
+		contents = "keys"
+	}
+	return a.confirm(ctx, false, "This deletes topic %s with its %s (%d bytes), its groups and its queues.", name, contents, d.Bytes())
 }
 
 func (a *app) topicListCommand() *cobra.Command {

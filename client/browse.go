@@ -1,0 +1,148 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/record"
+)
+
+// browseLevel is the feature level of backward reads, look-ups, histograms, header filters and trims.
+const browseLevel = 6
+
+// MaxHistogramSteps is the maximum number of intervals of a [Histogram].
+const MaxHistogramSteps = 200
+
+// StoredRecord is a record with its identity in the topic.
+type StoredRecord struct {
+	record.Record
+	// ID is the same for every reader of the record. See [Reader.RecordID].
+	ID string
+	// Cursor is the position just before the record. It is empty if the topic has so many ranges that it would be
+	// longer than 1 KiB.
+	Cursor string
+	// Version can be passed to [IfVersion].
+	Version string
+}
+
+// PageItem is a gap or, if Gap is nil, a record.
+type PageItem struct {
+	StoredRecord
+	Gap *Gap
+}
+
+// Page is the result of [Client.FetchBackward].
+type Page struct {
+	// Items holds the records and gaps, newest first.
+	Items []PageItem
+	// Cursor is the upper bound of the next, older page. End is the upper bound of this page, from which a reader
+	// gets the newer records.
+	Cursor, End string
+	// AtStart reports that there is no older page. Otherwise Remaining counts the records before Cursor, regardless of
+	// the filter.
+	AtStart   bool
+	Remaining uint64
+	// ScannedBytes is the size of the data that the broker examined.
+	ScannedBytes uint64
+}
+
+// BackwardOption configures [Client.FetchBackward].
+type BackwardOption interface {
+	setBackward(*quirev1.ReadBackwardRequest)
+}
+
+func (o FilterOption) setBackward(m *quirev1.ReadBackwardRequest) { m.Filter = o.addTo(m.Filter) }
+
+type lowerBound From
+
+func (o lowerBound) setBackward(m *quirev1.ReadBackwardRequest) { m.From = startOf(From(o)) }
+
+// BackwardTo sets the position at which a backward read stops. The default is [FromStart].
+func BackwardTo(at From) BackwardOption { return lowerBound(at) }
+
+// FetchBackward returns up to n records that precede a position, newest first. n is at most [MaxFetchRecords]. The
+// ranges of the topic are merged by append time, and the records of a key are in exactly reverse order.
+//
+// A page ends early at about 2 MiB, or once a filter has scanned 64 MiB, so it can be empty although older records
+// match. To continue, pass [FromCursor] with the page's cursor until [Page.AtStart] is set.
+func (c *Client) FetchBackward(ctx context.Context, topic string, before From, n int, opts ...BackwardOption) (Page, error) {
+	if n < 1 || n > MaxFetchRecords {
+		return Page{}, invalid("page size must be between 1 and %d, got %d", MaxFetchRecords, n)
+	}
+	req := &quirev1.ReadBackwardRequest{Topic: topic, Before: startOf(before), MaxRecords: uint32(n)}
+	for _, opt := range opts {
+		opt.setBackward(req)
+	}
+	if err := checkFilter(req.Filter); err != nil {
+		return Page{}, err
+	}
+	var resp quirev1.ReadBackwardResponse
+	if err := c.browse(ctx, wire.TypeReadBackwardRequest, req, &resp, "reading "+topic+" backwards"); err != nil {
+		return Page{}, err
+	}
+	page := Page{Cursor: resp.Cursor, End: resp.End, AtStart: resp.AtStart, Remaining: resp.Remaining, ScannedBytes: resp.ScannedBytes}
+	for _, item := range resp.Items {
+		page.Items = append(page.Items, PageItem{storedRecordOf(item.Record), gapOf(item.Gap)})
+	}
+	return page, nil
+}
+
+// Record returns the record with the given ID, as reported by a reader, a group or a queue. It fails with
+// [status.RecordNotFound] if the record has been removed or belongs to another topic.
+func (c *Client) Record(ctx context.Context, topic, id string) (StoredRecord, error) {
+	var resp quirev1.GetRecordResponse
+	err := c.browse(ctx, wire.TypeGetRecordRequest, &quirev1.GetRecordRequest{Topic: topic, Id: id}, &resp, "looking up a record of "+topic)
+	if err != nil {
+		return StoredRecord{}, err
+	}
+	return storedRecordOf(resp.Record), nil
+}
+
+// Histogram holds the number of records in consecutive intervals of append time.
+type Histogram struct {
+	// Interval i begins at From + i*Step. No interval extends past To.
+	From, To time.Time
+	Step     time.Duration
+	Counts   []uint64
+}
+
+// Histogram counts the records of a topic in equal intervals, without reading them. from is [FromStart] or [FromTime],
+// and to is [FromEnd] or [FromTime].
+func (c *Client) Histogram(ctx context.Context, topic string, from, to From, steps int) (Histogram, error) {
+	if steps < 1 || steps > MaxHistogramSteps {
+		return Histogram{}, invalid("a histogram must have between 1 and %d steps, got %d", MaxHistogramSteps, steps)
+	}
+	req := &quirev1.HistogramRequest{Topic: topic, From: startOf(from), To: startOf(to), Steps: uint32(steps)}
+	var resp quirev1.HistogramResponse
+	if err := c.browse(ctx, wire.TypeHistogramRequest, req, &resp, "counting the records of "+topic); err != nil {
+		return Histogram{}, err
+	}
+	return Histogram{
+		From: time.UnixMicro(resp.FromUs).UTC(), To: time.UnixMicro(resp.ToUs).UTC(),
+		Step: time.Duration(resp.StepUs) * time.Microsecond, Counts: resp.Counts,
+	}, nil
+}
+
+// browse performs a request that requires browseLevel and is safe to repeat.
+func (c *Client) browse(ctx context.Context, t wire.Type, req, resp wire.Message, op string) error {
+	_, err := c.do(ctx, call{typ: t, req: req, want: t + 1, resp: resp, retries: unlimitedRetries, level: browseLevel, op: op})
+	return err
+}
+
+func storedRecordOf(m *quirev1.StoredRecord) StoredRecord {
+	if m == nil {
+		return StoredRecord{}
+	}
+	r := StoredRecord{ID: m.Id, Cursor: m.Cursor, Version: m.Version, Record: record.Record{
+		Key: m.Key, Value: m.Value, Deleted: m.Deleted,
+		Time: time.UnixMicro(m.TimeUs).UTC(), AppendTime: ident.Timestamp(m.AppendTimeUs).Time(),
+		NotBefore: ident.Timestamp(m.NotBeforeUs).Time(), Expires: ident.Timestamp(m.ExpiresUs).Time(),
+	}}
+	for _, h := range m.Headers {
+		r.Headers = append(r.Headers, record.Header{Key: string(h.Name), Value: h.Value})
+	}
+	return r
+}
