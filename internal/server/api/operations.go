@@ -57,6 +57,7 @@ func DecodeCommand(t wire.Type, m wire.Message) (*Operation, Command, error) {
 // Operations is the table of all administrative operations. It must not be modified.
 var Operations = []*Operation{
 	ListTopics, DescribeTopic, CreateTopic, AlterTopic, DeleteTopic, SplitTopic,
+	ReadBackward, GetRecord, CountRecords, TrimTopic,
 	{
 		Permission: MayManage, Audit: "merge topic", Frame: wire.TypeMergeTopicRequest,
 		Route: "POST /v1/topics/{topic}/merge", Summary: "Merge the smallest pair of adjacent ranges",

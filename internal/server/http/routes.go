@@ -1,6 +1,7 @@
 package httpfront
 
 import (
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -105,7 +106,7 @@ func recordRoutes() []route {
 				{name: "max", description: "maximum number of records, up to 10000"},
 				waitParam, prefixParam, resumeParam,
 				{name: "raw", description: "send only the record's value as the event data"},
-			}, keyParams...),
+			}, slices.Concat(keyParams, browseParams)...),
 		},
 		{
 			method: http.MethodGet, path: "/v1/events", access: reads, holdsData: true, serve: (*request).followSeveral, responseBodies: []any{eventOf},
@@ -255,8 +256,6 @@ func streamRoutes() []route {
 func adminRoutes() (all []route) {
 	// An operation needs an entry here only if it has a body, a result or query parameters.
 	custom := map[*api.Operation]route{
-		api.ListTopics:    {serve: (*request).listTopics, responseBodies: []any{lineOf}},
-		api.DescribeTopic: {serve: (*request).describeTopic, responseBodies: []any{topicDetail{}}},
 		api.CreateTopic: {
 			serve: (*request).createTopic, conditional: true, status: http.StatusCreated,
 			requestBodies: []any{createTopicRequest{}}, responseBodies: []any{topicInfo{}},
@@ -273,6 +272,7 @@ func adminRoutes() (all []route) {
 		api.GrowVnodes:      {serve: (*request).growVnodes, query: []param{{name: "to", description: "target number of vnodes"}}},
 		api.SplitVnode:      {serve: (*request).splitVnode},
 	}
+	maps.Copy(custom, browseRoutes())
 	for _, op := range api.Operations {
 		if op.Route == "" {
 			continue

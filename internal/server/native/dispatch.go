@@ -16,7 +16,7 @@ const pageReservation = 4 << 20
 func (c *conn) dispatch(ctx context.Context, t wire.Type, m wire.Message) (answer wire.Message, held int64, err error) {
 	s := c.session
 	switch t {
-	case wire.TypeScanKeysRequest, wire.TypeListDeadLettersRequest:
+	case wire.TypeReadBackwardRequest, wire.TypeGetRecordRequest, wire.TypeScanKeysRequest, wire.TypeListDeadLettersRequest:
 		if s, err = s.Admit(ctx, api.Read); err == nil {
 			held, err = c.reserveResponse(ctx, pageReservation)
 		}
@@ -48,6 +48,8 @@ func dispatch(ctx context.Context, s *api.Session, t wire.Type, m wire.Message) 
 	case *quirev1.ScanKeysRequest:
 		page, err := s.Keys().Scan(ctx, api.KeyScan{Topic: m.Topic, Prefix: m.Prefix, After: m.After, Limit: bounded(m.Limit), Sums: m.Sum})
 		return keyPage(&page), err
+	case *quirev1.ReadBackwardRequest, *quirev1.GetRecordRequest, *quirev1.HistogramRequest, *quirev1.TrimTopicRequest:
+		return dispatchRecords(ctx, s, m)
 	case *quirev1.ClaimRequest:
 		return s.Queues().Claim(ctx, m)
 	case *quirev1.SettleRequest:
