@@ -124,10 +124,10 @@ function AddForm({ topic, item }) {
 	const [delta, setDelta] = useState('1');
 	const key = item ? item.key : name;
 	const headers = useMemo(idempotencyKey, [name, delta]);
-	const run = () => post(path`topics/${topic}/keys/add`, { query: { ...keyParameter(key), delta, 'keep-ttl': true }, headers });
+	const run = () => post(path`topics/${topic}/keys/add`, { query: { ...keyParameter(key), delta }, headers });
 	return html`
 		<${Form} submit="Add" ready=${/^-?\d+$/.test(delta) && (Boolean(item) || name !== '')} run=${() => run().then((sum) => `The sum is ${count(sum)}`)}
-			command=${command('counter add', [topic, key, delta], { 'keep-ttl': true })}>
+			command=${command('counter add', [topic, key, delta])}>
 			${!item && html`<${Field} label="Key" value=${name} set=${setName} />`}
 			<${Field} label="Amount" value=${delta} set=${setDelta} help="A whole number, which may be negative." />
 		<//>`;

@@ -21,7 +21,7 @@ export function NodesPage() {
 		<${Header} title="Nodes" lead="Drain a node before you remove it, and rebalance after you add one.">
 			${Boolean(cluster.data?.nodes.length) && html`
 				<${Action} key=${label} label=${label} permission=${administer}>
-					<${Form} submit=${label} command=${command('cluster rebalance', [], { stop })}
+					<${Form} submit=${label} command=${command('cluster rebalance', [], { cancel: stop })}
 						run=${() => post('cluster/rebalance', { query: { stop } }).then(() => (stop ? 'Stopped rebalancing' : 'Started rebalancing'))}>
 						<p>Rebalancing moves sealed segments in the background until all nodes hold a similar share.</p>
 					<//>
