@@ -74,11 +74,13 @@ identify() {
 	export VERSION COMMIT COMMIT_DATE SOURCE_DATE_EPOCH
 }
 
-# copy_sources DIR DEST copies the files of DIR that git does not ignore, with uniform modes and times.
+# copy_sources DIR DEST copies the files of DIR that git does not ignore, with uniform modes and times. It
+# replaces links with their targets.
 copy_sources() {
 	mkdir -p "$2"
 	git -C "$1" ls-files -z --cached --others --exclude-standard |
-		tar -C "$1" -c --null --files-from=- --ignore-failed-read --mode=u+rw,go=rX --mtime="@$SOURCE_DATE_EPOCH" |
+		tar -C "$1" -c --dereference --ignore-failed-read --mode=u+rw,go=rX --mtime="@$SOURCE_DATE_EPOCH" \
+			--null --files-from=- |
 		tar -C "$2" -x --no-same-owner
 }
 
