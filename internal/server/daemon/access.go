@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -9,6 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/auth/oidc"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/internal/server/authz"
 	"github.com/quirelog/quire/status"
 )
 
@@ -31,6 +33,9 @@ func (d *daemon) initTLS(ctx context.Context) error {
 			return err
 		}
 	}
+	if !d.authRequired && d.cfg.InitialAccess != (authz.InitialAccess{}) {
+		d.cfg.Node.Log.Warn("the token files and ca-keypair-file are unused because no listener requires authentication")
+	}
 	files := d.cfg.Certificates
 	if files == (tlsconf.Files{}) {
 		return nil
@@ -42,12 +47,29 @@ func (d *daemon) initTLS(ctx context.Context) error {
 		d.cfg.Node.Log.Warn("TLS certificates are unused because no listener uses TLS")
 	}
 	d.workers.Go(func() { d.certs.Watch(ctx, files, d.cfg.Node.Log) })
+	d.workers.Go(func() { d.reloadCertificates(ctx) })
 	if files.Cert == "" {
 		return nil // exporting a zero expiry time would trigger alerts
 	}
 	return d.cfg.Node.Registry.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "quire_certificate_expiry_timestamp_seconds", Help: "Expiry time of the tls-cert certificate, in seconds since the Unix epoch.",
 	}, func() float64 { return float64(d.certs.Expires().Unix()) }))
+}
+
+// reloadCertificates serves Config.ReloadCertificates until ctx is canceled.
+func (d *daemon) reloadCertificates(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-d.cfg.ReloadCertificates:
+		}
+		if err := d.certs.Load(d.cfg.Certificates); err != nil {
+			d.cfg.Node.Log.Warn("cannot reload TLS certificates; keeping the current ones", "err", err)
+		} else {
+			d.cfg.Node.Log.Info("reloaded TLS certificates")
+		}
+	}
 }
 
 // bootstrapRetryInterval is the pause after a failed attempt to update the catalog.
@@ -57,18 +79,8 @@ const bootstrapRetryInterval = 250 * time.Millisecond
 // retries until the catalog has a leader and all nodes support access control.
 func (d *daemon) bootstrapAccess(ctx context.Context) error {
 	for tried := 0; ; tried++ {
-		done := func() {}
-		made, err := d.guard.Bootstrap(ctx, func(login, pin string) (err error) {
-			if d.cfg.FirstAdmin == nil {
-				return nil
-			}
-			done, err = d.cfg.FirstAdmin(tlsconf.URL(login, d.urlAddresses(), pin))
-			return err
-		})
+		err := d.tryBootstrapAccess(ctx)
 		switch {
-		case made:
-			done()
-			return nil
 		case err == nil, ctx.Err() != nil:
 			return err
 		case d.broker.Err() != nil:
@@ -80,4 +92,27 @@ func (d *daemon) bootstrapAccess(ctx context.Context) error {
 		}
 		tasks.Pause(ctx, bootstrapRetryInterval)
 	}
+}
+
+func (d *daemon) tryBootstrapAccess(ctx context.Context) error {
+	unused, err := d.guard.ApplyInitial(ctx, d.cfg.InitialAccess)
+	if err != nil {
+		return err
+	}
+	if len(unused) > 0 {
+		d.cfg.Node.Log.Warn("the cluster has other credentials than the token files or ca-keypair-file, which apply only to its first start",
+			"unused", strings.Join(unused, ","))
+	}
+	done := func() {}
+	made, err := d.guard.Bootstrap(ctx, func(login, pin string) (err error) {
+		if d.cfg.FirstAdmin == nil {
+			return nil
+		}
+		done, err = d.cfg.FirstAdmin(tlsconf.URL(login, d.urlAddresses(), pin))
+		return err
+	})
+	if made {
+		done()
+	}
+	return err
 }

@@ -65,8 +65,14 @@ type Config struct {
 	// Advertise is the HOST or HOST:PORT under which clients and other brokers reach this one, if that differs
 	// from the listen address. The port applies to the native server.
 	Advertise string
+	// ReloadCertificates makes the daemon read the files of Certificates again whenever it delivers a value.
+	ReloadCertificates <-chan struct{}
+	// InitialAccess holds the CA and the logins with which a new cluster starts. It is used only if clients must
+	// authenticate.
+	InitialAccess authz.InitialAccess
 	// FirstAdmin must save the credential URL of the first administrator. It is called before the identity is
-	// stored, and the function that it returns is called once the administrator can log in.
+	// stored, and the function that it returns is called once the administrator can log in. It is not called if
+	// InitialAccess supplies the administrator.
 	FirstAdmin func(url string) (made func(), err error)
 	// AddressesChanged, if not nil, receives the addresses for a credential URL when a node of a cluster starts, and
 	// again whenever the nodes change.
