@@ -1,6 +1,7 @@
 # Configuration of `quire serve`, read with --config. Each key is also a flag (--data) and an
 # environment variable (QUIRE_DATA). Flags override variables, and variables override this file.
 # An unknown key is an error. A setting with several values takes commas or a YAML list.
+# `quire config show --config FILE` checks the file and prints the resulting settings.
 
 # Data directory. Only one broker can use it at a time.
 data: /var/lib/quire
@@ -54,6 +55,13 @@ http: 127.0.0.1:4680
 # secure: false
 # insecure: false
 
+# Credentials that you generate in advance with `quire config secrets DIR`, so that nothing has to be
+# read from a node's data directory. They are used only at the cluster's first start.
+# admin-token-file: /etc/quire/admin-token
+# monitor-token-file: /etc/quire/monitor-token
+# backup-token-file: /etc/quire/backup-token
+# ca-keypair-file: /etc/quire/ca-keypair.pem
+
 # Your own certificate and key, for clients whose URL does not pin the cluster's CA. The files are
 # reloaded when they change. tls-client-ca has the CAs of clients that log in with a certificate.
 # tls-cert: /etc/quire/tls.crt
@@ -72,6 +80,6 @@ http: 127.0.0.1:4680
 # oidc-token-file: /etc/quire/oidc-token
 # oidc-ca-file: /etc/quire/oidc-ca.pem
 
-# The log format is text or json. The level is debug, info, warn or error.
+# The log format is text or json. The level is debug, info, warn or error; SIGHUP applies a new one.
 log-format: json
 log-level: info

@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"log/slog"
 	"math"
 	"net"
@@ -21,6 +22,7 @@ import (
 	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/internal/server/authz"
 	"github.com/quirelog/quire/internal/server/daemon"
 	"github.com/quirelog/quire/internal/server/redis"
 )
@@ -71,6 +73,12 @@ func serveSettings() []setting {
 			"values of zone, or of the attribute that a topic selects"},
 		{"advertise", "", "address (HOST or HOST:PORT) that clients and other brokers use to reach this broker, if " +
 			"it differs from the listen address"},
+		{"admin-token-file", "", "file with the first administrator's NAME.TOKEN, from quire config secrets; used only " +
+			"at the cluster's first start; by default the broker generates one"},
+		{"monitor-token-file", "", "like admin-token-file, for an identity with the role monitor"},
+		{"backup-token-file", "", "like admin-token-file, for an identity with the role backup"},
+		{"ca-keypair-file", "", "file with the certificate and key of the cluster's CA, from quire config secrets; " +
+			"used only at the cluster's first start; by default the broker generates them"},
 		{"tls-cert", "", "TLS certificate file (PEM) for clients that do not connect with the cluster's URL; " +
 			"reloaded when it changes"},
 		{"tls-key", "", "private key file (PEM) for tls-cert"},
@@ -107,8 +115,9 @@ type serveConfig struct {
 	advertise, audit                string
 	files                           tlsconf.Files
 	provider                        oidc.Config
+	initialAccess                   authz.InitialAccess
 	memory                          membudget.Shares
-	logLevel                        slog.Level
+	logLevel                        slog.Leveler
 	logJSON                         bool
 }
 
@@ -116,21 +125,59 @@ func (c *serveConfig) servers() membudget.Servers {
 	return membudget.Servers{HTTP: c.http != "", Redis: c.redis != ""}
 }
 
-// loadConfig merges and parses the settings. In decreasing precedence, the sources are flags, the environment,
-// the file at path (if not empty) and the defaults.
-func loadConfig(flags *pflag.FlagSet, environ []string, path string) (serveConfig, error) {
-	k := koanf.New(".")
-	settings := serveSettings()
-	defaults, named := map[string]any{}, map[string]any{}
-	for _, s := range settings {
-		defaults[s.name] = s.fallback
-		if f := flags.Lookup(s.name); f.Changed {
-			named[s.name] = f.Value.String()
+// addSettingFlags defines --config and a flag for each setting.
+func addSettingFlags(flags *pflag.FlagSet) {
+	flags.String("config", "", "YAML configuration file")
+	for _, s := range serveSettings() {
+		if s.fallback == "false" {
+			flags.Bool(s.name, false, s.usage)
+		} else {
+			flags.String(s.name, s.fallback, s.usage)
 		}
 	}
-	variables := env.Provider(".", env.Opt{
+}
+
+// mergedSettings holds the text of every setting and where it came from.
+type mergedSettings struct {
+	*koanf.Koanf
+	// file is the path of the configuration file, or empty.
+	file    string
+	sources map[string]settingSource
+}
+
+// settingSource names where a value came from. The names appear in JSON output and are stable.
+type settingSource string
+
+const (
+	fromDefault     settingSource = "default"
+	fromFile        settingSource = "file"
+	fromEnvironment settingSource = "environment"
+	fromFlag        settingSource = "flag"
+	fromCredential  settingSource = "credential"
+)
+
+// mergeSettings merges the settings without validating their values. In decreasing precedence, the sources are flags,
+// the environment, the configuration file and the defaults. flags must define --config, but may lack settings.
+func (a *app) mergeSettings(flags *pflag.FlagSet) (mergedSettings, error) {
+	m := mergedSettings{Koanf: koanf.New("."), sources: map[string]settingSource{}}
+	m.file = cmp.Or(flags.Lookup("config").Value.String(), a.getenv("QUIRE_CONFIG", ""))
+	defaults, named := map[string]any{}, map[string]any{}
+	for _, s := range serveSettings() {
+		defaults[s.name] = s.fallback
+		if flags.Changed(s.name) {
+			named[s.name] = flags.Lookup(s.name).Value.String()
+		}
+	}
+	var inFile map[string]any
+	if m.file != "" {
+		var err error
+		if inFile, err = settingsFile(m.file, defaults); err != nil {
+			return m, err
+		}
+	}
+	variables, err := env.Provider(".", env.Opt{
 		Prefix:      envPrefix,
-		EnvironFunc: func() []string { return environ },
+		EnvironFunc: func() []string { return a.environ },
 		TransformFunc: func(name, value string) (string, any) {
 			name = strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(name, envPrefix)), "_", "-")
 			if _, known := defaults[name]; !known || value == "" {
@@ -138,31 +185,31 @@ func loadConfig(flags *pflag.FlagSet, environ []string, path string) (serveConfi
 			}
 			return name, value
 		},
-	})
-	if err := k.Load(confmap.Provider(defaults, ""), nil); err != nil {
-		return serveConfig{}, err
+	}).Read()
+	err = errors.Join(err, m.override(fromDefault, defaults), m.override(fromFile, inFile),
+		m.override(fromEnvironment, variables), m.override(fromFlag, named))
+	if err != nil || m.String("secret-file") != "" {
+		return m, err
 	}
-	if path != "" {
-		inFile, err := settingsFile(path, defaults)
-		if err != nil {
-			return serveConfig{}, err
-		}
-		if err := k.Load(confmap.Provider(inFile, ""), nil); err != nil {
-			return serveConfig{}, err
-		}
+	if path := credential(a.environ, "secret"); path != "" {
+		err = m.override(fromCredential, map[string]any{"secret-file": path})
 	}
-	if err := k.Load(variables, nil); err != nil {
-		return serveConfig{}, err
+	return m, err
+}
+
+func (m *mergedSettings) override(source settingSource, values map[string]any) error {
+	if len(values) == 0 {
+		return nil
 	}
-	if err := k.Load(confmap.Provider(named, ""), nil); err != nil {
-		return serveConfig{}, err
+	for name := range values {
+		m.sources[name] = source
 	}
-	if k.String("secret-file") == "" {
-		if err := k.Load(confmap.Provider(map[string]any{"secret-file": credential(environ, "secret")}, ""), nil); err != nil {
-			return serveConfig{}, err
-		}
-	}
-	return parseConfig(k)
+	return m.Load(confmap.Provider(values, ""), nil)
+}
+
+// settingVariable returns the environment variable of a setting.
+func settingVariable(name string) string {
+	return envPrefix + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
 }
 
 // credential returns the path of the named systemd credential, or "" if it is missing or blank. Credentials are
@@ -229,8 +276,11 @@ func parseConfig(k *koanf.Koanf) (cfg serveConfig, err error) {
 	if (cfg.files.Cert == "") != (cfg.files.Key == "") {
 		return cfg, usage("tls-cert and tls-key must be set together")
 	}
-	if err := cfg.logLevel.UnmarshalText([]byte(text("log-level"))); err != nil {
-		return cfg, usage("log-level must be debug, info, warn or error, got %q", text("log-level"))
+	if cfg.initialAccess, err = parseInitialAccess(text); err != nil {
+		return cfg, err
+	}
+	if cfg.logLevel, err = parseLogLevel(text("log-level")); err != nil {
+		return cfg, err
 	}
 	switch format := text("log-format"); format {
 	case "text", "json":
@@ -239,6 +289,13 @@ func parseConfig(k *koanf.Koanf) (cfg serveConfig, err error) {
 		return cfg, usage("log-format must be text or json, got %q", format)
 	}
 	return cfg, nil
+}
+
+func parseLogLevel(text string) (level slog.Level, err error) {
+	if err := level.UnmarshalText([]byte(text)); err != nil {
+		return 0, usage("log-level must be debug, info, warn or error, got %q", text)
+	}
+	return level, nil
 }
 
 // parseMemory parses the memory budget and divides it into shares.
@@ -278,9 +335,6 @@ func optionalAddress(text string) string {
 	return text
 }
 
-// maxSecretBytes is the maximum length of the cluster secret.
-const maxSecretBytes = 4 << 10
-
 // parseCluster parses the cluster settings. It returns nil for a standalone broker, which is one without a
 // secret file.
 func parseCluster(text func(string) string) (*daemon.ClusterConfig, error) {
@@ -298,17 +352,15 @@ func parseCluster(text func(string) string) (*daemon.ClusterConfig, error) {
 		}
 		return nil, nil
 	}
-	secret, err := os.ReadFile(path)
+	secret, err := readSecretFile("secret-file", path)
 	if err != nil {
-		return nil, withHint(usage("cannot read secret-file: %w", err),
-			"give every broker of the cluster a file with the same secret; generate one with `openssl rand -hex 32`")
+		return nil, withHint(err, "give every broker of the cluster a file with the same secret; generate one with `openssl rand -hex 32`")
 	}
-	secret = bytes.TrimSpace(secret)
-	if len(secret) < 16 || len(secret) > maxSecretBytes {
+	if len(secret) < 16 {
 		return nil, withHint(usage("the secret in %s is %d bytes long, but must be between 16 and %d bytes", path, len(secret), maxSecretBytes),
 			"generate one with `openssl rand -hex 32`")
 	}
-	c := &daemon.ClusterConfig{Name: text("node"), Peer: text("peer"), Secret: secret, Attributes: map[string]string{}}
+	c := &daemon.ClusterConfig{Name: text("node"), Peer: text("peer"), Secret: []byte(secret), Attributes: map[string]string{}}
 	for _, addr := range commaList(text("join")) {
 		if _, port, err := net.SplitHostPort(addr); err != nil || port == "" {
 			return nil, withHint(usage("join addresses must be HOST:PORT, got %q", addr), "list the --peer addresses of the cluster's brokers")
@@ -325,7 +377,9 @@ func parseCluster(text func(string) string) (*daemon.ClusterConfig, error) {
 		if !ok || name == "" {
 			return nil, usage("attr entries must be name=value, got %q", a)
 		}
-		c.Attributes[name] = value
+		if value != "" { // a template such as zone=$ZONE yields an empty value where the zone is unknown
+			c.Attributes[name] = value
+		}
 	}
 	return c, nil
 }

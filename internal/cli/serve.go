@@ -1,15 +1,16 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"net"
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/server/daemon"
@@ -21,43 +22,39 @@ func (a *app) serveCommand() *cobra.Command {
 		Use:   "serve",
 		Short: "Run a broker",
 		Long: "Run a broker. On SIGTERM or an interrupt it drains in-flight requests for up to 10\n" +
-			"seconds and shuts down cleanly; a second signal stops it immediately.\n\n" +
+			"seconds and shuts down cleanly; a second signal stops it immediately. SIGHUP reloads\n" +
+			"the log level and the certificate files.\n\n" +
 			"When it is ready, it prints `quire ready listen=… http=…` on stderr. With --log-format\n" +
 			"json every line is a JSON object, and this one has that text as msg, plus the fields\n" +
 			"listen and http.\n\n" +
 			"Each flag can also be set as a QUIRE_… environment variable (QUIRE_DATA,\n" +
 			"QUIRE_LOG_LEVEL) or in the --config file. Flags override variables, and variables\n" +
-			"override the file.",
+			"override the file. `quire config show` prints the result.",
 		Example: "  quire serve --data ./quire-data\n" +
 			"  quire serve --config /etc/quire/quire.yaml --log-format json",
 		GroupID: groupBroker,
 		Args:    cobra.NoArgs,
 	}
-	flags := cmd.Flags()
-	flags.String("config", "", "YAML configuration file")
-	for _, s := range serveSettings() {
-		if s.fallback == "false" {
-			flags.Bool(s.name, false, s.usage)
-		} else {
-			flags.String(s.name, s.fallback, s.usage)
-		}
-	}
-	cmd.RunE = a.run(func(ctx context.Context, _ []string) error {
-		path, err := flags.GetString("config")
-		if err != nil {
-			return err
-		}
-		cfg, err := loadConfig(flags, a.environ, cmp.Or(path, a.getenv("QUIRE_CONFIG", "")))
-		if err != nil {
-			return err
-		}
-		return a.serve(ctx, cfg)
-	})
+	addSettingFlags(cmd.Flags())
+	cmd.RunE = a.run(func(ctx context.Context, _ []string) error { return a.serve(ctx, cmd.Flags()) })
 	return cmd
 }
 
 // serve runs the daemon until ctx ends.
-func (a *app) serve(ctx context.Context, cfg serveConfig) error {
+func (a *app) serve(ctx context.Context, flags *pflag.FlagSet) error {
+	hangups, terminalClosed, stopHangups := notifyHangup(a.stderr)
+	defer stopHangups()
+	settings, err := a.mergeSettings(flags)
+	if err != nil {
+		return err
+	}
+	cfg, err := parseConfig(settings.Koanf)
+	if err != nil {
+		return err
+	}
+	var level slog.LevelVar // SIGHUP may change it
+	level.Set(cfg.logLevel.Level())
+	cfg.logLevel = &level
 	log := newServeLog(a.stderr, &cfg)
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(
@@ -79,10 +76,12 @@ func (a *app) serve(ctx context.Context, cfg serveConfig) error {
 	defer releasing.Wait()
 	defer served()
 	releasing.Go(func() { daemon.ManageRuntime(serving, cfg.memory.Total) })
-	hangups, stopHangups := notifyHangup()
-	defer stopHangups()
-	releasing.Go(func() { handleHangups(serving, hangups, log.log, isTerminal(a.stderr), served) })
-	err := daemon.Run(serving, daemon.Config{
+	reloads := &reloader{
+		started: settings, merge: func() (mergedSettings, error) { return a.mergeSettings(flags) },
+		level: &level, log: log.log, certificates: make(chan struct{}, 1),
+	}
+	releasing.Go(func() { handleHangups(serving, hangups, log.log, terminalClosed, reloads.reload, served) })
+	err = daemon.Run(serving, daemon.Config{
 		Node:      node.Config{Dir: cfg.data, Log: log.log, Registry: registry, Memory: cfg.memory},
 		Name:      "quire/" + buildVersion().Version,
 		Listen:    cfg.listen,
@@ -91,6 +90,7 @@ func (a *app) serve(ctx context.Context, cfg serveConfig) error {
 		Redis: cfg.redis, RedisPrefixes: cfg.redisPrefixes,
 		Cluster:  cfg.cluster,
 		Insecure: cfg.insecure, Secure: cfg.secure, Advertise: cfg.advertise, Certificates: cfg.files, Provider: cfg.provider, Audit: cfg.audit,
+		InitialAccess: cfg.initialAccess, ReloadCertificates: reloads.certificates,
 		FirstAdmin: func(url string) (func(), error) { return log.firstAdmin(cfg.data, url) },
 		AddressesChanged: func(addrs string) {
 			if err := updateAdminURL(cfg.data, addrs); err != nil {
@@ -102,11 +102,11 @@ func (a *app) serve(ctx context.Context, cfg serveConfig) error {
 	return log.failed(explainServe(err))
 }
 
-// explainServe adds a hint for the operator if a listen address is unavailable.
+// explainServe adds a hint for the operator if a listen address is unavailable or a file cannot be written.
 func explainServe(err error) error {
 	var sys *net.OpError
 	if status.CodeOf(err) == status.Unavailable && errors.As(err, &sys) {
 		return withHint(err, "stop the process that uses the address, or choose another with --listen, --http or --redis")
 	}
-	return err
+	return explainPermission(err)
 }

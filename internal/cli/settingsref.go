@@ -1,10 +1,6 @@
 package cli
 
-import (
-	"strings"
-
-	"github.com/spf13/pflag"
-)
+import "github.com/spf13/pflag"
 
 // BrokerSetting describes a setting of quire serve, for the reference in the manual.
 type BrokerSetting struct {
@@ -24,8 +20,7 @@ func BrokerSettings() (list []BrokerSetting) {
 			return
 		}
 		_, usage := pflag.UnquoteUsage(f)
-		variable := envPrefix + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
-		list = append(list, BrokerSetting{Name: f.Name, Variable: variable, Default: f.DefValue, Description: usage})
+		list = append(list, BrokerSetting{Name: f.Name, Variable: settingVariable(f.Name), Default: f.DefValue, Description: usage})
 	})
 	return list
 }

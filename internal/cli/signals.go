@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"io"
 	"log/slog"
 	"os"
 	"os/signal"
@@ -16,30 +17,31 @@ func interruptible(parent context.Context) (context.Context, context.CancelFunc)
 	return ctx, stop
 }
 
-// notifyHangup returns a channel that receives SIGHUP, and a function that restores the default. The signal stays
-// ignored in a process that was started with nohup.
-func notifyHangup() (<-chan os.Signal, func()) {
-	hangups := make(chan os.Signal, 1)
-	if !signal.Ignored(syscall.SIGHUP) {
-		signal.Notify(hangups, syscall.SIGHUP)
-	}
-	return hangups, func() { signal.Stop(hangups) }
+// notifyHangup returns a channel that receives SIGHUP, a function that reports whether the process has lost the
+// terminal at out, and a function that restores the default handling. A process that was started with nohup is meant to
+// outlive its terminal, so it never reports the loss.
+func notifyHangup(out io.Writer) (hangups <-chan os.Signal, terminalClosed func() bool, stop func()) {
+	attached := isTerminal(out) && !signal.Ignored(syscall.SIGHUP)
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGHUP)
+	// After a hangup, the terminal's file descriptor no longer behaves as a terminal.
+	return signals, func() bool { return attached && !isTerminal(out) }, func() { signal.Stop(signals) }
 }
 
-// handleHangups handles SIGHUP until ctx ends. A broker on a terminal stops cleanly, because the terminal was closed.
-// Elsewhere the signal asks for a reload or comes from log rotation, and must not cause an outage.
-func handleHangups(ctx context.Context, hangups <-chan os.Signal, log *slog.Logger, onTerminal bool, stop func()) {
+// handleHangups calls reload for each SIGHUP until ctx ends. The kernel also sends that signal when the process's
+// terminal is closed. Only then does the broker stop, since it would keep its ports with no visible log.
+func handleHangups(ctx context.Context, hangups <-chan os.Signal, log *slog.Logger, terminalClosed func() bool, reload, stop func()) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-hangups:
 		}
-		if onTerminal {
-			log.Info("received SIGHUP on a terminal")
+		if terminalClosed() {
+			log.Info("the terminal was closed")
 			stop()
 			return
 		}
-		log.Warn("ignoring SIGHUP: settings are read only at startup, and certificate files are reloaded automatically")
+		reload()
 	}
 }
