@@ -87,7 +87,7 @@ func (a *app) root() *cobra.Command {
 		&cobra.Group{ID: groupData, Title: "Topics and records:"},
 	)
 	root.AddCommand(
-		a.serveCommand(),
+		a.serveCommand(), a.configCommand(), a.healthCommand(),
 		a.clusterCommand(),
 		a.backupCommand(),
 		a.demoCommand(),
