@@ -27,13 +27,15 @@ type Lag struct {
 	Records uint64
 	// Oldest is the write time of the oldest unread record, or zero if there is none.
 	Oldest time.Time
+	// Estimated indicates that Records is not exact, for example for a member that reads only some keys of a range.
+	Estimated bool
 }
 
 func lagOf(m *quirev1.Lag) Lag {
 	if m.GetOldestUs() == 0 {
-		return Lag{Records: m.GetRecords()}
+		return Lag{Records: m.GetRecords(), Estimated: m.GetEstimated()}
 	}
-	return Lag{m.Records, ident.Timestamp(m.OldestUs).Time()}
+	return Lag{m.Records, ident.Timestamp(m.OldestUs).Time(), m.Estimated}
 }
 
 // GroupDescription describes a consumer group.
@@ -42,6 +44,8 @@ type GroupDescription struct {
 	Cursor  string
 	Lag     Lag
 	Members []MemberInfo
+	// Paused indicates that the members read nothing. See [Group.Pause].
+	Paused bool
 }
 
 // MemberInfo describes a member of a consumer group.
@@ -60,7 +64,7 @@ func (g *Group) Describe(ctx context.Context) (GroupDescription, error) {
 		typ: wire.TypeDescribeGroupRequest, req: &quirev1.DescribeGroupRequest{Topic: g.topic, Group: g.name},
 		want: wire.TypeDescribeGroupResponse, resp: &res, retries: unlimitedRetries, op: "describing group " + g.name + " of " + g.topic,
 	})
-	info := GroupDescription{Cursor: res.Cursor, Lag: lagOf(res.Lag)}
+	info := GroupDescription{Cursor: res.Cursor, Lag: lagOf(res.Lag), Paused: res.Paused}
 	for _, m := range res.Members {
 		info.Members = append(info.Members, MemberInfo{m.Member, m.Name, int(m.Parts), lagOf(m.Lag)})
 	}
@@ -68,7 +72,7 @@ func (g *Group) Describe(ctx context.Context) (GroupDescription, error) {
 }
 
 // Reset moves the group forward or backward to the given position and returns the new cursor. The members
-// continue from there.
+// continue from there. Reset creates a missing group, unless the topic has a queue with that name.
 func (g *Group) Reset(ctx context.Context, to From) (cursor string, err error) {
 	var res quirev1.ResetGroupResponse
 	_, err = g.c.do(ctx, call{

@@ -83,7 +83,7 @@ func (p *processor) claim(ctx context.Context, handle func(context.Context, Job)
 			p.free <- struct{}{}
 			n++
 		}
-		jobs, err := p.q.Claim(withLongRunning(ctx, 0), n, ClaimLease(cfg.lease), ClaimMaxWait(cfg.wait))
+		jobs, err := p.q.Claim(withLongRunning(ctx, 0), n, ClaimLease(cfg.lease), ClaimMaxWait(cfg.wait), ClaimConsumer(cfg.consumer))
 		for range n - len(jobs) {
 			<-p.free
 		}

@@ -1,9 +1,12 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -54,7 +57,20 @@ type ClaimOption func(*claim)
 type claim struct {
 	lease, wait time.Duration
 	workers     int
+	consumer    string
 }
+
+// ClaimConsumer sets the name under which [Queue.Describe] lists the consumer, of up to 249 bytes. The default is the
+// host name and the process ID.
+func ClaimConsumer(name string) ClaimOption {
+	return func(c *claim) { c.consumer = name }
+}
+
+// defaultConsumer returns the consumer name of this process.
+var defaultConsumer = sync.OnceValue(func() string {
+	host, _ := os.Hostname() // without it, the process ID alone is the name
+	return fmt.Sprintf("%.60s:%d", strings.ToValidUTF8(host, ""), os.Getpid())
+})
 
 // ClaimLease sets how long claimed records are reserved for the consumer. Records that are not acknowledged by then
 // are redelivered. It must be between one second and 12 hours, and defaults to 30 seconds.
@@ -106,6 +122,7 @@ func (q *Queue) Claim(ctx context.Context, n int, opts ...ClaimOption) ([]Job, e
 	}
 	m := &quirev1.ClaimRequest{
 		Topic: q.topic, Queue: q.name, Max: uint32(n), LeaseMs: millis(cfg.lease), WaitMs: uint32(min(millis(cfg.wait), 1<<31)),
+		Consumer: cmp.Or(cfg.consumer, defaultConsumer()),
 	}
 	var res quirev1.ClaimResponse
 	_, err := q.c.do(ctx, call{
@@ -239,6 +256,21 @@ type QueueDescription struct {
 	// Brokers names the node that serves the queue, or the node of each shard if the queue is sharded. It is
 	// intended for operators, and is empty for a standalone broker.
 	Brokers []string
+	// Paused indicates that the queue delivers nothing. See [Queue.Pause].
+	Paused bool
+	// Consumers lists up to 1,000 consumers that hold a lease or have claimed in the last 30 seconds, sorted by name.
+	// After the queue moves to another broker, each reappears with its next claim.
+	Consumers []ConsumerInfo
+}
+
+// ConsumerInfo describes a consumer of a queue.
+type ConsumerInfo struct {
+	// Name is set with [ClaimConsumer].
+	Name string
+	// InFlight is the number of records leased to the consumer.
+	InFlight uint64
+	// LastClaim is when it last asked for records.
+	LastClaim time.Time
 }
 
 // Describe returns the state of the queue.
@@ -250,7 +282,10 @@ func (q *Queue) Describe(ctx context.Context) (QueueDescription, error) {
 	})
 	info := QueueDescription{
 		Settings: res.GetSettings().GetValues(), Depth: res.Depth, InFlight: res.InFlight, Delayed: res.Delayed, Dead: res.Dead, Missed: res.Missed,
-		Full: res.Full, Brokers: res.Brokers, OverQuota: res.OverQuota, QuotaError: res.QuotaError,
+		Full: res.Full, Brokers: res.Brokers, OverQuota: res.OverQuota, QuotaError: res.QuotaError, Paused: res.Paused,
+	}
+	for _, c := range res.Consumers {
+		info.Consumers = append(info.Consumers, ConsumerInfo{c.Name, c.InFlight, ident.Timestamp(c.LastClaimUs).Time()})
 	}
 	if res.OldestUs > 0 {
 		info.Oldest = ident.Timestamp(res.OldestUs).Time()

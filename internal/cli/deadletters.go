@@ -10,12 +10,13 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/status"
 )
 
 func (a *app) queueDeadCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dead",
-		Short: "List, redrive and discard the dead letters of a queue",
+		Short: "List, count, redrive and discard the dead letters of a queue",
 		Long: "List, redrive and discard dead letters: records that were rejected or that reached the\n" +
 			"queue's maximum number of delivery attempts.",
 		Example: "  quire queue dead list mails sender\n  quire queue dead redrive mails sender --all",
@@ -23,8 +24,15 @@ func (a *app) queueDeadCommand() *cobra.Command {
 	cmd.RunE = needsSubcommand
 	for _, sub := range []*cobra.Command{
 		a.deadListCommand(),
-		a.deadLetterActionCommand("redrive", "Append dead letters to their topic again, once each, visible to all consumers", (*client.Queue).Redrive),
-		a.deadLetterActionCommand("discard", "Delete dead letters", (*client.Queue).Discard),
+		a.deadReasonsCommand(),
+		a.deadLetterActionCommand(deadAction{
+			name: "redrive", short: "Append dead letters to their topic again, once each, visible to all consumers",
+			byID: (*client.Queue).Redrive, byReason: (*client.Queue).RedriveByReason, all: (*client.Queue).RedriveAll,
+		}),
+		a.deadLetterActionCommand(deadAction{
+			name: "discard", short: "Delete dead letters", destructive: true,
+			byID: (*client.Queue).Discard, byReason: (*client.Queue).DiscardByReason, all: (*client.Queue).DiscardAll,
+		}),
 	} {
 		cmd.AddCommand(a.withTopicCompletion(sub, cobra.ShellCompDirectiveNoFileComp))
 	}
@@ -68,40 +76,135 @@ func (a *app) printLetter(out *bufio.Writer, l *client.DeadLetter) error {
 	return err
 }
 
-func (a *app) deadLetterActionCommand(name, short string, settle func(*client.Queue, context.Context, ...string) error) *cobra.Command {
-	var all bool
+func (a *app) deadReasonsCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     name + " TOPIC QUEUE [ID...]",
-		Short:   short,
-		Example: "  quire queue dead " + name + " mails sender ID\n  quire queue dead " + name + " mails sender --all",
+		Use:     "reasons TOPIC QUEUE",
+		Short:   "Count dead letters by reason",
+		Example: "  quire queue dead reasons mails sender",
+		Args:    cobra.ExactArgs(2),
+	}
+	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
+		return a.withPagedClient(ctx, func(c *client.Client) error {
+			reasons, other, err := c.Queue(args[0], args[1]).DeadReasons(ctx)
+			if err != nil {
+				return err
+			}
+			objects, rows := []map[string]any{}, [][]string{}
+			for _, r := range reasons {
+				objects = append(objects, map[string]any{"reason": r.Reason, "count": r.Count, "last_died": jsonTime(r.LastDied)})
+				rows = append(rows, []string{number(r.Count), jsonTime(r.LastDied), r.Reason})
+			}
+			if a.json {
+				return a.printJSON(map[string]any{"reasons": objects, "other": other})
+			}
+			if other > 0 {
+				rows = append(rows, []string{number(other), "", "(further reasons)"})
+			}
+			return a.table("COUNT LATEST REASON", rows)
+		})
+	})
+	return cmd
+}
+
+// deadAction is a redrive or a discard, with the client's method for each way of selecting dead letters.
+type deadAction struct {
+	name, short string
+	destructive bool
+	byID        func(*client.Queue, context.Context, ...string) error
+	byReason    func(*client.Queue, context.Context, string) (uint64, error)
+	all         func(*client.Queue, context.Context) (uint64, error)
+}
+
+// deadSelection selects dead letters by their IDs or by a reason. With neither, it selects all.
+type deadSelection struct {
+	ids    []string
+	reason *string
+}
+
+func (a *app) deadLetterActionCommand(action deadAction) *cobra.Command {
+	example := "  quire queue dead " + action.name + " mails sender "
+	cmd := &cobra.Command{
+		Use:     action.name + " TOPIC QUEUE [ID...]",
+		Short:   action.short,
+		Example: example + "ID\n" + example + "--reason 'no such address'\n" + example + "--all",
 		Args:    cobra.MinimumNArgs(2),
 	}
-	cmd.Flags().BoolVar(&all, "all", false, "apply to all current dead letters")
+	all := cmd.Flags().Bool("all", false, "apply to all current dead letters")
+	reason := cmd.Flags().String("reason", "", "apply to the current dead letters with exactly this reason, which may be empty")
+	yes := new(true)
+	if action.destructive {
+		yes = yesFlag(cmd)
+	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		if all == (len(args) > 2) {
-			return usage("specify either dead letter IDs or --all")
+		chosen := deadSelection{ids: args[2:]}
+		if cmd.Flags().Changed("reason") {
+			chosen.reason = reason
 		}
-		return a.withQueue(ctx, args, func(ctx context.Context, q *client.Queue) error {
-			ids := args[2:]
-			if all {
-				for letter, err := range q.DeadLetters(ctx) {
-					if err != nil {
-						return err
-					}
-					ids = append(ids, letter.ID)
+		if byID, byReason := len(chosen.ids) > 0, chosen.reason != nil; byID && byReason || *all == (byID || byReason) {
+			return usage("specify either dead letter IDs or --all or --reason")
+		}
+		return a.withPagedClient(ctx, func(c *client.Client) error {
+			q := c.Queue(args[0], args[1])
+			if a.willAsk(*yes) {
+				loss, err := chosen.describe(ctx, q)
+				if err == nil {
+					err = a.confirm(ctx, *yes, "This deletes %s from %s.", loss, queueKind.describe(args))
 				}
-			}
-			for some := range slices.Chunk(ids, client.MaxClaim) {
-				if err := settle(q, ctx, some...); err != nil {
+				if err != nil {
 					return err
 				}
 			}
-			if a.json {
-				return a.printJSON(map[string]any{"letters": len(ids)})
+			n, err := action.apply(ctx, q, chosen)
+			if err != nil {
+				return err
 			}
-			_, err := fmt.Fprintln(a.stdout, len(ids))
+			if a.json {
+				return a.printJSON(map[string]any{"letters": n})
+			}
+			_, err = fmt.Fprintln(a.stdout, n)
 			return err
 		})
 	})
 	return cmd
+}
+
+// describe says how many dead letters are selected.
+func (s deadSelection) describe(ctx context.Context, q *client.Queue) (string, error) {
+	switch {
+	case len(s.ids) > 0:
+		return fmt.Sprintf("%d dead letters", len(s.ids)), nil
+	case s.reason == nil:
+		info, err := q.Describe(ctx)
+		return fmt.Sprintf("all %d dead letters", info.Dead), err
+	}
+	reasons, other, err := q.DeadReasons(ctx)
+	count := fmt.Sprint("at most ", other)
+	if i := slices.IndexFunc(reasons, func(r client.DeadReason) bool { return r.Reason == *s.reason }); i >= 0 {
+		count = fmt.Sprint(reasons[i].Count)
+	}
+	return fmt.Sprintf("%s dead letters with the reason %q", count, *s.reason), err
+}
+
+// apply redrives or discards the selected dead letters, and returns their number.
+func (action *deadAction) apply(ctx context.Context, q *client.Queue, s deadSelection) (uint64, error) {
+	if s.reason != nil {
+		return action.byReason(q, ctx, *s.reason)
+	}
+	if len(s.ids) == 0 {
+		if n, err := action.all(q, ctx); status.CodeOf(err) != status.NotSupported {
+			return n, err
+		}
+		for letter, err := range q.DeadLetters(ctx) { // an older broker needs the IDs
+			if err != nil {
+				return 0, err
+			}
+			s.ids = append(s.ids, letter.ID)
+		}
+	}
+	for some := range slices.Chunk(s.ids, client.MaxClaim) {
+		if err := action.byID(q, ctx, some...); err != nil {
+			return 0, err
+		}
+	}
+	return uint64(len(s.ids)), nil
 }

@@ -14,16 +14,17 @@ import (
 func (a *app) groupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "group",
-		Short:   "Inspect, reset and delete consumer groups",
-		Long:    "Inspect, reset and delete consumer groups. Start a member with `quire consume --group`.",
+		Short:   "Inspect, pause, reset and delete consumer groups",
+		Long:    "Inspect, pause, reset and delete consumer groups. Start a member with `quire consume --group`.",
 		Example: "  quire consume orders --group billing --follow\n  quire group describe orders billing",
 		GroupID: groupData,
 	}
 	for _, sub := range []*cobra.Command{
 		a.readersCommand("groups", (*client.Admin).Groups), a.groupDescribeCommand(), a.groupResetCommand(),
-		a.deleteReaderCommand("GROUP", "Delete a consumer group", func(ctx context.Context, c *client.Client, topic, name string) error {
-			return c.Group(topic, name).Delete(ctx)
-		}),
+		a.pauseCommand(groupKind, true, "Each member commits the records that it has already received, and then stays in the\n"+
+			"group without reading."),
+		a.pauseCommand(groupKind, false, "The members continue from the group's position."),
+		a.deleteReaderCommand(groupKind, "Delete a consumer group"),
 	} {
 		cmd.AddCommand(a.withTopicCompletion(sub, cobra.ShellCompDirectiveNoFileComp))
 	}
@@ -59,29 +60,6 @@ func (a *app) readersCommand(what string, list func(*client.Admin, context.Conte
 	return cmd
 }
 
-// deleteReaderCommand returns the delete subcommand for groups or queues.
-func (a *app) deleteReaderCommand(arg, short string, remove func(context.Context, *client.Client, string, string) error) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:     "delete TOPIC " + arg,
-		Short:   short,
-		Long:    short + ".\nUsing the name again creates a new one with no saved progress.",
-		Example: "  quire " + map[string]string{"GROUP": "group delete orders billing", "QUEUE": "queue delete mails sender"}[arg],
-		Args:    cobra.ExactArgs(2),
-	}
-	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-			if err := remove(ctx, c, args[0], args[1]); err != nil {
-				return err
-			}
-			if a.json {
-				return a.printJSON(map[string]any{"deleted": args[1]})
-			}
-			return nil
-		})
-	})
-	return cmd
-}
-
 func (a *app) groupDescribeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "describe TOPIC GROUP",
@@ -99,14 +77,14 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 				return a.printJSON(groupOf(&info))
 			}
 			var rows [][]string
-			row := func(name, parts string, records uint64, oldest time.Time) {
-				rows = append(rows, []string{name, parts, number(records), fmt.Sprintf("%.1f", secondsSince(oldest))})
-			}
 			for _, m := range info.Members {
-				row(memberName(&m), fmt.Sprint(m.Parts), m.Lag.Records, m.Lag.Oldest)
+				rows = append(rows, append([]string{memberName(&m), fmt.Sprint(m.Parts)}, lagCells(m.Lag)...))
 			}
-			row("all", "", info.Lag.Records, info.Lag.Oldest)
-			return a.table("MEMBER PARTS LAG SECONDS", rows)
+			rows = append(rows, append([]string{"all", ""}, lagCells(info.Lag)...))
+			if err = a.table("MEMBER PARTS LAG SECONDS", rows); err == nil && info.Paused {
+				_, err = fmt.Fprintln(a.stdout, "paused")
+			}
+			return err
 		})
 	})
 	return cmd
@@ -129,9 +107,12 @@ func secondsSince(t time.Time) float64 {
 }
 
 type lagOut struct {
-	Records uint64  `json:"lag_records"`
-	Seconds float64 `json:"lag_seconds"`
+	Records   uint64  `json:"lag_records"`
+	Seconds   float64 `json:"lag_seconds"`
+	Estimated bool    `json:"estimated,omitempty"`
 }
+
+func lagOutOf(l client.Lag) lagOut { return lagOut{l.Records, secondsSince(l.Oldest), l.Estimated} }
 
 type readerOut struct {
 	Member string `json:"member"`
@@ -143,39 +124,14 @@ type groupOut struct {
 	lagOut
 	Cursor  string      `json:"cursor"`
 	Members []readerOut `json:"members"`
+	Paused  bool        `json:"paused,omitempty"`
 }
 
 func groupOf(info *client.GroupDescription) groupOut {
-	out := groupOut{lagOut{info.Lag.Records, secondsSince(info.Lag.Oldest)}, info.Cursor, []readerOut{}}
+	out := groupOut{lagOutOf(info.Lag), info.Cursor, []readerOut{}, info.Paused}
 	for i := range info.Members {
 		m := &info.Members[i]
-		out.Members = append(out.Members, readerOut{memberName(m), m.Parts, lagOut{m.Lag.Records, secondsSince(m.Lag.Oldest)}})
+		out.Members = append(out.Members, readerOut{memberName(m), m.Parts, lagOutOf(m.Lag)})
 	}
 	return out
-}
-
-func (a *app) groupResetCommand() *cobra.Command {
-	var to string
-	cmd := &cobra.Command{
-		Use:     "reset TOPIC GROUP --to PLACE",
-		Short:   "Move a consumer group's position forward or back",
-		Example: "  quire group reset orders billing --to 2016-01-01T00:00:00Z",
-		Args:    cobra.ExactArgs(2),
-	}
-	cmd.Flags().StringVar(&to, "to", "", positionHelp)
-	_ = cmd.MarkFlagRequired("to")
-	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-			place, err := a.parsePosition(to)
-			if err != nil {
-				return err
-			}
-			cursor, err := c.Group(args[0], args[1]).Reset(ctx, place)
-			if err != nil {
-				return err
-			}
-			return a.printCursor(cursor)
-		})
-	})
-	return cmd
 }

@@ -32,9 +32,12 @@ func (a *app) queueCommand() *cobra.Command {
 		a.queueNackCommand(), a.queueExtendCommand(),
 		a.queueRejectCommand(),
 		a.readersCommand("queues", (*client.Admin).Queues), a.queueDescribeCommand(), a.queueSetCommand(),
-		a.deleteReaderCommand("QUEUE", "Delete a queue and its dead letters", func(ctx context.Context, c *client.Client, topic, name string) error {
-			return c.Queue(topic, name).Delete(ctx)
-		}),
+		a.queuePeekCommand(),
+		a.pauseCommand(queueKind, true, "Claims get no records until the queue is resumed. Leases continue, and their records can\n"+
+			"still be acknowledged."),
+		a.pauseCommand(queueKind, false, "Waiting claims continue at once."),
+		a.queuePurgeCommand(), a.queueResetCommand(),
+		a.deleteReaderCommand(queueKind, "Delete a queue and its dead letters"),
 	} {
 		cmd.AddCommand(a.withTopicCompletion(sub, cobra.ShellCompDirectiveNoFileComp))
 	}
@@ -61,9 +64,10 @@ func (a *app) queueClaimCommand() *cobra.Command {
 	cmd.Flags().IntVar(&most, "max", 1, "maximum number of records to claim")
 	durationVar(cmd.Flags(), &lease, "lease", 30*time.Second, "lease duration, from 1s to 12h")
 	durationVar(cmd.Flags(), &wait, "wait", 0, "how long to wait if no record is available")
+	consumer := cmd.Flags().String("consumer", "", "name under which the queue lists this consumer (default: host name and process ID)")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		return a.withClientWait(ctx, wait, func(ctx context.Context, c *client.Client) error {
-			jobs, err := c.Queue(args[0], args[1]).Claim(ctx, most, client.ClaimLease(lease), client.ClaimMaxWait(wait))
+			jobs, err := c.Queue(args[0], args[1]).Claim(ctx, most, client.ClaimLease(lease), client.ClaimMaxWait(wait), client.ClaimConsumer(*consumer))
 			if err != nil {
 				return err
 			}
@@ -167,7 +171,7 @@ func (a *app) queueExtendCommand() *cobra.Command {
 func (a *app) queueDescribeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "describe TOPIC QUEUE",
-		Short:   "Show the depth, in-flight records and settings of a queue",
+		Short:   "Show the depth, consumers and settings of a queue",
 		Example: "  quire queue describe mails sender",
 		Args:    cobra.ExactArgs(2),
 	}
@@ -178,30 +182,52 @@ func (a *app) queueDescribeCommand() *cobra.Command {
 				return err
 			}
 			if a.json {
-				object := map[string]any{
-					"depth": info.Depth, "in_flight": info.InFlight, "delayed": info.Delayed, "dead": info.Dead,
-					"missed": info.Missed, "oldest_seconds": secondsSince(info.Oldest), "settings": settingsJSON(info.Settings),
-				}
-				if len(info.Brokers) > 0 {
-					object["brokers"] = info.Brokers
-				}
-				if info.OverQuota > 0 {
-					object["over_quota"] = info.OverQuota
-				}
-				return a.printJSON(object)
+				return a.printJSON(queueJSON(&info))
 			}
-			_, err = fmt.Fprintf(a.stdout, "depth      %d\nin flight  %d\ndelayed    %d\ndead       %d\nmissed     %d\noldest     %.1fs\nsettings   %s\n",
-				info.Depth, info.InFlight, info.Delayed, info.Dead, info.Missed, secondsSince(info.Oldest), formatSettings(info.Settings))
-			if err == nil && info.OverQuota > 0 {
-				_, err = fmt.Fprintf(a.stdout, "over quota %d\n", info.OverQuota)
-			}
-			if err == nil && len(info.Brokers) > 0 {
-				_, err = fmt.Fprintf(a.stdout, "brokers    %s\n", strings.Join(info.Brokers, " "))
-			}
+			_, err = fmt.Fprint(a.stdout, queueText(&info))
 			return err
 		})
 	})
 	return cmd
+}
+
+func queueJSON(info *client.QueueDescription) map[string]any {
+	consumers := []map[string]any{}
+	for _, c := range info.Consumers {
+		consumers = append(consumers, map[string]any{"name": c.Name, "in_flight": c.InFlight, "idle_seconds": secondsSince(c.LastClaim)})
+	}
+	object := map[string]any{
+		"depth": info.Depth, "in_flight": info.InFlight, "delayed": info.Delayed, "dead": info.Dead, "missed": info.Missed,
+		"oldest_seconds": secondsSince(info.Oldest), "settings": settingsJSON(info.Settings), "consumers": consumers,
+	}
+	if len(info.Brokers) > 0 {
+		object["brokers"] = info.Brokers
+	}
+	if info.OverQuota > 0 {
+		object["over_quota"] = info.OverQuota
+	}
+	if info.Paused {
+		object["paused"] = true
+	}
+	return object
+}
+
+func queueText(info *client.QueueDescription) string {
+	text := fmt.Appendf(nil, "depth      %d\nin flight  %d\ndelayed    %d\ndead       %d\nmissed     %d\noldest     %.1fs\nsettings   %s\n",
+		info.Depth, info.InFlight, info.Delayed, info.Dead, info.Missed, secondsSince(info.Oldest), formatSettings(info.Settings))
+	if info.OverQuota > 0 {
+		text = fmt.Appendf(text, "over quota %d\n", info.OverQuota)
+	}
+	if len(info.Brokers) > 0 {
+		text = fmt.Appendf(text, "brokers    %s\n", strings.Join(info.Brokers, " "))
+	}
+	if info.Paused {
+		text = append(text, "paused     true\n"...)
+	}
+	for _, c := range info.Consumers {
+		text = fmt.Appendf(text, "consumer   %s leases=%d idle=%.1fs\n", printable(c.Name), c.InFlight, secondsSince(c.LastClaim))
+	}
+	return string(text)
 }
 
 // formatSettings formats settings as sorted name=value pairs.

@@ -2,6 +2,8 @@ package api
 
 import (
 	"context"
+	"strings"
+	"unicode"
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -54,8 +56,28 @@ func manage[R wire.Message](ctx context.Context, s *Session, op *Operation, req 
 	return res, err
 }
 
+// nameConsumer names the consumer of a claim after its identity, unless it has chosen a name.
+func (q Queues) nameConsumer(req *quirev1.ClaimRequest) {
+	if req.Consumer == "" {
+		req.Consumer = ConsumerName(q.s.Name())
+	}
+}
+
+// ConsumerName turns any text into a valid consumer name, so that a name that the client did not choose cannot make
+// its claim fail.
+func ConsumerName(text string) string {
+	const maxBytes = 200
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return -1
+		}
+		return r
+	}, strings.ToValidUTF8(text[:min(len(text), maxBytes)], ""))
+}
+
 // Claim leases records.
 func (q Queues) Claim(ctx context.Context, req *quirev1.ClaimRequest) (*quirev1.ClaimResponse, error) {
+	q.nameConsumer(req)
 	return shareRecords[*quirev1.ClaimResponse](ctx, q.s, wire.TypeClaimRequest, req, &req.Topic)
 }
 
@@ -66,6 +88,7 @@ func (q Queues) Settle(ctx context.Context, req *quirev1.SettleRequest) (*quirev
 
 // TryClaim starts a claim without blocking. If it returns nil, it had no effect and the caller must use Claim.
 func (q Queues) TryClaim(req *quirev1.ClaimRequest) *wire.PendingResponse {
+	q.nameConsumer(req)
 	return q.try(req, &req.Topic)
 }
 
@@ -105,13 +128,18 @@ func (q Queues) DeadLetters(ctx context.Context, req *quirev1.ListDeadLettersReq
 
 // SettleDeadLetters redrives or discards dead letters.
 func (q Queues) SettleDeadLetters(ctx context.Context, req *quirev1.SettleDeadLettersRequest) (*quirev1.SettleDeadLettersResponse, error) {
-	if err := q.s.begin(ctx, MayShare, Free, &req.Topic); err != nil {
-		return nil, err
+	return settleDead[*quirev1.SettleDeadLettersResponse](ctx, q.s, wire.TypeSettleDeadLettersRequest, req, &req.Topic, req.Redrive)
+}
+
+// settleDead is like share for a request that redrives or discards dead letters, and audits it.
+func settleDead[R wire.Message](ctx context.Context, s *Session, t wire.Type, req wire.Message, topic *string, redrive bool) (res R, err error) {
+	if err := s.begin(ctx, MayShare, Free, topic); err != nil {
+		return res, err
 	}
 	action := "discard dead letters"
-	if req.Redrive {
+	if redrive {
 		action = "redrive dead letters"
 	}
-	res, err := coordinate[*quirev1.SettleDeadLettersResponse](ctx, q.s, wire.TypeSettleDeadLettersRequest, req)
-	return res, q.s.login.Audit(action, req.Topic, err)
+	res, err = coordinate[R](ctx, s, t, req)
+	return res, s.login.Audit(action, *topic, err)
 }

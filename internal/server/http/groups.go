@@ -187,8 +187,9 @@ func (q *request) groups() error { return q.listNames(q.session.Groups().List) }
 
 // lag is the consumer lag of a group or member.
 type lag struct {
-	Records uint64  `json:"lag_records"`
-	Seconds float64 `json:"lag_seconds"`
+	Records   uint64  `json:"lag_records"`
+	Seconds   float64 `json:"lag_seconds"`
+	Estimated bool    `json:"estimated,omitempty"`
 }
 
 type memberInfo struct {
@@ -201,9 +202,10 @@ type groupInfo struct {
 	lag
 	Cursor  string       `json:"cursor"`
 	Members []memberInfo `json:"members"`
+	Paused  bool         `json:"paused,omitempty"`
 }
 
-func lagOf(l *quirev1.Lag) lag { return lag{l.GetRecords(), since(l.GetOldestUs())} }
+func lagOf(l *quirev1.Lag) lag { return lag{l.GetRecords(), since(l.GetOldestUs()), l.GetEstimated()} }
 
 func (q *request) describeGroup() error {
 	d, err := q.session.Groups().Describe(q.Context(), &quirev1.DescribeGroupRequest{
@@ -212,7 +214,7 @@ func (q *request) describeGroup() error {
 	if err != nil {
 		return err
 	}
-	out := groupInfo{lag: lagOf(d.Lag), Cursor: d.Cursor, Members: []memberInfo{}}
+	out := groupInfo{lag: lagOf(d.Lag), Cursor: d.Cursor, Members: []memberInfo{}, Paused: d.Paused}
 	for _, m := range d.Members {
 		shown := m.Name
 		if shown == "" {
@@ -223,22 +225,22 @@ func (q *request) describeGroup() error {
 	return q.writeJSON(out)
 }
 
-// resetRequest is the body of a request that moves a group to a new position.
+// resetRequest is the body of a request that moves a group or queue to a new position.
 type resetRequest struct {
 	To string `json:"to"`
 }
 
 func (q *request) resetGroup() error {
-	var p resetRequest
-	if err := q.decodeJSON(&p); err != nil {
-		return err
-	}
-	if p.To == "" {
-		return invalid(`field "to" is required: use start, end, a time or a cursor`)
-	}
-	start, err := parseGroupStart(p.To)
+	start, err := q.resetTarget()
 	if err != nil {
 		return err
+	}
+	dryRun, err := q.flag("dry-run")
+	if err != nil {
+		return err
+	}
+	if dryRun {
+		return q.previewReset(start)
 	}
 	res, err := q.session.Groups().Reset(q.Context(), &quirev1.ResetGroupRequest{
 		Topic: q.topic, Group: q.pathValue("group"), Start: start,

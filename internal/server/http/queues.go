@@ -3,6 +3,7 @@ package httpfront
 import (
 	"context"
 	"errors"
+	"net"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -34,6 +35,7 @@ func (q *request) claim() error {
 	defer cancel()
 	res, err := q.session.Queues().Claim(ctx, &quirev1.ClaimRequest{
 		Topic: q.topic, Queue: q.pathValue("queue"), Max: uint32(most), LeaseMs: api.Millis(lease), WaitMs: uint32(api.Millis(min(wait, maxWait))),
+		Consumer: q.consumerName(),
 	})
 	if err = causeIfDone(ctx, err); err != nil && !errors.Is(err, errDraining) { // a shutdown only ends the wait
 		return err
@@ -47,6 +49,19 @@ func (q *request) claim() error {
 		out.endLine()
 	}
 	return out.flush()
+}
+
+// consumerName returns the name under which a queue lists the client. By default it is the client's identity, if it has
+// one, and its host. The port is left out because it changes with each connection.
+func (q *request) consumerName() string {
+	if name := q.query.Get("consumer"); name != "" {
+		return name
+	}
+	host, _, _ := net.SplitHostPort(q.RemoteAddr)
+	if identity := q.session.Name(); identity != "" {
+		host = identity + "@" + host
+	}
+	return api.ConsumerName(host)
 }
 
 func recordOf(r *quirev1.QueueRecord) record.Record {
@@ -75,6 +90,8 @@ type settleRequest struct {
 // settleResponse reports how many receipts or dead letters were processed.
 type settleResponse struct {
 	Settled int `json:"settled"`
+	// Cursor is set if dead letters remain to be redriven or discarded by reason.
+	Cursor string `json:"cursor,omitempty"`
 }
 
 // settle acks, nacks, rejects or extends claimed records. Stale receipts are listed in the error, and the
@@ -136,7 +153,7 @@ func (q *request) settle() error {
 	case n == 0:
 		return invalid("request body has no receipts: list them in ack, nack, reject or extend")
 	}
-	return q.writeJSON(settleResponse{n})
+	return q.writeJSON(settleResponse{Settled: n})
 }
 
 // settledSoFar adds the number of receipts already applied, if any, to err.
@@ -160,6 +177,14 @@ type queueInfo struct {
 	Brokers    []string          `json:"brokers,omitempty"`
 	OverQuota  uint64            `json:"over_quota,omitempty"`
 	QuotaError string            `json:"quota_error,omitempty"`
+	Paused     bool              `json:"paused,omitempty"`
+	Consumers  []consumerInfo    `json:"consumers"`
+}
+
+type consumerInfo struct {
+	Name     string  `json:"name"`
+	InFlight uint64  `json:"in_flight"`
+	Idle     float64 `json:"idle_seconds"`
 }
 
 func (q *request) describeQueue() error {
@@ -169,9 +194,13 @@ func (q *request) describeQueue() error {
 	if err != nil {
 		return err
 	}
+	consumers := []consumerInfo{}
+	for _, c := range d.Consumers {
+		consumers = append(consumers, consumerInfo{c.Name, c.InFlight, since(c.LastClaimUs)})
+	}
 	return q.writeJSON(queueInfo{
 		d.Depth, d.InFlight, d.Delayed, d.Dead, d.Missed, since(d.OldestUs), toJSONNames(d.GetSettings().GetValues()), d.Brokers,
-		d.OverQuota, d.QuotaError,
+		d.OverQuota, d.QuotaError, d.Paused, consumers,
 	})
 }
 
@@ -249,9 +278,13 @@ func (q *request) deadLetters() error {
 	return out.flush()
 }
 
-// deadLetterIDs is the body of a redrive or discard request.
+// deadLetterIDs is the body of a redrive or discard request. It has one of IDs, Reason and All.
 type deadLetterIDs struct {
-	IDs []string `json:"ids"`
+	IDs    []string `json:"ids,omitempty"`
+	Reason *string  `json:"reason,omitempty"`
+	All    bool     `json:"all,omitempty"`
+	// From is the cursor of the previous response to a request with Reason or All.
+	From string `json:"from,omitempty"`
 }
 
 func (q *request) redrive() error { return q.settleLetters(true) }
@@ -264,6 +297,9 @@ func (q *request) settleLetters(redrive bool) error {
 	if err := q.decodeJSON(&l); err != nil {
 		return err
 	}
+	if l.All || l.Reason != nil {
+		return q.settleByReason(&l, redrive)
+	}
 	res, err := q.session.Queues().SettleDeadLetters(q.Context(), &quirev1.SettleDeadLettersRequest{
 		Topic: q.topic, Queue: q.pathValue("queue"), Ids: l.IDs, Redrive: redrive,
 	})
@@ -272,7 +308,7 @@ func (q *request) settleLetters(redrive bool) error {
 	}
 	n := len(l.IDs) - len(res.Unknown)
 	if len(res.Unknown) == 0 {
-		return q.writeJSON(settleResponse{n})
+		return q.writeJSON(settleResponse{Settled: n})
 	}
 	var unknown []string
 	for _, i := range res.Unknown {

@@ -1,0 +1,80 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/state/queue"
+)
+
+// DeadReason is the number of a queue's dead letters that have one [DeadLetter.Reason].
+type DeadReason struct {
+	Reason string
+	Count  uint64
+	// LastDied is the latest [DeadLetter.Died] among them.
+	LastDied time.Time
+}
+
+// DeadReasons counts the queue's dead letters by reason, and returns the most frequent reason first. It distinguishes
+// the first 1,000 reasons that it finds; other is the number of the remaining dead letters. The broker reads all dead
+// letters to count them.
+func (q *Queue) DeadReasons(ctx context.Context) (reasons []DeadReason, other uint64, err error) {
+	var tally queue.ReasonTally
+	m := &quirev1.CountDeadReasonsRequest{Topic: q.topic, Queue: q.name}
+	for more := true; more; more = m.After != "" {
+		var page quirev1.CountDeadReasonsResponse
+		if _, err := q.c.do(ctx, call{
+			typ: wire.TypeCountDeadReasonsRequest, req: m, want: wire.TypeCountDeadReasonsResponse, resp: &page,
+			retries: unlimitedRetries, level: controlLevel, op: "counting dead letters of queue " + q.name + " of " + q.topic,
+		}); err != nil {
+			return nil, 0, err
+		}
+		for _, r := range page.Reasons {
+			tally.Add(queue.ReasonCount{Reason: r.Reason, Count: r.Count, LastDied: ident.Timestamp(r.LastDiedUs)})
+		}
+		tally.Other, m.After = tally.Other+page.Other, page.Next
+	}
+	for _, c := range tally.Counts() {
+		reasons = append(reasons, DeadReason{c.Reason, c.Count, c.LastDied.Time()})
+	}
+	return reasons, tally.Other, nil
+}
+
+// RedriveByReason is like [Queue.Redrive] for the dead letters whose reason equals the given one, which may be empty.
+// Records that become dead letters during the call are left alone.
+//
+// It returns the number of redriven dead letters, also after an error. The number omits those whose response was lost.
+func (q *Queue) RedriveByReason(ctx context.Context, reason string) (uint64, error) {
+	return q.settleByReason(ctx, &quirev1.SettleDeadByReasonRequest{Reason: queue.SanitizeReason(reason), Redrive: true})
+}
+
+// RedriveAll is like [Queue.RedriveByReason] for all dead letters.
+func (q *Queue) RedriveAll(ctx context.Context) (uint64, error) {
+	return q.settleByReason(ctx, &quirev1.SettleDeadByReasonRequest{All: true, Redrive: true})
+}
+
+// DiscardByReason is like [Queue.RedriveByReason], but deletes the dead letters.
+func (q *Queue) DiscardByReason(ctx context.Context, reason string) (uint64, error) {
+	return q.settleByReason(ctx, &quirev1.SettleDeadByReasonRequest{Reason: queue.SanitizeReason(reason)})
+}
+
+// DiscardAll is like [Queue.DiscardByReason] for all dead letters.
+func (q *Queue) DiscardAll(ctx context.Context) (uint64, error) {
+	return q.settleByReason(ctx, &quirev1.SettleDeadByReasonRequest{All: true})
+}
+
+func (q *Queue) settleByReason(ctx context.Context, m *quirev1.SettleDeadByReasonRequest) (settled uint64, err error) {
+	m.Topic, m.Queue = q.topic, q.name
+	for more := true; more && err == nil; more = m.After != "" {
+		var page quirev1.SettleDeadByReasonResponse
+		_, err = q.c.do(ctx, call{
+			typ: wire.TypeSettleDeadByReasonRequest, req: m, want: wire.TypeSettleDeadByReasonResponse, resp: &page,
+			retries: settleTries, level: controlLevel, op: "redriving or discarding dead letters of queue " + q.name + " of " + q.topic,
+		})
+		settled, m.After = settled+page.Settled, page.Next
+	}
+	return settled, err
+}

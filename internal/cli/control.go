@@ -1,0 +1,241 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/status"
+)
+
+// controlled is the part of a client.Group or client.Queue that both have.
+type controlled interface {
+	Pause(context.Context) error
+	Resume(context.Context) error
+	PreviewReset(context.Context, client.From) (client.ResetEffect, error)
+	Delete(context.Context) error
+}
+
+// readerKind is "group" or "queue".
+type readerKind string
+
+const (
+	groupKind readerKind = "group"
+	queueKind readerKind = "queue"
+)
+
+// handle returns the group or queue named by the first two arguments.
+func (k readerKind) handle(c *client.Client, args []string) controlled {
+	if k == groupKind {
+		return c.Group(args[0], args[1])
+	}
+	return c.Queue(args[0], args[1])
+}
+
+// command returns a subcommand whose arguments are a topic and the name of a group or queue.
+func (k readerKind) command(verb, short, long string) *cobra.Command {
+	arg, example := "GROUP", "orders billing"
+	if k == queueKind {
+		arg, example = "QUEUE", "mails sender"
+	}
+	return &cobra.Command{
+		Use: verb + " TOPIC " + arg, Short: short, Long: short + ".\n\n" + long,
+		Example: fmt.Sprintf("  quire %s %s %s", k, verb, example), Args: cobra.ExactArgs(2),
+	}
+}
+
+// describe names the group or queue in a sentence.
+func (k readerKind) describe(args []string) string {
+	return fmt.Sprintf("%s %s of topic %s", k, args[1], args[0])
+}
+
+// pauseCommand returns the pause subcommand, or the resume subcommand if pause is false.
+func (a *app) pauseCommand(k readerKind, pause bool, long string) *cobra.Command {
+	cmd, change, done := k.command("resume", "Resume a paused "+string(k), long), controlled.Resume, "resumed"
+	if pause {
+		cmd, change, done = k.command("pause", "Stop a "+string(k)+" from delivering records", long), controlled.Pause, "paused"
+	}
+	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
+			if err := change(k.handle(c, args), ctx); err != nil {
+				return err
+			}
+			if a.json {
+				return a.printJSON(map[string]any{"paused": pause})
+			}
+			_, err := fmt.Fprintln(a.stdout, done, printable(args[1]))
+			return err
+		})
+	})
+	return cmd
+}
+
+// resetCommand completes cmd, which moves a group or queue to the position *to. It adds the dry run and the question,
+// and calls reset to make the change.
+func (a *app) resetCommand(
+	k readerKind, cmd *cobra.Command, to *string, reset func(context.Context, *client.Client, []string, client.From) error,
+) *cobra.Command {
+	yes := yesFlag(cmd)
+	dryRun := cmd.Flags().Bool("dry-run", false, "change nothing, and print how many records would be skipped and repeated")
+	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
+		place, err := a.parsePosition(*to)
+		if err != nil {
+			return err
+		}
+		if *dryRun || a.willAsk(*yes) {
+			var effect client.ResetEffect
+			err = a.withClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
+				effect, err = k.handle(c, args).PreviewReset(ctx, place)
+				return err
+			})
+			switch code := status.CodeOf(err); {
+			case *dryRun && err == nil:
+				return a.printEffect(effect)
+			case *dryRun:
+			case err == nil:
+				err = a.confirm(ctx, *yes, "%s", describeEffect(k.describe(args), effect))
+			case code == status.ReaderNotFound: // nothing is lost: the reset creates it, or reports the error
+				err = nil
+			case code == status.NotSupported: // an older broker can reset a group, but has no preview
+				err = a.confirm(ctx, *yes, "This makes %s skip or repeat records.", k.describe(args))
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error { return reset(ctx, c, args, place) })
+	})
+	return cmd
+}
+
+// describeEffect returns the sentence that precedes the question whether to reset or purge.
+func describeEffect(reader string, e client.ResetEffect) string {
+	about := ""
+	if e.Estimated {
+		about = "about "
+	}
+	text := fmt.Sprintf("This makes %s skip %s%d outstanding records", reader, about, e.Skipped)
+	if e.Repeated > 0 {
+		text += fmt.Sprintf(" and repeat %s%d finished ones", about, e.Repeated)
+	}
+	if e.Leased > 0 {
+		text += fmt.Sprintf(", and ends %d leases", e.Leased)
+	}
+	return text + "."
+}
+
+func (a *app) printEffect(e client.ResetEffect) error {
+	if a.json {
+		return a.printJSON(struct {
+			Skipped   uint64 `json:"skipped"`
+			Repeated  uint64 `json:"repeated"`
+			Leased    uint64 `json:"leased"`
+			Estimated bool   `json:"estimated,omitempty"`
+		}(e))
+	}
+	suffix := ""
+	if e.Estimated {
+		suffix = " estimated=true"
+	}
+	_, err := fmt.Fprintf(a.stdout, "skipped=%d repeated=%d leased=%d%s\n", e.Skipped, e.Repeated, e.Leased, suffix)
+	return err
+}
+
+// toFlag adds the required flag --to to a reset command.
+func toFlag(cmd *cobra.Command) *string {
+	to := cmd.Flags().String("to", "", positionHelp)
+	_ = cmd.MarkFlagRequired("to")
+	cmd.Use += " --to PLACE"
+	cmd.Example += " --to 2h --dry-run\n" + cmd.Example + " --to 2016-01-01T00:00:00Z"
+	return to
+}
+
+func (a *app) queuePurgeCommand() *cobra.Command {
+	cmd := queueKind.command("purge", "Remove all records from a queue",
+		"This includes leased, delayed and retrying records, and makes their receipts stale. Dead\n"+
+			"letters stay. The topic keeps its records, so its other readers are not affected.")
+	end := "end"
+	return a.resetCommand(queueKind, cmd, &end, func(ctx context.Context, c *client.Client, args []string, _ client.From) error {
+		effect, err := c.Queue(args[0], args[1]).Purge(ctx)
+		if err != nil {
+			return err
+		}
+		return a.printEffect(effect)
+	})
+}
+
+func (a *app) queueResetCommand() *cobra.Command {
+	cmd := queueKind.command("reset", "Move a queue's position forward or back",
+		"The queue drops its records as in a purge, and then delivers all records from the given\n"+
+			"position, even those that were acknowledged. A missing queue is created there.")
+	return a.resetCommand(queueKind, cmd, toFlag(cmd), func(ctx context.Context, c *client.Client, args []string, to client.From) error {
+		effect, err := c.Queue(args[0], args[1]).Reset(ctx, to)
+		if err != nil {
+			return err
+		}
+		return a.printEffect(effect)
+	})
+}
+
+func (a *app) groupResetCommand() *cobra.Command {
+	cmd := groupKind.command("reset", "Move a consumer group's position forward or back",
+		"The members continue from the given position. A missing group is created there.")
+	return a.resetCommand(groupKind, cmd, toFlag(cmd), func(ctx context.Context, c *client.Client, args []string, to client.From) error {
+		cursor, err := c.Group(args[0], args[1]).Reset(ctx, to)
+		if err != nil {
+			return err
+		}
+		return a.printCursor(cursor)
+	})
+}
+
+// deleteReaderCommand returns the delete subcommand for groups or queues.
+func (a *app) deleteReaderCommand(k readerKind, short string) *cobra.Command {
+	cmd := k.command("delete", short, "Using the name again creates a new one with no saved progress.")
+	yes := yesFlag(cmd)
+	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
+		if a.willAsk(*yes) {
+			var loss string
+			if err := a.withClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
+				loss, err = k.lossOnDelete(ctx, c, args)
+				return err
+			}); err != nil {
+				return err
+			}
+			if err := a.confirm(ctx, *yes, "This deletes %s with %s.", k.describe(args), loss); err != nil {
+				return err
+			}
+		}
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
+			if err := k.handle(c, args).Delete(ctx); err != nil || !a.json {
+				return err
+			}
+			return a.printJSON(map[string]any{"deleted": args[1]})
+		})
+	})
+	return cmd
+}
+
+// lossOnDelete describes what is deleted with a group or queue. It fails only if there is none, so that a group or queue
+// that is damaged, or that the user may manage but not describe, can still be deleted.
+func (k readerKind) lossOnDelete(ctx context.Context, c *client.Client, args []string) (loss string, err error) {
+	if k == groupKind {
+		var info client.GroupDescription
+		if info, err = c.Group(args[0], args[1]).Describe(ctx); err == nil {
+			return fmt.Sprintf("its position, which is %d records before the end", info.Lag.Records), nil
+		}
+		loss = "its position"
+	} else {
+		var info client.QueueDescription
+		if info, err = c.Queue(args[0], args[1]).Describe(ctx); err == nil {
+			return fmt.Sprintf("its position, %d outstanding records and %d dead letters", info.Depth, info.Dead), nil
+		}
+		loss = "its position, outstanding records and dead letters"
+	}
+	if code := status.CodeOf(err); code == status.ReaderNotFound || code == status.TopicNotFound {
+		return "", err
+	}
+	return loss, nil
+}

@@ -1,0 +1,98 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quirelog/quire/client"
+)
+
+func (a *app) allReadersCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "readers [TOPIC]",
+		Short: "List all consumer groups and queues with their lag",
+		Long: "List the consumer groups and queues of all topics that you may consume, or of one topic.\n" +
+			"LAG is the number of uncommitted or unacknowledged records, with ~ before an estimate.\n" +
+			"SECONDS is the age of the oldest of them.",
+		Example: "  quire readers\n  quire readers orders --json",
+		Args:    cobra.MaximumNArgs(1),
+		GroupID: groupData,
+	}
+	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
+		return a.withPagedClient(ctx, func(c *client.Client) error {
+			var rows [][]string
+			for r, err := range c.Admin().Readers(ctx, strings.Join(args, "")) {
+				if err == nil && a.json {
+					err = a.printJSON(readerLine{
+						r.Topic, kindOf(&r), r.Name, lagOutOf(r.Lag), r.Paused, r.Members, r.Dead, r.Unavailable,
+					})
+				} else {
+					rows = append(rows, readerRow(&r))
+				}
+				if err != nil {
+					return err
+				}
+			}
+			if a.json {
+				return nil
+			}
+			slices.SortStableFunc(rows, func(x, y []string) int { return cmp.Compare(x[0], y[0]) })
+			return a.table("TOPIC KIND NAME LAG SECONDS STATE", rows)
+		})
+	})
+	return a.withTopicCompletion(cmd, cobra.ShellCompDirectiveNoFileComp)
+}
+
+// withPagedClient is like withClient for an operation with any number of requests, which --timeout does not limit as a
+// whole.
+func (a *app) withPagedClient(ctx context.Context, requests func(*client.Client) error) error {
+	return a.withClient(ctx, func(_ context.Context, c *client.Client) error { return requests(c) })
+}
+
+// readerLine is the JSON form of a group or queue in a listing.
+type readerLine struct {
+	Topic string     `json:"topic"`
+	Kind  readerKind `json:"kind"`
+	Name  string     `json:"name"`
+	lagOut
+	Paused  bool   `json:"paused,omitempty"`
+	Members int    `json:"members,omitempty"`
+	Dead    uint64 `json:"dead,omitempty"`
+	Error   string `json:"error,omitempty"`
+}
+
+func kindOf(r *client.ReaderInfo) readerKind {
+	if r.IsQueue {
+		return queueKind
+	}
+	return groupKind
+}
+
+func readerRow(r *client.ReaderInfo) []string {
+	row := []string{r.Topic, string(kindOf(r)), r.Name}
+	if r.Unavailable != "" {
+		return append(row, "?", "?", r.Unavailable)
+	}
+	state := fmt.Sprint("members=", r.Members)
+	if r.IsQueue {
+		state = fmt.Sprint("dead=", r.Dead)
+	}
+	if r.Paused {
+		state = "paused " + state
+	}
+	return append(append(row, lagCells(r.Lag)...), state)
+}
+
+// lagCells returns the table cells LAG and SECONDS.
+func lagCells(l client.Lag) []string {
+	records := number(l.Records)
+	if l.Estimated {
+		records = "~" + records
+	}
+	return []string{records, fmt.Sprintf("%.1f", secondsSince(l.Oldest))}
+}

@@ -1,0 +1,29 @@
+package jsonl
+
+import (
+	"strconv"
+	"time"
+
+	"github.com/quirelog/quire/record"
+)
+
+// Peeked is a leased or delayed record of a queue, viewed without claiming it.
+type Peeked struct {
+	ID string
+	// Attempt is the number of deliveries so far, and Until is when the lease or the delay ends.
+	Attempt  int
+	Until    time.Time
+	Consumer string
+	Record   *record.Record
+}
+
+// AppendPeeked appends p as a JSON object, which includes all fields of its record.
+func AppendPeeked(dst []byte, p *Peeked) []byte {
+	dst = AppendString(append(dst, `{"id":`...), p.ID)
+	dst = strconv.AppendInt(append(dst, `,"attempt":`...), int64(p.Attempt), 10)
+	dst = AppendTime(append(dst, `,"until":`...), p.Until)
+	if p.Consumer != "" {
+		dst = AppendString(append(dst, `,"consumer":`...), p.Consumer)
+	}
+	return append(appendMembers(dst, p.Record), '}')
+}

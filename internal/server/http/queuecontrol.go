@@ -1,0 +1,180 @@
+package httpfront
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/server/api"
+)
+
+var (
+	dryRunParam = param{name: "dry-run", description: "change nothing, and return how many records would be skipped and repeated"}
+	pageParams  = []param{
+		{name: "max", description: "maximum number of entries, up to 1000 (default: 100)"},
+		{name: "from", description: "cursor from the previous page"},
+	}
+)
+
+// inspectionRoutes returns the routes that show groups and queues to an operator.
+func inspectionRoutes() []route {
+	return []route{
+		{
+			method: http.MethodGet, path: "/v1/readers", access: reads, serve: (*request).listReaderLag, responseBodies: []any{readerPage{}},
+			summary: "List the groups and queues of all topics with their lag",
+			query: append([]param{
+				{name: "kind", description: "group or queue (default: both)"},
+				{name: "topic", description: "list only the groups and queues of this topic"},
+			}, pageParams...),
+		},
+		{
+			method: http.MethodGet, path: queuePath + "/records", access: reads, serve: (*request).peek, responseBodies: []any{lineOf},
+			summary: "List the leased or delayed records of a queue without claiming them",
+			query:   append([]param{{name: "state", description: "leased or delayed"}}, pageParams...),
+		},
+		{
+			method: http.MethodGet, path: deadLettersPath + "/reasons", access: reads, serve: (*request).deadReasons, responseBodies: []any{reasonPage{}},
+			summary: "Count the dead letters of a queue by reason", query: pageParams[1:],
+		},
+	}
+}
+
+// resetRoutes returns the handlers of the operations that move a group or queue.
+func resetRoutes() map[*api.Operation]route {
+	dryRun, effect := []param{dryRunParam}, []any{resetEffect{}}
+	return map[*api.Operation]route{
+		api.PurgeQueue: {serve: (*request).purgeQueue, query: dryRun, responseBodies: effect},
+		api.ResetQueue: {serve: (*request).resetQueue, query: dryRun, requestBodies: []any{resetRequest{}}, responseBodies: effect},
+		api.ResetGroup: {serve: (*request).resetGroup, query: dryRun, requestBodies: []any{resetRequest{}}, responseBodies: []any{groupReset{}}},
+	}
+}
+
+// resetEffect is the response to a purge or reset of a queue, and to any dry run.
+type resetEffect struct {
+	Skipped   uint64 `json:"skipped"`
+	Repeated  uint64 `json:"repeated"`
+	Leased    uint64 `json:"leased"`
+	Estimated bool   `json:"estimated,omitempty"`
+}
+
+// groupReset documents the response to a reset of a group: its new cursor or, for a dry run, a resetEffect.
+type groupReset struct {
+	Cursor    string `json:"cursor,omitempty"`
+	Skipped   uint64 `json:"skipped,omitempty"`
+	Repeated  uint64 `json:"repeated,omitempty"`
+	Leased    uint64 `json:"leased,omitempty"`
+	Estimated bool   `json:"estimated,omitempty"`
+}
+
+func (q *request) writeEffect(e *quirev1.ResetEffect, err error) error {
+	if err != nil {
+		return err
+	}
+	return q.writeJSON(resetEffect{e.Skipped, e.Repeated, e.Leased, e.Estimated})
+}
+
+// resetTarget decodes the position in the body of a reset request.
+func (q *request) resetTarget() (*quirev1.Start, error) {
+	var p resetRequest
+	if err := q.decodeJSON(&p); err != nil {
+		return nil, err
+	}
+	if p.To == "" {
+		return nil, invalid(`field "to" is required: use start, end, a time or a cursor`)
+	}
+	return parseGroupStart(p.To)
+}
+
+// previewReset responds with the effect of moving the request's group or queue.
+func (q *request) previewReset(to *quirev1.Start) error {
+	res, err := q.session.Admin().PreviewReset(q.Context(), &quirev1.PreviewResetRequest{
+		Topic: q.topic, Group: q.pathValue("group"), Queue: q.pathValue("queue"), Start: to,
+	})
+	return q.writeEffect(res.GetEffect(), err)
+}
+
+func (q *request) purgeQueue() error {
+	return q.moveQueue(&quirev1.Start{At: &quirev1.Start_End{End: true}}, true)
+}
+
+func (q *request) resetQueue() error {
+	to, err := q.resetTarget()
+	if err != nil {
+		return err
+	}
+	return q.moveQueue(to, false)
+}
+
+// moveQueue purges or resets a queue. Requests to one route with the same Idempotency-Key take effect once.
+func (q *request) moveQueue(to *quirev1.Start, purge bool) error {
+	dryRun, err := q.flag("dry-run")
+	if err != nil {
+		return err
+	}
+	if dryRun {
+		return q.previewReset(to)
+	}
+	req := &quirev1.ResetQueueRequest{Topic: q.topic, Queue: q.pathValue("queue"), Start: to, Purge: purge}
+	identity, err := q.idempotency()
+	if err != nil {
+		return err
+	}
+	if identity.MessageID != "" {
+		req.Id = xxh3.HashString(q.route.path+"\x00"+identity.MessageID) | 1
+	}
+	res, err := q.session.Queues().Reset(q.Context(), req)
+	return q.writeEffect(res.GetEffect(), err)
+}
+
+// peek responds with one page of a queue's leased or delayed records.
+func (q *request) peek() error {
+	most, err := q.number("max", 100, maxClaim)
+	if err != nil {
+		return err
+	}
+	state := q.query.Get("state")
+	if state != "leased" && state != "delayed" {
+		return invalid("state must be leased or delayed, got %q", state)
+	}
+	var records []*quirev1.PeekedRecord
+	next := q.query.Get("from")
+	// A page ends with each part of the queue, so combine pages until the response is full.
+	for size := 0; ; {
+		page, err := q.session.Queues().Peek(q.Context(), &quirev1.PeekQueueRequest{
+			Topic: q.topic, Queue: q.pathValue("queue"), Delayed: state == "delayed", After: next, Limit: uint32(most - len(records)),
+		})
+		if err != nil {
+			return err
+		}
+		records, next, size = append(records, page.Records...), page.Next, size+page.SizeVT()
+		if next == "" || len(records) >= most || size > peekBytes {
+			return q.writePeeked(records, next)
+		}
+	}
+}
+
+// peekBytes is the size from which a response with leased or delayed records takes no further page.
+const peekBytes = 1 << 20
+
+func (q *request) writePeeked(records []*quirev1.PeekedRecord, next string) error {
+	q.w.Header().Set("Content-Type", linesType)
+	if next != "" {
+		q.setCursorHeader(next)
+	}
+	out := newLineWriter(q.w)
+	defer out.release()
+	for _, p := range records {
+		rec := recordOf(p.Record)
+		out.buf = jsonl.AppendPeeked(out.buf, &jsonl.Peeked{
+			ID: p.Record.Id, Attempt: int(p.Record.Attempt), Until: time.UnixMicro(p.UntilUs), Consumer: p.Consumer, Record: &rec,
+		})
+		out.endLine()
+	}
+	if next != "" {
+		out.cursor(next, false)
+	}
+	return out.flush()
+}

@@ -1,0 +1,52 @@
+package httpfront
+
+import "github.com/quirelog/quire/internal/format/wire/quirev1"
+
+// readerPage is a page of the list of all groups and queues.
+type readerPage struct {
+	Readers []readerInfo `json:"readers"`
+	Cursor  string       `json:"cursor,omitempty"`
+}
+
+type readerInfo struct {
+	Topic string `json:"topic"`
+	Kind  string `json:"kind"`
+	Name  string `json:"name"`
+	lag
+	Paused  bool   `json:"paused,omitempty"`
+	Members uint32 `json:"members,omitempty"`
+	Dead    uint64 `json:"dead,omitempty"`
+	Error   string `json:"error,omitempty"`
+}
+
+func (q *request) listReaderLag() error {
+	most, err := q.number("max", 100, maxClaim)
+	if err != nil {
+		return err
+	}
+	kind := q.query.Get("kind")
+	if kind != "" && kind != "group" && kind != "queue" {
+		return invalid("kind must be group or queue, got %q", kind)
+	}
+	req := &quirev1.ListReaderLagRequest{OmitGroups: kind == "queue", OmitQueues: kind == "group", After: q.query.Get("from"), Limit: uint32(most)}
+	if topic := q.query.Get("topic"); topic != "" {
+		if req.Topic, err = q.session.TopicName(q.scope + topic); err != nil {
+			return err
+		}
+	} else if q.scope != "" {
+		return invalid("groups and queues cannot be listed by namespace: use /v1/readers, or give a topic")
+	}
+	res, err := q.session.Admin().ListReaderLag(q.Context(), req)
+	if err != nil {
+		return err
+	}
+	out := readerPage{Readers: []readerInfo{}, Cursor: res.Next}
+	for _, r := range res.Readers {
+		kind := "group"
+		if r.IsQueue {
+			kind = "queue"
+		}
+		out.Readers = append(out.Readers, readerInfo{r.Topic, kind, r.Name, lagOf(r.Lag), r.Paused, r.Members, r.Dead, r.Error})
+	}
+	return q.writeJSON(out)
+}
