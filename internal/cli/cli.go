@@ -100,6 +100,7 @@ func (a *app) root() *cobra.Command {
 		a.counterCommand(),
 		a.groupCommand(),
 		a.queueCommand(),
+		a.allReadersCommand(),
 		a.withTopicCompletion(a.whyCommand(), cobra.ShellCompDirectiveNoFileComp),
 		a.accessCommand(), a.tenantCommand(),
 		a.versionCommand(),

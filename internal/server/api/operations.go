@@ -74,7 +74,7 @@ var Operations = []*Operation{
 		decode: named, run: onTarget(Backend.CompactTopic),
 	},
 
-	AlterQueue, ResetGroup,
+	AlterQueue, ResetGroup, PurgeQueue, ResetQueue, PreviewReset, PauseQueue, ResumeQueue, PauseGroup, ResumeGroup,
 	{
 		Permission: MayManage, Audit: "delete group or queue", Frame: wire.TypeDeleteReaderRequest,
 		Route: "DELETE /v1/topics/{topic}/queues/{queue}", Summary: "Delete a queue and its dead letters",

@@ -77,7 +77,7 @@ const (
 
 // table returns all routes of the client API.
 func table() []route {
-	all := slices.Concat(recordRoutes(), keyRoutes(), queueRoutes(), groupRoutes(), streamRoutes(), adminRoutes(), helpRoutes(),
+	all := slices.Concat(recordRoutes(), keyRoutes(), queueRoutes(), groupRoutes(), inspectionRoutes(), streamRoutes(), adminRoutes(), helpRoutes(),
 		accessRoutes(), loginRoutes())
 	for i := range all {
 		all[i].parts = strings.Split(all[i].path[1:], "/")
@@ -173,6 +173,7 @@ func queueRoutes() []route {
 			query: []param{
 				{name: "max", description: "maximum number of records, up to 1000 (default: 1)"},
 				{name: "lease", description: "lease duration, from 1s to 12h (default: 30s)"},
+				{name: "consumer", description: "the name under which the queue lists the consumer (default: its identity and host)"},
 				waitParam,
 			},
 		},
@@ -264,7 +265,6 @@ func adminRoutes() (all []route) {
 		api.DeleteTopic:     {serve: (*request).deleteTopic, query: []param{{name: "confirm", description: "the topic name, repeated as confirmation"}}},
 		api.SplitTopic:      {serve: (*request).splitTopic, query: keyParams},
 		api.AlterQueue:      {serve: (*request).alterQueue, requestBodies: []any{settingChanges{}}, responseBodies: []any{settingsResponse{}}},
-		api.ResetGroup:      {serve: (*request).resetGroup, requestBodies: []any{resetRequest{}}, responseBodies: []any{cursorInfo{}}},
 		api.DescribeCluster: {serve: (*request).describeCluster, responseBodies: []any{clusterInfo{}}},
 		api.ListClients:     listClientsRoute,
 		api.CloseClient:     {serve: (*request).closeClient},
@@ -273,6 +273,7 @@ func adminRoutes() (all []route) {
 		api.SplitVnode:      {serve: (*request).splitVnode},
 	}
 	maps.Copy(custom, browseRoutes())
+	maps.Copy(custom, resetRoutes())
 	for _, op := range api.Operations {
 		if op.Route == "" {
 			continue

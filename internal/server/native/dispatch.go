@@ -16,7 +16,8 @@ const pageReservation = 4 << 20
 func (c *conn) dispatch(ctx context.Context, t wire.Type, m wire.Message) (answer wire.Message, held int64, err error) {
 	s := c.session
 	switch t {
-	case wire.TypeReadBackwardRequest, wire.TypeGetRecordRequest, wire.TypeScanKeysRequest, wire.TypeListDeadLettersRequest:
+	case wire.TypeReadBackwardRequest, wire.TypeGetRecordRequest, wire.TypeScanKeysRequest, wire.TypeListDeadLettersRequest,
+		wire.TypePeekQueueRequest:
 		if s, err = s.Admit(ctx, api.Read); err == nil {
 			held, err = c.reserveResponse(ctx, pageReservation)
 		}
@@ -70,7 +71,7 @@ func dispatch(ctx context.Context, s *api.Session, t wire.Type, m wire.Message) 
 		}
 		return s.Groups().List(ctx, m.Topic, m.After)
 	}
-	return dispatchAdmin(ctx, s, t, m)
+	return dispatchReaders(ctx, s, t, m)
 }
 
 // dispatchAdmin serves an administrative request. Only operations with a result need a case.
