@@ -21,6 +21,15 @@ export function size(bytes) {
 	return `${n.toFixed(unit > 0 && n < 100 ? 1 : 0)} ${units[unit]}`;
 }
 
+/** The time that the broker needs to measure the write rate of a new range, in milliseconds. */
+const measuringTime = 10_000;
+
+/** Formats a range's write rate, which is 0 until it has been measured. @param {import('./types.js').Range} range */
+export function writeRate({ bytes_per_second: bytes, records, created = '' }) {
+	const unmeasured = Number(bytes) === 0 && Number(records) > 0 && Date.now() - Date.parse(created) < measuringTime;
+	return unmeasured ? 'measuring' : `${size(bytes)}/s`;
+}
+
 /** @param {number} seconds */
 export function duration(seconds) {
 	const s = Math.round(Math.max(seconds, 0));

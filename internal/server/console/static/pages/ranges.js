@@ -1,5 +1,5 @@
 import { get, path, post } from '../lib/api.js';
-import { clock, count, duration, plural, rate, size } from '../lib/format.js';
+import { clock, count, duration, plural, rate, size, writeRate } from '../lib/format.js';
 import { share } from '../lib/lineage.js';
 import { usePoll } from '../lib/poll.js';
 import { topicLink, useRoute, withParams } from '../lib/router.js';
@@ -70,7 +70,7 @@ export function RangesTab({ topic, may }) {
 				['Key space', (r) => `${rate(100 * share(r))}%`, 'number'],
 				['Records', (r) => count(r.records), 'number'],
 				['Size', (r) => size(r.bytes), 'number wide'],
-				['Writes', (r) => `${size(r.bytes_per_second)}/s`, 'number'],
+				['Writes', writeRate, 'number'],
 			], { id: (r) => r.id })}
 			<${Pager} next=${offset + pageSize < active.length ? String(offset + pageSize) : undefined} />
 		<//>

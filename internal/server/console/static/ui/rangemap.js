@@ -1,6 +1,6 @@
 // Draws the history of a topic's ranges. Each range is a tile that is shaded by its load, and a line follows the keys
 // through splits and merges.
-import { clock, rate, size } from '../lib/format.js';
+import { clock, rate, writeRate } from '../lib/format.js';
 import { layOut, loadsOf, relativesOf } from '../lib/lineage.js';
 import { withParams } from '../lib/router.js';
 import { html, useMemo, useState } from '../lib/view.js';
@@ -44,7 +44,8 @@ export function RangeMap({ topic, histogram, whole, selected }) {
 				<linearGradient id="load-${tile.id}" x2="0" y2="1">
 					${(stops.length > 0 ? stops : [{ offset: 0, shade: 0 }]).map((s) => html`<stop offset=${s.offset} class="shade-${s.shade}" />`)}
 				</linearGradient>
-				<rect class="tile" x=${tile.left + gap} y=${tile.top + 2} width=${w - 2 * gap} height=${h - 4} rx=${Math.min(w / 4, 7)} fill="url(#load-${tile.id})" />
+				<rect class="tile ${tile.range.hot_key && tile.range.children.length === 0 ? 'hot' : ''}"
+					x=${tile.left + gap} y=${tile.top + 2} width=${w - 2 * gap} height=${h - 4} rx=${Math.min(w / 4, 7)} fill="url(#load-${tile.id})" />
 				${w > 28 + 14 * tile.id.length && html`<text class="name" x=${tile.left + 10} y=${tile.top + 19}>${tile.id}</text>`}
 			</a>`;
 	};
@@ -110,9 +111,9 @@ function drawCurrentLoad({ range, left, right }, y, splitRate, active) {
 		<rect class="meter ${splitRate > 0 && load >= splitRate ? 'limit' : ''}" x=${x} y=${y + 4} width=${w * Math.min(load / limit, 1)} height="4" rx="2" />
 		${w >= 60 && html`
 			<svg x=${x} y=${y + 12} width=${w} height="60" class="clipped">
-				<text class="figure" y="14">${size(load)}/s</text>
+				<text class="figure" y="14">${writeRate(range)}</text>
 				<text y="30">${range.leader && `led by ${range.leader}`}</text>
-				${range.hot_key && html`<text class="hot-key" y="46">hot key ${typeof range.hot_key === 'string' && range.hot_key.slice(0, 40)}</text>`}
+				${range.hot_key && html`<text class="hot-key" y="46">hot key ${typeof range.hot_key === 'string' && `“${range.hot_key.slice(0, 40)}”`}</text>`}
 			</svg>`}`;
 }
 
