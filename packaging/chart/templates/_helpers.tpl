@@ -1,0 +1,91 @@
+{{/* The prefix of all names. A CronJob's name, which adds "-backup", may have 52 characters. */}}
+{{- define "quire.name" -}}
+{{- $name := contains "quire" .Release.Name | ternary .Release.Name (printf "%s-quire" .Release.Name) -}}
+{{- .Values.fullnameOverride | default $name | trunc 44 | trimSuffix "-" -}}
+{{- end }}
+
+{{- define "quire.secret" -}}
+{{ .Values.existingSecret | default (include "quire.name" .) }}
+{{- end }}
+
+{{/* The DNS name of the service for clients. */}}
+{{- define "quire.host" -}}
+{{ include "quire.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{/* The domain in which each broker has a DNS name. */}}
+{{- define "quire.podDomain" -}}
+{{ include "quire.name" . }}-headless.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{/* Only the first three brokers are listed, so that scaling beyond three restarts none. */}}
+{{- define "quire.join" -}}
+{{- range $i := until (int (min 3 .Values.replicas)) -}}
+{{ if $i }},{{ end }}{{ include "quire.name" $ }}-{{ $i }}.{{ include "quire.podDomain" $ }}:4601
+{{- end -}}
+{{- end }}
+
+{{- define "quire.labels" -}}
+app.kubernetes.io/name: quire
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{/* Selects the brokers, but not the pods of the jobs. */}}
+{{- define "quire.brokerLabels" -}}
+{{ include "quire.labels" . }}
+app.kubernetes.io/component: broker
+{{- end }}
+
+{{/* The namespace and labels of an object. Further labels may follow. */}}
+{{- define "quire.metadata" -}}
+namespace: {{ .Release.Namespace | quote }}
+labels:
+  {{- include "quire.labels" . | nindent 2 }}
+  app.kubernetes.io/version: {{ .Chart.AppVersion | replace "+" "_" | quote }}
+  app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end }}
+
+{{/* The fields that all pods share. */}}
+{{- define "quire.pod" -}}
+# Service links are variables named after services, which could be mistaken for QUIRE_ settings.
+enableServiceLinks: false
+securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ . | quote }}
+  {{- end }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{/* The fields that all containers share. */}}
+{{- define "quire.container" -}}
+image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+{{- end }}
+
+{{- define "quire.dataClaim" -}}
+accessModes: [ReadWriteOnce]
+{{- with .Values.storage.className }}
+storageClassName: {{ . | quote }}
+{{- end }}
+resources:
+  requests:
+    storage: {{ .Values.storage.size | quote }}
+{{- end }}
+
+{{- define "quire.backupClaim" -}}
+{{ required "backup.claim must name the PersistentVolumeClaim for backups" .Values.backup.claim | quote }}
+{{- end }}

@@ -1,0 +1,124 @@
+# docs/kubernetes.md explains installation and operation. values.schema.json rejects unknown keys.
+
+# Number of brokers. Run 3 or more; 1 has no redundancy. Drain and remove brokers before you lower it.
+replicas: 3
+
+image:
+  repository: quire
+  # The default is the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets with credentials for the registry.
+  pullSecrets: []
+
+# The Secret with the files of `quire config secrets`. The default is the name of the StatefulSet.
+# The chart does not generate it, because a generated value would change whenever the chart is
+# rendered without access to the cluster.
+existingSecret: ""
+
+# The prefix of all object names. The default is the release's name, with "-quire" added if it lacks "quire".
+fullnameOverride: ""
+clusterDomain: cluster.local
+
+# Further keys of quire.yaml (docs/settings.md). A change restarts the brokers one at a time.
+settings:
+  log-format: json
+
+# A broker's memory budget is 80% of limits.memory, which is therefore required.
+resources:
+  requests:
+    cpu: 500m
+    memory: 2Gi
+  limits:
+    memory: 2Gi
+
+# Kubernetes does not allow changing these after the installation.
+storage:
+  size: 50Gi
+  # The default is the cluster's default storage class.
+  className: ""
+
+# A restarted broker becomes ready only when all replicas are in sync, so a rolling upgrade and the
+# disruption budget wait for that.
+waitForSync: true
+
+spread:
+  # required: at most one broker per Kubernetes node. Use preferred on a small test cluster.
+  hosts: required
+  # required: brokers stay pending rather than unbalance the zones.
+  zones: preferred
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+# The port for Redis clients.
+redis:
+  enabled: false
+
+# A certificate from cert-manager for clients that do not pin the cluster's own CA.
+certManager:
+  enabled: false
+  issuerRef:
+    name: ""
+    kind: Issuer
+  # Names to cover besides those of the services and pods.
+  dnsNames: []
+
+# Objects for the Prometheus Operator.
+monitoring:
+  serviceMonitor: false
+  prometheusRule: false
+  # Labels by which your Prometheus selects these objects.
+  labels: {}
+  interval: 15s
+  # The label job of the metrics. Each Quire cluster needs its own.
+  job: quire
+
+backup:
+  enabled: false
+  # An existing PersistentVolumeClaim. It is not part of the release, so that it outlives it.
+  claim: ""
+  # The directory on that volume. Each cluster needs its own, and a restored cluster is a new one.
+  directory: quire
+  schedule: "0 2 * * *"
+  keep: 14
+  rate: 32MiB
+  # Also used by the restore job.
+  resources:
+    requests:
+      cpu: 100m
+      memory: 256Mi
+    limits:
+      memory: 1Gi
+
+# While this is enabled, no broker runs, and a job restores the first broker's volume from backup.claim.
+restore:
+  enabled: false
+  directory: quire
+  # The name of a backup. The default is the newest.
+  backup: ""
+  # A Secret with the backup key under backup-key, to restore the applications' tokens too.
+  keySecret: ""
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+
+# These apply to the brokers and the jobs.
+nodeSelector: {}
+tolerations: []
+
+# These apply to the brokers.
+podAnnotations: {}
+priorityClassName: ""
+# Brokers need the service account's token only to verify OIDC tokens from Kubernetes.
+automountServiceAccountToken: false
+# Volumes with files that settings refer to, such as tls-client-ca.
+extraVolumes: []
+extraVolumeMounts: []
