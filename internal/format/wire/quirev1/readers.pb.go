@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: quire/v1/readers.proto
 
-// The messages with which an operator inspects and controls consumer groups and queues. All except
-// ListReaderLagRequest need feature level 6.
+// The messages with which an operator inspects and controls consumer groups and queues. They need
+// feature level 6.
 
 package quirev1
 
