@@ -87,6 +87,8 @@ func operations() []operation {
 		{name: "delete group", needs: api.MayManage, audit: "delete group or queue", frame: wire.TypeDeleteReaderRequest, message: &quirev1.DeleteReaderRequest{Group: "g"}, route: "DELETE" + group, redis: "XGROUP DESTROY KEY g"},
 
 		{name: "cluster status", needs: api.MayMonitor, frame: wire.TypeClusterStatusRequest, message: &quirev1.ClusterStatusRequest{}, route: "GET /v1/cluster"},
+		{name: "list clients", needs: api.MayMonitor, frame: wire.TypeListClientsRequest, message: &quirev1.ListClientsRequest{}, route: "GET /v1/cluster/clients"},
+		{name: "close client", needs: api.MayAdminister, audit: "close client", frame: wire.TypeCloseClientRequest, message: &quirev1.CloseClientRequest{Id: "1"}, route: "DELETE /v1/cluster/clients/1"},
 		{name: "remove node", needs: api.MayAdminister, audit: "remove node", frame: wire.TypeRemoveNodeRequest, message: &quirev1.RemoveNodeRequest{}, route: "DELETE /v1/cluster/nodes/TOPIC"},
 		{name: "force remove node", needs: api.MayAdminister, audit: "remove node and lose", frame: wire.TypeRemoveNodeRequest, message: &quirev1.RemoveNodeRequest{AcceptLoss: true}},
 		{name: "drain", needs: api.MayAdminister, audit: "drain node", frame: wire.TypePlanRequest, message: &plan{Plan: quirev1.PlanRequest_PLAN_DRAIN, Node: "n"}, route: "POST /v1/cluster/nodes/n/drain"},
