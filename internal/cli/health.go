@@ -270,9 +270,6 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 	if full := fullDisks(s); len(full) > 0 {
 		fmt.Fprintf(a.stdout, "disks: full%s; free space or lower retention\n", prefixedList(" on ", full))
 	}
-	if free := freeSpace(s); len(free) > 0 {
-		fmt.Fprintln(a.stdout, prefixedList("free space: ", free))
-	}
 	a.printPlans(s)
 	if s.UnhealthyTopics == 0 {
 		_, err := fmt.Fprintf(a.stdout, "topics: all %d, internal ones included, have their copies\n", s.Topics)
@@ -308,16 +305,6 @@ func (a *app) printProblems(s *client.ClusterStatus) error {
 	}
 	_, err := io.WriteString(a.stdout, text.String())
 	return err
-}
-
-// freeSpace returns the free disk space of each node that has reported it.
-func freeSpace(s *client.ClusterStatus) (list []string) {
-	for _, u := range s.Usage {
-		if u.DiskSizeBytes > 0 {
-			list = append(list, u.Node+" "+sizeText(int64(u.DiskFreeBytes)))
-		}
-	}
-	return list
 }
 
 // fullDisks returns the names of the nodes whose disks are full.
