@@ -24,7 +24,7 @@ func (a *app) accessCommand() *cobra.Command {
 	}
 	cmd.AddCommand(
 		a.accessCreateCommand(), a.accessRoleCommand(), a.accessListCommand(), a.accessRevokeCommand(), a.accessExplainCommand(), a.accessCACommand(),
-		a.accessQuotaCommand(), a.accessWhoamiCommand(),
+		a.accessQuotaCommand(), a.accessWhoamiCommand(), a.accessExportCommand(), a.accessApplyCommand(),
 	)
 	return cmd
 }

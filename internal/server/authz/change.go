@@ -196,11 +196,8 @@ func entryName(q *quirev1.AccessRequest) string {
 }
 
 func (g *Guard) create(ctx context.Context, who *acl.Principal, q *quirev1.AccessRequest, answer *quirev1.AccessResponse) error {
-	if err := acl.CheckName(q.Name); err != nil {
+	if err := cmp.Or(acl.CheckName(q.Name), checkNotBuiltIn(q)); err != nil {
 		return err
-	}
-	if q.Role && (q.Name == acl.RoleAdmin || q.Name == acl.RoleMonitor) {
-		return status.New(status.InvalidArgument, "built-in role %s cannot be redefined", q.Name)
 	}
 	var rules []acl.Rule
 	for _, text := range q.Allow {
@@ -236,11 +233,8 @@ func (g *Guard) create(ctx context.Context, who *acl.Principal, q *quirev1.Acces
 		if len(next.Rules)+len(next.Roles) == 0 && !next.TenantAdmin {
 			return catalog.Access{}, status.New(status.InvalidArgument, "%s has no permissions: grant at least one, such as --allow read,write:orders.*", q.Name)
 		}
-		for _, role := range next.Roles {
-			builtIn := role == acl.RoleAdmin || role == acl.RoleMonitor || role == acl.RoleBackup && next.Backup
-			if !builtIn && b.role(role) == nil {
-				return catalog.Access{}, status.New(status.InvalidArgument, "role %q not found: use admin, monitor, backup, or a role created with `quire access role`", role)
-			}
+		if err := b.checkRolesExist(next.Roles, next.Backup); err != nil {
+			return catalog.Access{}, err
 		}
 		if next.External = next.External || q.External; !q.Role && !q.External {
 			answer.Login = acl.Credential(q.Name, g.newToken(&next, time.Duration(min(q.ExpiresS, maxTokenLifetimeSeconds))*time.Second))
@@ -260,6 +254,24 @@ func (g *Guard) create(ctx context.Context, who *acl.Principal, q *quirev1.Acces
 		}
 		return stored, err
 	})
+}
+
+func checkNotBuiltIn(q *quirev1.AccessRequest) error {
+	if q.Role && (q.Name == acl.RoleAdmin || q.Name == acl.RoleMonitor) {
+		return status.New(status.InvalidArgument, "built-in role %s cannot be redefined", q.Name)
+	}
+	return nil
+}
+
+// checkRolesExist returns an error if one of the roles is neither built in nor defined. backup is Identity.Backup.
+func (b *aclSnapshot) checkRolesExist(roles []string, backup bool) error {
+	for _, role := range roles {
+		builtIn := role == acl.RoleAdmin || role == acl.RoleMonitor || role == acl.RoleBackup && backup
+		if !builtIn && b.role(role) == nil {
+			return status.New(status.InvalidArgument, "role %q not found: use admin, monitor, backup, or a role created with `quire access role`", role)
+		}
+	}
+	return nil
 }
 
 // maxTokenLifetimeSeconds is 100 years.

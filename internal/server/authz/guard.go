@@ -65,6 +65,9 @@ type Guard struct {
 	acl      atomic.Pointer[aclSnapshot]
 	reloadMu sync.Mutex // serializes updates of acl
 
+	// planMu lets only one access file at a time take memory for parsing.
+	planMu sync.Mutex
+
 	mu       sync.Mutex
 	sessions map[*Session]struct{}
 	// used queues the sessions whose token needs its last-used time updated.

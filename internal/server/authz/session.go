@@ -122,7 +122,7 @@ func OpenAuditTopic(ctx context.Context, b *node.Broker) (*topics.Topic, error) 
 func (s *Session) Access(ctx context.Context, q *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
 	switch {
 	case s.guard == nil:
-		return nil, status.New(status.NotSupported, "access control is not available on an embedded broker")
+		return nil, errNoGuard
 	case !s.Authenticated():
 		return s.guard.HandleAccess(ctx, nil, q)
 	}

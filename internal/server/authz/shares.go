@@ -76,15 +76,16 @@ func (g *Guard) withShares(b *aclSnapshot, owner string, shares []acl.TopicShare
 // updateTenant creates or deletes a tenant's catalog entry, like updateEntry. After checking that f would
 // succeed, it first removes all topic shares that name the tenant, so that a new tenant never inherits one.
 func (g *Guard) updateTenant(ctx context.Context, tenant string, f func(*aclSnapshot) (catalog.Access, error)) error {
-	toTenant := func(s acl.TopicShare) bool { return s.Reader == tenant }
 	for {
 		removed := false
 		err := g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
 			entry, err := f(b)
-			for _, owner := range b.tenants() {
-				if removed = err == nil && slices.ContainsFunc(b.sharesOf(owner), toTenant); removed {
-					return g.withShares(b, owner, slices.DeleteFunc(slices.Clone(b.sharesOf(owner)), toTenant))
-				}
+			if removed = false; err != nil || entry.Name == "" {
+				return entry, err
+			}
+			unshared, err := g.withoutSharesTo(b, tenant)
+			if removed = unshared.Name != ""; removed {
+				return unshared, err
 			}
 			return entry, err
 		})
@@ -92,6 +93,18 @@ func (g *Guard) updateTenant(ctx context.Context, tenant string, f func(*aclSnap
 			return err
 		}
 	}
+}
+
+// withoutSharesTo returns the entry of the first tenant that shares topics with reader, with those shares removed. The entry
+// has no name if there is no such tenant.
+func (g *Guard) withoutSharesTo(b *aclSnapshot, reader string) (catalog.Access, error) {
+	toReader := func(s acl.TopicShare) bool { return s.Reader == reader }
+	for _, owner := range b.tenants() {
+		if slices.ContainsFunc(b.sharesOf(owner), toReader) {
+			return g.withShares(b, owner, slices.DeleteFunc(slices.Clone(b.sharesOf(owner)), toReader))
+		}
+	}
+	return catalog.Access{}, nil
 }
 
 // listShares returns the topic shares that the principal may see. A cluster administrator sees all of them. A

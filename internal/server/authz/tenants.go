@@ -75,12 +75,15 @@ func (g *Guard) createTenant(ctx context.Context, q *quirev1.AccessRequest) erro
 	if err := acl.CheckTenant(q.Name); err != nil {
 		return err
 	}
-	return g.updateTenant(ctx, q.Name, func(b *aclSnapshot) (catalog.Access, error) {
-		if b.hasTenant(q.Name) {
-			return catalog.Access{}, status.New(status.ConditionFailed, "tenant %s already exists: change it with `quire tenant set`", q.Name)
-		}
-		return g.withQuota(b, tenantPrefix+q.Name, q.Quota)
-	})
+	return g.updateTenant(ctx, q.Name, func(b *aclSnapshot) (catalog.Access, error) { return g.newTenant(b, q.Name, q.Quota) })
+}
+
+// newTenant returns the entry of a tenant that does not exist yet.
+func (g *Guard) newTenant(b *aclSnapshot, name string, quota map[string]uint64) (catalog.Access, error) {
+	if b.hasTenant(name) {
+		return catalog.Access{}, status.New(status.ConditionFailed, "tenant %s already exists: change it with `quire tenant set`", name)
+	}
+	return g.withQuota(b, tenantPrefix+name, quota)
 }
 
 func (g *Guard) setTenantQuota(ctx context.Context, q *quirev1.AccessRequest) error {
@@ -98,20 +101,23 @@ func (g *Guard) deleteTenant(ctx context.Context, name string) error {
 	if name == acl.DefaultTenant {
 		return status.New(status.InvalidArgument, "the default tenant cannot be deleted")
 	}
-	return g.updateTenant(ctx, name, func(b *aclSnapshot) (catalog.Access, error) {
-		if !b.hasTenant(name) {
-			return catalog.Access{}, errNoTenant(name)
+	return g.updateTenant(ctx, name, func(b *aclSnapshot) (catalog.Access, error) { return g.withoutTenant(b, name) })
+}
+
+// withoutTenant returns the change that deletes a tenant.
+func (g *Guard) withoutTenant(b *aclSnapshot, name string) (catalog.Access, error) {
+	if !b.hasTenant(name) {
+		return catalog.Access{}, errNoTenant(name)
+	}
+	for _, e := range b.entries {
+		if e.principal != nil && e.principal.Tenant == name {
+			return catalog.Access{}, status.New(status.ConditionFailed, "tenant %s still has identities, such as %s: revoke them first", name, e.principal.Name)
 		}
-		for _, e := range b.entries {
-			if e.principal != nil && e.principal.Tenant == name {
-				return catalog.Access{}, status.New(status.ConditionFailed, "tenant %s still has identities, such as %s: revoke them first", name, e.principal.Name)
-			}
-		}
-		if left := g.catalog.TopicsOf(name); len(left) > 0 {
-			return catalog.Access{}, status.New(status.ConditionFailed, "tenant %s still has topics, such as %s: delete them first", name, left[0].Name)
-		}
-		return catalog.Access{Name: tenantPrefix + name}, nil
-	})
+	}
+	if left := g.catalog.TopicsOf(name); len(left) > 0 {
+		return catalog.Access{}, status.New(status.ConditionFailed, "tenant %s still has topics, such as %s: delete them first", name, left[0].Name)
+	}
+	return catalog.Access{Name: tenantPrefix + name}, nil
 }
 
 // listTenants returns all tenants to an administrator. Other clients get their own tenant, with the usage of

@@ -160,6 +160,8 @@ func (c *conn) begin(f wire.Frame, held int64) error {
 		return c.writeKey(f, held)
 	case wire.TypeReadKeyRequest:
 		return c.readKey(f)
+	case wire.TypeAccessFileRequest:
+		return c.accessFile(f, held)
 	case wire.TypeListClientsRequest, wire.TypeCloseClientRequest, wire.TypeWhoamiRequest:
 		return c.topic(f)
 	}

@@ -1,0 +1,69 @@
+package client
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+)
+
+// ApplyOptions controls [Admin.ApplyAccess].
+type ApplyOptions struct {
+	// DryRun returns the changes without making them.
+	DryRun bool
+	// Prune deletes the tenants, roles and identities that the file does not list.
+	Prune bool
+	// Plan, if not empty, is the ID of the result of a dry run. The call then fails with
+	// [github.com/quirelog/quire/status.ConditionFailed] unless it would make the same changes.
+	Plan string
+}
+
+// AccessPlan lists the changes that an access file makes.
+type AccessPlan struct {
+	// ID is a fingerprint of Changes.
+	ID      string
+	Changes []AccessChange
+	// Unlisted holds the deletions that [ApplyOptions.Prune] would add.
+	Unlisted []AccessChange
+}
+
+// AccessChange is the change of one tenant, role or identity.
+type AccessChange struct {
+	// Action is "create", "update" or "delete", and Kind is "tenant", "role" or "identity".
+	Action, Kind, Name string
+	// Details has a line for each value that is added or removed, such as "+ allow read:orders".
+	Details []string
+}
+
+// ExportAccess returns the tenants, shares, quotas, roles and identities as a YAML file without tokens. The same
+// configuration always yields the same bytes. A tenant's administrator gets only that tenant.
+func (a *Admin) ExportAccess(ctx context.Context) ([]byte, error) {
+	var m quirev1.AccessFileResponse
+	_, err := a.c.do(ctx, call{
+		typ: wire.TypeAccessFileRequest, req: &quirev1.AccessFileRequest{}, want: wire.TypeAccessFileResponse, resp: &m,
+		level: operatorLevel, retries: unlimitedRetries, op: "exporting the access rules",
+	})
+	return m.File, err
+}
+
+// ApplyAccess makes each entry in a file of [Admin.ExportAccess] match the file, and keeps its tokens. A new identity has no
+// token until [Admin.Grant] issues one.
+//
+// Nothing changes unless the whole file is valid, and the error then names the line. The entries are stored one at a time,
+// so after any other failure, apply the file again.
+func (a *Admin) ApplyAccess(ctx context.Context, file []byte, opts ApplyOptions) (AccessPlan, error) {
+	var m quirev1.AccessFileResponse
+	_, err := a.c.do(ctx, call{
+		typ: wire.TypeAccessFileRequest, payload: file, want: wire.TypeAccessFileResponse, resp: &m,
+		req:   &quirev1.AccessFileRequest{Apply: true, DryRun: opts.DryRun, Prune: opts.Prune, Plan: opts.Plan},
+		level: operatorLevel, op: "applying the access file",
+	})
+	return AccessPlan{ID: m.Plan, Changes: accessChanges(m.Changes), Unlisted: accessChanges(m.Unlisted)}, err
+}
+
+func accessChanges(list []*quirev1.AccessChange) (changes []AccessChange) {
+	for _, c := range list {
+		changes = append(changes, AccessChange{c.Action, c.Kind, c.Name, c.Details})
+	}
+	return changes
+}

@@ -1,0 +1,170 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/server/accessfile"
+	"github.com/quirelog/quire/status"
+)
+
+func (a *app) accessExportCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "export",
+		Short: "Print tenants, shares, quotas, roles and identities as YAML, without tokens",
+		Long: "Print tenants, shares, quotas, roles and identities as YAML for `quire access apply`. The\n" +
+			"output is sorted and contains no tokens, so it can be kept in version control.",
+		Example: "  quire access export >access.yaml",
+		Args:    cobra.NoArgs,
+		RunE: a.run(func(ctx context.Context, _ []string) error {
+			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
+				file, err := c.Admin().ExportAccess(ctx)
+				if err != nil {
+					return err
+				}
+				if a.json {
+					return a.printJSON(map[string]string{"file": string(file)})
+				}
+				_, err = a.stdout.Write(file)
+				return err
+			})
+		}),
+	}
+}
+
+func (a *app) accessApplyCommand() *cobra.Command {
+	var opts client.ApplyOptions
+	cmd := &cobra.Command{
+		Use:   "apply FILE",
+		Short: "Make tenants, shares, quotas, roles and identities match a YAML file",
+		Long: "Make each tenant, role and identity in FILE match the file, and print the changes. FILE has\n" +
+			"the format of `quire access export`; - reads it from stdin. Nothing changes unless the whole\n" +
+			"file is valid.\n\n" +
+			"Existing tokens keep working. `quire access create NAME` issues one for a new identity.\n" +
+			"Entries that the file does not list are kept, unless you pass --prune.",
+		Example: "  quire access apply access.yaml --dry-run\n  quire access apply access.yaml --prune",
+		Args:    cobra.ExactArgs(1),
+	}
+	cmd.Flags().BoolVar(&opts.DryRun, "dry-run", false, "print the changes without making them")
+	cmd.Flags().BoolVar(&opts.Prune, "prune", false, "delete the tenants, roles and identities that the file does not list")
+	yes := yesFlag(cmd)
+	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
+		file, err := a.readAccessFile(args[0])
+		if err != nil {
+			return err
+		}
+		if !opts.DryRun && a.willAsk(*yes) {
+			if opts.Plan, err = a.confirmAccessPlan(ctx, file, opts.Prune); err != nil {
+				return err
+			}
+		}
+		plan, err := a.applyAccess(ctx, file, opts)
+		if err != nil {
+			return err
+		}
+		return a.printAccessPlan(&plan, !opts.DryRun)
+	})
+	return cmd
+}
+
+func (a *app) readAccessFile(path string) ([]byte, error) {
+	in := a.stdin
+	if path != "-" {
+		f, err := os.Open(path)
+		if err != nil {
+			return nil, withHint(usage("cannot read the access file: %w", err), "create one with `quire access export >access.yaml`")
+		}
+		defer f.Close()
+		in = f
+	}
+	file, err := io.ReadAll(io.LimitReader(in, accessfile.MaxBytes+1))
+	if err != nil {
+		return nil, usage("cannot read the access file: %w", err)
+	}
+	if len(file) > accessfile.MaxBytes {
+		return nil, usage("an access file must be at most %d bytes: split it", accessfile.MaxBytes)
+	}
+	return file, nil
+}
+
+func (a *app) applyAccess(ctx context.Context, file []byte, opts client.ApplyOptions) (plan client.AccessPlan, err error) {
+	err = a.withClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
+		plan, err = c.Admin().ApplyAccess(ctx, file, opts)
+		return err
+	})
+	if code := status.CodeOf(err); code == status.InvalidArgument || code == status.ConditionFailed {
+		err = withHint(err, "correct the file and apply it again; --dry-run checks it without changing anything")
+	}
+	return plan, err
+}
+
+// confirmAccessPlan asks before a file takes anything away, and returns the ID of the plan.
+func (a *app) confirmAccessPlan(ctx context.Context, file []byte, prune bool) (string, error) {
+	plan, err := a.applyAccess(ctx, file, client.ApplyOptions{DryRun: true, Prune: prune})
+	if err != nil {
+		return "", err
+	}
+	removes := func(detail string) bool { return strings.HasPrefix(detail, "-") }
+	losses := slices.DeleteFunc(plan.Changes, func(c client.AccessChange) bool {
+		return c.Action != "delete" && !slices.ContainsFunc(c.Details, removes)
+	})
+	if len(losses) == 0 {
+		return plan.ID, nil
+	}
+	fmt.Fprint(a.stderr, formatAccessChanges(losses))
+	return plan.ID, a.confirm(ctx, false, "This removes what is marked with - above. Deleted tokens cannot be restored.")
+}
+
+func formatAccessChanges(changes []client.AccessChange) string {
+	var text strings.Builder
+	for _, c := range changes {
+		fmt.Fprintf(&text, "%s %s %s\n", c.Action, c.Kind, printable(c.Name))
+		for _, detail := range c.Details {
+			fmt.Fprintf(&text, "  %s\n", printable(detail))
+		}
+	}
+	return text.String()
+}
+
+func (a *app) printAccessPlan(plan *client.AccessPlan, applied bool) error {
+	if a.json {
+		return a.printJSON(jsonl.AccessPlan{Changes: changesOut(plan.Changes), Unlisted: changesOut(plan.Unlisted), Plan: plan.ID, Applied: applied})
+	}
+	summary := "applied"
+	switch {
+	case len(plan.Changes) == 0:
+		summary = "no changes"
+	case !applied:
+		summary = "dry run: nothing was changed"
+	}
+	if _, err := fmt.Fprintln(a.stdout, formatAccessChanges(plan.Changes)+summary); err != nil {
+		return err
+	}
+	needsToken := func(c client.AccessChange) bool {
+		return c.Action == "create" && c.Kind == "identity" && !slices.Contains(c.Details, "+ external")
+	}
+	if i := slices.IndexFunc(plan.Changes, needsToken); i >= 0 && applied {
+		fmt.Fprintf(a.stderr, "quire: new identities have no token yet: issue one with `quire access create %s`\n", plan.Changes[i].Name)
+	}
+	if n := len(plan.Unlisted); n > 0 {
+		fmt.Fprintf(a.stderr, "quire: kept what the file does not list (%d in all, such as %s %s); --prune deletes it\n",
+			n, plan.Unlisted[0].Kind, plan.Unlisted[0].Name)
+	}
+	return nil
+}
+
+func changesOut(changes []client.AccessChange) []jsonl.AccessChange {
+	out := make([]jsonl.AccessChange, len(changes))
+	for i, c := range changes {
+		out[i] = jsonl.AccessChange{Action: c.Action, Kind: c.Kind, Name: c.Name, Details: jsonl.NonNil(c.Details)}
+	}
+	return out
+}

@@ -1,0 +1,299 @@
+package authz
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/server/accessfile"
+	"github.com/quirelog/quire/status"
+)
+
+// filePlan holds the steps that apply an access file.
+type filePlan struct {
+	guard *Guard
+	// who is the administrator, or nil on a broker without authentication.
+	who *acl.Principal
+	// draft is a private copy of the entries, with the steps so far applied.
+	draft *aclSnapshot
+	steps []fileStep
+	// unlisted holds the entries that the administrator could delete and that the file does not list.
+	unlisted map[string]accessfile.Entry
+}
+
+// planFile parses a file and returns the steps that apply it to the given snapshot, or the first step's error.
+func (g *Guard) planFile(who *acl.Principal, before *aclSnapshot, file []byte, prune bool) (*filePlan, error) {
+	g.planMu.Lock()
+	defer g.planMu.Unlock()
+	entries, err := accessfile.Parse(file)
+	if err != nil {
+		return nil, err
+	}
+	p := &filePlan{guard: g, who: who, draft: &aclSnapshot{entries: maps.Clone(before.entries)}, unlisted: before.fileEntries(who)}
+	for i := range entries {
+		delete(p.unlisted, keyOf(&entries[i]))
+	}
+	if !isClusterAdmin(who) {
+		delete(p.unlisted, tenantPrefix+who.Tenant)
+	}
+	steps := p.updates(entries)
+	if prune {
+		steps = append(steps, p.deletions()...)
+	}
+	for i := range steps {
+		if err := p.try(&steps[i]); err != nil {
+			return nil, steps[i].entry.Explain(err)
+		}
+	}
+	for i := range entries {
+		e := &entries[i]
+		if stored, _ := compare(p.draft.entries[keyOf(e)], e); len(stored.Shares) < len(e.Shares) {
+			return nil, e.Explain(status.New(status.ConditionFailed, "it shares topics with tenant %s, which the file does not list "+
+				"and pruning would delete", added(stored.Shares, e.Shares)[0].Reader))
+		}
+	}
+	return p, nil
+}
+
+// updates returns the steps for the listed entries, ordered so that each comes after the entries that it refers to.
+func (p *filePlan) updates(entries []accessfile.Entry) []fileStep {
+	var newTenants, tenants, roles, admins, others []fileStep
+	step := func(e *accessfile.Entry, audit string, f func(*aclSnapshot, *accessfile.Entry) (catalog.Access, error)) fileStep {
+		return fileStep{entry: *e, audit: audit, change: func(b *aclSnapshot) (catalog.Access, error) { return f(b, e) }}
+	}
+	for i := range entries {
+		switch e := &entries[i]; {
+		case e.Kind == accessfile.Tenant:
+			if isClusterAdmin(p.who) && !p.draft.hasTenant(e.Name) {
+				create := step(e, "create tenant", p.createTenant)
+				create.tenantLifecycle = true
+				newTenants = append(newTenants, create)
+			}
+			tenants = append(tenants, step(e, "change tenant", p.putTenant))
+		case e.Kind == accessfile.Role:
+			roles = append(roles, step(e, "create access", p.putRole))
+		case slices.Contains(e.Roles, acl.RoleAdmin): // promote one administrator before demoting another
+			admins = append(admins, step(e, "create access", p.putIdentity))
+		default:
+			others = append(others, step(e, "create access", p.putIdentity))
+		}
+	}
+	return slices.Concat(newTenants, tenants, roles, admins, others)
+}
+
+// deletions returns the steps for the unlisted entries. Roles and tenants come last, because they can be deleted only once no
+// identity refers to them.
+func (p *filePlan) deletions() (steps []fileStep) {
+	for _, prefix := range []string{identityPrefix, rolePrefix, tenantPrefix} {
+		for _, key := range slices.Sorted(maps.Keys(p.unlisted)) {
+			e := p.unlisted[key]
+			if entryPrefixes[e.Kind] != prefix {
+				continue
+			}
+			step := fileStep{entry: e, audit: "revoke access", change: func(b *aclSnapshot) (catalog.Access, error) { return p.remove(b, &e) }}
+			if key == tenantPrefix+acl.DefaultTenant {
+				step.audit = "change tenant"
+			} else if e.Kind == accessfile.Tenant {
+				step.audit, step.tenantLifecycle = "delete tenant", true
+			}
+			steps = append(steps, step)
+		}
+	}
+	return steps
+}
+
+// try applies a step to the draft, and adds it to the plan unless it changes nothing.
+func (p *filePlan) try(step *fileStep) error {
+	stored, err := step.change(p.draft)
+	if err != nil || stored.Name == "" {
+		return err
+	}
+	p.steps = append(p.steps, *step)
+	for step.tenantLifecycle {
+		unshared, err := p.guard.withoutSharesTo(p.draft, step.entry.Name)
+		if err != nil || unshared.Name == "" {
+			return cmp.Or(err, p.store(stored))
+		}
+		if err := p.store(unshared); err != nil {
+			return err
+		}
+	}
+	return p.store(stored)
+}
+
+// store puts an entry into the draft. Only that entry's principal is computed, because no step reads the rules of another.
+func (p *filePlan) store(stored catalog.Access) error {
+	if stored.Value == nil {
+		delete(p.draft.entries, stored.Name)
+		return nil
+	}
+	identity, err := acl.Decode(stored.Value)
+	if err != nil {
+		return err
+	}
+	e := &entry{source: &stored, identity: identity}
+	if name, ok := strings.CutPrefix(stored.Name, identityPrefix); ok {
+		e.principal = identity.Principal(name, p.draft.role)
+	}
+	const otherEntries = 2 // the certificate authority and the backup key
+	if p.draft.entries[stored.Name] == nil && len(p.draft.entries)+otherEntries >= catalog.MaxAccess {
+		return status.New(status.LimitReached, "the cluster would exceed its limit of %d tenants, roles and identities", catalog.MaxAccess-otherEntries)
+	}
+	p.draft.entries[stored.Name] = e
+	return nil
+}
+
+// compare returns the stored definition of an entry, which is empty if it is missing, and reports whether it matches the
+// file. An entry that matches is not validated, so an exported file can always be applied.
+func compare(stored *entry, e *accessfile.Entry) (old acl.Identity, same bool) {
+	if stored == nil {
+		return old, false
+	}
+	was := accessfile.Entry{Identity: *stored.identity}
+	return was.Identity, slices.Equal(was.Facts(), e.Facts())
+}
+
+func (p *filePlan) createTenant(b *aclSnapshot, e *accessfile.Entry) (catalog.Access, error) {
+	return p.guard.newTenant(b, e.Name, e.Quota.Values())
+}
+
+func (p *filePlan) putTenant(b *aclSnapshot, e *accessfile.Entry) (catalog.Access, error) {
+	if !isClusterAdmin(p.who) && e.Name != p.who.Tenant {
+		return catalog.Access{}, status.New(status.NotPermitted, "%s administers only tenant %s", p.who.Name, p.who.Tenant)
+	}
+	stored := b.entries[keyOf(e)]
+	old, same := compare(stored, e)
+	switch {
+	case !b.hasTenant(e.Name):
+		return catalog.Access{}, errNoTenant(e.Name)
+	case same, stored == nil && len(e.Facts()) == 0:
+		return catalog.Access{}, nil
+	case !isClusterAdmin(p.who) && e.Quota != old.Quota:
+		return catalog.Access{}, status.New(status.NotPermitted, "changing the quota of a tenant requires the admin role: keep the values of `quire access export`")
+	}
+	for _, share := range added(old.Shares, e.Shares) {
+		if isClusterAdmin(p.who) && !b.hasTenant(share.Reader) { // a tenant must not learn which other tenants exist
+			return catalog.Access{}, errNoTenant(share.Reader)
+		}
+	}
+	next, err := p.guard.encodeEntry(keyOf(e), &e.Identity)
+	return next, cmp.Or(p.checkStillAdmin(b), err)
+}
+
+func (p *filePlan) putRole(b *aclSnapshot, e *accessfile.Entry) (catalog.Access, error) {
+	q := &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_CREATE, Role: true, Name: e.Name}
+	if err := checkAction(p.who, q); err != nil {
+		return catalog.Access{}, err
+	}
+	if _, same := compare(b.entries[keyOf(e)], e); same {
+		return catalog.Access{}, nil
+	}
+	if err := cmp.Or(checkNotBuiltIn(q), b.checkRoleName(q), checkHasPermissions(e), p.checkStillAdmin(b)); err != nil {
+		return catalog.Access{}, err
+	}
+	return p.guard.encodeEntry(keyOf(e), &e.Identity)
+}
+
+func checkHasPermissions(e *accessfile.Entry) error {
+	if len(e.Rules)+len(e.Roles) == 0 && !e.TenantAdmin {
+		return status.New(status.InvalidArgument, "it has no permissions: add at least one, such as `allow: [read:orders.*]`")
+	}
+	return nil
+}
+
+func (p *filePlan) putIdentity(b *aclSnapshot, e *accessfile.Entry) (catalog.Access, error) {
+	key := keyOf(e)
+	old, same := compare(b.visibleEntry(p.who, key), e)
+	if same {
+		return catalog.Access{}, nil
+	}
+	// gain is a request for what the identity gains, to which the rules of `quire access create` apply.
+	gain := &quirev1.AccessRequest{
+		Name: e.Name, Tenant: cmp.Or(e.Tenant, acl.DefaultTenant), External: e.External,
+		Roles: added(old.Roles, e.Roles), TenantAdmin: e.TenantAdmin && !old.TenantAdmin, Quota: e.Quota.Values(),
+	}
+	rules := added(old.Rules, e.Rules)
+	for _, r := range rules {
+		gain.Allow = append(gain.Allow, r.String())
+	}
+	maps.DeleteFunc(gain.Quota, func(name string, limit uint64) bool { return old.Quota.Values()[name] == limit })
+	if !isClusterAdmin(p.who) {
+		if err := b.checkDelegatedCreate(p.who, gain); err != nil {
+			return catalog.Access{}, err
+		}
+	}
+	next := e.Identity
+	next.Tokens = old.Tokens
+	next.Backup = b.grantsBackup(gain.Roles) || old.Backup && slices.Contains(next.Roles, acl.RoleBackup)
+	if err := cmp.Or(
+		checkHasPermissions(e), b.checkRolesExist(gain.Roles, next.Backup), b.assignTenant(&next, gain),
+		acl.CheckRules(gain.Tenant, rules, b.sharesOf), p.checkKeepsAdmins(b, key, &next), p.checkStillAdmin(b),
+	); err != nil {
+		return catalog.Access{}, err
+	}
+	stored, err := p.guard.encodeEntry(key, &next)
+	if err != nil || isClusterAdmin(p.who) {
+		return stored, err
+	}
+	var granted []acl.Token
+	if len(rules) > 0 || gain.TenantAdmin {
+		granted = next.Tokens
+	}
+	return stored, b.checkDelegatedEntry(p.who, stored, gain.Quota, granted)
+}
+
+// remove deletes an entry that the file does not list. The default tenant only loses its quota and shares.
+func (p *filePlan) remove(b *aclSnapshot, e *accessfile.Entry) (catalog.Access, error) {
+	key := keyOf(e)
+	if b.visibleEntry(p.who, key) == nil {
+		return catalog.Access{}, nil
+	}
+	if err := p.checkStillAdmin(b); err != nil {
+		return catalog.Access{}, err
+	}
+	switch e.Kind {
+	case accessfile.Identity:
+		return catalog.Access{Name: key}, p.checkKeepsAdmins(b, key, nil)
+	case accessfile.Tenant:
+		if e.Name != acl.DefaultTenant {
+			return p.guard.withoutTenant(b, e.Name)
+		}
+	case accessfile.Role:
+		for _, member := range b.entries {
+			if member.principal != nil && slices.Contains(member.identity.Roles, e.Name) {
+				return catalog.Access{}, status.New(status.ConditionFailed, "identity %s still has it", member.principal.Name)
+			}
+		}
+	}
+	return catalog.Access{Name: key}, nil
+}
+
+// checkKeepsAdmins is like checkKeepsAdmin, and also keeps the administrator from locking itself out.
+func (p *filePlan) checkKeepsAdmins(b *aclSnapshot, key string, next *acl.Identity) error {
+	if p.who != nil && key == identityPrefix+p.who.Name && !administersLike(next, p.who) {
+		return status.New(status.ConditionFailed, "this would take away your own access as an administrator: keep %s as it is, "+
+			"or apply the file as another administrator", p.who.Name)
+	}
+	return b.checkKeepsAdmin(key, next)
+}
+
+// checkStillAdmin returns an error if the administrator has been revoked or demoted since it sent the file.
+func (p *filePlan) checkStillAdmin(b *aclSnapshot) error {
+	if p.who == nil {
+		return nil
+	}
+	if e := b.entries[identityPrefix+p.who.Name]; e == nil || e.principal.Tenant != p.who.Tenant || !administersLike(e.identity, p.who) {
+		return status.New(status.NotPermitted, "%s is no longer an administrator", p.who.Name)
+	}
+	return nil
+}
+
+// administersLike reports whether i, which may be nil, is the same kind of administrator as who, and can log in.
+func administersLike(i *acl.Identity, who *acl.Principal) bool {
+	return i != nil && (i.External || len(i.Tokens) > 0) &&
+		(who.Admin && slices.Contains(i.Roles, acl.RoleAdmin) || who.TenantAdmin && i.TenantAdmin)
+}
