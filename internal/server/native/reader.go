@@ -26,6 +26,7 @@ var requestTypes = func() map[wire.Type]bool {
 		wire.TypeClaimRequest, wire.TypeSettleRequest, wire.TypeDescribeQueueRequest,
 		wire.TypeListDeadLettersRequest, wire.TypeSettleDeadLettersRequest,
 		wire.TypeSyncGroupRequest, wire.TypeListReadersRequest, wire.TypeDescribeGroupRequest,
+		wire.TypeListReaderLagRequest, wire.TypePeekQueueRequest, wire.TypeCountDeadReasonsRequest, wire.TypeSettleDeadByReasonRequest,
 	} {
 		all[t] = true
 	}
