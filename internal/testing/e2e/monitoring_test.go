@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -42,6 +43,12 @@ func TestMonitoringRaisesExactlyTheRightAlerts(t *testing.T) {
 	stopConsumers()
 	c.waitForAlerts("consumers stopped", "QuireGroupIsStalled billing", "QuireQueueIsStalled packing")
 	stopProducer()
+	group, queue := c.admin.Group("orders", "billing"), c.admin.Queue("orders", "packing")
+	c.must(errors.Join(group.Pause(t.Context()), queue.Pause(t.Context())))
+	c.waitForData(`count(quire_group_paused == 1 or quire_queue_paused == 1) == 2`)
+	c.waitForAlerts("consumers paused")
+	c.must(errors.Join(group.Resume(t.Context()), queue.Resume(t.Context())))
+	c.waitForAlerts("consumers resumed, but still stopped", "QuireGroupIsStalled billing", "QuireQueueIsStalled packing")
 	c.startConsumers()
 	c.waitForAlerts("consumers restarted")
 
