@@ -156,9 +156,9 @@ func (r *Range) runCompactionJob(work func(context.Context) error) {
 	})
 }
 
-// lockWritable waits until the range accepts appends and has a key index, and returns with the range lock held.
-// It returns leader.ErrInterrupted if this process is no longer the leader, if epoch is nonzero and not the
-// current one, or after a timeout, because other ranges are waiting to be compacted.
+// lockWritable waits until the range accepts appends and, if the topic is read by key, has a key index. It returns
+// with the range lock held, or returns leader.ErrInterrupted if this process is no longer the leader, if epoch is
+// nonzero and not the current one, or after a timeout, because other ranges are waiting to be compacted.
 func (r *Range) lockWritable(ctx context.Context, epoch ident.Epoch) (*replica.Driver, error) {
 	for began := time.Now(); time.Since(began) < leader.AppendTimeout; {
 		part := r.lock()
@@ -166,7 +166,7 @@ func (r *Range) lockWritable(ctx context.Context, epoch ident.Epoch) (*replica.D
 		case r.Ended() != nil, state == quorum.Idle, state == quorum.Ended, epoch != 0 && part.Epoch() != epoch:
 			part.FlushAndUnlock()
 			return nil, leader.ErrInterrupted
-		case r.Serves() && r.Keys() != nil:
+		case r.Serves() && (r.Keys() != nil || !r.t.Info().ReadByKey()):
 			return part, nil
 		}
 		moved := r.watchState()

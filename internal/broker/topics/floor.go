@@ -103,18 +103,19 @@ func (t *Topic) sealBelow(ctx context.Context, floors []catalog.RangeFloor) (sea
 		sealed = false
 		r := state.activeRange(cr.KeyRange.First)
 		sealing.Go(func() error {
-			_, err := r.requestCompaction(ctx, &peerpb.CompactRequest{Begin: true})
-			if err != nil && !t.Gone() && status.CodeOf(err) != status.LimitReached && r.WaitForChange(ctx, nil) == nil {
-				return nil // the leader may have changed, or the range was split or merged
+			if _, err := r.requestCompaction(ctx, &peerpb.CompactRequest{Begin: true}); err != nil {
+				return r.WaitForChange(ctx, nil) // the leader may have changed, or the range was split or merged
 			}
-			return err
+			return nil
 		})
 	}
-	if err := sealing.Wait(); err != nil || sealed {
-		return sealed, err
-	}
-	if ctx.Err() != nil {
-		return false, status.New(status.Unavailable, "timed out sealing the open segments of topic %q; nothing was trimmed", t.Name())
+	switch err := sealing.Wait(); {
+	case sealed:
+		return true, nil
+	case t.Gone():
+		return false, status.New(status.TopicNotFound, "topic %q was deleted", t.Name())
+	case err != nil || ctx.Err() != nil:
+		return false, status.New(status.Unavailable, "the leaders of topic %q did not seal its open segments in time; nothing was trimmed", t.Name())
 	}
 	return false, t.barrier(ctx)
 }
