@@ -68,7 +68,7 @@ def test_full_producer_blocks_threads_and_keeps_their_order(topic, monkeypatch):
     def send(key):
         for i in range(300):
             producer.send(str(i), key=key)
-            longest.append(len(producer._inner._backlog._records))
+            longest.append(len(producer._inner._backlog))
 
     with topic.producer() as producer:
         threads = [threading.Thread(target=send, args=(key,)) for key in "abc"]
@@ -184,3 +184,59 @@ def test_closed_client_rejects_calls(client):
     client.close()
     with pytest.raises(QuireError, match="closed"):
         client.create("late")
+
+
+def test_stop_finishes_current_job_and_batch(topic):
+    for value in "abc":
+        topic.append(value)
+    jobs, records = topic.queue("q").jobs(), topic.group("g", max_records=2).records()
+    assert [jobs.stop() or job.text for job in jobs] == ["a"]
+    assert texts(topic.queue("q").claim(10)) == ["b", "c"]
+    assert [records.stop() or record.text for record in records] == ["a", "b"]
+    assert topic.group("g").describe()["lag_records"] == 1
+    with pytest.raises(RuntimeError, match="already"):
+        list(records)
+
+
+def test_stop_interrupts_waiting_loop(topic):
+    records = topic.group("g").records()
+    thread = threading.Thread(target=list, args=(records,))
+    topic.group("g").reset("start")
+    thread.start()
+    while not topic.group("g").describe()["members"]:
+        pass
+    records.stop()
+    thread.join()
+    assert topic.group("g").describe()["members"] == []
+
+
+def test_handler_that_returns_coroutine_acknowledges_nothing(topic):
+    topic.append("a")
+    with pytest.raises(TypeError, match="AsyncQuire"):
+        topic.queue("q").process(lambda job: asyncio.sleep(0))
+    assert texts(topic.queue("q").claim(wait=10)) == ["a"]
+
+
+def test_job_is_retried_if_handler_awaits_canceled_future(broker, topic):
+    async def work():
+        stop = asyncio.Event()
+
+        async def handler(job):
+            if job.attempt == 1:
+                (future := asyncio.Future()).cancel()
+                await future
+            stop.set()
+
+        async with AsyncQuire(broker.url) as client, asyncio.timeout(25):  # shorter than the lease
+            await client.topic(topic.name).queue("q").process(handler, stop=stop)
+
+    topic.append("a")
+    asyncio.run(work())
+
+
+def test_flush_works_while_send_is_interrupted(topic):
+    producer = topic.producer()
+    with producer._inner._backlog._adding:  # as in a signal handler
+        producer.send("a")
+        producer.flush()
+    assert texts(topic.read(until_end=True)) == ["a"]

@@ -2,9 +2,7 @@
 
 import threading
 from collections import deque
-from collections.abc import Callable
 from dataclasses import replace
-from itertools import islice
 from typing import Protocol
 
 from ._errors import QuireError, log
@@ -34,37 +32,35 @@ class Backlog:
     """
 
     def __init__(self) -> None:
-        self._lock = threading.Lock()
+        # The sending task never takes this lock, so a signal handler that interrupts `add` can wait for a flush.
+        self._adding = threading.RLock()
         self._records: deque[tuple[bytes, Result]] = deque()
-        self._bytes = 0
-        self._sending = False
+        self._added_bytes = self._completed_bytes = 0
         self._upload_records = _MAX_UPLOAD_RECORDS
         self.first_failure: BaseException | None = None
 
+    def __len__(self) -> int:
+        return len(self._records)
+
     @property
     def full(self) -> bool:
-        return self._bytes >= _MAX_QUEUED_BYTES or len(self._records) >= _MAX_QUEUED_RECORDS
+        return self._added_bytes - self._completed_bytes >= _MAX_QUEUED_BYTES or len(self) >= _MAX_QUEUED_RECORDS
 
-    def add(self, line: bytes, result: Result, start_sender: Callable[[], object]) -> None:
-        """Queue a record, and call start_sender unless a task is already sending uploads."""
-        with self._lock:
-            if not self._sending:
-                start_sender()  # first, so that Ctrl-C here cannot leave records without a sender
-                self._sending = True
+    def add(self, line: bytes, result: Result) -> None:
+        with self._adding:
             self._records.append((line, result))
-            self._bytes += len(line)
+            self._added_bytes += len(line)
 
     def next_upload(self) -> list[bytes]:
-        """Return the lines to send next. If there are none, the sending task must end."""
+        """Return the lines to send next. They stay queued until their outcome is reported."""
         lines: list[bytes] = []
         size = 0
-        with self._lock:
-            for line, _ in islice(self._records, self._upload_records):
-                size += len(line)
-                if lines and size > _MAX_UPLOAD_BYTES:
-                    break
-                lines.append(line)
-            self._sending = bool(lines)
+        for i in range(min(len(self), self._upload_records)):  # an iterator would fail if a thread adds a record
+            line = self._records[i][0]
+            size += len(line)
+            if lines and size > _MAX_UPLOAD_BYTES:
+                break
+            lines.append(line)
         return lines
 
     def succeeded(self, sent: int) -> None:
@@ -87,9 +83,8 @@ class Backlog:
             self._upload_records = 1
 
     def _complete(self, count: int, error: QuireError | None) -> None:
-        with self._lock:
-            records = [self._records.popleft() for _ in range(count)]
-            self._bytes -= sum(len(line) for line, _ in records)
+        records = [self._records.popleft() for _ in range(count)]
+        self._completed_bytes += sum(len(line) for line, _ in records)
         if error is not None and records:
             log.warning("%d records failed: %s", count, error)
             self.first_failure = self.first_failure or error

@@ -2,6 +2,7 @@
 
 import asyncio
 import concurrent.futures
+import inspect
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from typing import Self, Unpack
@@ -15,10 +16,10 @@ from ._options import Options
 from ._producer import AsyncProducer
 from ._queue import AsyncQueue
 from ._records import Record
-from ._runner import Loop, Reading, Runner, Wrapper, blocking, looping, wrapping
+from ._runner import Loop, Reading, Runner, Wrapper, blocking, looping, wait_for, wrapping
 from ._topic import AsyncTopic
 from ._values import Duration
-from ._worker import Pool, log_failure
+from ._worker import HandlerMisuseError, Pool, log_failure
 
 # How often process checks its stop event, in seconds. A thread cannot wait for an event and a future at once.
 _STOP_CHECK_INTERVAL = 0.05
@@ -78,13 +79,17 @@ class Queue(Wrapper[AsyncQueue]):
         Returning acknowledges the job. An exception retries it after a delay that doubles from one second to a
         minute, and Reject makes it a dead letter. Leases are extended while handlers run.
         """
-        if asyncio.iscoroutinefunction(handler):
-            raise TypeError("the handler is a coroutine function; use AsyncQuire for it")
+        misuse = "the handler returns a coroutine or generator, which would never run; for coroutines use AsyncQuire"
+        if inspect.iscoroutinefunction(handler):
+            raise TypeError(misuse)
 
         def work(job: AsyncJob) -> None:
             try:
                 with self._inner._span(job):
-                    handler(Job(self._runner, job))
+                    result = handler(Job(self._runner, job))
+                if inspect.iscoroutine(result) or inspect.isgenerator(result):
+                    result.close()
+                    raise HandlerMisuseError(misuse)
             except (SystemExit, KeyboardInterrupt, StopIteration) as error:  # an asyncio future cannot carry these
                 raise RuntimeError(f"the handler raised {error!r}") from error
 
@@ -107,10 +112,10 @@ class Queue(Wrapper[AsyncQueue]):
             while not done.done() and not requested.is_set():
                 concurrent.futures.wait([done], _STOP_CHECK_INTERVAL)
         finally:
-            if not done.done():
+            if not done.done() and not self._runner.closed:
                 self._runner.loop.call_soon_threadsafe(stopping.set)
             try:
-                done.result()
+                wait_for(done)
             finally:
                 threads.shutdown(wait=False)
 
@@ -150,7 +155,9 @@ class Producer(Wrapper[AsyncProducer]):
             self._runner.run(inner._wait_for_room())
         result: concurrent.futures.Future[None] = concurrent.futures.Future()
         result.set_running_or_notify_cancel()  # a queued record cannot be canceled
-        inner._backlog.add(line, result, lambda: loop.call_soon_threadsafe(inner._start))
+        inner._backlog.add(line, result)
+        if inner._sender is None:
+            loop.call_soon_threadsafe(inner._start)
         return result
 
     flush = blocking(AsyncProducer.flush)
@@ -159,8 +166,8 @@ class Producer(Wrapper[AsyncProducer]):
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        self._runner.run(self._inner.__aexit__(kind, error, traceback))
 
 
 class Topic(Wrapper[AsyncTopic]):

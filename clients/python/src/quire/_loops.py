@@ -19,14 +19,34 @@ class Source(ABC, Generic[T]):
     `poll` makes run in the caller's thread.
     """
 
+    finishes_batch = False
+    """Whether a stopped loop still receives the buffered items, so that they can be committed."""
+
     def __init__(self, connection: Connection) -> None:
         self.connection = connection
+        self._iterated = self._stopped = False
         self._filling: asyncio.Task[bool] | None = None
         self._closing: asyncio.Task[None] | None = None
 
     @property
     def closed(self) -> bool:
         return self._closing is not None
+
+    @property
+    def active(self) -> bool:
+        """Whether the loop should ask for another item."""
+        return not self.closed and (self.finishes_batch or not self._stopped)
+
+    def begin(self) -> None:
+        if self._iterated:
+            raise RuntimeError("this loop has already been iterated; create a new one, for a read at its cursor")
+        self._iterated = True
+
+    def stop(self) -> None:
+        """Fetch nothing more. It does not block, and is safe in any thread and in a signal handler."""
+        self._stopped = True
+        if (task := self._filling) is not None and not task.done():
+            task.get_loop().call_soon_threadsafe(task.cancel)
 
     @abstractmethod
     def poll(self) -> T | None:
@@ -44,9 +64,11 @@ class Source(ABC, Generic[T]):
 
     async def fill(self) -> bool:
         """Fetch more items. Return False at the end, or if the source is closed before or during the call."""
-        if self.closed:
+        if self.closed or self._stopped:
             return False
         task = self._filling = asyncio.create_task(self._fill())
+        if self._stopped:  # by another thread, before it could see the task
+            task.cancel()
         try:
             await asyncio.wait([task])
         finally:
@@ -81,8 +103,9 @@ class AsyncLoop(Generic[T]):
 
     async def __aiter__(self) -> AsyncGenerator[T, None]:
         source = self._source
+        source.begin()
         try:
-            while not source.closed:
+            while source.active:
                 if (item := source.poll()) is not None:
                     yield item
                 elif not await source.fill():
@@ -90,8 +113,15 @@ class AsyncLoop(Generic[T]):
         finally:
             await self.close()
 
+    def stop(self) -> None:
+        """End the loop after its current job, batch of a group or other item, which counts as finished.
+
+        It returns at once. Call it from another task or from a signal handler.
+        """
+        self._source.stop()
+
     async def close(self) -> None:
-        """End the loop. Another task may call this while the loop waits."""
+        """End the loop as `break` does: its current job or batch counts as unfinished."""
         await self._source.close()
         self._source.notify()
 

@@ -14,6 +14,7 @@ from ._values import duration_text
 
 # Leaving only saves the other members the wait for the session to expire, so it must not delay shutdown for long.
 _LEAVE_TIMEOUT = 5
+_JOIN_GRACE = 2
 _HEARTBEATS_PER_SESSION = 3
 
 
@@ -29,6 +30,8 @@ class MemberConfig:
 class Member(Source[Record]):
     """Commits a batch when it fetches the next one, and joins again after it was fenced."""
 
+    finishes_batch = True
+
     def __init__(self, connection: Connection, path: str, start: Callable[[], str], config: MemberConfig) -> None:
         super().__init__(connection)
         self._path, self._start, self._config = path, start, config
@@ -39,6 +42,7 @@ class Member(Source[Record]):
         self._fenced = False
         self._unreported: list[Record] | None = None  # the argument of a due on_fenced call
         self._heartbeats: asyncio.Task[None] | None = None
+        self._joining: asyncio.Task[Page] | None = None
 
     def poll(self) -> Record | None:
         while self._lines and not self._fenced:
@@ -89,7 +93,19 @@ class Member(Source[Record]):
             fields = {"member": config.name, "from": self._start(), "session": session, "max": config.max_records}
             return replace(self._post("next", **fields), headers=headers, long_running=True)
 
-        return await self.connection.call(join, parse_record_page)
+        self._joining = asyncio.create_task(self.connection.call(join, parse_record_page))
+        page = await asyncio.shield(self._joining)
+        self._joining = None
+        return page
+
+    async def _finish_interrupted_join(self) -> None:
+        """Wait briefly for the token, without which the member would hold its keys until its session expires."""
+        if (task := self._joining) is not None:
+            self._joining = None
+            await asyncio.wait([task], timeout=_JOIN_GRACE)
+            await cancel_and_wait(task)
+            if not task.cancelled() and task.exception() is None:
+                self._token, self._batch_finished = task.result().cursor, False
 
     async def _send_heartbeats(self) -> None:
         interval = self._config.session / _HEARTBEATS_PER_SESSION
@@ -107,6 +123,7 @@ class Member(Source[Record]):
 
     async def _release(self) -> None:
         """Leave the group, and commit the batch if the loop has finished it."""
+        await self._finish_interrupted_join()
         await self._stop_heartbeats()
         if self._token is not None:
             commit = self._batch_finished and not self._fenced

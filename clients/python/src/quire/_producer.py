@@ -68,12 +68,14 @@ class AsyncProducer:
         if self._backlog.full:
             await self._wait_for_room()
         result: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._backlog.add(line, result, self._start)
+        self._backlog.add(line, result)
+        self._start()
         return result
 
     async def flush(self) -> None:
         """Wait for all queued records. If any has failed since the last flush, raise the first error."""
-        while self._sender is not None and not self._sender.done():
+        self._start()  # Ctrl-C may have come between queuing a record and starting the sender
+        while self._sender is not None:
             await asyncio.wait([self._sender])
         failure, self._backlog.first_failure = self._backlog.first_failure, None
         if failure is not None:
@@ -87,8 +89,12 @@ class AsyncProducer:
     async def __aenter__(self) -> Self:
         return self
 
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        try:
+            await self.close()
+        except QuireError:  # it has been logged, and must not replace an exception such as KeyboardInterrupt
+            if error is None:
+                raise
 
     def _encode(self, value: object, fields: Fields) -> bytes:
         if self._closed:
@@ -97,16 +103,22 @@ class AsyncProducer:
 
     async def _wait_for_room(self) -> None:
         while self._backlog.full:
+            self._start()
             self._progress.clear()
             await self._progress.wait()
 
     def _start(self) -> None:
-        self._sender = self._connection.spawn(self._send_all(self._sender))
+        if self._sender is None and len(self._backlog) > 0:
+            self._sender = self._connection.spawn(self._send_all())
 
-    async def _send_all(self, previous: asyncio.Task[None] | None) -> None:
-        if previous is not None and not previous.done():
-            await asyncio.wait([previous])
-        del previous  # do not keep a chain of finished tasks
+    async def _send_all(self) -> None:
+        try:
+            await self._send_queued()
+        finally:
+            self._sender = None
+        self._start()  # a thread that added a record before the line above has not started a sender
+
+    async def _send_queued(self) -> None:
         while lines := self._backlog.next_upload():
             identity = write_headers() if self._sequencer is None else self._sequencer.identity(len(lines))
             try:

@@ -51,7 +51,8 @@ class AsyncQueue:
 
         async def traced(job: AsyncJob) -> None:
             with self._span(job):
-                await handler(job)
+                if inspect.isawaitable(result := handler(job)):
+                    await result
 
         async def report(error: Exception, job: AsyncJob) -> None:
             if inspect.isawaitable(result := on_error(error, job)):

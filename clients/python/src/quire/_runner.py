@@ -22,6 +22,13 @@ T = TypeVar("T")
 P = ParamSpec("P")
 
 
+def wait_for(future: concurrent.futures.Future[T]) -> T:
+    try:
+        return future.result()
+    except concurrent.futures.CancelledError:
+        raise QuireError("canceled", "the client was closed during the call", unknown=True) from None
+
+
 class Runner:
     """An event loop in a thread that starts on first use. `shut_down` runs in it when it is closed or at exit."""
 
@@ -61,9 +68,7 @@ class Runner:
         """Run a coroutine and wait for it. Ctrl-C cancels it."""
         future = self.submit(work)
         try:
-            return future.result()
-        except concurrent.futures.CancelledError:
-            raise QuireError("canceled", "the client was closed during the call", unknown=True) from None
+            return wait_for(future)
         finally:
             future.cancel()
 
@@ -96,8 +101,9 @@ class Loop(Generic[T]):
 
     def __iter__(self) -> Generator[T, None, None]:
         source, convert = self._source, self._convert
+        source.begin()
         try:
-            while not source.closed:
+            while source.active:
                 if (item := source.poll()) is not None:
                     yield convert(item)
                 elif not self._runner.run(source.fill()):
@@ -105,8 +111,15 @@ class Loop(Generic[T]):
         finally:
             self.close()
 
+    def stop(self) -> None:
+        """End the loop after its current job, batch of a group or other item, which counts as finished.
+
+        It returns at once. Call it from another thread or from a signal handler.
+        """
+        self._source.stop()
+
     def close(self) -> None:
-        """End the loop. Another thread or a signal handler may call this while the loop waits."""
+        """End the loop as `break` does: its current job or batch counts as unfinished."""
         if not self._runner.closed:
             self._runner.run(self._source.close())
         self._source.notify()

@@ -70,7 +70,11 @@ def time_text(moment: datetime) -> str:
 def start_text(start: Start) -> str:
     if isinstance(start, timedelta):
         return duration_text("start", start)
-    return time_text(start) if isinstance(start, datetime) else start
+    if isinstance(start, datetime):
+        return time_text(start)
+    if not isinstance(start, str):  # a number could be a Unix time or seconds ago
+        raise TypeError(f"start must be text, a datetime or a timedelta, got {start!r}")
+    return start
 
 
 def anchor_start(start: Start) -> Callable[[], str]:

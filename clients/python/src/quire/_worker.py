@@ -21,6 +21,10 @@ _MAX_RETRY_DELAY = 60
 _MAX_REASON_LENGTH = 250
 
 
+class HandlerMisuseError(TypeError):
+    """The handler cannot work on any job, so the pool stops instead of using up the attempts of all of them."""
+
+
 def _doubled(first: float, times: int) -> float:
     return min(first * 2.0 ** min(times, 16), _MAX_RETRY_DELAY)
 
@@ -28,21 +32,24 @@ def _doubled(first: float, times: int) -> float:
 class JobSource(Source[AsyncJob]):
     """Acknowledges a job when the loop asks for the next one, and returns it to the queue if the loop ends first."""
 
+    finishes_batch = True
+
     def __init__(self, connection: Connection, claim: Claim) -> None:
         super().__init__(connection)
         self._claim = claim
         self._job: AsyncJob | None = None
-        self._delivered = False
+        self._delivered = self._finished = False
 
     def poll(self) -> AsyncJob | None:
-        job, self._delivered = (None if self._delivered else self._job), True
-        return job
+        self._finished, self._delivered = self._delivered, True
+        return None if self._finished else self._job
 
     async def _fill(self) -> bool:
         if (job := self._job) is not None and not job.settled:
             self._job = None
             await asyncio.shield(self.connection.spawn(self._ack(job)))  # a finished job stays finished on Ctrl-C
-        self._job, self._delivered = next(iter(await self._claim(1)), None), False
+        self._job = next(iter(await self._claim(1)), None)
+        self._delivered = self._finished = False
         return True
 
     async def _ack(self, job: AsyncJob) -> None:
@@ -56,6 +63,9 @@ class JobSource(Source[AsyncJob]):
 
     async def _release(self) -> None:
         if (job := self._job) is None or job.settled:
+            return
+        if self._finished:
+            await self._ack(job)
             return
         # If a job keeps ending the loop, its delay grows until a restarted worker reaches the jobs behind it first.
         try:
@@ -128,6 +138,13 @@ class Pool:
         errors: list[Exception] = []
         try:
             await self._handler(job)
+        except asyncio.CancelledError as error:
+            if (task := asyncio.current_task()) is not None and task.cancelling():
+                raise
+            errors.append(RuntimeError(f"the handler awaited something that was canceled: {error!r}"))
+        except HandlerMisuseError:
+            await job.nack(delay=0)
+            raise
         except Exception as error:
             errors.append(error)
         try:
