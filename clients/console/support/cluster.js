@@ -46,7 +46,7 @@ export async function startQuire(args, ready, env = {}) {
 		child.stderr.on('data', onData);
 		exited.then(() => reject(new Error(`quire ${args[0]} exited: ${output}`)), reject);
 	});
-	return { match, stop, signal: (name) => child.kill(name) };
+	return { match, stop, log: () => output, signal: (name) => child.kill(name) };
 }
 
 /** Cluster is three `quire serve` processes on loopback, with temporary data. */

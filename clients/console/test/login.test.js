@@ -105,11 +105,14 @@ test('a client is listed and disconnected', async () => {
 	admin.assertNoErrors();
 });
 
-test("revoking an identity ends its user's session", async () => {
+test("revoking a token ends its user's session", async () => {
 	await admin.go('/access');
+	await admin.begin('Revoke', { 'What to revoke': { option: { index: 1 } }, 'Type ann to confirm': 'ann' }, admin.row('ann'));
+	await admin.submit('Revoked the token');
+	await user.sees('Log in to Quire');
 	await admin.begin('Revoke', { 'Type ann to confirm': 'ann' }, admin.row('ann'));
 	await admin.submit('Deleted ann');
-	await user.sees('Log in to Quire');
+	await admin.row('ann').waitFor({ state: 'detached' });
 	user.assertNoErrors(/status of 401/);
 	admin.assertNoErrors();
 });
@@ -127,6 +130,16 @@ test('quire console serves the page without a login form', async () => {
 	} finally {
 		await proxy.stop();
 	}
+});
+
+test('a dead node is removed', async () => {
+	await admin.go('/nodes');
+	await cluster.nodes[2].stop();
+	await admin.begin('Remove', { 'Type n3 to confirm': 'n3' }, admin.row('n3'));
+	await admin.sees('leaves the cluster for good');
+	await admin.submit('Removed n3');
+	await admin.row('n3').waitFor({ state: 'detached' });
+	admin.assertNoErrors();
 });
 
 test('logging out ends the session', async () => {

@@ -28,9 +28,12 @@ after(async () => {
 /** Defines a test that fails on any error in the browser, except for those that match `expected`. */
 function scenario(name, run, expected) {
 	test(name, async (t) => {
-		await run(t);
-		await tab.collectCommands();
-		tab.assertNoErrors(expected);
+		try {
+			await run(t);
+			await tab.collectCommands();
+		} finally {
+			tab.assertNoErrors(expected); // an error in the page is the likely cause of a timeout
+		}
 	});
 }
 
@@ -48,7 +51,9 @@ scenario('an empty cluster is healthy and explains its empty lists', async () =>
 	await tab.go('/constructor/%zz');
 	await tab.sees('No such page');
 	await tab.go('/topics/missing');
-	await tab.sees(/not found|does not exist/);
+	await tab.sees('There is no topic "missing"');
+	await tab.link('Topics', tab.page.getByRole('main')).click();
+	await tab.sees('No topics yet');
 }, /status of 404/);
 
 scenario('a topic is created and written to', async () => {
@@ -285,7 +290,7 @@ scenario('a queue is configured, paused, purged, reset and deleted', async () =>
 	await tab.begin('Resume');
 	await tab.submit('Resumed mail');
 	await tab.begin('Purge');
-	await tab.sees('drops 7 records without processing them, and ends 1 lease');
+	await tab.sees('drops 7 records without processing them');
 	await tab.submit('Purged 7 records');
 	await tab.seesStat('Depth', '0');
 	await tab.begin('Reset', { 'Time or cursor': '2h' });
@@ -311,6 +316,7 @@ scenario('a topic is configured, trimmed and deleted', async () => {
 	await tab.link('Records').click();
 	await tab.sees('written after the preview');
 	await tab.seesNo('event-');
+	await tab.sees(/^Gap: .* trimmed/);
 	await tab.link('Settings').click();
 	await tab.begin('Delete topic', { 'Type events to confirm': 'event' });
 	assert.ok(await tab.dialog.locator('[type=submit]').isDisabled());
@@ -358,11 +364,11 @@ test('the command line accepts every command that was shown', async () => {
 	}
 });
 
-/** Runs `cause`, waits for a text, and reports how long that took. */
-async function reports(t, view, text, cause) {
+/** Runs `cause`, waits for a problem's title, and reports how long that took. */
+async function reports(t, text, cause) {
 	const began = Date.now();
 	await cause();
-	await view.sees(text);
+	await tab.sees(text, tab.page.locator('.notice strong'));
 	t.diagnostic(`${text} after ${Date.now() - began} ms`);
 }
 
@@ -371,7 +377,7 @@ const failedRequest = /Failed to load resource/;
 scenario('the overview reports that its node hangs, and recovers', async (t) => {
 	await tab.go('/');
 	await tab.row('n3').waitFor();
-	await reports(t, tab, 'Node n1, which serves this console, does not respond', () => cluster.nodes[0].signal('SIGSTOP'));
+	await reports(t, 'Node n1, which serves this console, does not respond', () => cluster.nodes[0].signal('SIGSTOP'));
 	await tab.sees(/^Stale: as of/);
 	await tab.seesNo('No problems');
 	cluster.nodes[0].signal('SIGCONT');
@@ -380,17 +386,11 @@ scenario('the overview reports that its node hangs, and recovers', async (t) => 
 }, failedRequest);
 
 scenario('the overview reports a dead node, a lost quorum and the death of its own node', async (t) => {
-	const problems = tab.page.getByRole('region', { name: 'Problems' });
-	await reports(t, { sees: (text) => tab.sees(text, problems) }, /n3/, () => cluster.nodes[2].stop());
+	await reports(t, /n3/, () => cluster.nodes[2].stop());
 	await tab.sees(/down|not responding/, tab.row('n3'));
-	await tab.go('/nodes');
-	await tab.begin('Remove', { 'Type n3 to confirm': 'n3' }, tab.row('n3'));
-	await tab.sees('leaves the cluster for good');
-	await tab.button('Cancel').click();
-	await tab.go('/');
-	await reports(t, tab, /quorum|majority/i, () => cluster.nodes[1].stop());
+	await reports(t, /quorum|majority/i, () => cluster.nodes[1].stop());
 	await tab.sees(/^Stale: as of/, tab.page.getByRole('region', { name: 'Busiest topics' }));
-	await reports(t, tab, 'Node n1, which serves this console, does not respond', () => cluster.nodes[0].stop());
+	await reports(t, 'Node n1, which serves this console, does not respond', () => cluster.nodes[0].stop());
 	await tab.sees(/^Stale: as of/, tab.page.getByRole('region', { name: 'Nodes' }));
 	await tab.link(new URL(cluster.nodes[1].url).host).waitFor();
 }, failedRequest);

@@ -47,7 +47,7 @@ function Disconnected() {
 		<${Notice} tone="critical" title="${me.node ? `Node ${me.node}` : 'The broker'}, which serves this console, does not respond.">
 			<p>It has stopped, or the network to it is down. The figures below are stale. The console keeps trying.</p>
 			${links.length > 0 && html`
-				<p class="links">Other nodes: ${links.map((address) => html`<a href="//${address}/console/${location.hash}">${address}</a>`)}</p>`}
+				<p class="links">Other nodes: ${links.map((address) => html`<a href="${me.login_required ? 'https' : 'http'}://${address}/console/${location.hash}">${address}</a>`)}</p>`}
 		<//>`;
 }
 

@@ -13,7 +13,7 @@ export const SessionContext = createContext(/** @type {Session} */ ({}));
 export const useSession = () => useContext(SessionContext);
 
 /** A broker that takes longer counts as unreachable. With the interval, that is noticed within 5 seconds. */
-const statusTimeout = 3500;
+const statusTimeout = 3000;
 
 /** Rates are averaged over this many responses, because single seconds are noisy. */
 const rateWindow = 4;

@@ -50,7 +50,7 @@ function ReaderList({ kind, topic }) {
 		];
 		return html`${table(readers, columns.filter((c) => c !== false), { id: readerLink, empty: noReaders(kind, topic) })}<${Pager} next=${cursor} />`;
 	};
-	return html`<${Card}><${Loaded} from=${page}>${render}<//><//><${Command} line=${command('readers', [], { kind, topic })} />`;
+	return html`<${Card}><${Loaded} from=${page}>${render}<//><//><${Command} line=${command('readers', topic ? [topic] : [])} />`;
 }
 
 /** @param {string=} kind @param {string} topic */

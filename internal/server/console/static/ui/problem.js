@@ -8,12 +8,9 @@ import { command } from '../lib/shell.js';
 import { html } from '../lib/view.js';
 import { Command } from './command.js';
 import { Card } from './page.js';
-import { Loaded, Notice } from './states.js';
+import { Loaded, Notice, prose } from './states.js';
 
 /** @import {Problem, Why} from '../lib/types.js' */
-
-/** Formats a message of the broker, in which backticks mark commands. @param {string} text */
-const prose = (text) => sentence(text).split(/`([^`]*)`/).map((part, i) => (i % 2 ? html`<code>${part}</code>` : part));
 
 /** @param {{of: Problem}} props */
 export function ProblemNotice({ of: { severity, summary, cause, remedy, node, topic, href } }) {

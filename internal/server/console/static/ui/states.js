@@ -8,6 +8,9 @@ import { Icon } from './icon.js';
  * @import {ApiError} from '../lib/api.js'
  */
 
+/** Formats a message of the broker, in which backticks mark commands. @param {string} text */
+export const prose = (text) => sentence(text).split(/`([^`]*)`/).map((part, i) => (i % 2 ? html`<code>${part}</code>` : part));
+
 /** @param {{tone: 'ok' | 'warning' | 'critical', title: Content, children?: Content}} props */
 export const Notice = ({ tone, title, children }) => html`
 	<div class="notice ${tone}" role=${tone === 'critical' ? 'alert' : undefined}>
@@ -18,7 +21,7 @@ export const Notice = ({ tone, title, children }) => html`
 /** @param {{error: ApiError}} props */
 export const Failure = ({ error }) => html`
 	<${Notice} tone="critical" title=${sentence(error.message)}>
-		${error.hint && html`<p>${sentence(error.hint)}</p>`}
+		${error.hint && html`<p>${prose(error.hint)}</p>`}
 		${error.maybeApplied && html`<p>The change may have been applied. Check before you repeat it.</p>`}
 	<//>`;
 
