@@ -54,7 +54,7 @@ func (r *Leader) FindKey(key []byte, version keyindex.Version) Found {
 		return Found{Found: e.Size > 0, Version: e.Version, Place: r.keys.PlaceOf(&e)}
 	}
 	f := r.keys.Find(key, version, 0)
-	f.Tick = f.Expiry != 0 && f.Expiry <= r.cfg.Env.Now() // read the clock only for keys that expire
+	f.Tick = f.Expiry != 0 && keyindex.ExpiryOf(f.Expiry) <= r.cfg.Env.Now() // read the clock only for keys that expire
 	if f.Tick && r.breaks(ruleKeyTick) {
 		return Found{}
 	}

@@ -1,0 +1,25 @@
+package leader
+
+import (
+	"testing"
+
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/internal/state/keyindex"
+)
+
+// A tick before the rounded expiry would not expire the key, so reads would append one tick after another.
+func TestReadRequestsTickOnlyOnceExpiryTakesEffect(t *testing.T) {
+	r, w := serve(t, catalog.Cache)
+	key, expiry := []byte("k"), keyindex.ExpiryOf(w.wallTime+1)+1
+	submitOps(t, r, w, false, KeyWrite{Key: key, Value: []byte("1"), ExpireAt: expiry})
+	w.settle(r, quorum.Committed)
+	w.wallTime = keyindex.ExpiryOf(expiry) - 1
+	if f := r.FindKey(key, keyindex.Version{}); f.Tick || f.Expiry != expiry || f.Short == 0 {
+		t.Errorf("got %+v, want the inline value with expiry %d and no tick", f, expiry)
+	}
+	w.wallTime++
+	if f := r.FindKey(key, keyindex.Version{}); !f.Tick {
+		t.Errorf("got %+v, want a tick", f)
+	}
+}
