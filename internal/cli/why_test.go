@@ -43,11 +43,11 @@ func TestWhyReportsGap(t *testing.T) {
 	ticks := time.NewTicker(50 * time.Millisecond)
 	defer ticks.Stop()
 	for range 600 {
-		r, err := why(ctx, c, "t", client.FromCursor(first.Cursor), nil)
+		r, err := c.Why(ctx, "t", client.FromCursor(first.Cursor))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r.Cause == causeGap {
+		if r.Cause == "behind_a_gap" {
 			if !strings.Contains(r.What, "records are missing") || r.Do == "" {
 				t.Errorf("%+v", r)
 			}

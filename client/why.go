@@ -1,0 +1,133 @@
+package client
+
+import (
+	"context"
+	"errors"
+
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/state/diagnosis"
+	"github.com/quirelog/quire/status"
+)
+
+// Diagnosis explains why a consumer receives no records.
+type Diagnosis struct {
+	Topic string
+	// Cause is a stable identifier, such as "at_end", "paused" or "no_workers". It is "nothing_wrong" if the broker has
+	// records for the consumer.
+	Cause string
+	// Code is the error code if the cause is that the broker rejects the consumer's requests.
+	Code status.Code
+	// What explains the cause, and Do suggests a remedy.
+	What, Do string
+	// Also describes hot keys that slow the topic down, if there are any.
+	Also string
+}
+
+// Why diagnoses a reader of a topic at the given position, which may have one filter. An error means that the diagnosis
+// itself failed. Only a client with the monitor or admin role learns of dead nodes and full disks.
+func (c *Client) Why(ctx context.Context, topic string, from From, filter ...FilterOption) (Diagnosis, error) {
+	next := func(ctx context.Context) (diagnosis.Next, error) {
+		res, err := c.Fetch(ctx, topic, from, FetchMaxRecords(1), FetchMaxBytes(1))
+		switch {
+		case err == nil && res.Gap != nil:
+			return nextGap(res.Gap), nil
+		case err == nil && len(res.Records) > 0:
+			return diagnosis.Next{AppendTime: res.Records[0].AppendTime}, nil
+		}
+		return diagnosis.Next{}, err
+	}
+	var nextMatch diagnosis.Read
+	if len(filter) > 0 {
+		nextMatch = func(ctx context.Context) (diagnosis.Next, error) { return c.nextMatch(ctx, topic, from, filter) }
+	}
+	r, err := diagnosis.Reader(ctx, topic, topicFacts{c, topic}, next, nextMatch)
+	return Diagnosis(r), err
+}
+
+func (c *Client) nextMatch(ctx context.Context, topic string, from From, filter []FilterOption) (diagnosis.Next, error) {
+	opts := make([]ReadOption, len(filter))
+	for i := range filter {
+		opts[i] = filter[i]
+	}
+	rest, err := c.Read(ctx, topic, from, opts...)
+	if err != nil {
+		return diagnosis.Next{}, err
+	}
+	for rec, err := range rest.All() {
+		if gap := (*GapError)(nil); errors.As(err, &gap) {
+			return nextGap(&gap.Gap), nil
+		}
+		return diagnosis.Next{AppendTime: rec.AppendTime}, err
+	}
+	return diagnosis.Next{}, nil
+}
+
+func nextGap(g *Gap) diagnosis.Next {
+	return diagnosis.Next{Gap: &diagnosis.Gap{Reason: g.Reason, Records: g.Records, Known: g.Known}}
+}
+
+// Why diagnoses the members of the group, like [Client.Why].
+func (g *Group) Why(ctx context.Context) (Diagnosis, error) {
+	r, err := diagnosis.Group(ctx, g.topic, g.name, topicFacts{g.c, g.topic}, func() (*quirev1.DescribeGroupResponse, error) {
+		res := new(quirev1.DescribeGroupResponse)
+		_, err := g.c.do(ctx, call{
+			typ: wire.TypeDescribeGroupRequest, req: &quirev1.DescribeGroupRequest{Topic: g.topic, Group: g.name},
+			want: wire.TypeDescribeGroupResponse, resp: res, retries: unlimitedRetries, op: "diagnosing group " + g.name + " of " + g.topic,
+		})
+		return res, err
+	})
+	return Diagnosis(r), err
+}
+
+// Why diagnoses the consumers of the queue, like [Client.Why].
+func (q *Queue) Why(ctx context.Context) (Diagnosis, error) {
+	r, err := diagnosis.Queue(ctx, q.topic, q.name, topicFacts{q.c, q.topic}, func() (diagnosis.QueueState, error) {
+		res := new(quirev1.DescribeQueueResponse)
+		_, err := q.c.do(ctx, call{
+			typ: wire.TypeDescribeQueueRequest, req: &quirev1.DescribeQueueRequest{Topic: q.topic, Queue: q.name},
+			want: wire.TypeDescribeQueueResponse, resp: res, retries: unlimitedRetries, op: "diagnosing queue " + q.name + " of " + q.topic,
+		})
+		if err != nil {
+			return diagnosis.QueueState{}, err
+		}
+		login, _ := q.c.Admin().Whoami(ctx) // a broker that is too old for this request lists no consumers
+		return diagnosis.QueueState{DescribeQueueResponse: res, ListsConsumers: login.FeatureLevel >= diagnosis.ConsumersLevel}, nil
+	})
+	return Diagnosis(r), err
+}
+
+// topicFacts implements diagnosis.Source.
+type topicFacts struct {
+	c     *Client
+	topic string
+}
+
+func (f topicFacts) Health(ctx context.Context) (h diagnosis.Health, err error) {
+	s, err := f.c.Admin().ClusterStatus(ctx)
+	if status.CodeOf(err) == status.NotPermitted {
+		return h, nil
+	}
+	for i := range s.Unhealthy {
+		if t := &s.Unhealthy[i]; t.Topic == f.topic {
+			h.Blocked, h.Ranges = t.Blocked, t.Ranges
+		}
+	}
+	for i := range s.Nodes {
+		if s.Nodes[i].DiskFull {
+			h.FullDisks = append(h.FullDisks, s.Nodes[i].Name)
+		}
+	}
+	return h, err
+}
+
+func (f topicFacts) Contents(ctx context.Context) (diagnosis.Contents, error) {
+	d, err := f.c.Admin().DescribeTopic(ctx, f.topic)
+	c := diagnosis.Contents{Records: d.Records(), LiveKeys: d.Keys != nil && d.Keys.Live > 0}
+	for i := range d.Ranges {
+		if r := &d.Ranges[i]; r.HotKey != nil && len(r.Children) == 0 {
+			c.HotKeys = append(c.HotKeys, diagnosis.HotKey{Key: r.HotKey, Rate: r.Rate, Percent: r.HotPercent})
+		}
+	}
+	return c, err
+}

@@ -1,0 +1,129 @@
+// Package diagnosis finds out why a reader, a group or a queue receives no records, and what to do about it.
+//
+// It holds the rules and their wording for `quire why`, the Go client and the HTTP API. It does no I/O of its own: the
+// caller supplies the facts through a Source, and only those that the rules ask for are fetched.
+package diagnosis
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/quirelog/quire/status"
+)
+
+// The causes of a Result. The values are stable.
+const (
+	NothingWrong = "nothing_wrong"
+	Empty        = "empty"
+	AtEnd        = "at_end"
+	FilteredOut  = "filtered_out"
+	BehindGap    = "behind_a_gap"
+	Blocked      = "blocked"
+	DiskFull     = "disk_full"
+	Refused      = "refused"
+
+	// The remaining causes apply to groups and queues.
+	Paused         = "paused"
+	NoMembers      = "no_members"
+	TooManyMembers = "too_many_members"
+	NoWorkers      = "no_workers"
+	Held           = "held_by_consumers"
+	Delayed        = "delayed"
+	TooManyOpen    = "too_many_open"
+	StorageQuota   = "storage_quota"
+)
+
+// Result is a cause, its explanation and a remedy. Its JSON keys are stable.
+type Result struct {
+	Topic string `json:"topic"`
+	Cause string `json:"cause"`
+	// Code is the error code if the cause is a rejected request.
+	Code status.Code `json:"code,omitempty"`
+	What string      `json:"what"`
+	Do   string      `json:"do"`
+	// Also describes hot keys that slow the topic down, if there are any.
+	Also string `json:"also,omitempty"`
+}
+
+// Source supplies the facts about the topic that every diagnosis needs.
+type Source interface {
+	// Health returns the zero value if the client may not see the cluster's status.
+	Health(ctx context.Context) (Health, error)
+	Contents(ctx context.Context) (Contents, error)
+}
+
+// Health is the part of the cluster's status that affects a topic.
+type Health struct {
+	// Blocked is the number of the topic's Ranges that reject writes.
+	Blocked, Ranges int
+	// FullDisks names the nodes that have no space for appends.
+	FullDisks []string
+}
+
+// Contents summarizes a topic.
+type Contents struct {
+	Records uint64
+	// LiveKeys is set for a cache or counter with keys. Records does not include those that compaction has rewritten.
+	LiveKeys bool
+	HotKeys  []HotKey
+}
+
+// HotKey is a key that receives Percent of the Rate, in bytes per second, of an active range.
+type HotKey struct {
+	Key     []byte
+	Rate    uint64
+	Percent int
+}
+
+const waitForRecords = "wait for new records, or check the topic's producers"
+
+// diagnose applies the checks that are common to all readers, and otherwise calls specific. An error means that the
+// diagnosis itself failed.
+func diagnose(ctx context.Context, topic string, src Source, specific func(*Health) (Result, error)) (r Result, err error) {
+	health, err := src.Health(ctx)
+	if err != nil {
+		return r, err
+	}
+	// Blocked ranges come first, because a request to one could hang until its timeout.
+	if health.Blocked > 0 && len(health.FullDisks) == 0 {
+		r = Result{
+			Cause: Blocked,
+			What:  fmt.Sprintf("%d of the topic's %d ranges have too few live replicas and reject writes", health.Blocked, health.Ranges),
+			Do:    "start the nodes that `quire cluster status` reports as missing; clients then resume automatically",
+		}
+	} else if r, err = specific(&health); err != nil {
+		return rejection(topic, err)
+	}
+	r.Topic, r.Also = topic, hotKeys(ctx, src)
+	return r, nil
+}
+
+// rejection returns a Result if err itself explains why a reader receives no records, and otherwise err.
+func rejection(topic string, err error) (Result, error) {
+	var coded *status.Error
+	if errors.As(err, &coded) {
+		switch coded.Code {
+		case status.TopicNotFound, status.CursorInvalid, status.CursorTopicGone, status.DataCorrupt,
+			status.WrongTopicType, status.ReaderNotFound:
+			return Result{Topic: topic, Cause: Refused, Code: coded.Code, What: coded.Message, Do: status.Lookup(coded.Code).Remedy()}, nil
+		}
+	}
+	return Result{}, err
+}
+
+// hotKeys describes the keys that receive nearly all writes of their range. Such a key limits throughput, because only
+// one worker at a time can process it.
+func hotKeys(ctx context.Context, src Source) string {
+	contents, err := src.Contents(ctx)
+	if err != nil {
+		return "" // this information is optional
+	}
+	var hot []string
+	for _, k := range contents.HotKeys {
+		hot = append(hot, fmt.Sprintf("one range receives %.1f MiB/s, %d%% of it to the hot key %q, which a split cannot spread",
+			float64(k.Rate)/(1<<20), k.Percent, k.Key))
+	}
+	return strings.Join(hot, "; ")
+}

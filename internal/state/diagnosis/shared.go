@@ -1,0 +1,110 @@
+package diagnosis
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+)
+
+// ConsumersLevel is the feature level from which the description of a queue lists its consumers.
+const ConsumersLevel = 6
+
+// Group diagnoses the members of a consumer group.
+func Group(
+	ctx context.Context, topic, group string, src Source, describe func() (*quirev1.DescribeGroupResponse, error),
+) (Result, error) {
+	return diagnose(ctx, topic, src, func(*Health) (Result, error) {
+		g, err := describe()
+		if err != nil {
+			return Result{}, err
+		}
+		return groupResult(topic, group, g), nil
+	})
+}
+
+func groupResult(topic, group string, g *quirev1.DescribeGroupResponse) (r Result) {
+	lag, idle := g.GetLag().GetRecords(), 0
+	for _, m := range g.Members {
+		if m.Parts == 0 {
+			idle++
+		}
+	}
+	switch {
+	case g.Paused:
+		r.Cause, r.What = Paused, fmt.Sprintf("the group is paused, with a lag of %d records", lag)
+		r.Do = "resume it with `quire group resume " + topic + " " + group + "`"
+	case len(g.Members) == 0:
+		r.Cause, r.What = NoMembers, fmt.Sprintf("the group has no members and a lag of %d records", lag)
+		r.Do = "start a member with `quire consume " + topic + " --group " + group + " --follow`"
+	case lag == 0:
+		r.Cause, r.What, r.Do = AtEnd, "the group has read all records", waitForRecords
+	case idle > 0:
+		r.Cause, r.What = TooManyMembers, fmt.Sprintf("%d of %d members have nothing to read yet", idle, len(g.Members))
+		r.Do = "wait for the other members to finish their current records; while any node runs the first release, " +
+			"each range has only one consumer"
+	default:
+		r.Cause, r.What = NothingWrong, fmt.Sprintf("%d records are ready to be read by %d members", lag, len(g.Members))
+		r.Do = "run `quire group describe " + topic + " " + group + "` to find the lagging member, and check it"
+	}
+	return r
+}
+
+// QueueState is the description of a queue.
+type QueueState struct {
+	*quirev1.DescribeQueueResponse
+	// ListsConsumers is set if the cluster has reached ConsumersLevel. Below it, an empty list means nothing.
+	ListsConsumers bool
+}
+
+// Queue diagnoses the consumers of a queue.
+func Queue(ctx context.Context, topic, queue string, src Source, describe func() (QueueState, error)) (Result, error) {
+	return diagnose(ctx, topic, src, func(*Health) (Result, error) {
+		q, err := describe()
+		if err != nil {
+			return Result{}, err
+		}
+		return queueResult(topic+" "+queue, q), nil
+	})
+}
+
+// queueResult returns the first cause that applies. args names the topic and the queue on a command line.
+func queueResult(args string, q QueueState) (r Result) {
+	ready := q.Depth - min(q.InFlight+q.Delayed, q.Depth)
+	switch {
+	case q.Paused:
+		r.Cause, r.What = Paused, fmt.Sprintf("the queue is paused, with %d pending records", q.Depth)
+		r.Do = "resume it with `quire queue resume " + args + "`"
+	case q.OverQuota > 0:
+		r.Cause = StorageQuota
+		r.What = fmt.Sprintf("%d of %d pending records stay in the queue, because there is no space for their dead letters "+
+			"or scheduled copies: %s", q.OverQuota, q.Depth, q.QuotaError)
+		r.Do = "free storage or raise the quota, see `quire tenant list`; the records then move automatically"
+	case q.Depth == 0 && q.Dead > 0:
+		r.Cause, r.What = AtEnd, fmt.Sprintf("no records are pending, and %d are dead letters", q.Dead)
+		r.Do = "see `quire queue dead list " + args + "`; redrive them to deliver them again"
+	case q.Depth == 0:
+		r.Cause, r.What, r.Do = AtEnd, "no records are pending", waitForRecords
+	case q.InFlight == q.Depth:
+		r.Cause, r.What = Held, fmt.Sprintf("all %d pending records are claimed by consumers", q.Depth)
+		r.Do = "wait: unacknowledged records are redelivered when their leases expire"
+	case ready == 0:
+		r.Cause, r.What = Delayed, fmt.Sprintf("%d records are delayed and %d are claimed by consumers", q.Delayed, q.InFlight)
+		r.Do = "wait for the delays to expire"
+	case q.ListsConsumers && len(q.Consumers) == 0 && q.InFlight == 0:
+		r.Cause, r.What = NoWorkers, fmt.Sprintf("%d records are waiting, and no worker has asked for any recently", ready)
+		r.Do = "start a worker, or check that the workers use this topic and queue; `quire queue claim " + args + "` claims a record"
+	case q.Full:
+		r.Cause = TooManyOpen
+		r.What = fmt.Sprintf("the queue has reached its limit of outstanding records: %d are claimed by consumers", q.InFlight)
+		r.Do = "ack or reject claimed records; with order=key, records waiting for an earlier record of their key also count"
+	case q.GetSettings().GetValues()["order"] == "key" && q.InFlight > 0:
+		r.Cause = Held
+		r.What = fmt.Sprintf("%d records are claimed, and with order=key they block later records with the same keys", q.InFlight)
+		r.Do = "ack or reject the claimed records; records with other keys can still be claimed"
+	default:
+		r.Cause, r.What = NothingWrong, fmt.Sprintf("%d records are ready to be claimed", ready)
+		r.Do = "claim them, or check the consumers"
+	}
+	return r
+}
