@@ -89,6 +89,7 @@ func (a *app) root() *cobra.Command {
 	root.AddCommand(
 		a.serveCommand(), a.configCommand(), a.healthCommand(),
 		a.clusterCommand(),
+		a.consoleCommand(),
 		a.backupCommand(),
 		a.demoCommand(),
 		a.doctorCommand(),

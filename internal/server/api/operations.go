@@ -86,7 +86,7 @@ var Operations = []*Operation{
 		decode: reader(false), run: deleteReader,
 	},
 
-	DescribeCluster, ListClients, CloseClient,
+	DescribeCluster, ListClients, CloseClient, ExportAccess, ApplyAccess,
 	{
 		Permission: MayAdminister, Audit: "remove node", Frame: wire.TypeRemoveNodeRequest,
 		Route: "DELETE /v1/cluster/nodes/{node}", Summary: "Permanently remove a dead node",

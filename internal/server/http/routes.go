@@ -78,7 +78,7 @@ const (
 // table returns all routes of the client API.
 func table() []route {
 	all := slices.Concat(recordRoutes(), keyRoutes(), queueRoutes(), groupRoutes(), inspectionRoutes(), streamRoutes(), adminRoutes(), helpRoutes(),
-		accessRoutes(), loginRoutes())
+		accessRoutes(), loginRoutes(), diagnosisRoutes())
 	for i := range all {
 		all[i].parts = strings.Split(all[i].path[1:], "/")
 	}
@@ -268,6 +268,8 @@ func adminRoutes() (all []route) {
 		api.DescribeCluster: {serve: (*request).describeCluster, responseBodies: []any{clusterInfo{}}},
 		api.ListClients:     listClientsRoute,
 		api.CloseClient:     {serve: (*request).closeClient},
+		api.ExportAccess:    exportAccessRoute,
+		api.ApplyAccess:     applyAccessRoute,
 		api.Rebalance:       {serve: (*request).rebalance, query: []param{{name: "stop", description: "stop rebalancing"}}},
 		api.GrowVnodes:      {serve: (*request).growVnodes, query: []param{{name: "to", description: "target number of vnodes"}}},
 		api.SplitVnode:      {serve: (*request).splitVnode},
