@@ -6,6 +6,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
 
@@ -55,6 +56,7 @@ func (c *Coordinator) openQueue(m wire.Message) *queue {
 
 func (q *queue) beginClaim(m *quirev1.ClaimRequest) *wire.PendingResponse {
 	n, lease, err := parseClaim(m)
+	trimmed := q.c.b.TrimFilter(q.topic)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if err != nil || n > 1 || q.closedErr != nil || q.moving || !q.hasLeaderLease() {
@@ -62,7 +64,9 @@ func (q *queue) beginClaim(m *quirev1.ClaimRequest) *wire.PendingResponse {
 	}
 	q.pollSchedule()
 	q.used = time.Now()
-	leases, out := q.lease(q.seeConsumer(m), q.now(), n, lease, q.prefetch.has)
+	leases, out := q.lease(q.seeConsumer(m), q.now(), n, lease, func(p keyindex.Place) bool {
+		return q.prefetch.has(p) && (trimmed == nil || !trimmed(p)) // deliver drops a trimmed record
+	})
 	if len(leases) == 0 {
 		return nil
 	}

@@ -71,5 +71,7 @@ type cursorResolver interface {
 type records interface {
 	Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error)
 	RecordsAt(ctx context.Context, topic string, places []keyindex.Place, f func(i int, h *batch.Header, v *batch.View)) error
+	// TrimFilter returns nil, or a function that reports whether an operator has removed a record.
+	TrimFilter(topic string) func(keyindex.Place) bool
 	Produce(req topics.ProduceRequest, done func(leader.Result, error))
 }

@@ -187,6 +187,13 @@ func (q *queue) responseSizeLimiter() func(keyindex.Place) bool {
 // are undone and do not count as attempts. If the first record is corrupt, it is postponed so that it does not
 // block the others.
 func (q *queue) deliver(ctx context.Context, leases []rq.Lease, out []*quirev1.QueueRecord) (*quirev1.ClaimResponse, error) {
+	if trimmed := q.c.b.TrimFilter(q.topic); trimmed != nil {
+		for i, l := range leases {
+			if trimmed(l.Place) {
+				out[i] = nil // discard the prefetched copy
+			}
+		}
+	}
 	var err error
 	if slices.Contains(out, nil) {
 		places := make([]keyindex.Place, len(leases))

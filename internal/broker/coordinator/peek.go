@@ -108,7 +108,7 @@ func (q *queue) peekSchedule(ctx context.Context, at peekPosition, limit int) (*
 	if now := uint64(q.c.b.Now()); at.due < now {
 		at = peekPosition{source: inSchedule, due: now}
 	}
-	prefix := q.schedulePrefix()
+	prefix, trimmed := q.schedulePrefix(), q.c.b.TrimFilter(q.topic)
 	list := pageIterator{store: schedule, prefix: prefix, after: appendPlace(binary.BigEndian.AppendUint64(slices.Clip(prefix), at.due), at.place)}
 	out := &quirev1.PeekQueueResponse{}
 	for size, more := 0, true; more; {
@@ -118,6 +118,9 @@ func (q *queue) peekSchedule(ctx context.Context, at peekPosition, limit int) (*
 		}
 		more = hasNext
 		for _, item := range q.ownGeneration(items) {
+			if trimmed != nil && trimmed(placeOf(item.Key)) {
+				continue
+			}
 			r := &quirev1.QueueRecord{}
 			if err := decodeStored(item.Value, r); err != nil {
 				return nil, err

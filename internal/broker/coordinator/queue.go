@@ -163,8 +163,11 @@ func (q *queue) countMissed(n uint64) {
 // retention and counts as missed. A record from the schedule was settled by an earlier coordinator that did not
 // save its state afterwards. The caller must hold q.mu.
 func (q *queue) dropMissing(p keyindex.Place) {
-	if q.state.Due(p) == 0 {
+	if due := q.state.Due(p); due == 0 {
 		q.countMissed(1)
+	} else if trimmed := q.c.b.TrimFilter(q.topic); trimmed != nil && trimmed(p) {
+		q.countMissed(1)
+		q.leaving[p], q.overflowed[p] = due, true // the next flush deletes its copy from the schedule
 	}
 	q.state.Forget(p)
 }

@@ -59,10 +59,10 @@ func (q *queue) fillMissing(ctx context.Context, places []keyindex.Place, out []
 // total size reaches the byte limit. It always reads at least one. Records that no longer exist are returned as
 // nil. If a read fails, it returns the preceding records, or the error if there are none.
 func (q *queue) readRecords(ctx context.Context, places []keyindex.Place, most int) ([]*quirev1.QueueRecord, error) {
-	scheduled := make([][]byte, len(places))
+	scheduled, trimmed := make([][]byte, len(places)), q.c.b.TrimFilter(q.topic)
 	q.mu.Lock()
 	for i, p := range places {
-		if due := q.state.Due(p); due > 0 {
+		if due := q.state.Due(p); due > 0 && (trimmed == nil || !trimmed(p)) { // the log omits trimmed records
 			scheduled[i] = q.dueKey(due, p)
 		}
 	}

@@ -314,6 +314,8 @@ func (b *simBroker) Fetch(ctx context.Context, req logreader.FetchRequest) (logr
 	}
 }
 
+func (b *simBroker) TrimFilter(string) func(keyindex.Place) bool { return nil }
+
 func (b *simBroker) RecordsAt(_ context.Context, _ string, places []keyindex.Place, f func(int, *batch.Header, *batch.View)) error {
 	if err := b.travel(); err != nil {
 		return err
