@@ -37,7 +37,7 @@ function scenario(name, run, expected) {
 	});
 }
 
-const claim = async (max) => parseLines(await cluster.send('POST', `topics/jobs/queues/mail/claim?max=${max}&wait=20s&lease=10m`));
+const claim = async (max, topic = 'jobs') => parseLines(await cluster.send('POST', `topics/${topic}/queues/mail/claim?max=${max}&wait=20s&lease=10m`));
 const queue = () => cluster.get('topics/jobs/queues/mail');
 
 scenario('an empty cluster is healthy and explains its empty lists', async () => {
@@ -204,6 +204,24 @@ scenario('dead letters are grouped, redriven and discarded', async () => {
 	await tab.submit('Discarded 2 dead letters');
 	await tab.sees('No dead letters');
 	await tab.seesStat('Depth', '7');
+});
+
+scenario('a dialog stays open while its row moves', async () => {
+	await cluster.send('PUT', 'topics/moving');
+	await cluster.append('moving', numbered(12, 'job'));
+	async function reject(n, reason) {
+		await cluster.send('POST', 'topics/moving/queues/mail/settle', { reject: (await claim(n, 'moving')).map((job) => job.receipt), reason });
+	}
+	for (const [n, reason] of [[3, 'first'], [2, 'second'], [1, 'third']]) await reject(n, reason);
+	await tab.go('/topics/moving/queues/mail');
+	await tab.begin('Discard', {}, tab.page.getByRole('region', { name: 'By reason' }).getByRole('row').filter({ hasText: 'third' }));
+	await reject(4, 'third');
+	await tab.sees('Discard 5 dead letters');
+	assert.equal(await tab.page.locator('dialog:modal').count(), 1);
+	await tab.submit('Discarded 5 dead letters');
+	await tab.go('/topics/jobs/queues/mail');
+	await tab.sees('No dead letters');
+	await cluster.send('DELETE', 'topics/moving?confirm=moving');
 });
 
 scenario('a queue shows leased and delayed records', async () => {

@@ -22,7 +22,7 @@ export async function surveyReaders(signal) {
 	readers.sort((a, b) => b.lag_seconds - a.lag_seconds);
 	/** @type {Problem[]} */
 	const problems = [];
-	const name = (/** @type {Reader} */ r) => `${r.kind} ${r.name} of ${r.topic}`;
+	const name = (/** @type {Reader} */ r) => `${r.kind} "${r.name}" of topic "${r.topic}"`;
 	for (const r of readers.filter((reader) => reader.paused || reader.lag_seconds >= lagThreshold).slice(0, maxDetails)) {
 		/** @type {Why | undefined} */
 		const why = await get(path`topics/${r.topic}/why`, { query: { [r.kind]: r.name }, signal }).catch(() => undefined);
@@ -68,7 +68,7 @@ export async function surveyTopics(signal) {
 		if (!hot) continue;
 		problems.push({
 			severity: 'warning',
-			summary: `topic ${name} has a hot key`,
+			summary: `topic "${name}" has a hot key`,
 			cause: `${typeof hot.hot_key === 'string' ? `key "${hot.hot_key}"` : 'one key'} has ${hot.hot_percent}% of the writes of range ${hot.id}, so a split would not help`,
 			remedy: 'spread this data over several keys',
 			href: topicLink(name, 'ranges', { range: String(hot.id) }),

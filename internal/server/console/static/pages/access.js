@@ -45,7 +45,7 @@ export function AccessPage() {
 	const view = views.find((v) => v.id === tab);
 	const { manage_access: manage, administer } = me.permissions;
 	return html`
-		<${Header} title="Access" lead="Who may do what, and how much. To keep this in git, use quire access export and apply.">
+		<${Header} title="Access" lead=${html`Permissions and quotas. To keep them in git, use <code>quire access export</code>.`}>
 			${tab === 'identities' && html`<${Action} label="Create identity" kind="primary" icon="plus" permission=${manage}><${IdentityForm} /><//>`}
 			${tab === 'tenants' && html`<${Action} label="Create tenant" kind="primary" icon="plus" permission=${administer}><${TenantForm} /><//>`}
 		<//>

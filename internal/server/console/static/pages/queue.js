@@ -34,12 +34,12 @@ export function QueuePage({ topic, name }) {
 	const may = usePermissions(topic).data;
 	const render = (/** @type {Queue} */ q) => html`
 		<div class="stats">
-			<${Stat} label="Depth" value=${count(q.depth)} note=${Number(q.missed) > 0 ? `${plural(q.missed, 'record')} missed` : 'not yet acknowledged'} />
-			<${Stat} label="Oldest" value=${duration(q.oldest_seconds)} note="age of the oldest record" tone=${q.oldest_seconds >= lagThreshold ? 'warning' : ''} />
+			<${Stat} label="Depth" value=${count(q.depth)} note=${Number(q.missed) > 0 ? `${plural(q.missed, 'record')} missed` : 'unacknowledged'} />
+			<${Stat} label="Oldest" value=${duration(q.oldest_seconds)} note="time in the queue" tone=${q.oldest_seconds >= lagThreshold ? 'warning' : ''} />
 			<${Stat} label="In flight" value=${count(q.in_flight)} note="leased to workers" />
 			<${Stat} label="Delayed" value=${count(q.delayed)} note="not yet due" />
 			<${Stat} label="Workers" value=${count(q.consumers?.length ?? 0)} note="in the last 30 s" />
-			<${Stat} label="Dead letters" value=${count(q.dead)} note="failed for good" tone=${Number(q.dead) > 0 ? 'warning' : ''} />
+			<${Stat} label="Dead letters" value=${count(q.dead)} note="no longer retried" tone=${Number(q.dead) > 0 ? 'warning' : ''} />
 		</div>
 		<div class="columns">
 			<${Card} title="Depth over time"><${LineChart} samples=${samples} names=${['Depth', 'In flight']} format=${rate} /><//>

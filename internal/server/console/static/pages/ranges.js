@@ -32,7 +32,7 @@ export function RangesTab({ topic, may }) {
 		async (signal) => {
 			/** @type {Topic} */
 			const described = await get(path`topics/${topic.name}`, { query: { segments: 'false' }, signal });
-			const steps = Math.max(Math.min(Math.floor(4000 / described.ranges.length), 60), 4);
+			const steps = Math.max(Math.min(Math.floor(4000 / described.ranges.length), 36), 4);
 			const query = { from: period, steps, by: 'range' };
 			const histogram = may.read.allowed ? await get(path`topics/${topic.name}/histogram`, { query, signal }) : noLoad(described);
 			return { topic: described, histogram };
@@ -67,8 +67,8 @@ export function RangesTab({ topic, may }) {
 				['Origin', describeOrigin, 'wide'],
 				['Leader', (r) => r.leader],
 				['Hot key', (r) => r.hot_key && html`<${HotKey} topic=${topic.name} range=${r} />`, 'fill'],
-				['Key space', (r) => `${rate(100 * share(r))}%`, 'number'],
-				['Records', (r) => count(r.records), 'number'],
+				['Key space', (r) => `${rate(100 * share(r))}%`, 'number wide'],
+				['Records', (r) => count(r.records), 'number wide'],
 				['Size', (r) => size(r.bytes), 'number wide'],
 				['Writes', writeRate, 'number'],
 			], { id: (r) => r.id })}

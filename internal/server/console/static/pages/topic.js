@@ -40,9 +40,7 @@ export function TopicPage({ name, tab }) {
 
 /** @param {Topic} topic */
 function summarize(topic) {
-	const active = activeRanges(topic);
-	const written = active.reduce((sum, r) => sum + Number(r.bytes_per_second), 0);
-	return [plural(topic.records, 'record'), size(topic.bytes), plural(active.length, 'range'), `${size(written)}/s written`].join(' · ');
+	return [plural(topic.records, 'record'), size(topic.bytes), plural(activeRanges(topic).length, 'range')].join(' · ');
 }
 
 /** @param {Topic} topic @param {TopicPermissions} may @param {string=} requested */

@@ -7,10 +7,16 @@ import { Icon } from './icon.js';
  */
 export function Dialog({ title, kind = '', onClose, children }) {
 	const element = useRef(/** @type {HTMLDialogElement | null} */ (null));
+	// This runs after every render, because a dialog stops being modal when the table row that contains it moves.
 	useEffect(() => {
 		const dialog = element.current;
-		dialog?.showModal();
-		/** @type {HTMLElement | null | undefined} */ (dialog?.querySelector('input, textarea, select'))?.focus();
+		if (!dialog || dialog.matches(':modal')) return;
+		dialog.close();
+		dialog.showModal();
+		/** @type {HTMLElement | null} */ (dialog.querySelector('input, textarea, select'))?.focus();
+	});
+	useEffect(() => {
+		const dialog = element.current;
 		return () => dialog?.close();
 	}, []);
 	function onCancel(/** @type {Event} */ event) {

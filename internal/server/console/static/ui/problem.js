@@ -7,7 +7,7 @@ import { topicLink } from '../lib/router.js';
 import { command } from '../lib/shell.js';
 import { html } from '../lib/view.js';
 import { Command } from './command.js';
-import { Card } from './page.js';
+import { Card, Facts } from './page.js';
 import { Loaded, Notice, prose } from './states.js';
 
 /** @import {Problem, Why} from '../lib/types.js' */
@@ -17,7 +17,7 @@ export function ProblemNotice({ of: { severity, summary, cause, remedy, node, to
 	const link = href ?? (topic ? topicLink(topic, 'ranges') : node && '#/nodes');
 	return html`
 		<${Notice} tone=${severity} title=${html`${link && html`<a href=${link}>Inspect</a>`}${sentence(summary).replace(/\.$/, '')}`}>
-			<p>${cause && html`<b>Cause</b> ${prose(cause)} `}${remedy && html`<b>Remedy</b> ${prose(remedy)}`}</p>
+			<${Facts} of=${[['Cause', cause && prose(cause)], ['Remedy', remedy && prose(remedy)]]} />
 		<//>`;
 }
 
