@@ -29,7 +29,7 @@ var groups = []group{
 	{"replication", []string{"internal/replication"}},
 	{"broker", []string{"internal/broker"}},
 	{"server", []string{"internal/server"}},
-	{"api", []string{"client", ".", "quiretest"}},
+	{"public", []string{"client", ".", "quiretest"}},
 	{"cli", []string{"internal/cli", "cmd"}},
 	{"testing", []string{"internal/testing"}},
 }
