@@ -106,6 +106,8 @@ func operations() []operation {
 		{name: "cluster status", needs: api.MayMonitor, frame: wire.TypeClusterStatusRequest, message: &quirev1.ClusterStatusRequest{}, route: "GET /v1/cluster"},
 		{name: "list clients", needs: api.MayMonitor, frame: wire.TypeListClientsRequest, message: &quirev1.ListClientsRequest{}, route: "GET /v1/cluster/clients"},
 		{name: "close client", needs: api.MayAdminister, audit: "close client", frame: wire.TypeCloseClientRequest, message: &quirev1.CloseClientRequest{Id: "1"}, route: "DELETE /v1/cluster/clients/1"},
+		{name: "export access", needs: api.MayManageAccess, frame: wire.TypeAccessFileRequest, message: &quirev1.AccessFileRequest{}, route: "GET /v1/access/file"},
+		{name: "apply access", needs: api.MayManageAccess, audit: "apply access file", frame: wire.TypeAccessFileRequest, message: &quirev1.AccessFileRequest{Apply: true}, payload: []byte("roles: {}"), route: "PUT /v1/access/file", body: "roles: {}"},
 		{name: "remove node", needs: api.MayAdminister, audit: "remove node", frame: wire.TypeRemoveNodeRequest, message: &quirev1.RemoveNodeRequest{}, route: "DELETE /v1/cluster/nodes/TOPIC"},
 		{name: "force remove node", needs: api.MayAdminister, audit: "remove node and lose", frame: wire.TypeRemoveNodeRequest, message: &quirev1.RemoveNodeRequest{AcceptLoss: true}},
 		{name: "drain", needs: api.MayAdminister, audit: "drain node", frame: wire.TypePlanRequest, message: &plan{Plan: quirev1.PlanRequest_PLAN_DRAIN, Node: "n"}, route: "POST /v1/cluster/nodes/n/drain"},
