@@ -237,6 +237,9 @@ func (k *Store) scanLocal(ctx context.Context, r *topics.Range, q *KeyScan) (out
 	if q.KeysOnly && cache {
 		return KeyPage{keysOf(page.Items), page.Next}, true, nil
 	}
+	if trimmed := r.Topic().TrimFilter(); trimmed != nil {
+		page.Items = slices.DeleteFunc(page.Items, func(item keyindex.ScanItem) bool { return trimmed(item.Place) })
+	}
 	values, err := k.recordsAt(ctx, r.Topic(), page.Items)
 	if errors.Is(err, logreader.ErrCompacted) {
 		r.ForgetTrimmed()

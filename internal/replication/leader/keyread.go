@@ -54,6 +54,9 @@ func (r *Leader) FindKey(key []byte, version keyindex.Version) Found {
 		return Found{Found: e.Size > 0, Version: e.Version, Place: r.keys.PlaceOf(&e)}
 	}
 	f := r.keys.Find(key, version, 0)
+	if f.Found && r.keys.Log.Index != nil && !r.retained(f.Place) {
+		return Found{} // the index forgets only whole segments, but a trim can end inside one
+	}
 	f.Tick = f.Expiry != 0 && keyindex.ExpiryOf(f.Expiry) <= r.cfg.Env.Now() // read the clock only for keys that expire
 	if f.Tick && r.breaks(ruleKeyTick) {
 		return Found{}
