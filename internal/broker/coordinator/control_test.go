@@ -164,8 +164,7 @@ func TestQueueResetRepeatsRecordsAndInvalidatesReceipts(t *testing.T) {
 		if d.settle(ack, held[2]) != 1 {
 			t.Error("a receipt from before the reset ended the new lease")
 		}
-		discard := &quirev1.SettleDeadByReasonRequest{Topic: "t", Queue: "q", All: true}
-		if n := ask[*quirev1.SettleDeadByReasonResponse](d, wire.TypeSettleDeadByReasonRequest, discard).Settled; n != 1 {
+		if n := d.settleByReason(&quirev1.SettleDeadByReasonRequest{All: true}); n != 1 {
 			t.Errorf("discarded %d dead letters of records that are leased again, want 1", n)
 		}
 		<-time.After(16 * time.Second) // simulated time
@@ -311,12 +310,38 @@ func TestDeadLettersAreCountedAndSettledByReason(t *testing.T) {
 		if got, want := reasons(), []string{"timeout=40", "=2", "bad=1"}; !slices.Equal(got, want) {
 			t.Errorf("reasons = %q, want %q", got, want)
 		}
-		for _, m := range []*quirev1.SettleDeadByReasonRequest{{Reason: "timeout", Redrive: true}, {Reason: ""}} {
-			m.Topic, m.Queue = "t", "q"
-			ask[*quirev1.SettleDeadByReasonResponse](d, wire.TypeSettleDeadByReasonRequest, m)
-		}
+		d.settleByReason(&quirev1.SettleDeadByReasonRequest{Reason: "timeout", Redrive: true})
+		d.settleByReason(&quirev1.SettleDeadByReasonRequest{Reason: ""})
 		if got, n := reasons(), len(d.all()); !slices.Equal(got, []string{"bad=1"}) || n != 40 {
 			t.Errorf("reasons = %q and %d redriven records, want bad=1 and 40", got, n)
+		}
+	})
+}
+
+// settleByReason sends m for queue q and follows its cursor to the end. It leaves the last page's cursor in m.
+func (d *session) settleByReason(m *quirev1.SettleDeadByReasonRequest) (settled uint64) {
+	d.t.Helper()
+	for m.Topic, m.Queue = "t", "q"; ; {
+		page := ask[*quirev1.SettleDeadByReasonResponse](d, wire.TypeSettleDeadByReasonRequest, m)
+		if settled += page.Settled; page.Next == "" {
+			return settled
+		}
+		m.After = page.Next
+	}
+}
+
+func TestRetriedDiscardSparesLaterDeadLetters(t *testing.T) {
+	inBubble(t, func(t *testing.T, d *session, _ vfs.FS) {
+		d.produce("t", "early", "late")
+		held := d.claim(2, time.Hour)
+		d.rejectWithReason("", held[0])
+		m := &quirev1.SettleDeadByReasonRequest{All: true}
+		first := d.settleByReason(m)
+		<-time.After(time.Second) // simulated time
+		d.rejectWithReason("", held[1])
+		d.dead()
+		if retry := d.settleByReason(m); first != 1 || retry != 0 {
+			t.Errorf("discarded %d dead letters and %d in the retry, want 1 and 0", first, retry)
 		}
 	})
 }

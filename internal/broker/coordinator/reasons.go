@@ -25,13 +25,9 @@ func (q *queue) scanLetters(ctx context.Context, after string, visit func([]*qui
 		return "", err
 	}
 	list := pageIterator{store: dead, prefix: queuePrefix(q.key)}
-	if after == "" {
-		if _, err := q.awaitLetters(ctx); err != nil {
-			return "", err
-		}
-	} else if key, ok := q.letterKey(after); ok {
+	if key, ok := q.letterKey(after); ok {
 		list.after = key
-	} else {
+	} else if after != "" {
 		return "", errPageToken(after)
 	}
 	for began := time.Now(); ; {
@@ -58,6 +54,11 @@ func (q *queue) scanLetters(ctx context.Context, after string, visit func([]*qui
 
 // countReasons counts some of the queue's dead letters by reason.
 func (q *queue) countReasons(ctx context.Context, m *quirev1.CountDeadReasonsRequest) (*quirev1.CountDeadReasonsResponse, error) {
+	if m.After == "" {
+		if _, err := q.awaitLetters(ctx); err != nil {
+			return nil, err
+		}
+	}
 	var tally rq.ReasonTally
 	next, err := q.scanLetters(ctx, m.After, func(letters []*quirev1.DeadLetter) error {
 		for _, l := range letters {
@@ -74,22 +75,25 @@ func (q *queue) countReasons(ctx context.Context, m *quirev1.CountDeadReasonsReq
 
 // settleByReason redrives or discards some of the dead letters that match m.
 //
-// The page cursor holds the time at which the first page began, and later dead letters are left alone. Otherwise the
-// operation would never end while a consumer rejects the redriven records again.
+// The first request only returns a cursor with the current time, and later dead letters are left alone. A retry thus
+// selects the same dead letters, and the operation ends even if a consumer rejects the redriven records again.
 func (q *queue) settleByReason(ctx context.Context, m *quirev1.SettleDeadByReasonRequest) (*quirev1.SettleDeadByReasonResponse, error) {
+	out := &quirev1.SettleDeadByReasonResponse{}
+	if m.After == "" {
+		_, err := q.awaitLetters(ctx)
+		out.Next = "." + strconv.FormatInt(int64(q.c.b.Now()), 36)
+		return out, err
+	}
 	after, began, _ := strings.Cut(m.After, ".")
 	cutoff, err := strconv.ParseInt(began, 36, 64)
-	if m.After != "" && (err != nil || after == "") {
+	if err != nil {
 		return nil, errPageToken(m.After)
 	}
-	out := &quirev1.SettleDeadByReasonResponse{}
 	next, err := q.scanLetters(ctx, after, func(letters []*quirev1.DeadLetter) error {
-		if cutoff == 0 { // set only now that the pending dead letters are written
-			cutoff = int64(q.c.b.Now())
-		}
 		some := &quirev1.SettleDeadLettersRequest{Redrive: m.Redrive}
 		for _, l := range letters {
-			if l.DiedUs <= cutoff && (m.All || l.Reason == m.Reason) {
+			damaged := l.Record == nil // it can only be discarded
+			if l.DiedUs <= cutoff && (m.All || l.Reason == m.Reason) && !(damaged && m.Redrive) {
 				some.Ids = append(some.Ids, l.Id)
 			}
 		}
@@ -103,7 +107,7 @@ func (q *queue) settleByReason(ctx context.Context, m *quirev1.SettleDeadByReaso
 		return err
 	})
 	if next != "" {
-		out.Next = next + "." + strconv.FormatInt(cutoff, 36)
+		out.Next = next + "." + began
 	}
 	return out, err
 }

@@ -1061,7 +1061,8 @@ func (x *DeadReason) GetLastDiedUs() int64 {
 }
 
 // SettleDeadByReasonRequest redrives or discards many dead letters. One request works for about a
-// second. Records that become dead letters after the first page are left alone.
+// second. The first request only returns a cursor, and records that become dead letters after it are
+// left alone.
 type SettleDeadByReasonRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
