@@ -50,15 +50,18 @@ type Page struct {
 }
 
 // BackwardOption configures [Client.FetchBackward].
-type BackwardOption interface {
-	setBackward(*quirev1.ReadBackwardRequest)
+type BackwardOption interface{ setBackward(*backwardConfig) }
+
+type backwardConfig struct {
+	filter *quirev1.Filter
+	from   From
 }
 
-func (o FilterOption) setBackward(m *quirev1.ReadBackwardRequest) { m.Filter = o.addTo(m.Filter) }
+func (o FilterOption) setBackward(cfg *backwardConfig) { cfg.filter = o.addTo(cfg.filter) }
 
 type lowerBound From
 
-func (o lowerBound) setBackward(m *quirev1.ReadBackwardRequest) { m.From = startOf(From(o)) }
+func (o lowerBound) setBackward(cfg *backwardConfig) { cfg.from = From(o) }
 
 // BackwardTo sets the position at which a backward read stops. The default is [FromStart].
 func BackwardTo(at From) BackwardOption { return lowerBound(at) }
@@ -72,12 +75,15 @@ func (c *Client) FetchBackward(ctx context.Context, topic string, before From, n
 	if n < 1 || n > MaxFetchRecords {
 		return Page{}, invalid("page size must be between 1 and %d, got %d", MaxFetchRecords, n)
 	}
-	req := &quirev1.ReadBackwardRequest{Topic: topic, Before: startOf(before), MaxRecords: uint32(n)}
+	var cfg backwardConfig
 	for _, opt := range opts {
-		opt.setBackward(req)
+		opt.setBackward(&cfg)
 	}
-	if err := checkFilter(req.Filter); err != nil {
+	if err := checkFilter(cfg.filter); err != nil {
 		return Page{}, err
+	}
+	req := &quirev1.ReadBackwardRequest{
+		Topic: topic, From: startOf(cfg.from), Before: startOf(before), Filter: cfg.filter, MaxRecords: uint32(n),
 	}
 	var resp quirev1.ReadBackwardResponse
 	if err := c.browse(ctx, wire.TypeReadBackwardRequest, req, &resp, "reading "+topic+" backwards"); err != nil {

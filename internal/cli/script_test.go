@@ -63,6 +63,7 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 	"cursor":     cursor,
 	"field":      field,
 	"cmpnames":   cmpnames,
+	"recordid":   recordID,
 	"envsubst":   envsubst,
 	"numbers":    numbers,
 	"flip":       flip,
@@ -133,6 +134,16 @@ func cmpnames(ts *testscript.TestScript, _ bool, args []string) {
 	if want := append([]string{"NAME"}, args...); strings.Join(got, " ") != strings.Join(want, " ") {
 		ts.Fatalf("names are %v, want %v", got, want)
 	}
+}
+
+// recordID NAME sets the variable NAME to the first record_id in stdout.
+func recordID(ts *testscript.TestScript, _ bool, args []string) {
+	_, rest, ok := strings.Cut(ts.ReadFile("stdout"), `"record_id":"`)
+	if !ok {
+		ts.Fatalf("stdout has no record_id")
+	}
+	id, _, _ := strings.Cut(rest, `"`)
+	ts.Setenv(args[0], id)
 }
 
 // envsubst FILE replaces $LONG in FILE.

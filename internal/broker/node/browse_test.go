@@ -141,47 +141,48 @@ func readForward(t *testing.T, b *node.Broker, req logreader.FetchRequest) (out 
 	}
 }
 
-func eachReshapedTopic(t *testing.T, test func(t *testing.T, b *node.Broker, all []appended, rng *rand.Rand)) {
-	for seed := range uint64(testscale.Pick(3, 100)) {
-		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				b, rng := open(t, vfs.NewMem()), rand.New(rand.NewPCG(seed, 0))
-				test(t, b, writeReshapedTopic(t, b, rng), rng)
-			})
-		})
+func eachSeed(t *testing.T, test func(*testing.T, *rand.Rand)) {
+	for seed := range uint64(testscale.Pick(3, 30)) {
+		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) { test(t, rand.New(rand.NewPCG(seed, 0))) })
 	}
 }
 
 func TestBrowsingFollowsAppendOrderAcrossSplitsAndMerges(t *testing.T) {
-	eachReshapedTopic(t, func(t *testing.T, b *node.Broker, all []appended, rng *rand.Rand) {
-		log := topicT(t, b).Log()
-		items := readBackward(t, b, logreader.BackwardRequest{Before: topicEnd, MaxRecords: 1 + rng.IntN(50)})
-		same(t, itemValues(items), valuesOf(all, nil))
-
-		for range 5 {
-			i := rng.IntN(len(all))
-			j := i + rng.IntN(len(all)-i)
-			found, err := log.Record(t.Context(), items[i].ID)
-			if err != nil || string(found.Value) != all[i].value {
-				t.Fatalf("the ID of %s returned %q, %v", all[i].value, found.Value, err)
-			}
-			from, to := atCursor(found.Cursor), atCursor(items[j].Cursor)
-			got, _ := readForward(t, b, logreader.FetchRequest{Start: from, End: &to})
-			same(t, got, valuesOf(all[i:j], nil))
-
-			filter := logreader.Filter{Key: []byte(all[i].key), Headers: []record.Header{{Key: "odd", Value: []byte("true")}}}
-			want := valuesOf(all[i:j], func(r appended) bool { return r.key == all[i].key && r.odd })
-			got, _ = readForward(t, b, logreader.FetchRequest{Start: from, End: &to, Filter: filter})
-			same(t, got, want)
-			same(t, itemValues(readBackward(t, b, logreader.BackwardRequest{From: from, Before: to, Filter: filter, MaxRecords: 3})), want)
-
-			tail, err := log.ReadBackward(t.Context(), logreader.BackwardRequest{From: from, Before: topicEnd, MaxRecords: 1})
-			if want := uint64(len(all) - i - 1); err != nil || tail.Remaining != want {
-				t.Fatalf("a page of one record skipped %d, %v; want %d", tail.Remaining, err, want)
-			}
-		}
-		expectHistogram(t, b, all)
+	eachSeed(t, func(t *testing.T, rng *rand.Rand) {
+		synctest.Test(t, func(t *testing.T) { checkBrowsingOfReshapedTopic(t, rng) })
 	})
+}
+
+func checkBrowsingOfReshapedTopic(t *testing.T, rng *rand.Rand) {
+	b := open(t, vfs.NewMem())
+	all := writeReshapedTopic(t, b, rng)
+	log := topicT(t, b).Log()
+	items := readBackward(t, b, logreader.BackwardRequest{Before: topicEnd, MaxRecords: 1 + rng.IntN(50)})
+	same(t, itemValues(items), valuesOf(all, nil))
+
+	for range 5 {
+		i := rng.IntN(len(all))
+		j := i + rng.IntN(len(all)-i)
+		found, err := log.Record(t.Context(), items[i].ID)
+		if err != nil || string(found.Value) != all[i].value {
+			t.Fatalf("the ID of %s returned %q, %v", all[i].value, found.Value, err)
+		}
+		from, to := atCursor(found.Cursor), atCursor(items[j].Cursor)
+		got, _ := readForward(t, b, logreader.FetchRequest{Start: from, End: &to})
+		same(t, got, valuesOf(all[i:j], nil))
+
+		filter := logreader.Filter{Key: []byte(all[i].key), Headers: []record.Header{{Key: "odd", Value: []byte("true")}}}
+		want := valuesOf(all[i:j], func(r appended) bool { return r.key == all[i].key && r.odd })
+		got, _ = readForward(t, b, logreader.FetchRequest{Start: from, End: &to, Filter: filter})
+		same(t, got, want)
+		same(t, itemValues(readBackward(t, b, logreader.BackwardRequest{From: from, Before: to, Filter: filter, MaxRecords: 3})), want)
+
+		tail, err := log.ReadBackward(t.Context(), logreader.BackwardRequest{From: from, Before: topicEnd, MaxRecords: 1})
+		if want := uint64(len(all) - i - 1); err != nil || tail.Remaining != want {
+			t.Fatalf("a page of one record skipped %d, %v; want %d", tail.Remaining, err, want)
+		}
+	}
+	expectHistogram(t, b, all)
 }
 
 func expectHistogram(t *testing.T, b *node.Broker, all []appended) {

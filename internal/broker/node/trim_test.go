@@ -1,9 +1,12 @@
 package node_test
 
 import (
+	"fmt"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -31,46 +34,52 @@ func trimBefore(t *testing.T, b *node.Broker, before logreader.Start) topics.Tri
 }
 
 func TestTrimHidesRecordsFromEveryRead(t *testing.T) {
-	eachReshapedTopic(t, func(t *testing.T, b *node.Broker, all []appended, rng *rand.Rand) {
-		items := readBackward(t, b, logreader.BackwardRequest{Before: topicEnd})
-		oldest, i := atCursor(items[0].Cursor), 1+rng.IntN(len(all)-1)
-		if res := trimBefore(t, b, atCursor(items[i].Cursor)); res.Records != uint64(i) {
-			t.Errorf("the trim removed %d records, want %d", res.Records, i)
-		}
-		for range 2 { // before and after the segments are deleted
-			kept := valuesOf(all[i:], nil)
-			for start, want := range map[logreader.Start]logreader.Gap{
-				{}: {}, atTime(all[0].time): {}, oldest: {Reason: logreader.GapTrim, Records: uint64(i)},
-			} {
-				got, gap := readForward(t, b, logreader.FetchRequest{Start: start})
-				if same(t, got, kept); gap != want {
-					t.Errorf("a read from %+v had the gap %+v, want %+v", start, gap, want)
-				}
-			}
-			key := all[i-1].key
-			got, _ := readForward(t, b, logreader.FetchRequest{Filter: logreader.Filter{Key: []byte(key)}})
-			same(t, got, valuesOf(all[i:], func(r appended) bool { return r.key == key }))
-			same(t, itemValues(readBackward(t, b, logreader.BackwardRequest{Before: topicEnd})), kept)
-			bounded := readBackward(t, b, logreader.BackwardRequest{From: oldest, Before: topicEnd})
-			if same(t, itemValues(bounded[1:]), kept); bounded[0].Gap == nil || bounded[0].Gap.Records != uint64(i) {
-				t.Errorf("a backward read ended with %+v, want a gap of %d records", bounded[0], i)
-			}
-			if _, err := topicT(t, b).Log().Record(t.Context(), items[i-1].ID); status.CodeOf(err) != status.RecordNotFound {
-				t.Errorf("the look-up of a trimmed record returned %v", err)
-			}
-			expectHistogram(t, b, all[i:])
-			if n := topicT(t, b).Stats(t.Context()).Records; n != uint64(len(kept)) {
-				t.Errorf("the topic reports %d records, want %d", n, len(kept))
-			}
-			time.Sleep(time.Second)
-		}
-		trimBefore(t, b, topicEnd)
-		time.Sleep(time.Second)
-		if d, err := b.Topics.DescribeTopic(t.Context(), "t"); err != nil || d.Records() != 0 ||
-			slices.ContainsFunc(d.Ranges, func(r topics.RangeDescription) bool { return len(r.Segments) > 0 && r.Segments[0].Start < r.Start }) {
-			t.Errorf("records or segments are left after a trim of everything: %+v, %v", d.Ranges, err)
-		}
+	eachSeed(t, func(t *testing.T, rng *rand.Rand) {
+		synctest.Test(t, func(t *testing.T) { checkTrimOfReshapedTopic(t, rng) })
 	})
+}
+
+func checkTrimOfReshapedTopic(t *testing.T, rng *rand.Rand) {
+	b := open(t, vfs.NewMem())
+	all := writeReshapedTopic(t, b, rng)
+	items := readBackward(t, b, logreader.BackwardRequest{Before: topicEnd})
+	oldest, i := atCursor(items[0].Cursor), 1+rng.IntN(len(all)-1)
+	if res := trimBefore(t, b, atCursor(items[i].Cursor)); res.Records != uint64(i) {
+		t.Errorf("the trim removed %d records, want %d", res.Records, i)
+	}
+	for range 2 { // before and after the segments are deleted
+		kept := valuesOf(all[i:], nil)
+		for start, want := range map[logreader.Start]logreader.Gap{
+			{}: {}, atTime(all[0].time): {}, oldest: {Reason: logreader.GapTrim, Records: uint64(i)},
+		} {
+			got, gap := readForward(t, b, logreader.FetchRequest{Start: start})
+			if same(t, got, kept); gap != want {
+				t.Errorf("a read from %+v had the gap %+v, want %+v", start, gap, want)
+			}
+		}
+		key := all[i-1].key
+		got, _ := readForward(t, b, logreader.FetchRequest{Filter: logreader.Filter{Key: []byte(key)}})
+		same(t, got, valuesOf(all[i:], func(r appended) bool { return r.key == key }))
+		same(t, itemValues(readBackward(t, b, logreader.BackwardRequest{Before: topicEnd})), kept)
+		bounded := readBackward(t, b, logreader.BackwardRequest{From: oldest, Before: topicEnd})
+		if same(t, itemValues(bounded[1:]), kept); bounded[0].Gap == nil || bounded[0].Gap.Records != uint64(i) {
+			t.Errorf("a backward read ended with %+v, want a gap of %d records", bounded[0], i)
+		}
+		if _, err := topicT(t, b).Log().Record(t.Context(), items[i-1].ID); status.CodeOf(err) != status.RecordNotFound {
+			t.Errorf("the look-up of a trimmed record returned %v", err)
+		}
+		expectHistogram(t, b, all[i:])
+		if n := topicT(t, b).Stats(t.Context()).Records; n != uint64(len(kept)) {
+			t.Errorf("the topic reports %d records, want %d", n, len(kept))
+		}
+		time.Sleep(time.Second)
+	}
+	trimBefore(t, b, topicEnd)
+	time.Sleep(time.Second)
+	if d, err := b.Topics.DescribeTopic(t.Context(), "t"); err != nil || d.Records() != 0 ||
+		slices.ContainsFunc(d.Ranges, func(r topics.RangeDescription) bool { return len(r.Segments) > 0 && r.Segments[0].Start < r.Start }) {
+		t.Errorf("records or segments are left after a trim of everything: %+v, %v", d.Ranges, err)
+	}
 }
 
 func TestTrimSurvivesFailoverAndKeepsProducerState(t *testing.T) {
@@ -129,5 +138,28 @@ func TestTrimRejectsTopicsWithDerivedState(t *testing.T) {
 		if _, err := topic.Trim(t.Context(), atCursor(end.Encode())); status.CodeOf(err) != status.WrongTopicType {
 			t.Errorf("trimming %s returned %v", tc.name, err)
 		}
+	}
+}
+
+func TestTrimRequiresFeatureLevel(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	full := map[string]string{} // no attribute is left for the feature level, so the node appears to be at level 1
+	for i := range catalog.MaxAttributes {
+		full[fmt.Sprint("a", i)] = "b"
+	}
+	b := open(t, vfs.NewMem(), func(c *node.Config) {
+		c.Cluster = &node.ClusterConfig{
+			Name: "n", Listener: ln, Peer: ln.Addr().String(), Client: "127.0.0.1:1", Secret: []byte("a secret of the tests"), Attributes: full,
+		}
+	})
+	eventually(t, "the feature level", func() bool { return b.Ready() == nil && b.Topics.Level() == 1 })
+	create(t, b, "t", nil)
+	expectProduce(t, b, "t", encode("a"), "appended")
+	_, end := readAll(t, b, "t", logreader.Start{}, 0)
+	if _, err := topicT(t, b).Trim(t.Context(), atCursor(end)); status.CodeOf(err) != status.NotSupported {
+		t.Errorf("a trim at level 1 returned %v", err)
 	}
 }
