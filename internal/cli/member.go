@@ -41,6 +41,10 @@ func (a *app) consumeGroup(ctx context.Context, topic string, f consumeFlags) er
 	}
 	err = p.printMember(reading, c, m, &f, func() (uint64, error) {
 		info, err := c.Group(topic, f.group).Describe(reading)
+		if err == nil && info.Paused { // no record can be read, so do not wait for any
+			_, err = fmt.Fprintf(a.stderr, "the group is paused with %d records remaining: see `quire group resume`\n", info.Lag.Records)
+			return 0, err
+		}
 		return info.Lag.Records, err
 	})
 	if e := p.flush(); e != nil {
