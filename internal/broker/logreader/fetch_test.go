@@ -168,7 +168,7 @@ func TestFilterSelectsKeys(t *testing.T) {
 		} {
 			got, cursor := c.fetchAll(FetchRequest{Filter: test.filter, MaxRecords: 1})
 			if !slices.Equal(got, test.want) {
-				t.Errorf("indexed=%v, filter %q: got %q, want %q", indexed, test.filter, got, test.want)
+				t.Errorf("indexed=%v, filter %+v: got %q, want %q", indexed, test.filter, got, test.want)
 			}
 			c.want(c.fetch(FetchRequest{Start: after(cursor)})) // the cursor is past the other keys too
 		}
