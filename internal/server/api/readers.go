@@ -6,6 +6,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/queue"
 )
 
 // The entries of Operations that stop, restart and move groups and queues.
@@ -65,6 +66,13 @@ func (a Admin) PreviewReset(ctx context.Context, req *quirev1.PreviewResetReques
 func (q Queues) Peek(ctx context.Context, req *quirev1.PeekQueueRequest) (*quirev1.PeekQueueResponse, error) {
 	return shareRecords[*quirev1.PeekQueueResponse](ctx, q.s, wire.TypePeekQueueRequest, req, &req.Topic)
 }
+
+type (
+	// ReasonTally adds up the pages of Queues.CountDeadReasons.
+	ReasonTally = queue.ReasonTally
+	// ReasonCount is an entry of a ReasonTally.
+	ReasonCount = queue.ReasonCount
+)
 
 // CountDeadReasons counts a page of a queue's dead letters by reason.
 func (q Queues) CountDeadReasons(ctx context.Context, req *quirev1.CountDeadReasonsRequest) (*quirev1.CountDeadReasonsResponse, error) {

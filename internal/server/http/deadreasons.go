@@ -6,7 +6,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/jsonl"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
-	"github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // deadScanTimeout is how long a request works through a queue's dead letters before it responds with a cursor.
@@ -26,7 +26,7 @@ type reasonCount struct {
 }
 
 func (q *request) deadReasons() error {
-	var tally queue.ReasonTally
+	var tally api.ReasonTally
 	next := q.query.Get("from")
 	for began, more := time.Now(), true; more; more = next != "" && time.Since(began) < deadScanTimeout {
 		page, err := q.session.Queues().CountDeadReasons(q.Context(), &quirev1.CountDeadReasonsRequest{
@@ -36,7 +36,7 @@ func (q *request) deadReasons() error {
 			return err
 		}
 		for _, r := range page.Reasons {
-			tally.Add(queue.ReasonCount{Reason: r.Reason, Count: r.Count, LastDied: ident.Timestamp(r.LastDiedUs)})
+			tally.Add(api.ReasonCount{Reason: r.Reason, Count: r.Count, LastDied: ident.Timestamp(r.LastDiedUs)})
 		}
 		tally.Other, next = tally.Other+page.Other, page.Next
 	}

@@ -97,6 +97,9 @@ func (q *request) previewReset(to *quirev1.Start) error {
 }
 
 func (q *request) purgeQueue() error {
+	if err := q.decodeJSON(&struct{}{}); err != nil { // a misplaced option, such as a dry run, must not be ignored
+		return err
+	}
 	return q.moveQueue(&quirev1.Start{At: &quirev1.Start_End{End: true}}, true)
 }
 

@@ -45,6 +45,7 @@ func TestQueueIsInspectedPausedAndPurgedOverHTTP(t *testing.T) {
 
 	s.expectProblem(400, "invalid_argument", "POST", queue+"/dead/discard", `{"reason":"","all":true}`)
 	s.expectProblem(400, "invalid_argument", "POST", queue+"/dead/discard", `{}`)
+	s.expectProblem(400, "invalid_argument", "POST", queue+"/purge", `{"dry-run":true}`)
 	s.expectProblem(400, "invalid_argument", "POST", queue+"/dead/discard", `{"all":true,"from":"x"}`)
 	s.expectProblem(400, "invalid_argument", "GET", queue+"/records?state=leased&from=x", "")
 	s.expectProblem(400, "invalid_argument", "GET", "/v1/readers?from=AAAA", "")
