@@ -37,6 +37,9 @@ func TestDirectoriesOfReleasedBuildsOpenWhole(t *testing.T) {
 			cursor, version, _ := strings.Cut(strings.TrimSpace(string(kept)), "\n")
 			visit(t, filepath.Join(dir, "data"), func(ctx context.Context, c *client.Client) {
 				checkReleased(ctx, t, c, cursor, version)
+				if behind, err := os.ReadFile(filepath.Join(dir, "trimmed")); err == nil { // only builds that can trim
+					checkTrimmedAndPaused(ctx, t, c, strings.TrimSpace(string(behind)))
+				}
 			})
 			visit(t, filepath.Join(dir, "data"), func(ctx context.Context, c *client.Client) {
 				if err := c.Admin().GrowVnodes(ctx, 4); err != nil {
@@ -134,6 +137,27 @@ func checkReleased(ctx context.Context, t *testing.T, c *client.Client, cursor, 
 
 	_, err = c.Produce(ctx, "orders", record.Record{Key: []byte("k0"), Value: []byte("85")})
 	check("another order", 0, 0, err)
+}
+
+// checkTrimmedAndPaused checks a topic whose first three records were trimmed, and its queue, which was purged and
+// paused before the sixth record was written.
+func checkTrimmedAndPaused(ctx context.Context, t *testing.T, c *client.Client, behind string) {
+	t.Helper()
+	res, err := c.Fetch(ctx, "events", client.FromCursor(behind))
+	if want := (client.Gap{Reason: "trim", Records: 3, Known: true}); err != nil || res.Gap == nil || *res.Gap != want ||
+		len(res.Records) != 3 || string(res.Records[0].Value) != "4" {
+		t.Errorf("the trimmed topic returned %+v, %v", res, err)
+	}
+	queue := c.Queue("events", "archiver")
+	if d, err := queue.Describe(ctx); err != nil || !d.Paused {
+		t.Errorf("the paused queue is described as %+v, %v", d, err)
+	}
+	if err := queue.Resume(ctx); err != nil {
+		t.Fatal(err)
+	}
+	if jobs, err := queue.Claim(ctx, 10); err != nil || len(jobs) != 1 || string(jobs[0].Value) != "6" {
+		t.Errorf("the purged queue delivered %+v, %v; want only record 6", jobs, err)
+	}
 }
 
 // unpack extracts an archive into a directory, turning blocks of zeros into holes.
