@@ -58,7 +58,7 @@ prints "^appVersion: \"?$version\"?\$" helm show chart "$release/quire-$version.
 equal "npm version" "$(tar -xOf "$release"/quirelog-client-*.tgz package/package.json | jq -r .version)" "$version"
 prints "^Version: $(sed 's/-alpha\./a/; s/-beta\./b/; s/-rc\./rc/' <<<"$version")\$" unzip -p "$release"/*.whl '*/METADATA'
 
-step "the same files from another directory, umask and time zone"
+step "the same files from another directory, umask, time zone and host name"
 copy=$work/copy
 (
 	umask 077
@@ -66,7 +66,9 @@ copy=$work/copy
 	git -C "$copy" reset --quiet "$(git rev-parse HEAD)"
 	git ls-files -z --cached --others --exclude-standard | tar -c --ignore-failed-read --null --files-from=- |
 		tar -C "$copy" -x --touch --no-same-permissions
-	TZ=Asia/Tokyo "$copy/packaging/release.sh" "$work/again" >/dev/null
+	# shellcheck disable=SC2016 # the inner shell expands it
+	TZ=Asia/Tokyo unshare --uts sh -c 'hostname elsewhere && exec "$@"' sh \
+		"$copy/packaging/release.sh" "$work/again" >/dev/null
 )
 diff "$release/SHA256SUMS" "$work/again/SHA256SUMS"
 

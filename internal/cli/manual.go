@@ -5,9 +5,16 @@ import "github.com/spf13/cobra"
 // Tree returns the command tree for generating manual pages. Its commands must not be run.
 func Tree() *cobra.Command {
 	root := (&app{}).root()
-	// The default is the name of the machine that generates the pages, which means nothing to their reader.
-	if serve, _, err := root.Find([]string{"serve"}); err == nil {
-		serve.Flags().Lookup("node").DefValue = "the host name"
-	}
+	hideHostName(root)
 	return root
+}
+
+// hideHostName replaces the default of the setting node, which is the name of the machine that generates the pages.
+func hideHostName(cmd *cobra.Command) {
+	if f := cmd.Flags().Lookup("node"); f != nil && f.DefValue != "" {
+		f.DefValue = "the host name"
+	}
+	for _, sub := range cmd.Commands() {
+		hideHostName(sub)
+	}
 }
