@@ -128,6 +128,22 @@ write_servers() {
 	q consume orders --max 10 --json | grep -o '"cursor":"[^"]*"' | cut -d'"' -f4
 	q produce accounts --key ada --value opened --if-absent --json | grep -o '"version":"[^"]*"' | cut -d'"' -f4
 } >"$dir/kept"
+if [[ $(q topic --help) == *trim* ]]; then
+	# Save a cursor that is behind the trim, which ends inside a segment.
+	q topic create events >>"$dir/answers"
+	q consume events --json | grep -o '"cursor":"[^"]*"' | cut -d'"' -f4 >"$dir/trimmed"
+	files=(trimmed "${files[@]}")
+	{
+		records 1 3 | q produce events --format jsonl
+		before=$(q consume events --json | grep -o '"cursor":"[^"]*"' | cut -d'"' -f4)
+		records 4 5 | q produce events --format jsonl
+		q topic trim events --before "$before"
+		q queue claim events archiver
+		q queue purge events archiver
+		q queue pause events archiver
+		records 6 6 | q produce events --format jsonl
+	} >>"$dir/answers"
+fi
 if [[ ${files[*]} == *servers ]]; then
 	write_servers >"$dir/servers"
 	backup=internal/cli/backup/testdata/released/$commit
