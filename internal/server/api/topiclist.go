@@ -24,7 +24,7 @@ type TopicQuery struct {
 	Scope string
 	// Prefix selects the topics whose names begin with it, with or without their tenant and namespace.
 	Prefix string
-	// After is the last name of the previous page, and Limit is at most 1,000.
+	// After is the last name of the previous page, and Limit is the size of the page.
 	After string
 	Limit int
 	// Stats adds each topic's size and load.
@@ -50,20 +50,55 @@ func (a Admin) FindTopics(ctx context.Context, q TopicQuery) (page []ListedTopic
 	if who.Admin {
 		tenant = ""
 	}
-	qualified := strings.Contains(q.Prefix, "/")
-	list, more, err := a.s.backend.ListTopicsOf(ctx, tenant, from, q.Limit, func(n catalog.Name) bool {
-		// The cheapest test comes first, because a search can pass over all topics.
-		return (strings.HasPrefix(n.Topic, q.Prefix) || qualified && strings.HasPrefix(n.String(), q.Prefix)) &&
-			!n.IsInternal() && (q.Scope == "" || strings.HasPrefix(n.String(), q.Scope)) && (who.Admin || who.CanSee(n.Short()))
-	})
-	page = make([]ListedTopic, len(list))
-	for i := range list {
-		page[i].TopicInfo = list[i]
+	// Filter outside the catalog's lock, in chunks, because a search can pass over all topics.
+	for left := true; left && !more; {
+		var chunk []TopicInfo
+		if chunk, left, err = a.s.backend.ListTopicsOf(ctx, tenant, from, 0, func(catalog.Name) bool { return true }); err != nil {
+			return nil, false, err
+		}
+		for i := 0; i < len(chunk) && !more; i++ {
+			if from, err = catalog.ParseInternalName(chunk[i].Name); err != nil {
+				return nil, false, err
+			}
+			if !q.matches(from) || !who.Admin && !who.CanSee(chunk[i].Name) {
+				continue
+			}
+			if more = len(page) == q.Limit; !more {
+				page = append(page, ListedTopic{TopicInfo: chunk[i]})
+			}
+		}
+		from = q.skipAhead(from)
 	}
 	if q.Stats {
 		a.addStats(ctx, page)
 	}
-	return page, more, err
+	return page, more, nil
+}
+
+func (q *TopicQuery) matches(n catalog.Name) bool {
+	return (strings.HasPrefix(n.Topic, q.Prefix) || strings.Contains(q.Prefix, "/") && strings.HasPrefix(n.String(), q.Prefix)) &&
+		!n.IsInternal() && (q.Scope == "" || strings.HasPrefix(n.String(), q.Scope))
+}
+
+// skipAhead returns the name after which a search continues once it has examined last. It skips the following topics
+// of last's namespace as far as they cannot have the prefix.
+func (q *TopicQuery) skipAhead(last catalog.Name) catalog.Name {
+	const afterAll = "\xff" // sorts after every character of a name
+	namespace := last.Tenant + "/" + last.Namespace + "/"
+	prefix, inNamespace := strings.CutPrefix(q.Prefix, namespace)
+	switch {
+	case !inNamespace && strings.Contains(prefix, "/"):
+		if !strings.HasPrefix(namespace, prefix) {
+			last.Topic = afterAll
+		}
+	case strings.HasPrefix(last.Topic, prefix):
+	case last.Topic > prefix:
+		last.Topic = afterAll
+	default: // continue just before the prefix, which can be a name itself
+		n := len(prefix) - 1
+		last.Topic = max(last.Topic, prefix[:n]+string([]byte{max(prefix[n], 1) - 1})+afterAll)
+	}
+	return last
 }
 
 func (a Admin) addStats(ctx context.Context, page []ListedTopic) {
