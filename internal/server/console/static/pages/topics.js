@@ -37,7 +37,7 @@ export function TopicsPage() {
 					<${Pager} next=${next} />`}
 			<//>
 		<//>
-		<${Command} line=${command('topic list', [], { prefix })} />`;
+		<${Command} line="quire topic list" />`;
 }
 
 const noTopics = () => html`<${Empty} title="No topics yet">Create a topic, or run <code>quire demo --console</code> to explore live data.<//>`;
