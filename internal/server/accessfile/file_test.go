@@ -104,3 +104,15 @@ func TestErrorsNameTheLine(t *testing.T) {
 		}
 	}
 }
+
+func TestAliasesAreLimited(t *testing.T) {
+	if got := reformat(t, "roles: {a: &same {allow: read:t}, b: *same}"); strings.Count(got, "- read:t") != 2 {
+		t.Errorf("got\n%s", got)
+	}
+	long := "roles: {a: {allow: [&rule '" + strings.Repeat("read,", 20_000) + "read:t'" + strings.Repeat(", *rule", 99) + "]}}"
+	for _, text := range []string{long, "roles: &all {a: *all}"} {
+		if _, err := Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), "once its aliases are expanded") {
+			t.Errorf("%.30s: got %v", text, err)
+		}
+	}
+}

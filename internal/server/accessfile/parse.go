@@ -23,6 +23,9 @@ func Parse(content []byte) (entries []Entry, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkExpansion(root, 0, new(2*MaxBytes)); err != nil {
+		return nil, err
+	}
 	err = eachField(root, "the file", []string{"tenants", "roles", "identities"}, func(key string, members *yaml.Node) error {
 		s := sections[slices.IndexFunc(sections, func(s section) bool { return s.key == key })]
 		return eachPair(members, key, strings.TrimSpace, func(name string, line int, fields *yaml.Node) error {
@@ -76,6 +79,25 @@ func decode(content []byte) (*yaml.Node, error) {
 			root = doc.Content[0]
 		}
 	}
+}
+
+// maxDepth exceeds the nesting of any valid file. It stops an alias that contains itself.
+const maxDepth = 16
+
+// checkExpansion subtracts the size of n, with its aliases expanded, from budget, and fails once that is used up. Otherwise
+// a small file could take any amount of memory and time.
+func checkExpansion(n *yaml.Node, depth int, budget *int) error {
+	line := n.Line
+	n = resolveAlias(n)
+	if *budget -= 1 + len(n.Value); *budget < 0 || depth > maxDepth {
+		return errorAt(line, "the file is too large or too deeply nested once its aliases are expanded: share rules through a role instead")
+	}
+	for _, child := range n.Content {
+		if err := checkExpansion(child, depth+1, budget); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (e *Entry) checkName() error {

@@ -90,7 +90,7 @@ func (s *Session) ApplyAccessFile(ctx context.Context, q *quirev1.AccessFileRequ
 	if err != nil {
 		return nil, err
 	}
-	p, err := s.guard.planFile(s.admin(), before, file, q.Prune)
+	p, err := s.planFile(before, file, q.Prune)
 	if err != nil {
 		return nil, err
 	}

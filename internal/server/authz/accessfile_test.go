@@ -8,6 +8,7 @@ import (
 
 	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/status"
 )
 
@@ -186,4 +187,19 @@ func TestTenantFromAccessFileInheritsNoShare(t *testing.T) {
 	if got := apply(t, root, "tenants: {later: }", &fileRequest{}); got != want || strings.Contains(exportFile(t, root), "secret") {
 		t.Errorf("got %s and the entries\n%s", got, exportFile(t, root))
 	}
+}
+
+func TestAccessFileNeedsCredentialsThatStayValid(t *testing.T) {
+	g, root := withSampleFile(t)
+	created(t, g, "root", 0)
+	ask(t, g, &accessRequest{Action: actionCreate, Name: "root", External: true})
+	external, err := g.Login(tlsconf.Credentials{Names: []string{"root"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer external.Close()
+	wantFileError(t, external, "identities: {root: {roles: admin}}", &fileRequest{}, "your own access")
+
+	ask(t, g, &accessRequest{Action: actionRevoke, Name: "root", Token: root.token.ID()})
+	wantFileError(t, root, "tenants: {new: }", &fileRequest{}, "no longer valid")
 }

@@ -13,27 +13,42 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
+// The limits of the catalog, less the entries that a snapshot omits: the certificate authority, the backup key and the time of
+// the last backup.
+const (
+	hiddenEntries     = 3
+	maxFileEntries    = catalog.MaxAccess - hiddenEntries
+	maxFileEntryBytes = catalog.MaxAccessBytes - hiddenEntries*catalog.MaxAccessValue
+)
+
 // filePlan holds the steps that apply an access file.
 type filePlan struct {
-	guard *Guard
-	// who is the administrator, or nil on a broker without authentication.
+	guard   *Guard
+	session *Session
+	// who is the session's administrator, or nil on a broker without authentication.
 	who *acl.Principal
 	// draft is a private copy of the entries, with the steps so far applied.
 	draft *aclSnapshot
+	// bytes is the total size of the draft's entries.
+	bytes int
 	steps []fileStep
 	// unlisted holds the entries that the administrator could delete and that the file does not list.
 	unlisted map[string]accessfile.Entry
 }
 
 // planFile parses a file and returns the steps that apply it to the given snapshot, or the first step's error.
-func (g *Guard) planFile(who *acl.Principal, before *aclSnapshot, file []byte, prune bool) (*filePlan, error) {
+func (s *Session) planFile(before *aclSnapshot, file []byte, prune bool) (*filePlan, error) {
+	g, who := s.guard, s.admin()
 	g.planMu.Lock()
 	defer g.planMu.Unlock()
 	entries, err := accessfile.Parse(file)
 	if err != nil {
 		return nil, err
 	}
-	p := &filePlan{guard: g, who: who, draft: &aclSnapshot{entries: maps.Clone(before.entries)}, unlisted: before.fileEntries(who)}
+	p := &filePlan{guard: g, session: s, who: who, draft: &aclSnapshot{entries: maps.Clone(before.entries)}, unlisted: before.fileEntries(who)}
+	for _, e := range before.entries {
+		p.bytes += len(e.source.Value)
+	}
 	for i := range entries {
 		delete(p.unlisted, keyOf(&entries[i]))
 	}
@@ -127,6 +142,9 @@ func (p *filePlan) try(step *fileStep) error {
 
 // store puts an entry into the draft. Only that entry's principal is computed, because no step reads the rules of another.
 func (p *filePlan) store(stored catalog.Access) error {
+	if old := p.draft.entries[stored.Name]; old != nil {
+		p.bytes -= len(old.source.Value)
+	}
 	if stored.Value == nil {
 		delete(p.draft.entries, stored.Name)
 		return nil
@@ -139,11 +157,12 @@ func (p *filePlan) store(stored catalog.Access) error {
 	if name, ok := strings.CutPrefix(stored.Name, identityPrefix); ok {
 		e.principal = identity.Principal(name, p.draft.role)
 	}
-	const otherEntries = 2 // the certificate authority and the backup key
-	if p.draft.entries[stored.Name] == nil && len(p.draft.entries)+otherEntries >= catalog.MaxAccess {
-		return status.New(status.LimitReached, "the cluster would exceed its limit of %d tenants, roles and identities", catalog.MaxAccess-otherEntries)
-	}
 	p.draft.entries[stored.Name] = e
+	p.bytes += len(stored.Value)
+	if len(p.draft.entries) > maxFileEntries || p.bytes > maxFileEntryBytes {
+		return status.New(status.LimitReached, "the cluster would exceed its limit of %d tenants, roles and identities with %d bytes in all",
+			maxFileEntries, maxFileEntryBytes)
+	}
 	return nil
 }
 
@@ -158,7 +177,8 @@ func compare(stored *entry, e *accessfile.Entry) (old acl.Identity, same bool) {
 }
 
 func (p *filePlan) createTenant(b *aclSnapshot, e *accessfile.Entry) (catalog.Access, error) {
-	return p.guard.newTenant(b, e.Name, e.Quota.Values())
+	stored, err := p.guard.newTenant(b, e.Name, e.Quota.Values())
+	return stored, cmp.Or(p.checkStillAdmin(b), err)
 }
 
 func (p *filePlan) putTenant(b *aclSnapshot, e *accessfile.Entry) (catalog.Access, error) {
@@ -274,26 +294,35 @@ func (p *filePlan) remove(b *aclSnapshot, e *accessfile.Entry) (catalog.Access, 
 
 // checkKeepsAdmins is like checkKeepsAdmin, and also keeps the administrator from locking itself out.
 func (p *filePlan) checkKeepsAdmins(b *aclSnapshot, key string, next *acl.Identity) error {
-	if p.who != nil && key == identityPrefix+p.who.Name && !administersLike(next, p.who) {
+	if p.who != nil && key == identityPrefix+p.who.Name && !p.session.wouldAdminister(next) {
 		return status.New(status.ConditionFailed, "this would take away your own access as an administrator: keep %s as it is, "+
 			"or apply the file as another administrator", p.who.Name)
 	}
 	return b.checkKeepsAdmin(key, next)
 }
 
-// checkStillAdmin returns an error if the administrator has been revoked or demoted since it sent the file.
+// checkStillAdmin returns an error if the administrator has been demoted since it sent the file, or its credentials have been
+// revoked or have expired.
 func (p *filePlan) checkStillAdmin(b *aclSnapshot) error {
 	if p.who == nil {
 		return nil
 	}
-	if e := b.entries[identityPrefix+p.who.Name]; e == nil || e.principal.Tenant != p.who.Tenant || !administersLike(e.identity, p.who) {
-		return status.New(status.NotPermitted, "%s is no longer an administrator", p.who.Name)
+	if e := b.entries[identityPrefix+p.who.Name]; e == nil || e.principal.Tenant != p.who.Tenant || !p.session.wouldAdminister(e.identity) {
+		return status.New(status.NotPermitted, "%s is no longer an administrator, or its credentials are no longer valid", p.who.Name)
 	}
 	return nil
 }
 
-// administersLike reports whether i, which may be nil, is the same kind of administrator as who, and can log in.
-func administersLike(i *acl.Identity, who *acl.Principal) bool {
-	return i != nil && (i.External || len(i.Tokens) > 0) &&
-		(who.Admin && slices.Contains(i.Roles, acl.RoleAdmin) || who.TenantAdmin && i.TenantAdmin)
+// wouldAdminister reports whether the session's credentials are valid for i, which may be nil, and make it the same kind of
+// administrator.
+func (s *Session) wouldAdminister(i *acl.Identity) bool {
+	now := s.guard.clock()
+	if i == nil || !s.expires.IsZero() && !now.Before(s.expires) {
+		return false
+	}
+	valid := i.External
+	if s.token != nil {
+		_, valid = i.Valid(*s.token, now)
+	}
+	return valid && (s.principal.Admin && slices.Contains(i.Roles, acl.RoleAdmin) || s.principal.TenantAdmin && i.TenantAdmin)
 }
