@@ -151,3 +151,12 @@ func TestConnectionRecordsLimitedNumberOfTopics(t *testing.T) {
 		t.Errorf("got %+v, %v", page, err)
 	}
 }
+
+func TestConsoleAcceptsAdvertisedHostName(t *testing.T) {
+	t.Parallel()
+	cfg := config(faultfs.New(faultfs.Config{}))
+	cfg.Advertise = "broker.test"
+	r := run(t, cfg)
+	exchange(t, r.http, "GET /console/ HTTP/1.0\r\nHost: broker.test:4680\r\n\r\n", "HTTP/1.0 200")
+	exchange(t, r.http, "GET /console/ HTTP/1.0\r\nHost: other.test:4680\r\n\r\n", "HTTP/1.0 403")
+}

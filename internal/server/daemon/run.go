@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 
 	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/broker/coordinator"
@@ -83,12 +84,14 @@ func (d *daemon) openHTTP(c authenticator) error {
 	if err != nil {
 		return err
 	}
+	// Clients are sent to the advertised name, so the server must accept it.
+	hosts := append(slices.Clip(d.cfg.HTTPHosts), d.advertisedAddr(d.httpListener, d.cfg.HTTP))
 	cfg := httpfront.Config{
 		Service: d.service, Metrics: d.cfg.Node.Registry, Registerer: d.cfg.Node.Registry, Log: d.cfg.Node.Log,
 		MaxConnections: max(min(d.connections, maxPortConnections)/4, 256), MemoryBytes: d.cfg.Node.Memory.HTTP,
 		// If the native server is local only, so is the HTTP API. Other hosts can still read the metrics.
 		Local: local,
-		Hosts: d.cfg.HTTPHosts, Origins: d.cfg.HTTPOrigins, Console: console.Files,
+		Hosts: hosts, Origins: d.cfg.HTTPOrigins, Console: console.Files,
 		InSync: d.inSyncProbe(),
 	}
 	if d.authRequired {
