@@ -72,7 +72,7 @@ func (l *serveLog) ready(native, http, redis net.Addr) {
 	if http != nil {
 		url := l.listeners.ConsoleURL(http)
 		if attrs = append(attrs, "console", url); !l.json {
-			fmt.Fprintln(l.out, "quire: the console is at "+url)
+			fmt.Fprintln(l.out, "web console: "+url)
 		}
 	}
 	if l.json {

@@ -14,7 +14,7 @@ func TestReadyLineMatchesInTextAndJSON(t *testing.T) {
 	var text, object bytes.Buffer
 	newServeLog(&text, &serveConfig{}).ready(native, http, nil)
 	newServeLog(&object, &serveConfig{logJSON: true}).ready(native, http, nil)
-	if text.String() != "quire: the console is at "+console+"\n"+want+"\n" {
+	if text.String() != "web console: "+console+"\n"+want+"\n" {
 		t.Errorf("as text: %q", &text)
 	}
 	var line struct{ Msg, Listen, HTTP, Console string }
