@@ -14,12 +14,20 @@ import (
 // A group has no lag once all records are processed, even if only one member received any.
 func TestGroupLagReachesZero(t *testing.T) {
 	c := shared(t)
+	produce := func() {
+		for i := range 20 {
+			if _, err := c.Produce(t.Context(), "t", record.Record{Key: []byte("one"), Value: fmt.Append(nil, i)}); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
 	ctx, stop := context.WithCancel(t.Context())
 	var working sync.WaitGroup
 	defer working.Wait()
 	defer stop()
-	for range 4 {
-		m := join(t, c)
+	members := []*client.Member{join(t, c), join(t, c), join(t, c), join(t, c)}
+	produce() // members skip these before they start to wait
+	for _, m := range members {
 		working.Go(func() {
 			for {
 				if _, err := m.Poll(ctx); err != nil {
@@ -28,11 +36,13 @@ func TestGroupLagReachesZero(t *testing.T) {
 			}
 		})
 	}
-	for i := range 20 {
-		if _, err := c.Produce(t.Context(), "t", record.Record{Key: []byte("one"), Value: fmt.Append(nil, i)}); err != nil {
-			t.Fatal(err)
-		}
-	}
+	awaitNoLag(t, c)
+	produce() // and these while they wait
+	awaitNoLag(t, c)
+}
+
+func awaitNoLag(t *testing.T, c *client.Client) {
+	t.Helper()
 	for began := time.Now(); ; {
 		info, err := c.Group("t", "g").Describe(t.Context())
 		if err != nil {

@@ -55,7 +55,7 @@ func (l *Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 			return l.delivery(&s), nil
 		}
 		at = s.next
-		if late == nil && s.advanced > 0 {
+		if late == nil && (s.advanced > 0 || req.Skipped) {
 			late = progressTimer(&at)
 		}
 		l.topic.WatchLeaders()

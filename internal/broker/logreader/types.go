@@ -64,6 +64,9 @@ type FetchRequest struct {
 	// Wait is how long to wait for a first record when there is none; at most
 	// MaxWait.
 	Wait time.Duration
+	// Skipped is set if Start is already past other readers' records that the client has not been told about. A group
+	// member's wait then ends early, so that it can commit that progress.
+	Skipped bool
 }
 
 // MaxWait is the maximum duration of a long poll.

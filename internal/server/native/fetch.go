@@ -59,6 +59,7 @@ func (c *conn) read(
 		c.responses.release(held)
 		if d.Cursor != "" {
 			req.Start = api.Start{Kind: api.StartCursor, Cursor: d.Cursor}
+			req.Skipped = req.Skipped || d.Scanned > 0
 		}
 		first, fits, err := c.poll(ctx, cancel, session.Log(), req, left)
 		if err != nil {
