@@ -167,7 +167,7 @@ func TestNoRouteIgnoresFailingCondition(t *testing.T) {
 	fill := strings.NewReplacer("{topic}", "cache", "{key}", "k", "{queue}", "q", "{group}", "g", "{node}", "n", "{code}", "internal", "{stream}", "s")
 	for _, r := range table() {
 		for _, headers := range [][]string{{"If-Match", `"other"`}, {"If-Match", "*", "If-None-Match", "*"}} {
-			if got := s.do(r.method, fill.Replace(r.path), "", headers...); got.StatusCode < 300 || got.StatusCode >= 500 {
+			if got := s.do(r.method, fill.Replace(r.path), "", headers...); got.StatusCode < 300 || got.StatusCode >= 500 && got.StatusCode != 501 { // 501: this broker has no identities
 				t.Errorf("%s %s %q: %d", r.method, r.path, headers, got.StatusCode)
 			}
 		}

@@ -9,6 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/testing/protocmp"
+
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/wire"
@@ -278,7 +281,13 @@ func TestTopicRequestsReachBroker(t *testing.T) {
 		p.send(wire.TypeDeleteTopicRequest, 8, &quirev1.DeleteTopicRequest{Name: "orders"})
 		p.expect(wire.TypeDeleteTopicResponse, 8, nil)
 		p.send(wire.TypeClusterStatusRequest, 8, &quirev1.ClusterStatusRequest{})
-		p.expect(wire.TypeClusterStatusResponse, 8, &quirev1.ClusterStatusResponse{
+		_, m = p.next()
+		cluster := m.(*quirev1.ClusterStatusResponse)
+		if len(cluster.Problems) != 3 || cluster.Problems[0].Kind != "topics_blocked" {
+			t.Errorf("got the problems %v, want three that start with topics_blocked", cluster.Problems)
+		}
+		cluster.Problems = nil
+		if diff := cmp.Diff(&quirev1.ClusterStatusResponse{
 			Cluster: "c", Led: true, VotersWanted: 3, Topics: 9, AilingTopics: 1,
 			Nodes: []*quirev1.Node{{
 				Name: "n1", Store: strings.Repeat("0", 32), Listen: "h:1", Http: "h:2", Peer: "h:3", Alive: true, Role: "leader",
@@ -287,7 +296,9 @@ func TestTopicRequestsReachBroker(t *testing.T) {
 				Topic: "orders", Ranges: 5, BlockedRanges: 1, ThinRanges: 2, Segments: 4, ThinSegments: 3, Copies: 1, CopiesWanted: 3,
 				NarrowRanges: 1, Zones: 1, ZonesWanted: 2,
 			}},
-		})
+		}, cluster, protocmp.Transform()); diff != "" {
+			t.Error(diff)
+		}
 		p.send(wire.TypeDescribeTopicRequest, 9, &quirev1.DescribeTopicRequest{Name: "orders"})
 		p.expectError(9, status.TopicNotFound)
 	})
