@@ -335,7 +335,7 @@ scenario('a topic is configured, trimmed and deleted', async () => {
 	await tab.sees('written after the preview');
 	await tab.seesNo('event-');
 	await cluster.append('events', numbered(3, 'unseen'));
-	await cluster.send('POST', 'topics/events/trim', { before: 'end' });
+	await cluster.run('topic', 'trim', 'events', '--before', 'end');
 	await tab.link('Live tail').click();
 	await tab.sees(/^Gap: .* trimmed/);
 	await tab.link('Settings').click();

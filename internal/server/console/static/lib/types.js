@@ -34,7 +34,7 @@
  * }} Range
  * @typedef {{name: string, type: string, created: string, settings: Record<string, string>, records: Int,
  *   bytes: Int}} TopicBase
- * @typedef {TopicBase & {ranges: number, bytes_per_second: Int}} TopicRow
+ * @typedef {TopicBase & {ranges: number, bytes_per_second: Int, stale?: boolean}} TopicRow
  * @typedef {TopicBase & {ranges: Range[]}} Topic
  * @typedef {{topic: Topic, may: TopicPermissions}} TopicProps
  * @typedef {{from: string, to: string, step_us: number, counts: Int[], ranges?: {id: Int, counts: Int[]}[]}} Histogram

@@ -43,7 +43,9 @@ export function TopicsPage() {
 const noTopics = () => html`<${Empty} title="No topics yet">Create a topic, or run <code>quire demo --console</code> to explore live data.<//>`;
 
 /** @param {TopicRow} topic */
-const nameCell = ({ name }) => html`<a class="row-link" href=${topicLink(name)}>${name}</a>`;
+const nameCell = ({ name, stale }) => html`
+	<a class="row-link" href=${topicLink(name)}>${name}</a>
+	${stale && html`<span class="badge warning" title="A leader did not respond, so these figures may be out of date.">stale</span>`}`;
 
 /** @param {TopicRow[]} topics */
 function writesCell(topics) {
