@@ -158,7 +158,7 @@ func (cn *conn) start(
 	}
 	if n := msg.SizeVT(); n > maxMessage {
 		return 0, status.New(status.FrameTooLarge,
-			"request is too large: its names and cursors have %d bytes, the limit is %d", n, maxMessage)
+			"request is too large: it has %d bytes without its records, and the limit is %d", n, maxMessage)
 	}
 	select {
 	case cn.slots <- struct{}{}:

@@ -48,7 +48,7 @@ func (st *stream) handleFrame(f wire.Frame) (bool, error) {
 		return false, nil // sent before the broker saw the cancellation
 	}
 	if st.bytes > st.limit {
-		return false, status.New(status.ProtocolViolation, "the broker sent more than the subscription's window")
+		return false, status.New(status.ProtocolViolation, "the broker sent more records than the subscription's flow control allows")
 	}
 	st.queue = append(st.queue, d)
 	st.bytes += d.bytes

@@ -260,7 +260,7 @@ func (w *writer) rejectForFullJournal(starved error) {
 	}
 }
 
-var errStarved = errors.New("the journal is full, and no checkpoint can free it")
+var errStarved = errors.New("the write-ahead journal is full, and a checkpoint cannot free any of it")
 
 // wipe zeroes the given byte range of segment g's file f, without extending the file, and syncs it.
 func (w *writer) wipe(g *Segment, f vfs.File, at, end int64) error {

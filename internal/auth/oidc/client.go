@@ -116,7 +116,7 @@ func (c *client) get(ctx context.Context, address string, into any) (http.Header
 	}
 	if token != "" {
 		if !isPrivate(address) {
-			return nil, fmt.Errorf("GET %s: the token of oidc-token-file is sent only over HTTPS", address)
+			return nil, fmt.Errorf("GET %s: refusing to send the token in oidc-token-file unencrypted: the address must use HTTPS", address)
 		}
 		req.Header.Set("Authorization", "Bearer "+token)
 	}

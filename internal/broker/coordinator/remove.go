@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-var errDeleted = status.New(status.Unavailable, "the group or queue was just deleted")
+var errDeleted = status.New(status.Unavailable, "the group or queue was deleted while the request was in progress")
 
 func (h *ownedState) delete(ctx context.Context) error { return h.c.remove(ctx, h.key, 0) }
 

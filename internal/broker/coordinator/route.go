@@ -42,7 +42,7 @@ type partHint struct {
 	err     error
 }
 
-var errRerouted = status.New(status.Unavailable, "the queue was just sharded or deleted")
+var errRerouted = status.New(status.Unavailable, "the queue was split into shards or deleted while the request was in progress")
 
 // isRoutable reports whether m can be served by any part. All other requests go to the first part.
 func isRoutable(m wire.Message) bool {

@@ -72,7 +72,7 @@ func (k *Store) emulateOne(t *topics.Topic, w *leader.KeyWrite, s *sequence) (ou
 			return out
 		}
 	}
-	return leader.KeyOutcome{Err: status.New(status.Overloaded, "cannot update key %q: its value keeps changing", w.Key)}
+	return leader.KeyOutcome{Err: status.New(status.Overloaded, "cannot update key %q: other writers changed it during every attempt", w.Key)}
 }
 
 // writeAndWait executes a single write idempotently and adds its result to out.

@@ -83,7 +83,7 @@ func (l *Log) ReadBackward(ctx context.Context, req BackwardRequest) (Page, erro
 			return page, cmp.Or(l.topic.Err(), err)
 		}
 	}
-	return Page{}, status.New(status.Unavailable, "the segments of topic %q kept changing during the read", l.name.Short())
+	return Page{}, status.New(status.Unavailable, "cannot read topic %q backwards: its segments were rolled or deleted during every attempt", l.name.Short())
 }
 
 // readBackward returns storage.ErrOutOfRange if a segment was rolled or deleted during the read.

@@ -353,7 +353,7 @@ func (c *Cluster) awaitCatalog(ctx context.Context) error {
 		}
 		tasks.Pause(ctx, 20*time.Millisecond)
 	}
-	return status.New(status.Unavailable, "the leader has not sent the catalog yet")
+	return status.New(status.Unavailable, "this node has not received the cluster's metadata from the control plane's leader yet")
 }
 
 // Follow updates the cluster ID, feature level, peer connections and write progress from the catalog. Call it

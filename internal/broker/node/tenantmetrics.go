@@ -28,7 +28,7 @@ func (b *Broker) tenantSampler() prometheus.Collector {
 		quotas := b.storageQuotas()
 		for i, q := range quotas {
 			if i == maxMeasuredTenants {
-				return fmt.Errorf("%d tenants have a storage quota, and only %d are measured", len(quotas), maxMeasuredTenants)
+				return fmt.Errorf("%d tenants have a storage quota, but metrics cover only the first %d", len(quotas), maxMeasuredTenants)
 			}
 			bytes := b.StoredBytes(ctx, b.TopicsOf(q.tenant))
 			if err := ctx.Err(); err != nil {

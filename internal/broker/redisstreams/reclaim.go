@@ -247,7 +247,7 @@ func (s *Store) survey(t *topics.Topic) (mostlyDead bool, err error) {
 	return 2*dead > len(x.samples), nil
 }
 
-var errOtherData = errors.New("the topic has records without a key or Durable Streams, which a rewrite would not keep")
+var errOtherData = errors.New("cannot free the space of Redis streams: the topic also has records without a key, or Durable Streams, and they would be lost")
 
 // scan calls f for each record of a topic. It fails if a record does not belong to a Redis stream.
 func (s *Store) scan(t *topics.Topic, f func(*record.Record, keyindex.Version) error) error {

@@ -63,7 +63,7 @@ func (t *Txn) Full() (limit int64, full bool) {
 	return limit, t.queue.size >= limit && t.IndexSize() >= limit
 }
 
-var errOutdated = status.New(status.Unavailable, "entries of the stream have been removed from the log")
+var errOutdated = status.New(status.Unavailable, "cannot read the stream's entries: they were trimmed from the topic that stores them")
 
 // Fields returns the encoded fields of an entry, reading them from the log if they were evicted. On failure it sets
 // t.Fault and returns nil.

@@ -16,7 +16,7 @@ import (
 )
 
 // errDiffers means that the other replicas' data does not match the segment's seal in the catalog.
-var errDiffers = errors.New("the other replicas do not match the segment's seal in the catalog")
+var errDiffers = errors.New("the other replicas of the segment do not have the end offset and checksum that the catalog records")
 
 // errNotServed means that the topic has been deleted, or is too new to be served here.
 var errNotServed = errors.New("this node is not currently serving the topic")

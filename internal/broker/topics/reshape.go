@@ -228,7 +228,7 @@ func (t *Topic) splitOrMerge(
 		}
 		t.Refresh()
 	}
-	return status.New(status.Unavailable, "the topic's ranges keep changing: %w", err)
+	return status.New(status.Unavailable, "cannot split or merge while other changes to the topic's ranges keep interfering: %w", err)
 }
 
 // reshapeAttempt is one attempt of splitOrMerge.

@@ -54,7 +54,7 @@ func (u *Upload) Append(b []byte) error {
 	stored := false
 	for round := 0; len(parts) > 0 && err == nil; round++ {
 		if round == maxUploadRounds {
-			err = status.New(status.Unavailable, "the topic's ranges keep changing")
+			err = status.New(status.Unavailable, "the upload stopped because the topic's ranges were split or merged repeatedly while it ran")
 			break
 		}
 		sent := u.send(parts)

@@ -64,7 +64,7 @@ func (c *backupJob) copyTopic(ctx context.Context, state *catalog.State, name ca
 			return err
 		}
 	}
-	return status.New(status.Overloaded, "the log changes faster than it can be copied: raise --rate")
+	return status.New(status.Overloaded, "retention or compaction deletes segments faster than the backup copies them: raise --rate")
 }
 
 // copyRange copies a range's segments, newest first. If retention removes the oldest ones meanwhile, the backup

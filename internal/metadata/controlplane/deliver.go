@@ -168,7 +168,7 @@ func (d *Driver) add(p *replica) {
 func (d *Driver) drop(id multiraft.GroupID) {
 	p := d.replicas[id]
 	p.endAll(errUnknown(id), errClosed)
-	p.read.end(status.New(status.Unavailable, "%s is no longer hosted on this store", id))
+	p.read.end(status.New(status.Unavailable, "%s no longer has a replica on this node", id))
 	d.board.publish(id, groupStatus{})
 	delete(d.replicas, id)
 	d.order = slices.DeleteFunc(d.order, func(o multiraft.GroupID) bool { return o == id })

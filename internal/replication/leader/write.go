@@ -221,7 +221,7 @@ func (r *Leader) diskFullError() error {
 func (r *Leader) enqueue(a Append) error {
 	if !r.cfg.QueueBudget.tryAcquire(a.Size()) {
 		r.cfg.Env.Limit("waiting_bytes")
-		return status.New(status.Overloaded, "too many batches are waiting for a new segment")
+		return status.New(status.Overloaded, "the range is opening a new segment, and too many writes are already waiting for it")
 	}
 	r.queue = append(r.queue, a)
 	r.DispatchQueued()

@@ -131,7 +131,7 @@ func (q *request) checkPreconditions() (err error) {
 	case q.route.path == topicPath, p.match.present && !p.match.any:
 		return preconditionFailed()
 	}
-	return &httpError{err: invalid("%s %s cannot evaluate the condition *", q.Method, q.route.path), hint: "send the request without If-Match and If-None-Match"}
+	return &httpError{err: invalid("%s %s does not support * in If-Match or If-None-Match", q.Method, q.route.path), hint: "send the request without If-Match and If-None-Match"}
 }
 
 // writeOptions translates the headers that make a write to a key idempotent or conditional.

@@ -38,7 +38,7 @@ func (s *State) Replay(stored []byte) error {
 
 func (s *State) replayData(r *batch.Reader, p *batch.Producer) error {
 	if s.pending != nil {
-		return fmt.Errorf("%w: records interrupt a snapshot after %d parts", ErrLog, s.pending.parts)
+		return fmt.Errorf("%w: the log has records in the middle of a producer snapshot, after %d of its parts", ErrLog, s.pending.parts)
 	}
 	h := r.Header()
 	records, messages, err := readRecords(r)
