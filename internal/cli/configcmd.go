@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/server/daemon"
 )
 
 func (a *app) configCommand() *cobra.Command {
@@ -29,8 +30,9 @@ func (a *app) configShowCommand() *cobra.Command {
 		Long: "Print the settings that `quire serve` uses with the same flags, environment and\n" +
 			"configuration file, and where each value comes from. The command does not contact a\n" +
 			"broker, and never prints the contents of a secret's file.\n\n" +
-			"It then checks the values and reads the secrets' files. The exit status is 2 if a value is\n" +
-			"invalid or such a file is unreadable.",
+			"It then checks the values and reads the files of secrets and certificates. The exit\n" +
+			"status is 2 if a value is invalid or such a file is unusable. It does not resolve host\n" +
+			"names or check that a port is free.",
 		Example: "  quire config show --config /etc/quire/quire.yaml\n  quire config show --json",
 		Args:    cobra.NoArgs,
 	}
@@ -43,10 +45,24 @@ func (a *app) configShowCommand() *cobra.Command {
 		if err := a.printSettings(&settings); err != nil {
 			return err
 		}
-		_, err = parseConfig(settings.Koanf)
-		return err
+		cfg, err := parseConfig(settings.Koanf)
+		if err != nil {
+			return err
+		}
+		return hideSecretsInError(&settings, daemon.Check(cfg.daemonConfig()))
 	})
 	return cmd
+}
+
+// hideSecretsInError removes from a usage error the values that the table of settings hides.
+func hideSecretsInError(m *mergedSettings, err error) error {
+	for _, name := range m.Keys() {
+		value := m.String(name)
+		if safe := hideSecrets(name, value); err != nil && safe != value && strings.Contains(err.Error(), value) {
+			err = usage("%s", strings.ReplaceAll(err.Error(), value, safe))
+		}
+	}
+	return err
 }
 
 // settingOut is the JSON form of a setting. The keys are stable.

@@ -81,25 +81,30 @@ func (a *app) serve(ctx context.Context, flags *pflag.FlagSet) error {
 		level: &level, log: log.log, certificates: make(chan struct{}, 1),
 	}
 	releasing.Go(func() { handleHangups(serving, hangups, log.log, terminalClosed, reloads.reload, served) })
-	err = daemon.Run(serving, daemon.Config{
-		Node:      node.Config{Dir: cfg.data, Log: log.log, Registry: registry, Memory: cfg.memory},
-		Name:      "quire/" + buildVersion().Version,
-		Listen:    cfg.listen,
-		HTTP:      cfg.http,
-		HTTPHosts: cfg.httpHosts, HTTPOrigins: cfg.httpOrigins,
-		Redis: cfg.redis, RedisPrefixes: cfg.redisPrefixes,
-		Cluster:  cfg.cluster,
-		Insecure: cfg.insecure, Secure: cfg.secure, Advertise: cfg.advertise, Certificates: cfg.files, Provider: cfg.provider, Audit: cfg.audit,
-		InitialAccess: cfg.initialAccess, ReloadCertificates: reloads.certificates,
-		FirstAdmin: func(url string) (func(), error) { return log.firstAdmin(cfg.data, url) },
-		AddressesChanged: func(addrs string) {
-			if err := updateAdminURL(cfg.data, addrs); err != nil {
-				log.log.Warn("cannot update the addresses in the first administrator's URL", "err", err)
-			}
-		},
-		Ready: log.ready,
-	})
-	return log.failed(explainServe(err))
+	run := cfg.daemonConfig()
+	run.Node.Log, run.Node.Registry = log.log, registry
+	run.ReloadCertificates, run.Ready = reloads.certificates, log.ready
+	run.FirstAdmin = func(url string) (func(), error) { return log.firstAdmin(cfg.data, url) }
+	run.AddressesChanged = func(addrs string) {
+		if err := updateAdminURL(cfg.data, addrs); err != nil {
+			log.log.Warn("cannot update the addresses in the first administrator's URL", "err", err)
+		}
+	}
+	return log.failed(explainServe(daemon.Run(serving, run)))
+}
+
+// daemonConfig returns the part of the daemon's configuration that follows from the settings.
+func (c *serveConfig) daemonConfig() daemon.Config {
+	return daemon.Config{
+		Node:   node.Config{Dir: c.data, Memory: c.memory},
+		Name:   "quire/" + buildVersion().Version,
+		Listen: c.listen, Advertise: c.advertise,
+		HTTP: c.http, HTTPHosts: c.httpHosts, HTTPOrigins: c.httpOrigins,
+		Redis: c.redis, RedisPrefixes: c.redisPrefixes,
+		Cluster:  c.cluster,
+		Insecure: c.insecure, Secure: c.secure, Certificates: c.files, Provider: c.provider, Audit: c.audit,
+		InitialAccess: c.initialAccess,
+	}
 }
 
 // explainServe adds a hint for the operator if a listen address is unavailable or a file cannot be written.

@@ -19,18 +19,24 @@ func CheckListen(addr string, insecure bool) error {
 	return err
 }
 
+// ListenHost checks that addr has the form HOST:PORT and returns the host, which may be empty. It does not resolve it.
+func ListenHost(addr string) (string, error) {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil || port == "" {
+		return "", status.New(status.UsageError, "address must have the form HOST:PORT, got %q", addr)
+	}
+	if _, err := net.LookupPort("tcp", port); err != nil {
+		return "", status.New(status.UsageError, "invalid port in address %q", addr)
+	}
+	return host, nil
+}
+
 // IsLoopback reports whether a listener on addr, HOST:PORT, is reachable only from this host. A host name must
 // resolve exclusively to loopback addresses.
 func IsLoopback(addr string) (bool, error) {
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil || port == "" {
-		return false, status.New(status.UsageError, "address must have the form HOST:PORT, got %q", addr)
-	}
-	if _, err := net.LookupPort("tcp", port); err != nil {
-		return false, status.New(status.UsageError, "invalid port in address %q", addr)
-	}
-	if host == "" {
-		return false, nil
+	host, err := ListenHost(addr)
+	if err != nil || host == "" {
+		return false, err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), resolveTimeout)
 	defer cancel()

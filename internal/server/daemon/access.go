@@ -26,7 +26,7 @@ func (d *daemon) clock() func() time.Time {
 func (d *daemon) initTLS(ctx context.Context) error {
 	advertised, _ := d.cfg.advertised()
 	d.certs = tlsconf.NewCertificates(d.clock(), advertised)
-	if cfg := d.cfg.Provider; cfg.Issuer != "" || cfg.Audience != "" {
+	if cfg := d.cfg.Provider; d.cfg.usesProvider() {
 		cfg.Clock, cfg.Log = d.clock(), d.cfg.Node.Log
 		var err error
 		if d.provider, err = oidc.New(cfg); err != nil {

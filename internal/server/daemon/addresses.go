@@ -17,17 +17,24 @@ import (
 
 // checkAddresses returns an error if an address in cfg is malformed.
 func checkAddresses(cfg Config) error {
-	_, err := requiresAuth(&cfg)
-	if err != nil {
-		return err
+	addrs := []string{cfg.Listen}
+	for _, optional := range []string{cfg.HTTP, cfg.Redis} {
+		if optional != "" {
+			addrs = append(addrs, optional)
+		}
+	}
+	if cfg.Cluster != nil {
+		addrs = append(addrs, cfg.Cluster.Peer)
+	}
+	for _, addr := range addrs {
+		if _, err := node.ListenHost(addr); err != nil {
+			return err
+		}
 	}
 	if host, _, err := net.SplitHostPort(cfg.Advertise); cfg.Advertise != "" && err == nil && host == "" {
 		return status.New(status.UsageError, "advertise must include a host, got %q", cfg.Advertise)
 	}
-	if cfg.Cluster != nil {
-		_, err = needsTLS(&cfg, cfg.Cluster.Peer)
-	}
-	return err
+	return nil
 }
 
 // needsTLS reports whether connections to addr must be encrypted.

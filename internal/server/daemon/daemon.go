@@ -99,7 +99,7 @@ type ClusterConfig struct {
 // Run opens the broker and serves it until ctx is canceled or the store or a listener fails. It returns nil
 // only after a clean shutdown, when no acknowledged data needs recovery.
 func Run(ctx context.Context, cfg Config) error {
-	if err := checkAddresses(cfg); err != nil {
+	if err := Check(cfg); err != nil {
 		return err
 	}
 	if cfg.Node.Log == nil {
