@@ -21,10 +21,12 @@ fullnameOverride: ""
 clusterDomain: cluster.local
 
 # Further keys of quire.yaml (docs/settings.md). A change restarts the brokers one at a time.
+# docs/kubernetes.md lists the keys that the chart reserves.
 settings:
   log-format: json
 
-# A broker's memory budget is 80% of limits.memory, which is therefore required.
+# A broker's memory budget is 80% of limits.memory, which is therefore required. If you lower a
+# limit, lower its request too.
 resources:
   requests:
     cpu: 500m
@@ -32,8 +34,10 @@ resources:
   limits:
     memory: 2Gi
 
-# Kubernetes does not allow changing these after the installation.
+# Kubernetes does not allow changing these after the installation; see "Enlarge the volumes" in
+# docs/kubernetes.md.
 storage:
+  # A Kubernetes quantity, such as 100Gi or 100G.
   size: 50Gi
   # The default is the cluster's default storage class.
   className: ""
@@ -81,6 +85,7 @@ backup:
   claim: ""
   # The directory on that volume. Each cluster needs its own, and a restored cluster is a new one.
   directory: quire
+  # Five cron fields, or a shorthand such as @daily.
   schedule: "0 2 * * *"
   keep: 14
   rate: 32MiB

@@ -159,9 +159,62 @@ func TestInvalidValuesAreRejected(t *testing.T) {
 		"backup.enabled=true":      "backup.claim must name",
 		"certManager.enabled=true": "issuerRef.name must name",
 		"settings.join=other:4601": "settings.join is set by the chart",
+
+		"settings.loglevel=debug":              "loglevel",
+		"settings.memory=1GB":                  "memory",
+		"settings.memory=8GiB":                 "settings.memory (8GiB) exceeds resources.limits.memory (2Gi)",
+		"resources.limits.memory=1Gi":          "resources.requests.memory (2Gi) exceeds resources.limits.memory (1Gi)",
+		"resources.limits.memory=2G":           "resources.requests.memory (2Gi) exceeds",
+		"resources.limits.memory=4GB":          "4GB",
+		"resources.limits.cpu=0.25":            "resources.requests.cpu (500m) exceeds",
+		"backup.resources.limits.memory=128Mi": "backup.resources.requests.memory (256Mi) exceeds",
+		"storage.size=100GB":                   "size",
+		"backup.schedule=daily":                "schedule",
+		"backup.schedule=0 2 * *":              "schedule",
 	} {
 		if _, stderr, err := try(t, nil, "", template(set)...); err == nil || !strings.Contains(stderr, want) {
 			t.Errorf("%s: got %v and %q, want an error with %q", set, err, stderr, want)
+		}
+	}
+}
+
+func TestValidValuesAreAccepted(t *testing.T) {
+	t.Parallel()
+	for _, set := range []string{
+		"resources.limits.memory=1Gi,resources.requests.memory=1024Mi,resources.limits.cpu=1,settings.memory=800MiB",
+		"resources.requests=null,resources.limits.memory=1e9,settings.memory=536870912,backup.resources=null",
+		"settings.memory=auto,storage.size=1.5Ti,backup.schedule=@daily",
+		"settings=null,storage.size=100G,backup.schedule=*/30 1-5 * JAN mon-fri",
+	} {
+		run(t, nil, "", template(set)...)
+	}
+}
+
+func TestReleaseNameMustSuitAService(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"1st", "eu.quire"} {
+		_, stderr, err := try(t, nil, "", "helm", "template", name, chartDir)
+		if err == nil || !strings.Contains(stderr, "not a valid name for a Service") {
+			t.Errorf("%s: got %v and %q, want an error about the name", name, err, stderr)
+		}
+		run(t, nil, "", "helm", "template", name, chartDir, "--set", "fullnameOverride=first")
+	}
+}
+
+func TestReservedSettingsAreDocumented(t *testing.T) {
+	t.Parallel()
+	doc, err := os.ReadFile("../../../docs/kubernetes.md")
+	check(t, err)
+	_, list, _ := strings.Cut(string(doc), "the chart sets itself:\n\n")
+	list, _, _ = strings.Cut(list, "\n\n")
+	objects := render(t, "certManager.enabled=true,certManager.issuerRef.name=ca")
+	containers := field[[]struct{ Env []struct{ Name string } }](t, objects, "StatefulSet/quire",
+		"spec", "template", "spec", "containers")
+	for _, variable := range containers[0].Env {
+		name, ok := strings.CutPrefix(variable.Name, "QUIRE_")
+		name = strings.ReplaceAll(strings.ToLower(name), "_", "-")
+		if ok && name != "config" && !strings.Contains(list, "`"+name+"`") {
+			t.Errorf("docs/kubernetes.md does not list the reserved setting %s", name)
 		}
 	}
 }

@@ -89,3 +89,11 @@ resources:
 {{- define "quire.backupClaim" -}}
 {{ required "backup.claim must name the PersistentVolumeClaim for backups" .Values.backup.claim | quote }}
 {{- end }}
+
+{{/* Converts a Kubernetes quantity, such as 500m or 2Gi, to a plain number. */}}
+{{- define "quire.amount" -}}
+{{- $units := dict "n" 1e-9 "u" 1e-6 "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "E" 1e18
+  "Ki" 0x1p10 "Mi" 0x1p20 "Gi" 0x1p30 "Ti" 0x1p40 "Pi" 0x1p50 "Ei" 0x1p60 -}}
+{{- $unit := regexFind "[A-Za-z]*$" (toString .) -}}
+{{- mulf (trimSuffix $unit (toString .)) (get $units $unit | default 1) -}}
+{{- end }}
