@@ -15,8 +15,9 @@ import (
 type ballast struct {
 	fs   vfs.FS
 	path string
-	// min is the space that must stay free besides the ballast. reserve is the ballast's size in addition to
-	// the journal's capacity; a negative value disables the ballast.
+	// min is the disk space that must stay free in addition to the ballast file. The reserve field is the
+	// amount by which the file's target size exceeds the journal's capacity; a negative value disables the
+	// file.
 	min, reserve int64
 
 	mu chanMutex // guards reserve and the fields below
@@ -75,7 +76,7 @@ func (b *ballast) fill() error {
 	free := int64(min(usage.AvailBytes, 1<<62))
 	size := b.held + free - 2*b.min
 	if b.released {
-		size = free // this space belonged to the ballast
+		size = free // take back all free space, since deleting the ballast file freed it
 	}
 	size = min(max(size, b.held, min(free/4, 16*minBallastBytes)), b.size)
 	for ; size >= minBallastBytes && size > b.held; size -= max(size/8, minBallastBytes) {
@@ -116,8 +117,8 @@ func (b *ballast) release() bool {
 	return b.remove()
 }
 
-// lend frees the reserved space for one group commit. Unlike after release, the space stays free until reclaim
-// is called, and restore has no effect.
+// lend deletes the ballast file so that one group commit can use its disk space. Until reclaim is called,
+// restore does not recreate the file.
 func (b *ballast) lend() bool {
 	b.mu.lock()
 	defer b.mu.unlock()
@@ -128,7 +129,8 @@ func (b *ballast) lend() bool {
 	return true
 }
 
-// reclaim reserves the space that lend freed, as far as it is still available.
+// reclaim recreates the ballast file after a group commit has used its space (see lend), as far as free space
+// allows.
 func (b *ballast) reclaim() error {
 	b.mu.lock()
 	defer b.mu.unlock()

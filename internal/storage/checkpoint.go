@@ -88,7 +88,8 @@ func (c *checkpointer) run() {
 		}
 		c.mu.Unlock()
 		if isTransient(err) {
-			// The journal keeps the data until space, file descriptors or memory are available again.
+			// The checkpoint ran out of disk space, file descriptors or memory. Retry it later; until then the
+			// data is safe in the journal.
 			if isNoSpace(err) {
 				c.s.cfg.Observer.Limit("disk_full")
 			}
@@ -247,7 +248,7 @@ func (g *Segment) isDirtyThrough(through uint64) bool {
 // checkpointSegment syncs the file of segment g and records how much of it is now durable without the journal.
 // If a sync of the file is in progress, it waits for that sync and then syncs again.
 func (s *Store) checkpointSegment(g *Segment, kind SyncKind) error {
-	f, err := s.handles.get(g) // pin it first: a clean file may be closed
+	f, err := s.handles.get(g) // keep the file open from here on, or the cache could close it once it is marked clean
 	if errors.Is(err, errSegmentRemoved) {
 		return nil
 	}

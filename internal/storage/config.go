@@ -21,8 +21,9 @@ type Config struct {
 	// durable by syncing the segment file. Default 128 KiB; see docs/decisions/006-one-journal-with-serial-group-commits.md.
 	DirectBytes int
 	// MarkInterval is the longest time before the journal records that earlier writes are durable. Recovery
-	// needs that record to tell corruption from a torn write. It is a mark entry for data synced directly to a
-	// segment file, and a following group commit for data in the journal. Default 100 ms.
+	// needs that proof to tell corruption from a torn write. For data synced directly to a segment file, the
+	// proof is a journal entry with the synced length. For data in the journal, it is any later group commit.
+	// Default 100 ms.
 	MarkInterval time.Duration
 	// MarkBytes limits how much data may be synced directly to segment files before the journal records that it
 	// is durable. Default 64 MiB.

@@ -108,7 +108,7 @@ type doctor struct {
 func (d *doctor) run() error {
 	for _, name := range []string{storeFile, manifestFile} {
 		if mended, err := d.repairFile(name); err != nil || mended && !d.repair {
-			return err // nothing else can be read without this file
+			return err // no other file can be checked without the store ID and the manifest
 		}
 	}
 	id, err := readStoreID(d.s.fs, d.s.dir)
@@ -317,7 +317,7 @@ func (d *doctor) checkTail(g *recoveredSegment) error {
 	}
 	f := d.add(c, "run doctor with --repair: the segment is dropped, and the newest records may be missing")
 	if g.meta.Critical {
-		g.lost = max(g.lost, 1) // treat it like a hole in the journal
+		g.lost = max(g.lost, 1) // mark the segment as incomplete, as when part of the journal is unreadable
 	}
 	if !d.repair {
 		return nil
@@ -330,7 +330,7 @@ func (d *doctor) checkTail(g *recoveredSegment) error {
 func (d *doctor) readTail(g *recoveredSegment) error {
 	f, err := d.s.fs.Open(d.s.path(g.path))
 	if err != nil {
-		return nil //nolint:nilerr // a file that is missing has nothing there
+		return nil //nolint:nilerr // a missing file has no unreadable blocks
 	}
 	defer f.Close()
 	info, err := f.Stat()

@@ -13,9 +13,8 @@ import (
 // makeDurable syncs the writes of one group commit. Large writes bypass the journal ("direct" writes), and
 // their segment files are synced concurrently with each other and with the journal.
 //
-// The journal must not describe a direct write as durable before its file is synced. The mark entry that does
-// so is therefore deferred to a later commit. If a direct write seals its segment, the journal write waits for
-// the file syncs.
+// The journal must not record a direct write as durable before its file is synced, so that record is deferred
+// to a later group commit. If a direct write seals its segment, the journal write waits for the file syncs.
 func (w *writer) makeDurable(now time.Time, stats *RoundStats) error {
 	files := &errgroup.Group{}
 	files.SetLimit(w.s.cfg.SyncWorkers)
@@ -86,7 +85,8 @@ func (w *writer) syncDirEntry(g *Segment) error {
 	return nil
 }
 
-// syncWeak syncs the weak-durability segments whose sync interval has elapsed.
+// syncWeak syncs the segments that acknowledge appends without a sync (Durability.Weak), if their sync interval
+// has elapsed.
 func (w *writer) syncWeak(now time.Time) error {
 	for g := range w.weak {
 		if now.Sub(g.weakDirty) < g.meta.Durability.Interval {
@@ -96,7 +96,7 @@ func (w *writer) syncWeak(now time.Time) error {
 		if err == nil {
 			err = w.s.checkpointSegment(g, SyncDirect)
 		}
-		if isTransient(err) { // reopening failed, so the file was synced and closed earlier
+		if isTransient(err) { // the file could not be reopened; retry later, which is safe because it was synced before it was closed
 			g.weakDirty = now
 			continue
 		}
@@ -241,9 +241,9 @@ func (w *writer) addMarks(now time.Time) {
 	}
 }
 
-// noteUnproven starts the MarkInterval timer for data that is durable, although recovery could not yet tell
-// that from the journal. This applies to a direct write until its mark entry is written, and to a journal write
-// until another one follows it.
+// noteUnproven starts the MarkInterval timer when data is durable but the journal does not prove that yet. Data
+// synced directly to a segment file is proven once the journal records the synced length. Data in the journal
+// is proven once another group commit follows it.
 func (w *writer) noteUnproven(bytes int) {
 	w.unmarkedBytes += int64(bytes)
 	if w.unmarkedSince.IsZero() {

@@ -93,7 +93,7 @@ func (d *decoder) meta() Meta {
 	return m
 }
 
-// tipSize is the encoded size of a segment's end position (a tip).
+// tipSize is the encoded size of a segment's end position.
 const tipSize = 8 * 6
 
 func (e *encoder) tip(t *tip) {

@@ -27,8 +27,9 @@ func isTransient(err error) bool {
 
 var errNoSpace = errors.New("not enough free disk space")
 
-// rejectionError returns the error for an operation on g that had no effect because a resource ran out. For a
-// critical segment the code is always disk_full, which the control plane recognizes as a definite rejection.
+// rejectionError returns the error for an operation on segment g that had no effect because a resource ran out.
+// For the catalog's log (see Meta.Critical) the code is always disk_full, which the control plane recognizes as
+// a definite rejection.
 func (g *Segment) rejectionError(what string, cause error) error {
 	if isResourceExhausted(cause) && !g.meta.Critical {
 		return status.New(status.LimitReached, "%s segment %v: the process is out of file descriptors or memory: %w", what, g.meta.ID, cause)
@@ -37,7 +38,8 @@ func (g *Segment) rejectionError(what string, cause error) error {
 }
 
 // retryOverwrite is like Store.retryOnExhaustion, for writes that overwrite existing blocks. A copy-on-write
-// file system needs free space even for those, so on a full disk it borrows the ballast and retries.
+// file system needs free space even for those, so on a full disk it frees the store's reserved space and
+// retries.
 func (w *writer) retryOverwrite(f func() error) error {
 	err := w.s.retryOnExhaustion(f)
 	if isNoSpace(err) && !isSyncError(err) && w.borrowBallast() {

@@ -12,8 +12,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// handleCache is an LRU cache of open segment files. Files in use are never closed. Idle files are closed once
-// limit files are open, except that dirty files stay open until hardLimit forces the writer to sync them.
+// handleCache is an LRU cache of open segment files. Files in use are never closed. Above the soft limit, idle
+// files are closed unless they have unsynced data. At the hard limit, the writer must sync those too, so that
+// they can be closed.
 type handleCache struct {
 	s                *Store
 	limit, hardLimit int

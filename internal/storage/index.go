@@ -105,7 +105,8 @@ func (g *Segment) loadIndex(f vfs.File) ([]indexEntry, error) {
 	if g.index.whole || g.truncations != cuts {
 		return known, nil
 	}
-	// Keep the entries that were added in memory for newer batches.
+	// The loaded entries cover the older batches. Keep the entries for newer batches, which exist only in
+	// memory, after them.
 	g.index = index{entries: append(known, g.index.entries...), whole: true, saved: saved}
 	return g.index.entries, nil
 }

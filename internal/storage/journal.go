@@ -62,8 +62,8 @@ type round struct {
 type roundBuilder struct {
 	e     encoder
 	count uint32
-	// proof forces the round to be written even if it has no entries, to prove that the previous round was
-	// durable.
+	// proof forces this group commit to be written to the journal even if it has no entries. Its presence shows
+	// recovery that the previous one was durable.
 	proof bool
 }
 
@@ -129,7 +129,7 @@ func (r *roundBuilder) finish(store ident.StoreID, generation, seq uint64) []byt
 	h.bytes(store[:])
 	h.u64(generation)
 	h.u64(seq)
-	h.u64(seq) // durable mark: all lower-numbered rounds are durable
+	h.u64(seq) // all group commits with a lower sequence number are durable
 	crc := crc32.Update(0, castagnoli, r.e.b[:roundHeader-4])
 	crc = crc32.Update(crc, castagnoli, r.e.b[roundHeader:])
 	h.u32(crc)

@@ -12,7 +12,8 @@ type journalFile struct {
 	name string
 	size int64
 	f    vfs.File
-	// generation is the generation of the rounds in the file, or 0 if the file is free.
+	// generation identifies the current use of the file, and is higher each time the file is reused. It is 0
+	// while the file is free.
 	generation uint64
 }
 
@@ -71,7 +72,8 @@ func (j *journalFiles) open(names []string, listed []manifestJournal) error {
 				jf.size = min(m.size, j.size)
 			}
 		}
-		// The file is unlisted, or too small for the current configuration.
+		// Do not reuse a journal file that the manifest does not list, or that is smaller than the current
+		// configuration requires. It is deleted later.
 		if jf.size < j.first {
 			j.obsolete = append(j.obsolete, jf)
 			continue

@@ -43,8 +43,9 @@ type queue struct {
 	bytes  int64
 	limit  int64
 	closed error
-	// leaders is the number of Store.Lead calls that are submitting ops. Each will run a group commit itself or
-	// wake the writer, so submit does not need to wake it.
+	// leaders is the number of Store.Lead calls that are currently queuing operations. Each will run a group
+	// commit itself or wake the writer goroutine, so while there are any, queuing an operation need not wake
+	// it.
 	leaders int
 	wake    chan struct{}
 }

@@ -144,7 +144,8 @@ func (c *collector) collect(pos, end int64) error {
 	return nil
 }
 
-// largeReadBytes is the size above which a read waits for Store.largeReads.
+// largeReadBytes is the size above which a read must acquire the Store.largeReads semaphore, which limits
+// memory use.
 const largeReadBytes = 2 << 20
 
 // readChunk reads n bytes at pos, collects the batches in them, and returns the number of bytes consumed.

@@ -64,7 +64,7 @@ type recoverer struct {
 	// makeWritable replaces a segment file after a write fails with EIO. It is nil during Open, which reports
 	// corruption instead.
 	makeWritable func(*recoveredSegment) error
-	// spoiled is the set of journal files that contain unreadable blocks.
+	// spoiled is the set of journal files that contain blocks that the disk cannot read.
 	spoiled map[string]bool
 }
 

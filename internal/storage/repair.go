@@ -22,11 +22,11 @@ import (
 func (d *doctor) repairFile(name string) (bool, error) {
 	b, err := readFile(d.s.fs, d.s.dir, name)
 	if _, whole := stripChecksum(b); err != nil || len(b) < 4 || whole {
-		return false, nil //nolint:nilerr // whoever needs the file says what is wrong with it
+		return false, nil //nolint:nilerr // the code that loads the file reports the error
 	}
 	body, sum := b[:len(b)-4], b[len(b)-4:]
 	differs := crc32.Checksum(body, castagnoli) ^ le.Uint32(sum)
-	at, ok := len(body), bits.OnesCount32(differs) == 1 // the flipped bit is in the checksum
+	at, ok := len(body), bits.OnesCount32(differs) == 1 // if the checksums differ in one bit, the stored checksum itself is corrupt
 	if ok {
 		le.PutUint32(sum, le.Uint32(sum)^differs)
 	} else if at, ok = batch.FlipBack(body, differs); !ok {
@@ -45,7 +45,7 @@ func (d *doctor) repairRounds() (filled int, err error) {
 	for _, hole := range d.r.holes {
 		f, err := d.s.fs.OpenReadWrite(d.s.path(hole.File), vfs.WriteCategoryUnspecified)
 		if err != nil {
-			continue // cannot be opened for writing; the hole stays
+			continue // the file cannot be opened for writing, so this corruption stays unrepaired
 		}
 		err = func() error {
 			defer f.Close()
@@ -109,8 +109,8 @@ func (d *doctor) repairHeader(g *recoveredSegment) error {
 	}
 	got, err := d.read(g, 0, headerSize)
 	want := encodeHeader(d.s.id, g.instance, &g.meta)
-	if string(got) == string(want) || err != nil { // an unreadable block cannot be rewritten either
-		return nil //nolint:nilerr // verify says so, and what is wrong with a file that is missing
+	if string(got) == string(want) || err != nil { // the header is intact, or is unreadable and so cannot be rewritten in place
+		return nil //nolint:nilerr // the verify method reports unreadable and missing files
 	}
 	if err := checkVersion(g.path, got, headerMagic, fileVersion); status.CodeOf(err) == status.DataNewer {
 		return err
@@ -134,11 +134,11 @@ func (d *doctor) read(g *recoveredSegment, at, n int64) ([]byte, error) {
 // so cannot be written. No data is lost: the repair writes the footer to a new file.
 func (d *doctor) repairFooter(g *recoveredSegment) error {
 	if !g.sealed || !g.touched {
-		return nil // verify checks this footer
+		return nil // replay does not write this segment's footer; the verify method checks it
 	}
 	f, err := d.s.fs.Open(d.s.path(g.path))
 	if err != nil {
-		return nil //nolint:nilerr // verify says what is wrong with a file that is missing
+		return nil //nolint:nilerr // the verify method reports a missing file
 	}
 	defer f.Close()
 	b, err := newPieceReader(f)(g.tip.length, padded(g.tip.length+footerSize)-g.tip.length)

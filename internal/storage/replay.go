@@ -133,7 +133,8 @@ func (r *recoverer) apply(e *entry, n int) error {
 	case entrySeal:
 		g.tip, g.sealed, g.touched = e.tip, true, true
 		if g.fresh && !g.deletedLater && e.tip.length == headerSize {
-			// An empty segment has no data entry that would recreate its file.
+			// Write the file header here: the segment is empty, so the journal has no batches for it whose
+			// replay would recreate its file.
 			return r.write(g, encodeHeader(r.s.id, g.instance, &g.meta), 0)
 		}
 	case entryDelete:

@@ -47,11 +47,12 @@ type Meta struct {
 	UserBefore uint64
 	// Chain is the running digest of the range's earlier batches. The first batch must carry it.
 	Chain uint64
-	// NotBefore is the log clock of the range when the segment was opened.
+	// NotBefore is the range's clock when the segment was opened. It is a lower bound for the append times in
+	// the segment.
 	NotBefore  ident.Timestamp
 	Durability Durability
-	// Critical segments accept appends even when disk space is low, using the ballast if necessary. The
-	// catalog's log is critical, because no data can be deleted without writing to it.
+	// Critical segments accept appends even when disk space is low, using the store's reserved space if
+	// necessary. The catalog's log is critical, because no data can be deleted without writing to it.
 	Critical bool
 }
 
@@ -138,13 +139,14 @@ type Segment struct {
 	sealed     bool
 	deleted    bool
 	lost       uint64
-	// checkpointed is the state that is durable in the segment file itself.
+	// checkpointed is the segment's state as far as it is durable in the segment file itself, without replaying
+	// the journal.
 	checkpointed checkpointed
 	// truncations counts truncations, so that a concurrent checkpoint or index load can detect that its result
 	// is stale.
 	truncations uint64
-	// syncingFrom is the lowest journal generation whose data the running checkpoint is syncing to the segment
-	// file, or 0 if no such sync is running. It is taken over from dirtyFrom when the sync starts.
+	// syncingFrom is the oldest journal generation whose data a running checkpoint is syncing to the segment
+	// file, or 0 if no such sync is running. When the sync starts, the value moves here from dirtyFrom.
 	syncingFrom uint64
 
 	index index
@@ -160,8 +162,8 @@ type Segment struct {
 	// removed is set once the deletion is durable. The file must not be reopened.
 	removed atomic.Bool
 
-	// dirtyFrom is the lowest journal generation with data that is not synced in the segment file, or 0 if the
-	// file is clean. It excludes data covered by syncingFrom.
+	// dirtyFrom is the oldest journal generation whose data has not been synced to the segment file, or 0 if
+	// there is none. Data that a running checkpoint is already syncing does not count; see syncingFrom.
 	dirtyFrom atomic.Uint64
 
 	// written, syncedDir and weakDirty are guarded by writer.roundMu.

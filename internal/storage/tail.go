@@ -46,9 +46,10 @@ type tailCache struct {
 	mu    sync.Mutex
 	bytes int64
 	all   runs
-	// old is the number of leading runs that were already cached at the last expiry.
+	// old is the number of batch groups, at the front of the eviction queue, that were already cached when the
+	// expiry timer last fired. They are evicted when it fires again.
 	old int
-	// expiry is nil while the cache is empty.
+	// expiry is the timer that evicts old batches. It is nil while the cache is empty.
 	expiry *time.Timer
 }
 
@@ -74,7 +75,7 @@ func (t *tailCache) evictOldest() {
 	}
 }
 
-// expire evicts the runs that were already cached when it last ran.
+// expire evicts the batches that were already cached at its previous call.
 func (t *tailCache) expire() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -104,7 +105,7 @@ func (t *tailCache) runFor(g *Segment, size int64) *run {
 		if last.bytes+size <= min(runBytes, t.limit/8) {
 			return last
 		}
-		room = min(len(last.batches), runBytes/int(size)) // expect a similar number of batches
+		room = min(len(last.batches), runBytes/int(size)) // size the new group for about as many batches as the previous one
 	}
 	r := &run{seg: g, batches: make([]cachedBatch, 0, room)}
 	g.cache, t.all = append(g.cache, r), append(t.all, r)

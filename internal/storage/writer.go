@@ -44,7 +44,8 @@ type writer struct {
 	files     *journalFiles
 	cur       *journalFile
 	pos       int64
-	// spareRequested is set once the current journal file is full enough that a spare has been requested.
+	// spareRequested is set once the current journal file is so full that the next one has been requested in
+	// advance.
 	spareRequested bool
 
 	generation uint64
@@ -52,8 +53,9 @@ type writer struct {
 	// firstSeq is the sequence number of the first round in the current journal file.
 	firstSeq uint64
 
-	// unmarked holds the positions up to which segment files were synced directly, where the journal has no
-	// mark entry for that yet. unmarkedBytes and unmarkedSince determine when those entries are due.
+	// unmarked holds, for each segment whose file was synced directly, the synced position that the journal has
+	// not recorded yet. The amount of such data (unmarkedBytes) and its age (unmarkedSince) determine when it
+	// is recorded.
 	unmarked      map[*Segment]tip
 	unmarkedBytes int64
 	unmarkedSince time.Time
@@ -191,7 +193,7 @@ func (w *writer) commit() error {
 	if err := w.syncWeak(began); err != nil {
 		return w.failRound(err)
 	}
-	w.returnBallast() // before the callbacks, after which another program may fill the disk
+	w.returnBallast() // reserve the space again before the callbacks run, so that another program cannot take it
 	if err := w.publish(); err != nil {
 		return err
 	}
@@ -225,7 +227,7 @@ func (w *writer) groupBySegment() {
 		}
 		p := w.bySeg[o.seg]
 		if p == nil && o.kind == opConfirm {
-			continue // all earlier appends completed in previous rounds
+			continue // nothing to wait for: the segment's earlier appends completed in previous group commits
 		}
 		if p == nil {
 			p = w.newPart(o.seg)
@@ -259,8 +261,8 @@ func (w *writer) release() {
 }
 
 // truncate discards a segment's data from a batch boundary on. To be crash-safe it first syncs a truncate entry
-// to the journal, then zeroes the data, and finally adds a mark that shows recovery that the zeroing finished.
-// A truncation is the only op in its round.
+// to the journal, then zeroes the data, and finally adds a journal entry that shows recovery that the zeroing
+// finished. A truncation is the only operation in its group commit.
 func (w *writer) truncate(o *op) error {
 	g := o.seg
 	f, err := w.file(g)
@@ -285,8 +287,8 @@ func (w *writer) truncate(o *op) error {
 	if err != nil {
 		return fmt.Errorf("truncate segment %v: %w", g.meta.ID, err)
 	}
-	// The entry asserts that the remaining data is durable. A weak-durability segment may have it only in the
-	// page cache, so sync first.
+	// The journal's truncate entry implies that the data before the truncation point is durable. A segment that
+	// acknowledges appends without a sync may have that data only in the page cache, so sync it first.
 	if g.meta.Durability.Weak {
 		if err := w.syncDirEntry(g); err != nil {
 			return err

@@ -141,7 +141,8 @@ type Principal struct {
 	// grants holds the rules of the identity and of its roles.
 	grants []grant
 	// foreign holds the identity's rules for topics of other tenants. shares holds the permissions that those
-	// tenants have granted to the identity's tenant. Reading such a topic requires a match in both.
+	// tenants have granted to the identity's tenant. The identity may read another tenant's topic only if both
+	// lists cover it.
 	foreign, shares []foreignGrant
 }
 
@@ -158,7 +159,7 @@ type grant struct {
 	rights        Rights
 	allNamespaces bool
 	rule          Rule
-	role          string // empty for one of the identity's own rules
+	role          string // the role that the rule comes from, or empty if it is the identity's own rule
 }
 
 // allow adds the permissions of rule r to w. A rule for another tenant's topics is ignored unless it grants
@@ -222,7 +223,8 @@ func (w *Principal) compactPatterns() {
 	}
 }
 
-// Explain reports whether w has right on the named topic, with an explanation that names the deciding rule.
+// Explain reports whether the principal has the given right on the named topic, with an explanation that names
+// the deciding rule.
 func (w *Principal) Explain(right Rights, name string) (bool, string) {
 	if w.Admin {
 		return true, "the role " + RoleAdmin + " may do everything"
@@ -249,7 +251,7 @@ func (g *grant) explain() string {
 	return "the rule " + g.rule.String() + " allows it"
 }
 
-// isWord reports whether text consists only of ASCII letters, digits and the characters in more.
+// isWord reports whether text consists only of ASCII letters, digits and the given additional characters.
 func isWord(text, more string) bool {
 	for i := range len(text) {
 		c := text[i]

@@ -42,7 +42,7 @@ func DeriveBackupKey(secret string) (BackupKey, error) {
 	return BackupKey(key), nil
 }
 
-// ParseBackupKey converts the bytes of a derived key.
+// ParseBackupKey converts the raw bytes of an already derived key to a BackupKey.
 func ParseBackupKey(b []byte) (BackupKey, error) {
 	if len(b) != len(BackupKey{}) {
 		return BackupKey{}, status.New(status.InvalidArgument, "a derived backup key must have %d bytes, got %d", len(BackupKey{}), len(b))

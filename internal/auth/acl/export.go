@@ -26,11 +26,14 @@ type Entry struct {
 // ExportPage is one page of an export of the access control entries. Its secrets are encrypted or omitted, so
 // it is safe to store outside the cluster.
 type ExportPage struct {
-	// Public holds the tenants, the roles, and the identities without their tokens.
+	// Public holds the entries that contain no secrets: the tenants, the roles, and the identities without
+	// their tokens.
 	Public []Entry `json:"public,omitempty"`
-	// KeyID names the key of Encrypted. Both are empty if the cluster has no backup key.
+	// KeyID identifies the backup key that the Encrypted field was encrypted with. Both fields are empty if the
+	// cluster has no backup key.
 	KeyID string `json:"key_id,omitempty"`
-	// Encrypted holds the complete entries, including those that are not in Public.
+	// Encrypted is the ciphertext of the page's complete entries, including the secrets that the Public field
+	// omits.
 	Encrypted []byte `json:"encrypted,omitempty"`
 }
 

@@ -34,8 +34,9 @@ const (
 type Identity struct {
 	Rules []Rule
 	Roles []string
-	// Backup reports whether RoleBackup in Roles is the built-in role. Without it the name refers to a user-defined role,
-	// so an upgrade never lets an existing identity read the data of all tenants.
+	// Backup is set if the name "backup" in Roles refers to the built-in backup role. Otherwise it refers to a
+	// user-defined role of that name, which earlier releases allowed. This keeps an upgrade from letting an
+	// existing identity read the data of all tenants.
 	Backup bool
 	// Tokens holds the login tokens. There can be several, so that they can be rotated without downtime.
 	Tokens []Token
@@ -83,8 +84,8 @@ func (i *Identity) Check() error {
 	return nil
 }
 
-// CheckScope returns an error if i has roles that extend beyond its tenant, or is an administrator
-// with a quota. It does not apply to roles, which have no tenant.
+// CheckScope returns an error if the identity has roles that extend beyond its tenant, or is an administrator
+// with a quota. Do not call it for an Identity that represents a role, because a role has no tenant.
 func (i *Identity) CheckScope() error {
 	tenant := cmp.Or(i.Tenant, DefaultTenant)
 	admin := slices.Contains(i.Roles, RoleAdmin)

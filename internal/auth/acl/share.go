@@ -46,7 +46,7 @@ func NewShare(tenant, pattern, reader string) (TopicShare, error) {
 // Owner returns the tenant whose topics are shared.
 func (s TopicShare) Owner() string { return ownerOf(s.Topic) }
 
-// ownerOf returns the tenant in a full name or pattern, and "" for a short one.
+// ownerOf returns the tenant part of a topic name or pattern, or "" if the name is not qualified with a tenant.
 func ownerOf(name string) string {
 	if owner, _, long := strings.Cut(name, "/"); long {
 		return owner
@@ -79,11 +79,11 @@ func findForeign(grants []foreignGrant, topic string) *foreignGrant {
 	return nil
 }
 
-// WithShares returns a copy of w that can read another tenant's topic if w has a rule for that topic and the
-// owner shares it with w's tenant.
+// WithShares returns a copy of the principal that can also read topics of other tenants, where it has a rule
+// for the topic and the owner shares the topic with its tenant.
 //
-// Only tenants that w's rules name are consulted. A change of permissions ends an identity's sessions, so an
-// unrelated tenant could otherwise end them by changing its shares.
+// Only the tenants named in the principal's rules are consulted. Any change of permissions ends an identity's
+// sessions, so if all tenants were consulted, an unrelated one could end those sessions by changing its shares.
 func (w *Principal) WithShares(sharesOf SharesOf) *Principal {
 	next := *w
 	next.shares = nil

@@ -24,7 +24,8 @@ const (
 	maxKeyAge = 5 * time.Minute
 	// retryInterval is the time between attempts to refresh expired keys while the provider is unreachable.
 	retryInterval = 10 * time.Second
-	// Tokens with unknown keys cause at most this many fetches, however many arrive.
+	// fetchesPerSecond and fetchBurst rate-limit the key set fetches that are triggered by tokens signed with
+	// an unknown key.
 	fetchesPerSecond, fetchBurst = 1, 5
 )
 
@@ -41,8 +42,9 @@ type keySet struct {
 	stale bool
 }
 
-// keyCache holds the signing keys and refreshes them when a login finds them expired. The key set of package oidc
-// refreshes only for an unknown key, so it would trust a withdrawn key until the broker restarts.
+// keyCache holds the provider's signing keys and refreshes them when a login finds them expired. The go-oidc
+// library's own cache is not used because it refreshes only on seeing an unknown key, so it would trust a
+// withdrawn key until the broker restarts.
 type keyCache struct {
 	client *client
 	clock  func() time.Time
@@ -51,7 +53,8 @@ type keyCache struct {
 
 	set      atomic.Pointer[keySet] // nil until the first fetch succeeds
 	fetching singleflight.Group
-	// keysURL is empty if discovery must run first. Only the fetch in flight uses it.
+	// keysURL is the URL of the provider's key set, or empty if it must be discovered first. It needs no lock,
+	// because only one fetch runs at a time and nothing else uses it.
 	keysURL string
 }
 
@@ -169,7 +172,8 @@ func (s *keySet) verify(token *jose.JSONWebSignature) ([]byte, error) {
 type signatureCheck struct {
 	cache *keyCache
 	keys  *keySet
-	// fetchErr is set if no cached key matched and the refresh failed. Package oidc does not preserve error types.
+	// fetchErr is set if no cached key matched the token and refreshing the keys failed. It is recorded here
+	// because the go-oidc library does not preserve error types.
 	fetchErr error
 }
 

@@ -74,7 +74,7 @@ func (b *bucket) take(n int) {
 	b.tokens.ReserveN(now, n)
 }
 
-// maxDebt caps the wait that debt returns.
+// maxDebt caps the wait time that is reported for an overdrawn token bucket.
 const maxDebt = 24 * time.Hour
 
 // debt returns the time until the bucket's balance is no longer negative.

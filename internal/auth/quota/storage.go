@@ -24,23 +24,25 @@ type storage struct {
 	written atomic.Uint64
 
 	mu sync.Mutex
-	// measured is the number of stored bytes that the last measurement found. before is the value of the
-	// written counter when that measurement started.
+	// measured is the number of stored bytes that the last measurement found. The before field is the count of
+	// written bytes when that measurement started, so that later writes can be added to the estimate.
 	measured, before uint64
 	due              time.Time
 	// measuring is closed when the running measurement finishes. It is nil if none is running.
 	measuring chan struct{}
 }
 
-// checkStorage returns an error if the account has used factor times its storage quota. Otherwise it adds bytes to
-// the usage in the same step, so that concurrent callers cannot all take the last of the space.
+// checkStorage returns an error if the account has used up its storage quota multiplied by the given factor.
+// Otherwise it adds the given bytes to the usage. The check and the addition are atomic, so that concurrent
+// callers cannot all take the last of the space.
 func (a *Account) checkStorage(ctx context.Context, factor, bytes uint64) error {
 	most := factor * a.cfg.Quota[acl.Storage]
 	if most == 0 {
 		return nil
 	}
 	s := &a.storage
-	// Wait for the measurement only if the estimate is stale or would reject the write.
+	// Wait for the running storage measurement only if the current usage estimate is stale or has reached the
+	// quota.
 	if done, stale := s.refresh(a.cfg.Measure); done != nil && (stale || s.estimate() >= most) {
 		select {
 		case <-done:
@@ -70,8 +72,9 @@ func (s *storage) reserve(most, bytes uint64) bool {
 	return true
 }
 
-// refresh starts a measurement if one is due, and returns the channel of the running measurement, if any. stale
-// is true if it was overdue by more than measureInterval.
+// refresh starts measuring the account's storage if a measurement is due. It returns a channel that is closed
+// when the running measurement finishes, or nil if none is running. It also reports whether the measurement was
+// overdue by more than measureInterval.
 func (s *storage) refresh(measure func(done func(uint64))) (done <-chan struct{}, stale bool) {
 	s.mu.Lock()
 	began := time.Now()

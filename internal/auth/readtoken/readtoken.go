@@ -25,7 +25,7 @@ const (
 	DefaultTTL = 10 * time.Minute
 	// MaxTTL is the longest lifetime of a token.
 	MaxTTL = time.Hour
-	// MaxNames limits the topics and streams of a token together.
+	// MaxNames limits the combined number of topics and streams that one token may name.
 	MaxNames = 32
 	// MaxBytes limits the length of a token, which has to fit into a URL.
 	MaxBytes = 4 << 10

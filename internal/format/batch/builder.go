@@ -15,8 +15,9 @@ type Options struct {
 	Compression Compression
 	// MaxValue is the maximum size of a value. It defaults to, and is capped at, record.MaxValueBound.
 	MaxValue int
-	// Producer, if not nil, supplies the producer fields, which are read when Finish is called. First is set
-	// from the first record's sequence number and must exceed Prev.
+	// Producer, if not nil, supplies the deduplication fields of an idempotent producer, and is read when
+	// Finish is called. The Builder takes the First field from the first record's sequence number, which must
+	// exceed Producer.Prev.
 	Producer *Producer
 }
 
@@ -28,8 +29,8 @@ type Builder struct {
 	first uint64 // sequence of the first record
 	last  uint64 // sequence of the last record
 	count int
-	raw   []byte // headroom, followed by the payload flushed so far
-	stage []byte // bytes not yet flushed to raw; see stageBytes
+	raw   []byte // space for the header, followed by the payload flushed so far
+	stage []byte // staging buffer for encoded records that are not yet copied to raw
 	comp  []byte // compressed payload
 	rec   Record // scratch space for converting records
 }
@@ -142,8 +143,8 @@ func (b *Builder) Add(r *Record) error {
 	return nil
 }
 
-// prepareDeltas sets the bases against which r's time and sequence number are encoded, and checks that sequence
-// numbers increase.
+// prepareDeltas sets the base values from which the record's time and sequence number are delta-encoded, and
+// checks that sequence numbers increase.
 func (b *Builder) prepareDeltas(r *Record) error {
 	switch {
 	case b.count == 0:

@@ -12,7 +12,8 @@ import (
 // concurrent use, and keep one state per processor.
 var (
 	zstdEncoder = sync.OnceValues(func() (*zstd.Encoder, error) {
-		// Batches have their own checksum and a bounded size.
+		// Disable zstd's checksum and use a small window, because a batch has its own checksum and a bounded
+		// size.
 		return zstd.NewWriter(nil, zstd.WithEncoderCRC(false), zstd.WithLowerEncoderMem(true),
 			zstd.WithWindowSize(1<<20))
 	})

@@ -57,7 +57,8 @@ type Header struct {
 	Base ident.Offset
 	// UserBefore is the number of user records in the range before this batch.
 	UserBefore uint64
-	// Chain is the running digest of the batches before this one. See NextChain.
+	// Chain is a running hash of all earlier batches in the range, which links each batch to its predecessor.
+	// See NextChain.
 	Chain uint64
 	// AppendTime is the broker's timestamp. It never decreases within a range.
 	AppendTime ident.Timestamp

@@ -7,9 +7,10 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
-// Picked is a subset of a batch's records, encoded as a sparse, uncompressed batch for one reader and never
-// stored. The records keep their offsets, times and Original fields, but not their sequence numbers. The batch
-// keeps its kind, epoch and append time, but has no chain digest. Batch is nil if no record was picked.
+// Picked is a subset of a batch's records, selected for one reader. It is encoded as an uncompressed batch in
+// which each record carries its own offset (a sparse batch), and is never stored. The records keep their
+// offsets, times and Original fields, but not their sequence numbers. The batch keeps its kind, epoch and
+// append time, but not its Chain hash. Batch is nil if no record was selected.
 type Picked struct {
 	Batch []byte
 	Count int

@@ -36,10 +36,10 @@ type Producer struct {
 	// Floor is the producer's low watermark: it will send no more records in KeyRange with a sequence number at
 	// or below it.
 	Floor uint64
-	// Prev is the highest unacknowledged sequence number below First whose key falls in the target range, or
-	// Floor if there is none.
+	// Prev lets the leader detect a missing batch. It is the highest unacknowledged sequence number below First
+	// whose key falls in the target range, or Floor if there is none.
 	Prev uint64
-	// KeyRange is the part of the keyspace that Floor applies to.
+	// KeyRange is the part of the keyspace that the producer's low watermark (Floor) applies to.
 	KeyRange keyspace.KeyRange
 }
 

@@ -29,8 +29,8 @@ type Reader struct {
 	seq  uint64       // lowest possible sequence number of the next record
 	raw  []byte       // decompression buffer
 
-	// flags and rest hold the current record for Pick to copy. rest is the encoding after the flags, sequence
-	// number and offset.
+	// These fields keep the current record in encoded form, so that Pick can copy it: its flags byte, and the
+	// bytes that follow its flags, sequence number and offset.
 	flags byte
 	rest  []byte
 }

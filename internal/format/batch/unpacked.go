@@ -16,7 +16,7 @@ type Unpacked struct {
 
 // unpackedRecord is the index entry for one record of an Unpacked.
 type unpackedRecord struct {
-	// at is the keyspace position returned by Unpack's callback.
+	// at is the record's position in the keyspace, as computed by the callback passed to Unpack.
 	at ident.Position
 	// payload[from:to] is the record's encoding after its flags, sequence number and offset.
 	from, to uint32

@@ -58,7 +58,7 @@ func (r *Record) fromUser(u *record.Record) error {
 			return err
 		}
 		if r.Expiry = ident.TimestampOf(u.Expires); r.Expiry == 0 {
-			r.Expiry = 1 // 0 would mean no expiry
+			r.Expiry = 1 // a timestamp of 0 would mean that the record never expires
 		}
 	}
 	return nil

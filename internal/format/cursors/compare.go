@@ -7,9 +7,10 @@ import (
 	"github.com/quirelog/quire/internal/base/keyspace"
 )
 
-// past reports whether a reader at p has read everything in its key range that precedes end. Successive ranges
-// for a key position have increasing IDs, and within a range epochs and offsets increase. A later epoch at a
-// lower offset means that the end of the log was lost in a crash (R11), and counts as past.
+// past reports whether a reader at p has read everything in its key range that precedes the given end location.
+// Locations can be compared because the successive ranges that hold a key have increasing IDs, and epochs and
+// offsets increase within a range. A later epoch at a lower offset means that the tail of the log was lost in a
+// crash (R11); the reader then counts as having passed the end.
 func (p Place) past(end Place) bool {
 	if p.Range != end.Range {
 		return p.Range > end.Range
@@ -17,8 +18,8 @@ func (p Place) past(end Place) bool {
 	return p.Offset >= end.Offset || p.Epoch > end.Epoch
 }
 
-// Reached reports whether a reader at c has read everything before the cursor end, which must cover the whole
-// keyspace. It returns false for cursors of different topics.
+// Reached reports whether a reader at c has read everything before the given end cursor, which must cover the
+// whole keyspace. It returns false for cursors of different topics.
 func (c Cursor) Reached(end Cursor) bool {
 	reached := c.Topic == end.Topic
 	zipEntries(c.Entries, end.Entries, func(_ keyspace.KeyRange, at, end Place) {
@@ -27,8 +28,8 @@ func (c Cursor) Reached(end Cursor) bool {
 	return reached
 }
 
-// Behind returns, in order, the key ranges in which a reader at c has not yet reached the cursor end. Both
-// cursors must belong to the same topic and cover the whole keyspace.
+// Behind returns, in order, the key ranges in which a reader at c has not yet reached the given end cursor.
+// Both cursors must belong to the same topic and cover the whole keyspace.
 func (c Cursor) Behind(end Cursor) (keyRanges []keyspace.KeyRange) {
 	zipEntries(c.Entries, end.Entries, func(keyRange keyspace.KeyRange, at, end Place) {
 		if !at.past(end) {
@@ -38,8 +39,8 @@ func (c Cursor) Behind(end Cursor) (keyRanges []keyspace.KeyRange) {
 	return keyRanges
 }
 
-// Until returns c clamped to the cursor end. In each key range, the result has the earlier of their two log
-// locations.
+// Until returns c limited so that it does not pass the given end cursor. In each key range, the result has the
+// earlier of their two log locations.
 func (c Cursor) Until(end Cursor) Cursor {
 	out := Cursor{Topic: c.Topic, Gaps: c.Gaps}
 	zipEntries(c.Entries, end.Entries, func(keyRange keyspace.KeyRange, at, end Place) {
@@ -84,8 +85,9 @@ func (c Cursor) Bounds() (earliest, latest Cursor) {
 	return earliest, latest
 }
 
-// Has reports whether a record precedes c, where c marks the end of the topic at some moment. The record is
-// identified by its key's position and by the epoch and offset at which it was originally written.
+// Has reports whether a record had already been written when the cursor c was taken at the end of the topic.
+// The record is identified by its key's position in the keyspace, and by the epoch and offset at which it was
+// originally written.
 func (c Cursor) Has(at ident.Position, epoch ident.Epoch, offset ident.Offset) bool {
 	end := c.entryOf(at).Place
 	return epoch < end.Epoch || epoch == end.Epoch && offset < end.Offset

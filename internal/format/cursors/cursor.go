@@ -35,7 +35,7 @@ type Place struct {
 func (p Place) Users() uint64 { return uint64(p.Offset) - p.Hidden }
 
 // Entry is a reader's progress in one key range: all of its records before Place have been read. The key range
-// is stored explicitly because the range may have been forgotten by the time the cursor is used.
+// is stored explicitly, because the catalog may no longer list the log's range by the time the cursor is used.
 type Entry struct {
 	KeyRange keyspace.KeyRange
 	Place    Place
@@ -46,7 +46,8 @@ type Entry struct {
 type Cursor struct {
 	Topic   ident.TopicID
 	Entries []Entry
-	// Gaps lists the skipped spans of a compacted log whose rewritten records may still lie ahead.
+	// Gaps lists the spans of the log that compaction removed before the reader reached them. The reader may
+	// still have to read the copies that compaction made of their live records.
 	Gaps []Gap
 }
 

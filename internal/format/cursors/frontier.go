@@ -33,14 +33,14 @@ type Range struct {
 	Children []ident.RangeID
 }
 
-// Graph is the split and merge history of one topic: its remembered ranges, sorted by ID. The ranges that have
-// covered any given key position form a sequence with increasing IDs.
+// Graph is the split and merge history of one topic: the ranges that the catalog still lists, sorted by ID. The
+// successive ranges that have held any given key have increasing IDs.
 type Graph struct {
 	Ranges []Range
 	// Next is greater than the ID of every range that has ever existed.
 	Next ident.RangeID
-	// Whole restricts reading to whole ranges, for compatibility with older brokers. Those would misinterpret a
-	// cursor that has read only part of a range's keys.
+	// Whole disables reading only some of a range's keys. It is for compatibility with older brokers, which
+	// would misinterpret the resulting cursor.
 	Whole bool
 }
 
@@ -100,14 +100,14 @@ func (g *Graph) Behind(c Cursor) bool {
 // to a child range, and adjacent entries at the same log location are merged.
 type Frontier struct {
 	Cursor
-	// Forgotten is set if the cursor pointed into a range that is no longer remembered, so an unknown number of
-	// records may have been skipped.
+	// Forgotten is set if the cursor pointed into an old range that the catalog has since dropped, so an
+	// unknown number of records may have been skipped.
 	Forgotten bool
 }
 
 // Normalize advances a cursor to where reading continues. An entry at the end of a sealed range moves to the
-// range's children, and an entry in a forgotten range moves to the oldest remembered ranges for its keys.
-// Normalize is idempotent and does not retain c.
+// range's children. An entry in a range that the catalog has dropped moves to the oldest remaining ranges that
+// hold its keys. Normalize is idempotent and does not retain c.
 func (g *Graph) Normalize(c Cursor) (Frontier, error) {
 	f := Frontier{Cursor: Cursor{Topic: c.Topic, Entries: join(slices.Clone(c.Entries)), Gaps: slices.Clone(c.Gaps)}}
 	for {
@@ -123,7 +123,8 @@ func (g *Graph) Normalize(c Cursor) (Frontier, error) {
 	}
 }
 
-// step advances every entry that can move by one generation of ranges.
+// step moves each cursor entry whose range is finished, or has been dropped from the catalog, on to the next
+// ranges that hold its keys.
 func (g *Graph) step(f *Frontier) (next []Entry, moved bool, err error) {
 	for i, e := range f.Entries {
 		r, ok := g.Find(e.Place.Range)

@@ -21,9 +21,10 @@ const (
 	maxGap = 7 * binary.MaxVarintLen64
 )
 
-// Gap is a span of a compacted log that was removed before the reader reached it. Compaction rewrote its live
-// records later in the log, and the reader must receive those copies. Because (epoch, offset) increases along
-// the lineage of a key position, the two ends identify the gap's records even across splits and merges.
+// Gap is a span of a compacted log that was removed before the reader reached it. Compaction copied the span's
+// live records to later in the log, and the reader must receive those copies. The two ends are (epoch, offset)
+// pairs. For any one key these only increase, even across splits and merges, so they identify which records
+// were in the span.
 type Gap struct {
 	KeyRange keyspace.KeyRange
 	// Epoch and Offset are the reader's log location before the first record that it missed.
@@ -35,9 +36,11 @@ type Gap struct {
 	ToOffset ident.Offset
 }
 
-// CrossGap records that the reader skipped a gap. A cursor holds at most four gaps per entry, up to MaxGaps.
-// Beyond that, the two closest gaps are merged into one that also covers everything between them. The reader
-// may then receive a copy of a record that it has already read, but never misses one.
+// CrossGap records in the cursor that the reader skipped a span of the log that compaction had removed.
+//
+// To bound its size, a cursor keeps at most four gaps for each of its key ranges, and MaxGaps in total. When
+// there are more, the two closest gaps are replaced by a single gap that spans both. A wider gap can make the
+// reader receive a record twice, but never makes it miss one.
 func (c *Cursor) CrossGap(gap Gap) {
 	gaps := append(slices.Clone(c.Gaps), gap)
 	for most := min(MaxGaps, 4*len(c.Entries)); len(gaps) > most; {

@@ -18,8 +18,9 @@ type Part struct {
 	More  []int
 	// Whole is set if Entry covers the entire range, so that no record needs to be filtered out.
 	Whole bool
-	// Until, if not 0, is the next higher offset at which the cursor has other entries in this range. The read
-	// stops there, so that a single read can serve all of these entries from then on.
+	// Until is the offset at which the read stops, or 0 for no limit. It is the next offset of this range at
+	// which other entries of the cursor are waiting. Once this read has caught up with them, a single read can
+	// serve them all.
 	Until ident.Offset
 }
 
@@ -74,12 +75,14 @@ func (g *Graph) Readable(e *Entry) bool {
 	return ok && r.KeyRange == e.KeyRange
 }
 
-// Position returns the key position of a record within a range, which determines the Part that it belongs to.
-// For a record without a key, the position is derived from the offset, which spreads such records evenly.
-// Stored cursors depend on this mapping, so it must never change.
+// Position returns the keyspace position of a record within a range. When a range's keys are read in several
+// subsets, it determines which subset the record belongs to. For a record without a key, the position is
+// derived from the offset, which spreads such records evenly. Stored cursors depend on this mapping, so it must
+// never change.
 func Position(keyRange keyspace.KeyRange, key []byte, offset ident.Offset) ident.Position {
 	if key != nil {
-		// A range should hold only its own keys. Clamp anyway, so that a stray record would still be read.
+		// Every key in a range should hash into the range's bounds. Clamp the position anyway, so that a
+		// misplaced record would still be read.
 		return min(max(keyspace.PositionOf(key), keyRange.First), keyRange.Last)
 	}
 	var b [8]byte

@@ -24,8 +24,8 @@ const (
 
 	sumSize   = 4
 	fixedSize = 1 + len(ident.TopicID{}) + sumSize
-	// minEntry and maxEntry bound the encoded size of an entry. It has five varints, but the last entry omits
-	// the width and version 1 omits Hidden.
+	// minEntry and maxEntry bound the encoded size of a cursor entry, which is normally five varints. The last
+	// entry omits the width of its key range, and version 1 omits the count of internal records.
 	minEntry = 3
 	maxEntry = 5 * binary.MaxVarintLen64
 	maxBytes = fixedSize + 2*binary.MaxVarintLen32 + MaxEntries*maxEntry + MaxGaps*maxGap

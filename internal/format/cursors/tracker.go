@@ -22,19 +22,20 @@ type Step struct {
 //
 // The zero value is ready for the first delivery. A Tracker is not safe for concurrent use.
 type Tracker struct {
-	// base is the token passed to the last Jump, and steps is the progress since then. Consecutive steps of the
-	// same entry are collapsed into one.
+	// base is the last cursor token received from the broker (see Jump). The steps list holds the reader's
+	// progress since then, with consecutive advances of the same cursor entry collapsed into one.
 	base  string
 	steps []entryStep
-	// cursor is the lazily decoded form of the base token. A step is removed from the steps list when it is
-	// applied to this cursor.
+	// cursor is the broker's last token in decoded form, and is computed on demand. Pending steps are applied
+	// to it and then removed from their list.
 	cursor  Cursor
 	decoded bool
 	// token caches the encoding of the current cursor. It is empty if it must be recomputed.
 	token string
 
 	end *Cursor
-	// moving caches the cursor entry that the last record advanced. It is used only in a bounded read.
+	// moving caches the cursor entry that the last record advanced. It is used only if EndAt has set an end for
+	// the read.
 	moving movingEntry
 }
 
@@ -57,7 +58,8 @@ func (t *Tracker) EndAt(end Cursor) { t.end, t.token = &end, "" }
 // Ends reports whether a bounded read has reached its end once the reader is at the given cursor token.
 func (t *Tracker) Ends(token string) (bool, error) {
 	c, err := Decode(token)
-	// While the cursor has gaps, compaction may have rewritten records from before the end to after it.
+	// A cursor that has skipped compacted spans has not finished yet: compaction may have moved records from
+	// before the read's end to after it.
 	return err == nil && t.end != nil && len(c.Gaps) == 0 && c.Reached(*t.end), err
 }
 

@@ -18,7 +18,8 @@ type Whoami struct {
 	Version       string   `json:"version"`
 	Level         uint32   `json:"level"`
 	HTTP          []string `json:"http"`
-	// Permissions is indexed by the name of a permission, and Topics first by the topic.
+	// Permissions maps the name of each permission to whether the client has it. Topics holds such a map for
+	// each topic.
 	Permissions map[string]Permission            `json:"permissions"`
 	Topics      map[string]map[string]Permission `json:"topics"`
 }
@@ -29,7 +30,7 @@ type Permission struct {
 	Needs   string `json:"needs,omitempty"`
 }
 
-// WhoamiOf converts a message of the native protocol.
+// WhoamiOf converts the native protocol's description of a client's identity to its JSON form.
 func WhoamiOf(m *quirev1.WhoamiResponse) Whoami {
 	w := Whoami{
 		Name: m.Name, Tenant: m.Tenant, LoginRequired: m.Method != "none", Method: m.Method, Expires: Micros(m.ExpiresUs),
@@ -76,7 +77,7 @@ type Problem struct {
 	Topic    string `json:"topic,omitempty"`
 }
 
-// Severity returns the value of Problem.Severity.
+// Severity returns "critical" or "warning", for use in Problem.Severity.
 func Severity(critical bool) string {
 	if critical {
 		return "critical"
@@ -114,7 +115,7 @@ type Client struct {
 	MoreTopics bool     `json:"more_topics"`
 }
 
-// Unreachable stands for the clients of a node that did not respond. Type is "unreachable".
+// Unreachable is a placeholder in a list of clients, for a node that did not respond. Type is "unreachable".
 type Unreachable struct {
 	Type  string `json:"type"`
 	Node  string `json:"node"`
@@ -124,7 +125,8 @@ type Unreachable struct {
 // AccessPlan is the JSON form of the changes that an access file makes.
 type AccessPlan struct {
 	Changes []AccessChange `json:"changes"`
-	// Unlisted holds the deletions that pruning would add.
+	// Unlisted holds the tenants, roles and identities that the access file does not list, and that applying it
+	// with --prune would delete.
 	Unlisted []AccessChange `json:"unlisted"`
 	Plan     string         `json:"plan"`
 	Applied  bool           `json:"applied"`

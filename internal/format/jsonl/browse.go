@@ -8,7 +8,7 @@ type Histogram struct {
 	Counts []uint64 `json:"counts"`
 }
 
-// Trim is the JSON form of a trim or its preview.
+// Trim is the JSON form of the result of removing a topic's oldest records, or of a dry run of that.
 type Trim struct {
 	// Before is the cursor before which the records are removed.
 	Before  string `json:"before"`

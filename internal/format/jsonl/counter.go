@@ -7,11 +7,12 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// CounterChange is the meaning of a record in a counter topic.
+// CounterChange is a decoded record of a counter topic.
 type CounterChange struct {
 	// Delta is the amount that was added, and Sum the counter's value after the record.
 	Delta, Sum int64
-	// Checkpoint marks a record that compaction wrote in place of earlier adds. It has no Delta.
+	// Checkpoint is set if compaction wrote the record to replace the counter's earlier increments. Such a
+	// record has no Delta.
 	Checkpoint bool
 }
 

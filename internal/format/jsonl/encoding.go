@@ -46,7 +46,8 @@ func NewTextReader(in io.Reader, fallback encoding.Encoding) io.Reader {
 type textReader struct {
 	in       io.Reader
 	fallback encoding.Encoding
-	// text and err are the result of detecting the encoding, which the first Read does.
+	// text reads the input as UTF-8, and err is the error from detecting the input's encoding. The first Read
+	// sets them.
 	text io.Reader
 	err  error
 }

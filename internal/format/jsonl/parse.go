@@ -91,9 +91,10 @@ func parse(line []byte, rec *record.Record, parseTime func(string) (time.Time, e
 	return nil
 }
 
-// checkDerived rejects the fields "delta" and "sum" unless the object is a record that Quire printed, which is
-// recognized by its append time. There they only repeat the value. In any other object they are user data,
-// which must not be dropped silently. The argument has a bit for each field that is present.
+// checkDerived rejects the fields "delta" and "sum" unless the object has an append time, which marks it as a
+// record that Quire printed. In such a record they only repeat the value and can be ignored. In any other
+// object they are user data, which must not be dropped silently. The argument is a bit set of the fields that
+// are present.
 func checkDerived(seen int) error {
 	if seen&derivedFields == 0 || seen&appendTimeField != 0 {
 		return nil
@@ -205,7 +206,8 @@ func hasLoneSurrogate(s string, b []byte) bool {
 	return n > 0 && n > bytes.Count(b, []byte(mark))+bytes.Count(bytes.ToLower(b), []byte(`\ufffd`))
 }
 
-// errTooManyHeaders stops the parser early, because a header takes many times the memory of its shortest encoding.
+// errTooManyHeaders stops parsing as soon as a record has too many headers. This limits memory use, because a
+// decoded header is many times larger than its shortest JSON form.
 var errTooManyHeaders = status.New(status.RecordTooLarge, "record exceeds the limit of %d headers", record.MaxHeaders)
 
 // firstElements returns up to n elements of a JSON array.

@@ -53,8 +53,8 @@ func ParseTimeWithOrder(text string, order DateOrder) (t time.Time, assumedUTC b
 		}
 	}
 	if spaceBetweenDigits(clock) {
-		// Removing the space from "10:00:00.5 0100", where a URL lost its plus sign, would turn the
-		// offset into a fraction of a second.
+		// Reject a space between digits, as in "10:00:00.5 0100", which results when URL decoding turns a plus
+		// sign into a space. Removing the space would make the zone offset part of the fractional seconds.
 		return time.Time{}, false, errTime
 	}
 	text = date + "T" + strings.ReplaceAll(clock, " ", "")

@@ -138,7 +138,7 @@ func parseHeader(b []byte, limit int) (Header, error) {
 	message := int64(le.Uint32(b[16:]))
 	switch {
 	case string(b[:4]) == "HTTP":
-		// As a length, these bytes exceed every limit, so no valid frame starts with them.
+		// No valid frame starts with "HTTP": read as a length field, these bytes exceed every size limit.
 		return Header{}, violation(ErrHTTP, "the server responded with HTTP: this is not a native port")
 	case string(b[:len(peerPreface)]) == peerPreface:
 		return Header{}, violation(ErrPeer, "the server responded from its peer port (--peer): this is not a native port")

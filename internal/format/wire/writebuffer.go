@@ -14,13 +14,14 @@ type WriteBuffer struct {
 	at, given, part int
 }
 
-// large is a referenced slice that is written after Buf[:at].
+// large is a slice that the buffer references instead of copying. Its at field is the position in
+// WriteBuffer.Buf at which it is inserted into the output.
 type large struct {
 	at int
 	b  []byte
 }
 
-// keptLarge is the largest capacity of the reference list that Reset retains.
+// keptLarge is the largest capacity at which Reset keeps the list of referenced slices for reuse.
 const keptLarge = 64
 
 // Refer appends b without copying it. b must not change until it has been written.
@@ -66,7 +67,8 @@ func (p *WriteBuffer) Next(list net.Buffers, limit int) (net.Buffers, int) {
 	return list, size
 }
 
-// Drop removes the first n bytes after they have been written. The buffer must be Plain.
+// Drop removes the first n bytes after they have been written. The buffer must not contain slices added with
+// Refer.
 func (p *WriteBuffer) Drop(n int) { p.Buf = append(p.Buf[:0], p.Buf[n:]...) }
 
 // Reset empties the buffer. It retains the memory for reuse unless the capacity exceeds keep bytes.

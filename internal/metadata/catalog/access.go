@@ -27,9 +27,10 @@ type Access struct {
 	Value []byte
 }
 
-// PutAccess creates or replaces an access entry, or deletes it if the value is empty. Before must equal the
-// token of the last change to any entry, because whether one identity may lose a permission can depend on which
-// others hold it. Token is the idempotency token.
+// PutAccess creates or replaces an access-control entry, or deletes it if the value is empty.
+//
+// Token is the idempotency token. Before must equal the Token of the latest PutAccess on any entry, not just
+// this one, because whether one identity may lose a permission can depend on which others hold it.
 type PutAccess struct {
 	Entry         Access
 	Before, Token ident.Incarnation

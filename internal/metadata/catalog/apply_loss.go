@@ -8,7 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
-// Loss describes a permanently lost node to a vnode.
+// Loss is the record of a permanently lost node, which the root vnode passes on to the other vnodes.
 type Loss struct {
 	Store   ident.StoreID
 	Process ident.Incarnation
@@ -83,8 +83,8 @@ func (s *State) forceQuorum(gone Loss) {
 			if len(left) > 0 {
 				open := *r.Open
 				open.Replicas = left
-				// No live process matches this owner, so the next leader must fence the surviving replicas
-				// before it appends.
+				// Set an owner that matches no live process, so that the next leader must fence the surviving
+				// replicas before it appends.
 				next.Open, next.Owner = &open, Owner{Store: left[0], Process: gone.Process}
 				next.Version++
 				t = t.with(&next)

@@ -77,8 +77,9 @@ func (c Roll) apply(s *State) (Result, error) {
 	return s.rollSegment(t, &next, c.Seal, slots), nil
 }
 
-// rollSegment seals the open segment of next, unless it is empty, and opens a new one on slots under next's
-// epoch. next must be a private copy of one of t's ranges.
+// rollSegment seals the open segment of a range, unless it is empty, and opens a new one on the given replicas
+// under the range's epoch. It modifies the range in place, so the caller must pass a private copy of one of t's
+// ranges.
 func (s *State) rollSegment(t *Topic, next *Range, seal Seal, slots []ident.StoreID) Result {
 	open := next.Open
 	if seal.End != open.Base {
@@ -147,8 +148,9 @@ func (c ConfirmRetired) apply(s *State) (Result, error) {
 		if isRetired && topic != r.Topic {
 			return Result{}, fmt.Errorf("%w: retired segment %v belongs to topic %v, not %v", ErrConflict, r.Segment, topic, r.Topic)
 		}
-		// Reject a confirmation that comes before the segment is retired. If it were ignored, a duplicate of
-		// this command could later remove the retired entry, and the file would never be deleted.
+		// Reject a deletion confirmation for a segment that has not been marked for deletion yet. If it were
+		// accepted as a no-op, a delayed duplicate could arrive after the segment is marked and clear the mark,
+		// and the file would never be deleted.
 		if t, ok := s.byID[r.Topic]; r.Segment >= s.nextSegment || ok && !isRetired && t.has(r.Segment) {
 			return Result{}, fmt.Errorf("%w: segment %v of topic %v is not retired", ErrConflict, r.Segment, r.Topic)
 		}
@@ -254,8 +256,8 @@ func (s *State) checkRetiredLimit(n int) error {
 	return nil
 }
 
-// appendRetired appends an entry to list for each replica of g. It skips lost nodes, which would never confirm
-// the deletion.
+// appendRetired marks each replica of segment g for deletion by appending a Retired entry to the list. It skips
+// lost nodes, which would never confirm the deletion.
 func (s *State) appendRetired(list []Retired, topic ident.TopicID, g *OpenSegment) []Retired {
 	for _, store := range g.Replicas {
 		if store.IsZero() || s.lost(store) {

@@ -38,8 +38,8 @@ func (c AssignReplicas) apply(s *State) (Result, error) {
 		}
 	}
 	if len(retired) > 0 {
-		// When a live store gives up its replica, every remaining store must already be a replica, so that it
-		// has had the chance to copy the whole segment.
+		// A command that removes a live replica must not also add one. Every remaining store must already have
+		// been a replica, so that it has had the chance to copy the whole segment.
 		for _, store := range c.After {
 			if !slices.Contains(c.Before, store) {
 				return Result{}, fmt.Errorf("%w: cannot add store %v to segment %v while removing replicas that are not lost", ErrMalformed, store, c.Segment)

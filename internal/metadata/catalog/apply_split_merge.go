@@ -120,7 +120,7 @@ func (t *Topic) rangeToEnd(e Ending) (*Range, error) {
 	return r, r.checkSeal(e.Seal)
 }
 
-// ended reports whether the sealed range r was sealed by e.
+// ended reports whether the range r was sealed by the split or merge that e belongs to.
 func (e *Ending) ended(r *Range) bool {
 	return r.Epoch == e.Epoch && r.Version == e.Version+1 && r.End() == e.Seal.End
 }
@@ -179,9 +179,9 @@ func (s *State) finishSplitOrMerge(t *Topic, retired []Retired) Result {
 	return Result{Topic: t, Retired: retired}
 }
 
-// prune drops the oldest sealed ranges while there are more than MaxStubs. It drops only ranges that have no
-// records and no remembered parents. A cursor into a dropped range resumes with a gap of unknown size (S2). t
-// must be a private copy.
+// prune drops the oldest sealed ranges from the topic while there are more than MaxStubs. It drops only ranges
+// that have no records left and whose parents are already dropped. A reader whose cursor points into a dropped
+// range is told that it missed an unknown number of records (S2). t must be a private copy.
 func (s *State) prune(t *Topic) {
 	over := len(t.Ranges) - t.ActiveRanges() - MaxStubs
 	for i := 0; i < len(t.Ranges) && over > 0; {

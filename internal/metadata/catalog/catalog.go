@@ -33,14 +33,14 @@ const (
 	// MaxSegments limits the sealed segments of a range. At the limit the range stops rolling and its open
 	// segment keeps growing.
 	MaxSegments = 65_536
-	// grantReserve is the number of segments beyond MaxSegments that leader changes, splits and merges may
-	// seal, so that a range at its limit can still fail over.
+	// grantReserve is the number of extra sealed segments, beyond MaxSegments, that a range may gain through
+	// leader changes, splits and merges. It lets a range at its limit still fail over.
 	grantReserve = 8_192
 	// MaxRanges is the upper limit of the max-ranges setting, which caps the active ranges of a topic.
 	MaxRanges = 65_536
 	// MaxStubs is the number of sealed ranges that a topic remembers after their records have been removed.
 	MaxStubs = 4_096
-	// MaxConfirm limits the number of entries in one ConfirmRetired.
+	// MaxConfirm limits the number of segment deletions that one ConfirmRetired command may confirm.
 	MaxConfirm = 1_000
 	// MaxNodes limits the number of nodes, including lost ones.
 	MaxNodes = 1_000

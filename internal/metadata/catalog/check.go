@@ -240,7 +240,8 @@ func (s *State) checkRetired(used *usedIDs) error {
 			return fmt.Errorf("retired segment %v is pending deletion on lost store %v", r.Segment, r.Store)
 		}
 		_, gone := s.tombstonesByID[r.Topic]
-		// A topic that is neither live nor tombstoned is valid only if tombstones have been dropped.
+		// A segment awaiting deletion must belong to a live topic or to one with a tombstone, unless old
+		// tombstones have been dropped.
 		forgotten := s.deletions > uint64(len(s.tombstones))
 		if r.Topic.IsZero() || r.Store.IsZero() || !live && !gone && !forgotten {
 			return fmt.Errorf("invalid retired segment %v of topic %v on store %v", r.Segment, r.Topic, r.Store)

@@ -34,7 +34,7 @@ type Result struct {
 	// current open segment of the topic's first range, and for a duplicate Grant the current open segment of
 	// the granted range.
 	Opened OpenSegment
-	// Retired lists the segment replicas that the command retired.
+	// Retired lists the segment replicas that the command marked for deletion.
 	Retired []Retired
 	// Child is the state of the vnode that a SplitVnode created.
 	Child *State
@@ -49,9 +49,9 @@ type CreateTopic struct {
 	Settings Settings
 	Created  ident.Timestamp
 	Owner    Owner
-	// Deletions is the value of State.Deletions when the proposer saw that the name was free. The command
-	// conflicts if tombstones newer than that have been dropped, because its topic may have been created and
-	// deleted in the meantime.
+	// Deletions is the catalog's count of deleted topics (State.Deletions) when the proposer saw that the name
+	// was free. If tombstones of later deletions have already been dropped, the command fails with a conflict:
+	// it might be a delayed duplicate whose topic was created and deleted in the meantime.
 	Deletions uint64
 	// Replicas lists the replica slots of the new segment and must include the owner's store. Here and in other
 	// commands, an empty list means the owner's store only. Replicas is not part of the idempotency token: a
@@ -80,9 +80,10 @@ type DeleteTopic struct {
 	Deleted ident.Timestamp
 }
 
-// Grant makes Owner the leader of a range under the next epoch, if Epoch, Version and Open still match. It
-// seals the open segment and opens a new one. An empty open segment (see EmptySeal) is retired instead of
-// sealed. The idempotency token is (Epoch, Owner), since only one grant can follow each epoch.
+// Grant makes Owner the leader of a range under the next epoch, if the range's epoch, version and open segment
+// still match Epoch, Version and Open. It seals the open segment, or marks it for deletion if it is empty (see
+// EmptySeal), and opens a new one. The idempotency token is (Epoch, Owner), since only one grant can follow
+// each epoch.
 type Grant struct {
 	Topic   ident.TopicID
 	Range   ident.RangeID
@@ -95,9 +96,9 @@ type Grant struct {
 	Replicas []ident.StoreID
 }
 
-// Roll seals the open segment and opens a new one under the same leader and epoch, if Epoch, Version and Open
-// still match. Open is the idempotency token, since a segment is sealed only once. An empty segment cannot be
-// rolled (R5).
+// Roll seals a range's open segment and opens a new one under the same leader and epoch, if the range's epoch,
+// version and open segment still match Epoch, Version and Open. Open is the idempotency token, since a segment
+// is sealed only once. An empty segment cannot be rolled (R5).
 type Roll struct {
 	Topic   ident.TopicID
 	Range   ident.RangeID
@@ -109,8 +110,9 @@ type Roll struct {
 	Replicas []ident.StoreID
 }
 
-// Ending is the part of a Split or Merge that permanently seals one range, if Epoch, Version and Open still
-// match. The open segment is sealed, or retired if it is empty (see EmptySeal).
+// Ending is the part of a Split or Merge that permanently seals one range, if the range's epoch, version and
+// open segment still match Epoch, Version and Open. The open segment is sealed, or marked for deletion if it is
+// empty (see EmptySeal).
 type Ending struct {
 	Range   ident.RangeID
 	Epoch   ident.Epoch
@@ -206,7 +208,8 @@ type Trim struct {
 // already removed are ignored, which makes the command idempotent. Confirming a segment that a topic still uses
 // is a conflict.
 type ConfirmRetired struct {
-	// Retired holds at most MaxConfirm entries, as returned by RetiredOn.
+	// Retired lists the segment replicas that have been deleted, as returned by RetiredOn. It holds at most
+	// MaxConfirm entries.
 	Retired []Retired
 }
 
@@ -226,8 +229,8 @@ type PutNode struct {
 	Replaces ident.StoreID
 }
 
-// AddVnodes adds vnodes to the root's table, which schedules the splits of their parents. Each must be the
-// result of its parent's next split. The command is idempotent.
+// AddVnodes adds vnodes to the root vnode's list of catalog shards, which schedules the splits that will create
+// them. Each must be the vnode that its parent's next split would create. The command is idempotent.
 type AddVnodes struct {
 	Vnodes []Vnode
 }

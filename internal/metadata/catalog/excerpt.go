@@ -80,8 +80,9 @@ func (s *State) TrimThrough(topic ident.TopicID, in ident.RangeID, through ident
 	return err
 }
 
-// movedRanges is the number of range IDs that Moved skips. The source cluster keeps allocating range IDs and
-// epochs, and its cursors and key versions must not match different data in the new cluster.
+// movedRanges is the number of range IDs that are skipped when topics are restored into a new cluster (see
+// Moved). The source cluster keeps allocating range IDs and epochs, and the cursors and key versions that it
+// issues must not match different data in the new cluster.
 const movedRanges = 1 << 24
 
 // Moved returns the catalog of a new cluster that holds this state's topics on owner's store. Topics, ranges

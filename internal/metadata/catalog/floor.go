@@ -6,10 +6,11 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
-// FloorLevel is the feature level that RaiseFloors requires.
+// FloorLevel is the cluster feature level that is required to remove a topic's oldest records with RaiseFloors.
 const FloorLevel = 6
 
-// MaxFloors limits the entries of one RaiseFloors, so that it fits into a command.
+// MaxFloors limits the number of ranges in one RaiseFloors command, so that it stays within the maximum command
+// size.
 const MaxFloors = 1_000
 
 // Floor is an offset of a range below which readers get no records, even if the records are still stored.
@@ -35,11 +36,12 @@ func (r *Range) First() Floor {
 // which makes the command idempotent.
 type RaiseFloors struct {
 	Topic ident.TopicID
-	// Floors holds at most MaxFloors entries, sorted by range. Ranges that the topic has forgotten are ignored.
+	// Floors holds the new first readable offset of each range. It has at most MaxFloors entries, sorted by
+	// range. Ranges that the topic no longer lists are ignored.
 	Floors []RangeFloor
 }
 
-// RangeFloor is the new floor of one range.
+// RangeFloor is the new first readable offset of one range.
 type RangeFloor struct {
 	Range ident.RangeID
 	Floor

@@ -79,7 +79,7 @@ func (s *State) Level() int {
 
 // Level returns the cluster feature level that these settings require.
 func (s Settings) Level() int {
-	if s.DuplicateWindow > time.Hour { // the maximum below level 4
+	if s.DuplicateWindow > time.Hour { // brokers below level 4 allow at most one hour
 		return 4
 	}
 	switch minSettingsVersion(s) {

@@ -68,8 +68,8 @@ func (c *Catalog) Apply(v Vnode, cmd Command) (Result, error) {
 	return res, err
 }
 
-// fill installs an older state of a vnode, unless the catalog already has a state for it. If the vnode has
-// split since, fill splits the older state in the same way to initialize any missing child vnodes.
+// fill supplies a fallback state for a vnode that has none yet, using an older state of that vnode. If the
+// vnode has split since, fill splits the older state in the same way to initialize any missing child vnodes.
 func (c *Catalog) fill(earlier *State) {
 	if c.states[earlier.vnode] == nil {
 		c.states[earlier.vnode] = earlier
@@ -184,7 +184,7 @@ func (c *Catalog) Topics() []*Topic {
 // beginning. The catalog must not change during the iteration.
 func (c *Catalog) After(n Name) iter.Seq[*Topic] {
 	return func(yield func(*Topic) bool) {
-		var rests [][]*Topic // remaining topics of each vnode, sorted by first name
+		var rests [][]*Topic // each vnode's remaining topics; the lists are ordered by the name of their first topic
 		insert := func(rest []*Topic) {
 			if len(rest) > 0 {
 				at, _ := slices.BinarySearchFunc(rests, rest, func(a, b []*Topic) int { return a[0].Name.Compare(b[0].Name) })

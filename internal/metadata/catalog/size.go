@@ -1,7 +1,8 @@
 package catalog
 
-// SnapshotSize returns the number of the topic's sealed segments and an estimate of its bytes in a snapshot. The
-// newest segment of each range stands for the others, so the cost depends only on the number of ranges.
+// SnapshotSize returns the number of the topic's sealed segments and an estimate of its size in a snapshot. It
+// assumes that all segments of a range encode to the same size as the newest one, so its cost depends only on
+// the number of ranges.
 func (t *Topic) SnapshotSize() (segments int, bytes int64) {
 	const frame = 3 // the tag and length of an item in its chunk
 	bytes = int64(topicItem(t).SizeVT() + frame)

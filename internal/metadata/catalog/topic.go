@@ -146,7 +146,8 @@ type Range struct {
 	// Epoch and Owner are the leader epoch and the leader set by the latest grant.
 	Epoch ident.Epoch
 	Owner Owner
-	// Version starts at 1 and increases with each grant, each roll and the final seal.
+	// Version starts at 1 and increases with each leader change, each segment roll and the sealing of the
+	// range.
 	Version uint64
 	// Parents lists the remembered ranges that this one was created from: one for a split, two for a merge.
 	// Children lists the ranges created from this one, in key order; only a sealed range has children.
@@ -165,8 +166,9 @@ type Range struct {
 	// ByLoad is set if the range's lower boundary was created by a split for write load. When the load
 	// subsides, the range is merged with its lower neighbour.
 	ByLoad bool
-	// Floor marks the records that an operator has removed; see RaiseFloors. It is at most End. Unlike Start, it can
-	// lie inside a segment, and it stays in place when retention moves Start past it.
+	// Floor is the offset below which an operator has removed the records from readers' view; see RaiseFloors.
+	// It is at most End. Unlike Start, it can lie inside a segment, and it does not change when retention moves
+	// Start past it.
 	Floor Floor
 }
 
@@ -253,7 +255,8 @@ type Seal struct {
 	End ident.Offset
 	// Digest is the running checksum up to and including the last batch.
 	Digest uint64
-	// Users counts the user records.
+	// Users is the number of records in the segment that clients wrote, excluding the broker's internal
+	// records.
 	Users uint64
 	Bytes uint64
 	// LastTime is the append time of the last batch.

@@ -64,8 +64,8 @@ func (t Table) Child(v Vnode) (Vnode, bool) {
 	return 0, false
 }
 
-// Lacking returns the vnodes to add in order to reach a total of n. The vnodes with the largest share of the
-// name space are split first.
+// Lacking returns the vnodes to add in order to reach a total of n. It chooses them so that the vnodes that own
+// the most topic names by hash are split first.
 func (t Table) Lacking(n int) (list []Vnode) {
 	for v := Root; v < MaxVnodes && t.Len()+len(list) < n; v++ {
 		if !t.Has(v) {

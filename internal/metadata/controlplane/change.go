@@ -27,7 +27,7 @@ func changeBy(cmd catalog.Command, r catalog.Result) Change {
 		c.Topic = cmd.Topic
 	case catalog.ConfirmRetired, catalog.AddVnodes:
 	case catalog.SplitVnode:
-		c.Retired = true // some retired segments moved to the child
+		c.Retired = true // some segments awaiting deletion have moved to the new vnode
 	case catalog.RemoveNode:
 		c.Nodes, c.All = true, cmd.AcceptLoss
 	case catalog.NoteLoss:

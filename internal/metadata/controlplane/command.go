@@ -68,8 +68,8 @@ func (v Vnode) withDefaultTimeout(ctx context.Context) (context.Context, context
 }
 
 // command proposes an encoded command, retrying until it is applied locally or ctx is done. All attempts use
-// the same token, so the command is applied at most once, and share one watch, which receives the result of
-// whichever attempt is applied first.
+// the same idempotency token, so the command is applied at most once. The result comes from whichever attempt
+// is applied first.
 func (v Vnode) command(ctx context.Context, token multiraft.Token, b []byte) (any, error) {
 	ctx, cancel := v.withDefaultTimeout(ctx)
 	defer cancel()
@@ -78,7 +78,7 @@ func (v Vnode) command(ctx context.Context, token multiraft.Token, b []byte) (an
 		return nil, errClosed
 	}
 	defer v.c.driver.unwatch(w)
-	var last, ambiguous error // ambiguous is from an attempt that may have taken effect
+	var last, ambiguous error // ambiguous is the error of an attempt that may have taken effect
 	for ctx.Err() == nil {
 		s, changed := v.c.driver.board.load(v.group())
 		last = v.try(ctx, w, s.leader, b)
@@ -129,7 +129,7 @@ func (v Vnode) try(ctx context.Context, w *watch, leader ident.StoreID, b []byte
 		select {
 		case err := <-answer:
 			return err
-		case <-w.done: // often happens before the leader's response arrives
+		case <-w.done: // the command is often applied locally before the leader's response arrives
 			cancel()
 			return <-answer
 		case <-changed:

@@ -24,8 +24,8 @@ type Config struct {
 	// the store instead waits to be added to existing groups.
 	Groups []multiraft.GroupID
 	Voters []ident.StoreID
-	// FoundLater ignores Voters if the store has no catalog at all. The caller decides later whether to call
-	// Control.Found.
+	// FoundLater postpones bootstrapping: if the store has no catalog at all, Voters is ignored, and the caller
+	// decides later whether to create a new cluster with Control.Found.
 	FoundLater bool
 	// Alone forces this store to become the only member of its groups, dropping all other members.
 	Alone bool

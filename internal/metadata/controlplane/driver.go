@@ -38,7 +38,8 @@ type Driver struct {
 	adopted bool
 	// outstanding is the number of submitted log records that have not completed.
 	outstanding int
-	// lazy holds hard states that need not be durable yet. They are written with the next record.
+	// lazy holds each group's Raft hard state that need not be durable yet, because only its commit index
+	// changed. These states are written with the next log record.
 	lazy map[multiraft.GroupID]lazyHard
 	// lazyFor is how long the deferred hard states have been waiting to be written.
 	lazyFor time.Duration

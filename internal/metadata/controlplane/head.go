@@ -14,9 +14,9 @@ import (
 // headWindow limits the writes in flight while the initial contents of a new log are written.
 const headWindow = 8
 
-// head writes the initial contents of a new log: each group's snapshot, followed by its later entries and hard
-// state. These form one atomic step, so replay ignores a log whose head is incomplete. Its methods block on
-// disk I/O.
+// head writes the initial contents of a new Raft log: each group's snapshot, followed by its later entries and
+// hard state. They take effect atomically: replay ignores a log whose initial contents are incomplete. Its
+// methods block on disk I/O.
 type head struct {
 	store *storage.Store
 	log   *segmentLog
@@ -72,7 +72,7 @@ func (h *head) rest(id multiraft.GroupID, hard raftpb.HardState, es []raftpb.Ent
 	h.w.hard(id, hard)
 }
 
-// finish marks the head as complete and waits until it is durable.
+// finish marks the log's initial contents as complete and waits until they are durable.
 func (h *head) finish() error {
 	h.w.headComplete()
 	err := h.w.finish()

@@ -36,7 +36,7 @@ func (in *inbox) postFrame(bytes int, f func()) bool {
 	return true
 }
 
-// take removes and returns all queued work. The inbox reuses spare as its next buffer.
+// take removes and returns all queued work. The inbox reuses the given slice as its next buffer.
 func (in *inbox) take(spare []func()) []func() {
 	in.mu.Lock()
 	defer in.mu.Unlock()

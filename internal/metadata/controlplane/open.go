@@ -45,8 +45,8 @@ func (d *Driver) start() error {
 	return d.deleteOthers()
 }
 
-// newest finds and replays the newest complete log. An incomplete head means that the process stopped during a
-// roll, in which case the previous log still holds everything.
+// newest finds and replays the newest complete log. If a log's initial snapshots are incomplete, the process
+// stopped while rolling to it, and the previous log still holds everything.
 func (d *Driver) newest() (info storage.Info, h *history, err error) {
 	logs := logSegments(d.store)
 	for i := len(logs) - 1; i >= 0; i-- {
@@ -169,7 +169,8 @@ func (d *Driver) restore(states map[multiraft.GroupID]multiraft.State) error {
 		p := d.replicas[id]
 		d.publishStatus(p)
 		if p.alone() {
-			// Wait for the first entry of the next term, which commits all earlier ones.
+			// Make OpenDriver wait until the first entry of the next term is applied, because that entry
+			// commits all earlier ones.
 			p.until = s.Meta.Index + uint64(len(s.Entries)) + 1
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// payloadVersion is the format version of a group snapshot, which consists of the applied tokens followed by
-// the state machine's chunks.
+// payloadVersion is the format version of a Raft group's snapshot, which consists of the idempotency tokens of
+// recently applied commands followed by the state machine's data.
 const payloadVersion = 1
 
 // maxTokens is the size of a group's deduplication window. A command that is retried after this many other

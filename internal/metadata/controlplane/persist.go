@@ -42,8 +42,9 @@ func (d *Driver) persist(r *multiraft.Ready) {
 	b := pendingWrite{number: r.Batch, parts: r.Persist}
 	w := recordWriter{}
 	var last []byte
-	// Hold back the step's last record so that it can carry the completion. Records complete in order and a
-	// rejection fails all later ones, so the last record's result covers the whole step.
+	// One Ready may need several log records. Delay the last one, so that the completion callback can be
+	// attached to it. Records complete in order and a rejection fails all later ones, so the last record's
+	// result covers them all.
 	w.emit = func(v []byte) error {
 		if err := d.emit(last, nil); err != nil {
 			return err
@@ -71,7 +72,8 @@ func (d *Driver) persist(r *multiraft.Ready) {
 	switch {
 	case err == nil:
 	case errors.Is(err, storage.ErrNotAtTail) && d.outstanding > 0:
-		// An earlier record was rejected, and its completion has not arrived yet.
+		// The append failed because the store has rejected an earlier record, whose completion callback has not
+		// run yet.
 		d.rejected = errDropped
 	default:
 		d.fail(err)
@@ -125,8 +127,8 @@ func (d *Driver) write(w *recordWriter, p *multiraft.Persist) {
 	}
 	if !r.named {
 		r.named = true
-		// Drop the old state and write the new in one atomic step. If a crash left the group missing on disk,
-		// it would be forked a second time.
+		// Drop the group's old state and write its new state atomically. If a crash left the group missing on
+		// disk, it would be created from its parent group a second time.
 		w.forget(p.Group)
 		w.self(p.Group, p.Self)
 	}
@@ -145,7 +147,8 @@ func (d *Driver) write(w *recordWriter, p *multiraft.Persist) {
 	delete(d.lazy, p.Group)
 }
 
-// emit appends one record to the log. b is the batch that the record completes, or nil.
+// emit appends one record to the log. If it is the last record of a Raft Ready, b is that Ready's pending
+// write; otherwise b is nil.
 func (d *Driver) emit(v []byte, b *pendingWrite) error {
 	if len(v) == 0 {
 		return nil
@@ -169,7 +172,7 @@ func (d *Driver) onWriteDone(b *pendingWrite, err error) {
 		if b != nil {
 			d.stored(b)
 		} else if d.outstanding == 0 && d.rejected == nil {
-			d.must(d.host.Stored(d.waitingBatch)) // a batch with nothing to write may have been waiting for flushLazy's record
+			d.must(d.host.Stored(d.waitingBatch)) // an empty Ready may have been waiting for this commit index write
 		}
 	case status.CodeOf(err) == status.DiskFull:
 		if d.rejected == nil || errors.Is(d.rejected, errDropped) {

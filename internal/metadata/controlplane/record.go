@@ -21,8 +21,8 @@ const (
 	// RecordVersion is the version of the records that this code writes.
 	RecordVersion = 1
 
-	flagContinues = 1 // the record continues the previous record's step
-	flagMore      = 2 // the step continues in the next record
+	flagContinues = 1 // the record continues the atomic write that an earlier record started
+	flagMore      = 2 // the atomic write continues in the next record
 
 	recordHead = 3
 	// recordBytes is the approximate size at which a new record is started.
@@ -31,7 +31,7 @@ const (
 	pieceBytes = 256 << 10
 )
 
-// tag identifies the kind of a record part.
+// tag identifies the kind of an item within a log record.
 type tag byte
 
 const (
@@ -41,10 +41,10 @@ const (
 	tagEntries
 	tagHard
 	tagForget       // the group's earlier state is discarded
-	tagHeadComplete // the log's head is complete and supersedes the previous log
+	tagHeadComplete // the log's initial snapshots are complete, so it supersedes the previous log
 )
 
-// part is one decoded part of a record. Its tag determines which fields are set.
+// part is one decoded item of a log record. Its tag determines which fields are set.
 type part struct {
 	tag     tag
 	group   multiraft.GroupID
@@ -62,7 +62,7 @@ type recordWriter struct {
 	emit func(value []byte) error
 	b    []byte
 	err  error
-	step bool // a record of this step has already been emitted
+	step bool // a record of this atomic write has already been emitted
 }
 
 // ensureRecord starts a new record if there is none or the current one is full.
@@ -87,7 +87,8 @@ func (w *recordWriter) flush(flags byte) {
 	w.b = w.b[:0]
 }
 
-// finish emits the step's last record and returns the first error from emit.
+// finish emits the last record of the atomic write, and returns the first error from emitting any of its
+// records.
 func (w *recordWriter) finish() error {
 	if len(w.b) > 0 || w.step {
 		w.ensureRecord()

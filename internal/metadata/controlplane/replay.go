@@ -13,7 +13,8 @@ import (
 )
 
 var (
-	// errUnfinished means that a log's head is incomplete, so the previous log is still authoritative.
+	// errUnfinished means that a log's initial snapshots are incomplete, so the previous log is still
+	// authoritative.
 	errUnfinished = errors.New("the initial snapshots at the start of the raft log are incomplete")
 	// errBeforeRaft means that a log has the legacy format from before the catalog used Raft.
 	errBeforeRaft = errors.New("the log has the legacy pre-Raft format")
@@ -23,9 +24,9 @@ var (
 type history struct {
 	groups       map[multiraft.GroupID]*groupHistory
 	headComplete bool
-	staged       []part // parts of a step that is not complete yet
+	staged       []part // items of an atomic write whose last record has not been read yet
 	bytes        int64  // size of the records replayed so far
-	head         int64  // size of the log's head
+	head         int64  // size of the log's initial snapshots and state
 }
 
 // groupHistory is the replayed state of one group.
@@ -77,8 +78,8 @@ func eachRecord(store *storage.Store, info storage.Info, f func(v []byte) error)
 	return nil
 }
 
-// record replays one record. A step takes effect only when its last record is read, so a step interrupted by a
-// crash or a full disk is skipped.
+// record replays one log record. An atomic write can span several records and takes effect only when its last
+// one is read, so a write that was interrupted by a crash or a full disk is skipped.
 func (h *history) record(v []byte) error {
 	h.bytes += int64(len(v))
 	staged := h.staged
@@ -93,7 +94,7 @@ func (h *history) record(v []byte) error {
 	case flags&flagContinues == 0:
 		h.staged = h.staged[len(staged):]
 	case len(staged) == 0:
-		h.staged = nil // the step's first record was rejected
+		h.staged = nil // skip this continuation: the first record of its atomic write was rejected
 	}
 	if flags&flagMore != 0 {
 		return nil

@@ -27,7 +27,7 @@ type replica struct {
 	leading bool
 	leader  ident.StoreID
 	term    uint64
-	// campaigned is set while the only member's election is in progress.
+	// campaigned is set while this store, as the group's only member, is electing itself leader.
 	campaigned bool
 	// until is the index that must be applied before OpenDriver returns.
 	until uint64
@@ -73,8 +73,8 @@ func (p *replica) restore(m multiraft.Meta, b []byte) error {
 	return nil
 }
 
-// apply applies a committed entry, completes its watch and records the result in its waiting proposals. It
-// returns the group that the entry forks, or 0.
+// apply applies a committed entry and passes the result to the callers that are waiting for it. If the entry
+// splits off a new Raft group, it returns that group, and otherwise 0.
 func (p *replica) apply(e multiraft.Entry) (fork multiraft.GroupID, err error) {
 	p.meta.Index, p.meta.Term = e.Index, e.Term
 	if e.Kind != multiraft.Command {

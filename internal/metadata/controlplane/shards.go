@@ -21,7 +21,7 @@ type shards struct {
 
 func (s *shards) machine(id multiraft.GroupID) Machine { return machine{s, VnodeOf(id)} }
 
-// replace applies a slow change to a draft of the catalog and then swaps the draft in. This avoids blocking
+// replace applies a slow change to a copy of the catalog and then swaps the copy in. This avoids blocking
 // readers, which include every fetch request.
 func (s *shards) replace(change func(*catalog.Catalog)) {
 	draft := s.catalog.Draft()
@@ -87,7 +87,7 @@ func (m machine) Apply(command []byte) (any, error) {
 	if err == nil && !res.Repeated {
 		change := changeBy(cmd, res)
 		if res.Child != nil && res.Child != m.catalog.State(res.Child.Vnode()) {
-			change.All = true // the child's state arrived before the split and may have changed while invisible
+			change.All = true // the new vnode's snapshot arrived before the split, so its topics may have changed unnoticed
 		}
 		m.notify(change)
 	}

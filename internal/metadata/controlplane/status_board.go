@@ -9,8 +9,9 @@ import (
 
 // groupStatus is the part of a group's state that other goroutines may read.
 type groupStatus struct {
-	// leader is zero if no leader is known. It is also zero until this member has received its first snapshot,
-	// because a command forwarded before then would arrive inside that snapshot, without its result.
+	// leader is the group's leader, or zero if none is known. It also stays zero until this member has received
+	// its first snapshot, so that no command is forwarded before then. Such a command could come back as part
+	// of that snapshot, and its result would be lost.
 	leader ident.StoreID
 	// alone is set if this store is the leader and only member, and has applied every acknowledged entry.
 	alone   bool
@@ -53,7 +54,7 @@ func (b *statusBoard) publish(id multiraft.GroupID, s groupStatus) {
 func (d *Driver) publishStatus(p *replica) {
 	s := groupStatus{
 		leader: p.leader, members: p.meta.Membership,
-		// Once an entry of the current term is applied, so are all acknowledged entries.
+		// A leader that has applied an entry of its own term has also applied all acknowledged entries.
 		alone: p.leading && p.alone() && p.meta.Term == p.term,
 	}
 	if p.meta.Index == 0 {

@@ -88,7 +88,8 @@ func (v Vnode) Follow(ctx context.Context) error {
 		if _, err := v.c.Propose(ctx, due); err != nil {
 			return fmt.Errorf("vnode %d: %w", v.Number, err)
 		}
-		// A split costs CPU time on every node, so pause to leave most of it to clients.
+		// Splitting a vnode costs CPU time on every node, so pause between splits to leave most of the CPU to
+		// client requests.
 		tasks.Pause(ctx, min(8*time.Since(began), time.Second))
 	}
 }

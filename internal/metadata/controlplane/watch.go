@@ -64,7 +64,8 @@ func (ws watches) endAll(err error) {
 	}
 }
 
-// failSnapshotted fails the watches whose command arrived inside a snapshot, which does not include results.
+// failSnapshotted fails the callers that are waiting for a command which this member received as part of a
+// snapshot. A snapshot does not include the results of commands.
 func (ws watches) failSnapshotted(applied *tokens) {
 	for t := range ws {
 		if applied.seen[t] {

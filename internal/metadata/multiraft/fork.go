@@ -33,7 +33,8 @@ func (h *Host) Fork(id GroupID, entry uint64) (s State, forked bool, err error) 
 		if g.self != s.Self || g.seen.Commit > 0 {
 			return s, false, nil
 		}
-		// This store joined the group just before forking it, and has only a vote to preserve.
+		// The local member already exists, because this store joined the group just before forking it. It has
+		// no log yet, so only its term and vote must be carried over.
 		s.Hard.Term, s.Hard.Vote = max(g.seen.Term, 1), g.seen.Vote
 		if err := h.Remove(id); err != nil {
 			return s, false, err
@@ -50,8 +51,9 @@ func (h *Host) Fork(id GroupID, entry uint64) (s State, forked bool, err error) 
 	return s, true, nil
 }
 
-// campaignAfterFork makes the parent's leader campaign on every tick until the forked group's first election
-// starts. The other members fork slightly later and may have missed its first request.
+// campaignAfterFork makes the leader of the parent group campaign in a newly forked group on every tick, until
+// the first election starts. The other members create the group slightly later and may have missed the first
+// vote request.
 func (g *group) campaignAfterFork() {
 	if g.eagerTicks == 0 {
 		return

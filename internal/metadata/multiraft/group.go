@@ -23,7 +23,7 @@ type group struct {
 	roleChanged bool
 	elapsed     int // ticks since the last contact with a leader
 	timeout     int // value of elapsed at which to campaign
-	eagerTicks  int // remaining ticks for campaignAfterFork
+	eagerTicks  int // ticks for which a newly forked group still campaigns on every tick
 	jointTicks  int // ticks spent as an idle leader in a joint configuration
 
 	// unwritten is set until a forked group's initial state has been queued for the disk, and unstored until it
@@ -117,9 +117,10 @@ func (g *group) step(m raftpb.Message) {
 	case raftpb.MsgApp, raftpb.MsgAppResp, raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp,
 		raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp, raftpb.MsgTimeoutNow, raftpb.MsgReadIndexResp:
 	case raftpb.MsgReadIndex:
-		// Only a leader may handle this. A follower would forward it under the requester's peer ID, and the
-		// leader would then map that peer to the follower's store. On receiving that peer's messages, the store
-		// would take itself for that peer and forget its own votes.
+		// Only the leader may handle a ReadIndex request. A follower would forward it under the requester's
+		// peer ID, and the leader would then wrongly associate that ID with the follower's store. The follower
+		// would receive messages meant for the requester, conclude that it had been given a new peer ID, and
+		// discard its own votes.
 		if len(m.Entries) != 1 || !g.leading() || !g.canServeReads() {
 			return
 		}
@@ -273,7 +274,7 @@ func (g *group) installed(m Meta) {
 
 // stored adds a completed write to the in-memory log and releases the responses that were waiting for it.
 func (g *group) stored(w write) {
-	if s := w.persist.Snapshot; s != nil && s.Meta.Index > g.log.base.Index { // the snapshot written by Bootstrap is already installed
+	if s := w.persist.Snapshot; s != nil && s.Meta.Index > g.log.base.Index { // Bootstrap's snapshot is already installed
 		g.log.restore(s.Meta)
 	}
 	g.unstored = g.unstored && !w.persist.Forked

@@ -26,8 +26,8 @@ type Host struct {
 	queue  []batch // batches returned by Ready and not stored yet
 
 	transfers int
-	nonce     [16]byte // prefix of read contexts
-	reads     uint64   // counter that completes a read context
+	nonce     [16]byte // random prefix that makes ReadIndex request contexts unique across restarts
+	reads     uint64   // counter that follows the prefix in a ReadIndex request context
 }
 
 // batch is the set of writes in one Ready, which one Stored call completes.
@@ -93,8 +93,8 @@ func BootstrapState(store ident.StoreID, voters []ident.StoreID) (State, error) 
 	if !ok {
 		return State{}, status.New(status.InvalidArgument, "store %s must be a voter in the group that it creates", store)
 	}
-	// The log starts after an entry that no member has. A member that joins later must therefore get a
-	// snapshot, from which it learns the membership.
+	// Start the log at a nonzero index, as if it had been compacted. A member that joins later then cannot
+	// catch up from the log alone and must receive a snapshot, from which it learns the membership.
 	return State{
 		Self: self, Meta: Meta{Index: initialIndex, Term: 1, Membership: m}, Hard: raftpb.HardState{Term: 1, Commit: initialIndex},
 	}, nil
@@ -110,7 +110,7 @@ func ForceSingleMember(s State, store ident.StoreID) State {
 	for i := range s.Entries {
 		e := &s.Entries[i]
 		if last, term = e.Index, max(term, e.Term); e.Type != raftpb.EntryNormal {
-			e.Type, e.Data = raftpb.EntryNormal, nil // a membership change could restore lost members
+			e.Type, e.Data = raftpb.EntryNormal, nil // drop membership changes, which could bring lost members back
 		}
 	}
 	s.Self = self

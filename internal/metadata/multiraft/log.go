@@ -13,7 +13,7 @@ import (
 type entryLog struct {
 	hard     raftpb.HardState
 	state    raftpb.ConfState
-	base     raftpb.Entry // index and term before the first entry
+	base     raftpb.Entry // index and term of the entry just before the first retained one
 	entries  []raftpb.Entry
 	bytes    int
 	snapshot *Snapshot // the snapshot that the driver offered last

@@ -68,7 +68,7 @@ func (h *Host) Compact(id GroupID, index uint64) error {
 		return err
 	}
 	if index > g.lastSnapshot.Index || g.log.base.Index >= g.lastSnapshot.Index {
-		g.log.compact(index) // skipped while a snapshot that replaces the log is being written
+		g.log.compact(index) // not reached while a received snapshot is still being written to disk
 	}
 	for len(g.history) > 1 && g.history[1].index <= index {
 		g.history = g.history[1:]

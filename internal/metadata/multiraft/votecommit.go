@@ -39,7 +39,8 @@ func (g *group) commitByVote(m *raftpb.Message) {
 	if term, err := g.log.Term(m.Commit); err != nil || term != m.LogTerm {
 		return
 	}
-	// Raft takes a commit index only from a leader, so the sender poses as one for a single heartbeat.
+	// Raft accepts a commit index only from a leader, so pass it in as a heartbeat from the sender, and then
+	// make raft forget that leader again.
 	_ = g.rn.Step(raftpb.Message{Type: raftpb.MsgHeartbeat, From: m.From, To: uint64(g.self), Term: g.seen.Term, Commit: m.Commit})
 	_ = g.rn.ForgetLeader()
 	g.observe()

@@ -8,7 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
-// SeedState is what an empty node has found at an address of its join list.
+// SeedState is the state of the node at one address of the join list, as seen by a new node that belongs to no
+// cluster yet.
 type SeedState uint8
 
 const (
@@ -29,15 +30,18 @@ type Seed struct {
 	State SeedState
 	// Store identifies the node, if it is SeedSelf or SeedEmpty.
 	Store ident.StoreID
-	// Founder is the first address in the join list of a node that is SeedEmpty.
+	// Founder is the first address in the probed node's own join list, which is the only node that it would let
+	// create the cluster. It is set only for SeedEmpty.
 	Founder string
 }
 
-// CheckFounding returns nil if the asking node may found a cluster, and otherwise the reason to wait. seeds has the
-// whole join list in order and is not empty. needed is how many distinct nodes, the asking one included, must be empty.
+// CheckFounding returns nil if this node may create a new cluster, and otherwise the reason to wait. The seeds
+// are the probe results for the whole join list, in order, and there must be at least one. The needed argument
+// is the number of distinct nodes, including this one, that must belong to no cluster.
 //
-// Only the first node of the list may found, and only nodes whose own list starts with the same address count. Each
-// node thus supports a single founder, and two founders cannot both collect a majority of a list.
+// Only the first node of the list may create the cluster, and it counts only nodes whose own list starts with
+// the same address. Each node thus supports a single founder, and two founders cannot both collect a majority
+// of a list.
 func CheckFounding(seeds []Seed, needed int) error {
 	founder := seeds[0].Addr
 	if seeds[0].State != SeedSelf {

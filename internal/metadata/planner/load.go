@@ -13,8 +13,9 @@ import (
 type Load struct {
 	// Rate is the number of bytes written per second since the previous sample.
 	Rate uint64
-	// Busy counts the latest consecutive samples at or above split-rate, and Quiet those below a quarter of it.
-	// The gap between the thresholds keeps merged ranges from being split again at once.
+	// Busy counts the latest consecutive samples in which the write rate was at or above the topic's split-rate
+	// setting. Quiet counts those in which it was below a quarter of that. The gap between the thresholds keeps
+	// merged ranges from being split again at once.
 	Busy, Quiet int
 
 	at      time.Duration

@@ -63,8 +63,8 @@ func VnodeMembers(m, root multiraft.Membership, live func(ident.StoreID) bool) (
 	return c, len(c.Remove) > 0
 }
 
-// surplus returns a voter that is not in wanted, preferring a dead one, and reports whether it can be removed
-// without losing a live majority.
+// surplus returns a voter that is not in the desired set, preferring a dead one, and reports whether it can be
+// removed without losing a live majority.
 func surplus(voters, wanted []ident.StoreID, live func(ident.StoreID) bool) (store ident.StoreID, any bool) {
 	if len(voters) <= len(wanted) {
 		return store, false

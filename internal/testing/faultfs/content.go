@@ -105,9 +105,9 @@ func (pg *page) content() *block {
 	return pg.now
 }
 
-// write copies p into the cache at the given offset. It calls the hold function to allocate each new page, and
-// stops if that fails. The older argument is the percent chance that a dirty sector reaches the disk before it
-// is overwritten.
+// write copies p into the cache at the given offset. It calls the given function to allocate space for each new
+// page, and stops if that fails. The "older" argument is the percent chance that the previous content of a
+// dirty sector reaches the disk before it is overwritten.
 func (c *content) write(p []byte, off int64, hold func() error, rng *rand.Rand, older int) (int, error) {
 	for done := 0; done < len(p); {
 		i, at := int((off+int64(done))/BlockSize), int((off+int64(done))%BlockSize)

@@ -23,7 +23,8 @@ type node struct {
 	// that could exist after a crash, and opens counts its handles. The node's space is freed when all three
 	// are zero.
 	links, claims, opens int
-	// blocks is the number of allocated blocks. limbo is set if they are counted in FS.limbo.
+	// blocks is the number of allocated blocks. limbo is set if the file has been removed but a crash could
+	// still bring it back, so that its blocks are counted in FS.limbo.
 	blocks int64
 	limbo  bool
 }
@@ -209,7 +210,7 @@ func (f *FS) mkdirAll(name string) error {
 func (f *FS) removeAll(name string) error {
 	dir, base, n, err := f.slot(name)
 	if err != nil || n == nil {
-		return nil //nolint:nilerr // what is not there needs no removing, as with os.RemoveAll
+		return nil //nolint:nilerr // as with os.RemoveAll, a missing path is not an error
 	}
 	f.removeTree(dir, base, n)
 	return nil

@@ -69,8 +69,8 @@ func (l *link) Write(b []byte) (int, error) {
 	return l.Conn.Write(b)
 }
 
-// await blocks while held returns true for the peer's faults. It returns an error if the connection is closed
-// or its deadline passes.
+// await blocks while the given predicate is true for the peer's current faults. It returns an error if the
+// connection is closed or its deadline passes.
 func (l *link) await(held func(linkFault) bool) error {
 	for {
 		p, changed := l.f.linkFaultFor(l.addr)

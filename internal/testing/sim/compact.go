@@ -78,7 +78,7 @@ func (p *rangeDriver) trimCompacted(id ident.RangeID, to ident.Offset) {
 	c, t := p.compaction, p.n.topic()
 	p.safeTrimOffset(t, p.Sharers(t, id), id, to, func(to ident.Offset) {
 		if p.compaction == c {
-			c.Trimmed(false) // checked again once another segment is empty
+			c.Trimmed(false) // try again after compaction has emptied another segment
 		}
 		if cr, ok := t.Range(id); ok {
 			p.n.trim(t, cr, leader.SegmentsBefore(cr, to))
@@ -141,7 +141,8 @@ func (n *node) trim(t *catalog.Topic, cr *catalog.Range, count int) {
 	n.ifSnapshotted(t, n.driver(cr.ID).SnapshotHolders(t, cr), propose)
 }
 
-// ifSnapshotted runs the callback if the open segment of each given range contains a producer snapshot.
+// ifSnapshotted runs the callback if the open segment of each given range contains a snapshot of the producers'
+// deduplication state.
 func (n *node) ifSnapshotted(t *catalog.Topic, keepers []*catalog.Range, then func()) {
 	if len(keepers) == 0 {
 		then()

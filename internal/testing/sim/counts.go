@@ -28,7 +28,7 @@ func (c *Counts) Add(d Counts) { world.Add(c, &d) }
 // Missing returns the names of the events that never occurred.
 func (c *Counts) Missing() []string {
 	wanted := *c
-	wanted.Blocked = 1 // runs are not expected to block
+	wanted.Blocked = 1 // do not report Blocked as missing: runs are not expected to lose a majority
 	return world.Missing(&wanted)
 }
 

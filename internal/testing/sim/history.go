@@ -59,8 +59,9 @@ func (s *sim) finishRun() error {
 // majorityLost reports whether an open segment lacks a majority of usable replicas. Such a range must stay
 // blocked until an operator accepts the loss (R13), so the run cannot require progress.
 //
-// expendable prevents this for segments that exist when a disk is lost. It cannot protect a segment that is
-// opened just afterwards with a vacant slot, by a leader that still believes the lost store is alive.
+// The simulation destroys a disk only if all existing segments keep their majority (see expendable). But a
+// leader that still believes the lost store is alive may open a new segment just afterwards, with a replica on
+// that store and another replica slot vacant.
 func (s *sim) majorityLost() bool {
 	t := s.oracle.topic()
 	return t != nil && slices.ContainsFunc(t.Ranges, func(cr *catalog.Range) bool {

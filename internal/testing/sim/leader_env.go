@@ -58,8 +58,8 @@ func (w leaderEnv) Level() int                    { return catalog.Level }
 func (w leaderEnv) Refusal() error                { return nil }
 func (w leaderEnv) Limit(string)                  {}
 
-// This disk space check usually rejects a write to a full disk up front. Sometimes it lets the write through,
-// to exercise the failure in the log.
+// Room checks for disk space. It usually rejects a write to a full disk up front, but sometimes lets the write
+// through, to exercise the log's handling of a failed write.
 func (w leaderEnv) Room(int) error {
 	if w.p.n.Disk.Full && !w.p.HasLiveReplica() && w.p.n.s.Rand.IntN(8) > 0 {
 		return status.New(status.DiskFull, "the disk is full")
@@ -69,7 +69,8 @@ func (w leaderEnv) Room(int) error {
 
 func (w leaderEnv) Failure() error { return status.New(status.StoreFailed, "the store has failed") }
 
-// An internal error in the leader fails the run, unless a rule is disabled.
+// Fault fails the run on an internal error in the leader, unless the run has deliberately disabled a protocol
+// rule.
 func (w leaderEnv) Fault(what string, err error) {
 	if w.p.n.s.rulesIntact() {
 		w.p.n.s.Fail("n%d: %v: %s: %v", w.p.n.Number, w.p.id, what, err)

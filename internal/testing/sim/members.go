@@ -194,8 +194,9 @@ func (n *node) deleteRetired() {
 	})
 }
 
-// deleteUnlisted replaces deleteRetired when ruleRetired is disabled. It wrongly deletes any unsealed replica
-// that the local catalog does not list as open.
+// deleteUnlisted is a deliberately buggy version of deleteRetired, which runs when ruleRetired is disabled. It
+// deletes any unsealed replica that the local catalog does not list as open, without waiting for the catalog to
+// mark it for deletion.
 func (n *node) deleteUnlisted() {
 	t := n.topic()
 	if t == nil {

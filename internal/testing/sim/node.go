@@ -23,7 +23,7 @@ type node struct {
 	group *plane.Disk
 	bad   bool // one of its replicas was damaged
 
-	// State of the current process.
+	// The remaining fields are the in-memory state of the node's current process.
 	leases         *quorum.Leases
 	control        *plane.Member
 	members        members
@@ -31,7 +31,7 @@ type node struct {
 	order          []*rangeDriver // in creation order, for deterministic iteration
 	dirty          []*rangeDriver
 	seen           *catalog.Topic // the topic's catalog entry as last applied to the local ranges
-	routes         leader.Routes  // derived from seen
+	routes         leader.Routes  // routing table built from that catalog entry
 	waiting        *leader.Budget
 	topics         int // topic count at the last checkTopics
 	splitMergeJobs int // splits and merges in progress

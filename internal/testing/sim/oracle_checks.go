@@ -12,7 +12,7 @@ func (o *oracle) checkOffer(n *node, id ident.SegmentID, b []byte) {
 	h, err := batch.ParseHeader(b)
 	o.s.Must(err)
 	p, f := batchLocation{id, h.Base}, offer{h.End(), batch.NextChain(b)}
-	// With a single replica, a rejected write leaves no trace, so its offset may be reused.
+	// Skip segments with a single replica: there a rejected write leaves no trace, so its offset may be reused.
 	if was, ok := o.offers[p]; ok && was != f && len(o.segments[id].open.Replicas) > 1 {
 		o.s.Fail("I2: n%d offers offset %d of %v twice: up to %d, and up to %d", n.Number, h.Base, id, was.end, f.end)
 	}

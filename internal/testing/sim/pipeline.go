@@ -54,7 +54,7 @@ func (u *user) batchOp() (*trackedRecord, leader.KeyWrite) {
 		f.change, f.rejected = nil, true
 		return f, leader.KeyWrite{Key: []byte(f.key), Change: leader.KeyGet}
 	}
-	f.change.Delta = []int64{1, -3, 50_000_000}[s.Rand.IntN(3)] // large sums do not fit into the index
+	f.change.Delta = []int64{1, -3, 50_000_000}[s.Rand.IntN(3)] // some sums are too large to be stored in the key index
 	return f, leader.KeyWrite{Key: []byte(f.key), Change: leader.KeyIncrement, Delta: f.change.Delta}
 }
 

@@ -43,7 +43,7 @@ func (c code) String() string {
 // reply is the client's view of the response to an append.
 type reply struct {
 	code  code
-	known []uint64 // for partial: the sequence numbers already appended or resolved
+	known []uint64 // for a partly duplicate batch: the sequence numbers that need not be sent again
 	// version is the key's new version, or its current version if the condition failed. sum is the counter's
 	// value.
 	version keyindex.Version
@@ -96,7 +96,7 @@ func (n *node) produce(q *request) {
 	}))
 }
 
-// append routes a to the ranges that own its keys.
+// append routes an append request to the ranges that own its keys.
 func (n *node) append(a leader.Append) {
 	parts, err := n.routes.Route(&a, n.s.Rand.Uint64()>>1)
 	if err != nil {
@@ -109,8 +109,8 @@ func (n *node) append(a leader.Append) {
 	}
 }
 
-// handleSubmitError handles the result of submitting a to a range. It reroutes a if the range has moved and
-// rejects it on any other error.
+// handleSubmitError handles the result of submitting an append to a range. It reroutes the append if the range
+// has moved, and rejects it on any other error.
 func (n *node) handleSubmitError(p *rangeDriver, a *leader.Append, err error) {
 	switch {
 	case errors.Is(err, leader.ErrMoved):
@@ -140,13 +140,13 @@ func (n *node) complete(p *rangeDriver, a *leader.Completion) {
 	}
 }
 
-// requeue queues a until the range has a leader again.
+// requeue queues an append until its range has a leader again.
 func (p *rangeDriver) requeue(a leader.Append) {
 	p.n.handleSubmitError(p, &a, p.lead().QueueForRetry(a))
 }
 
-// forward sends a to the node that leads its range. If no response arrives in time, the connection counts as
-// broken and the outcome is unknown.
+// forward sends an append to the node that leads its range. If no response arrives in time, the connection
+// counts as broken and the outcome is unknown.
 func (p *rangeDriver) forward(to ident.StoreID, a leader.Append) {
 	n, s, o := p.n, p.n.s, p.n.s.nodeOf(to)
 	over := false

@@ -73,7 +73,8 @@ func (p *rangeDriver) step() *quorum.Range {
 	return p.core
 }
 
-// lead is like step, but returns the leader state machine.
+// lead returns the leader state machine and marks the range dirty, so that the output of the caller's next call
+// on it gets processed.
 func (p *rangeDriver) lead() *leader.Leader {
 	p.step()
 	if !p.known {
@@ -180,7 +181,8 @@ func (p *rangeDriver) send(m *quorum.Message) {
 		to.driver(m.Range).step().Step(to.Clock(), &m)
 	})
 	if m.Kind == quorum.Fenced && m.Rejection == quorum.OK && !s.Calm && s.Chance(10) {
-		// Crash right after a promise, to check that the promise was durable.
+		// Crash the node right after it has promised to reject older epochs, to check that the promise was
+		// durable.
 		n, life := p.n, p.n.Life
 		s.After(s.Between(0, 3*millisecond), func() {
 			if n.Life == life {

@@ -56,7 +56,7 @@ func (n *node) follow() {
 	}
 }
 
-// inherit passes the local state of cr's parents to cr.
+// inherit passes the local producer and key state of a range's parents on to that range.
 func (n *node) inherit(t *catalog.Topic, cr *catalog.Range) bool {
 	var known leader.Parents
 	for _, id := range cr.Parents {

@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/testing/sim/keyhistory"
 )
 
-// user is a client of a cache or counter topic. It has at most one request in flight.
+// user is a simulated client of a cache or counter topic. It has at most one request in flight.
 type user struct {
 	s      *sim
 	number int
@@ -18,7 +18,8 @@ type user struct {
 	known map[string]keyindex.Version
 }
 
-// userKeys is the number of keys. It is small so that users contend.
+// userKeys is the number of keys that simulated cache and counter clients use. It is small so that they
+// contend.
 const userKeys = 4
 
 func (s *sim) newUser() {
@@ -97,7 +98,8 @@ func writeOf(f *trackedRecord, user int) *leader.KeyWrite {
 	return out
 }
 
-// userMark is the first byte of a user's producer ID. It distinguishes users from writers.
+// userMark is the first byte of the producer ID of a simulated cache or counter client. It distinguishes those
+// clients from plain producers.
 const userMark = 0x55
 
 // finish ends op so that the user can send its next request. It returns false if op has already completed or
@@ -134,7 +136,7 @@ func (u *user) noteChange(op *keyhistory.Op, f *trackedRecord, r reply) {
 			s.counts.Adds++
 		}
 		if r.version == (keyindex.Version{}) {
-			return // the original version is no longer known
+			return // a duplicate's response may lack the version of the original write
 		}
 	case unmet:
 		s.counts.Unmet++

@@ -219,9 +219,10 @@ func (w *writer) unsettled(keyRange keyspace.KeyRange) (open []*trackedRecord) {
 	return open
 }
 
-// prev returns the sequence number that a batch names as its predecessor, so that the leader can detect a gap.
-// That is the highest unacknowledged number in keyRange before the batch's first, but at least the writer's
-// floor, up to which all numbers are resolved. Abandoned records count, because they may still arrive.
+// prev returns the sequence number that a batch names as its predecessor, so that the leader can detect a
+// missing batch. That is the highest unacknowledged number in keyRange below the batch's first one, including
+// abandoned records, which may still arrive. The result is never below the writer's low watermark, up to which
+// all numbers are resolved.
 func (w *writer) prev(keyRange keyspace.KeyRange, floor, first uint64) uint64 {
 	prev := floor
 	for _, f := range w.open {

@@ -33,7 +33,8 @@ type Change struct {
 // History holds the records of each key in log order.
 type History struct {
 	keys map[string][]Value
-	// others holds the latest version of each key that only stream producers write.
+	// others holds the latest version of each key that is written only by plain appends, not by cache or
+	// counter operations.
 	others map[string]keyindex.Version
 	// clocks holds each range's log clock, which is its highest append time so far.
 	clocks map[ident.RangeID]ident.Timestamp
@@ -109,7 +110,8 @@ func (h *History) Add(c *Change, version keyindex.Version, r *batch.View) error 
 	return nil
 }
 
-// AddOther records the version of a key that only stream producers write.
+// AddOther records the version of a key that is written only by plain appends, not by cache or counter
+// operations.
 func (h *History) AddOther(key string, version keyindex.Version) { h.others[key] = version }
 
 // AddCopy checks a record rewritten by compaction. It must match the key's state at the point where it was

@@ -70,8 +70,8 @@ func (h *History) CheckLinearizable(ops []*Op) (expired int, err error) {
 	return expired, nil
 }
 
-// check returns an error if op may not return the given state of its key. The least argument is the newest
-// state that any client had observed before op started.
+// check returns an error if linearizability forbids the operation from returning the given state of its key.
+// The "least" argument is the newest state that any client had observed before the operation started.
 func (h *History) check(op *Op, state, least int) error {
 	switch list := h.keys[op.Key]; {
 	case state < 0:

@@ -19,7 +19,7 @@ type Rules struct {
 	Barrier  bool // catalog reads are linearizable
 	Context  bool // a ReadIndex context is never reused
 	ForkOnce bool // a Raft group is forked only once
-	Child    bool // a read that finds its vnode split is retried on the child
+	Child    bool // a read whose vnode has been split is retried on the new vnode
 }
 
 // Witness observes all members and stops the run when an invariant is violated.

@@ -25,8 +25,8 @@ type Disk struct {
 	waiting []op
 	round   int // number of waiting writes in the current group commit
 
-	// refused holds, for each segment with a rejected append, the submission number up to which later appends
-	// are rejected too.
+	// refused holds, for each segment with a rejected append, the number of the last write that had been
+	// submitted at that time. The segment's appends up to that number are rejected too.
 	refused map[ident.SegmentID]uint64
 	order   uint64
 	// unsyncedFrom holds, per segment, the offset from which data is only in the page cache. It is empty unless
@@ -106,7 +106,7 @@ func (d *Disk) finish() {
 func (d *Disk) crash() {
 	for id, end := range d.unsyncedFrom {
 		if g := d.store.segments[id]; g != nil {
-			g.shorten(end) // not synced since the previous crash
+			g.shorten(end) // lose the data that has been only in the page cache since the previous crash
 		}
 	}
 	clear(d.unsyncedFrom)

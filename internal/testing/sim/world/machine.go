@@ -14,7 +14,7 @@ type Machine struct {
 	Disk   *Disk
 	Lost   bool // the disk is permanently lost
 
-	// State of the current process. Life identifies its incarnation.
+	// These fields describe the machine's current process. Life is different after each restart.
 	Up, Paused bool
 	Life       int
 	Wall       ident.Timestamp // wall clock error

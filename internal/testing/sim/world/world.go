@@ -34,7 +34,7 @@ type World struct {
 	lives    int
 	machines int
 	block    [MaxMachines][MaxMachines]bool // blocked links, indexed by sender and receiver
-	cuts     int                            // generation of the partition state
+	cuts     int                            // counts calls of Heal, so that a later call cancels an earlier one's timer
 }
 
 // Counts records how often each kind of event occurred, so that tests can check coverage.
