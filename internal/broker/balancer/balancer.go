@@ -62,7 +62,8 @@ type Balancer struct {
 	// topics holds the tracked topics: those with write load or with ranges that may be merged.
 	topics map[*topics.Topic]struct{}
 	loads  map[ident.RangeID]planner.Load
-	// cooldown holds the number of samples for which each range's leader must not move.
+	// cooldown holds, for each range, the number of sampling intervals that must pass before its leader may
+	// move again.
 	cooldown map[ident.RangeID]int
 
 	changes *prometheus.CounterVec
@@ -178,7 +179,8 @@ func (b *Balancer) measure() (list []ledRange) {
 				busy = busy || !watched || l.load.Rate > 0
 				list = append(list, l)
 			} else if watched {
-				seen[r.ID()] = last // a neighbouring range led by another node; merge measures its load
+				// Another node leads this range. Keep its load history, which is needed to decide on a merge.
+				seen[r.ID()] = last
 			}
 			before = r
 		}

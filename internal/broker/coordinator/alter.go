@@ -88,18 +88,21 @@ func (q *queue) changedSettings(values map[string]string) (rq.Settings, error) {
 	return next, nil
 }
 
-// checkEmpty returns an error if the queue has records that prevent a change of the order setting. The caller
-// must hold q.mu.
+// checkEmpty returns an error if the queue has unacknowledged records that prevent turning per-key ordering on
+// or off. The caller must hold q.mu.
 func (q *queue) checkEmpty() error {
 	if !q.reader.running {
-		if err := q.releaseReadAhead(); err != nil { // prefetched records need not prevent the change
+		// Drop the prefetched records first, so that they do not count as unacknowledged.
+		if err := q.releaseReadAhead(); err != nil {
 			return err
 		}
 	}
 	if q.state.Open() > 0 {
 		return status.New(status.ConditionFailed, "cannot change the order setting while the queue has open (unacknowledged) records")
 	}
-	if s := q.state; s.IsSharded() && s.Number == 0 && !s.ByKey && s.Scheduled > 0 { // their keys may belong to other parts
+	// Ordering assigns records to shards by key, but this shard may hold delayed records whose keys belong to
+	// other shards.
+	if s := q.state; s.IsSharded() && s.Number == 0 && !s.ByKey && s.Scheduled > 0 {
 		return status.New(status.ConditionFailed, "cannot change the order setting of a sharded queue while it has delayed records")
 	}
 	return nil

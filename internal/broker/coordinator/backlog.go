@@ -31,7 +31,7 @@ const (
 // also covers those without active consumers, whose backlog matters most.
 type backlogSource struct {
 	c *Coordinator
-	// backlog, age and paused hold the descriptors for groups and for queues.
+	// backlog, age and paused each map a kind of reader (group or queue) to the descriptor of its metric.
 	backlog, age, paused map[kind]*prometheus.Desc
 	dead, unmeasured     *prometheus.Desc
 }
@@ -82,8 +82,8 @@ type storedReader struct {
 	// number of dead letters.
 	open, dead uint64
 	sharded    bool
-	// firstOpen has the location of each part's first open record in the log. firstDue is the time for which the first
-	// open record was scheduled, or 0.
+	// firstOpen holds, for each shard of the queue, the log location of its oldest unacknowledged record.
+	// firstDue is the earliest delivery time among those oldest records that were delayed, or 0 if none was.
 	firstOpen []keyindex.Place
 	firstDue  ident.Timestamp
 }
@@ -153,7 +153,8 @@ func (c *Coordinator) loadReader(ctx context.Context, key, state []byte) (r stor
 		} else {
 			r.paused = q.Paused
 		}
-		given := uint64(len(q.DrainDying())) // will become dead letters once the queue is loaded
+		// Records that are waiting to be dead-lettered count as dead letters, not as backlog.
+		given := uint64(len(q.DrainDying()))
 		r.at, r.open, r.dead = at, r.open+left+uint64(q.Open())-given+q.Scheduled, r.dead+q.Dead+given
 		if uint64(q.Open()) == given {
 			continue
@@ -195,7 +196,9 @@ func (b *backlogSource) measureTopic(ctx context.Context, id ident.TopicID, list
 		if err != nil && status.CodeOf(err) != status.DataCorrupt {
 			return err
 		}
-		if err == nil || !r.sharded { // only a sharded queue reads records to count them
+		// Corrupt data invalidates the count only for a sharded queue, whose backlog is counted by reading
+		// records.
+		if err == nil || !r.sharded {
 			s.Add(b.backlog[r.kind], float64(lag.Records+r.open), topic, r.name)
 		}
 		if err != nil {
@@ -211,8 +214,9 @@ func (b *backlogSource) measureTopic(ctx context.Context, id ident.TopicID, list
 	return corrupt
 }
 
-// storedLag returns the number of records after a reader's cursor, and the time since which its oldest unread or open record
-// has been waiting. behind is that number according to the offsets alone.
+// storedLag returns the number of records after the cursor of a group or queue, and the time since which its
+// oldest unread or unacknowledged record has been waiting. The caller passes an estimate of that number,
+// computed from offsets alone.
 func (c *Coordinator) storedLag(ctx context.Context, topic string, r *storedReader, behind uint64) (lag logreader.Lag, err error) {
 	switch {
 	case r.sharded:

@@ -65,7 +65,8 @@ func (q *queue) beginClaim(m *quirev1.ClaimRequest) *wire.PendingResponse {
 	q.pollSchedule()
 	q.used = time.Now()
 	leases, out := q.lease(q.seeConsumer(m), q.now(), n, lease, func(p keyindex.Place) bool {
-		return q.prefetch.has(p) && (trimmed == nil || !trimmed(p)) // deliver drops a trimmed record
+		// Leave records that were not prefetched, or were trimmed from the topic, to the slow path.
+		return q.prefetch.has(p) && (trimmed == nil || !trimmed(p))
 	})
 	if len(leases) == 0 {
 		return nil
@@ -75,7 +76,8 @@ func (q *queue) beginClaim(m *quirev1.ClaimRequest) *wire.PendingResponse {
 	return &wire.PendingResponse{Ready: func() bool { return true }, Answer: func(context.Context) (wire.Message, error) { return answer, nil }}
 }
 
-// beginAck applies an ack request. The returned Answer function calls endRequest.
+// beginAck applies an ack request in memory and returns its pending response. The request counts as in flight
+// until the response's Answer function has been called.
 func (q *queue) beginAck(m *quirev1.SettleRequest) *wire.PendingResponse {
 	b := &wire.PendingResponse{}
 	s := q.applySettle(m, q.ack, func() (done <-chan error) {
@@ -88,7 +90,8 @@ func (q *queue) beginAck(m *quirev1.SettleRequest) *wire.PendingResponse {
 		}
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		return q.closedErr == nil // a failed write would have closed the session
+		// A failed write closes the session, so an open session means that the write succeeded.
+		return q.closedErr == nil
 	}
 	b.Answer = func(ctx context.Context) (wire.Message, error) {
 		answer, err := q.finishSettle(ctx, m, &s)

@@ -82,7 +82,8 @@ func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.Cl
 	}
 }
 
-// seeConsumer records the consumer of a claim. The caller must hold q.mu.
+// seeConsumer notes that the consumer named in a claim request is active, and returns its ID. The caller must
+// hold q.mu.
 func (q *queue) seeConsumer(m *quirev1.ClaimRequest) rq.ConsumerID {
 	return q.state.SeeConsumer(q.now(), cmp.Or(m.Consumer, "unnamed"))
 }
@@ -114,7 +115,9 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 			continue
 		}
 		if q.state.Reorder() {
-			look = 0 // check the log again: no records were read while the change of order was pending
+			// A change of the ordering setting just took effect. Reading was suspended until now, so check the
+			// log again.
+			look = 0
 		}
 		q.pollSchedule()
 		q.used = time.Now()
@@ -145,7 +148,8 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 			wait = min(wait, due-now)
 		}
 		if later := q.nextDue.Sub(q.c.b.Now()); later > 0 {
-			wait = min(wait, later) // records that are already due trigger a notification instead
+			// Wake up when the next delayed record becomes due.
+			wait = min(wait, later)
 		}
 		changed := q.changed
 		q.mu.Unlock()

@@ -111,9 +111,9 @@ func (q *queue) writeDeadLetters(places []keyindex.Place, reserve reserveFunc) (
 	return len(places), nil
 }
 
-// markLeaving returns the schedule keys of the given records, and adds the records to q.leaving so that a scan
-// of the schedule does not deliver them again. It skips records that have no copy in the schedule, and those in
-// the later list.
+// markLeaving prepares the deletion of records from the schedule, the store of delayed records. It returns
+// their keys in that store, and marks the records so that a scan of the store does not deliver them again. It
+// skips records that are not in the store, and those listed in the second argument.
 func (q *queue) markLeaving(places, later []keyindex.Place) (keys [][]byte) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -176,8 +176,8 @@ func (q *queue) listDead(ctx context.Context, m *quirev1.ListDeadLettersRequest)
 	return out, nil
 }
 
-// awaitLetters waits for all parts to write their pending dead letters, and returns the sum of the other parts'
-// dead-letter counts.
+// awaitLetters waits for all shards of the queue to write their pending dead letters, and returns the total
+// number of dead letters in the other shards.
 func (q *queue) awaitLetters(ctx context.Context) (elsewhere uint64, err error) {
 	if err := q.awaitMove(ctx, &q.deadLetterJob); err != nil {
 		return 0, err
@@ -217,7 +217,9 @@ func (q *queue) settleDead(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 		return nil, status.New(status.InvalidArgument,
 			"number of dead letter IDs must be between 1 and %d, got %d", maxClaim, len(m.Ids))
 	}
-	if m.Redrive { // reserve 0 bytes, because each append replaces a dead letter
+	// A redrive only checks that the storage quota is not exhausted. It reserves nothing, because each appended
+	// record replaces a dead letter.
+	if m.Redrive {
 		if err := q.c.reserveStorage(ctx, q.topic, 0, false); err != nil {
 			return nil, err
 		}
@@ -275,8 +277,8 @@ type storedLetter struct {
 	overflowed bool
 	// letter is the decoded dead letter. It is nil for a discard, which must also work for a damaged one.
 	letter *quirev1.DeadLetter
-	// marker is the end of the topic just before an earlier attempt to redrive the letter, as a cursor. It is
-	// empty if no attempt was recorded.
+	// marker is a cursor to where the topic ended just before an earlier attempt to redrive this dead letter. A
+	// retry searches from there for the redriven record. It is empty if no attempt was recorded.
 	marker string
 }
 

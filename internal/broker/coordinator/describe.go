@@ -29,7 +29,8 @@ func (q *queue) describe(ctx context.Context) (*quirev1.DescribeQueueResponse, e
 	return out, err
 }
 
-// describeParts is like describeOpen for all parts together.
+// describeParts returns the statistics of a queue's unacknowledged records, summed over all its shards, and the
+// shards' merged cursor.
 func (q *queue) describeParts(ctx context.Context) (*quirev1.DescribeQueueResponse, cursors.Cursor, error) {
 	out, at, err := q.describeOpen(ctx)
 	if err != nil {
@@ -73,7 +74,8 @@ func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRespons
 	}
 	records, err := q.readRecords(ctx, oldest, 0)
 	if status.CodeOf(err) == status.DataCorrupt {
-		err = nil // only the oldest record's age is unavailable
+		// A corrupt oldest record only hides its age, so report the other statistics.
+		err = nil
 	}
 	for _, r := range records {
 		out.OldestUs = r.GetAppendTimeUs()

@@ -50,8 +50,8 @@ func (g *group) restore(ctx context.Context, stored []byte) (err error) {
 			return err
 		}
 		g.state.WholeRanges = !g.canShareRanges()
-		// An older version may have stored a state in which members wait for each other. Normalizing the cursor
-		// unblocks them.
+		// An older version may have stored a state in which the group's members wait for each other forever.
+		// Bringing the group's cursor up to date with the topic's current ranges unblocks them.
 		if normal, err := g.c.b.Normalize(g.topic, g.state.Cursor()); err == nil {
 			g.state.Advance(normal)
 		}

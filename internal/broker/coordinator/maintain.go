@@ -92,7 +92,9 @@ func (q *queue) maintain() {
 	ready := q.state.Ready()
 	q.state.Expire(q.now())
 	q.startDeadLettering()
-	q.park() // including records that the previous coordinator left unfinished
+	// Move records with long delays to the delayed-record store, including any that the previous coordinator did
+	// not finish moving.
+	q.park()
 	q.retryHeld(&q.deadLetterJob)
 	q.retryHeld(&q.scheduleJob)
 	if q.state.Ready() > ready {

@@ -11,8 +11,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// moveJob is a background job that moves a queue's records, in batches, to the dead-letter store or the
-// schedule. Its fields are guarded by queue.mu.
+// moveJob is a background job that moves a queue's records, in batches, to the store of dead letters or the
+// store of delayed records (the schedule). Its fields are guarded by queue.mu.
 type moveJob struct {
 	// failureMessage is logged when a batch fails.
 	failureMessage string
@@ -20,12 +20,14 @@ type moveJob struct {
 	moveBatch func([]keyindex.Place, reserveFunc) (int, error)
 	waiting   []keyindex.Place
 	running   bool
-	// postponed holds records that cannot be stored until all nodes support overflow entries; see encodeStored.
+	// postponed holds records that are too large for one stored entry. They wait until all nodes support
+	// storing the value separately; see encodeStored.
 	postponed []keyindex.Place
 	// held holds records for which the storage quota has no space. retrying is true while retryHeld checks them.
 	held     []keyindex.Place
 	retrying bool
-	// submitted counts the records given to the job, and done those that it has moved, postponed or held.
+	// submitted counts the records given to the job. done counts the records that it has either moved or set
+	// aside because they cannot be stored yet.
 	submitted, done uint64
 }
 
@@ -66,8 +68,9 @@ func (q *queue) submitMove(e *moveJob, places []keyindex.Place) {
 				return // the next coordinator takes over
 			}
 			e.waiting = append(e.waiting, places...)
-			// Save now that the moved records have left the queue. The ack of a scheduled record waits for a
-			// later write of the state, so an acked record cannot be delivered again from the log.
+			// Save the queue's state, which no longer lists the moved records. If one of them is acknowledged
+			// later, the response waits for a later save, so the next coordinator cannot deliver that record
+			// again from the log.
 			_ = q.save()
 		}
 		e.running = false
@@ -76,8 +79,8 @@ func (q *queue) submitMove(e *moveJob, places []keyindex.Place) {
 	})
 }
 
-// store writes dead letters or entries of the schedule. Once all nodes support it, the write is fenced, so that it
-// cannot revive a settled record if it is applied late.
+// store writes a batch of dead letters or delayed records. Once all nodes support it, the write is fenced, so
+// that it cannot bring back an acknowledged record if it is applied late.
 func (q *queue) store(l *statestore.Store, changes []kv.Change) error {
 	if q.c.b.Level() < statestore.FencedLevel {
 		return l.Write(changes...)

@@ -107,7 +107,8 @@ func (h *ownedState) open() {
 	defer cancel()
 	stored, err := h.load(ctx)
 	if err == nil && h.store.LeaderEpoch(h.key) == 0 {
-		// Only the range's leader may rely on a cached state; see confirmOwnership.
+		// Only the leader of the range that stores the state may coordinate the group or queue; see
+		// confirmOwnership.
 		err = errNotCoordinator
 	}
 	if err == nil && stored == nil && !h.creates && h.part.Number == 0 {
@@ -273,7 +274,9 @@ func (h *ownedState) saveOnce() (more bool) {
 		default:
 			h.closeSession(err)
 		}
-		if status.CodeOf(err) != status.Unknown { // if the outcome is unknown, this write's waiters must get that error
+		// Report why the session was closed, unless the write's outcome is unknown, which its waiters must be
+		// told.
+		if status.CodeOf(err) != status.Unknown {
 			err = h.closedErr
 		}
 		for _, done := range waiting {
@@ -316,7 +319,8 @@ func (h *ownedState) confirmOwnership(ctx context.Context) error {
 	h.mu.Unlock()
 	err := h.awaitSave(ctx, done)
 	if errors.Is(err, statestore.ErrDeposed) {
-		return errNotCoordinator // the outcome of this write does not matter
+		// The write was only an ownership check, so report the lost ownership even if its outcome is unknown.
+		return errNotCoordinator
 	}
 	return err
 }

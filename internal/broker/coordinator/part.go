@@ -12,7 +12,7 @@ import (
 
 var errNoPart = status.New(status.ReaderNotFound, "the queue shard no longer exists")
 
-// storedPart returns the stored state of a part, or nil if there is none.
+// storedPart returns the stored state of one shard of a queue, or nil if there is none.
 func (c *Coordinator) storedPart(ctx context.Context, key []byte, number int) ([]byte, error) {
 	l, err := c.partStore(ctx, number)
 	if err != nil {
@@ -67,8 +67,9 @@ func (q *queue) firstPart(ctx context.Context) (*rq.State, error) {
 	return rq.Load(stored, 0, 0)
 }
 
-// partState returns the first part of a sharded queue, and the state from which another part resumes. That is the
-// part's own stored state or, if it has none yet, the initial state (seed) that the first part holds for it.
+// partState loads what a queue shard other than the first needs to start. It returns the first shard's state,
+// and the state to resume from: the shard's own stored state or, if it has none yet, the initial state that the
+// first shard keeps for it.
 func (q *queue) partState(ctx context.Context, stored []byte) (first *rq.State, state []byte, err error) {
 	if first, err = q.firstPart(ctx); err != nil {
 		return nil, nil, err
@@ -141,7 +142,8 @@ func (q *queue) admit(part rq.Part, m wire.Message) error {
 	return nil
 }
 
-// servePart handles an internal request from another part or from a routing broker.
+// servePart handles an internal request for one shard of a queue, sent by another shard or by a broker that
+// routes client requests.
 func (q *queue) servePart(ctx context.Context, m *peerpb.QueuePartRequest) (*peerpb.QueuePartResponse, error) {
 	out := &peerpb.QueuePartResponse{}
 	switch m.Kind {

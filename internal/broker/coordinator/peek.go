@@ -13,12 +13,15 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// peekPosition is the position in a listing of leased or delayed records. The listing covers the open records of each
-// part in turn, and then, for delayed records, the schedule.
+// peekPosition is the position in a paged listing of a queue's leased or delayed records. The listing first
+// covers the records that each shard of the queue tracks in memory, and then the store of delayed records (the
+// schedule).
 type peekPosition struct {
-	// source is a part number, or inSchedule.
+	// source is the number of the queue shard being listed, or inSchedule while the store of delayed records is
+	// being listed.
 	source int
-	// due and place identify the last record that was listed. due is 0 except in the schedule.
+	// due and place are the delivery time and log location of the last record that was listed. due is set only
+	// for records from the store of delayed records.
 	due   uint64
 	place keyindex.Place
 }
@@ -45,7 +48,8 @@ func errPageToken(token string) error {
 	return status.New(status.InvalidArgument, "invalid page cursor %.100q: use the cursor of the previous page", token)
 }
 
-// peek returns a page of leased or delayed records. The first part passes the request on if the page is in another.
+// peek returns a page of a queue's leased or delayed records. If the page belongs to another shard of the
+// queue, the first shard forwards the request there.
 func (q *queue) peek(ctx context.Context, m *quirev1.PeekQueueRequest) (*quirev1.PeekQueueResponse, error) {
 	at, err := decodePeekPosition(m.After)
 	switch {
@@ -112,7 +116,8 @@ func (q *queue) peekSchedule(ctx context.Context, at peekPosition, limit int) (*
 	list := pageIterator{store: schedule, prefix: prefix, after: appendPlace(binary.BigEndian.AppendUint64(slices.Clip(prefix), at.due), at.place)}
 	out := &quirev1.PeekQueueResponse{}
 	for size, more := 0, true; more; {
-		items, hasNext, err := list.next(ctx, limit+1-len(out.Records)) // one more shows whether another page follows
+		// Read one extra record to find out whether another page follows.
+		items, hasNext, err := list.next(ctx, limit+1-len(out.Records))
 		if err != nil {
 			return nil, err
 		}
@@ -135,7 +140,8 @@ func (q *queue) peekSchedule(ctx context.Context, at peekPosition, limit int) (*
 				return out, nil
 			}
 			at.due, at.place = uint64(dueOf(item.Key)), placeOf(item.Key)
-			r.Attempt, r.Id = 0, q.recordID(at.place, r) // the stored attempt is the schedule tag
+			// In a stored delayed record, Attempt identifies the shard that owns it, so clear it for the client.
+			r.Attempt, r.Id = 0, q.recordID(at.place, r)
 			out.Records = append(out.Records, &quirev1.PeekedRecord{Record: r, UntilUs: int64(at.due)})
 		}
 	}

@@ -33,16 +33,18 @@ type queue struct {
 	// changed is closed and replaced when records may have become ready.
 	changed chan struct{}
 	reader  reader
-	// nextDue is the earliest due time of a scheduled record that is not open, or 0 if there is none. scanning
-	// is true while the schedule is being scanned.
+	// nextDue is the earliest delivery time among the delayed records that are still waiting in their store
+	// (the schedule), or 0 if there are none. scanning is true while that store is being scanned for due
+	// records.
 	nextDue  ident.Timestamp
 	scanning bool
 	// retryScanAt is the earliest time at which a failed scan of the schedule is retried.
 	retryScanAt time.Time
-	// leaving holds settled records that a scan of the schedule must skip. The value is the due time if the
-	// record may still be in the schedule, or 0 if it is deleted but the running scan may already have read it.
+	// leaving holds delayed records that have been acknowledged or dead-lettered, and which a scan of the
+	// delayed-record store must therefore skip. The value is the record's delivery time if it may still be in
+	// the store, or 0 if it has been deleted but the running scan may already have read it.
 	leaving map[keyindex.Place]ident.Timestamp
-	// overflowed holds the open records from the schedule whose values are so large that they are stored under
+	// overflowed marks the unacknowledged delayed records whose values are so large that they are stored under
 	// a separate key; see encodeStored.
 	overflowed map[keyindex.Place]bool
 	used       time.Time
@@ -167,7 +169,8 @@ func (q *queue) dropMissing(p keyindex.Place) {
 		q.countMissed(1)
 	} else if trimmed := q.c.b.TrimFilter(q.topic); trimmed != nil && trimmed(p) {
 		q.countMissed(1)
-		q.leaving[p], q.overflowed[p] = due, true // the next flush deletes its copy from the schedule
+		// The record was trimmed from the topic, so mark its copy in the delayed-record store for deletion.
+		q.leaving[p], q.overflowed[p] = due, true
 	}
 	q.state.Forget(p)
 }

@@ -35,10 +35,10 @@ func (c *Coordinator) reserveStorage(ctx context.Context, topic string, bytes in
 // reserveFunc reserves storage for the writes of one batch of a moveJob.
 type reserveFunc func(writes ...[]kv.Change) error
 
-// reserveFor returns the function with which the job e reserves storage quota. The job may exceed the quota by
-// a bounded amount if waiting for space would block other records. That is so if the queue has its maximum
-// number of open records, and for dead letters of an ordered queue, which block the later records of their
-// keys.
+// reserveFor returns the function with which a background job reserves storage quota for dead letters or
+// delayed records. The job may exceed the quota by a bounded amount if waiting for space would block other
+// records. That is so if the queue has its maximum number of unacknowledged records, and for dead letters of an
+// ordered queue, which block the later records of their keys.
 func (q *queue) reserveFor(e *moveJob) reserveFunc {
 	return func(writes ...[]kv.Change) error {
 		size := 0

@@ -82,7 +82,8 @@ func (q *queue) needsRead() bool {
 		return false
 	case q.prefetch.full() || q.reader.idle:
 		return ready == 0 && q.reader.hasWaiters()
-	case q.state.Ordered: // blocked records count too, since they will soon be ready
+	case q.state.Ordered:
+		// Records waiting behind another record with the same key count as prefetched too.
 		few := ready < max(q.reader.lastClaim, 1) || q.state.Open()-q.state.Leased() < q.readAheadTarget()
 		return few || q.state.NeedsRefill() || q.state.OthersDue(q.readAheadTarget())
 	}
@@ -105,8 +106,9 @@ func (q *queue) readAhead() {
 	}
 }
 
-// refillLagging starts or wakes the reader if a key whose backlog was left in the log (a lagging key) is
-// running out of open records. The caller must hold q.mu.
+// refillLagging starts or wakes the log reader if a key with a long backlog is running out of records in
+// memory. An ordered queue holds only a limited number of records per key, and leaves the rest in the log. The
+// caller must hold q.mu.
 func (q *queue) refillLagging() {
 	if !q.state.NeedsRefill() {
 		return
@@ -264,7 +266,8 @@ func (q *queue) fetchOnce(wait time.Duration) (more bool, err error) {
 	}
 	err = q.ingest(&d, at)
 	if wait == 0 && (err != nil || q.state.Ready() > 0 || d.AtEnd && !lagging && !q.state.NeedsRefill()) {
-		r.done = r.started // otherwise the scan continues, since claimable records may follow
+		// The search for claimable records is over: it found one, reached the end of the topic, or failed.
+		r.done = r.started
 	}
 	return len(d.Slices) > 0 || d.Gap != nil, err
 }
@@ -327,7 +330,9 @@ func (q *queue) ingest(d *logreader.Delivery, from cursors.Cursor) error {
 	lost, ready := q.countGap(d.Gap), q.state.Ready()
 	q.state.Ingest(q.now(), rq.FetchResult{Records: read, Start: start, From: d.Start, Next: next, AtEnd: d.AtEnd, Lost: lost})
 	for i := range read {
-		if !q.state.Has(read[i].Place) { // deferred because its key is lagging; it will be read again
+		// The record's key already has too many records in memory. Drop the payload; the record is read again
+		// later.
+		if !q.state.Has(read[i].Place) {
 			q.prefetch.take(read[i].Place)
 		}
 	}
@@ -344,7 +349,8 @@ func (q *queue) countGap(gap *logreader.Gap) uint64 {
 	if gap == nil {
 		return 0
 	}
-	q.state.Pin() // rewinding the cursor would count the gap twice
+	// Prevent the cursor from being rewound past the gap, which would count the missed records twice.
+	q.state.Pin()
 	lost := q.state.Lost(gap.Records, gap.Known)
 	q.countMissed(lost)
 	return lost

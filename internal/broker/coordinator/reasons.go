@@ -92,7 +92,8 @@ func (q *queue) settleByReason(ctx context.Context, m *quirev1.SettleDeadByReaso
 	next, err := q.scanLetters(ctx, after, func(letters []*quirev1.DeadLetter) error {
 		some := &quirev1.SettleDeadLettersRequest{Redrive: m.Redrive}
 		for _, l := range letters {
-			damaged := l.Record == nil // it can only be discarded
+			// A dead letter that cannot be decoded can be discarded, but not redriven.
+			damaged := l.Record == nil
 			if l.DiedUs <= cutoff && (m.All || l.Reason == m.Reason) && !(damaged && m.Redrive) {
 				some.Ids = append(some.Ids, l.Id)
 			}

@@ -30,8 +30,8 @@ const (
 	scheduleRetryInterval = 100 * time.Millisecond
 )
 
-// schedulePrefix returns the key prefix of the queue's scheduled records. It sorts after the keys of all earlier
-// generations.
+// schedulePrefix returns the key prefix under which the queue's delayed records are stored. Each reset of the
+// queue starts a new generation, whose prefix sorts after the keys of all earlier ones.
 func (q *queue) schedulePrefix() []byte {
 	if q.state.Generation == 0 {
 		return queuePrefix(q.key)
@@ -39,16 +39,16 @@ func (q *queue) schedulePrefix() []byte {
 	return binary.BigEndian.AppendUint64(append(queuePrefix(q.key), 0xff), q.state.Generation)
 }
 
-// dueSize is the size of a due time in a key of the schedule.
+// dueSize is the size in bytes of the delivery time in the key of a stored delayed record.
 const dueSize = 8
 
-// dueOf returns the due time in a key of the schedule.
+// dueOf extracts the delivery time from the key of a stored delayed record.
 func dueOf(key []byte) ident.Timestamp {
 	return ident.Timestamp(binary.BigEndian.Uint64(key[len(key)-placeSize-dueSize:]))
 }
 
-// ownGeneration removes the entries of later generations from a page of the schedule. The prefix of generation 0 also
-// covers those.
+// ownGeneration filters a page of stored delayed records, dropping those that were written after a later reset
+// of the queue. This is needed for a queue that was never reset, whose key prefix also matches those records.
 func (q *queue) ownGeneration(items []kv.KeyValue) []kv.KeyValue {
 	size := len(q.schedulePrefix()) + dueSize + placeSize
 	return slices.DeleteFunc(items, func(v kv.KeyValue) bool { return len(v.Key) != size })
@@ -196,7 +196,8 @@ func (q *queue) scanSchedule(from ident.Timestamp) error {
 		q.mu.Lock()
 		q.ingestDue(q.ownGeneration(items), &seen)
 		if !more && q.state.Scheduled == known-min(known, seen.fired) {
-			q.state.Scheduled = seen.waiting // the scan is complete and nothing was added meanwhile, so its count is exact
+			// The scan saw every stored delayed record and none was added meanwhile, so its count is exact.
+			q.state.Scheduled = seen.waiting
 		}
 		q.state.Scheduled = max(q.state.Scheduled, seen.waiting)
 		q.mu.Unlock()
@@ -208,8 +209,8 @@ func (q *queue) scanSchedule(from ident.Timestamp) error {
 // added to the queue, and how many it has left waiting.
 type scheduleScan struct {
 	waiting, fired uint64
-	// over is set once the scan of delayed records has reached one that is not due yet or does not fit in the
-	// queue, even if that record belongs to another part of a sharded queue.
+	// over is set once the scan should stop, because it has reached a delayed record that is not due yet or
+	// does not fit in the queue. That record may belong to any shard of the queue.
 	over bool
 }
 
@@ -227,7 +228,9 @@ func (q *queue) ingestDue(items []kv.KeyValue, seen *scheduleScan) {
 		record := &quirev1.QueueRecord{}
 		err := decodeStored(items[i].Value, record)
 		if err != nil {
-			record.Key = nil // ingest it anyway; the claim handles the corruption without blocking other records
+			// Add the corrupt record to the queue anyway. The claim that reads it postpones it without blocking
+			// other records.
+			record.Key = nil
 		}
 		own := q.state.OwnsScheduled(record.Attempt, hashOf(record.Key, t.Place))
 		switch {
@@ -238,7 +241,9 @@ func (q *queue) ingestDue(items []kv.KeyValue, seen *scheduleScan) {
 			}
 		case own:
 			t.Key = q.keyHash(record.Key, t.Place)
-			if err == nil && !q.prefetch.full() && !hasOverflow(items[i].Value) { // other payloads are read again when they are claimed
+			// Keep the payload in memory if it is complete and fits. Otherwise it is read again when the record
+			// is claimed.
+			if err == nil && !q.prefetch.full() && !hasOverflow(items[i].Value) {
 				q.prefetch.adopt(t.Place, record)
 			}
 			due = append(due, t)
@@ -278,7 +283,8 @@ func (q *queue) deleteScheduled(ctx context.Context, keys [][]byte) error {
 	for _, key := range keys {
 		delete(q.overflowed, placeOf(key))
 		if q.scanning {
-			q.leaving[placeOf(key)] = 0 // keep it until the running scan ends
+			// The running scan may already have read the deleted record, so it must still skip it.
+			q.leaving[placeOf(key)] = 0
 		} else {
 			delete(q.leaving, placeOf(key))
 		}
@@ -302,7 +308,8 @@ func (q *queue) flush(ctx context.Context) error {
 	var left [][]byte
 	q.mu.Lock()
 	for p, due := range q.leaving {
-		if due > 0 && !q.state.Has(p) { // an open record is still waiting for its dead letter
+		// Keep the stored copy of a record that is still waiting to be dead-lettered.
+		if due > 0 && !q.state.Has(p) {
 			left = append(left, q.dueKey(due, p))
 		}
 	}

@@ -23,12 +23,14 @@ func (q *queue) settle(ctx context.Context, m *quirev1.SettleRequest) (*quirev1.
 	return q.finishSettle(ctx, m, &s)
 }
 
-// pendingSettle is a settle request that has been applied in memory but not yet answered.
+// pendingSettle is a request to ack, nack, reject or extend leases that has been applied in memory but not yet
+// answered.
 type pendingSettle struct {
 	refused []uint32
 	unknown int
-	// scheduled holds the schedule keys of the acked records. saved receives the result of the write, and is
-	// nil if none is needed.
+	// scheduled lists the keys to delete from the store of delayed records, one for each delayed record that
+	// this request acknowledged. saved receives the result of writing the queue's updated state to disk. It is
+	// nil if the request needs no such write.
 	scheduled [][]byte
 	saved     <-chan error
 }
@@ -54,11 +56,17 @@ func (q *queue) applySettle(m *quirev1.SettleRequest, verdict func(time.Duration
 			continue
 		}
 		if m.Verdict != quirev1.SettleRequest_VERDICT_ACK {
-			continue // a scheduled record stays in the schedule until its dead letter is written
+			// Only an ack deletes a stored delayed record here. A rejected one is deleted after its dead letter
+			// is written.
+			continue
 		}
-		if l.Due > 0 { // also on a retry, in case the first attempt did not delete it
+		// Delete the stored copy of a delayed record even for a repeated ack, in case the first attempt failed
+		// to.
+		if l.Due > 0 {
 			q.leaving[l.Place] = l.Due
-			q.overflowed[l.Place] = q.overflowed[l.Place] || l.Since == 0 // assume an overflow entry if an earlier coordinator granted the lease
+			// If an earlier coordinator granted the lease, the value may be stored under a separate key, so
+			// delete that too.
+			q.overflowed[l.Place] = q.overflowed[l.Place] || l.Since == 0
 			s.scheduled = append(s.scheduled, q.dueKey(l.Due, l.Place))
 		}
 	}
@@ -102,13 +110,15 @@ func checkReceipts(m *quirev1.SettleRequest) error {
 	return nil
 }
 
-// awaitSettled waits for the state to be saved and then deletes the acked records from the schedule.
+// awaitSettled waits for the queue's state to be saved, and then deletes the acknowledged records from the
+// store of delayed records.
 func (q *queue) awaitSettled(ctx context.Context, saved <-chan error, scheduled [][]byte) error {
 	err := q.awaitSave(ctx, saved)
 	if err != nil || len(scheduled) == 0 {
 		return err
 	}
-	// The next coordinator would redeliver any record left in the schedule.
+	// Delete the acknowledged records from the store of delayed records before responding. Otherwise the next
+	// coordinator would deliver them again.
 	if err = q.deleteScheduled(ctx, scheduled); err == nil {
 		err = q.confirmOwnership(ctx)
 	}

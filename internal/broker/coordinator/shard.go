@@ -89,7 +89,8 @@ func (q *queue) shard(parts int) error {
 // encodeSharded shards the queue and appends the first part's state to b. That state embeds the initial states
 // of the other parts. The caller must hold q.mu.
 func (q *queue) encodeSharded(b []byte) []byte {
-	id := binary.LittleEndian.Uint64(q.nonce[:]) ^ q.serial // the nonce and the serial are both random
+	// Derive a random ID for the new shard layout from two values that are already random.
+	id := binary.LittleEndian.Uint64(q.nonce[:]) ^ q.serial
 	cut, err := q.state.Shard(b, q.now(), q.c.b.Now(), q.nonce, id, q.shardCount)
 	if err != nil {
 		q.c.log.Error("failed to shard queue, leaving it unsharded", "topic", q.topic, "queue", q.name, "err", err)

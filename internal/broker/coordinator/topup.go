@@ -11,7 +11,8 @@ const topUpTimeout = time.Second
 // Callers take a short claim to mean that the queue is drained. Such a claim therefore waits until the reader has
 // reached the end of the topic, but never for new records to be appended.
 type topUp struct {
-	// claim is the claim's sequence number; see reader.claims.
+	// claim is the sequence number of this claim request. It shows whether the log reader has reached the end
+	// of the topic since the request arrived.
 	claim    uint64
 	deadline time.Time
 }
@@ -30,8 +31,9 @@ func (q *queue) awaitsMore(t *topUp, n int) bool {
 	}
 	r := &q.reader
 	atEnd := r.atEndSince >= t.claim || r.wake != nil // a reader only long-polls at the end of the topic
-	// If some keys have a backlog that was left in the log, the rest of the topic may consist of that backlog,
-	// with nothing claimable in it.
+	// Do not wait for the log reader if it has reached the end of the topic or has failed. Do not wait either
+	// if an ordered queue has left the backlog of some keys in the log, because the rest of the topic may hold
+	// nothing claimable.
 	if atEnd || r.err != nil || q.state.HasLaggingKeys() {
 		return q.scanning
 	}

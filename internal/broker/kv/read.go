@@ -23,7 +23,7 @@ type Lookup struct {
 	Key []byte
 	// NoValue asks only for Found, Version and Sum. In a log, Found may then be set for a tombstone.
 	NoValue bool
-	// Value.Written may be zero for a short value.
+	// Value is the result of the lookup. Its write time may be omitted if the value is short.
 	cache.Value
 	Err error
 }
@@ -267,7 +267,8 @@ func (k *Store) readStale(ctx context.Context, r *topics.Range, b *ReadBatch) bo
 	switch {
 	case !ok:
 		return false
-	case f.Tick || !f.Found && !counts: // Tick means that the key has expired
+	case f.Tick || !f.Found && !counts:
+		// The key has expired (f.Tick), or it does not exist and is not a counter.
 		b.add(&cache.Value{})
 		return true
 	case counts:
@@ -308,7 +309,8 @@ func (k *Store) valueAt(ctx context.Context, r *topics.Range, key []byte, p keyi
 
 // admitDiskRead waits until there is memory to read one value from the log, and returns how much it has acquired.
 func (k *Store) admitDiskRead(ctx context.Context, r *topics.Range) (int64, error) {
-	size := 2 * max(int64(r.Topic().Info().Settings.MaxValueBytes), leader.KeyedBatchBytes) // the batch and a copy
+	// Reserve memory for the batch that is read from disk, and for a copy of it.
+	size := 2 * max(int64(r.Topic().Info().Settings.MaxValueBytes), leader.KeyedBatchBytes)
 	if k.diskReads.Acquire(ctx, size) != nil {
 		return 0, status.New(status.Overloaded, "too many values are being read from disk at once")
 	}

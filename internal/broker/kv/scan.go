@@ -226,7 +226,8 @@ func (k *Store) scanLocal(ctx context.Context, r *topics.Range, q *KeyScan) (out
 	if page.Tick {
 		return out, false, r.TickAndWait(ctx, part.FlushAndUnlock)
 	}
-	// Confirming the read releases the lock, after which a split may take the index away.
+	// Note the topic's type now. Confirming the read releases the range lock, after which a split may move the
+	// key index to another range.
 	counters, cache := r.Keys().Counter.Index != nil, r.Keys().Cache.Index != nil
 	if current, err := r.ConfirmReadAndUnlock(ctx, part, topics.ByLease); !current || err != nil {
 		return out, false, err

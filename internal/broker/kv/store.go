@@ -111,7 +111,8 @@ func keyValueOf(key []byte, v *cache.Value) KeyValue {
 
 // state converts v to a cache.Value.
 func (v *KeyValue) state() cache.Value {
-	version, _ := keyindex.ParseVersion(v.Version) // issued by a broker
+	// A broker generated this version, so it always parses.
+	version, _ := keyindex.ParseVersion(v.Version)
 	return cache.Value{Found: v.Found, Version: version, Bytes: v.Value, Sum: v.Sum, Expiry: v.Expiry, Written: v.Written}
 }
 

@@ -55,7 +55,8 @@ func (u *usage) add(count, bytes int) { u.count, u.bytes = u.count+count, u.byte
 type valueID [4]uint64
 
 func valueIDOf(t *topics.Topic, key ident.Position, v keyindex.Version) valueID {
-	topic := t.ID() // random, so 8 bytes suffice
+	// Topic IDs are random, so their first 8 bytes are enough to tell them apart.
+	topic := t.ID()
 	return valueID{binary.LittleEndian.Uint64(topic[:]), uint64(key), uint64(v.Epoch), uint64(v.Offset)}
 }
 
@@ -208,7 +209,8 @@ func (c *valueCache) allocate(id valueID, size int) []byte {
 	in, tag := c.bucket(id)
 	if n := len(c.chunks); n == 0 || len(c.chunks[n-1].entries)+size > cap(c.chunks[n-1].entries) {
 		capacity := int(min(chunkBytes, c.limit/8))
-		if size > capacity/4 { // a chunk of its own wastes no space
+		// Give a large value a chunk of exactly its size, so that no space is wasted.
+		if size > capacity/4 {
 			capacity = size
 		}
 		c.chunks = append(c.chunks, chunk{entries: make([]byte, 0, capacity)})

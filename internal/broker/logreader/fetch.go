@@ -35,7 +35,8 @@ func (l *Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 		expired = timer.C
 	}
 	var late <-chan time.Time
-	for current := req.End != nil; ; { // resolving the end has confirmed it
+	// If the request has an end position, resolving it has already fetched the leaders' high watermarks.
+	for current := req.End != nil; ; {
 		changed := l.Notifier.Watch()
 		s, err := l.readConfirmed(ctx, at, limit, req.Filter, &current)
 		if err != nil {

@@ -18,13 +18,14 @@ type Filter struct {
 	// Headers selects the records that have each of these headers, with exactly this value.
 	Headers []record.Header
 
-	// until, if not nil, selects the records before it. Fetch derives it from FetchRequest.End.
+	// until, if not nil, selects only the records before this boundary. Fetch derives it from FetchRequest.End.
 	until boundary
 }
 
 type matcher func(*batch.View) bool
 
-// match returns nil if the filter accepts every key and header.
+// match returns a predicate that applies the key and header filters to a record, or nil if there are no such
+// filters.
 func (f Filter) match() matcher {
 	if f.Key == nil && f.Prefix == nil && len(f.Headers) == 0 {
 		return nil

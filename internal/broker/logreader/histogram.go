@@ -106,7 +106,8 @@ func (l *Log) histogramSpan(info *catalog.Topic, req *HistogramRequest, now iden
 
 // oldestAppendTime returns the append time of the oldest readable record, or 0 if there is none.
 func (l *Log) oldestAppendTime(info *catalog.Topic) (oldest ident.Timestamp, err error) {
-	younger := map[ident.RangeID]bool{} // the descendants of ranges with records
+	// Ranges whose ancestors have records are skipped, because their own records are newer.
+	younger := map[ident.RangeID]bool{}
 	for _, cr := range info.Ranges {
 		if !younger[cr.ID] {
 			at, err := l.firstAppendTime(cr, cr.First().Offset, l.Committed(cr).Offset)
@@ -153,7 +154,8 @@ func (l *Log) countRange(ctx context.Context, cr *catalog.Range, h *Histogram) (
 			return
 		}
 		middle := (from + to) / 2
-		n := min(max(usersBefore(middle), before), after) // records may have arrived since the last seek
+		// Clamp the count, because records may have been appended since the counts at both ends were taken.
+		n := min(max(usersBefore(middle), before), after)
 		bisect(from, middle, before, n)
 		bisect(middle, to, n, after)
 	}

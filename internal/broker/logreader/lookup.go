@@ -104,7 +104,9 @@ func (l *Log) cursorBefore(p keyindex.Place, at ident.Timestamp) (cursors.Cursor
 	info := l.info()
 	b := boundaryOf(info, c)
 	if cr, ok := info.Range(p.Range); ok {
-		for _, ancestor := range info.Lineage(cr) { // their last records may have the same time
+		// Mark the ancestors as fully read. A seek by time would not, if their last records have the same append
+		// time.
+		for _, ancestor := range info.Lineage(cr) {
 			b[ancestor.ID] = ancestor.End()
 		}
 		b[cr.ID] = max(p.Offset, cr.First().Offset)

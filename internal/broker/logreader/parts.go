@@ -36,8 +36,8 @@ func (s *State) parts(g *cursors.Graph, c *cursors.Cursor) []rangePart {
 	return parts
 }
 
-// place returns the location at which a group of cursor entries is being read. It is stored in the group's
-// first entry.
+// place returns the log location that a group of cursor entries has reached. During a read, only the group's
+// first entry is kept up to date.
 func (s *readResult) place(p *rangePart) *cursors.Place { return &s.next.Entries[p.Entry].Place }
 
 // syncEntries copies the location of the first cursor entry in a rangePart to the other entries in it.

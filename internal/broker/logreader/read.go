@@ -144,7 +144,9 @@ func (l *Log) read(at cursors.Cursor, b readLimits, f Filter) (readResult, error
 func (l *Log) readRoundRobin(parts []rangePart, s *readResult, b readLimits) (progressed bool, err error) {
 	n := len(parts)
 	if s.atEnd = n == 0; s.atEnd {
-		return false, nil // the keys belong to other readers, or wait for them to finish a parent range
+		// Nothing is readable: the keys belong to other readers, or other readers must first finish a parent
+		// range.
+		return false, nil
 	}
 	first := int(l.roundRobin.Add(1) % uint64(n))
 	share := b.bytes
@@ -222,9 +224,9 @@ func (l *Log) readPart(s *readResult, p *rangePart, b readLimits) (end bool, err
 	return false, nil
 }
 
-// readNext reads the next batches of p's range and adds the records that p's cursor entries cover to the result
-// s. The result named some is false at the end of the range, and the one named done is true if the read's
-// limits or p.Until were reached.
+// readNext reads the next batches of one range, and adds the records covered by the given cursor entries to the
+// result. The first boolean is false at the end of the range. The second is true if the read must stop, because
+// it has reached its limits or the offset p.Until.
 func (l *Log) readNext(s *readResult, p *rangePart, b readLimits) (some, done bool, err error) {
 	if l.canShareRead(s, p) {
 		return l.readShared(s, p, b)

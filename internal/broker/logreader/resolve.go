@@ -164,7 +164,8 @@ func (l *Log) seekTime(at ident.Timestamp) (cursors.Cursor, error) {
 				if e.Place, err = l.seekRange(cr, at); err != nil {
 					return c, err
 				}
-				// A trim may have removed all records of the range, and some of its children's.
+				// If the cursor is at the end of a sealed range, continue in its children. A trim may have
+				// removed all records of the range and the first records of its children.
 				passed = passed || cr.Sealed() && e.Place.Offset == cr.End()
 			}
 		}
@@ -287,8 +288,8 @@ func (l *Log) validatePlace(cr *catalog.Range, e *cursors.Entry) (*Gap, error) {
 	return &Gap{Reason: GapLost, Records: at.Users() - min(at.Users(), e.Place.Users()), Known: true}, nil
 }
 
-// sealedBelow returns the offset at which the given location's epoch ended in the range, or the location's own
-// offset if that is lower.
+// sealedBelow returns the offset of a location, capped at the offset where that location's leader epoch ended
+// in the range.
 func sealedBelow(cr *catalog.Range, at cursors.Place) ident.Offset {
 	for _, g := range cr.All() {
 		if g.Epoch > at.Epoch {

@@ -7,8 +7,8 @@ import (
 )
 
 // addBatches adds to the result the records of the stored batches that p's cursor entries cover. It returns
-// true if the read's limits or p.Until were reached. A batch that begins below the range's floor is always copied, so
-// that the removed records do not leave the broker.
+// true if the read's limits or p.Until were reached. If a batch begins with trimmed records, the rest is always
+// copied into a new batch, so that the trimmed records do not leave the broker.
 func (s *readResult) addBatches(batches [][]byte, p *rangePart, b readLimits) (bool, error) {
 	for _, raw := range batches {
 		h, err := batch.ParseHeader(raw)

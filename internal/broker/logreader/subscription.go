@@ -29,12 +29,13 @@ type Subscription struct {
 	maxBacklog uint64
 	memory     Reserver
 
-	// Owned by the caller of Next.
+	// The following fields are accessed only by the goroutine that calls Next.
 	at  cursors.Cursor
 	gap *Gap
 	// stalled is set when Next finds no credit, and cleared when the overflow policy is applied.
 	stalled bool
-	// dropped is the span that OverflowDropNewest will skip when the reader reaches it.
+	// dropped describes the records that the OverflowDropNewest policy has decided to skip once the subscriber
+	// reaches them.
 	dropped *pendingSkip
 	// current is set once the range leaders have confirmed the end of the topic during this subscription.
 	current bool

@@ -10,13 +10,16 @@ import (
 type TrimPlan struct {
 	// Before is the position as a cursor. Unlike the end or a future time, it does not move when records are appended.
 	Before string
-	// Floors holds the new floor of each range that loses records, parents first.
+	// Floors holds the new first readable offset of each range that loses records. Parent ranges come before
+	// their children.
 	Floors []catalog.RangeFloor
-	// Records counts the removed records. Bytes is the size of the segments that hold no others.
+	// Records is the number of removed records. Bytes is the total size of the segments that contain only
+	// removed records.
 	Records, Bytes uint64
 }
 
-// PlanTrim computes the floors that remove the records before a position. The errors are those of Fetch.
+// PlanTrim computes, for each range, the new first readable offset that removes the records before a position.
+// It returns the same errors as Fetch.
 func (l *Log) PlanTrim(ctx context.Context, before Start) (TrimPlan, error) {
 	at, err := l.resolveBound(ctx, before)
 	if err != nil {

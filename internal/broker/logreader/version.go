@@ -26,8 +26,8 @@ func StartAtVersion(key []byte, v keyindex.Version) Start {
 func (l *Log) resolveVersion(ctx context.Context, at ident.Position, v keyindex.Version) (cursors.Cursor, *Gap, error) {
 	return l.locate(ctx, func() (cursors.Cursor, *Gap, error) {
 		info := l.info()
-		// Each range that has held a key has higher epochs than the one before it. So only the first of them
-		// that reached v's epoch can contain the version.
+		// Leader epochs keep increasing across splits and merges. So among the ranges that have held the key,
+		// only the first one that reached the version's epoch can contain that version.
 		i := slices.IndexFunc(info.Ranges, func(cr *catalog.Range) bool { return cr.KeyRange.Contains(at) && cr.Epoch >= v.Epoch })
 		if i < 0 {
 			return cursors.Cursor{}, nil, l.versionAhead()

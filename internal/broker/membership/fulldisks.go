@@ -65,7 +65,8 @@ func (m *Members) CheckSpace(nodes []*catalog.Node, open *catalog.OpenSegment) e
 		case m.full.has(s) && m.Alive(s):
 			names = append(names, NameOf(nodes, s))
 		default:
-			room++ // a node that is down may have space when it returns
+			// Count a node that is down as having space, because it may have some when it returns.
+			room++
 		}
 	}
 	if room > len(open.Replicas)/2 || len(names) == 0 || m.nodesWithSpace(nodes) > len(open.Replicas)/2 {

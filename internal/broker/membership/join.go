@@ -46,7 +46,8 @@ func requestJoin(ctx context.Context, cfg peer.Config, addr string, q *peerpb.Jo
 // are ignored, because the cluster's first node may have the same join list as the others.
 func (c *Cluster) checkSameCluster(ctx context.Context, id ident.Incarnation) error {
 	if len(c.control.Root().Membership().Members) > 1 || !c.id.Load().IsZero() && id.IsZero() {
-		return nil // it has joined or is about to
+		// This node has already joined other nodes, or is about to.
+		return nil
 	}
 	cfg := c.peerConfig()
 	cfg.Cluster = nil // otherwise the handshake fails without returning the other cluster's ID

@@ -54,7 +54,8 @@ func (c *Cluster) followRoot() {
 		}
 		changing.Go(func() {
 			if root.Barrier(c.Context) != nil {
-				return // without the barrier, the local view of the root may be older than the vnode's membership
+				// The root vnode could not be synced. Do not act on a member list that may be outdated.
+				return
 			}
 			if change, due := next(v); due {
 				c.change(v, change)

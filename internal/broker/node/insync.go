@@ -49,7 +49,8 @@ func (b *Broker) catchingUp(t *catalog.Topic, nodes []*catalog.Node, has repair.
 			g := &r.Segments[i]
 			whole := func(s ident.StoreID) bool { return g.On(s) && has(s, g.ID) }
 			if n := countReplicas(&g.OpenSegment, whole); n == 0 || n >= layout.Slots {
-				continue // there is no replica to copy from, or no need to
+				// The segment either has no complete replica to copy from, or already has enough replicas.
+				continue
 			}
 			next, _ := planner.Assign(nodes, alive, layout, planner.Sealed{ID: g.ID, Have: g.Replicas}, whole)
 			if slices.ContainsFunc(next, func(s ident.StoreID) bool { return writable(s) && !whole(s) }) {

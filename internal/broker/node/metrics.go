@@ -169,7 +169,8 @@ func (b *Broker) topicsByVnode(view clusterView) iter.Seq2[[]*catalog.Topic, boo
 		for _, v := range b.control.Vnodes() {
 			var topics []*catalog.Topic
 			b.control.View(func(c *catalog.Catalog) {
-				if s := c.State(v.Number); slices.Contains(c.Vnodes(), s) { // a vnode is hidden until its split is applied
+				// Skip a new vnode until the split that creates it has been applied.
+				if s := c.State(v.Number); slices.Contains(c.Vnodes(), s) {
 					topics = slices.Collect(s.After(catalog.Name{}))
 				}
 			})

@@ -29,9 +29,9 @@ func (b *Broker) NodeName() string {
 	return membership.NameOf(nodes, b.owner.Store)
 }
 
-// PlanMove balances the leadership of state stores. If this node leads stores[which], and another node leads at
-// least two fewer of the state stores, it returns a function that transfers leadership to that node. Otherwise it
-// returns nil.
+// PlanMove balances the leadership of state stores across nodes. It considers moving the state store with the
+// given index. If this node leads it, and another node leads at least two fewer state stores, PlanMove returns
+// a function that transfers leadership to that node. Otherwise it returns nil.
 func (b *Broker) PlanMove(stores []string, which int) func(context.Context) {
 	r := b.stateStoreRange(stores[which])
 	if r == nil || !r.RemoteLeader().IsZero() {

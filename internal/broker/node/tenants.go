@@ -77,7 +77,8 @@ func (b *Broker) StoredBytes(ctx context.Context, list []*catalog.Topic) uint64 
 	stores := statestore.Stores{}
 	for _, name := range append(statestore.StateTopics(), statestore.Dead, statestore.Schedule) {
 		if b.HasStateStore(name) {
-			stores[name], _ = b.StateStore(ctx, name) // nil after an error
+			// A state store that fails to open stays nil and is not measured.
+			stores[name], _ = b.StateStore(ctx, name)
 		}
 	}
 	var measuring errgroup.Group
@@ -86,7 +87,8 @@ func (b *Broker) StoredBytes(ctx context.Context, list []*catalog.Topic) uint64 
 		measuring.Go(func() error {
 			n, err := stores.TopicBytes(ctx, t.ID)
 			if sum.Add(n); err != nil {
-				cancel() // the other topics would wait for the same store
+				// Give up on the other topics too, since they would wait for the same failing state store.
+				cancel()
 			}
 			return err
 		})

@@ -68,7 +68,8 @@ func (q *Queue) load(ctx context.Context, stale bool) error {
 		return err
 	}
 	if q.history.Version == (keyindex.Version{}) {
-		// The leader's index may still list a record that was trimmed. Reading the record corrects that.
+		// The replay found no record, but the leader's key index may still list one that was trimmed. Looking
+		// the key up makes the leader drop that stale entry.
 		if _, err := q.store.Exists(ctx, q.topic, q.key); err != nil {
 			return err
 		}
@@ -79,8 +80,10 @@ func (q *Queue) load(ctx context.Context, stale bool) error {
 	return nil
 }
 
-// findBase returns the version at which a replay can probably start, given the version of the newest record. It
-// returns zero if the replay must start at the beginning.
+// findBase looks for a shortcut for loading a stream, so that its whole history need not be replayed. It reads
+// the stream's newest record and returns the starting version suggested in its header, or the record's own
+// version if it deletes the stream. The result is only a hint, which the replay verifies. Zero means that the
+// replay must start at the beginning of the log.
 func (q *Queue) findBase(ctx context.Context, newest keyindex.Version) (base keyindex.Version) {
 	if newest == base || !q.log.topic.Info().HoldsRedisStreams() {
 		return base
@@ -113,8 +116,8 @@ func (q *Queue) catchUp(ctx context.Context, hint keyindex.Version) error {
 	for gaps := map[string]bool{}; ; from = (logreader.Start{}) {
 		err := q.replay(ctx, from, gaps)
 		invalid := from.Kind == logreader.StartVersion && status.CodeOf(err) == status.CursorInvalid
-		// A replay that started in the middle of the log yields the full state only if it included a deletion
-		// of the stream or a complete rewrite.
+		// A replay that started in the middle of the log yields the stream's full state only if it passed a
+		// deletion of the stream, or a rewrite that appended all its contents again.
 		if invalid || errors.Is(err, errRestart) || err == nil && q.hinted && q.history.Base == (keyindex.Version{}) {
 			q.reset()
 			continue
@@ -147,7 +150,9 @@ func (q *Queue) replay(ctx context.Context, from logreader.Start, gaps map[strin
 		switch {
 		case d.Gap != nil && d.Gap.Reason == logreader.GapRetention && !empty && !gaps[d.Start]:
 			gaps[d.Start] = true
-			q.reset() // also if the fetch has failed, because the gap is not reported again
+			// Discard the state even if the fetch also failed, because this gap will not trigger another
+			// restart.
+			q.reset()
 			return errRestart
 		case err != nil:
 			return err

@@ -30,15 +30,17 @@ type Queue struct {
 	log     *logState
 	state   redisstream.Stream
 	history redisstream.History
-	// loaded is cleared when the state may lag behind the log. hinted is set during a replay that skipped the
-	// stream's older records, starting at the version suggested by redisstream.BaseHeader.
+	// loaded is cleared when the cached state may lag behind the log. hinted is set while the stream is being
+	// replayed from the middle of the log, at the version that its newest record suggests
+	// (redisstream.BaseHeader).
 	loaded, hinted bool
 	// appending holds the operations whose events are being appended.
 	appending []Op
 	// size is the memory of this stream that is currently counted in Store.bytes.
 	size int64
-	// servedTurn is the version of the last request to append next (redisstream.Turn) that this broker can
-	// ignore, because it made the request itself or has already waited for it.
+	// servedTurn is the version of the last redisstream.Turn event that this broker can ignore, because it
+	// wrote the event itself or has already paused for it. A broker writes such an event to ask the others to
+	// let it append next.
 	servedTurn keyindex.Version
 	// lastCheckpoint is when the stream's groups were last checkpointed. checkpointLogBytes is the value of the
 	// topic's appended-bytes counter (logState.appended) at that time.
@@ -177,7 +179,9 @@ func (q *Queue) apply(ctx context.Context, ops []Op) (results []result, events [
 	n := min(len(ops), maxEvents)
 	t := &Txn{Stream: &q.state, Now: int64(q.store.broker.Now()) / 1_000, ctx: ctx, queue: q, events: make([]redisstream.Event, 0, n)}
 	if q.history.Waiting && !q.state.Exists {
-		t.Emit(redisstream.Drop()) // a Turn event appended after a deletion makes the key look like a stream
+		// Another broker's request to append next was written after the stream's deletion. Delete the key again,
+		// so that it does not appear to exist.
+		t.Emit(redisstream.Drop())
 	}
 	results = make([]result, 0, n)
 	for size := 0; len(results) < n && len(t.events) < maxEvents && size < maxEventBytes; {

@@ -62,11 +62,14 @@ func (s *Store) saveGroups(t *topics.Topic, info *catalog.Topic, gone []planner.
 	}
 	err := cmp.Or(checkpoints.Wait(), readErr)
 	if limit := info.Settings.RetentionBytes; limit > 0 && written.Load() > limit/2 {
-		l.pausedUntil = time.Now().Add(maxRetentionDelay) // or the checkpoints would keep expiring each other
+		// The checkpoints fill over half of the retention limit. Pause retention, or each round of them would
+		// expire the previous one.
+		l.pausedUntil = time.Now().Add(maxRetentionDelay)
 	}
 	if err != nil {
 		l.failingSince = cmp.Or(l.failingSince, time.Now())
-		// A full disk needs retention to make room.
+		// Postpone retention after a failure, but not for long, and not if the disk is full and needs retention
+		// to free space.
 		if s.ctx.Err() != nil || status.CodeOf(err) != status.DiskFull && time.Since(l.failingSince) < maxRetentionDelay {
 			return false
 		}

@@ -15,7 +15,8 @@ import (
 type rewriteJob struct {
 	topic string
 	key   []byte
-	// entries is set for a complete rewrite. Otherwise the job is a checkpoint of the metadata and the groups.
+	// entries is set if the stream's entries are appended again too. Otherwise the job is a checkpoint, which
+	// appends only the stream's metadata and consumer groups.
 	entries bool
 	// after makes the rewrite conditional: it is skipped if the stream needs no records older than this
 	// version.

@@ -61,8 +61,9 @@ type Repairer struct {
 	// missing holds the copy schedule of each missing segment.
 	missing map[ident.SegmentID]missingSegment
 	bytes   uint64 // total size of the missing segments
-	// whole caches the versions of ranges for which this store was missing no segments. damages is the store's
-	// count of detected corruptions when the cache was filled. The cache is cleared when that count changes.
+	// whole lets a check skip unchanged ranges: it holds the catalog version of each range for which this store
+	// was missing no segments. It is cleared when the store detects a corruption, which is noticed by comparing
+	// the store's corruption count with damages.
 	whole   map[*catalog.Range]bool
 	damages uint64
 

@@ -12,14 +12,16 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// FencedLevel is the feature level from which all nodes ignore reservations, so that WriteFenced may be used.
+// FencedLevel is the feature level from which WriteFenced may be used, because all nodes then treat its
+// placeholder values (reservations) as absent keys.
 const FencedLevel = 4
 
 // reservation is the value of a key between the two steps of WriteFenced. Get and Scan treat it as no value. No
 // protobuf message starts with its first byte.
 const reservation = "\x01quire: reserved key"
 
-// reservationTTL is how long a reservation that is never filled stays.
+// reservationTTL is the lifetime of a placeholder that WriteFenced stored but never replaced with the real
+// value.
 const reservationTTL = 10 * time.Minute
 
 // IsReservation reports whether a stored value is a reservation of WriteFenced.

@@ -55,7 +55,8 @@ func (r *Range) maintainKeys(t *catalog.Topic) bool {
 	switch r.Upkeep(t) {
 	case leader.NoUpkeep:
 		return false
-	case leader.Grace: // checked again on the next tick
+	case leader.Grace:
+		// Compacted segments are waiting for their grace period to end, so check again on the next tick.
 	case leader.SweepKeys:
 		r.runCompactionJob(r.sweepKeys)
 	case leader.TrimSegments:

@@ -19,9 +19,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// This file implements `quire topic trim`. A trim seals the open segments that it reaches into, raises the floors of
-// the ranges in the catalog, and waits for the other nodes to apply that. The segments below the floors are deleted
-// in the background, under the same rule as for retention: only once the producer state no longer depends on them.
+// This file implements `quire topic trim`. A trim seals the open segments that contain records to remove,
+// raises each range's first readable offset (its floor) in the catalog, and waits for the other nodes to apply
+// that. The segments below the floors are deleted in the background, under the same rule as for retention: only
+// once the producer state no longer depends on them.
 
 // TrimResult describes a trim, or what a trim would do.
 type TrimResult struct {
@@ -89,7 +90,8 @@ func (t *Topic) checkCanTrim() error {
 	return t.b.RequireFeatureLevel(catalog.FloorLevel, "trimming a topic")
 }
 
-// sealBelow reports whether all floors are within sealed segments. If not, it tries to seal the open ones.
+// sealBelow reports whether all records that a trim would remove are in sealed segments. If not, it tries to
+// seal the open segments that hold some of them.
 func (t *Topic) sealBelow(ctx context.Context, floors []catalog.RangeFloor) (sealed bool, err error) {
 	state := t.state.Load()
 	var sealing errgroup.Group
@@ -173,8 +175,9 @@ func hasSegmentBelowFloor(cr *catalog.Range) bool {
 	return len(cr.Segments) > 0 && cr.Segments[0].End <= cr.Floor.Offset
 }
 
-// deleteBelowFloors starts a goroutine that deletes the segments without readable records, parents first, unless
-// one is already deleting segments. Maintenance calls it again until none is left.
+// deleteBelowFloors deletes, in a new goroutine, the segments whose records have all been trimmed. It handles
+// parent ranges before their children. It does nothing if a deletion is already running for the topic. Periodic
+// maintenance keeps calling it until all such segments are gone.
 func (t *Topic) deleteBelowFloors(info *catalog.Topic) {
 	if !t.trimming.CompareAndSwap(false, true) {
 		return

@@ -42,7 +42,9 @@ func (r *Range) markIdle(part *replica.Driver, topic *catalog.Topic, nodes uint6
 	case r.Busy():
 		return
 	case !serving && (part.State() != quorum.Idle || s.RetentionAge > 0):
-		return // leadership is changing, or a previous process's records may expire
+		// The range is not idle: its leader is changing, or retention may have to expire records written by a
+		// previous process.
+		return
 	case serving && r.FirstAppendTime() != 0:
 		l.until = r.FirstAppendTime() + ident.Timestamp(leader.RollAge(&s).Microseconds())
 	}

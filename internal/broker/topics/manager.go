@@ -284,8 +284,8 @@ func (b *Manager) LookupName(n catalog.Name) (*Topic, error) {
 	var found *catalog.Topic
 	look := func(s *catalog.Catalog) { found, _ = s.Lookup(n) }
 	if b.control.View(look); found == nil {
-		// Another broker may have created it a moment ago (S3).
-		// Look again even if the barrier fails: a restarted node replays its catalog in the background.
+		// Another broker may have just created the topic (S3), so sync the catalog and look again. Look even if
+		// the sync fails, because a restarted node may have replayed more of its own catalog in the meantime.
 		err := b.control.BarrierOf(b.ctx, n)
 		if b.control.View(look); found == nil && err != nil {
 			return nil, err

@@ -257,9 +257,11 @@ func (r *Range) probeControlPlane() {
 // Confirmed is called by the local replica with the result of a quorum check for a read.
 func (r *Range) Confirmed(read quorum.Read) { r.highWatermark.completeRead(read) }
 
-// completeAppend updates the produce metrics and calls the append's callback, unless the append has already
-// been completed. led is the topic if the local leader completed the append, and otherwise nil, so that a forwarded
-// append counts only once toward the topic's traffic.
+// completeAppend updates the produce metrics and calls the append's callback. It does nothing if the append has
+// already been completed.
+//
+// Pass the topic only if this broker wrote the append as the leader, and nil otherwise. That keeps a forwarded
+// append from being counted in the topic's traffic on both brokers.
 func (b *Manager) completeAppend(a *leader.Completion, now quorum.Instant, led *Topic) {
 	m := b.metrics
 	res, err, due := a.Finish()

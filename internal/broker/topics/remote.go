@@ -74,7 +74,8 @@ func (r *Range) onForwardResponse(a leader.Append, m peer.Message, err error) {
 	}
 	code := status.CodeOf(err)
 	if code == status.Overloaded || code == status.FrameTooLarge {
-		// A request that cannot be sent fails within forward, which holds the range lock.
+		// These errors can be reported synchronously, while the sender still holds the range lock, so reject
+		// the append in another goroutine.
 		r.b.continueAppend(&a, func() { r.b.RejectAppend(&a, err) })
 		return
 	}

@@ -70,7 +70,8 @@ func (r *Range) maintain(t *catalog.Topic, now ident.Timestamp, clockOK bool) {
 		}
 	}
 	if part.State() == quorum.Idle && r.isUnderReplicated(t) {
-		r.DispatchQueued() // acquiring leadership opens a new segment
+		// Acquire leadership of the idle range, which opens a new segment on a better replica set.
+		r.DispatchQueued()
 		return
 	}
 	if clockOK && !busy {
@@ -94,7 +95,8 @@ func (r *Range) rollByAge(part *replica.Driver, s catalog.Settings, now ident.Ti
 	case !r.hasExpiredOpenSegment(s, now):
 		return false
 	}
-	r.DispatchQueued() // acquiring leadership seals the segment
+	// Acquire leadership of the idle range, which seals the expired segment.
+	r.DispatchQueued()
 	return true
 }
 

@@ -55,9 +55,9 @@ func (t *Topic) trimSegments(ctx context.Context, info *catalog.Topic, cr *catal
 	return true, nil
 }
 
-// safeTrimOffset returns the offset below which no other descendant of an ancestor range needs that ancestor's
-// log, capped at the given offset. Asking a descendant also makes it copy the records that it still needs, and
-// the last one to finish trims the log.
+// safeTrimOffset returns the offset up to which an ancestor range's log may be trimmed, at most the given
+// offset. After a split, several ranges depend on that log, so it asks each of the others how much it still
+// needs. The request also makes them copy out their live records, and the last one to finish trims the log.
 func (r *Range) safeTrimOffset(ctx context.Context, info *catalog.Topic, id ident.RangeID, to ident.Offset) (ident.Offset, error) {
 	ctx, cancel := context.WithTimeout(ctx, PeerCallTimeout)
 	defer cancel()

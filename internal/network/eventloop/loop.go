@@ -295,7 +295,8 @@ func (l *loop) poll(busy bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	wait := !busy && !l.ended && len(l.due)+len(l.committing) == 0
-	spins := wait && (l.reads() && l.size == 1 || l.lingerFor > 0) // spin only for a single reader or a loop that lingers
+	// Busy-poll only if the loop serves a single reading connection, or is configured to linger before commits.
+	spins := wait && (l.reads() && l.size == 1 || l.lingerFor > 0)
 	l.sleeping = wait
 	l.mu.Unlock()
 	n := 0
@@ -371,7 +372,8 @@ func (l *loop) watchdog(seen, tick int) {
 		}
 		l.mu.Unlock()
 		for more := stalled && !l.reads(); more; {
-			more = l.commit(func() {}) // do not let submitted work wait for the stalled loop
+			// The loop has stalled, so finish its pending commits on this goroutine.
+			more = l.commit(func() {})
 		}
 		l.watchdog(turns, tick+1)
 	})

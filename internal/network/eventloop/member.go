@@ -25,8 +25,9 @@ type Member struct {
 	left     bool
 	// readable is set if the socket may have unread data.
 	readable bool
-	// commits is set while the member waits for a commit. work is its function for that commit, until it has
-	// run. expects is set if the member expects more requests soon.
+	// commits is set while the connection waits for the loop's next group commit. work is the function that
+	// submits its writes to that commit, and is cleared once it has run. expects is set if the connection
+	// expects more requests soon.
 	commits, expects bool
 	work             func()
 	// draining makes reads return instead of waiting for data.
@@ -149,7 +150,8 @@ func (m *Member) read(b []byte) (int, error) {
 		}
 	}
 	if m.draining {
-		return 0, os.ErrDeadlineExceeded // a timeout, because TLS can resume after one
+		// Report the lack of data as a timeout, because a TLS connection stays usable after a read timeout.
+		return 0, os.ErrDeadlineExceeded
 	}
 	return 0, nil
 }

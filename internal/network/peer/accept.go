@@ -123,7 +123,9 @@ func (c *conn) endsWithin(d time.Duration) bool {
 // at debug level, because a misconfigured node keeps retrying.
 func (m *Mesh) reportRejected(nc net.Conn, err error) {
 	if errors.Is(err, ErrSelf) {
-		return // a join list may include the node itself, and the dialing side reports any other case
+		// This node dialed itself. That is normal if it is in its own join list, and otherwise the dialing side
+		// logs it.
+		return
 	}
 	m.metrics.refused.Inc()
 	code := string(status.CodeOf(err))

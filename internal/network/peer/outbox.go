@@ -50,7 +50,7 @@ type outbox struct {
 	added, written uint64
 	writing, dead  bool
 	coalesced      bool  // the last batch had several frames
-	inlineAt       int64 // value of heard at the last fast-path write
+	inlineAt       int64 // receive time (heard) when the fast path was last used
 }
 
 // frameBatch is a sequence of frames that are written together.
