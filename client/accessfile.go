@@ -46,11 +46,12 @@ func (a *Admin) ExportAccess(ctx context.Context) ([]byte, error) {
 	return m.File, err
 }
 
-// ApplyAccess makes each entry in a file of [Admin.ExportAccess] match the file, and keeps its tokens. A new identity has no
-// token until [Admin.Grant] issues one.
+// ApplyAccess creates or updates the tenants, roles and identities listed in an access file, which has the
+// format of [Admin.ExportAccess]. Existing identities keep their tokens. A new identity has no token until
+// [Admin.Grant] issues one.
 //
-// Nothing changes unless the whole file is valid, and the error then names the line. The entries are stored one at a time,
-// so after any other failure, apply the file again.
+// If any part of the file is invalid, nothing changes and the error names the line. The entries are stored one
+// at a time, so after any other failure, apply the file again.
 func (a *Admin) ApplyAccess(ctx context.Context, file []byte, opts ApplyOptions) (AccessPlan, error) {
 	var m quirev1.AccessFileResponse
 	_, err := a.c.do(ctx, call{

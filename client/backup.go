@@ -52,9 +52,10 @@ func (a *Admin) BackupCatalog(ctx context.Context, topic, after string) (BackupC
 	return BackupCatalog{resp.Chunks, resp.More, resp.Store}, nil
 }
 
-// RecordBackup reports that a backup has just been completed. The brokers export the time as the metric
-// quire_last_backup_timestamp_seconds. `quire backup create` calls it; so may a program that backs the cluster up by
-// other means. It needs the role backup or admin, and fails with not_supported below feature level 6.
+// RecordBackup tells the brokers that a backup has just been completed. They export the time as the metric
+// quire_last_backup_timestamp_seconds. `quire backup create` calls it, and programs that back up the cluster by
+// other means can too. It requires the backup or admin role, and fails with not_supported below feature level
+// 6.
 func (a *Admin) RecordBackup(ctx context.Context) error {
 	_, err := a.c.do(ctx, call{
 		typ:     wire.TypeBackupCatalogRequest,

@@ -34,8 +34,8 @@ type call struct {
 	cancel bool
 	// level is the feature level that the broker must support. See HelloResponse.
 	level uint32
-	// op describes the call in error messages, following the word "while". Frequent calls avoid a concatenation
-	// by using %s, which is replaced by topic.
+	// op describes the call in error messages, for example "opening a producer". Any %s in it is replaced by
+	// topic when an error is built, so that successful calls do not pay for formatting.
 	op, topic string
 	// unavailable, if not nil, is called with the time waited so far whenever a broker responds that it
 	// cannot serve the call. An error from it ends the retries.
@@ -84,8 +84,8 @@ func (c *Client) doWithRetries(ctx context.Context, call *call) ([]byte, error) 
 		}
 		c.throttle.note(err)
 		if isUnavailable(err) {
-			// Time spent at the broker counts against the timeout. Cap it, since a long poll also waited for
-			// records.
+			// Time spent at the broker counts against the reconnect timeout. Count at most maxBrokerWait,
+			// because a long poll also spent time waiting for records.
 			p.waited += min(time.Since(began), maxBrokerWait)
 		}
 		_, broken := asBroken(err)

@@ -8,7 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
-// operatorLevel is the feature level of the requests on connections, access files and the client's own identity.
+// operatorLevel is the feature level that a broker needs to list and close connections, export and apply access
+// files, and answer Whoami.
 const operatorLevel = 6
 
 // Connection describes a client's connection to a broker.
@@ -26,8 +27,9 @@ type Connection struct {
 	// both, so they may be empty or untrue.
 	Name, Library string
 	Connected     time.Time
-	// Reads, Writes and Consumes are the topics on which the connection has used the permissions read, write and share.
-	// The broker records 16 topics for each connection, and sets MoreTopics if there were more.
+	// Reads, Writes and Consumes list the topics that the connection has read, written, and consumed through a
+	// group or queue. The broker records up to 16 topics for each connection, and sets MoreTopics if there were
+	// more.
 	Reads, Writes, Consumes []string
 	MoreTopics              bool
 }
@@ -76,9 +78,9 @@ func (a *Admin) Connections(ctx context.Context, q ConnectionQuery) (ConnectionP
 	return page, err
 }
 
-// CloseConnection closes a client connection of any node. Most clients reconnect at once; [Admin.Revoke] keeps one out. It
-// requires the admin role, and fails with [github.com/quirelog/quire/status.InvalidArgument] if there is no such
-// connection.
+// CloseConnection closes a client connection on any node. Most clients reconnect at once; use [Admin.Revoke] to
+// prevent that. It requires the admin role, and fails with [github.com/quirelog/quire/status.InvalidArgument]
+// if there is no such connection.
 func (a *Admin) CloseConnection(ctx context.Context, id string) error {
 	_, err := a.c.do(ctx, call{
 		typ: wire.TypeCloseClientRequest, req: &quirev1.CloseClientRequest{Id: id},

@@ -56,7 +56,8 @@ type NodeUsage struct {
 	Node string
 	// DiskFreeBytes and DiskSizeBytes are both 0 if the file system does not report them.
 	DiskFreeBytes, DiskSizeBytes uint64
-	// The counters run since Started. An append counts at the leader of its range, and a fetch at the node that serves it.
+	// The traffic counters are totals since the time Started. An append is counted on the leader of its range,
+	// and a fetch on the node that serves it.
 	Started                        time.Time
 	AppendedRecords, AppendedBytes uint64
 	FetchedRecords, FetchedBytes   uint64

@@ -19,12 +19,12 @@ func (p *Producer) complete(stopped <-chan struct{}) {
 	}
 }
 
-// completion is a batch of finished records whose callbacks run together. It holds spans, which are runs of
-// consecutive records from one producer batch. When a topic has many key ranges, consecutive records go to
-// different batches and spans are short, so many spans are dequeued per lock acquisition.
+// completion holds finished records whose callbacks are run in one pass. They are grouped into spans, which are
+// runs of consecutive records from one producer batch. When a topic has many key ranges, consecutive records go
+// to different batches and spans are short, so many spans are dequeued per lock acquisition.
 type completion struct{ spans []completedSpan }
 
-// completedSpan is a finished span and its callbacks.
+// completedSpan is a run of consecutive records from one finished batch, with their callbacks.
 type completedSpan struct {
 	span
 	dones []func(error)
@@ -53,7 +53,7 @@ func (c *completion) runCallbacks(p *Producer) bool {
 	return true
 }
 
-// dequeue moves finished spans from the front of p.order into c.
+// dequeue moves finished records into c, in Send order, so that their callbacks can be run.
 func (c *completion) dequeue(p *Producer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -51,8 +51,8 @@ type delivery struct {
 	bytes   int
 }
 
-// slice selects the records [skip, skip+take) of a batch. entry is the index of the cursor entry that they
-// advance.
+// slice selects the records [skip, skip+take) of a batch. A cursor has one entry per key range, and entry is
+// the index of the one that these records belong to.
 type slice struct {
 	batch      []byte
 	skip, take int
@@ -128,7 +128,8 @@ func (w *walker) reset(d *delivery) {
 	w.slices, w.left, w.begun = d.slices, 0, false
 }
 
-// place is a position within one entry of a cursor.
+// place is the read position in one of a cursor's key ranges. entry is the index of that key range in the
+// cursor.
 type place struct {
 	entry int
 	step  cursors.Step

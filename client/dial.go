@@ -91,8 +91,9 @@ func (l *link) try(ctx context.Context, addr string, answers chan<- attempt) {
 	}
 }
 
-// timeout returns the dial timeout for addr. An advertised address gets a short one, so that it does not hold
-// up the next round. That timeout grows with each failed round, in case the network is slow.
+// timeout returns the dial timeout for addr. An address learned from a broker may be unreachable, so it gets a
+// short timeout that does not delay the next pass over the addresses. That timeout grows with each failed pass,
+// in case the network is slow.
 func (l *link) timeout(addr string) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -102,8 +103,8 @@ func (l *link) timeout(addr string) time.Duration {
 	return min(advertisedDialTimeout+2*l.pause, l.cfg.dialTimeout)
 }
 
-// check rejects a broker of a different cluster unless its address is a seed. An advertised address may resolve
-// to an unrelated broker on the client's network.
+// check rejects a broker of a different cluster, unless its address was passed to Dial. An address learned from
+// a broker may resolve to an unrelated broker on the client's network.
 func (l *link) check(g *dialedConn) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -14,8 +14,9 @@ func (p *Producer) straddles(k *producerBatch) bool {
 	return len(p.boundaries) > 0 && p.laneAt(k.keyRange.First) != p.laneAt(k.keyRange.Last)
 }
 
-// divide replaces k in p.pending with one batch per lane, and returns the first. All parts start in the state
-// batchRetrying, so they are sent before any new batch. The caller must hold p.mu.
+// divide splits the pending batch k into one batch for each of the topic's current key ranges, and returns the
+// first. The new batches replace k in p.pending. They start in the state batchRetrying, so they are sent before
+// any batch of newer records. The caller must hold p.mu.
 func (p *Producer) divide(k *producerBatch) *producerBatch {
 	if k.builder != nil {
 		k.payload = k.builder.Finish()
@@ -57,7 +58,7 @@ func (p *Producer) divide(k *producerBatch) *producerBatch {
 	return parts[0]
 }
 
-// partOf returns an empty batch for the records of k that belong to lane.
+// partOf returns an empty batch that will receive the records of k in one key range, whose index is lane.
 func (p *Producer) partOf(k *producerBatch, lane int, first uint64) *producerBatch {
 	part := &producerBatch{p: p, routingEpoch: k.routingEpoch, state: batchRetrying, first: first, since: k.since, ambiguousSince: k.ambiguousSince, level: k.level}
 	part.keyRange, _ = p.keyRangeOf(lane).Intersect(k.keyRange)
@@ -65,8 +66,8 @@ func (p *Producer) partOf(k *producerBatch, lane int, first uint64) *producerBat
 	return part
 }
 
-// adoptRecord updates k's record count and last sequence number for record i of the batch being divided, and
-// copies that record's callback to k.
+// adoptRecord accounts for a record that moves into k when a larger batch is split. i is the record's index in
+// the larger batch. It updates k's record count and last sequence number, and copies the record's callback.
 func (k *producerBatch) adoptRecord(whole *producerBatch, i int, sequence uint64) {
 	k.last = sequence
 	if i < len(whole.dones) && whole.dones[i] != nil {

@@ -61,11 +61,12 @@ func (c *Client) fetch(ctx context.Context, topic string, from From, cfg fetchCo
 // errEndUnknown means that a broker responds, but cannot reach the leaders that know where the topic ends.
 var errEndUnknown = errors.New("the end of the topic is unknown")
 
-// endTimeout is how long an optional request for the end of a topic is retried while brokers reject it.
+// endTimeout is how long the client retries a rejected request for the end position of a topic, if the read can
+// start without that position.
 const endTimeout = time.Second
 
-// fetchEnd returns an empty delivery at the end of a topic. If the end is optional, it returns errEndUnknown
-// instead of waiting through an outage.
+// fetchEnd asks the broker for the end position of a topic, which it returns as a delivery without records. If
+// optional is true, it returns errEndUnknown instead of waiting through an outage.
 func (c *Client) fetchEnd(ctx context.Context, topic string, optional bool) (delivery, error) {
 	var resp quirev1.Delivery
 	call := fetchCall(topic, FromEnd(), fetchConfig{maxRecords: 1, maxBytes: 1}, &resp)
@@ -105,7 +106,7 @@ func fetchCall(topic string, from From, cfg fetchConfig, resp *quirev1.Delivery)
 	}
 }
 
-// all returns the delivery's records and the cursor step of the last one.
+// all returns the delivery's records and the position (epoch and offset) just after the last one.
 func (d *delivery) all(topic string) (recs []record.Record, last cursors.Step, err error) {
 	if d.records == 0 {
 		return nil, last, nil

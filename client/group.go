@@ -71,7 +71,7 @@ type memberConfig struct {
 	blocking bool // polls block until there are records
 	wait     time.Duration
 
-	// Pointers keep the struct comparable.
+	// The callbacks are stored as pointers because a func field would make the struct incomparable with ==.
 	onFenced *func(Fenced)
 	onGap    *func(Gap)
 }

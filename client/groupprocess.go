@@ -59,7 +59,7 @@ func (g *Group) Process(
 		return unlessDone(ctx, err)
 	}
 	defer func() {
-		// A failure to leave matters only if a commit was lost with it.
+		// Report an error from Close only if it left processed records uncommitted.
 		if closeErr := m.Close(); closeErr != nil && m.done != m.committed {
 			err = errors.Join(err, closeErr)
 		}
@@ -175,7 +175,8 @@ func (m *Member) markProcessed(n, polled int) error {
 		if err != nil {
 			return err
 		}
-		// Key ranges without polled records may have been handed back in the meantime; see releaseKeys.
+		// Keep only the key ranges that the member still owns. releaseKeys may have returned some to the group
+		// since the poll.
 		m.at = at.Share(m.at.KeyRanges())
 	}
 	if len(m.at.KeyRanges()) > 0 {

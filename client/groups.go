@@ -52,7 +52,8 @@ type GroupDescription struct {
 type MemberInfo struct {
 	ID   uint64
 	Name string
-	// Parts is the number of parts of the topic assigned to the member.
+	// Parts is the size of the member's assignment. The group divides the keyspace into equal parts, and this is
+	// the number of them that the member owns. If the group assigns whole ranges, it counts ranges instead.
 	Parts int
 	Lag   Lag
 }

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// interrupter aborts a blocked read when a context is done. The registration is kept between calls, because
-// consecutive calls often share a context. Only the holder of the read token may use it.
+// interrupter aborts a blocked read when a context is done. It stays registered with the context between calls,
+// because consecutive calls often share one. Only the goroutine that is currently allowed to read from the
+// connection may use it.
 type interrupter struct {
 	done   <-chan struct{}
 	cancel func() bool

@@ -64,9 +64,9 @@ func (p *recordIterator) next() (record.Record, bool, error) {
 	}
 }
 
-// originalInBounds reports whether the current record, a compaction copy past the end of the read, replaces a
-// record from before the end. A counter checkpoint always qualifies, because its sum may include earlier
-// changes.
+// originalInBounds reports whether a bounded read should yield the current record although it lies past the end
+// of the read. The record is a copy made by compaction, and qualifies if its original was written before the
+// end. A counter checkpoint always qualifies, because its sum may include earlier changes.
 func (p *recordIterator) originalInBounds() bool {
 	version, kind := p.walker.current()
 	key := p.walker.reader.Record().Key

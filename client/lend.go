@@ -19,7 +19,8 @@ const (
 	// lendAfter is the number of consecutive non-overlapping calls after which callers start reading their own
 	// responses.
 	lendAfter = 64
-	// lendFor is the longest that the connection goes unread after the last call.
+	// lendFor is how long the reader goroutine leaves reading to the callers after the last call. It limits the
+	// time for which an idle connection goes unread.
 	lendFor = 100 * time.Millisecond
 )
 
@@ -68,8 +69,8 @@ func (cn *conn) lend() error {
 	return cmp.Or(err, cn.interrupter.stop(cn.nc))
 }
 
-// await waits for r to complete, reading inline if the token is available. It consumes r.done and returns true,
-// or returns false if ctx is done first.
+// await waits for the response r. If no other goroutine is reading the connection, the caller reads the
+// response itself. await consumes r.done and returns true, or returns false if ctx is done first.
 func (cn *conn) await(ctx context.Context, r *reply) bool {
 	lent := r.lent
 	select {
@@ -92,7 +93,8 @@ func (cn *conn) await(ctx context.Context, r *reply) bool {
 	return true
 }
 
-// readFor reads the response to r while holding the read token, whose value is err. It then returns the token.
+// readFor reads the response r on the caller's goroutine. The caller must have received the right to read from
+// the lent channel, and err is the value that it received. readFor gives that right back when it is done.
 func (cn *conn) readFor(ctx context.Context, r *reply, err error) {
 	if err == nil && !r.ended() {
 		err = cn.readOne(ctx)

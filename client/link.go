@@ -30,9 +30,10 @@ type link struct {
 	addrs   addresses
 	conn    *conn      // nil before the first dial; may be broken
 	running *dialRound // the dial round in progress, or nil
-	// probing is true while a probe is running.
+	// probing is true while another broker is being asked whether the current one is dead.
 	probing bool
-	// The next round starts no earlier than since+pause.
+	// pause is the reconnect backoff, measured from the time in since. No address is dialed until it has
+	// elapsed.
 	pause time.Duration
 	since time.Time
 	// failure is the error of the last round, or nil if it succeeded.
@@ -162,7 +163,7 @@ func (l *link) abandonIfUnavailable() bool {
 	return true
 }
 
-// run executes the round r after the given delay and updates the backoff.
+// run waits for the given delay, tries to connect, stores the result in r and updates the reconnect backoff.
 func (l *link) run(r *dialRound, wait time.Duration) {
 	tasks.Pause(l.ctx, wait)
 	cn, err := l.connect()

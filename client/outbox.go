@@ -193,7 +193,7 @@ func (o *outbox) flush(w net.Conn) error {
 // writeStall without progress.
 func (o *outbox) writePiece(w net.Conn, piece net.Buffers) (sent int, err error) {
 	if o.stallConn != nil {
-		// After a failure it is unknown how much reached the broker, so the outcome is ambiguous.
+		// If this write fails, it is unknown how many bytes reached the broker, so the outcome is ambiguous.
 		n, err := o.stallConn.WriteBuffers(w, &piece)
 		return int(n), err
 	}

@@ -234,7 +234,8 @@ func (m *Member) Commit(ctx context.Context) error {
 	}
 	defer end()
 	if err = m.commit(during); err != nil && m.alive.Err() != nil {
-		return m.closedErr() // Close sends the commit
+		// The member is being closed, and Close commits the position instead.
+		return m.closedErr()
 	}
 	return err
 }

@@ -12,7 +12,7 @@ import (
 type position struct {
 	mu      sync.Mutex
 	tracker cursors.Tracker
-	last    cursors.Step // the step over the previous record
+	last    cursors.Step // the epoch and offset just after the previous record
 }
 
 // jump moves to a cursor received from the broker.
@@ -62,7 +62,7 @@ func (p *position) version() string {
 	return versionAt(p.last)
 }
 
-// versionAt returns the version of the record at cursor step s.
+// versionAt returns the version of the record just before the position s, or "" if s is unset.
 func versionAt(s cursors.Step) string {
 	if s.Epoch == 0 {
 		return ""

@@ -54,10 +54,11 @@ type Producer struct {
 	wakeCompleter chan struct{}
 
 	mu sync.Mutex
-	// A batch moves from lanes to ready to pending. Batches of the same lane stay in Send order throughout.
+	// Each of the topic's key ranges is called a lane, and the producer fills one batch per lane. A batch moves
+	// from lanes to ready to pending. Batches of the same lane stay in Send order throughout.
 	//
-	// lanes holds the open batch for each key range of the topic, or nil. boundaries holds the first position
-	// of every lane except lane 0. ready holds closed batches that have not been sent. pending holds batches
+	// lanes holds the open batch of each lane, or nil. boundaries holds the keyspace position at which each
+	// lane starts, except for lane 0. ready holds closed batches that have not been sent. pending holds batches
 	// that were sent at least once and whose callbacks have not finished. inFlight counts the pending batches
 	// that await a response.
 	lanes        []*producerBatch
@@ -77,9 +78,10 @@ type Producer struct {
 	builders int
 	spares   []*batch.Builder
 
-	// accepted and completed count records. Records up to flushTo are sent without lingering.
+	// accepted counts the records that Send has accepted, and completed those that have finished. flushTo is
+	// the last record that a Flush has waited for; records up to it are sent without lingering.
 	accepted, completed, flushTo uint64
-	// refused is set if the broker refused access to the topic for the batch that finished last.
+	// refused is set if the most recently finished batch failed because the client may not access the topic.
 	refused  bool
 	buffered int
 	retry    retryState
@@ -173,7 +175,8 @@ func (p *Producer) setBoundaries(cuts []uint64) {
 	p.closeAllLanes()
 	p.boundaries = p.boundaries[:0]
 	for _, c := range cuts {
-		if c > 0 { // a lone 0 means that there is a single lane
+		// The broker reports a topic with a single key range as one boundary at 0, which divides nothing.
+		if c > 0 {
 			p.boundaries = append(p.boundaries, ident.Position(c))
 		}
 	}
@@ -188,7 +191,7 @@ func (p *Producer) shrink(bytes int) {
 	}
 }
 
-// setLanes resets the producer to n empty lanes.
+// setLanes resets the producer to n key ranges without open batches, and recomputes the batch size.
 func (p *Producer) setLanes(n int) {
 	p.lanes = make([]*producerBatch, n)
 	p.batchBytes = min(p.cfg.batchBytes, max(p.cfg.maxBuffered/(2*n), 1))
@@ -204,7 +207,8 @@ func (p *Producer) oldest() (lane int, k *producerBatch) {
 	return lane, k
 }
 
-// add appends a record of roughly size bytes to the open batch of its lane, starting a new batch if necessary.
+// add appends a record of roughly size bytes to the open batch for its key range, starting a new batch if
+// necessary.
 func (p *Producer) add(rec *record.Record, size int, done func(error)) error {
 	sequence := p.accepted + 1
 	lane := p.laneOf(rec, sequence)
@@ -271,7 +275,7 @@ func (p *Producer) trackRecord(k *producerBatch, bytes int, done func(error)) {
 	}
 }
 
-// spanSize is the buffer space charged for an entry of Producer.order.
+// spanSize is the number of bytes counted against the producer's buffer limit for each entry of Producer.order.
 const spanSize = 16
 
 // doneSize is the buffer space charged for a callback.
@@ -312,8 +316,9 @@ func (p *Producer) closeAllLanes() {
 	}
 }
 
-// maxBuilders is the maximum number of builders for a producer with one lane: one being filled, one being
-// sealed, and two so that neither side waits for the other. Each further lane adds one.
+// maxBuilders is the maximum number of batch builders for a topic with one key range: one that Send is filling,
+// one that the sender goroutine is encoding, and two spares so that neither waits for the other. Each further
+// key range adds one.
 const maxBuilders = 4
 
 func (p *Producer) newBatch(lane int) *producerBatch {

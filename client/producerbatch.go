@@ -31,7 +31,7 @@ type producerBatch struct {
 	fields batch.Producer
 	// sent indicates that payload was passed to a connection and must no longer be modified.
 	sent bool
-	// since is when the first record was added. It is set only with a linger.
+	// since is when the first record was added. It is set only if ProducerLinger is in use.
 	since time.Time
 	// dones holds the callbacks in record order, omitting trailing nils. completed is the number of records
 	// dequeued for completion.
@@ -42,7 +42,7 @@ type producerBatch struct {
 	// derived from.
 	keyRange     keyspace.KeyRange
 	routingEpoch int
-	// keyRanges is the number of lanes at the time of the last send.
+	// keyRanges is the number of key ranges that the producer knew of when it last sent the batch.
 	keyRanges int
 
 	state batchState

@@ -57,7 +57,8 @@ func (c *Client) Read(ctx context.Context, topic string, from From, opts ...Read
 	end, err := r.fetchBound(from)
 	switch {
 	case errors.Is(err, errEndUnknown):
-		// No leader can report the end. Read without a bound until a delivery reports it.
+		// No leader can report the end of the topic now. Start reading anyway, until a later response reports
+		// the end.
 	case err != nil:
 		return nil, err
 	case from.kind == fromEnd:
@@ -77,7 +78,8 @@ func (c *Client) Read(ctx context.Context, topic string, from From, opts ...Read
 	return r, r.open(&d)
 }
 
-// fetchBound returns a delivery that begins where the read stops.
+// fetchBound asks the broker for the position at which the read must stop: the ReadTo position or the end of
+// the topic. That position is the start of the returned delivery.
 func (r *Reader) fetchBound(from From) (delivery, error) {
 	if r.cfg.to == nil || from.kind == fromEnd {
 		return r.c.fetchEnd(r.ctx, r.topic, from.kind != fromEnd)

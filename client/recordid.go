@@ -28,7 +28,8 @@ func (p *recordIterator) id() string {
 	begin, err := cursors.Decode(p.d.begin())
 	entry := p.walker.slices[0].entry
 	if err != nil || entry >= len(begin.Entries) {
-		return "" // cursor format of a newer broker
+		// The cursor cannot be interpreted, probably because a newer broker issued it.
+		return ""
 	}
 	v := p.walker.reader.Record()
 	return queue.RecordID(begin.Topic, keyindex.Place{Range: begin.Entries[entry].Place.Range, Offset: v.Offset}, v.AppendTime)
@@ -53,7 +54,8 @@ type polledRecords struct {
 
 // run is a sequence of records with consecutive offsets and the same append time.
 type run struct {
-	first, entry int // index of the first record in the poll, and of its cursor entry
+	// first is the run's first index among the polled records; entry is the index of its key range in the cursor.
+	first, entry int
 	from, next   ident.Offset
 	appended     ident.Timestamp
 }
@@ -90,7 +92,8 @@ func (g *polledRecords) load(topic string, d *delivery) ([]record.Record, error)
 // keyRange returns the key range of a cursor entry.
 func (g *polledRecords) keyRange(entry int) keyspace.KeyRange {
 	if entry >= len(g.begin.Entries) {
-		return keyspace.Full() // cursor format of a newer broker
+		// The cursor could not be interpreted, probably because a newer broker issued it.
+		return keyspace.Full()
 	}
 	return g.begin.Entries[entry].KeyRange
 }

@@ -43,9 +43,9 @@ func (b *keyspaceBitmap) free(in keyspace.KeyRange) (parts []keyspace.KeyRange) 
 	return parts
 }
 
-// releaseKeys hands back the key ranges that a new assignment takes from this member, without waiting for the
-// next poll. It keeps the parts with records that the application is still processing, which may take a long
-// time. It does nothing during a poll, because the poll applies the assignment itself.
+// releaseKeys returns to the group the key ranges that a rebalance has assigned to other members, without
+// waiting for the next poll. It keeps the parts with records that the application is still processing, which
+// may take a long time. It does nothing during a poll, because the poll applies the new assignment itself.
 func (m *Member) releaseKeys(ctx context.Context) {
 	if !m.polls.TryLock() {
 		return
@@ -71,7 +71,8 @@ func (m *Member) releaseKeys(ctx context.Context) {
 	if len(gone) == 0 {
 		return
 	}
-	// Stop reading the released ranges even if the request fails. The group then finds out from the next poll.
+	// Stop reading the released key ranges before notifying the group's coordinator. If the notification fails,
+	// the member's next poll reports the release.
 	share := m.at.Share(gone)
 	m.at = m.at.Share(stays)
 	m.done, m.committed = restrictCursor(m.done, stays), restrictCursor(m.committed, stays)

@@ -12,7 +12,8 @@ type reply struct {
 	done    chan struct{}
 	payload []byte
 	err     error
-	// lent is the connection's read token channel. It is set only if the call overlaps with no other request.
+	// lent is the channel from which the caller can obtain the right to read its own response from the
+	// connection. It is set only if no other request is in flight.
 	lent <-chan error
 
 	mu   sync.Mutex

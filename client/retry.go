@@ -104,7 +104,9 @@ func (p *retryState) wait(ctx context.Context, err error, timeout reconnectTimeo
 	}
 	p.rejections++
 	if status.CodeOf(err) == status.StoreFailed {
-		limit = timeout.call // the broker normally exits soon, but an embedded one may never be restarted
+		// Do not wait indefinitely. A broker normally exits after a disk failure, but an embedded one may never be
+		// restarted.
+		limit = timeout.call
 	}
 	switch {
 	case !isTransient(err) && !p.keepsRetrying(ctx, err):
@@ -131,7 +133,8 @@ const (
 	immediateRetries = 3
 	minRetryDelay    = 10 * time.Millisecond
 	maxRetryDelay    = time.Second
-	// maxFailoverDelay caps the delay for the first 3 seconds, within which most failovers complete.
+	// maxFailoverDelay caps the retry delay during the first 3 seconds of an outage, within which most
+	// failovers complete.
 	maxFailoverDelay = 100 * time.Millisecond
 )
 

@@ -232,7 +232,8 @@ func (p *Producer) launch() *producerBatch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.needsRetry {
-		return nil // a batch failed in the meantime and must be resent first
+		// A batch failed in the meantime and must be resent before any new one.
+		return nil
 	}
 	k := p.nextRetry()
 	if k == nil {

@@ -59,7 +59,7 @@ func (p *Producer) open() (id batch.ProducerID, session uint64, err error) {
 		req:     &quirev1.OpenProducerRequest{Topic: p.topic.Topic, Name: p.cfg.name},
 		want:    wire.TypeOpenProducerResponse,
 		resp:    &resp,
-		retries: unlimitedRetries, // an extra session is harmless
+		retries: unlimitedRetries, // a retry may open a second producer session, which is harmless
 		op:      "opening a producer",
 	})
 	if err != nil {
@@ -116,12 +116,14 @@ func (p *Producer) floorAndPrev(k *producerBatch) (floor, prev uint64) {
 			prev = max(prev, o.last)
 		}
 	}
-	// After a batch has been split, an earlier batch may end after k starts, so clamp prev.
+	// prev must be below k's first sequence number. After a batch has been split by key range, the sequence
+	// numbers of its parts interleave, so an earlier batch may end after k starts.
 	return floor, max(floor, min(prev, k.first-1))
 }
 
-// routingAllows reports whether k has the same routing epoch as the unfinished batches. Batches built for old
-// boundaries must finish first, so that all unfinished batches in a key range use the same boundaries.
+// routingAllows reports whether k was built for the same key range boundaries as the unfinished batches.
+// Batches built for old boundaries must finish first, so that all unfinished batches in a key range use the
+// same boundaries.
 func (p *Producer) routingAllows(k *producerBatch) bool {
 	for _, o := range p.pending {
 		if o.state != batchDone {
@@ -147,7 +149,8 @@ const farewellTimeout = time.Second
 // batch, and without the state that batch would be stored twice.
 func (p *Producer) releaseSession(ctx context.Context) {
 	if p.accepted == 0 || p.cfg.name != "" {
-		return // there is no state, or it is needed to fence the next session
+		// An unused producer has no deduplication state, and a named one needs its state for fencing.
+		return
 	}
 	if p.refused {
 		return

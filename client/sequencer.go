@@ -17,9 +17,11 @@ import (
 type sequencer struct {
 	mu      sync.Mutex
 	current *identity
-	// topics lists up to maxReleasedTopics topics written under the current identity.
+	// topics lists up to maxReleasedTopics topics that were written with the current producer ID. Close
+	// releases the deduplication state on them.
 	topics []string
-	// ambiguous is set once any write has had an ambiguous attempt, which may still reach a broker.
+	// ambiguous is set once any write attempt has ended with an unknown outcome. Such an attempt may still
+	// reach a broker.
 	ambiguous bool
 }
 

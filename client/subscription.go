@@ -20,8 +20,8 @@ type Subscription struct {
 	c     *Client
 	topic string
 	cfg   subscribeConfig
-	// ctx is the caller's context, kept to tell cancellation from Close. Blocking operations use open, which is
-	// canceled in both cases.
+	// ctx is the caller's context, kept to distinguish its cancellation from a call to Close. Blocking
+	// operations use the derived context in the field open, which is canceled in both cases.
 	ctx     context.Context
 	open    context.Context
 	end     context.CancelFunc
@@ -70,7 +70,8 @@ func (c *Client) Subscribe(
 		recordIterator: recordIterator{walker: walker{topic: topic}},
 	}
 	s.open, s.end = context.WithCancel(ctx)
-	// Keep only the gap. The stream delivers the fetched records again, but starts after the gap.
+	// Discard the records of the initial fetch, because the stream delivers them again. Keep any gap that the
+	// fetch reported, because the stream starts after it.
 	s.pos.jump(from.cursor)
 	s.setDelivery(&delivery{cursor: s.resume, gap: d.gap})
 	s.link, s.release = c.longPolls.acquire()
@@ -152,7 +153,8 @@ func (s *Subscription) next() (record.Record, error) {
 		rec, ok, err := s.recordIterator.next()
 		switch {
 		case ok && err != nil:
-			return rec, err // a gap consumes no credit
+			// A gap is not a record, so it does not count against the flow-control window.
+			return rec, err
 		case ok:
 			s.consumed(credit{records: 1})
 			return rec, nil

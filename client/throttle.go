@@ -55,7 +55,9 @@ func (p *retryState) awaitQuota(ctx context.Context, wait, limit time.Duration) 
 		}
 	case single && limit > 0 && p.throttled+wait > limit:
 		return false
-	case p.limit > 0 && p.throttled+wait > p.limit: // a poll, which returns no records when its time is up
+	case p.limit > 0 && p.throttled+wait > p.limit:
+		// The quota delay outlasts the poll's maximum wait. Sleep for the rest of that wait, after which the poll
+		// returns no records.
 		tasks.Pause(ctx, p.limit-p.throttled)
 		return false
 	}

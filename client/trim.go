@@ -37,7 +37,8 @@ func (a *Admin) TrimTopic(ctx context.Context, topic string, before From) (Trim,
 	if err != nil {
 		return Trim{}, err
 	}
-	plan.Unconfirmed = done.Unconfirmed // the response to a retry counts no records
+	// Return the counts from the preview, because a retried trim would report zero removed records.
+	plan.Unconfirmed = done.Unconfirmed
 	return plan, nil
 }
 

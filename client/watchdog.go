@@ -94,8 +94,10 @@ func (cn *conn) monitor(d *probeSchedule) {
 
 // probeSchedule decides when to probe a broker. Its fields count ticks.
 type probeSchedule struct {
-	pause, left int // current probe interval while late, and ticks until the next probe
-	idle        int // ticks since the last idle probe
+	// pause is the probe interval while a response is overdue; left is the time until the next probe.
+	pause, left int
+	// idle is the time since the last probe of a broker that was merely quiet.
+	idle int
 }
 
 // tick advances the schedule and reports whether to probe now.
@@ -172,11 +174,12 @@ const failoverAfter = 3 * time.Second
 // over to another broker that may be able to serve the requests.
 type rejectionStreak struct {
 	first, last time.Time
-	// served is the tick of the last response that ended a streak.
+	// served is the watchdog tick at which the broker last served a request.
 	served int
 }
 
-// note updates the streak with the error of a request. began and now are ticks.
+// note extends or resets the run of consecutive rejections according to a request's result, err. began is the
+// watchdog tick at which the request started, and now is the current tick.
 func (r *rejectionStreak) note(err error, began, now int) {
 	switch status.CodeOf(err) {
 	case status.Unavailable, status.NoQuorum:

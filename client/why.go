@@ -91,7 +91,8 @@ func (q *Queue) Why(ctx context.Context) (Diagnosis, error) {
 		if err != nil {
 			return diagnosis.QueueState{}, err
 		}
-		login, _ := q.c.Admin().Whoami(ctx) // a broker that is too old for this request lists no consumers
+		// Ignore the error: a broker that is too old for Whoami is also too old to list a queue's consumers.
+		login, _ := q.c.Admin().Whoami(ctx)
 		return diagnosis.QueueState{DescribeQueueResponse: res, ListsConsumers: login.FeatureLevel >= diagnosis.ConsumersLevel}, nil
 	})
 	return Diagnosis(r), err

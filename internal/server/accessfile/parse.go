@@ -155,7 +155,8 @@ func (e *Entry) parseRule(item *yaml.Node) error {
 func (e *Entry) parseLimit(name string, _ int, value *yaml.Node) error {
 	return withText(value, "quota "+name, func(text string) error {
 		if fields := strings.Fields(text); len(fields) == 2 && strings.HasSuffix(fields[1], "B") {
-			text = fields[0] + fields[1] // 10 GiB
+			// Accept a space before the unit, as in "10 GiB".
+			text = fields[0] + fields[1]
 		}
 		limit, err := catalog.ParseSize(text)
 		if err != nil {

@@ -46,7 +46,9 @@ func (a Admin) CreateTopic(ctx context.Context, name string, typ TopicType, sett
 			return err
 		})
 		if status.CodeOf(err) == status.Quota {
-			if _, missing := s.backend.Topic(name); missing == nil { // applications often create their topics on every start
+			// If the topic exists, report that instead of the quota error. Applications often create their topics
+			// on every start.
+			if _, missing := s.backend.Topic(name); missing == nil {
 				return status.New(status.TopicExists, "topic %s already exists", name)
 			}
 		}

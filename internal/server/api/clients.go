@@ -130,7 +130,9 @@ func (a Admin) ListClients(ctx context.Context, m *quirev1.ListClientsRequest) (
 		}
 		all.Clients, more = append(all.Clients, page.GetClients()...), more || page.GetNext() != ""
 	}
-	if more || len(all.Clients) > q.limit { // a node has more only if its own page is full
+	// A node reports further connections only if it has returned a full page, so the combined list is not empty
+	// here.
+	if more || len(all.Clients) > q.limit {
 		all.Clients = all.Clients[:min(len(all.Clients), q.limit)]
 		all.Next = all.Clients[len(all.Clients)-1].Id
 	}

@@ -19,12 +19,14 @@ const (
 )
 
 const (
-	// maxConnectionTopics limits the topics that are recorded for a connection, and so the search on each request.
+	// maxConnectionTopics is the maximum number of topics that are remembered for each connection, to be shown
+	// in the list of clients. It is small because every request searches them linearly.
 	maxConnectionTopics = 16
-	// maxTopicNameBytes exceeds the length of any valid name. An administrator's request is authorized before its
-	// topic name is validated.
+	// maxTopicNameBytes is the length of the longest topic name that is remembered for a connection. All valid
+	// names are shorter. The limit is needed because names are recorded before they are validated, and an
+	// administrator is authorized for any name, however long.
 	maxTopicNameBytes = 1 << 10
-	// maxSoftwareBytes limits the name and the library that a client reports.
+	// maxSoftwareBytes limits the length of the application name and of the library name that a client reports.
 	maxSoftwareBytes = 256
 )
 
@@ -45,7 +47,8 @@ type Connection struct {
 	info      ConnectionInfo
 	number    uint64
 	connected time.Time
-	// unrestricted is the session on a broker without authentication, which saves an allocation for each HTTP request.
+	// unrestricted is the session that the connection uses if the broker requires no authentication. Storing it
+	// here saves an allocation for each HTTP request.
 	unrestricted Session
 
 	// topics is replaced, under mu, when a topic is added, so that requests can search it without a lock.
@@ -81,7 +84,8 @@ func (s *Service) Connect(info ConnectionInfo) *Connection {
 	if all.open == nil {
 		all.open = map[uint64]*Connection{}
 	}
-	// Numbers follow the clock, so that an ID from before a restart does not select another client.
+	// Derive connection numbers from the clock, so that an ID issued before a restart does not identify a
+	// different client afterwards.
 	all.last = max(all.last+1, uint64(c.connected.UnixMicro()))
 	c.number, all.open[all.last] = all.last, c
 	return c
@@ -138,8 +142,9 @@ func (s *Session) Address() string {
 	return s.conn.info.Address
 }
 
-// recordUse records that a request was authorized with the permission p. It runs for every request, so it only reads
-// shared memory unless the use is new. c may be nil.
+// recordUse notes that the connection has used the permission p on a topic, for the list of clients. It runs
+// for every request, so it writes to shared memory only the first time for each topic and permission. c may be
+// nil.
 func (c *Connection) recordUse(p Permission, topic string) {
 	if c == nil || p != MayRead && p != MayWrite && p != MayShare {
 		return
@@ -153,7 +158,7 @@ func (c *Connection) recordUse(p Permission, topic string) {
 	}
 }
 
-// recordBatch is recordUse for the operations of an authorized batch.
+// recordBatch notes the permissions that an authorized batch uses on its topic, for the list of clients.
 func (c *Connection) recordBatch(b *WriteBatch) {
 	var reads, writes bool
 	for i := range b.Ops {

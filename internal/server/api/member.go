@@ -234,10 +234,12 @@ func (m *Member) Read(ctx context.Context, fetch FetchFunc, most int, until time
 			release()
 			release = func() {}
 			if len(d.Slices) == 0 && d.Gap == nil && d.Cursor != m.cursor {
-				m.cursor, m.uncommitted = d.Cursor, true // commit the empty progress too: other members may be waiting for the end of this range
+				// The cursor advanced without any records. Commit it anyway, because other members may be waiting
+				// for this member to reach the end of the range.
+				m.cursor, m.uncommitted = d.Cursor, true
 			}
-			// This fails if the session has expired, in which case the records may belong to another member
-			// now.
+			// The commit fails if the member's session has expired, in which case the records may now belong to
+			// another member.
 			changed, err = m.commit(ctx, false)
 		}
 		if err == nil && changed {

@@ -34,8 +34,8 @@ func share[R wire.Message](ctx context.Context, s *Session, t wire.Type, req wir
 	return coordinate[R](ctx, s, t, req)
 }
 
-// shareRecords is like share, for a request whose response contains records. It charges them to the client's
-// read quota.
+// shareRecords authorizes and forwards a group or queue request whose response contains records. It charges
+// them to the client's read quota.
 func shareRecords[R wire.Message](ctx context.Context, s *Session, t wire.Type, req wire.Message, topic *string) (res R, err error) {
 	if err := s.begin(ctx, MayShare, Read, topic); err != nil {
 		return res, err
@@ -131,7 +131,7 @@ func (q Queues) SettleDeadLetters(ctx context.Context, req *quirev1.SettleDeadLe
 	return settleDead[*quirev1.SettleDeadLettersResponse](ctx, q.s, wire.TypeSettleDeadLettersRequest, req, &req.Topic, req.Redrive)
 }
 
-// settleDead is like share for a request that redrives or discards dead letters, and audits it.
+// settleDead authorizes, forwards and audits a request that redrives or discards dead letters.
 func settleDead[R wire.Message](ctx context.Context, s *Session, t wire.Type, req wire.Message, topic *string, redrive bool) (res R, err error) {
 	if err := s.begin(ctx, MayShare, Free, topic); err != nil {
 		return res, err

@@ -155,7 +155,8 @@ func (r *Redis) Locate(key []byte) RedisKey {
 		t, err := r.s.backend.Topic(p.Topic)
 		switch {
 		case err != nil:
-			return RedisKey{p.Topic, p.Topic, rest} // the operation on the key reports the error
+			// Ignore the lookup error here. The command fails with it when it accesses the topic.
+			return RedisKey{p.Topic, p.Topic, rest}
 		case t.Type == LogTopic:
 			return RedisKey{"", p.Topic, rest}
 		}

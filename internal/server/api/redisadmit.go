@@ -62,7 +62,8 @@ func (r *Redis) require(p Permission, topic string) error {
 		return nil
 	}
 	err := r.s.resolve(p, &topic)
-	if err != nil && status.CodeOf(err) == status.TopicNotFound { // the topic is only hidden
+	// The client has no permission at all on the topic, so the check reported it as missing.
+	if err != nil && status.CodeOf(err) == status.TopicNotFound {
 		return status.New(status.NotPermitted, "no permission to %s this key", topicRights[p])
 	}
 	return err
@@ -120,7 +121,9 @@ func (r *Redis) Admit(ctx context.Context, a RedisAccess, args [][]byte, topics 
 			return err
 		}
 		fallthrough
-	case RedisJoin: // the state of groups is stored in the topic, but consumers must be able to drain a full one
+	case RedisJoin:
+		// Consumer group state is stored in the topic and so needs storage. It may overdraw the storage
+		// quota, so that consumers can drain a full topic.
 		return r.s.meter.ReserveStorage(ctx, totalBytes(args), true)
 	}
 	return nil

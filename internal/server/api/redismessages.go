@@ -51,7 +51,8 @@ func (r *Redis) Subscribe(ctx context.Context, deliver func(channel, message []b
 			since = backend.Now()
 		}
 		var records batch.Reader
-		_ = d.Each(&records, func(v *batch.View, _ int) error { // the broker reports corrupt data when it reads it
+		// Ignore the error: the broker has already reported any corrupt data while reading it.
+		_ = d.Each(&records, func(v *batch.View, _ int) error {
 			deliver(v.Key, v.Value)
 			return ctx.Err()
 		})

@@ -157,7 +157,8 @@ func (r *StreamReader) Next(ctx context.Context, maxBytes int) ([][]byte, error)
 type streamTopic struct {
 	s    *Session
 	name string
-	// charged is false for a reader, whose only write is the broker's renewal of a TTL.
+	// charged reports whether appends count against the client's quota. It is false for reads, whose only
+	// append is the automatic renewal of the stream's TTL.
 	charged bool
 }
 

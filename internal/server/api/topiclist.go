@@ -80,8 +80,8 @@ func (q *TopicQuery) matches(n catalog.Name) bool {
 		!n.IsInternal() && (q.Scope == "" || strings.HasPrefix(n.String(), q.Scope))
 }
 
-// skipAhead returns the name after which a search continues once it has examined last. It skips the following topics
-// of last's namespace as far as they cannot have the prefix.
+// skipAhead speeds up a prefix search over the sorted topic names. Given the last name examined, it returns the
+// name after which to continue, skipping names in the same namespace that cannot match the prefix.
 func (q *TopicQuery) skipAhead(last catalog.Name) catalog.Name {
 	const afterAll = "\xff" // sorts after every character of a name
 	namespace := last.Tenant + "/" + last.Namespace + "/"
@@ -94,7 +94,8 @@ func (q *TopicQuery) skipAhead(last catalog.Name) catalog.Name {
 	case strings.HasPrefix(last.Topic, prefix):
 	case last.Topic > prefix:
 		last.Topic = afterAll
-	default: // continue just before the prefix, which can be a name itself
+	default:
+		// Skip to just before the prefix, because a topic may be named exactly like the prefix.
 		n := len(prefix) - 1
 		last.Topic = max(last.Topic, prefix[:n]+string([]byte{max(prefix[n], 1) - 1})+afterAll)
 	}

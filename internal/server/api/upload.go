@@ -70,7 +70,8 @@ type UploadResult struct {
 func (l Log) Upload(ctx context.Context, req UploadRequest) (*Upload, error) {
 	s := l.s
 	err := s.resolve(MayWrite, &req.Topic)
-	if err == nil && s.admission == nil { // only the start of an upload can be rejected by a rate limit
+	// Check the quota once, up front. A rate limit may then delay the upload's batches, but cannot reject them.
+	if err == nil && s.admission == nil {
 		s, err = s.Admit(ctx, Write)
 	}
 	if err != nil {

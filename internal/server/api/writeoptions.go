@@ -56,7 +56,7 @@ func (p *NamedProducer) fields() *batch.Producer {
 	if p.Name == "" {
 		return nil
 	}
-	// The prefix is part of stored producer IDs.
+	// Do not change the "http" prefix: producer IDs derived from it are stored on disk.
 	return newProducer(producers.NamedID(xxh3.HashString128("http\x00"+p.Name).Bytes()), p.Epoch, p.Sequence)
 }
 
@@ -71,7 +71,8 @@ func (i *Idempotency) applyTo(w *KeyWrite) error {
 		w.Number = i.Producer.fields()
 		return nil
 	}
-	// Nodes below feature level 4 derive this producer from the ID, so a retry is detected across an upgrade.
+	// Nodes below feature level 4 deduplicate by a producer ID that is derived from the message ID. Set that
+	// producer ID too, so that a retry is still detected across an upgrade.
 	text := i.LegacyScope + "\x00" + i.MessageID + "\x00" + string(w.Key)
 	w.Number = newProducer(producers.RandomID(xxh3.HashString128(text).Bytes()), 1, 1)
 	return w.Identify([]byte(i.MessageID))
@@ -108,7 +109,8 @@ func (s *Session) writeIf(ctx context.Context, topic string, key []byte, opts *W
 	defer unlock()
 	for range maxConditionAttempts {
 		v, err := s.backend.ReadKey(ctx, KeyRead{Topic: topic, Key: key})
-		// If the topic does not support conditions, the write reports that.
+		// Ignore errors that mean that the topic does not support conditional writes. The write below reports
+		// them.
 		if code := status.CodeOf(err); err != nil && code != status.WrongTopicType && code != status.NoKeyIndex {
 			return err
 		}

@@ -67,7 +67,8 @@ func (b *aclSnapshot) fileEntries(who *acl.Principal) map[string]accessfile.Entr
 		kind, name, _ := strings.Cut(key, "/")
 		entry := accessfile.Entry{Kind: fileKinds[kind+"/"], Name: name, Identity: *e.identity}
 		switch {
-		case key == tenantPrefix+acl.DefaultTenant && len(entry.Facts()) == 0: // it exists with or without an entry
+		case key == tenantPrefix+acl.DefaultTenant && len(entry.Facts()) == 0:
+			// Omit the default tenant if it has no settings. It always exists, whether or not the file lists it.
 		case b.visibleEntry(who, key) != nil || key == tenantPrefix+who.Tenant:
 			all[key] = entry
 		}
@@ -180,7 +181,8 @@ func fingerprint(changes []*quirev1.AccessChange) string {
 type fileStep struct {
 	entry accessfile.Entry
 	audit string
-	// change is the argument of updateEntry, or of updateTenant if tenantLifecycle is set.
+	// change computes the new catalog entry from a snapshot. tenantLifecycle is set if the step creates or
+	// deletes a tenant, in which case it is stored with updateTenant instead of updateEntry.
 	change          func(*aclSnapshot) (catalog.Access, error)
 	tenantLifecycle bool
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The limits of the catalog, less the entries that a snapshot omits: the certificate authority, the backup key and the time of
-// the last backup.
+// An access file may fill the catalog's capacity for access entries, except for space reserved for three
+// internal entries: the certificate authority, the backup key and the time of the last backup.
 const (
 	hiddenEntries     = 3
 	maxFileEntries    = catalog.MaxAccess - hiddenEntries
@@ -91,7 +91,9 @@ func (p *filePlan) updates(entries []accessfile.Entry) []fileStep {
 			tenants = append(tenants, step(e, "change tenant", p.putTenant))
 		case e.Kind == accessfile.Role:
 			roles = append(roles, step(e, "create access", p.putRole))
-		case slices.Contains(e.Roles, acl.RoleAdmin): // promote one administrator before demoting another
+		case slices.Contains(e.Roles, acl.RoleAdmin):
+			// Apply administrators before other identities, so that a new administrator exists before an old one is
+			// demoted.
 			admins = append(admins, step(e, "create access", p.putIdentity))
 		default:
 			others = append(others, step(e, "create access", p.putIdentity))
@@ -231,7 +233,8 @@ func (p *filePlan) putIdentity(b *aclSnapshot, e *accessfile.Entry) (catalog.Acc
 	if same {
 		return catalog.Access{}, nil
 	}
-	// gain is a request for what the identity gains, to which the rules of `quire access create` apply.
+	// Express the permissions that the identity gains as a create request, so that they are validated in the
+	// same way as for `quire access create`.
 	gain := &quirev1.AccessRequest{
 		Name: e.Name, Tenant: cmp.Or(e.Tenant, acl.DefaultTenant), External: e.External,
 		Roles: added(old.Roles, e.Roles), TenantAdmin: e.TenantAdmin && !old.TenantAdmin, Quota: e.Quota.Values(),
@@ -292,7 +295,8 @@ func (p *filePlan) remove(b *aclSnapshot, e *accessfile.Entry) (catalog.Access, 
 	return catalog.Access{Name: key}, nil
 }
 
-// checkKeepsAdmins is like checkKeepsAdmin, and also keeps the administrator from locking itself out.
+// checkKeepsAdmins returns an error if replacing the entry with next would take away the caller's own
+// administrator access, or leave no administrator with a non-expiring token.
 func (p *filePlan) checkKeepsAdmins(b *aclSnapshot, key string, next *acl.Identity) error {
 	if p.who != nil && key == identityPrefix+p.who.Name && !p.session.wouldAdminister(next) {
 		return status.New(status.ConditionFailed, "this would take away your own access as an administrator: keep %s as it is, "+

@@ -151,7 +151,9 @@ func (a *Audit) write(line []byte) error {
 		}
 	}
 	n, err := a.file.Write(line)
-	if err == nil || a.file.Truncate(a.size) != nil { // remove a partial line left by a full disk
+	// After a failed write, as on a full disk, truncate the partial line. Count the bytes only if they remain in
+	// the file.
+	if err == nil || a.file.Truncate(a.size) != nil {
 		a.size += int64(n)
 	}
 	return err

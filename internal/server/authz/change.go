@@ -263,7 +263,8 @@ func checkNotBuiltIn(q *quirev1.AccessRequest) error {
 	return nil
 }
 
-// checkRolesExist returns an error if one of the roles is neither built in nor defined. backup is Identity.Backup.
+// checkRolesExist returns an error if one of the roles is neither built in nor user-defined. The role name
+// "backup" counts as built in only if the backup argument is true.
 func (b *aclSnapshot) checkRolesExist(roles []string, backup bool) error {
 	for _, role := range roles {
 		builtIn := role == acl.RoleAdmin || role == acl.RoleMonitor || role == acl.RoleBackup && backup

@@ -270,7 +270,8 @@ func buildSnapshot(old *aclSnapshot, entries []*catalog.Access, token ident.Inca
 	b := &aclSnapshot{token: token, entries: make(map[string]*entry, len(entries)), unreadable: map[string]error{}}
 	for _, a := range entries {
 		if a.Name == acl.BackupKeyEntry {
-			continue // only exports use it
+			// The backup key is not an identity, and is needed only when exporting a backup.
+			continue
 		}
 		if a.Name == authorityEntry {
 			authority, err := tlsconf.DecodeAuthority(a.Value)

@@ -84,7 +84,7 @@ func (d *daemon) openHTTP(c authenticator) error {
 	if err != nil {
 		return err
 	}
-	// Clients are sent to the advertised name, so the server must accept it.
+	// Clients connect to the advertised host name, so the HTTP server must accept it in the Host header.
 	hosts := append(slices.Clip(d.cfg.HTTPHosts), d.advertisedAddr(d.httpListener, d.cfg.HTTP))
 	cfg := httpfront.Config{
 		Service: d.service, Metrics: d.cfg.Node.Registry, Registerer: d.cfg.Node.Registry, Log: d.cfg.Node.Log,

@@ -17,9 +17,11 @@ const (
 	// The process counts as idle if it allocates less than idleBytes during one idleCheckInterval.
 	idleCheckInterval = 2 * time.Second
 	idleBytes         = 4 << 20
-	// expiryChecks is the number of idle checks after which the store's tail cache has expired.
+	// expiryChecks is the number of consecutive idle intervals to wait before returning memory to the operating
+	// system. By then the store's cache of recently written data has expired.
 	expiryChecks = 3
-	// minReleaseBytes is how much the process must have allocated since the last release to justify another one.
+	// minReleaseBytes is how much the process must have allocated since it last returned memory to the
+	// operating system before it does so again.
 	minReleaseBytes = 32 << 20
 	// programBytes is the allowance for the resident part of the executable, which the runtime does not count.
 	programBytes = 24 << 20
@@ -91,7 +93,8 @@ func releaseMemory(ctx context.Context, read func() heapStats, release func()) {
 		last = h.allocated
 		if idle >= expiryChecks && h.allocated-released > max(minReleaseBytes, h.live/4) {
 			release()
-			release() // pooled buffers survive one collection
+			// Collect twice, because buffers in a sync.Pool survive the first garbage collection.
+			release()
 			released = h.allocated
 		}
 	}

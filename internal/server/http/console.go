@@ -105,7 +105,8 @@ func (s *Server) serveConsole(w http.ResponseWriter, r *http.Request) error {
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 	h.Set("Cache-Control", "no-cache") // file names do not change with their content, so a browser must revalidate
 	h.Set("Vary", "Accept-Encoding")
-	if r.TLS != nil || isLoopback(r.Host) { // browsers report this header as an error on other origins
+	// Browsers log an error for this header unless the origin uses HTTPS or is loopback.
+	if r.TLS != nil || isLoopback(r.Host) {
 		h.Set("Cross-Origin-Opener-Policy", "same-origin")
 	}
 	body, tag := file.plain, file.hash

@@ -54,7 +54,9 @@ func (q *request) get() error {
 	if len(v.Value) > writeBytes {
 		defer release()
 	} else {
-		release() // a slow client must not hold the reservation of a large value for a small one
+		// The value is small, so release the memory reserved for a large one now. A slow client would otherwise
+		// hold it while reading the response.
+		release()
 	}
 	if err != nil {
 		return err

@@ -24,7 +24,8 @@ func (q *request) login() (leave func(), err error) {
 		q.session, err = q.s.openSession(q.Request, tlsconf.Credentials{})
 		return func() {}, err
 	}
-	if q.URL.EscapedPath() == loginPath { // its handlers do not use the session
+	// The login route's handlers need no session.
+	if q.URL.EscapedPath() == loginPath {
 		return func() {}, nil
 	}
 	session, err := q.s.authenticate(q.w, q.Request)
@@ -75,7 +76,8 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) (*api.Sess
 		claim = tlsconf.Credentials{ReadToken: token, From: r.RemoteAddr}
 	}
 	if token == "" && claim.Login == "" && isFromConsole(r) {
-		// The console finds out in this way that it must show its login form, which is not a failed login.
+		// The console sends requests without credentials to find out whether it must show its login form.
+		// Reject those without counting them as failed logins.
 		if claim.Cookie = s.cookieOf(r); claim.Cookie == "" && len(claim.Names) == 0 {
 			return nil, errNotLoggedIn
 		}
@@ -87,7 +89,9 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) (*api.Sess
 		s.removeCookie(w)
 	}
 	if err != nil {
-		w.Header().Set("Connection", "close") // an open connection would not count against any quota
+		// Close the connection after a failed login, because it would not count against any client's connection
+		// quota.
+		w.Header().Set("Connection", "close")
 	} else if nc != nil {
 		tlsconf.MarkAuthenticated(nc)
 	}

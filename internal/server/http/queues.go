@@ -130,7 +130,9 @@ func (q *request) settle() error {
 			Topic: q.topic, Queue: q.pathValue("queue"), Verdict: part.verdict, Receipts: part.receipts, DelayMs: api.Millis(delay), LeaseMs: api.Millis(lease),
 			Reason: s.Reason,
 		})
-		if status.IsPermanent(err) { // the request is not retried, so the other lists must be settled now
+		// The client will not retry after a permanent error, so still apply the request's remaining lists of
+		// receipts.
+		if status.IsPermanent(err) {
 			unknown = err
 			continue
 		}

@@ -105,7 +105,8 @@ func (q *request) resolve() (err error) {
 	if q.query, err = url.ParseQuery(q.URL.RawQuery); err != nil {
 		return invalid("invalid query string: %w", err)
 	}
-	q.query.Del(accessTokenParameter) // login has used it
+	// Authentication has already consumed this parameter, and routes would reject it as unknown.
+	q.query.Del(accessTokenParameter)
 	if err = q.route.check(q.query); err != nil {
 		return err
 	}
@@ -221,7 +222,8 @@ func (a *responseWriter) admit(code int) bool {
 // finish takes the result of the handler and returns the result of the request, which differs if a precondition failed.
 func (a *responseWriter) finish(err error) error {
 	if err == nil {
-		a.admit(http.StatusOK) // the handler may have written nothing
+		// Evaluate the preconditions even if the handler wrote no response.
+		a.admit(http.StatusOK)
 	}
 	a.conditions = nil
 	switch code := a.replacedBy; code {
@@ -245,7 +247,8 @@ func (a *responseWriter) WriteHeader(code int) {
 
 func (a *responseWriter) Write(b []byte) (int, error) {
 	if !a.admit(http.StatusOK) {
-		return 0, http.ErrBodyNotAllowed // stops a streaming handler
+		// A precondition replaced the response. Return an error so that a streaming handler stops.
+		return 0, http.ErrBodyNotAllowed
 	}
 	a.started = true
 	_ = a.control.SetWriteDeadline(time.Now().Add(a.stall)) // test writers do not support deadlines

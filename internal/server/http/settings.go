@@ -21,7 +21,8 @@ func (s *settingValues) UnmarshalJSON(data []byte) error {
 		switch value[0] {
 		case '{', '[':
 			return fmt.Errorf("setting %q must be a string, a number or a boolean, got %.40s", name, value)
-		case '"', 'n': // null is the empty string
+		case '"', 'n':
+			// Decode a JSON string. JSON null becomes the empty string.
 			text = ""
 			if err := json.Unmarshal(value, &text); err != nil {
 				return err

@@ -117,7 +117,8 @@ func (q *request) createTopic() error {
 	if err != nil {
 		return err
 	}
-	if q.conditions.match.present { // the topic must exist, so there is nothing to create
+	// If-Match requires the topic to exist already, so only verify it instead of creating it.
+	if q.conditions.match.present {
 		return q.confirmTopic(typ, fromJSONNames(c.Settings))
 	}
 	t, err := q.session.Admin().CreateTopic(q.Context(), q.topic, typ, fromJSONNames(c.Settings))

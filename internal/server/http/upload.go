@@ -61,7 +61,9 @@ func (q *request) appendLines() error {
 	res, sendErr := u.records.Close()
 	err = cmp.Or(sendErr, err) // prefer the send error: its batch precedes the line at which parsing stopped
 	if interrupted := !stop(); (interrupted || err != nil) && q.ProtoMajor == 1 {
-		q.w.Header().Set("Connection", "close") // a read deadline that expires cancels all later requests on the connection
+		// Do not reuse the connection. Once a read deadline has expired on it, net/http cancels all its later
+		// requests.
+		q.w.Header().Set("Connection", "close")
 	}
 	if u.release != nil {
 		u.release()

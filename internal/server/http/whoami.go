@@ -78,11 +78,13 @@ func (q *request) logIn() error {
 		return errPlain
 	}
 	var req loginRequest
-	if json.NewDecoder(io.LimitReader(q.Body, maxLoginBytes)).Decode(&req) != nil { // the error could quote the token
+	// Do not return the decoding error, because it could quote the token.
+	if json.NewDecoder(io.LimitReader(q.Body, maxLoginBytes)).Decode(&req) != nil {
 		return invalid(`the body must be {"token":"NAME.TOKEN"}, of at most %d bytes`, maxLoginBytes)
 	}
 	login := strings.TrimSpace(req.Token)
-	if strings.HasPrefix(login, tlsconf.Scheme) { // `quire access create` prints a URL
+	// Also accept the whole credential URL that `quire access create` prints.
+	if strings.HasPrefix(login, tlsconf.Scheme) {
 		u, err := tlsconf.ParseURL(login)
 		if err != nil {
 			return err

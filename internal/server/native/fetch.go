@@ -119,8 +119,8 @@ func (c *conn) reserveResponse(ctx context.Context, n int64) (int64, error) {
 	}
 	n, err := c.responses.acquire(ctx, n)
 	if err == nil && c.aborted.Err() != nil {
-		// The budget was freed because this connection was aborted. ctx derives from c.aborted, but its
-		// cancellation may lag slightly.
+		// The reservation may have succeeded only because aborting the connection freed its memory. Check
+		// c.aborted directly, because the cancellation may not have reached ctx yet.
 		c.responses.release(n)
 		return 0, context.Cause(c.aborted)
 	}

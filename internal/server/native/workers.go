@@ -25,7 +25,8 @@ type workerBatch struct {
 	pending []pendingRequest
 	// declined is set once a request had to take the blocking path, which makes the connection leave the loop.
 	declined bool
-	// expected is the number of workers that have received a response and not yet sent their next request.
+	// expected is the number of the client's queue consumers that have received a response and are expected to
+	// send their next request soon.
 	expected int
 }
 
@@ -51,7 +52,8 @@ func (w *workerBatch) run(m *eventloop.Member) error {
 		}
 	}
 	if len(w.pending) > 0 {
-		w.expected = 0 // do not wait for workers that missed this commit
+		// Stop expecting requests from consumers that did not send one in time for this commit.
+		w.expected = 0
 	}
 	for i := range w.pending {
 		w.respond(&w.pending[i])

@@ -154,7 +154,8 @@ func (c *conn) fillBacklog(limit int, stop <-chan struct{}) {
 		}
 		var err error
 		if b.err != nil {
-			// The client may not read the remaining replies before it has written everything.
+			// Discard further input instead of leaving it unread. The client may not read the remaining replies
+			// until it has finished writing.
 			_, err = io.CopyN(io.Discard, b.src, maxChunkBytes)
 		} else if chunk := b.tail(limit); chunk != nil {
 			err = c.readChunk(chunk)
@@ -162,7 +163,9 @@ func (c *conn) fillBacklog(limit int, stop <-chan struct{}) {
 			c.awaitFullBacklog(limit, stop)
 		}
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			_ = c.nc.SetReadDeadline(time.Time{}) // the loop checks for both causes of an interrupt
+			// The read was interrupted on purpose. Clear the deadline; the next iteration checks whether stop is
+			// closed or the server is stopping.
+			_ = c.nc.SetReadDeadline(time.Time{})
 		} else if b.closed = err != nil; b.err == nil {
 			b.err = err
 		}

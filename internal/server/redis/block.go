@@ -86,7 +86,8 @@ func (k *call) joinStreams(r *xreadArgs) {
 		if b := o.out.buf; o.err == nil && len(b) > 0 && b[0] == '-' && rejection == nil {
 			rejection = b
 		}
-		if o.err == nil || rejection == nil || status.CodeOf(o.err) != status.WrongTopicType { // an earlier rejection wins
+		// Skip a WRONGTYPE error if an earlier stream already produced an error reply, which takes precedence.
+		if o.err == nil || rejection == nil || status.CodeOf(o.err) != status.WrongTopicType {
 			all.add(o.changed, o.err)
 		}
 		if !o.none {
@@ -97,7 +98,8 @@ func (k *call) joinStreams(r *xreadArgs) {
 	case all.err != nil:
 		k.reply.brokerError(all.error())
 		return
-	case rejection != nil && all.changed: // a group was destroyed after it was checked
+	case rejection != nil && all.changed:
+		// A consumer group was destroyed after the initial check, and other streams have already delivered entries.
 		k.reply.brokerError(partialError{errors.New(string(bytes.TrimSpace(rejection[1:])))})
 		return
 	case rejection != nil:
@@ -153,8 +155,8 @@ func (c *conn) block(k *call, r *xreadArgs) {
 			case <-woken:
 			case <-ctx.Done():
 			}
-			// After the timeout the streams are read once more. Without that, a broker that could not
-			// follow the log would report that there are no entries.
+			// After the timeout, read the streams one last time. If this broker cannot read the log, the client
+			// then gets an error instead of a false report that there are no entries.
 			if expired = errors.Is(ctx.Err(), context.DeadlineExceeded); ctx.Err() != nil && !expired {
 				k.reply.buf = k.reply.buf[:0]
 				k.reply.brokerError(errInterrupted)

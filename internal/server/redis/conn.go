@@ -256,7 +256,9 @@ func (c *conn) startCommands() {
 			c.lastAccess = k
 		}
 		c.run(k)
-		if k.pending.Load() == 0 { // otherwise another goroutine may still be writing the reply
+		// Count the reply's size only if the command has finished. Otherwise another goroutine may still be writing
+		// it.
+		if k.pending.Load() == 0 {
 			c.size += len(k.reply.buf)
 		}
 	}
@@ -364,9 +366,12 @@ func (c *conn) write(calls []*call) {
 		}
 		c.reserveReply(k)
 		switch {
-		case k.silent && (k.command == nil || !k.command.isSubscription()): // confirmations are push messages
+		case k.silent && (k.command == nil || !k.command.isSubscription()):
+			// CLIENT REPLY suppresses this reply. Subscription confirmations are exempt, because they are push
+			// messages.
 		case len(c.out) == 0 && len(k.reply.buf) > maxIdleBytes:
-			c.out = k.reply.buf // no copy is needed, because the call drops a large buffer below
+			// Take over the large reply buffer instead of copying it. The call does not keep it for reuse.
+			c.out = k.reply.buf
 		default:
 			c.out = append(c.out, k.reply.buf...)
 		}

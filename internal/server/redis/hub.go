@@ -75,7 +75,8 @@ func (h *hub) subscribe(c *conn, names [][]byte, pattern bool) error {
 		err := c.redis.Subscribe(ctx, func(channel, message []byte) {
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			if ctx.Err() == nil { // otherwise the subscribers belong to a later subscription
+			// Once canceled, this log reader must not deliver: a newer one serves the current subscribers.
+			if ctx.Err() == nil {
 				h.broadcast(channel, message)
 			}
 		})

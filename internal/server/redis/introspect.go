@@ -10,7 +10,7 @@ import (
 func commandCommand() func(*call) {
 	run := subcommands(
 		subcommand{"count", 2, "", func(k *call) { k.reply.int(int64(len(k.conn.s.listedCommands()))) }},
-		// An interactive client then offers completion without help text.
+		// COMMAND DOCS returns an empty map, so interactive clients offer completion without help text.
 		subcommand{"docs", -2, "[<command> ...]", func(k *call) { k.reply.mapHeader(0) }},
 		subcommand{"info", -2, "[<command> ...]", commandInfo},
 		subcommand{"list", -2, "[FILTERBY PATTERN|ACLCAT|MODULE <value>]", commandList},
@@ -104,9 +104,11 @@ func (c *command) describe(r *reply) {
 	r.int(int64(c.last))
 	r.int(int64(c.step))
 	r.statusSet(categories...)
-	r.array(0) // tips
+	// The command has no tips (hints for clients and proxies).
+	r.array(0)
 	c.describeKeys(r)
-	r.array(0) // subcommands
+	// No subcommands are listed.
+	r.array(0)
 }
 
 // describeKeys writes the command's key specifications.

@@ -184,8 +184,8 @@ func (p *keyPipeline) beginRead(topic string, resume func(*keyPipeline)) {
 	p.c.pending.Add(1)
 }
 
-// inFlight takes the result of starting a read, and reports whether that read is still running. If it finished
-// synchronously, inFlight undoes beginRead's increment of the connection's pending count.
+// inFlight reports whether a read that was just started is still running. If the read finished synchronously,
+// no callback will follow, so inFlight removes it from the connection's count of pending operations.
 func (p *keyPipeline) inFlight(finished bool) bool {
 	if finished {
 		p.c.pending.Add(-1)
@@ -307,7 +307,9 @@ func (p *keyPipeline) onWrites() {
 	for i := range p.write.Outcomes {
 		out, o := &p.write.Outcomes[i], &p.ops[p.next+i]
 		if o.hidden && out.Err == nil && out.Stored > 0 {
-			p.outcome, o.replaced = *out, true // an operation that replaces a stream is never batched
+			// The write replaced a stream, which must now be deleted. Such a write is never batched, so no other
+			// outcomes remain.
+			p.outcome, o.replaced = *out, true
 			return
 		}
 		p.finish(o, out)
@@ -337,7 +339,8 @@ func (p *keyPipeline) finish(o *op, out *api.KeyOutcome) {
 
 // keyError writes the reply for an operation that failed.
 func (r *reply) keyError(err error) {
-	switch known, _ := err.(*status.Error); known { // no unwrapping: the outcome of a wrapped error is unknown
+	// Match only unwrapped errors. If one of them is wrapped in another error, the command's outcome is unknown.
+	switch known, _ := err.(*status.Error); known {
 	case api.ErrTooLong:
 		r.fail(errTooLong)
 	case api.ErrNotInteger, api.ErrNotFloat, api.ErrOverflow, api.ErrNotFinite:
@@ -363,7 +366,8 @@ func (p *keyPipeline) sendFinished() {
 			c.out = append(c.out, k.reply.buf...)
 			c.db.stats.countOutput(len(k.reply.buf))
 		}
-		k.reply.buf = nil // c.out has the copy that counts against the memory limit
+		// Drop the reply buffer. Its contents are now in c.out, which is counted against the memory limit.
+		k.reply.buf = nil
 	} else if k.command.ignoresStreams {
 		p.abandon(k)
 	}

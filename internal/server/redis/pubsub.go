@@ -37,7 +37,8 @@ func publish(k *call) {
 		k.reply.brokerError(err)
 		return
 	}
-	// The callback runs on a goroutine that completes the writes of all tenants, so patterns are matched here.
+	// Count the receivers now rather than in the completion callback. Pattern matching can be slow, and the
+	// callback's goroutine is shared by all tenants.
 	receivers := c.db.hub.count(k.args[1])
 	k.begin(1)
 	c.redis.Publish(k.args[1], k.args[2], func(_ api.AppendResult, err error) {
@@ -65,7 +66,8 @@ func (c *conn) updateSubscriptions(k *call, pattern, on bool) {
 		}
 	} else {
 		names = c.unsubscribe(names, pattern)
-		// A client that has seen its last subscription end would take a later message for a reply.
+		// Send the queued messages before the unsubscribe confirmation. Once a client has no subscriptions
+		// left, it would mistake a message for the reply to a command.
 		queued := c.sub.peek(maxQueueBytes)
 		for _, q := range queued {
 			k.reply.messageHeader(q)

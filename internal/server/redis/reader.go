@@ -147,7 +147,8 @@ func (r *reader) fill() error {
 			return errCommandMemory
 		}
 		r.reject(errCommandMemory)
-		return nil // the next call to next frees the buffer
+		// The command is now being skipped, so parsing will free space in the buffer.
+		return nil
 	}
 	n, err := r.src.Read(r.buf[r.end:])
 	r.end += n

@@ -203,7 +203,8 @@ func (c *conn) scan(ctx context.Context, cursor uint64, pattern []byte, topics [
 					found = append(found, page[i].Key)
 				}
 			}
-			// The cursor must stand for a key that exists, or no other broker could resolve it.
+			// Build the cursor from the last key of the page. Other brokers resolve a cursor by searching for
+			// its key, so that key must exist.
 			if count -= len(page); more != nil && len(page) > 0 {
 				next = c.issueCursor(topic, page[len(page)-1].Key)
 			}

@@ -174,7 +174,9 @@ func reset(k *call) {
 	c.unsubscribeAll()
 	if c.s.cfg.Service.RequiresLogin() {
 		c.logout()
-		if c.authenticated.Swap(false) { // an unauthenticated client must not extend its time
+		// Restart the login timer only for an authenticated client. Otherwise RESET could postpone the login
+		// timeout forever.
+		if c.authenticated.Swap(false) {
 			c.loginTimer.Reset(loginTimeout)
 		}
 	}

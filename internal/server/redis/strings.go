@@ -173,7 +173,8 @@ func parseGetEX(o *op, w *api.KeyWrite) string {
 		w.Change, w.If = api.KeyTouch, api.IfExists
 		return ""
 	}
-	o.respond = func(o *op, out *api.KeyOutcome) { // Redis checks the time only if the key exists
+	// As in Redis, report an invalid expiry time only if the key exists.
+	o.respond = func(o *op, out *api.KeyOutcome) {
 		if out.Existed {
 			o.call.reply.fail(fault)
 		} else {
@@ -252,7 +253,8 @@ func replyNewLength(o *op, out *api.KeyOutcome) { o.call.reply.int(out.Sum) }
 func replyFloat(o *op, out *api.KeyOutcome)     { o.call.reply.bulk(out.Bytes) }
 
 func replyInteger(o *op, out *api.KeyOutcome) {
-	n, _ := integer(out.Bytes) // formatted by the leader
+	// The range's leader formatted this integer, so parsing cannot fail.
+	n, _ := integer(out.Bytes)
 	o.call.reply.int(n)
 }
 

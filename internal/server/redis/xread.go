@@ -40,7 +40,9 @@ func (r *reply) insertArray(start, n int) {
 // entry writes an entry with its fields, or with null if e is nil.
 func (t *streamTxn) entry(id api.RedisID, e *api.RedisEntry) {
 	if t.fault != nil {
-		return // the reply will be the error, and each further read could wait for its timeout
+		// The command has already failed. Skip reading more entries, since each read could block until it times
+		// out.
+		return
 	}
 	t.out.array(2)
 	t.out.id(id)
@@ -352,7 +354,9 @@ func (r *xreadArgs) readPending(t *streamTxn, i int, g *api.RedisGroup) {
 			if p.Consumer != r.consumer {
 				return true
 			}
-			if full { // an empty list would mean that no entries are pending
+			// The reply has no room for this entry. Fail, because an empty list would tell the client that no
+			// entries are pending.
+			if full {
 				t.fault = errStreamReplyTooLarge
 			}
 			e := t.Entry(id)

@@ -118,7 +118,9 @@ func (t *streamTxn) trim(how *trimOptions) int64 {
 	if n > 0 {
 		if next, ok := first.Next(); ok {
 			t.emit(api.TrimEvent(next))
-		} else { // no ID is greater, so a trim cannot remove this entry
+		} else {
+			// The last entry to remove has the highest possible ID. A trim removes only entries below a given ID,
+			// so remove this one separately.
 			t.emit(api.TrimEvent(first))
 			t.emit(api.RemoveEvent([]api.RedisID{first}))
 		}
