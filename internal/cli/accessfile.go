@@ -106,7 +106,8 @@ func (a *app) applyAccess(ctx context.Context, file []byte, opts client.ApplyOpt
 	return plan, err
 }
 
-// confirmAccessPlan asks before a file takes anything away, and returns the ID of the plan.
+// confirmAccessPlan does a dry run of an access file and asks the user to confirm if applying it would remove
+// anything. It returns the ID that identifies the dry run's changes.
 func (a *app) confirmAccessPlan(ctx context.Context, file []byte, prune bool) (string, error) {
 	plan, err := a.applyAccess(ctx, file, client.ApplyOptions{DryRun: true, Prune: prune})
 	if err != nil {

@@ -78,7 +78,8 @@ type backupOut struct {
 	Segments int       `json:"segments"`
 	Records  uint64    `json:"records"`
 	Bytes    uint64    `json:"bytes"`
-	// KeyID names the key that the secrets are encrypted with. Missing lists the access configuration that is absent.
+	// KeyID identifies the backup key that encrypts the token hashes and the certificate authority. Missing
+	// lists the parts of the access configuration that the backup does not contain.
 	KeyID   string   `json:"key_id,omitempty"`
 	Missing []string `json:"missing,omitempty"`
 }
@@ -116,10 +117,12 @@ func (a *app) backupCreate(ctx context.Context, dir string, cfg backup.Config) e
 	return err
 }
 
-// recordBackupTimeout limits the wait for a cluster that serves a backup but cannot change its catalog.
+// recordBackupTimeout limits how long recordBackup waits. A cluster may be able to serve a backup while it
+// cannot commit catalog changes.
 const recordBackupTimeout = 10 * time.Second
 
-// recordBackup reports a completed backup for monitoring. The backup is valid even if that fails.
+// recordBackup notifies the cluster that a backup has completed, so that its metrics show the time of the last
+// backup. A failure only prints a warning, because the backup is still valid.
 func (a *app) recordBackup(ctx context.Context, c *client.Client) {
 	ctx, cancel := context.WithTimeout(ctx, recordBackupTimeout)
 	defer cancel()

@@ -204,7 +204,7 @@ func (a *app) counterWatchCommand() *cobra.Command {
 			for sum, err := range c.Counter(args[0]).Watch(ctx, f.config()) {
 				gap := (*client.GapError)(nil)
 				switch {
-				case errors.As(err, &gap): // the latest sums follow the gap
+				case errors.As(err, &gap): // keep watching: the latest sums arrive after the gap
 					err = a.printGap(gap.Gap)
 				case err == nil:
 					err = a.printSum(&sum)

@@ -213,7 +213,8 @@ func (r *csvRecord) scan(line []byte, number uint64) (more, ok bool) {
 		case c == '"' && r.state == atField && (i == 0 || line[i-1] != ' ' || r.quoted(line[i:])):
 			r.state, r.quoteLine = inQuotes, number
 		case c == ' ' && r.state == atField:
-			// An opening quote may still follow the space.
+			// Skip a space at the start of a field without changing state, because an opening quote may still
+			// follow.
 		case c == ' ' && r.state >= afterQuote:
 			r.state = afterQuotedField
 		case r.state >= afterQuote && c != '\r' && c != '\n':

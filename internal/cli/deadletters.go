@@ -168,7 +168,7 @@ func (a *app) deadLetterActionCommand(action deadAction) *cobra.Command {
 	return cmd
 }
 
-// describe says how many dead letters are selected.
+// describe returns text for the user that states how many dead letters are selected.
 func (s deadSelection) describe(ctx context.Context, q *client.Queue) (string, error) {
 	switch {
 	case len(s.ids) > 0:

@@ -76,8 +76,8 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 	}
 }
 
-// outageOf returns an error if a part of the cluster accepts no writes. An election among enough voters is not an
-// outage.
+// outageOf returns an error if part of the cluster accepts no writes. A leader election in progress is not an
+// outage if a majority of the voters is alive.
 func outageOf(s *client.ClusterStatus) error {
 	const hint = "start the missing nodes, or free space on full disks"
 	if s.Cluster != "" && len(s.Nodes) == 0 {

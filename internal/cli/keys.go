@@ -264,7 +264,7 @@ func (a *app) printItem(out *bufio.Writer, item *client.Item, key bool) error {
 	return err
 }
 
-// itemJSON encodes a cache item as JSON. kind is passed to jsonl.AppendItem.
+// itemJSON encodes a cache item as one JSON object, using jsonl.AppendItem with the given kind.
 func itemJSON(kind string, item *client.Item) []byte {
 	return jsonl.AppendItem(nil, kind, &jsonl.Item{
 		Key: item.Key, Value: item.Value, Version: item.Version, Expires: item.Expires, Written: item.Written,

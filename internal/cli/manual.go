@@ -9,7 +9,8 @@ func Tree() *cobra.Command {
 	return root
 }
 
-// hideHostName replaces the default of the setting node, which is the name of the machine that generates the pages.
+// hideHostName replaces the default value of --node with a generic description. Otherwise the manual pages
+// would show the host name of the machine that generated them.
 func hideHostName(cmd *cobra.Command) {
 	if f := cmd.Flags().Lookup("node"); f != nil && f.DefValue != "" {
 		f.DefValue = "the host name"

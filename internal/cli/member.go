@@ -102,7 +102,8 @@ func (p *printer) printMember(ctx context.Context, c *client.Client, m *client.M
 		n += uint64(len(recs))
 		err = commit(ctx, f.follow, m.Commit)
 		if f.follow && status.CodeOf(err) == status.MemberFenced {
-			// The records will be redelivered, and this member rejoins on the next poll.
+			// The commit failed because this member was fenced. Only warn: the records will be redelivered, and
+			// the member rejoins on the next poll.
 			_, err = fmt.Fprintf(p.stderr, "quire: the last %d records will be redelivered: %s\n", len(recs), oneLine(err.Error()))
 		}
 		if err != nil {
@@ -142,8 +143,9 @@ func (f *consumeFlags) pollLimit(n uint64) int {
 
 // deliver prints recs and waits until the reader of stdout has read them.
 func (p *printer) deliver(ctx context.Context, recs []record.Record) error {
-	// Write the last record only after the others have been read. A reader that comes back for it has processed
-	// them, whereas a program like head stops reading once it has enough.
+	// Write the last record only after the others have been read from the pipe. If the downstream program then
+	// reads the last record too, it has processed the earlier ones. A program like head stops reading once it
+	// has enough.
 	for _, part := range [][]record.Record{recs[:max(len(recs)-1, 0)], recs[max(len(recs)-1, 0):]} {
 		if err := p.reader.writeAndWait(ctx, func() error { return p.records(part) }); err != nil {
 			return err

@@ -11,8 +11,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// explainPermission adds to a denied file operation the user of this process and the owner of the file, which an
-// operator cannot look up in an image without a shell. It returns other errors unchanged.
+// explainPermission adds this process's user and the file's owner to a "permission denied" error. An operator
+// cannot look those up in a container image without a shell. Other errors are returned unchanged.
 func explainPermission(err error) error {
 	var denied *fs.PathError
 	readOnly := errors.Is(err, syscall.EROFS)

@@ -77,8 +77,8 @@ func (a *app) healthCommand() *cobra.Command {
 	return cmd
 }
 
-// probeAddress returns the address at which this host reaches a listener with the setting http. It also accepts a URL,
-// because clients use the variable QUIRE_HTTP for one.
+// probeAddress converts the broker's "http" listen setting to an address that this host can connect to. It also
+// accepts a URL, because clients set the same variable, QUIRE_HTTP, to a URL.
 func probeAddress(listen string) (string, error) {
 	if optionalAddress(listen) == "" {
 		return "", withHint(usage("the broker's HTTP port is off"), "set http on the broker; a loopback address is enough")

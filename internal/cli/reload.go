@@ -8,7 +8,8 @@ import (
 
 // reloader applies the settings that can change while the broker runs.
 type reloader struct {
-	// started holds the settings with which the broker started. merge reads them again.
+	// started holds the settings with which the broker started. The function merge reads the current settings
+	// from all sources.
 	started mergedSettings
 	merge   func() (mergedSettings, error)
 
@@ -18,8 +19,8 @@ type reloader struct {
 	certificates chan struct{}
 }
 
-// reload applies the log level, has the certificate files read again, and logs which other settings have changed. An
-// invalid configuration changes no setting.
+// reload applies the new log level, asks the daemon to reload the certificate files, and logs which other
+// settings have changed. An invalid configuration changes no setting.
 func (r *reloader) reload() {
 	select {
 	case r.certificates <- struct{}{}:

@@ -92,7 +92,7 @@ const secretsHint = "`quire config secrets DIR` generates such a file"
 
 // parseInitialAccess reads the files with the credentials of a new cluster.
 func parseInitialAccess(text func(string) string) (initial authz.InitialAccess, err error) {
-	owners := map[string]string{} // the setting of each identity
+	owners := map[string]string{} // maps each identity to the setting whose file names it
 	for _, f := range []struct {
 		setting string
 		login   *string

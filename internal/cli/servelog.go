@@ -22,7 +22,7 @@ type serveLog struct {
 	out  io.Writer
 	json bool
 	log  *slog.Logger
-	// listeners has the settings that determine the console's URL.
+	// listeners is the daemon's configuration, from which the web console's URL is derived.
 	listeners daemon.Config
 }
 

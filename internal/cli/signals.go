@@ -28,8 +28,9 @@ func notifyHangup(out io.Writer) (hangups <-chan os.Signal, terminalClosed func(
 	return signals, func() bool { return attached && !isTerminal(out) }, func() { signal.Stop(signals) }
 }
 
-// handleHangups calls reload for each SIGHUP until ctx ends. The kernel also sends that signal when the process's
-// terminal is closed. Only then does the broker stop, since it would keep its ports with no visible log.
+// handleHangups calls reload for each SIGHUP until ctx ends. The kernel also sends SIGHUP when the process's
+// terminal is closed. In that case the broker stops, because it would otherwise hold its ports with no visible
+// log.
 func handleHangups(ctx context.Context, hangups <-chan os.Signal, log *slog.Logger, terminalClosed func() bool, reload, stop func()) {
 	for {
 		select {

@@ -23,7 +23,7 @@ const (
 	FullAccess
 )
 
-// Coverage returns what the backup holds, counting encrypted secrets.
+// Coverage returns how much of the access configuration the backup holds. Encrypted secrets count as present.
 func (a *Summary) Coverage() Coverage { return a.coverage(a.Access.KeyID() != "") }
 
 func (a *Summary) coverage(withSecrets bool) Coverage {
@@ -66,7 +66,8 @@ func exportAccess(ctx context.Context, from Source) (*acl.Export, error) {
 	}
 }
 
-// accessEntries returns the entries to restore. The secrets are among them if the backup has any and key is not nil.
+// accessEntries returns the access configuration to restore. It includes the token hashes and the certificate
+// authority if the backup has them and key is not nil.
 func (a *Summary) accessEntries(key *acl.BackupKey) (entries []acl.Entry, coverage Coverage, err error) {
 	withSecrets := key != nil && a.Access.KeyID() != ""
 	switch {
@@ -78,7 +79,7 @@ func (a *Summary) accessEntries(key *acl.BackupKey) (entries []acl.Entry, covera
 	return entries, a.coverage(withSecrets), err
 }
 
-// putAccess adds entries to a catalog that has none.
+// putAccess adds access configuration entries, such as tenants and identities, to a catalog that has none yet.
 func putAccess(state *catalog.State, entries []acl.Entry) error {
 	for _, e := range entries {
 		_, before := state.Access()

@@ -101,7 +101,7 @@ type backupJob struct {
 	// lost holds the segments whose tail no broker has.
 	lost   map[ident.SegmentID]Lost
 	copied uint64
-	done   uint64 // bytes stored so far, out of all
+	done   uint64 // bytes stored so far; the next field is the expected total
 	all    uint64
 }
 
@@ -234,7 +234,8 @@ func (c *backupJob) finish(ctx context.Context) (Created, error) {
 	for t := range state.After(catalog.Name{}) {
 		a.count(t, c.lost)
 	}
-	// Read after the topics, so that the tenant of every copied topic is included.
+	// Export the access configuration after copying the topics, so that it includes the tenant of every copied
+	// topic.
 	if a.Access, err = exportAccess(ctx, c.from); err != nil {
 		return Created{}, err
 	}

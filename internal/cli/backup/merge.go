@@ -113,8 +113,8 @@ func (m *merge) close() {
 	}
 }
 
-// advance reads the next batch of user records, and skips those below the range's floor.
-// It returns false at the end of the range.
+// advance reads the next batch of user records, skipping records that have been trimmed. It returns false at
+// the end of the range.
 func (l *rangeReader) advance() (bool, error) {
 	for {
 		b, err, ok := l.next()

@@ -12,7 +12,8 @@ import (
 //
 // Call request for each version, then sort, then seeOld for each record of the backup, then seeNew for each restored one.
 type positionMap struct {
-	// positions is sorted by the requested version, and therefore by index.
+	// positions has one entry per requested version, sorted by version. That is also the order of the records
+	// in the log.
 	positions []position
 	// oldResolved and newResolved count the requested versions whose record has been found in the backup's log
 	// and in the restored log, respectively.

@@ -33,7 +33,8 @@ type Target struct {
 	// Progress, if not nil, is called with the bytes restored so far and the total.
 	Progress func(done, all uint64)
 
-	// only, if not nil, filters and may modify the topics. It returns nil to omit one.
+	// only, if not nil, is called for each topic and returns the topic to restore, possibly modified, or nil to
+	// omit it.
 	only func(*catalog.Topic) *catalog.Topic
 }
 
@@ -237,7 +238,7 @@ func (r *restoreJob) fill(ctx context.Context, store *storage.Store) error {
 			r.to.Progress(r.done, r.all)
 		}
 	}
-	var others []ident.SegmentID // left by an attempt with another backup
+	var others []ident.SegmentID // segments left by an interrupted restore of another backup
 	for _, info := range store.Segments() {
 		if !wanted[info.ID] {
 			others = append(others, info.ID)

@@ -53,7 +53,8 @@ func (w *walker) next(b []byte) (int, error) {
 	return int(h.Size), nil
 }
 
-// seal returns the seal of a segment that ends at w's position.
+// seal returns the catalog's seal (end offset, checksum and totals) for a segment that ends after the last
+// verified batch.
 func (w *walker) seal(g *catalog.OpenSegment) catalog.Seal {
 	if w.end == g.Base {
 		return catalog.EmptySeal(*g)
@@ -100,8 +101,8 @@ var (
 	errIncomplete = errors.New("file is shorter than the segment")
 )
 
-// read calls f for each batch of g, which must be as returned by Summary.stored, and verifies that the file
-// matches g's seal.
+// read calls f for each batch of the segment g, and verifies that the file matches the end offset and checksum
+// in g's seal. The caller must first truncate g to the backed-up part with Summary.stored.
 func (d *Dir) read(g *catalog.SealedSegment, f func(b []byte) error) error {
 	if g.End == g.Base {
 		return nil

@@ -71,7 +71,8 @@ func (x *streamIndex) add(rec record.Record, version keyindex.Version) {
 	if hasHeader(&rec, redisstream.Header) && !x.redis[string(rec.Key)] {
 		x.redis[string(rec.Key)] = true
 	}
-	// The list of a stream's forks has the state header too. Its key contains a zero byte, and it holds only names.
+	// Skip records that hold no Durable Stream state. The record that lists a stream's forks also has the state
+	// header, but holds only names; it is recognized by the zero byte in its key.
 	if !hasHeader(&rec, durablestream.StateHeader) || slices.Contains(rec.Key, 0) {
 		return
 	}
@@ -198,8 +199,8 @@ func (x *streamIndex) translate(s *durablestream.Stream) (next durablestream.Sta
 		complete = complete && found && begin.old == p.Begin
 		p.Begin, p.Shift = begin.restored, next.Shift
 		p.End = p.Offset(end.restored)
-		// Stream offsets must keep increasing. As in a new fork, shift the following records' offsets into the
-		// epoch after the end of this inherited span.
+		// A fork inherits spans of records from its source, and its offsets must keep increasing across them.
+		// So the records after this span get offsets in the next epoch, as they would in a newly created fork.
 		next.Parts, next.Shift = append(next.Parts, p), p.End.Epoch+1
 	}
 	begin, _ := x.positions[s.Name].find(own.Begin)

@@ -75,8 +75,9 @@ type workers struct {
 	mu    sync.Mutex
 	seen  []bitmap
 	last  map[string]uint64 // per key, the sequence number of the last record plus one
-	// done counts all processed records. first counts the records processed in the first second. started is the
-	// time by which every member had received a record. over is when the latest record was processed.
+	// done counts all processed records, and first counts those processed in the first second. The field
+	// started is the time by which every member had received a record, and the field over is the time at which
+	// the latest record was processed.
 	done, first   uint64
 	started, over time.Time
 }

@@ -61,9 +61,10 @@ type Content struct {
 	shares []share
 }
 
-// share is the set of keys that one worker writes. Key indexes start at the field first and advance in steps of
-// the field of, and the field own is the number of keys. If there are fewer keys than workers, record order is
-// checked per worker and lane is the index used for that check; otherwise lane is -1.
+// share is the set of keys that one worker writes: the key indexes first + i*of, for 0 <= i < own.
+//
+// Record order is normally checked per key, and lane is -1. If there are fewer keys than workers, order is
+// checked per worker instead, and lane is the worker's index in that check.
 type share struct{ first, of, own, lane int }
 
 // NewContent returns a generator for values of payload bytes and the given number of distinct keys per topic.
@@ -149,7 +150,8 @@ func (c *Content) lane(worker, key int) int {
 	return key
 }
 
-// lanes returns the maximum number of separately ordered record sequences in a topic; see lane.
+// lanes returns the maximum number of record sequences in a topic whose order is checked separately. There is
+// one per key, or one per worker if workers share keys.
 func (c *Content) lanes() int { return max(len(c.keys), c.plan.Workers) }
 
 // matchesFill reports whether b equals the bytes that fill generates from x.

@@ -59,8 +59,8 @@ type fan struct {
 	times       *Latencies
 	gate        *Gate
 	subscribers []*subscriber
-	// acked tracks the pauses between acknowledgements, and took tracks the pauses between deliveries. Either
-	// may be nil.
+	// The field acked tracks the pauses between write acknowledgements, and the field took tracks the pauses
+	// between deliveries to a subscriber. Either may be nil.
 	acked, took *pauses
 	began, over time.Time
 	// target is the number of records that each subscriber must receive, or 0 until writing has finished.

@@ -82,8 +82,8 @@ type reader struct {
 	client *client.Client
 	v      *Verifier
 	read   uint64
-	// places collects cursors from which single fetches are timed later. The field every is the number of
-	// records between two of them, or 0 to collect none.
+	// places collects cursors during the full read, so that single fetches from those positions can be timed
+	// later. One cursor is saved per interval of records, set by the field "every"; 0 saves none.
 	every  uint64
 	places []place
 }

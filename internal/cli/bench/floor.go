@@ -39,8 +39,9 @@ type Floor struct {
 	// the average amount that the broker wrote per sync in this run.
 	FlushBytes int     `json:"flush_bytes"`
 	Growing    float64 `json:"growing_bytes_per_second"`
-	// Received is like Growing, but the data arrives over TCP and is checksummed at both ends while the
-	// previous block is synced. This is the minimum work of a broker.
+	// Received is the bandwidth of receiving data over TCP and appending it to a file, with a sync after every
+	// FlushBytes bytes. Each block is checksummed at both ends while the previous block is synced. This is the
+	// minimum work of a broker.
 	Received float64 `json:"received_bytes_per_second"`
 	// LoopbackP50 and LoopbackP99 are the round-trip times of one byte over loopback TCP.
 	LoopbackP50 float64 `json:"loopback_p50_us"`
@@ -50,7 +51,7 @@ type Floor struct {
 	Streaming float64 `json:"streaming_bytes_per_second"`
 }
 
-// streamingFloor measures Floor.Streaming.
+// streamingFloor measures the baseline bandwidth of sending a cached file over TCP, for Floor.Streaming.
 func streamingFloor(ctx context.Context, dir string, long time.Duration) (perSecond float64, err error) {
 	err = withFile(dir, func(f vfs.File) error {
 		block := make([]byte, streamBlock)
@@ -159,8 +160,9 @@ func smallSync(f vfs.File) func() error {
 	}
 }
 
-// fileFloors measures Floor.Growing and Floor.Received, syncing after the given number of bytes. The first file
-// is kept until the end, because some disks overwrite previously used blocks twice as fast.
+// fileFloors measures the baseline bandwidth of appending to a file, from memory (Floor.Growing) and from TCP
+// (Floor.Received). It syncs after the given number of bytes. The first file is kept until the end, because
+// some disks overwrite previously used blocks twice as fast.
 func fileFloors(ctx context.Context, dir string, long time.Duration, flush int) (growing, received float64, err error) {
 	err = withFile(dir, func(f vfs.File) error {
 		if growing, err = growingFloor(ctx, f, long, flush); err != nil {
@@ -250,7 +252,7 @@ func zeroFile(f vfs.File) error {
 	return f.Sync()
 }
 
-// withPrepared calls use with n temporary zero-filled files. See withFile.
+// withPrepared creates n temporary zero-filled files, passes them to the callback, and then removes them.
 func withPrepared(dir string, n int, use func([]vfs.File) error) error {
 	if n == 0 {
 		return use(nil)
@@ -263,8 +265,8 @@ func withPrepared(dir string, n int, use func([]vfs.File) error) error {
 	})
 }
 
-// withFile calls use with a temporary file in dir and then removes it. The file is opened through vfs, so it
-// uses the same system calls as the store.
+// withFile creates a temporary file in dir, passes it to the callback, and then removes it. The file is opened
+// through vfs, so it uses the same system calls as the store.
 func withFile(dir string, use func(vfs.File) error) error {
 	var f vfs.File
 	made, err := os.CreateTemp(dir, "floor-")
@@ -301,8 +303,8 @@ func roundTrips(l *Latencies, work func() error, more func() bool) error {
 	return overLoopback(ask, func(conn net.Conn) error { return answerBytes(conn, work) })
 }
 
-// overLoopback runs first and second on the two ends of a loopback TCP connection. When first returns, its end
-// is closed, and second must then return.
+// overLoopback runs two functions, one on each end of a loopback TCP connection. When the first function
+// returns, its end is closed, and the second function must then return.
 func overLoopback(first, second func(net.Conn) error) error {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 type Gate struct {
 	ahead, step uint64
 	read        []readCount
-	// turnstile is a cancelable mutex, so only one writer at a time waits for the readers. It guards sent, the
-	// number of records admitted, and allowed, the current limit on sent.
+	// turnstile is a cancelable mutex, so only one writer at a time waits for the readers. It guards two
+	// counters: the number of records admitted so far (sent) and the current limit on that number (allowed).
 	turnstile     chan struct{}
 	sent, allowed uint64
 	// moved is signaled each time a reader advances by step records.

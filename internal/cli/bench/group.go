@@ -14,7 +14,8 @@ import (
 )
 
 // group measures a consumer group on a topic with many ranges under write load: poll and commit latency, and
-// the effect of a member joining. If Records is set, it runs backlog instead.
+// the effect of a member joining. If Records is set, it instead measures how fast the group consumes an
+// existing backlog.
 func (r *run) group(ctx context.Context) error {
 	if r.Records > 0 {
 		return r.backlog(ctx)
@@ -116,7 +117,7 @@ type member struct {
 func (s *groupRun) follow(ctx context.Context) (time.Duration, error) {
 	ctx, s.cancel = context.WithCancelCause(ctx)
 	defer s.cancel(nil)
-	defer s.reading.Wait() // by then all records are read or ctx is canceled
+	defer s.reading.Wait() // on return, the members stop because all records are read or ctx is canceled
 	s.progressf("starting %d members", s.Members)
 	for range s.Members + 1 {
 		if _, err := s.dial(ctx); err != nil {
@@ -200,7 +201,8 @@ func (m *member) readAll(ctx context.Context) error {
 	return m.Close()
 }
 
-// done reports whether the member should stop. got is when it last received records.
+// done reports whether the member should stop: it was asked to leave, or writing has finished and the group has
+// read everything or stalled. The argument is the time at which the member last received records.
 func (m *member) done(got time.Time) bool {
 	select {
 	case <-m.left:
@@ -211,7 +213,8 @@ func (m *member) done(got time.Time) bool {
 	return target > 0 && (m.read.Load() >= target || time.Since(got) > stallTimeout)
 }
 
-// take verifies the records of a poll and files its latency under the phase in which it started.
+// take verifies the records of a poll and records its latency. The histogram depends on whether a member was
+// joining or leaving when the poll started.
 func (m *member) take(recs []record.Record, phase int64, took time.Duration) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -60,7 +60,8 @@ type groupsRun struct {
 	times   *Latencies
 	written uint64
 	took    time.Duration
-	// These slices have one value per round, from which GroupsTimes.Without, Ratio and Least are computed.
+	// These slices have one value per round: the write rate without groups, and the relative rates with groups
+	// and with the baseline server. They are summarized in GroupsTimes.
 	without, ratios, least []float64
 
 	polls, commits *Latencies

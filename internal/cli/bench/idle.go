@@ -90,7 +90,7 @@ func (r *run) probeTopics(ctx context.Context, times *TopicsTimes) error {
 		}},
 		{"list pages", &times.ListP99, func(string) error {
 			for _, err := range c.Admin().Topics(ctx) {
-				return err // the first topic requires fetching a whole page
+				return err // stop after one topic, which already required fetching a whole page
 			}
 			return nil
 		}},

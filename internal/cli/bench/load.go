@@ -23,7 +23,8 @@ type load struct {
 	times   *Latencies
 	// gate, if not nil, is called before each record and may block.
 	gate func(ctx context.Context) error
-	// acked and outage, if not nil, are notified of each acknowledgement.
+	// acked tracks the pauses between acknowledgements, and outage measures the recovery time after a node is
+	// killed. Each is notified of every acknowledgement unless it is nil.
 	acked  *pauses
 	outage *outage
 

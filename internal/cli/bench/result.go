@@ -17,7 +17,7 @@ type Result struct {
 	Seconds        float64 `json:"seconds"`
 	PerSecond      float64 `json:"per_second"`
 	BytesPerSecond float64 `json:"bytes_per_second"`
-	// Latency describes what the quantiles measure.
+	// Latency is a text label that states which latency the quantiles below measure.
 	Latency string `json:"latency"`
 	Quantiles
 	// CPU is the broker's CPU time per operation. GeneratorCPU is the same for this process, including any

@@ -57,7 +57,7 @@ func (r *run) secure(ctx context.Context) (err error) {
 
 // writeTo runs the produce workload against the broker at addr.
 func (r *run) writeTo(ctx context.Context, addr string, s Settings) (*Result, error) {
-	s.Writers = 0 // InFlight sets the concurrency
+	s.Writers = 0 // the produce workload takes its concurrency from InFlight instead
 	s.Seed++      // gives the topic a different name
 	return Run(ctx, Produce, s, Options{Addr: addr, Timeout: r.Timeout})
 }

@@ -218,7 +218,7 @@ func (s *Settings) completeShape(x *workload) error {
 	case Topics:
 		s.Records = uint64(s.Topics)
 	case Queue:
-		return nil // uses both Records and Duration
+		return nil // the queue workload uses both Records and Duration
 	}
 	if s.Records == 0 && s.Duration == 0 {
 		return status.New(status.UsageError, "--records or --duration is required")

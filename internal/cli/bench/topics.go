@@ -28,7 +28,8 @@ func (r *run) createTopics(ctx context.Context) error {
 	cfg := client.TopicConfig{Settings: settings, Type: r.shape.topic}
 	return r.eachTopic(ctx, func(ctx context.Context, name string) error {
 		_, err := r.clients[0].Admin().CreateTopic(ctx, name, cfg)
-		// An empty topic is split into equal key ranges.
+		// Split the topic until it has the requested number of ranges. While it is empty, the splits divide the
+		// keyspace evenly.
 		for n := 1; n < r.Ranges && err == nil; n++ {
 			err = r.clients[0].Admin().SplitTopic(ctx, name, nil)
 		}

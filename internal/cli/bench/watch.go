@@ -119,7 +119,7 @@ func (r *run) watchOne(ctx context.Context, deliveries *Latencies) (seen uint64,
 					continue
 				}
 				if change.Kind != client.ValuePut || len(change.Item.Value) != MinPayload {
-					continue // the initial value
+					continue // skip the key's initial value, which carries no send time
 				}
 				deliveries.Add(i, time.Since(sentAt)-time.Duration(binary.LittleEndian.Uint64(change.Item.Value)))
 				if counts[i]++; counts[i] == total {

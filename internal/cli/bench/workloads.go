@@ -119,8 +119,9 @@ func workloads() []workload {
 				s.Members > 0 && (s.Records > 0 || s.Duration > 0) && s.Topics == 1
 		}},
 		{name: Groups, run: (*run).groups, defaults: func(s *Settings) {
-			// Use small batches, because a poll fetches whole batches and their transfer would dominate. Keep
-			// many requests in flight, or the result would only reflect competition with commits for syncs.
+			// Use small batches, because a poll fetches whole batches and transferring large ones would
+			// dominate the result. Keep many writes in flight, or the result would only show writes and group
+			// commits competing for disk syncs.
 			s.BatchBytes, s.InFlight, s.Groups, s.PollEvery, s.Alternations = 16<<10, 64, 1000, time.Second, 3
 		}, needs: func(s *Settings) (string, bool) {
 			return "one topic, --groups and --alternations of at least 1, a --poll-every and a --duration",

@@ -16,8 +16,8 @@ import (
 const (
 	// connectTimeout limits connecting to a broker, including the TLS handshake.
 	connectTimeout = 2 * time.Second
-	// suspectAfter is how long a request must have waited for its cancellation to count against the broker. A frozen broker
-	// returns no error, so the only sign is that the page gives up.
+	// suspectAfter is the wait after which a canceled request counts as a failure of the broker. A frozen
+	// broker returns no error, so the only sign of it is that the browser cancels a slow request.
 	suspectAfter = 2 * time.Second
 )
 

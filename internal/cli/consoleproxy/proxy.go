@@ -79,7 +79,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		r = r.Clone(r.Context())
-		for _, name := range []string{"Authorization", "Cookie", "Origin", "Referer"} { // they belong to the proxy's own origin
+		for _, name := range []string{"Authorization", "Cookie", "Origin", "Referer"} { // these headers are meant for the proxy, not the broker
 			r.Header.Del(name)
 		}
 		if login != "" && isAPI {
@@ -89,7 +89,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// writeProblem sends an error in the format of the broker's own.
+// writeProblem sends an error response in the same JSON format that a broker uses.
 func writeProblem(w http.ResponseWriter, httpStatus int, code status.Code, ambiguous bool, detail string) {
 	row, outcome := status.Lookup(code), "none"
 	if ambiguous {

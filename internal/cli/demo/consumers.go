@@ -14,7 +14,8 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// workers is the number of queue consumers, claimSize the records per claim, and members the size of the group.
+// workers is the number of queue consumers, claimSize is the number of records per claim, and members is the
+// size of the consumer group.
 const (
 	workers   = 8
 	claimSize = 200

@@ -35,7 +35,7 @@ const (
 	mergeInterval = 25 * time.Second
 	// maxDeadLetters is the number of dead letters at which the workers stop failing.
 	maxDeadLetters = 500
-	// retryInterval is the pause after a part of the workload has failed.
+	// retryInterval is the pause before a failed workload task is restarted.
 	retryInterval = 5 * time.Second
 )
 
@@ -81,7 +81,8 @@ func (w *workload) run(ctx context.Context) {
 	_ = w.client.Close()
 }
 
-// keepRunning restarts part after each failure. It reports an error unless it repeats the previous one.
+// keepRunning runs one task of the workload and restarts it after each failure. It reports each error, unless
+// it is the same as the previous one.
 func (w *workload) keepRunning(ctx context.Context, name string, part func(context.Context) error) {
 	for previous := ""; ; {
 		if err := part(ctx); err != nil && ctx.Err() == nil && err.Error() != previous {
@@ -153,7 +154,7 @@ func (w *workload) sendAlerts(ctx context.Context) error {
 		for _, job := range jobs {
 			var e event
 			switch invalid := json.Unmarshal(job.Value, &e); {
-			case invalid != nil: // written from the console
+			case invalid != nil: // a user may have written this record from the console
 				err = errors.Join(err, job.Reject(ctx, "the value is not an earthquake in JSON"))
 			case e.failure() != "" && state.Dead < maxDeadLetters:
 				err = errors.Join(err, job.Reject(ctx, e.failure()))
@@ -170,7 +171,7 @@ func (w *workload) sendAlerts(ctx context.Context) error {
 	}
 }
 
-// member returns a part that reads at most perSecond records per second as a member of a group.
+// member returns a workload task that joins a consumer group and reads at most perSecond records per second.
 func (w *workload) member(group, name string, perSecond int) func(context.Context) error {
 	return func(ctx context.Context) error {
 		m, err := w.client.Group(mainTopic, group).Join(ctx, client.MemberName(name))

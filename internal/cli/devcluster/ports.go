@@ -29,8 +29,8 @@ func FreePort(nodes int) (int, error) {
 	return 0, status.New(status.Unavailable, "not enough free ports for %d nodes", nodes)
 }
 
-// tryPorts tries to listen on the first kinds ports of each node, and returns an error for the first one in
-// use.
+// tryPorts tries to listen on each node's ports, and returns an error for the first one in use. The parameter
+// kinds is the number of ports to try per node.
 func (l *layout) tryPorts(kinds int) error {
 	for i := range l.Nodes {
 		for kind := range kinds {
