@@ -42,9 +42,9 @@ type conn struct {
 	ended chan struct{}
 	// wakeWatchdog signals the watchdog that a request is outstanding.
 	wakeWatchdog chan struct{}
-	// lent holds the read token, the right to read from the connection, while callers may read their own
-	// responses (see lend). The token's value is nil, or the error that ends the connection. recall signals the
-	// reader goroutine to take the token back.
+	// lent passes around the right to read from the connection, called the read token, while callers read their
+	// own responses instead of the reader goroutine (see lend). The token's value is nil, or the error that
+	// ends the connection. recall signals the reader goroutine to take the token back.
 	lent        chan error
 	recall      chan struct{}
 	interrupter interrupter
@@ -162,7 +162,8 @@ func (cn *conn) start(
 	}
 	select {
 	case cn.slots <- struct{}{}:
-	default: // the non-blocking select above is a cheaper fast path
+	default:
+		// No slot is free, so block. Trying a non-blocking send first is cheaper in the common case.
 		select {
 		case cn.slots <- struct{}{}:
 		case <-cn.ended:
@@ -285,7 +286,8 @@ func (cn *conn) dispatch(f wire.Frame) error {
 	case f.Type == wire.TypeError:
 		return cn.handleError(f, r)
 	case f.Type == wire.TypePingResponse:
-		return nil // the watchdog has already seen the activity
+		// Receiving these bytes has already shown the watchdog that the broker is alive.
+		return nil
 	case f.Type == wire.TypeBrokers:
 		var m quirev1.Brokers
 		if err := f.Unmarshal(&m); err != nil {

@@ -45,7 +45,8 @@ func (st *stream) handleFrame(f wire.Frame) (bool, error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if st.err != nil {
-		return false, nil // sent before the broker saw the cancellation
+		// The stream was canceled. Drop deliveries that the broker sent before it saw the cancellation.
+		return false, nil
 	}
 	if st.bytes > st.limit {
 		return false, status.New(status.ProtocolViolation, "the broker sent more records than the subscription's flow control allows")
@@ -177,7 +178,8 @@ func (s *Subscription) reopen(why error) error {
 	s.stream = st
 	s.mu.Unlock()
 	if s.ended() {
-		st.cancel() // a concurrent shutdown may have canceled only the old stream
+		// The subscription was closed concurrently, which may have canceled only the previous stream.
+		st.cancel()
 	}
 	return nil
 }

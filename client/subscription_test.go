@@ -346,7 +346,7 @@ func TestWindowViolationClosesConnection(t *testing.T) {
 		for range 2 {
 			want(t, next(), strings.Repeat("x", 100))
 		}
-		if err := next(); !strings.Contains(err, "more than the subscription's window") {
+		if err := next(); !strings.Contains(err, "more records than the subscription's flow control allows") {
 			t.Fatalf("subscription ended with %q, want a window overflow", err)
 		}
 	})

@@ -61,8 +61,8 @@ func (w *writer) writePart(p *part) error {
 	if p.bytes > 0 && !g.meta.Critical && w.s.space.low() {
 		return w.rejectPart(p, errNoSpace, nil)
 	}
-	// A seal asserts that the whole segment is durable. A weak-durability segment may have data only in the
-	// page cache, so sealing it requires a direct sync.
+	// A sealed segment must be entirely durable. A segment that acknowledges appends without a sync may have
+	// data only in the page cache, so sealing it requires syncing its file.
 	p.direct = p.weak && p.seal || !p.weak && w.useDirectSync(p)
 	f, err := w.file(g)
 	if isNoSpace(err) && g.meta.Critical && w.borrowBallast() {
@@ -203,7 +203,7 @@ func (w *writer) rejectPart(p *part, cause error, wrote vfs.File) error {
 			return fmt.Errorf("truncate segment %v after a failed write: %w", g.meta.ID, err)
 		}
 	}
-	if isNoSpace(cause) { // only for ENOSPC: otherwise repeated rejections would keep postponing the next space check
+	if isNoSpace(cause) { // only after a real ENOSPC, or repeated rejections would keep postponing the next free space check
 		w.s.space.markFull()
 	}
 	p.err = g.rejectionError("append to", cause)

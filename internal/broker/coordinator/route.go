@@ -155,9 +155,10 @@ func (r *route) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Messag
 	return nil, canceled(ctx)
 }
 
-// choose returns the next part to try, or -1 and a channel to wait on. When the claim's wait is over, every
-// part is tried once even if it is being watched, because a watch may not yet have reported a record whose
-// append was already acknowledged.
+// choose returns the queue shard that a claim should try next, or -1 and a channel to wait on. A shard found
+// empty is normally skipped while a background long poll watches it. When the claim's wait is over, every shard
+// is tried once anyway, because the long poll may not yet have reported a record whose append was already
+// acknowledged.
 func (r *route) choose(asked *[rq.MaxParts]bool, over bool) (number int, changed <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

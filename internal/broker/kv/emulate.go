@@ -94,7 +94,8 @@ func (k *Store) writeAndWait(t *topics.Topic, w leader.KeyWrite, s *sequence, ou
 
 // addTo copies the version, the sum and the deduplication details of a write's result into out.
 func (res *KeyResult) addTo(out *leader.KeyOutcome, typ catalog.TopicType) {
-	out.Version, _ = keyindex.ParseVersion(res.Version) // issued by the leader
+	// The leader generated this version, so it always parses.
+	out.Version, _ = keyindex.ParseVersion(res.Version)
 	if out.Duplicate, out.ShortWindow = res.Repeated, res.ShortWindow; typ == catalog.Counter {
 		out.Sum = res.Sum
 	}

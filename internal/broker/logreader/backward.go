@@ -119,8 +119,9 @@ func (l *Log) readBackward(ctx context.Context, req *BackwardRequest) (Page, err
 	return r.page, nil
 }
 
-// removedBetween returns the gap at the old end of a backward read, or nil. Like a forward read, a read that starts
-// at the beginning of the topic misses nothing, unless the upper bound itself has been removed.
+// removedBetween returns a gap if the oldest records that a backward read asks for have been removed, and
+// otherwise nil. As with a forward read, a read whose lower bound is the beginning of the topic reports no gap,
+// unless its upper bound has been removed too.
 func (l *Log) removedBetween(from, before cursors.Cursor, fromBeginning bool) *Gap {
 	if _, gap, _ := l.skipRemoved(before); gap != nil { // both cursors have been validated
 		return &Gap{Reason: gap.Reason}
@@ -147,13 +148,15 @@ type backwardRead struct {
 	views  []batch.View
 }
 
-// backwardRange is a range that has unread records, between the locations low and at.
+// backwardRange is the state of a backward read in one range. The records still to be read lie between the
+// lower bound (low) and the current position (at).
 type backwardRange struct {
 	cr      *catalog.Range
 	low, at cursors.Place
 	// time is the append time of the next batch if that has been loaded, and otherwise an upper bound on it.
 	time ident.Timestamp
-	// span holds the batches that precede at, oldest first. nextSpan is the number of records to load next.
+	// span holds the loaded batches just before the current position, oldest first. nextSpan is the number of
+	// records to load when they are used up.
 	span     [][]byte
 	nextSpan ident.Offset
 }
@@ -188,7 +191,8 @@ func (r *backwardRead) full() bool {
 	return r.left == 0 || r.page.Bytes >= MaxPageBytes || r.page.Scanned >= maxScanBytes
 }
 
-// step advances the range that may have the newest record: it loads a span, or reads one batch.
+// step advances the backward read in the range that may have the newest unread record. It either loads more
+// batches of that range, or adds the records of one loaded batch to the page.
 func (r *backwardRead) step() (err error) {
 	in := r.ranges[0]
 	switch {
@@ -230,11 +234,14 @@ func (r *backwardRead) dropSpan(in *backwardRange) {
 	in.span = nil
 }
 
-// load loads the next span of a range, from one segment. It may leave the span empty, for step to try again.
+// load reads the batches just before a range's current position into memory, from one segment. It may load
+// nothing, in which case the caller tries again.
 func (r *backwardRead) load(in *backwardRange) error {
 	if r.loaded > maxLoadedBytes {
 		for _, other := range r.ranges {
-			r.dropSpan(other) // its time stays exact, so it is loaded again only when it is next
+			// Free the loaded batches. The range keeps its next append time, so it is reloaded only when its
+			// records are the newest.
+			r.dropSpan(other)
 		}
 	}
 	open, _ := in.cr.Find(in.at.Offset - 1)

@@ -57,7 +57,7 @@ func (b *Broker) storageQuotas() (list []storageQuota) {
 		if !ok {
 			continue
 		}
-		// The guard logs entries that cannot be decoded.
+		// Skip tenant entries that cannot be decoded. Package authz already logs them.
 		if tenant, err := acl.Decode(e.Value); err == nil && tenant.Quota[acl.Storage] > 0 {
 			list = append(list, storageQuota{name, tenant.Quota[acl.Storage]})
 		}

@@ -53,9 +53,10 @@ const (
 )
 
 type reclaimState struct {
-	// cut is the topic's catalog entry from when its segments were sealed for reclaiming, or nil if no reclaim
-	// is in progress. It is kept after a failure, so that the next attempt skips the streams that were already
-	// copied. redundant is set once no stream needs those segments, so that they can be trimmed.
+	// cut is a snapshot of the topic's catalog entry, taken just after its segments were sealed to reclaim
+	// their space. It is nil if no reclaim is in progress. It is kept after a failure, so that the next attempt
+	// skips the streams that were already copied. redundant is set once no stream needs the sealed segments, so
+	// that they can be deleted.
 	cut       *catalog.Topic
 	redundant bool
 	// surveyedBytes is the size of the topic when it was last found to have too little garbage to reclaim.
@@ -154,11 +155,11 @@ func (l *logState) surveyIsDue(size uint64) bool {
 	return time.Since(l.surveyed) >= pause
 }
 
-// makeRedundant rewrites streams until none of them needs the segments that are sealed in the catalog entry
-// cut.
+// makeRedundant appends the live contents of streams to the log again, until no stream needs the sealed
+// segments that are being reclaimed.
 //
-// A topic with weak durability acknowledges a copy that a failover can still lose. Sealing makes the surviving
-// copies durable, and another pass then finds the lost ones.
+// In a topic with weak durability, a failover can lose a copy that was already acknowledged. Sealing makes the
+// surviving copies durable, and another pass then finds the lost ones.
 func (s *Store) makeRedundant(t *topics.Topic, cut *catalog.Topic) error {
 	for sealed := false; ; sealed = true {
 		wrote, err := s.rewriteAll(t, cut)
@@ -175,7 +176,8 @@ func (s *Store) makeRedundant(t *topics.Topic, cut *catalog.Topic) error {
 // whether there were any.
 func (s *Store) rewriteAll(t *topics.Topic, cut *catalog.Topic) (wrote bool, err error) {
 	var written atomic.Uint64
-	// seen only saves work, because a stream that has been rewritten is skipped anyway.
+	// Remember the streams already visited, up to a memory limit. This is only an optimization: rewriting a
+	// stream a second time does nothing.
 	const maxSeenBytes, seenOverhead = 4 << 20, 48
 	seen, seenBytes := map[string]bool{}, 0
 	rewrites, failed := errgroup.WithContext(s.ctx)
@@ -203,8 +205,8 @@ func (s *Store) rewriteAll(t *topics.Topic, cut *catalog.Topic) (wrote bool, err
 	return written.Load() > 0, err
 }
 
-// firstVersionAfter returns the version at which the key's open segment starts in the catalog entry cut. All
-// records of the key in sealed segments have lower versions.
+// firstVersionAfter returns the version that separates a key's records in sealed segments, which all have lower
+// versions, from its newer records. It uses the given snapshot of the topic's catalog entry.
 func firstVersionAfter(cut *catalog.Topic, key []byte) keyindex.Version {
 	at := keyspace.PositionOf(key)
 	open := cut.Ranges[slices.IndexFunc(cut.Ranges, func(r *catalog.Range) bool { return !r.Sealed() && r.KeyRange.Contains(at) })].Open
@@ -230,7 +232,8 @@ const maxSamples = 128
 
 // survey reports whether more than half of a topic's bytes are probably dead.
 func (s *Store) survey(t *topics.Topic) (mostlyDead bool, err error) {
-	x := survey{stride: 1, random: rand.New(rand.NewPCG(t.Bytes(), 0))} // a log that has grown gets another sample
+	// Seed with the log's size, so that different records are sampled once the log has grown.
+	x := survey{stride: 1, random: rand.New(rand.NewPCG(t.Bytes(), 0))}
 	if err := s.scan(t, x.add); err != nil {
 		return false, err
 	}

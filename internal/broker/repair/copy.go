@@ -50,7 +50,9 @@ func (r *Repairer) copySegment(ctx context.Context, x *copyJob) error {
 			return err
 		}
 	}
-	if !r.wants(x) { // retired in the meantime, perhaps before this file existed to be deleted
+	// The segment was removed from the catalog meanwhile. The cleanup may have run before this file existed, so
+	// delete it here.
+	if !r.wants(x) {
 		r.cfg.Forget(g.ID)
 		return r.cfg.Store.Delete(g.ID)
 	}
@@ -103,7 +105,8 @@ func (r *Repairer) copyFrom(ctx context.Context, x *copyJob, seg *storage.Segmen
 	for piece := range pieces {
 		err := appendAll(seg, piece)
 		if err == nil && !pace.shared {
-			err = seg.Writeback() // only when idle, because it would delay producers
+			// Flush to disk early, but only while no producers are writing, because it would delay them.
+			err = seg.Writeback()
 		}
 		if err != nil {
 			cancel()

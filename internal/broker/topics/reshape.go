@@ -54,7 +54,8 @@ func (t *Topic) split(ctx context.Context, key []byte) error {
 // splitAt splits a range. The callback selects the range and the position at which to split it. If it selects
 // no range, splitAt fails with leader.ErrMoved.
 func (t *Topic) splitAt(ctx context.Context, where func(*topicState) (*Range, ident.Position), byLoad bool) error {
-	var at ident.Position // chosen before the range is frozen
+	// The split position is chosen before writes to the range are paused.
+	var at ident.Position
 	return t.splitOrMerge(ctx, func(state *topicState) ([]*Range, error) {
 		var r *Range
 		if r, at = where(state); r == nil {

@@ -145,7 +145,8 @@ func (d *Driver) maybeJoin(s multiraft.UnknownPeer) {
 		if p.self >= s.Self {
 			return // already joined since the message arrived
 		}
-		// A store gets a new peer ID only after it was removed, so its old state is obsolete.
+		// The message addresses this store under a new Raft peer ID. That happens only after the store was
+		// removed from the group, so discard its old state.
 		d.must(d.host.Remove(s.Group))
 		d.drop(s.Group)
 	}

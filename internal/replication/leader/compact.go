@@ -28,7 +28,7 @@ const (
 
 // ErrInterrupted means that a compaction stopped because the range changed. A later compaction, possibly on
 // another leader, continues the work.
-var ErrInterrupted = errors.New("compaction stopped because the range changed its leader, its key range or its oldest segment")
+var ErrInterrupted = errors.New("compaction stopped because the range was split, merged, rolled back or lost its leader")
 
 // Usage is the size of a range's log, including the logs of its ancestors. All is the total in bytes, and Live
 // is the part that the index still needs.

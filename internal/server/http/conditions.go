@@ -73,7 +73,8 @@ func parseTagList(h http.Header, name string) (tagList, error) {
 			return list, invalid(`%s must be * or a list of ETags such as "vAQI", got %.100q`, name, value)
 		}
 		tag := m[1] + m[2]
-		if !api.IsVersion(tag) { // a version can end in -br by chance
+		// Strip a proxy's compression suffix, but not from a valid version, which can end in "-br" by chance.
+		if !api.IsVersion(tag) {
 			tag = codingSuffix.ReplaceAllString(tag, "")
 		}
 		list.tags, rest = append(list.tags, tag), rest[len(m[0]):]
@@ -117,10 +118,13 @@ func (q *request) checkPreconditions() (err error) {
 		q.w.conditions = p
 		return nil
 	}
-	if q.route.conditional || !p.noneMatch.any && !p.match.present { // no tag can match where there is no ETag
+	// Conditional routes evaluate the headers themselves. Other routes have no ETag, so an If-None-Match that lists
+	// tags always passes.
+	if q.route.conditional || !p.noneMatch.any && !p.match.present {
 		return nil
 	}
-	if q.topic != "" { // a missing topic takes precedence (section 13.2.1)
+	// Report a missing topic rather than a failed precondition (RFC 9110, section 13.2.1).
+	if q.topic != "" {
 		if _, err := q.lookup(api.MayDescribe); err != nil {
 			return err
 		}

@@ -21,7 +21,9 @@ func (c *conn) dispatch(ctx context.Context, t wire.Type, m wire.Message) (answe
 		if s, err = s.Admit(ctx, api.Read); err == nil {
 			held, err = c.reserveResponse(ctx, pageReservation)
 		}
-	case wire.TypeClaimRequest: // a claim may block for long, so wait for free budget but do not hold any
+	case wire.TypeClaimRequest:
+		// A claim may block for a long time, so wait until response memory is available, but do not keep it
+		// reserved.
 		var turn int64
 		turn, err = c.reserveResponse(ctx, 1)
 		c.responses.release(turn)
