@@ -54,17 +54,19 @@ type ResetEffect struct {
 	Leased uint64
 	// Estimated indicates that Skipped and Repeated are not exact.
 	Estimated bool
+	// Created indicates that the reset creates the group or queue. Skipped then counts the records before its position.
+	Created bool
 }
 
 func effectOf(m *quirev1.ResetEffect) ResetEffect {
-	return ResetEffect{m.GetSkipped(), m.GetRepeated(), m.GetLeased(), m.GetEstimated()}
+	return ResetEffect{m.GetSkipped(), m.GetRepeated(), m.GetLeased(), m.GetEstimated(), m.GetCreated()}
 }
 
 // Purge removes all outstanding records from the queue: ready, leased, delayed and retrying ones. The receipts of
 // leased records become stale. Dead letters, the queue's settings and the topic's records stay.
 //
 // Records appended after Purge returns are delivered. The retries within one call take effect only once. To find out
-// what Purge would remove, call [Queue.PreviewReset] with [FromEnd].
+// what Purge would remove, call [Queue.PreviewPurge].
 func (q *Queue) Purge(ctx context.Context) (ResetEffect, error) {
 	return q.reset(ctx, &quirev1.ResetQueueRequest{Purge: true}, "purging")
 }
@@ -83,6 +85,11 @@ func (q *Queue) reset(ctx context.Context, m *quirev1.ResetQueueRequest, doing s
 		retries: unlimitedRetries, level: controlLevel, op: doing + " queue " + q.name + " of " + q.topic,
 	})
 	return effectOf(res.Effect), err
+}
+
+// PreviewPurge returns what [Queue.Purge] would change, and changes nothing.
+func (q *Queue) PreviewPurge(ctx context.Context) (ResetEffect, error) {
+	return q.c.previewReset(ctx, &quirev1.PreviewResetRequest{Topic: q.topic, Queue: q.name, Purge: true})
 }
 
 // PreviewReset returns what [Queue.Reset] would change, and changes nothing.

@@ -72,40 +72,57 @@ func (a *app) pauseCommand(k readerKind, pause bool, long string) *cobra.Command
 	return cmd
 }
 
-// resetCommand completes cmd, which moves a group or queue to the position *to. It adds the dry run and the question,
-// and calls reset to make the change.
+// resetCommand completes cmd, which moves a group or queue to the position *to, or purges a queue if to is nil. It adds
+// the dry run and the question, and calls reset to make the change.
 func (a *app) resetCommand(
 	k readerKind, cmd *cobra.Command, to *string, reset func(context.Context, *client.Client, []string, client.From) error,
 ) *cobra.Command {
 	yes := yesFlag(cmd)
 	dryRun := cmd.Flags().Bool("dry-run", false, "change nothing, and print how many records would be skipped and repeated")
-	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		place, err := a.parsePosition(*to)
-		if err != nil {
+	cmd.RunE = a.run(func(ctx context.Context, args []string) (err error) {
+		var place client.From
+		if to != nil {
+			if place, err = a.parsePosition(*to); err != nil {
+				return err
+			}
+		}
+		var effect client.ResetEffect
+		preview := func(ctx context.Context, c *client.Client) (err error) {
+			if to == nil {
+				effect, err = c.Queue(args[0], args[1]).PreviewPurge(ctx)
+			} else {
+				effect, err = k.handle(c, args).PreviewReset(ctx, place)
+			}
 			return err
 		}
-		if *dryRun || a.willAsk(*yes) {
-			var effect client.ResetEffect
-			err = a.withClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
-				effect, err = k.handle(c, args).PreviewReset(ctx, place)
-				return err
-			})
-			switch code := status.CodeOf(err); {
+		asks := a.willAsk(*yes)
+		if *dryRun || asks {
+			switch err = a.withClient(ctx, preview); {
 			case *dryRun && err == nil:
+				if effect.Created {
+					fmt.Fprintln(a.stderr, "would create", printable(k.describe(args)))
+				}
 				return a.printEffect(effect)
 			case *dryRun:
 			case err == nil:
 				err = a.confirm(ctx, *yes, "%s", describeEffect(k.describe(args), effect))
-			case code == status.ReaderNotFound: // nothing is lost: the reset creates it, or reports the error
-				err = nil
-			case code == status.NotSupported: // an older broker can reset a group, but has no preview
+			case status.CodeOf(err) == status.NotSupported: // an older broker can reset a group, but has no preview
 				err = a.confirm(ctx, *yes, "This makes %s skip or repeat records.", k.describe(args))
 			}
 			if err != nil {
 				return err
 			}
 		}
-		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error { return reset(ctx, c, args, place) })
+		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
+			if !asks && to != nil {
+				_ = preview(ctx, c) // only for the notice below; the reset reports its own errors
+			}
+			err := reset(ctx, c, args, place)
+			if err == nil && effect.Created {
+				fmt.Fprintln(a.stderr, "created", printable(k.describe(args)))
+			}
+			return err
+		})
 	})
 	return cmd
 }
@@ -115,6 +132,9 @@ func describeEffect(reader string, e client.ResetEffect) string {
 	about := ""
 	if e.Estimated {
 		about = "about "
+	}
+	if e.Created {
+		return fmt.Sprintf("There is no %s. This creates it, and it skips %s%d records.", reader, about, e.Skipped)
 	}
 	text := fmt.Sprintf("This makes %s skip %s%d outstanding records", reader, about, e.Skipped)
 	if e.Repeated > 0 {
@@ -133,6 +153,7 @@ func (a *app) printEffect(e client.ResetEffect) error {
 			Repeated  uint64 `json:"repeated"`
 			Leased    uint64 `json:"leased"`
 			Estimated bool   `json:"estimated,omitempty"`
+			Created   bool   `json:"created,omitempty"`
 		}(e))
 	}
 	suffix := ""
@@ -156,8 +177,7 @@ func (a *app) queuePurgeCommand() *cobra.Command {
 	cmd := queueKind.command("purge", "Remove all records from a queue",
 		"This includes leased, delayed and retrying records, and makes their receipts stale. Dead\n"+
 			"letters stay. The topic keeps its records, so its other readers are not affected.")
-	end := "end"
-	return a.resetCommand(queueKind, cmd, &end, func(ctx context.Context, c *client.Client, args []string, _ client.From) error {
+	return a.resetCommand(queueKind, cmd, nil, func(ctx context.Context, c *client.Client, args []string, _ client.From) error {
 		effect, err := c.Queue(args[0], args[1]).Purge(ctx)
 		if err != nil {
 			return err

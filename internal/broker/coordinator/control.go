@@ -27,6 +27,13 @@ func (c *Coordinator) prepareControl(ctx context.Context, s *requestTarget, m wi
 				"finish the upgrade, see `quire cluster nodes`", controlLevel, level)
 		}
 	}
+	if preview, ok := m.(*quirev1.PreviewResetRequest); ok {
+		if preview.Purge {
+			preview.Start = &quirev1.Start{At: &quirev1.Start_End{End: true}}
+			return nil
+		}
+		return c.checkCreation(ctx, s)
+	}
 	reset, ok := m.(*quirev1.ResetQueueRequest)
 	if !ok {
 		return nil
@@ -47,7 +54,7 @@ func (c *Coordinator) prepareControl(ctx context.Context, s *requestTarget, m wi
 	return err
 }
 
-// checkCreation returns an error if s does not exist and its name belongs to the other kind of reader.
+// checkCreation sets s.missing. It returns an error if s does not exist and its name belongs to the other kind of reader.
 func (c *Coordinator) checkCreation(ctx context.Context, s *requestTarget) error {
 	if err := c.locate(ctx, s); err != nil {
 		return err
@@ -55,6 +62,7 @@ func (c *Coordinator) checkCreation(ctx context.Context, s *requestTarget) error
 	if v, err := s.store.Get(ctx, s.key); err != nil || v.Found {
 		return err
 	}
+	s.missing = true
 	return s.checkKind(ctx)
 }
 

@@ -245,7 +245,8 @@ func TestMistakenRequestsCreateNothing(t *testing.T) {
 			{&quirev1.ResetQueueRequest{Topic: "t", Queue: "g"}, "is a group, not a queue"},
 			{&quirev1.PauseRequest{Topic: "t", Group: "q"}, "is a queue, not a group"},
 			{&quirev1.ResetQueueRequest{Topic: "t", Queue: "x", Purge: true}, "no group or queue"},
-			{&quirev1.PreviewResetRequest{Topic: "t", Group: "x"}, "no group or queue"},
+			{&quirev1.PreviewResetRequest{Topic: "t", Queue: "x", Purge: true}, "no group or queue"},
+			{&quirev1.PreviewResetRequest{Topic: "t", Group: "q"}, "is a queue, not a group"},
 			{&quirev1.PeekQueueRequest{Topic: "t", Queue: "x"}, "no group or queue"},
 			{&quirev1.CountDeadReasonsRequest{Topic: "t", Queue: "x"}, "no group or queue"},
 		} {

@@ -163,6 +163,8 @@ type requestTarget struct {
 	// group.
 	creates bool
 	start   logreader.Start
+	// missing is true if a reset, or its preview, found that the group or queue does not exist yet.
+	missing bool
 	// store and key are where the state is stored. They are set by locate.
 	store *statestore.Store
 	key   []byte
@@ -260,6 +262,9 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 	if err := c.prepareControl(ctx, &s, m); err != nil {
 		return nil, err
 	}
+	if preview, ok := m.(*quirev1.PreviewResetRequest); ok && s.missing {
+		return c.previewCreation(ctx, &s, preview.Start)
+	}
 	if poll, ok := m.(interface{ GetWaitMs() uint32 }); ok && poll.GetWaitMs() > 0 {
 		end, err := c.beginWait(&s)
 		if err != nil {
@@ -296,6 +301,9 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 		}
 		switch {
 		case err == nil:
+			if r, ok := answer.(*quirev1.ResetQueueResponse); ok && r.Effect != nil {
+				r.Effect.Created = s.missing
+			}
 			return answer, nil
 		case s.creates && status.CodeOf(err) == status.ReaderNotFound:
 			// A concurrent request, which does not create a missing group or queue, opened the session first.

@@ -150,6 +150,26 @@ func (g *group) previewReset(ctx context.Context, m *quirev1.PreviewResetRequest
 	return &quirev1.PreviewResetResponse{Effect: e}, err
 }
 
+// previewCreation returns the effect of a reset that creates the group or queue s, which skips all records before start.
+func (c *Coordinator) previewCreation(ctx context.Context, s *requestTarget, start *quirev1.Start) (*quirev1.PreviewResetResponse, error) {
+	from, err := c.b.Resolve(ctx, s.topic, logreader.Start{})
+	if err != nil {
+		return nil, err
+	}
+	var to cursors.Cursor
+	if s.kind == queueKind {
+		to, err = c.resolveTarget(ctx, s.topic, start)
+	} else {
+		to, err = c.b.Resolve(ctx, s.topic, logreader.StartOf(start))
+	}
+	if err != nil {
+		return nil, err
+	}
+	e := &quirev1.ResetEffect{Created: true}
+	e.Skipped, _, e.Estimated, err = c.distance(ctx, s.topic, from, to)
+	return &quirev1.PreviewResetResponse{Effect: e}, err
+}
+
 // startSweep starts deleting the scheduled records of earlier generations, once all parts have applied the last reset.
 // The caller must hold q.mu.
 func (q *queue) startSweep() {

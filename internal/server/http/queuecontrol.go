@@ -58,6 +58,7 @@ type resetEffect struct {
 	Repeated  uint64 `json:"repeated"`
 	Leased    uint64 `json:"leased"`
 	Estimated bool   `json:"estimated,omitempty"`
+	Created   bool   `json:"created,omitempty"`
 }
 
 // groupReset documents the response to a reset of a group: its new cursor or, for a dry run, a resetEffect.
@@ -67,13 +68,14 @@ type groupReset struct {
 	Repeated  uint64 `json:"repeated,omitempty"`
 	Leased    uint64 `json:"leased,omitempty"`
 	Estimated bool   `json:"estimated,omitempty"`
+	Created   bool   `json:"created,omitempty"`
 }
 
 func (q *request) writeEffect(e *quirev1.ResetEffect, err error) error {
 	if err != nil {
 		return err
 	}
-	return q.writeJSON(resetEffect{e.Skipped, e.Repeated, e.Leased, e.Estimated})
+	return q.writeJSON(resetEffect{e.Skipped, e.Repeated, e.Leased, e.Estimated, e.Created})
 }
 
 // resetTarget decodes the position in the body of a reset request.
@@ -88,10 +90,10 @@ func (q *request) resetTarget() (*quirev1.Start, error) {
 	return parseGroupStart(p.To)
 }
 
-// previewReset responds with the effect of moving the request's group or queue.
+// previewReset responds with the effect of moving the request's group.
 func (q *request) previewReset(to *quirev1.Start) error {
 	res, err := q.session.Admin().PreviewReset(q.Context(), &quirev1.PreviewResetRequest{
-		Topic: q.topic, Group: q.pathValue("group"), Queue: q.pathValue("queue"), Start: to,
+		Topic: q.topic, Group: q.pathValue("group"), Start: to,
 	})
 	return q.writeEffect(res.GetEffect(), err)
 }
@@ -118,7 +120,10 @@ func (q *request) moveQueue(to *quirev1.Start, purge bool) error {
 		return err
 	}
 	if dryRun {
-		return q.previewReset(to)
+		res, err := q.session.Admin().PreviewReset(q.Context(), &quirev1.PreviewResetRequest{
+			Topic: q.topic, Queue: q.pathValue("queue"), Start: to, Purge: purge,
+		})
+		return q.writeEffect(res.GetEffect(), err)
 	}
 	req := &quirev1.ResetQueueRequest{Topic: q.topic, Queue: q.pathValue("queue"), Start: to, Purge: purge}
 	identity, err := q.idempotency()

@@ -34,6 +34,11 @@ func TestQueueIsInspectedPausedAndPurgedOverHTTP(t *testing.T) {
 	expect(`"value":"after"`, "POST", queue+"/claim", "")
 	expect(`{"settled":1}`, "POST", queue+"/dead/discard", `{"reason":"<b>"}`)
 
+	const created = `{"skipped":4,"repeated":0,"leased":0,"created":true}`
+	expect(created, "POST", queue+"2/reset?dry-run", `{"to":"end"}`)
+	s.expectProblem(404, "reader_not_found", "POST", queue+"2/purge?dry-run", "")
+	expect(created, "POST", queue+"2/reset", `{"to":"end"}`)
+	expect(created, "POST", group+"/reset?dry-run", `{"to":"end"}`)
 	s.must("POST", group+"/reset", `{"to":"end"}`)
 	expect(`{"skipped":0,"repeated":4,"leased":0}`, "POST", group+"/reset?dry-run", `{"to":"start"}`)
 	expect(`{"readers":[{"topic":"log","kind":"group","name":"g","lag_records":0,"lag_seconds":0}],"cursor":"`, "GET", "/v1/readers?max=1", "")

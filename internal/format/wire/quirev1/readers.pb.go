@@ -263,7 +263,9 @@ type ResetEffect struct {
 	// Leases that end.
 	Leased uint64 `protobuf:"varint,3,opt,name=leased,proto3" json:"leased,omitempty"`
 	// skipped and repeated are not exact.
-	Estimated     bool `protobuf:"varint,4,opt,name=estimated,proto3" json:"estimated,omitempty"`
+	Estimated bool `protobuf:"varint,4,opt,name=estimated,proto3" json:"estimated,omitempty"`
+	// The reset creates the group or queue. skipped then counts the records before its position.
+	Created       bool `protobuf:"varint,5,opt,name=created,proto3" json:"created,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -326,14 +328,23 @@ func (x *ResetEffect) GetEstimated() bool {
 	return false
 }
 
+func (x *ResetEffect) GetCreated() bool {
+	if x != nil {
+		return x.Created
+	}
+	return false
+}
+
 // PreviewResetRequest computes the effect of a reset without changing anything.
 type PreviewResetRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// Set exactly one of group and queue.
-	Group         string `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
-	Queue         string `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
-	Start         *Start `protobuf:"bytes,4,opt,name=start,proto3" json:"start,omitempty"`
+	Group string `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	Queue string `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
+	Start *Start `protobuf:"bytes,4,opt,name=start,proto3" json:"start,omitempty"`
+	// Preview a purge, which ignores start and does not create a missing queue.
+	Purge         bool `protobuf:"varint,5,opt,name=purge,proto3" json:"purge,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -394,6 +405,13 @@ func (x *PreviewResetRequest) GetStart() *Start {
 		return x.Start
 	}
 	return nil
+}
+
+func (x *PreviewResetRequest) GetPurge() bool {
+	if x != nil {
+		return x.Purge
+	}
+	return false
 }
 
 type PreviewResetResponse struct {
@@ -1221,17 +1239,19 @@ const file_quire_v1_readers_proto_rawDesc = "" +
 	"\x05purge\x18\x04 \x01(\bR\x05purge\x12\x0e\n" +
 	"\x02id\x18\x05 \x01(\x04R\x02id\"C\n" +
 	"\x12ResetQueueResponse\x12-\n" +
-	"\x06effect\x18\x01 \x01(\v2\x15.quire.v1.ResetEffectR\x06effect\"y\n" +
+	"\x06effect\x18\x01 \x01(\v2\x15.quire.v1.ResetEffectR\x06effect\"\x93\x01\n" +
 	"\vResetEffect\x12\x18\n" +
 	"\askipped\x18\x01 \x01(\x04R\askipped\x12\x1a\n" +
 	"\brepeated\x18\x02 \x01(\x04R\brepeated\x12\x16\n" +
 	"\x06leased\x18\x03 \x01(\x04R\x06leased\x12\x1c\n" +
-	"\testimated\x18\x04 \x01(\bR\testimated\"~\n" +
+	"\testimated\x18\x04 \x01(\bR\testimated\x12\x18\n" +
+	"\acreated\x18\x05 \x01(\bR\acreated\"\x94\x01\n" +
 	"\x13PreviewResetRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x14\n" +
 	"\x05queue\x18\x03 \x01(\tR\x05queue\x12%\n" +
-	"\x05start\x18\x04 \x01(\v2\x0f.quire.v1.StartR\x05start\"E\n" +
+	"\x05start\x18\x04 \x01(\v2\x0f.quire.v1.StartR\x05start\x12\x14\n" +
+	"\x05purge\x18\x05 \x01(\bR\x05purge\"E\n" +
 	"\x14PreviewResetResponse\x12-\n" +
 	"\x06effect\x18\x01 \x01(\v2\x15.quire.v1.ResetEffectR\x06effect\"\x9a\x01\n" +
 	"\x14ListReaderLagRequest\x12\x14\n" +
