@@ -45,10 +45,11 @@ func current() build {
 // pseudoVersion matches the end of the version that the go command gives to an untagged commit.
 var pseudoVersion = regexp.MustCompile(`[-.]\d{14}-([0-9a-f]{12})$`)
 
-// resolve applies the precedence in the package comment. version and commit are the values set at link time.
+// resolve picks the version and commit of the build. The arguments, which are set at link time, take precedence
+// over the data that the go command recorded, and that data over the VERSION file.
 func resolve(info *debug.BuildInfo, version, commit string) build {
 	b := build{version: strings.TrimSpace(versionFile), commit: "unknown"}
-	recorded, _, _ := strings.Cut(moduleVersion(info), "+") // the suffix is "+dirty"
+	recorded, _, _ := strings.Cut(moduleVersion(info), "+") // remove a "+dirty" suffix
 	if match := pseudoVersion.FindStringSubmatch(recorded); match != nil {
 		b.commit = match[1]
 	} else if tag, ok := strings.CutPrefix(recorded, "v"); ok {

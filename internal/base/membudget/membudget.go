@@ -15,7 +15,7 @@ const (
 	// ConnectionBytes is the allowance for one client connection: its goroutine stacks and its fixed buffers.
 	// Large requests and responses are charged to the share of their server.
 	ConnectionBytes = 48 << 10
-	// maxConnections is the sum of the limits of the native, Redis and HTTP servers.
+	// maxConnections is the sum of the connection limits of the native, Redis and HTTP servers.
 	maxConnections = 22_500
 )
 
@@ -45,14 +45,15 @@ type Shares struct {
 	// SharedReads limits the cache of decoded batches that the members of a consumer group share. ReadAhead
 	// limits the records that queues prefetch.
 	SharedReads, ReadAhead int64
-	// Connections is for the fixed cost of client connections, at ConnectionBytes each.
+	// Connections is the memory reserved for the fixed cost of client connections, at ConnectionBytes each.
 	Connections int64
-	// NativeRequests, NativeResponses, HTTP and Redis are for requests and responses in flight.
+	// NativeRequests, NativeResponses, HTTP and Redis limit the memory that each protocol's server uses for
+	// requests and responses in flight.
 	NativeRequests, NativeResponses, HTTP, Redis int64
 	// RedisShared is how much of the Redis share several connections may use at once for large commands and
 	// replies. The remainder is left for copies of that data, or for a single very large command.
 	RedisShared int64
-	// RedisStreams is for the state of loaded Redis streams.
+	// RedisStreams limits the memory that all loaded Redis streams use together.
 	RedisStreams int64
 	// RedisStream limits the in-memory index of a single Redis stream. A stream that is in use cannot be
 	// evicted, so this limit may be higher than RedisStreams.
@@ -115,13 +116,13 @@ func divide(total int64, servers Servers) Shares {
 	return s
 }
 
-// Default returns the shares of a broker without a configured budget that may use the given memory, which is its
-// container's limit or the size of the machine. It never fails: with too little memory, the shares are those of
-// the minimum budget.
+// Default returns the memory limits of a broker that has no configured budget. The available argument is the
+// container's memory limit or the size of the machine, and the budget is four fifths of it. Default never
+// fails: with too little memory, it uses the minimum budget.
 //
-// The budget is four fifths of the available memory. Three shares differ from those of Divide, because the operator
-// has not dedicated the machine to the broker or planned for a key limit. The value and stream caches stay small.
-// And key indexes may use up to two thirds of the budget, on the assumption that the buffers are not all full at once.
+// The result differs from Divide's in three limits, because the operator has not dedicated the machine to the
+// broker or planned for a key limit. The value cache and the stream cache stay small. Key indexes may use up to
+// two thirds of the budget, on the assumption that the buffers are not all full at once.
 func Default(available int64, servers Servers) Shares {
 	total := available / 5 * 4
 	s := divide(max(total, servers.Minimum()), servers)

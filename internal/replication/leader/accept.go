@@ -15,7 +15,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// emptySpan is the key span of a batch without keys. It is not a valid key range.
+// emptySpan is a deliberately invalid key range. It stands for the keys of a batch whose records have none.
 var emptySpan = keyspace.KeyRange{First: 1}
 
 // Accept validates a batch for a topic and returns an Append with the metadata needed to route and deduplicate

@@ -17,13 +17,13 @@ import (
 type Append struct {
 	Batch   []byte
 	Records int
-	// Span covers the positions of the batch's keys, once Located is set. It is not a valid key range if there
-	// are no keys.
+	// Span is the smallest key range that contains the hashes of all keys in the batch. It is valid only if
+	// Located is set and the batch has keys.
 	Span    keyspace.KeyRange
 	Located bool
-	// Ops, if not empty, are key operations from which the leader builds Batch; see KeyBatch. Single is set if
-	// the append was made by KeyWrite.Append for one operation. Loads holds existing records that the
-	// operations need, which the driver has read from the log.
+	// Ops, if not empty, lists key operations, such as puts and deletes, from which the leader builds Batch;
+	// see KeyBatch. Single is set if KeyWrite.Append created the append for one operation. Loads holds the
+	// current values of keys that the operations need, which the driver has read from disk.
 	Ops    []KeyWrite
 	Single bool
 	Loads  []Load
@@ -33,7 +33,8 @@ type Append struct {
 	Internal bool
 	// Ambiguous is set if an earlier attempt on another broker got no response and may be in the log.
 	Ambiguous bool
-	// Fences is set if the append has no records and fences a producer's earlier sessions, see Fence.
+	// Fences is set if the append has no records and only makes the range reject a producer's earlier sessions;
+	// see Fence.
 	Fences bool
 	// UploadKey is the idempotency key of the upload that the batch belongs to, if any.
 	UploadKey string
@@ -45,12 +46,14 @@ type Append struct {
 	sequenced *sequenced
 	messages  []producers.Message
 	condition *condition
-	// acked is set if the append was acknowledged early and is only waiting to commit.
+	// acked is set if the client was acknowledged as soon as the leader's own replica was durable, and the
+	// append has yet to commit.
 	acked bool
-	// returned is set on the retry of a key operation that was acknowledged early and then rolled back. No
-	// earlier attempt of it is in the log.
+	// returned is set when a key operation is retried because it was rolled back after the client had been
+	// acknowledged. The log is then known to contain no earlier attempt of it.
 	returned bool
-	// original, if not nil, is the append as it was before dropDuplicateMessages removed records.
+	// original is the append as the client sent it, if records with duplicate message IDs have since been
+	// removed from the batch. Otherwise it is nil.
 	original *Append
 }
 

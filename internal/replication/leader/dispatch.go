@@ -59,7 +59,8 @@ func (r *Leader) DispatchQueued() {
 	case cr.Open == nil:
 		r.work.Refresh = true
 	case to == r.cfg.Self.Store && r.cfg.Env.Elapsed() < r.yieldUntil && r.hasLiveReplica(cr):
-		// Back off, so that another store can take over.
+		// This process recently gave up leadership. It starts no election yet, so that another store can take
+		// over.
 	case to == r.cfg.Self.Store:
 		r.AcquireLeadership()
 	case !to.IsZero():

@@ -18,9 +18,9 @@ func Fence(id batch.ProducerID, session uint64, keyRange keyspace.KeyRange, bega
 	}
 }
 
-// fence executes an append made by Fence, writing a control record that fences the producer's earlier sessions.
-// It writes the record even if the session is already known. The in-memory state still has a session whose
-// batches were truncated, so the log may lack it.
+// fence writes a control record that makes the range reject a producer's earlier sessions. It writes the record
+// even if the new session is already known in memory, because the batches that introduced that session may have
+// been truncated from the log.
 func (r *Leader) fence(a *Append, at ident.Timestamp) bool {
 	id, session := a.sequenced.fields.ID, a.sequenced.fields.Session
 	r.updatePolicy()

@@ -15,7 +15,8 @@ type Follower struct {
 	// These fields hold the segment and the offset up to which the log has been replayed.
 	in ident.SegmentID
 	at ident.Offset
-	// completeAt is the last topic state for which the index was known to be complete.
+	// completeAt is the most recent catalog entry of the topic under which the index was known to contain every
+	// live key.
 	completeAt *catalog.Topic
 }
 
@@ -98,10 +99,11 @@ func (f *Follower) read(x *Recovery, g *catalog.OpenSegment, to ident.Offset) er
 	return nil
 }
 
-// Keys returns the index for stale reads, or nil if it has never been complete. This store may learn that
-// segments were trimmed before it has replayed the compacted copies of their records. In that case an index
-// that was complete earlier is returned without applying the trim, so that it still shows a state that once
-// existed.
+// Keys returns the index for stale reads, or nil if it has never contained all live keys.
+//
+// Compaction copies the live records of old segments to the end of the log and then trims those segments. A
+// follower may learn of the trim before it has replayed the copies, and applying the trim would then make live
+// keys disappear. In that case Keys returns the index without the trim, which is outdated but consistent.
 func (f *Follower) Keys(t *catalog.Topic, id ident.RangeID) *KeyIndex {
 	if f.completeAt == t {
 		return f.keys

@@ -9,15 +9,16 @@ import (
 // Compaction can empty a segment moments after its last record was written. Deleting it at once would make a
 // reader that lags slightly, or is reconnecting, miss changes. So it is kept for a grace period.
 const (
-	// gracePeriod is counted from the segment's last record, and is longer than a failover takes.
+	// gracePeriod is how long a compacted segment is kept for slow readers, counted from its last record. It is
+	// longer than a failover takes.
 	gracePeriod = 10 * time.Second
-	// graceFactor limits the disk space used. The period ends early once the log after the segment has reached
-	// graceFactor times the compaction threshold.
+	// graceFactor limits the disk space of compacted segments that are kept for slow readers. A segment is
+	// deleted early once the log after it has grown to graceFactor times the compaction threshold.
 	graceFactor = 4
 )
 
-// SkipGrace waives the grace period for all records appended so far. It is used when compaction is requested
-// explicitly.
+// SkipGrace lets the records appended so far be deleted as soon as they are compacted, without the usual delay
+// for slow readers. It is used when compaction is requested explicitly.
 func (r *Leader) SkipGrace() { r.skipGraceUntil = r.now() }
 
 // pastGrace returns those of the given compacted segments, from the oldest on, that have been kept long enough

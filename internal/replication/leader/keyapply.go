@@ -151,9 +151,9 @@ func (w *KeyWrite) checkConditions(now *cache.Value, isCounter bool, expiry iden
 	return nil
 }
 
-// markAmbiguous changes a rejection to unknown_outcome, because an earlier attempt got no response and may
-// still be applied. A failed IfVersion condition is left unchanged: an outdated version can never match again,
-// not even for the earlier attempt.
+// markAmbiguous changes a rejection to unknown_outcome, because an earlier attempt of the write got no response
+// and may still be applied. A failed IfVersion condition stays a rejection: versions only increase, so the
+// earlier attempt would fail that condition too.
 func (w *KeyWrite) markAmbiguous(out *KeyOutcome) {
 	if out.Err == nil || w.IfVersion != "" && status.CodeOf(out.Err) == status.ConditionFailed {
 		return

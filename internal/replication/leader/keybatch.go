@@ -23,7 +23,8 @@ const (
 type KeyBatch struct {
 	// Ops holds at most MaxKeyOps operations that have passed Check.
 	Ops []KeyWrite
-	// Number, if not nil, makes retries idempotent. Ops[i] has the sequence number Number.First+i.
+	// Number, if not nil, holds the producer ID and sequence numbers by which retries are deduplicated. Ops[i]
+	// has the sequence number Number.First+i.
 	Number *batch.Producer
 	Began  quorum.Instant
 	// Submit routes an append to the range of its first operation.
@@ -66,8 +67,9 @@ func (b *KeyBatch) onResult(res Result, err error) {
 	for i := range res.Keys {
 		b.returned += len(res.Keys[i].Bytes)
 	}
-	// After a lost response, the remaining operations may already be in the log. Continue even past the size
-	// limit, so that they are retried with the same sequence numbers and deduplicated.
+	// If an earlier attempt got no response, the remaining operations may already be in the log. They are then
+	// submitted even if the response is over its size limit, so that they keep their sequence numbers and are
+	// deduplicated.
 	b.ambiguous = res.Ambiguous
 	if len(b.outcomes) == len(b.Ops) || b.returned >= MaxReturnedBytes && !b.ambiguous {
 		b.Done(b.outcomes)

@@ -25,14 +25,15 @@ type draft struct {
 	values  []draftValue
 	// filter is a one-hash Bloom filter of the keys in the batch. It lets most lookups skip the linear search.
 	filter [filterBits / 64]uint64
-	// tick is set if an operation found a key that has expired by the current time, but not yet by the log's
-	// clock. A record that advances the log's clock must then commit before the result is reported.
+	// tick is set if an operation found a key whose expiry has passed on the wall clock but is later than the
+	// newest append time in the log. A record with the current time must then commit before the result is
+	// reported, so that all replicas agree that the key has expired.
 	tick bool
-	// cache is set if the batch has a value that belongs in the value cache. The short result of an increment
-	// does not: it is inline in the index, where the next increment finds it.
+	// cache is set if the batch writes a value that should be added to the value cache. Short results of
+	// increments are not cached, because they are stored in the key index itself.
 	cache bool
-	// read holds the existing values that the operations have read, if the topic acknowledges writes before
-	// they commit. They are kept so that a retry need not read them from disk; see pending.read.
+	// read holds the previous values that the operations have read. It is used only if the topic acknowledges
+	// writes before they commit, so that a write that is rolled back can be retried without a disk read.
 	read []Load
 	// The remaining fields are scratch space, reused for each record to avoid allocations.
 	now, cached cache.Value
@@ -47,8 +48,9 @@ type draftValue struct {
 	cache.Value
 }
 
-// tryKeyOps implements tryAppend for key operations. It evaluates as many of them as it can, in order and
-// against the log including its uncommitted records, and appends the resulting records as one batch.
+// tryKeyOps executes an append that consists of key operations, such as puts and deletes. It evaluates as many
+// of them as it can, in order and against the log including its uncommitted records, and appends the resulting
+// records as one batch.
 func (r *Leader) tryKeyOps(a *Append, at ident.Timestamp) bool {
 	byID, answered := r.deduplicateKeyOps(a, at)
 	if answered {
@@ -96,7 +98,8 @@ func (d *draft) reset() {
 	*d = draft{records: d.records[:0], values: d.values[:0], delta: d.delta, headers: d.headers}
 }
 
-// draftOps evaluates operations until one belongs to another range, needs a value from disk, or does not fit.
+// draftOps evaluates the append's key operations and adds their records to the batch being built. It stops at
+// an operation that belongs to another range, needs a value from disk, or does not fit into the batch.
 func (r *Leader) draftOps(d *draft, a *Append, at ident.Timestamp) {
 	first := keyindex.Version{Epoch: r.log.Epoch(), Offset: r.log.Tail().End}
 	isCounter, maxBytes := r.keys.Counter.Index != nil, int(r.cfg.Env.Topic().Settings.MaxValueBytes)

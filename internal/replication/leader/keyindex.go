@@ -70,7 +70,7 @@ func (x *KeyIndex) append(maps SegmentMaps, b []byte) error {
 	if err := x.Append(&x.reader); err != nil || x.Log.Index == nil {
 		return err
 	}
-	x.Sweep(1) // incrementally remove the keys left over by Forget and by splits
+	x.Sweep(1) // remove a few keys that a trim or a split has made obsolete
 	if maps == nil {
 		return nil
 	}
@@ -101,8 +101,8 @@ func (x *KeyIndex) rewriteLive(s *keyindex.Source, b *batch.Builder, budget int)
 	return x.Counter.CopyLive(s, b, budget)
 }
 
-// hasAll reports whether the index is complete although segments have been trimmed. For that it must have
-// replayed the copies that compaction made of their live records.
+// hasAll reports whether the index still contains every live key after old segments have been trimmed. That is
+// so if it has replayed the copies that compaction made of those segments' live records.
 func (x *KeyIndex) hasAll(t *catalog.Topic, cr *catalog.Range) bool {
 	if !t.Type.Compacts() || t.Settings.RetentionBytes > 0 || t.Settings.RetentionAge > 0 {
 		return true
@@ -110,7 +110,7 @@ func (x *KeyIndex) hasAll(t *catalog.Topic, cr *catalog.Range) bool {
 	return !slices.ContainsFunc(t.Lineage(cr), func(in *catalog.Range) bool { return !x.Covers(in.ID, in.Start) })
 }
 
-// beginKeys registers the open segment with the index, unless that was done already.
+// beginKeys adds the open segment to the key index's list of segments, unless it is already there.
 func (r *Leader) beginKeys() error {
 	open, _, _ := r.log.Committed()
 	if r.keys == nil || r.keys.open == open.ID {

@@ -17,9 +17,9 @@ type Found struct {
 	Expiry  ident.Timestamp
 	Sum     int64
 	Short   cache.Short
-	// Tick is set if the key has expired by the wall clock but not yet by the log's clock. The leader must
-	// commit a record that advances the log's clock before it reports the key as expired, so that all replicas
-	// agree (K6).
+	// Tick is set if the key's expiry has passed on the wall clock but is later than the newest append time in
+	// the log. The leader must commit a record with the current time before it reports the key as expired, so
+	// that all replicas agree (K6).
 	Tick bool
 }
 
@@ -55,7 +55,7 @@ func (r *Leader) FindKey(key []byte, version keyindex.Version) Found {
 	}
 	f := r.keys.Find(key, version, 0)
 	if f.Found && r.keys.Log.Index != nil && !r.retained(f.Place) {
-		return Found{} // the index forgets only whole segments, but a trim can end inside one
+		return Found{} // the record was trimmed, although the index still lists its segment
 	}
 	f.Tick = f.Expiry != 0 && keyindex.ExpiryOf(f.Expiry) <= r.cfg.Env.Now() // read the clock only for keys that expire
 	if f.Tick && r.breaks(ruleKeyTick) {

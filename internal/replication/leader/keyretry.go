@@ -19,15 +19,15 @@ func (r *Leader) deduplicateKeyOps(a *Append, at ident.Timestamp) (byID, answere
 			r.completeRetry(a, []producers.Result{{Status: producers.Appended, Place: first}}, at)
 			return true, true
 		}
-		// Before an upgrade, the first attempt may have been recorded under a producer ID instead of the
-		// message ID. Rely on the message ID alone only if that is ruled out.
+		// If the first attempt was made before a cluster upgrade, the log has it under a producer ID instead of
+		// the message ID. Deduplicate by message ID alone only if there can be no such attempt.
 		if !r.producers.Policy.Unscoped && !r.producers.Knows(w.Number.ID, at) {
 			return true, false
 		}
 	}
-	// After a split, only some of the operations belong to this range. Look up all of those, not only the
-	// leading ones that this append could execute. A rejected operation leaves no record, but finding a later
-	// one in the log proves that it was already evaluated.
+	// Look up every operation whose key is in this range, even those that follow an operation of another range
+	// and so cannot be executed yet. A rejected operation leaves no record in the log, and only the record of a
+	// later operation proves that it was already evaluated.
 	all, prefix := a.sequenced.records, 0
 	for prefix < len(all) && r.cfg.KeyRange.Contains(all[prefix].Position) {
 		prefix++
@@ -110,9 +110,9 @@ func appliedOps(ops []KeyWrite, outcomes []KeyOutcome) []KeyWrite {
 	return ops
 }
 
-// retries returns the appends to submit in order to retry this one, normally just a copy of it. Key operations
-// that were already acknowledged get one append per write. A single append might execute only some of them, for
-// example after a split, and no caller is left to submit the rest.
+// retries returns the appends that must be submitted to retry this one, which is normally just one copy of it.
+// If its key operations were already acknowledged, each write gets an append of its own. A combined append
+// might execute only some of them, for example after a split, and no caller would be left to submit the rest.
 func (a *Append) retries(returned bool) (list []Append) {
 	if !a.acked || a.Ops == nil {
 		return []Append{*a}

@@ -73,7 +73,7 @@ type KeyWrite struct {
 	// version. At most one may be set.
 	IfAbsent  bool
 	IfVersion string
-	// If holds further conditions.
+	// If holds conditions on whether the key exists and on its expiry, in addition to IfAbsent and IfVersion.
 	If KeyCondition
 	// ReturnOld asks for the previous value, whether or not the conditions hold.
 	ReturnOld bool
@@ -81,8 +81,9 @@ type KeyWrite struct {
 	Uncached bool
 	// Delta is the amount to add.
 	Delta int64
-	// Number, if not nil, holds the producer ID, session and sequence number that deduplicate retries. It names
-	// no preceding record (Prev equals Floor), because key writes are not ordered relative to each other.
+	// Number, if not nil, holds the producer ID, session and sequence number by which retries are deduplicated.
+	// Key writes may be applied in any order, so it must not require an earlier sequence number to be in the
+	// log (its Prev must equal its Floor).
 	Number *batch.Producer
 	// ID is the digest of the write's message ID, or zero. Set it with Identify.
 	ID producers.MessageID
@@ -159,16 +160,17 @@ func (w *KeyWrite) NeedsLevel5(typ catalog.TopicType) bool {
 	return w.Change > KeyTouch || w.Change == KeyTouch && typ == catalog.Cache || w.ExpireAt != 0 || w.If != 0 || w.ReturnOld
 }
 
-// Append returns the Append for a single write that has passed Check. It copies w and w.Number. The outcome is
-// reported in the Result's own fields, and a rejection as the error.
+// Append wraps a single write, which must have passed Check, in an append request. It copies w and w.Number.
+// The outcome is reported directly in the Result instead of in Result.Keys, and a rejection is reported as the
+// error.
 func (w *KeyWrite) Append(began quorum.Instant, done func(Result, error)) Append {
 	a := KeyAppendOf([]KeyWrite{*w}, w.Number, began, done)
 	a.Single = true
 	return a
 }
 
-// KeyAppendOf returns the Append that executes a prefix of ops; see KeyBatch. It copies number, which may be
-// nil, but not ops.
+// KeyAppendOf returns an append request that executes as many of the given operations as it can, in order; see
+// KeyBatch. It copies the producer fields, which may be nil, but not the operations.
 func KeyAppendOf(ops []KeyWrite, number *batch.Producer, began quorum.Instant, done func(Result, error)) Append {
 	at := keyspace.PositionOf(ops[0].Key)
 	a := Append{Ops: ops, Span: keyspace.KeyRange{First: at, Last: at}, Located: true, Records: len(ops), Began: began, Done: done}

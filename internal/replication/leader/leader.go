@@ -84,8 +84,8 @@ type Env interface {
 	Outdated(ident.SegmentID) bool
 	// Level returns the cluster's feature level.
 	Level() int
-	// Refusal returns the error with which the store rejected the last append, and Failure the error with which
-	// it stopped.
+	// Refusal returns the error with which the local store rejected the last append. Failure returns the error
+	// that stopped the store permanently.
 	Refusal() error
 	Failure() error
 	// Limit counts a hit of the named limit in the metrics.
@@ -138,13 +138,13 @@ type Leader struct {
 	// open is set while appends go straight to the log. Otherwise they wait in queue.
 	open  bool
 	queue []Append
-	// pending holds the uncommitted appends and the responses that depend on them. orphaned holds those left
-	// from an earlier period of leadership.
+	// pending holds the uncommitted appends, and the responses that must wait for them to commit. orphaned
+	// holds such entries from before this process last lost leadership, until their outcome is known.
 	pending, orphaned pendingQueue
 	pendingBuf        pendingQueue // backing array of pending; see addPending
 	token             uint64
-	// returned is the number of appends at the front of the queue that are there for a retry, because the log
-	// handed them back uncommitted.
+	// returned is the number of appends at the front of the queue that are being retried because their segment
+	// was sealed before they committed.
 	returned int
 	// onDrained, if not nil, is called when pending becomes empty.
 	onDrained func()
@@ -159,10 +159,12 @@ type Leader struct {
 	snapshot  snapshot
 	// keys is the key index, or nil if the topic has none or it has not been recovered.
 	keys *KeyIndex
-	// endedKeys is the key index after a split or merge. Only child ranges use it.
+	// endedKeys is the final key index of a range that was split or merged. It is kept only so that the child
+	// ranges can inherit it.
 	endedKeys *KeyIndex
-	// inherited, if not zero, is the epoch for which the producers and keys inherited from the parents are
-	// valid. In a later epoch another leader may have appended, so they must be recovered from the log.
+	// inherited is the epoch in which this range inherited its producer state and key index from its parent
+	// ranges, or zero. In a later epoch another leader may have appended, so both must then be recovered from
+	// the log.
 	inherited ident.Epoch
 	// skipGraceUntil is the append time up to which compacted segments are trimmed at once, instead of being
 	// kept for slow readers; see SkipGrace.
@@ -172,8 +174,8 @@ type Leader struct {
 	// the reason for that roll.
 	probing    bool
 	rollReason RollReason
-	// ending is non-nil while the range is being frozen for a split or merge. It receives the proposal that
-	// seals the range; see Freeze.
+	// ending is non-nil while the range is being frozen for a split or merge. It is called with the catalog
+	// proposal that seals the range's log; see Freeze.
 	ending func(quorum.Proposal)
 	// ended is the reason why the range accepts no more appends. It is ErrMoved after a split or merge.
 	ended error
@@ -224,10 +226,11 @@ type Work struct {
 	StateChanged bool
 	// Forward lists appends to send, in order, to the leader on another node.
 	Forward []Forward
-	// Dropped lists appends that the log dropped. The driver calls QueueForRetry for each.
+	// Dropped lists appends that are certainly not in the log, because leadership changed before they
+	// committed. The driver calls QueueForRetry for each.
 	Dropped []Append
-	// Load lists appends whose key operations need records from the log. The driver fills in Append.Loads and
-	// submits each again, or rejects it if that fails or its time is up.
+	// Load lists appends whose key operations need existing values from disk. The driver reads the values into
+	// Append.Loads and resubmits each append, or rejects it if the read fails or the append has timed out.
 	Load []Append
 }
 

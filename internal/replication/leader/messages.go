@@ -95,9 +95,9 @@ func (a *Append) without(indices []int) (*Append, error) {
 	return &rest, in.Err()
 }
 
-// cloneForRetry returns a copy of an append to retry after the log has handed it back uncommitted or dropped
-// it. It restores records that were removed as duplicates, since their originals may have been rolled back too.
-// The copy has its own batch, because replication may still be sending the old one.
+// cloneForRetry returns a copy of an append that failed to commit and must be retried. It restores records that
+// were removed as duplicates, since their originals may have been rolled back too. The copy has its own batch,
+// because replication may still be sending the old one.
 func (a *Append) cloneForRetry() Append {
 	if a.original != nil {
 		return *a.original

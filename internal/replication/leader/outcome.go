@@ -55,7 +55,8 @@ func (r *Leader) OnAppendResult(res quorum.Result) {
 	}
 }
 
-// completePending completes a pending entry, unless it has no callback.
+// completePending reports the outcome of an uncommitted append or a waiting response to its caller. It does
+// nothing for an entry without a callback.
 func (r *Leader) completePending(p *pending, err error) {
 	if p.a.Done == nil {
 		return
@@ -84,15 +85,15 @@ func (r *Leader) outcomeError(res quorum.Result) error {
 		"the range lost its leader before the append was confirmed; it may or may not have been committed")
 }
 
-// requeue queues an append again after the log has handed it back uncommitted, so that it is validated again.
-// It goes after the appends that were handed back earlier and before all others, which preserves the order. The
-// batch is copied, because replication may still be sending the old bytes.
+// requeue queues an append again after its segment was sealed without it, so that it is validated again. To
+// preserve order, it goes after other such appends and before all new ones. The batch is copied, because
+// replication may still be sending the old bytes.
 func (r *Leader) requeue(p *pending) {
 	switch {
 	case p.a.Done == nil:
-		return // a control batch, which is regenerated if needed
+		return // control batches are not retried, but written again when needed
 	case p.a.Internal:
-		r.completePending(p, ErrNoLeader) // the internal caller retries
+		r.completePending(p, ErrNoLeader) // the broker component that issued the append retries it
 		return
 	}
 	if p.token != 0 {
@@ -115,14 +116,14 @@ func (r *Leader) requeue(p *pending) {
 	r.returned += len(retries)
 }
 
-// reroute passes a dropped append to the driver, which retries it at the new leader. Its order is preserved
-// only if it has producer sequence numbers.
+// reroute passes an append that was dropped in a leader change to the driver, which retries it at the new
+// leader. Its order is preserved only if it has producer sequence numbers.
 func (r *Leader) reroute(p *pending) {
 	switch {
 	case p.a.Done == nil:
 		return
 	case p.a.Internal:
-		r.completePending(p, ErrNoLeader) // the internal caller or the next leader redoes it
+		r.completePending(p, ErrNoLeader) // the issuing component or the next leader repeats the append
 		return
 	}
 	retry := p.a.cloneForRetry()

@@ -14,7 +14,7 @@ type pending struct {
 	token     uint64
 	base, end ident.Offset // offsets of the append
 	batch     []byte
-	a         Append // zero for a control batch without a callback
+	a         Append // the request; zero for a control batch without a callback
 	at        ident.Timestamp
 	res       Result
 	err       error
@@ -30,7 +30,8 @@ type pending struct {
 // pendingQueue holds pending entries in log order. The first entry is always an append.
 type pendingQueue []pending
 
-// take removes the first append, if it has this token, and the responses that directly follow it.
+// take removes and returns the oldest uncommitted append, if it has the given token, along with the responses
+// that were waiting only for it to commit.
 func (f *pendingQueue) take(token uint64) (x pending, resting []pending, ok bool) {
 	list := *f
 	if len(list) == 0 || list[0].token != token {

@@ -46,7 +46,7 @@ func (r *Leader) Recovery(t *catalog.Topic, log Segments, workers *Workers) Reco
 	x := Recovery{Topic: t, Log: log, Workers: workers, policy: policyOf(t, r.cfg.Env.Level()), broken: r.cfg.broken}
 	var ok bool
 	if x.Range, ok = t.Range(r.cfg.Range); !ok {
-		x.Range = &catalog.Range{ID: r.cfg.Range, KeyRange: r.cfg.KeyRange} // no longer in the catalog
+		x.Range = &catalog.Range{ID: r.cfg.Range, KeyRange: r.cfg.KeyRange} // the range has left the catalog
 	}
 	return x
 }
@@ -85,7 +85,8 @@ func (x *Recovery) producersOf(cr *catalog.Range) (*producers.State, error) {
 // producersIn replays a segment from its last complete snapshot. It returns nil if the segment does not contain
 // the whole state.
 func (x *Recovery) producersIn(cr *catalog.Range, g *catalog.OpenSegment) (*producers.State, error) {
-	// Only the end of a segment can hold a snapshot that a crash cut short. The log before it has the same state.
+	// If a crash left the last producer snapshot incomplete, fall back to the previous one. No data follows an
+	// incomplete snapshot, so replaying the log up to its start yields the same state.
 	for end := x.Log.End(cr, g); end > g.Base; {
 		from, err := x.lastSnapshot(cr, g, end)
 		if err != nil {

@@ -15,8 +15,9 @@ const (
 	_ RollReason = iota
 	// Full means that the segment is full or old, or that a better replica set is available.
 	Full
-	// Renew means that the next segment needs a new epoch, because the topic's durability changed or a follower
-	// promised an epoch that was never granted.
+	// Renew means that the next segment needs a new epoch. Either the topic's durability setting changed, or a
+	// follower rejects the current epoch because it promised a higher one to a candidate that never became
+	// leader.
 	Renew
 )
 
@@ -62,9 +63,9 @@ func (r *Leader) roll() {
 		return
 	}
 	if renew {
-		// Do not wait for pending appends: they may need the very follower that rejects the current epoch.
-		// Uncommitted ones are handed back and retried. An operation that was waiting for them is abandoned,
-		// and its caller sees the state change.
+		// Do not wait for pending appends: they may be unable to commit without the follower that rejects the
+		// current epoch. They are retried in the next segment. Any operation that was waiting for them, such as
+		// a split, is abandoned, and its caller is woken by the state change.
 		r.rollReason, r.open, r.onDrained, r.ending = 0, false, nil, nil
 		_ = r.log.Regrant()
 		return

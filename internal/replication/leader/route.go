@@ -19,7 +19,8 @@ type Routes struct {
 	topic *catalog.Topic
 	// ranges holds the active ranges, sorted by key range.
 	ranges []*catalog.Range
-	// cuts holds the first position of every range except the first, or a single 0 if there is only one range.
+	// cuts holds the boundaries between the active ranges: the first key position of every range except the
+	// first. If there is only one range, it holds a single 0.
 	cuts []ident.Position
 }
 
@@ -168,7 +169,7 @@ func (s *Routes) splitBatch(a *Append) ([]Part, error) {
 	parts := make([]Part, 0, len(targets))
 	for _, x := range targets {
 		if x.a.Records == 0 {
-			all.left-- // the default range for leading keyless records received no record
+			all.left-- // this range received no records, so expect no completion from it
 			continue
 		}
 		x.a.Batch, x.a.Done = x.builder.Finish(), all.partDone
@@ -221,8 +222,9 @@ func (a *Append) markAmbiguous(err error) error {
 	case err == nil || !a.Ambiguous:
 		return err
 	case AsRejection(err) != nil, status.CodeOf(err) == status.ConditionFailed && a.ifVersion():
-		// These errors stay accurate. After a Rejection the producer retries with the same sequence numbers. An
-		// outdated version never matches again, not even for an earlier attempt that arrives late.
+		// These errors hold even if an earlier attempt is still in flight. After a Rejection, the producer
+		// retries with the same sequence numbers and is deduplicated. After a version mismatch, the earlier
+		// attempt fails too, because versions only increase.
 		return err
 	}
 	return UnknownOutcome("an earlier attempt got no response, and the retry failed", err)

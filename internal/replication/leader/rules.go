@@ -11,7 +11,7 @@ type rule uint8
 
 const (
 	ruleNone rule = iota
-	// Producers (P).
+	// These rules cover idempotent producers (the P rules in docs/rules.md).
 	ruleRetry       // a retry is deduplicated
 	rulePartial     // a partially duplicate batch is rejected
 	ruleOrder       // an out-of-order batch is rejected
@@ -23,7 +23,7 @@ const (
 	ruleMerge       // a merge keeps the producers of both parents
 	ruleParentOwner // only the leader that ended a range passes on its state
 	ruleKeepState   // trimming never removes the only producer snapshot
-	// Keys (K, R9, I9, I12).
+	// These rules cover reads and writes by key (the K rules, R9, I9 and I12 in docs/rules.md).
 	ruleKeyAppended  // a condition sees uncommitted appends
 	ruleKeyCommitted // a get sees only committed records
 	ruleKeyWait      // a rejection waits for the records it depends on to commit

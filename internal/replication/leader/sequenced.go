@@ -125,8 +125,8 @@ func (r *Leader) rejectionError(a *Append, v *producers.Evaluation) error {
 		}
 		return refusal
 	case status.OutOfOrder:
-		// The preceding record may be in another range, after a split that the producer does not know about
-		// yet.
+		// If the batch's key range extends beyond this range, the producer has missed a split, and the record
+		// that seems to be missing may be in another range. Report range_moved instead of out_of_order.
 		if both, _ := a.sequenced.fields.KeyRange.Intersect(r.cfg.KeyRange); both != a.sequenced.fields.KeyRange {
 			return moved(r.cfg.Env.Topic())
 		}

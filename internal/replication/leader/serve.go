@@ -49,9 +49,8 @@ func (r *Leader) Recovered(epoch ident.Epoch, known RecoveredState, err error) b
 		r.failQueued(err)
 		return false
 	case known.Keys != nil && r.latestCatalogRange().Epoch > epoch:
-		// This process became leader based on an old view of the catalog, and the recovery has used a newer
-		// one. The key index includes the records of later leaders, so this leader's open segment cannot
-		// continue it.
+		// This process became leader based on an outdated catalog entry, and the recovery has read a newer one.
+		// The recovered key index includes records of later leaders, so this process must resign.
 		r.log.Resign()
 	default:
 		r.producers, r.keys = known.Producers, known.Keys
@@ -78,8 +77,8 @@ func (r *Leader) resume() {
 		r.queue = append(r.queue, a)
 	}
 	if r.open && !r.snapshot.written {
-		// Write a snapshot, so that recovery no longer needs the earlier segments. If that fails, the next
-		// append tries again.
+		// Write a snapshot of the producer state, so that recovery no longer needs the earlier segments. If
+		// that fails, the next append tries again.
 		_ = r.writeSnapshot(r.now())
 	}
 	r.CheckDurability()

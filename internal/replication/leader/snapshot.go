@@ -8,8 +8,8 @@ import (
 // snapshot tracks the producer snapshots in the open segment. One is written at the start of the segment and
 // more at intervals, so that a new leader has little to replay.
 type snapshot struct {
-	// written is set if the segment has a snapshot, and end is then the offset after that snapshot. next is the
-	// segment size in bytes at which another snapshot is due.
+	// written is set if the open segment contains a snapshot of the producer state, and end is then the offset
+	// after that snapshot. next is the segment size in bytes at which another snapshot is due.
 	written bool
 	end     ident.Offset
 	next    uint64
@@ -19,9 +19,10 @@ type snapshot struct {
 	last uint64
 }
 
-// A snapshot is written again once the log has grown by snapshotRatio times its size, which bounds its
-// share of the disk. maxSnapshotInterval takes precedence: a new leader replays everything after the
-// last snapshot, and must be ready within a second even with a full table of message IDs.
+// These constants control how often the producer state is written to the log. A new snapshot is due once the
+// log has grown by snapshotRatio times the size of the last one, which limits the disk space that snapshots
+// take. It is due at the latest after maxSnapshotInterval, because a new leader replays everything after the
+// last snapshot and must be ready within a second, even with a full table of message IDs.
 const (
 	snapshotRatio       = 16
 	maxSnapshotInterval = 96 << 20
@@ -59,9 +60,9 @@ func (r *Leader) writeProducers(at ident.Timestamp) error {
 	return nil
 }
 
-// snapshotAllowance returns the bytes by which a large snapshot raises the thresholds for rolling a
-// segment and for compacting. Each roll writes the snapshot again, and compaction counts it as garbage,
-// so without the allowance a snapshot larger than a threshold would trigger the next roll by itself.
+// snapshotAllowance returns how many bytes to add to the thresholds for rolling a segment and for compacting,
+// when the producer snapshot is large. Every new segment starts with that snapshot, and compaction counts it as
+// garbage. Without the allowance, a snapshot larger than a threshold would cause endless rolls.
 func (r *Leader) snapshotAllowance() uint64 {
 	if r.snapshot.last < minRollBytes {
 		return 0

@@ -11,7 +11,7 @@ import (
 // pendingWrite is a disk write in flight.
 type pendingWrite struct {
 	kind    WriteKind
-	replica *replica // nil for a promise
+	replica *replica // the replica written to; nil if the write persists a promised epoch
 	tail    Tail
 	bytes   int
 }
@@ -43,7 +43,7 @@ func (r *Range) Stored(now Instant, serial uint64, done WriteOutcome) {
 	}
 	if w.kind == WritePromise {
 		if done != Durable {
-			r.promising = 0 // the next request for this epoch writes it again
+			r.promising = 0 // the next request for this epoch retries the failed write
 			r.dropFences(serial)
 		}
 		r.respondToFences()
@@ -93,7 +93,7 @@ func (r *Range) handleDiskFull(c *replica, w pendingWrite, serial uint64) {
 		c.full = true
 		c.rollBack()
 	case WriteTruncate, WriteSeal:
-		c.sealing = false // retried when the seal arrives again
+		c.sealing = false // sealing is retried when the leader resends the seal
 		c.written = c.durable
 	}
 	if w.kind <= WriteAppend && r.rejectUnwritten(c) {
@@ -118,8 +118,9 @@ func (r *Range) soleReplicaFull() bool {
 	return c != nil && c.full && r.isSoleReplica(c)
 }
 
-// rejectUnwritten fails all appends after the durable tail of a sole replica and rewinds the stream, as if they
-// had never been made. It returns false if c is not a sole replica.
+// rejectUnwritten handles a full disk when c is the segment's only replica. It fails all appends that are not
+// yet durable and resets the end of the log, as if they had never been made. It returns false if the segment
+// has other replicas.
 func (r *Range) rejectUnwritten(c *replica) bool {
 	if !r.isSoleReplica(c) {
 		return false
@@ -146,9 +147,9 @@ func (r *Range) stopOnFailure() {
 	r.order, r.fences = nil, nil
 }
 
-// learnSeal records how the catalog sealed a segment. A seal is final, so it is accepted from any source. A
-// replica that extends past the seal is truncated, and one that falls short waits for the missing batches.
-// After that the replica is immutable.
+// learnSeal records a segment's seal, which is its final end offset and checksum as committed in the catalog. A
+// seal never changes, so it is accepted from any source. A local replica that is longer is truncated, and one
+// that is shorter waits for the missing batches. After that the replica is immutable.
 func (r *Range) learnSeal(id ident.SegmentID, seal catalog.Seal) {
 	if r.state == Serving && r.active.seg.ID == id {
 		r.stepDown(Deposed)
@@ -182,7 +183,8 @@ func (r *Range) sealReplica(c *replica) {
 	r.write(Write{Kind: WriteSeal, Segment: c.seg, Tail: end}, c)
 }
 
-// completeSeal releases a replica whose seal is durable, and acknowledges the Seal request if there was one.
+// completeSeal drops the in-memory state of a replica that has been durably sealed, and acknowledges the
+// leader's Seal request if there was one.
 func (r *Range) completeSeal(c *replica) {
 	r.markClosed(c.seg.ID)
 	if c.lastRequest.Kind == Seal {
@@ -212,9 +214,9 @@ func (r *Range) markClosed(id ident.SegmentID) {
 	}
 }
 
-// Forget drops a segment that the driver is deleting because of a committed command. A late message cannot
-// recreate it here. This store also stops replicating it, because a peer that has deleted it and restarted
-// since would recreate it.
+// Forget drops a segment that the driver is deleting because of a committed catalog command, and ensures that a
+// late message cannot recreate it locally. It also stops sending the segment to other stores, because one that
+// has deleted it and then restarted would recreate it.
 func (r *Range) Forget(id ident.SegmentID) {
 	if r.state == Serving && r.active.seg.ID == id {
 		r.stepDown(Deposed) // another process replaced the segment while it was empty
@@ -262,8 +264,8 @@ func (r *Range) handleSeal(m *Message) {
 	r.send(a)
 }
 
-// load asks the driver for a disk read, on behalf of a Fetch or of a local stream. It returns false if MaxLoads
-// reads are in flight already.
+// load asks the driver to read batches from disk, either to respond to a Fetch or to catch up a slow follower.
+// It returns false if MaxLoads reads are in flight already.
 func (r *Range) load(l pendingLoad) bool {
 	if len(r.loads) >= r.cfg.MaxLoads {
 		return false
@@ -280,8 +282,8 @@ type pendingLoad struct {
 	id      uint64
 	segment ident.SegmentID
 	from    ident.Offset
-	// request is the Fetch that the read serves. For a local stream it is zero, and to is the store that will
-	// receive the batches.
+	// request is the Fetch message that the read responds to. It is zero if the read is for catching up a slow
+	// follower, and the field named "to" is then that follower's store.
 	request Message
 	to      ident.StoreID
 }

@@ -6,20 +6,21 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
-// election is the state of an attempt to become the leader: the fence responses of the open segment's stores,
-// and the progress of the repair that follows.
+// election is the state of an attempt to become the leader. It holds the responses of the stores that were
+// asked to fence the old leader, and the progress of copying the longest replica to a quorum afterwards.
 type election struct {
-	responses []Message // indexed by slot; Kind is zero until the store responds
+	responses []Message // one per replica; Kind is zero until that store responds
 	sentAt    Instant
-	// durableSum is the sum of the stores' durable end offsets during the repair, and progressAt is when it
-	// last grew.
+	// durableSum and progressAt detect a stalled repair. durableSum is the sum of the replicas' durable end
+	// offsets, and progressAt is when that sum last grew.
 	durableSum ident.Offset
 	progressAt Instant
 }
 
-// maxStalledRetries is the number of retry intervals without progress after which a repair is abandoned. The
-// store with the longest tail may be down or may have lost that tail, and batches that no other store has were
-// never committed. The next attempt fences all stores again.
+// maxStalledRetries is the number of retry intervals without progress after which a candidate stops copying the
+// longest replica to the others, and abandons the election. The store with that replica may be down or may have
+// lost data. This is safe, because batches that no other store has were never committed. The next election
+// fences all stores again.
 const maxStalledRetries = 20
 
 // AcquireLeadership starts to make this process the leader of the range, based on the catalog view v. If v
@@ -67,7 +68,8 @@ func (r *Range) AcquireLeadership(now Instant, v View) error {
 	return nil
 }
 
-// hasUnusedGrant reports whether v grants the range to this process in an epoch in which it has not served yet.
+// hasUnusedGrant reports whether the catalog entry v names this process as the leader, for an epoch in which it
+// has not served yet.
 func (r *Range) hasUnusedGrant(v *View) bool {
 	if r.cfg.breaks(ruleIncarnation) {
 		return v.Range.Owner.Store == r.cfg.Self.Store && r.servedEpoch < v.Range.Epoch
@@ -88,8 +90,8 @@ func (r *Range) sendFences() {
 	}
 }
 
-// handleFenced processes a fence response. A response that arrives after a quorum has promised adds one more
-// store to the repair.
+// handleFenced processes a store's confirmation that it has fenced the old leader. A store that confirms after
+// the quorum was reached still receives the batches that it lacks.
 func (r *Range) handleFenced(m *Message) {
 	s := r.active
 	if r.state != Fencing && r.state != Repairing || m.Owner != r.cfg.Self || m.Epoch != r.epoch || m.Segment.ID != s.seg.ID {
@@ -129,8 +131,9 @@ func (r *Range) handleFenced(m *Message) {
 	}
 }
 
-// startRepair starts replicating the longest tail among the quorum that promised. All tails are prefixes of one
-// chain, so the longest includes everything that any quorum can have committed (R7).
+// startRepair picks the longest replica among the quorum that fenced the old leader, and starts copying it to
+// the other stores. All replicas are prefixes of the same log, so the longest includes every committed batch
+// (R7).
 func (r *Range) startRepair() {
 	longest := -1
 	for i := range r.election.responses {
@@ -159,7 +162,8 @@ func (r *Range) startRepair() {
 	r.checkRepaired()
 }
 
-// checkRepaired records the repair's progress, and proposes the seal once a quorum has the chosen tail.
+// checkRepaired records a candidate's progress in copying the longest replica to the other stores. Once a
+// quorum has all of it, checkRepaired proposes to seal the segment at that offset.
 func (r *Range) checkRepaired() {
 	s := r.active
 	have := ident.Offset(0)
@@ -179,7 +183,8 @@ func (r *Range) checkRepaired() {
 	}
 }
 
-// serveEarly starts serving before the seal is committed. It runs only in tests that disable ruleServe.
+// serveEarly is for fault injection. With ruleServe disabled, it makes a new leader accept appends before the
+// catalog has sealed the previous segment.
 func (r *Range) serveEarly() {
 	v := r.view
 	next := *v.Range

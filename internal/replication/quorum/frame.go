@@ -147,7 +147,8 @@ func (w *frameWriter) segment(s *Segment) {
 	w.numbers(uint64(s.NotBefore))
 }
 
-// extent encodes the fields that a Tail and a seal have in common.
+// extent encodes the end offset, checksum, record count, size and last append time of a segment or of a prefix
+// of one.
 func (w *frameWriter) extent(end ident.Offset, chain, users, bytes uint64, last ident.Timestamp) {
 	w.offset(end)
 	w.digest(chain)

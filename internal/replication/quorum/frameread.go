@@ -107,7 +107,7 @@ func (r *frameReader) identity() (i ident.Incarnation) {
 		return i
 	}
 	copy(i[:], r.Take(uint64(len(i))))
-	r.Bad = r.Bad || i.IsZero() || slices.Contains(known, i) // not canonical: both cases have a shorter encoding
+	r.Bad = r.Bad || i.IsZero() || slices.Contains(known, i) // such an ID must use the short encoding
 	r.known.list[r.known.n] = i
 	r.known.n++
 	return i

@@ -8,8 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
-// pendingProposal is a proposal to seal the segment of Range.active whose outcome is not known yet. The range
-// stays frozen until it is.
+// pendingProposal is a catalog command that seals the open segment and whose outcome is not known yet. The
+// range accepts no appends until it is known.
 type pendingProposal struct {
 	Proposal
 	tail Tail
@@ -30,8 +30,8 @@ func (r *Range) Roll(now Instant) error {
 	return nil
 }
 
-// Regrant rolls the segment under a new epoch. This wins back stores that promised a higher epoch to a
-// candidate that was never granted it.
+// Regrant rolls the segment under a new epoch. Use it when a store rejects this leader because it promised a
+// higher epoch to a candidate that never became leader. The store accepts appends again in the new epoch.
 func (r *Range) Regrant(now Instant) error {
 	r.regrant = r.state == Serving
 	return r.Roll(now)
@@ -63,9 +63,10 @@ func (r *Range) End(now Instant) error {
 	return nil
 }
 
-// Cancel resumes a range that End froze, unless the range turns out to have ended. The split or merge may still
-// be applied late, so Cancel cannot simply unfreeze. It proposes a roll, which increments the version that the
-// earlier command compares, and the range resumes once that is committed.
+// Cancel resumes a range that was frozen for a split or merge, unless that split or merge has happened after
+// all. Its catalog command may still be applied late, so Cancel cannot simply unfreeze the range. It proposes a
+// segment roll, which changes the range's version and so makes the earlier command fail. The range resumes once
+// the roll is committed.
 func (r *Range) Cancel(now Instant) {
 	r.advanceClock(now)
 	if r.state == Frozen && r.proposal.Kind == ProposeEnd {
@@ -73,7 +74,7 @@ func (r *Range) Cancel(now Instant) {
 	}
 }
 
-// freezePoint returns the tail at which a leader seals its segment, which is the commit offset (R4).
+// freezePoint returns the position at which a leader seals its segment, which is the commit offset (R4).
 func (r *Range) freezePoint() Tail {
 	if r.cfg.breaks(ruleSealCommit) {
 		return r.active.tail
@@ -140,16 +141,17 @@ func (r *Range) resolveProposal(v *View, refused bool) {
 	}
 	switch {
 	case now.Version < was.Version:
-		// The view is stale. Wait for a newer one.
+		// The catalog entry is older than the one that the proposal was based on. Wait for a newer one.
 	case now.Open == nil:
 		r.endRange(v)
 	case now.Version == was.Version && now.Epoch == was.Epoch && now.Open.ID == p.Open:
-		// Not applied, or not yet. Only an applied command unfreezes the range.
+		// The catalog has not applied the proposal, but still might. Stay frozen and propose it again.
 		r.repropose(refused)
 	case now.Owner == r.cfg.Self && now.Epoch == target && now.Version == was.Version+1 &&
 		(p.Kind != ProposeGrant || target > r.servedEpoch):
-		// The proposal was applied. The condition excludes a grant that this process has already used and sees
-		// again after an election with a stale view: serving under it would assign the same offsets twice.
+		// The catalog has applied the proposal. The comparison with servedEpoch guards against a stale catalog
+		// entry that shows an epoch in which this process has already served. Serving in it again would assign
+		// the same offsets twice.
 		r.openNextSegment(v)
 	case !r.transferTarget.Process.IsZero() && now.Owner == r.transferTarget && now.Epoch == target:
 		r.stepDown(Transferred)
@@ -160,8 +162,8 @@ func (r *Range) resolveProposal(v *View, refused bool) {
 	}
 }
 
-// repropose retries the pending proposal. After a rejection it drops the transfer target, and replaces a
-// ProposeEnd with a roll.
+// repropose submits the pending proposal to the catalog again. If the catalog rejected it, any leadership
+// transfer is canceled, and a split or merge is replaced with a plain segment roll.
 func (r *Range) repropose(refused bool) {
 	if refused {
 		r.transferTarget = catalog.Owner{}
@@ -215,7 +217,8 @@ func (r *Range) endRange(v *View) {
 	r.cfg.Leases.stopServing(r.cfg.Range)
 }
 
-// returnUncommitted completes the appends after a segment's end as Returned and removes them from the stream.
+// returnUncommitted removes the appends that lie past a sealed segment's end, and reports them to the driver as
+// Returned so that it retries them.
 func (r *Range) returnUncommitted(s *stream, end ident.Offset) {
 	r.completeEntries(s, end, Returned)
 	s.entries.truncate(s.find(end))
@@ -272,7 +275,7 @@ func (r *Range) resolveOrphans(v *View) {
 		return
 	}
 	if open := v.Range.Open; open != nil && open.ID <= r.orphans.segment {
-		return // stale view
+		return // the catalog entry predates the sealing of the segment
 	}
 	for _, o := range r.orphans.entries {
 		r.next.Results = append(r.next.Results, Result{o.token, v.appendOutcome(r.orphans.segment, o.base, o.end), o.base})
@@ -280,7 +283,8 @@ func (r *Range) resolveOrphans(v *View) {
 	r.orphans.entries = nil
 }
 
-// abandonOrphans completes the orphaned appends as Lost.
+// abandonOrphans stops waiting for the outcome of the appends that were outstanding when this process lost
+// leadership, and reports them as Lost.
 func (r *Range) abandonOrphans() {
 	for _, o := range r.orphans.entries {
 		r.next.Results = append(r.next.Results, Result{o.token, Lost, o.base})

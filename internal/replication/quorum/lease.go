@@ -15,8 +15,8 @@ const (
 	// maxExceptions limits the ranges that a lease excludes. A store that would have to list more stops
 	// renewing that holder's lease.
 	maxExceptions = 1024
-	// maxHolders limits the processes to which a store grants leases. A holder's entry, with its exceptions, is
-	// removed only by Gone.
+	// maxHolders limits the number of processes to which a store grants read leases. A process counts towards
+	// the limit until Gone reports that it has exited.
 	maxHolders = 4096
 )
 
@@ -65,7 +65,8 @@ type grant struct {
 	except []fencedRange // sorted by range
 }
 
-// fencedRange is an Exception, with the expiry of the last lease that was granted without it.
+// fencedRange is a range that is excluded from a holder's lease. It includes the expiry of the last lease that
+// still covered the range.
 type fencedRange struct {
 	Exception
 	until Instant
@@ -90,8 +91,8 @@ type Renewal struct {
 	Holder catalog.Owner
 	// Sent is the send time on the holder's clock. The response echoes it.
 	Sent Instant
-	// Dropped lists the exceptions that the store may forget, because the holder no longer leads the range or
-	// leads it in an epoch that the exception does not affect.
+	// Dropped lists the excluded ranges that the store no longer needs to track, because the holder has stopped
+	// leading them or now leads them in a high enough epoch.
 	Dropped []Exception
 }
 
@@ -189,7 +190,7 @@ func (l *Leases) Granted(now Instant, g LeaseGrant) {
 		l.held[g.Grantor.Store] = h
 	}
 	if g.Sent < h.sent {
-		return // out of order; the newer grant may list more exceptions
+		return // ignore a reordered grant; a newer one may exclude more ranges
 	}
 	from, margin := g.Sent, l.cfg.Margin
 	if l.cfg.broken == ruleLeaseSend {
@@ -224,7 +225,7 @@ func (l *Leases) fence(now Instant, x Exception, claimant, holder catalog.Owner)
 	case l == nil, l.cfg.broken == ruleLeaseWait:
 		return now
 	case holder.Store == claimant.Store:
-		return now // the holder is the candidate, or an earlier process on the same store, which must have exited
+		return now // no wait: the old leader is the candidate itself, or an exited process on its store
 	}
 	// The previous process on this store may have granted leases just before it exited.
 	until := max(now, l.started.Add(l.cfg.Duration))
@@ -232,13 +233,13 @@ func (l *Leases) fence(now Instant, x Exception, claimant, holder catalog.Owner)
 		until = now
 	}
 	if holder == l.cfg.Self {
-		return until // the local leader sees the promise directly
+		return until // the old leader is this process, which checks the promised epoch before each read
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	g := l.grantOf(holder)
 	if g == nil {
-		return until // too many holders: this one has no lease and gets none
+		return until // the holder limit is reached, so the old leader has no lease from this process
 	}
 	i, ok := slices.BinarySearchFunc(g.except, x.Range, func(e fencedRange, r ident.RangeID) int {
 		return cmp.Compare(e.Range, r)
@@ -255,9 +256,9 @@ func (l *Leases) fence(now Instant, x Exception, claimant, holder catalog.Owner)
 // holds reports whether this process has valid leases on the range from a quorum of the open segment's stores.
 // The local store always counts; the caller checks that it has not promised a higher epoch.
 //
-// A lease counts only if the granting process has also acknowledged an append from this leader. A restarted
-// process may have promised a higher epoch before its restart and have no exception for it in memory, but it
-// would then reject the append.
+// A lease counts only if the granting process has also acknowledged an append from this leader. A store may
+// have promised a higher epoch and then restarted, forgetting to exclude the range from its leases. Such a
+// store would reject the append.
 func (l *Leases) holds(now Instant, rng ident.RangeID, epoch ident.Epoch, s *stream) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

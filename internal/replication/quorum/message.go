@@ -11,14 +11,16 @@ type Kind uint8
 // The message kinds. Each request is followed by its response.
 const (
 	_ Kind = iota
-	// Append carries batches of Segment, starting at offset At. Without batches it is a heartbeat that requests
-	// the tail and carries the commit offset.
+	// Append carries batches of Segment, starting at offset At. Without batches it is a heartbeat, which
+	// carries the commit offset and asks how far the replica is durable.
 	Append
-	// Appended reports the durable tail of a replica.
+	// Appended is the response to Append. It reports up to which offset the replica is durable.
 	Appended
-	// Fence asks a store to reject all lower epochs and to report the tail of Segment (R6).
+	// Fence asks a store to reject all epochs below the candidate's, and to report where its replica of Segment
+	// ends (R6).
 	Fence
-	// Fenced confirms that the promise is durable, and reports the tail.
+	// Fenced is the response to Fence. It confirms that the store has durably promised to reject lower epochs,
+	// and reports where its replica ends.
 	Fenced
 	// Fetch requests batches of Segment, starting at offset At.
 	Fetch
@@ -45,8 +47,8 @@ const (
 	StaleEpoch
 	// Gap means that the batches do not start at the replica's tail, which is at Message.Next.
 	Gap
-	// Diverged means that the batches do not continue the chain, or that the segment has a different writer. It
-	// indicates a protocol violation.
+	// Diverged means that the batches' running checksum does not match the replica's, or that the segment has a
+	// different writer. It indicates a protocol violation.
 	Diverged
 	// Full means that the disk is full or the store has reached a memory limit.
 	Full
@@ -74,20 +76,21 @@ type Message struct {
 	// Seq is the sequence number of a leader's request. A response echoes it.
 	Seq uint64
 
-	// At is the offset of the first of Batches, and Chain is the chain digest at that offset. They are used by
-	// Append, Fetch and Fetched.
+	// At is the offset of the first batch in Batches, and Chain is the running checksum of the log at that
+	// offset. They are used by Append, Fetch and Fetched.
 	At      ident.Offset
 	Chain   uint64
 	Batches [][]byte
 	// Commit is the leader's commit offset in an Append, and the follower's in an Appended. It applies only to
 	// Segment (R8).
 	Commit ident.Offset
-	// Confirm is the number of the latest quorum read. Appended echoes it.
+	// Confirm is the sequence number of the leader's latest request to confirm its leadership for a
+	// linearizable read. The follower echoes it in Appended.
 	Confirm uint64
 
 	// Holder, in a Fence, is the previous leader, which may still hold leases.
 	Holder catalog.Owner
-	// Seal, in a Seal message, is the segment's seal in the catalog.
+	// Seal, in a Seal message, is the segment's final end offset and checksum, as committed in the catalog.
 	Seal catalog.Seal
 
 	// Rejection and the fields below it are for responses. Promise is the highest epoch that the store has

@@ -11,19 +11,21 @@ import (
 // maxRetryInterval caps the backoff between retries to an unresponsive store.
 const maxRetryInterval = 2 * time.Second
 
-// peer is the replication progress of one store in a stream, like Progress in etcd's raft.
+// peer tracks how far one store has replicated a segment, like Progress in etcd's raft.
 type peer struct {
-	store ident.StoreID // zero for a vacant slot
-	// known is set once the store's tail is known. durable is that tail, and next is the offset to send next.
+	store ident.StoreID // zero if no store is assigned to this position in the replica set
+	// known is set once the store has reported where its replica ends. durable is the end of the data that it
+	// has on stable storage, and next is the offset to send next.
 	known   bool
 	durable Tail
 	next    ident.Offset
-	// sent is the number of bytes in the segment before next.
+	// sent is the size in bytes of the part of the segment that has been sent to the store.
 	sent uint64
 	// probing limits the peer to one message in flight until it responds. sendNow sends the next probe without
 	// waiting for the retry interval.
 	probing, sendNow bool
-	// excluded is set when the store has rejected the stream permanently. It no longer counts towards a quorum.
+	// excluded is set when the store can no longer replicate this segment. It then does not count towards a
+	// quorum.
 	excluded bool
 	// sealed is set when the store has the whole segment and has sealed it.
 	sealed bool
@@ -35,15 +37,16 @@ type peer struct {
 	// another resend.
 	seq, rewound        uint64
 	sentAt, respondedAt Instant
-	// confirmSent is the number of the latest quorum read sent to the store, and confirm is the latest that it
-	// has confirmed.
+	// confirmSent and confirm track the numbered requests by which the leader confirms its leadership for
+	// linearizable reads. confirmSent is the latest one sent to the store, and confirm is the latest one that
+	// the store has acknowledged.
 	confirmSent, confirm uint64
 	// followerProcess identifies the process on the store that last accepted an Append in this epoch.
 	// tailProcess identifies the process that reported the store's durable end offset.
 	followerProcess, tailProcess ident.Incarnation
 }
 
-// replicate sends each store of a stream the messages that are due.
+// replicate sends any batches, heartbeats and seals that are due to each replica of a segment.
 func (r *Range) replicate(s *stream) {
 	for i := range s.peers {
 		p := &s.peers[i]
@@ -143,11 +146,11 @@ func (r *Range) sendFrom(s *stream, p *peer) bool {
 	}
 	i := s.find(p.next)
 	if i == s.entries.len() {
-		return r.loadForPeer(s, p) // the seal is past the batches in memory
+		return r.loadForPeer(s, p) // the remaining batches of the sealed segment are not in memory
 	}
 	from := s.before(i)
 	if from.End != p.next {
-		p.excluded = true // the store's tail is not at a batch boundary
+		p.excluded = true // the store's replica ends in the middle of a batch
 		return false
 	}
 	n, size := 0, 0
@@ -236,7 +239,7 @@ func (r *Range) sendLoaded(id ident.SegmentID, to ident.StoreID, at ident.Offset
 	r.send(m)
 }
 
-// streamOf returns the stream of a segment, or nil.
+// streamOf returns the leader's replication state for a segment, or nil if it is not replicating that segment.
 func (r *Range) streamOf(id ident.SegmentID) *stream {
 	if s := r.active; s != nil && s.seg.ID == id {
 		return s
@@ -306,8 +309,9 @@ func (r *Range) handleAppended(m *Message) {
 	r.onPeerProgress(s)
 }
 
-// updatePeerTail records a store's durable tail, or returns false if it conflicts with the leader's chain. A
-// tail before the batches in memory cannot be compared, but that part of the log is already decided.
+// updatePeerTail records where a store's durable data ends. It returns false if the store's checksum at that
+// offset differs from the leader's. An offset before the batches in memory cannot be checked, but that part of
+// the log can no longer change.
 func (r *Range) updatePeerTail(s *stream, p *peer, t Tail) bool {
 	if mine, ok := s.tailAt(t.End); ok && mine.Chain != t.Chain || t.End < s.seg.Base {
 		return false
@@ -339,7 +343,7 @@ func (r *Range) handleSealed(m *Message) {
 // startFinishing keeps replicating a sealed segment in the background until all of its stores have it.
 func (r *Range) startFinishing(s *stream, seal catalog.Seal) {
 	if seal.End == s.seg.Base {
-		return // an empty segment is deleted
+		return // the catalog deletes an empty segment, so there is nothing to replicate
 	}
 	s.tail, s.sealed = s.seg.sealedTail(seal), &seal
 	s.commit = s.tail
@@ -355,15 +359,16 @@ func (r *Range) startFinishing(s *stream, seal catalog.Seal) {
 	}
 }
 
-// reportIncomplete reports a sealed segment for background repair, unless every slot has sealed it.
+// reportIncomplete reports a sealed segment for background repair, unless all of its replicas exist and have
+// been sealed.
 func (r *Range) reportIncomplete(s *stream) {
 	if !s.finished(true) {
 		r.next.Incomplete = append(r.next.Incomplete, s.seg.ID)
 	}
 }
 
-// finished reports whether every store has sealed the segment. Unless whole is set, vacant slots and excluded
-// stores are ignored.
+// finished reports whether every replica of the segment has been sealed. If the argument is false, it ignores
+// unassigned positions in the replica set and stores that can no longer replicate the segment.
 func (s *stream) finished(whole bool) bool {
 	for i := range s.peers {
 		if p := &s.peers[i]; !p.sealed && (whole || !p.store.IsZero() && !p.excluded) {

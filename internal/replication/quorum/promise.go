@@ -6,14 +6,16 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
-// maxFences limits the pending fences. Further candidates get no response and retry.
+// maxFences limits the Fence requests that a store has yet to respond to. Further candidates get no response
+// and retry.
 const maxFences = 16
 
 // pendingFence is a Fence request whose response is not due yet.
 type pendingFence struct {
 	request Message
-	// The response waits for two things. The field after holds the serial number of the last write that must be
-	// durable, and until holds the time by which the previous leader's lease has certainly expired.
+	// A store responds to a fence only when its earlier writes are durable and the old leader's lease has
+	// expired. The field "after" is the serial number of the last such write, and "until" is the time by which
+	// the lease has certainly expired.
 	after uint64
 	until Instant
 	tail  Tail // used only when a test disables ruleFenceTail
@@ -35,8 +37,9 @@ func (r *Range) rejectStaleEpoch(m *Message, kind Kind) {
 	r.send(a)
 }
 
-// handleFence promises the candidate's epoch and queues the response. Writes complete in order, so once the
-// promise is durable, all batches accepted before it are too, and the reported tail includes them (R6).
+// handleFence promises to reject all epochs below the candidate's, and queues the response until that promise
+// is durable. Writes complete in order, so by then all batches accepted earlier are durable too, and the end
+// offset in the response includes them (R6).
 func (r *Range) handleFence(m *Message) {
 	if m.Epoch < r.promise {
 		r.rejectStaleEpoch(m, Fenced)
@@ -52,7 +55,7 @@ func (r *Range) handleFence(m *Message) {
 	i := slices.IndexFunc(r.fences, func(f pendingFence) bool { return f.request.From == m.From })
 	switch {
 	case i >= 0 && r.fences[i].request.Epoch == m.Epoch && r.fences[i].request.Segment.ID == m.Segment.ID && r.fences[i].request.Owner == m.Owner:
-		return // a retry; the first request gets the response
+		return // this retries a request that is still waiting for its response
 	case i >= 0:
 		r.fences[i] = w
 	case len(r.fences) < maxFences:
@@ -61,7 +64,8 @@ func (r *Range) handleFence(m *Message) {
 	r.respondToFences()
 }
 
-// respondToFences responds to the pending fences whose writes are durable and whose lease wait is over.
+// respondToFences responds to each waiting Fence request once the store's earlier writes are durable and the
+// old leader's lease has expired.
 func (r *Range) respondToFences() {
 	r.fences = slices.DeleteFunc(r.fences, func(f pendingFence) bool {
 		if f.after > r.stored || r.now < f.until {

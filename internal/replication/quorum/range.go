@@ -41,7 +41,7 @@ type Range struct {
 	active      *stream // the open segment, or the segment under repair
 	proposal    pendingProposal
 	proposals   uint64
-	// finishing holds the sealed segments that some stores still lack.
+	// finishing holds the sealed segments that the leader is still replicating to slow stores.
 	finishing      []*stream
 	orphans        orphans
 	regrant        bool          // the next roll starts a new epoch
@@ -49,12 +49,12 @@ type Range struct {
 	quorumAt       Instant
 	quorumLostAt   Instant // when QuorumLost was last reported
 	reads          []pendingRead
-	confirm        uint64 // number of the latest quorum read
+	confirm        uint64 // sequence number of the latest leadership check for a read
 
 	local    fifo[Message] // messages addressed to this store
 	dirty    bool
 	next     Ready
-	previous *Ready // kept to reuse its slices; nil in an idle range
+	previous *Ready // the last Ready, kept to reuse its slices; nil in an idle range
 }
 
 // Disk is the persistent state of a range that a store loads at startup.

@@ -11,8 +11,8 @@ import (
 var (
 	// ErrNotLeader means that this process is not serving the range.
 	ErrNotLeader = errors.New("not the leader of the range")
-	// ErrFrozen means that the open segment is being sealed. The driver keeps the batch and retries it after
-	// any Returned appends.
+	// ErrFrozen means that the open segment is being sealed. The driver keeps the batch and retries it in the
+	// next segment, after the earlier appends that did not commit.
 	ErrFrozen = errors.New("the range has paused appends while its open segment is being sealed")
 	// ErrOverloaded means that there are too many uncommitted bytes or pending reads.
 	ErrOverloaded = errors.New("too many uncommitted bytes")
@@ -38,11 +38,12 @@ type Ready struct {
 	Changed bool
 	State   State
 	Reason  StepDownReason
-	// Challenged is set if a store has promised a higher epoch. If that epoch was never granted, Regrant wins
-	// the store back.
+	// Challenged is set if a store rejects this leader because it has promised a higher epoch to a candidate.
+	// If that candidate never became leader, the driver can call Regrant to get an epoch that the store
+	// accepts.
 	Challenged bool
-	// QuorumLost is set if no quorum has responded to this leader for five seconds. If the control plane can
-	// reach one, the driver should give up leadership (R1).
+	// QuorumLost is set if no quorum has responded to this leader for five seconds. The driver should then give
+	// up leadership, provided that the control plane can still reach a quorum of the replicas (R1).
 	QuorumLost bool
 	// Incomplete lists sealed segments that some of their stores lack and that this range has stopped
 	// replicating. They need background repair.
@@ -70,7 +71,7 @@ const (
 	WriteTruncate
 	// WriteSeal makes a segment immutable.
 	WriteSeal
-	// WritePromise persists the promised epoch.
+	// WritePromise persists the epoch below which this store has promised to reject requests.
 	WritePromise
 )
 
@@ -84,7 +85,7 @@ type Write struct {
 	Serial  uint64
 	Segment Segment
 	Batch   []byte
-	// Tail is the replica's tail after the write.
+	// Tail describes where the replica ends after the write.
 	Tail    Tail
 	Promise ident.Epoch
 }
@@ -101,7 +102,8 @@ const (
 	DiskFull
 	// Failed means that the outcome is unknown and the store has stopped (D5).
 	Failed
-	// Damaged means that the chain digest after a truncation does not match the seal.
+	// Damaged means that the local replica is corrupt. It was truncated to the segment's final length, but the
+	// checksum of the remaining data differs from the one recorded in the catalog.
 	Damaged
 )
 
@@ -121,8 +123,8 @@ type AppendOutcome uint8
 const (
 	// Committed means that the batch is in the log at Result.Base.
 	Committed AppendOutcome = iota
-	// Returned means that the segment was sealed before the batch, which is not in the log and never will be.
-	// The driver validates it again and appends a copy of its bytes.
+	// Returned means that the segment was sealed without the batch, which is not in the log and never will be.
+	// The driver validates the batch again and appends a copy of it to the next segment.
 	Returned
 	// Dropped means that the batch is not in the log and never will be. Another leader may have appended since,
 	// so it cannot be retried in its original position.
@@ -155,11 +157,13 @@ type ProposalKind uint8
 
 // The kinds of proposals.
 const (
-	// ProposeGrant is a catalog.Grant to this process, or to Proposal.To if that is set.
+	// ProposeGrant makes this process the leader in a new epoch, or Proposal.To if that is set; see
+	// catalog.Grant.
 	ProposeGrant ProposalKind = iota
-	// ProposeRoll is a catalog.Roll.
+	// ProposeRoll seals the open segment and opens the next one under the same leader; see catalog.Roll.
 	ProposeRoll
-	// ProposeEnd is a catalog.Ending for the driver's split or merge.
+	// ProposeEnd seals the range's last segment. The driver includes it, as a catalog.Ending, in its command
+	// for a split or merge.
 	ProposeEnd
 )
 

@@ -9,15 +9,15 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
-// maxMarks is the number of batch boundaries that a replica remembers. A retransmission of an older batch is
-// acknowledged without comparing its chain.
+// maxMarks is the number of recent batches whose end offsets and checksums a replica remembers. A
+// retransmission of an older batch is acknowledged without comparing checksums.
 const maxMarks = 256
 
 // replica is the local replica of a segment that this store has not sealed yet.
 type replica struct {
 	seg Segment
-	// written is the tail after all batches submitted to the disk, and durable is the tail after those on
-	// stable storage.
+	// written is the end of the batches submitted to the disk, and durable is the end of those on stable
+	// storage.
 	written, durable Tail
 	created          bool // the segment's creation is durable
 	pending          int  // writes in flight
@@ -27,13 +27,14 @@ type replica struct {
 	damaged bool
 	// commit is the highest commit offset received from the leader.
 	commit ident.Offset
-	// seal is the segment's seal in the catalog, or nil while it is unknown.
+	// seal is the segment's final end offset and checksum from the catalog, or nil while they are unknown.
 	seal    *catalog.Seal
 	sealing bool
-	// marks are the most recent batch boundaries, with their chain digests.
+	// marks holds the end offsets of the most recent batches, each with the running checksum of the log at that
+	// offset.
 	marks []mark
-	// lastRequest is the request to acknowledge with the durable tail. needsAck is set while an acknowledgement
-	// is due.
+	// lastRequest is the leader's latest request, which the next acknowledgement responds to. needsAck is set
+	// while an acknowledgement is due.
 	lastRequest Message
 	needsAck    bool
 }
@@ -50,14 +51,14 @@ func (c *replica) mark(t Tail) {
 	c.marks = append(c.marks, mark{t.End, t.Chain})
 }
 
-// chainMatches reports whether the replica's chain digest at a past batch boundary equals chain. It returns
-// true for a boundary that is not remembered.
+// chainMatches reports whether the replica's running checksum at an earlier batch boundary equals the given
+// one. It returns true if the boundary is too old to be remembered.
 func (c *replica) chainMatches(at ident.Offset, chain uint64) bool {
 	i, ok := slices.BinarySearchFunc(c.marks, at, func(m mark, at ident.Offset) int { return cmp.Compare(m.end, at) })
 	return !ok || c.marks[i].chain == chain
 }
 
-// rollBack resets the written tail to the durable tail after a failed write.
+// rollBack resets the end of the replica to the last durable batch after a failed write.
 func (c *replica) rollBack() {
 	c.written = c.durable
 	for n := len(c.marks); n > 0 && c.marks[n-1].end > c.written.End; n-- {
@@ -81,7 +82,7 @@ type StoredReplica struct {
 func (r *Range) replicaFor(m *Message) *replica {
 	if c := r.replicas[m.Segment.ID]; c != nil {
 		if c.seg.Writer.IsZero() {
-			c.seg = m.Segment // restored from disk without writer and replicas
+			c.seg = m.Segment // fill in the writer and the replica set, which are not stored on disk
 		}
 		return c
 	}
@@ -174,7 +175,7 @@ func (r *Range) handleAppend(m *Message) {
 			if c.written.End == had && len(m.Batches) > 0 && r.cfg.breaks(ruleRepetition) {
 				return
 			}
-			c.needsAck = true // sendAcks responds with the tail that is durable by then
+			c.needsAck = true // sendAcks later reports how far the replica is durable
 			return
 		}
 	}
@@ -182,8 +183,8 @@ func (r *Range) handleAppend(m *Message) {
 	r.send(a)
 }
 
-// fitsSeal reports whether an Append to a segment with a known seal stays within the sealed end, and the
-// replica is not being sealed already.
+// fitsSeal reports whether a replica may accept an Append for a segment that the catalog has already sealed.
+// The batches must not extend past the segment's final end offset, and local sealing must not have started.
 func (r *Range) fitsSeal(c *replica, m *Message) bool {
 	if r.cfg.breaks(ruleSealed) {
 		return true
@@ -195,8 +196,8 @@ func (r *Range) fitsSeal(c *replica, m *Message) bool {
 	return err == nil && h.End() <= c.seal.End
 }
 
-// writeBatches writes the batches of m that continue the replica's tail and skips those that it already has. It
-// rejects a batch that leaves a gap or does not continue the chain (R2).
+// writeBatches writes the batches of m that follow the end of the replica, and skips those that it already has.
+// It rejects a batch that leaves a gap or whose running checksum does not match the replica's (R2).
 func (r *Range) writeBatches(c *replica, m *Message) Rejection {
 	switch {
 	case c.full || r.writing > r.cfg.MaxWriteBytes:
@@ -233,7 +234,7 @@ func (r *Range) writeBatches(c *replica, m *Message) Rejection {
 	return OK
 }
 
-// sendAcks sends the durable tail of every replica for which an acknowledgement is due.
+// sendAcks reports the durable end offset to the leader, for every replica that owes an acknowledgement.
 func (r *Range) sendAcks() {
 	for _, id := range r.order {
 		c := r.replicas[id]

@@ -6,38 +6,38 @@ type rule uint8
 
 const (
 	ruleNone rule = iota
-	// Grants (R1).
-	ruleIncarnation  // a grant is valid for one process only
+	// These rules cover who may lead a range (R1).
+	ruleIncarnation  // leadership is granted to one process, not to its store
 	ruleLocalFailure // a leader steps down if its local write fails
-	// Accepting appends (R2).
-	rulePromise    // epochs below the promise are rejected
-	ruleTail       // batches must start at the tail
-	ruleChain      // batches must continue the chain
+	// These rules cover which appends a follower accepts (R2).
+	rulePromise    // epochs below the promised one are rejected
+	ruleTail       // batches must start where the replica ends
+	ruleChain      // batches must match the replica's running checksum
 	ruleRepetition // a retransmission is acknowledged again
-	// Committing (R3, I1).
+	// These rules cover when an append is committed (R3, I1).
 	ruleFixedCount // the quorum size does not depend on which stores are alive
 	ruleDurableAck // only durable batches are acknowledged
 	ruleQuorumAck  // an append completes only when a quorum has it
-	// Freezing (R4).
+	// These rules cover how a leader pauses appends while it seals a segment (R4).
 	ruleFreeze     // nothing commits while a proposal is pending
-	ruleUnknown    // an unknown outcome does not unfreeze
+	ruleUnknown    // a proposal with an unknown outcome keeps the range frozen
 	ruleSealCommit // the segment is sealed at the commit offset
 	ruleReadSeal   // the seal comes from the catalog, not from the proposal
 	ruleReturn     // uncommitted appends are returned in order
-	// Fencing (R6).
-	ruleDurablePromise // the promise is durable before the response
-	ruleFenceTail      // the reported tail includes all accepted batches
-	ruleDamaged        // a damaged replica does not count
-	// Recovery (R7).
-	ruleLongest   // recovery picks the longest tail
-	ruleRepair    // a quorum has that tail before the seal
+	// These rules cover how a store fences an old leader (R6).
+	ruleDurablePromise // a store persists the promised epoch before it responds
+	ruleFenceTail      // the reported end offset includes all accepted batches
+	ruleDamaged        // a damaged replica does not count towards a quorum
+	// These rules cover how a new leader recovers the open segment (R7).
+	ruleLongest   // recovery picks the longest replica
+	ruleRepair    // a quorum has all recovered batches before the segment is sealed
 	ruleServe     // nothing is served before the seal is committed
-	ruleCut       // records past the seal are truncated
-	ruleQuorumAsk // recovery waits for a full quorum of promises
-	// Follower reads (R8).
+	ruleCut       // records past the end of a sealed segment are truncated
+	ruleQuorumAsk // recovery waits until a quorum has fenced the old leader
+	// These rules cover reads from followers (R8).
 	ruleNamedCommit  // a commit offset applies to one segment only
 	ruleReadToCommit // a follower serves only committed records
-	// Leases (R9).
+	// These rules cover read leases (R9).
 	ruleLeaseWait    // a fence response waits for leases to expire
 	ruleLeaseSend    // the holder counts from the renewal's send time
 	ruleLeaseMargin  // the holder subtracts a margin for clock drift
@@ -46,7 +46,7 @@ const (
 	ruleLeaseStart   // a restarted process delays fence responses for one lease
 	ruleLeaseFrozen  // a frozen range serves no leased reads
 	ruleConfirm      // a read without a lease is confirmed by a quorum
-	// Sealing (I4, S1).
+	// This rule covers sealed segments (I4, S1).
 	ruleSealed // a sealed segment accepts nothing past its end
 	rules
 )

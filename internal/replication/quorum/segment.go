@@ -18,16 +18,16 @@ type Segment struct {
 	NotBefore ident.Timestamp
 }
 
-// Quorum returns the majority of the segment's slots, including vacant ones. It applies to both appends and
-// recovery, and never changes.
+// Quorum returns how many replicas form a majority of the segment's replica set, counting positions that have
+// no store assigned. It applies to both appends and recovery, and never changes.
 func (s *Segment) Quorum() int { return len(s.Replicas)/2 + 1 }
 
-// start returns the tail of the empty segment.
+// start returns the end position of the segment while it is still empty.
 func (s *Segment) start() Tail {
 	return Tail{End: s.Base, Chain: s.Chain, LastTime: s.NotBefore}
 }
 
-// Tail describes the end of a prefix of a segment.
+// Tail describes where a replica of a segment, or a prefix of one, ends: its end offset, size and checksum.
 type Tail struct {
 	// End is the offset after the last record.
 	End ident.Offset
@@ -39,7 +39,7 @@ type Tail struct {
 	LastTime ident.Timestamp
 }
 
-// after returns the tail that results from appending batch b at t.
+// after returns the new end of a log that ends at t, once batch b is appended to it.
 func (t *Tail) after(h *batch.Header, b []byte) Tail {
 	return Tail{
 		End: h.End(), Users: t.Users + h.UserRecords(), Bytes: t.Bytes + uint64(len(b)),
@@ -47,7 +47,7 @@ func (t *Tail) after(h *batch.Header, b []byte) Tail {
 	}
 }
 
-// seal returns the seal that ends the segment at t.
+// seal returns the catalog metadata that marks the segment as closed, with t as its final end.
 func (s *Segment) seal(t Tail) catalog.Seal {
 	if t.End == s.Base {
 		return catalog.EmptySeal(s.OpenSegment)
@@ -55,7 +55,8 @@ func (s *Segment) seal(t Tail) catalog.Seal {
 	return catalog.Seal{End: t.End, Digest: t.Chain, Users: t.Users, Bytes: t.Bytes, LastTime: t.LastTime}
 }
 
-// sealedTail returns the tail of the segment as sealed by e.
+// sealedTail returns the final end position of the segment, given the metadata with which the catalog sealed
+// it.
 func (s *Segment) sealedTail(e catalog.Seal) Tail {
 	if e.End == s.Base {
 		return s.start()
@@ -74,8 +75,8 @@ func (v *View) open() Segment {
 	return Segment{OpenSegment: *r.Open, Writer: r.Owner, NotBefore: r.LastTime}
 }
 
-// sealed returns the seal of a segment. It returns false for an empty segment, which the catalog deletes
-// instead of keeping.
+// sealed returns the final end offset and checksum of a sealed segment. It returns false for an empty segment,
+// which the catalog deletes instead of keeping.
 func (v *View) sealed(id ident.SegmentID) (catalog.Seal, bool) {
 	i, ok := slices.BinarySearchFunc(v.Range.Segments, id, func(s catalog.SealedSegment, id ident.SegmentID) int {
 		return cmp.Compare(s.ID, id)
@@ -95,11 +96,11 @@ func (v *View) appendOutcome(id ident.SegmentID, base, end ident.Offset) AppendO
 	case !ok && base < v.Range.Start:
 		return Lost // the segment has been trimmed since
 	}
-	return Dropped // past the seal, or the segment was empty and deleted
+	return Dropped // the segment was sealed without the append, or was empty and deleted
 }
 
-// sealOf returns the seal of a segment that was open until the last catalog change. If the segment is missing,
-// it was empty.
+// sealOf returns the final end offset and checksum of a segment that the catalog has just sealed. A segment
+// that is missing from the catalog was deleted because it was empty.
 func (v *View) sealOf(s *Segment) catalog.Seal {
 	if seal, ok := v.sealed(s.ID); ok {
 		return seal

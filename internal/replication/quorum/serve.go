@@ -11,8 +11,8 @@ import (
 // quorumLossTimeout is how long a leader waits for a quorum before it reports QuorumLost.
 const quorumLossTimeout = 5 * time.Second
 
-// serve starts leading the open segment of r.view. This process must hold the grant, and must not have appended
-// to the segment before.
+// serve starts accepting appends to the open segment. The catalog must name this process as the leader, and the
+// process must not have appended to the segment before.
 func (r *Range) serve(e event) {
 	r.changeState(e, NoReason)
 	r.epoch, r.servedEpoch = r.view.Range.Epoch, r.view.Range.Epoch
@@ -58,8 +58,8 @@ func (r *Range) Append(now Instant, at ident.Timestamp, token uint64, b []byte) 
 	return nil
 }
 
-// Tail returns the tail after the last appended batch, committed or not. It is zero unless this process is the
-// leader or a candidate.
+// Tail returns the end of the log, including uncommitted batches. It is zero unless this process is the leader
+// or a candidate.
 func (r *Range) Tail() Tail {
 	if r.active == nil {
 		return Tail{}
@@ -84,7 +84,8 @@ func (r *Range) LocalEnd() ident.Offset {
 	return r.replicas[r.active.seg.ID].durable.End
 }
 
-// onPeerProgress advances the commit offset, the repair or the finishing of a stream after a peer's response.
+// onPeerProgress acts on a follower's progress in a segment. A leader advances the commit offset, a candidate
+// checks whether its repair is complete, and replication of a sealed segment stops once all stores have it.
 func (r *Range) onPeerProgress(s *stream) {
 	switch {
 	case s != r.active:
@@ -164,15 +165,16 @@ func (r *Range) checkQuorumLoss() {
 	if r.active.uncommitted() == 0 {
 		r.quorumAt = r.now
 	}
-	// Report it repeatedly: a partitioned leader may not reach any node that could take over.
+	// Report the loss of quorum repeatedly, because a partitioned leader may not reach any node that could take
+	// over at the first attempt.
 	if r.now >= max(r.quorumAt, r.quorumLostAt).Add(quorumLossTimeout) {
 		r.quorumLostAt, r.next.QuorumLost = r.now, true
 	}
 }
 
-// handleHigherPromise handles a store that has promised an epoch above this leader's. That epoch may never have
-// been granted. In that case the leader continues while the other stores form a quorum, and a new grant wins
-// the store back.
+// handleHigherPromise handles a store that rejects this leader because it has promised a higher epoch to a
+// candidate. That candidate may never have become leader. This process therefore keeps leading as long as the
+// other stores form a quorum, and the store accepts it again once it obtains a new epoch.
 func (r *Range) handleHigherPromise(s *stream, p *peer, promise ident.Epoch) {
 	if promise <= r.epoch {
 		return
@@ -190,8 +192,9 @@ func (r *Range) handleHigherPromise(s *stream, p *peer, promise ident.Epoch) {
 	}
 }
 
-// stepDownIfNoQuorum steps down if too many stores are excluded for a quorum to be possible. For a sealed
-// segment it only drops finished streams.
+// stepDownIfNoQuorum steps down if so many stores have permanently rejected the segment that no quorum is
+// possible. If the segment is already sealed, it only stops replicating the sealed segments that need no more
+// work.
 func (r *Range) stepDownIfNoQuorum(s *stream) {
 	if s != r.active {
 		r.dropFinished()

@@ -10,9 +10,10 @@ type State uint8
 const (
 	// Idle means that this process is neither the leader nor a candidate.
 	Idle State = iota
-	// Fencing means that the candidate is waiting for a quorum of promises.
+	// Fencing means that the candidate is waiting for a quorum of stores to promise that they will reject the
+	// old leader.
 	Fencing
-	// Repairing means that the candidate is replicating the longest tail to a quorum.
+	// Repairing means that the candidate is copying the longest replica of the open segment to a quorum.
 	Repairing
 	// Frozen means that a proposal to seal the open segment is pending.
 	Frozen
@@ -33,11 +34,12 @@ type StepDownReason uint8
 
 // The reasons.
 const (
-	// NoReason accompanies all other state changes.
+	// NoReason is reported for a state change in which the process did not step down.
 	NoReason StepDownReason = iota
 	// Deposed means that the catalog has another leader, or that too many stores reject this one.
 	Deposed
-	// Stale means that an election was based on an outdated view, or that its repair stalled.
+	// Stale means that an election was based on an outdated catalog entry, or made no progress in copying the
+	// open segment to a quorum.
 	Stale
 	// Resigned means that the driver called Resign.
 	Resigned
@@ -53,8 +55,8 @@ type event uint8
 const (
 	granted   event = iota // the catalog already grants the range to this process
 	claimed                // the driver started an election
-	fenced                 // a quorum promised
-	repaired               // a quorum has the longest tail
+	fenced                 // a quorum has fenced the old leader
+	repaired               // a quorum has all batches of the longest replica
 	freezing               // the driver asked to seal the segment or end the range
 	opened                 // the proposal opened the next segment
 	ended                  // the range was split or merged

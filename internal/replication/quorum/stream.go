@@ -16,7 +16,7 @@ type stream struct {
 	// tail is the end of all batches to send, and commit is the end of the committed ones.
 	tail, commit Tail
 	// entries holds the batches in memory: all uncommitted ones, and some committed ones for slow stores. start
-	// is the tail before the first entry.
+	// is the log position at which the first of them begins.
 	entries fifo[entry]
 	start   Tail
 	// completed is the number of leading entries whose Result has been emitted.
@@ -24,7 +24,7 @@ type stream struct {
 	peers     []peer
 	// source is a store that has the batches that are not in memory.
 	source ident.StoreID
-	// sealed is the segment's seal in the catalog, or nil.
+	// sealed is the segment's final end offset and checksum from the catalog, or nil if it is not sealed yet.
 	sealed *catalog.Seal
 	// credit is the number of uncommitted bytes allowed beyond the normal limit while a large snapshot is
 	// replicated. It applies until the commit offset reaches creditEnd.
@@ -34,7 +34,7 @@ type stream struct {
 
 // entry is a batch in memory.
 type entry struct {
-	tail  Tail // the tail after this batch
+	tail  Tail // the end of the log after this batch
 	batch []byte
 	token uint64
 }
@@ -69,7 +69,7 @@ func (s *stream) reconnect(now Instant, id ident.StoreID) {
 	}
 }
 
-// before returns the tail before entry i.
+// before returns the log position at which the i-th batch in memory begins.
 func (s *stream) before(i int) Tail {
 	if i == 0 {
 		return s.start
@@ -82,7 +82,8 @@ func (s *stream) find(at ident.Offset) int {
 	return sort.Search(s.entries.len(), func(i int) bool { return s.entries.at(i).tail.End > at })
 }
 
-// tailAt returns the tail at an offset, or false if that is not a batch boundary in memory.
+// tailAt returns the size and checksum of the log up to an offset, or false if that offset is not a boundary of
+// a batch in memory.
 func (s *stream) tailAt(at ident.Offset) (Tail, bool) {
 	if at < s.start.End || at > s.tail.End {
 		return Tail{}, false
@@ -97,7 +98,8 @@ func (s *stream) tailAt(at ident.Offset) (Tail, bool) {
 // uncommitted returns the size of the uncommitted batches in bytes.
 func (s *stream) uncommitted() int { return int(s.tail.Bytes - s.commit.Bytes) }
 
-// snapshotPartBytes is the size from which a control batch counts as a part of a large snapshot.
+// snapshotPartBytes is the minimum size of a control batch that is assumed to belong to a large snapshot of the
+// producer state.
 const snapshotPartBytes = 256 << 10
 
 // snapshotCredit returns how many uncommitted bytes are currently allowed beyond the normal limit. The leader
@@ -120,7 +122,7 @@ func (s *stream) push(h *batch.Header, b []byte, token uint64) {
 	s.entries.push(entry{s.tail, b, token})
 }
 
-// holders returns the number of stores whose durable tail has reached the given offset.
+// holders returns the number of stores whose replicas are durable up to the given offset.
 func (s *stream) holders(at ident.Offset) int {
 	n := 0
 	for i := range s.peers {
@@ -149,7 +151,7 @@ func (s *stream) quorumEnd(quorum int) ident.Offset {
 }
 
 // pickSource returns a store from which to read batches that are not in memory. It prefers the local store, and
-// otherwise rotates among the stores that have the whole tail.
+// otherwise rotates among the stores that have all of the segment's batches.
 func (s *stream) pickSource(self ident.StoreID, p *peer) ident.StoreID {
 	if s.source == self {
 		return self
@@ -167,8 +169,8 @@ func (s *stream) pickSource(self ident.StoreID, p *peer) ident.StoreID {
 	return s.source
 }
 
-// shrink releases completed entries that every store has, and further ones until at most limit committed bytes
-// remain.
+// shrink frees committed batches that every store has. If the remaining committed batches take more than limit
+// bytes, it also frees the oldest of those.
 func (s *stream) shrink(limit int) {
 	all := s.tail.End
 	for i := range s.peers {

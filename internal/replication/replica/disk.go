@@ -9,9 +9,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// disk executes a range's writes in order and reports their outcomes to the core in the same order. An append
-// is submitted to the store, which calls back. Any other write blocks, so it runs in its own goroutine while
-// later writes are queued.
+// disk executes a range's writes in order and reports their outcomes to the replication state machine in the
+// same order. An append is submitted to the store, which calls back. Any other write blocks, so it runs in its
+// own goroutine while later writes are queued.
 type disk struct {
 	r *Driver
 	// blocked is set while a blocking write is running, and queued holds the writes that have arrived in the
@@ -26,8 +26,8 @@ type disk struct {
 	// that onAppendDone has not reported yet.
 	lastAppend uint64
 	unreported []uint64
-	// created is the highest epoch of a durable local segment. Such a segment implies a promise of its epoch,
-	// which saves a write.
+	// created is the highest epoch of any durable local segment. After a restart, the store rejects epochs
+	// below that of its newest segment, so a promise up to this epoch needs no disk write of its own.
 	created ident.Epoch
 	// seg is the segment of the last append.
 	seg *storage.Segment
@@ -67,7 +67,8 @@ func (d *disk) append(w *quorum.Write) {
 		err = seg.Append(w.Batch, func(err error) { d.onAppendDone(serial, err, err == nil && seg.DurableEnd() > end) })
 	}
 	if err != nil {
-		// An earlier append was rejected, and its outcome is still in flight.
+		// The store refused this append because an earlier one failed, although that failure has not been
+		// reported yet.
 		d.complete(serial, d.outcome(err))
 		return
 	}
@@ -108,8 +109,8 @@ func (d *disk) runBlocking(w *quorum.Write) {
 	}
 }
 
-// applyWrite executes any write other than an append. damaged is set if the chain digest after a truncation
-// does not match the seal.
+// applyWrite executes any write other than an append. damaged is set if a replica was truncated to its final
+// length and its checksum then differs from the one in the catalog.
 func (d *disk) applyWrite(w *quorum.Write) (damaged bool, err error) {
 	store := d.r.h.cfg.Store
 	switch w.Kind {
@@ -121,7 +122,7 @@ func (d *disk) applyWrite(w *quorum.Write) (damaged bool, err error) {
 	}
 	seg, ok := store.Segment(w.Segment.ID)
 	if !ok {
-		return false, nil // deleted meanwhile
+		return false, nil // the segment was deleted in the meantime
 	}
 	if w.Kind == quorum.WriteTruncate {
 		err := seg.Truncate(w.Tail.End)
@@ -148,8 +149,9 @@ func (d *disk) outcome(err error) quorum.WriteOutcome {
 	return quorum.Failed
 }
 
-// onAppendDone is the store's completion callback. more is set if the same group commit includes a later append
-// of this range. The outcome is then held back, so that the core processes them all in one step.
+// onAppendDone is the store's completion callback. Its "more" argument is true if the same group commit
+// includes a later append of this range. The outcome is then held back, so that the replication state machine
+// processes the whole group in one step.
 func (d *disk) onAppendDone(serial uint64, err error, more bool) {
 	d.r.Lock()
 	if more && serial < d.lastAppend {
@@ -166,7 +168,8 @@ func (d *disk) onAppendDone(serial uint64, err error, more bool) {
 	d.completeAt(now, serial, d.outcome(err))
 }
 
-// complete reports a write's outcome to the core once all earlier writes have been reported.
+// complete reports a write's outcome to the replication state machine once all earlier writes have been
+// reported.
 func (d *disk) complete(serial uint64, done quorum.WriteOutcome) {
 	d.completeAt(d.r.h.now(), serial, done)
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/quirelog/quire/internal/replication/quorum"
 )
 
-// Primary is the leader logic above a Driver, which receives append results and state changes. Its methods are
-// called with the Driver's lock held. They may call the Driver, but must not lock it.
+// Primary is the interface through which a Driver reports append results and state changes to the range's
+// leader logic. Its methods are called with the Driver's lock held. They may call the Driver, but must not lock
+// it.
 type Primary interface {
 	// OnAppendResult delivers the outcome of an append, in append order.
 	OnAppendResult(quorum.Result)
@@ -42,16 +43,17 @@ type Driver struct {
 	disk    disk
 	primary Primary
 	busy    bool
-	// flushDeferred is set while a Coalesce call is responsible for the next flush.
+	// flushDeferred is set if the range's pending writes and messages will be sent when a running Host.Coalesce
+	// call ends.
 	flushDeferred bool
 }
 
 // Lock acquires the range's lock.
 func (r *Driver) Lock() { r.mu.Lock() }
 
-// FlushAndUnlock starts the disk writes, messages and proposals that the core has produced, notifies the
-// Primary, and releases the lock. It then runs the Primary's deferred callbacks. It does not wait for any I/O.
-// Use it after every call that may have changed the range.
+// FlushAndUnlock starts the disk writes, messages and proposals that the replication state machine has
+// produced, notifies the Primary, and releases the lock. It then runs the Primary's deferred callbacks. It does
+// not wait for any I/O. Use it after every call that may have changed the range.
 func (r *Driver) FlushAndUnlock() {
 	r.processReady()
 	if busy := !r.core.Quiescent(); busy != r.busy {
@@ -75,7 +77,7 @@ func (r *Driver) Shrink() { r.core.Shrink() }
 // certain; otherwise use FlushAndUnlock.
 func (r *Driver) Unlock() { r.mu.Unlock() }
 
-// processReady handles the core's Ready values until there is no more work.
+// processReady performs the work that the replication state machine requests, until there is none left.
 func (r *Driver) processReady() {
 	for {
 		rd := r.core.Ready()
@@ -146,7 +148,8 @@ func (r *Driver) propose(p quorum.Proposal) {
 	})
 }
 
-// readCatalog makes a linearizable catalog read for the core. If it fails, the core asks again later.
+// readCatalog makes a linearizable catalog read for the replication state machine, which asks again later if
+// the read fails.
 func (r *Driver) readCatalog() {
 	v, ok := r.h.cfg.Catalog.Look(r.h.ctx, r.id)
 	if !ok {
@@ -172,7 +175,7 @@ func (r *Driver) LastRejection() error { return r.disk.rejection }
 // Epoch returns the epoch in which this process leads.
 func (r *Driver) Epoch() ident.Epoch { return r.core.Epoch() }
 
-// Tail returns the tail after the last appended batch.
+// Tail returns the end of the log, including uncommitted batches.
 func (r *Driver) Tail() quorum.Tail { return r.core.Tail() }
 
 // Committed returns the open segment and its committed tail, or false if this process is not the leader.
@@ -214,7 +217,7 @@ func (r *Driver) Cancel() { r.core.Cancel(r.h.now()) }
 // Resign gives up leadership.
 func (r *Driver) Resign() { r.core.Resign(r.h.now()) }
 
-// Outcome reports the result of the proposal that End produced.
+// Outcome reports whether the catalog applied the split or merge for which End froze the range.
 func (r *Driver) Outcome(o quorum.Outcome) { r.core.Outcome(r.h.now(), o) }
 
 // Leased reports whether the leader's lease is valid, which makes a lookup done before the call linearizable.

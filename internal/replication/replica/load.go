@@ -23,7 +23,7 @@ func (h *Host) load(id ident.RangeID, unsealed []storage.Info) *Driver {
 	for i := range unsealed {
 		info := &unsealed[i]
 		if _, there := h.cfg.Store.Segment(info.ID); !there {
-			continue // deleted meanwhile
+			continue // the segment was deleted after startup
 		}
 		c := quorum.StoredReplica{Segment: segmentOf(info), Tail: tailOf(info)}
 		if known && view.Range.Open != nil && view.Range.Open.ID == info.ID {
@@ -75,7 +75,8 @@ func (h *Host) closed(cr *catalog.Range, unsealed []storage.Info) []ident.Segmen
 	return ids
 }
 
-// observe passes the log's start offset, and the catalog's seals of locally open segments, to the core.
+// observe updates the replication state machine from a catalog entry. It passes on the log's start offset, and
+// the final end offsets of segments that the catalog has sealed but that are still open locally.
 func (r *Driver) observe(cr *catalog.Range) {
 	r.core.Trimmed(cr.Start)
 	for i := range cr.Segments {
@@ -86,13 +87,13 @@ func (r *Driver) observe(cr *catalog.Range) {
 	}
 }
 
-// maxRecentSegments is how many of a range's newest sealed segments are checked against the store. It covers
-// the number of replicas that the core keeps open.
+// maxRecentSegments is how many of a range's newest sealed segments in the catalog are compared with their
+// local replicas. It is no lower than the number of unsealed replicas that a range can have.
 const maxRecentSegments = 64
 
-// OnCatalogChange passes a range's new catalog entry to its Driver, if there is one. The leader also sends
-// seals, but later and only for the last few segments, so a range that rolls quickly would otherwise accumulate
-// unsealed replicas.
+// OnCatalogChange passes a range's new catalog entry to its Driver, if there is one, so that it can seal its
+// local replicas. The leader also announces sealed segments, but later and only the last few, so a range that
+// rolls quickly would otherwise accumulate unsealed replicas.
 func (h *Host) OnCatalogChange(cr *catalog.Range) {
 	h.mu.Lock()
 	r := h.ranges[cr.ID]
@@ -149,7 +150,7 @@ func (r *Driver) meta(g *quorum.Segment) storage.Meta {
 	}
 }
 
-// load reads batches from disk for the core. It is called without the lock.
+// load reads batches from disk for the replication state machine. It is called without the lock.
 func (r *Driver) load(l quorum.Load) {
 	var list [][]byte
 	if seg, ok := r.h.cfg.Store.Segment(l.Segment); ok {
@@ -157,7 +158,7 @@ func (r *Driver) load(l quorum.Load) {
 		if err != nil {
 			r.h.cfg.Log.Warn("failed to read segment for another replica", "range", r.id, "segment", l.Segment, "err", err)
 		}
-		list = b.List // not released, because messages retain the batches
+		list = b.List // the buffer is not returned to its pool, because messages keep referring to it
 	}
 	r.Lock()
 	defer r.FlushAndUnlock()

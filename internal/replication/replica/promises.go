@@ -15,8 +15,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// promiseBit marks the IDs of segments that hold promises. The control plane's log uses the next higher bit,
-// and segment IDs from the catalog have neither.
+// promiseBit is set in the IDs of the internal segments in which a store persists the epochs that it has
+// promised to candidates. The control plane's log uses the next higher bit, and segment IDs from the catalog
+// have neither.
 const promiseBit ident.SegmentID = 1 << 62
 
 // promises persists, for each range, the epoch below which this store rejects requests (R6). Each promise is a
@@ -154,7 +155,8 @@ func (p *promises) append(r ident.RangeID, e ident.Epoch) (<-chan error, error) 
 		batch.Stamp{
 			Epoch: p.seg.Epoch(), Base: tail.Base, UserBefore: tail.UserBefore, Chain: tail.Chain, AppendTime: max(at, tail.LastTime),
 		}.Apply(b)
-		// Retry if a full disk has moved the tail back since it was read.
+		// Retry if the offset is no longer the end of the segment, because a full disk has rolled back an
+		// earlier write.
 		if err := p.seg.Append(b, func(err error) { written <- err }); !errors.Is(err, storage.ErrNotAtTail) {
 			return written, err
 		}

@@ -14,9 +14,9 @@ type Stopwatch struct {
 	slept  func() time.Duration
 	before time.Duration
 
-	// skew is the wall-clock time minus the elapsed monotonic time, in nanoseconds, at the last call of slept.
-	// While it stays the same, the machine has not been suspended. asleep caches the suspended time since the
-	// start.
+	// skew is the difference between the wall clock and the monotonic clock, in nanoseconds, when the suspended
+	// time was last queried. While that difference stays the same, the machine has not been suspended. asleep
+	// caches the total suspended time since the stopwatch started.
 	skew   atomic.Int64
 	asleep atomic.Int64
 }

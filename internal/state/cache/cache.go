@@ -45,8 +45,8 @@ func (semantics) Accepts(k batch.RecordKind) bool { return k == batch.Value || k
 // made by compaction, whose version may be older than the key's current one (K1).
 func (semantics) Replaces(v *batch.View) bool { return v.Original.Epoch == 0 }
 
-// Next keeps the entry with the highest version. A copy has the version of its original, so it only changes the
-// entry's location.
+// Next returns a key's index entry after a record is applied, keeping whichever has the higher version. A copy
+// made by compaction has the version of its original, so it only changes the entry's location.
 func (semantics) Next(before, next *keyindex.Entry, v *batch.View) keyindex.Entry {
 	if next.Version.Compare(before.Version) < 0 {
 		return *before

@@ -88,9 +88,9 @@ func sumOf(e *keyindex.Entry, at ident.Timestamp) Sum {
 	return Sum{e.Number, e.Version, true, e.Expiry}
 }
 
-// Tick reports whether the counter has expired at the given time, although the log's clock has not reached its
-// expiry yet. The caller must then advance the log's clock by committing a control batch with the current time,
-// and retry; see package cache.
+// Tick reports whether the counter's expiry has passed at the given time but is later than the newest append
+// time in the log. The caller must then commit a control batch with the current time and retry, so that all
+// replicas agree that the counter has expired; see package cache.
 func (s *Sum) Tick(now ident.Timestamp) bool { return s.Expiry != 0 && s.Expiry <= now }
 
 // Get returns the sum of a key's committed deltas.

@@ -56,7 +56,7 @@ type Source interface {
 
 // Health is the part of the cluster's status that affects a topic.
 type Health struct {
-	// Blocked is the number of the topic's Ranges that reject writes.
+	// Ranges is the number of ranges of the topic, and Blocked is how many of them reject writes.
 	Blocked, Ranges int
 	// FullDisks names the nodes that have no space for appends.
 	FullDisks []string
@@ -65,12 +65,14 @@ type Health struct {
 // Contents summarizes a topic.
 type Contents struct {
 	Records uint64
-	// LiveKeys is set for a cache or counter with keys. Records does not include those that compaction has rewritten.
+	// LiveKeys is set if the topic is a cache or counter and has at least one key. Records cannot show that,
+	// because it does not count the records that compaction has rewritten.
 	LiveKeys bool
 	HotKeys  []HotKey
 }
 
-// HotKey is a key that receives Percent of the Rate, in bytes per second, of an active range.
+// HotKey is a key that receives a large share of an active range's writes. Rate is the range's write rate in
+// bytes per second, and Percent is the key's share of it.
 type HotKey struct {
 	Key     []byte
 	Rate    uint64
@@ -79,14 +81,15 @@ type HotKey struct {
 
 const waitForRecords = "wait for new records, or check the topic's producers"
 
-// diagnose applies the checks that are common to all readers, and otherwise calls specific. An error means that the
-// diagnosis itself failed.
+// diagnose runs the checks that are common to readers, groups and queues. If they find no cause, it calls the
+// given function for the specific checks. An error means that the diagnosis itself failed.
 func diagnose(ctx context.Context, topic string, src Source, specific func(*Health) (Result, error)) (r Result, err error) {
 	health, err := src.Health(ctx)
 	if err != nil {
 		return r, err
 	}
-	// Blocked ranges come first, because a request to one could hang until its timeout.
+	// Check for ranges that reject writes first, because a request to such a range could hang until its
+	// timeout.
 	if health.Blocked > 0 && len(health.FullDisks) == 0 {
 		r = Result{
 			Cause: Blocked,
@@ -118,7 +121,7 @@ func rejection(topic string, err error) (Result, error) {
 func hotKeys(ctx context.Context, src Source) string {
 	contents, err := src.Contents(ctx)
 	if err != nil {
-		return "" // this information is optional
+		return "" // hot keys are optional, so a failure to fetch them is ignored
 	}
 	var hot []string
 	for _, k := range contents.HotKeys {

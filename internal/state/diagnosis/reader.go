@@ -16,7 +16,8 @@ type Next struct {
 	AppendTime time.Time
 }
 
-// Gap is a span of missing records. Records is an upper bound unless Known is set, or 0 if there is no bound.
+// Gap is a span of missing records. Records is their exact number if Known is set. Otherwise it is an upper
+// bound, or 0 if none is known.
 type Gap struct {
 	Reason  string
 	Records uint64
@@ -28,7 +29,8 @@ type Read func(ctx context.Context) (Next, error)
 
 const checkConsumer = "check the consumer: it is not fetching, its flow control window is full, or it is blocked"
 
-// Reader diagnoses a plain reader. next ignores the reader's filter. nextMatch applies it, and is nil if there is none.
+// Reader explains why a reader outside any group or queue receives no records. The next function reads without
+// the reader's filter. nextMatch reads with it, and is nil if the reader has no filter.
 func Reader(ctx context.Context, topic string, src Source, next, nextMatch Read) (Result, error) {
 	return diagnose(ctx, topic, src, func(health *Health) (Result, error) {
 		found, err := next(ctx)

@@ -53,7 +53,8 @@ func groupResult(topic, group string, g *quirev1.DescribeGroupResponse) (r Resul
 // QueueState is the description of a queue.
 type QueueState struct {
 	*quirev1.DescribeQueueResponse
-	// ListsConsumers is set if the cluster has reached ConsumersLevel. Below it, an empty list means nothing.
+	// ListsConsumers is set if the cluster's feature level is high enough to report a queue's consumers.
+	// Otherwise the list is empty even if there are consumers.
 	ListsConsumers bool
 }
 
@@ -68,7 +69,8 @@ func Queue(ctx context.Context, topic, queue string, src Source, describe func()
 	})
 }
 
-// queueResult returns the first cause that applies. args names the topic and the queue on a command line.
+// queueResult returns the first cause that explains why the queue delivers nothing. args holds the topic and
+// queue arguments for the commands that the remedy suggests.
 func queueResult(args string, q QueueState) (r Result) {
 	ready := q.Depth - min(q.InFlight+q.Delayed, q.Depth)
 	switch {

@@ -12,7 +12,8 @@ import (
 type Fork struct {
 	// Parts are the spans inherited from other streams, in stream order.
 	Parts []Part `json:"parts,omitempty"`
-	// Shift is added to the epochs of the fork's own offsets, so that they sort after the offsets in Parts.
+	// Shift is added to the epoch in the client-visible offsets of the fork's own records, so that they sort
+	// after all inherited records.
 	Shift ident.Epoch `json:"shift,omitempty"`
 	// Origin is the log position of the source's first record. It distinguishes the source from other streams
 	// that have had the same name.
@@ -22,8 +23,8 @@ type Fork struct {
 // MaxParts is the maximum number of streams from which a fork can inherit data.
 const MaxParts = 64
 
-// Part is a span of the stream Name. It starts at the log position Begin and ends at the client-visible offset
-// End, inclusive.
+// Part is a span of records that belong to the stream called Name. It starts at the log position Begin and ends
+// at the client-visible offset End, inclusive.
 type Part struct {
 	Name  string      `json:"name"`
 	Begin Offset      `json:"begin"`

@@ -140,7 +140,7 @@ func (s *State) renewExpiry(now time.Time) {
 // maxLifetimeSeconds is about 35,000 years. A longer TTL would overflow in milliseconds.
 const maxLifetimeSeconds = 1 << 40
 
-// lifetime returns the TTL to compute with, in seconds.
+// lifetime returns the stream's TTL in seconds, capped so that arithmetic on it cannot overflow.
 func (s *State) lifetime() int64 { return min(s.TTL, maxLifetimeSeconds) }
 
 // Read returns the stream's state after a read, and reports whether it changed. It changes if less than one TTL

@@ -73,9 +73,9 @@ type Member struct {
 	// keep. The member releases the rest by acknowledging the current generation.
 	owned, assigned []keyspace.KeyRange
 
-	// Scratch space for rebalance: next is the new assignment, load the number of ranges or pieces counted so
-	// far, room the remaining capacity in ranges, and free the remaining capacity as a fraction of the
-	// keyspace.
+	// These fields are scratch space for a rebalance. "next" is the member's new assignment, and "load" counts
+	// the key ranges given to it so far. "room" is how many more ranges it can take, and "free" is what further
+	// fraction of the keyspace it can take.
 	next       []keyspace.KeyRange
 	load, room int
 	free       float64
@@ -181,12 +181,12 @@ func (s *State) Parts(m *Member) (n int) {
 // Assignment returns the group's cursor restricted to the key ranges assigned to m.
 func (s *State) Assignment(m *Member) cursors.Cursor { return s.cursor.Share(m.assigned) }
 
-// Commit advances the group's cursor to share, which must be in normal form. A share may cover fewer key ranges
-// than the member reads.
+// Commit advances the group's cursor to a member's cursor, the share argument, which must be normalized for
+// splits and merges. That cursor may cover fewer key ranges than the member reads.
 //
-// Commit is idempotent, because requests are retried and their first copies may arrive late. Key ranges in which
-// share is not ahead of the cursor stay as they are, even if they now belong to another member. Commit returns
-// ErrFenced if share is ahead in a key range that the member does not own.
+// Commit is idempotent, because requests are retried and their first copies may arrive late. Key ranges in
+// which the member's cursor is not ahead of the group's stay as they are, even if they now belong to another
+// member. Commit returns ErrFenced if it is ahead in a key range that the member does not own.
 func (s *State) Commit(m *Member, share cursors.Cursor) error {
 	if share.Topic != s.cursor.Topic {
 		return fmt.Errorf("%w: the cursor belongs to a different topic", ErrFenced)
@@ -258,21 +258,23 @@ func compare(share, cursor cursors.Cursor) (behind, ahead []keyspace.KeyRange) {
 	return behind, ahead
 }
 
-// Advance replaces the group's cursor with its normal form, whose entries reflect splits and merges.
+// Advance replaces the group's cursor with an equivalent one that has been updated for the topic's splits and
+// merges.
 func (s *State) Advance(normal cursors.Cursor) {
 	s.cursor = normal
 	s.onCursorMoved()
 }
 
-// onCursorMoved rebalances if there is no plan, or if the plan depends on the cursor's ranges.
+// onCursorMoved rebalances the group after its cursor has changed, if there is no target assignment yet or if
+// that assignment depends on which ranges the cursor is in.
 func (s *State) onCursorMoved() {
 	if s.WholeRanges || s.plan == nil {
 		s.rebalance()
 	}
 }
 
-// ResetBalance undoes OffloadLagging by giving all members an equal share of the keyspace again. It reports
-// whether the plan changed.
+// ResetBalance gives all members an equal share of the keyspace again, undoing the moves made by
+// OffloadLagging. It reports whether the target assignment changed.
 func (s *State) ResetBalance() bool {
 	if s.WholeRanges || len(s.members) == 0 {
 		return false
@@ -282,7 +284,7 @@ func (s *State) ResetBalance() bool {
 	return !slices.Equal(before, s.plan)
 }
 
-// replan discards the plan and rebalances.
+// replan discards the target assignment and rebalances the group with a new one.
 func (s *State) replan() {
 	s.plan = nil
 	s.rebalance()

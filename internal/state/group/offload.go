@@ -24,14 +24,14 @@ func (s *State) OffloadLagging(end cursors.Cursor) (behind, changed bool) {
 		case late[m]:
 			shared += len(parts[m])
 			all++
-		case len(m.assigned) > 0: // a member without keys is still waiting for its own share
+		case len(m.assigned) > 0: // a member without keys is waiting for a rebalance, not idle
 			idle = append(idle, m)
 		}
 	}
 	if len(idle) == 0 || all == 0 {
 		return behind, false
 	}
-	// Divide the lagging members' parts evenly among the lagging and the idle members.
+	// Spread the keys of the lagging members evenly over those members and the ones that have caught up.
 	each, given := max(shared/(len(idle)+all), 1), 0
 	for _, m := range s.members {
 		if !late[m] || len(parts[m]) <= each {

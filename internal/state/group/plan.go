@@ -15,14 +15,16 @@ import (
 // topic's ranges.
 
 const (
-	// Each member gets at least minPartsPerMember parts until the total reaches partsSoftLimit, and at least
-	// one part beyond that. The limit exists because the group's cursor may need an entry for every part.
+	// The keyspace is divided into at least minPartsPerMember equal parts per member, up to a total of
+	// partsSoftLimit. A larger group has at least one part per member. The limit exists because the group's
+	// cursor may need an entry for every part.
 	minPartsPerMember = 8
 	partsSoftLimit    = 1024
 )
 
-// partsFor returns the number of parts, a power of two, for a group of the given size. It keeps the current
-// number, now, unless that is too low or far too high, because membership often fluctuates.
+// partsFor returns into how many equal parts, a power of two, the keyspace is divided for a group of the given
+// size. Membership often fluctuates, so it keeps the current number (its second argument) unless that is too
+// low or far too high.
 func partsFor(members, now int) int {
 	need := 1 << bits.Len(uint(members-1))
 	need = max(need, min(need*minPartsPerMember, partsSoftLimit))
@@ -42,12 +44,13 @@ func part(i, parts int) keyspace.KeyRange {
 // width returns the fraction of the keyspace that b covers.
 func width(b keyspace.KeyRange) float64 { return (float64(b.Last-b.First) + 1) / (1 << 64) }
 
-// piece is the unit of assignment: the intersection of a part with one of the topic's ranges.
+// piece is the smallest key range that a rebalance assigns to a member. It is the intersection of one of the
+// equal parts of the keyspace with one of the topic's ranges.
 type piece struct {
 	assignment
 	width       float64
 	owner       *Member // current owner of the piece's first key, or nil
-	releaseRank int     // number of pieces that the owner had to release before this one
+	releaseRank int     // how many of the owner's pieces come before this one in the list to reassign
 }
 
 // planByKey computes a target assignment that gives every member the same fraction of the keyspace, to within
@@ -99,7 +102,7 @@ func (s *State) ranges() (list []keyspace.KeyRange) {
 	return list
 }
 
-// pieces splits r at part boundaries.
+// pieces splits the key range r at the boundaries of the equal parts into which the group divides the keyspace.
 func (s *State) pieces(r keyspace.KeyRange, now assignments) (list []piece) {
 	shift := 64 - bits.TrailingZeros(uint(s.parts))
 	for i := int(r.First >> shift); i <= int(r.Last>>shift); i++ {
@@ -131,12 +134,13 @@ func (m *Member) tryAssign(pieces []piece) bool {
 	return true
 }
 
-// fill assigns each set of pieces in the list to a member that has capacity for the whole set, starting with
-// the members that have the most free capacity. It returns the sets that did not fit.
+// fill distributes sets of key ranges that must stay together. Each set goes to a member that has capacity for
+// all of it, starting with the members that have the most free capacity. fill returns the sets that fit no
+// member.
 //
-// Those leftovers will push some members over their capacity anyway, and should then stay with their current
-// owners to avoid a move. The first set that each member had to release is therefore handled last, which makes
-// it the most likely to be left over.
+// Such a leftover will overload some member anyway, so it is best left with its current owner, which avoids a
+// move. To make that possible, the first set of each current owner is handled last, and so is the most likely
+// to be left over.
 func (s *State) fill(list [][]piece) (left [][]piece) {
 	for _, m := range s.members {
 		m.load = 0
@@ -153,7 +157,7 @@ func (s *State) fill(list [][]piece) (left [][]piece) {
 	order, fresh := s.byFreeCapacity(), true
 	for _, pieces := range list {
 		taken := order[0].tryAssign(pieces)
-		for !taken && !fresh && len(order) > 1 { // try the next member, which has received nothing yet
+		for !taken && !fresh && len(order) > 1 { // move on to the next member that has received nothing
 			order, fresh = order[1:], true
 			taken = order[0].tryAssign(pieces)
 		}
@@ -166,8 +170,9 @@ func (s *State) fill(list [][]piece) (left [][]piece) {
 	return left
 }
 
-// assignRemainder distributes the pieces that fit no member, in rounds of at most one per member. A piece stays
-// with its current owner if that is among the members with the most free capacity.
+// assignRemainder distributes the key ranges for which no member has enough free capacity, in rounds of at most
+// one per member. A key range stays with its current owner if that is among the members with the most free
+// capacity.
 func (s *State) assignRemainder(left [][]piece) {
 	for len(left) > 0 {
 		order := s.byFreeCapacity()

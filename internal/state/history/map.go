@@ -16,7 +16,8 @@ type Map struct {
 	// end is the end of the last batch that was added.
 	end    Point
 	blocks []block
-	// open holds the keys of the last block until that is full, and bytes is the block's size so far.
+	// open holds the key hashes of the last block until that block is full and gets its Bloom filter. bytes is
+	// the block's size so far.
 	open  []ident.Position
 	bytes int
 	size  int

@@ -57,12 +57,13 @@ func (s *Source) Compression() batch.Compression { return s.reader.Header().Comp
 // End returns the offset after the batch's last record.
 func (s *Source) End() ident.Offset { return s.reader.Header().End() }
 
-// CopyLive calls the add callback for each record of s that the index still points to. The callback writes a
-// copy to b, a batch of compaction copies. To keep the time under the range lock short, CopyLive stops when b
-// reaches the byte budget or after maxRecordsPerCopy records. It reports whether s has more records.
+// CopyLive copies the live records of a batch that is being compacted. A record is live if the index still
+// points to it. CopyLive passes each one to the add callback, which must write a copy to the output batch b. To
+// keep the time under the range lock short, it stops when b reaches the byte budget or after maxRecordsPerCopy
+// records. It reports whether the source has more records.
 //
-// The caller must append b before any other batch. The copies are only valid at the current End: if a put came
-// in between, the log would have the key's old value after its new one (K2).
+// The caller must append b to the log before any other batch. If a put were appended first, the copy of the
+// key's old value would follow the new value in the log (K2).
 func (x *Index) CopyLive(s *Source, b *batch.Builder, budget int, add func(*Entry, *batch.View) error) (more bool, err error) {
 	replaced, base := x.replacedAt(Place{s.id, s.reader.Header().Base})
 	for looked := 0; s.held || s.reader.Next(); looked++ {
@@ -109,12 +110,13 @@ func (x *Index) markExpired(key []byte) {
 // throughKey is the key of the control records created by EmptiedRecord.
 const throughKey = "restated-through"
 
-// EmptiedRecord returns a control record which declares that all live records before some location have
-// committed copies. It returns false if no such record is due. The caller appends it like any other batch.
+// EmptiedRecord returns a control record that marks the progress of compaction: all live records before the
+// location in it have been copied, and the copies are committed. It returns false if there is no new progress
+// to record. The caller appends the record like any other batch.
 //
-// A segment may be trimmed only after this record, because readers that hit the gap use it to tell when they
-// have seen all copies (K5). Only records in the range's own log count, so each child must declare what it has
-// copied from its parents' logs.
+// A segment may be trimmed only after this record is committed, because a reader that missed the segment uses
+// the record to tell when it has seen all copies (K5). Only records in the range's own log count, so each child
+// range must record what it has copied from its parents' logs.
 func (x *Index) EmptiedRecord() (batch.Record, bool) {
 	var end Place
 	for left := x.Extents(); len(left) > 1 && left[0].Keys == 0; left = left[1:] {

@@ -7,8 +7,9 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
-// expiryStep is the granularity of expiry times. Reading an expired key can force an append to advance the log
-// clock, and rounding limits those appends to ten per second.
+// expiryStep is the granularity of expiry times. Before a key is reported as expired, the log must contain a
+// record with a later append time, so a read can force an append. Rounding limits those appends to ten per
+// second.
 const expiryStep = ident.Timestamp(100 * time.Millisecond / time.Microsecond)
 
 // ExpiryOf returns the log time at which a record expires: its expiry, rounded up to expiryStep. Zero, for no expiry, stays zero.

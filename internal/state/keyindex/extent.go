@@ -13,21 +13,21 @@ import (
 // Extent is the index's record of one segment, which belongs to one range and one epoch.
 type Extent struct {
 	Range ident.RangeID
-	// KeyRange is the key range of Range.
+	// KeyRange is the part of the keyspace covered by the range that the segment belongs to.
 	KeyRange keyspace.KeyRange
 	Epoch    ident.Epoch
 	// Base and End delimit the committed offsets, [Base, End).
 	Base, End ident.Offset
 	// Bytes is the size of the committed batches.
 	Bytes uint64
-	// LastTime is the log clock after the last batch.
+	// LastTime is the highest append time in the log up to the segment's last batch.
 	LastTime ident.Timestamp
 	// Live is the approximate number of bytes that the index still refers to, and Keys is the number of keys
 	// that they belong to. For a segment inherited from a parent range, both may be too high until Sweep has
 	// finished.
 	Live, Keys uint64
-	// Emptied is set once a committed control record in the range's own log has declared that all live records
-	// were copied. See Index.EmptiedRecord.
+	// Emptied is set once compaction has copied all of the segment's live records, and a committed control
+	// record in this range's own log states so. See Index.EmptiedRecord.
 	Emptied bool
 	// Gone is set once the segment has been trimmed.
 	Gone bool
@@ -66,7 +66,8 @@ func (x *Index) checkContiguous(h *batch.Header) error {
 	return nil
 }
 
-// commitBatch updates the last extent, the log clock and the compaction markers for a committed batch.
+// commitBatch accounts for a committed batch. It updates the last segment's size and end offset, the highest
+// append time, and the recorded progress of compaction.
 func (x *Index) commitBatch(f pendingBatch) {
 	e := &x.extents[len(x.extents)-1]
 	e.End, e.LastTime, x.clock = f.end, f.clock, f.clock
@@ -98,7 +99,8 @@ func (x *Index) extentOf(e *Entry) *Extent {
 	return &x.extents[e.extent-x.dropped]
 }
 
-// dropGoneExtents removes leading extents that have been trimmed. No entry may refer to them any more.
+// dropGoneExtents removes trimmed segments from the front of the index's segment list. No index entry may refer
+// to them any more.
 func (x *Index) dropGoneExtents() {
 	n := 0
 	for n < len(x.extents)-1 && x.extents[n].Gone {

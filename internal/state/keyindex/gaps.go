@@ -8,16 +8,18 @@ import (
 	"github.com/quirelog/quire/internal/format/cursors"
 )
 
-// Gaps are the parts of a compacted log that one reader has missed. They stay in the reader's cursor as long as
-// copies of their records may follow.
+// Gaps lists the spans of a compacted log that were trimmed before one reader could read them. Compaction has
+// copied their live records to later offsets. The gaps stay in the reader's cursor until it has passed those
+// copies.
 //
-// The reader sees each live record once: either the original, or the first copy after the gap that contained it
-// (K5). In a counter, a checkpoint record with the sum counts as a copy of all the deltas in that sum. A reader
-// that hits a second gap before it has read all copies from the first may see a copy twice, but misses none.
+// The reader thus sees each live record once: either the original, or the first copy after the gap that
+// contained it (K5). In a counter, a checkpoint record with the sum counts as a copy of all the deltas in that
+// sum. A reader that hits a second gap before it has read all copies from the first may see a copy twice, but
+// misses none.
 type Gaps []cursors.Gap
 
 // Visible reports whether the reader should see record v of the batch with header h. Control records are never
-// visible, and a copy only if its original is in a gap.
+// visible. A copy made by compaction is visible only if the reader missed the original.
 func (g Gaps) Visible(h *batch.Header, v *batch.View) bool {
 	if h.Kind != batch.Restated {
 		return h.Kind != batch.Control
@@ -25,7 +27,8 @@ func (g Gaps) Visible(h *batch.Header, v *batch.View) bool {
 	version, at := VersionOf(h, v), keyspace.PositionOf(v.Key)
 	return slices.ContainsFunc(g, func(gap cursors.Gap) bool {
 		from, to := Version{gap.Epoch, gap.Offset}, Version{gap.ToEpoch, gap.ToOffset}
-		// A counter's checkpoint may sum up deltas from the gap, even if its own version is after the gap.
+		// A counter's checkpoint record holds the sum of all earlier deltas. It may include deltas that the
+		// reader missed, so it is visible even if its own version is after the gap.
 		return gap.KeyRange.Contains(at) && version.Compare(from) >= 0 && (version.Compare(to) < 0 || v.Kind == batch.Checkpoint)
 	})
 }

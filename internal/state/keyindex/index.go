@@ -20,21 +20,23 @@ type Index struct {
 	dropped uint32
 	// replaced holds bitmaps of the overwritten records in the oldest few segments, which compaction can skip.
 	replaced []replaced
-	clock    ident.Timestamp // log clock of the committed log
+	clock    ident.Timestamp // the highest append time in the committed log
 	tail     tail
-	// prefetched is the number of the first uncommitted change whose table entry Commit has not yet loaded into
-	// the CPU cache.
+	// prefetched is the sequence number of the first uncommitted change whose index entry has not yet been
+	// prefetched into the CPU cache.
 	prefetched int
-	// copiedThrough is the highest location up to which a committed control record, in this range's log or an
-	// ancestor's, declares that compaction has copied the live records; see EmptiedRecord.
+	// copiedThrough is the log location up to which compaction has copied all live records. It comes from the
+	// committed control records in this range's log and its ancestors' logs; see EmptiedRecord.
 	copiedThrough Place
 	// unswept is set while the table may contain keys that were trimmed or belong to another range. sweep is
 	// the key at which Sweep continues.
 	unswept bool
 	sweep   []byte
-	// part restricts the keys that are indexed during a parallel replay; see Parts.
+	// part is the interval of keys that this index handles when several indexes replay one log in parallel; see
+	// Parts.
 	part keySpan
-	// before and next are the arguments of Semantics.Next. Keeping them here avoids an allocation per record.
+	// before and next hold a key's old and new entry while a record is applied. They are fields to avoid an
+	// allocation per record.
 	before, next Entry
 }
 
@@ -131,7 +133,7 @@ func (x *Index) Replay(r *batch.Reader) error {
 // is called for each change, in log order.
 func (x *Index) Commit(to ident.Offset, seen func(key string, e *Entry)) {
 	for len(x.tail.batches) > 0 && x.tail.batches[0].end <= to {
-		first, ahead := x.tail.first, x.tail.changes // prefetch across batches, which may have only one change each
+		first, ahead := x.tail.first, x.tail.changes // prefetch across batch boundaries, since batches may be tiny
 		f, changes := x.tail.pop()
 		for i := range changes {
 			c := &changes[i]
@@ -167,7 +169,7 @@ func (x *Index) Get(key []byte) Entry { return x.get(key, keyspace.PositionOf(ke
 
 func (x *Index) get(key []byte, at ident.Position) Entry {
 	if !x.keyRange.Contains(at) {
-		return Entry{} // an unswept table may still have an outdated entry
+		return Entry{} // after a split, the table may still hold keys of the other child
 	}
 	return x.loadEntry(x.table.Get(key, at))
 }
@@ -201,8 +203,8 @@ func (x *Index) newEntry(h *batch.Header, v *batch.View) Entry {
 // recordSize is the approximate size of a stored record, excluding its key and value.
 const recordSize = 12
 
-// apply stores e, the result of a committed record, in p. If e does not point to that record, the record is
-// marked as dead.
+// apply overwrites the table entry p with e, the key's new state after a committed record. If e does not point
+// to that record, the record is marked as garbage so that compaction skips it.
 func (x *Index) apply(p *Entry, record recordPos, e Entry) {
 	if e.pos() != record {
 		x.markReplaced(record)

@@ -71,8 +71,8 @@ type Entry struct {
 	Number int64
 	// Expiry is the expiry of the key, or zero for never. It takes effect at ExpiryOf(Expiry).
 	Expiry ident.Timestamp
-	// extent and relOffset locate the record. They are the index's number for its segment, and its offset from
-	// the start of that segment.
+	// extent and relOffset locate the key's record. extent is the number of its segment within this index, and
+	// relOffset is the record's offset from the start of that segment.
 	extent, relOffset uint32
 	// Size is the approximate size of the record, or 0 if the key is deleted.
 	Size uint32

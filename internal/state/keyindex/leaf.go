@@ -8,8 +8,8 @@ import (
 // maxLeaf is the maximum number of keys in a leaf.
 const maxLeaf = 64
 
-// leaf holds the keys between two separators, in insertion order. They are sorted only for a split or an
-// iteration. Its arrays contain no pointers and grow in small steps.
+// leaf is a leaf of the Table's tree. It holds the keys of one interval in insertion order, and sorts them only
+// for a split or an iteration. Its arrays contain no pointers and grow in small steps.
 type leaf struct {
 	owner *owner
 	tags  [maxLeaf]byte // one hash byte per key, compared before the key

@@ -32,7 +32,8 @@ func (x *Index) sealed() []Extent {
 	return slices.Clone(x.extents[:n])
 }
 
-// clearEmptied clears the Emptied flags, because a child range must record them in its own log.
+// clearEmptied clears the flags that mark segments as fully compacted, because a child range may trim a segment
+// only after recording that in its own log.
 func (x *Index) clearEmptied() {
 	for i := range x.extents {
 		x.extents[i].Emptied = false

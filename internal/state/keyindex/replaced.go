@@ -15,7 +15,8 @@ func (r replaced) has(behind ident.Offset) bool {
 	return int(behind/64) < len(r) && r[behind/64]&(1<<(behind%64)) != 0
 }
 
-// Bitmaps cover at most maxReplaced records of each of the oldest maxReplacedExtents extents.
+// These constants limit the memory of the bitmaps that mark overwritten records. Only the oldest
+// maxReplacedExtents segments have a bitmap, and each covers at most maxReplaced records.
 const (
 	maxReplaced        = 1 << 22
 	maxReplacedExtents = 8
@@ -26,7 +27,7 @@ type recordPos struct{ extent, relOffset uint32 }
 
 func (e *Entry) pos() recordPos { return recordPos{e.extent, e.relOffset} }
 
-// markReplaced records that no entry points to a committed record.
+// markReplaced marks a committed record as garbage, so that compaction can skip it without an index lookup.
 func (x *Index) markReplaced(e recordPos) {
 	n, word := e.extent-x.dropped, int(e.relOffset/64)
 	if n >= maxReplacedExtents || e.relOffset >= maxReplaced {
@@ -44,8 +45,8 @@ func grown[S ~[]T, T any](s S, n int) S {
 	return append(s, make(S, n-len(s))...)
 }
 
-// replacedAt returns the bitmap and base offset of the extent that contains p. The bitmap is nil if there is
-// none.
+// replacedAt returns the bitmap of overwritten records, or nil if there is none, and the base offset for the
+// segment that contains p.
 func (x *Index) replacedAt(p Place) (replaced, ident.Offset) {
 	n := slices.IndexFunc(x.extents[:len(x.replaced)], func(e Extent) bool { return e.Range == p.Range && e.Base <= p.Offset && p.Offset < e.End })
 	if n < 0 {

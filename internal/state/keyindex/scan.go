@@ -18,8 +18,9 @@ type Page struct {
 	Items []ScanItem
 	// Next is the key after which the scan continues, or nil at the end.
 	Next []byte
-	// Tick is set if a key has expired by the current time, but not yet by the log clock. The caller must
-	// advance the log clock, by committing a control batch with the current time, and retry.
+	// Tick is set if a key's expiry has passed on the wall clock but is later than the newest append time in
+	// the log. The caller must commit a control batch with the current time, so that all replicas agree that
+	// the key has expired, and retry.
 	Tick bool
 }
 

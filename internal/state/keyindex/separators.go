@@ -25,8 +25,9 @@ func (b *separators) clone() separators {
 	return separators{slices.Clone(b.lows), slices.Clone(b.heads), b.prefixLen}
 }
 
-// computeHeads recomputes the common prefix and the heads. The bounds are sorted, so the prefix shared by the
-// second and the last is shared by all in between. The first bound is never compared, and may be empty.
+// computeHeads recomputes the prefix that the bounds share, and the 8 bytes of each bound that follow it. The
+// bounds are sorted, so a prefix shared by the second and the last is shared by all in between. The first bound
+// is never compared, and may be empty.
 func (b *separators) computeHeads() {
 	first, last := b.lows[min(1, len(b.lows)-1)], b.lows[len(b.lows)-1]
 	b.prefixLen = 0
@@ -63,7 +64,8 @@ func (b *separators) find(key []byte) int {
 		}
 	}
 	h := head(key[b.prefixLen:])
-	// Find the last head <= h. The search is branchless because half of the branches would be mispredicted.
+	// Find the last bound whose 8-byte abbreviation is not greater than the key's. The binary search is
+	// branchless because half of the branches would be mispredicted.
 	last := 0
 	for n := len(b.heads); n > 1; n -= n / 2 {
 		_, above := bits.Sub64(h, b.heads[last+n/2], 0)

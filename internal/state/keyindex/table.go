@@ -24,7 +24,7 @@ type Table struct {
 	nodes  []*node    // at least one, each with at least one leaf
 	len    int
 	bytes  int // total length of the keys
-	// hints is nil until the first lookup in a large table.
+	// hints caches where recently used keys were found. It is nil until the first lookup in a large table.
 	hints *[hintCount]hint
 }
 

@@ -6,9 +6,9 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
-// tail holds the uncommitted batches and their changes in log order, with a chained hash table over the
-// changes. Changes are numbered consecutively from 1. Committing does not update the hash table: a number below
-// first simply ends a chain.
+// tail holds the uncommitted batches and their changes to keys, in log order. Changes are numbered
+// consecutively from 1, and a chained hash table finds the newest change of a key. Committing does not update
+// the hash table: a lookup simply stops when it reaches the number of a committed change.
 type tail struct {
 	batches []pendingBatch
 	changes []change
@@ -27,9 +27,9 @@ type pendingBatch struct {
 	base, end     ident.Offset
 	bytes         uint32
 	clock         ident.Timestamp
-	through       Place // how far the batch declares the log compacted, if it is in this range's own log
-	copiedThrough Place // how far the batch declares the log compacted, even in an ancestor's log
-	changes       int   // number of its last change, plus one
+	through       Place // compaction progress stated by the batch, if it is in this range's own log
+	copiedThrough Place // compaction progress stated by the batch, even in an ancestor's log
+	changes       int   // sequence number of the first change after this batch
 }
 
 // change is the effect of one record on its key.

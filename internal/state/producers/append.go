@@ -31,7 +31,7 @@ func (s *State) Accept(h *batch.Producer, records []Record, epoch ident.Epoch, b
 	switch known := j.lookUp(records); {
 	case known == 0:
 	case now >= crowdedExpiry(h.ID, p.last), p.isUpload():
-		p = nil // the leader that appended the batch had evicted the producer
+		p = nil // not a duplicate: the leader had evicted the producer before it appended this batch
 	default:
 		return fmt.Errorf("%w: %d duplicate records from producer %x starting at sequence %d", ErrLog, known, h.ID, h.First)
 	}
@@ -65,8 +65,8 @@ func (s *State) remove(id batch.ProducerID) {
 	delete(s.producers, id)
 }
 
-// addRecords adds the sequence numbers of a batch's records to e, skipping records outside e's key range. The
-// place argument is the log location of the batch's first record.
+// addRecords marks the sequence numbers of a batch's records as appended, skipping records whose keys are
+// outside e's key range. The place argument is the log location of the batch's first record.
 func (e *entry) addRecords(records []Record, place Place) {
 	if runs := runsIn(make([]run, 0, 1), e.keyRange, records, place); len(runs) > 0 {
 		e.add(runs)
@@ -82,7 +82,7 @@ func runsIn(runs []run, keyRange keyspace.KeyRange, records []Record, place Plac
 		}
 		next := run{r.Sequence, 1, place}
 		next.place.Offset += ident.Offset(n)
-		next.place.Sum += r.Sum // add, not assign: a size estimate starts from a worst-case sum
+		next.place.Sum += r.Sum // the initial sum is 0, except in a worst-case size estimate
 		if n := len(runs); n > 0 && next.follows(&runs[n-1]) {
 			runs[n-1].count++
 		} else {
@@ -92,10 +92,10 @@ func runsIn(runs []run, keyRange keyspace.KeyRange, records []Record, place Plac
 	return runs
 }
 
-// Discard removes the records at and after offset from, which were truncated from this range's log before they
-// committed. Sessions, floors and last-use times are kept, because they are facts about the client that hold
-// without the records. A state replayed from the log may lack them, but makes the same decisions for clients
-// that follow the protocol.
+// Discard removes the records at and after the given offset, which were truncated from this range's log before
+// they committed. Each producer's session, low watermark and last-use time are kept, because they describe the
+// client and remain true without the records. A state replayed from the log may lack them, but makes the same
+// decisions for clients that follow the protocol.
 func (s *State) Discard(from ident.Offset) {
 	s.messages.discard(from)
 	for _, p := range s.producers {

@@ -111,17 +111,18 @@ func (p *producer) continuedBy(h *batch.Producer, records []Record) bool {
 	e := &p.entries[0]
 	return h.KeyRange.Contains(e.keyRange.First) && h.KeyRange.Contains(e.keyRange.Last) &&
 		h.First > e.top && (h.Prev == e.top || h.Prev <= max(e.floor, h.Floor)) &&
-		len(e.set)+2*firstRunBytes+runBytes*(len(records)+1) <= MaxWindow // raising the low watermark re-encodes the first sequence numbers
+		len(e.set)+2*firstRunBytes+runBytes*(len(records)+1) <= MaxWindow // allows for re-encoding the first run
 }
 
-// evaluator checks a batch against a producer's entries, which it decodes on demand.
+// evaluator checks a batch against the sequence numbers that a producer has already appended, which it decodes
+// on demand.
 type evaluator struct {
 	entries []entry
-	decoded [][]run // per entry; nil until needed
+	decoded [][]run // decoded sequence numbers per entry; nil until needed
 	results []Result
 }
 
-// runs returns the decoded runs of entry i.
+// runs returns the appended sequence numbers of the producer's i-th key range, as runs of consecutive numbers.
 func (j *evaluator) runs(i int) []run {
 	if j.decoded == nil {
 		j.decoded = make([][]run, len(j.entries))
@@ -132,8 +133,8 @@ func (j *evaluator) runs(i int) []run {
 	return j.decoded[i]
 }
 
-// lookUp fills j.results and returns the number of records that were seen before. Each record is looked up in
-// the entry that covers its position.
+// lookUp finds out which records of a batch were already appended, stores the outcome for each in j.results,
+// and returns the number of duplicates.
 func (j *evaluator) lookUp(records []Record) (known int) {
 	if !slices.ContainsFunc(j.entries, func(e entry) bool { return records[0].Sequence <= e.top }) {
 		return 0 // every record is above the highest known sequence number
@@ -152,11 +153,13 @@ func (j *evaluator) lookUp(records []Record) (known int) {
 	return known
 }
 
-// continues reports whether the record that precedes the batch, with sequence number h.Prev, has been appended
-// or is covered by a floor. Its key lies somewhere in the batch's key range, so every entry in that key range
-// must contain h.Prev or have a floor at or above it. One entry is not enough: before a merge, that record may
-// have arrived first in its own range while an earlier record is missing from another. The batch's own floor
-// counts too, and equals h.Prev when no earlier record is outstanding.
+// continues reports whether a batch is in order. It is if the producer's preceding record, with sequence number
+// h.Prev, has been appended or is at or below the producer's low watermark.
+//
+// That record's key lies somewhere in the batch's key range, so the check must pass in every separately tracked
+// key range within it. One is not enough: before a merge, the record may have arrived in its own range while an
+// earlier record was still missing from another. The low watermark sent with the batch counts too, and equals
+// h.Prev when no earlier record is outstanding.
 func (j *evaluator) continues(h *batch.Producer) bool {
 	for i := range j.entries {
 		if e := &j.entries[i]; e.inside(h) && h.Prev > e.floor && h.Prev != e.top {
@@ -171,8 +174,9 @@ func (j *evaluator) continues(h *batch.Producer) bool {
 // worstCasePlace differs greatly from any real Place in every field, so it has the longest delta encoding.
 var worstCasePlace = Place{Range: 1 << 62, Epoch: 1 << 62, Offset: 1 << 62, AppendTime: -1 << 62, Sum: 1 << 62}
 
-// window returns an upper bound on the encoded size of the producer's largest set of sequence numbers once the
-// records are added. The bound holds wherever in the log they are appended.
+// window returns an upper bound on the bytes needed to encode the producer's tracked sequence numbers after the
+// records are added, in whichever key range needs the most. The bound holds wherever in the log the records are
+// appended.
 func (j *evaluator) window(records []Record) (size int) {
 	for i := range j.entries {
 		e := &j.entries[i]
@@ -188,8 +192,8 @@ func (j *evaluator) window(records []Record) (size int) {
 	return size
 }
 
-// runBytes is the maximum encoded size of one run of a batch: two integers and a sum. The first run needs up to
-// firstRunBytes more for its location.
+// runBytes is the maximum encoded size of a run of consecutive sequence numbers: two integers and a counter
+// sum. The first run of a batch needs up to firstRunBytes more for its log location.
 const (
 	runBytes      = 3 * binary.MaxVarintLen64
 	firstRunBytes = 4 * binary.MaxVarintLen64

@@ -14,9 +14,10 @@ const (
 	NamedLifetime = 7 * 24 * time.Hour
 	// RandomLifetime applies to producers with a random ID, which is used for a single run.
 	RandomLifetime = 2 * time.Hour
-	// CrowdedLifetime replaces RandomLifetime in a range with more than ManyProducers. A producer that retries
-	// an unacknowledged batch after this long may write it twice. The alternative is worse: a range that
-	// rejects new producers for hours because thousands exited without closing.
+	// CrowdedLifetime is the shorter lifetime of an idle unnamed producer in a range that tracks more than
+	// ManyProducers producers. A producer that retries an unacknowledged batch after this long may write it
+	// twice. The alternative is worse: a range that rejects new producers for hours because thousands exited
+	// without closing.
 	CrowdedLifetime = 5 * time.Minute
 )
 

@@ -36,9 +36,9 @@ func (s *State) checkSession(p *producer, session uint64, now ident.Timestamp) *
 	return nil
 }
 
-// Fence starts or renews a session of a producer without a batch. The log must contain its FenceRecord. An
-// upload is treated as in use until its next renewal is due, because it may be writing only to other ranges in
-// the meantime.
+// Fence starts or renews a producer's session without a batch, so that the range rejects its earlier sessions.
+// The log must contain the matching FenceRecord. If the producer is a bulk upload, it counts as active until
+// its next renewal is due, because it may be writing only to other ranges in the meantime.
 func (s *State) Fence(id batch.ProducerID, session uint64, now ident.Timestamp) {
 	p, last := s.live(id, now), now
 	if session == UploadSession {

@@ -26,11 +26,12 @@ const (
 	messagesVersion = 1
 )
 
-// Checkpoint returns the whole state at the given log time, as the records of consecutive control batches. The
-// scoped message IDs come first, followed by the producer snapshot, and the last record of IDs shares a batch
-// with the first part of that snapshot. A replay that has read the snapshot's last part therefore has
-// everything, and only the first batch satisfies StartsSnapshot. The caller must not change the state while it
-// iterates.
+// Checkpoint encodes the whole deduplication state at the given log time, as the records of consecutive control
+// batches. The caller must not change the state while it iterates.
+//
+// The message IDs come first and the producer snapshot second, and the last record of IDs shares a batch with
+// the first record of that snapshot. A replay that has read the end of the producer snapshot therefore has
+// everything, and StartsSnapshot is true only for the first batch.
 func (s *State) Checkpoint(now ident.Timestamp) iter.Seq[[]*batch.Record] {
 	return func(yield func([]*batch.Record) bool) {
 		var next []*batch.Record
@@ -57,7 +58,8 @@ func (s *State) Checkpoint(now ident.Timestamp) iter.Seq[[]*batch.Record] {
 	}
 }
 
-// parts encodes the scoped IDs in records of about partSize bytes. There are none if there is nothing to store.
+// parts encodes the per-key message IDs as control records of about partSize bytes each. It yields no records
+// if there is nothing to store.
 func (m *messages) parts(now ident.Timestamp, policy *Policy) iter.Seq[batch.Record] {
 	return func(yield func(batch.Record) bool) {
 		if m.appends.count+m.keyWrites.count == 0 && shortWindow(m.uploadsDroppedUntil, now, policy.Window) == 0 {
@@ -108,11 +110,12 @@ func (e *idEntry) scan(in *varint.Scanner, withSum bool) {
 	}
 }
 
-// idLoader collects the parts of the scoped IDs during a replay.
+// idLoader collects the message IDs of a snapshot that spans several records, during a replay.
 type idLoader struct {
 	messages messages
 	parts    uint64
-	// appends and keyWrites count the entries that are still to come.
+	// appends and keyWrites are the numbers of message IDs of each kind that remain to be read from the
+	// snapshot.
 	appends, keyWrites uint64
 	last               idEntry
 }
@@ -170,7 +173,8 @@ func (s *State) takeLoaded() messages {
 	return l.messages
 }
 
-// snapshotUnscoped encodes the unscoped IDs, if there are any.
+// snapshotUnscoped encodes the message IDs that are stored in the old format, without their record's key, if
+// there are any.
 func (s *State) snapshotUnscoped() (r batch.Record, ok bool) {
 	if s.messages.unscoped.count == 0 {
 		return r, false

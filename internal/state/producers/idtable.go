@@ -28,9 +28,9 @@ type idEntry struct {
 type idTable struct {
 	ring        []idEntry // its length is zero or a power of two
 	head, count int
-	// index has zero in free slots. Otherwise the low positionBits are a ring position plus one, and
-	// the rest are bits of the hash, which spare most probes a cache miss in the ring. If an ID was
-	// written again after it expired, only its newest entry is indexed.
+	// index is the hash table over the ring. A free slot is zero. In a used slot, the low positionBits bits
+	// hold a ring position plus one, and the other bits hold part of the ID's hash, so that most probes need
+	// not read the ring. If an ID was written again after it expired, only its newest entry is indexed.
 	index []uint32
 	// uncommitted is how many of the newest entries may still be truncated from this range's log. Entries from
 	// a snapshot or a parent range are committed.
@@ -138,7 +138,7 @@ func (t *idTable) resize(n int) {
 func (t *idTable) unindex(p int) {
 	free, _ := t.probe(&t.ring[p].id)
 	if int(t.index[free]&positionMask) != p+1 {
-		return // a newer entry has the same ID
+		return // the index points to a newer entry with the same ID
 	}
 	mask := len(t.index) - 1
 	for slot := (free + 1) & mask; t.index[slot] != 0; slot = (slot + 1) & mask {
@@ -170,7 +170,8 @@ func (t *idTable) expire(since ident.Timestamp) {
 	}
 }
 
-// discard removes the entries that the range's own log held at or after an offset.
+// discard removes the message IDs of the records at or after an offset, which were truncated from this range's
+// log.
 func (t *idTable) discard(from ident.Offset) {
 	for t.uncommitted > 0 && t.nth(t.count-1).offset >= from {
 		t.unindex(t.position(t.count - 1))
@@ -201,7 +202,7 @@ func mergeTables(a, b *idTable, limit int) idTable {
 		} else {
 			e, j = b.nth(j), j+1
 		}
-		if merged.find(e.id, e.at-1) == nil { // both may have inherited it from one parent
+		if merged.find(e.id, e.at-1) == nil { // skip an ID that both tables inherited from one parent
 			merged.push(e, limit)
 		}
 	}

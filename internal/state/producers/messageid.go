@@ -50,9 +50,10 @@ func (id *MessageID) Position() ident.Position {
 	return ident.Position(binary.BigEndian.Uint64(id[:]))
 }
 
-// scoped combines an ID with a key and a kind of write (0 for an append). Only the range that owns
-// the key ever sees the result, so deduplication does not depend on how the topic is split. The
-// first four bytes are those of the key's position, which lets a split divide the IDs.
+// scoped returns a digest of the message ID together with a key and a kind of write (0 for an append). All
+// writes with that digest go to the range that owns the key, so deduplication does not depend on how the topic
+// is split. The digest starts with the first four bytes of the key's hash, so that a split can give each ID to
+// the right child.
 func (id *MessageID) scoped(key []byte, kind byte) MessageID {
 	at := uint64(keyspace.PositionOf(key))
 	var b [25]byte
@@ -64,14 +65,15 @@ func (id *MessageID) scoped(key []byte, kind byte) MessageID {
 	return scoped
 }
 
-// mayBelongTo reports whether the record with this scoped ID may have its position in a key range.
+// mayBelongTo reports whether the record with this message ID may have its key in the given key range, judging
+// by the prefix of the key's hash that the ID contains.
 func (id *MessageID) mayBelongTo(keyRange keyspace.KeyRange) bool {
 	prefix := id.Position() >> 32
 	return keyRange.First>>32 <= prefix && prefix <= keyRange.Last>>32
 }
 
-// KeyWriteID returns the digest of the message ID of a put, delete, add or touch. change tells these
-// apart, so that one job can use its ID for several kinds of write to one key.
+// KeyWriteID returns the digest of the message ID of a put, delete, add or touch. The kind of write is part of
+// the digest, so that a client can use one ID for several kinds of write to the same key.
 func KeyWriteID(id, key []byte, change uint8) MessageID {
 	unscoped := digest(id)
 	return unscoped.scoped(key, 1+change)
@@ -79,9 +81,9 @@ func KeyWriteID(id, key []byte, change uint8) MessageID {
 
 // Message is a record of a batch that has a message ID.
 type Message struct {
-	Index int // in the batch
-	// ID is scoped to the record's key. Unscoped is the digest that feature levels below 4 use. The
-	// two are equal if the record has no key.
+	Index int // the record's index in its batch
+	// ID is the digest of the message ID together with the record's key. Unscoped is the digest of the message
+	// ID alone, which feature levels below 4 use. The two are equal if the record has no key.
 	ID, Unscoped MessageID
 	// duplicate is set if an earlier record of the batch has the same ID.
 	duplicate bool
@@ -108,7 +110,7 @@ func MarkDuplicates(list []Message) {
 	}
 }
 
-// readMessages returns the messages of a batch without producer fields, and reads it to its end.
+// readMessages reads a non-idempotent batch to its end and returns the message IDs of its records.
 func readMessages(r *batch.Reader) (list []Message, err error) {
 	for i := 0; r.Next(); i++ {
 		if id, ok := MessageOf(r.Record()); ok {

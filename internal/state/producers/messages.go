@@ -10,37 +10,40 @@ import (
 )
 
 const (
-	// MaxMessages is how many message IDs of appends a range keeps, and how many of key writes. Beyond
-	// it the oldest are dropped, even within the duplicate window.
+	// MaxMessages is how many message IDs a range keeps for appends. It keeps as many again for key writes.
+	// Beyond the limit the oldest are dropped, even within the duplicate window.
 	MaxMessages = 1 << 20
 	// maxUnscoped is the number of message IDs that a range keeps below feature level 4, where all of them must
 	// fit into one record.
 	maxUnscoped = 100_000
 	// MinKeyWriteWindow is the shortest duplicate window for puts, deletes, adds and touches.
 	MinKeyWriteWindow = 2 * time.Hour
-	// Level is the feature level that added scoped message IDs, IDs of key writes, uploads and fences.
+	// Level is the feature level that added per-key message IDs, message IDs on key writes, idempotent uploads
+	// and producer fences.
 	Level = 4
 )
 
-// Policy is the part of deduplication that the topic and the cluster decide.
+// Policy holds the deduplication settings that come from the topic's configuration and the cluster's feature
+// level.
 type Policy struct {
 	// Window is the topic's duplicate-window. Zero turns off deduplication of appends by ID.
 	Window time.Duration
-	// Unscoped is set while a node below Level may become the leader. Appends are then deduplicated
-	// by their ID alone, in the format that such a node reads.
+	// Unscoped is set while a node below feature level 4 may become the leader. Appends are then deduplicated
+	// by message ID alone, regardless of key, in the format that such a node reads.
 	Unscoped bool
 }
 
 func (p *Policy) keyWriteWindow() time.Duration { return max(p.Window, MinKeyWriteWindow) }
 
-// messages are the message IDs that a range has seen lately. Appends and key writes have different
-// windows, and a table expires in arrival order, so each has its own.
+// messages holds the message IDs that a range has seen recently. Appends and key writes have separate tables,
+// because their deduplication windows differ and a table expires its IDs in arrival order.
 type messages struct {
 	appends, keyWrites idTable
 	// unscoped holds the IDs of appends made below feature level 4, which are not combined with their keys. It
 	// empties within one duplicate window after an upgrade.
 	unscoped idTable
-	// uploadsDroppedUntil is the last use of the newest upload that was evicted early.
+	// uploadsDroppedUntil is the latest last-use time of any upload that was evicted before its deduplication
+	// window ended.
 	uploadsDroppedUntil ident.Timestamp
 }
 
@@ -87,8 +90,9 @@ func (s *State) Remember(list []Message, epoch ident.Epoch, base ident.Offset, n
 	}
 }
 
-// keyWriteSession marks producer fields that carry the message ID of a key write instead of a
-// producer. Unlike a header, they are invisible to readers and are not copied with the record.
+// keyWriteSession is a reserved session number. In a batch with this session, the producer ID field holds the
+// message ID of a key write (such as a put or delete) instead of a real producer's ID. The ID is stored there
+// and not in a record header so that readers do not see it and it is not copied along with the record.
 const keyWriteSession = math.MaxUint64
 
 // KeyWriteFields returns the producer fields that store a key write's message ID in its batch.
@@ -144,8 +148,8 @@ func (m *messages) discard(from ident.Offset) {
 	m.unscoped.discard(from)
 }
 
-// child returns the IDs that one child of a split needs. An unscoped ID does not reveal its key, so
-// both children get all of those.
+// child returns the message IDs that one child of a split needs, which are those of its own keys. IDs in the
+// old format do not identify their key, so both children get all of those.
 func (m *messages) child(keyRange keyspace.KeyRange) messages {
 	return messages{
 		appends: m.appends.within(keyRange), keyWrites: m.keyWrites.within(keyRange),

@@ -65,37 +65,38 @@ type State struct {
 	producers map[batch.ProducerID]*producer
 	// nextEviction is a lower bound on the time at which any producer becomes evictable.
 	nextEviction ident.Timestamp
-	// pending is the snapshot that is partly replayed, or nil.
+	// pending holds a producer snapshot of which only some records have been replayed so far, or nil.
 	pending *snapshotParts
-	// NoEarlyEviction disables CrowdedLifetime. Set it while brokers at feature level 1, which never evict
-	// early, may replay the log.
+	// NoEarlyEviction keeps idle producers for their full lifetime even if the range tracks very many. Set it
+	// while brokers at feature level 1, which never evict early, may replay the log.
 	NoEarlyEviction bool
 	// Policy must be kept current by the caller, and set before a replay.
 	Policy Policy
 	// messages holds the message IDs. loading is not nil while a replay is reading a snapshot of them.
 	messages messages
 	loading  *idLoader
-	// uploads counts the producers that represent uploads. When it reaches trimAt, expired and excess uploads
-	// are removed.
+	// uploads counts the producers that represent bulk uploads. When that count reaches trimAt, expired and
+	// excess uploads are removed.
 	uploads, trimAt int
 }
 
-// producer is the state of one producer: its current session, the time of its last use, and its entries sorted
-// by key range.
+// producer is the state of one producer: its current session, the time of its last use, and its appended
+// sequence numbers for each key range, sorted by key range.
 type producer struct {
 	session uint64
 	last    ident.Timestamp
 	entries []entry
 }
 
-// entry is a producer's state for one key range. Its set is modified in place, so use cloneFor to copy it.
+// entry tracks the sequence numbers that a producer has appended in one key range. They are modified in place,
+// so use cloneFor to copy an entry.
 type entry struct {
 	keyRange keyspace.KeyRange
 	floor    uint64
 	set      set
-	// top is the highest sequence number that has been appended, or the producer's low watermark (floor) if
-	// none above that is tracked. next is the log location after that record. Most batches continue directly
-	// from top, and can be handled without decoding the stored sequence numbers.
+	// top is the highest sequence number that has been appended, or the producer's low watermark if that is
+	// higher. The "next" field is the log location after the record with that number. Both are cached so that
+	// the common case, a batch that directly follows it, does not need to decode the stored sequence numbers.
 	top  uint64
 	next Place
 }
@@ -148,8 +149,8 @@ func (s *State) CanClose(id batch.ProducerID, session uint64) bool {
 	return p != nil && IsRandomID(id) && session >= p.session
 }
 
-// session returns the entries that apply to a session of p. A new session, like a new producer, starts with one
-// empty entry.
+// session returns the sequence number state for the given session of producer p. A new session, like a new
+// producer, starts with an empty state that covers the whole range.
 func (s *State) session(p *producer, session uint64) []entry {
 	if p == nil || session > p.session {
 		return []entry{{keyRange: s.keyRange}}
@@ -168,19 +169,19 @@ func find(entries []entry, at ident.Position) int {
 	return i
 }
 
-// splitEntries splits a producer's entries so that each lies entirely inside or outside the key range of the
-// batch with fields h.
+// splitEntries splits a producer's per-key-range state so that each entry lies entirely inside or outside the
+// key range of the batch with fields h.
 //
-// After a merge, a client may still send batches that are ordered per old range, each with that range's floor.
-// Each old range must be tracked separately, or a sequence gap could go undetected: a set could contain a
-// sequence number whose predecessors in the entry's key range are missing, and evaluator.continues would be
-// wrong. Splitting an entry is safe for the same reason as splitting a range.
+// After a merge, a client may still send batches that are ordered per old range, each with that range's low
+// watermark. Each old range must be tracked separately, or a sequence gap could go undetected: an entry could
+// contain a sequence number although earlier records in its key range are missing. Splitting an entry is safe
+// for the same reason as splitting a range.
 func splitEntries(entries []entry, h *batch.Producer) []entry {
 	pieces := make([]entry, 0, len(entries))
 	for _, e := range entries {
 		part, some := e.keyRange.Intersect(h.KeyRange)
 		if !some {
-			pieces = append(pieces, e) // not affected by h, so no copy is needed
+			pieces = append(pieces, e) // the batch does not affect this entry, so it need not be copied
 			continue
 		}
 		if part == e.keyRange {
@@ -196,7 +197,8 @@ func splitEntries(entries []entry, h *batch.Producer) []entry {
 	return pieces
 }
 
-// inside reports whether e lies in h's key range. e must be entirely inside or outside it.
+// inside reports whether e lies in the key range of the batch with producer fields h. e must be entirely inside
+// or outside that key range.
 func (e *entry) inside(h *batch.Producer) bool { return h.KeyRange.Contains(e.keyRange.First) }
 
 // floorAfter returns e's floor, the sequence number up to which the client will send nothing more, after a
@@ -220,7 +222,7 @@ func (e *entry) raiseFloor(floor uint64) {
 	}
 }
 
-// maxReusedSetBytes is the largest set buffer that setRuns reuses.
+// maxReusedSetBytes is the largest buffer of encoded sequence numbers that is reused when they are re-encoded.
 const maxReusedSetBytes = 64
 
 // setRuns replaces the tracked sequence numbers with the given runs, which must be above the producer's low
@@ -253,11 +255,13 @@ func (e *entry) add(runs []run) {
 
 func (e *entry) runs() []run { return e.set.decode(e.floor) }
 
-// joinEntries merges adjacent equal entries within h's key range, in place. This removes the extra entries that
-// a range merge leaves behind. A client switches to the merged key range only when it has no batch outstanding,
-// so its new floor covers all earlier sequence numbers and empties both sets. Entries with different sets stay
-// separate even if their floors match, because one set implies nothing about earlier records in the other's key
-// range.
+// joinEntries merges adjacent entries that have identical state and lie within the batch's key range, in place.
+// This removes the extra entries that a range merge leaves behind.
+//
+// A client switches to the merged key range only when it has no batch outstanding, so its new low watermark
+// covers all earlier sequence numbers and the entries become equal. Entries with different sequence numbers
+// stay separate even if their low watermarks match, because a record in one key range implies nothing about
+// earlier records in the other.
 func joinEntries(entries []entry, h *batch.Producer) []entry {
 	joined := entries[:0]
 	for _, e := range entries {

@@ -12,7 +12,8 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// keylessRun is the number of consecutive sequence numbers whose keyless records share a position.
+// keylessRun is how many consecutive records without a key a producer sends to the same position in the
+// keyspace, and so to the same range.
 const keylessRun = 1024
 
 // KeylessPosition returns the position of a record without a key, which is the same on every retry. It is the
@@ -34,11 +35,12 @@ type Record struct {
 	Sum int64
 }
 
-// sumHeader is the header in which a delta stores the resulting sum. It lets a retried add return its original
-// result, even after the record has been compacted.
+// sumHeader is the record header in which a counter increment stores the counter's resulting value. It lets a
+// retried add return its original result, even after the record has been compacted.
 const sumHeader = "sum"
 
-// SumHeader returns the header that stores a counter's sum in a delta. Its value is appended to room.
+// SumHeader returns the record header that stores a counter's value after an increment. The header's value is
+// appended to the given buffer.
 func SumHeader(room []byte, sum int64) record.Header {
 	return record.Header{Key: sumHeader, Value: strconv.AppendInt(room, sum, 10)}
 }
@@ -74,8 +76,8 @@ func readRecords(r *batch.Reader) ([]Record, []Message, error) {
 func RecordOf(h *batch.Producer, v *batch.View) Record {
 	r := Record{Sequence: v.Sequence}
 	if v.Key == nil {
-		// A client at feature level 1 does not route by message ID, so the ID's position may be outside its
-		// batch's key range.
+		// A keyless record is positioned by its message ID, but only if that position is in the batch's key
+		// range. It may not be, because a client at feature level 1 does not route by message ID.
 		if id, ok := MessageOf(v); ok && h.KeyRange.Contains(id.Position()) {
 			r.Position = id.Position()
 		} else {

@@ -50,7 +50,8 @@ func (r *run) from(sequence uint64) run {
 // MaxWindow limits the encoded size.
 type set []byte
 
-// The flags of a run, stored in the low bits of its count.
+// These flags state which optional fields an encoded run of sequence numbers has. They are stored in the low
+// bits of the run's length.
 const (
 	newRangeEpoch = 1 << iota // range and epoch follow
 	newOffset                 // the offset follows; it does not continue the previous run

@@ -26,8 +26,8 @@ const (
 	version = 2
 	// lastPart is the flag that marks the last part of a snapshot.
 	lastPart = 1
-	// partSize is the target size of a snapshot part. An entry, which is at most slightly larger than
-	// MaxWindow, is never split across parts.
+	// partSize is the target size of one record of a snapshot. A producer's state for one key range, which is
+	// at most slightly larger than MaxWindow, is never split across records.
 	partSize = 1 << 20
 )
 
@@ -84,7 +84,8 @@ type partWriter struct {
 	one   []byte
 }
 
-// item encodes entry i of a producer. The first entry is preceded by the producer's own fields.
+// item encodes a producer's state for its i-th key range. For the first key range, it also encodes the fields
+// that apply to the whole producer.
 func (w *partWriter) item(id batch.ProducerID, p *producer, i int) []byte {
 	b := w.one[:0]
 	if i == 0 {
@@ -104,7 +105,7 @@ func (w *partWriter) item(id batch.ProducerID, p *producer, i int) []byte {
 	return w.one
 }
 
-// record returns the current part and starts the next.
+// record returns the bytes encoded so far as one control record of the snapshot, and starts the next record.
 func (w *partWriter) record(flags byte) batch.Record {
 	value := binary.AppendUvarint([]byte{version, flags}, w.index)
 	value = append(value, w.items...)
@@ -118,9 +119,11 @@ type snapshotParts struct {
 	state   *State
 	version byte // version of the current part
 	parts   uint64
-	// size is the size of the previous part's items, used to check that it was full.
+	// size is the payload size of the previous snapshot record. It is used to check that the record was full,
+	// as the canonical encoding requires.
 	size int
-	// id is the producer decoded last. open collects its entries, and left is the number still to come.
+	// id is the ID of the producer that is being decoded. The "open" field collects its per-key-range entries,
+	// and "left" is the number of entries that remain to be read.
 	id   batch.ProducerID
 	last ident.Timestamp
 	some bool

@@ -44,10 +44,11 @@ func (s *State) Child(id ident.RangeID, keyRange keyspace.KeyRange) (*State, err
 	return c, nil
 }
 
-// Merge returns the state of the range formed by merging two adjacent ranges at log time now. It keeps the
-// entries of both, each for its own key range. If a producer's sessions differ, the higher one wins and starts
-// empty in the other key range. The result may exceed MaxProducers, in which case new producers are rejected
-// until enough have expired. The inputs are not modified.
+// Merge returns the state of the range formed by merging two adjacent ranges at the given log time. It keeps
+// the sequence numbers of both parents, each for its own key range. If the parents know different sessions of a
+// producer, the newer session wins, and starts with no sequence numbers in the other parent's key range. The
+// result may exceed MaxProducers, in which case new producers are rejected until enough have expired. The
+// inputs are not modified.
 func Merge(lower, upper *State, id ident.RangeID, now ident.Timestamp) (*State, error) {
 	lower.mustBeComplete()
 	upper.mustBeComplete()

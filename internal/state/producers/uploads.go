@@ -20,10 +20,11 @@ const (
 	UploadSession = math.MaxUint64 - 1
 	// MaxUploads is how many uploads a range is sure to keep within the duplicate window.
 	MaxUploads = 100_000
-	// anonymousLifetime replaces the duplicate window for an upload without a key. It only has to outlast
-	// the retries of a broker that forwards a batch.
+	// anonymousLifetime is how long an upload without an idempotency key is remembered after its last use. It
+	// only has to outlast the retries of a broker that forwards a batch.
 	anonymousLifetime = time.Minute
-	// minTrimInterval is the least number of new uploads between two passes over all producers.
+	// minTrimInterval is the minimum number of new uploads between two scans for expired uploads, each of which
+	// visits all producers.
 	minTrimInterval = 1024
 )
 
@@ -64,9 +65,9 @@ func (p *producer) usedAt(now ident.Timestamp) ident.Timestamp {
 	return now
 }
 
-// UploadRenewalInterval returns how often a running upload sends a fence to all ranges. Without that, a range
-// that got only its early lines would forget it, and a retry that takes longer than the window would
-// append its remaining lines again.
+// UploadRenewalInterval returns how often a running upload renews its session in all ranges. Without renewals,
+// a range that received only the upload's early lines would expire it. A retry that lasts longer than the
+// deduplication window would then append lines twice.
 func UploadRenewalInterval(window time.Duration) time.Duration { return window / 4 }
 
 // ShortUploadWindow returns the effective deduplication window for uploads if the range has evicted some early,

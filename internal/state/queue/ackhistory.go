@@ -30,8 +30,9 @@ const (
 
 // Limits of the ack history.
 const (
-	// The history has two generations. A new one starts when the current one has maxGenerationSize entries, or
-	// has at least minGenerationSize and is older than generationInterval.
+	// Recent acks are kept in two generations, and starting a new one drops the oldest. A new generation starts
+	// when the current one has maxGenerationSize entries, or has at least minGenerationSize and is older than
+	// generationInterval.
 	maxGenerationSize  = 1 << 15
 	minGenerationSize  = 64
 	generationInterval = 15 * time.Second
@@ -46,9 +47,9 @@ type ackHistory struct {
 	young, old map[uint64]struct{}
 	// youngSince is when the young generation started. The history has every ack since completeSince.
 	youngSince, completeSince time.Duration
-	// newest lists the most recent acks in order, for inclusion in the stored state. Each is written twice.
-	// fresh counts the acks at the end of the list that have not been written yet, and stored counts the
-	// preceding ones that have been written once.
+	// newest lists the most recent acks in order, so that they can be persisted with the queue's state. Each
+	// ack is included in two consecutive writes. "fresh" counts the acks at the end of the list that have not
+	// been written yet, and "stored" counts those before them that have been written once.
 	newest        []uint64
 	fresh, stored int
 }
@@ -93,7 +94,8 @@ func (vs *ackHistory) store() []uint64 {
 	return vs.newest
 }
 
-// shrink drops all entries except those in newest.
+// shrink frees memory by forgetting all acks except the most recent ones, which are persisted with the queue's
+// state.
 func (vs *ackHistory) shrink(now time.Duration) {
 	if len(vs.young)+len(vs.old) > len(vs.newest) {
 		kept := vs.newest
@@ -112,8 +114,9 @@ func (s *State) endLease(now time.Duration, l Lease, v ackKind) (*record, AckRes
 	}
 	switch {
 	case v == acked && s.Due(l.Place) > 0 && s.acks.contains(l, v):
-		// The acked record was still in the store of delayed records when this coordinator loaded it. The
-		// previous coordinator may have accepted the ack, and its delete may yet be applied.
+		// This coordinator loaded the record from the store of delayed records. The previous coordinator may
+		// already have accepted the ack, and its deletion of the record from that store may still be in flight,
+		// so the outcome is unknown.
 		return nil, AckUnknown
 	case v == acked && s.records[l.Place] != nil:
 		return nil, AckIgnored
@@ -138,9 +141,9 @@ func (s *State) consistentWith(l Lease, v ackKind) bool {
 	return v == nacked && r.phase == delayed
 }
 
-// cursorPassed reports whether the cursor appears to be past p. It relies on child ranges having higher IDs
-// than their parents. One part of a sharded queue may hold records of any range, which it took over when the
-// queue was sharded.
+// cursorPassed estimates whether the queue has already read the record at p. It relies on child ranges having
+// higher IDs than their parents. A shard of a queue may hold records from before the sharding, of ranges that
+// its cursor does not list, so it treats any such range as read.
 func (s *State) cursorPassed(p keyindex.Place) bool {
 	later, here, behind := s.IsSharded(), false, false
 	for i := range s.cursor.Entries {

@@ -39,7 +39,7 @@ const (
 // Flags in the header of a state.
 const (
 	isOrdered = 1 << iota
-	hasLeases // set by HandOver
+	hasLeases // the state includes leases; see HandOver
 )
 
 // Store appends the queue's persistent state to b, in a format that all nodes at the given feature level can
@@ -145,7 +145,7 @@ func (r *record) append(b []byte, now time.Duration, day ident.Timestamp) []byte
 
 // Load decodes a state written by Store, HandOver or Shard.
 func Load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
-	control, _, _ := loadControl(b) // loadLayout rejects a malformed one
+	control, _, _ := loadControl(b) // a malformed header is reported by loadLayout below
 	layout, b, ok := loadLayout(b)
 	if !ok {
 		return nil, fmt.Errorf("%w: invalid layout", ErrCorrupt)

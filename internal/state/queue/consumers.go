@@ -9,7 +9,8 @@ import (
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
-// A queue remembers its consumers only for operators. They are not stored, and no rule of delivery depends on them.
+// A queue tracks its consumers only so that operators can list them. The list is not persisted and does not
+// affect delivery.
 const (
 	// MaxConsumers limits the consumers that a queue lists. Further ones are served without being named.
 	MaxConsumers = 1000
@@ -81,7 +82,7 @@ func (s *State) Consumers() (list []Consumer) {
 	return list
 }
 
-// TimedRecord describes an open record that is leased or delayed.
+// TimedRecord describes an unacknowledged record that is leased or delayed.
 type TimedRecord struct {
 	Place    keyindex.Place
 	Attempts uint32

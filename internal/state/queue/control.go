@@ -24,19 +24,21 @@ const maxRememberedResets = 16
 // Control is the state that an operator's pause, purge or reset leaves in a queue. It must stay zero until all nodes
 // can read format version 4.
 type Control struct {
-	// Paused stops all deliveries, including redeliveries. Leases can still be extended and ended.
+	// Paused stops all deliveries, including redeliveries. Consumers can still extend their leases, and ack,
+	// nack or reject their records.
 	Paused bool
-	// Generation identifies the last reset that this part has applied, and is 0 if there was none.
+	// Generation identifies the last reset that this queue or shard has applied, and is 0 if there was none.
 	Generation uint64
 	// suspended stops all deliveries while a reset is being prepared.
 	suspended bool
 
-	// The remaining fields are set only in the first part.
+	// In a sharded queue, the remaining fields are set only in the first shard.
 
-	// Sweeping is true while the schedule may hold records of earlier generations.
+	// Sweeping is true while the store of delayed records may still hold records from before the last reset,
+	// which have yet to be deleted.
 	Sweeping bool
-	// committed is the generation of the last committed reset, and target is its encoded cursor. An unsharded queue
-	// drops the target once it has applied it.
+	// committed is the generation number of the last committed reset, and target is the encoded cursor that the
+	// reset moves the queue to. An unsharded queue drops the target once it has applied it.
 	committed uint64
 	target    string
 	// resets lists the latest resets, oldest first.
@@ -51,18 +53,21 @@ type committedReset struct {
 
 // Effect describes what a reset changes.
 type Effect struct {
-	// Skipped counts unsettled records that will not be delivered, and Repeated settled records that are delivered
-	// again. Leased counts the leases that end.
+	// Skipped counts the unacknowledged records that the reset removes from the queue. Repeated counts the
+	// finished records that will be delivered again. Leased counts the leases that the reset ends.
 	Skipped, Repeated, Leased uint64
 	// Estimated is true if Skipped and Repeated are not exact.
 	Estimated bool
 }
 
-// EffectOf computes the effect of a reset. held is the number of unsettled records before the queue's cursor. forward
-// is the number of records that the cursor moves past, and back the number that it moves before. toStart is true if
-// no record precedes the target.
+// EffectOf computes how many records a reset skips and how many it redelivers. Its arguments are:
 //
-// A target among the held records gives an estimate, which assumes that these are the most recently read records.
+//   - held: the number of records that the queue has read but that are not yet acknowledged or dead-lettered
+//   - forward, back: the number of records by which the reset moves the cursor in either direction
+//   - toStart: whether the reset moves the cursor to the start of the topic
+//
+// If the new cursor falls among the held records, the result is an estimate that assumes that they are the most
+// recently read ones.
 func EffectOf(held, forward, back uint64, toStart bool) Effect {
 	kept := min(held, back)
 	return Effect{Skipped: forward + held - kept, Repeated: back - kept, Estimated: kept > 0 && !toStart}
@@ -71,20 +76,20 @@ func EffectOf(held, forward, back uint64, toStart bool) Effect {
 // Delivers reports whether records may be claimed.
 func (s *State) Delivers() bool { return !s.Paused && !s.suspended && !s.NeedsReset(s) }
 
-// SetPaused pauses or resumes the queue. Call it on the first part.
+// SetPaused pauses or resumes the queue. For a sharded queue, call it on the first shard.
 func (s *State) SetPaused(paused bool) {
 	s.Paused = paused
 	s.Revise()
 }
 
-// Suspend stops all deliveries in preparation for a reset. Call it on the first part.
+// Suspend stops all deliveries in preparation for a reset. For a sharded queue, call it on the first shard.
 func (s *State) Suspend() {
 	s.suspended = true
 	s.Revise()
 }
 
-// AbortReset undoes Suspend, unless the reset has been committed. A new coordinator of the first part must call it,
-// because its predecessor may have stopped between the two steps.
+// AbortReset resumes deliveries after Suspend, unless the reset has been committed. A new coordinator of the
+// queue's first shard must call it, because its predecessor may have crashed between Suspend and CommitReset.
 func (s *State) AbortReset() {
 	if s.suspended {
 		s.suspended = false
@@ -101,22 +106,23 @@ func (s *State) FindReset(id uint64) (e Effect, found bool) {
 	return s.resets[i].effect, true
 }
 
-// CommitReset records, in the first part, that all parts must move to the cursor to. The part delivers nothing more
-// until it has been stored and loaded again.
+// CommitReset records, in the queue's first shard, that all shards must move to the given cursor. That shard
+// delivers nothing more until it has been stored and loaded again.
 //
-// The new generation is at least wallClock, so that it also exceeds the generations of a deleted queue with the same
-// name, and of parts that were restored from a later moment than the first.
+// The reset's generation number is at least wallClock. It therefore also exceeds the generations of a deleted
+// queue with the same name, and of shards that were restored from a later backup than the first.
 func (s *State) CommitReset(id uint64, to cursors.Cursor, e Effect, wallClock uint64) {
 	s.committed, s.target, s.suspended = max(s.committed+1, wallClock), to.Encode(), false
 	s.resets = append(s.resets[max(len(s.resets)+1-maxRememberedResets, 0):], committedReset{id, e})
 	s.Revise()
 }
 
-// NeedsReset reports whether the first part has committed a reset that s has not applied.
+// NeedsReset reports whether the queue's first shard has committed a reset that the shard s has not applied.
 func (s *State) NeedsReset(first *State) bool { return first.committed > s.Generation }
 
-// ApplyReset moves a part that was just loaded to the target of the first part's last reset, unless it has already
-// applied that reset. It removes all open and scheduled records, except those that are about to become dead letters.
+// ApplyReset moves a shard that was just loaded to the cursor of the queue's last reset, unless it has already
+// applied that reset. It removes all unacknowledged and delayed records, except those that are about to become
+// dead letters.
 func (s *State) ApplyReset(first *State) error {
 	if !s.NeedsReset(first) {
 		return nil
@@ -127,7 +133,7 @@ func (s *State) ApplyReset(first *State) error {
 	}
 	for r := s.last; r != nil; r = r.prev {
 		if r.phase == dying {
-			r.due = 0 // its copy in the schedule belongs to the old generation, so it is read from the log
+			r.due = 0 // the reset invalidates its copy in the schedule, so read it from the log
 			continue
 		}
 		s.Forget(r.place)

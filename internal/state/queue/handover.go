@@ -67,5 +67,5 @@ func (s *State) loadLeases(in *varint.Scanner, now time.Duration) {
 		r = r.next
 	}
 	in.Take(leaseTrailerSize)
-	s.acks.completeSince = now // older acks may not have been stored
+	s.acks.completeSince = now // the previous coordinator may not have stored all of its acks
 }

@@ -16,10 +16,12 @@ import (
 // cursor advances. When the key is running out of open records, it is refilled by a read of that position
 // alone.
 
-// maxLaggingKeys limits the number of lagging keys, because each one adds entries to the cursor.
+// maxLaggingKeys limits the number of keys whose backlog is left in the log for a later read, because each one
+// adds entries to the cursor.
 const maxLaggingKeys = 500
 
-// keyChain is the linked list of one key's open records: its tail and its length.
+// keyChain is the linked list of one key's unacknowledged records. It holds the last record and the length of
+// the list.
 type keyChain struct {
 	last *record
 	n    int
@@ -65,8 +67,8 @@ func (s *State) markLagging(at map[uint64]cursors.Place) {
 }
 
 // updateDeferredCount updates, after a read, the count of records that were left in the log because their keys
-// have a backlog. The share argument is true if the read covered only some of the keys, and the left argument
-// is the number of records that it deferred. The count is exact unless a range has been split or merged.
+// have a backlog. The "share" argument is true if the read covered only some of the keys, and "left" is the
+// number of records that the read skipped. The count is exact unless a range has been split or merged.
 func (s *State) updateDeferredCount(read *FetchResult, share bool, left int) {
 	taken := uint64(len(read.Records) - left)
 	switch {
@@ -77,7 +79,7 @@ func (s *State) updateDeferredCount(read *FetchResult, share bool, left int) {
 	case share:
 		before, all := recordsBetween(s.othersFrom, read.Start)
 		behind, too := recordsBetween(read.Start, read.Next)
-		known := taken + read.Lost // already counted as ingested or lost
+		known := taken + read.Lost // these records were ingested or lost, so they are not backlog
 		s.deferred += max(before+behind, known) - known
 		s.deferredInexact = s.deferredInexact || !all || !too
 	default:
@@ -85,9 +87,9 @@ func (s *State) updateDeferredCount(read *FetchResult, share bool, left int) {
 	}
 }
 
-// countCaughtUp returns how many of the ingested records had earlier been skipped and left in the log because
-// their keys had a backlog. Those are the records before the cursor of all other keys. A read of the backlog
-// can also return newer records, which are not counted.
+// countCaughtUp returns how many of the records just read had been skipped by an earlier read because their
+// keys had a backlog. They are the records that lie before the read position of the keys without a backlog. A
+// read of a backlog can also return newer records, which are not counted.
 func (s *State) countCaughtUp(read []FetchedRecord) (n uint64) {
 	others, newest := map[ident.RangeID]ident.Offset{}, ident.RangeID(0)
 	for i := range s.cursor.Entries {
@@ -110,16 +112,16 @@ func (s *State) countCaughtUp(read []FetchedRecord) (n uint64) {
 	return n
 }
 
-// Lost converts a gap reported by the last read into the number of records that the queue has missed. The gap
-// is exactly n records if known is true, and at most n otherwise. For a refill of lagging keys, an inexact gap
-// is capped at the number of deferred records: the other records in it were either ingested earlier or will be
-// counted by the read of the non-lagging keys.
+// Lost returns how many records the queue has missed because of a gap that the last read reported. The gap has
+// exactly n records if the second argument is true, and at most n otherwise. If the read covered only keys with
+// a backlog, an inexact count is capped at the size of that backlog. The gap's other records were either
+// ingested earlier or will be counted when the other keys are read.
 func (s *State) Lost(n uint64, known bool) uint64 {
 	if s.readingLagging && !known && !s.deferredInexact {
 		n = min(n, s.deferred)
 		s.deferred -= n
 	}
-	if s.IsSharded() && !known && n > 0 { // each part of a sharded queue sees the whole gap, so count only its share
+	if s.IsSharded() && !known && n > 0 { // every shard sees the whole gap, so each counts only its share
 		n = max(s.share(n), 1)
 	}
 	return n
@@ -149,8 +151,8 @@ func recordsBetween(from, to cursors.Cursor) (n uint64, all bool) {
 }
 
 // Ahead returns the read position of the keys without a backlog, and approximately how many records before it
-// were skipped because their keys have one. A part of a sharded queue cannot distinguish those records from the
-// records of other parts, so it returns its whole cursor and 0.
+// were skipped because their keys have one. A shard of a queue cannot distinguish those records from the
+// records of other shards, so it returns its whole cursor and 0.
 func (s *State) Ahead() (cursors.Cursor, uint64) {
 	if len(s.lagging) == 0 || s.IsSharded() {
 		return s.cursor, 0
@@ -188,7 +190,8 @@ func (s *State) OthersDue(n int) bool {
 	return s.Open() < n
 }
 
-// refillRanges returns the positions of the lagging keys that need a refill.
+// refillRanges returns the positions of the keys that have a backlog in the log and are running out of records
+// in memory.
 func (s *State) refillRanges() (keyRanges []keyspace.KeyRange) {
 	few := s.keyLimit() / 2
 	for _, p := range slices.Sorted(maps.Keys(s.lagging)) {
@@ -199,7 +202,7 @@ func (s *State) refillRanges() (keyRanges []keyspace.KeyRange) {
 	return keyRanges
 }
 
-// nonLaggingRanges returns the key ranges that remain when the lagging keys are removed from the keyspace.
+// nonLaggingRanges returns key ranges that cover all keys except those with a backlog in the log.
 func (s *State) nonLaggingRanges() (keyRanges []keyspace.KeyRange) {
 	left := keyspace.Full()
 	for _, p := range slices.Sorted(maps.Keys(s.lagging)) {
@@ -214,10 +217,10 @@ func (s *State) nonLaggingRanges() (keyRanges []keyspace.KeyRange) {
 	return append(keyRanges, left)
 }
 
-// ReadFrom returns the cursor for the next read, and whether that read is a refill of lagging keys. If no key
-// is lagging, it returns the whole cursor. Otherwise the non-lagging keys are read only if the caller asks for
-// them with the others argument, because that read may have to skip a long backlog. ok is false if there is
-// nothing to read now.
+// ReadFrom returns the cursor for the next read, and whether that read covers only keys whose backlog was left
+// in the log. If no key has a backlog, it returns the whole cursor. Otherwise the remaining keys are read only
+// if the argument is true, because that read may have to skip a long backlog. ok is false if there is nothing
+// to read now.
 func (s *State) ReadFrom(others bool) (at cursors.Cursor, lagging, ok bool) {
 	if len(s.lagging) == 0 {
 		s.readingLagging = false
@@ -231,15 +234,15 @@ func (s *State) ReadFrom(others bool) (at cursors.Cursor, lagging, ok bool) {
 	return s.othersFrom, false, others
 }
 
-// clearLagging marks the keys that a read covered as no longer lagging, after that read has reached the end of
-// the topic.
+// clearLagging records that the keys covered by a read no longer have a backlog, after that read has reached
+// the end of the topic.
 func (s *State) clearLagging(read cursors.Cursor) {
 	for _, b := range read.KeyRanges() {
 		maps.DeleteFunc(s.lagging, func(p ident.Position, _ bool) bool { return b.Contains(p) })
 	}
 }
 
-// findLagging rebuilds the set of lagging keys from the cursor of a loaded state.
+// findLagging rebuilds the set of keys that have a backlog in the log from the cursor of a loaded state.
 func (s *State) findLagging() {
 	for i := range s.cursor.Entries {
 		if b := s.cursor.Entries[i].KeyRange; s.Ordered && b.First == b.Last {

@@ -14,11 +14,12 @@ type Lease struct {
 	Attempt uint32
 	// Since is the time of delivery, or 0 if an earlier coordinator granted the lease and did not hand it over.
 	Since time.Duration
-	// Due is the scheduled time of a record that came from the schedule, and 0 otherwise.
+	// Due is the time for which a delayed record was scheduled, if it was read from the store of delayed
+	// records. Otherwise it is 0.
 	Due ident.Timestamp
 	// Receipt is a hash of the consumer's receipt. It does not change when another broker takes over.
 	Receipt uint64
-	// Slot is the byte of the receipt that routes it to the right part of a sharded queue.
+	// Slot is the byte of the receipt that routes an ack to the right shard of a sharded queue.
 	Slot Slot
 }
 

@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-// maxSkewPercent limits how uneven a sharded queue may be. If one part would get this percentage of the
+// maxSkewPercent limits how uneven a sharded queue may be. If one shard would get this percentage of the
 // traffic, sharding is not worth its cost.
 const maxSkewPercent = 90
 
 // Meter measures a queue's delivery rate and key distribution to decide when to shard it. The zero value is
 // ready to use.
 type Meter struct {
-	// records is the number of deliveries since lastCheck. busyFor is how long the queue had been busy at that
-	// time.
+	// records is the number of deliveries since lastCheck. busyFor is how long the delivery rate had stayed
+	// above the sharding threshold at that time.
 	records            int
 	lastCheck, busyFor time.Duration
 	// sample counts deliveries by the first byte of the key's position. It is nil unless the queue is busy.

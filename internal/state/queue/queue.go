@@ -45,8 +45,8 @@ import (
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
-// Window is the maximum number of open records. A queue with a full window reads no new records and can only
-// redeliver open ones.
+// Window is the maximum number of open records, which are those that the queue has read but that are not yet
+// acknowledged or dead-lettered. At the limit, the queue reads no new records and can only redeliver open ones.
 const Window = 10_000
 
 // maxLoadedRecords is the maximum number of records that Load accepts. It exceeds Window because released
@@ -82,7 +82,7 @@ const (
 	delayed              // waiting for a delay to elapse
 	blocked              // waiting for an earlier record with the same key
 	dying                // waiting to be written as a dead letter
-	parking              // waiting to be copied to the schedule
+	parking              // waiting to be copied to the store of long-delayed records
 )
 
 // record is the in-memory state of an open record. It does not hold the payload.
@@ -92,12 +92,13 @@ type record struct {
 	// seq numbers the records in the order in which they were ingested.
 	seq   uint64
 	until time.Duration // expiry of the lease or delay, or 0
-	// due is the scheduled time of a record that is moving to the schedule or came from it.
+	// due is the delivery time of a record with a long delay, which is being moved to the store of delayed
+	// records or was read from it.
 	due      ident.Timestamp
 	attempts uint32
 	phase    phase
-	// slotNamed is true if the receipt of the current lease is known to contain the record's Slot, which routes
-	// it to the right part after sharding.
+	// slotNamed is true if the receipt of the current lease is known to contain the first byte of the key's
+	// hash. That byte routes an ack to the right shard if the queue is sharded during the lease.
 	slotNamed bool
 	heapIndex int32      // index in State.ready or State.timed
 	holder    ConsumerID // the consumer that last claimed the record
@@ -111,10 +112,11 @@ type State struct {
 	Settings
 	Layout
 	Control
-	// NameSlots makes each receipt include the Slot of its record's key, which routes it to the right part of a
-	// sharded queue. Only brokers that support sharding can parse such receipts.
+	// NameSlots makes each receipt include the first byte of its key's hash, which routes an ack to the right
+	// shard of a sharded queue. Only brokers that support sharding can parse such receipts.
 	NameSlots bool
-	// reordering is true while a change of Ordered is waiting for all open records to be settled.
+	// reordering is true while a change of the Ordered setting is postponed until all records in memory have
+	// been acknowledged or dead-lettered.
 	reordering bool
 
 	cursor  cursors.Cursor
@@ -126,24 +128,26 @@ type State struct {
 	timed       deadlineHeap
 	// keyChains maps each key hash to its open records. Only ordered queues use it.
 	keyChains map[uint64]keyChain
-	// MaxPerKey limits the open records of one key; 0 means no limit. lagging holds the positions of the keys
-	// that reached the limit, and readingLagging is true if the last read was a refill of such keys.
+	// MaxPerKey limits the unacknowledged records of one key that are held in memory; 0 means no limit. lagging
+	// holds the hashes of the keys that reached the limit and so have a backlog in the log. readingLagging is
+	// true if the last read covered only such keys.
 	MaxPerKey      int
 	lagging        map[ident.Position]bool
 	readingLagging bool
 	// deferred estimates how many records were skipped and left in the log because their keys had too many open
 	// records.
 	deferred uint64
-	// deferredInexact is true if deferred may be too low because a range ended. othersFrom is the cursor at
-	// which the last read of the non-lagging keys started.
+	// deferredInexact is true if the count of skipped records may be too low because a range was split or
+	// merged. othersFrom is the cursor at which the last read of the keys without a backlog started.
 	deferredInexact bool
 	othersFrom      cursors.Cursor
-	// dying holds the records newly marked for dead-lettering, and parking those newly marked for the schedule,
-	// until DrainDying and DrainParking return them.
+	// dying lists the records that must be written as dead letters, and parking lists those that must be copied
+	// to the store of delayed records. DrainDying and DrainParking return and clear the lists.
 	dying, parking []keyindex.Place
-	// reasons holds the dead-letter reasons of dying records, where known.
+	// reasons holds, where known, why each record that is waiting to be dead-lettered failed.
 	reasons map[keyindex.Place]string
-	// checkpoints marks the reads that ReleaseReadAhead can still undo, oldest first.
+	// checkpoints holds the starting points of the recent reads from the log that can still be undone to free
+	// memory, oldest first; see ReleaseReadAhead.
 	checkpoints []readCheckpoint
 
 	// consumers holds the recent consumers by name. lastConsumer is the highest ID given to one.
@@ -155,8 +159,9 @@ type State struct {
 	// ackedUnwritten holds the records of an ordered queue that were acked since the state was last encoded,
 	// and ackedWriting those in the write in flight. Both block their keys until the ack is durable.
 	ackedUnwritten, ackedWriting []*record
-	// Missed counts records that retention removed before they were settled. Scheduled counts records that are
-	// in the schedule and not open. Dead counts dead letters.
+	// Missed counts the records that retention removed before they were acknowledged or dead-lettered.
+	// Scheduled counts the records that are in the store of delayed records and not in memory. Dead counts dead
+	// letters.
 	Missed, Scheduled, Dead uint64
 }
 
@@ -191,13 +196,15 @@ func (s *State) Open() int { return len(s.records) }
 // Delayed returns the number of records that are not yet due, including those in the schedule.
 func (s *State) Delayed() uint64 { return uint64(len(s.timed)-s.leased) + s.Scheduled }
 
-// FetchedRecord is the metadata of a record that was read from the log or the schedule.
+// FetchedRecord is the metadata of a record that was read from the log or from the schedule, the store of
+// records with long delays.
 type FetchedRecord struct {
 	Place keyindex.Place
 	// Key is the hash of the record's key. It is arbitrary for a record without a key.
 	Key uint64
 	// Delay is how long to hold the record in memory before delivering it. For a long delay the caller sets Due
-	// instead, and the record is moved to the schedule until that time (Q5).
+	// instead, and the record is moved to the schedule, a separate store of delayed records, until that time
+	// (Q5).
 	Delay time.Duration
 	Due   ident.Timestamp
 	// Epoch is the record's leader epoch, and Hidden is the number of internal records before it in its range.
@@ -239,7 +246,7 @@ func (s *State) Ingest(now time.Duration, read FetchResult) {
 	for i := range read.Records {
 		t := &read.Records[i]
 		if s.Generation > 0 && s.Has(t.Place) {
-			continue // a reset moved the cursor before a record that is becoming a dead letter
+			continue // a reset rewound the cursor, and this record is still waiting to be dead-lettered
 		}
 		if s.deferRecord(t, lag) {
 			left++
@@ -262,12 +269,12 @@ func (s *State) Ingest(now time.Duration, read FetchResult) {
 	s.updateDeferredCount(&read, share, left)
 }
 
-// DrainParking returns the records that have been marked for the schedule since the last call. Each stays open
-// until the caller has copied it there and calls MarkParked.
+// DrainParking returns the records that have been found to have a long delay since the last call. Each stays in
+// memory until the caller has copied it to the store of delayed records and calls MarkParked.
 func (s *State) DrainParking() []keyindex.Place { return s.drainOpen(&s.parking) }
 
-// ParksUntil returns the due time of a record that is waiting to be copied to the schedule, and 0 for any other
-// record.
+// ParksUntil returns the due time of a record that is waiting to be copied to the store of delayed records, and
+// 0 for any other record.
 func (s *State) ParksUntil(p keyindex.Place) ident.Timestamp {
 	if r := s.records[p]; r != nil && r.phase == parking {
 		return r.due
@@ -275,7 +282,7 @@ func (s *State) ParksUntil(p keyindex.Place) ident.Timestamp {
 	return 0
 }
 
-// MarkParked removes an open record from the queue's memory after it has been copied to the schedule.
+// MarkParked removes a record from the queue's memory after it has been copied to the store of delayed records.
 func (s *State) MarkParked(p keyindex.Place) {
 	if r := s.records[p]; r != nil && r.phase == parking {
 		s.remove(r)
@@ -283,17 +290,18 @@ func (s *State) MarkParked(p keyindex.Place) {
 	}
 }
 
-// Unpark makes a record that is waiting to be copied to the schedule an ordinary open record. The caller uses it for
-// a record that has become due and has no copy.
+// Unpark cancels the move of a record to the store of delayed records, and makes it available for delivery. The
+// caller uses it for a record that became due before it was copied.
 func (s *State) Unpark(now time.Duration, p keyindex.Place) {
 	if r := s.records[p]; r != nil && r.phase == parking {
 		s.remove(r)
-		s.Pin() // rewinding the cursor would not bring this record back
+		s.Pin() // undoing an earlier read would now lose this record
 		s.add(&record{place: p, key: r.key}, now, 0)
 	}
 }
 
-// Moving returns the numbers of records that are waiting to be written as dead letters and to the schedule.
+// Moving returns how many records are waiting to be written as dead letters, and how many to the store of
+// delayed records.
 func (s *State) Moving() (toDead, toSchedule int) {
 	for r := s.first; r != nil; r = r.next {
 		switch r.phase {
@@ -306,19 +314,20 @@ func (s *State) Moving() (toDead, toSchedule int) {
 	return toDead, toSchedule
 }
 
-// IngestDue adds scheduled records that have become due. They also remain in the schedule until they are
-// settled.
+// IngestDue adds records from the store of delayed records that have become due. They also remain in that store
+// until they are acknowledged or dead-lettered.
 func (s *State) IngestDue(now time.Duration, due []FetchedRecord) {
 	for i := range due {
 		if s.records[due[i].Place] == nil {
-			s.checkpoints = nil // rewinding the cursor would not bring this record back
+			s.checkpoints = nil // undoing an earlier read would now lose this record
 			s.add(&record{place: due[i].Place, key: due[i].Key, due: due[i].Due}, now, 0)
 			s.Scheduled -= min(s.Scheduled, 1)
 		}
 	}
 }
 
-// Due returns the scheduled time of an open record that came from the schedule, and 0 for any other record.
+// Due returns the time for which the record at p was scheduled, if it was read from the store of delayed
+// records, and 0 otherwise.
 func (s *State) Due(p keyindex.Place) ident.Timestamp {
 	if r := s.records[p]; r != nil && r.phase != parking {
 		return r.due
@@ -336,7 +345,7 @@ func (s *State) add(r *record, now, delay time.Duration) {
 		s.first = r
 	}
 	s.last, s.records[r.place] = r, r
-	if s.Ordered && r.phase != parking { // a scheduled record does not block its key
+	if s.Ordered && r.phase != parking { // a record with a long delay does not block its key
 		l := s.keyChains[r.key]
 		if r.prevInKey = l.last; r.prevInKey != nil {
 			r.prevInKey.nextInKey = r
@@ -374,21 +383,22 @@ func (s *State) makeAvailable(r *record) {
 // until the caller has stored its dead letter and calls MarkDeadLettered, so that a crash cannot lose it (Q2).
 func (s *State) DrainDying() []keyindex.Place { return s.drainOpen(&s.dying) }
 
-// drainOpen empties list and returns those of its records that are still open.
+// drainOpen empties the list and returns those of its records that the queue still holds.
 func (s *State) drainOpen(list *[]keyindex.Place) []keyindex.Place {
 	open := slices.DeleteFunc(*list, func(p keyindex.Place) bool { return s.records[p] == nil })
 	*list = nil
 	return open
 }
 
-// Has reports whether the record at p is open.
+// Has reports whether the queue holds the record at p, that is, the record has been read and is not yet
+// acknowledged or dead-lettered.
 func (s *State) Has(p keyindex.Place) bool { return s.records[p] != nil }
 
 // IsDying reports whether the record at p is waiting to be written as a dead letter.
 func (s *State) IsDying(p keyindex.Place) bool { return s.Has(p) && s.records[p].phase == dying }
 
-// LogLocations returns the locations of the open records that have no copy in the schedule and so depend on the
-// log.
+// LogLocations returns the locations of the unacknowledged records that can be read only from the log, because
+// they have no copy in the store of delayed records.
 func (s *State) LogLocations() (places []keyindex.Place) {
 	for r := s.first; r != nil; r = r.next {
 		if r.due == 0 || r.phase == parking {
@@ -418,8 +428,8 @@ func (s *State) Attempts(p keyindex.Place) uint32 {
 // Reason returns the reason of a record that is waiting to be dead-lettered, or "" if it is unknown.
 func (s *State) Reason(p keyindex.Place) string { return s.reasons[p] }
 
-// MarkDeadLettered removes a dying record whose dead letter has been stored. It reports whether the record was
-// still open.
+// MarkDeadLettered removes a record from the queue after its dead letter has been stored. It reports whether
+// the queue still held the record.
 func (s *State) MarkDeadLettered(p keyindex.Place) bool {
 	r := s.records[p]
 	if r == nil || r.phase != dying {
@@ -453,7 +463,8 @@ func (s *State) remove(r *record) {
 	}
 }
 
-// unlink is like remove but leaves r in its key's chain, where it keeps blocking its successor.
+// unlink removes r from the queue but leaves it in its key's list of records, so that it keeps blocking the
+// key's next record.
 func (s *State) unlink(r *record) {
 	s.pinThrough(r)
 	delete(s.records, r.place)

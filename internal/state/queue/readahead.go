@@ -38,7 +38,8 @@ func (s *State) pinThrough(r *record) {
 	}
 }
 
-// Pin prevents ReleaseReadAhead from undoing any read made so far.
+// Pin makes all reads so far final, so that ReleaseReadAhead cannot discard their records and rewind the
+// cursor.
 func (s *State) Pin() { s.checkpoints = nil }
 
 // ReleaseReadAhead frees the memory of an idle queue. It undoes the most recent reads of which no record has

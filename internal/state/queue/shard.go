@@ -7,9 +7,10 @@ import (
 	"github.com/quirelog/quire/internal/base/keyspace"
 )
 
-// A busy queue is sharded into parts, at most once in its life. Each part is an independent queue whose cursor
-// covers one key range, so that each can be served by a different broker. The first part is stored where the
-// unsharded queue was, and is the authority for the settings and the deletion of all parts.
+// A busy queue is divided into shards, which the code calls parts, at most once in its life. Each part is an
+// independent queue whose cursor covers one key range, so that each can be served by a different broker. The
+// first part is stored where the unsharded queue was, and is the authority for the settings and the deletion of
+// all parts.
 
 // MaxParts is the maximum number of parts of a sharded queue.
 const MaxParts = 8
@@ -42,7 +43,7 @@ func (p Part) Valid() bool {
 
 func (p Part) firstSlot() Slot { return Slot((p.Number*slots + p.Of - 1) / p.Of) }
 
-// keyRanges returns the key positions that the part reads. For the last part, the computation of the upper
+// keyRanges returns the key ranges that this shard reads. For the last shard, the computation of the upper
 // bound deliberately wraps around.
 func (p Part) keyRanges() []keyspace.KeyRange {
 	next := Part{p.Number + 1, p.Of}
@@ -58,20 +59,22 @@ type Layout struct {
 	// LayoutID distinguishes the parts of this queue from stale parts left behind by a deleted or restored
 	// queue.
 	LayoutID uint64
-	// ByKey is true if the records that were open or scheduled at the time of sharding were distributed by key.
-	// Otherwise they all stayed in the first part.
+	// ByKey is true if the records that were unacknowledged or delayed when the queue was sharded were
+	// distributed to the shards by key. Otherwise they all stayed in the first shard.
 	ByKey bool
-	// Revision counts the changes that must be propagated to all parts.
+	// Revision counts the changes, such as new settings or a pause, that the first shard must propagate to all
+	// others.
 	Revision uint64
 
-	// Pending is true while some part may not have applied Revision. Deleting is true while the queue is being
-	// deleted. Like Seeds, they are set only in the first part.
+	// Pending is true while some shard may not have applied the latest Revision. Deleting is true while the
+	// queue is being deleted. Both are set only in the first shard.
 	Pending, Deleting bool
-	// Seeds holds the initial states of the other parts until each has stored its own.
+	// Seeds, in the first shard, holds the initial states of the other shards until each has stored its own.
 	Seeds [][]byte
 }
 
-// Revise records, in the first part, a change that must be propagated to the other parts.
+// Revise records that the queue's first shard has a change, such as new settings, that must be propagated to
+// the other shards.
 func (l *Layout) Revise() {
 	if l.IsSharded() {
 		l.Revision++
@@ -84,8 +87,9 @@ func (l *Layout) MarkPropagated(revision uint64) {
 	l.Seeds, l.Pending = nil, l.Pending && revision != l.Revision
 }
 
-// ScheduleTag returns the tag that this part writes into the records that it schedules. All parts share one
-// schedule, and the tag identifies a record's owner. It is 0 for an unsharded queue.
+// ScheduleTag returns the tag that this shard writes into the delayed records that it stores. All shards of a
+// queue use one store of delayed records, and the tag identifies a record's owner. It is 0 for an unsharded
+// queue.
 func (l *Layout) ScheduleTag() uint32 {
 	if !l.IsSharded() {
 		return 0
@@ -93,8 +97,8 @@ func (l *Layout) ScheduleTag() uint32 {
 	return uint32(l.Number) + 1
 }
 
-// OwnsScheduled reports whether this part delivers the scheduled record with the given schedule tag and key
-// hash.
+// OwnsScheduled reports whether this shard is responsible for delivering a stored delayed record, given the
+// record's owner tag (see ScheduleTag) and key hash.
 func (l *Layout) OwnsScheduled(mark uint32, key uint64) bool {
 	switch {
 	case !l.IsSharded():
@@ -113,8 +117,8 @@ func (l *Layout) inherits(key uint64) bool {
 	return l.Number == 0
 }
 
-// slot returns the slot to put in r's receipt, so that the receipt reaches r's part even if the queue is
-// sharded during the lease.
+// slot returns the routing byte to put in r's receipt, so that an ack reaches the shard that holds r even if
+// the queue is sharded during the lease.
 func (s *State) slot(r *record) Slot {
 	switch {
 	case s.IsSharded():
@@ -158,7 +162,7 @@ func (s *State) Shard(b []byte, now time.Duration, day ident.Timestamp, seal [8]
 	return first.HandOver(b, now, day, seal), nil
 }
 
-// narrow turns a copy of the unsharded queue into the part described by l.
+// narrow turns a copy of the unsharded queue's state into the state of the one shard that l describes.
 func (s *State) narrow(l Layout) {
 	s.Layout, s.cursor = l, s.cursor.Share(l.keyRanges())
 	for r := s.last; r != nil; r = r.prev {
@@ -168,7 +172,7 @@ func (s *State) narrow(l Layout) {
 	}
 	switch {
 	case l.ByKey:
-		s.Scheduled = l.share(s.Scheduled) // an estimate, until the part has scanned the whole schedule
+		s.Scheduled = l.share(s.Scheduled) // an estimate, until the shard has scanned all delayed records
 	case l.Number > 0:
 		s.Scheduled = 0
 	}
@@ -178,9 +182,9 @@ func (s *State) narrow(l Layout) {
 	}
 }
 
-// PartState, called on the first part, returns the state from which another part must resume. That is the
-// part's stored state if it has this queue's LayoutID, and otherwise its initial state from Seeds. It returns
-// nil if there is neither.
+// PartState, called on the first shard, returns the encoded state from which another shard must resume. That is
+// the shard's stored state, unless it was left behind by a deleted or restored queue. Otherwise it is the
+// initial state that was saved when the queue was sharded. PartState returns nil if there is neither.
 func (s *State) PartState(number int, stored []byte) []byte {
 	// Pass malformed input through so that Load reports it.
 	if l, _, ok := loadLayout(stored); !ok || l.IsSharded() && l.LayoutID == s.LayoutID {
@@ -192,8 +196,9 @@ func (s *State) PartState(number int, stored []byte) []byte {
 	return nil
 }
 
-// ApplySettings copies the settings of the first part, unless they are older than this part's. A change of
-// Ordered is deferred until no record is open, and no records are ingested in the meantime; see Reorder.
+// ApplySettings copies the settings of the queue's first shard, unless they are older than this shard's. A
+// change of Ordered is postponed until the shard holds no unacknowledged records, and no records are ingested
+// in the meantime; see Reorder.
 func (s *State) ApplySettings(first *State) {
 	if first.Revision >= s.Revision {
 		s.Revision, s.MaxAttempts, s.Backoff = first.Revision, first.MaxAttempts, first.Backoff
@@ -203,7 +208,8 @@ func (s *State) ApplySettings(first *State) {
 	}
 }
 
-// Reorder applies a deferred change of Ordered if no record is open, and reports whether it did.
+// Reorder applies a postponed change of the Ordered setting if the queue holds no unacknowledged records, and
+// reports whether it did.
 func (s *State) Reorder() bool {
 	if !s.reordering || s.Open() > 0 {
 		return false
@@ -212,8 +218,9 @@ func (s *State) Reorder() bool {
 	return true
 }
 
-// Any part can write dead letters, but only the first part redrives or discards them. Its Dead counter can
-// therefore underflow. The counters use arithmetic modulo 2^64, and only their sum is meaningful.
+// Any shard can write dead letters, but only the first shard redrives or discards them, so its count of dead
+// letters can underflow. The counts use arithmetic modulo 2^64, and only their sum over all shards is
+// meaningful.
 
 // DeadSettled records that n dead letters were redriven or discarded.
 func (s *State) DeadSettled(n uint64) {

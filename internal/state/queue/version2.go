@@ -12,7 +12,8 @@ import (
 // not fit is lost if the broker crashes before writing the dead letter.
 const maxStoredReasonBytes = 64 << 10
 
-// deferredInexactBit encodes State.deferredInexact in the stored count of deferred records.
+// deferredInexactBit is set in the stored count of records that were left in the log as backlog, if that count
+// may be too low.
 const deferredInexactBit = 1 << 63
 
 // appendV2 appends the fields added in format version 2.
@@ -88,5 +89,5 @@ func (s *State) loadV2(in *varint.Scanner, now time.Duration) {
 	for marks := in.Take(8 * n); len(marks) > 0; marks = marks[8:] {
 		s.acks.add(binary.LittleEndian.Uint64(marks))
 	}
-	s.acks.youngSince, s.acks.stored = now, int(n) // store them again for the next coordinator
+	s.acks.youngSince, s.acks.stored = now, int(n) // include the loaded acks in the next write too
 }

@@ -98,8 +98,8 @@ func (s *Stream) add(id ID, e Entry) {
 	s.entries.put(id, e)
 }
 
-// remove deletes an entry and raises s.Deleted, the highest deleted ID. That marks the groups' read counters as
-// unreliable across the deleted entry.
+// remove deletes an entry and updates s.Deleted, the highest deleted ID. A group that has yet to pass that ID
+// can no longer derive its lag from its count of entries read.
 func (s *Stream) remove(id ID) {
 	e, had := s.entries.remove(id)
 	if !had {

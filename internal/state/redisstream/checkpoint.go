@@ -21,8 +21,8 @@ const (
 //
 // The zero value rewrites only the metadata and the groups, with events that every feature level reads.
 type Rewrite struct {
-	// Entries makes the rewrite copy the stream's entries too, which requires RewriteLevel. Token must then
-	// distinguish this rewrite from all others of the stream.
+	// Entries makes the rewrite copy the stream's entries too, which requires feature level RewriteLevel. Token
+	// must then distinguish this rewrite from all others of the stream.
 	Entries bool
 	Token   string
 
@@ -34,7 +34,8 @@ type Rewrite struct {
 	group, consumer string
 }
 
-// RewriteLevel is the feature level required for the events of a rewrite with entries, for Turn and for BaseHeader.
+// RewriteLevel is the feature level from which a stream's entries can be rewritten to shorten its history. The
+// Turn event and BaseHeader require it too.
 const RewriteLevel = 5
 
 type phase uint8
@@ -85,7 +86,7 @@ func (r Rewrite) Step(s *Stream, budget int, fields func(*Entry) []byte) (Rewrit
 	if r.phase == phaseEntries && !b.full() {
 		r.copyEntries(s, &b, fields)
 		if r.phase == phaseGroups && !first {
-			b.add(metadata) // again, since a replay that lacked some entries has missed their deletion
+			b.add(metadata) // repeat the metadata: a partial replay cannot derive it from entries that it never saw
 		}
 	}
 	if r.phase == phaseGroups {

@@ -12,14 +12,15 @@ type History struct {
 	// Base is the version of the newest known record at which a replay can start and still produce the exact
 	// state: a deletion, or the start of a complete rewrite. It is zero if there is none.
 	Base keyindex.Version
-	// Waiting is set if the newest record is a Turn event, by which a writer asks to append next.
+	// Waiting is set if the newest record is a request by a writer, whose conditional appends keep failing, to
+	// let it append next; see Turn.
 	Waiting bool
 
 	// previous is the version of the record before the newest.
 	previous keyindex.Version
-	// baseEnd is the last record of the rewrite that starts at Base.
+	// baseEnd is the version of the last record of the most recent complete rewrite of the stream's state.
 	baseEnd keyindex.Version
-	// bytes estimates the size of the records from Base on.
+	// bytes estimates the total size of the records that a replay must read to rebuild the stream.
 	bytes int64
 	// open describes the most recent rewrite that has begun in the log but whose end event has not been
 	// replayed yet. It is nil if there is none.
@@ -48,7 +49,8 @@ func (h *History) Add(e *Event, at keyindex.Version) {
 		a.list = a.list[min(3, len(a.list)):]
 		*h = History{Version: at, Base: at, baseEnd: keyindex.Version{Epoch: at.Epoch, Offset: at.Offset + ident.Offset(a.int())}}
 	case beginRewrite:
-		// The rewrite starts with the previous record, which has the metadata.
+		// A rewrite begins with the stream's metadata, which is the record before this event. A replay must
+		// start there.
 		h.open = &openRewrite{a.text(), h.previous, h.bytes}
 	case endRewrite:
 		if h.open != nil && h.open.token == a.text() {
@@ -58,8 +60,9 @@ func (h *History) Add(e *Event, at keyindex.Version) {
 	h.bytes += int64(e.Size())
 }
 
-// BaseAfter returns the value for BaseHeader in the last record of a batch with the given events. It is zero if no
-// base is known.
+// BaseAfter returns the version of the newest record from which the stream can be replayed once the given
+// events are appended, or zero if none is known. The writer stores it in the BaseHeader of the batch's last
+// record.
 func (h *History) BaseAfter(events []Event) keyindex.Version {
 	for i := range events {
 		if e := &events[i]; e.Name == endRewrite && h.open != nil && h.open.token == string(e.Args[0]) {
@@ -69,8 +72,10 @@ func (h *History) BaseAfter(events []Event) keyindex.Version {
 	return h.Base
 }
 
-// A stream needs a rewrite when a replay reads more than minHistoryBytes plus historyFactor times its live size. The
-// rewrites therefore add at most a third to the bytes that clients write.
+// These constants determine when a stream's current state is written to the log again, so that its older
+// records need not be replayed. That happens when those records exceed minHistoryBytes plus historyFactor times
+// the size of the current state. With a factor of 4, rewrites add at most one third to the bytes that clients
+// write.
 const (
 	minHistoryBytes = 2 << 20
 	historyFactor   = 4
@@ -88,7 +93,7 @@ func (h *History) NeedsRewrite(s *Stream) bool {
 	return h.bytes >= limit
 }
 
-// liveBytes estimates the size of a rewrite.
+// liveBytes estimates how many bytes it would take to write the stream's current state to the log.
 func (s *Stream) liveBytes() (n int64) {
 	s.Each(ID{}, MaxID, func(_ ID, e *Entry) bool {
 		n += recordOverhead + int64(len(e.Fields)) + int64(e.evictedBytes)
@@ -105,7 +110,7 @@ func (s *Stream) liveBytes() (n int64) {
 func (h *History) IsLive(s *Stream, e *Event, at keyindex.Version) (live bool) {
 	switch {
 	case !s.Exists || at.Compare(h.Base) < 0:
-	case e.foreign: // its ID may be higher than e.ID
+	case e.foreign: // an entry from another protocol may have been given a higher ID than e.ID
 		s.Each(e.ID, MaxID, func(_ ID, first *Entry) bool {
 			live = first.At.Compare(at) <= 0
 			return false

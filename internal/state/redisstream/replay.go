@@ -11,15 +11,16 @@ import (
 
 // Names of the events that require RewriteLevel, each with its arguments. Only Replay applies them.
 const (
-	snapshot     = "snapshot"  // the arguments of setLast, then the number of following records in the snapshot
-	beginRewrite = "rewrite"   // token
+	snapshot     = "snapshot"  // the arguments of a "set" event, then the number of records that follow
+	beginRewrite = "rewrite"   // a token that identifies the rewrite
 	clearRange   = "clear"     // first ID, last ID
 	copyEntry    = "copy"      // stored like an entry, with the ID in copyHeader
-	endRewrite   = "rewritten" // token
+	endRewrite   = "rewritten" // the token of the rewrite that has ended
 	turn         = "turn"      // no arguments
 )
 
-// copyHeader holds the ID of a copied entry, in the form that Header has for the original.
+// copyHeader is the record header that holds the ID of an entry that a rewrite has copied, in the same format
+// as in the original record.
 const copyHeader = "redis-stream-id"
 
 // BaseHeader holds the version of an earlier record of the key from which a replay can start. It is only a hint:
@@ -126,7 +127,8 @@ func (s *Stream) Replay(r *record.Record, at keyindex.Version, appended time.Tim
 	case snapshot:
 		*s = Stream{Exists: true, Last: a.id(), Deleted: a.id(), Added: uint64(a.int())}
 	case beginRewrite:
-		// A reader that started after the beginning of the log may have given an entry too high an ID.
+		// Remove entries with IDs above the stream's last ID. A replay that started in the middle of the log
+		// may have assigned too high an ID to an entry written through another protocol.
 		if from, ok := s.Last.Next(); ok {
 			s.clear(from, MaxID)
 		}
