@@ -14,8 +14,8 @@ import (
 // of a queue or group that is paused or was purged.
 const controlLevel = 6
 
-// prepareControl checks an operator's request before it is sent to the coordinator. A reset creates a missing group or
-// queue, so its mistakes must be found first.
+// prepareControl validates an operator's request before it is sent to the coordinator. This must happen first
+// because a reset creates the group or queue if it is missing, and an invalid request must not create anything.
 func (c *Coordinator) prepareControl(ctx context.Context, s *requestTarget, m wire.Message) error {
 	switch m.(type) {
 	case *quirev1.ResetGroupRequest:
@@ -38,7 +38,8 @@ func (c *Coordinator) prepareControl(ctx context.Context, s *requestTarget, m wi
 	if !ok {
 		return nil
 	}
-	if reset.Id == 0 { // Handle retries too
+	// Give the reset a random ID, so that the coordinator recognizes this broker's retries of it.
+	if reset.Id == 0 {
 		var drawn [8]byte
 		_, _ = rand.Read(drawn[:]) // never fails
 		reset.Id = binary.LittleEndian.Uint64(drawn[:]) | 1
@@ -81,7 +82,8 @@ func (s *requestTarget) checkKind(ctx context.Context) error {
 // timeoutError returns the error for a request that found no coordinator within coordinatorTimeout.
 func timeoutError(m wire.Message) error {
 	switch m.(type) {
-	case *quirev1.PauseRequest, *quirev1.ResetQueueRequest: // stored by the first part, perhaps, but not yet by all
+	case *quirev1.PauseRequest, *quirev1.ResetQueueRequest:
+		// The first shard of the queue may have stored the change before the others received it.
 		return status.New(status.Unknown, "the change may still take effect: %w", errNoCoordinator)
 	}
 	return errNoCoordinator

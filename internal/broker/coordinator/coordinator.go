@@ -85,7 +85,8 @@ type Coordinator struct {
 	// waiting counts the long polls in progress for each group or queue.
 	readerCounts map[string]readerCount
 	waiting      map[waitKey]int
-	// swept is the broker's count of deleted topics at the last successful sweep.
+	// swept is how many topics had been deleted when the groups and queues of deleted topics were last cleaned
+	// up.
 	swept uint64
 	// moving is non-nil while this broker hands its groups and queues over to other brokers. It reports whether
 	// the handover includes a given queue part number. No new sessions are opened for those parts.
@@ -306,8 +307,8 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 			}
 			return answer, nil
 		case s.creates && status.CodeOf(err) == status.ReaderNotFound:
-			// A concurrent request, which does not create a missing group or queue, opened the session first.
-			// Retry.
+			// This request should create the missing group or queue, but it received the "not found" error of a
+			// concurrent request that was already loading it. Retry.
 		case ctx.Err() != nil:
 			return nil, canceled(ctx)
 		case status.CodeOf(err) != status.Unavailable && status.CodeOf(err) != status.Canceled:

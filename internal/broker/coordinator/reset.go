@@ -13,7 +13,7 @@ import (
 )
 
 // errReset ends the session of a queue part that must be loaded again to apply a reset.
-var errReset = status.New(status.Unavailable, "the queue was just purged or reset")
+var errReset = status.New(status.Unavailable, "the queue was purged or reset while the request was in progress")
 
 // reset purges the queue or moves it to another position; see rq.Control for the steps.
 //
@@ -63,7 +63,9 @@ func (q *queue) prepareReset(ctx context.Context, start *quirev1.Start) (to curs
 	if err := q.publish(ctx); err != nil {
 		return to, e, err
 	}
-	if _, err := q.awaitLetters(ctx); err != nil { // some may need their copies in the schedule
+	// Finish pending dead letters first, because they may be built from stored delayed records that the reset
+	// deletes.
+	if _, err := q.awaitLetters(ctx); err != nil {
 		return to, e, err
 	}
 	return q.planReset(ctx, start)
@@ -110,7 +112,9 @@ func (c *Coordinator) distance(ctx context.Context, topic string, from, to curso
 		}
 		counted[i] = lag.Records
 	}
-	if whole { // count again in one step, so that concurrent appends cancel out
+	// Count all cursors again against one end of the topic, so that concurrent appends do not skew the
+	// differences.
+	if whole {
 		if _, counted, err = c.b.Behind(ctx, from.Topic, points); err != nil {
 			return 0, 0, false, err
 		}
@@ -170,8 +174,8 @@ func (c *Coordinator) previewCreation(ctx context.Context, s *requestTarget, sta
 	return &quirev1.PreviewResetResponse{Effect: e}, err
 }
 
-// startSweep starts deleting the scheduled records of earlier generations, once all parts have applied the last reset.
-// The caller must hold q.mu.
+// startSweep starts deleting the stored delayed records that a reset has made obsolete, once all shards of the
+// queue have applied that reset. The caller must hold q.mu.
 func (q *queue) startSweep() {
 	if !q.state.Sweeping || q.state.Pending || q.sweeping {
 		return

@@ -22,7 +22,7 @@ const (
 	minDeadBytes = 16 << 20
 	// CopyBytes is the default for Config.CompactionChunkBytes.
 	CopyBytes = 64 << 10
-	// sweepLeaves is the number of index leaves swept per lock acquisition.
+	// sweepLeaves is how many leaves of the key index are scanned for obsolete keys each time the lock is held.
 	sweepLeaves = 16
 )
 
@@ -34,7 +34,7 @@ var ErrInterrupted = errors.New("compaction stopped because the range was split,
 // is the part that the index still needs.
 type Usage struct {
 	All, Live uint64
-	// openAll and openLive count only the open segment.
+	// openAll and openLive are the total bytes and the live bytes of the open segment.
 	openAll, openLive uint64
 	// emptied counts the bytes of compacted segments that are kept for slow readers or for other ranges.
 	emptied uint64
@@ -78,7 +78,8 @@ const (
 	CompactOpen
 )
 
-// Upkeep returns the next maintenance action for the range's log. It also sweeps a small part of the index.
+// Upkeep returns the next maintenance action for the range's log. It also removes a few obsolete keys from the
+// index.
 func (r *Leader) Upkeep(t *catalog.Topic) Upkeep {
 	if r.keys == nil || !r.open {
 		return NoUpkeep
@@ -133,14 +134,16 @@ type Compaction struct {
 	r         *Leader
 	epoch     ident.Epoch
 	rollbacks int
-	// last is the last range whose segments are compacted. end is the first offset of the segment that was open
-	// when the compaction started.
+	// last and end determine where the compaction stops. last is the newest range, this one or an ancestor,
+	// whose segments are compacted. end is the first offset of the segment that was open when the compaction
+	// started.
 	last ident.RangeID
 	end  ident.Offset
 	// from is the segment being compacted, and at is the next offset to read from it.
 	from keyindex.Extent
 	at   ident.Offset
-	// until is the offset that must be committed before the compaction moves on from that segment.
+	// until is the offset up to which the log must be committed before the compaction moves on to the next
+	// segment.
 	until ident.Offset
 	// held is set if the last trim removed nothing because other ranges still needed the segments. It is
 	// cleared when the next segment is started.
@@ -162,7 +165,8 @@ func (r *Leader) Compact(last ident.RangeID) *Compaction {
 // Step is the next action that the driver of a compaction must perform.
 type Step struct {
 	Do StepKind
-	// For Copy, the driver reads [From, To) of Range. For Trim, it trims Range up to To.
+	// Range is the range whose log the step applies to. In a Copy step the driver reads the offsets [From, To),
+	// and in a Trim step it deletes the segments before the offset To.
 	Range    ident.RangeID
 	From, To ident.Offset
 	// Base is the first offset of the segment to read.
@@ -209,7 +213,8 @@ func (c *Compaction) Next() (Step, error) {
 		return Step{Do: Again}, nil
 	}
 	if rec, due := r.keys.EmptiedRecord(); due {
-		// Record in the log how far it has been copied (K5).
+		// Append a control record that states up to which offset compaction has copied the live records.
+		// Segments may be trimmed only after it commits (K5).
 		b := batch.NewBuilder(batch.Options{Kind: batch.Control})
 		rec.Time = r.now()
 		if err := b.Add(&rec); err != nil {
@@ -236,8 +241,8 @@ func (c *Compaction) Next() (Step, error) {
 	return Step{Do: Copy, Range: e.Range, Base: e.Base, From: e.Base, To: e.End}, nil
 }
 
-// needsMore reports whether the segment being compacted still holds a live key. If not, the rest of it is not
-// read. For counters, the first few batches often cover every key.
+// needsMore reports whether the segment being compacted still holds a live key. If not, the rest of the segment
+// is skipped. This is common for counters, where copying the first few batches often moves every key.
 func (c *Compaction) needsMore() bool {
 	return slices.ContainsFunc(c.r.keys.Extents(), func(e keyindex.Extent) bool {
 		return e.Range == c.from.Range && e.Base == c.from.Base && e.Keys > 0
@@ -317,9 +322,9 @@ func (r *Leader) FreeOf(id ident.RangeID) (to ident.Offset) {
 	return to
 }
 
-// Sharers returns the other active ranges that descend from range id. Their leaders must agree before its
-// segments are trimmed (K5). An agreement is recorded in that range's log, so it stays valid and also binds its
-// future children.
+// Sharers returns the other active ranges that descend from the given range, and so may still need its log.
+// Each of their leaders must agree before that log is trimmed (K5). A descendant records its agreement in its
+// own log, so the agreement survives failovers and also binds its future children.
 func (r *Leader) Sharers(t *catalog.Topic, id ident.RangeID) (list []ident.RangeID) {
 	if id == r.cfg.Range || r.breaks(ruleKeySharers) {
 		return nil

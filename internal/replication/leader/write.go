@@ -103,7 +103,7 @@ func (r *Leader) tryAppend(a *Append) bool {
 	if err != nil {
 		return r.handleAppendError(a, err)
 	}
-	if r.producers != nil { // otherwise the state is being reloaded from the log, which includes this batch
+	if r.producers != nil { // nil while the producer state is being rebuilt from the log
 		r.producers.Remember(a.messages, r.log.Epoch(), base, at)
 		if a.sequenced != nil {
 			r.recordSequences(&a.sequenced.fields, a.sequenced.records, base, at)
@@ -167,7 +167,7 @@ func (r *Leader) appendControl(at ident.Timestamp, p pending, records ...*batch.
 		return err
 	}
 	if r.producers == nil {
-		return quorum.ErrFrozen // the state is being reloaded from the log
+		return quorum.ErrFrozen // the producer state is being rebuilt from the log
 	}
 	return nil
 }

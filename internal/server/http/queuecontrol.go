@@ -99,7 +99,9 @@ func (q *request) previewReset(to *quirev1.Start) error {
 }
 
 func (q *request) purgeQueue() error {
-	if err := q.decodeJSON(&struct{}{}); err != nil { // a misplaced option, such as a dry run, must not be ignored
+	// A purge takes no body fields. Reject any, so that a dry-run option sent in the body by mistake does not cause
+	// a real purge.
+	if err := q.decodeJSON(&struct{}{}); err != nil {
 		return err
 	}
 	return q.moveQueue(&quirev1.Start{At: &quirev1.Start_End{End: true}}, true)
@@ -149,7 +151,7 @@ func (q *request) peek() error {
 	}
 	var records []*quirev1.PeekedRecord
 	next := q.query.Get("from")
-	// A page ends with each part of the queue, so combine pages until the response is full.
+	// A sharded queue ends a page at each shard boundary, so combine pages until the response is full.
 	for size := 0; ; {
 		page, err := q.session.Queues().Peek(q.Context(), &quirev1.PeekQueueRequest{
 			Topic: q.topic, Queue: q.pathValue("queue"), Delayed: state == "delayed", After: next, Limit: uint32(most - len(records)),
@@ -164,7 +166,7 @@ func (q *request) peek() error {
 	}
 }
 
-// peekBytes is the size from which a response with leased or delayed records takes no further page.
+// peekBytes is the approximate size limit of a response that lists leased or delayed records.
 const peekBytes = 1 << 20
 
 func (q *request) writePeeked(records []*quirev1.PeekedRecord, next string) error {

@@ -17,7 +17,7 @@ func (s *State) Replay(stored []byte) error {
 	}
 	h := r.Header()
 	if h.Kind == batch.Data {
-		s.loading = nil // the snapshot of message IDs was interrupted, and the retry had no IDs to write
+		s.loading = nil // a data batch means that any unfinished snapshot of message IDs was abandoned
 	}
 	var err error
 	switch p, has := r.Producer(); {
