@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"log/slog"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/quirelog/quire/status"
@@ -51,6 +52,9 @@ func (c *Certificates) Load(f Files) error {
 	}
 	if f.Cert == "" && f.Key == "" {
 		return nil
+	}
+	if strings.Contains(f.Cert+f.Key, "-----BEGIN") { // the error from ReadFile would quote the key
+		return status.New(status.UsageError, "tls-cert and tls-key must be the paths of files, not their contents")
 	}
 	cert, err := os.ReadFile(f.Cert)
 	if err != nil {
