@@ -22,18 +22,20 @@ import (
 	"github.com/quirelog/quire/internal/metadata/planner"
 )
 
-// Durations, measured in sampling intervals. A range is split after busySamples consecutive busy samples, and
-// merged after quietSamples consecutive quiet ones.
+// These constants are counts of load samples, which are taken once per Config.Interval. A range is split after
+// its write rate has been high for busySamples samples in a row, and merged after it has been low for
+// quietSamples samples in a row.
 const (
 	busySamples  = 2
 	quietSamples = 60
-	// splitRetrySamples is the interval between attempts to split a busy or large range, which fail while one
-	// hot key carries the load.
+	// splitRetrySamples is the number of load samples between attempts to split a busy or large range. Such
+	// attempts fail while a single hot key receives most of the writes.
 	splitRetrySamples = 12
-	// scanSamples is the interval between scans for topics that were split for load but are not tracked by this
-	// process.
+	// scanSamples is the number of load samples between scans of the catalog. A scan finds topics that were
+	// once split because of write load and that this process is not monitoring, so that they can be merged
+	// again.
 	scanSamples = 60
-	// cooldownSamples is the minimum interval between attempts to move the leader of a range.
+	// cooldownSamples is the minimum number of load samples between two attempts to move the leader of a range.
 	cooldownSamples = 12
 )
 
@@ -137,8 +139,9 @@ func (b *Balancer) tick(ctx context.Context) {
 	}
 }
 
-// trackTopics starts tracking the topics that were recently written, and periodically those that were split for
-// load. Other topics are not tracked, so an idle topic costs nothing.
+// trackTopics starts monitoring the load of the topics that were recently written. Periodically it also adds
+// the topics that were once split because of write load, which may need merging. Other topics are not
+// monitored, so an idle topic costs nothing.
 func (b *Balancer) trackTopics() {
 	for _, t := range b.cfg.Topics.DrainWrittenTopics() {
 		b.topics[t] = struct{}{}
@@ -273,7 +276,7 @@ func (b *Balancer) relieve(ctx context.Context, list []ledRange) {
 		b.cfg.Log.Warn("failed to transfer leadership", "topic", l.topic.Name(), "range", cr.ID, "err", err)
 		return
 	}
-	m.SetLoad(to.Store, m.Load(to.Store)+l.load.Rate) // an estimate until the target reports its own load
+	m.SetLoad(to.Store, m.Load(to.Store)+l.load.Rate) // estimate the new leader's load until it reports it
 	b.recordChange("leader", "transferred leadership to a less loaded node", l, "to", membership.NameOf(b.cfg.Topics.Nodes(), to.Store))
 }
 

@@ -94,8 +94,9 @@ func (c *Cluster) Call(ctx context.Context, to ident.StoreID, l peer.Lane, t pee
 	return answer.Payload, err
 }
 
-// SendReplica sends a replication message to another store. Batches, and seals that must not overtake them, use
-// the bulk lane. All other messages use the small lane.
+// SendReplica sends a replication message to another store. Record batches use the bulk connection, and so do
+// the messages that seal a segment and must not overtake those batches. All other messages use the connection
+// for small messages.
 func (c *Cluster) SendReplica(m *quorum.Message) {
 	if c == nil {
 		return

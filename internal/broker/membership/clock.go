@@ -32,11 +32,11 @@ type Clock struct {
 	others    map[ident.StoreID]otherClock
 }
 
-// otherClock is the latest sample of another node's clock. The field by holds how far that clock is ahead of
-// the local one, in microseconds.
+// otherClock is the latest sample of another node's clock: how many microseconds it is ahead of the local
+// clock, and when that was measured.
 type otherClock struct {
 	by    int64
-	heard time.Duration // when the sample was received, on Clock.elapsed
+	heard time.Duration // monotonic time at which the sample was received
 }
 
 const (

@@ -50,10 +50,11 @@ type Config struct {
 	// include the node itself. If no cluster exists yet, the first node in the list founds one. A node with an
 	// empty list founds its own cluster.
 	Join []string
-	// FoundWith is how many nodes of Join must be empty before the first one founds a cluster. Default: all.
+	// FoundWith is how many of the nodes listed in Join must have an empty data directory before the first of
+	// them creates a new cluster. Default: all.
 	FoundWith int
-	// FoundAfter is how long an empty node waits for an existing cluster to dial it before it founds one. Servers use
-	// DefaultFoundAfter. Zero does not wait.
+	// FoundAfter is how long a node with an empty data directory waits to be dialed by an existing cluster
+	// before it creates a new one. Servers use DefaultFoundAfter. Zero does not wait.
 	FoundAfter time.Duration
 	// SendQueueBytes limits the batches that are queued for one other broker. Default 64 MiB.
 	SendQueueBytes int
@@ -83,7 +84,8 @@ type Broker struct {
 type Requests interface {
 	Message(from peer.Remote, m *peer.Message) error
 	Request(from peer.Remote, m peer.Message, answer func(peer.Message, error))
-	// Coalesce is as in peer.Config.
+	// Coalesce must call dispatch, which delivers several requests that arrived together. Work that they share,
+	// such as a disk sync, can be deferred until dispatch returns.
 	Coalesce(dispatch func())
 	// Down reports that the connection to a broker was lost.
 	Down(ident.StoreID)
@@ -101,7 +103,7 @@ type Cluster struct {
 	serving sync.WaitGroup
 	// id is the cluster ID, from the catalog or from the node that admitted this one. It is zero until known.
 	id atomic.Pointer[ident.Incarnation]
-	// nodes wakes the maintain loop when the node list changes.
+	// nodes wakes the membership maintenance loop when the catalog's node list changes.
 	nodes chan struct{}
 	// changed is called when the catalog's node list changes.
 	changed func()
@@ -116,8 +118,8 @@ type Cluster struct {
 	// empty node found at a member's address to join the cluster.
 	inviting   sync.Map
 	cofounders atomic.Pointer[[]string]
-	// began is the node's start time. locked records when a peer first rejected this node because another
-	// process was using its data directory. It is relative to began, and 0 if that has not happened.
+	// began is the node's start time. locked is how long after began a peer first rejected this node because
+	// another process was using the same store, or 0 if that has not happened.
 	began  time.Time
 	locked atomic.Int64
 }
@@ -152,7 +154,7 @@ func (c *Cluster) peerConfig() peer.Config {
 // Connect configures the control plane to communicate through this Cluster.
 func (c *Cluster) Connect(cfg *controlplane.Config) {
 	cfg.Transport, cfg.Forward = raftTransport{c}, c.forward
-	cfg.Admit = func(multiraft.UnknownPeer) bool { return true } // the sender has already proven the secret
+	cfg.Admit = func(multiraft.UnknownPeer) bool { return true } // the peer handshake has already checked the cluster secret
 	cfg.FoundLater = true
 }
 
@@ -383,7 +385,8 @@ const (
 	presenceInterval = 300 * time.Millisecond
 	// deadAfter is how long a node may be silent before the leader considers it dead.
 	deadAfter = time.Second
-	// noteWrittenInterval is how often the stores' write progress is recorded in the catalog.
+	// noteWrittenInterval is how often each store's count of completed group commits is recorded in the
+	// catalog.
 	noteWrittenInterval = time.Minute
 	// removalCheckInterval is how often a node without contact to a leader checks whether it was removed.
 	removalCheckInterval = 5 * time.Second

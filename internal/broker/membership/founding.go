@@ -20,11 +20,12 @@ import (
 // cluster only if the nodes in its join list confirm that they are empty too, and no existing cluster is dialing its
 // address (decision 041).
 
-// DefaultFoundAfter is the Config.FoundAfter of a server. It is twice the longest interval at which a node dials a
-// missing peer: a dial timeout of one second and a pause of half a second.
+// DefaultFoundAfter is how long a server with an empty data directory waits to be dialed by an existing cluster
+// before it creates a new one. It is twice the longest interval at which a node dials a missing peer: a dial
+// timeout of one second and a pause of half a second.
 const DefaultFoundAfter = 3 * time.Second
 
-// probeTimeout is how long a node of the join list has to report whether it is empty.
+// probeTimeout is how long a node in the join list has to report whether its data directory is empty.
 const probeTimeout = 2 * time.Second
 
 // errClusterExists stops a node that has detected an existing cluster but has no address at which to join it.
@@ -37,9 +38,9 @@ func (c *Cluster) hasCatalog() bool { return len(c.control.Root().Membership().M
 // empty reports whether this node neither has a catalog nor is about to receive one.
 func (c *Cluster) empty() bool { return c.id.Load().IsZero() && !c.hasCatalog() }
 
-// foundsAlone reports whether the configuration names no other node. It is false for a different address that
-// happens to reach this node, because that may be a load balancer, which could reach a member of an existing
-// cluster next time.
+// foundsAlone reports whether this node may create a cluster without asking others, because its configuration
+// names no other node. It is false if the join list has a different address that happens to reach this node:
+// that may be a load balancer, which could reach a member of an existing cluster next time.
 func (cfg *Config) foundsAlone() bool {
 	return len(cfg.Join) == 0 || len(cfg.Join) == 1 && (cfg.Join[0] == cfg.Peer || cfg.Join[0] == cfg.Listener.Addr().String())
 }
@@ -77,8 +78,9 @@ var (
 	errWatching   = errors.New("waiting for contact from an existing cluster before founding a new one")
 )
 
-// checkSeeds returns an error unless the join list allows this node to found a cluster. It returns the client
-// addresses of the other empty nodes.
+// checkSeeds asks the nodes in the join list whether they are in a cluster, and returns an error unless their
+// responses allow this node to create a new one. It returns the client addresses of the other nodes that are in
+// no cluster.
 func (c *Cluster) checkSeeds(ctx context.Context) (clients []string, err error) {
 	if c.cfg.foundsAlone() {
 		return nil, nil
@@ -96,7 +98,8 @@ func (c *Cluster) checkSeeds(ctx context.Context) (clients []string, err error) 
 	return slices.DeleteFunc(clients, func(addr string) bool { return addr == "" }), planner.CheckFounding(seeds, needed)
 }
 
-// probe asks the node at addr whether it is empty. If so, it also returns the node's client address.
+// probe asks the node at addr whether it is empty, meaning that it belongs to no cluster yet. If so, it also
+// returns the node's client address.
 func (c *Cluster) probe(ctx context.Context, addr string) (seed planner.Seed, client string) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -113,7 +116,8 @@ func (c *Cluster) probe(ctx context.Context, addr string) (seed planner.Seed, cl
 	return planner.Seed{Addr: addr, State: planner.SeedEmpty, Store: StoreOf(res.Node.GetStore()), Founder: res.Founder}, res.Node.GetListen()
 }
 
-// confirmEmpty responds to the probe of another node.
+// confirmEmpty responds to a node that wants to create a cluster and asks whether this node belongs to one
+// already.
 func (c *Cluster) confirmEmpty() (wire.Message, error) {
 	if _, exists := c.sightings.cluster(); exists || !c.empty() {
 		return nil, status.New(status.ConditionFailed, "node %s belongs to a cluster or has detected one", c.cfg.Name)

@@ -29,7 +29,7 @@ func (c *Cluster) invite(member ident.StoreID) {
 		}
 		ctx, cancel := context.WithTimeout(c.Context, probeTimeout)
 		defer cancel()
-		// A failed invitation is repeated after the next dial.
+		// If the invitation fails, it is sent again the next time that this node dials the address.
 		_, _, _ = peer.Join(ctx, c.peerConfig(), nodes[at].Peer, peer.Message{Type: typeInvite, Body: body})
 	})
 }
@@ -45,9 +45,9 @@ func (c *Cluster) roster() *peerpb.JoinResponse {
 	return res
 }
 
-// acceptInvitation stores the peer addresses from an invitation, at which this node can join the cluster. It
-// accepts the invitation only if a member has this node's name, because a node with another name may be meant
-// for a different cluster.
+// acceptInvitation handles a cluster's invitation to this empty node by storing the member addresses at which
+// it can join. It accepts the invitation only if the cluster has a member with this node's name, because a node
+// with another name may be meant for a different cluster.
 func (c *Cluster) acceptInvitation(body []byte) (wire.Message, error) {
 	var roster peerpb.JoinResponse
 	if err := roster.UnmarshalVT(body); err != nil {

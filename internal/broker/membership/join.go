@@ -46,11 +46,11 @@ func requestJoin(ctx context.Context, cfg peer.Config, addr string, q *peerpb.Jo
 // are ignored, because the cluster's first node may have the same join list as the others.
 func (c *Cluster) checkSameCluster(ctx context.Context, id ident.Incarnation) error {
 	if len(c.control.Root().Membership().Members) > 1 || !c.id.Load().IsZero() && id.IsZero() {
-		// This node has already joined other nodes, or is about to.
+		// This node is already in a cluster with other nodes, or is about to be, so there is nothing to check.
 		return nil
 	}
 	cfg := c.peerConfig()
-	cfg.Cluster = nil // otherwise the handshake fails without returning the other cluster's ID
+	cfg.Cluster = nil // present no cluster ID, or the handshake would fail without returning the other node's
 	for _, addr := range c.cfg.Join {
 		// An empty join request is always rejected, so it has no side effects.
 		if _, theirs, _ := requestJoin(ctx, cfg, addr, &peerpb.JoinRequest{}); !theirs.IsZero() && theirs != id {

@@ -72,8 +72,8 @@ func (c *Cluster) connect() {
 	}
 }
 
-// members returns the catalog's nodes for Raft membership decisions. Departing nodes are reported as not lost,
-// so that they keep receiving the catalog until they disconnect.
+// members returns the catalog's nodes for Raft membership decisions. A node that was just removed after
+// draining is still reported as a member, so that it keeps receiving catalog updates until it disconnects.
 func (c *Cluster) members() []*catalog.Node {
 	nodes := c.Nodes()
 	for i, n := range nodes {

@@ -9,8 +9,8 @@ import (
 	"github.com/quirelog/quire/internal/metadata/planner"
 )
 
-// Place chooses the replica slots of a range's next segment, starting with the writer's store. It returns nil
-// if there is only one replica.
+// Place chooses the stores that will hold the replicas of a range's next segment, starting with the leader's
+// store. It returns nil if there is only one replica.
 //
 // Successive segments of a log are spread over the nodes. For a compacted topic, placement depends on the
 // range's first key position (the from argument) instead, so that its segments stay on the nodes that already
@@ -61,8 +61,8 @@ func (m *Members) PlacementWouldImprove(nodes []*catalog.Node, t *catalog.Topic,
 	return then > stores || len(next) > len(cr.Open.Replicas) && then == len(next) || then == stores && narrow && wider > zones
 }
 
-// countLive returns the number of live stores in slots and, if the topic has a spread-min, the number of their
-// zones.
+// countLive returns how many stores of a replica set are alive. If the topic requires a minimum number of zones
+// (spread-min), it also returns how many zones those stores span.
 func (m *Members) countLive(t *catalog.Topic, nodes []*catalog.Node, slots []ident.StoreID) (stores, zones int) {
 	for _, s := range slots {
 		if !s.IsZero() && m.Alive(s) {

@@ -18,7 +18,7 @@ type writeProgress struct {
 	stores map[ident.StoreID]*storeProgress
 }
 
-// storeProgress is the last known process and write progress of one store.
+// storeProgress records which process last used a store, and how many group commits the store had completed.
 type storeProgress struct {
 	process ident.Incarnation
 	written uint64
@@ -28,7 +28,7 @@ type storeProgress struct {
 const (
 	// inUseTimeout is how long after the last contact a store is still considered in use by its process.
 	inUseTimeout = time.Second
-	// maxTrackedStores limits the number of stores in a writeProgress.
+	// maxTrackedStores limits the number of stores whose count of completed group commits this node tracks.
 	maxTrackedStores = 2 * catalog.MaxNodes
 )
 
@@ -51,7 +51,8 @@ func (h *writeProgress) admit(r peer.Remote) error {
 	return nil
 }
 
-// observe records a store's reported progress, unless the report comes from a process other than the known one.
+// observe records the number of group commits that a store reports having completed. It ignores the report if
+// it comes from a process other than the one known to use the store.
 func (h *writeProgress) observe(store ident.StoreID, process ident.Incarnation, written uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -60,7 +61,8 @@ func (h *writeProgress) observe(store ident.StoreID, process ident.Incarnation, 
 	}
 }
 
-// note records a store's process and progress. h.mu must be held.
+// note records which process is using a store and how many group commits the store has completed. h.mu must be
+// held.
 func (h *writeProgress) note(store ident.StoreID, process ident.Incarnation, written uint64) {
 	k := h.stores[store]
 	if k == nil {
@@ -73,7 +75,7 @@ func (h *writeProgress) note(store ident.StoreID, process ident.Incarnation, wri
 	k.process, k.written, k.heard = process, max(k.written, written), time.Now()
 }
 
-// Written returns the last known write progress of a store, or 0 if it is unknown.
+// Written returns the last known number of group commits that a store has completed, or 0 if it is unknown.
 func (c *Cluster) Written(store ident.StoreID) uint64 {
 	if store == c.Owner.Store {
 		return c.Store.Written()
@@ -95,7 +97,8 @@ func (h *writeProgress) disconnected(store ident.StoreID) {
 	}
 }
 
-// mergeCatalog merges in the progress recorded in the catalog.
+// mergeCatalog updates the stores' known counts of completed group commits with the counts recorded in the
+// catalog.
 func (h *writeProgress) mergeCatalog(nodes []*catalog.Node) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -112,7 +115,8 @@ func (h *writeProgress) mergeCatalog(nodes []*catalog.Node) {
 // update itself causes some, so without a threshold an idle cluster would keep writing.
 const noteAfter = 16
 
-// unrecorded returns the stores whose progress exceeds the catalog's record by more than noteAfter.
+// unrecorded returns the stores whose count of completed group commits is far enough ahead of the catalog's (by
+// more than noteAfter) to be recorded again.
 func (h *writeProgress) unrecorded(nodes []*catalog.Node) (list []catalog.Written) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

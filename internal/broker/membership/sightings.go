@@ -12,8 +12,8 @@ const (
 	// an empty node accepts as proof that a cluster exists. One is not enough: it could come from a joining
 	// node that was stopped in the middle of its handshake.
 	convincingDials = 3
-	// invitationTimeout is how long a node without join addresses waits for an invitation from the cluster that dials
-	// it. Nodes before feature level 4 send none.
+	// invitationTimeout is how long an empty node without a join list, once a cluster has dialed it, waits for
+	// that cluster to send the addresses at which it can join. Nodes below feature level 4 never send them.
 	invitationTimeout = 5 * time.Second
 )
 
@@ -25,11 +25,11 @@ type sightings struct {
 	// the time of the latest one, or the node's start time.
 	last  time.Time
 	dials int
-	// since is when the cluster was first seen, or zero if none has been. The field by holds the address of one
-	// of its nodes.
+	// since is when this node first saw evidence of an existing cluster, or zero if it has seen none. The field
+	// named by holds the address of one of that cluster's nodes.
 	since time.Time
 	by    string
-	// invited has the peer addresses from the last invitation.
+	// invited holds the member addresses that an existing cluster last sent to this node so that it can join.
 	invited []string
 }
 
@@ -79,14 +79,15 @@ func (s *sightings) invite(addrs []string) {
 	s.invited = addrs
 }
 
-// invitations returns the addresses from the last invitation.
+// invitations returns the member addresses that an existing cluster last sent to this node so that it can join.
 func (s *sightings) invitations() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.invited)
 }
 
-// uninvited reports whether a cluster exists and has sent no invitation in time.
+// uninvited reports whether this node has detected an existing cluster but has timed out waiting for the
+// addresses at which to join it.
 func (s *sightings) uninvited() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

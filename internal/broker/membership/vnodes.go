@@ -10,11 +10,12 @@ import (
 	"github.com/quirelog/quire/internal/metadata/planner"
 )
 
-// spreadEvery is how often the leadership of each vnode is moved to its preferred voter.
+// spreadEvery is how often the leadership of each vnode (catalog shard) is moved to its preferred node, to
+// spread the leaders over the cluster.
 const spreadEvery = 5 * time.Second
 
-// maintainVnodes keeps the membership of the vnodes that this node leads in line with the root's, and spreads
-// their leaders over the voters.
+// maintainVnodes gives the vnodes (catalog shards) that this node leads the same Raft members as the root
+// vnode, and spreads their leadership over the voting nodes.
 func (c *Cluster) maintainVnodes() {
 	members, leaders := time.NewTicker(maintainInterval), time.NewTicker(spreadEvery)
 	defer members.Stop()
@@ -35,13 +36,13 @@ func (c *Cluster) maintainVnodes() {
 	}
 }
 
-// ledVnodes returns the non-root vnodes that this node leads.
+// ledVnodes returns the vnodes (catalog shards) that this node leads, except for the root vnode.
 func (c *Cluster) ledVnodes() []controlplane.Vnode {
 	return slices.DeleteFunc(c.control.Vnodes()[1:], func(v controlplane.Vnode) bool { return !v.Leading() })
 }
 
-// followRoot makes one membership change in each vnode that this node leads and whose members differ from the
-// root's.
+// followRoot makes one Raft membership change in each vnode (catalog shard) that this node leads and whose
+// members differ from those of the root vnode.
 func (c *Cluster) followRoot() {
 	root := c.control.Root()
 	next := func(v controlplane.Vnode) (multiraft.Change, bool) {

@@ -12,14 +12,17 @@ import (
 const (
 	// scrapeWait is how long a scrape waits for a measurement.
 	scrapeWait = 500 * time.Millisecond
-	// slowMeasurement is the duration from which a measurement's result is kept for later scrapes. It is well below
-	// scrapeWait, so that a source that takes about scrapeWait does not leave gaps.
+	// slowMeasurement is how long measuring a set of gauges must take for the result to be kept for later
+	// scrapes. It is well below a scrape's timeout (scrapeWait), so that a measurement that takes about as long
+	// as that timeout does not leave gaps in the metrics.
 	slowMeasurement = 100 * time.Millisecond
 	// measureTimeout limits one measurement.
 	measureTimeout = 20 * time.Second
-	// maxSampleAge is the age at which a kept result is dropped. It exceeds Prometheus's default scrape interval.
+	// maxSampleAge is how long the result of a slow measurement may be reused by later scrapes. It exceeds
+	// Prometheus's default scrape interval.
 	maxSampleAge = 90 * time.Second
-	// A slow measurement that succeeded is not repeated for restFactor times its duration, up to maxRest.
+	// After a slow measurement succeeds, the next one is delayed to limit the cost. The delay is restFactor
+	// times the measurement's duration, and at most maxRest.
 	restFactor = 5
 	maxRest    = 30 * time.Second
 )

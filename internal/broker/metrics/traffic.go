@@ -12,13 +12,15 @@ import (
 )
 
 const (
-	// maxTrafficTopics is the number of topics that get series of their own.
+	// maxTrafficTopics is the maximum number of topics whose traffic is exported under their own Prometheus
+	// label.
 	maxTrafficTopics = 1000
-	// otherTopics is the label under which all further topics are summed. It is not a valid topic name.
+	// otherTopics is the label under which the traffic of all topics beyond maxTrafficTopics is summed. It is
+	// not a valid topic name.
 	otherTopics = "(other)"
 )
 
-// The indexes of a topic's counters.
+// These constants index the array that holds a topic's traffic counters.
 const (
 	appendedRecords = iota
 	appendedBytes
@@ -80,7 +82,8 @@ func (t *Traffic) Fetched(id ident.TopicID, name catalog.Name, records, bytes in
 	c.counts[fetchedBytes].Add(uint64(bytes))
 }
 
-// of returns the counters of a topic, or the shared ones if there is no room for it.
+// of returns a topic's traffic counters. If the limit on individually exported topics has been reached, it
+// returns the counters that all further topics share.
 func (t *Traffic) of(id ident.TopicID, name catalog.Name) *topicTraffic {
 	if c := t.find(id); c != nil {
 		return c
@@ -97,7 +100,7 @@ func (t *Traffic) of(id ident.TopicID, name catalog.Name) *topicTraffic {
 	return c
 }
 
-// find is like of, but returns nil for a topic that has yet to be added.
+// find returns the traffic counters to use for a topic, or nil if they have yet to be created.
 func (t *Traffic) find(id ident.TopicID) *topicTraffic {
 	topics := *t.topics.Load()
 	if c := topics[id]; c != nil || len(topics) < maxTrafficTopics {
@@ -157,7 +160,8 @@ func (t *Traffic) Collect(ch chan<- prometheus.Metric) {
 	t.dropDeleted()
 	topics := *t.topics.Load()
 	for i, desc := range t.descs {
-		// Sum by name, because a recreated topic may be known before the deletion of its predecessor is.
+		// Sum the counters by topic name, because a deleted topic and its recreated successor may briefly both
+		// be present.
 		sums := map[string]uint64{otherTopics: t.other.counts[i].Load()}
 		for _, c := range topics {
 			sums[c.name] += c.counts[i].Load()

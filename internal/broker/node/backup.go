@@ -90,7 +90,7 @@ func (b *Broker) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRequ
 	if err != nil {
 		return nil, err
 	}
-	if t.ID() != id { // deleted, and created again
+	if t.ID() != id { // the topic was deleted and recreated under the same name
 		return &quirev1.BackupRecordsResponse{Gone: true}, nil
 	}
 	if q.End == 0 {

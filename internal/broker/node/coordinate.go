@@ -32,7 +32,8 @@ type CoordinatorHooks struct {
 // SetCoordinator installs the coordinator. Until then, forwarded requests are rejected.
 func (b *Broker) SetCoordinator(c CoordinatorHooks) { b.coordinator.Store(&c) }
 
-// TypeQueuePart is the request type of a peerpb.QueuePartRequest. No client request has this type.
+// TypeQueuePart is the type of the requests that brokers send to each other about one shard of a sharded queue
+// (peerpb.QueuePartRequest). No client request has this type.
 const TypeQueuePart wire.Type = 0
 
 // messagesOf returns an empty request and an empty response for a request type.
@@ -88,7 +89,8 @@ func (b *Broker) retentionHolds(ctx context.Context, topic ident.TopicID) ([]cur
 	return h.RetentionHolds(ctx, topic)
 }
 
-// HasStateStore reports whether the named state store exists.
+// HasStateStore reports whether the named state store, an internal topic that holds the state of groups and
+// queues, exists.
 func (b *Broker) HasStateStore(name string) bool { return b.Keys.HasInternalCache(name) }
 
 // StateStore returns the named state store, creating its internal topic if necessary.

@@ -12,7 +12,8 @@ import (
 // Level returns the cluster's feature level.
 func (b *Broker) Level() int { return b.Topics.Level() }
 
-// RequireFeatureLevel returns an error that names the feature what if the cluster's feature level is below level.
+// RequireFeatureLevel returns an error unless all nodes support the given feature level. The string argument
+// names the feature in the error message.
 func (b *Broker) RequireFeatureLevel(level int, what string) error {
 	return b.Topics.RequireFeatureLevel(level, what)
 }

@@ -55,7 +55,8 @@ func (a *forwardedRequests) register(ctx context.Context, by ident.StoreID, m *p
 	}
 }
 
-// cancelFrom cancels one request of another broker, or all of its requests if number is not a valid ID.
+// cancelFrom cancels the request with the given encoded ID that another broker has forwarded to this one. If
+// the ID is empty or malformed, it cancels all requests from that broker.
 func (a *forwardedRequests) cancelFrom(by ident.StoreID, number []byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -56,13 +56,14 @@ func (b *Broker) name() string {
 	return b.cfg.Cluster.Name
 }
 
-// ClientHandler serves the requests of other nodes on this node's client connections.
+// ClientHandler lists and closes this node's client connections at the request of other nodes.
 type ClientHandler interface {
 	ListLocalClients(q *quirev1.ListClientsRequest) (*quirev1.ListClientsResponse, error)
 	CloseLocalClient(q *quirev1.CloseClientRequest) error
 }
 
-// SetClientHandler installs h. Until then, the node reports no connections.
+// SetClientHandler installs the handler through which other nodes list and close this node's client
+// connections. Until then, the node reports no connections.
 func (b *Broker) SetClientHandler(h ClientHandler) { b.clients.Store(h) }
 
 // ListClientsOn returns a page of the client connections of another node.
@@ -89,7 +90,8 @@ func (b *Broker) callNode(ctx context.Context, name string, lane peer.Lane, t pe
 	return err
 }
 
-// handleInspection answers m and reports true if it is a request for the usage or the clients of this node.
+// handleInspection handles a request from another node to report this node's disk and traffic figures, or to
+// list or close its client connections. It returns false for any other request.
 func (b *Broker) handleInspection(m *peer.Message, answer func(peer.Message, error)) bool {
 	if m.Type != membership.TypeUsage && m.Type != membership.TypeListClients && m.Type != membership.TypeCloseClient {
 		return false

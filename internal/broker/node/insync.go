@@ -11,12 +11,12 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// InSync returns nil if the cluster is as redundant as its live nodes can make it, and otherwise what is still
-// catching up. A rolling upgrade waits for it before it stops the next node.
+// InSync returns nil if the cluster is as redundant as its live nodes can make it, and otherwise an error that
+// describes what is still catching up. A rolling upgrade waits for it before it stops the next node.
 //
-// It waits only for work that the cluster will complete without an operator. A replica on a dead node or a full disk
-// does not count, or a cluster that has lost a node could never be restarted. For the same reason the rules are those
-// of the planner, and not a fixed number of replicas.
+// It waits only for work that the cluster will complete without an operator. A replica on a dead node or a full
+// disk does not count, or a cluster that has lost a node could never be restarted. For the same reason it
+// applies the placement rules of package planner instead of requiring a fixed number of replicas.
 func (b *Broker) InSync(ctx context.Context) error {
 	if b.cluster == nil {
 		return nil
@@ -27,7 +27,7 @@ func (b *Broker) InSync(ctx context.Context) error {
 	if !b.cluster.VotersSettled() {
 		return status.New(status.Unavailable, "the voters of the control plane are still changing")
 	}
-	nodes, all := b.Topics.Nodes(), b.control.Topics() // list topics first, so that the inventory covers all their segments
+	nodes, all := b.Topics.Nodes(), b.control.Topics() // list the topics before asking the nodes, so that their responses cover every segment
 	has := b.repairer.Inventory(ctx, nodes, b.members.Alive)
 	for _, t := range all {
 		if b.catchingUp(t, nodes, has) {

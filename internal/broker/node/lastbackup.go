@@ -16,9 +16,10 @@ const (
 	// epoch, as 8 bytes in big-endian order. It is stored with the access entries because every node has a durable copy
 	// of them that it can read without a quorum. AccessEntries hides it, so it is not itself backed up.
 	lastBackupEntry = "last-backup"
-	// lastBackupLevel is the feature level from which all nodes know lastBackupEntry.
+	// lastBackupLevel is the feature level from which the time of the last backup may be stored in the catalog.
 	lastBackupLevel = 6
-	// recordBackupAttempts limits the retries after concurrent changes to the access entries.
+	// recordBackupAttempts limits the attempts to store the time of the last backup. It is stored among the
+	// access control entries, so a concurrent change to any of them causes a conflict.
 	recordBackupAttempts = 10
 )
 

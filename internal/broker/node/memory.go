@@ -6,10 +6,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// memoryUse is a Prometheus collector for the current use of each share of the memory budget.
+// memoryUse is a Prometheus collector that reports how much memory each component with a share of the broker's
+// memory budget is using.
 type memoryUse struct {
 	desc *prometheus.Desc
-	// shares maps the name of a share to a func() int64 that returns its use.
+	// shares maps the name of each component in the memory budget to a func() int64 that returns its current
+	// use in bytes.
 	shares sync.Map
 }
 
@@ -24,7 +26,8 @@ func (u *memoryUse) Collect(ch chan<- prometheus.Metric) {
 // ReportMemory exports the current use of the named share of the memory budget as a metric.
 func (b *Broker) ReportMemory(share string, used func() int64) { b.memoryUse.shares.Store(share, used) }
 
-// reportBudget logs the memory budget and exports it as metrics, with the use of the broker's own shares.
+// reportBudget logs how the memory budget is divided among the components and exports that as metrics, along
+// with the current use of the broker's own caches and buffers.
 func (b *Broker) reportBudget() {
 	budget := prometheus.NewGauge(prometheus.GaugeOpts{Name: "quire_memory_budget_bytes", Help: "Memory budget of the broker, in bytes."})
 	shares := prometheus.NewGaugeVec(prometheus.GaugeOpts{

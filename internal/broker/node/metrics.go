@@ -181,8 +181,9 @@ func (b *Broker) topicsByVnode(view clusterView) iter.Seq2[[]*catalog.Topic, boo
 	}
 }
 
-// leaderlessRanges returns the number of a topic's ranges that cannot get a leader. Failover happens on demand, so a
-// dead owner alone does not count. It takes a majority of the replicas, and a catalog command to replace the owner.
+// leaderlessRanges returns the number of a topic's ranges that cannot get a leader. A range does not count
+// merely because its leader is dead, since failover happens on demand. It counts if failover is impossible,
+// because that needs both a majority of the range's replicas and a catalog that accepts commands.
 func leaderlessRanges(t *catalog.Topic, alive func(ident.StoreID) bool, vnodeHasLeader bool) (n int) {
 	for _, r := range t.Ranges {
 		if r.Open == nil {

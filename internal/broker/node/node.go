@@ -46,8 +46,9 @@ type Config struct {
 	Log *slog.Logger
 	// Registry receives the metrics. Default: a private registry.
 	Registry *prometheus.Registry
-	// Memory sizes the caches and buffers. A size that is set elsewhere in this Config overrides its share, and the
-	// defaults below apply only without a share.
+	// Memory is the budget that divides memory among the caches and buffers. A size that is set explicitly
+	// elsewhere in this Config takes precedence over the budget. The documented default sizes apply only if the
+	// budget gives none.
 	Memory membudget.Shares
 	// Store configures the segment store.
 	Store storage.Config
@@ -58,10 +59,11 @@ type Config struct {
 	Cluster *ClusterConfig
 	// MaxTopics is the maximum number of topics. Default 1,000,000.
 	MaxTopics int
-	// VnodeTopics is the number of topics at which a vnode is split. Default 25,000.
+	// VnodeTopics is the number of topics at which a vnode (catalog shard) is split. Default 25,000.
 	VnodeTopics int
-	// VnodeSnapshotBytes is the size that the snapshot of a vnode must stay below. The vnode is split at a quarter of it,
-	// and reported at half. Default 256 MiB, the largest snapshot that a node receives.
+	// VnodeSnapshotBytes is the size that the Raft snapshot of a vnode (catalog shard) must stay below. The
+	// vnode is split when it reaches a quarter of this size, and a warning is issued at half. Default 256 MiB,
+	// the largest snapshot that a node accepts.
 	VnodeSnapshotBytes int64
 	// WaitingBytes limits the total size of the batches, across all topics, that are queued waiting for an open
 	// segment. Default 64 MiB.

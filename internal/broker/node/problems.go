@@ -8,7 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
-// maxProblems limits the problems in a status. Only a cluster with about as many failed nodes reaches it.
+// maxProblems limits the number of problems listed in a cluster status. Only a cluster with about that many
+// failed nodes reaches it.
 const maxProblems = 100
 
 // problem is a condition that needs attention, with its cause and remedy.
@@ -156,7 +157,7 @@ func (s *ClusterStatus) warningProblems() (all []*problem) {
 		})
 	}
 	for _, warning := range s.Warnings {
-		cause, remedy, _ := strings.Cut(warning, ". ") // a warning states the condition, and then what to do
+		cause, remedy, _ := strings.Cut(warning, ". ") // a warning's first sentence is the cause, and the rest is the remedy
 		all = append(all, &problem{Kind: "warning", Summary: "a limit of the catalog is near", Cause: cause, Remedy: remedy})
 	}
 	return all

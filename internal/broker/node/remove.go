@@ -35,7 +35,7 @@ func (b *Broker) removeNode(ctx context.Context, name string, acceptLoss bool) e
 	at := named(false)
 	switch {
 	case at < 0 && named(true) >= 0:
-		return b.control.Follow(ctx) // already removed
+		return b.control.Follow(ctx) // the node was already removed
 	case at < 0:
 		return noNode(name)
 	case !b.members.Alive(nodes[at].Store):
@@ -55,7 +55,7 @@ func (b *Broker) removeNode(ctx context.Context, name string, acceptLoss bool) e
 	if _, err := b.Topics.Propose(ctx, catalog.RemoveNode{Store: nodes[at].Store, Process: nodes[at].Process, AcceptLoss: acceptLoss}); err != nil {
 		return err
 	}
-	return b.control.Follow(ctx) // wait until every vnode knows of the removal (C4)
+	return b.control.Follow(ctx) // wait until every catalog shard knows of the removal (C4)
 }
 
 // hasAssignedSegments reports whether the catalog assigns any segment replica to the store.

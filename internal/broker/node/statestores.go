@@ -14,7 +14,8 @@ import (
 
 // This file contains the methods that a coordinator uses to spread the shards of a queue over the nodes.
 
-// BusyQueueRate returns Config.BusyQueueRate, or its default.
+// BusyQueueRate returns the delivery rate, in records per second, above which a queue is sharded across
+// brokers.
 func (b *Broker) BusyQueueRate() int { return cmp.Or(b.cfg.BusyQueueRate, 20_000) }
 
 // NodeCount returns the number of nodes that are not leaving the cluster. It is at least 1.
@@ -29,9 +30,10 @@ func (b *Broker) NodeName() string {
 	return membership.NameOf(nodes, b.owner.Store)
 }
 
-// PlanMove balances the leadership of state stores across nodes. It considers moving the state store with the
-// given index. If this node leads it, and another node leads at least two fewer state stores, PlanMove returns
-// a function that transfers leadership to that node. Otherwise it returns nil.
+// PlanMove balances the leadership of state stores (the internal topics that hold group and queue state) across
+// nodes. It considers moving the state store with the given index. If this node leads it, and another node
+// leads at least two fewer state stores, PlanMove returns a function that transfers leadership to that node.
+// Otherwise it returns nil.
 func (b *Broker) PlanMove(stores []string, which int) func(context.Context) {
 	r := b.stateStoreRange(stores[which])
 	if r == nil || !r.RemoteLeader().IsZero() {
@@ -58,7 +60,8 @@ func (b *Broker) PlanMove(stores []string, which int) func(context.Context) {
 	}
 }
 
-// stateStoreRange returns the only range of a state store, or nil if the state store is not in the local catalog.
+// stateStoreRange returns the only range of a state store (an internal topic that holds group and queue state),
+// or nil if that topic is not in the local catalog.
 func (b *Broker) stateStoreRange(name string) *topics.Range {
 	n, err := catalog.ParseInternalName(name)
 	known := false

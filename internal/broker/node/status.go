@@ -39,7 +39,8 @@ type ClusterStatus struct {
 	// Node is the name of the node whose view this is, and Time is when it was taken.
 	Node string
 	Time time.Time
-	// Usage has an element for each node that has responded, or one without a name on a single-node broker.
+	// Usage holds the disk space and traffic counters of each node that responded. On a single-node broker it
+	// has one element, with an empty node name.
 	Usage []*quirev1.NodeUsage
 	// diskFull is set if this node has no disk space for appends.
 	diskFull bool
@@ -48,7 +49,7 @@ type ClusterStatus struct {
 // Role is a node's Raft role in the control plane.
 type Role uint8
 
-// The roles.
+// These are the roles that a node can have in the control plane's Raft group.
 const (
 	// RoleNone means that the node is not a member of the Raft group yet.
 	RoleNone Role = iota
@@ -76,8 +77,8 @@ type NodeStatus struct {
 	// it, including open ones, and Missing the number that it has yet to fetch. CopyBytes and MissingBytes are
 	// their sizes, for sealed segments only.
 	Leads, Copies, CopyBytes, Missing, MissingBytes uint64
-	// Written is the write position of the node's store. Of two copies of a data directory, the one with the
-	// higher value is newer.
+	// Written is the number of group commits that the node's store has completed. Of two copies of a data
+	// directory, the one with the higher value is newer.
 	Written uint64
 }
 
@@ -100,8 +101,9 @@ type TopicHealth struct {
 // statusTimeout is how long a status request waits for the control plane and the other nodes.
 const statusTimeout = time.Second
 
-// minInventoryTimeout is how long the nodes have to list their segments if a control plane without a leader has used up
-// statusTimeout. Without it, all segments of the surviving nodes would be reported as missing.
+// minInventoryTimeout is the minimum time that the nodes get to list their segments for a status request, even
+// if waiting for a leaderless control plane has used up the request's timeout. Without it, all segments of the
+// surviving nodes would be reported as missing.
 const minInventoryTimeout = 250 * time.Millisecond
 
 // ClusterStatus reports the state of all nodes and topics. It works even if the control plane has no leader.
@@ -136,7 +138,7 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	}
 	s.VotersWanted = planner.VoterCount(max(len(nodes), 1))
 	slices.SortFunc(s.Nodes, func(x, y NodeStatus) int { return cmp.Compare(x.Name, y.Name) })
-	all := b.control.Topics() // list topics first, so that the inventory covers all their segments
+	all := b.control.Topics() // list the topics before asking the nodes, so that their responses cover every segment
 	if s.Topics = len(all); b.cluster != nil {
 		b.control.ViewRoot(func(state *catalog.State) {
 			s.Cluster, s.Rebalancing = state.Cluster().String(), state.Rebalancing() > 0
@@ -269,7 +271,7 @@ func health(t *catalog.Topic, nodes []*catalog.Node, alive, full func(ident.Stor
 		for i := range r.Segments {
 			g := &r.Segments[i].OpenSegment
 			if !slices.ContainsFunc(nodes, func(n *catalog.Node) bool { return g.On(n.Store) }) {
-				continue // permanently lost, and an operator has accepted the loss
+				continue // the segment is permanently lost, and an operator has accepted that
 			}
 			h.Segments++
 			n := countReplicas(g, func(s ident.StoreID) bool { return has(s, g.ID) })

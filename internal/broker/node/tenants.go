@@ -60,15 +60,15 @@ func (b *Broker) TopicsOf(tenant string) (list []*catalog.Topic) {
 }
 
 const (
-	// stateBytesTimeout limits the measurement of groups and queues, and stateBytesConcurrency is the number of
-	// topics measured at once.
+	// stateBytesTimeout limits the time spent measuring how much storage groups and queues use, and
+	// stateBytesConcurrency is the number of topics measured at once.
 	stateBytesTimeout     = 30 * time.Second
 	stateBytesConcurrency = 16
 )
 
-// StoredBytes extends topics.Manager.StoredBytes to include the states, dead letters and scheduled records of the
-// topics' groups and queues. It leaves out those in a state store that does not respond, which accepts no writes
-// either.
+// StoredBytes extends topics.Manager.StoredBytes to include the states, dead letters and scheduled records of
+// the topics' groups and queues. These are kept in internal topics called state stores. The data in a state
+// store that does not respond is left out; such a store accepts no writes either.
 func (b *Broker) StoredBytes(ctx context.Context, list []*catalog.Topic) uint64 {
 	var sum atomic.Uint64
 	sum.Store(b.Topics.StoredBytes(ctx, list))

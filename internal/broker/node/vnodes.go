@@ -16,11 +16,11 @@ import (
 // VnodeStatus is the status of a vnode, which is one shard of the catalog.
 type VnodeStatus struct {
 	Number int
-	// Parts gives the vnode's share of the topic name space, which is 1/Parts.
+	// Parts describes the size of the vnode (catalog shard): it holds 1/Parts of all possible topic names.
 	Parts          int
 	Topics, Ranges int
-	// Led is set if a majority of the vnode's voters responds. Splitting is set if the vnode table lists a
-	// child that has not been created yet.
+	// Led is set if a majority of the vnode's Raft voters responds. Splitting is set while the vnode (catalog
+	// shard) is being split: the new vnode has been requested but not created yet.
 	Led, Splitting bool
 	// Leader and Voters are node names. They are empty on a single-node broker.
 	Leader string
@@ -95,8 +95,8 @@ func (b *Broker) SplitVnode(ctx context.Context, number int) error {
 	})
 }
 
-// addVnodes adds the vnodes that the callback chooses to the vnode table, and waits until they have been
-// created.
+// addVnodes records the new vnodes (catalog shards) that the callback chooses in the catalog's list of vnodes,
+// and waits until they have been created.
 func (b *Broker) addVnodes(ctx context.Context, choose func(catalog.Table) ([]catalog.Vnode, error)) error {
 	if err := b.checkCanAddVnodes(ctx); err != nil {
 		return err

@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// measureEveryTicks is the number of maintenance intervals between two measurements, which visit every range.
+	// measureEveryTicks is the number of maintenance intervals between two measurements of the sizes of the
+	// vnodes (catalog shards). A measurement visits every range.
 	measureEveryTicks = 30
 	// sizeWarningInterval is how often the log repeats that a vnode is too large.
 	sizeWarningInterval = 10 * time.Minute
@@ -45,7 +46,8 @@ func (s *vnodeSizes) currentWarnings() []string {
 	return nil
 }
 
-// measureVnodes updates the metric and the warnings, and returns the vnodes to add so that the large ones are split.
+// measureVnodes measures the size of each vnode (catalog shard) and updates the size metric and warnings. It
+// returns the new vnodes that would split those that have grown too large.
 func (b *Broker) measureVnodes() (add []catalog.Vnode) {
 	type shard struct {
 		vnode  catalog.Vnode

@@ -13,7 +13,8 @@ import (
 // maxAssignments is the maximum number of segments whose replicas are changed in one pass.
 const maxAssignments = 100
 
-// plan holds the inputs with which a range's replica sets were last evaluated.
+// plan holds the inputs with which a range's replica sets were last checked: the topic's placement requirements
+// and the requested rebalance, if any.
 type plan struct {
 	layout    planner.Layout
 	rebalance ident.SegmentID
@@ -34,7 +35,8 @@ func (r *Repairer) assign(ctx context.Context) {
 	there := max(planner.Remaining(nodes), 1)
 	whole := r.lazyInventory(ctx, nodes)
 	assigned := map[*catalog.Range]plan{}
-	// Bucket the commands by live replicas, so that the segments most at risk come first.
+	// Group the reassignments by the segment's number of live replicas, so that the segments most at risk are
+	// handled first.
 	var urgent [catalog.MaxSlots + 1][]catalog.AssignReplicas
 	moving := false
 	for _, t := range r.cfg.Control.Topics() {

@@ -15,7 +15,8 @@ import (
 	"github.com/quirelog/quire/internal/storage"
 )
 
-// errDiffers means that the other replicas' data does not match the segment's seal in the catalog.
+// errDiffers means that the other replicas' data does not match what the catalog recorded when the segment was
+// sealed.
 var errDiffers = errors.New("the other replicas of the segment do not have the end offset and checksum that the catalog records")
 
 // errNotServed means that the topic has been deleted, or is too new to be served here.
@@ -118,7 +119,8 @@ func (r *Repairer) copyFrom(ctx context.Context, x *copyJob, seg *storage.Segmen
 	return reading.Wait()
 }
 
-// verifyOthers reads a whole segment from other nodes and verifies it against its seal.
+// verifyOthers reads a whole segment from other nodes and checks that it matches what the catalog recorded when
+// the segment was sealed.
 func (r *Repairer) verifyOthers(x *copyJob) error {
 	g := x.seg
 	others := x.log.Segment(x.in, &g.OpenSegment)

@@ -13,7 +13,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Holds reports whether a store had a complete replica of a sealed segment when the inventory was taken.
+// Holds is a function that reports whether a store had a complete replica of a sealed segment when Inventory
+// queried the nodes.
 type Holds func(ident.StoreID, ident.SegmentID) bool
 
 // inventoryTimeout limits how long Inventory waits for the nodes to respond.
@@ -45,7 +46,7 @@ func (r *Repairer) Inventory(ctx context.Context, nodes []*catalog.Node, alive f
 			return nil
 		})
 	}
-	_ = asked.Wait() // a node that failed to respond is simply absent from missing
+	_ = asked.Wait() // a node that did not respond has no entry in the map
 	return func(s ident.StoreID, id ident.SegmentID) bool {
 		lacks, known := missing[s]
 		return known && !lacks[id]
@@ -77,7 +78,8 @@ func (r *Repairer) Missing() map[ident.SegmentID]bool {
 	return missing
 }
 
-// EncodeMissing returns the result of Missing, encoded as the response to another node's request.
+// EncodeMissing lists the sealed segments that are assigned to this store but absent or incomplete, encoded as
+// the response to another node's request.
 func (r *Repairer) EncodeMissing() (b []byte) {
 	for id := range r.Missing() {
 		b = binary.AppendUvarint(b, uint64(id))

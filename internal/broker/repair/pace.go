@@ -9,17 +9,18 @@ import (
 )
 
 const (
-	// minWorkTime is the minimum time that a copy runs between pauses.
+	// minWorkTime is the minimum time that repair copies a segment before it pauses to leave the disk to
+	// producers.
 	minWorkTime = 20 * time.Millisecond
-	// pauseFactor is the ratio of pause to work time while producers are using the disk.
+	// pauseFactor is how many times longer repair pauses than it copies while producers are using the disk.
 	pauseFactor = 3
 	// busyInterval defines a busy disk: one on which writers wait for a sync more often than once per this
 	// interval.
 	busyInterval = 50 * time.Millisecond
 )
 
-// pace throttles a copy while producers are using the disk. The copy never waits for a sync, so any awaited
-// sync indicates another writer.
+// pace throttles the repair of a segment while producers are using the disk. It detects them by counting the
+// writers that wait for a disk sync, which repair itself never does.
 type pace struct {
 	store   *storage.Store
 	since   time.Time
@@ -32,7 +33,7 @@ func newPace(store *storage.Store) *pace {
 	return &pace{store: store, since: time.Now(), awaited: store.SyncedAppendRounds(), shared: true}
 }
 
-// throttle blocks until the next piece may be copied.
+// throttle blocks until repair may copy the next chunk of a segment.
 func (p *pace) throttle(ctx context.Context) {
 	worked := time.Since(p.since)
 	if worked < minWorkTime {

@@ -36,7 +36,7 @@ type Config struct {
 	Propose func(context.Context, catalog.Command) (catalog.Result, error)
 	// Ask requests the list of segments that another node is missing. That node responds with EncodeMissing.
 	Ask func(context.Context, ident.StoreID) ([]byte, error)
-	// Forget detaches a segment from its range's replication.
+	// Forget stops live replication from writing to a segment, so that repair can replace it.
 	Forget func(ident.SegmentID)
 	// Stream returns the log of a topic, or nil if the topic is not served on this node.
 	Stream   func(ident.TopicID) *logreader.Log
@@ -58,18 +58,18 @@ type Repairer struct {
 	cfg Config
 
 	mu sync.Mutex
-	// missing holds the copy schedule of each missing segment.
+	// missing holds, for each segment that this store lacks, when to try copying it next.
 	missing map[ident.SegmentID]missingSegment
 	bytes   uint64 // total size of the missing segments
-	// whole lets a check skip unchanged ranges: it holds the catalog version of each range for which this store
-	// was missing no segments. It is cleared when the store detects a corruption, which is noticed by comparing
-	// the store's corruption count with damages.
+	// whole holds the catalog entries of the ranges for which this store had all its segments, so that the next
+	// check can skip those that have not changed. damages is the store's corruption count at the last check.
+	// When that count changes, whole is cleared.
 	whole   map[*catalog.Range]bool
 	damages uint64
 
-	// assigned caches the versions of ranges whose replica sets need no change, each with the placement inputs
-	// that it was checked against. generation is the value of Members.Generation for which the cache is valid.
-	// Only Run uses these fields.
+	// assigned holds the catalog entries of the ranges whose replica sets needed no change, each with the
+	// placement settings that it was checked against, so that the next pass can skip them. generation is the
+	// version of the cluster's membership for which those results are valid. Only Run uses these fields.
 	assigned   map[*catalog.Range]plan
 	generation uint64
 }
@@ -170,8 +170,8 @@ func (r *Repairer) Backlog() (segments int, bytes uint64) {
 	return len(r.missing), r.bytes
 }
 
-// hasWhole reports whether this store has a sealed, undamaged replica that matches the segment's seal in the
-// catalog.
+// hasWhole reports whether this store has a sealed, undamaged replica that matches what the catalog recorded
+// when the segment was sealed.
 func (r *Repairer) hasWhole(g *catalog.SealedSegment) bool {
 	seg, ok := r.cfg.Store.Segment(g.ID)
 	if !ok {

@@ -12,7 +12,7 @@ const (
 type missingSegment struct {
 	// due is the earliest time of the next attempt.
 	due time.Time
-	// delay is the delay after the last failed attempt, zero if none has failed.
+	// delay is the current backoff between attempts to copy the segment, or zero if no attempt has failed.
 	delay time.Duration
 	// members is the version of the cluster's membership (Members.Generation) when the last failed attempt
 	// began.
@@ -25,7 +25,7 @@ func (m missingSegment) ready(now time.Time, members uint64) bool {
 	return !now.Before(m.due) || m.delay > 0 && members != m.members
 }
 
-// failed returns the schedule after a failed attempt.
+// failed returns the segment's retry state after a failed copy, with a longer backoff.
 func (m missingSegment) failed(now time.Time, members uint64) missingSegment {
 	delay := min(max(2*m.delay, minRetryDelay), maxRetryDelay)
 	if members != m.members {

@@ -16,15 +16,17 @@ type ProduceRequest struct {
 	// KeyRanges is the number of key ranges by which the client splits its batches. If the topic has a
 	// different number, the response lists the current range boundaries. 0 turns that off.
 	KeyRanges int
-	// If makes the whole append conditional on the state of a key. All records must have that key.
+	// If is a condition on the state of one key. The batch is appended only if the condition holds, and all its
+	// records must have that key.
 	If leader.Condition
 	// Fence fences the earlier sessions of the batch's producer in all ranges before the batch is
 	// appended. Producers that called OpenProducer do not need it. Such a batch may be overtaken by later ones.
 	Fence bool
 	// UploadKey is the idempotency key of the upload that the batch belongs to, if any.
 	UploadKey string
-	// Accepted, if not nil, is set when this broker appends the batch as the leader of the topic's only range.
-	// Later appends then follow it, unless the leader fails before they are committed.
+	// Accepted, if not nil, points to a flag that is set when this broker appends the batch as the leader of
+	// the topic's only range. Batches submitted after that are ordered after this one, unless the leader fails
+	// before they are committed.
 	Accepted *atomic.Bool
 }
 
@@ -41,7 +43,8 @@ type TopicInfo struct {
 type TopicDescription struct {
 	TopicInfo
 	Ranges []RangeDescription
-	// Keys is nil unless the topic is a cache or counter and the leaders of all its ranges responded.
+	// Keys estimates how much of the topic's log is live data. It is nil unless the topic is a cache or counter
+	// and the leaders of all its ranges responded.
 	Keys *KeyUsage
 }
 
@@ -88,7 +91,8 @@ type RangeDescription struct {
 	// Created and Ended are the approximate times at which the range was created and replaced. Ended is 0 while the
 	// range is active.
 	Created, Ended ident.Timestamp
-	// Origin is "split", "load-split" or "merge", or "created" for a range without remembered parents.
+	// Origin tells how the range came to exist: "split", "load-split" or "merge". It is "created" if the
+	// catalog lists no parent ranges.
 	Origin string
 	Load
 }

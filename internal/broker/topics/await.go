@@ -38,7 +38,8 @@ func (r *Range) WaitForChange(ctx context.Context, moved <-chan struct{}) error 
 	return nil
 }
 
-// errLoading replaces leader.ErrNoLeader on a single broker, which has no replicas to wait for.
+// errLoading is the error for a request that timed out waiting for a range on a single-node broker. It is
+// returned instead of leader.ErrNoLeader, because such a broker has no other replicas to wait for.
 var errLoading = status.New(status.Unavailable, "the range is not ready yet: the broker is still loading it, or its disk is slow")
 
 // WaitError returns the error for a wait that ctx ended. It is leader.ErrNoLeader if that was the cause of the

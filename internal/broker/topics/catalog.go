@@ -63,13 +63,13 @@ func (c catalogAdapter) localView(id ident.RangeID) quorum.View {
 	return quorum.View{Range: &catalog.Range{ID: id, Version: 1 << 62, Start: 1 << 62}}
 }
 
-// Propose submits a replica's proposal to the catalog as a Roll or Grant command, with a newly chosen replica
-// set. It returns the zero decision if the outcome is unknown.
+// Propose asks the catalog to roll a range's segment or to grant its leadership, as a replica has proposed, and
+// chooses the replica set for the new segment. It returns a zero result if the outcome is unknown.
 func (c catalogAdapter) Propose(ctx context.Context, id ident.RangeID, p quorum.Proposal) quorum.Outcome {
 	o := quorum.Outcome{Serial: p.Serial}
 	topic := c.topic(id)
 	if topic == nil {
-		return o // outcome unknown; the replica will read the catalog
+		return o // report an unknown outcome, which the replica resolves by reading the catalog
 	}
 	owner := c.b.owner
 	if !p.To.Process.IsZero() {
@@ -143,7 +143,7 @@ func (b *Manager) scheduleRetry(r *Range) {
 	}
 }
 
-// drain removes and returns all ranges.
+// drain empties the set of ranges that are waiting for a retry, and returns them.
 func (s *retrySet) drain() (list []*Range) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

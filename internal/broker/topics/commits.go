@@ -12,9 +12,11 @@ import (
 // offsets are also saved now and then. A saved offset never becomes wrong, only old.
 
 const (
-	// saveCommitsInterval is how often the offsets are saved while the cluster works.
+	// saveCommitsInterval is how often the commit offsets of open segments are saved to disk while this broker
+	// is in contact with the cluster.
 	saveCommitsInterval = 30 * time.Second
-	// cutOffSaveInterval is how often the offsets are saved while this broker is partitioned from the cluster.
+	// cutOffSaveInterval is how often the commit offsets of open segments are saved to disk while this broker
+	// is partitioned from the cluster.
 	cutOffSaveInterval = time.Second
 )
 

@@ -31,8 +31,9 @@ const (
 	// compactionReadBytes is the approximate size of one read from a segment being compacted.
 	compactionReadBytes = 256 << 10
 	// copyWindowDuration limits how much data compaction may have appended but not yet committed: as much as it
-	// copies in this time at its configured rate. This keeps a put in the same group commit from being delayed
-	// for long. The limit is at least two batches of copies and at most maxCopyWindow bytes.
+	// copies in this time at its configured rate. This keeps a client's write that shares a group commit with
+	// the copied records from being delayed for long. The limit is at least two batches and at most
+	// maxCopyWindow bytes.
 	copyWindowDuration = 2500 * time.Microsecond
 	maxCopyWindow      = 1 << 20
 )
@@ -46,8 +47,9 @@ type compaction struct {
 	lastWarning time.Time
 }
 
-// maintainKeys starts a sweep, trim or compaction if the range needs one. It reports whether any such work is
-// running or pending. The caller must hold the range lock.
+// maintainKeys starts the background work that a range with a key index needs: removing obsolete keys from the
+// index, trimming compacted segments, or compacting. It reports whether any such work is running or pending.
+// The caller must hold the range lock.
 func (r *Range) maintainKeys(t *catalog.Topic) bool {
 	if r.compaction.running {
 		return true
@@ -56,7 +58,8 @@ func (r *Range) maintainKeys(t *catalog.Topic) bool {
 	case leader.NoUpkeep:
 		return false
 	case leader.Grace:
-		// Compacted segments are waiting for their grace period to end, so check again on the next tick.
+		// Compacted segments are kept for a grace period so that readers can finish them. Check again on the
+		// next maintenance tick.
 	case leader.SweepKeys:
 		r.runCompactionJob(r.sweepKeys)
 	case leader.TrimSegments:
@@ -186,7 +189,7 @@ type compactor struct {
 	ctx    context.Context
 	fail   context.CancelCauseFunc // cancels ctx
 	epoch  ident.Epoch
-	window *semaphore.Weighted // limits the bytes of uncommitted copies
+	window *semaphore.Weighted // limits the bytes that compaction has appended but not yet committed
 
 	sources    []keyindex.Source // readers for the batches being copied; reused
 	nextReadAt time.Time         // earliest time that the rate limit allows for the next read
@@ -256,7 +259,7 @@ func (c *compactor) copy(next *leader.Step) error {
 	if err != nil {
 		return err
 	}
-	defer list.Release() // the sources point into list, so release it last
+	defer list.Release() // c.sources points into these batches, so keep them until the function returns
 	for len(c.sources) < len(list.List) {
 		c.sources = append(c.sources, keyindex.Source{})
 	}
@@ -276,8 +279,9 @@ func (c *compactor) copy(next *leader.Step) error {
 	return nil
 }
 
-// appendCopies waits until few enough copies are uncommitted, and then appends one batch of live records. It
-// returns the source batches that still have records to examine.
+// appendCopies appends one batch of the live records that compaction has read from an old segment. It first
+// waits until few enough earlier copies are uncommitted. It returns the source batches that still have records
+// to examine.
 func (c *compactor) appendCopies(left []keyindex.Source) ([]keyindex.Source, error) {
 	if err := c.window.Acquire(c.ctx, leader.CopyBytes); err != nil {
 		return nil, err
@@ -299,8 +303,8 @@ func (c *compactor) appendCopies(left []keyindex.Source) ([]keyindex.Source, err
 	return left, err
 }
 
-// sealedSegment returns a reader for the step's segment. If the local catalog does not show the segment as
-// sealed yet, its end is unknown, so the catalog is synced first.
+// sealedSegment returns a reader for the segment that a compaction step reads. If the local catalog does not
+// show the segment as sealed yet, its end is unknown, so the catalog is synced first.
 func (c *compactor) sealedSegment(next *leader.Step) (*logreader.Segment, error) {
 	for asked := false; ; asked = true {
 		c.r.t.Refresh()
@@ -319,7 +323,7 @@ func (c *compactor) sealedSegment(next *leader.Step) (*logreader.Segment, error)
 	}
 }
 
-// copyWindow returns the approximate limit on uncommitted copies, in bytes.
+// copyWindow returns approximately how many bytes compaction may have appended but not yet committed.
 func (b *Manager) copyWindow() int64 {
 	return min(max(b.cfg.CompactRate/int64(time.Second/copyWindowDuration), 2*leader.CopyBytes), maxCopyWindow)
 }

@@ -40,7 +40,7 @@ func creationTimes(info *catalog.Topic) map[ident.RangeID]ident.Timestamp {
 	return created
 }
 
-// originOf returns the value of RangeDescription.Origin.
+// originOf returns how a range came to exist: "split", "load-split", "merge" or "created".
 func originOf(info *catalog.Topic, cr *catalog.Range) string {
 	if len(cr.Parents) == 0 {
 		return "created"

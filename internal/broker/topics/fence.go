@@ -17,12 +17,13 @@ const (
 	// rejecting its earlier sessions. It is well below producers.NamedLifetime, after which a range expires an
 	// idle session.
 	fenceInterval = 24 * time.Hour
-	// maxFenced bounds the cache of completed fences. A miss only costs one more fence.
+	// maxFenced limits how many producer sessions this node remembers as having fenced their predecessors.
+	// Forgetting one is harmless: the fence is only sent again.
 	maxFenced = 100_000
 )
 
-// AppendFenced is Append, except that it first fences the earlier sessions of the append's producer in
-// all ranges. It does not block, so a later append may overtake this one.
+// AppendFenced first makes all ranges reject the earlier sessions of the append's producer, and then routes the
+// append as Append does. It does not block, so a later append may overtake this one.
 func (t *Topic) AppendFenced(a leader.Append) {
 	p := a.Producer()
 	if p == nil || !t.needsFence(p.ID, p.Session) {
@@ -42,8 +43,8 @@ func (t *Topic) AppendFenced(a leader.Append) {
 // needsFence reports whether all ranges must be told to reject a producer's earlier sessions before this
 // session appends. That is so if there may be earlier sessions and this node has not fenced them recently.
 //
-// For an upload, a fence serves to renew the upload's deduplication state. The upload decides when that is due,
-// so its request is always honoured if the feature level allows it.
+// An Upload (a stream of batches with an idempotency key) also sends fences, to keep its deduplication state
+// from expiring. It schedules them itself, so they are always sent if the cluster's feature level allows it.
 func (t *Topic) needsFence(id batch.ProducerID, session uint64) bool {
 	if session == producers.UploadSession {
 		return t.b.Level() >= producers.Level
@@ -91,8 +92,8 @@ type fencedSession struct {
 	session  uint64
 }
 
-// fenceCache remembers when this node last fenced the predecessors of each producer session in all ranges. It
-// is safe for concurrent use.
+// fenceCache records, for each producer session, when this node last told all ranges to reject that producer's
+// earlier sessions. It is safe for concurrent use.
 type fenceCache struct {
 	mu sync.Mutex
 	at map[fencedSession]quorum.Instant

@@ -32,7 +32,8 @@ type TrimResult struct {
 	Unconfirmed []string
 }
 
-// PlanTrim returns what Trim would do with the records before a position, and the cursor to pass to it.
+// PlanTrim is a dry run of Trim. It reports what removing the records before a position would do, and returns
+// that position as a cursor that can be passed to Trim.
 func (t *Topic) PlanTrim(ctx context.Context, before logreader.Start) (TrimResult, error) {
 	if err := t.checkCanTrim(); err != nil {
 		return TrimResult{}, err
@@ -41,8 +42,8 @@ func (t *Topic) PlanTrim(ctx context.Context, before logreader.Start) (TrimResul
 	return TrimResult{TrimPlan: plan}, err
 }
 
-// Trim removes the records before a cursor. It accepts no other kind of position, because the end or an age would
-// cover newer records when the request is retried.
+// Trim removes the records before a cursor. It does not accept a relative position, such as the end of the
+// topic or a record age, because a retry of the request would then remove newer records too.
 func (t *Topic) Trim(ctx context.Context, before logreader.Start) (TrimResult, error) {
 	if before.Kind != logreader.StartCursor {
 		return TrimResult{}, status.New(status.InvalidArgument,
@@ -60,7 +61,7 @@ func (t *Topic) Trim(ctx context.Context, before logreader.Start) (TrimResult, e
 			return TrimResult{}, err
 		}
 		if !sealed {
-			continue // plan again, because a failover may have lost an unsynced tail
+			continue // recompute the trim, because a failover may have lost the log's unsynced tail
 		}
 		for floors := range slices.Chunk(res.Floors, catalog.MaxFloors) {
 			if _, err := t.b.Propose(ctx, catalog.RaiseFloors{Topic: t.id, Floors: floors}); err != nil {
@@ -175,9 +176,10 @@ func hasSegmentBelowFloor(cr *catalog.Range) bool {
 	return len(cr.Segments) > 0 && cr.Segments[0].End <= cr.Floor.Offset
 }
 
-// deleteBelowFloors deletes, in a new goroutine, the segments whose records have all been trimmed. It handles
-// parent ranges before their children. It does nothing if a deletion is already running for the topic. Periodic
-// maintenance keeps calling it until all such segments are gone.
+// deleteBelowFloors deletes, in a new goroutine, the segments that lie entirely below their range's first
+// readable offset, which an operator's trim has raised. It handles parent ranges before their children. It does
+// nothing if a deletion is already running for the topic. Periodic maintenance keeps calling it until all such
+// segments are gone.
 func (t *Topic) deleteBelowFloors(info *catalog.Topic) {
 	if !t.trimming.CompareAndSwap(false, true) {
 		return

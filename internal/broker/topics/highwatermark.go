@@ -48,8 +48,8 @@ func (x *highWatermark) advance(now logreader.HighWatermark) (more bool) {
 	}
 	more = now.Open > x.Open || now.End > x.End
 	if now.Open == x.Open {
-		// A watermark from the local replica may understate the segment's size in bytes. The leader's watermark
-		// corrects it.
+		// A high watermark learned from the local replica may understate the segment's size in bytes. Keep the
+		// larger size, so that a later report from the leader corrects it.
 		now.Bytes = max(now.Bytes, x.Bytes)
 	}
 	if x.written += now.Bytes; now.Open == x.Open {
@@ -118,8 +118,9 @@ func (t *Topic) highWatermarkOf(cr *catalog.Range) logreader.HighWatermark {
 // LeaderReadTimeout is how long a linearizable read waits for the leaders of its ranges.
 const LeaderReadTimeout = 4 * time.Second
 
-// partitionedReadTimeout replaces LeaderReadTimeout while this broker cannot reach the control plane. A leader
-// that still has its majority responds well within it, and no new leader can be elected from here.
+// partitionedReadTimeout is the shorter time that a linearizable read waits for the leaders of its ranges while
+// this broker cannot reach the control plane. A leader that still has its majority responds well within it, and
+// this broker cannot get a new leader elected, so waiting longer would not help.
 const partitionedReadTimeout = 500 * time.Millisecond
 
 // syncWatermarks blocks until the high watermarks of all ranges include every append acknowledged before the
@@ -188,7 +189,8 @@ func (r *Range) replicatedIn(keyRanges []keyspace.KeyRange) bool {
 	return open != nil && !open.OnlyOn(r.b.owner.Store)
 }
 
-// leased reports whether this process leads the range under a valid lease, in the open segment that readers see.
+// leased reports whether this process leads the range with a valid read lease, and is writing to the same open
+// segment that this broker's readers see.
 func (r *Range) leased() bool {
 	part := r.localReplica.Load()
 	if part == nil {
@@ -348,8 +350,9 @@ func (r *Range) LockForRead(ctx context.Context) (*replica.Driver, error) {
 	return nil, r.WaitForChange(ctx, moved)
 }
 
-// TickAndWait appends a record that advances the log clock to the current time, calls unlock, and waits for the
-// append to complete. The caller must hold the range lock, and should repeat its lookup afterwards.
+// TickAndWait appends a record that advances the range's log clock, by which keys expire, to the current time.
+// It then calls the unlock callback and waits for the append to complete. The caller must hold the range lock,
+// and should repeat its key lookup afterwards.
 func (r *Range) TickAndWait(ctx context.Context, unlock func()) error {
 	done := make(chan error, 1)
 	err := r.Tick(func(err error) { done <- err })

@@ -6,9 +6,9 @@ import (
 	"github.com/quirelog/quire/internal/metadata/planner"
 )
 
-// applyRetentionHolds returns those of the expired segments that may be deleted. A segment is kept while a
-// group or queue still needs it, unless it is also in the second list, of segments that exceed the limit on
-// held data.
+// applyRetentionHolds filters the segments that retention has expired, and returns those that may be deleted. A
+// segment is kept while a consumer group or queue still needs it, unless keeping it would exceed the topic's
+// limit on data held for consumers. The second list argument names the segments beyond that limit.
 func (t *Topic) applyRetentionHolds(info *catalog.Topic, gone, over []planner.Expiry) ([]planner.Expiry, error) {
 	behind, open, err := t.b.cfg.RetentionHolds(t.b.ctx, t.id)
 	if err != nil {

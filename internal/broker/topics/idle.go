@@ -12,8 +12,8 @@ import (
 // unlocked. Skipping idle ranges matters because a broker may have thousands, and checking them would dominate
 // its idle CPU use.
 type idleState struct {
-	// topic and nodesGeneration are the catalog entry and the membership generation at the time of the check. A
-	// change of either invalidates the state.
+	// topic and nodesGeneration are the topic's catalog entry and the version of the cluster's membership when
+	// the range was found to be idle. If either changes, the range needs maintenance again.
 	topic           *catalog.Topic
 	nodesGeneration uint64
 	// until is when the open segment is due to be rolled, or its records expire.

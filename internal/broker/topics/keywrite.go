@@ -25,24 +25,27 @@ import (
 // KeyBatchLevel is the feature level from which nodes exchange batches of key operations and of key reads.
 const KeyBatchLevel = 5
 
-// ErrOldLeader rejects key operations that cannot be sent to a remote leader below KeyBatchLevel.
+// ErrOldLeader is the error for key operations that cannot be forwarded to a remote leader because the
+// cluster's feature level is below KeyBatchLevel.
 var ErrOldLeader = status.New(status.NotSupported, "the range's leader may run an older version that does not support this operation")
 
-// ValueStore supplies the values that key operations read.
+// ValueStore supplies the current values of keys to operations that must read a value before they write.
 type ValueStore interface {
 	// GetCached and PutCached look up and add a key's value in the broker's cache of committed values. They
 	// must not block; see leader.Values.
 	GetCached(t *Topic, key []byte, v *cache.Value) bool
 	PutCached(t *Topic, key []byte, v *cache.Value)
-	// LoadValues reads the record of each given leader.Load from the log and stores it in the Load's Value
-	// field.
+	// LoadValues reads the current values of keys from the log. Each leader.Load identifies one record, and
+	// receives the result in its Value field.
 	LoadValues(context.Context, *Range, []leader.Load) error
 }
 
-// SetValueStore must be called before the first key operation.
+// SetValueStore sets the source from which key operations read current values. It must be called before the
+// first key operation.
 func (b *Manager) SetValueStore(s ValueStore) { b.values = s }
 
-// topicValues implements leader.Values. Ranges may be created before SetValueStore is called.
+// topicValues implements leader.Values for one topic. It looks up the broker's ValueStore on each call, because
+// ranges may be created before SetValueStore is called.
 type topicValues struct{ t *Topic }
 
 func (v topicValues) Get(key []byte, into *cache.Value) bool {
@@ -157,7 +160,8 @@ func (r *Range) parseKeyOps(list []*peerpb.WriteKeyRequest) ([]leader.KeyWrite, 
 	return ops, nil
 }
 
-// keyResponse encodes the result of a request of the given type.
+// keyResponse encodes the result of forwarded key operations, in the response format that matches the request's
+// message type.
 func keyResponse(typ peer.Type, res *leader.Result) wire.Message {
 	all := make([]peerpb.WriteKeyResponse, max(len(res.Keys), 1))
 	list := make([]*peerpb.WriteKeyResponse, len(res.Keys))
@@ -204,8 +208,8 @@ func parseKeyResponse(a *leader.Append, typ peer.Type, body []byte) (res leader.
 	return res, nil
 }
 
-// KeyQueues returns package kv's per-range state, which is opaque to this package. The first call builds it
-// with the create callback, and later calls return the same value.
+// KeyQueues returns the range's queues of pending key operations, which belong to package kv and are opaque to
+// this package. The first call builds them with the create callback, and later calls return the same value.
 func (r *Range) KeyQueues(create func(*Range) any) any {
 	r.keyQueuesOnce.Do(func() { r.keyQueues = create(r) })
 	return r.keyQueues

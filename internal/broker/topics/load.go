@@ -34,7 +34,7 @@ func (r *Range) Load() Load {
 
 // SetLoad records a load that was measured locally or reported by the leader.
 func (r *Range) SetLoad(l Load) {
-	if l.Rate > 0 || r.Load().Rate > 0 { // most ranges are idle
+	if l.Rate > 0 || r.Load().Rate > 0 { // skip the store if the range is still idle, as most are
 		r.load.Store(&l)
 	}
 }

@@ -75,7 +75,7 @@ type Config struct {
 	// RetentionHolds reports which records retention should keep for groups and queues.
 	RetentionHolds RetentionHoldFunc
 
-	// These limits are documented in node.Config.
+	// MaxTopics and the following limits have the same meaning as the fields of the same names in node.Config.
 	MaxTopics           int
 	WaitingBytes        int64
 	SnapshotBytes       int64
@@ -107,7 +107,7 @@ type Manager struct {
 
 	// queueBudget limits the total size of the appends that are queued waiting for an open segment.
 	queueBudget *leader.Budget
-	// values supplies the values that key operations read.
+	// values supplies the current values of keys to operations that must read a value before they write.
 	values ValueStore
 	// keyMemory is the estimated size of all key indexes, in bytes.
 	keyMemory atomic.Int64
@@ -118,13 +118,14 @@ type Manager struct {
 	names map[string]*Topic
 
 	ambiguousProducers ambiguousProducers
-	// fenced caches the producer sessions whose earlier sessions this node has already fenced in all ranges of
-	// the topic.
+	// fenced records the producer sessions for which this node has already told all ranges of the topic to
+	// reject the producer's earlier sessions.
 	fenced fenceCache
 	// written holds the topics with new writes, and needsMaintenance the topics to visit on the next
 	// maintenance tick.
 	written, needsMaintenance topicSet
-	// maps caches the per-segment key filters of logs with a key index.
+	// maps caches, for logs with a key index, the per-segment filters that tell which batches may contain a
+	// key.
 	maps *logreader.Cache
 	// compactionSem allows one compaction job at a time on this broker.
 	compactionSem *semaphore.Weighted
@@ -166,7 +167,7 @@ func (b *Manager) Serve(replicas *replica.Host, cluster *membership.Cluster) int
 			b.topics[t.ID] = newTopic(b, t)
 		}
 	})
-	topics := len(b.topics) // read before other goroutines can access the map
+	topics := len(b.topics) // count the topics before the background loops can change the map
 	b.metrics.RegisterGauges(b.store, func() int {
 		b.mu.RLock()
 		defer b.mu.RUnlock()
@@ -284,8 +285,9 @@ func (b *Manager) LookupName(n catalog.Name) (*Topic, error) {
 	var found *catalog.Topic
 	look := func(s *catalog.Catalog) { found, _ = s.Lookup(n) }
 	if b.control.View(look); found == nil {
-		// Another broker may have just created the topic (S3), so sync the catalog and look again. Look even if
-		// the sync fails, because a restarted node may have replayed more of its own catalog in the meantime.
+		// Another broker may have just created the topic, so sync the catalog and repeat the lookup (S3).
+		// Repeat it even if the sync fails, because a restarted node may have replayed more of its own catalog
+		// in the meantime.
 		err := b.control.BarrierOf(b.ctx, n)
 		if b.control.View(look); found == nil && err != nil {
 			return nil, err
@@ -335,8 +337,8 @@ func (b *Manager) maintenanceLoop() {
 	}
 }
 
-// deleteRetired is the background loop that deletes local segments once a committed catalog command has retired
-// them, and confirms the deletion in the catalog.
+// deleteRetired is the background loop that deletes local segments once a committed catalog command has marked
+// them for deletion (retired them). It then confirms the deletion in the catalog.
 func (b *Manager) deleteRetired() {
 	for {
 		deleted := false
@@ -377,7 +379,8 @@ func (b *Manager) deleteSegments(list []catalog.Retired) error {
 	return err
 }
 
-// wakeDeleter notifies deleteRetired that there are newly retired segments. It does not block.
+// wakeDeleter notifies the background deletion loop that the catalog has marked more segments for deletion. It
+// does not block.
 func (b *Manager) wakeDeleter() {
 	select {
 	case b.retired <- struct{}{}:
@@ -385,8 +388,8 @@ func (b *Manager) wakeDeleter() {
 	}
 }
 
-// Propose submits a command to the catalog and waits for its result. It triggers the deletion of any segments
-// that the command retired.
+// Propose submits a command to the catalog and waits for its result. If the command removed segments from the
+// catalog, it triggers the deletion of their local files.
 func (b *Manager) Propose(ctx context.Context, cmd catalog.Command) (catalog.Result, error) {
 	res, err := b.control.Propose(ctx, cmd)
 	if len(res.Retired) > 0 {

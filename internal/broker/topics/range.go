@@ -30,14 +30,14 @@ type Range struct {
 	// which protects the embedded state machine and the fields below that have no synchronization of their own.
 	localReplica atomic.Pointer[replica.Driver]
 
-	lastHealRoll time.Time // last roll to move to a better replica set
+	lastHealRoll time.Time // when a segment was last rolled to get a better replica set
 	compaction   compaction
 	// stateChanged is closed at the next change of leadership state. It is nil if no goroutine is waiting.
 	stateChanged chan struct{}
 
-	// idleState is non-nil while the range needs no maintenance. Each unlock overwrites it with pendingIdle,
-	// which is nil unless markIdle was called under the lock, so any other use of the range clears the idle
-	// mark.
+	// idleState is non-nil while periodic maintenance may skip the range. pendingIdle is the value that
+	// idleState gets when the range lock is next released. Only markIdle sets pendingIdle, so any other use of
+	// the lock makes the range non-idle again.
 	idleState   atomic.Pointer[idleState]
 	pendingIdle *idleState
 
@@ -50,7 +50,8 @@ type Range struct {
 	followerIndex followerIndex
 	// keyMemory is the estimated size of the leader's key index at the last maintenance.
 	keyMemory atomic.Int64
-	// keyQueues holds per-range state of package kv, which this package only stores; see KeyQueues.
+	// keyQueues holds the range's queues of pending key operations. Package kv owns them, and this package only
+	// stores the value.
 	keyQueues     any
 	keyQueuesOnce sync.Once
 }
@@ -158,12 +159,13 @@ func (s leaderEnv) Level() int { return s.r.b.Level() }
 // Refusal returns the reason why the local replica last rejected a write.
 func (s leaderEnv) Refusal() error { return s.r.localReplica.Load().LastRejection() }
 
-// Failure returns the error that stopped the replica or the store, or errClosed if there is none.
+// Failure returns the error that stopped the local replica or the segment store. If neither has failed, it
+// returns the error for a closed broker.
 func (s leaderEnv) Failure() error {
 	return cmp.Or(s.r.localReplica.Load().Failure(), s.r.b.store.Err(), error(errClosed))
 }
 
-// Limit counts a hit of the named limit in the metrics.
+// Limit records in the metrics that the named resource limit was reached.
 func (s leaderEnv) Limit(name string) { s.r.b.metrics.Limit(name) }
 
 // Fault logs an unexpected error of the range.
@@ -299,7 +301,7 @@ func (r *Range) TransferLeadership(ctx context.Context, to catalog.Owner) error 
 			part.FlushAndUnlock()
 			return nil
 		}
-		r.Leader.TransferLeadership(to) // no effect during another state change, hence the loop
+		r.Leader.TransferLeadership(to) // ignored while leadership is already changing, so the loop repeats it
 		moved := r.watchState()
 		part.FlushAndUnlock()
 		if err := r.WaitForChange(ctx, moved); err != nil {

@@ -18,7 +18,8 @@ import (
 // may append records. If it returns false, the deletion is postponed.
 type RetentionGuard func(t *Topic, info *catalog.Topic, gone []planner.Expiry) bool
 
-// SetRetentionGuard sets the topic's guard on this broker.
+// SetRetentionGuard sets the callback that this broker runs before retention deletes segments of the topic. The
+// callback can postpone the deletion.
 func (t *Topic) SetRetentionGuard(g *RetentionGuard) { t.retentionGuard.Store(g) }
 
 // Bytes returns the size of one replica of the topic, as far as this broker knows it.

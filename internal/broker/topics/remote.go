@@ -243,7 +243,7 @@ func (c *remoteReplica) UserBefore(at ident.Offset) (uint64, error) {
 }
 
 // abdicate asks the other replicas of the open segment, one at a time, to take over a range that this process
-// can no longer serve, for example because its disk is full (R1).
+// can no longer serve, for example because its disk is full.
 func (b *Manager) abdicate(r *Range) {
 	b.Spawn(func() {
 		cr := r.catalogRange()

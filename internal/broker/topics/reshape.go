@@ -119,7 +119,7 @@ func (b *Manager) RestripeTopic(ctx context.Context, name string) error {
 	for _, r := range t.state.Load().activeRanges {
 		err := r.rollOnLeader(ctx)
 		if errors.Is(err, leader.ErrMoved) && t.deletedErr() == nil {
-			continue // the children already have new segments
+			continue // the range was split or merged, so its children already have new segments
 		}
 		if err != nil {
 			return err
@@ -232,7 +232,7 @@ func (t *Topic) splitOrMerge(
 	return status.New(status.Unavailable, "cannot split or merge while other changes to the topic's ranges keep interfering: %w", err)
 }
 
-// reshapeAttempt is one attempt of splitOrMerge.
+// reshapeAttempt holds the state of one attempt to split a range or merge two.
 type reshapeAttempt struct {
 	t       *Topic
 	ranges  []*Range
@@ -267,11 +267,12 @@ func (e *reshapeAttempt) run(ctx context.Context) error {
 		_, err = e.t.b.Propose(ctx, cmd)
 	}
 	e.reportOutcome(err)
-	e.t.Refresh() // moves the queued appends to the children
+	e.t.Refresh() // moves the parent ranges' queued appends to their children
 	return err
 }
 
-// check validates the command before any range is frozen, and records the ranges' catalog entries.
+// check validates a split or merge command before appends to its ranges are paused, and records the ranges'
+// catalog entries.
 func (e *reshapeAttempt) check() error {
 	info := e.t.Info()
 	for _, r := range e.ranges {
@@ -293,8 +294,9 @@ func (e *reshapeAttempt) endings() []catalog.Ending {
 	return ends
 }
 
-// reportOutcome passes the result of the command to the frozen ranges. If the outcome is unknown, they stay
-// frozen until they have read it from the catalog (R4).
+// reportOutcome passes the result of a split or merge command to the ranges that paused their appends for it.
+// If the outcome is unknown, they stay paused until they have read it from the catalog, because the command
+// could still be applied (R4).
 func (e *reshapeAttempt) reportOutcome(err error) {
 	for i, r := range e.ranges {
 		o := quorum.Outcome{Serial: e.proposals[i].Serial}
@@ -325,7 +327,8 @@ func (r *Range) freeze(ctx context.Context) (p quorum.Proposal, err error) {
 	case p := <-proposed:
 		return p, nil
 	case <-moved:
-		// Freezing also signals a state change. If that was the cause, the proposal is already in the channel.
+		// The wakeup may have been caused by freezing the range itself. In that case the proposal to seal the
+		// range is already in the channel, so check for it before giving up.
 		select {
 		case p := <-proposed:
 			return p, nil
@@ -340,7 +343,8 @@ func (r *Range) freeze(ctx context.Context) (p quorum.Proposal, err error) {
 	}
 }
 
-// thaw unfreezes a range whose proposal was never submitted.
+// thaw lets a range accept appends again if it was paused for a split or merge that was never submitted to the
+// catalog.
 func (r *Range) thaw() {
 	part := r.lock()
 	defer part.FlushAndUnlock()

@@ -172,8 +172,9 @@ func (t *Topic) trim(info *catalog.Topic, now ident.Timestamp, clockOK bool) {
 	}
 }
 
-// producerStateSurvivesTrim reports whether the producer state of cr has a snapshot in a later segment. Until
-// it does, cr's last sealed segment may hold the only copy and must not be trimmed.
+// producerStateSurvivesTrim reports whether the range's producer deduplication state has a snapshot in a
+// segment after its sealed ones. Until it does, the range's last sealed segment may hold the only copy and must
+// not be trimmed.
 func (t *Topic) producerStateSurvivesTrim(info *catalog.Topic, cr *catalog.Range) bool {
 	for _, keeper := range t.state.Load().activeRanges[0].SnapshotHolders(info, cr) {
 		if !t.leaderHasSnapshot(keeper) {

@@ -13,9 +13,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// OpenProducer starts a session of a named producer and returns its ID and the session. From then on
-// every range of the topic rejects the earlier sessions. The errors are topic_not_found, invalid_name,
-// disk_full, limit_reached, and unavailable if too many sessions start at once or a range has no leader.
+// OpenProducer starts a new session of a named producer and returns the producer's ID and the session number.
+// From then on every range of the topic rejects the producer's earlier sessions. The errors are
+// topic_not_found, invalid_name, disk_full, limit_reached, and unavailable if too many sessions start at once
+// or a range has no leader.
 func (b *Manager) OpenProducer(topic, name string) (id batch.ProducerID, session uint64, err error) {
 	t, err := b.Lookup(topic)
 	if err != nil {
@@ -30,7 +31,7 @@ func (b *Manager) OpenProducer(topic, name string) (id batch.ProducerID, session
 		return id, 0, err
 	}
 	if err = t.fence(id, session); err != nil && status.Lookup(status.CodeOf(err)).Outcome != status.NotApplied {
-		err = status.New(status.Unavailable, "fence the producer's earlier sessions: %w", err) // no record was written
+		err = status.New(status.Unavailable, "fence the producer's earlier sessions: %w", err) // safe to retry: no user record was written
 	}
 	return id, session, err
 }
@@ -69,7 +70,7 @@ func (b *Manager) CloseProducer(topic string, id batch.ProducerID, session uint6
 		return err
 	}
 	if b.ambiguousProducers.remove(id) {
-		return nil // keep its state until it expires
+		return nil // a forwarded batch may still arrive, so let the producer's state expire instead
 	}
 	for _, r := range t.state.Load().activeRanges {
 		r.closeProducer(id, session)
@@ -84,8 +85,9 @@ type ambiguousProducers struct {
 	ids map[batch.ProducerID]struct{}
 }
 
-// maxAmbiguousProducers limits the set, which is cleared when it is full. Otherwise producers that are never
-// closed would stay in it forever.
+// maxAmbiguousProducers limits how many producers are remembered as having had a batch with an unknown outcome.
+// At the limit all are forgotten, because producers that are never closed would otherwise be remembered
+// forever.
 const maxAmbiguousProducers = 10_000
 
 func (s *ambiguousProducers) add(id batch.ProducerID) {
@@ -107,7 +109,7 @@ func (s *ambiguousProducers) remove(id batch.ProducerID) bool {
 
 func (r *Range) closeProducer(id batch.ProducerID, session uint64) {
 	if r.localReplica.Load() == nil {
-		return // the range is not loaded; the state will expire
+		return // the range is not loaded, so leave the producer's state to expire
 	}
 	part := r.lock()
 	defer part.FlushAndUnlock()

@@ -53,7 +53,7 @@ func (r *Range) FindStale(key []byte, version keyindex.Version) (f leader.Found,
 func (r *Range) catchUpFollowerIndex() {
 	s, cr := &r.followerIndex, r.catalogRange()
 	if cr.Open == nil || cr.Owner.Store == r.b.owner.Store || !s.mu.TryLock() {
-		return // not a follower, or the index is in use
+		return // this store is not a follower, or another goroutine is using its key index
 	}
 	if !slices.Contains(cr.Open.Replicas, r.b.owner.Store) {
 		s.Drop()
@@ -130,8 +130,8 @@ func (r *Range) followerCommit(cr *catalog.Range) (ident.Offset, bool) {
 	return max(end, saved), ok
 }
 
-// awaitsOpenSegment reports whether this store is a follower of the open segment but has received nothing of
-// it yet. Its view of the range then consists of the sealed segments.
+// awaitsOpenSegment reports whether this store is a follower of the open segment but has not received any of
+// its data yet. The store can then read only the range's sealed segments.
 func (r *Range) awaitsOpenSegment(cr *catalog.Range) bool {
 	self := r.b.owner.Store
 	if cr.Open == nil || !cr.Open.On(self) || cr.Open.OnlyOn(self) {
@@ -146,7 +146,7 @@ func (r *Range) awaitsOpenSegment(cr *catalog.Range) bool {
 	return !serving
 }
 
-// BatchAt reads the batch that contains a record found by FindStale.
+// BatchAt reads the batch that contains a record which FindStale has located in a follower's key index.
 func (r *Range) BatchAt(p keyindex.Place) (storage.Batches, error) {
 	cr := r.catalogRange()
 	end, ok := r.followerCommit(cr)

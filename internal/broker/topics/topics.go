@@ -30,7 +30,8 @@ type Topic struct {
 	gone atomic.Pointer[status.Error]
 	// roundRobin selects the range for the next batch without keys.
 	roundRobin atomic.Uint64
-	// written and needsMaintenance record membership in the Manager's sets of the same names.
+	// written is set while the topic is in the Manager's set of recently written topics, and needsMaintenance
+	// while it is in the set of topics to visit on the next maintenance tick.
 	written, needsMaintenance atomic.Bool
 	// trimming is set while a retention goroutine is running.
 	trimming atomic.Bool
@@ -45,7 +46,7 @@ type topicState struct {
 	*logreader.State
 	// activeRanges are the ranges that accept appends, in key order.
 	activeRanges []*Range
-	// routes maps appends to indexes in activeRanges.
+	// routes determines which of the active ranges owns each key of an append.
 	routes leader.Routes
 }
 

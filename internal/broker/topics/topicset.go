@@ -7,7 +7,7 @@ import (
 
 // topicSet is a set of topics that need processing. It lets background loops skip idle topics entirely.
 type topicSet struct {
-	// flag returns the topic's membership flag for this set.
+	// flag returns the field of a Topic that records whether the topic is in this set.
 	flag func(*Topic) *atomic.Bool
 
 	mu     sync.Mutex

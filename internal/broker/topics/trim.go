@@ -38,7 +38,7 @@ func (r *Range) trimRange(ctx context.Context, id ident.RangeID, to ident.Offset
 func (t *Topic) trimSegments(ctx context.Context, info *catalog.Topic, cr *catalog.Range, to ident.Offset) (bool, error) {
 	n := leader.SegmentsBefore(cr, to)
 	if n == 0 || n == len(cr.Segments) && !t.producerStateSurvivesTrim(info, cr) {
-		return false, nil // a later attempt may succeed
+		return false, nil // nothing can be trimmed yet, but a later attempt may succeed
 	}
 	res, err := t.b.Propose(ctx, catalog.Trim{Topic: info.ID, TopicVersion: info.Version, Range: cr.ID, Through: cr.Segments[n-1].ID})
 	t.Refresh()
@@ -88,9 +88,11 @@ func (r *Range) requestCompaction(ctx context.Context, q *peerpb.CompactRequest)
 	return &res, err
 }
 
-// handleCompact handles a compaction request on the leader. The response always has the range's space usage. If
-// q.Begin is set, it starts a full compaction. If q.Ancestor is set, it reports how much of that ancestor's log
-// may be trimmed, and starts copying if that is less than q.Offset. For a log, q.Begin only seals the open segment.
+// handleCompact handles a compaction request on the range's leader. The response always has the range's space
+// usage. If q.Begin is set, it starts a full compaction, or only seals the open segment if the topic is a plain
+// log. If q.Ancestor names a range from which this one was split or merged, it reports the offset up to which
+// that range's log may be trimmed. If that offset is below q.Offset, it starts copying the live records out of
+// that log.
 func (r *Range) handleCompact(ctx context.Context, q *peerpb.CompactRequest) (*peerpb.CompactResponse, error) {
 	part, err := r.lockServing(ctx)
 	if err != nil {

@@ -29,15 +29,16 @@ type Upload struct {
 	Window  time.Duration
 	renewAt time.Time
 
-	// Appended is set once a batch was not entirely a duplicate.
+	// Appended is set once the upload has appended at least one record that was not a duplicate.
 	Appended bool
 	// ShortWindow is the shortest effective deduplication window that any response has reported because message
 	// IDs were evicted early, or zero if none has.
 	ShortWindow time.Duration
 }
 
-// maxUploadRounds limits how often one batch is split up and resent after a rejection. Each further round is
-// caused by a range split, or by a concurrent attempt of the same upload that has appended some of the records.
+// maxUploadRounds limits how often one batch of an upload is split up and resent after a rejection. Each resend
+// is caused by a range split, or by a concurrent attempt of the same upload that has appended some of the
+// records.
 const maxUploadRounds = 1000
 
 // uploadPart is the portion of a batch that belongs to one range, and its outcome.
@@ -80,7 +81,7 @@ func (u *Upload) send(parts [][]byte) []uploadPart {
 	for _, b := range parts {
 		req := u.Request
 		req.Fence = req.Fence || u.renewalDue()
-		req.Batch = bytes.Clone(b) // the broker takes ownership, and b may have to be divided again
+		req.Batch = bytes.Clone(b) // Produce takes ownership, and the original may be needed for a retry
 		u.Produce(req, func(res leader.Result, err error) { done <- uploadPart{b, res, err} })
 	}
 	sent := make([]uploadPart, len(parts))

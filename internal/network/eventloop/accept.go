@@ -13,8 +13,9 @@ import (
 // maxAcceptBackoff is the longest delay after a failed accept.
 const maxAcceptBackoff = time.Second
 
-// Accept passes each connection accepted from ln to admit, and retries with backoff after temporary errors.
-// When an accept fails, it returns nil if serving is done, or the error if ln is closed.
+// Accept passes each connection accepted from ln to the admit callback, and retries with backoff after
+// temporary errors. After a failed accept, it returns nil if the given context is done, or the error if ln is
+// closed.
 func Accept(serving context.Context, ln net.Listener, log *slog.Logger, admit func(net.Conn)) error {
 	var pause time.Duration
 	for {

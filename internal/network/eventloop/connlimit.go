@@ -50,7 +50,8 @@ type limitedListener struct {
 	markClosed func()
 }
 
-// connSlot is a connection's place in a ConnLimit. The zero value belongs to no limit.
+// connSlot records which connection limit a connection counts against, so that the count can be decremented
+// when it closes. The zero value counts against no limit.
 type connSlot struct {
 	release func()
 	// excess is the error for a connection that was accepted beyond the limit.
@@ -74,7 +75,9 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 	return &slotConn{nc, slot}, nil
 }
 
-// acquire waits for a slot, preferably within the limit. It returns false if the listener is closed first.
+// acquire waits until the listener may accept another connection and reserves capacity for it. It prefers
+// capacity within the connection limit to the small allowance beyond it. It returns false if the listener is
+// closed first.
 func (l *limitedListener) acquire() (connSlot, bool) {
 	select {
 	case l.limit.slots <- struct{}{}:
@@ -95,7 +98,8 @@ func (l *limitedListener) Close() error {
 	return l.Listener.Close()
 }
 
-// slotConn holds the slot of a connection that is not a Socket.
+// slotConn wraps a connection that is not a Socket, so that closing it frees its capacity in the connection
+// limit.
 type slotConn struct {
 	net.Conn
 	slot connSlot

@@ -42,7 +42,7 @@ func (s *Socket) attachLocked() {
 	}
 	s.member.remove()
 	file := os.NewFile(s.member.fd, "tcp")
-	s.member, s.conn = nil, file // fallback in case FileConn cannot get a descriptor
+	s.member, s.conn = nil, file // use the file itself if FileConn cannot duplicate its descriptor
 	if nc, err := net.FileConn(file); err == nil {
 		s.conn = nc.(*net.TCPConn)
 		_ = file.Close()

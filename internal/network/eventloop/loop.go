@@ -21,8 +21,8 @@ const (
 	// lingerBackoff is the number of commits that skip lingering (waiting for more requests to batch) after a
 	// linger during which no request arrived.
 	lingerBackoff = 4
-	// idleStalls is the interval, in multiples of Loops.Stall, at which idle connections are removed from a
-	// loop.
+	// idleStalls is how many watchdog intervals (Loops.Stall) pass between two sweeps that remove idle
+	// connections from an event loop.
 	idleStalls = 5
 	// yieldInterval is how often a loop yields to the Go scheduler. It is below the runtime's 10 ms preemption
 	// threshold.
@@ -55,10 +55,11 @@ type Loops struct {
 	// If Commit is nil, the loops are for reads. Their connections share no work, so they are spread over as
 	// many loops as allowed.
 	Commit func(work func()) (more bool)
-	// Linger is how long a commit may wait for members that have not submitted work yet.
+	// Linger is how long an event loop may delay a group commit so that more of its connections can add writes
+	// to it.
 	Linger time.Duration
-	// Stall is the watchdog interval. An iteration is treated as stalled after between one and two intervals.
-	// Default 20 ms.
+	// Stall is the interval of the watchdog that detects a blocked event loop. A loop is treated as stalled
+	// once one iteration has run for between one and two intervals. Default 20 ms.
 	Stall time.Duration
 
 	mu    sync.Mutex
@@ -91,9 +92,9 @@ func (ls *Loops) Run(nc net.Conn, serve func(*Member)) {
 	s.reader = nil
 }
 
-// join adds m to a loop, starting one if necessary, and reports whether it succeeded. Writers fill the first
-// loop with space, so that they share commits. Readers get a new loop if allowed, and otherwise the least
-// loaded one.
+// join adds a connection to an event loop, starting one if necessary, and reports whether it succeeded.
+// Connections that write fill the first loop with space, so that they share group commits. Connections that
+// only read get a new loop if allowed, and otherwise the least loaded one.
 func (ls *Loops) join(m *Member, socket uintptr) bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -103,7 +104,7 @@ func (ls *Loops) join(m *Member, socket uintptr) bool {
 	if (!ls.reads() || ls.full()) && slices.ContainsFunc(ls.loops, func(l *loop) bool { return l.add(m, socket) }) {
 		return true
 	}
-	if ls.full() { // check again: a loop may have exited
+	if ls.full() { // check the limit on loops again, because one may have exited
 		return false
 	}
 	p, err := newPoller()
@@ -126,17 +127,18 @@ func (ls *Loops) full() bool {
 	return len(ls.loops) >= runtime.GOMAXPROCS(0)/2
 }
 
-// loop is a single event loop. It exits when its last member leaves.
+// loop is a single event loop. It exits when its last connection leaves.
 type loop struct {
 	poller           *poller
 	stall, lingerFor time.Duration
 	commit           func(work func()) bool
 	// done is set when run has returned.
 	done atomic.Bool
-	// committing lists the members with work for the next commit. Only the loop goroutine and the member that
-	// it is running access it.
+	// committing lists the connections that have writes for the next group commit. Only the loop's goroutine
+	// and the connection that it is currently running access it.
 	committing []*Member
-	// lingerSkips counts down the commits until the loop lingers again.
+	// lingerSkips is the number of group commits that must pass before the loop again delays one to wait for
+	// more requests.
 	lingerSkips int
 	spin        spin
 	// lastYield is when the loop last yielded to the Go scheduler.
@@ -145,7 +147,8 @@ type loop struct {
 	mu      sync.Mutex
 	members [loopSize]*Member
 	size    int
-	// due lists the members to resume. spare is a second buffer that is swapped with due.
+	// due lists the connections that the loop will resume next. spare is a second slice that is swapped with
+	// due, to avoid allocations.
 	due, spare []*Member
 	iterations int
 	sleeping   bool
@@ -154,7 +157,7 @@ type loop struct {
 
 func (l *loop) reads() bool { return l.commit == nil }
 
-// count returns the number of members.
+// count returns the number of connections in the event loop.
 func (l *loop) count() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -180,8 +183,9 @@ func (l *loop) add(m *Member, socket uintptr) bool {
 	return true
 }
 
-// remove takes m out of the loop. Its goroutine is released immediately if m is parked, and otherwise when m
-// next yields. The caller must hold l.mu.
+// remove takes a connection out of the event loop and hands it back to its own goroutine. That happens
+// immediately if the loop is not running the connection, and otherwise when the connection next yields. The
+// caller must hold l.mu.
 func (l *loop) remove(m *Member) {
 	if m.removed {
 		return
@@ -240,8 +244,8 @@ func (l *loop) yieldSometimes() {
 	}
 }
 
-// work runs the work functions of the committing members. It also picks up requests that arrive in the
-// meantime, which join the commit without any waiting.
+// work runs the callbacks with which the loop's connections submit their writes to the current group commit. It
+// also picks up requests that arrive in the meantime, which join the commit without any waiting.
 func (l *loop) work() {
 	for done := 0; done < len(l.committing); {
 		for ; done < len(l.committing); done++ {
@@ -254,7 +258,8 @@ func (l *loop) work() {
 	}
 }
 
-// release schedules the members of a finished commit to be resumed.
+// release schedules the connections that were waiting for a group commit to be resumed, now that it has
+// finished.
 func (l *loop) release() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -266,8 +271,10 @@ func (l *loop) release() {
 	l.committing = l.committing[:0]
 }
 
-// linger keeps serving members until all have submitted work and expect no more, or until lingerFor elapses. It
-// busy-polls because the wait is too short to sleep. If no member joins, the next few commits skip lingering.
+// linger delays a group commit so that more connections can join it. It keeps serving the loop's connections
+// until all have submitted writes and expect no more requests, or until the linger time has elapsed. It
+// busy-polls because the wait is too short to sleep. If no connection joins, the next few commits are not
+// delayed.
 func (l *loop) linger() {
 	if l.lingerSkips = max(l.lingerSkips-1, 0); l.lingerSkips > 0 || l.lingerFor == 0 || l.allCommitting() {
 		return
@@ -288,9 +295,9 @@ func (l *loop) allCommitting() bool {
 	return len(l.committing) >= l.size && !slices.ContainsFunc(l.committing, func(m *Member) bool { return m.expects })
 }
 
-// poll starts an iteration by scheduling the members whose sockets are readable, and removing those whose
-// sockets are closed. It blocks only if busy is false and there is no pending work. It returns false once the
-// loop has ended.
+// poll starts an iteration of the event loop. It schedules the connections whose sockets are readable, and
+// removes those whose sockets are closed. It blocks only if the busy argument is false and there is no pending
+// work. It returns false once the loop has ended.
 func (l *loop) poll(busy bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -333,8 +340,8 @@ func (l *loop) resumeDue() {
 	clear(due)
 }
 
-// runMember calls f(m) unless m has been removed. If m is removed during the call, its goroutine is released
-// only after f returns.
+// runMember calls f for a connection, unless the connection has been removed from the event loop. If it is
+// removed during the call, its own goroutine takes over only after f returns.
 func (l *loop) runMember(m *Member, f func(*Member)) {
 	l.mu.Lock()
 	if m.removed {
@@ -351,9 +358,10 @@ func (l *loop) runMember(m *Member, f func(*Member)) {
 	l.mu.Unlock()
 }
 
-// watchdog schedules the next stall check. The loop has stalled if, at that time, it is awake and its iteration
-// count still has the given value. All members are then removed, which ends the loop. Every idleStalls checks,
-// it also removes the members that have been idle since the previous sweep.
+// watchdog schedules the next check for a stalled event loop. The loop has stalled if, at that time, it is
+// awake and its iteration count still has the given value. All connections are then handed back to their own
+// goroutines, which ends the loop. Every idleStalls checks, it also removes the connections that have been idle
+// since the previous such sweep.
 func (l *loop) watchdog(seen, tick int) {
 	time.AfterFunc(l.stall, func() {
 		if l.done.Load() {

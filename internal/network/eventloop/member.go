@@ -19,8 +19,8 @@ type Member struct {
 	fd     uintptr
 	resume func() (struct{}, bool)
 	yield  func(struct{}) bool
-	// released is closed when the loop will no longer run the member. left is set once the connection's own
-	// goroutine has taken over.
+	// released is closed when the event loop will no longer run this connection. left is set once the
+	// connection's own goroutine has taken over.
 	released chan struct{}
 	left     bool
 	// readable is set if the socket may have unread data.
@@ -30,11 +30,12 @@ type Member struct {
 	// expects more requests soon.
 	commits, expects bool
 	work             func()
-	// draining makes reads return instead of waiting for data.
+	// draining is set while socket reads must return at once instead of waiting for data.
 	draining bool
 
-	// parked, due, active and removed are guarded by loop.mu. parked is set while the loop is not running the
-	// member, due while it is in loop.due, and active if it was scheduled since the last idle sweep.
+	// These flags are guarded by loop.mu. parked is set while the event loop is not running this connection,
+	// due while the connection is queued to be resumed, active if it has been scheduled since the last check
+	// for idle connections, and removed once it has been taken out of the loop.
 	parked, due, active, removed bool
 }
 
@@ -50,13 +51,14 @@ func (m *Member) Leave() {
 	}
 }
 
-// Commit runs work as part of the loop's next commit and returns after that commit. work must not block.
-// Outside a committing loop, it just calls work.
+// Commit runs the work callback, which submits the connection's writes, as part of the event loop's next group
+// commit, and returns after that commit. The callback must not block. If the connection is not in a loop that
+// performs commits, Commit just calls it.
 func (m *Member) Commit(work func()) { m.commit(work, false, false) }
 
-// Offer is like Commit, but lets the member keep reading while the loop lingers. If more data arrives before
-// the work function has run, Offer returns false without calling it. Set the expects argument to make the loop
-// linger for more requests from this member.
+// Offer is like Commit, but lets the connection keep reading while the event loop delays its group commit to
+// wait for more requests. If more data arrives before the work callback has run, Offer returns false without
+// calling it. Set the expects argument to make the loop wait for more requests from this connection.
 func (m *Member) Offer(work func(), expects bool) bool { return m.commit(work, true, expects) }
 
 func (m *Member) commit(work func(), readsOn, expects bool) bool {
@@ -94,8 +96,8 @@ func (m *Member) doWork() {
 	m.work = nil
 }
 
-// Await receives from the buffered channel tokens without blocking the loop. The sender must call Wake after
-// each send.
+// Await receives one value from a buffered channel without blocking the event loop. The sender must call Wake
+// after each send.
 func (m *Member) Await(tokens <-chan struct{}) {
 	for len(tokens) == 0 && m.InLoop() {
 		m.park()
@@ -103,7 +105,8 @@ func (m *Member) Await(tokens <-chan struct{}) {
 	<-tokens
 }
 
-// Wake schedules the member so that Await checks its channel again. Any goroutine may call it.
+// Wake makes the event loop resume this connection, so that a pending Await checks its channel again. Any
+// goroutine may call it.
 func (m *Member) Wake() {
 	if m == nil {
 		return
@@ -134,7 +137,7 @@ func (m *Member) read(b []byte) (int, error) {
 			continue
 		}
 		n, err := m.socket.readDetached(b)
-		if m.readable = n == len(b); m.readable { // more may be waiting, but let other members run first
+		if m.readable = n == len(b); m.readable { // more data may be waiting, but let the loop's other connections run first
 			m.Wake()
 			m.park()
 		}

@@ -32,8 +32,8 @@ func (p *poller) watch(fd, slot int) error {
 	return unix.EpollCtl(p.epoll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLRDHUP | unix.EPOLLET, Fd: int32(slot)})
 }
 
-// add duplicates the socket's descriptor and registers the duplicate under slot. The caller owns the returned
-// descriptor.
+// add duplicates the socket's descriptor and registers the duplicate with epoll. The slot argument is the
+// number by which events identify the socket. The caller owns the returned descriptor.
 func (p *poller) add(socket uintptr, slot int) (uintptr, error) {
 	fd, err := unix.FcntlInt(socket, unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
@@ -62,8 +62,8 @@ func (p *poller) poll(wait bool) int {
 // yieldProcessor yields the CPU to another runnable OS thread.
 func yieldProcessor() { _, _, _ = unix.Syscall(unix.SYS_SCHED_YIELD, 0, 0, 0) }
 
-// event returns the slot of event i from the last poll, and whether that socket was closed or failed. The slot
-// of a wakeup is negative.
+// event returns the number under which the socket of the last poll's i-th event was registered, and whether
+// that socket was closed or failed. The number is negative if the event is a wakeup.
 func (p *poller) event(i int) (slot int, ended bool) {
 	return int(p.events[i].Fd), p.events[i].Events&^unix.EPOLLIN != 0
 }

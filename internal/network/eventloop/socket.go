@@ -17,13 +17,15 @@ import (
 type Socket struct {
 	local, remote net.Addr
 	in, out       ioCall
-	// reader is the event loop member that reads the socket, if any. Only the reading goroutine accesses it.
+	// reader is the connection's handle on the event loop that reads this socket, or nil. Only the reading
+	// goroutine accesses it.
 	reader *Member
-	// slot is released when the socket is closed.
+	// slot counts the socket against a connection limit until the socket is closed.
 	slot connSlot
 
 	mu sync.Mutex
-	// conn and raw are closed while member is set, that is, while the socket is in an event loop. See detach.
+	// conn and raw access the socket through Go's network poller. They are closed while the socket is in an
+	// event loop (member is not nil), which uses a duplicate descriptor instead.
 	conn                        stream
 	raw                         syscall.RawConn
 	member                      *Member

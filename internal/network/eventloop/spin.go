@@ -8,19 +8,20 @@ import "time"
 const (
 	// spinDuration is how long a loop busy-polls before it sleeps.
 	spinDuration = 100 * time.Microsecond
-	// maxSkipped is the maximum number of waits that skip spinning after repeated unsuccessful spins.
+	// maxSkipped limits the backoff of busy-polling: after it has repeatedly found no data, at most this many
+	// waits go straight to sleep.
 	maxSkipped = 4096
 )
 
 // spin is an adaptive busy-wait that backs off exponentially when spinning does not pay off.
 type spin struct {
-	// backoff is the number of waits to skip after the next unsuccessful spin. skip is the number still to be
-	// skipped.
+	// backoff is how many waits will go straight to sleep if the next busy-poll finds nothing. skip is how many
+	// more waits must do so before busy-polling is tried again.
 	backoff, skip int
 }
 
-// until polls ready for up to spinDuration and reports whether it returned true. While backing off, it returns
-// false immediately.
+// until calls the ready callback repeatedly for up to spinDuration, and reports whether it returned true. While
+// backing off after unsuccessful attempts, it returns false immediately.
 func (s *spin) until(ready func() bool) bool {
 	if s.skip > 0 {
 		s.skip--

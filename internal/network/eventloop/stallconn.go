@@ -30,12 +30,13 @@ type StallConn struct {
 
 	// writing serializes writes, including those that TLS makes on its own.
 	writing sync.Mutex
-	// pending collects written bytes while buffering is set.
+	// pending collects written bytes while the buffering flag is set, so that several TLS records go out in one
+	// system call.
 	pending   []byte
 	buffering bool
 
-	// ahead is a pooled read-ahead buffer, and unread is its unconsumed part. flowing is set if the last read
-	// filled its buffer.
+	// ahead is a pooled read-ahead buffer, and unread is the data in it that has not been consumed. flowing is
+	// set if the last read filled its buffer, which suggests that more data is waiting.
 	ahead   *[ioBufferSize]byte
 	unread  []byte
 	flowing bool

@@ -14,7 +14,7 @@ import (
 // completing it.
 type call struct {
 	done func(Message, error)
-	end  uint64 // stream offset of the end of its frame; 0 until the outbox sets it
+	end  uint64 // byte offset on the connection at which the request ends; 0 until it is queued
 }
 
 // Send sends a one-way message to another node. Any extra slices are appended to its payload. It never blocks.
@@ -155,7 +155,7 @@ func (c *conn) respond(id uint64, m Message, err error) {
 	if err != nil {
 		panic("peer: encode error response: " + err.Error())
 	}
-	_ = c.send(&frame{kind: rejection, id: id, Message: Message{Body: body}}, nil, nil) // on a broken connection the caller's side fails the call itself
+	_ = c.send(&frame{kind: rejection, id: id, Message: Message{Body: body}}, nil, nil) // if the connection is broken, the requesting node fails the call itself
 }
 
 // decodeResponse returns the result carried by a response or rejection frame.

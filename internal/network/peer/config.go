@@ -54,7 +54,8 @@ type Config struct {
 	// Secure requires TLS on all connections. Without it, connections use TLS only if the other node requires
 	// it, so that a cluster can migrate one node at a time.
 	Secure bool
-	// Written returns the write progress of this node's store, to be sent in the handshake. Default: not sent.
+	// Written returns the number of group commits that this node's store has completed, to be sent in the
+	// handshake. Default: not sent.
 	Written func() uint64
 	// Admit may reject an authenticated node by returning an error. Default: accept all.
 	Admit func(Remote) error
@@ -64,8 +65,8 @@ type Config struct {
 	// Vacant reports whether this node is in no cluster and may found one. Default: false.
 	Vacant func() bool
 	// Sought is called when a member of a cluster dials this node while this node is in no cluster (see
-	// Vacant). The dialer counts as authenticated only if it has proven the secret. A dialer that expected a
-	// different store at this address disconnects before that. Default: ignored.
+	// Vacant). It is told whether the dialer has proven that it knows the cluster secret. A dialer that
+	// expected a different store at this address disconnects before it proves that. Default: ignored.
 	Sought func(from net.Addr, authenticated bool)
 	// FoundVacant is called when a node without a cluster responds at the address of a peer. It must not block.
 	// Default: ignored.

@@ -28,9 +28,9 @@ type conn struct {
 	out     outbox
 	ended   chan struct{} // closed when run has returned
 
-	heard atomic.Int64 // time of the last receive, on Mesh.clock
-	// sentBytes is the outbox's byte count at the last check that saw activity, and sentAt is the time of that
-	// check. Only Mesh.watch uses them.
+	heard atomic.Int64 // time of the last receive, on a clock that excludes process pauses
+	// sentBytes is the total number of bytes that had been queued for sending at the last keepalive check that
+	// saw activity, and sentAt is the time of that check. Only Mesh.watch uses them.
 	sentBytes uint64
 	sentAt    time.Duration
 
@@ -127,7 +127,8 @@ func (c *conn) lost(sent bool) error {
 	return status.New(status.Unavailable, "lost the connection to node %s: %v", c.remote.Name, c.closeCause())
 }
 
-// dispatchRequests dispatches f and the buffered requests that follow it in one call of Config.Coalesce.
+// dispatchRequests passes the handler a request and the already buffered requests that follow it. It does so
+// inside one call of Config.Coalesce, so that they can share work such as a disk sync.
 func (c *conn) dispatchRequests(f frame, r *bufio.Reader) (err error) {
 	c.mesh.cfg.Coalesce(func() {
 		for err = c.dispatch(&f); err == nil && hasRequest(r); {

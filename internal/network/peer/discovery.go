@@ -31,7 +31,8 @@ const foreignLogInterval = time.Minute
 
 // discovery is the state with which a Mesh detects other clusters.
 type discovery struct {
-	// plainDialers is set once a node without TLS support has dialed this one while it was vacant.
+	// plainDialers is set once a node without TLS support has dialed this node while this node was in no
+	// cluster.
 	plainDialers atomic.Bool
 
 	mu            sync.Mutex

@@ -37,7 +37,7 @@ func (m *Mesh) dialerHandshake(nc net.Conn, l Lane, expected ident.StoreID) (net
 	_ = nc.SetDeadline(time.Now().Add(m.cfg.HandshakeTimeout)) // a closed connection fails on the next read
 	nc, binding, theirs, first, err := m.beginDialed(nc)
 	if status.CodeOf(err) == status.VersionMismatch {
-		_, _ = nc.Write(introduction(Version, nil)) // best effort, so that the other side can log the mismatch
+		_, _ = nc.Write(introduction(Version, nil)) // send our version, best effort, so that the other side can log the mismatch
 	}
 	if err != nil {
 		return nil, nil, err
@@ -46,7 +46,7 @@ func (m *Mesh) dialerHandshake(nc net.Conn, l Lane, expected ident.StoreID) (net
 		m.cfg.FoundVacant(expected)
 	}
 	if m.isForeign(theirs) {
-		m.reportForeign(nc, theirs) // the handshake continues until it is rejected, so that both sides log it
+		m.reportForeign(nc, theirs) // continue until the other node rejects the handshake, so that it logs this too
 	} else if !expected.IsZero() && theirs.Store != expected {
 		return nil, nil, status.New(status.Unavailable, "the address belongs to node %s with store %v, expected store %v", theirs.Name, theirs.Store, expected)
 	}

@@ -17,13 +17,15 @@ const (
 	Version = 1
 
 	maxName = 255
-	// preface starts each side's hello, and is followed by the version.
+	// preface is the fixed string at the start of each side's first handshake message. The protocol version
+	// follows it.
 	preface     = "QUIRE\x00P"
 	prefaceSize = len(preface) + 1 + 2
 	maxHello    = 1 << 10
 	proofSize   = sha256.Size
 	nonceSize   = 32
-	// writtenMark is the prefix of a nonce that also carries the write progress of the node's store.
+	// writtenMark is a prefix that marks a handshake nonce as also carrying the number of group commits that
+	// the node's store has completed.
 	writtenMark = "QUIREWRT"
 )
 
@@ -39,7 +41,8 @@ func (m *Mesh) hello(l Lane) *hello {
 	h := &hello{Remote: m.cfg.Self, lane: l, cluster: m.cfg.Cluster()}
 	_, _ = rand.Read(h.nonce[:]) // crypto/rand.Read never returns an error
 	if m.cfg.Written != nil {
-		// Older nodes treat these bytes as part of the nonce. The remaining random bytes are sufficient.
+		// Older nodes treat the marker and the group commit count as part of the random nonce. The nonce's
+		// remaining bytes provide enough randomness.
 		n := copy(h.nonce[:], writtenMark)
 		binary.LittleEndian.PutUint64(h.nonce[n:], m.cfg.Written())
 	}
@@ -57,7 +60,8 @@ func (h *hello) encode() []byte {
 	return introduction(Version, append(body, h.Name...))
 }
 
-// introduction returns body prefixed with the preface, the version and its length.
+// introduction frames the body of a handshake message by prefixing the protocol's fixed preface, the version
+// and the body's length.
 func introduction(version byte, body []byte) []byte {
 	b := append([]byte(preface), version)
 	b = binary.LittleEndian.AppendUint16(b, uint16(len(body)))
@@ -126,7 +130,8 @@ func parseHello(b []byte) (*hello, error) {
 	return h, nil
 }
 
-// byAcceptor and byDialer make the two sides' proofs differ, which prevents a reflection attack.
+// byAcceptor and byDialer are labels mixed into the handshake's HMAC, so that the two sides compute different
+// values. This prevents a reflection attack.
 const (
 	byAcceptor = "the node that was dialed"
 	byDialer   = "the node that dialed"

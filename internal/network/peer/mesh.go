@@ -25,7 +25,7 @@ type Mesh struct {
 	tls     *tls.Config
 
 	discovery discovery
-	// over is canceled, by calling end, to close all connections.
+	// over is a context whose cancellation closes all connections, and end is its cancel function.
 	over  context.Context
 	end   context.CancelFunc
 	tasks sync.WaitGroup
@@ -112,8 +112,8 @@ func (m *Mesh) node(s ident.StoreID) *node {
 	return n
 }
 
-// dial starts a goroutine that keeps n connected. The goroutine first waits for its predecessor to exit. m.mu
-// must be held.
+// dial starts a goroutine that keeps the given node connected. The goroutine first waits for the node's
+// previous dial goroutine to exit. m.mu must be held.
 func (m *Mesh) dial(n *node, addr string) {
 	ctx, cancel := context.WithCancel(m.over)
 	before, kept := n.dialDone, make(chan struct{})

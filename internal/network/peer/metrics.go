@@ -12,7 +12,7 @@ type metrics struct {
 // laneMetrics holds the metrics for the inbound and outbound connections of one lane.
 type laneMetrics struct {
 	connections              prometheus.Gauge
-	sent, received, dropped  prometheus.Counter // counted in messages
+	sent, received, dropped  prometheus.Counter // these count messages, not bytes
 	sentBytes, receivedBytes prometheus.Counter
 }
 

@@ -19,7 +19,8 @@ const (
 	// dialTimeout limits a dial to an unresponsive host. It is short so that a host that comes back is detected
 	// quickly.
 	dialTimeout = time.Second
-	// goneSilence is the minimum silence reported for a node whose process is gone.
+	// goneSilence is the minimum time without contact that is reported for a node that refuses connections. Its
+	// process has evidently exited, so overstating the time speeds up failure detection.
 	goneSilence = 2 * time.Second
 	// goneRefusals is the number of consecutive refused dials after which a node's process is considered gone.
 	goneRefusals = 2
@@ -30,7 +31,7 @@ type node struct {
 	mesh  *Mesh
 	store ident.StoreID
 
-	heard   atomic.Int64 // time of the last receive, on Mesh.clock
+	heard   atomic.Int64 // time of the last receive, on a clock that excludes process pauses
 	refused atomic.Int64 // consecutive dials that failed with ECONNREFUSED
 	open    atomic.Int64 // open connections, inbound and outbound
 	calls   atomic.Int64 // calls in flight
@@ -39,8 +40,9 @@ type node struct {
 	// lastErr is the reason why the node is unreachable, or nil.
 	lastErr atomic.Pointer[error]
 
-	// Mesh.mu guards the remaining fields. in holds the inbound connections by lane. generation counts the
-	// attempts to register one, so that only the newest succeeds.
+	// Mesh.mu guards the remaining fields. The array named in holds the node's inbound connections, one per
+	// lane (small or bulk). generation counts the attempts to register an inbound connection, so that only the
+	// newest attempt succeeds.
 	in         [lanes]*conn
 	generation [lanes]uint64
 	addr       string             // dial address; empty if the node is not dialed
@@ -99,7 +101,8 @@ func (n *node) reportFailure(addr string, err error) {
 	log("cannot connect to peer", "address", addr, "store", n.store.String(), "error", err)
 }
 
-// session connects both lanes and serves them until one breaks.
+// session opens both connections to the node, for small and for bulk messages, and serves them until one
+// breaks.
 func (n *node) session(ctx context.Context, addr string) error {
 	small, err := n.connect(ctx, addr, Small)
 	if err != nil {

@@ -43,14 +43,14 @@ type outbox struct {
 	onError func(error)
 
 	mu    sync.Mutex
-	idle  sync.Cond    // signaled when writing becomes false
+	idle  sync.Cond    // signaled when no write is in progress any more
 	queue []frameBatch // new frames go into the last batch
 	spare frameBatch
 	// added and written are the total bytes queued and written on this connection.
 	added, written uint64
 	writing, dead  bool
 	coalesced      bool  // the last batch had several frames
-	inlineAt       int64 // receive time (heard) when the fast path was last used
+	inlineAt       int64 // time of the last receive as of the last write made without the writer goroutine
 }
 
 // frameBatch is a sequence of frames that are written together.
@@ -135,8 +135,9 @@ func (o *outbox) pop() frameBatch {
 	return l
 }
 
-// finishInlineWrite handles a fast-path write of the first n bytes of l, and requeues the rest. It reports
-// whether the caller must start the writer goroutine.
+// finishInlineWrite completes a non-blocking write that a sender made itself instead of using the writer
+// goroutine. Given the number of bytes written, it requeues the rest of the batch. It reports whether the
+// caller must start the writer goroutine.
 func (o *outbox) finishInlineWrite(l frameBatch, n int) bool {
 	o.count.sentBytes.Add(float64(n))
 	o.mu.Lock()
@@ -158,8 +159,8 @@ func (o *outbox) recycle(l frameBatch) {
 	o.spare = l
 }
 
-// stopIfIdle clears the writing flag if the queue is empty or the outbox is dead, and reports whether it did.
-// o.mu must be held.
+// stopIfIdle marks the writer goroutine as stopped if the send queue is empty or has been shut down, and
+// reports whether it did. o.mu must be held.
 func (o *outbox) stopIfIdle() bool {
 	if !o.dead && len(o.queue) > 0 {
 		return false
@@ -178,7 +179,7 @@ func (o *outbox) write() {
 		l := o.pop()
 		o.mu.Unlock()
 		list, _ = l.Next(list[:0], l.Size())
-		work := list // Write consumes work; list keeps the array for reuse
+		work := list // Write consumes its argument, so pass a copy of the slice header and reuse list
 		n, err := eventloop.Write(o.nc, &work)
 		o.count.sentBytes.Add(float64(n))
 		if err != nil {

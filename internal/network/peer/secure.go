@@ -26,9 +26,9 @@ import (
 // connection.
 
 const (
-	secureVersion = 255 // reserved; never a real protocol version
-	// takesTLS is the flag that offers TLS. It is sent in the lane field of the acceptor's hello, which is
-	// otherwise unused.
+	secureVersion = 255 // sent as the version to demand TLS; never a real protocol version
+	// takesTLS is the flag with which the accepting node offers TLS. It is sent in the lane field of that
+	// node's first handshake message, where the field is otherwise unused.
 	takesTLS = Bulk
 	// bindingLabel and bindingSize are the parameters of the exported keying material that binds a proof to its
 	// TLS session.

@@ -35,7 +35,8 @@ func (m *Mesh) watch() {
 type clock struct {
 	began      time.Time
 	maxTickGap time.Duration // how far the clock may advance past the last tick
-	// ticked is the clock's value at the last tick, and lost is the total paused time until then.
+	// ticked is the clock's value at the last tick, and lost is the total time for which the process had been
+	// paused by then.
 	ticked, lost atomic.Int64
 }
 

@@ -56,7 +56,7 @@ func NewAuthority() (*Authority, error) {
 
 func serial() *big.Int {
 	var b [16]byte
-	_, _ = rand.Read(b[:]) // never returns an error; it crashes the program instead
+	_, _ = rand.Read(b[:]) // crypto/rand.Read never returns an error
 	b[0] &= 0x7f
 	return new(big.Int).SetBytes(b[:])
 }

@@ -38,8 +38,8 @@ type issuedCert struct {
 const maxIssued = 100
 
 // NewCertificates returns a Certificates that can issue certificates once SetAuthority has been called. Every
-// certificate also covers hosts, because a client does not send the IP address that it dialed, and behind NAT
-// that is not one of the node's addresses.
+// certificate is also valid for the given host names and addresses. They are needed because a client does not
+// send the IP address that it dialed, and behind NAT that is not one of the node's own addresses.
 func NewCertificates(clock func() time.Time, hosts ...string) *Certificates {
 	return &Certificates{clock: clock, hosts: hosts, issued: map[string]*issuedCert{}}
 }

@@ -53,7 +53,7 @@ func (c *Certificates) Load(f Files) error {
 	if f.Cert == "" && f.Key == "" {
 		return nil
 	}
-	if strings.Contains(f.Cert+f.Key, "-----BEGIN") { // the error from ReadFile would quote the key
+	if strings.Contains(f.Cert+f.Key, "-----BEGIN") { // reject PEM contents here, because ReadFile's error would quote the private key
 		return status.New(status.UsageError, "tls-cert and tls-key must be the paths of files, not their contents")
 	}
 	cert, err := os.ReadFile(f.Cert)
@@ -132,9 +132,11 @@ func (c *Certificates) Watch(ctx context.Context, f Files, log *slog.Logger) {
 type Credentials struct {
 	// Login is NAME.TOKEN, or empty.
 	Login string
-	// ReadToken replaces Login and Names if it is set. Only the HTTP server accepts one.
+	// ReadToken, if set, authenticates the client instead of its login or certificate. Only the HTTP server
+	// accepts one.
 	ReadToken string
-	// Cookie is the value of a login cookie. It also replaces Login and Names.
+	// Cookie is the value of a login cookie. If set, it authenticates the client instead of its login or
+	// certificate.
 	Cookie string
 	// Names lists the identities in the client's verified certificate.
 	Names []string

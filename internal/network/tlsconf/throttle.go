@@ -16,11 +16,13 @@ const (
 	allowedLoginFailures = 20
 	// slowHandshakes is the number of handshakes per second allowed for a throttled host.
 	slowHandshakes = 20
-	// RejectionDelay is how long the response to each excess failed login is delayed.
+	// RejectionDelay is how long the response to a failed login is delayed once the client's host has exceeded
+	// its allowed rate of failures.
 	RejectionDelay = time.Second
-	// throttleDuration is how long a host stays throttled after its last excess failure.
+	// throttleDuration is how long a host's TLS handshakes stay rate-limited after it last exceeded the allowed
+	// rate of failed logins.
 	throttleDuration = 10 * time.Second
-	// maxThrottled limits the number of tracked hosts.
+	// maxThrottled limits the number of hosts whose failed logins are tracked.
 	maxThrottled = 10_000
 )
 
@@ -80,7 +82,7 @@ func (t *Throttle) Delay(addr string, now time.Time) time.Duration {
 	r := h.handshakes.ReserveN(now, 1)
 	delay := r.DelayFrom(now)
 	if delay > HandshakeTimeout {
-		r.CancelAt(now) // the caller will drop the connection
+		r.CancelAt(now) // the caller drops the connection, so return its rate limiter token
 	}
 	return delay
 }
