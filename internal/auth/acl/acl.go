@@ -140,13 +140,14 @@ type Principal struct {
 	Expires time.Time
 	// grants holds the rules of the identity and of its roles.
 	grants []grant
-	// foreign holds the identity's rules for topics of other tenants. shares holds the permissions that those
-	// tenants have granted to the identity's tenant. The identity may read another tenant's topic only if both
-	// lists cover it.
+	// foreign holds the identity's own rules that name topics of other tenants. shares holds the read
+	// permissions that those tenants have granted to the identity's tenant. The identity may read another
+	// tenant's topic only if both lists cover it.
 	foreign, shares []foreignGrant
 }
 
-// Until returns a copy of w for a session whose token expires at the given time.
+// Until returns a copy of the principal whose Expires field is the given time, for a session whose login token
+// expires then.
 func (w *Principal) Until(expires time.Time) *Principal {
 	next := *w
 	next.Expires = expires
@@ -162,8 +163,8 @@ type grant struct {
 	role          string // the role that the rule comes from, or empty if it is the identity's own rule
 }
 
-// allow adds the permissions of rule r to w. A rule for another tenant's topics is ignored unless it grants
-// read access and nothing else.
+// allow adds the permissions of a rule to the principal. A rule for another tenant's topics is ignored unless
+// it grants read access and nothing else.
 func (w *Principal) allow(r Rule, role string) {
 	pattern, own := relativeToTenant(w.Tenant, r.Topic)
 	if !own {
@@ -185,7 +186,8 @@ func (w *Principal) SameRights(o *Principal) bool {
 		slices.Equal(w.grants, o.grants) && slices.Equal(w.foreign, o.foreign) && slices.Equal(w.shares, o.shares)
 }
 
-// Allows reports whether w has all of rights on the named topic. A short name refers to w's own tenant.
+// Allows reports whether the principal has all the given rights on the named topic. A name without a tenant
+// refers to the principal's own tenant.
 func (w *Principal) Allows(rights Rights, name string) bool {
 	topic, own := relativeToTenant(w.Tenant, name)
 	if !own {

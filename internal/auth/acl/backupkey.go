@@ -67,7 +67,7 @@ func (k *BackupKey) aead() (cipher.AEAD, error) {
 	return cipher.NewGCM(block)
 }
 
-// encrypt returns the nonce followed by the ciphertext.
+// encrypt encrypts data with the backup key, and returns the nonce followed by the ciphertext.
 func (k *BackupKey) encrypt(nonce Nonce, plaintext []byte) ([]byte, error) {
 	aead, err := k.aead()
 	if err != nil {

@@ -14,7 +14,8 @@ const (
 	RoleEntry     = "role/"
 )
 
-// exportPageBytes is the approximate size of the entries in one page. It keeps a response well below the frame limit.
+// exportPageBytes is the approximate size of one page of exported access control entries. It keeps the response
+// well below the protocol's maximum frame size.
 const exportPageBytes = 1 << 20
 
 // Entry is a catalog entry: a tenant, a role, an identity, or a secret such as the certificate authority.
@@ -45,9 +46,10 @@ type secretPage struct {
 	Entries []Entry `json:"entries"`
 }
 
-// ExportAfter returns the page that starts after the given name, and the name to pass for the next page, which is empty
-// after the last one. The entries must be sorted by name. Secrets are encrypted with the backup key among the entries,
-// and omitted if there is none: the caller cannot choose the key.
+// ExportAfter returns one page of exported access control entries, starting after the given name. It also
+// returns the name to pass for the next page, which is empty after the last page. The entries must be sorted by
+// name. Secrets are encrypted with the backup key that is stored in one of the entries, and are omitted if
+// there is no such entry. The caller cannot choose the key.
 func ExportAfter(entries []Entry, after string, nonce Nonce) (page ExportPage, next string, err error) {
 	secret, size := secretPage{After: after}, 0
 	for _, e := range entries {
@@ -113,8 +115,8 @@ func (x *Export) KeyID() string {
 	return x.Pages[0].KeyID
 }
 
-// Public returns the tenants, the roles and the identities. These entries are not authenticated, so tokens and
-// authorities that were added to the file are dropped.
+// Public returns the tenants, roles and identities from the unencrypted part of the export. Anyone could have
+// edited that part, so any login tokens or certificate authorities found in it are dropped.
 func (x *Export) Public() ([]Entry, error) {
 	var entries []Entry
 	for _, page := range x.Pages {

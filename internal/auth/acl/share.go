@@ -19,7 +19,8 @@ type TopicShare struct {
 	Reader string `json:"reader"`
 }
 
-// NewShare validates a share and qualifies its pattern. A short pattern refers to the given tenant.
+// NewShare validates a TopicShare and returns it with a fully qualified topic pattern. A pattern that names no
+// tenant refers to the given tenant.
 func NewShare(tenant, pattern, reader string) (TopicShare, error) {
 	if _, err := ParseRule("read:" + pattern); err != nil {
 		return TopicShare{}, err
@@ -57,7 +58,8 @@ func ownerOf(name string) string {
 // SharesOf looks up the TopicShares that a tenant has created. The tenant need not exist.
 type SharesOf func(owner string) []TopicShare
 
-// foreignGrant is a rule or a share for the topics of another tenant.
+// foreignGrant is a permission to read topics of another tenant. It comes from either an identity's rule or the
+// owner's TopicShare.
 type foreignGrant struct {
 	owner string
 	grant

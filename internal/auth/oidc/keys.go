@@ -19,7 +19,8 @@ import (
 )
 
 const (
-	// Keys are cached for the max-age of the provider's response, within these limits.
+	// The identity provider's signing keys are cached for the Cache-Control max-age of its response, clamped to
+	// these limits.
 	minKeyAge = 5 * time.Second
 	maxKeyAge = 5 * time.Minute
 	// retryInterval is the time between attempts to refresh expired keys while the provider is unreachable.
@@ -168,7 +169,8 @@ func (s *keySet) verify(token *jose.JSONWebSignature) ([]byte, error) {
 	return nil, fmt.Errorf("no key that the provider publishes matches the signature (key ID %.64q)", id)
 }
 
-// signatureCheck implements oidc.KeySet for one token.
+// signatureCheck verifies the signature of a single token against the cached signing keys. It implements
+// oidc.KeySet.
 type signatureCheck struct {
 	cache *keyCache
 	keys  *keySet

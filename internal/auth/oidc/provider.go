@@ -92,7 +92,8 @@ func (p *Provider) Verify(ctx context.Context, token string) (name string, ends 
 		ClientID: p.cfg.Audience, Now: func() time.Time { return p.cfg.Clock().Add(-maxClockSkew) },
 		SupportedSigningAlgs: algorithms[string](),
 	}).Verify(ctx, token)
-	// The token may be valid, so return a retryable error. A client would not retry after login_needed.
+	// The signing keys could not be fetched, so the token may still be valid. Return a retryable error, because
+	// a client would not retry after the error login_needed.
 	if check.fetchErr != nil {
 		return "", ends, status.New(status.Unavailable, "the token's signing key is unknown, and fetching keys from the identity provider failed: %w", check.fetchErr)
 	}

@@ -23,7 +23,7 @@ type Config struct {
 	Topics func(context.Context) (int, error)
 	// Measure computes the account's stored bytes in the background and passes the result to done.
 	Measure func(done func(bytes uint64))
-	// Hit is called for each request that is delayed or rejected.
+	// Hit is called for each request that is delayed or rejected because of the quota.
 	Hit func(limit acl.Limit, refused bool)
 }
 

@@ -92,8 +92,8 @@ func (m Meter) ReserveStorage(ctx context.Context, bytes int, overdraft bool) er
 	return nil
 }
 
-// Wait throttles an established stream. It blocks until the debt is repaid or ctx is canceled, and never
-// rejects.
+// Wait throttles an established stream. It blocks until the client is back within its rate limits or ctx is
+// canceled, and never rejects.
 func (m Meter) Wait(ctx context.Context, use Use) {
 	if debt, a, limit := m.debt(use); debt > 0 {
 		a.cfg.Hit(limit, false)
@@ -101,7 +101,7 @@ func (m Meter) Wait(ctx context.Context, use Use) {
 	}
 }
 
-// InDebt reports whether a request would have to wait.
+// InDebt reports whether the client has exceeded a rate limit, so that its next request would have to wait.
 func (m Meter) InDebt(use Use) bool {
 	debt, _, _ := m.debt(use)
 	return debt > 0
@@ -136,8 +136,8 @@ func (m Meter) CountRead(bytes int) {
 	}
 }
 
-// ReadSize caps the size of a read at half of the per-second limit, so that the reader is delayed rather than
-// rejected.
+// ReadSize caps the size of one read at half of the quota's bytes per second, so that a client over its quota
+// is delayed briefly rather than rejected.
 func (m Meter) ReadSize(size int) int {
 	for _, a := range m {
 		if most := a.cfg.Quota[acl.ReadBytes]; most > 0 {

@@ -89,7 +89,7 @@ func seal(c *Claims, key []byte) string {
 	return encoding.EncodeToString(append(body, mac(key, body)...))
 }
 
-// unseal returns the claims that seal has encoded, or nil if they are malformed, forged or expired.
+// unseal verifies a signed token and returns its claims, or nil if the token is malformed, forged or expired.
 func unseal(text string, key []byte, now time.Time) *Claims {
 	if len(text) > MaxBytes-len(Prefix) || len(key) == 0 {
 		return nil

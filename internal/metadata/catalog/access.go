@@ -27,10 +27,10 @@ type Access struct {
 	Value []byte
 }
 
-// PutAccess creates or replaces an access-control entry, or deletes it if the value is empty.
-//
-// Token is the idempotency token. Before must equal the Token of the latest PutAccess on any entry, not just
-// this one, because whether one identity may lose a permission can depend on which others hold it.
+// PutAccess creates or replaces an access-control entry, or deletes it if the value is empty. Token is the
+// idempotency token. The Before field must equal the Token of the latest PutAccess on any entry, so that any
+// concurrent access change causes a conflict. That is needed because whether one identity may lose a permission
+// can depend on which other identities hold it.
 type PutAccess struct {
 	Entry         Access
 	Before, Token ident.Incarnation

@@ -8,13 +8,14 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
-// Loss is the record of a permanently lost node, which the root vnode passes on to the other vnodes.
+// Loss records that a node is permanently lost. The root vnode (catalog shard) records it first and passes it
+// on to the other vnodes.
 type Loss struct {
 	Store   ident.StoreID
 	Process ident.Incarnation
 	// Accepted means that the operator accepted data loss: ranges that have no majority without this node
-	// continue with their surviving replicas (R13). Ranges with no surviving replica move to the store Heir,
-	// unless Heir is zero.
+	// continue with their surviving replicas (R13). Ranges with no surviving replica move to the store named in
+	// the Heir field, unless that is zero.
 	Accepted bool
 	Heir     ident.StoreID
 }
@@ -56,7 +57,7 @@ func (s *State) applyLoss(l Loss) {
 	}
 }
 
-// lost reports whether this vnode knows the store's node to be lost.
+// lost reports whether this catalog shard has recorded the store's node as permanently lost.
 func (s *State) lost(store ident.StoreID) bool {
 	if n, known := s.Node(store); known {
 		return n.Lost
@@ -64,9 +65,9 @@ func (s *State) lost(store ident.StoreID) bool {
 	return slices.ContainsFunc(s.losses, func(l Loss) bool { return l.Store == store })
 }
 
-// forceQuorum restores the ranges whose open segment has no majority without the lost node (R13). It shrinks
-// the replica set to the survivors, or opens a new segment on gone.Heir if there are none. Records held only by
-// lost nodes are gone, even if they were acknowledged.
+// forceQuorum makes ranges writable again whose open segment has no majority without the lost node (R13). It
+// shrinks the replica set to the surviving stores. If there are none, it opens a new segment on the replacement
+// store, Loss.Heir. Records held only by lost nodes are gone, even if they were acknowledged.
 func (s *State) forceQuorum(gone Loss) {
 	for _, t := range slices.Clone(s.ordered) {
 		for _, r := range t.Ranges {

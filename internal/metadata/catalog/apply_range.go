@@ -83,9 +83,9 @@ func (c Roll) apply(s *State) (Result, error) {
 func (s *State) rollSegment(t *Topic, next *Range, seal Seal, slots []ident.StoreID) Result {
 	open := next.Open
 	if seal.End != open.Base {
-		// Older versions of the range may share the backing array. That is safe because their slices end before
-		// the new element and are never appended to, and it keeps the cost of a roll independent of the number
-		// of segments.
+		// Append without copying, although older versions of the range may share the segment slice's backing
+		// array. That is safe because their slices end before the new element and are never appended to. It
+		// keeps the cost of rolling a segment independent of the number of segments.
 		next.Segments = append(next.Segments, SealedSegment{*open, seal})
 		next.LastTime = seal.LastTime
 	}
@@ -212,8 +212,8 @@ func (r *Range) checkSeal(seal Seal) error {
 	return nil
 }
 
-// openedAfter returns the successor of the segment with the given ID. It returns false unless that segment was
-// sealed with exactly the given seal.
+// openedAfter returns the segment that was opened when the given segment was sealed. It returns false unless
+// that segment was sealed with exactly the given Seal (end offset, checksum and counts).
 func (r *Range) openedAfter(id ident.SegmentID, seal Seal) (OpenSegment, bool) {
 	for i := len(r.Segments) - 1; i >= 0 && r.Segments[i].ID >= id; i-- {
 		switch g := &r.Segments[i]; {

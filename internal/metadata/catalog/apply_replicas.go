@@ -42,7 +42,7 @@ func (c AssignReplicas) apply(s *State) (Result, error) {
 		// been a replica, so that it has had the chance to copy the whole segment.
 		for _, store := range c.After {
 			if !slices.Contains(c.Before, store) {
-				return Result{}, fmt.Errorf("%w: cannot add store %v to segment %v while removing replicas that are not lost", ErrMalformed, store, c.Segment)
+				return Result{}, fmt.Errorf("%w: cannot add store %v to segment %v and remove a live replica in one command: add it first", ErrMalformed, store, c.Segment)
 			}
 		}
 		if err := s.checkRetiredLimit(len(retired)); err != nil {

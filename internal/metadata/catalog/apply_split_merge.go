@@ -103,9 +103,9 @@ func (c Merge) apply(s *State) (Result, error) {
 	return s.finishSplitOrMerge(next, retired), nil
 }
 
-// rangeToEnd returns the range that a split or merge is about to seal, after checking that it still matches the
-// state in e. A range that is already sealed is returned unchecked, because the command may be a duplicate of
-// the one that sealed it.
+// rangeToEnd returns the range that a split or merge is about to seal, after checking that the range has not
+// changed since the proposer read it. A range that is already sealed is returned unchecked, because the command
+// may be a duplicate of the one that sealed it.
 func (t *Topic) rangeToEnd(e Ending) (*Range, error) {
 	r, ok := t.Range(e.Range)
 	switch {
@@ -120,13 +120,14 @@ func (t *Topic) rangeToEnd(e Ending) (*Range, error) {
 	return r, r.checkSeal(e.Seal)
 }
 
-// ended reports whether the range r was sealed by the split or merge that e belongs to.
+// ended reports whether this split or merge command has already sealed the range, which makes the command a
+// duplicate.
 func (e *Ending) ended(r *Range) bool {
 	return r.Epoch == e.Epoch && r.Version == e.Version+1 && r.End() == e.Seal.End
 }
 
-// checkCanEnd returns an error if sealing the ranges would exceed a limit. Otherwise it returns the replicas of
-// their empty open segments, which must be retired.
+// checkCanEnd returns an error if sealing the ranges for a split or merge would exceed a catalog limit.
+// Otherwise it returns the replicas of their empty open segments, which the caller must mark for deletion.
 func (s *State) checkCanEnd(t *Topic, ends ...Ending) ([]Retired, error) {
 	var retired []Retired
 	for _, e := range ends {
@@ -144,7 +145,8 @@ func (s *State) checkCanEnd(t *Topic, ends ...Ending) ([]Retired, error) {
 func (r *Range) end(e Ending) *Range {
 	next := *r
 	if e.Seal.End != r.Open.Base {
-		// See rollSegment for why sharing the backing array is safe.
+		// Older versions of the range may share the segment slice's backing array. Appending is safe because
+		// their slices end before the new element; see rollSegment.
 		next.Segments = append(next.Segments, SealedSegment{*r.Open, e.Seal})
 		next.LastTime = e.Seal.LastTime
 	}
@@ -153,10 +155,11 @@ func (r *Range) end(e Ending) *Range {
 	return &next
 }
 
-// addChild adds a child of the given parents to t and opens its first segment. t and the parents must be
-// private copies. The caller sets the child's key range, owner and epoch; the epoch must exceed the parents' so
-// that key versions keep increasing across splits and merges (K1). The child's log clock starts at the latest
-// of its parents'.
+// addChild adds to the topic a range that results from splitting or merging the given parent ranges, and opens
+// its first segment. The topic and the parents are modified, so they must be private copies. The caller sets
+// the child's key range, owner and epoch. The epoch must exceed the parents' epochs, so that key versions keep
+// increasing across splits and merges (K1). The child's append times continue from the latest append time of
+// its parents.
 func (s *State) addChild(t *Topic, child Range, slots []ident.StoreID, parents ...*Range) {
 	child.ID, child.Version = s.nextRange, 1
 	child.Open = &OpenSegment{ID: s.nextSegment, Epoch: child.Epoch, Replicas: slots}
@@ -171,7 +174,8 @@ func (s *State) addChild(t *Topic, child Range, slots []ident.StoreID, parents .
 	t.Ranges = append(t.Ranges, &child)
 }
 
-// finishSplitOrMerge stores the updated topic, prunes its oldest sealed ranges and retires the given replicas.
+// finishSplitOrMerge stores the updated topic, drops its oldest emptied ranges if there are too many, and marks
+// the given segment replicas for deletion.
 func (s *State) finishSplitOrMerge(t *Topic, retired []Retired) Result {
 	s.prune(t)
 	s.retire(retired)

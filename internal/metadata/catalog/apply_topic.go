@@ -79,8 +79,9 @@ func (c CreateTopic) apply(s *State) (Result, error) {
 	return Result{Topic: t, Opened: *r.Open}, nil
 }
 
-// firstEpoch returns the initial epoch of a topic created with OwnEpochs, derived from the ID of its first
-// range. Range IDs are never reused, and consecutive IDs are 65,536 epochs apart.
+// firstEpoch returns the initial leader epoch of a topic that must not share epochs with any other topic
+// (CreateTopic.OwnEpochs). The epoch is derived from the ID of the topic's first range. Range IDs are never
+// reused, and consecutive IDs yield epochs that are 65,536 apart.
 func firstEpoch(id ident.RangeID) ident.Epoch { return ident.Epoch(id)<<16 | 1 }
 
 func (c CreateTopic) check() error {
@@ -132,10 +133,10 @@ func (c AlterTopic) checkSpread(s *State, t *Topic) error {
 	return s.checkSpread(c.Settings, func(*Node) bool { return true })
 }
 
-// checkSpread returns an error if the topic has a mandatory spread-min and the nodes span fewer zones than
-// that. Only nodes that pass the filter function are counted. After this initial check, placement enforces the
-// setting by leaving replica slots vacant. Only the root vnode knows the nodes, so other vnodes rely on
-// Catalog.Admit.
+// checkSpread returns an error if the topic's spread-min setting requires more zones than the nodes span. Only
+// nodes that pass the filter function are counted. If zones disappear later, replica placement enforces the
+// setting by leaving replicas unassigned. Only the root vnode has the node list, so commands for other vnodes
+// are checked in Catalog.Admit.
 func (s *State) checkSpread(settings Settings, counts func(*Node) bool) error {
 	zones := Zones(s.nodes, settings.Spread, counts)
 	if s.vnode != Root || settings.SpreadSoft || zones >= int(settings.SpreadMin) {

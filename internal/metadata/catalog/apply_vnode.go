@@ -10,7 +10,7 @@ import (
 
 func (c AddVnodes) apply(s *State) (Result, error) {
 	if s.vnode != Root {
-		return Result{}, fmt.Errorf("%w: vnode %d has no vnode table", ErrMalformed, s.vnode)
+		return Result{}, fmt.Errorf("%w: cannot add vnodes through vnode %d: only the root vnode holds the vnode table", ErrMalformed, s.vnode)
 	}
 	next, err := s.table.with(c.Vnodes)
 	switch {
@@ -42,10 +42,10 @@ func (c SplitVnode) apply(s *State) (Result, error) {
 	return Result{Child: s.splitOffChild()}, nil
 }
 
-// splitOffChild moves half of the name space from s into a new child state and returns the child. Both keep all
-// tombstones, so that a command prepared before the split gets the same result after it. Retired segments of
-// deleted topics stay with s. It does not write to any existing map or slice of s; Catalog.Draft depends on
-// that.
+// splitOffChild splits this catalog shard: it moves half of the topic name space into a new State and returns
+// that. Both shards keep all tombstones of deleted topics, so that a command prepared before the split gets the
+// same result after it. Pending segment deletions of deleted topics stay with the parent. It does not write to
+// any existing map or slice of the parent, because Catalog.Draft shares those with concurrent readers.
 func (s *State) splitOffChild() *State {
 	child := empty()
 	child.vnode = s.child()
@@ -68,8 +68,8 @@ func (s *State) splitOffChild() *State {
 	return child
 }
 
-// rebuildIndexes replaces the vnode's indexes with new ones holding those of the given topics that it owns.
-// ranges is a capacity hint.
+// rebuildIndexes replaces the shard's topic indexes with new ones, built from the given topics. It skips topics
+// that belong to another shard. The ranges argument is a capacity hint.
 func (s *State) rebuildIndexes(topics []*Topic, ranges int) {
 	n := len(topics) / 2
 	s.ordered, s.byID, s.byName = make([]*Topic, 0, n), make(map[ident.TopicID]*Topic, n), make(map[Name]*Topic, n)
@@ -86,7 +86,8 @@ func (s *State) rebuildIndexes(topics []*Topic, ranges int) {
 	}
 }
 
-// ownID returns the smallest ID at or above the given one that this vnode may allocate.
+// ownID returns the smallest range or segment ID, at or above the given one, that this vnode may allocate.
+// Vnodes allocate from disjoint sets of IDs.
 func ownID[ID ident.RangeID | ident.SegmentID](s *State, from ID) ID {
 	return from + (ID(s.vnode)-from)%ID(s.Parts())
 }

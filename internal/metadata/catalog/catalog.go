@@ -23,7 +23,8 @@ const MaxTopics = 1_000_000
 
 // Limits of one State.
 const (
-	// MaxVnodeTopics is the topic count at which a vnode rejects CreateTopic. An Excerpt may exceed it.
+	// MaxVnodeTopics is the topic count at which a vnode (catalog shard) rejects CreateTopic. A State built by
+	// Excerpt may exceed it, because it combines the topics of several vnodes.
 	MaxVnodeTopics = 100_000
 	// MaxTombstones limits the number of remembered deleted topics. The oldest are dropped first.
 	MaxTombstones = 10_000

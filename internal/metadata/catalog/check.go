@@ -163,7 +163,7 @@ func (t *Topic) checkLineage() error {
 	return nil
 }
 
-// checkTiling verifies that the active ranges cover every key position exactly once.
+// checkTiling verifies that a topic's active ranges cover the whole keyspace, without gaps or overlaps.
 func (t *Topic) checkTiling() error {
 	var keyRanges []keyspace.KeyRange
 	for _, r := range t.Ranges {

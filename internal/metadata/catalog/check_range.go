@@ -63,9 +63,9 @@ func (r *Range) check() error {
 	return nil
 }
 
-// follows verifies that s continues where the previous segment ended. Compared with the expected values, it
-// must have an ID and epoch at least as high, the same offset and record count, and the same checksum chain.
-// anyChain skips the last check, for a segment whose predecessor was trimmed.
+// follows verifies that a segment continues where the previous segment ended. Its ID and epoch must be at least
+// the expected ones. Its base offset, count of preceding records and running checksum must equal the expected
+// ones. If anyChain is set, the checksum is not compared, because the previous segment has been trimmed.
 func (s *OpenSegment) follows(due OpenSegment, anyChain bool) error {
 	switch {
 	case s.ID < due.ID || s.Epoch < due.Epoch || s.Epoch < 1:

@@ -30,9 +30,9 @@ type Result struct {
 	Repeated bool
 	// Topic is the topic after the command, or nil if the command deleted it.
 	Topic *Topic
-	// Opened is the segment that a CreateTopic, Grant or Roll opened. For a duplicate CreateTopic it is the
-	// current open segment of the topic's first range, and for a duplicate Grant the current open segment of
-	// the granted range.
+	// Opened is the segment that a CreateTopic, Grant or Roll command opened. If the command was a duplicate
+	// CreateTopic or Grant, it is instead the segment that is open now, in the topic's first range or in the
+	// granted range respectively.
 	Opened OpenSegment
 	// Retired lists the segment replicas that the command marked for deletion.
 	Retired []Retired
@@ -53,9 +53,9 @@ type CreateTopic struct {
 	// was free. If tombstones of later deletions have already been dropped, the command fails with a conflict:
 	// it might be a delayed duplicate whose topic was created and deleted in the meantime.
 	Deletions uint64
-	// Replicas lists the replica slots of the new segment and must include the owner's store. Here and in other
-	// commands, an empty list means the owner's store only. Replicas is not part of the idempotency token: a
-	// duplicate with different slots returns the original ones.
+	// Replicas lists the stores that hold the new segment and must include the owner's store. Here and in other
+	// commands, an empty list means the owner's store only. The list is ignored when detecting duplicates: a
+	// duplicate command with a different list returns the original one.
 	Replicas []ident.StoreID
 	// OwnEpochs makes the topic use epochs that no other topic, live or deleted, has used, so that a key
 	// version from another topic is not valid in this one. Otherwise epochs start at 1.
@@ -92,7 +92,7 @@ type Grant struct {
 	Open    ident.SegmentID
 	Seal    Seal
 	Owner   Owner
-	// Replicas lists the replica slots of the new segment; see CreateTopic.
+	// Replicas lists the stores that hold the new segment. An empty list means only the leader's store.
 	Replicas []ident.StoreID
 }
 
@@ -106,7 +106,7 @@ type Roll struct {
 	Version uint64
 	Open    ident.SegmentID
 	Seal    Seal
-	// Replicas lists the replica slots of the new segment; see CreateTopic.
+	// Replicas lists the stores that hold the new segment. An empty list means only the leader's store.
 	Replicas []ident.StoreID
 }
 
@@ -121,24 +121,28 @@ type Ending struct {
 	Seal    Seal
 }
 
-// Split seals a range and creates two child ranges with the same owner and the next epoch: one for the
-// positions below At and one for the rest. Ending is the idempotency token, since a range is sealed only once.
+// Split seals a range and creates two child ranges with the same leader and the next epoch. One child covers
+// the key positions below the At field, and the other covers the rest. A duplicate is recognized by its Ending
+// field, since a range is sealed only once.
 type Split struct {
 	Topic  ident.TopicID
 	Ending Ending
 	At     ident.Position
-	// Below and Above list the replica slots of the children's first segments; see CreateTopic.
+	// Below and Above list the stores that hold the first segment of the lower and the upper child range. An
+	// empty list means only the leader's store.
 	Below, Above []ident.StoreID
 	// ByLoad marks an automatic split caused by write load; see Range.ByLoad.
 	ByLoad bool
 }
 
-// Merge seals two adjacent ranges with the same owner and creates one child range, whose epoch is one above the
-// higher of theirs. The two Endings are the idempotency token.
+// Merge seals two adjacent ranges with the same leader and creates one child range, whose epoch is one above
+// the higher of their epochs. A duplicate is recognized because both ranges are already sealed as the command
+// describes.
 type Merge struct {
 	Topic       ident.TopicID
 	Left, Right Ending
-	// Replicas lists the replica slots of the new segment; see CreateTopic.
+	// Replicas lists the stores that hold the merged range's first segment. An empty list means only the
+	// leader's store.
 	Replicas []ident.StoreID
 }
 
@@ -150,9 +154,10 @@ type OpenSession struct {
 	Sessions uint64
 }
 
-// AssignReplicas changes the replica set of a sealed segment from Before to After. It can add replicas, replace
-// lost ones, or remove live ones. Before removing a live replica, the proposer must verify that the remaining
-// ones are complete. After is the idempotency token.
+// AssignReplicas changes the replica set of a sealed segment, if the current set still equals the Before field.
+// It can add replicas, replace lost ones, or remove live ones. To remove a live replica, the proposer must
+// first verify that the remaining ones are complete. The command is a duplicate if the set already equals the
+// After field.
 type AssignReplicas struct {
 	Topic         ident.TopicID
 	Range         ident.RangeID
@@ -177,8 +182,9 @@ type DrainNode struct {
 	Drain bool
 }
 
-// Rebalance requests that sealed segments with IDs below Before move to the stores that placement would choose
-// today. Zero ends the rebalance. The command is idempotent.
+// Rebalance requests that existing sealed segments move to the stores that would be chosen for them given the
+// current nodes. It covers the segments whose IDs are below the Before field, and a zero value ends the
+// rebalance. The command is idempotent.
 type Rebalance struct {
 	Before ident.SegmentID
 }
@@ -195,8 +201,9 @@ type Written struct {
 	Rounds uint64
 }
 
-// Trim retires the sealed segments of a range up to and including Through. TopicVersion must still match, so
-// that a trim decided under outdated retention settings is rejected. The command is idempotent.
+// Trim removes the oldest sealed segments of a range, up to and including the segment named in Through, and
+// marks their replicas for deletion. TopicVersion must still match, so that a trim decided under outdated
+// retention settings is rejected. The command is idempotent.
 type Trim struct {
 	Topic        ident.TopicID
 	TopicVersion uint64
@@ -204,9 +211,9 @@ type Trim struct {
 	Through      ident.SegmentID
 }
 
-// ConfirmRetired reports that stores have deleted retired segments, and removes their entries. Entries that are
-// already removed are ignored, which makes the command idempotent. Confirming a segment that a topic still uses
-// is a conflict.
+// ConfirmRetired reports that stores have deleted segment replicas that were marked for deletion, and removes
+// the marks. Marks that are already removed are ignored, which makes the command idempotent. Confirming a
+// segment that a topic still uses is a conflict.
 type ConfirmRetired struct {
 	// Retired lists the segment replicas that have been deleted, as returned by RetiredOn. It holds at most
 	// MaxConfirm entries.
@@ -218,10 +225,12 @@ type FoundCluster struct {
 	ID ident.Incarnation
 }
 
-// PutNode registers a new process for a node. Before must be the process currently registered for the store, or
-// zero for a new node. Node.Process is the idempotency token.
+// PutNode registers a node when it first starts or restarts. Each start has a new random process ID,
+// Node.Process, by which a duplicate command is recognized. The Before field must hold the process ID that is
+// currently registered for the node, or zero for a new node.
 type PutNode struct {
-	// Node must not be marked lost. An existing node keeps its Joined, Draining and Written values.
+	// Node is the node to register, and must not be marked lost. If the node is already in the catalog, its
+	// stored Joined, Draining and Written fields are kept.
 	Node   Node
 	Before ident.Incarnation
 	// Replaces is the store of a permanently failed node whose name this node takes over. That node is marked
@@ -235,14 +244,16 @@ type AddVnodes struct {
 	Vnodes []Vnode
 }
 
-// SplitVnode moves half of a vnode's name space to Child, which must be in the vnode table and must be the
-// vnode's next child. Child is the idempotency token.
+// SplitVnode splits a catalog shard (vnode), moving half of its topic names to a new shard, Child. That shard
+// must already have been scheduled with AddVnodes, and must be the one that the parent's next split creates. A
+// duplicate is recognized by Child.
 type SplitVnode struct {
 	Child Vnode
 }
 
-// NoteLoss informs a vnode of a node that the root has marked lost. Before must equal the number of losses that
-// the vnode already knows, and is the idempotency token.
+// NoteLoss tells a non-root catalog shard (vnode) that the root shard has marked a node as permanently lost.
+// The Before field must equal the number of lost nodes that the shard has already recorded, which also
+// identifies a duplicate.
 type NoteLoss struct {
 	Vnode  Vnode
 	Before uint32

@@ -218,7 +218,8 @@ func (d *decoder) open(m *pb.OpenSegment) OpenSegment {
 	return s
 }
 
-// storesToPB encodes replica slots. A vacant slot becomes an empty element.
+// storesToPB encodes a segment's list of replica stores. A replica that has no store assigned becomes an empty
+// element.
 func storesToPB(stores []ident.StoreID) (list [][]byte) {
 	for _, s := range stores {
 		list = append(list, idBytes(s))

@@ -7,7 +7,8 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
-// Excerpt flattens all vnodes into one unsharded state that holds the given topics; see State.Excerpt.
+// Excerpt combines all catalog shards into one unsharded State that holds only the given topics; see
+// State.Excerpt.
 func (c *Catalog) Excerpt(topics []*Topic) *State {
 	whole := *c.Root()
 	whole.depth, whole.table, whole.losses = 0, nil, nil
@@ -51,8 +52,8 @@ func (s *State) Excerpt(topics []*Topic) *State {
 	return &e
 }
 
-// End seals the open segment of a range in an Excerpt at the committed position described by seal, and opens a
-// new segment under the same epoch. An empty segment stays open.
+// End seals a range's open segment at the given committed position, and opens a new segment under the same
+// epoch. An empty segment stays open. It is meant for a copy of the catalog made by Excerpt.
 func (s *State) End(topic ident.TopicID, in ident.RangeID, seal Seal) error {
 	t, r, err := s.findOpen(topic, in)
 	if err != nil {
@@ -69,7 +70,7 @@ func (s *State) End(topic ident.TopicID, in ident.RangeID, seal Seal) error {
 }
 
 // TrimThrough removes the oldest sealed segments of a range, up to and including the given one, as retention
-// would. It is meant for an Excerpt and leaves no retired entries.
+// would. It is meant for a copy of the catalog made by Excerpt, so it marks no replicas for deletion.
 func (s *State) TrimThrough(topic ident.TopicID, in ident.RangeID, through ident.SegmentID) error {
 	t, err := s.find(topic)
 	if err != nil {
@@ -85,9 +86,9 @@ func (s *State) TrimThrough(topic ident.TopicID, in ident.RangeID, through ident
 // issues must not match different data in the new cluster.
 const movedRanges = 1 << 24
 
-// Moved returns the catalog of a new cluster that holds this state's topics on owner's store. Topics, ranges
-// and segments keep their IDs, and active ranges continue at an epoch that the source cluster will not reach.
-// All open segments must be empty; see End.
+// Moved returns the catalog for restoring this state's topics into a new cluster, with all segments on the
+// given owner's store. Topics, ranges and segments keep their IDs, and active ranges continue at an epoch that
+// the source cluster will not reach. All open segments must be empty, which the End method ensures.
 func (s *State) Moved(owner Owner) *State {
 	slots := []ident.StoreID{owner.Store}
 	var topics []*Topic

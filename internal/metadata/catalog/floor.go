@@ -20,7 +20,8 @@ type Floor struct {
 	UserBefore uint64
 }
 
-// First returns the first offset that readers may read: the higher of the range's start and its floor.
+// First returns the first offset that readers may read. That is the range's first retained offset, or a higher
+// one if an operator has removed records with RaiseFloors.
 func (r *Range) First() Floor {
 	if r.Floor.Offset > r.Start {
 		return r.Floor
@@ -28,12 +29,11 @@ func (r *Range) First() Floor {
 	return Floor{r.Start, r.UserBefore}
 }
 
-// RaiseFloors removes the oldest records of some ranges of a log topic from the view of readers. It deletes no
-// segment, because the leaders may still need them to recover the producer state; a later Trim does that.
-//
-// A floor must lie within the sealed segments. The tail of an open segment can be lost if the topic does not sync
-// every write, and a floor inside it would then hide the new records that reuse its offsets. Floors never move down,
-// which makes the command idempotent.
+// RaiseFloors hides the oldest records of a log topic from readers, by raising the floor (the first readable
+// offset) of some of its ranges. It deletes no segment, because the leaders may still need them to recover the
+// producer state; a later Trim does that. A floor must lie within the sealed segments. The tail of an open
+// segment can be lost if the topic does not sync every write, and a floor inside it would then hide the new
+// records that reuse its offsets. Floors never move down, which makes the command idempotent.
 type RaiseFloors struct {
 	Topic ident.TopicID
 	// Floors holds the new first readable offset of each range. It has at most MaxFloors entries, sorted by

@@ -23,8 +23,8 @@ type Loader struct {
 	stage   stage
 	items   uint64
 	digest  xxh3.Hasher
-	// topic, rng and retired are the most recently loaded items of their kinds. The next item belongs to them
-	// or must sort after them.
+	// topic, rng and retired are the topic, the range and the pending segment deletion that were most recently
+	// read from the snapshot. The next snapshot item must belong to them or sort after them.
 	topic   *Topic
 	rng     *Range
 	retired Retired
@@ -175,7 +175,8 @@ func (l *Loader) addItem(item *pb.SnapshotItem) (*pb.SnapshotItem, error) {
 	return again, err
 }
 
-// advance moves to the given stage, or returns errOrder if that violates the order of the sections.
+// advance moves the loader to the given section of the snapshot, or returns errOrder if the sections are out of
+// order.
 func (l *Loader) advance(to stage) error {
 	if l.stage == atHeader || to < l.stage {
 		return errOrder
@@ -217,8 +218,8 @@ func (l *Loader) addAccess(a *Access) error {
 	return l.advance(atAccess)
 }
 
-// addTopic appends a topic. Check later verifies the order, and detects duplicate names and IDs because they
-// leave a map shorter than the sorted list.
+// addTopic appends a topic read from the snapshot. State.Check later verifies the order. It also detects
+// duplicate names and IDs, because the indexes by name and ID then have fewer entries than the list of topics.
 func (l *Loader) addTopic(t *Topic) error {
 	if err := l.advance(atTopics); err != nil {
 		return err

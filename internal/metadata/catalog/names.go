@@ -11,7 +11,7 @@ import (
 const (
 	// MaxNamePart is the maximum length in bytes of a tenant, namespace or topic name.
 	MaxNamePart = 249
-	// DefaultTenant and DefaultNamespace are the scope of a short name.
+	// DefaultTenant and DefaultNamespace are assumed for a topic name that specifies neither.
 	DefaultTenant    = "default"
 	DefaultNamespace = "default"
 	// reserved is the name prefix of internal topics.

@@ -6,8 +6,9 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
-// Route returns the vnode that must apply cmd. If that vnode has split in the meantime and no longer owns the
-// topic, it rejects the command. Once the split is applied locally, Route returns the child.
+// Route returns the vnode (catalog shard) that must apply cmd. If that vnode has split in the meantime and no
+// longer owns the topic, it rejects the command. Once the split is applied locally, Route returns the new
+// vnode.
 func (c *Catalog) Route(cmd Command) Vnode {
 	switch cmd := cmd.(type) {
 	case CreateTopic:
@@ -74,9 +75,9 @@ func (c *Catalog) Admit(cmd Command) error {
 	return nil
 }
 
-// Due returns the next command that vnode v must apply to catch up with the root vnode, or nil if there is
-// none. Lost nodes that v has not recorded yet come first (C4), then a scheduled split of v (C3). Any node may
-// propose the command, any number of times.
+// Due returns the next command that a vnode (catalog shard) must apply to catch up with the root vnode, or nil
+// if there is none. It first returns commands that record lost nodes (C4), and then a split that the root has
+// scheduled for the vnode (C3). Any node may propose the command, any number of times.
 func (c *Catalog) Due(v Vnode) Command {
 	s, losses := c.State(v), c.Root().losses
 	switch {

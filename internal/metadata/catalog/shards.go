@@ -30,9 +30,9 @@ func NewCatalog(s *State) *Catalog {
 	return c
 }
 
-// Draft returns a shallow copy to which a Restore or SplitVnode can be applied while readers still use c. Both
-// operations walk a whole vnode and are therefore slow. The copy shares all other data with c and must replace
-// c afterwards.
+// Draft returns a shallow copy of the catalog, so that a slow change (restoring a snapshot or splitting a
+// vnode) can be applied to the copy while readers still use the original. The copy shares all unchanged data
+// with the original and must replace it afterwards.
 func (c *Catalog) Draft() *Catalog {
 	draft := &Catalog{}
 	for v, s := range c.states {
@@ -68,8 +68,9 @@ func (c *Catalog) Apply(v Vnode, cmd Command) (Result, error) {
 	return res, err
 }
 
-// fill supplies a fallback state for a vnode that has none yet, using an older state of that vnode. If the
-// vnode has split since, fill splits the older state in the same way to initialize any missing child vnodes.
+// fill installs the given state for its vnode (catalog shard) if that vnode has none yet. If the vnode already
+// has a state that has been split further, fill splits the given state in the same way to initialize any
+// missing child vnodes, so that their topics stay readable until their own snapshots arrive.
 func (c *Catalog) fill(earlier *State) {
 	if c.states[earlier.vnode] == nil {
 		c.states[earlier.vnode] = earlier
@@ -79,7 +80,8 @@ func (c *Catalog) fill(earlier *State) {
 	}
 }
 
-// refreshVisible recomputes the list of visible vnodes.
+// refreshVisible recomputes which vnodes lookups may use. A vnode is visible once the split that created it has
+// been applied locally.
 func (c *Catalog) refreshVisible() {
 	c.visible = []*State{c.Root()}
 	for v := Root + 1; v < MaxVnodes; v++ {
@@ -89,7 +91,8 @@ func (c *Catalog) refreshVisible() {
 	}
 }
 
-// State returns the state of v, even if v is not yet visible, or nil if there is none.
+// State returns the state of a vnode, or nil if there is none. It does so even if the split that creates the
+// vnode has not been applied locally yet.
 func (c *Catalog) State(v Vnode) *State {
 	if v >= MaxVnodes {
 		return nil
@@ -100,10 +103,12 @@ func (c *Catalog) State(v Vnode) *State {
 // Root returns the state of the root vnode, which also holds the cluster-wide metadata.
 func (c *Catalog) Root() *State { return c.states[Root] }
 
-// Vnodes returns the states of the visible vnodes in ascending order. The caller must not modify the slice.
+// Vnodes returns the states of the catalog shards in ascending order, omitting any whose creating split has not
+// been applied locally. The caller must not modify the slice.
 func (c *Catalog) Vnodes() []*State { return c.visible }
 
-// Table returns the vnode table, which includes vnodes that are not yet split off.
+// Table returns the list of non-root vnodes (catalog shards), including those that are scheduled but not yet
+// created.
 func (c *Catalog) Table() Table { return c.Root().table }
 
 // Of returns the state of the vnode that owns the name.
@@ -120,7 +125,7 @@ func (c *Catalog) Of(n Name) *State {
 	return s
 }
 
-// first calls find on each visible vnode and returns the first match.
+// first runs a lookup function on each catalog shard in turn and returns the first match.
 func first[K, V any](c *Catalog, find func(*State, K) (V, bool), key K) (v V, ok bool) {
 	for _, s := range c.visible {
 		if v, ok = find(s, key); ok {

@@ -7,7 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
-// MaxSlots is the maximum number of replica slots of a segment.
+// MaxSlots is the maximum length of a segment's replica list, including entries that have no store assigned.
 const MaxSlots = 15
 
 // On reports whether store is one of the segment's replicas.
@@ -21,8 +21,8 @@ func (s *OpenSegment) OnlyOn(store ident.StoreID) bool {
 	return len(s.Replicas) == 1 && s.Replicas[0] == store
 }
 
-// slotsFor validates and returns the replica slots that were chosen for a new segment. An empty list means only
-// the writer's store. To save memory, it reuses the previous segment's slice if the slots are the same.
+// slotsFor validates and returns the list of replica stores that was chosen for a new segment. An empty list
+// means only the writer's store. To save memory, it reuses the previous segment's slice if the lists are equal.
 func slotsFor(writer ident.StoreID, chosen, present []ident.StoreID) ([]ident.StoreID, error) {
 	if len(chosen) == 0 {
 		chosen = []ident.StoreID{writer}
@@ -36,8 +36,8 @@ func slotsFor(writer ident.StoreID, chosen, present []ident.StoreID) ([]ident.St
 	return sharedSlots(chosen, present), nil
 }
 
-// sharedSlots returns a copy of the chosen replica slots. If they equal the current slots, it returns the
-// current slice instead, to save memory.
+// sharedSlots returns a copy of the list of replica stores that was chosen for a segment. If it equals the
+// current list, it returns the current slice instead, to save memory.
 func sharedSlots(chosen, present []ident.StoreID) []ident.StoreID {
 	if slices.Equal(chosen, present) {
 		return present
@@ -45,7 +45,8 @@ func sharedSlots(chosen, present []ident.StoreID) []ident.StoreID {
 	return slices.Clone(chosen)
 }
 
-// checkSlots verifies that slots holds at least one store and no store twice. Vacant slots are allowed.
+// checkSlots verifies that a segment's replica list names at least one store and no store twice. Entries
+// without a store are allowed.
 func checkSlots(slots []ident.StoreID) error {
 	if len(slots) > MaxSlots {
 		return fmt.Errorf("segment has %d replica slots, maximum is %d", len(slots), MaxSlots)

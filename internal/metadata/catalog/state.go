@@ -17,7 +17,7 @@ type State struct {
 	// is unsharded.
 	losses []Loss
 
-	// table, cluster, nodes, rebalance and access are set only in the root vnode.
+	// The following fields hold cluster-wide metadata, and are set only in the root vnode (catalog shard).
 	table      Table
 	cluster    ident.Incarnation
 	namespaces []Namespace // sorted
@@ -116,7 +116,8 @@ func (s *State) Deleted(id ident.TopicID) (Tombstone, bool) {
 // Deletions returns the number of topics ever deleted, for use in CreateTopic.Deletions.
 func (s *State) Deletions() uint64 { return s.deletions }
 
-// RetiredOn returns the segments that a store must delete and then confirm, sorted by ID.
+// RetiredOn returns the segments that are marked for deletion on a store, sorted by ID. The store must delete
+// them and then report that with ConfirmRetired.
 func (s *State) RetiredOn(store ident.StoreID) []Retired {
 	var list []Retired
 	for r, topic := range s.retired {
@@ -199,7 +200,7 @@ func (s *State) addTombstone(t Tombstone) {
 	}
 }
 
-// retiredInOrder returns all retired replicas, sorted by segment and store ID.
+// retiredInOrder returns all segment replicas that await deletion, sorted by segment and store ID.
 func (s *State) retiredInOrder() []Retired {
 	list := make([]Retired, 0, len(s.retired))
 	for r, topic := range s.retired {

@@ -96,7 +96,8 @@ func (t *Topic) Route(p ident.Position) *Range {
 	return nil // unreachable for a valid topic, whose active ranges cover the keyspace
 }
 
-// Lineage returns r and all its remembered ancestors, oldest first.
+// Lineage returns a range and the ranges that it descends from through splits and merges, oldest first.
+// Ancestors that the catalog has dropped are omitted.
 func (t *Topic) Lineage(r *Range) []*Range {
 	list := []*Range{r}
 	for i := 0; i < len(list); i++ {
@@ -143,7 +144,7 @@ func (o Owner) IsZero() bool { return o == Owner{} }
 type Range struct {
 	ID       ident.RangeID
 	KeyRange keyspace.KeyRange
-	// Epoch and Owner are the leader epoch and the leader set by the latest grant.
+	// Epoch is the range's current leader epoch, and Owner is the process that leads the range in that epoch.
 	Epoch ident.Epoch
 	Owner Owner
 	// Version starts at 1 and increases with each leader change, each segment roll and the sealing of the
@@ -156,7 +157,7 @@ type Range struct {
 	Start      ident.Offset
 	UserBefore uint64
 	// LastTime is the append time of the last sealed batch, even if that has been trimmed. After a restart the
-	// range's log clock resumes from it, so that the clock never moves backwards.
+	// leader assigns no earlier append time, so timestamps in the range never move backwards.
 	LastTime ident.Timestamp
 	// Segments lists the sealed segments from Start on, oldest first. They are contiguous and non-empty.
 	Segments []SealedSegment

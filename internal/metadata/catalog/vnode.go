@@ -24,7 +24,8 @@ const (
 	VnodeLevel = 3
 )
 
-// firstDepth returns the depth at which v is created.
+// firstDepth returns the number of low bits of a name hash that select the vnode when it is first created. Each
+// later split of the vnode adds one bit.
 func (v Vnode) firstDepth() int { return bits.Len32(uint32(v)) }
 
 // Parent returns the vnode that v is split from. The root is its own parent.
@@ -54,7 +55,7 @@ func (t Table) Has(v Vnode) bool { return v == Root || slices.Contains(t, v) }
 // Len returns the number of vnodes, including the root.
 func (t Table) Len() int { return len(t) + 1 }
 
-// Child returns the vnode that the next split of v would create, or false if v is at the maximum depth.
+// Child returns the vnode that the next split of v would create, or false if v cannot be split any further.
 func (t Table) Child(v Vnode) (Vnode, bool) {
 	for depth := v.firstDepth(); depth < maxDepth; depth++ {
 		if child := v | 1<<depth; !t.Has(child) {
@@ -64,8 +65,8 @@ func (t Table) Child(v Vnode) (Vnode, bool) {
 	return 0, false
 }
 
-// Lacking returns the vnodes to add in order to reach a total of n. It chooses them so that the vnodes that own
-// the most topic names by hash are split first.
+// Lacking returns the vnodes (catalog shards) that must be added to reach a total of n. Each new vnode results
+// from a split, and the vnodes with the largest share of the name hash space are split first.
 func (t Table) Lacking(n int) (list []Vnode) {
 	for v := Root; v < MaxVnodes && t.Len()+len(list) < n; v++ {
 		if !t.Has(v) {
@@ -75,8 +76,8 @@ func (t Table) Lacking(n int) (list []Vnode) {
 	return list
 }
 
-// with returns a copy of the table with vnodes added. Each must be present already or be the result of its
-// parent's next split.
+// with returns a copy of the vnode list with the given vnodes added. Each must either be in the list already or
+// be the vnode that its parent's next split creates.
 func (t Table) with(vnodes []Vnode) (Table, error) {
 	next := slices.Clone(t)
 	for _, v := range vnodes {

@@ -42,8 +42,9 @@ func (d *Driver) Barrier(ctx context.Context, id multiraft.GroupID) error {
 	}
 }
 
-// joinRead returns the group's pending read batch, creating it if necessary; first reports whether it did. It
-// returns nil if this store is the only member and needs no ReadIndex.
+// joinRead returns the group's next ReadIndex request, which concurrent Barrier calls share. It creates the
+// request if necessary and reports whether it did. It returns nil if this store is the only member and needs no
+// ReadIndex.
 func (b *statusBoard) joinRead(id multiraft.GroupID) (l *readBatch, first bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -57,7 +58,8 @@ func (b *statusBoard) joinRead(id multiraft.GroupID) (l *readBatch, first bool) 
 	return l, first
 }
 
-// takePendingRead removes and returns the group's pending read batch, or nil. Later callers join a new batch.
+// takePendingRead removes and returns the group's unsent ReadIndex request, or nil. Later Barrier calls share a
+// new request.
 func (b *statusBoard) takePendingRead(id multiraft.GroupID) *readBatch {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -66,8 +68,8 @@ func (b *statusBoard) takePendingRead(id multiraft.GroupID) *readBatch {
 	return l
 }
 
-// startRead starts the group's pending read batch, unless another is in flight. If this store is not yet a
-// member of the group, the batch stays pending until it is.
+// startRead sends the ReadIndex request that the group's waiting Barrier calls share, unless another is in
+// flight. If this store is not yet a member of the group, the request waits until it is.
 func (d *Driver) startRead(id multiraft.GroupID) {
 	p := d.replicas[id]
 	switch {
@@ -82,8 +84,8 @@ func (d *Driver) startRead(id multiraft.GroupID) {
 	}
 }
 
-// sendReadIndex requests the read index for the batch in flight. Repeating the request is safe, because any
-// response was computed after the batch started.
+// sendReadIndex sends or resends the group's current ReadIndex request. Resending is safe, because any response
+// was computed after all the waiting Barrier calls began.
 func (d *Driver) sendReadIndex(p *replica) {
 	if p.read != nil {
 		// An error means that no leader is known. The next tick retries, as it does for a lost request or
@@ -92,7 +94,8 @@ func (d *Driver) sendReadIndex(p *replica) {
 	}
 }
 
-// onReadIndex completes the read batch that r responds to and starts the next one.
+// onReadIndex handles the response to a ReadIndex request. It wakes the Barrier calls that waited for it and
+// sends the next request.
 func (d *Driver) onReadIndex(r multiraft.Read) {
 	p := d.replicas[r.Group]
 	if p == nil || p.read == nil || r.Err != nil || r.ID != p.read.number {
@@ -106,7 +109,7 @@ func (d *Driver) onReadIndex(r multiraft.Read) {
 	d.startRead(p.id)
 }
 
-// failReads fails all in-flight and pending read batches with err.
+// failReads fails all Barrier calls that are waiting for a ReadIndex response.
 func (d *Driver) failReads(err error) {
 	for _, p := range d.replicas {
 		p.read.end(err)

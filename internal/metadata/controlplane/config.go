@@ -25,7 +25,7 @@ type Config struct {
 	Groups []multiraft.GroupID
 	Voters []ident.StoreID
 	// FoundLater postpones bootstrapping: if the store has no catalog at all, Voters is ignored, and the caller
-	// decides later whether to create a new cluster with Control.Found.
+	// decides later whether to create a new cluster by calling Control.Found.
 	FoundLater bool
 	// Alone forces this store to become the only member of its groups, dropping all other members.
 	Alone bool
@@ -52,8 +52,9 @@ type Config struct {
 	// Tick affects only availability, not correctness: a leader that stalls for more than half a second may be
 	// replaced unnecessarily.
 	Tick time.Duration
-	// RollBytes is the number of bytes appended to a log before it is rolled. If the log's initial snapshots
-	// are larger, their size is used instead. Default 16 MiB.
+	// RollBytes is the number of bytes appended to the on-disk Raft log before it is replaced by a new log that
+	// starts with fresh snapshots. If the current log's snapshots are larger than this, their size is the
+	// threshold instead. Default 16 MiB.
 	RollBytes int64
 	// KeepBytes is how much of a group's log stays in memory for followers that lag slightly. The log is
 	// compacted when it reaches twice this size. If a follower still needs the entries, compaction is postponed

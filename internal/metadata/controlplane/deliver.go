@@ -73,7 +73,8 @@ func (d *Driver) apply(c multiraft.Committed) {
 			return
 		}
 		if e.Kind == multiraft.MembersChange {
-			// The membership change takes effect in the host when it is reported as applied.
+			// A membership change needs no work in the state machine. It takes effect when the driver reports
+			// the entry as applied to multiraft.Host.
 			d.must(d.host.Applied(c.Group, e.Index))
 			m, err := d.host.Members(c.Group)
 			d.must(err)
@@ -83,8 +84,8 @@ func (d *Driver) apply(c multiraft.Committed) {
 	d.must(d.host.Applied(c.Group, p.meta.Index))
 }
 
-// fork starts the child group that a vnode split created at the given entry, unless that group already exists
-// locally.
+// fork starts the Raft group for the new catalog shard that a split created at the given log entry, unless that
+// group already exists locally.
 func (d *Driver) fork(id multiraft.GroupID, entry uint64) error {
 	s, forked, err := d.host.Fork(id, entry)
 	if !forked {
@@ -99,7 +100,8 @@ func (d *Driver) fork(id multiraft.GroupID, entry uint64) error {
 	return nil
 }
 
-// must stops the driver if err is not nil. It is for host calls that fail only if the driver has a bug.
+// must stops the driver if err is not nil. It is for calls to multiraft.Host that fail only if the driver has a
+// bug.
 func (d *Driver) must(err error) {
 	if err != nil {
 		d.fail(status.New(status.Internal, "%w", err))
@@ -181,8 +183,8 @@ func (d *Driver) drop(id multiraft.GroupID) {
 // still needs its entries.
 const laggingKeepFactor = 32
 
-// trim compacts in-memory logs that have grown too long. The entries stay on disk until the next roll. It does
-// nothing during a roll, which needs all entries after its snapshots.
+// trim compacts in-memory Raft logs that have grown too long. The entries stay on disk until the on-disk log is
+// next rotated. It does nothing during a rotation, which must copy all entries that follow its snapshots.
 func (d *Driver) trim() {
 	if d.rolling != nil || d.err != nil {
 		return

@@ -19,7 +19,8 @@ import (
 func (d *Driver) restartHost() {
 	why := d.rejected
 	d.rejected = nil
-	// First apply the entries that the last durable record committed. They may span several Readys.
+	// Before rebuilding the Raft host, apply all entries that are known on disk to be committed. Raft may
+	// deliver them in several Ready values.
 	for d.err == nil && d.host.HasReady() {
 		r := d.host.Ready()
 		d.deliver(&multiraft.Ready{Committed: r.Committed, Outcomes: r.Outcomes})

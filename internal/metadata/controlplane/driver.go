@@ -41,7 +41,8 @@ type Driver struct {
 	// lazy holds each group's Raft hard state that need not be durable yet, because only its commit index
 	// changed. These states are written with the next log record.
 	lazy map[multiraft.GroupID]lazyHard
-	// lazyFor is how long the deferred hard states have been waiting to be written.
+	// lazyFor is how long Raft hard states in which only the commit index changed have been waiting to be
+	// written.
 	lazyFor time.Duration
 	// waitingBatch is the number of the latest Raft Ready that had nothing to write. It is reported as stored
 	// once all earlier writes have completed.
@@ -53,7 +54,7 @@ type Driver struct {
 	failed atomic.Pointer[error]
 
 	rolling *roll
-	// rollAt is the log size that triggers the next roll.
+	// rollAt is the size at which the on-disk Raft log is next replaced by a new one.
 	rollAt int64
 
 	ticker  *time.Ticker
@@ -138,7 +139,8 @@ func (d *Driver) run() {
 	}
 }
 
-// canStop reports whether the driver is closing and has no write, roll or leadership transfer in progress.
+// canStop reports whether the driver is closing and has no write, log rotation or leadership transfer in
+// progress.
 func (d *Driver) canStop() bool {
 	return d.closing && d.outstanding == 0 && d.rolling == nil && !d.transferPending()
 }
@@ -175,8 +177,8 @@ func (d *Driver) updateTicker() {
 	d.ticking = needed
 }
 
-// process submits queued proposals and handles the host's Readys until there are none left or writes are
-// paused. It then does log maintenance.
+// process submits queued proposals and handles Raft's pending output until there is none left or writes are
+// paused. It then compacts or rotates the logs if they have grown too large.
 func (d *Driver) process() {
 	for d.err == nil && d.rejected == nil && !d.writesPaused() {
 		for _, id := range d.order {
@@ -230,7 +232,8 @@ func (d *Driver) Err() error {
 	return nil
 }
 
-// failAll fails all proposals, watches and barriers.
+// failAll fails every caller that is waiting for a proposal, for a command to be applied, or for a linearizable
+// read.
 func (d *Driver) failAll(err error) {
 	for _, id := range d.order {
 		taken := err

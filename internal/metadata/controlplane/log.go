@@ -12,14 +12,14 @@ import (
 // logBit is set in the IDs of segments that hold a Raft log. The catalog never allocates such IDs.
 const logBit ident.SegmentID = 1 << 63
 
-// logSegments lists the store's logs, oldest first.
+// logSegments lists the segments of the store that hold a Raft log, oldest first.
 func logSegments(store *storage.Store) []storage.Info {
 	return store.SegmentsFrom(logBit)
 }
 
-// segmentLog appends records to one segment. It tracks the tail itself, because the segment's tail moves back
-// when a full disk rejects a record. Records submitted after a rejected one must then fail rather than take its
-// offset.
+// segmentLog appends Raft log records to one segment. It tracks the next offset itself, because the segment's
+// own end offset moves back when a full disk rejects a record. Records submitted after a rejected one must then
+// fail rather than take its offset.
 type segmentLog struct {
 	seg     *storage.Segment
 	tail    storage.Tail

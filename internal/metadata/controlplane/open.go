@@ -45,8 +45,8 @@ func (d *Driver) start() error {
 	return d.deleteOthers()
 }
 
-// newest finds and replays the newest complete log. If a log's initial snapshots are incomplete, the process
-// stopped while rolling to it, and the previous log still holds everything.
+// newest finds and replays the newest complete Raft log. A log starts with a snapshot of every group. If those
+// are incomplete, the process stopped during a log rotation, and the previous log still holds everything.
 func (d *Driver) newest() (info storage.Info, h *history, err error) {
 	logs := logSegments(d.store)
 	for i := len(logs) - 1; i >= 0; i-- {
@@ -61,8 +61,9 @@ func (d *Driver) newest() (info storage.Info, h *history, err error) {
 		case !errors.Is(err, errUnfinished):
 			return info, nil, err
 		case logs[i].Lost > 0:
-			// A repair may have truncated this log inside its initial snapshots, and removed everything
-			// acknowledged since. The previous log may then be stale, so it cannot be used instead.
+			// This log's initial snapshots may be incomplete because a repair truncated it, rather than because
+			// a rotation was interrupted. The previous log may then lack acknowledged entries, so it cannot be
+			// used instead.
 			return info, nil, status.New(status.DataCorrupt, "a repair removed the start of control plane log %v: %w", logs[i].ID, err)
 		}
 	}
@@ -149,8 +150,8 @@ func one(b []byte) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) { yield(b) }
 }
 
-// useLog switches to a log that holds the state of all groups. snapshots is the size of its initial snapshots
-// in bytes.
+// useLog makes the driver append to the given log, which must hold the state of all groups. The snapshots
+// argument is the size in bytes of the snapshots at the start of that log.
 func (d *Driver) useLog(log *segmentLog, snapshots int64) {
 	d.log = log
 	d.rollAt = log.bytes + max(d.cfg.RollBytes, snapshots)

@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// lazyHard is a hard state that need not be durable yet.
+// lazyHard is a Raft hard state in which only the commit index changed, so writing it can be deferred.
 type lazyHard = raftpb.HardState
 
 // pendingWrite is a batch of Raft state that has been submitted to the log and is not yet durable.
@@ -80,7 +80,8 @@ func (d *Driver) persist(r *multiraft.Ready) {
 	}
 }
 
-// maxLazyDelay is how long a commit index waits for another record before it is written by itself.
+// maxLazyDelay is how long the write of a new Raft commit index is deferred in the hope of combining it with
+// another log record.
 const maxLazyDelay = time.Second
 
 // flushLazy is called at each tick, and writes the commit indexes that have waited too long. Otherwise a node

@@ -57,7 +57,8 @@ type part struct {
 	hard    raftpb.HardState
 }
 
-// recordWriter encodes one step: a sequence of records that replay applies either completely or not at all.
+// recordWriter encodes one atomic write to the Raft log. The write may span several records, and replay applies
+// either all of them or none.
 type recordWriter struct {
 	emit func(value []byte) error
 	b    []byte
@@ -165,8 +166,8 @@ func (w *recordWriter) headComplete() { w.begin(tagHeadComplete, 0) }
 
 func raftIsEmpty(h raftpb.HardState) bool { return h == raftpb.HardState{} }
 
-// scanRecord calls f for each part of a record. The parts alias v. A decoding error is a *status.Error with
-// code status.DataCorrupt or status.DataNewer.
+// scanRecord decodes a Raft log record and calls f for each item in it. The items alias the record's bytes. A
+// decoding error is a *status.Error with code status.DataCorrupt or status.DataNewer.
 func scanRecord(v []byte, f func(part) error) (flags byte, err error) {
 	switch {
 	case len(v) < recordHead || v[0] != entryRaft:

@@ -13,8 +13,8 @@ import (
 )
 
 var (
-	// errUnfinished means that a log's initial snapshots are incomplete, so the previous log is still
-	// authoritative.
+	// errUnfinished means that the snapshots at the start of a Raft log were not completely written, so the
+	// previous log is still authoritative.
 	errUnfinished = errors.New("the initial snapshots at the start of the raft log are incomplete")
 	// errBeforeRaft means that a log has the legacy format from before the catalog used Raft.
 	errBeforeRaft = errors.New("the log has the legacy pre-Raft format")

@@ -20,8 +20,8 @@ type replica struct {
 	tokens  tokens
 	// meta holds the index, term and membership as of the last applied entry.
 	meta multiraft.Meta
-	// onDisk is set once some of the group's state is durable, so that the group survives a restart. named is
-	// set once this store's peer ID has been submitted to the current log.
+	// onDisk is set once some of the Raft group's state is durable, so that the group survives a restart. The
+	// named field is set once this store's Raft peer ID has been queued for writing to the current log.
 	onDisk, named bool
 
 	leading bool
@@ -35,16 +35,17 @@ type replica struct {
 	// status is the last published status. It is valid only if published is set.
 	status    groupStatus
 	published bool
-	// read is the read batch in flight, or nil.
+	// read is the ReadIndex request in flight, which concurrent Barrier calls share, or nil.
 	read *readBatch
 	// transferred is set once a closing driver has started to transfer leadership.
 	transferred bool
 
-	// watches holds the callers waiting for a token to be applied, regardless of which member proposed it.
+	// watches holds the callers that are waiting for a command to be applied locally, regardless of which
+	// member proposed it.
 	watches watches
-	// queue holds the proposals that the host has not accepted yet.
+	// queue holds the proposals that Raft has not accepted yet.
 	queue []*proposal
-	// waiting holds the proposals that the host has accepted, by token.
+	// waiting holds the proposals that Raft has accepted but not yet completed, by idempotency token.
 	waiting map[multiraft.Token][]*proposal
 }
 
@@ -100,7 +101,8 @@ func (p *replica) apply(e multiraft.Entry) (fork multiraft.GroupID, err error) {
 	return fork, nil
 }
 
-// end completes all proposals with the given token. If err is nil, they keep the result that apply recorded.
+// end completes all proposals with the given idempotency token. If err is nil, they return the result of
+// applying the command.
 func (p *replica) end(t multiraft.Token, err error) {
 	for _, w := range p.waiting[t] {
 		if err != nil {

@@ -7,31 +7,29 @@ import (
 	"github.com/quirelog/quire/internal/metadata/multiraft"
 )
 
-// roll is the state of a log rotation, which bounds the size of the log on disk. It has three phases:
+// roll is the state of a rotation of the Raft log, which bounds the log's size on disk. First, a background
+// goroutine writes each group's snapshot to a new log, while the groups keep running on the old one. Then
+// writes pause for about two group commits: one to drain the writes to the old log, and one to copy the entries
+// that follow the snapshots to the new log. Finally the driver switches to the new log and deletes the old one.
 //
-//  1. A background goroutine writes each group's snapshot to a new log, while
-//     the groups keep running on the old one.
-//  2. Writes pause for about two group commits: one to drain the writes to the
-//     old log, and one to copy the entries after the snapshots to the new log.
-//  3. The driver switches to the new log and deletes the old one.
-//
-// The old log stays authoritative until the new log's head is durable, so a crash in any phase loses nothing.
+// The old log stays authoritative until the snapshots and copied entries are durable in the new log, so a crash
+// in any phase loses nothing.
 type roll struct {
 	metas map[multiraft.GroupID]multiraft.Meta
 	head  *head
-	// void is set if the snapshots have become obsolete, for example because a group was added or removed. The
-	// background goroutine checks it to stop early.
+	// void is set if the snapshots being written for this log rotation have become obsolete, for example
+	// because a group was added or removed. The background goroutine checks it to stop early.
 	void atomic.Bool
 	// paused is set while writes to the log are paused.
 	paused bool
-	// writingTail is set while the entries after the snapshots are being written.
+	// writingTail is set while the Raft entries that follow the snapshots are being copied to the new log.
 	writingTail bool
 }
 
-// rollRetryBytes is how much more is written to the log before a failed roll is retried.
+// rollRetryBytes is how much more is written to the Raft log before a failed rotation is retried.
 const rollRetryBytes = 1 << 20
 
-// writesPaused reports whether a roll has paused writes to the log.
+// writesPaused reports whether a log rotation has paused writes to the Raft log.
 func (d *Driver) writesPaused() bool { return d.rolling != nil && d.rolling.paused }
 
 func (d *Driver) voidRoll() {
@@ -40,7 +38,7 @@ func (d *Driver) voidRoll() {
 	}
 }
 
-// maybeRoll advances the roll in progress, or starts one if the log is large enough.
+// maybeRoll advances the log rotation in progress, or starts one if the Raft log is large enough.
 func (d *Driver) maybeRoll() {
 	r := d.rolling
 	switch {
@@ -83,8 +81,8 @@ func (d *Driver) beginRoll() {
 	})
 }
 
-// snapshotsWritten ends the first phase of a roll. It pauses writes, or aborts the roll if it has failed or
-// become obsolete.
+// snapshotsWritten continues a log rotation once the snapshots are in the new log. It pauses writes to the old
+// log, or aborts the rotation if writing failed or the snapshots have become obsolete.
 func (d *Driver) snapshotsWritten(h *head, err error) {
 	r := d.rolling
 	r.head = h
@@ -108,7 +106,8 @@ func (d *Driver) abandonRoll() {
 	})
 }
 
-// endRoll ends an unsuccessful roll and schedules a retry. Any leftover log is deleted at the next startup.
+// endRoll ends an unsuccessful log rotation and schedules a retry. Any leftover log is deleted at the next
+// startup.
 func (d *Driver) endRoll(err error) {
 	if err != nil {
 		d.cfg.Log.Warn("cannot roll the control plane log yet", "bytes", d.log.bytes, "err", err)
@@ -152,7 +151,8 @@ func (d *Driver) finishRoll() {
 	})
 }
 
-// rolled switches to the new log and deletes the old one, unless err reports that the roll failed.
+// rolled completes a log rotation by switching to the new log and deleting the old one, unless err reports that
+// the rotation failed.
 func (d *Driver) rolled(snapshots int64, err error) {
 	if err != nil {
 		d.endRoll(err)

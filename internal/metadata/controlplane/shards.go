@@ -62,7 +62,8 @@ type applied struct {
 	err    error
 }
 
-// fork implements forker.
+// fork returns the Raft group of the vnode that the command split off, or 0 if there is none. It implements
+// forker.
 func (a applied) fork() multiraft.GroupID {
 	if a.result.Child == nil {
 		return 0

@@ -25,7 +25,7 @@ func (c *Control) Vnode(v catalog.Vnode) Vnode { return Vnode{v, c} }
 // Root returns the handle for the root vnode, which holds the nodes and the vnode table.
 func (c *Control) Root() Vnode { return c.Vnode(catalog.Root) }
 
-// Vnodes returns handles for the vnodes visible in View, in ascending order.
+// Vnodes returns a handle for each vnode (shard) of the locally applied catalog, in ascending order.
 func (c *Control) Vnodes() (list []Vnode) {
 	c.View(func(all *catalog.Catalog) {
 		for _, s := range all.Vnodes() {
@@ -114,8 +114,9 @@ func (v Vnode) Barrier(ctx context.Context) error {
 	return v.c.driver.Barrier(ctx, v.group())
 }
 
-// BarrierOf runs a barrier on the vnode that owns name. If that reveals a split that moved the name, it repeats
-// the barrier on the new owner.
+// BarrierOf waits until the local catalog reflects every acknowledged change to the given topic name. It calls
+// Barrier on the vnode that owns the name, and again on the new owner if a split turns out to have moved the
+// name.
 func (c *Control) BarrierOf(ctx context.Context, name catalog.Name) error {
 	owner := func() (v Vnode) {
 		c.View(func(all *catalog.Catalog) { v = c.Vnode(all.Of(name).Vnode()) })
@@ -129,7 +130,7 @@ func (c *Control) BarrierOf(ctx context.Context, name catalog.Name) error {
 	}
 }
 
-// Barrier runs a barrier on every vnode.
+// Barrier waits until the local catalog reflects every change that any vnode acknowledged before the call.
 func (c *Control) Barrier(ctx context.Context) error {
 	return c.barriers(ctx, func(Vnode) bool { return true })
 }
@@ -140,7 +141,8 @@ func (c *Control) Complete(ctx context.Context) error {
 	return c.barriers(ctx, func(v Vnode) bool { return len(v.Membership().Members) == 0 })
 }
 
-// barriers runs barriers concurrently on the vnodes selected by wanted, and repeats until no new vnodes appear.
+// barriers calls Barrier concurrently on each vnode that the filter function selects. Catching up may reveal
+// newly split vnodes, so it repeats until no new ones appear.
 func (c *Control) barriers(ctx context.Context, wanted func(Vnode) bool) error {
 	for {
 		vnodes := c.Vnodes()

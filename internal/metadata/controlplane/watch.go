@@ -38,8 +38,8 @@ func (w *watch) wait(ctx context.Context) (any, error) {
 
 var errResultUnknown = status.New(status.Unknown, "the command is committed, but this store timed out waiting for its result")
 
-// result returns the outcome of a completed watch. If an earlier attempt was ambiguous, it reports any failure
-// as ambiguous too, because the command may still be applied on other members.
+// result returns the outcome of the awaited command. If an earlier attempt to propose it had an unknown
+// outcome, any failure is reported as unknown too, because the command may still be applied on other members.
 func (w *watch) result(ambiguous error) (any, error) {
 	if w.err != nil && ambiguous != nil && !isAmbiguous(w.err) {
 		return nil, status.New(status.Unknown, "%w", w.err)
@@ -47,7 +47,8 @@ func (w *watch) result(ambiguous error) (any, error) {
 	return w.answer, w.err
 }
 
-// watches holds one group's watches by token.
+// watches holds the callers that are waiting for one group's commands to be applied locally, by idempotency
+// token.
 type watches map[multiraft.Token]*watch
 
 func (ws watches) end(t multiraft.Token, answer any, err error) {
@@ -74,7 +75,8 @@ func (ws watches) failSnapshotted(applied *tokens) {
 	}
 }
 
-// watch registers a watch for a token. It returns nil if the driver has stopped.
+// watch starts waiting for the command with the given idempotency token to be applied locally. It returns nil
+// if the driver has stopped.
 func (d *Driver) watch(id multiraft.GroupID, t multiraft.Token) *watch {
 	w := &watch{group: id, token: t, done: make(chan struct{})}
 	if !d.inbox.post(func() {
@@ -89,14 +91,15 @@ func (d *Driver) watch(id multiraft.GroupID, t multiraft.Token) *watch {
 	return w
 }
 
-// unwatch removes a watch if it has not completed.
+// unwatch stops waiting for a command that has not been applied yet.
 func (d *Driver) unwatch(w *watch) {
 	if !w.isDone() {
 		d.inbox.post(func() { delete(d.watching(w.group), w.token) })
 	}
 }
 
-// watching returns a group's watches. They can be registered before this store is a member of the group.
+// watching returns the callers that are waiting for a group's commands to be applied. They can register before
+// this store is a member of the group.
 func (d *Driver) watching(id multiraft.GroupID) watches {
 	ws := d.watches[id]
 	if ws == nil {

@@ -8,7 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
-// tick advances the group's clock. Only a leader uses raft's own tick; the package comment explains why.
+// tick advances the group's clock. Only a leader calls the raft library's Tick. Other members count election
+// ticks here, because the library's random timeouts cannot be seeded for simulations.
 func (g *group) tick() {
 	g.ageReads()
 	g.ageTransfers()

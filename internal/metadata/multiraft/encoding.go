@@ -17,7 +17,7 @@ import (
 
 // Decoding limits, which keep a small input from allocating a lot of memory.
 const (
-	// maxScannedMembers limits the members of a Meta.
+	// maxScannedMembers limits the number of members in a decoded group membership.
 	maxScannedMembers = 1024
 	// maxScannedEntries limits the entries in one list, and in one frame.
 	maxScannedEntries = 1 << 18

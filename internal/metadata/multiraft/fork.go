@@ -51,9 +51,9 @@ func (h *Host) Fork(id GroupID, entry uint64) (s State, forked bool, err error) 
 	return s, true, nil
 }
 
-// campaignAfterFork makes the leader of the parent group campaign in a newly forked group on every tick, until
-// the first election starts. The other members create the group slightly later and may have missed the first
-// vote request.
+// campaignAfterFork speeds up the first election in a Raft group that was just split off from a parent group.
+// The parent's leader campaigns on every tick until an election starts, because the other members create the
+// group slightly later and may have missed the first vote request.
 func (g *group) campaignAfterFork() {
 	if g.eagerTicks == 0 {
 		return
@@ -63,9 +63,9 @@ func (g *group) campaignAfterFork() {
 	}
 }
 
-// withholdsSnapshot reports whether the group must not send snapshots, because a group forked from it has not
-// committed anything yet. A member that installs the snapshot skips the fork, which could leave the child's
-// initial state on only a minority (C3).
+// withholdsSnapshot reports whether the group must not send snapshots, because a child group that was split off
+// from it has not committed anything yet. A member that installs the snapshot never applies the log entry that
+// creates the child, which could leave the child's initial state on only a minority (C3).
 func (g *group) withholdsSnapshot() bool {
 	for _, id := range g.h.order {
 		if g.h.cfg.Parent(id) == g.id && g.h.groups[id].seen.Commit == initialIndex {

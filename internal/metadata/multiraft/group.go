@@ -26,8 +26,8 @@ type group struct {
 	eagerTicks  int // ticks for which a newly forked group still campaigns on every tick
 	jointTicks  int // ticks spent as an idle leader in a joint configuration
 
-	// unwritten is set until a forked group's initial state has been queued for the disk, and unstored until it
-	// is durable.
+	// These flags apply to a group that was split off from a parent group. unwritten is set until its initial
+	// state has been queued for the disk, and unstored until that state is durable.
 	unwritten, unstored bool
 
 	delivered    uint64 // last index delivered in Ready.Committed or by a snapshot
@@ -35,14 +35,15 @@ type group struct {
 	lastSnapshot Meta // the state at which the group started here, or its last received snapshot
 	// lastHardState is the hard state most recently queued for the disk.
 	lastHardState raftpb.HardState
-	// durableCommit is a commit index that is known to be synced, and syncingCommit is one whose sync is in
-	// flight. waiting holds the committed entries that have not been delivered yet; see commit.
+	// durableCommit is the commit index that is known to be synced to disk, and syncingCommit is the one being
+	// synced. The waiting field holds committed entries that are held back, because a membership change is
+	// delivered only once a commit index that covers it is durable.
 	durableCommit, syncingCommit uint64
 	waiting                      []raftpb.Message
 	// applying holds the entries that were delivered but are not applied yet.
 	applying []applyBatch
-	// history lists the memberships by starting index, as far back as a Meta can be requested. The last element
-	// is the current membership.
+	// history lists the group's recent memberships, each with the log index at which it took effect, so that a
+	// snapshot at an earlier index gets the right one. The last element is the current membership.
 	history []configAt
 	// unknownSenders holds peers that sent messages but are not in the membership. A joining member has no
 	// other way to address its leader.
@@ -97,8 +98,8 @@ func (g *group) storeOf(id PeerID) (ident.StoreID, bool) {
 	return ident.StoreID{}, false
 }
 
-// checkSender reports whether peer id may belong to store. For an unknown peer it records the mapping and
-// returns true.
+// checkSender reports whether a Raft peer ID is consistent with the store that sent the message. For an unknown
+// peer ID it records the store and returns true.
 func (g *group) checkSender(id PeerID, store ident.StoreID) bool {
 	if s, ok := g.storeOf(id); ok {
 		return s == store

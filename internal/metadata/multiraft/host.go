@@ -149,7 +149,7 @@ type State struct {
 	Hard raftpb.HardState
 	// Entries start at Meta.Index+1. They are delivered again once they are known to be committed.
 	Entries []raftpb.Entry
-	// Forked is set if the group was forked and is not on disk yet.
+	// Forked is set if the group was split off from a parent group and has no state of its own on disk yet.
 	Forked bool
 }
 
@@ -245,8 +245,8 @@ func (h *Host) Tick() {
 	}
 }
 
-// Step processes a message from another store. Parts that match no local member are dropped, which Raft
-// tolerates like any message loss. It returns an error if the message as a whole is misaddressed.
+// Step processes a Message from another store. Any Raft messages in it that match no local member are dropped,
+// which Raft tolerates like any message loss. It returns an error if the Message as a whole is misaddressed.
 func (h *Host) Step(m Message) error {
 	if m.To != h.cfg.Store || m.From == m.To || m.From.IsZero() {
 		return status.New(status.ProtocolViolation, "misaddressed message (from store %s, to %s) received by store %s", m.From, m.To, h.cfg.Store)

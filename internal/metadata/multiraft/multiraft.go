@@ -59,10 +59,11 @@ type Random interface{ Uint64() uint64 }
 type Config struct {
 	// Store identifies this host. Required.
 	Store ident.StoreID
-	// Random is required. Its first values make this host's read contexts unique, so a store must use a
-	// different seed after each restart.
+	// Random supplies election timeouts and the IDs that match ReadIndex responses to their requests. Required.
+	// Those IDs must never repeat, so a store must use a different seed after each restart.
 	Random Random
-	// Parent returns the group from which a group is forked, or 0. By default no group has a parent.
+	// Parent returns the Raft group that the given group is split off from (see Host.Fork), or 0 if there is
+	// none. By default no group has a parent.
 	Parent func(GroupID) GroupID
 
 	// HeartbeatTicks is the number of ticks between a leader's heartbeats. Default 1.

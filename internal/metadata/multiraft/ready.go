@@ -34,8 +34,8 @@ type Persist struct {
 	Group GroupID
 	// Self is this store's peer ID in the group.
 	Self PeerID
-	// Forked asks the driver to write the current state machine, which is still the forked initial state, as
-	// the group's first snapshot.
+	// Forked is set on the first write of a group that was split off from a parent group. The driver must then
+	// write the group's state machine, which still holds its initial state, as the group's first snapshot.
 	Forked bool
 	// Snapshot, unless nil, replaces the state machine and the whole log.
 	Snapshot *Snapshot
@@ -93,7 +93,7 @@ type Read struct {
 // Result is the final state of a proposal.
 type Result uint8
 
-// The results.
+// The possible outcomes of a proposal.
 const (
 	// Decided means that the proposal is committed at Outcome.Index.
 	Decided Result = iota
@@ -123,9 +123,10 @@ type Role struct {
 	Leading bool
 }
 
-// UnknownPeer reports a message for a peer that this host does not run. If the control plane confirms that the
-// store belongs to the group, the driver calls Join with Self. An older local peer of that group has been
-// removed from it, and the driver must call Remove first.
+// UnknownPeer reports a message addressed to a Raft peer ID that this host does not run. If the control plane
+// confirms that the store belongs to the group, the driver calls Join with that peer ID. If the host still runs
+// the group under an older peer ID, that member has been removed from the group, and the driver must call
+// Remove first.
 type UnknownPeer struct {
 	Group GroupID
 	From  ident.StoreID

@@ -30,7 +30,8 @@ type incomingSnapshot struct {
 	data []byte
 }
 
-// Meta returns the metadata to store with a snapshot at index, which must be applied and not compacted.
+// Meta returns the term and membership to store with a snapshot taken at the given log index. The entry at that
+// index must have been applied and must still be in the in-memory log.
 func (h *Host) Meta(id GroupID, index uint64) (Meta, error) {
 	g, err := h.find(id)
 	if err != nil {
@@ -100,8 +101,9 @@ func (h *Host) Behind(id GroupID, index uint64) (behind bool) {
 	return behind
 }
 
-// Durable returns a group's stored hard state and its stored entries after index, which must not be compacted.
-// Meta.Membership is left empty, because the driver already has it. The caller must not modify the entries.
+// Durable returns what a Raft group has on disk: its hard state (term, vote and commit index) and the log
+// entries that follow the given index. The log must not have been compacted beyond that index. The result omits
+// the group's membership, because the caller already has it. The caller must not modify the entries.
 func (h *Host) Durable(id GroupID, index uint64) (State, error) {
 	g, err := h.find(id)
 	if err != nil {

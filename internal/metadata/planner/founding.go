@@ -15,7 +15,7 @@ type SeedState uint8
 const (
 	// SeedUnreachable means that no node with the cluster's secret responded.
 	SeedUnreachable SeedState = iota
-	// SeedSelf means that the address leads to the asking node.
+	// SeedSelf means that the address belongs to the probing node itself.
 	SeedSelf
 	// SeedEmpty means that the node has confirmed that it belongs to no cluster.
 	SeedEmpty
@@ -28,7 +28,8 @@ const (
 type Seed struct {
 	Addr  string
 	State SeedState
-	// Store identifies the node, if it is SeedSelf or SeedEmpty.
+	// Store is the probed node's store ID. It is set only if the probe reached this node itself (SeedSelf) or a
+	// node that belongs to no cluster (SeedEmpty).
 	Store ident.StoreID
 	// Founder is the first address in the probed node's own join list, which is the only node that it would let
 	// create the cluster. It is set only for SeedEmpty.

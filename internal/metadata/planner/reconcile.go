@@ -25,7 +25,7 @@ func Replicas(setting uint8, nodes int) int {
 
 // Layout holds the placement constraints for a segment.
 type Layout struct {
-	// Slots is the number of replica slots.
+	// Slots is the number of replicas that the segment should have.
 	Slots int
 	// Spread is the node attribute that defines zones. Zones is the number of zones that the replicas must
 	// span; 0 means best effort.
@@ -33,7 +33,8 @@ type Layout struct {
 	Zones  int
 }
 
-// LayoutOf returns the layout for a topic's settings, given the number of nodes that are not lost.
+// LayoutOf returns the replica count and zone constraints for a topic's segments, given its settings and the
+// number of nodes that are not lost.
 func LayoutOf(s catalog.Settings, nodes int) Layout {
 	l := Layout{Slots: Replicas(s.Replicas, nodes), Spread: s.Spread}
 	if !s.SpreadSoft {
@@ -84,7 +85,8 @@ func UnderReplicated(nodes []*catalog.Node, s catalog.Settings, have []ident.Sto
 	return left < Replicas(s.Replicas, max(Remaining(nodes), 1))
 }
 
-// fill extends the given stores to a full set of slots for the layout; see Place.
+// fill adds stores to a partial replica list until it has the required length, following the zone rules
+// described at Place.
 func fill(nodes []*catalog.Node, live func(ident.StoreID) bool, l Layout, key uint64, given []ident.StoreID) []ident.StoreID {
 	n := max(len(given), l.Slots)
 	slots := append(make([]ident.StoreID, 0, n), given...)
@@ -115,8 +117,8 @@ func fill(nodes []*catalog.Node, live func(ident.StoreID) bool, l Layout, key ui
 	return slots[:n] // unfilled slots stay zero, which means vacant
 }
 
-// pick returns the index of the best candidate, or -1 if there is none. If newZone is set, it considers only
-// candidates in known zones that have no slot yet.
+// pick returns the index of the best node for the segment's next replica, or -1 if there is none. If newZone is
+// set, it considers only nodes in known zones that hold no replica yet.
 func pick(left []candidate, inZone map[string]int, newZone bool) int {
 	best := -1
 	for i := range left {
@@ -130,7 +132,7 @@ func pick(left []candidate, inZone map[string]int, newZone bool) int {
 	return best
 }
 
-// knownZones returns the number of zones that have slots, ignoring nodes without a zone.
+// knownZones returns the number of zones among the replicas chosen so far, ignoring nodes without a zone.
 func knownZones(inZone map[string]int) int {
 	if inZone[""] > 0 {
 		return len(inZone) - 1
@@ -144,12 +146,12 @@ type candidate struct {
 	zone  string
 	dead  bool
 	score uint64
-	// chosen is the number of slots already assigned to the node's zone.
+	// chosen is the number of the segment's replicas already placed in the node's zone.
 	chosen int
 }
 
-// compare orders candidates best first: live before dead, then by fewest slots in the zone, then by highest
-// hash score.
+// compare orders the candidate nodes for a replica, best first: live before dead, then by fewest replicas in
+// the node's zone, then by highest rendezvous hash.
 func (c *candidate) compare(d *candidate) int {
 	if c.dead != d.dead {
 		if d.dead {

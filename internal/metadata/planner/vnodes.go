@@ -31,11 +31,10 @@ func Outgrown(c *catalog.Catalog, topics int) (add []catalog.Vnode) {
 	return add
 }
 
-// VnodeMembers returns the next change that brings a vnode's membership m closer to the root's, which must be
-// up to date. Sharing one set of voters lets all vnodes survive the same failures. With independent sets,
-// almost any few failures in a large cluster would stop some vnode.
-//
-// Voters are added before others are removed, and a majority is live after each step.
+// VnodeMembers returns the next membership change that brings a vnode's Raft group closer to the membership of
+// the root vnode's group, which must be up to date. Sharing one set of voters lets all vnodes survive the same
+// failures. With independent sets, even a few failures in a large cluster would probably leave some vnode
+// without a majority. Voters are added before others are removed, and a majority is live after each step.
 func VnodeMembers(m, root multiraft.Membership, live func(ident.StoreID) bool) (c multiraft.Change, any bool) {
 	if m.Joint() || root.Joint() || len(root.Members) == 0 {
 		return c, false

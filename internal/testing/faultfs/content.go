@@ -25,7 +25,7 @@ type page struct {
 	dirty, lost uint8
 	// bad is the mask of sectors that are unreadable until the whole block is overwritten.
 	bad uint8
-	// owned is set if now is not shared and may be modified in place.
+	// owned is set if the page's cached block is not shared and may be modified in place.
 	owned bool
 	// held is set if the page has space allocated, and stable if that allocation survives a crash.
 	held, stable bool
@@ -34,8 +34,8 @@ type page struct {
 // content is the data of a file.
 type content struct {
 	pages []page
-	// size is the size that reads see, diskSize is the durable size, and grown is the size that the next sync
-	// makes durable.
+	// size is the file size that reads see, and diskSize is the size that survives a crash. The grown field is
+	// the size that the next sync will make durable.
 	size, diskSize, grown int64
 	// Only the pages in [lo, hi) may need a sync.
 	lo, hi int

@@ -62,8 +62,8 @@ type FS struct {
 	locked  map[string]bool
 	counts  map[string]*Counters
 
-	// used is the total of allocated bytes. limbo is the portion held by removed files that a crash could still
-	// bring back.
+	// used is the total of allocated bytes. The limbo field counts the portion held by removed files that a
+	// crash could still bring back.
 	used, limbo int64
 	handles     int
 

@@ -38,7 +38,8 @@ func (n *node) isDir() bool { return n.children != nil }
 // change is an unsynced directory operation. It survives a crash entirely or not at all.
 type change []entry
 
-// entry sets a name in a directory to a node, or removes the name if to is nil.
+// entry is one edit to a directory: it points a name at a file or directory, or removes the name if the target
+// is nil.
 type entry struct {
 	dir  *node
 	name string
@@ -83,7 +84,8 @@ func (f *FS) lookup(name string) (*node, error) {
 	return n, err
 }
 
-// slot is like find, but rejects the root, which has no directory entry to change.
+// slot resolves a path whose directory entry is about to change. It rejects the root, which has no directory
+// entry.
 func (f *FS) slot(name string) (dir *node, base string, n *node, err error) {
 	dir, base, n, err = f.find(name)
 	if err == nil && dir == nil {
@@ -127,9 +129,9 @@ func (f *FS) commit(ch change) {
 	}
 }
 
-// syncDir commits each pending change in dir for which stored returns true. After a failed sync the other
-// changes stay pending, unlike file sectors, because a real file system journals its directory changes and
-// either commits them eventually or fails as a whole.
+// syncDir makes a directory's pending changes durable, skipping those that the given predicate rejects to
+// simulate a failed sync. The skipped changes stay pending, unlike file sectors, because a real file system
+// journals its directory changes and either commits them eventually or fails as a whole.
 func (f *FS) syncDir(dir *node, stored func() bool) {
 	kept := f.pending[:0]
 	for _, ch := range f.pending {

@@ -86,8 +86,9 @@ func (p *rangeDriver) trimCompacted(id ident.RangeID, to ident.Offset) {
 	})
 }
 
-// safeTrimOffset asks the leaders of other descendants of a range how much of its log they no longer need. It
-// passes the lowest of those offsets, capped at the given one, to the callback.
+// safeTrimOffset finds how far the log of a split or merged range can be trimmed. It asks the leaders of the
+// other ranges that descend from it which prefix they no longer need. It passes the lowest of those offsets,
+// capped at the given one, to the callback.
 func (p *rangeDriver) safeTrimOffset(t *catalog.Topic, others []ident.RangeID, id ident.RangeID, to ident.Offset, then func(ident.Offset)) {
 	if len(others) == 0 {
 		then(to)

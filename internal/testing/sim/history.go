@@ -151,8 +151,8 @@ func (s *sim) underReplicated(id ident.RangeID) bool {
 	return false
 }
 
-// retrying describes a range that still needs ticks, or that wrongly believes it is the leader. It returns ""
-// if there is none. This checks that idle ranges do no work.
+// retrying checks that an idle cluster does no work. It returns a description of a range that still has timers
+// running, or whose replica wrongly believes that it is the leader, or "" if there is none.
 func (s *sim) retrying() string {
 	for _, n := range s.nodes {
 		if !n.Up {
@@ -169,7 +169,8 @@ func (s *sim) retrying() string {
 	return ""
 }
 
-// behind describes a range that r has not finished, or returns "" if r is at the end.
+// behind returns a description of a range that the reader has not read to its end, or "" if the reader has
+// caught up.
 func (r *reader) behind() string {
 	o := r.s.oracle
 	for _, cr := range o.topic().Ranges {

@@ -24,14 +24,15 @@ func (s *sim) failIfRulesIntact(err error) {
 	}
 }
 
-// lookup is a get in flight.
+// lookup is a client's request to read a key, while it is in flight.
 type lookup struct {
 	key    string
 	until  quorum.Instant // deadline in true time
 	answer func(keyhistory.Answer)
 }
 
-// get serves q locally or forwards it to the leader of the key's range, and retries until the deadline.
+// get serves a key lookup locally or forwards it to the leader of the key's range, and retries until the
+// deadline.
 func (n *node) get(q *lookup) {
 	t := n.topic()
 	if t == nil || n.s.Now > q.until {
@@ -54,8 +55,8 @@ func (n *node) get(q *lookup) {
 	}
 }
 
-// get serves q from a range that this process leads. It returns false if the caller should retry. To be
-// linearizable, it reads the key first and then confirms leadership with the lease or a quorum (R9).
+// get serves a key lookup from a range that this process leads. It returns false if the caller should retry. To
+// be linearizable, it reads the key first and then confirms leadership with the lease or a quorum (R9).
 func (p *rangeDriver) get(q *lookup) bool {
 	n := p.n
 	if p.Keys() == nil || p.Ended() != nil || p.core.State() != quorum.Serving {

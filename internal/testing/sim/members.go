@@ -54,8 +54,8 @@ func (n *node) renew() {
 	}
 }
 
-// register registers this process as the current incarnation of its store. A store that is not a member of the
-// root group asks another node to propose the registration.
+// register records in the catalog that this process now runs the node, replacing the process from before the
+// last restart. A node that is not a member of the root Raft group asks another node to propose the command.
 func (n *node) register() {
 	if n.members.entering {
 		return
@@ -194,9 +194,9 @@ func (n *node) deleteRetired() {
 	})
 }
 
-// deleteUnlisted is a deliberately buggy version of deleteRetired, which runs when ruleRetired is disabled. It
-// deletes any unsealed replica that the local catalog does not list as open, without waiting for the catalog to
-// mark it for deletion.
+// deleteUnlisted is a deliberately buggy version of deleteRetired, used to show that the simulation detects the
+// bug. It deletes any unsealed replica that the local catalog does not list as open, without waiting for the
+// catalog to mark it for deletion.
 func (n *node) deleteUnlisted() {
 	t := n.topic()
 	if t == nil {

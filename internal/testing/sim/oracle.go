@@ -19,8 +19,9 @@ type oracle struct {
 	truth   *plane.Catalog
 	logs    [catalog.MaxVnodes][]logEntry
 	leaders map[term]ident.StoreID
-	// offers holds the end offset and chain checksum of every batch ever written or sent to a replica, by start
-	// position. It detects the reuse of an offset (I2).
+	// offers records the end offset and running checksum of every batch that was ever written or sent to a
+	// replica, keyed by where the batch starts. The oracle uses it to detect two different batches at the same
+	// offset (I2).
 	offers map[batchLocation]offer
 	// segments holds every segment that the topic has had.
 	segments map[ident.SegmentID]*segmentState
@@ -50,7 +51,7 @@ type segmentState struct {
 	rng    ident.RangeID
 	sealed bool
 	end    ident.Offset // highest offset committed or read; the final end once sealed
-	// batches is set when the segment is sealed.
+	// batches holds the segment's final contents. It is set when the segment is sealed.
 	batches []world.Batch
 }
 

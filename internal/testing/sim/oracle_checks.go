@@ -93,8 +93,8 @@ func (o *oracle) countReply(c code) {
 	}
 }
 
-// floor returns the lowest offset that a linearizable read starting now may return. For a range that has ended
-// it returns the maximum offset, because no read may succeed.
+// floor returns the lowest end offset that a linearizable read of a range may report if it starts now. For a
+// range that has been split or merged it returns the maximum offset, because no such read may succeed.
 func (o *oracle) floor(id ident.RangeID) ident.Offset {
 	if v := o.of(id); !v.ended {
 		return v.acked

@@ -89,7 +89,8 @@ func (u *user) onBatchResponse(current *keyhistory.Op, records []*trackedRecord,
 	}
 }
 
-// loadValues reads the records that an append needs and submits it again.
+// loadValues reads from the log the current values of the keys that an append's operations depend on, and
+// submits the append again.
 func (p *rangeDriver) loadValues(a leader.Append) {
 	n := p.n
 	n.s.counts.ValueLoads++
@@ -106,8 +107,8 @@ func (p *rangeDriver) loadValues(a leader.Append) {
 	n.append(a)
 }
 
-// loadValue reads the record that a key operation needs into l, unless it has been trimmed. It returns false if
-// no replica is readable.
+// loadValue reads from the log the record that holds a key's current value, unless that record has been
+// trimmed. It returns false if no replica is readable.
 func (n *node) loadValue(l *leader.Load) bool {
 	cr := n.catalogRange(l.Place.Range)
 	if cr == nil || l.Place.Offset < cr.Start {
@@ -129,7 +130,7 @@ func (n *node) loadValue(l *leader.Load) bool {
 	return true
 }
 
-// track starts tracking a change of a key.
+// track starts tracking a client's write to a key, so that its outcome can be checked against the log later.
 func (u *user) track(key string) *trackedRecord {
 	s := u.s
 	f := &trackedRecord{id: uint64(len(s.oracle.records)), writer: 100 + u.number, key: key, at: keyspace.PositionOf([]byte(key)), sent: s.Now}

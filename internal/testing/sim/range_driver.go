@@ -55,8 +55,8 @@ func (n *node) driver(id ident.RangeID) *rangeDriver {
 	return p
 }
 
-// initLeader creates the leader state machine. cr supplies the key range, and is nil if the range is not in the
-// local catalog yet.
+// initLeader creates the leader state machine. It takes the key range from the range's catalog entry, which is
+// nil if the range is not in the local catalog yet.
 func (p *rangeDriver) initLeader(cr *catalog.Range) {
 	p.known = cr != nil
 	p.Leader = leader.New(p.n.s.leaderConfig(p, cr))
@@ -83,8 +83,8 @@ func (p *rangeDriver) lead() *leader.Leader {
 	return p.Leader
 }
 
-// observe passes the catalog's seals for locally open segments, and the range's start offset, to the quorum
-// state machine.
+// observe tells the replication state machine which locally open segments the catalog has since sealed, and the
+// range's first retained offset.
 func (p *rangeDriver) observe(cr *catalog.Range) {
 	for _, id := range slices.Clone(p.n.Disk.Open(p.id)) {
 		i, ok := slices.BinarySearchFunc(cr.Segments, id, func(g catalog.SealedSegment, id ident.SegmentID) int {

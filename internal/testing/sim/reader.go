@@ -35,8 +35,8 @@ type savedCursor struct {
 	at    map[ident.RangeID]ident.Offset
 }
 
-// readSpan is a contiguous part of one range in a fetch response. If gap is set, the span was trimmed and lost
-// is the number of user records in it.
+// readSpan is a contiguous run of one range's offsets in a fetch response. If the gap field is set, these
+// offsets were trimmed, and the lost field counts the user records that the reader missed.
 type readSpan struct {
 	rng      ident.RangeID
 	from, to ident.Offset

@@ -34,10 +34,12 @@ type Config struct {
 	Seed uint64
 	// Faults is the length of the fault phase in simulated time. The default is 60 s.
 	Faults time.Duration
-	// Broken is the name of a protocol rule to disable; see Rules.
+	// Broken is the name of a protocol rule to disable, to check that the simulation detects the resulting bug.
+	// The Rules function lists the names.
 	Broken string
 	// Type is the topic's type. Caches and counters get key reads and writes in addition to the normal
-	// workload. The default is the type that the rule in Broken needs, or else a log.
+	// workload. The default is a log, unless the run disables a protocol rule that only another topic type
+	// exercises.
 	Type catalog.TopicType
 	// Scenario selects a mix of faults; see Scenarios. The default mix has every kind of fault.
 	Scenario string

@@ -98,7 +98,8 @@ func (n *node) reshape(at ident.Position, ids ...ident.RangeID) {
 	e.awaitLeadership()
 }
 
-// awaitLeadership retries until this process leads all the ranges, and then freezes them.
+// awaitLeadership retries until this process leads all the ranges to be split or merged, and then pauses
+// appends to them.
 func (e *splitMergeJob) awaitLeadership() {
 	ready := true
 	for _, p := range e.parts {
@@ -128,7 +129,7 @@ func (e *splitMergeJob) finish() {
 	}
 }
 
-// freeze freezes the ranges one at a time, and then proposes the command.
+// freeze pauses appends to the ranges one at a time, and then proposes the split or merge.
 func (e *splitMergeJob) freeze() {
 	i := len(e.proposals)
 	if i == len(e.parts) {
@@ -149,7 +150,7 @@ func (e *splitMergeJob) freeze() {
 	}
 }
 
-// abort cancels the job and unfreezes its ranges.
+// abort cancels the split or merge and resumes appends to its ranges.
 func (e *splitMergeJob) abort() {
 	if e.over {
 		return

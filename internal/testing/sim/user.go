@@ -58,7 +58,8 @@ func (u *user) act() {
 	s.SendRequest(n.Machine, func() { n.produce(q) })
 }
 
-// change generates an add for a counter, or an optionally conditional put or delete for a cache.
+// change generates a random write: an increment for a counter topic, or a put or delete, possibly conditional,
+// for a cache topic.
 func (u *user) change(key string) *trackedRecord {
 	s := u.s
 	f := u.track(key)
@@ -79,8 +80,8 @@ func (u *user) change(key string) *trackedRecord {
 	return f
 }
 
-// writeOf builds the request for a change. The sequence number encodes the record's ID, because adds and
-// deletes have no value that could carry it.
+// writeOf builds the request for a write to a key. It encodes the simulation's ID for the record in the
+// sequence number, because increments and deletes have no value that could carry the ID.
 func writeOf(f *trackedRecord, user int) *leader.KeyWrite {
 	w := f.change
 	out := &leader.KeyWrite{

@@ -219,10 +219,10 @@ func (w *writer) unsettled(keyRange keyspace.KeyRange) (open []*trackedRecord) {
 	return open
 }
 
-// prev returns the sequence number that a batch names as its predecessor, so that the leader can detect a
-// missing batch. That is the highest unacknowledged number in keyRange below the batch's first one, including
-// abandoned records, which may still arrive. The result is never below the writer's low watermark, up to which
-// all numbers are resolved.
+// prev returns the sequence number that a batch declares as its predecessor, so that the leader can detect a
+// missing batch. That is the highest unacknowledged sequence number in the key range that precedes the batch.
+// Abandoned records count too, because they may still arrive. The result is at least the floor argument, the
+// sequence number up to which the writer has no records outstanding.
 func (w *writer) prev(keyRange keyspace.KeyRange, floor, first uint64) uint64 {
 	prev := floor
 	for _, f := range w.open {
@@ -233,9 +233,9 @@ func (w *writer) prev(keyRange keyspace.KeyRange, floor, first uint64) uint64 {
 	return prev
 }
 
-// send sends a batch of records in keyRange that are new or due for a retry, and reports whether there were
-// any. A batch never spans an abandoned sequence number, unless the writer has already declared that number
-// resolved.
+// send sends a batch of the key range's records that are new or due for a retry, and reports whether there were
+// any. A batch stops before the sequence number of a record that the writer gave up on, unless the writer has
+// already told the leader not to expect that number.
 func (w *writer) send(keyRange keyspace.KeyRange) bool {
 	s := w.s
 	for len(w.open) > 0 && w.open[0].settled() {

@@ -50,7 +50,8 @@ type Value struct {
 
 	change *Change
 	expiry ident.Timestamp // rounded as clients see it; zero if there is no TTL
-	// expired is set if the log clock reached expiry before the key's next record.
+	// expired is set if the value's expiry time passed, as measured by the range's append times, before the key
+	// was next written.
 	expired bool
 	// sent is the latest send time of this record and all earlier ones of the key.
 	sent quorum.Instant
@@ -61,7 +62,8 @@ func New() *History {
 	return &History{keys: map[string][]Value{}, others: map[string]keyindex.Version{}, clocks: map[ident.RangeID]ident.Timestamp{}}
 }
 
-// AdvanceClock advances a range's log clock to the given time and expires the values that are due (I20).
+// AdvanceClock advances a range's log clock (its highest append time) to the given time, and expires the values
+// whose TTL has run out by then (I20).
 func (h *History) AdvanceClock(t *catalog.Topic, id ident.RangeID, at ident.Timestamp) {
 	cr, ok := t.Range(id)
 	if !ok {

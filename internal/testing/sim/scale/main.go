@@ -152,7 +152,7 @@ func (c *cluster) open(topic int) (t *catalog.Topic, open []*catalog.Range) {
 	return t, open
 }
 
-// full returns the seal of a segment with 1000 records.
+// full returns the metadata for sealing a segment as if it held 1000 records.
 func full(open *catalog.OpenSegment) catalog.Seal {
 	return catalog.Seal{End: open.Base + 1000, Digest: 1, Users: 1000, Bytes: 1 << 30, LastTime: 1}
 }

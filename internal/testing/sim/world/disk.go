@@ -12,8 +12,8 @@ import (
 // Disk is a machine's stable storage and its queue of pending writes. Writes become durable in submission
 // order, in group commits.
 type Disk struct {
-	// No write completes before the time in Hang. A Full disk rejects writes that need space, and a Failing
-	// disk fails every write.
+	// These fields inject disk faults. Hang is a time before which no write completes. Full makes the disk
+	// reject writes that need space, and Failing makes every write fail.
 	Hang          quorum.Instant
 	Full, Failing bool
 	// SkipRecoverySync simulates a bug: writes that survived a crash in the page cache are not synced at
@@ -25,8 +25,8 @@ type Disk struct {
 	waiting []op
 	round   int // number of waiting writes in the current group commit
 
-	// refused holds, for each segment with a rejected append, the number of the last write that had been
-	// submitted at that time. The segment's appends up to that number are rejected too.
+	// refused maps each segment that had an append rejected to the sequence number of the last write queued at
+	// that moment. The segment's appends up to that write are rejected too, because they would follow a gap.
 	refused map[ident.SegmentID]uint64
 	order   uint64
 	// unsyncedFrom holds, per segment, the offset from which data is only in the page cache. It is empty unless

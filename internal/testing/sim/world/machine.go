@@ -14,7 +14,8 @@ type Machine struct {
 	Disk   *Disk
 	Lost   bool // the disk is permanently lost
 
-	// These fields describe the machine's current process. Life is different after each restart.
+	// These fields describe the machine's current process. Life identifies the process and changes with each
+	// restart.
 	Up, Paused bool
 	Life       int
 	Wall       ident.Timestamp // wall clock error
@@ -34,7 +35,7 @@ func (w *World) NewMachine(start, settle func()) *Machine {
 	return m
 }
 
-// Begin starts a new process incarnation, with a new clock origin and drift rate.
+// Begin starts a new process on the machine, with a new clock origin and drift rate.
 func (m *Machine) Begin() {
 	w := m.World
 	w.lives++
@@ -74,11 +75,12 @@ func (m *Machine) Later(d time.Duration, do func()) {
 	})
 }
 
-// InputAfter passes a function to Input after the delay d, unless the current process has exited by then.
+// InputAfter runs a function in the machine's process after the given delay, as Input does, unless the current
+// process has exited by then.
 func (m *Machine) InputAfter(d time.Duration, do func()) { m.Later(d, func() { m.Input(do) }) }
 
-// Input runs a function in the machine's process, followed by the resulting work. The input is dropped if the
-// process is down, and queued up to a limit if it is paused.
+// Input runs a function in the machine's process, and then lets the process handle any work that results. The
+// call is dropped if the process is down, and queued up to a limit if it is paused.
 func (m *Machine) Input(do func()) {
 	switch {
 	case !m.Up:

@@ -29,9 +29,9 @@ func (m *Machine) SendOnce(to *Machine, deliver func()) {
 	})
 }
 
-// Call simulates an RPC. It runs the given function on the other machine. That function responds by passing a
-// closure to its answer argument. The closure is sent back and runs on m, unless m's process has restarted in
-// the meantime.
+// Call simulates an RPC by running the given function on the other machine. To respond, that function passes a
+// closure to the callback that it receives. The closure then runs on the calling machine, unless the caller's
+// process has restarted in the meantime.
 func (m *Machine) Call(to *Machine, ask func(answer func(then func()))) {
 	life := m.Life
 	m.SendOnce(to, func() {

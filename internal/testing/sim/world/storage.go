@@ -10,7 +10,8 @@ import (
 	"github.com/quirelog/quire/internal/replication/quorum"
 )
 
-// storage is the range data on a disk: promised epochs and segment replicas.
+// storage is the data that a simulated disk holds for ranges: the segment replicas, and for each range the
+// epoch below which the store has promised to reject leaders.
 type storage struct {
 	promises map[ident.RangeID]ident.Epoch
 	segments map[ident.SegmentID]*Copy
@@ -42,12 +43,12 @@ func newStorage() storage {
 	}
 }
 
-// startOf returns the tail of g when it is empty.
+// startOf returns the end offset, running checksum and append time of a segment that has no batches yet.
 func startOf(g *quorum.Segment) quorum.Tail {
 	return quorum.Tail{End: g.Base, Chain: g.Chain, LastTime: g.NotBefore}
 }
 
-// tailAfter returns the tail that results from appending batch b to t.
+// tailAfter returns a segment's end offset, counters and running checksum after one more batch is appended.
 func tailAfter(t quorum.Tail, h *batch.Header, b []byte) quorum.Tail {
 	return quorum.Tail{
 		End: h.End(), Users: t.Users + h.UserRecords(), Bytes: t.Bytes + uint64(len(b)),
@@ -55,7 +56,8 @@ func tailAfter(t quorum.Tail, h *batch.Header, b []byte) quorum.Tail {
 	}
 }
 
-// Write queues w for a range and passes the result to the callback.
+// Write queues a disk write that a range's replication state machine requested, and passes the result to the
+// callback.
 func (d *Disk) Write(rng ident.RangeID, w *quorum.Write, told func(quorum.WriteOutcome)) {
 	order := d.order + 1
 	d.Submit(func() quorum.WriteOutcome { return d.write(rng, w, order) }, told)

@@ -9,7 +9,7 @@ import (
 // The helpers in this file work on tallies: structs of int counters, possibly nested, that record the events of
 // a run.
 
-// number is one named counter in a tally.
+// number is one event counter and its name.
 type number struct {
 	name  string
 	value reflect.Value
@@ -27,7 +27,7 @@ func numbers(v reflect.Value) (list []number) {
 	return list
 }
 
-// Add adds each counter of one tally to the same counter of the destination.
+// Add adds each field of one struct of event counters to the same field of the destination.
 func Add[T any](to, more *T) {
 	from := numbers(reflect.ValueOf(more).Elem())
 	for i, n := range numbers(reflect.ValueOf(to).Elem()) {
