@@ -13,17 +13,18 @@ type ApplyOptions struct {
 	DryRun bool
 	// Prune deletes the tenants, roles and identities that the file does not list.
 	Prune bool
-	// Plan, if not empty, is the ID of the result of a dry run. The call then fails with
-	// [github.com/quirelog/quire/status.ConditionFailed] unless it would make the same changes.
+	// Plan, if not empty, is the [AccessPlan.ID] that an earlier dry run returned. The call then fails with
+	// [github.com/quirelog/quire/status.ConditionFailed] unless it would make the same changes as that dry run.
 	Plan string
 }
 
 // AccessPlan lists the changes that an access file makes.
 type AccessPlan struct {
-	// ID is a fingerprint of Changes.
+	// ID is a fingerprint of the listed changes. Pass it as [ApplyOptions.Plan] to apply exactly those changes.
 	ID      string
 	Changes []AccessChange
-	// Unlisted holds the deletions that [ApplyOptions.Prune] would add.
+	// Unlisted holds a deletion for each tenant, role or identity that exists but is not in the file. The
+	// deletions are made only with [ApplyOptions.Prune].
 	Unlisted []AccessChange
 }
 

@@ -15,7 +15,7 @@ type addresses struct {
 	seeds []string
 	// order lists each address once, with the most recently failed ones last.
 	order []string
-	// cluster is the ID of the cluster that advertised the non-seed addresses.
+	// cluster is the ID of the cluster whose brokers advertised the addresses that were not passed to Dial.
 	cluster string
 }
 

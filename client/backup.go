@@ -14,7 +14,8 @@ import (
 // BackupCatalog is a page of topic metadata, in the format that `quire backup` reads.
 type BackupCatalog struct {
 	Chunks [][]byte
-	// More is the "after" argument for the next page, or empty on the last page.
+	// More is the topic name to pass to [Admin.BackupCatalog] to get the next page. It is empty on the last
+	// page.
 	More string
 	// Store is the ID of the responding broker's data directory.
 	Store []byte
@@ -74,16 +75,18 @@ type BackupPart struct {
 	Topic     []byte
 	Log, File uint64
 	From      uint64
-	// End is the End of an earlier response. Pass 0 to have the broker report the end of the acknowledged data.
+	// End is the offset at which reading stops, as returned earlier in [BackupRecords.End]. If it is 0, the
+	// broker reports the current end of the acknowledged data.
 	End uint64
-	// FollowsRewrites declares that the caller copies a topic of Redis streams again if a span of it is gone. Brokers
-	// move the live entries of such a topic, so otherwise the request for that span fails.
+	// FollowsRewrites declares that the caller restarts its copy of the topic if the requested data has been
+	// removed. This matters for a topic that stores Redis streams, because brokers move its live entries to
+	// newer segments. Without the flag, a request for removed data of such a topic fails.
 	FollowsRewrites bool
 }
 
 // BackupRecords holds the data read for a [BackupPart].
 type BackupRecords struct {
-	// Gone indicates that the span was removed from the topic, or that the topic was deleted.
+	// Gone indicates that the requested data was removed from the topic, or that the topic was deleted.
 	Gone    bool
 	End     uint64
 	Batches []byte

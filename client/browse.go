@@ -10,7 +10,8 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// browseLevel is the feature level of backward reads, look-ups, histograms, header filters and trims.
+// browseLevel is the feature level (protocol version) that a broker needs for backward reads, record look-ups
+// by ID, histograms, header filters and trims.
 const browseLevel = 6
 
 // MaxHistogramSteps is the maximum number of intervals of a [Histogram].
@@ -38,8 +39,8 @@ type PageItem struct {
 type Page struct {
 	// Items holds the records and gaps, newest first.
 	Items []PageItem
-	// Cursor is the upper bound of the next, older page. End is the upper bound of this page, from which a reader
-	// gets the newer records.
+	// Cursor is the position before this page; pass it to FetchBackward to get the next, older page. End is the
+	// position after this page; a forward read from it returns the newer records.
 	Cursor, End string
 	// AtStart reports that there is no older page. Otherwise Remaining counts the records before Cursor, regardless of
 	// the filter.
@@ -109,7 +110,8 @@ func (c *Client) Record(ctx context.Context, topic, id string) (StoredRecord, er
 
 // Histogram holds the number of records in consecutive intervals of append time.
 type Histogram struct {
-	// Interval i begins at From + i*Step. No interval extends past To.
+	// From and To bound the append times that the histogram covers. Counts[i] is the number of records in the
+	// interval that begins at From + i*Step. No interval extends past To.
 	From, To time.Time
 	Step     time.Duration
 	Counts   []uint64
@@ -132,7 +134,9 @@ func (c *Client) Histogram(ctx context.Context, topic string, from, to From, ste
 	}, nil
 }
 
-// browse performs a request that requires browseLevel and is safe to repeat.
+// browse sends a backward-read, record look-up, histogram or trim request and decodes the response into resp.
+// It fails if the broker is too old for these requests. They are safe to repeat, so it retries after a lost
+// response.
 func (c *Client) browse(ctx context.Context, t wire.Type, req, resp wire.Message, op string) error {
 	_, err := c.do(ctx, call{typ: t, req: req, want: t + 1, resp: resp, retries: unlimitedRetries, level: browseLevel, op: op})
 	return err

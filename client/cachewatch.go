@@ -97,7 +97,8 @@ func (k *Cache) Watch(ctx context.Context, w WatchConfig) iter.Seq2[Change, erro
 	}
 }
 
-// retained yields the current values and records their versions. It reports whether the watch should continue.
+// retained yields the cache's current values at the start of a watch, and stores their versions in seen. It
+// reports whether the watch should continue.
 func (k *Cache) retained(ctx context.Context, w *WatchConfig, seen map[string]keyindex.Version, yield func(Change, error) bool) bool {
 	if !yield(Change{Kind: ResyncBegin}, nil) {
 		return false
@@ -131,7 +132,7 @@ func (k *Cache) retained(ctx context.Context, w *WatchConfig, seen map[string]ke
 	return yield(Change{Kind: ResyncEnd}, nil)
 }
 
-// current returns the version and kind of the record most recently returned by next.
+// current returns the version and the record kind of the record that the walker returned last.
 func (w *walker) current() (keyindex.Version, batch.RecordKind) {
 	v := w.reader.Record()
 	return keyindex.VersionOf(w.reader.Header(), v), v.Kind

@@ -25,8 +25,8 @@ type call struct {
 	// idempotent indicates that the broker deduplicates the request, so it may be retried for up to retryTime
 	// after a connection failure.
 	idempotent bool
-	// conditionFinal indicates that a failed condition can never become true again, not even for an earlier
-	// attempt that is still in transit.
+	// conditionFinal indicates that once the condition of this conditional write has failed, it can never hold
+	// again. An earlier attempt that is still in transit therefore cannot succeed later.
 	conditionFinal bool
 	// longPoll indicates that the broker may hold the request until an event occurs.
 	longPoll bool

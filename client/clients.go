@@ -38,7 +38,8 @@ type Connection struct {
 type ConnectionQuery struct {
 	// Identity, Topic and Protocol are filters, unless they are empty.
 	Identity, Topic, Protocol string
-	// Cursor is the Next of the previous page.
+	// Cursor selects the page. It is empty for the first page, and otherwise the previous page's
+	// [ConnectionPage.Next].
 	Cursor string
 	// Limit is the maximum size of the page, up to 1,000.
 	Limit int
@@ -47,9 +48,10 @@ type ConnectionQuery struct {
 // ConnectionPage is a part of the list of connections.
 type ConnectionPage struct {
 	Connections []Connection
-	// Next is empty after the last page.
+	// Next is the cursor of the next page of connections. It is empty on the last page.
 	Next string
-	// Unreachable maps each node whose connections are missing to the reason.
+	// Unreachable maps the name of each node whose connections could not be listed to the reason for the
+	// failure.
 	Unreachable map[string]string
 }
 

@@ -25,7 +25,7 @@ type ClusterStatus struct {
 	Rebalancing bool
 	// Exposed lists the nodes that are reachable from other hosts without TLS or authentication.
 	Exposed []string
-	// Vnodes are the shards of the catalog, by number.
+	// Vnodes lists the shards of the catalog (the cluster's metadata store), ordered by shard number.
 	Vnodes []Vnode
 	// Warnings describe conditions that need an operator before they cause a failure.
 	Warnings []string
@@ -56,8 +56,8 @@ type NodeUsage struct {
 	Node string
 	// DiskFreeBytes and DiskSizeBytes are both 0 if the file system does not report them.
 	DiskFreeBytes, DiskSizeBytes uint64
-	// The traffic counters are totals since the time Started. An append is counted on the leader of its range,
-	// and a fetch on the node that serves it.
+	// These traffic counters are totals since the time in the Started field. An append is counted on the leader
+	// of its range, and a fetch on the node that serves it.
 	Started                        time.Time
 	AppendedRecords, AppendedBytes uint64
 	FetchedRecords, FetchedBytes   uint64
@@ -82,8 +82,8 @@ type Node struct {
 	// it, and Missing is the number of those that it has not copied yet.
 	Leads, Copies, Missing  int
 	CopyBytes, MissingBytes int64
-	// Written is the write position of the node's data directory. Of two copies of a directory, the one with
-	// the higher value is newer.
+	// Written is a position that advances as the node writes to its data directory. Of two copies of the same
+	// directory, the one with the higher value is newer.
 	Written uint64
 }
 

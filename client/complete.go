@@ -31,11 +31,12 @@ type completedSpan struct {
 	whole bool // this is the last span of its batch
 }
 
-// maxCompletion is the maximum number of spans in a completion.
+// maxCompletion limits how many spans (runs of consecutive records from one batch) have their callbacks run per
+// acquisition of the producer's lock.
 const maxCompletion = 1024
 
-// runCallbacks runs the callbacks of up to maxCompletion finished spans at the front of the Send order. It
-// reports whether there were any.
+// runCallbacks runs the callbacks of the oldest finished records, in Send order. It handles up to maxCompletion
+// runs of consecutive records, and reports whether there were any.
 func (c *completion) runCallbacks(p *Producer) bool {
 	c.dequeue(p)
 	if len(c.spans) == 0 {

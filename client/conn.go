@@ -42,13 +42,13 @@ type conn struct {
 	ended chan struct{}
 	// wakeWatchdog signals the watchdog that a request is outstanding.
 	wakeWatchdog chan struct{}
-	// lent passes around the right to read from the connection, called the read token, while callers read their
-	// own responses instead of the reader goroutine (see lend). The token's value is nil, or the error that
-	// ends the connection. recall signals the reader goroutine to take the token back.
+	// lent is a channel that holds a token granting the right to read from the connection. It is used while
+	// callers read their own responses, in place of the reader goroutine (see lend). The token's value is nil,
+	// or the error that ends the connection. recall signals the reader goroutine to take the token back.
 	lent        chan error
 	recall      chan struct{}
 	interrupter interrupter
-	// spare is a reply kept for reuse by the next call.
+	// spare caches one unused response handler, so that the next call need not allocate one.
 	spare atomic.Pointer[reply]
 
 	mu         sync.Mutex
@@ -65,9 +65,11 @@ type conn struct {
 // request is an outstanding request on a conn.
 type request struct {
 	handler
-	// sent indicates that the broker may have received the whole frame. It is set by the outbox.
+	// sent indicates that the broker may have received the request's whole frame. It is set when the frame is
+	// written to the socket.
 	sent bool
-	// began and due are the watchdog ticks at which the request started and at which its response is expected.
+	// began is the time at which the request started, and due the time by which its response is expected. Both
+	// are counted in ticks of the connection's watchdog timer.
 	began, due int
 }
 
@@ -163,7 +165,8 @@ func (cn *conn) start(
 	select {
 	case cn.slots <- struct{}{}:
 	default:
-		// No slot is free, so block. Trying a non-blocking send first is cheaper in the common case.
+		// The connection has its maximum number of requests in flight, so block until one ends. The
+		// non-blocking attempt comes first because it is cheaper in the common case.
 		select {
 		case cn.slots <- struct{}{}:
 		case <-cn.ended:
@@ -187,8 +190,8 @@ func (cn *conn) start(
 	}
 	id = cn.lastID + 1
 	r := &request{handler: h, began: cn.ticks, due: cn.ticks + expectedWaitTicks(typ, msg)}
-	// Callers that got their responses together tend to send their next requests together, so let them share a
-	// write.
+	// If the previous request overlapped with others, more requests are likely to follow at once. Leave this
+	// frame to the writer goroutine in that case, so that they can share one socket write.
 	alone := len(cn.waiting) == 0 && !cn.overlapped
 	cn.overlapped = len(cn.waiting) > 0
 	cn.countLone(h)
@@ -222,7 +225,7 @@ func (cn *conn) brokenBy(sent bool) *brokenError {
 	return &brokenError{cause: cn.cause, sent: sent}
 }
 
-// write flushes the outbox until the connection ends.
+// write is the connection's writer goroutine. It sends the queued frames until the connection ends.
 func (cn *conn) write(written chan<- struct{}) {
 	defer close(written)
 	for {
@@ -239,8 +242,8 @@ func (cn *conn) write(written chan<- struct{}) {
 	}
 }
 
-// read dispatches responses until the connection ends. It then waits for the writer to exit, so that the sent
-// flags are final, and fails the outstanding requests.
+// read dispatches responses until the connection ends. It then waits for the writer goroutine to exit, so that
+// it is known which requests were sent, and fails the outstanding requests.
 func (cn *conn) read(written <-chan struct{}) {
 	var err error
 	for err == nil {
@@ -327,7 +330,7 @@ func (cn *conn) handleError(f wire.Frame, r *request) error {
 	return nil
 }
 
-// forget unregisters a finished request and releases its slot.
+// forget unregisters a finished request, so that it no longer counts against the limit on requests in flight.
 func (cn *conn) forget(id uint64) {
 	cn.mu.Lock()
 	delete(cn.waiting, id)

@@ -38,15 +38,16 @@ func (g Gap) String() string {
 	return count + "records are missing here (" + g.Reason + ")"
 }
 
-// delivery is a span of a topic, as received from the broker in one frame.
+// delivery is one response frame of a fetch or subscription: a run of records, which may be preceded by a gap
+// (records that the reader missed).
 type delivery struct {
 	slices []slice
-	// start is the cursor after the gap and before the first record. cursor is the position after the last
-	// record.
+	// start is the cursor just before the delivery's first record, past any missed records. cursor is the
+	// position after its last record.
 	start, cursor string
 	gap           *Gap
 	atEnd         bool
-	// records is the number of records selected by the slices, and bytes is the payload size.
+	// records is the number of records in the delivery, and bytes is the size of its payload.
 	records int
 	bytes   int
 }
@@ -59,7 +60,8 @@ type slice struct {
 	entry      int
 }
 
-// deliveryOf validates and decodes a Delivery. The slices alias payload.
+// deliveryOf validates and decodes a Delivery message. The record batches in the result point into payload and
+// are not copied.
 func deliveryOf(m *quirev1.Delivery, payload []byte) (delivery, error) {
 	d := delivery{
 		start:  m.Start,
@@ -116,7 +118,8 @@ type walker struct {
 	left   int // records remaining in the first slice
 	begun  bool
 	reader batch.Reader
-	// decompressed indicates that returned records alias the reader's buffer, so the reader must not be reused.
+	// decompressed indicates that records already returned point into the batch reader's decompression buffer,
+	// so that reader must not be reused.
 	decompressed bool
 
 	headers []record.Header // arena for the headers of upcoming records
@@ -128,13 +131,13 @@ func (w *walker) reset(d *delivery) {
 	w.slices, w.left, w.begun = d.slices, 0, false
 }
 
-// place is the read position in one of a cursor's key ranges. entry is the index of that key range in the
-// cursor.
+// place is a read position within one key range. A cursor holds one position per key range, and entry is the
+// index of this one.
 type place struct {
 	entry int
 	step  cursors.Step
-	// copied indicates that the record is a compaction copy whose original was removed before the reader
-	// reached it.
+	// copied indicates that compaction rewrote this record later in the log, and that its original was removed
+	// before the reader reached it.
 	copied bool
 }
 
@@ -165,7 +168,7 @@ func (w *walker) next() (rec record.Record, at place, ok bool, err error) {
 	}
 }
 
-// open starts reading the first remaining slice.
+// open starts reading the delivery's next batch.
 func (w *walker) open() error {
 	s := w.slices[0]
 	if w.decompressed {

@@ -114,7 +114,8 @@ func (l *link) check(g *dialedConn) error {
 	return status.New(status.Unavailable, "broker at %s belongs to a different cluster", g.addr)
 }
 
-// adopt starts serving the connection g and deprioritizes the other addresses that were tried.
+// adopt starts the goroutine that serves a newly dialed connection, and stores the addresses that its broker
+// advertised. The other addresses that were tried move to the end of the dialing order.
 func (l *link) adopt(g *dialedConn, tried []string) (*conn, error) {
 	l.mu.Lock()
 	l.addrs.deprioritize(slices.DeleteFunc(tried, func(addr string) bool { return addr == g.addr }))

@@ -58,7 +58,8 @@ func (p *Producer) divide(k *producerBatch) *producerBatch {
 	return parts[0]
 }
 
-// partOf returns an empty batch that will receive the records of k in one key range, whose index is lane.
+// partOf returns an empty batch that will receive those records of batch k that belong to one key range. The
+// lane parameter is the index of that key range.
 func (p *Producer) partOf(k *producerBatch, lane int, first uint64) *producerBatch {
 	part := &producerBatch{p: p, routingEpoch: k.routingEpoch, state: batchRetrying, first: first, since: k.since, ambiguousSince: k.ambiguousSince, level: k.level}
 	part.keyRange, _ = p.keyRangeOf(lane).Intersect(k.keyRange)
@@ -79,8 +80,8 @@ func (k *producerBatch) adoptRecord(whole *producerBatch, i int, sequence uint64
 	k.records++
 }
 
-// reorder updates p.order after batch k was divided, so that callbacks still run in Send order. homes[i] is the
-// new batch of k's record i.
+// reorder updates the producer's list of records in Send order after batch k was split by key range, so that
+// callbacks still run in that order. homes[i] is the new batch that holds k's record i.
 func (p *Producer) reorder(k *producerBatch, homes []*producerBatch) {
 	order := make([]span, 0, len(p.order)+len(homes))
 	for _, s := range p.order {

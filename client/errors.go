@@ -19,8 +19,8 @@ func invalid(format string, args ...any) error {
 	return status.New(status.InvalidArgument, format, args...)
 }
 
-// brokenError reports a connection failure to a request. It is never returned to users directly: the request is
-// retried, or outcome converts the error.
+// brokenError reports a connection failure to a request. It is never returned to users directly: either the
+// request is retried, or the error is converted to a status error.
 type brokenError struct {
 	cause error
 	// sent indicates that the broker may have received the whole request.
@@ -46,7 +46,8 @@ func isAmbiguous(err error) bool {
 	return code == status.Unknown || code == status.NoQuorum
 }
 
-// movedError rejects a batch that must be split at new key range boundaries.
+// movedError is the broker's rejection of a batch because the topic's key ranges have changed. The producer
+// must split the batch at the new boundaries and resend it.
 type movedError struct {
 	err  *status.Error
 	cuts []uint64

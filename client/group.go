@@ -33,15 +33,16 @@ type Member struct {
 	stop  context.CancelFunc
 	wg    sync.WaitGroup
 
-	// polls guards the fields below. A poll or commit holds it for reading (there is only one at a time), and
-	// releaseKeys holds it for writing.
+	// polls is a lock that guards the member's read positions. A poll or commit holds it for reading (there is
+	// only one at a time), and releaseKeys holds it for writing.
 	//
-	// at is the position polled so far. done is the cursor up to which the application has finished processing,
-	// and committed is the cursor that the group has stored.
+	// The field "at" is the position polled so far. The field "done" is the cursor up to which the application
+	// has finished processing, and "committed" is the cursor that the group has stored.
 	polls           sync.RWMutex
 	at              cursors.Cursor
 	done, committed string
-	// fenceErr is the error that prevented polled records from being committed. It is cleared on rejoining.
+	// fenceErr is the error with which the group expelled (fenced) this member, so that its polled records
+	// could not be committed. It is cleared when the member rejoins.
 	fenceErr error
 	// uncommitted is the number of records that were polled and are not committed yet.
 	uncommitted int

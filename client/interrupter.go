@@ -12,7 +12,8 @@ import (
 type interrupter struct {
 	done   <-chan struct{}
 	cancel func() bool
-	// acted is signaled after the context is done and the read deadline has been set.
+	// acted is signaled once the watched context is done and the blocked read has been interrupted by setting
+	// the connection's read deadline.
 	acted chan struct{}
 }
 

@@ -7,8 +7,8 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// recordIterator iterates over successive deliveries, yielding each one's gap and then its records. Its
-// position is always just after the last item yielded.
+// recordIterator iterates over successive responses from the broker. For each, it yields any gap (missed
+// records) and then the records. Its position is always just after the last item yielded.
 type recordIterator struct {
 	pos    position
 	walker walker
@@ -30,8 +30,8 @@ func (p *recordIterator) endAt(cursor, from string) (err error) {
 	return nil
 }
 
-// setDelivery makes d the current delivery. The position stays before d's gap until the gap is yielded, so a
-// reader that resumes from it sees the gap again.
+// setDelivery starts iterating over the broker response d. If d reports a gap (missed records), the position
+// stays before the gap until it is yielded, so a reader that resumes from that position sees the gap again.
 func (p *recordIterator) setDelivery(d *delivery) {
 	p.d, p.gap = d, d.gap
 	p.walker.reset(d)
@@ -64,9 +64,9 @@ func (p *recordIterator) next() (record.Record, bool, error) {
 	}
 }
 
-// originalInBounds reports whether a bounded read should yield the current record although it lies past the end
-// of the read. The record is a copy made by compaction, and qualifies if its original was written before the
-// end. A counter checkpoint always qualifies, because its sum may include earlier changes.
+// originalInBounds reports whether a read with an end position should yield the current record although it lies
+// past that end. The record is a copy made by compaction, and qualifies if its original was written before the
+// end. A record that holds a counter's total always qualifies, because the total may include earlier changes.
 func (p *recordIterator) originalInBounds() bool {
 	version, kind := p.walker.current()
 	key := p.walker.reader.Record().Key

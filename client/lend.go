@@ -38,8 +38,9 @@ func (cn *conn) countLone(h handler) {
 	cn.lone = 0
 }
 
-// lend hands the read token to callers if the connection qualifies, and blocks until the reader goroutine is
-// needed again. It returns any read error that a caller encountered.
+// lend pauses the reader goroutine and lets callers read their own responses, if the connection has been
+// carrying one call at a time. It blocks until the reader goroutine is needed again, and returns any read error
+// that a caller encountered.
 func (cn *conn) lend() error {
 	if cn.reader.Buffered() > 0 {
 		return nil

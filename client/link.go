@@ -13,8 +13,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// minPause and maxPause bound the exponential backoff between dial rounds. Jitter keeps the clients of a broker
-// from reconnecting in lockstep.
+// minPause and maxPause bound the exponential backoff between attempts to reconnect. Jitter keeps the clients
+// of a broker from reconnecting in lockstep.
 const (
 	minPause = 20 * time.Millisecond
 	maxPause = 2 * time.Second
@@ -32,18 +32,19 @@ type link struct {
 	running *dialRound // the dial round in progress, or nil
 	// probing is true while another broker is being asked whether the current one is dead.
 	probing bool
-	// pause is the reconnect backoff, measured from the time in since. No address is dialed until it has
-	// elapsed.
+	// pause is the reconnect backoff, and since is the time at which it started. No address is dialed until the
+	// backoff has elapsed.
 	pause time.Duration
 	since time.Time
-	// failure is the error of the last round, or nil if it succeeded.
+	// failure is the error of the last attempt to connect, or nil if it succeeded.
 	failure error
 }
 
 // dialRound is one attempt to connect, covering the whole address list.
 type dialRound struct {
 	done chan struct{}
-	// Either conn or err is set before done is closed.
+	// conn and err hold the result of the attempt to connect. One of them is set before the done channel is
+	// closed.
 	conn *conn
 	err  error
 }
@@ -52,7 +53,8 @@ func newLink(ctx context.Context, cfg *config, tasks *tasks.Group) *link {
 	return &link{cfg: cfg, ctx: ctx, tasks: tasks, addrs: newAddresses(cfg.addrs)}
 }
 
-// clone returns a new, unconnected link with the same addresses.
+// clone returns a new link (a reconnecting connection holder) with the same broker addresses. It is not
+// connected yet.
 func (l *link) clone() *link {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -61,7 +63,7 @@ func (l *link) clone() *link {
 	return other
 }
 
-// connectOnce runs a single dial round unless the link is already connected.
+// connectOnce tries each broker address at most once, unless there already is a connection.
 func (l *link) connectOnce(ctx context.Context) error {
 	cn, r, err := l.connOrRound()
 	if cn != nil || err != nil {
@@ -87,7 +89,7 @@ func (l *link) current() *conn {
 	return l.conn
 }
 
-// lastError returns the error of the last dial round, or nil if it succeeded.
+// lastError returns the error of the last attempt to connect, or nil if it succeeded.
 func (l *link) lastError() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -130,8 +132,8 @@ func (l *link) get(ctx context.Context, p *retryState) (*conn, error) {
 	}
 }
 
-// connOrRound returns the live connection or, if there is none, the dial round to wait for. It starts a round
-// if needed.
+// connOrRound returns the live connection or, if there is none, the connection attempt to wait for. It starts
+// an attempt if none is running.
 func (l *link) connOrRound() (*conn, *dialRound, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

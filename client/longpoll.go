@@ -11,16 +11,17 @@ import (
 // indefinitely. The other half of the broker's limit is reserved for short requests.
 const maxLongPolls = wire.MaxInFlight / 2
 
-// longPollPool spreads long polls and subscriptions over connections. The first link is shared with all other
-// requests. More links are added when the existing ones are full, and are never removed.
+// longPollPool spreads long polls and subscriptions over connections. The first connection is shared with all
+// other requests. More are added when the existing ones are full, and are never removed.
 type longPollPool struct {
 	mu    sync.Mutex
 	links []*link
-	// taken is the number of long polls on each link.
+	// taken is the number of long polls on each of the pool's connections.
 	taken []int
 }
 
-// acquire returns a link for a long poll, and a function to call when the request has ended.
+// acquire returns a connection holder with capacity for another long poll, and a function to call when the
+// request has ended.
 func (w *longPollPool) acquire() (l *link, leave func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

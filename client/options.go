@@ -41,13 +41,14 @@ type config struct {
 	tls   *tls.Config
 	// certificate, if non-nil, returns the client certificate.
 	certificate func() (*tls.Certificate, error)
-	// token, if non-nil, returns a token that replaces login.
+	// token, if non-nil, returns a token from an identity provider. It is used instead of the credentials in
+	// the URL.
 	token            func(context.Context) (string, error)
 	lazy             bool
 	dialTimeout      time.Duration
 	reconnectTimeout reconnectTimeout
 	produceRetries   int
-	// onShortWindow may be nil.
+	// onShortWindow is the callback set by [OnShortDuplicateWindow], or nil.
 	onShortWindow func(topic string, covered time.Duration)
 }
 

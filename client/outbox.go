@@ -56,7 +56,7 @@ type writeBuffer struct {
 	held   int // bytes reserved for these frames
 }
 
-// frame records the byte offset at which a frame ends in a writeBuffer.
+// frame holds the byte offset at which one protocol frame ends in the buffer of outgoing data.
 type frame struct {
 	end     int
 	request *request // nil for control frames
@@ -102,9 +102,9 @@ func (o *outbox) reserve(ctx context.Context, ended <-chan struct{}, n int) erro
 	}
 }
 
-// put queues a frame. The held argument is the number of bytes already reserved for it. The alone flag means
-// that no other frame is expected soon, so put tries a non-blocking write itself when the outbox is idle. It
-// fails only if the frame is too large.
+// put queues a frame for sending. The parameter "held" is the number of queue bytes already reserved for it. If
+// "alone" is set, no other frame is expected soon, so put tries a non-blocking write itself when nothing else
+// is being sent. It fails only if the frame is too large.
 func (o *outbox) put(
 	typ wire.Type, id uint64, msg wire.Message, payload []byte, r *request, held int, alone bool,
 ) error {
@@ -156,7 +156,8 @@ func (o *outbox) dequeue() writeBuffer {
 	return p
 }
 
-// release returns reserved bytes and wakes waiters. The caller must hold o.mu.
+// release frees reserved space in the send queue and wakes the goroutines that wait for space. The caller must
+// hold o.mu.
 func (o *outbox) release(held int) {
 	o.held -= held
 	if o.freed != nil {

@@ -127,8 +127,8 @@ func (m *Member) applyAssignment(ctx context.Context) (<-chan struct{}, error) {
 	if next == nil {
 		return changed, nil
 	}
-	// The pending assignment may predate the last commit, so fetch the current one. Then acknowledge it, so
-	// that the released keys are reassigned immediately.
+	// The assignment received by the heartbeat may predate the last commit, so fetch the current one. Then
+	// acknowledge it, so that the group can immediately reassign the keys that this member gave up.
 	res, err := m.sync(ctx, &quirev1.SyncGroupRequest{Member: m.id, Turn: m.generation})
 	if err == nil {
 		m.at, err = decodeCursor(res.Cursor)
@@ -260,7 +260,7 @@ func (m *Member) commit(ctx context.Context) error {
 	return err
 }
 
-// sendCommit sends m.done to the group.
+// sendCommit asks the group to store the cursor up to which the application has finished processing.
 func (m *Member) sendCommit(ctx context.Context) error {
 	res, err := m.sync(ctx, &quirev1.SyncGroupRequest{Member: m.id, Turn: m.generation, HeardTurn: m.generation, Cursor: m.done})
 	if status.CodeOf(err) == status.MemberFenced {

@@ -7,10 +7,12 @@ import "time"
 // If the processing time barely depends on the size, as with a bulk insert, the size keeps growing.
 type pollSizer struct {
 	size int
-	// given is the number of records returned by the last poll, and at is when they were returned.
+	// given is the number of records that the last poll returned. The field "at" is the time at which it
+	// returned them.
 	given int
 	at    time.Time
-	// before and beforeTook are the record count and processing time of the last poll before the size changed.
+	// before and beforeTook are the record count and the processing time of the last poll that used the
+	// previous poll size.
 	before     int
 	beforeTook time.Duration
 }

@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// probeTimeout limits a probe. It allows time for the other brokers to elect a leader.
+	// probeTimeout limits how long the client asks another broker whether the current one is dead. It allows
+	// time for the other brokers to elect a leader.
 	probeTimeout = 5 * time.Second
 	// probeInterval is the delay between status requests while the cluster has no leader.
 	probeInterval = 200 * time.Millisecond
@@ -58,7 +59,7 @@ func (l *link) probe(cn *conn) {
 	}
 }
 
-// reportsDead reports whether the broker behind cn considers the suspect's broker dead.
+// reportsDead asks the broker at the other end of cn whether the cluster considers the suspected broker dead.
 func (cn *conn) reportsDead(ctx context.Context, suspect *conn) bool {
 	for !suspect.broken() {
 		var m quirev1.ClusterStatusResponse
@@ -93,8 +94,8 @@ func isNodeDead(nodes []*quirev1.Node, addrs []string) bool {
 	return dead
 }
 
-// replace switches the link from cn to other. It returns false if cn is no longer current or a dial round is
-// running.
+// replace makes the client use the given new connection instead of cn. It returns false if cn is no longer the
+// current connection, or if a reconnect is in progress.
 func (l *link) replace(cn, other *conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -49,7 +49,8 @@ type Producer struct {
 	cancel context.CancelCauseFunc // the cause is nil for a normal close
 	done   chan struct{}           // closed when the producer's goroutines have exited
 
-	// wake wakes the sender goroutine, and wakeCompleter the callback goroutine.
+	// wake is a channel that wakes the goroutine that sends batches. wakeCompleter wakes the goroutine that
+	// runs callbacks.
 	wake          chan struct{}
 	wakeCompleter chan struct{}
 
@@ -64,17 +65,18 @@ type Producer struct {
 	lanes        []*producerBatch
 	boundaries   []ident.Position
 	routingEpoch int // incremented when the boundaries change
-	// batchBytes is the size at which a batch is full. It keeps the open batches within half of the buffer, so
-	// that full batches can queue while others are in flight.
+	// batchBytes is the size at which a batch is full. It is chosen so that all batches still being filled take
+	// at most half of the producer's buffer. Full batches can then queue while others are in flight.
 	batchBytes int
 	ready      []*producerBatch
 	pending    []*producerBatch
 	inFlight   int
-	// order maps the uncompleted records to their batches, in Send order.
+	// order lists the records whose callbacks have not run yet, in Send order, as runs of consecutive records
+	// in the same batch.
 	order []span
 	// needsRetry is set when a pending batch must be resent.
 	needsRetry bool
-	// builders is the number of builders allocated, and spares holds the unused ones.
+	// builders is the number of batch builders (encoding buffers) allocated, and spares holds the unused ones.
 	builders int
 	spares   []*batch.Builder
 
@@ -246,7 +248,8 @@ func (p *Producer) add(rec *record.Record, size int, done func(error)) error {
 	return nil
 }
 
-// trackRecord does the bookkeeping for a record that was added to k.
+// trackRecord counts a record that was added to batch k, and remembers its callback and its position in Send
+// order.
 func (p *Producer) trackRecord(k *producerBatch, bytes int, done func(error)) {
 	k.records++
 	p.accepted++
@@ -275,10 +278,11 @@ func (p *Producer) trackRecord(k *producerBatch, bytes int, done func(error)) {
 	}
 }
 
-// spanSize is the number of bytes counted against the producer's buffer limit for each entry of Producer.order.
+// spanSize is the number of bytes counted against the producer's buffer limit for tracking one run of
+// consecutive records in the same batch.
 const spanSize = 16
 
-// doneSize is the buffer space charged for a callback.
+// doneSize is the number of bytes counted against the producer's buffer limit for each record's callback.
 const doneSize = 16
 
 // sizeOf estimates the buffer space that rec needs.
@@ -290,10 +294,10 @@ func sizeOf(rec *record.Record) int {
 	return n
 }
 
-// closeLane moves the lane's open batch to the ready queue. If the sender goroutine has fallen behind on
-// sealing (encoding) batches, the batch is sealed here. That limits the number of batch builders (see
-// maxBuilders), which keeps them in the CPU cache and stores queued batches at their exact size. The caller
-// must hold p.mu.
+// closeLane moves the batch being filled for one key range to the queue of batches to send. If the sender
+// goroutine has fallen behind on encoding batches, the batch is encoded here. That limits the number of batch
+// builders (see maxBuilders), which keeps them in the CPU cache and stores queued batches at their exact size.
+// The caller must hold p.mu.
 func (p *Producer) closeLane(lane int) {
 	k := p.lanes[lane]
 	p.lanes[lane] = nil
@@ -305,7 +309,8 @@ func (p *Producer) closeLane(lane int) {
 	signal(p.wake)
 }
 
-// closeAllLanes moves all open batches to the ready queue, oldest first. The caller must hold p.mu.
+// closeAllLanes moves every batch that is still being filled to the queue of batches to send, oldest first. The
+// caller must hold p.mu.
 func (p *Producer) closeAllLanes() {
 	for {
 		lane, k := p.oldest()

@@ -27,19 +27,20 @@ type producerBatch struct {
 	bytes int
 	// first and last are the sequence numbers of the first and last record.
 	first, last uint64
-	// fields holds the producer fields to encode in the batch.
+	// fields holds the producer ID, session and sequence numbers that are encoded in the batch for
+	// deduplication.
 	fields batch.Producer
 	// sent indicates that payload was passed to a connection and must no longer be modified.
 	sent bool
 	// since is when the first record was added. It is set only if ProducerLinger is in use.
 	since time.Time
-	// dones holds the callbacks in record order, omitting trailing nils. completed is the number of records
-	// dequeued for completion.
+	// dones holds the records' callbacks in order, omitting trailing nils. completed is the number of records
+	// whose callbacks have run or are about to run.
 	dones     []func(error)
 	completed int
 
-	// keyRange covers the batch's records. routingEpoch identifies the set of boundaries that keyRange was
-	// derived from.
+	// keyRange is the part of the keyspace that contains the batch's records. routingEpoch identifies the
+	// version of the topic's key range boundaries from which keyRange was taken.
 	keyRange     keyspace.KeyRange
 	routingEpoch int
 	// keyRanges is the number of key ranges that the producer knew of when it last sent the batch.

@@ -40,7 +40,7 @@ func (p *Producer) scheduleRetry(k *producerBatch, err error) bool {
 // brokers keep deduplication state.
 const retryTime = time.Hour
 
-// hasRetries reports whether a batch has failed since the last prepareRetries.
+// hasRetries reports whether any batch has failed and needs to be resent.
 func (p *Producer) hasRetries() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -67,8 +67,8 @@ func (p *Producer) prepareRetries() (refusal error) {
 	return refusal
 }
 
-// retryContext returns a context that expires when the oldest ambiguous batch reaches retryTime. The caller
-// must hold p.mu.
+// retryContext returns a context that expires when the oldest batch with an unknown outcome has been retried
+// for retryTime. The caller must hold p.mu.
 func (p *Producer) retryContext() (context.Context, context.CancelFunc) {
 	var first time.Time
 	for _, k := range p.pending {

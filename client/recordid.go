@@ -20,7 +20,7 @@ func (r *Reader) RecordID() string { return r.id() }
 // RecordID returns the ID of the record most recently yielded. See [Reader.RecordID].
 func (s *Subscription) RecordID() string { return s.id() }
 
-// id computes the record ID on demand from the walker's position.
+// id computes the ID of the record most recently yielded, from its position in the log.
 func (p *recordIterator) id() string {
 	if p.d == nil || !p.walker.begun {
 		return ""
@@ -46,15 +46,18 @@ func (m *Member) RecordID(i int) string { return m.polled.id(i) }
 type polledRecords struct {
 	begin cursors.Cursor
 	runs  []run
-	// delivery holds the records, so that the position after any of them can be computed.
+	// delivery is the broker response that contained the polled records. It is kept so that the cursor after
+	// any of them can be computed.
 	delivery *delivery
-	// busy marks the parts of the keyspace that hold these records, until the application has processed them.
+	// busy marks the parts of the keyspace that contain the last poll's records. The member does not give up
+	// those parts until the application has processed the records.
 	busy keyspaceBitmap
 }
 
 // run is a sequence of records with consecutive offsets and the same append time.
 type run struct {
-	// first is the run's first index among the polled records; entry is the index of its key range in the cursor.
+	// first is the index, among the polled records, of the first record in this run of consecutive offsets.
+	// entry is the index of the records' key range in the cursor.
 	first, entry int
 	from, next   ident.Offset
 	appended     ident.Timestamp
@@ -89,7 +92,7 @@ func (g *polledRecords) load(topic string, d *delivery) ([]record.Record, error)
 	}
 }
 
-// keyRange returns the key range of a cursor entry.
+// keyRange returns the key range at the given index in the cursor, which holds one position per key range.
 func (g *polledRecords) keyRange(entry int) keyspace.KeyRange {
 	if entry >= len(g.begin.Entries) {
 		// The cursor could not be interpreted, probably because a newer broker issued it.

@@ -26,7 +26,7 @@ func (b *keyspaceBitmap) mark(key []byte, in keyspace.KeyRange) {
 	}
 }
 
-// free returns the unmarked parts of a key range, in order.
+// free returns, in order, the parts of a key range in which the application is not processing any record.
 func (b *keyspaceBitmap) free(in keyspace.KeyRange) (parts []keyspace.KeyRange) {
 	for part := in.First >> (64 - busyBits); part <= in.Last>>(64-busyBits); part++ {
 		if b[part/64]>>(part%64)&1 == 1 {

@@ -20,7 +20,7 @@ type retryState struct {
 
 	waited     time.Duration
 	rejections int
-	// throttled is the time spent waiting for quotas, which does not count as an outage.
+	// throttled is the time spent waiting because of quotas. It does not count against the reconnect timeout.
 	throttled time.Duration
 }
 
@@ -83,8 +83,8 @@ func canRetryNow(err error) bool {
 	return false
 }
 
-// keepsRetrying reports whether a long-running operation should retry after an error that would fail a single
-// call. The error may clear eventually, and nothing would restart the operation.
+// keepsRetrying reports whether a long-running operation, such as a subscription, should retry after an error
+// that would fail a single call. Such errors may clear eventually, and a failed operation would stay stopped.
 func (p *retryState) keepsRetrying(ctx context.Context, err error) bool {
 	switch code := status.CodeOf(err); {
 	case p.tries > 0, ctx.Err() != nil, code == status.SlowConsumer, code == status.MemberFenced, code == status.Quota:
@@ -138,7 +138,7 @@ const (
 	maxFailoverDelay = 100 * time.Millisecond
 )
 
-// spend adds the time since begin to the time waited.
+// spend adds the time elapsed since the given instant to the total that the operation has waited for a broker.
 func (p *retryState) spend(begin time.Time) { p.waited += time.Since(begin) }
 
 // timer returns a deadline that fires when the timeout is used up, or never if there is no timeout.

@@ -9,9 +9,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// partialBatchWindow is the number of batches in flight at which a partial batch is held back. With one batch
-// being synced and one queued, the broker's disk never idles. Further batches would only queue at the broker,
-// when they could be growing here.
+// partialBatchWindow is the number of batches in flight at which the producer holds back a batch that is not
+// full. With one batch being synced and one queued, the broker's disk never idles. Further batches would only
+// wait at the broker, so it is better to keep filling them in the client.
 const partialBatchWindow = 2
 
 // run is the producer's sender goroutine. It sends batches until the producer is closed, and then fails the
@@ -198,7 +198,8 @@ func (p *Producer) seal(k *producerBatch) bool {
 	return true
 }
 
-// finish seals k, or rewrites the producer fields in its payload if it is already sealed.
+// finish encodes batch k for sending. If k is already encoded, it only updates the producer ID and sequence
+// fields in the payload.
 func (p *Producer) finish(k *producerBatch) (err error) {
 	if k.sent {
 		k.payload = bytes.Clone(k.payload) // a failed connection may still be reading the old payload
@@ -210,8 +211,8 @@ func (p *Producer) finish(k *producerBatch) (err error) {
 	return asStatus(status.Internal, err)
 }
 
-// sealAhead seals one batch in the ready queue and reports whether there was one. Sealing early frees builders
-// for reuse, so they stay in the CPU cache however much is buffered.
+// sealAhead encodes one of the batches that wait to be sent, and reports whether there was one. Encoding early
+// frees batch builders for reuse, so they stay in the CPU cache however much is buffered.
 func (p *Producer) sealAhead() bool {
 	p.mu.Lock()
 	i := slices.IndexFunc(p.ready, func(k *producerBatch) bool { return k.builder != nil })

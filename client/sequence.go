@@ -82,7 +82,7 @@ func (p *Producer) positionOf(rec *record.Record, sequence uint64) ident.Positio
 	return producers.KeylessPosition(p.id, p.session, sequence)
 }
 
-// keyRangeOf returns the key range of a lane.
+// keyRangeOf returns the bounds of the topic's key range with the given index.
 func (p *Producer) keyRangeOf(lane int) keyspace.KeyRange {
 	keyRange := keyspace.Full()
 	if lane > 0 {
@@ -94,15 +94,17 @@ func (p *Producer) keyRangeOf(lane int) keyspace.KeyRange {
 	return keyRange
 }
 
-// setProducerFields fills in the producer fields of a batch that is about to be sent.
+// setProducerFields fills in the producer ID and the sequence fields, which the broker uses for deduplication
+// and ordering, in a batch that is about to be sent.
 func (p *Producer) setProducerFields(k *producerBatch) {
 	k.fields = batch.Producer{ID: p.id, Session: p.session, First: k.first, KeyRange: k.keyRange}
 	k.fields.Floor, k.fields.Prev = p.floorAndPrev(k)
 }
 
 // floorAndPrev computes two sequence numbers for batch k from the earlier batches that overlap its key range.
-// Every record up to floor has a final outcome, and prev is the last earlier record that may still reach the
-// broker. A failed batch may still arrive, so it counts towards prev until floor passes it.
+// The first, "floor", is the sequence number up to which every record has a final outcome. The second, "prev",
+// is the last earlier record that may still reach the broker. A failed batch may still arrive, so it counts
+// towards prev until floor passes it.
 func (p *Producer) floorAndPrev(k *producerBatch) (floor, prev uint64) {
 	floor = k.first - 1
 	for _, o := range p.pending {
@@ -116,8 +118,9 @@ func (p *Producer) floorAndPrev(k *producerBatch) (floor, prev uint64) {
 			prev = max(prev, o.last)
 		}
 	}
-	// prev must be below k's first sequence number. After a batch has been split by key range, the sequence
-	// numbers of its parts interleave, so an earlier batch may end after k starts.
+	// The sequence number of the preceding record (prev) must be below k's first one. After a batch has been
+	// split by key range, the sequence numbers of the new batches interleave, so an earlier batch may end after
+	// k starts.
 	return floor, max(floor, min(prev, k.first-1))
 }
 

@@ -7,8 +7,9 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
-// TopicShare is a rule by which a tenant lets another tenant read its topics. An identity of the reader also needs a
-// rule that names them, such as "read:acme/default/orders", and uses their full names.
+// TopicShare is a rule by which a tenant lets another tenant read its topics. An identity in the reading tenant
+// also needs a permission rule for those topics, such as "read:acme/default/orders", and must use their full
+// names.
 type TopicShare struct {
 	// Topic is a topic name, or a prefix that ends in *. A short name refers to the client's own tenant.
 	Topic string

@@ -96,10 +96,12 @@ func (st *stream) dequeue() (*delivery, error) {
 	return &d, nil
 }
 
-// healthyStreamAge is the age at which a stream counts as having been served, even if no record arrived.
+// healthyStreamAge is how long a subscription's stream must stay open to count as successful, even if no record
+// arrived.
 const healthyStreamAge = time.Second
 
-// subscribe opens a stream at s.resume, reconnecting if necessary.
+// subscribe asks the broker to stream records from the subscription's resume position, reconnecting if
+// necessary.
 func (s *Subscription) subscribe() (*stream, error) {
 	for {
 		cn, err := s.link.get(s.open, &s.retry)
@@ -184,7 +186,8 @@ func (s *Subscription) reopen(why error) error {
 	return nil
 }
 
-// consumed accumulates credit, and returns it to the broker once it reaches a quarter of the window.
+// consumed adds what the application has read to the pending flow-control credit. The credit is sent to the
+// broker once it reaches a quarter of the subscription's window.
 func (s *Subscription) consumed(c credit) {
 	s.owed.records += c.records
 	s.owed.bytes += c.bytes
@@ -193,7 +196,7 @@ func (s *Subscription) consumed(c credit) {
 	}
 }
 
-// grant sends the accumulated credit to the broker.
+// grant sends the pending flow-control credit to the broker, which allows it to send more records.
 func (s *Subscription) grant() {
 	if s.owed == (credit{}) {
 		return

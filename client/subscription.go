@@ -21,7 +21,7 @@ type Subscription struct {
 	topic string
 	cfg   subscribeConfig
 	// ctx is the caller's context, kept to distinguish its cancellation from a call to Close. Blocking
-	// operations use the derived context in the field open, which is canceled in both cases.
+	// operations use a derived context, which is canceled in both cases.
 	ctx     context.Context
 	open    context.Context
 	end     context.CancelFunc

@@ -53,8 +53,8 @@ type TopicDescription struct {
 
 // KeyUsage estimates the space usage of a cache or counter topic, in bytes.
 type KeyUsage struct {
-	// Live bytes are still needed and Dead bytes are obsolete. Reclaimable is the part of Dead that is in
-	// sealed segments.
+	// Live is the size of the records that are still needed, and Dead the size of the obsolete ones.
+	// Reclaimable is the part of Dead that lies in sealed segments, where compaction can remove it.
 	Live, Dead, Reclaimable uint64
 }
 

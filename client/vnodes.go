@@ -10,11 +10,13 @@ import (
 // Vnode describes one shard of a cluster's catalog. It is intended for operators.
 type Vnode struct {
 	Number int
-	// Parts gives the vnode's size: it owns 1/Parts of the topic name space.
+	// Parts is the size of this catalog shard as a denominator: if Parts is 4, the shard owns a quarter of all
+	// possible topic names.
 	Parts          int
 	Topics, Ranges int
-	// Led indicates that a majority of the voters is reachable, so the vnode's topics can be created and
-	// changed. Splitting indicates that a split is pending and will complete automatically.
+	// Led indicates that a majority of this catalog shard's Raft voters is reachable, so its topics can be
+	// created and changed. Splitting indicates that a split of the shard is pending and will complete
+	// automatically.
 	Led, Splitting bool
 	// Leader and Voters are node names. They are empty for a standalone broker.
 	Leader string
@@ -28,13 +30,13 @@ func vnodeOf(m *quirev1.Vnode) Vnode {
 	}
 }
 
-// GrowVnodes splits the largest vnodes until the cluster has the given number of them. Vnodes with many topics
-// are also split automatically.
+// GrowVnodes splits the largest vnodes (shards of the catalog) until the cluster has the given number of them.
+// Vnodes with many topics are also split automatically.
 func (a *Admin) GrowVnodes(ctx context.Context, to int) error {
 	return a.plan(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_GROW_VNODES, Number: int64(to)}, "adding vnodes")
 }
 
-// SplitVnode moves half of a vnode's topics to a new vnode.
+// SplitVnode moves half of the topics of a vnode (a shard of the catalog) to a new vnode.
 func (a *Admin) SplitVnode(ctx context.Context, number int) error {
 	_, err := a.c.do(ctx, call{
 		typ: wire.TypePlanRequest, req: &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_SPLIT_VNODE, Number: int64(number)},

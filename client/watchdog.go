@@ -92,15 +92,19 @@ func (cn *conn) monitor(d *probeSchedule) {
 	}
 }
 
-// probeSchedule decides when to probe a broker. Its fields count ticks.
+// probeSchedule decides when to ask other brokers whether the current broker is dead. Its fields count ticks of
+// the connection's watchdog timer.
 type probeSchedule struct {
-	// pause is the probe interval while a response is overdue; left is the time until the next probe.
+	// While a response is overdue, the client repeatedly asks other brokers whether this one is dead. pause is
+	// the interval between those checks, and left is the number of ticks until the next one.
 	pause, left int
-	// idle is the time since the last probe of a broker that was merely quiet.
+	// idle is the number of ticks since the client last asked other brokers about this one merely because it
+	// was quiet.
 	idle int
 }
 
-// tick advances the schedule and reports whether to probe now.
+// tick advances the schedule by one watchdog tick, and reports whether to ask other brokers now if the current
+// one is dead.
 func (d *probeSchedule) tick(late, idle bool) bool {
 	d.left--
 	d.idle++

@@ -18,9 +18,9 @@ type Diagnosis struct {
 	Cause string
 	// Code is the error code if the cause is that the broker rejects the consumer's requests.
 	Code status.Code
-	// What explains the cause, and Do suggests a remedy.
+	// What is a sentence that explains the cause, and Do is a suggested remedy.
 	What, Do string
-	// Also describes hot keys that slow the topic down, if there are any.
+	// Also is an additional note about hot keys that slow the topic down. It is empty if there are none.
 	Also string
 }
 

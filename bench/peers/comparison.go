@@ -11,20 +11,21 @@ import (
 	"github.com/quirelog/quire/internal/cli/bench"
 )
 
-// comparison is one workload at one durability setting, measured against one client mode of a peer.
+// comparison is one workload at one durability setting, run against Quire and against a competing system (the
+// peer) in one of its client modes.
 type comparison struct {
 	Shape string
 	// Always syncs every write before it is acknowledged. Otherwise Quire syncs every second, and JetStream at
 	// its default of every two minutes.
 	Always bool
-	// Quire holds the arguments of `quire bench`, and Peer is the equivalent job for the peer.
+	// Quire holds the arguments of `quire bench`, and Peer is the equivalent job for the competing system.
 	Quire []string
 	Peer  peerJob
 	// Writes compares the write phase of a key workload instead of the read phase.
 	Writes bool
 }
 
-// Name returns the comparison's name, in the form shape/durability/mode.
+// Name returns the comparison's name, in the form workload/durability/mode.
 func (c comparison) Name() string {
 	durability := "interval"
 	if c.Always {
@@ -155,7 +156,7 @@ func (c comparison) quireArgs(s settings) []string {
 	return append(args, "--json")
 }
 
-// peer runs the peer's side.
+// peer runs the competing system's side of a comparison.
 func (c comparison) peer(ctx context.Context, sys systems, s settings, dir string, seed uint64) (r bench.Result, err error) {
 	text, err := json.Marshal(c.Peer.forRun(runParams{settings: s, systems: sys, always: c.Always, seed: seed, dir: dir}))
 	if err != nil {

@@ -27,7 +27,8 @@ type node struct {
 // deployment is a Redis server, a single Quire broker or a Quire cluster.
 type deployment []node
 
-// deployments holds the subjects of one shape: one for each Quire binary, followed by Redis if it is the baseline.
+// deployments holds the systems that one benchmark compares: one for each Quire binary, followed by Redis if it
+// is the baseline.
 type deployments []deployment
 
 func (all deployments) stop() {
@@ -38,7 +39,7 @@ func (all deployments) stop() {
 	stopping.Wait()
 }
 
-// deploy starts the servers of a shape and prepares them for the workload.
+// deploy starts the servers that a benchmark needs and prepares them for its workload.
 func (t *targetRun) deploy(ctx context.Context, w workload, nodes int, withRedis bool) (deployments, error) {
 	all, err := t.startServers(ctx, nodes, withRedis)
 	if err != nil {

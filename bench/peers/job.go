@@ -55,8 +55,8 @@ const jetstreamCommand = "jetstream"
 type job struct {
 	Mode    string `json:"way"`
 	Payload int    `json:"payload_bytes"`
-	// InFlight is the number of concurrent requests (sync), messages per connection (async) or batches
-	// (atomic).
+	// InFlight limits concurrency. Depending on the publish mode, it counts requests (sync mode),
+	// unacknowledged messages per connection (async mode) or batches (atomic mode).
 	InFlight    int    `json:"in_flight,omitempty"`
 	Connections int    `json:"connections"`
 	Subscribers int    `json:"subscribers,omitempty"`

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// Parameters that all shapes with a target share.
+// Load parameters that all benchmarks of the targets subcommand share.
 const (
 	loadConnections = 50
 	pipelineDepth   = 16
@@ -190,9 +190,9 @@ func readBytes(in *bufio.Reader, n int) ([]byte, error) {
 	return b, err
 }
 
-// drive calls every sender in a loop, with the keys that next puts into a buffer of the given size, until next
-// returns none. It returns the number of keys sent. ctx is the context of the senders' connections; the first error
-// cancels it, which unblocks the other senders.
+// drive calls every sender in a loop. The callback "next" fills a buffer of the given size with the keys for
+// each call, and ends the loop by returning none. drive returns the number of keys sent. ctx is the context of
+// the senders' connections; the first error cancels it, which unblocks the other senders.
 func drive(
 	ctx context.Context, cancel context.CancelCauseFunc, senders []sender, size int, next func(buffer []int) []int,
 ) (int, error) {

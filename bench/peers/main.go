@@ -123,7 +123,7 @@ func compareAll(ctx context.Context, s settings, chosen []comparison, stdout, st
 	return r.write(s.out)
 }
 
-// named is a comparison or a shape.
+// named is a benchmark that the -only flag can select by name.
 type named interface{ Name() string }
 
 func printNames[T named](out io.Writer, all []T) {
@@ -132,7 +132,7 @@ func printNames[T named](out io.Writer, all []T) {
 	}
 }
 
-// choose returns the elements whose name contains any of the comma-separated words in only.
+// choose returns the benchmarks whose name contains any of the comma-separated words of the -only flag.
 func choose[T named](all []T, only string) (chosen []T) {
 	for _, c := range all {
 		for word := range strings.SplitSeq(only, ",") {

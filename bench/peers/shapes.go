@@ -5,7 +5,8 @@ import (
 	"fmt"
 )
 
-// shape is one row of the targets table: a workload, the way it is measured, and the ratio that it should reach.
+// shape is one benchmark of the targets subcommand: a workload, the way it is measured, and the ratio to a
+// baseline that it should reach.
 type shape struct {
 	name     string
 	workload workload
@@ -17,7 +18,7 @@ type shape struct {
 	measure func(*targetRun, context.Context, workload) ([]pairedRuns, error)
 }
 
-// Name returns the name by which -only selects the shape.
+// Name returns the name by which the -only flag selects this benchmark.
 func (s shape) Name() string { return s.name }
 
 // target is the lowest acceptable ratio, or the highest if atMost is set.
@@ -40,7 +41,7 @@ func (t target) String() string {
 	return fmt.Sprintf("≥ %g", t.ratio)
 }
 
-// shapes returns all shapes that have a target.
+// shapes returns all benchmarks of the targets subcommand.
 func shapes() (all []shape) {
 	for _, p := range []protocol{protocolRedis, protocolNative, protocolHTTP} {
 		for _, w := range []workload{{p, opSet, 1}, {p, opGet, 1}, {p, opGet, pipelineDepth}, {p, opIncr, 1}} {

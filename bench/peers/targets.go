@@ -16,16 +16,17 @@ import (
 	"github.com/quirelog/quire/internal/cli/bench"
 )
 
-// targetsCommand is the subcommand that measures the shapes with a target.
+// targetsCommand is the name of the subcommand that checks Quire's performance against target ratios.
 const targetsCommand = "targets"
 
-// targetRun measures shapes. Every shape gets new servers, so that it does not pay for the compaction or garbage
-// of an earlier one.
+// targetRun holds the state of the targets subcommand. Every benchmark gets new servers, so that it does not
+// pay for the compaction or garbage of an earlier one.
 type targetRun struct {
 	settings
 	keys    int
 	readers int
-	// writes is how often the shape memory writes each key. A single pass would not fill the broker's caches.
+	// writes is how many times the memory benchmark writes each key. A single pass would not fill the broker's
+	// caches.
 	writes int
 	// idleTime is the time between the end of the load and the measurement of memory.
 	idleTime time.Duration
@@ -104,7 +105,8 @@ func (t *targetRun) locateServers(ctx context.Context, chosen []shape, out io.Wr
 	return nil
 }
 
-// measureAll measures the shapes and prints the table. A failed shape gets no row and does not stop the others.
+// measureAll runs the benchmarks and prints the table of results. A failed benchmark gets no row and does not
+// stop the others.
 func (t *targetRun) measureAll(ctx context.Context, chosen []shape, stdout, stderr io.Writer) error {
 	// Like redis-benchmark, the load generator uses one thread. Idle threads of the Go scheduler would spin on the
 	// cores that the servers need.
@@ -128,8 +130,8 @@ func (t *targetRun) measureAll(ctx context.Context, chosen []shape, stdout, stde
 	return errors.Join(printTargets(stdout, rows), failures, ctx.Err())
 }
 
-// alternate calls measure for each of n subjects in every round, and returns the values by subject and round. Odd
-// rounds run in reverse order, so that a drift in the machine's speed does not favour one subject.
+// alternate measures each of n systems once per round, and returns the values indexed by system and round. Odd
+// rounds run in reverse order, so that a drift in the machine's speed does not favour one system.
 func alternate(rounds, n int, measure func(subject int) (float64, error)) ([][]float64, error) {
 	values := make([][]float64, n)
 	for round := range rounds {

@@ -9,11 +9,12 @@ import (
 	"github.com/quirelog/quire/internal/cli/bench"
 )
 
-// pairedRuns holds one measurement and one baseline value for each round.
+// pairedRuns holds a measured value and a baseline value for each repetition of a benchmark.
 type pairedRuns struct{ measured, baseline []float64 }
 
-// ratio summarizes the ratios within each round, which vary less than the values do. It leaves out a round whose
-// baseline is zero, such as a CPU time below the clock's resolution.
+// ratio summarizes the ratios of measurement to baseline, taken within each repetition, because they vary less
+// than the raw values do. It leaves out a repetition whose baseline is zero, such as a CPU time below the
+// clock's resolution.
 func (p pairedRuns) ratio() bench.Spread {
 	var ratios []float64
 	for i, b := range p.baseline {
@@ -24,7 +25,7 @@ func (p pairedRuns) ratio() bench.Spread {
 	return bench.SpreadOf(ratios)
 }
 
-// pairWithLast pairs each subject's values with those of the last subject, which is the baseline.
+// pairWithLast pairs the measurements of each system with those of the last system, which is the baseline.
 func pairWithLast(values [][]float64) (pairs []pairedRuns) {
 	last := len(values) - 1
 	for _, v := range values[:last] {
@@ -45,7 +46,7 @@ func slowestFollower(rates [][]float64, leader int) pairedRuns {
 	return slices.MinFunc(followers, func(a, b pairedRuns) int { return cmp.Compare(a.ratio().Median, b.ratio().Median) })
 }
 
-// targetRow is the result of one shape for one Quire binary.
+// targetRow is the result of one benchmark for one Quire binary.
 type targetRow struct {
 	shape  shape
 	binary string

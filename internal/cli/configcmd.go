@@ -54,7 +54,8 @@ func (a *app) configShowCommand() *cobra.Command {
 	return cmd
 }
 
-// hideSecretsInError removes from a usage error the values that the table of settings hides.
+// hideSecretsInError returns err with any setting value that may be a secret masked, in the same way as when
+// the settings are printed.
 func hideSecretsInError(m *mergedSettings, err error) error {
 	for _, name := range m.Keys() {
 		value := m.String(name)
@@ -70,7 +71,7 @@ type settingOut struct {
 	Name   string        `json:"name"`
 	Value  string        `json:"value"`
 	Source settingSource `json:"source"`
-	// Origin is the flag, the variable or the path of the file.
+	// Origin names the flag, the environment variable or the configuration file that supplied the value.
 	Origin string `json:"origin,omitempty"`
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// controlled is the part of a client.Group or client.Queue that both have.
+// controlled is the set of methods that client.Group and client.Queue have in common.
 type controlled interface {
 	Pause(context.Context) error
 	Resume(context.Context) error
@@ -72,8 +72,9 @@ func (a *app) pauseCommand(k readerKind, pause bool, long string) *cobra.Command
 	return cmd
 }
 
-// resetCommand completes cmd, which moves a group or queue to the position *to, or purges a queue if to is nil. It adds
-// the dry run and the question, and calls reset to make the change.
+// resetCommand adds the flags and the run function to a command that resets a group or queue, or purges a
+// queue. The parameter "to" points to the value of --to, and is nil for a purge. The command supports
+// --dry-run, asks for confirmation, and calls the "reset" callback to make the change.
 func (a *app) resetCommand(
 	k readerKind, cmd *cobra.Command, to *string, reset func(context.Context, *client.Client, []string, client.From) error,
 ) *cobra.Command {
@@ -127,7 +128,8 @@ func (a *app) resetCommand(
 	return cmd
 }
 
-// describeEffect returns the sentence that precedes the question whether to reset or purge.
+// describeEffect returns a sentence that describes what a reset or purge would change, for the confirmation
+// prompt.
 func describeEffect(reader string, e client.ResetEffect) string {
 	about := ""
 	if e.Estimated {

@@ -84,8 +84,9 @@ func (s *csvSource) item() (item, error) {
 	return it, nil
 }
 
-// text returns a field for use as a key or value. Spaces around an unquoted field are data, as in RFC 4180,
-// except for the padding after the separators of a padded file. The user is warned once about any that remain.
+// text returns a field for use as a key or value. Spaces around an unquoted field are data, as in RFC 4180. The
+// exception is a file whose header has a space after every separator; there, the leading spaces are removed.
+// The user is warned once about any spaces that remain.
 func (s *csvSource) text(i int) []byte {
 	text := s.rec.field(i)
 	if !bytes.Equal(text, s.rec.raw(i)) {
@@ -182,10 +183,10 @@ const (
 	atField csvState = iota
 	inPlain
 	inQuotes
-	// afterQuote follows a quote inside a quoted field. That quote either closes the field or starts an escaped
-	// quote ("").
+	// afterQuote is the state after a quote inside a quoted field. That quote either closes the field or starts
+	// an escaped quote ("").
 	afterQuote
-	// afterQuotedField follows a space after the closing quote.
+	// afterQuotedField is the state after a space that follows a field's closing quote.
 	afterQuotedField
 )
 

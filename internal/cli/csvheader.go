@@ -71,8 +71,8 @@ func (s *csvSource) findHeader() error {
 	}
 }
 
-// rejectTitleLine returns an error if the first row looks like a title rather than a header. It reads one row
-// ahead for comparison and keeps it for next.
+// rejectTitleLine returns an error if the first row looks like a title rather than a header. It reads the
+// second row for comparison, and keeps it to be returned as the first record.
 func (s *csvSource) rejectTitleLine() error {
 	filled, first := 0, strings.TrimSpace(s.names[0])
 	for _, name := range s.names {
@@ -243,7 +243,7 @@ func candidateSeparators(lines [][]byte, titled bool) (found []byte) {
 	return found
 }
 
-// countUnquoted counts the occurrences of comma in line that are outside quotes.
+// countUnquoted counts the occurrences of the given separator in line that are outside quotes.
 func countUnquoted(line []byte, comma byte) (n int) {
 	quoted := false
 	for _, c := range line {
@@ -256,8 +256,8 @@ func countUnquoted(line []byte, comma byte) (n int) {
 	return n
 }
 
-// filterByHeader returns the separators in found with which line contains all selected field names. If there
-// are none, it returns found.
+// filterByHeader returns those candidate separators that split the header line so that it contains all selected
+// field names. If none does, it returns all candidates.
 func (s *csvSource) filterByHeader(line []byte, found []byte) (left []byte) {
 	for _, c := range found {
 		if s.hasNames(line, c) {
@@ -270,7 +270,7 @@ func (s *csvSource) filterByHeader(line []byte, found []byte) (left []byte) {
 	return left
 }
 
-// hasNames reports whether line, split at comma, contains all selected field names.
+// hasNames reports whether line, split at the given separator, contains all selected field names.
 func (s *csvSource) hasNames(line []byte, comma byte) bool {
 	probe := csvSource{shape: s.shape, in: s.in, rec: csvRecord{comma: comma}}
 	_, ok := probe.rec.scan(line, 1)

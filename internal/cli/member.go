@@ -130,8 +130,9 @@ func commit(ctx context.Context, follow bool, try func(context.Context) error) e
 	}
 }
 
-// pollLimit returns the maximum size of the next poll after n records, or 0 for no limit. A poll is committed
-// as a whole, so it must not exceed --commit-every or the rest of --max.
+// pollLimit returns the maximum size of the next poll, given that n records have been printed, or 0 for no
+// limit. A poll is committed as a whole, so it must not exceed --commit-every or the number of records that
+// --max still allows.
 func (f *consumeFlags) pollLimit(n uint64) int {
 	const most = 1 << 20
 	limit := f.every

@@ -15,7 +15,8 @@ type reloader struct {
 
 	log   *slog.Logger
 	level *slog.LevelVar
-	// certificates asks the daemon to read the certificate files again. It has a capacity of one.
+	// certificates is a channel, with a capacity of one, that asks the daemon to read the certificate files
+	// again.
 	certificates chan struct{}
 }
 

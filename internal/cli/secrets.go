@@ -51,8 +51,9 @@ func (a *app) configSecretsCommand() *cobra.Command {
 	}
 }
 
-// newSecrets returns the contents of each file by name. Single values have no trailing newline, because Kubernetes
-// would copy it into variables and HTTP headers.
+// newSecrets generates the secrets of a new cluster and returns them as a map from file name to contents.
+// Single-line values have no trailing newline, because Kubernetes would copy it into environment variables and
+// HTTP headers.
 func newSecrets() (map[string]string, error) {
 	ca, err := tlsconf.NewAuthority()
 	if err != nil {

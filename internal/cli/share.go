@@ -31,7 +31,8 @@ type shareOut struct {
 	Reader string `json:"reader"`
 }
 
-// changeShareCommand fills in the arguments and RunE of cmd.
+// changeShareCommand turns cmd into a command that adds or removes a topic share by calling the given Admin
+// method. Its arguments are the topic and the tenant that reads it.
 func (a *app) changeShareCommand(change func(*client.Admin, context.Context, client.TopicShare) error, cmd *cobra.Command) *cobra.Command {
 	cmd.Args = cobra.ExactArgs(2)
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {

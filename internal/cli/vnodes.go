@@ -70,7 +70,7 @@ func (a *app) growVnodesCommand() *cobra.Command {
 	return cmd
 }
 
-// addVnodes calls add to create vnodes, and then lists all vnodes.
+// addVnodes runs the given request, which creates vnodes (catalog shards), and then prints all vnodes.
 func (a *app) addVnodes(ctx context.Context, add func(*client.Admin, context.Context, int) error, n int) error {
 	if err := a.runUntilInterrupt(ctx, func(ctx context.Context, c *client.Client) error { return add(c.Admin(), ctx, n) }); err != nil {
 		return err
@@ -107,7 +107,7 @@ func (a *app) printVnodes(s *client.ClusterStatus) error {
 	return a.table("VNODE SHARE TOPICS RANGES STATE LEADER VOTERS", rows)
 }
 
-// leaderless lists the vnodes that have no leader.
+// leaderless lists the vnodes (catalog shards) that have no Raft leader.
 func leaderless(s *client.ClusterStatus) (numbers []int) {
 	for _, v := range s.Vnodes {
 		if !v.Led {

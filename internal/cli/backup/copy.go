@@ -91,8 +91,9 @@ func (c *backupJob) copyRange(ctx context.Context, state *catalog.State, t *cata
 	return nil
 }
 
-// copySegment ensures that a segment is in the backup directory, and returns the seal that describes the copy.
-// sealed is nil for an open segment, which is copied up to its commit offset.
+// copySegment ensures that a segment is in the backup directory, and returns the end offset, checksum and
+// totals of the copy. The parameter "sealed" is nil for a segment that is still being written, which is copied
+// up to its commit offset.
 func (c *backupJob) copySegment(
 	ctx context.Context, t *catalog.Topic, r *catalog.Range, open *catalog.OpenSegment, sealed *catalog.SealedSegment,
 ) (catalog.Seal, error) {

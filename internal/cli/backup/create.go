@@ -289,7 +289,7 @@ func (a *Summary) count(t *catalog.Topic, lost map[ident.SegmentID]Lost) {
 	}
 }
 
-// storesOf returns the store IDs of all nodes in the catalog, together with the ID passed as self.
+// storesOf returns the IDs of the data directories of all nodes in the catalog, plus the one given ID.
 func storesOf(s *catalog.State, self []byte) []string {
 	list := []string{hex.EncodeToString(self)}
 	for _, n := range s.Nodes() {
@@ -301,8 +301,8 @@ func storesOf(s *catalog.State, self []byte) []string {
 }
 
 // checkSameCluster fails if the directory holds backups of another cluster, which pruning would delete. A
-// single-node broker that has since grown into a cluster counts as the same. It also fills c.have from the
-// latest manifest.
+// single-node broker that has since grown into a cluster counts as the same. It also notes, from the latest
+// manifest, which segments are already stored.
 func (c *backupJob) checkSameCluster(state *catalog.State, store []byte) error {
 	names, err := c.names()
 	if err != nil || len(names) == 0 {

@@ -57,8 +57,8 @@ type Summary struct {
 type Lost struct {
 	Topic   string          `json:"topic"`
 	Segment ident.SegmentID `json:"segment"`
-	// End is the end offset of the prefix and Digest the checksum chain at that offset. Records is the number
-	// of missing records.
+	// End is the offset at which the copied part of the segment ends, and Digest is the running checksum at
+	// that offset. Records is the number of missing records.
 	End     ident.Offset `json:"end"`
 	Digest  uint64       `json:"digest"`
 	Records uint64       `json:"records"`

@@ -54,7 +54,8 @@ type rangeReader struct {
 	stop  func()
 }
 
-// open starts reading r, unless it was already started or a parent is unfinished.
+// open starts reading range r, unless it is already being read or one of the ranges that it was split or merged
+// from has not been read to its end.
 func (m *merge) open(r *catalog.Range) error {
 	waits := slices.ContainsFunc(r.Parents, func(id ident.RangeID) bool {
 		_, kept := m.topic.Range(id)

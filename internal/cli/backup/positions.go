@@ -12,8 +12,8 @@ import (
 //
 // Call request for each version, then sort, then seeOld for each record of the backup, then seeNew for each restored one.
 type positionMap struct {
-	// positions has one entry per requested version, sorted by version. That is also the order of the records
-	// in the log.
+	// positions has one entry for each record version that must be translated to the restored log. It is sorted
+	// by version, which is also the order of the records in the log.
 	positions []position
 	// oldResolved and newResolved count the requested versions whose record has been found in the backup's log
 	// and in the restored log, respectively.
@@ -23,7 +23,8 @@ type positionMap struct {
 	last durablestream.Offset
 }
 
-// position describes the first record of a key whose version is at least the requested one.
+// position describes the first record of a key at or after a version that must be translated to the restored
+// log.
 type position struct {
 	requested, old, restored durablestream.Offset
 	index                    uint64
@@ -56,7 +57,8 @@ func (m *positionMap) seeNew(version durablestream.Offset) {
 	m.last = version
 }
 
-// find returns the position for a requested version. It returns false if the backup has no record at or after it.
+// find returns the entry for a version that was registered for translation. It returns false if the backup has
+// no record of the key at or after that version.
 func (m *positionMap) find(o durablestream.Offset) (position, bool) {
 	i, found := slices.BinarySearchFunc(m.positions[:m.newResolved], o, comparePosition)
 	if !found {

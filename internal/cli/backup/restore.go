@@ -198,7 +198,7 @@ func (r *restoreJob) reserve() (whole bool, err error) {
 	return false, makeDir(r.to.FS, r.path("segments"))
 }
 
-// publish moves the store's files from the staging directory into place.
+// publish moves the restored files from the staging subdirectory into the data directory.
 func (r *restoreJob) publish() error {
 	for _, name := range storeFiles {
 		from := r.path(stagingDir, name)

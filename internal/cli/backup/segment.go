@@ -29,7 +29,8 @@ type walker struct {
 
 func walk(g *catalog.OpenSegment) walker { return walker{epoch: g.Epoch, end: g.Base, chain: g.Chain} }
 
-// errChain means that an intact batch does not follow from the previous one.
+// errChain means that a batch is intact, but does not continue the offsets or the running checksum of the
+// previous batch.
 var errChain = errors.New("batch does not continue the previous batch's offsets, epoch or hash chain")
 
 // next verifies and consumes the first batch in b, and returns its size.

@@ -96,13 +96,14 @@ func partsOf(s *durablestream.Stream) []durablestream.Part {
 	return parts
 }
 
-// hasOwnEnd reports whether the stream's tail lies in its own records. That is false for a fork that has no
-// data of its own, whose tail lies in the stream it was forked from.
+// hasOwnEnd reports whether a Durable Stream ends in records that were appended to the stream itself. That is
+// false for a fork with no data of its own, which ends in the stream it was forked from.
 func hasOwnEnd(s *durablestream.Stream, own durablestream.Part) bool {
 	return s.End().Compare(own.Offset(own.Begin)) >= 0
 }
 
-// endVersion converts the stream offset at which p ends to the version of the corresponding log record.
+// endVersion converts the end offset of p, one span of a Durable Stream's records, to the version of the
+// corresponding log record.
 func endVersion(p durablestream.Part) durablestream.Offset {
 	return durablestream.Offset{Epoch: p.End.Epoch - min(p.Shift, p.End.Epoch), Offset: p.End.Offset}
 }
@@ -213,8 +214,8 @@ func (x *streamIndex) translate(s *durablestream.Stream) (next durablestream.Sta
 	return next, complete && begin.old == own.Begin
 }
 
-// translateOrigin returns the new first version of a fork's source. It returns zero if the stream is not a fork, or if
-// the source's name now belongs to another stream.
+// translateOrigin returns the version, in the restored log, of the first record of the stream that s was forked
+// from. It returns zero if s is not a fork, or if the source's name now belongs to another stream.
 func (x *streamIndex) translateOrigin(s *durablestream.Stream) durablestream.Offset {
 	if s.Asked == nil {
 		return durablestream.Offset{}

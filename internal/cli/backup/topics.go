@@ -38,11 +38,12 @@ type TopicTarget struct {
 // Copy is the result of restoring one topic.
 type Copy struct {
 	Topic, As, Type string
-	// There is true if the topic already existed and was left unchanged.
+	// There reports that the topic already existed in the cluster and was left unchanged.
 	There bool
 	// Records is the number of restored records of a log, or keys of a cache or counter.
 	Records uint64
-	// Later lists the settings that were relaxed because the cluster has too few nodes or zones.
+	// Later lists the topic settings that were relaxed because the cluster has too few nodes or zones. The
+	// operator must set them again.
 	Later []Setting
 	// Streams counts the Durable Streams, which have new offsets. IncompleteStreams names the ones for which the backup
 	// lacks records.

@@ -91,7 +91,8 @@ func (a *attached) claim(ctx context.Context, q *client.Queue) error {
 	return nil
 }
 
-// more reports whether f should keep reading.
+// more reports whether the group or queue tracked by f should keep reading: either the writers are still
+// running, or records remain and reading has not stalled.
 func (a *attached) more(f *follower) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

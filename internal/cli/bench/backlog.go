@@ -13,8 +13,9 @@ import (
 // BacklogTimes reports how well a group scales on an existing backlog when each record takes a fixed time to
 // process.
 type BacklogTimes struct {
-	// One is the throughput of a single member in records per second. Speedup is the throughput of all members
-	// relative to One, and FirstSecond is that ratio for the first second after they start joining.
+	// One is the throughput of a single group member, in records per second. Speedup is the throughput of all
+	// members divided by that of a single member. FirstSecond is the same ratio for the first second after they
+	// start joining.
 	One         float64 `json:"one_member_per_second"`
 	Speedup     float64 `json:"speedup"`
 	FirstSecond float64 `json:"speedup_first_second"`
@@ -75,9 +76,9 @@ type workers struct {
 	mu    sync.Mutex
 	seen  []bitmap
 	last  map[string]uint64 // per key, the sequence number of the last record plus one
-	// done counts all processed records, and first counts those processed in the first second. The field
-	// started is the time by which every member had received a record, and the field over is the time at which
-	// the latest record was processed.
+	// done counts all processed records, and "first" counts those processed in the first second. "started" is
+	// the time by which every member had received a record, and "over" is the time at which the latest record
+	// was processed.
 	done, first   uint64
 	started, over time.Time
 }

@@ -28,7 +28,8 @@ type exchange struct {
 	callers, connections int
 	// steps is the sequence of requests that each caller repeats.
 	steps []request
-	// rate is the total number of sequences started per second, or 0 for unlimited.
+	// rate is how many times per second all callers together start their sequence of requests, or 0 for
+	// unlimited.
 	rate float64
 }
 
@@ -45,7 +46,8 @@ const tagBytes = 4
 
 func makeTag(caller, step int) uint32 { return uint32(caller)<<8 | uint32(step) }
 
-// perSecond runs the exchange for the given duration and returns the completed sequences per second.
+// perSecond runs the request pattern against the baseline server for the given duration. It returns how many
+// times per second the callers completed their sequence of requests.
 func (e exchange) perSecond(ctx context.Context, dir string, long time.Duration) (perSecond float64, err error) {
 	err = withPrepared(dir, 1, func(files []vfs.File) error {
 		working, cancel := context.WithTimeout(ctx, long)
@@ -116,7 +118,8 @@ func (e exchange) runCallers(conn net.Conn, connection int, enough <-chan struct
 	return broken
 }
 
-// pacedSteps yields a caller's step indexes, pacing each sequence to the configured rate.
+// pacedSteps yields the index of each request that a caller should send next. It delays the start of each
+// sequence of requests to keep to the configured rate.
 func (e exchange) pacedSteps(caller int, enough <-chan struct{}) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		pace, began := paceOf(caller, e.callers, e.rate), time.Now()
@@ -151,7 +154,8 @@ func (e exchange) read(conn net.Conn, take func(number uint32, rest *bufio.Reade
 	}
 }
 
-// baselineServer is the server side of an exchange.
+// baselineServer is a minimal TCP server that only syncs and answers requests. Its throughput is an upper bound
+// for a broker on the same machine.
 type baselineServer struct {
 	exchange
 	f    vfs.File
@@ -161,7 +165,8 @@ type baselineServer struct {
 	pending []syncBatch
 }
 
-// syncBatch holds the durable requests read from one connection, and the responses to send after the sync.
+// syncBatch holds the requests read from one connection that must be synced to disk, and the responses to send
+// after the sync.
 type syncBatch struct {
 	conn     net.Conn
 	requests []byte

@@ -61,10 +61,11 @@ type Content struct {
 	shares []share
 }
 
-// share is the set of keys that one worker writes: the key indexes first + i*of, for 0 <= i < own.
+// share is the set of keys that one worker writes. It has "own" keys, whose indexes start at "first" and are
+// "of" apart.
 //
-// Record order is normally checked per key, and lane is -1. If there are fewer keys than workers, order is
-// checked per worker instead, and lane is the worker's index in that check.
+// Record order is normally checked per key, and the field "lane" is then -1. If there are fewer keys than
+// workers, order is checked per worker instead, and "lane" is the worker's index in that check.
 type share struct{ first, of, own, lane int }
 
 // NewContent returns a generator for values of payload bytes and the given number of distinct keys per topic.
@@ -99,12 +100,13 @@ func (c *Content) Record(id ID, value []byte) (key []byte) {
 	return c.keys[c.key(id.Worker, x)]
 }
 
-// isValue reports whether value belongs to the record with the scrambled ID x.
+// isValue reports whether value is the payload generated for a record. x is that record's ID after scrambling.
 func (c *Content) isValue(value []byte, x uint64) bool {
 	return len(value) == c.payload && binary.LittleEndian.Uint64(value) == x && matchesFill(value[MinPayload:], x)
 }
 
-// identify returns the ID encoded in a value, and its scrambled form x.
+// identify returns the record ID that is encoded in a generated value, both decoded and in the scrambled form
+// that the value holds.
 func (c *Content) identify(value []byte) (id ID, x uint64) {
 	x = binary.LittleEndian.Uint64(value)
 	y := x

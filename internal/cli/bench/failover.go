@@ -75,10 +75,12 @@ type FailoverTimes struct {
 	FirstMax float64 `json:"first_ack_max_us"`
 }
 
-// outage measures how long each worker takes to recover after the kill. A nil outage ignores acknowledgements.
+// outage measures how long each writer takes to get an acknowledgement again after a node is killed. A nil
+// outage ignores acknowledgements.
 type outage struct {
 	created time.Time
-	// began is the time of the kill relative to created, or 0 before the kill.
+	// began is the time at which the node was killed, as a duration since this struct was created. It is 0
+	// before the kill.
 	began atomic.Int64
 	// first holds, for each worker, the time from the kill to its first new acknowledgement.
 	first []atomic.Int64

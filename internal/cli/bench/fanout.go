@@ -59,8 +59,8 @@ type fan struct {
 	times       *Latencies
 	gate        *Gate
 	subscribers []*subscriber
-	// The field acked tracks the pauses between write acknowledgements, and the field took tracks the pauses
-	// between deliveries to a subscriber. Either may be nil.
+	// These fields measure stalls: "acked" between write acknowledgements, and "took" between deliveries to a
+	// subscriber. Either may be nil.
 	acked, took *pauses
 	began, over time.Time
 	// target is the number of records that each subscriber must receive, or 0 until writing has finished.
@@ -131,7 +131,8 @@ func (f *fan) await(finished <-chan struct{}) {
 	defer ticks.Stop()
 	before, since := f.gate.Total(), time.Now()
 	for {
-		// A subscriber that caught up before the target was set is still blocked, so close it.
+		// A subscriber that read the last record before the final record count was known is still waiting for
+		// more, so close it.
 		for _, s := range f.subscribers {
 			if f.gate.Read(s.index) >= f.target.Load() {
 				_ = s.sub.Close()
@@ -151,7 +152,7 @@ func (f *fan) await(finished <-chan struct{}) {
 	}
 }
 
-// take receives records until it reaches the target or the subscription is closed.
+// take receives records until it has all that were written, or the subscription is closed.
 func (s *subscriber) take() error {
 	for rec, err := range s.sub.All() {
 		if err != nil {

@@ -82,8 +82,9 @@ type reader struct {
 	client *client.Client
 	v      *Verifier
 	read   uint64
-	// places collects cursors during the full read, so that single fetches from those positions can be timed
-	// later. One cursor is saved per interval of records, set by the field "every"; 0 saves none.
+	// Cursors are saved during the full read, so that single fetches from those positions can be timed later.
+	// "every" is the number of records between saved cursors, or 0 to save none, and "places" holds the
+	// cursors.
 	every  uint64
 	places []place
 }

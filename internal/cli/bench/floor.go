@@ -20,7 +20,7 @@ import (
 // on the same file system.
 type Floor struct {
 	// SyncP50 and SyncP99 are the latencies of a 4 KiB write plus fdatasync, issued back to back in a file
-	// prefilled with zeros. Syncs is the number of samples taken for these and the next two fields.
+	// prefilled with zeros. Syncs is the number of latency samples taken.
 	SyncP50 float64 `json:"sync_4k_p50_us"`
 	SyncP99 float64 `json:"sync_4k_p99_us"`
 	Syncs   int     `json:"syncs"`
@@ -30,9 +30,9 @@ type Floor struct {
 	// synced concurrently, since the nodes share the disk.
 	AnsweredP50 float64 `json:"answered_sync_p50_us"`
 	AnsweredP99 float64 `json:"answered_sync_p99_us"`
-	// AnsweredRate is the throughput of the baseline server (see exchange) at the run's concurrency.
-	// AnsweredWrites is the same for cache or counter writes. Both are 0 for batched runs and for one write at
-	// a time.
+	// AnsweredRate is the throughput of a minimal server that only syncs and answers requests, at the run's
+	// concurrency. AnsweredWrites is the same for cache or counter writes. Both are 0 for batched runs and for
+	// one write at a time.
 	AnsweredRate   float64 `json:"answered_per_second,omitempty"`
 	AnsweredWrites float64 `json:"answered_writes_per_second,omitempty"`
 	// Growing is the bandwidth of appending to a file and syncing after every FlushBytes bytes. FlushBytes is
@@ -113,9 +113,9 @@ const (
 	streamFile   = 256 << 20
 )
 
-// syncFloor measures the latency of small syncs in dir. Local syncs are recorded in the histogram syncs, and
-// syncs requested over loopback TCP in the histogram answered. Each TCP request syncs one file per replica
-// concurrently: brokers that share a disk sync at the same time, so a majority takes as long as all of them.
+// syncFloor measures the latency of small syncs in dir. It fills two histograms: "syncs" for local syncs, and
+// "answered" for syncs requested over loopback TCP. Each TCP request syncs one file per replica concurrently:
+// brokers that share a disk sync at the same time, so a majority takes as long as all of them.
 func syncFloor(ctx context.Context, dir string, long time.Duration, copies int, syncs, answered *Latencies) (n int, err error) {
 	err = withPrepared(dir, copies, func(files []vfs.File) error {
 		var disks []func() error
@@ -241,7 +241,7 @@ func receivedFloor(ctx context.Context, f vfs.File, long time.Duration, flush in
 	return float64(at) / time.Since(began).Seconds(), ctx.Err()
 }
 
-// zeroFile fills f with syncFile zero bytes and syncs it.
+// zeroFile fills f with zeros, up to the file size used for sync measurements, and syncs it.
 func zeroFile(f vfs.File) error {
 	zeros := make([]byte, 1<<20)
 	for at := int64(0); at < syncFile; at += int64(len(zeros)) {
@@ -296,8 +296,8 @@ func loopbackFloor(l *Latencies) error {
 	return roundTrips(l, func() error { return nil }, more)
 }
 
-// roundTrips measures one-byte round trips to a TCP server that calls work before each reply. It runs while
-// more returns true.
+// roundTrips measures one-byte round trips to a TCP server that calls the function "work" before each reply. It
+// continues as long as the function "more" returns true.
 func roundTrips(l *Latencies, work func() error, more func() bool) error {
 	ask := func(conn net.Conn) error { return trips(conn, l, more) }
 	return overLoopback(ask, func(conn net.Conn) error { return answerBytes(conn, work) })
@@ -336,7 +336,7 @@ func overLoopback(first, second func(net.Conn) error) error {
 	return nil
 }
 
-// answerBytes calls work for each byte received and then replies with a byte.
+// answerBytes replies to each byte received with one byte, after calling the given function.
 func answerBytes(conn net.Conn, work func() error) error {
 	b := make([]byte, 1)
 	for {

@@ -14,7 +14,8 @@ type Gate struct {
 	// counters: the number of records admitted so far (sent) and the current limit on that number (allowed).
 	turnstile     chan struct{}
 	sent, allowed uint64
-	// moved is signaled each time a reader advances by step records.
+	// moved wakes a writer that is waiting for the readers. It is signaled each time a reader has received a
+	// fixed number of further records.
 	moved chan struct{}
 }
 
@@ -33,7 +34,7 @@ func NewGate(ahead uint64, readers int) *Gate {
 	}
 }
 
-// Pass waits until one more record may be sent.
+// Pass blocks a writer until the slowest reader is close enough for one more record to be sent.
 func (g *Gate) Pass(ctx context.Context) error {
 	select {
 	case g.turnstile <- struct{}{}:

@@ -75,8 +75,9 @@ const readerName = "bench"
 // groupRun holds the state of the group workload.
 type groupRun struct {
 	*run
-	// These are latency histograms: polls for steady-state polls, commits for commits, kept for polls by
-	// unaffected members while another member joins, and settled for the duration of each rebalance.
+	// These are latency histograms. "polls" covers polls while the group is stable, and "commits" covers
+	// commits. "kept" covers polls by unaffected members while another member joins. "settled" holds the
+	// duration of each rebalance.
 	polls, commits, kept, settled *Latencies
 	joins, keptPolls              int
 
@@ -108,7 +109,7 @@ type member struct {
 	index int
 	left  chan struct{} // closed to make the member leave
 	gone  chan struct{} // closed when the member has left
-	// joinPolls holds the member's poll latencies during the current join.
+	// joinPolls holds this member's poll latencies while another member is joining the group.
 	joinPolls []time.Duration
 }
 
@@ -293,7 +294,7 @@ func (s *groupRun) join(ctx context.Context) error {
 }
 
 // awaitAssignment waits until the group has the given number of members, each with an assignment. It returns
-// the number of assigned parts by member name.
+// the size of each member's assignment, by member name.
 func (s *groupRun) awaitAssignment(ctx context.Context, members int) (map[string]int, error) {
 	looks := time.NewTicker(time.Millisecond)
 	defer looks.Stop()

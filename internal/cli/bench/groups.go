@@ -12,8 +12,9 @@ import (
 	"github.com/quirelog/quire/client"
 )
 
-// groups measures how much many consumer groups slow down a topic's writers. Each round writes three times:
-// without groups, while the baseline server handles the groups' request rate, and with the groups.
+// groups measures how much many consumer groups slow down a topic's writers. Each repetition runs the writers
+// three times: alone, while a minimal baseline server handles as many requests as the groups would send, and
+// with the real groups.
 func (r *run) groups(ctx context.Context) error {
 	if _, err := r.warm(ctx); err != nil {
 		return err
@@ -40,9 +41,9 @@ func (r *run) groups(ctx context.Context) error {
 
 // GroupsTimes reports how writers and many groups affect each other.
 type GroupsTimes struct {
-	// Without is the median write rate without groups. Ratio is the write rate with groups divided by the rate
-	// without them in the same round. Least is the same ratio when the groups' requests go to the baseline
-	// server (see exchange) instead of the broker; it is 0 if the broker's disk is not accessible.
+	// Without is the median write rate with no consumer groups. Ratio is the write rate with groups divided by
+	// the rate without them in the same repetition. Least is the same ratio when the groups' requests go to a
+	// minimal baseline server instead of the broker; it is 0 if the broker's disk is not accessible.
 	Without float64 `json:"per_second_without_groups"`
 	Ratio   Spread  `json:"rate_with_groups"`
 	Least   Spread  `json:"rate_with_least_server"`
@@ -56,18 +57,21 @@ type GroupsTimes struct {
 // groupsRun holds the state of the groups workload, in which each group has one member.
 type groupsRun struct {
 	*run
-	// times, written and took are the write latencies, record count and elapsed time with the groups running.
+	// These fields hold the write latencies, the record count and the elapsed time of the writes made while the
+	// consumer groups were running.
 	times   *Latencies
 	written uint64
 	took    time.Duration
-	// These slices have one value per round: the write rate without groups, and the relative rates with groups
-	// and with the baseline server. They are summarized in GroupsTimes.
+	// These slices have one value per repetition of the benchmark. They hold the write rate without consumer
+	// groups and, relative to it, the rates with groups and with a minimal baseline server handling the groups'
+	// requests.
 	without, ratios, least []float64
 
 	polls, commits *Latencies
 }
 
-// alternate runs one round: without groups, with the baseline server, and with groups.
+// alternate runs the write load three times: without consumer groups, with the groups' requests simulated
+// against the baseline server, and with real groups.
 func (c *groupsRun) alternate(ctx context.Context, turn int) error {
 	written, took, err := c.write(ctx, NewLatencies())
 	if err != nil {
@@ -140,7 +144,8 @@ func (c *groupsRun) write(ctx context.Context, times *Latencies) (uint64, time.D
 	return c.ledger.Acked() - before, took, err
 }
 
-// groupName returns the name of group i. Each round uses new groups, which start at the end of the topic.
+// groupName returns the name of group i. Each repetition of the benchmark uses new groups, which start at the
+// end of the topic.
 func groupName(turn, i int) string { return fmt.Sprintf("bench-%d-%d", turn, i) }
 
 // join creates the groups and returns their members.
@@ -164,7 +169,7 @@ func (c *groupsRun) eachGroup(ctx context.Context, do func(ctx context.Context, 
 	return all.Wait()
 }
 
-// follow polls and commits once per PollEvery until written is closed.
+// follow polls and commits once per PollEvery interval until the writers have finished.
 func (c *groupsRun) follow(ctx context.Context, written <-chan struct{}, m *client.Member, i int, start time.Time) error {
 	pace := paceOf(i, c.Groups, float64(c.Groups)/c.PollEvery.Seconds())
 	for n := uint64(0); ; n++ {

@@ -104,8 +104,8 @@ type KeyedLoad struct {
 	Stores []KeyStore
 
 	content *Content
-	// sent counts each writer's puts. last holds the scrambled ID of each key's latest value, or 0 if it has
-	// none. sums holds each counter's expected sum.
+	// sent counts each writer's puts. last holds, for each key, the number from which its latest value was
+	// generated, or 0 if it has no value. sums holds each counter's expected sum.
 	sent []uint64
 	last []atomic.Uint64
 	sums []atomic.Int64
@@ -130,8 +130,8 @@ func (l *KeyedLoad) Read(ctx context.Context) (*Latencies, uint64, error) {
 	return l.repeat(ctx, l.InFlight, l.get)
 }
 
-// repeat runs workers that call do with a random key index in a loop, until Duration has passed or a call
-// fails.
+// repeat runs workers that each call the given function in a loop with a random key index, until Duration has
+// passed or a call fails.
 func (l *KeyedLoad) repeat(
 	ctx context.Context, workers int, do func(ctx context.Context, s KeyStore, worker, at int) error,
 ) (*Latencies, uint64, error) {

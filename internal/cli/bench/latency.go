@@ -31,7 +31,8 @@ func NewLatencies() *Latencies {
 	return l
 }
 
-// Add records a latency. worker selects the shard.
+// Add records a latency. The worker number selects one of several separately locked histograms, to reduce
+// contention.
 func (l *Latencies) Add(worker int, d time.Duration) {
 	s := &l.shards[worker%latencyShards]
 	d = min(max(d, 1), maxLatency)

@@ -23,8 +23,8 @@ type load struct {
 	times   *Latencies
 	// gate, if not nil, is called before each record and may block.
 	gate func(ctx context.Context) error
-	// acked tracks the pauses between acknowledgements, and outage measures the recovery time after a node is
-	// killed. Each is notified of every acknowledgement unless it is nil.
+	// Two optional observers are notified of every acknowledgement: "acked" tracks the pauses between
+	// acknowledgements, and "outage" measures the recovery time after a node is killed.
 	acked  *pauses
 	outage *outage
 
@@ -32,8 +32,8 @@ type load struct {
 	began time.Time
 }
 
-// write runs the load and returns the time until the last response. Failed records are reported through the
-// ledger; the error is set only if ctx was canceled.
+// write runs the load and returns the time until the last response. Failed records are noted in the run's
+// Ledger of record outcomes; the error is set only if ctx was canceled.
 func (l *load) write(ctx context.Context) (time.Duration, error) {
 	working, stop := context.WithCancel(ctx)
 	defer stop()
@@ -70,7 +70,7 @@ type worker struct {
 	*load
 	index  int
 	client *client.Client
-	// quota is the number of records to write, and pace is their schedule.
+	// quota is the number of records that this worker must write, and pace determines when it sends each one.
 	quota uint64
 	pace  pace
 	value []byte
@@ -126,8 +126,9 @@ func (p pace) wait(ended <-chan struct{}, n uint64, at time.Duration) (due time.
 	}
 }
 
-// next generates the worker's next record, reusing its value buffer. at is the send time relative to the start
-// of the load. At a fixed rate it is the scheduled time, so that latencies include any queueing delay.
+// next generates the worker's next record, reusing its value buffer. It also returns the send time, relative to
+// the start of the load. At a fixed rate that is the scheduled time, so that latencies include any queueing
+// delay.
 func (w *worker) next(n uint64) (id ID, rec record.Record, at time.Duration, ok bool) {
 	if n >= w.quota || w.ctx.Err() != nil {
 		return id, rec, at, false

@@ -70,7 +70,9 @@ func (r *run) refusals(ctx context.Context, b *devcluster.Broker, url string, ti
 
 const refusalsTopic = "beside-refusals"
 
-// flood sends bad logins until ctx is canceled, and returns the rate sent to the broker during its slices.
+// flood sends failed logins until ctx is canceled. Their destination changes with each time slice: the broker,
+// the baseline server, or none. It returns the logins per second that the broker received during its time
+// slices.
 func (r *run) flood(ctx context.Context, began time.Time, to [sliceKinds]*badLogins) (perSecond float64, err error) {
 	pace := paceOf(0, 1, float64(r.Logins))
 	for n := uint64(0); err == nil && ctx.Err() == nil; n++ {
@@ -82,7 +84,8 @@ func (r *run) flood(ctx context.Context, began time.Time, to [sliceKinds]*badLog
 	return float64(to[sliceBroker].tried*sliceKinds) / time.Since(began).Seconds(), err
 }
 
-// writeInSlices writes continuously and returns the p99 latency for each kind of slice.
+// writeInSlices writes continuously and returns three p99 write latencies: for the time slices in which failed
+// logins go to the broker, nowhere, and to the baseline server.
 func (r *run) writeInSlices(ctx context.Context, c *client.Client, began time.Time) (p99 [sliceKinds]float64, err error) {
 	times := [sliceKinds]*Latencies{NewLatencies(), NewLatencies(), NewLatencies()}
 	end := time.Since(began) + sliceKinds*time.Duration(r.Alternations)*r.Duration

@@ -90,8 +90,8 @@ type RecoveryTimes struct {
 	Ready  float64 `json:"ready_us"`
 	First  float64 `json:"first_record_us"`
 	Replay float64 `json:"replay_us"`
-	// Acknowledged and Unknown count the records by their outcome at the time of the kill. UnknownThere counts
-	// the unknown records that survived.
+	// Acknowledged and Unknown count the records by their outcome when the broker was killed. UnknownThere
+	// counts the records with an unknown outcome that were found after the restart.
 	Acknowledged uint64 `json:"acknowledged"`
 	Unknown      uint64 `json:"unknown"`
 	UnknownThere uint64 `json:"unknown_there"`

@@ -21,7 +21,8 @@ type Options struct {
 	// appended to it. Env is its environment.
 	Program []string
 	Env     []string
-	// Refuser is the command line that runs Refuse. Only the Secure workload needs it.
+	// Refuser is the command line of a baseline server that only rejects logins (see Refuse). Only the Secure
+	// workload needs it.
 	Refuser []string
 	// Addr is the address of an existing broker to use. Metrics is its HTTP address, if its metrics should be
 	// read.
@@ -55,7 +56,8 @@ type run struct {
 
 	content *Content
 	ledger  *Ledger
-	// syncs and answered hold the baseline latencies of local syncs and of syncs requested over loopback TCP.
+	// These histograms hold sync latencies measured without a broker: "syncs" for local syncs, and "answered"
+	// for syncs requested over loopback TCP.
 	syncs, answered *Latencies
 	result          *Result
 	// measured is set once the result contains measurements.
@@ -270,8 +272,9 @@ func (r *run) progressf(format string, args ...any) {
 	}
 }
 
-// measureUsage runs work and measures the resource usage of the broker and of this process. The returned
-// function stores it in the result; call it after count.
+// measureUsage calls the given function and measures the resource usage of the broker and of this process
+// meanwhile. The returned function stores the usage in the result; call it after the operation count has been
+// set.
 func (r *run) measureUsage(ctx context.Context, work func() error) (spent func(), err error) {
 	var u usage
 	look := func(m *metricValues) (err error) {
@@ -298,7 +301,8 @@ func (r *run) measureUsage(ctx context.Context, work func() error) (spent func()
 // hasDisk reports whether the run can write to the broker's disk.
 func (r *run) hasDisk() bool { return r.OwnBroker || r.Dir != "" }
 
-// floorBefore starts the baseline measurement, if writes are durable and the broker's disk is accessible.
+// floorBefore takes the hardware baseline measurements that precede the load, if writes are durable and the
+// broker's disk is accessible.
 func (r *run) floorBefore(ctx context.Context) error {
 	if !r.durable() || r.shape.name == Fetch || !r.hasDisk() {
 		return nil
@@ -316,7 +320,7 @@ func (r *run) smallSyncs(ctx context.Context) error {
 	return err
 }
 
-// floorAfter completes the baseline measurement after the load.
+// floorAfter takes the hardware baseline measurements that follow the load.
 func (r *run) floorAfter(ctx context.Context) error {
 	f := r.result.Floor
 	if f == nil {
@@ -348,7 +352,8 @@ func (r *run) floorAfter(ctx context.Context) error {
 	return nil
 }
 
-// exchanges measures the baseline server with the workload's request pattern.
+// exchanges runs the workload's request pattern against a minimal server, to get an upper bound for the
+// broker's throughput.
 func (r *run) exchanges(ctx context.Context) (err error) {
 	f := r.result.Floor
 	measure := func(callers int, steps ...request) float64 {

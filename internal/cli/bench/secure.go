@@ -15,8 +15,9 @@ type SecureTimes struct {
 	// that TLS adds to a single unsynced write.
 	Batches    Spread `json:"batches_to_plain"`
 	LoneRecord Spread `json:"lone_record_added_us"`
-	// Refusals is the writers' p99 latency while the broker rejects logins, relative to the p99 without them.
-	// LeastRefusals is the same ratio when a baseline server on this machine rejects them instead.
+	// Refusals is the writers' p99 latency while the broker is rejecting a flood of logins, divided by their
+	// p99 without the flood. LeastRefusals is the same ratio when a minimal server on this machine rejects the
+	// logins instead.
 	Refusals      float64 `json:"p99_beside_refusals"`
 	LeastRefusals float64 `json:"p99_beside_least_refusals"`
 	// Refused is the rate of logins that the broker rejected.

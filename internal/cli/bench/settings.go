@@ -93,7 +93,8 @@ type Settings struct {
 	Logins int `json:"logins,omitempty"`
 	// Splits is the number of times the topic is split.
 	Splits int `json:"splits,omitempty"`
-	// Mixed follows each split with a reassignment and a merge, and adds a group and a queue as readers.
+	// Mixed makes the split workload follow each range split with a replica reassignment and a merge. It also
+	// adds a consumer group and a queue as readers.
 	Mixed bool `json:"mixed,omitempty"`
 	// Probes is the number of individually timed fetches, and ProbeBytes is the size limit of each.
 	ProbeBytes int `json:"probe_bytes,omitempty"`

@@ -97,12 +97,13 @@ type splitter struct {
 	attached *attached
 	calls    *Latencies
 	watched  []*pauses
-	// made counts the splits, and changed counts all changes.
+	// made counts the range splits. changed counts all splits, replica reassignments and merges.
 	made, changed int
 	err           error
 }
 
-// pauseWindow is how long after a change pauses are still attributed to it.
+// pauseWindow is how long after a split, reassignment or merge a stall of the writers or readers is still
+// attributed to that change.
 const pauseWindow = 30 * time.Millisecond
 
 func (x *splitter) run(ctx context.Context) error {
@@ -157,11 +158,13 @@ func (x *splitter) times() *SplitTimes {
 	return t
 }
 
-// pauses tracks the longest interval between calls to beat. beat does nothing on a nil receiver.
+// pauses tracks the longest interval between events, such as acknowledgements. Each event is reported by
+// calling beat, which does nothing on a nil receiver.
 type pauses struct {
 	began         time.Time
 	last, longest atomic.Int64
-	// each holds the longest pause around each change.
+	// each is a histogram with one value per split, reassignment or merge: the longest stall around that
+	// change.
 	each *Latencies
 }
 
@@ -191,7 +194,8 @@ func (p *pauses) note(pause int64) {
 
 func (p *pauses) reset() { p.longest.Store(0) }
 
-// worst returns the longest pause since reset, including one still in progress.
+// worst returns the longest interval between events since the last reset, including the interval still in
+// progress.
 func (p *pauses) worst() time.Duration {
 	p.note(int64(time.Since(p.began)) - p.last.Load())
 	return time.Duration(p.longest.Load())

@@ -99,8 +99,8 @@ func (r *run) verify(ctx context.Context) (there uint64, err error) {
 	return v.Read(), nil
 }
 
-// readTopic calls check for each record up to the current end of a topic. at, if not nil, is called after each
-// record and can save the cursor.
+// readTopic passes each record, up to the current end of a topic, to the "check" callback. The optional "at"
+// callback is called after each record and can save the cursor.
 func (r *run) readTopic(
 	ctx context.Context, c *client.Client, name string, check func(key, value []byte) error, at func(*client.Reader),
 ) error {

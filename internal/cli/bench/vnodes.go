@@ -16,16 +16,16 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// VnodeTimes reports request latencies under topic churn, first with one vnode and then while the catalog grows
-// to sixteen.
+// VnodeTimes reports request latencies while topics are created and deleted: first with one vnode (catalog
+// shard), and then while the catalog is split into sixteen.
 type VnodeTimes struct {
 	Before  VnodePhase `json:"with_one_vnode"`
 	Growing VnodePhase `json:"while_vnodes_grow"`
-	// Growth is the duration of the request to grow the vnodes.
+	// Growth is the duration of the request that splits the catalog into more shards.
 	Growth float64 `json:"growth_us"`
 }
 
-// VnodePhase holds the latencies of one phase.
+// VnodePhase holds the request latencies measured either before or during the splitting of the catalog.
 type VnodePhase struct {
 	Produce Quantiles `json:"produce"`
 	Fetch   Quantiles `json:"fetch"`
@@ -33,7 +33,7 @@ type VnodePhase struct {
 }
 
 const (
-	// grownVnodes is the final number of vnodes.
+	// grownVnodes is the number of shards into which the benchmark splits the catalog.
 	grownVnodes = 16
 	// usedTopics is the number of topics under load, each written and read by one goroutine.
 	usedTopics = 8

@@ -22,12 +22,13 @@ type workload struct {
 	// needsOwnBroker is set for disruptive workloads, such as those that kill the broker, which must not run
 	// against an external one.
 	needsOwnBroker bool
-	// exchanges, if not nil, measures the baseline server with this workload's request pattern.
+	// exchanges, if not nil, runs this workload's request pattern against a minimal server, to get an upper
+	// bound for the broker's throughput.
 	exchanges func(*run, *Floor, measureExchange)
 }
 
-// measureExchange returns how many sequences of steps per second the given number of callers complete against
-// the baseline server.
+// measureExchange returns how many times per second the given number of callers complete a sequence of requests
+// against the minimal baseline server.
 type measureExchange func(callers int, steps ...request) float64
 
 // receiptBytes is the approximate size of a queue receipt.

@@ -140,8 +140,8 @@ func (r *run) loadParts(ctx context.Context) error {
 	return producer.Close(ctx)
 }
 
-// readWithGroup reads that topic with a consumer group while it is split once more. It returns the record
-// counts of the members, largest first.
+// readWithGroup reads the earthquakes with a consumer group while their topic is split once more. It returns
+// the record counts of the members, largest first.
 func (r *run) readWithGroup(ctx context.Context) (parts []int, err error) {
 	var mu sync.Mutex
 	seen := newVerifier(r.quakes)

@@ -52,12 +52,13 @@ type run struct {
 	broker *devcluster.Broker
 	log    string
 	client *client.Client
-	// kept holds the cursor saved in step 3 and the verifier's state at that point.
+	// kept holds a cursor saved while reading the records back, and the verifier's state at that point. The
+	// demo resumes from it after the broker is killed.
 	kept struct {
 		cursor string
 		seen   *verifier
 	}
-	// lost holds the outcomes of the load that the kill interrupted.
+	// lost records which writes were acknowledged, and which got no response, when the broker was killed.
 	lost    *outcomes
 	started time.Time
 }

@@ -20,8 +20,8 @@ const (
 	maxConcurrentAdds = 64
 )
 
-// readByKey stores each network's latest earthquake in a cache and counts earthquakes per magnitude class,
-// while a subscriber follows the cache's log.
+// readByKey stores each seismic network's latest earthquake in a cache and counts earthquakes per magnitude
+// class, while a subscriber follows the cache's log.
 func (r *run) readByKey(ctx context.Context) (s Step, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -38,8 +38,9 @@ type layout struct {
 	Nodes int `json:"nodes"`
 }
 
-// readLayout loads the layout from dir, or returns a new one. A zero nodes or first selects the recorded value
-// or the default. The ports can be changed only while no node has data.
+// readLayout loads a local cluster's node count and first port from dir, or uses the defaults for a new
+// cluster. A non-zero argument overrides the corresponding value. However, the cluster cannot shrink, and its
+// ports can be changed only while no node has data.
 func readLayout(dir string, nodes, first int) (*layout, error) {
 	l := &layout{dir: dir}
 	text, err := os.ReadFile(filepath.Join(dir, portsFile))
@@ -79,8 +80,8 @@ func readLayout(dir string, nodes, first int) (*layout, error) {
 	return l, nil
 }
 
-// claim checks that the ports are free and then persists the layout. The check must come first, because the
-// ports are fixed once any node has started.
+// claim checks that the cluster's ports are free and then saves them in its directory. The check must come
+// first, because the ports are fixed once any node has started.
 func (l *layout) claim() error {
 	if err := l.tryPorts(portsUsed); err != nil {
 		return err
