@@ -44,7 +44,7 @@ func formatDuration(d time.Duration) string {
 	return text
 }
 
-// alter changes the queue's settings and, if the queue is sharded, propagates them to all its parts.
+// alter changes the queue's settings and, if the queue is sharded, propagates them to all its shards.
 func (q *queue) alter(ctx context.Context, m *quirev1.AlterQueueRequest) (*quirev1.AlterQueueResponse, error) {
 	values := m.GetSettings().GetValues()
 	q.mu.Lock()
@@ -69,8 +69,8 @@ func (q *queue) alter(ctx context.Context, m *quirev1.AlterQueueRequest) (*quire
 	return out, q.publish(ctx)
 }
 
-// changedSettings returns the current settings with values applied, or an error if this part cannot accept
-// them. The caller must hold q.mu.
+// changedSettings returns the queue's settings with the requested changes applied, or an error if a change is
+// invalid or cannot be made now. The caller must hold q.mu.
 func (q *queue) changedSettings(values map[string]string) (rq.Settings, error) {
 	next := q.state.Settings
 	for name, value := range values {

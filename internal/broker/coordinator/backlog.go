@@ -31,7 +31,8 @@ const (
 // also covers those without active consumers, whose backlog matters most.
 type backlogSource struct {
 	c *Coordinator
-	// backlog, age and paused each map a kind of reader (group or queue) to the descriptor of its metric.
+	// backlog, age and paused hold the descriptors of three Prometheus metrics, each with one variant for
+	// consumer groups and one for queues.
 	backlog, age, paused map[kind]*prometheus.Desc
 	dead, unmeasured     *prometheus.Desc
 }
@@ -78,8 +79,8 @@ type storedReader struct {
 	paused bool
 	// members is the number of members of a group.
 	members int
-	// The remaining fields are for queues. open is the number of unsettled records before the cursor, and dead is the
-	// number of dead letters.
+	// The remaining fields are for queues. open is the number of records before the queue's cursor that are not
+	// yet acknowledged, and dead is the number of dead letters.
 	open, dead uint64
 	sharded    bool
 	// firstOpen holds, for each shard of the queue, the log location of its oldest unacknowledged record.

@@ -31,8 +31,8 @@ func (c *Coordinator) Begin(m wire.Message) *wire.PendingResponse {
 	return nil
 }
 
-// openQueue returns the queue that a claim or settle request addresses. It returns nil unless this broker has
-// loaded the queue and still leads the range that stores the queue's state.
+// openQueue returns the queue that a claim or acknowledgement request addresses. It returns nil unless this
+// broker has loaded the queue and still leads the range that stores the queue's state.
 func (c *Coordinator) openQueue(m wire.Message) *queue {
 	s, _ := targetOf(m)
 	if !isRoutable(m) || c.stores[0].Load() == nil || c.locate(c.ctx, &s) != nil || s.store.LeaderEpoch(s.key) == 0 {
@@ -90,7 +90,7 @@ func (q *queue) beginAck(m *quirev1.SettleRequest) *wire.PendingResponse {
 		}
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		// A failed write closes the session, so an open session means that the write succeeded.
+		// A failed write of the queue's state unloads the queue, so if it is still loaded, the write succeeded.
 		return q.closedErr == nil
 	}
 	b.Answer = func(ctx context.Context) (wire.Message, error) {

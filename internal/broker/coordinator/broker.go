@@ -40,7 +40,8 @@ type peers interface {
 	HasStateStore(name string) bool
 }
 
-// nodes provides the cluster information needed to shard a busy queue and place its parts.
+// nodes provides the cluster information needed to shard a busy queue and to spread its shards over the
+// brokers.
 type nodes interface {
 	BusyQueueRate() int
 	NodeCount() int

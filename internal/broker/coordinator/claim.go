@@ -26,8 +26,8 @@ const (
 	maxLease      = 12 * time.Hour
 	// unreadableDelay is how long a record that could not be read is withheld before the next try.
 	unreadableDelay = 30 * time.Second
-	// maxScanOvertime limits how long a claim may exceed its wait time while the reader is still scanning for
-	// claimable records.
+	// maxScanOvertime limits how long a claim request may exceed its wait time while the queue is still
+	// scanning the log for records to deliver.
 	maxScanOvertime = 5 * time.Second
 )
 
@@ -78,7 +78,8 @@ func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.Cl
 		if err != nil || len(answer.Records) > 0 {
 			return answer, err
 		}
-		// All leased records were gone from the log, or the first was unreadable. Try again.
+		// The claim has nothing to deliver, because the records that it leased are gone from the log or the
+		// first one is corrupt. Lease other records.
 	}
 }
 

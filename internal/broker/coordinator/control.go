@@ -55,7 +55,8 @@ func (c *Coordinator) prepareControl(ctx context.Context, s *requestTarget, m wi
 	return err
 }
 
-// checkCreation sets s.missing. It returns an error if s does not exist and its name belongs to the other kind of reader.
+// checkCreation sets s.missing if the requested group or queue does not exist yet. It then returns an error if
+// a new group would take the name of an existing queue, or the reverse.
 func (c *Coordinator) checkCreation(ctx context.Context, s *requestTarget) error {
 	if err := c.locate(ctx, s); err != nil {
 		return err
@@ -67,7 +68,8 @@ func (c *Coordinator) checkCreation(ctx context.Context, s *requestTarget) error
 	return s.checkKind(ctx)
 }
 
-// checkKind returns an error if the topic has a queue with the name of the missing group s, or the reverse.
+// checkKind is called when a requested group or queue does not exist. It returns an error if the request asks
+// for a group but the name belongs to a queue, or the reverse.
 func (s *requestTarget) checkKind(ctx context.Context) error {
 	other, is, isNot := queueKind, "queue", "group"
 	if s.kind == queueKind {
@@ -89,7 +91,7 @@ func timeoutError(m wire.Message) error {
 	return errNoCoordinator
 }
 
-// pause stops or restarts deliveries, and responds once all parts have done so.
+// pause stops or resumes the queue's deliveries, and responds once all its shards have done so.
 func (q *queue) pause(ctx context.Context, m *quirev1.PauseRequest) (*quirev1.PauseResponse, error) {
 	q.mu.Lock()
 	q.state.SetPaused(!m.Resume)

@@ -38,10 +38,10 @@ const stateTopic = statestore.Readers
 // Config configures a Coordinator. Zero fields take their defaults.
 type Config struct {
 	// SweepEvery is how often to remove the groups and queues of deleted topics, and to check for ranges that
-	// older versions split for groups. Default 1 min.
+	// can be merged again after an older release split them for consumer groups. Default 1 min.
 	SweepEvery time.Duration
-	// SparseFor is how long a topic that an older version split for its groups must have more ranges than they
-	// need before ranges are merged. Default 1 h.
+	// SparseFor delays the merging of ranges that an older release split to give each group member its own.
+	// They are merged once the topic has had more ranges than its groups need for this long. Default 1 h.
 	SparseFor time.Duration
 	// MaintenanceEvery is how often leases and sessions are expired and unsaved state, such as attempt counts,
 	// is written. Default 1 s.
@@ -51,15 +51,16 @@ type Config struct {
 	ReadAheadBytes int64
 	// RestAfter is how long a queue must be idle before it releases its prefetched records. Default 10 s.
 	RestAfter time.Duration
-	// MaxLine limits the open records per key in an ordered queue. Further records of the key are read later,
-	// so that its backlog does not block other keys. Default 100.
+	// MaxLine limits how many unacknowledged records with the same key an ordered queue holds in memory.
+	// Further records of the key are read later, so that its backlog does not block other keys. Default 100.
 	MaxLine int
-	// MaxStored is the size above which a dead letter or scheduled record is stored with an overflow entry. The
-	// default and maximum is record.MaxValueBound.
+	// MaxStored is the size above which a dead letter or delayed record is stored as two entries, with the
+	// record's value under a separate key. The default and maximum is record.MaxValueBound.
 	MaxStored int
 	// BusyFor is how long a queue must be busy before it is sharded. Default 10 s.
 	BusyFor time.Duration
-	// MaxReaders limits the groups of a topic, and its queues. Default 10,000.
+	// MaxReaders limits the number of consumer groups per topic and, separately, the number of queues. Default
+	// 10,000.
 	MaxReaders int
 	// MaxWaiting limits the long polls for one group or queue through this broker. Default 20,000.
 	MaxWaiting int
@@ -72,9 +73,9 @@ type Coordinator struct {
 	log *slog.Logger
 	*metrics
 	ahead prefetchBudget
-	// stores caches the state stores, indexed by part number.
+	// stores caches the opened state stores, indexed by queue shard number.
 	stores [rq.MaxParts]atomic.Pointer[statestore.Store]
-	// handoverMu serializes handovers.
+	// handoverMu ensures that only one transfer of groups and queues to other brokers runs at a time.
 	handoverMu sync.Mutex
 	quotas     atomic.Pointer[Quotas]
 
@@ -89,7 +90,8 @@ type Coordinator struct {
 	// up.
 	swept uint64
 	// moving is non-nil while this broker hands its groups and queues over to other brokers. It reports whether
-	// the handover includes a given queue part number. No new sessions are opened for those parts.
+	// the handover includes the queue shards with a given number. Those shards are not loaded again in the
+	// meantime.
 	moving func(part int) bool
 
 	ctx   context.Context
@@ -166,15 +168,15 @@ type requestTarget struct {
 	start   logreader.Start
 	// missing is true if a reset, or its preview, found that the group or queue does not exist yet.
 	missing bool
-	// store and key are where the state is stored. They are set by locate.
+	// store and key identify where the state of the group or queue is stored. Coordinator.locate sets them.
 	store *statestore.Store
 	key   []byte
-	// part is the part of a sharded queue that the request is for. It is zero if the sender believes that the
-	// queue is not sharded.
+	// part is the queue shard that the request is for. It is zero if the sender believes that the queue is not
+	// sharded.
 	part rq.Part
 }
 
-// sessionID is the key of Coordinator.sessions.
+// sessionID identifies a group, queue or queue shard that this broker has loaded.
 type sessionID struct {
 	key  string
 	part int
@@ -214,7 +216,8 @@ func targetOf(m wire.Message) (s requestTarget, ok bool) {
 // maxName is the maximum length of a group, queue or member name in bytes.
 const maxName = 249
 
-// locate validates s.name and sets s.key and s.store.
+// locate validates the name of the requested group or queue, and fills in the store and the key under which its
+// state is kept.
 func (c *Coordinator) locate(ctx context.Context, s *requestTarget) error {
 	if s.name == "" || len(s.name) > maxName {
 		return status.New(status.InvalidArgument, "group or queue name must be between 1 and %d bytes, got %d", maxName, len(s.name))
@@ -367,7 +370,8 @@ func (c *Coordinator) serve(ctx context.Context, s *requestTarget, m wire.Messag
 	return d.serve(ctx, m)
 }
 
-// session returns the session for s, first loading the state and taking ownership of it if necessary.
+// session returns the in-memory instance of the requested group or queue. If necessary, it first loads the
+// stored state and takes ownership of it.
 func (c *Coordinator) session(ctx context.Context, s *requestTarget) (session, error) {
 	c.mu.Lock()
 	d := c.sessions[s.id()]
@@ -392,7 +396,7 @@ func (c *Coordinator) session(ctx context.Context, s *requestTarget) (session, e
 	}
 }
 
-// mainStore returns the state store for groups, for unsharded queues, and for the first part of each sharded
+// mainStore returns the state store for groups, for unsharded queues, and for the first shard of each sharded
 // queue.
 func (c *Coordinator) mainStore(ctx context.Context) (*statestore.Store, error) {
 	return c.partStore(ctx, 0)

@@ -48,8 +48,8 @@ func (q *queue) letterKey(id string) ([]byte, bool) {
 func (q *queue) startDeadLettering() { q.submitMove(&q.deadLetterJob, q.state.DrainDying()) }
 
 // writeDeadLetters stores dead letters for the first records in the given list, deletes any copies of them from
-// the schedule of delayed records, and returns how many it handled. It is safe to retry, because the records
-// stay open until the write is known to be durable.
+// the store of delayed records, and returns how many it handled. It is safe to retry, because the queue keeps
+// tracking the records until the write is known to be durable.
 func (q *queue) writeDeadLetters(places []keyindex.Place, reserve reserveFunc) (int, error) {
 	records, err := q.readRecords(q.c.ctx, places, maxMoveBytes)
 	if err != nil {
@@ -202,7 +202,8 @@ func (q *queue) decodeLetter(ctx context.Context, dead *statestore.Store, stored
 	return letter, nil
 }
 
-// setDeadCount corrects this part's dead-letter count after a complete listing.
+// setDeadCount corrects this queue shard's count of dead letters, after a complete listing has shown the true
+// number.
 func (q *queue) setDeadCount(n uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -249,8 +250,8 @@ func (q *queue) settleDead(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 	return &quirev1.SettleDeadLettersResponse{Unknown: unknown}, nil
 }
 
-// ensureDeadLettered waits until the queue's durable state no longer lists the records of the given dead
-// letters as dying. The dead letters must not be deleted before that, or the next coordinator would write them
+// ensureDeadLettered waits until the queue's durable state no longer lists the given records as waiting to be
+// dead-lettered. Their dead letters must not be deleted before that, or the next coordinator would write them
 // again. It returns a retryable error if one is still being written.
 func (q *queue) ensureDeadLettered(ctx context.Context, ids []string) error {
 	if err := q.finishHeldLetters(ctx, ids); err != nil {
@@ -273,7 +274,8 @@ type storedLetter struct {
 	key []byte
 	// size is the number of bytes that the letter holds in memory.
 	size int
-	// overflowed is set if the record's value is stored under an overflow key.
+	// overflowed is set if the record was too large for one entry, so that its value is stored under a separate
+	// key.
 	overflowed bool
 	// letter is the decoded dead letter. It is nil for a discard, which must also work for a damaged one.
 	letter *quirev1.DeadLetter
@@ -359,8 +361,8 @@ func (q *queue) settleBatch(ctx context.Context, dead *statestore.Store, letters
 	q.state.DeadSettled(uint64(len(letters)))
 	q.unsaved = true
 	q.mu.Unlock()
-	// Delete a redrive marker only after its dead letter. A leftover marker is harmless and is deleted with the
-	// queue.
+	// Delete the markers that record redrive attempts only after their dead letters, because a retry needs them
+	// to avoid duplicates. A leftover marker is harmless and is deleted with the queue.
 	if err := dead.Delete(ctx, markers...); err != nil {
 		q.c.log.Warn("failed to delete redrive markers", "topic", q.topic, "queue", q.name, "err", err)
 	}

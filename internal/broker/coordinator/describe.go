@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// describe returns the queue's settings and statistics, summed over all parts.
+// describe returns the queue's settings and its statistics, summed over all its shards.
 func (q *queue) describe(ctx context.Context) (*quirev1.DescribeQueueResponse, error) {
 	out, at, err := q.describeParts(ctx)
 	if err != nil {
@@ -48,8 +48,8 @@ func (q *queue) describeParts(ctx context.Context) (*quirev1.DescribeQueueRespon
 	return out, at, nil
 }
 
-// describeOpen returns the statistics of the unsettled records that this queue part has already read, and the
-// part's cursor.
+// describeOpen returns the statistics of the records that this queue shard has read from the log but that are
+// not yet acknowledged. It also returns the shard's cursor.
 func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueResponse, cursors.Cursor, error) {
 	q.mu.Lock()
 	s := q.state
@@ -83,8 +83,8 @@ func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRespons
 	return out, at, err
 }
 
-// addPart adds the statistics of another part of a sharded queue to sum. It returns the given cursor merged
-// with that part's cursor.
+// addPart adds the statistics of another queue shard to the running total. It returns the given cursor merged
+// with that shard's cursor.
 func addPart(sum *quirev1.DescribeQueueResponse, at cursors.Cursor, part *peerpb.QueuePartResponse) (cursors.Cursor, error) {
 	var d quirev1.DescribeQueueResponse
 	if err := d.UnmarshalVT(part.Description); err != nil {
@@ -103,7 +103,7 @@ func addPart(sum *quirev1.DescribeQueueResponse, at cursors.Cursor, part *peerpb
 	return at.With(share), err
 }
 
-// mergeConsumers combines the consumers of two parts. The result is sorted by name and has at most
+// mergeConsumers combines the consumer lists of two queue shards. The result is sorted by name and has at most
 // rq.MaxConsumers entries.
 func mergeConsumers(a, b []*quirev1.QueueConsumer) (merged []*quirev1.QueueConsumer) {
 	all := slices.Concat(a, b)

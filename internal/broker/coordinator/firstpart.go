@@ -11,16 +11,16 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The first part of a sharded queue handles all queue-wide requests. It stores a change and then asks the other
-// parts to read it from the store, retrying until all have done so. The notification carries no data, so a
-// crash or a late message is harmless.
+// The first shard of a sharded queue handles all queue-wide requests. It stores a change and then asks the
+// other shards to read it from the store, retrying until all have done so. The notification carries no data, so
+// a crash or a late message is harmless.
 
 func (s *requestTarget) partRequest(kind peerpb.QueuePartRequest_Kind) *peerpb.QueuePartRequest {
 	return &peerpb.QueuePartRequest{Topic: s.topic, Queue: s.name, Kind: kind}
 }
 
-// callOtherParts sends m to all other parts concurrently and returns their responses. It does nothing for an
-// unsharded queue. It is safe to retry.
+// callOtherParts sends a request to all other shards of the queue concurrently and returns their responses. It
+// does nothing for an unsharded queue. It is safe to retry.
 func (q *queue) callOtherParts(ctx context.Context, m *peerpb.QueuePartRequest) ([]*peerpb.QueuePartResponse, error) {
 	answers := make([]*peerpb.QueuePartResponse, max(q.state.Of-1, 0))
 	var asking errgroup.Group
@@ -31,7 +31,7 @@ func (q *queue) callOtherParts(ctx context.Context, m *peerpb.QueuePartRequest) 
 			case err == nil:
 				answers[i] = answer.(*peerpb.QueuePartResponse)
 			case code == status.ReaderNotFound && m.Kind == peerpb.QueuePartRequest_KIND_FOLLOW:
-				return nil // the part has already seen the deletion
+				return nil // the shard already knows that the queue was deleted
 			case code == status.ReaderNotFound || code == status.Unknown:
 				return status.New(status.Unavailable, "a queue shard is unavailable: %w", err)
 			}
@@ -41,7 +41,7 @@ func (q *queue) callOtherParts(ctx context.Context, m *peerpb.QueuePartRequest) 
 	return answers, asking.Wait()
 }
 
-// publish saves the state and waits until all other parts have applied it.
+// publish saves the queue's state and waits until all other shards of the queue have applied its settings.
 func (q *queue) publish(ctx context.Context) error {
 	q.mu.Lock()
 	revision, done := q.state.Revision, q.save()
@@ -59,8 +59,8 @@ func (q *queue) publish(ctx context.Context) error {
 	return nil
 }
 
-// resume finishes, in the background, a settings change or a queue deletion that has not yet reached all parts
-// of a sharded queue. The caller must hold q.mu.
+// resume finishes, in the background, a settings change or a queue deletion that has not yet reached all shards
+// of the queue. The caller must hold q.mu.
 func (q *queue) resume() {
 	deleting := q.state.Deleting
 	if q.resuming || !q.state.Pending && !deleting {

@@ -17,7 +17,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// group is the session of a consumer group that this broker coordinates.
+// group is the in-memory instance of a consumer group that this broker coordinates.
 type group struct {
 	ownedState
 	clock sessionClock
@@ -256,7 +256,8 @@ func (g *group) awaitAssignment(ctx context.Context, m *quirev1.SyncGroupRequest
 		}
 		out := &quirev1.SyncGroupResponse{Turn: member.Generation}
 		if member.Generation != m.HeardTurn {
-			// A member may give up some of a range's keys only if all nodes support reading part of a range.
+			// A member can hand some of a range's keys to another member only if all nodes support reading a
+			// subset of a range.
 			out.Cursor, out.MayLetGo = g.state.Assignment(member).Encode(), !g.state.WholeRanges
 			done := g.save() // an assignment must be durable before a member sees it
 			g.mu.Unlock()

@@ -17,8 +17,8 @@ import (
 // has needed them for Config.SparseFor. The count ensures that splits made for other reasons are not undone.
 const groupSplitKind kind = 's'
 
-// rangesFor returns how many ranges a topic may keep for its groups: one, or two per member of the largest
-// group while some brokers cannot serve a partial range.
+// rangesFor returns how many ranges a topic's consumer groups need. One is enough if members can share a range.
+// While some brokers are too old for that, it is two per member of the largest group.
 func (c *Coordinator) rangesFor(topic ident.TopicID) (n int, err error) {
 	if c.b.Level() >= partsLevel {
 		return 1, nil

@@ -16,7 +16,7 @@ func (c *Coordinator) HandOver(ctx context.Context, move func(context.Context)) 
 	c.handOver(ctx, func(int) bool { return true }, move)
 }
 
-// handOver is like HandOver, but transfers only the queue parts whose numbers the given predicate selects.
+// handOver is like HandOver, but transfers only the queue shards whose numbers the given predicate selects.
 func (c *Coordinator) handOver(ctx context.Context, parts func(number int) bool, move func(context.Context)) {
 	c.handoverMu.Lock()
 	defer c.handoverMu.Unlock()
@@ -57,8 +57,8 @@ func (h *ownedState) endRequest() {
 	}
 }
 
-// quiesce stops accepting requests and waits up to drainTimeout for those in flight. It returns false if the
-// session is already closed or being handed over.
+// quiesce stops accepting requests for the group or queue, and waits up to drainTimeout for those in flight. It
+// returns false if the group or queue is already unloaded or being handed over to another broker.
 func (h *ownedState) quiesce(ctx context.Context) bool {
 	h.mu.Lock()
 	if h.closedErr != nil || h.moving {

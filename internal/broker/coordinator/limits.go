@@ -14,10 +14,11 @@ const (
 	// defaultMaxReaders is the default of Config.MaxReaders, and defaultMaxWaiting that of Config.MaxWaiting.
 	defaultMaxReaders = 10_000
 	defaultMaxWaiting = 20_000
-	// A topic may have this many groups and queues each, and a group this many members, whatever its storage quota.
-	// A full tenant can therefore always start consumers.
+	// The first freeReaders groups and queues of a topic, and the first freeMembers members of a group, are
+	// exempt from the storage quota. A tenant that has used up its quota can therefore still start consumers.
 	freeReaders, freeMembers = 100, 100
-	// recountInterval is how long a count of groups or queues is used. Counting scans their keys.
+	// recountInterval is how long a topic's number of groups or queues is cached, because counting them
+	// requires a key scan.
 	recountInterval = time.Second
 )
 

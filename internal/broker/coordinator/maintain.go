@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// idleTimeout is how long an unused group, queue or route stays in memory.
+	// idleTimeout is how long an unused group or queue, or the routing state of a sharded queue, stays in
+	// memory.
 	idleTimeout = 5 * time.Minute
 	// closeTimeout is how long Close waits for unsaved state to be written.
 	closeTimeout = 2 * time.Second
@@ -33,8 +34,8 @@ func (c *Coordinator) maintain() {
 	}
 }
 
-// maintainTopics periodically drops idle routes, removes the groups and queues of deleted topics, and merges
-// ranges that were split for groups.
+// maintainTopics periodically drops the routing state of idle sharded queues, removes the groups and queues of
+// deleted topics, and merges ranges that older releases split for consumer groups.
 func (c *Coordinator) maintainTopics() {
 	sparse := map[ident.TopicID]time.Time{}
 	for {
@@ -52,7 +53,7 @@ func (c *Coordinator) maintainTopics() {
 	}
 }
 
-// openSessions returns the sessions that have finished opening, sorted by key and part.
+// openSessions returns the groups and queues that have finished loading, sorted by state key and shard number.
 func (c *Coordinator) openSessions() []session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,7 +70,7 @@ func (c *Coordinator) openSessions() []session {
 	return list
 }
 
-// forget removes a session, so that the next request loads the state again.
+// forget removes a group or queue from memory, so that the next request loads its state again.
 func (c *Coordinator) forget(id sessionID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

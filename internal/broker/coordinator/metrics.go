@@ -60,7 +60,8 @@ func newMetrics(r prometheus.Registerer, c *Coordinator) *metrics {
 	return m
 }
 
-// count adds the accepted and rejected receipts of a settle request to the counters.
+// count updates the metrics with the numbers of receipts that an ack, nack, reject or extend request had
+// accepted and refused.
 func (m *metrics) count(v quirev1.SettleRequest_Verdict, taken, refused int) {
 	event := map[quirev1.SettleRequest_Verdict]string{
 		quirev1.SettleRequest_VERDICT_ACK: "acked", quirev1.SettleRequest_VERDICT_NACK: "nacked",

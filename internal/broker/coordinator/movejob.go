@@ -23,7 +23,8 @@ type moveJob struct {
 	// postponed holds records that are too large for one stored entry. They wait until all nodes support
 	// storing the value separately; see encodeStored.
 	postponed []keyindex.Place
-	// held holds records for which the storage quota has no space. retrying is true while retryHeld checks them.
+	// held lists the records that cannot be moved because the storage quota is exhausted. retrying is true
+	// while a background goroutine checks whether they can proceed.
 	held     []keyindex.Place
 	retrying bool
 	// submitted counts the records given to the job. done counts the records that it has either moved or set
@@ -31,11 +32,11 @@ type moveJob struct {
 	submitted, done uint64
 }
 
-// Limits of one batch of a moveJob.
+// Limits of one batch of records that is moved to the store of dead letters or of delayed records.
 const (
 	maxMoveRecords = 100
 	maxMoveBytes   = 1 << 20
-	// moveWaitTimeout is how long awaitMove waits for a job.
+	// moveWaitTimeout is how long a request waits for pending dead letters to be written.
 	moveWaitTimeout = 2 * time.Second
 )
 
@@ -113,9 +114,10 @@ func (q *queue) awaitMove(ctx context.Context, e *moveJob) error {
 // maxMoveBackoff is the longest pause between retries of a failing moveJob.
 const maxMoveBackoff = 30 * time.Second
 
-// moveAll moves the given records, retrying with backoff. It stops if this broker loses the queue, so that it
-// cannot revive records that the next coordinator has settled. If a batch fails while other records are
-// waiting, it returns the unmoved records so that the others can go first.
+// moveAll moves the given records to the store of dead letters or of delayed records, retrying with backoff. It
+// stops if this broker loses the queue, so that it cannot bring back records that were acknowledged at the next
+// coordinator. If a batch fails while other records are waiting, it returns the unmoved records so that the
+// others can go first.
 func (q *queue) moveAll(e *moveJob, places []keyindex.Place) (left []keyindex.Place) {
 	for pause := time.Second; len(places) > 0; {
 		n, err := 0, q.confirmOwnership(q.c.ctx)

@@ -43,7 +43,8 @@ func (q *queue) encodeStored(key []byte, m message, r *quirev1.QueueRecord, valu
 	return true, err
 }
 
-// hasOverflow reports whether the record's value is stored under an overflow key.
+// hasOverflow reports whether a stored dead letter or delayed record keeps its value under a separate key,
+// because it was too large for one entry.
 func hasOverflow(stored []byte) bool { return len(stored) > 0 && stored[0] == 0 }
 
 // decodeStored decodes a stored dead letter or scheduled record into m. It does not load a value that is in a

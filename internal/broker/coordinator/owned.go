@@ -33,7 +33,8 @@ type ownedState struct {
 	c *Coordinator
 	requestTarget
 	session session
-	// opened is closed when open has finished. openErr is its result.
+	// opened is closed when the attempt to load the state and take ownership of it has finished. openErr is the
+	// result of that attempt.
 	opened  chan struct{}
 	openErr error
 
@@ -51,7 +52,7 @@ type ownedState struct {
 	saving  bool
 	// size is the size of the last encoded value, used to preallocate the next.
 	size int
-	// last is true if the session closes after the next write.
+	// last is true if this broker gives up the group or queue after the next write of its state.
 	last      bool
 	closedErr error
 	// requests counts the in-flight requests. moving is true during a handover, when no new requests are
@@ -70,11 +71,12 @@ type session interface {
 	// with the lock held.
 	encode(b []byte) []byte
 	onDurable()
-	// onTakeover is called after the first write and before any request is served.
+	// onTakeover is called once this broker has taken ownership by writing the state, before it serves any
+	// request.
 	onTakeover(ctx context.Context) error
 	// flush completes, before a handover, any work that the stored state does not record.
 	flush(ctx context.Context) error
-	// admit returns an error if the request was routed to the wrong part of a sharded queue.
+	// admit returns an error if the request was routed to the wrong shard of a queue.
 	admit(part rq.Part, m wire.Message) error
 	// delete permanently deletes the group or queue.
 	delete(ctx context.Context) error
@@ -128,8 +130,8 @@ func (h *ownedState) open() {
 		return
 	}
 	h.term++
-	// Start from a random serial, so that two brokers that loaded the same state write different values and
-	// each can recognize its own write.
+	// Every stored value includes a serial number. Start from a random one, so that two brokers that loaded the
+	// same state write different values and each can recognize its own write.
 	var drawn [8]byte
 	_, _ = rand.Read(drawn[:]) // never fails
 	h.serial = binary.LittleEndian.Uint64(drawn[:]) >> 1
@@ -145,8 +147,8 @@ func (h *ownedState) open() {
 	}
 }
 
-// stateOf returns the encoded group or queue in a stored value, without the header of ownership term and serial
-// number.
+// stateOf returns the encoded group or queue in a stored value. It strips the header, which holds a count of
+// ownership changes and a serial number.
 func stateOf(value []byte) []byte {
 	in := varint.Scanner{Rest: value}
 	in.Uvarint()
@@ -206,7 +208,8 @@ func (h *ownedState) addSaveWaiter() (_ <-chan error, first bool) {
 	return done, first
 }
 
-// saveLast is like save but closes the session after the write. The caller must hold h.mu.
+// saveLast schedules a final write of the state, after which this broker gives up the group or queue. The
+// caller must hold h.mu.
 func (h *ownedState) saveLast() <-chan error {
 	h.last = true
 	return h.save()
@@ -242,13 +245,14 @@ func (h *ownedState) closeSession(err error) {
 	}
 }
 
-// saveAll writes the state until no waiters are left.
+// saveAll writes the state repeatedly until no request is waiting for a write.
 func (h *ownedState) saveAll() {
 	for h.saveOnce() {
 	}
 }
 
-// saveOnce writes the state for the current waiters and reports whether new waiters arrived in the meantime.
+// saveOnce writes the state once and sends the result to the requests that were waiting for a write. It reports
+// whether more have arrived in the meantime.
 func (h *ownedState) saveOnce() (more bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

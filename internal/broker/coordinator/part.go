@@ -25,7 +25,7 @@ func (c *Coordinator) storedPart(ctx context.Context, key []byte, number int) ([
 	return stateOf(v.Value), nil
 }
 
-// storedParts loads the states of all parts of a queue, given the stored state of the first part.
+// storedParts loads the states of all shards of a queue, given the stored state of the first shard.
 func (c *Coordinator) storedParts(ctx context.Context, key, stored []byte) ([]*rq.State, error) {
 	first, err := rq.Load(stored, 0, 0)
 	if err == nil {
@@ -54,8 +54,8 @@ func (c *Coordinator) storedParts(ctx context.Context, key, stored []byte) ([]*r
 	return parts, nil
 }
 
-// firstPart loads the stored state of the queue's first part. It returns errNoPart if the queue is being
-// deleted or has a different number of parts.
+// firstPart loads the stored state of the queue's first shard. It returns errNoPart if the queue is being
+// deleted or now has a different number of shards.
 func (q *queue) firstPart(ctx context.Context) (*rq.State, error) {
 	stored, err := q.c.storedPart(ctx, q.key, 0)
 	if err != nil {
@@ -78,17 +78,17 @@ func (q *queue) partState(ctx context.Context, stored []byte) (first *rq.State, 
 		return first, state, nil
 	}
 	if stored, err = q.c.storedPart(ctx, q.key, q.part.Number); err != nil || first.PartState(q.part.Number, stored) != nil {
-		return nil, nil, errNotCoordinator // another broker has initialized the part in the meantime
+		return nil, nil, errNotCoordinator // another broker has initialized the shard in the meantime
 	}
 	return nil, nil, status.New(status.DataCorrupt,
 		"a shard of queue %q is missing, possibly because a backup was taken during its deletion: run `quire queue delete %s %s`", q.name, q.topic, q.name)
 }
 
-// onTakeover runs when this broker has become the coordinator of a queue part, before it serves requests.
+// onTakeover runs when this broker has become the coordinator of a queue shard, before it serves requests.
 //
-// The first part resumes any settings change or deletion that has not reached all parts. Every other part
-// applies the settings that the first part has stored. It reads them after its own first write, so this session
-// is notified of any change that the read misses.
+// The first shard resumes any settings change or deletion that has not reached all shards. Every other shard
+// applies the settings that the first shard has stored. It reads them after it has taken ownership, so it is
+// notified of any change that the read misses.
 func (q *queue) onTakeover(ctx context.Context) error {
 	if q.part.Number > 0 {
 		return q.syncWithFirstPart(ctx)
@@ -99,8 +99,8 @@ func (q *queue) onTakeover(ctx context.Context) error {
 	return nil
 }
 
-// syncWithFirstPart applies the first part's stored settings. It closes the session if the queue has been
-// deleted, replaced or reset.
+// syncWithFirstPart applies the queue-wide settings, which the queue's first shard stores, to this shard. It
+// unloads this shard if the queue has been deleted, replaced or reset.
 func (q *queue) syncWithFirstPart(ctx context.Context) error {
 	first, err := q.firstPart(ctx)
 	gone := status.CodeOf(err) == status.ReaderNotFound || err == nil && first.LayoutID != q.state.LayoutID
@@ -117,7 +117,7 @@ func (q *queue) syncWithFirstPart(ctx context.Context) error {
 		return errNoPart
 	}
 	if q.state.NeedsReset(first) {
-		q.closeSession(errReset) // the next session applies the reset when it loads the state
+		q.closeSession(errReset) // the reset is applied when the shard is loaded again
 		return errReset
 	}
 	q.state.ApplySettings(first)

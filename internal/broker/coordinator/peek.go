@@ -17,8 +17,8 @@ import (
 // covers the records that each shard of the queue tracks in memory, and then the store of delayed records (the
 // schedule).
 type peekPosition struct {
-	// source is the number of the queue shard being listed, or inSchedule while the store of delayed records is
-	// being listed.
+	// source is the number of the queue shard being listed, or the constant inSchedule while the store of
+	// delayed records is being listed.
 	source int
 	// due and place are the delivery time and log location of the last record that was listed. due is set only
 	// for records from the store of delayed records.
@@ -69,7 +69,7 @@ func (q *queue) peek(ctx context.Context, m *quirev1.PeekQueueRequest) (*quirev1
 	return res.(*quirev1.PeekQueueResponse), nil
 }
 
-// peekOpen returns a page of this part's open records that are leased or delayed.
+// peekOpen returns a page of the leased or delayed records that this queue shard tracks in memory.
 func (q *queue) peekOpen(ctx context.Context, at peekPosition, delayed bool, limit int) (*quirev1.PeekQueueResponse, error) {
 	q.mu.Lock()
 	all := q.state.Peek(q.now(), delayed, at.place)
@@ -103,7 +103,8 @@ func (q *queue) peekOpen(ctx context.Context, at peekPosition, delayed bool, lim
 	return out, nil
 }
 
-// peekSchedule returns a page of the scheduled records of all parts that are not due yet, the earliest first.
+// peekSchedule returns a page of the queue's records in the store of delayed records that are not due yet,
+// earliest first. It covers all shards.
 func (q *queue) peekSchedule(ctx context.Context, at peekPosition, limit int) (*quirev1.PeekQueueResponse, error) {
 	schedule, err := q.c.b.StateStore(ctx, scheduleTopic)
 	if err != nil {
@@ -140,7 +141,8 @@ func (q *queue) peekSchedule(ctx context.Context, at peekPosition, limit int) (*
 				return out, nil
 			}
 			at.due, at.place = uint64(dueOf(item.Key)), placeOf(item.Key)
-			// In a stored delayed record, Attempt identifies the shard that owns it, so clear it for the client.
+			// A stored delayed record reuses its Attempt field to identify the queue shard that owns it. Clear
+			// the field for the client.
 			r.Attempt, r.Id = 0, q.recordID(at.place, r)
 			out.Records = append(out.Records, &quirev1.PeekedRecord{Record: r, UntilUs: int64(at.due)})
 		}

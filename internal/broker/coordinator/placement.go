@@ -11,9 +11,9 @@ import (
 // moved. The delay keeps state stores from moving back to a node that has just handed them over in order to stop.
 const overloadChecks = 3
 
-// placementLoop balances the parts of sharded queues across brokers. Each part number has its own state store,
-// whose leader serves those parts. The loop hands stores over to other brokers while this one leads too many,
-// which happens after the first queue is sharded and after a node returns.
+// placementLoop balances queue shards across brokers. All shards with the same number share one state store,
+// whose leader serves them. The loop hands stores over to other brokers while this one leads too many, which
+// happens after the first queue is sharded and after a node returns.
 func (c *Coordinator) placementLoop() {
 	for looks := 0; c.await(c.ctx, nil, c.cfg.MaintenanceEvery+pollInterval) == nil; {
 		number, move := c.planStoreMove()
@@ -30,8 +30,9 @@ func (c *Coordinator) placementLoop() {
 }
 
 // planStoreMove picks a state store that this broker leads and should hand over to balance the load. It returns
-// the store's part number and a function that moves it, which is nil if no store should move. State store 0 is
-// never moved, because it also holds all groups and unsharded queues.
+// the store's index, which is also the shard number that it serves, and a function that moves it. The function
+// is nil if no store should move. State store 0 is never moved, because it also holds all groups and unsharded
+// queues.
 func (c *Coordinator) planStoreMove() (number int, move func(context.Context)) {
 	var served []int
 	c.mu.Lock()

@@ -16,7 +16,7 @@ import (
 	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
-// queue is the session of a queue, or of one part of a sharded queue, that this broker coordinates.
+// queue is the in-memory instance of a queue, or of one shard of a queue, that this broker coordinates.
 type queue struct {
 	ownedState
 	began time.Time
@@ -38,7 +38,7 @@ type queue struct {
 	// records.
 	nextDue  ident.Timestamp
 	scanning bool
-	// retryScanAt is the earliest time at which a failed scan of the schedule is retried.
+	// retryScanAt is the earliest time at which a failed scan of the store of delayed records is retried.
 	retryScanAt time.Time
 	// leaving holds delayed records that have been acknowledged or dead-lettered, and which a scan of the
 	// delayed-record store must therefore skip. The value is the record's delivery time if it may still be in
@@ -48,7 +48,8 @@ type queue struct {
 	// a separate key; see encodeStored.
 	overflowed map[keyindex.Place]bool
 	used       time.Time
-	// deadLetterJob writes dead letters, and scheduleJob copies records to the schedule.
+	// deadLetterJob writes dead letters in the background, and scheduleJob copies records with long delays to
+	// the store of delayed records.
 	deadLetterJob, scheduleJob moveJob
 	// deadLock is held while dead letters are redriven or discarded, so that two requests cannot both redrive one.
 	deadLock chan struct{}
@@ -58,12 +59,12 @@ type queue struct {
 	sweeping  bool
 
 	meter rq.Meter
-	// sharding is true while the queue is being sharded. shardCount, if positive, makes the next write shard
-	// the queue into that many parts.
+	// sharding is true while the queue is being sharded. If shardCount is positive, the next write of the state
+	// splits the queue into that many shards.
 	sharding   bool
 	shardCount int
-	// resuming is true while a background goroutine propagates a change to the other parts of a sharded queue;
-	// see resume.
+	// resuming is true while a background goroutine propagates a settings change or a deletion to the queue's
+	// other shards.
 	resuming bool
 }
 
@@ -137,7 +138,8 @@ func (q *queue) onClose(err error) {
 		"leases", q.state.Leased(), "planned", q.moving || q.last, "reason", err)
 }
 
-// onDurable unblocks the records that were waiting for an ack to become durable. The caller must hold q.mu.
+// onDurable is called after the queue's state has been written. It unblocks the records of an ordered queue
+// that were waiting for the ack of an earlier record to become durable. The caller must hold q.mu.
 func (q *queue) onDurable() {
 	if q.state.MarkDurable() {
 		q.notify()
@@ -155,15 +157,16 @@ func (q *queue) notify() {
 	q.changed = make(chan struct{})
 }
 
-// countMissed counts n records that retention removed before they were settled. The caller must hold q.mu.
+// countMissed counts n records that retention removed before they were acknowledged or dead-lettered. The
+// caller must hold q.mu.
 func (q *queue) countMissed(n uint64) {
 	q.state.Missed += n
 	q.c.records.WithLabelValues("missed").Add(float64(n))
 }
 
-// dropMissing removes an open record whose payload no longer exists. A record from the log was removed by
-// retention and counts as missed. A record from the schedule was settled by an earlier coordinator that did not
-// save its state afterwards. The caller must hold q.mu.
+// dropMissing removes an unacknowledged record whose payload no longer exists. If the payload was in the log,
+// retention removed it, and the record counts as missed. If it was in the store of delayed records, an earlier
+// coordinator finished the record but did not save its state afterwards. The caller must hold q.mu.
 func (q *queue) dropMissing(p keyindex.Place) {
 	if due := q.state.Due(p); due == 0 {
 		q.countMissed(1)

@@ -11,9 +11,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Dead letters and scheduled records are copies that count towards the storage quota of their topic. A record whose
-// copy does not fit is held: it stays open in its queue until there is space. A held delayed record that becomes
-// due no longer needs a copy and is delivered from the log.
+// Dead letters and stored delayed records are copies that count towards the storage quota of their topic. If a
+// copy does not fit, the queue keeps tracking the record in memory until there is space. A delayed record that
+// becomes due while it waits no longer needs a copy and is delivered from the log.
 
 // Quotas enforces storage quotas on the data that a coordinator stores for a topic.
 type Quotas interface {
@@ -32,7 +32,8 @@ func (c *Coordinator) reserveStorage(ctx context.Context, topic string, bytes in
 	return nil
 }
 
-// reserveFunc reserves storage for the writes of one batch of a moveJob.
+// reserveFunc reserves storage quota for one batch of dead letters or delayed records that is about to be
+// written.
 type reserveFunc func(writes ...[]kv.Change) error
 
 // reserveFor returns the function with which a background job reserves storage quota for dead letters or

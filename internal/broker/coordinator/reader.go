@@ -21,7 +21,7 @@ const (
 	minReadAhead = 16
 	maxReadAhead = 1000
 	// orderedReadAheadFactor limits an ordered queue's read-ahead to this multiple of the claim size, because
-	// every write of its state includes the key hashes of all open records.
+	// every write of its state includes the key hashes of all records that were read but not yet acknowledged.
 	orderedReadAheadFactor = 100
 	// readBytes is the usual size of a fetch. It is raised to bytesPerWantedRecord for each record that a claim
 	// is waiting for, up to the size of a response.
@@ -42,7 +42,8 @@ type reader struct {
 	ahead, claimed int
 	// lastClaim is the number of records that the last claim requested.
 	lastClaim int
-	// idle is true from releaseReadAhead until the next claim.
+	// idle is set when an unused queue drops its prefetched records. It suspends prefetching until the next
+	// claim.
 	idle bool
 	// more is true if the last fetch did not reach the end of the topic. emptyReads counts consecutive fetches
 	// that produced no ready record.
@@ -56,7 +57,8 @@ type reader struct {
 	// claim that had arrived when the reader last saw the end of the topic. Claims up to that number need not
 	// wait for another read.
 	claims, atEndSince uint64
-	// reserved is how many of the queue's slots for open records are set aside for the fetch in flight.
+	// reserved is the number of records that the fetch in flight may return. They already count against the
+	// queue's limit on unacknowledged records.
 	reserved int
 	// wake cancels the current long poll. It is nil if there is none.
 	wake context.CancelFunc
@@ -139,7 +141,8 @@ func (q *queue) requestScan(until time.Time, n int) uint64 {
 	return r.needed
 }
 
-// scanDone reports whether the given scan has finished or the reader has stopped.
+// scanDone reports whether the search of the log with the given sequence number has finished, or the goroutine
+// that reads the log has stopped.
 func (q *queue) scanDone(look uint64) bool { return q.reader.done >= look || !q.reader.running }
 
 // readLoop fetches records until enough are ready or no claim is waiting for more.
@@ -183,7 +186,8 @@ func isPermanent(err error) bool {
 	return err != nil && !status.Lookup(status.CodeOf(err)).Retryable
 }
 
-// pressureIdleTimeout replaces Config.RestAfter, if that is longer, while the prefetch memory is exhausted.
+// pressureIdleTimeout is how soon an idle queue drops its prefetched records while the prefetch memory is
+// exhausted. Config.RestAfter applies instead if it is shorter.
 const pressureIdleTimeout = time.Second
 
 // maintainReader adapts the read-ahead target to the claim rate, and releases the prefetched records of an idle
@@ -250,7 +254,7 @@ func (q *queue) fetchOnce(wait time.Duration) (more bool, err error) {
 			r.done = r.started
 		}
 		if ctx.Err() != nil && q.c.ctx.Err() == nil {
-			err = nil // canceled by reader.wake
+			err = nil // the long poll was interrupted on purpose
 		}
 		return false, err
 	}
@@ -262,7 +266,7 @@ func (q *queue) fetchOnce(wait time.Duration) (more bool, err error) {
 		r.atEndSince = claims
 	}
 	if q.state.IsSharded() && d.Cursor != request.Start.Cursor {
-		q.unsaved = true // save the cursor even if it only skipped other parts' records, so that retention can remove them
+		q.unsaved = true // save the cursor even if it only skipped other shards' records, so that retention can remove them
 	}
 	err = q.ingest(&d, at)
 	if wait == 0 && (err != nil || q.state.Ready() > 0 || d.AtEnd && !lagging && !q.state.NeedsRefill()) {
@@ -277,20 +281,20 @@ func (q *queue) fetchLimits() (records, bytes int) {
 	r := &q.reader
 	wanted := max(r.maxWanted, 1)
 	records, bytes = max(2*q.readAheadTarget(), wanted), max(readBytes, wanted*bytesPerWantedRecord)
-	if q.prefetch.full() { // fetch only on demand, doubling after each fetch without a ready record
+	if q.prefetch.full() { // memory is short: fetch only what claims need, doubling the count after each fetch that yields nothing to deliver
 		records, bytes = wanted<<min(r.emptyReads, 11), wanted*bytesPerWantedRecord
 	}
 	return min(records, 2*maxReadAhead, q.state.FreeSlots()), min(bytes, maxClaimBytes)
 }
 
-// ingest adds the records of the delivery d to the queue's state and to the prefetch buffer. It also takes the
-// cursor at which d was fetched. The caller must hold q.mu.
+// ingest adds fetched records to the queue's state and to the prefetch buffer. The second argument is the
+// cursor at which the fetch started. The caller must hold q.mu.
 func (q *queue) ingest(d *logreader.Delivery, from cursors.Cursor) error {
 	next, err := cursors.Decode(d.Cursor)
 	if err != nil {
 		return err
 	}
-	if q.state.MaxPerKey = 0; q.c.b.Level() >= 2 { // older nodes cannot read a cursor with lagging keys
+	if q.state.MaxPerKey = 0; q.c.b.Level() >= 2 { // older nodes cannot read a cursor that leaves the backlog of some keys in the log
 		q.state.MaxPerKey = q.c.cfg.MaxLine
 	}
 	if len(d.Slices) == 0 {

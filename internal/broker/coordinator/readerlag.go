@@ -20,16 +20,17 @@ const (
 	lagTimeout = 4 * time.Second
 )
 
-// listedReader is an entry of a listing, and the key of its state.
+// listedReader is a group or queue in a lag listing, together with the key of its stored state.
 type listedReader struct {
 	*quirev1.ReaderLag
 	key []byte
 }
 
-// ListReaderLag returns a page of the groups and queues of the topics that visible accepts, with their lag.
+// ListReaderLag returns a page of groups and queues with their lag. It includes only the topics for which the
+// visible callback returns true.
 //
-// It scans the keys of the stored states, so its cost does not depend on the number of topics, and it loads no group
-// or queue into memory. The page cursor names the last entry, and so reveals nothing about other topics.
+// It scans the keys of the stored states, so its cost does not depend on the number of topics, and it loads no
+// group or queue into memory. The page cursor names the last entry, and so reveals nothing about other topics.
 func (c *Coordinator) ListReaderLag(
 	ctx context.Context, m *quirev1.ListReaderLagRequest, visible func(topic string) bool,
 ) (*quirev1.ListReaderLagResponse, error) {
@@ -80,7 +81,8 @@ func (c *Coordinator) listPrefixes(m *quirev1.ListReaderLagRequest) (prefixes []
 	return prefixes, nil
 }
 
-// findReaders returns up to limit visible groups and queues whose state keys follow after.
+// findReaders lists groups and queues in the order of their state keys, starting after the given key and
+// stopping at the limit. It skips the topics that the caller may not see.
 func (c *Coordinator) findReaders(
 	ctx context.Context, store *statestore.Store, prefixes [][]byte, after []byte, limit int, visible func(string) bool,
 ) (found []listedReader, err error) {
@@ -111,7 +113,8 @@ func (c *Coordinator) findReaders(
 	return found, nil
 }
 
-// measureReaders fills in the figures of each entry, or its error. It omits entries that were deleted meanwhile.
+// measureReaders fills in the lag and other statistics of each listed group or queue, or the error that
+// prevented measuring it. It omits those that were deleted meanwhile.
 func (c *Coordinator) measureReaders(ctx context.Context, store *statestore.Store, found []listedReader) (list []*quirev1.ReaderLag) {
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
@@ -143,7 +146,7 @@ func (c *Coordinator) measureReaders(ctx context.Context, store *statestore.Stor
 	return list
 }
 
-// measureReader fills in an entry from its stored state.
+// measureReader computes the lag and other statistics of one group or queue from its stored state.
 func (c *Coordinator) measureReader(ctx context.Context, r listedReader, state []byte) error {
 	stored, err := c.loadReader(ctx, r.key, state)
 	if err != nil {

@@ -52,7 +52,8 @@ func (q *queue) scanLetters(ctx context.Context, after string, visit func([]*qui
 	}
 }
 
-// countReasons counts some of the queue's dead letters by reason.
+// countReasons counts one page of the queue's dead letters by failure reason, and returns a cursor for the next
+// page.
 func (q *queue) countReasons(ctx context.Context, m *quirev1.CountDeadReasonsRequest) (*quirev1.CountDeadReasonsResponse, error) {
 	if m.After == "" {
 		if _, err := q.awaitLetters(ctx); err != nil {

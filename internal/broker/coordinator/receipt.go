@@ -13,10 +13,10 @@ import (
 	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
-// receipt encodes the opaque token that identifies l to a consumer (Q4). It contains the coordinator's nonce,
-// the record's location, the attempt number, the delivery time in milliseconds on the queue's clock, the due
-// time of a scheduled record, and the queue's 4-byte tag. Receipts of released versions lack the last three. A
-// final byte holds the slot if it is not 0.
+// receipt encodes the opaque token that identifies a lease to a consumer (Q4). It contains the coordinator's
+// nonce, the record's location, the attempt number, the delivery time in milliseconds on the queue's clock, the
+// due time of a delayed record, and a 4-byte tag that identifies the queue. Receipts of released versions lack
+// the last three. A final byte, omitted if it is 0, routes the receipt to the right shard of the queue.
 
 func (q *queue) receipt(l rq.Lease) string {
 	b := append(make([]byte, 0, 40), q.nonce[:]...)
@@ -32,7 +32,8 @@ func (q *queue) receipt(l rq.Lease) string {
 	return "r" + base64.RawURLEncoding.EncodeToString(b)
 }
 
-// receiptTag identifies the queue and its generation, so that a reset invalidates all earlier receipts.
+// receiptTag returns the value that ties a receipt to this queue. It changes when the queue is reset, which
+// invalidates all earlier receipts.
 func (q *queue) receiptTag() uint32 {
 	return q.tag ^ uint32(q.state.Generation) ^ uint32(q.state.Generation>>32)
 }
@@ -50,15 +51,15 @@ func (q *queue) leaseOfReceipt(receipt string) (l rq.Lease, ok bool) {
 	return r.Lease, true
 }
 
-// slotOfReceipt returns a receipt's slot, the byte that routes it to one part of a sharded queue. A malformed
-// receipt normally yields 0 and so goes to the first part, which rejects it.
+// slotOfReceipt returns a receipt's slot, the byte that routes it to one shard of a queue. A malformed receipt
+// normally yields 0 and so goes to the first shard, which rejects it.
 func slotOfReceipt(receipt string) rq.Slot {
 	r, _ := parseReceipt(receipt)
 	return r.Slot
 }
 
-// parsedReceipt holds the fields of a receipt. Receipts in the old format have neither a delivery time nor a
-// tag.
+// parsedReceipt holds the fields of a receipt. Receipts in the old format have neither a delivery time nor the
+// tag that identifies the queue.
 type parsedReceipt struct {
 	rq.Lease
 	nonce [8]byte

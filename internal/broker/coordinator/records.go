@@ -55,9 +55,9 @@ func (q *queue) fillMissing(ctx context.Context, places []keyindex.Place, out []
 	return out, nil
 }
 
-// readRecords reads the records at the given locations from the log or the schedule, in order, until their
-// total size reaches the byte limit. It always reads at least one. Records that no longer exist are returned as
-// nil. If a read fails, it returns the preceding records, or the error if there are none.
+// readRecords reads the records at the given locations, in order, from the log or the store of delayed records,
+// until their total size reaches the byte limit. It always reads at least one. Records that no longer exist are
+// returned as nil. If a read fails, it returns the preceding records, or the error if there are none.
 func (q *queue) readRecords(ctx context.Context, places []keyindex.Place, most int) ([]*quirev1.QueueRecord, error) {
 	scheduled, trimmed := make([][]byte, len(places)), q.c.b.TrimFilter(q.topic)
 	q.mu.Lock()

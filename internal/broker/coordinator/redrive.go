@@ -31,23 +31,28 @@ import (
 // producer slots for a week.
 
 const (
-	// markerLevel is the feature level from which all nodes honour and delete redrive markers.
+	// markerLevel is the feature level from which all nodes support redrive markers. A marker stores where the
+	// topic ended before a dead letter was redriven, so that a retry can check whether the record was already
+	// appended.
 	markerLevel = 4
-	// maxSearchBytes limits how much of the topic is searched after a marker. The append follows its marker
-	// immediately, so a record that is not found within this distance was almost certainly never appended.
+	// maxSearchBytes limits how much of the topic a retried redrive searches for the record of an earlier
+	// attempt. That attempt saved the topic's end just before it appended, so a record that is not found within
+	// this distance was almost certainly never appended.
 	maxSearchBytes = 256 << 20
 )
 
-// markerPrefix returns the key prefix of the queue's redrive markers. It lies within the queue's overflow keys,
-// so that deleting the queue removes the markers. No range ID starts with these bytes.
+// markerPrefix returns the key prefix of the markers that record the queue's redrive attempts. It shares the
+// prefix of the queue's oversized values, so that deleting the queue removes the markers too. The keys cannot
+// collide, because no range ID starts with these bytes.
 func (q *queue) markerPrefix() []byte { return append(overflowKey(queuePrefix(q.key)), "redrive"...) }
 
-// markerKey returns the key of the redrive marker of the dead letter at letterKey.
+// markerKey returns the key under which an attempt to redrive the given dead letter is recorded.
 func (q *queue) markerKey(letterKey []byte) []byte {
 	return append(q.markerPrefix(), letterKey[len(letterKey)-placeSize:]...)
 }
 
-// loadMarkers returns the cursors of the queue's interrupted redrives by marker key. There are usually none.
+// loadMarkers returns, for each interrupted redrive of the queue, the cursor at which the topic ended before
+// the attempt. The result is indexed by markerKey and is usually empty.
 func (q *queue) loadMarkers(ctx context.Context, dead *statestore.Store) (map[string]string, error) {
 	markers := map[string]string{}
 	list := pageIterator{store: dead, prefix: q.markerPrefix()}
@@ -132,7 +137,7 @@ func (q *queue) writeMarkers(ctx context.Context, dead *statestore.Store, letter
 // findRedriven searches the topic for records of the given dead letters that an interrupted redrive has already
 // appended, and returns their message IDs.
 func (q *queue) findRedriven(ctx context.Context, letters []*storedLetter) (map[string]bool, error) {
-	wanted := map[string]map[string]bool{} // message IDs by marker
+	wanted := map[string]map[string]bool{} // the message IDs to look for, by the cursor at which to start
 	for _, l := range letters {
 		if l.marker == "" {
 			continue
@@ -163,7 +168,7 @@ func (q *queue) searchMessages(ctx context.Context, cursor string, wanted, found
 		}
 		d, err := q.c.b.Fetch(ctx, logreader.FetchRequest{Topic: q.topic, Start: logreader.Start{Kind: logreader.StartCursor, Cursor: cursor}})
 		if status.CodeOf(err) == status.CursorInvalid {
-			return nil // the topic was restored from a backup that ends before the marker
+			return nil // the topic was restored from a backup that ends before this cursor
 		}
 		if err != nil {
 			return err

@@ -45,8 +45,8 @@ func (c *Coordinator) closeDeleted(key []byte) {
 	}
 }
 
-// erase deletes the stored data of a group or queue: its dead letters, its scheduled records and the states of
-// its parts. The first part's state is deleted last, because the other data is found through it.
+// erase deletes the stored data of a group or queue: its dead letters, its delayed records and the states of
+// its shards. The first shard's state is deleted last, because the other data is found through it.
 func (c *Coordinator) erase(ctx context.Context, key []byte, parts int) error {
 	if kind(key[0]) == queueKind {
 		for _, name := range []string{deadTopic, scheduleTopic} {

@@ -12,13 +12,14 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// errReset ends the session of a queue part that must be loaded again to apply a reset.
+// errReset is the error with which a queue shard is unloaded, so that it applies a reset when it is loaded
+// again.
 var errReset = status.New(status.Unavailable, "the queue was purged or reset while the request was in progress")
 
 // reset purges the queue or moves it to another position; see rq.Control for the steps.
 //
-// Committing a reset ends this session, so the first attempt always returns errReset. Handle retries it in the next
-// session, which recognizes the request's ID and waits until all parts have applied the reset.
+// Committing a reset unloads the queue, so the first attempt always returns errReset. Handle then retries the
+// request. The reloaded queue recognizes the request's ID and waits until all shards have applied the reset.
 func (q *queue) reset(ctx context.Context, m *quirev1.ResetQueueRequest) (*quirev1.ResetQueueResponse, error) {
 	select {
 	case q.resetLock <- struct{}{}:
@@ -55,7 +56,8 @@ func (q *queue) reset(ctx context.Context, m *quirev1.ResetQueueRequest) (*quire
 	return nil, errReset
 }
 
-// prepareReset stops the deliveries of all parts, and then returns the target of a reset and its effect.
+// prepareReset stops deliveries in all shards of the queue. It then returns the cursor to which the reset moves
+// the queue, and how many records it skips or repeats.
 func (q *queue) prepareReset(ctx context.Context, start *quirev1.Start) (to cursors.Cursor, e rq.Effect, err error) {
 	q.mu.Lock()
 	q.state.Suspend()
@@ -71,7 +73,8 @@ func (q *queue) prepareReset(ctx context.Context, start *quirev1.Start) (to curs
 	return q.planReset(ctx, start)
 }
 
-// planReset returns the target of a reset and its effect. It changes nothing.
+// planReset returns the cursor to which a reset would move the queue, and how many records it would skip or
+// repeat. It changes nothing.
 func (q *queue) planReset(ctx context.Context, start *quirev1.Start) (to cursors.Cursor, e rq.Effect, err error) {
 	open, at, err := q.describeParts(ctx)
 	if err != nil {
@@ -95,8 +98,8 @@ func (c *Coordinator) resolveTarget(ctx context.Context, topic string, start *qu
 	return to, err
 }
 
-// distance returns how many records a reader at the cursor from would skip, and how many it would read again, if it
-// moved to the cursor to. Both can be positive, because each key range moves on its own.
+// distance returns how many records a reader would skip, and how many it would read again, if it moved from the
+// first cursor to the second. Both can be positive, because each key range moves on its own.
 func (c *Coordinator) distance(ctx context.Context, topic string, from, to cursors.Cursor) (forward, back uint64, estimated bool, err error) {
 	points := []cursors.Cursor{from, to, from.Later(to)}
 	counted := make([]uint64, len(points))
@@ -197,7 +200,8 @@ func (q *queue) startSweep() {
 	})
 }
 
-// sweepBefore deletes the keys of the schedule that have the prefix and sort before end.
+// sweepBefore deletes from the store of delayed records all keys that have the given prefix and sort before the
+// given end key.
 func (q *queue) sweepBefore(prefix, end []byte) error {
 	ctx := q.c.ctx
 	schedule, err := q.c.b.StateStore(ctx, scheduleTopic)

@@ -10,9 +10,9 @@ import (
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
-// retentionHolds returns the cursors of a topic's groups and queues and the locations of the queues' open
-// records, so that retention can keep the data that they need. It uses the stored states, which may hold back
-// more than is necessary.
+// retentionHolds returns the cursors of a topic's groups and queues, and the locations of the queues'
+// unacknowledged records, so that retention can keep the data that they need. It uses the stored states, which
+// may hold back more than is necessary.
 func (c *Coordinator) retentionHolds(ctx context.Context, topic ident.TopicID) (behind []cursors.Cursor, open []keyindex.Place, err error) {
 	err = c.eachState(ctx, groupKind, topic, func(state []byte) error {
 		g, err := rg.Load(state, 0)

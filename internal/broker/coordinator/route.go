@@ -18,8 +18,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// route sends the claims and settle requests of this broker's clients to the parts of a sharded queue. It is
-// only a cache: a part rejects requests that were routed with an outdated layout.
+// route sends the claims and acknowledgements of this broker's clients to the shards of a queue. It is only a
+// cache: a shard rejects requests whose sender assumed the wrong number of shards.
 type route struct {
 	c *Coordinator
 	requestTarget
@@ -28,23 +28,26 @@ type route struct {
 
 	mu    sync.Mutex
 	parts []partHint
-	// next is the round-robin index of the part to try first.
+	// next is the index of the queue shard that the next claim tries first, in round-robin order.
 	next int
-	// changed is closed and replaced when a long poll on an empty part returns; see watch.
+	// changed is closed and replaced when a background long poll on an empty queue shard returns, to wake the
+	// waiting claims.
 	changed chan struct{}
 }
 
-// partHint is a route's cached status of one part.
+// partHint is what this broker last learned about one shard of a queue: whether it was empty, and whether the
+// call failed.
 type partHint struct {
-	// watched is true if the part was empty and a background long poll is waiting for it to have records. err
-	// is the error of the last call to the part.
+	// watched is true if the queue shard was empty and a background long poll is waiting for it to have
+	// records. err is the error of the last call to the shard.
 	watched bool
 	err     error
 }
 
 var errRerouted = status.New(status.Unavailable, "the queue was split into shards or deleted while the request was in progress")
 
-// isRoutable reports whether m can be served by any part. All other requests go to the first part.
+// isRoutable reports whether a request is a claim or an acknowledgement, which may go to any shard of a queue.
+// All other requests go to the first shard.
 func isRoutable(m wire.Message) bool {
 	switch m.(type) {
 	case *quirev1.ClaimRequest, *quirev1.SettleRequest:
@@ -64,11 +67,11 @@ func (c *Coordinator) routeOf(key []byte) *route {
 	return r
 }
 
-// rerouteTimeout limits the lookup of a queue's layout.
+// rerouteTimeout limits the time spent looking up how many shards a queue has.
 const rerouteTimeout = time.Second
 
-// reroute refreshes a queue's route from its stored layout and returns it. If the lookup fails, the cached
-// route is kept.
+// reroute reads from the state store how many shards a queue has, and returns the updated routing state. If the
+// lookup fails, the cached routing state is kept.
 func (c *Coordinator) reroute(ctx context.Context, s *requestTarget) *route {
 	ctx, cancel := context.WithTimeout(ctx, rerouteTimeout)
 	defer cancel()
@@ -86,14 +89,14 @@ func (c *Coordinator) reroute(ctx context.Context, s *requestTarget) *route {
 	return c.routes[key]
 }
 
-// forgetRoutes drops the routes that have been unused for idleTimeout.
+// forgetRoutes drops the routing state of sharded queues that have been unused for idleTimeout.
 func (c *Coordinator) forgetRoutes() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.routes, func(_ string, r *route) bool { return time.Since(r.used) > idleTimeout })
 }
 
-// callPart sends a request to one part of a queue, without retrying.
+// callPart sends a request to one shard of a queue, without retrying.
 func (c *Coordinator) callPart(ctx context.Context, s requestTarget, part rq.Part, t wire.Type, m wire.Message) (_ wire.Message, err error) {
 	s.part, s.creates = part, false
 	if s.store, err = c.partStore(ctx, part.Number); err != nil {
@@ -110,7 +113,7 @@ func (r *route) call(ctx context.Context, number int, t wire.Type, m wire.Messag
 	return answer, err
 }
 
-// serve handles a claim or settle request.
+// serve routes a claim, or a request to ack, nack, reject or extend leases, to the queue's shards.
 func (r *route) serve(ctx context.Context, m wire.Message) (wire.Message, error) {
 	if claim, ok := m.(*quirev1.ClaimRequest); ok {
 		return r.claim(ctx, claim)
@@ -118,9 +121,9 @@ func (r *route) serve(ctx context.Context, m wire.Message) (wire.Message, error)
 	return r.settle(ctx, m.(*quirev1.SettleRequest))
 }
 
-// claim returns records from one part, trying the parts round-robin so that none starves. A claim never blocks
-// at a part, where it would miss the records of the other parts. Instead, one watch per empty part wakes all
-// claims that are waiting on this broker.
+// claim returns records from one shard of the queue, trying the shards round-robin so that none starves. A
+// claim never blocks at a shard, where it would miss the records of the others. Instead, one background long
+// poll per empty shard wakes all claims that are waiting on this broker.
 func (r *route) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Message, error) {
 	if _, _, err := parseClaim(m); err != nil {
 		return nil, err
@@ -181,7 +184,7 @@ func (r *route) choose(asked *[rq.MaxParts]bool, over bool) (number int, changed
 	return number, r.changed
 }
 
-// markEmpty records that a part returned no records or an error, and starts watching it.
+// markEmpty notes that a queue shard returned no records or an error, and starts a background long poll on it.
 func (r *route) markEmpty(number int, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -189,7 +192,8 @@ func (r *route) markEmpty(number int, err error) {
 	r.watch(number)
 }
 
-// watch starts a background long poll that ends when the part has a ready record. The caller must hold r.mu.
+// watch starts a background long poll that ends when the queue shard has a record to deliver. The caller must
+// hold r.mu.
 func (r *route) watch(number int) {
 	if r.parts[number].watched {
 		return
@@ -209,7 +213,8 @@ func (r *route) watch(number int) {
 	})
 }
 
-// settle splits the receipts by part, sends them concurrently and merges the responses.
+// settle groups a request's receipts by the queue shard that issued them, sends the groups concurrently and
+// merges the responses.
 func (r *route) settle(ctx context.Context, m *quirev1.SettleRequest) (wire.Message, error) {
 	if err := checkReceipts(m); err != nil {
 		return nil, err
@@ -220,7 +225,7 @@ func (r *route) settle(ctx context.Context, m *quirev1.SettleRequest) (wire.Mess
 		indexes[number] = append(indexes[number], uint32(i))
 	}
 	var settling errgroup.Group
-	var transient atomic.Bool // some part has failed in a way that a retry may fix
+	var transient atomic.Bool // some shard has failed in a way that a retry may fix
 	for number, some := range indexes {
 		if len(some) == len(m.Receipts) {
 			return r.call(ctx, number, wire.TypeSettleRequest, m)
@@ -236,7 +241,7 @@ func (r *route) settle(ctx context.Context, m *quirev1.SettleRequest) (wire.Mess
 		}
 	}
 	switch err := settling.Wait(); {
-	case status.CodeOf(err) == status.InvalidArgument: // every part rejects it in the same way
+	case status.CodeOf(err) == status.InvalidArgument: // every shard rejects an invalid request in the same way
 		return nil, err
 	case err != nil:
 		unknown := status.New(status.Unknown, "some of the records may not have been acknowledged: %w", err)
@@ -248,8 +253,8 @@ func (r *route) settle(ctx context.Context, m *quirev1.SettleRequest) (wire.Mess
 	return out, nil
 }
 
-// settleSome sends the receipts at the given indexes to one part and returns the indexes of those that it
-// rejects. It retries internally, so that the other parts do not receive their receipts twice.
+// settleSome sends the receipts at the given indexes to one queue shard and returns the indexes of those that
+// it rejects. It retries internally, so that the other shards do not receive their receipts twice.
 func (r *route) settleSome(ctx context.Context, number int, m *quirev1.SettleRequest, indexes []uint32) (refused []uint32, err error) {
 	some := &quirev1.SettleRequest{Topic: m.Topic, Queue: m.Queue, Verdict: m.Verdict, DelayMs: m.DelayMs, LeaseMs: m.LeaseMs, Reason: m.Reason}
 	for _, i := range indexes {

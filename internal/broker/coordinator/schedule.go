@@ -22,11 +22,11 @@ import (
 
 const (
 	scheduleTopic = statestore.Schedule
-	// A record delayed by at most maxInMemoryDelay waits in memory instead of being copied to the schedule, as
-	// long as fewer than maxInMemoryDelayed records are delayed.
+	// A record delayed by at most maxInMemoryDelay waits in memory instead of being copied to the store of
+	// delayed records, as long as fewer than maxInMemoryDelayed records are delayed.
 	maxInMemoryDelay   = 10 * time.Second
 	maxInMemoryDelayed = 1000
-	// scheduleRetryInterval is the pause after a failed scan of the schedule.
+	// scheduleRetryInterval is the pause after a failed scan of the store of delayed records.
 	scheduleRetryInterval = 100 * time.Millisecond
 )
 
@@ -63,8 +63,8 @@ func placeOf(key []byte) keyindex.Place {
 	return keyindex.Place{Range: ident.RangeID(binary.BigEndian.Uint64(at)), Offset: ident.Offset(binary.BigEndian.Uint64(at[8:]))}
 }
 
-// delay decides where a record waits if its notBefore time is in the future. It sets t.Delay to keep the record
-// in memory, or t.Due to move it to the schedule. The caller must hold q.mu.
+// delay decides where a record waits if its earliest delivery time is in the future. It sets t.Delay to keep
+// the record in memory, or t.Due to move it to the store of delayed records. The caller must hold q.mu.
 func (q *queue) delay(t *rq.FetchedRecord, notBefore, now ident.Timestamp) {
 	wait := notBefore.Sub(now)
 	switch {
@@ -76,14 +76,14 @@ func (q *queue) delay(t *rq.FetchedRecord, notBefore, now ident.Timestamp) {
 	}
 }
 
-// park passes newly read records with a long delay to the background job that copies them to the schedule. The
-// caller must hold q.mu.
+// park passes newly read records with a long delay to the background job that copies them to the store of
+// delayed records. The caller must hold q.mu.
 func (q *queue) park() {
 	q.submitMove(&q.scheduleJob, q.state.DrainParking())
 }
 
-// copyToSchedule copies the first records of the given list to the schedule, and returns how many it handled.
-// It is idempotent.
+// copyToSchedule copies the first records of the given list to the store of delayed records, and returns how
+// many it handled. It is idempotent.
 func (q *queue) copyToSchedule(places []keyindex.Place, reserve reserveFunc) (int, error) {
 	schedule, err := q.c.b.StateStore(q.c.ctx, scheduleTopic)
 	if err != nil {
@@ -139,20 +139,21 @@ func (q *queue) copyToSchedule(places []keyindex.Place, reserve reserveFunc) (in
 	return len(places), nil
 }
 
-// lowerNextDue ensures that the schedule is scanned once the given time is reached. The caller must hold q.mu.
+// lowerNextDue ensures that the store of delayed records is scanned once the given time is reached. The caller
+// must hold q.mu.
 func (q *queue) lowerNextDue(at ident.Timestamp) {
 	if q.nextDue == 0 || at < q.nextDue {
 		q.nextDue = at
 	}
 }
 
-// freeSlots returns how many more records the queue can hold open, excluding the capacity reserved for the
-// fetch in flight. The caller must hold q.mu.
+// freeSlots returns how many more unacknowledged records the queue can track, excluding the capacity reserved
+// for the fetch in flight. The caller must hold q.mu.
 func (q *queue) freeSlots() int { return max(q.state.FreeSlots()-q.reader.reserved, 0) }
 
-// pollSchedule starts a background scan of the schedule if a delayed record is due. A scan has to skip the
-// records that are already open, so it is put off until the queue has space for a large batch or no record is
-// ready. The caller must hold q.mu.
+// pollSchedule starts a background scan of the store of delayed records if one of them is due. A scan has to
+// skip the records that the queue has already loaded, so it is put off until the queue has space for a large
+// batch or has nothing to deliver. The caller must hold q.mu.
 func (q *queue) pollSchedule() {
 	few := q.freeSlots() == 0 || q.freeSlots() < maxReadAhead && q.state.Ready() > 0
 	if q.scanning || few || q.nextDue == 0 || q.nextDue > q.c.b.Now() || time.Now().Before(q.retryScanAt) {
@@ -176,7 +177,7 @@ func (q *queue) pollSchedule() {
 }
 
 // scanSchedule adds the delayed records that have become due to the queue, starting at the given due time. All
-// records that were due earlier are already open or settled.
+// records that were due earlier have already been added.
 func (q *queue) scanSchedule(from ident.Timestamp) error {
 	schedule, err := q.c.b.StateStore(q.c.ctx, scheduleTopic)
 	if err != nil {
@@ -205,8 +206,8 @@ func (q *queue) scanSchedule(from ident.Timestamp) error {
 	return nil
 }
 
-// scheduleScan tracks one scan of the schedule. It counts how many records of this queue part the scan has
-// added to the queue, and how many it has left waiting.
+// scheduleScan tracks one scan of the store of delayed records. It counts how many of this queue shard's
+// records the scan has added to the queue, and how many it has left waiting.
 type scheduleScan struct {
 	waiting, fired uint64
 	// over is set once the scan should stop, because it has reached a delayed record that is not due yet or
@@ -214,8 +215,8 @@ type scheduleScan struct {
 	over bool
 }
 
-// ingestDue adds the due records in one page of the schedule to the queue, up to its limit on open records. The
-// caller must hold q.mu.
+// ingestDue takes one page of stored delayed records and adds those that are due to the queue, up to its limit
+// on unacknowledged records. The caller must hold q.mu.
 func (q *queue) ingestDue(items []kv.KeyValue, seen *scheduleScan) {
 	now, room := q.c.b.Now(), q.freeSlots()
 	var due []rq.FetchedRecord
@@ -253,7 +254,8 @@ func (q *queue) ingestDue(items []kv.KeyValue, seen *scheduleScan) {
 	seen.fired += uint64(len(due))
 }
 
-// deleteScheduled deletes settled records, and their overflow entries, from the schedule.
+// deleteScheduled deletes records from the store of delayed records, including any large values that are stored
+// under separate keys.
 func (q *queue) deleteScheduled(ctx context.Context, keys [][]byte) error {
 	if len(keys) == 0 {
 		return nil
@@ -292,8 +294,8 @@ func (q *queue) deleteScheduled(ctx context.Context, keys [][]byte) error {
 	return nil
 }
 
-// flush deletes from the schedule any records that were acked but whose deletion was interrupted. The next
-// coordinator would otherwise redeliver them.
+// flush deletes from the store of delayed records any that were acknowledged but whose deletion was
+// interrupted. The next coordinator would otherwise redeliver them.
 func (q *queue) flush(ctx context.Context) error {
 	q.mu.Lock()
 	if len(q.leaving) == 0 {

@@ -85,7 +85,8 @@ func (q *queue) applySettle(m *quirev1.SettleRequest, verdict func(time.Duration
 	return s
 }
 
-// finishSettle waits until a settle request is durable and builds its response.
+// finishSettle waits until the effect of an ack, nack, reject or extend request is safe to report, and builds
+// the response.
 func (q *queue) finishSettle(ctx context.Context, m *quirev1.SettleRequest, s *pendingSettle) (_ *quirev1.SettleResponse, err error) {
 	if s.saved == nil {
 		err = q.confirmOwnership(ctx)

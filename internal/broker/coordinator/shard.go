@@ -21,7 +21,8 @@ import (
 // shardingLevel is the feature level from which all brokers support sharded queues.
 const shardingLevel = 3
 
-// measure feeds the records of a claim to the load meter. The caller must hold q.mu.
+// measure counts the records of a claim, and samples their keys, to decide whether the queue is busy enough to
+// shard. The caller must hold q.mu.
 func (q *queue) measure(leases []rq.Lease, out []*quirev1.QueueRecord) {
 	if !q.meter.Count(len(out)) {
 		return
@@ -53,8 +54,8 @@ func (q *queue) shardIfBusy() {
 	})
 }
 
-// shard splits the queue into parts with a single write, which ends this session. The parts then load their
-// states, including the leases, as they would after a planned restart.
+// shard splits the queue into shards with a single write, and then unloads it. The shards load their states,
+// including the leases, as they would after a planned restart.
 func (q *queue) shard(parts int) error {
 	ctx, cancel := context.WithTimeout(q.c.ctx, coordinatorTimeout)
 	defer cancel()
@@ -86,10 +87,10 @@ func (q *queue) shard(parts int) error {
 	return nil
 }
 
-// encodeSharded shards the queue and appends the first part's state to b. That state embeds the initial states
-// of the other parts. The caller must hold q.mu.
+// encodeSharded shards the queue and appends the first shard's state to b. That state embeds the initial states
+// of the other shards. The caller must hold q.mu.
 func (q *queue) encodeSharded(b []byte) []byte {
-	// Derive a random ID for the new shard layout from two values that are already random.
+	// Derive a random ID for this set of shards from two values that are already random.
 	id := binary.LittleEndian.Uint64(q.nonce[:]) ^ q.serial
 	cut, err := q.state.Shard(b, q.now(), q.c.b.Now(), q.nonce, id, q.shardCount)
 	if err != nil {
@@ -99,7 +100,7 @@ func (q *queue) encodeSharded(b []byte) []byte {
 	return cut
 }
 
-// partStore returns the state store for the given part number, which all queues share.
+// partStore returns the state store that holds the shard with the given number, for all queues.
 func (c *Coordinator) partStore(ctx context.Context, number int) (*statestore.Store, error) {
 	if l := c.stores[number].Load(); l != nil {
 		return l, nil

@@ -2,7 +2,8 @@ package coordinator
 
 import "time"
 
-// topUpTimeout limits how long a claim holds back ready records to wait for more from the log or the schedule.
+// topUpTimeout limits how long a claim that has found fewer records than it wants waits for more to be read
+// from storage.
 const topUpTimeout = time.Second
 
 // topUp is the state of a claim that has found fewer ready records than it wants.

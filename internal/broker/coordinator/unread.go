@@ -8,15 +8,16 @@ import (
 	"github.com/quirelog/quire/internal/format/cursors"
 )
 
-// maxCountReads limits the number of fetches that unread makes, and maxCountBytes the size of each.
+// maxCountReads and maxCountBytes limit the number and the size of the fetches that count a sharded queue's
+// backlog.
 const (
 	maxCountReads = 16
 	maxCountBytes = 2 << 20
 )
 
-// unread returns the lag of a sharded queue, given the merged cursors of its parts. Offsets alone do not show
-// which part owns the records between the slowest and the fastest part, so those records are read and counted.
-// If there are too many, the rest is extrapolated.
+// unread returns the lag of a sharded queue, given the merged cursors of its shards. Offsets alone do not show
+// which shard owns the records between the slowest and the fastest shard, so those records are read and
+// counted. If there are too many, the rest is extrapolated.
 func (c *Coordinator) unread(ctx context.Context, topic string, from cursors.Cursor) (logreader.Lag, error) {
 	var read logreader.Lag
 	for at, reads := from, 0; ; reads++ {

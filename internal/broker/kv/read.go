@@ -21,7 +21,8 @@ import (
 // Lookup is the read of one key. The caller sets Key and NoValue.
 type Lookup struct {
 	Key []byte
-	// NoValue asks only for Found, Version and Sum. In a log, Found may then be set for a tombstone.
+	// NoValue skips reading the value, and asks only for Found, Version and Sum. In a log topic, Found may then
+	// be set even if the key's newest record is a tombstone.
 	NoValue bool
 	// Value is the result of the lookup. Its write time may be omitted if the value is short.
 	cache.Value
@@ -129,8 +130,9 @@ func (k *Store) readMemory(b *ReadBatch) bool {
 const maxLockedLookups = 256
 
 // lookUp reads the batch's next keys from the memory of a range that this broker leads. It stops at a key whose
-// value is on disk, or that has expired by the wall clock but not yet by the log's timestamps, and returns that
-// key's index entry. The caller must hold the range lock, and must confirm that the results are linearizable.
+// value is on disk, or whose TTL has passed although no record in the log has a late enough timestamp to expire
+// it, and returns that key's index entry. The caller must hold the range lock, and must confirm that the
+// results are linearizable.
 func (k *Store) lookUp(r *topics.Range, b *ReadBatch) (stopped leader.Found) {
 	for n := 0; n < maxLockedLookups && !b.finished() && b.next() == r; n++ {
 		if ahead := b.Keys[b.Read:]; n%keyindex.PrefetchKeys == 0 {
@@ -333,7 +335,7 @@ func (k *Store) LoadValues(ctx context.Context, r *topics.Range, loads []leader.
 	return nil
 }
 
-// GetCached implements topics.ValueStore. Only caches use the value cache.
+// GetCached implements topics.ValueStore. Values are kept in memory only for topics of type cache.
 func (k *Store) GetCached(t *topics.Topic, key []byte, v *cache.Value) bool {
 	return t.Info().Type == catalog.Cache && k.values.get(valueIDOf(t, keyspace.PositionOf(key), v.Version), v)
 }

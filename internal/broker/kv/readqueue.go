@@ -17,7 +17,7 @@ import (
 // This file batches concurrent key reads into one request to a remote leader, and handles such requests on the
 // leader. A read is only added to a request that has not been sent yet, so it stays linearizable.
 
-// Limits of the requests for one range.
+// Limits on the batched read requests that this broker sends to the leader of one range.
 const (
 	maxReadsInFlight = 2
 	maxRequestKeys   = 1024
@@ -143,7 +143,8 @@ func (q *rangeQueues) completeReads(batches []*ReadBatch, counts []int, m *peer.
 	}
 }
 
-// handleReads answers a combined request, inline if its keys are in memory.
+// handleReads answers a batch of key reads from another broker. It responds on the calling goroutine if the
+// values are in memory.
 func (k *Store) handleReads(m *peer.Message, answer func(peer.Message, error)) {
 	var q peerpb.ReadKeysRequest
 	keys, err := decodeReadRequest(m.Body, &q)

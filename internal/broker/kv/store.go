@@ -30,7 +30,8 @@ type Store struct {
 	values  valueCache
 	// diskReads limits the memory of concurrent reads from the log, each of which holds a whole batch.
 	diskReads *semaphore.Weighted
-	// sequences pools the idempotent producers that emulate uses to write to leaders of an older release.
+	// sequences pools idempotent producers. They are used when an operation has to be emulated with a read and
+	// a compare-and-set, because the leader runs an older release.
 	sequences sync.Pool
 	held      heldReads
 }

@@ -35,7 +35,7 @@ type valueCache struct {
 	dropped uint32
 	// bytes is the memory of the chunks and the table.
 	bytes int64
-	// live is the number and size of the entries, in all chunks, that the hash table still points to.
+	// live is the number and total size of the cached values that have not been overwritten or evicted.
 	live usage
 }
 
@@ -45,7 +45,7 @@ type chunk struct {
 	live    usage
 }
 
-// usage is the number and total size of some entries.
+// usage is the number and total size of a set of cached values.
 type usage struct{ count, bytes int }
 
 func (u *usage) add(count, bytes int) { u.count, u.bytes = u.count+count, u.bytes+bytes }
@@ -65,7 +65,7 @@ type bucket [8]slot
 
 // slot is the location of a cached value.
 type slot struct {
-	chunk  uint32 // numbered from 1; 0 is an empty slot
+	chunk  uint32 // the chunk that holds the value, numbered from 1; 0 means that the slot is empty
 	offset uint16
 	tag    uint16 // 16 bits of the key's hash
 }
@@ -99,7 +99,8 @@ func (c *valueCache) chunkOf(s slot) *chunk {
 	return &c.chunks[s.chunk-c.dropped-1]
 }
 
-// find returns the key's slot, or the slot that the key would replace.
+// find returns the hash table slot of a key or, if it has none, the slot that inserting the key would
+// overwrite.
 func (c *valueCache) find(id valueID) *slot {
 	b, tag := c.bucket(id)
 	return b.find(tag)
@@ -188,8 +189,8 @@ func (c *valueCache) put(id valueID, v *cache.Value) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// Reclaim up to four times the size of the new value. Live entries in a reclaimed chunk are only moved, not
-	// freed, so reclaiming just the value's own size would not keep up.
+	// Free space taken by overwritten values, scanning up to four times the size of the new value. Values that
+	// are still current are only moved, not freed, so scanning less would not keep up with the writes.
 	for budget := 4 * size; budget > 0 && c.mostlyOverwritten(); {
 		budget -= c.reclaimOldest()
 	}
@@ -227,7 +228,7 @@ func (c *valueCache) allocate(id valueID, size int) []byte {
 	return last.entries[start:]
 }
 
-// replace overwrites a slot. The entry that it pointed to is no longer live.
+// replace overwrites a hash table slot, and stops counting the value that it pointed to as in use.
 func (c *valueCache) replace(old *slot, with slot) {
 	if in := c.chunkOf(*old); in != nil {
 		_, entry := entryAt(in.entries[old.offset:])
@@ -245,12 +246,13 @@ func (c *valueCache) dropOldest() {
 	c.dropped++
 }
 
-// mostlyOverwritten reports whether live entries take less than half of the chunks.
+// mostlyOverwritten reports whether overwritten values take more than half of the cache's storage.
 func (c *valueCache) mostlyOverwritten() bool {
 	return len(c.chunks) > 1 && c.bytes-c.tableBytes() > 2*int64(c.live.bytes)+minReclaimBytes
 }
 
-// reclaimOldest drops the oldest chunk, moves its live entries to the newest, and returns its size.
+// reclaimOldest frees the cache's oldest chunk of memory and returns its size. The values in it that are still
+// current move to the newest chunk.
 func (c *valueCache) reclaimOldest() int {
 	oldest := c.chunks[0]
 	c.dropOldest()

@@ -25,8 +25,8 @@ type WriteBatch struct {
 	Done func()
 
 	topic *topics.Topic
-	// queue is the range queue to which the batch was last added. began is when the batch entered that queue or
-	// last made progress in it.
+	// queue is the per-range write queue to which the batch was last added. began is when the batch entered
+	// that queue or last made progress in it.
 	queue    *rangeQueues
 	began    quorum.Instant
 	returned int

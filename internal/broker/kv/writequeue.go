@@ -64,8 +64,8 @@ func (q *rangeQueues) addWrite(b *WriteBatch) (wake bool) {
 	return wake
 }
 
-// groupBytes limits the keys and values of a group, so that it fits into one log batch together with
-// opOverheadBytes for each operation.
+// groupBytes limits the size of the writes that are sent to a leader in one request, so that they fit into one
+// log batch. Each write counts as its key and value plus opOverheadBytes.
 const (
 	groupBytes      = leader.KeyedBatchBytes
 	opOverheadBytes = 32
@@ -84,7 +84,8 @@ type writeGroup struct {
 	halfDone atomic.Bool
 }
 
-// sendWrites sends groups until one is in flight, or marks the queue as idle.
+// sendWrites sends the queued writes to the range's leader, one request at a time. It returns when a request is
+// left in flight, or marks the queue as idle if it is empty.
 func (q *rangeQueues) sendWrites() {
 	for g := q.nextGroup(); g != nil; g = q.nextGroup() {
 		if !q.r.RemoteLeader().IsZero() {
@@ -102,7 +103,8 @@ func (q *rangeQueues) sendWrites() {
 	}
 }
 
-// nextGroup dequeues operations up to the limits of a group. It returns nil if there are none.
+// nextGroup dequeues as many write operations as fit into one request to the leader. It returns nil if there
+// are none.
 func (q *rangeQueues) nextGroup() *writeGroup {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -134,8 +136,8 @@ func (q *rangeQueues) nextGroup() *writeGroup {
 	return g
 }
 
-// complete passes the outcomes to the batches that the operations came from, and sends the next group. The
-// outcomes may cover only the first operations of the group.
+// complete passes the outcomes of a finished write request to the batches that its operations came from, and
+// sends the next request. The outcomes may cover only the first operations.
 func (g *writeGroup) complete(outcomes []leader.KeyOutcome) {
 	k, now := g.queue.store, g.queue.store.manager.Elapsed()
 	var wake []*rangeQueues

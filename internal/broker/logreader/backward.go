@@ -29,13 +29,14 @@ const (
 	defaultPageRecords = 100
 	// MaxPageBytes is the size at which a page ends. The last record may exceed it.
 	MaxPageBytes = 2 << 20
-	// spanBytes is the size that a loaded span should have. A span that turns out to exceed maxSpanBytes is dropped and
-	// loaded again with fewer records.
+	// A backward read loads a run of consecutive batches (a span) at a time, and aims for spanBytes. A span
+	// that turns out to exceed maxSpanBytes is dropped and loaded again with fewer records.
 	spanBytes    = 512 << 10
 	maxSpanBytes = 4 * spanBytes
-	// maxLoadedBytes limits the spans of all ranges together.
+	// maxLoadedBytes limits the batches that one backward read holds in memory, across all ranges.
 	maxLoadedBytes = 4 << 20
-	// firstSpanRecords is the length of a range's first span, before the size of its records is known.
+	// firstSpanRecords is how many records a backward read first loads from a range, before their size is
+	// known.
 	firstSpanRecords = 32
 )
 
@@ -142,7 +143,7 @@ type backwardRead struct {
 	page   Page
 	cursor cursors.Cursor
 	ranges newestFirst
-	// loaded is the total size of the ranges' spans.
+	// loaded is the total size of the batches that the read holds in memory, across all ranges.
 	loaded int
 	reader batch.Reader
 	views  []batch.View
@@ -272,7 +273,8 @@ func (r *backwardRead) load(in *backwardRange) error {
 	return nil
 }
 
-// extendSpan appends batches from an offset onwards to the span, and returns their end offset and their size.
+// extendSpan loads more of a range's batches into memory for a backward read, starting at the given offset. It
+// returns their end offset and their size.
 func (r *backwardRead) extendSpan(in *backwardRange, at ident.Offset) (end ident.Offset, size int, err error) {
 	list, err := r.l.ReadRange(in.cr, at, storage.Limit{Bytes: spanBytes, Records: int(in.at.Offset - at)})
 	if err != nil {
@@ -296,7 +298,7 @@ func (r *backwardRead) extendSpan(in *backwardRange, at ident.Offset) (end ident
 	return at, size, nil
 }
 
-// readBatch adds the matching records of the span's last batch to the page, until the page is full.
+// readBatch adds the matching records of a range's newest loaded batch to the page, until the page is full.
 func (r *backwardRead) readBatch(in *backwardRange) error {
 	last := len(in.span) - 1
 	raw := in.span[last]

@@ -15,8 +15,9 @@ import (
 // records only if its ancestors have no newer ones, so each key's older records precede its newer ones.
 type boundary map[ident.RangeID]ident.Offset
 
-// boundaryOf returns the boundary at a cursor. If the cursor has read further for some of a range's keys than for
-// others, as a group's cursor can, the boundary is at the earliest of these offsets.
+// boundaryOf converts a cursor to one offset per range, which separates the records it has read from the rest.
+// If the cursor has read further for some of a range's keys than for others, as a group's cursor can, the
+// earliest of these offsets is used.
 func boundaryOf(info *catalog.Topic, c cursors.Cursor) boundary {
 	b := make(boundary, len(info.Ranges))
 	unfinished := map[ident.RangeID]bool{}
@@ -48,7 +49,8 @@ func readUpTo(cr *catalog.Range, c cursors.Cursor) ident.Offset {
 	return at
 }
 
-// resolveBound resolves a position that is used as a boundary, and therefore has to cover all keys.
+// resolveBound converts the position at which a read or a trim starts or ends to a cursor. It fails unless the
+// position covers all keys of the topic.
 func (l *Log) resolveBound(ctx context.Context, s Start) (cursors.Cursor, error) {
 	c, _, err := l.resolve(ctx, s)
 	if err == nil && slices.ContainsFunc(c.Entries, func(e cursors.Entry) bool { return e.Unassigned() }) {
@@ -58,7 +60,7 @@ func (l *Log) resolveBound(ctx context.Context, s Start) (cursors.Cursor, error)
 	return c, err
 }
 
-// cursorAt returns the cursor of a boundary.
+// cursorAt returns a cursor that has read each range up to the given offset.
 func (l *Log) cursorAt(info *catalog.Topic, b boundary) (cursors.Cursor, error) {
 	c := cursors.Cursor{Topic: l.id, Entries: []cursors.Entry{{KeyRange: keyspace.Full()}}}
 	for _, cr := range slices.Backward(info.Ranges) {
@@ -97,7 +99,8 @@ func firstPlace(cr *catalog.Range) cursors.Place {
 	}
 }
 
-// rewind moves the keys of one key range to p, and leaves the cursor's other keys where they are.
+// rewind sets the cursor's position for one key range to the given log location. The positions of other keys
+// are unchanged.
 func rewind(c *cursors.Cursor, keys keyspace.KeyRange, p cursors.Place) {
 	overlaps := func(e cursors.Entry) bool { _, ok := e.KeyRange.Intersect(keys); return ok }
 	from := slices.IndexFunc(c.Entries, overlaps)
@@ -118,7 +121,8 @@ func rewind(c *cursors.Cursor, keys keyspace.KeyRange, p cursors.Place) {
 	c.Entries = slices.Replace(c.Entries, from, to, with...)
 }
 
-// limitParts restricts the parts of a read to the records before the boundary. A nil boundary restricts nothing.
+// limitParts makes a read stop at the boundary's offset in each range, and drops the ranges in which the read
+// has already reached it. A nil boundary restricts nothing.
 func (b boundary) limitParts(s *readResult, parts []rangePart) []rangePart {
 	if b == nil {
 		return parts

@@ -28,14 +28,15 @@ type Cache struct {
 	clock uint64
 }
 
-// NewCache returns a Cache whose key maps use at most limit bytes.
+// NewCache returns a Cache that uses at most the given number of bytes for key maps, the per-segment indexes of
+// where each key may occur.
 func NewCache(limit int64) *Cache { return &Cache{limit: limit} }
 
 // LimitShared limits the batches that readers share to the given size, or to the default if it is 0. It must be
 // called before the cache is used.
 func (h *Cache) LimitShared(bytes int64) { h.shared.limit = int(bytes) }
 
-// PositionBytes returns the size of the cached key maps.
+// PositionBytes returns the memory used by the cached indexes of where each key may occur in a segment.
 func (h *Cache) PositionBytes() int64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -58,7 +59,8 @@ type segmentMap struct {
 	*history.Map
 }
 
-// getOrCreate returns the key map of a segment whose first offset is base, and marks it as recently used.
+// getOrCreate returns a segment's key map (the index of where each key may occur in it), and marks it as
+// recently used. A missing map is created empty, starting at the given offset.
 func (h *Cache) getOrCreate(id ident.SegmentID, base ident.Offset) *segmentMap {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -75,10 +77,12 @@ func (h *Cache) getOrCreate(id ident.SegmentID, base ident.Offset) *segmentMap {
 	return m
 }
 
-// Begin creates the key map for a new segment, so that Append can extend it.
+// Begin creates an empty key map (the index of where each key may occur) for a new segment, so that Append can
+// extend it.
 func (h *Cache) Begin(id ident.SegmentID, base ident.Offset) { h.getOrCreate(id, base) }
 
-// Append adds a newly appended batch to the segment's key map. It does nothing if the map is not cached.
+// Append adds the keys of a newly appended batch to the segment's in-memory index of keys. It does nothing if
+// that index is not cached.
 func (h *Cache) Append(id ident.SegmentID, b []byte) error {
 	h.mu.Lock()
 	m := h.maps[id]
@@ -93,8 +97,8 @@ func (h *Cache) Append(id ident.SegmentID, b []byte) error {
 	return h.add(id, m, b)
 }
 
-// add extends a key map and evicts maps if the cache is over its limit. Batches that do not start at the map's
-// end are ignored.
+// add adds batches to a segment's in-memory index of keys, and evicts other indexes if the cache is over its
+// limit. A batch is ignored unless it directly follows the last one indexed.
 func (h *Cache) add(id ident.SegmentID, m *segmentMap, batches ...[]byte) error {
 	size, err := m.add(batches)
 	h.mu.Lock()
@@ -127,7 +131,7 @@ func (m *segmentMap) add(batches [][]byte) (size int64, err error) {
 	return int64(m.Size()), err
 }
 
-// evictOldest removes the least recently used key map. The caller must hold h.mu.
+// evictOldest removes the least recently used of the per-segment key indexes. The caller must hold h.mu.
 func (h *Cache) evictOldest() {
 	var least ident.SegmentID
 	for id, m := range h.maps {
@@ -139,7 +143,7 @@ func (h *Cache) evictOldest() {
 	delete(h.maps, least)
 }
 
-// Cut rolls back a segment's key map after the log was truncated at the given offset.
+// Cut rolls back a segment's in-memory index of keys after the log was truncated at the given offset.
 func (h *Cache) Cut(id ident.SegmentID, from ident.Offset) {
 	h.mu.Lock()
 	m := h.maps[id]
@@ -151,8 +155,8 @@ func (h *Cache) Cut(id ident.SegmentID, from ident.Offset) {
 	}
 }
 
-// indexedKey returns the position of the filter's key, or nil unless the filter selects one key and the topic
-// has a key index.
+// indexedKey returns the keyspace position (the hash) of the key that a filter selects. It returns nil unless
+// the filter selects exactly one key and the topic has a key index.
 func (l *Log) indexedKey(f Filter) *ident.Position {
 	if f.Key == nil || !l.info().Settings.KeyIndex {
 		return nil
@@ -161,9 +165,9 @@ func (l *Log) indexedKey(f Filter) *ident.Position {
 	return &at
 }
 
-// readOrSkip reads the batches at the given location. If a single key is being read and the segment's key map
-// shows that it is not there, readOrSkip reads nothing. It then advances the location to the next offset that
-// may have the key, and returns moved as true.
+// readOrSkip reads the batches at the given location. If a single key is being read and the segment's index of
+// keys shows that it is not there, readOrSkip reads nothing. It then advances the location to the next offset
+// that may have the key, and returns moved as true.
 func (l *Log) readOrSkip(cr *catalog.Range, s *readResult, at *cursors.Place, limit storage.Limit) (list storage.Batches, moved bool, err error) {
 	open, ok := cr.Find(at.Offset)
 	if s.indexedKey == nil || !ok {

@@ -17,8 +17,9 @@ import (
 // it missed the original (K5). To tell which copies those are, the cursor remembers each gap until no more
 // copies from it can follow.
 
-// newCursorGap returns the gap that a reader leaves in a key range when it jumps from the first location to the
-// second.
+// newCursorGap describes the records of a key range that a reader skips when it jumps from the first location
+// to the second. The cursor keeps this description, so that the reader later receives compaction's copies of
+// those records.
 func newCursorGap(keyRange keyspace.KeyRange, at, on cursors.Place) cursors.Gap {
 	return cursors.Gap{KeyRange: keyRange, Epoch: at.Epoch, Offset: at.Offset, To: on.Range, ToEpoch: on.Epoch, ToOffset: on.Offset}
 }
@@ -38,8 +39,8 @@ func (l *Log) addStartGaps(c *cursors.Cursor) {
 	}
 }
 
-// addForgottenGaps records gaps for cursor entries that were moved because their ranges are no longer in the
-// catalog.
+// addForgottenGaps notes in the cursor which records it skipped because their ranges have been removed from the
+// catalog, so that the reader later receives compaction's copies of them.
 func (l *Log) addForgottenGaps(before []cursors.Entry, c *cursors.Cursor) {
 	if !l.info().Type.Compacts() {
 		return

@@ -13,7 +13,7 @@ import (
 
 const (
 	defaultHistogramSteps = 60
-	// MaxHistogramSteps limits the steps of a histogram.
+	// MaxHistogramSteps is the maximum number of time intervals in a histogram.
 	MaxHistogramSteps = 200
 	// histogramConcurrency is the number of ranges that are counted at a time.
 	histogramConcurrency = 8

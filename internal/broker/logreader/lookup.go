@@ -56,8 +56,9 @@ func (l *Log) storedRecord(in ident.RangeID, h *batch.Header, v *batch.View, bef
 	return r
 }
 
-// Record returns the record with the given ID. In the record's cursor, the other ranges are at the record's append
-// time. The errors are record_not_found, invalid_argument, data_corrupt and unavailable.
+// Record returns the record with the given ID. The result includes a cursor just before the record, which
+// positions the topic's other ranges at the record's append time. The errors are record_not_found,
+// invalid_argument, data_corrupt and unavailable.
 func (l *Log) Record(ctx context.Context, id string) (StoredRecord, error) {
 	p, ok := placeOfID(id)
 	if !ok {
@@ -95,7 +96,8 @@ func (l *Log) Record(ctx context.Context, id string) (StoredRecord, error) {
 	return l.storedRecord(p.Range, h, v, before), nil
 }
 
-// cursorBefore returns a cursor that has read the range of p up to p, and the unrelated ranges up to a time.
+// cursorBefore returns a cursor that is just before the given record in that record's range, and at the given
+// time in ranges that hold other keys.
 func (l *Log) cursorBefore(p keyindex.Place, at ident.Timestamp) (cursors.Cursor, error) {
 	c, err := l.seekTime(at)
 	if err != nil {

@@ -8,7 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
-// partsLevel is the feature level from which all brokers can read part of a range.
+// partsLevel is the feature level from which all brokers can serve a reader that wants only some of a range's
+// keys.
 const partsLevel = 2
 
 // graph returns the topic's range lineage, configured for the cluster's feature level.
@@ -18,14 +19,15 @@ func (l *Log) graph(s *State) *cursors.Graph {
 	return &g
 }
 
-// rangePart is a group of cursor entries that are at the same offset of one range and are read together.
+// rangePart is the portion of a cursor that one sequential read of a range serves. A cursor has a position for
+// each of its key ranges, and those at the same offset of the same range are read together.
 type rangePart struct {
 	cursors.Part
 	cr *catalog.Range
 }
 
-// parts groups the readable entries of a normalized cursor by range and offset, so that each group can be read
-// together.
+// parts splits a normalized cursor into the sequential reads that it needs: one for each distinct range and
+// offset at which some of its keys can be read now.
 func (s *State) parts(g *cursors.Graph, c *cursors.Cursor) []rangePart {
 	list := g.Parts(c)
 	parts := make([]rangePart, len(list))
@@ -36,19 +38,21 @@ func (s *State) parts(g *cursors.Graph, c *cursors.Cursor) []rangePart {
 	return parts
 }
 
-// place returns the log location that a group of cursor entries has reached. During a read, only the group's
-// first entry is kept up to date.
+// place returns the log location that the read of one range has reached. Several key ranges of the cursor may
+// share that read. Only the first one's location is updated as it proceeds; syncEntries copies it to the
+// others.
 func (s *readResult) place(p *rangePart) *cursors.Place { return &s.next.Entries[p.Entry].Place }
 
-// syncEntries copies the location of the first cursor entry in a rangePart to the other entries in it.
+// syncEntries updates the cursor after a read of one range has advanced. It copies the new location to all key
+// ranges of the cursor that share that read.
 func (s *readResult) syncEntries(p *rangePart) {
 	for _, i := range p.More {
 		s.next.Entries[i].Place = *s.place(p)
 	}
 }
 
-// entryOf finds the cursor entry whose key range covers a record. It returns the entry's index within the
-// rangePart, or -1 if there is none.
+// entryOf finds which of the key ranges that are being read together contains a record. It returns the index
+// among those key ranges, or -1 if the reader does not want the record.
 func (s *readResult) entryOf(p *rangePart, key []byte, offset ident.Offset) int {
 	if p.Whole {
 		return 0
@@ -56,7 +60,8 @@ func (s *readResult) entryOf(p *rangePart, key []byte, offset ident.Offset) int 
 	return s.entryAt(p, cursors.Position(p.cr.KeyRange, key, offset))
 }
 
-// entryAt is like entryOf for a key position. It relies on the entries being sorted.
+// entryAt is like entryOf, but takes the key's hash position. It relies on the cursor's key ranges being
+// sorted.
 func (s *readResult) entryAt(p *rangePart, at ident.Position) int {
 	n := sort.Search(len(p.More)+1, func(n int) bool { return at <= s.next.Entries[p.entry(n)].KeyRange.Last })
 	if n <= len(p.More) && s.next.Entries[p.entry(n)].KeyRange.Contains(at) {
@@ -65,7 +70,7 @@ func (s *readResult) entryAt(p *rangePart, at ident.Position) int {
 	return -1
 }
 
-// entry converts an index within this group of cursor entries to an index into the whole cursor.
+// entry returns the index in Cursor.Entries of the nth key range that this read of a range serves.
 func (p *rangePart) entry(n int) int {
 	if n == 0 {
 		return p.Entry

@@ -40,14 +40,15 @@ type readResult struct {
 	bytes    int
 	unpacked int    // uncompressed size of the slices
 	scanned  int    // bytes examined
-	shared   int    // scanned bytes that came from the shared cache, which has its own metrics
+	shared   int    // scanned bytes that came from the batch cache shared by group members, which has its own metrics
 	advanced uint64 // records moved past, including those that were filtered out
-	// from is the cursor after the gap and before the first record.
+	// from is the cursor just before the first record of the result, past any records that were skipped as a
+	// gap.
 	from cursors.Cursor
 	next cursors.Cursor
 	gap  *Gap
-	// match, if not nil, filters the records. indexedKey, if not nil, is the position of the single key
-	// being read from a topic with a key index.
+	// match, if not nil, filters the records. indexedKey, if not nil, is the hash of the single key being read
+	// from a topic with a key index.
 	match      matcher
 	indexedKey *ident.Position
 	picked     []batch.Picked // scratch space for copyMatching
@@ -94,7 +95,7 @@ func (g GapReason) String() string {
 // allow. It does not wait for new records.
 //
 // Each iteration normalizes the cursor, which moves it from finished ranges to their children, skips any gaps,
-// and reads the parts that are now readable. It stops as soon as it has records, so a gap can only come before
+// and reads the ranges that are now readable. It stops as soon as it has records, so a gap can only come before
 // the first record of a result.
 func (l *Log) read(at cursors.Cursor, b readLimits, f Filter) (readResult, error) {
 	s := readResult{next: at, match: f.match(), indexedKey: l.indexedKey(f)}
@@ -138,9 +139,11 @@ func (l *Log) read(at cursors.Cursor, b readLimits, f Filter) (readResult, error
 	return s, nil
 }
 
-// readRoundRobin reads fairly from all groups of cursor entries, starting with a different one on each call.
-// The first pass gives each group an equal share of the byte limit, and the second distributes what is left. It
-// reports whether any group advanced, and sets s.atEnd if all have reached the end of an open range.
+// readRoundRobin reads fairly from all ranges that the cursor is positioned in, starting with a different one
+// on each call. A range is read once for each distinct offset that the cursor has in it. The first pass gives
+// each of these reads an equal share of the byte limit, and the second distributes what is left. It reports
+// whether the cursor advanced, and sets s.atEnd if every read reached the end of a range that still accepts
+// appends.
 func (l *Log) readRoundRobin(parts []rangePart, s *readResult, b readLimits) (progressed bool, err error) {
 	n := len(parts)
 	if s.atEnd = n == 0; s.atEnd {
@@ -185,9 +188,9 @@ func (s *readResult) full(b readLimits) bool {
 	return s.records >= b.records || s.records > 0 && (s.bytes >= b.bytes || s.unpacked >= maxUnpackedBytes) || s.scanned >= maxScanBytes
 }
 
-// readPart reads from one range for a group of cursor entries. It stops at the read's limits, at a gap, at
-// p.Until (where other cursor entries in the range are waiting), or at the committed end. It reports whether it
-// reached the committed end.
+// readPart reads one range sequentially from the cursor's offset in it. It stops at the read's limits, at a
+// gap, at the committed end, or on catching up with other keys of the cursor that are further ahead in the
+// range (p.Until). It reports whether it reached the committed end.
 func (l *Log) readPart(s *readResult, p *rangePart, b readLimits) (end bool, err error) {
 	const attempts = 10
 	stale := 0
@@ -224,9 +227,9 @@ func (l *Log) readPart(s *readResult, p *rangePart, b readLimits) (end bool, err
 	return false, nil
 }
 
-// readNext reads the next batches of one range, and adds the records covered by the given cursor entries to the
-// result. The first boolean is false at the end of the range. The second is true if the read must stop, because
-// it has reached its limits or the offset p.Until.
+// readNext reads the next batches of one range, and adds the records that the reader wants to the result. The
+// first boolean is false at the end of the range. The second is true if the read must stop, because it has
+// reached its limits or its end offset (p.Until).
 func (l *Log) readNext(s *readResult, p *rangePart, b readLimits) (some, done bool, err error) {
 	if l.canShareRead(s, p) {
 		return l.readShared(s, p, b)

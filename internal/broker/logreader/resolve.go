@@ -53,7 +53,8 @@ func (l *Log) resolveTime(ctx context.Context, at ident.Timestamp) (cursors.Curs
 	return c, err
 }
 
-// atOpenEnd reports whether an entry is at the known end of a range that takes appends.
+// atOpenEnd reports whether a cursor's position in a range is at the locally known end, and the range still
+// accepts appends.
 func (l *Log) atOpenEnd(e cursors.Entry) bool {
 	cr, ok := l.info().Range(e.Place.Range)
 	return ok && cr.Open != nil && e.Place.Offset >= l.Committed(cr).Offset
@@ -266,8 +267,9 @@ func (l *Log) validateCursor(c cursors.Cursor) (cursors.Cursor, *Gap, error) {
 	return c, gap, nil
 }
 
-// validatePlace rejects a location that the range never had. If the location was in an unsynced tail that was
-// lost in a crash, it moves the entry back to the end of its epoch and returns the gap.
+// validatePlace rejects a cursor position that the range never had. If the position was among unsynced records
+// that a crash lost, it moves the position back to the last offset that survived from that leader epoch, and
+// returns the gap.
 func (l *Log) validatePlace(cr *catalog.Range, e *cursors.Entry) (*Gap, error) {
 	if both, ok := e.KeyRange.Intersect(cr.KeyRange); !ok || both != e.KeyRange {
 		return nil, status.New(status.CursorInvalid, "the cursor refers to a position that never existed in topic %q", l.name.Short())

@@ -6,9 +6,9 @@ import (
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
-// addBatches adds to the result the records of the stored batches that p's cursor entries cover. It returns
-// true if the read's limits or p.Until were reached. If a batch begins with trimmed records, the rest is always
-// copied into a new batch, so that the trimmed records do not leave the broker.
+// addBatches adds the records that the reader wants from a range's stored batches to the result. It returns
+// true if the read has reached its limits or its end offset (p.Until). If a batch begins with trimmed records,
+// the rest is always copied into a new batch, so that the trimmed records do not leave the broker.
 func (s *readResult) addBatches(batches [][]byte, p *rangePart, b readLimits) (bool, error) {
 	for _, raw := range batches {
 		h, err := batch.ParseHeader(raw)
@@ -42,8 +42,8 @@ func (s *readResult) addBatches(batches [][]byte, p *rangePart, b readLimits) (b
 	return false, nil
 }
 
-// span returns how many records of a batch precede p's read offset, and how many are available from there up to
-// p.Until.
+// span returns how many records of a batch the cursor has already passed, and how many of the rest lie before
+// the offset at which the read must stop.
 func (s *readResult) span(h *batch.Header, p *rangePart) (skip, n int) {
 	if at := s.place(p).Offset; at > h.Base {
 		skip = int(at - h.Base)
@@ -55,8 +55,8 @@ func (s *readResult) span(h *batch.Header, p *rangePart) (skip, n int) {
 	return skip, n
 }
 
-// advance moves p's cursor entries past the records that were consumed from a batch, which may be fewer than
-// the n available. It returns true if the read's limits or p.Until were reached.
+// advance moves the cursor past the records that were consumed from a batch, which may be fewer than were
+// available. It returns true if the read has reached its limits or its end offset (p.Until).
 func (s *readResult) advance(h *batch.Header, p *rangePart, skip, passed, n int, b readLimits) bool {
 	at := s.place(p)
 	s.advanced += uint64(h.Base + ident.Offset(skip+passed) - at.Offset)
@@ -93,7 +93,8 @@ func (s *readResult) copyMatching(raw []byte, h *batch.Header, skip, n int, p *r
 	return passed, err
 }
 
-// pickBuffers returns one reusable output buffer for each cursor entry that is being read.
+// pickBuffers returns reusable buffers for copying selected records, one for each key range of the cursor that
+// this read serves.
 func (s *readResult) pickBuffers(p *rangePart) []batch.Picked {
 	for len(s.picked) <= len(p.More) {
 		s.picked = append(s.picked, batch.Picked{})

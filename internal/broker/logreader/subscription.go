@@ -32,7 +32,8 @@ type Subscription struct {
 	// The following fields are accessed only by the goroutine that calls Next.
 	at  cursors.Cursor
 	gap *Gap
-	// stalled is set when Next finds no credit, and cleared when the overflow policy is applied.
+	// stalled is set when the subscriber runs out of flow-control credit, and cleared once its backlog has been
+	// checked against the limit.
 	stalled bool
 	// dropped describes the records that the OverflowDropNewest policy has decided to skip once the subscriber
 	// reaches them.

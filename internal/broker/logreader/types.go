@@ -64,8 +64,8 @@ type FetchRequest struct {
 	// Wait is how long to wait for a first record when there is none; at most
 	// MaxWait.
 	Wait time.Duration
-	// Skipped is set if Start is already past other readers' records that the client has not been told about. A group
-	// member's wait then ends early, so that it can commit that progress.
+	// Skipped is set if the start cursor has moved past records of other group members since the client last
+	// received a cursor. The long poll then ends early, so that the client can commit that progress.
 	Skipped bool
 }
 
@@ -86,8 +86,8 @@ type Delivery struct {
 	// AtEnd reports that Cursor is past every record that was acknowledged before
 	// the fetch or the subscription began, at any broker.
 	AtEnd bool
-	// Reserved is the size for which a subscription has reserved SubscribeRequest.Memory. The caller must return it
-	// there; Release does not.
+	// Reserved is the number of bytes that a subscription reserved for this delivery from the budget in
+	// SubscribeRequest.Memory. The caller must return them to that budget; Delivery.Release does not.
 	Reserved int
 	// Scanned is the uncompressed size of the batches that were examined.
 	Scanned int
@@ -139,7 +139,7 @@ type Slice struct {
 	Batch []byte
 	Skip  int
 	Take  int
-	// Entry is the entry of the Start cursor that these records advance.
+	// Entry is the index, in the delivery's start cursor, of the key range that these records belong to.
 	Entry int
 }
 

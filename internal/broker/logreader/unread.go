@@ -15,7 +15,8 @@ import (
 type unreadSpan struct {
 	cr       *catalog.Range
 	from, to ident.Offset
-	// width is the number of key positions that the reader covers in this span. 0 means the whole key space.
+	// width is the number of key hashes that the reader has yet to read at these offsets. 0 means the whole
+	// keyspace.
 	width uint64
 }
 
@@ -43,8 +44,8 @@ func (l *Log) eachUnread(c cursors.Cursor, f func(unreadSpan)) {
 	for _, cr := range state.Info.Ranges {
 		end := l.Committed(cr).Offset
 		stretches = stretches[:0]
-		// Each overlapping cursor entry is in an earlier range (all is unread), in this range, or in a later
-		// one (nothing is unread).
+		// For each of its key ranges that overlaps this range, the cursor is either in an ancestor (so all of
+		// this range is unread), in this range, or in a descendant (so nothing is unread).
 		for i := range c.Entries {
 			e := &c.Entries[i]
 			both, ok := e.KeyRange.Intersect(cr.KeyRange)

@@ -22,7 +22,7 @@ func (s *Store) fieldCacheLimit() int {
 }
 
 // account evicts entry fields that exceed the stream's cache limit, and updates the store's total memory use.
-// Only the goroutine that runs the queue may call it.
+// Only the goroutine that runs the stream's operations may call it.
 func (q *Queue) account() {
 	q.state.EvictFields(q.store.fieldCacheLimit())
 	size := queueOverhead + 2*int64(len(q.key)) + q.state.Size()
@@ -30,8 +30,9 @@ func (q *Queue) account() {
 	q.size = size
 }
 
-// release is called when a queue has become idle or has lost its last reader. It evicts the queue if its stream does
-// not exist. If the cache is over its limit, it evicts unused streams until a quarter of the limit is free.
+// release is called when a stream has no more queued operations or has lost its last blocked reader. It drops
+// the cached state if the stream does not exist. If the cache is over its limit, it evicts unused streams until
+// a quarter of the limit is free.
 func (s *Store) release(q *Queue) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -54,7 +55,8 @@ func (s *Store) release(q *Queue) {
 	s.nextEviction = now.Add(evictionInterval)
 }
 
-// evictIf evicts q if it is not in use and unwanted returns true. The caller must hold s.mu.
+// evictIf drops a stream's cached state if it is not in use and the given predicate returns true. The caller
+// must hold s.mu.
 func (s *Store) evictIf(q *Queue, unwanted func() bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -117,8 +117,8 @@ var errContended = status.New(status.Overloaded, "other brokers kept changing th
 func (q *Queue) round(ops []Op, until time.Time) ([]result, error) {
 	ctx, cancel := context.WithDeadline(context.Background(), until.Add(contentionTimeout))
 	defer cancel()
-	// floor is a version that the stream had after the operations arrived. A state that includes it is fresh enough
-	// for reads, even if other brokers have appended more since.
+	// floor is a version that the stream had in the log at some time after these operations arrived. Cached
+	// state at that version or later is fresh enough for reads, even if other brokers have appended more since.
 	var floor keyindex.Version
 	for stale, lostRaces := false, 0; ; stale = true {
 		if err := q.load(ctx, stale); err != nil {
@@ -167,14 +167,15 @@ func (q *Queue) round(ops []Op, until time.Time) ([]result, error) {
 	}
 }
 
-// maxEvents and maxEventBytes limit the batch that one round appends.
+// maxEvents and maxEventBytes limit the number and size of the stream events that are appended as one log
+// batch.
 const (
 	maxEvents     = 4096
 	maxEventBytes = 4 << 20
 )
 
-// apply runs operations against the state in memory until their events fill a batch. outdated is set if the state
-// refers to records that have left the log.
+// apply runs operations against the stream's cached state until their events fill a log batch. It returns
+// outdated as true if that state refers to records that have been trimmed from the log.
 func (q *Queue) apply(ctx context.Context, ops []Op) (results []result, events []redisstream.Event, outdated bool) {
 	n := min(len(ops), maxEvents)
 	t := &Txn{Stream: &q.state, Now: int64(q.store.broker.Now()) / 1_000, ctx: ctx, queue: q, events: make([]redisstream.Event, 0, n)}

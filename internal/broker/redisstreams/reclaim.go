@@ -35,8 +35,9 @@ import (
 // after a crash the work starts again, and several brokers may do it at once.
 
 const (
-	// reclaimInterval is how often the topics are checked. It is also the time that readers of the log have between a
-	// rewrite and the trim.
+	// reclaimInterval is how often topics are checked for disk space to reclaim. It is also how long readers of
+	// the log have to finish old segments after the live data in them has been copied and before they are
+	// deleted.
 	reclaimInterval = 5 * time.Second
 	// minReclaimBytes is the size below which a topic is left alone.
 	minReclaimBytes = 1 << 20
@@ -61,7 +62,7 @@ type reclaimState struct {
 	redundant bool
 	// surveyedBytes is the size of the topic when it was last found to have too little garbage to reclaim.
 	surveyedBytes uint64
-	// surveyed is when the last survey ended, and surveyTime is how long it took.
+	// surveyed is when the last estimate of the log's garbage ended, and surveyTime is how long it took.
 	surveyed   time.Time
 	surveyTime time.Duration
 	retryAt    time.Time
@@ -213,7 +214,8 @@ func firstVersionAfter(cut *catalog.Topic, key []byte) keyindex.Version {
 	return keyindex.Version{Epoch: open.Epoch, Offset: open.Base}
 }
 
-// survey is a random sample of a log's bytes, each represented by the record that contains it.
+// survey is a random sample of a log's records, weighted by size, from which the share of garbage in the log is
+// estimated.
 type survey struct {
 	samples []sample
 	random  *rand.Rand
@@ -230,7 +232,8 @@ type sample struct {
 // maxSamples is the number of samples at which half of them are discarded.
 const maxSamples = 128
 
-// survey reports whether more than half of a topic's bytes are probably dead.
+// survey samples a topic's log and reports whether more than half of its bytes are probably no longer needed by
+// any stream.
 func (s *Store) survey(t *topics.Topic) (mostlyDead bool, err error) {
 	// Seed with the log's size, so that different records are sampled once the log has grown.
 	x := survey{stride: 1, random: rand.New(rand.NewPCG(t.Bytes(), 0))}

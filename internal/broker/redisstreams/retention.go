@@ -22,7 +22,8 @@ import (
 // appends a checkpoint for each stream with group events in them. The broker that applies retention may not serve
 // Redis, so the streams in use are also checkpointed periodically.
 
-// checkpointsPerRetention is how many times a stream in use is checkpointed within the topic's retention limit.
+// checkpointsPerRetention is how many times the consumer groups of an active stream are appended to the log
+// again within the topic's retention limit, so that retention does not delete them.
 const checkpointsPerRetention = 4
 
 // needsCheckpoint reports whether the stream has groups whose records retention may remove soon. The age of
@@ -40,7 +41,8 @@ func (q *Queue) needsCheckpoint() bool {
 		bytes > 0 && q.log.appended.Load()-q.checkpointLogBytes >= bytes/checkpointsPerRetention
 }
 
-// maxRetentionDelay is how long saveGroups postpones retention after a failure or after large checkpoints.
+// maxRetentionDelay is how long retention is postponed if saving the streams' consumer groups fails, or itself
+// fills much of the retention limit.
 const maxRetentionDelay = time.Minute
 
 type guardState struct {
@@ -62,8 +64,8 @@ func (s *Store) saveGroups(t *topics.Topic, info *catalog.Topic, gone []planner.
 	}
 	err := cmp.Or(checkpoints.Wait(), readErr)
 	if limit := info.Settings.RetentionBytes; limit > 0 && written.Load() > limit/2 {
-		// The checkpoints fill over half of the retention limit. Pause retention, or each round of them would
-		// expire the previous one.
+		// The saved consumer groups fill over half of the retention limit. Pause retention, or each save would
+		// push the previous one out and trigger another save.
 		l.pausedUntil = time.Now().Add(maxRetentionDelay)
 	}
 	if err != nil {

@@ -21,8 +21,8 @@ type rewriteJob struct {
 	// after makes the rewrite conditional: it is skipped if the stream needs no records older than this
 	// version.
 	after keyindex.Version
-	// hinted makes the rewrite's last record point to its first, so that later replays can begin there. The
-	// first record's version must be known for that, so the rewrite takes at least two batches.
+	// hinted makes the last record of the stream's new copy point to the first, so that loading the stream can
+	// start there. The first record's version must be known for that, so the copy takes at least two batches.
 	hinted bool
 	// written, if not nil, is increased by the estimated size of the events.
 	written *atomic.Uint64
@@ -37,7 +37,8 @@ func (s *Store) mayRewrite(t *topics.Topic) bool {
 	return t.Info().RewritesStreams() && s.broker.Level() >= redisstream.RewriteLevel
 }
 
-// rewrite runs a job to its end. Each step is an ordinary operation, so it is ordered with the commands of all brokers.
+// rewrite appends a stream's current state to the log again, in steps. Each step is an ordinary operation on
+// the stream, so it is ordered with the commands of all brokers.
 func (s *Store) rewrite(job rewriteJob) error {
 	progress := redisstream.Rewrite{Entries: job.entries}
 	for first := true; !progress.Done(); first = false {
@@ -68,8 +69,9 @@ func (s *Store) rewrite(job rewriteJob) error {
 	return nil
 }
 
-// scheduleRewrite queues a rewrite if loading the stream has become expensive, or a checkpoint if one is due. If too
-// many jobs are waiting, a later command tries again.
+// scheduleRewrite queues a background job that appends the whole stream to the log again if replaying it has
+// become expensive, or only its consumer groups if retention may soon delete them. If too many jobs are
+// waiting, a later command tries again.
 func (q *Queue) scheduleRewrite() {
 	job := rewriteJob{topic: q.topic, key: q.key}
 	switch {

@@ -68,9 +68,10 @@ type Store struct {
 	ctx       context.Context
 	sequencer sequencer
 	followers followers
-	// replays limits the number of fetches that are being replayed.
+	// replays limits the number of concurrent log reads that load streams into memory.
 	replays *semaphore.Weighted
-	// rewrites holds the streams that wait for a rewrite or a checkpoint.
+	// rewrites queues the background jobs that append a stream's contents, or only its consumer groups, to the
+	// log again.
 	rewrites chan rewriteJob
 	guard    topics.RetentionGuard
 	// logs holds a *logState for each topic ID that was used.

@@ -24,7 +24,8 @@ const reservation = "\x01quire: reserved key"
 // value.
 const reservationTTL = 10 * time.Minute
 
-// IsReservation reports whether a stored value is a reservation of WriteFenced.
+// IsReservation reports whether a stored value is the placeholder that WriteFenced stores before it writes the
+// real value.
 func IsReservation(value []byte) bool { return bytes.Equal(value, []byte(reservation)) }
 
 // WriteFenced stores values so that a delayed write cannot bring back a key that was deleted in the meantime.
@@ -58,7 +59,7 @@ func (s *Store) WriteFenced(ctx context.Context, confirm func(context.Context) e
 	return cmp.Or(errs...)
 }
 
-// currentVersion returns the version of a key that has a value or a reservation.
+// currentVersion returns the version of a key that holds either a real value or WriteFenced's placeholder.
 func (s *Store) currentVersion(ctx context.Context, key []byte) (string, error) {
 	current, err := s.keys.Value(ctx, key)
 	if err == nil && !current.Found {

@@ -6,8 +6,9 @@ import (
 	"github.com/quirelog/quire/internal/broker/kv"
 )
 
-// ScanKeys returns a page of the keys with a prefix, including reserved keys, without reading their values. next is
-// the after argument for the following page, and is nil after the last.
+// ScanKeys returns a page of the keys with a prefix, without reading their values. It includes keys that hold
+// only WriteFenced's placeholder. It also returns the position at which the following page starts, which is nil
+// after the last page.
 func (s *Store) ScanKeys(ctx context.Context, prefix, after []byte) (keys [][]byte, next []byte, err error) {
 	page, err := s.keys.Page(ctx, kv.KeyScan{Prefix: prefix, After: after, KeysOnly: true})
 	for i := range page.Items {

@@ -122,7 +122,7 @@ func (s *Store) Delete(ctx context.Context, gone ...[]byte) error {
 	}
 }
 
-// Get returns the value of a key. A reserved key is reported as absent.
+// Get returns the value of a key. A key that holds only WriteFenced's placeholder is reported as absent.
 func (s *Store) Get(ctx context.Context, key []byte) (kv.KeyValue, error) {
 	v, err := s.keys.Value(ctx, key)
 	if IsReservation(v.Value) {
@@ -131,7 +131,8 @@ func (s *Store) Get(ctx context.Context, key []byte) (kv.KeyValue, error) {
 	return v, err
 }
 
-// Scan returns one page of the keys with a prefix, omitting reserved keys. See kv.KeyScan for the parameters.
+// Scan returns one page of the keys with a prefix, omitting those that hold only WriteFenced's placeholder. See
+// kv.KeyScan for the parameters.
 func (s *Store) Scan(ctx context.Context, prefix, after []byte, limit int) (kv.KeyPage, error) {
 	page, err := s.keys.Page(ctx, kv.KeyScan{Prefix: prefix, After: after, Limit: limit})
 	page.Items = slices.DeleteFunc(page.Items, func(v kv.KeyValue) bool { return IsReservation(v.Value) })

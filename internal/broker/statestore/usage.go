@@ -37,7 +37,8 @@ type Stores map[string]*Store
 // TopicBytes returns the size of the states, dead letters and scheduled records of a topic's groups and queues. After
 // an error it returns the bytes counted so far.
 func (all Stores) TopicBytes(ctx context.Context, topic ident.TopicID) (sum uint64, err error) {
-	// A queue's keys in the other stores start with the length of its name, so each length needs one scan.
+	// The keys of a queue's dead letters and delayed records start with the length of the queue's name, so each
+	// distinct length needs one scan.
 	recordPrefixes := map[byte][]byte{}
 	add := func(store string, prefix []byte) {
 		if all[store] == nil || err != nil {
