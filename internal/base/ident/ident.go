@@ -50,8 +50,8 @@ func (i Incarnation) String() string { return hex.EncodeToString(i[:]) }
 // never reused.
 type StoreID = Incarnation
 
-// TopicID identifies one incarnation of a topic. A topic that is deleted and recreated under the same name gets
-// a new ID.
+// TopicID identifies a topic from its creation to its deletion. A topic that is deleted and recreated under the
+// same name gets a new ID.
 type TopicID = Incarnation
 
 // Timestamp is a time in microseconds since the Unix epoch, as stored in batches and catalog commands. Zero

@@ -50,8 +50,8 @@ type Shares struct {
 	// NativeRequests, NativeResponses, HTTP and Redis limit the memory that each protocol's server uses for
 	// requests and responses in flight.
 	NativeRequests, NativeResponses, HTTP, Redis int64
-	// RedisShared is how much of the Redis share several connections may use at once for large commands and
-	// replies. The remainder is left for copies of that data, or for a single very large command.
+	// RedisShared is how much of the Redis server's memory limit several connections may use at once for large
+	// commands and replies. The remainder is left for copies of that data, or for a single very large command.
 	RedisShared int64
 	// RedisStreams limits the memory that all loaded Redis streams use together.
 	RedisStreams int64
@@ -135,13 +135,14 @@ func Default(available int64, servers Servers) Shares {
 	return s
 }
 
-// Share is one named share. The name appears in logs and metrics.
+// Share is the portion of the memory budget that one cache or buffer gets, with its name for logs and metrics.
 type Share struct {
 	Name  string
 	Bytes int64
 }
 
-// List returns the shares that are not zero.
+// List returns the name and size of each component's portion of the memory budget, omitting those that are
+// zero.
 func (s Shares) List() (list []Share) {
 	for _, share := range []Share{
 		{"key_index", s.KeyIndex},

@@ -16,8 +16,8 @@ type Options struct {
 	// MaxValue is the maximum size of a value. It defaults to, and is capped at, record.MaxValueBound.
 	MaxValue int
 	// Producer, if not nil, supplies the deduplication fields of an idempotent producer, and is read when
-	// Finish is called. The Builder takes the First field from the first record's sequence number, which must
-	// exceed Producer.Prev.
+	// Finish is called. The Builder sets Producer.First in the batch to the first record's sequence number,
+	// which must exceed Producer.Prev.
 	Producer *Producer
 }
 
@@ -29,8 +29,8 @@ type Builder struct {
 	first uint64 // sequence of the first record
 	last  uint64 // sequence of the last record
 	count int
-	raw   []byte // space for the header, followed by the payload flushed so far
-	stage []byte // staging buffer for encoded records that are not yet copied to raw
+	raw   []byte // reserved space for the batch header, followed by the encoded records
+	stage []byte // small buffer that collects encoded records before they are copied into the batch
 	comp  []byte // compressed payload
 	rec   Record // scratch space for converting records
 }

@@ -18,7 +18,7 @@ func crcShift(differs uint32, n int) uint32 {
 	return differs
 }
 
-// x8 is x^8.
+// x8 is the polynomial x^8 in the bit order that the CRC uses.
 const x8 uint32 = 1 << 23
 
 // crcMultiply multiplies two polynomials modulo the CRC-32C polynomial.

@@ -53,7 +53,8 @@ type Header struct {
 	// Epoch is the leader's epoch. The fields from Epoch to AppendTime are set by the broker with a Stamp.
 
 	Epoch ident.Epoch
-	// Base is the offset of the first record, even in a sparse batch.
+	// Base is the offset of the batch's first record. That also holds for a filtered batch, whose offsets have
+	// gaps.
 	Base ident.Offset
 	// UserBefore is the number of user records in the range before this batch.
 	UserBefore uint64
@@ -84,7 +85,8 @@ type Header struct {
 	Size uint32
 }
 
-// End returns the offset after the last record. It is meaningless for a sparse batch.
+// End returns the offset after the batch's last record. It is meaningless for a filtered batch (see Sparse),
+// whose offsets have gaps.
 func (h *Header) End() ident.Offset { return h.Base + ident.Offset(h.Count) }
 
 // Hidden returns the number of internal records in the range before the given offset, which must be in this
@@ -229,6 +231,6 @@ func headerCRC(b []byte) uint32 {
 	return crc32.Update(crc, castagnoli, b[atHeaderCRC+4:HeaderSize])
 }
 
-// payloadCRC returns the checksum of everything from the attributes field on: the producer's part of the
-// header, the producer fields and the payload.
+// payloadCRC returns the checksum of all bytes of a batch that the producer writes: the header from its
+// attributes field on, the deduplication fields and the payload.
 func payloadCRC(b []byte) uint32 { return crc32.Checksum(b[atAttributes:], castagnoli) }

@@ -59,8 +59,8 @@ func Pick(b []byte, skip, take int, budget Budget, into []Picked, to func(*View)
 	return passed, nil
 }
 
-// sizeWith returns an upper bound on the bytes that adding a record takes. The argument is the record's encoded
-// size without its length, flags, sequence number and offset.
+// sizeWith returns an upper bound on the bytes that adding a record to the output batch takes. The argument is
+// the record's encoded size without its length, flags, sequence number and offset.
 func (p *Picked) sizeWith(rest int) int {
 	size := 1 + 2*binary.MaxVarintLen32 + rest
 	if p.Count == 0 {

@@ -36,8 +36,9 @@ type Producer struct {
 	// Floor is the producer's low watermark: it will send no more records in KeyRange with a sequence number at
 	// or below it.
 	Floor uint64
-	// Prev lets the leader detect a missing batch. It is the highest unacknowledged sequence number below First
-	// whose key falls in the target range, or Floor if there is none.
+	// Prev lets the leader detect a missing batch. Among the producer's earlier unacknowledged records for the
+	// same range, it is the highest sequence number. If there are none, it is the producer's low watermark
+	// (Floor).
 	Prev uint64
 	// KeyRange is the part of the keyspace that the producer's low watermark (Floor) applies to.
 	KeyRange keyspace.KeyRange

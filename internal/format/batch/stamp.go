@@ -29,7 +29,7 @@ func (s Stamp) Apply(b []byte) {
 	le.PutUint32(b[atHeaderCRC:], headerCRC(b))
 }
 
-// NextChain returns the chain digest that the batch after b must carry. It hashes b's header, which contains
-// the previous digest, b's position and its payload checksum. The first batch of a segment carries the digest
-// that the segment was created with.
+// NextChain returns the value of Header.Chain for the batch that follows b. That running hash links each batch
+// to its predecessor. It is computed from b's header, which contains the previous hash, b's position and its
+// payload checksum. The first batch of a segment carries the hash that the segment was created with.
 func NextChain(b []byte) uint64 { return xxh3.Hash(b[:HeaderSize]) }

@@ -64,8 +64,9 @@ func (c Cursor) Later(o Cursor) Cursor {
 	return out
 }
 
-// Bounds returns two copies of c that have a single offset per range. Where c has several entries in one range,
-// the first copy moves them all to the lowest of their offsets, and the second to the highest.
+// Bounds returns two copies of the cursor that have a single offset per range. If the cursor is at different
+// offsets of a range for different keys, the first copy uses the lowest of those offsets and the second the
+// highest.
 func (c Cursor) Bounds() (earliest, latest Cursor) {
 	first, last := map[ident.RangeID]Place{}, map[ident.RangeID]Place{}
 	for _, e := range c.Entries {
@@ -98,8 +99,9 @@ func (c Cursor) entryOf(at ident.Position) *Entry {
 	return &c.Entries[sort.Search(len(c.Entries)-1, func(i int) bool { return at <= c.Entries[i].KeyRange.Last })]
 }
 
-// zipEntries calls f for each intersection of an entry of a with an entry of b, in key order. Both lists must
-// cover the keyspace without overlap.
+// zipEntries walks two cursors in key order. It calls f for each key range in which an entry of the first
+// overlaps an entry of the second, with the log locations of both. Each cursor must cover the keyspace without
+// overlap.
 func zipEntries(a, b []Entry, f func(keyRange keyspace.KeyRange, a, b Place)) {
 	for i, j := 0, 0; i < len(a) && j < len(b); {
 		if keyRange, ok := a[i].KeyRange.Intersect(b[j].KeyRange); ok {

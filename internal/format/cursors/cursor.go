@@ -34,15 +34,16 @@ type Place struct {
 // Users returns the number of user records before p in its range.
 func (p Place) Users() uint64 { return uint64(p.Offset) - p.Hidden }
 
-// Entry is a reader's progress in one key range: all of its records before Place have been read. The key range
-// is stored explicitly, because the catalog may no longer list the log's range by the time the cursor is used.
+// Entry is a reader's progress in one key range: all records with those keys before the log location Place have
+// been read. The key range is stored explicitly, because the catalog may no longer list the log's range by the
+// time the cursor is used.
 type Entry struct {
 	KeyRange keyspace.KeyRange
 	Place    Place
 }
 
-// Cursor is a reader's progress in a topic. Its entries are sorted and cover the keyspace without overlap. Key
-// ranges assigned to other readers have a zero Place; see Share.
+// Cursor is a reader's progress in a topic. It maps key ranges to log locations. The key ranges are sorted and
+// cover the keyspace without overlap. Those that are assigned to other readers have a zero location; see Share.
 type Cursor struct {
 	Topic   ident.TopicID
 	Entries []Entry

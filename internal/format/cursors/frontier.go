@@ -10,8 +10,8 @@ import (
 	"github.com/quirelog/quire/internal/base/keyspace"
 )
 
-// ErrAhead means that a cursor refers to a range newer than the graph. Either the caller's view of the catalog
-// is stale or the cursor is invalid. The wrapping error names the range.
+// ErrAhead means that a cursor refers to a range that is newer than the caller's copy of the topic's metadata.
+// Either that copy is stale or the cursor is invalid. The wrapping error names the range.
 var ErrAhead = errors.New("cursor is newer than the known topic metadata")
 
 // Range holds the metadata of a range that determines the reading order.
@@ -39,8 +39,8 @@ type Graph struct {
 	Ranges []Range
 	// Next is greater than the ID of every range that has ever existed.
 	Next ident.RangeID
-	// Whole disables reading only some of a range's keys. It is for compatibility with older brokers, which
-	// would misinterpret the resulting cursor.
+	// Whole makes every read cover all keys of a range, never a subset. It is for compatibility with older
+	// brokers, which would misinterpret the cursor that results from reading a subset.
 	Whole bool
 }
 
@@ -67,7 +67,7 @@ func (r *Range) beginning() Place { return Place{r.ID, r.First, 0, 0} }
 // considers only ranges whose ID is greater than the given one.
 func (g *Graph) earliest(keyRange keyspace.KeyRange, after ident.RangeID, place func(*Range) Place) []Entry {
 	var entries []Entry
-	left := []keyspace.KeyRange{keyRange} // parts not yet assigned to a range, in order
+	left := []keyspace.KeyRange{keyRange} // key ranges not yet mapped to one of the topic's ranges, in order
 	for i := range g.Ranges {
 		r := &g.Ranges[i]
 		if r.ID <= after {
@@ -91,13 +91,15 @@ func (g *Graph) earliest(keyRange keyspace.KeyRange, after ident.RangeID, place 
 	return entries
 }
 
-// Behind reports whether the graph is too old for c, because c refers to a newer range.
+// Behind reports whether this copy of the topic's split and merge history is too old for the cursor, because
+// the cursor refers to a newer range.
 func (g *Graph) Behind(c Cursor) bool {
 	return slices.ContainsFunc(c.Entries, func(e Entry) bool { return e.Place.Range >= g.Next })
 }
 
-// Frontier is a normalized cursor: every entry refers to a range that is still in the graph and cannot advance
-// to a child range, and adjacent entries at the same log location are merged.
+// Frontier is a cursor that has been brought up to date with the topic's splits and merges. Each of its entries
+// points into a range that the catalog still lists, none is at the end of a sealed range, and adjacent entries
+// at the same log location are merged.
 type Frontier struct {
 	Cursor
 	// Forgotten is set if the cursor pointed into an old range that the catalog has since dropped, so an
@@ -158,7 +160,8 @@ func (g *Graph) step(f *Frontier) (next []Entry, moved bool, err error) {
 	return next, moved, nil
 }
 
-// children returns entries at the start of r's children, restricted to keyRange.
+// children returns the cursor entries with which a reader continues after it has finished the sealed range r.
+// They point to the start of r's child ranges, and cover only the given key range.
 func (g *Graph) children(r *Range, keyRange keyspace.KeyRange) ([]Entry, error) {
 	var entries []Entry
 	for _, id := range r.Children {

@@ -12,10 +12,11 @@ import (
 	"github.com/quirelog/quire/internal/base/varint"
 )
 
-// MaxGaps is the maximum number of gaps in a cursor.
+// MaxGaps is the maximum number of spans that a cursor records as removed by compaction before the reader
+// reached them.
 const MaxGaps = 4096
 
-// minGap and maxGap bound the encoded size of a gap, which is seven varints.
+// minGap and maxGap are the minimum and maximum encoded size of a Gap, which consists of seven varints.
 const (
 	minGap = 7
 	maxGap = 7 * binary.MaxVarintLen64
@@ -57,7 +58,7 @@ func (c *Cursor) CrossGap(gap Gap) {
 	c.Gaps = gaps
 }
 
-// with returns the smallest gap that covers both g and h.
+// with returns the smallest span of the log that covers both of the skipped spans g and h.
 func (g Gap) with(h *Gap) Gap {
 	g.KeyRange.First, g.KeyRange.Last = min(g.KeyRange.First, h.KeyRange.First), max(g.KeyRange.Last, h.KeyRange.Last)
 	if h.Epoch < g.Epoch || h.Epoch == g.Epoch && h.Offset < g.Offset {
@@ -97,7 +98,7 @@ func nextGap(s *varint.Scanner) Gap {
 	}
 }
 
-// nextGaps decodes the gaps of a token.
+// nextGaps decodes, from a cursor token, the list of log spans that the reader skipped because of compaction.
 func nextGaps(s *varint.Scanner) ([]Gap, error) {
 	n := s.Uvarint()
 	if n == 0 || n > MaxGaps || n > uint64(len(s.Rest)/minGap) {

@@ -9,18 +9,19 @@ import (
 	"github.com/quirelog/quire/internal/base/keyspace"
 )
 
-// Part describes the next read from one range. It groups one or more cursor entries that are at the same offset
-// of that range. The read starts at that offset and returns only the records in those entries' key ranges. See
-// [Position].
+// Part describes the next read from one range. A cursor has one entry (a key range and a log location) for each
+// subset of keys, and one read can serve all entries that are at the same offset of the same range. It starts
+// at that offset and returns only the records in those entries' key ranges. See [Position].
 type Part struct {
-	// Entry is the index of the first cursor entry, and More holds the indexes of the others.
+	// Entry is the index in Cursor.Entries of the first key range that this read serves. More holds the indexes
+	// of any others.
 	Entry int
 	More  []int
-	// Whole is set if Entry covers the entire range, so that no record needs to be filtered out.
+	// Whole is set if the read covers all keys of the range, so that no record needs to be filtered out.
 	Whole bool
-	// Until is the offset at which the read stops, or 0 for no limit. It is the next offset of this range at
-	// which other entries of the cursor are waiting. Once this read has caught up with them, a single read can
-	// serve them all.
+	// Until is the offset at which the read stops, or 0 for no limit. It is the next offset up to which the
+	// reader has already read other keys of this range. From there on, a single read can serve both sets of
+	// keys.
 	Until ident.Offset
 }
 
@@ -49,8 +50,8 @@ func (g *Graph) Parts(c *Cursor) []Part {
 	return parts
 }
 
-// part returns the next read for an entry that covers only some of r's keys. It returns false if the entry must
-// wait, or is included in another entry's Part.
+// part returns the next read for a cursor entry that covers only some of the keys of the range r. It returns
+// false if the entry must wait for others to catch up, or if the read for another entry already serves it.
 func (c *Cursor) part(r *Range, entry int) (Part, bool) {
 	p, at := Part{Entry: entry}, c.Entries[entry].Place
 	first := sort.Search(len(c.Entries), func(i int) bool { return c.Entries[i].KeyRange.Last >= r.KeyRange.First })

@@ -31,8 +31,9 @@ func (c Cursor) Share(keyRanges []keyspace.KeyRange) Cursor {
 	return s
 }
 
-// With merges one reader's progress into c and returns the result. In the key ranges assigned to that reader,
-// the entries and gaps come from the share argument. In all others they come from c.
+// With merges one reader's progress into the cursor c and returns the result. The key ranges assigned to that
+// reader take their log locations and skipped spans from the reader's cursor, which is the argument. All others
+// keep those in c.
 func (c Cursor) With(share Cursor) Cursor {
 	keyRanges := share.KeyRanges()
 	s := Cursor{Topic: c.Topic, Gaps: slices.Clone(share.Gaps)}
@@ -91,9 +92,10 @@ func join(entries []Entry) []Entry {
 	return out
 }
 
-// push appends e, or merges it into the last entry if both are at the same offset of the same range. Their
-// epochs may differ, because a range can go through several epochs before its first record; the lower one is
-// valid for both. The higher Hidden count is kept, because it is zero in cursors that predate internal records.
+// push appends a cursor entry to the list, or merges it into the last one if both are at the same offset of the
+// same range. Their epochs may differ, because a range can go through several epochs before its first record;
+// the lower one is valid for both. The higher count of internal records is kept, because that count is zero in
+// cursors that predate internal records.
 func push(entries []Entry, e Entry) []Entry {
 	if n := len(entries); n > 0 {
 		last := &entries[n-1]

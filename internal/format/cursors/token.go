@@ -134,8 +134,8 @@ func open(token string) (version byte, body []byte, err error) {
 	return b[0], b[1:end], nil
 }
 
-// delta encodes and decodes each entry relative to the previous one. Differences are taken modulo 2^64, so each
-// entry has exactly one encoding.
+// delta holds the state for encoding or decoding each cursor entry relative to the previous one. Differences
+// are taken modulo 2^64, so each entry has exactly one encoding.
 type delta struct {
 	version byte
 	place   Place

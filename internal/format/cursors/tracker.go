@@ -26,8 +26,8 @@ type Tracker struct {
 	// progress since then, with consecutive advances of the same cursor entry collapsed into one.
 	base  string
 	steps []entryStep
-	// cursor is the broker's last token in decoded form, and is computed on demand. Pending steps are applied
-	// to it and then removed from their list.
+	// cursor is the last cursor token received from the broker, decoded on demand. The reader's progress since
+	// then is applied to it lazily.
 	cursor  Cursor
 	decoded bool
 	// token caches the encoding of the current cursor. It is empty if it must be recomputed.
@@ -44,7 +44,8 @@ type entryStep struct {
 	Step
 }
 
-// movingEntry holds a cursor entry's index, its range, and the end of the bounded read for its keys.
+// movingEntry caches the cursor entry that a reader is advancing: its index in the cursor, the range that it
+// points into, and the log location at which the read of its keys must end.
 type movingEntry struct {
 	known bool
 	entry int
@@ -52,7 +53,7 @@ type movingEntry struct {
 	end   Place
 }
 
-// EndAt bounds the read at the given cursor.
+// EndAt makes the read end at the given cursor, so that records written after it are excluded.
 func (t *Tracker) EndAt(end Cursor) { t.end, t.token = &end, "" }
 
 // Ends reports whether a bounded read has reached its end once the reader is at the given cursor token.
@@ -63,7 +64,8 @@ func (t *Tracker) Ends(token string) (bool, error) {
 	return err == nil && t.end != nil && len(c.Gaps) == 0 && c.Reached(*t.end), err
 }
 
-// Jump moves the cursor to a token from the broker, which marks either the start of a delivery or its end.
+// Jump sets the reader's cursor to a token from the broker. The token is the position either before or after
+// the records of one response.
 func (t *Tracker) Jump(token string) {
 	t.base, t.steps, t.decoded, t.token, t.moving = token, t.steps[:0], false, "", movingEntry{}
 	if t.end == nil {
@@ -71,8 +73,8 @@ func (t *Tracker) Jump(token string) {
 	}
 }
 
-// Move advances past a record of the delivery that started at the last Jump. If the record was written after
-// the end of a bounded read, it returns false and does not advance.
+// Move advances the reader's cursor past one record of the response whose starting token was last passed to
+// Jump. If EndAt has set an end and the record was written after it, Move returns false and does not advance.
 func (t *Tracker) Move(entry int, to Step) bool {
 	if t.end != nil && t.afterEnd(entry, &to) {
 		return false
@@ -86,7 +88,8 @@ func (t *Tracker) Move(entry int, to Step) bool {
 	return true
 }
 
-// afterEnd reports whether the last record of a step was written after the end of the bounded read.
+// afterEnd reports whether the record that the reader is about to pass was written after the end that EndAt has
+// set.
 func (t *Tracker) afterEnd(entry int, to *Step) bool {
 	if m := &t.moving; !m.known || m.entry != entry {
 		if !t.decode() || entry < 0 || entry >= len(t.cursor.Entries) {

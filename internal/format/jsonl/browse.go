@@ -16,7 +16,8 @@ type Trim struct {
 	// Bytes is the size of the segments that hold only removed records.
 	Bytes  uint64 `json:"bytes"`
 	DryRun bool   `json:"dry_run,omitempty"`
-	// Unconfirmed names the nodes that may serve the removed records until they have caught up with the cluster.
+	// Unconfirmed names the nodes that have not confirmed the removal. They may still serve the removed records
+	// until they have caught up with the cluster.
 	Unconfirmed []string `json:"unconfirmed_nodes,omitempty"`
 }
 

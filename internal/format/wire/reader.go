@@ -23,7 +23,8 @@ const (
 type Header struct {
 	Type Type
 	ID   uint64
-	// Message and Payload are the sizes of the two parts that follow.
+	// Message and Payload are the sizes in bytes of the protobuf message and the raw payload that follow the
+	// frame header.
 	Message int
 	Payload int
 }

@@ -9,8 +9,9 @@ type WriteBuffer struct {
 	Buf   []byte
 	large []large
 	size  int // total size of the referenced slices
-	// These fields track how much Next has returned so far: at counts bytes of Buf, given counts complete
-	// referenced slices, and part counts bytes of the current referenced slice.
+	// These fields track how much data Next has returned so far. "at" counts the bytes of Buf, "given" counts
+	// the slices added with Refer that were returned in full, and "part" counts the returned bytes of the next
+	// such slice.
 	at, given, part int
 }
 

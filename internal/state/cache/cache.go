@@ -42,7 +42,8 @@ type semantics struct{}
 func (semantics) Accepts(k batch.RecordKind) bool { return k == batch.Value || k == batch.Tombstone }
 
 // Replaces reports whether a record always supersedes the key's current value. That is true except for copies
-// made by compaction, whose version may be older than the key's current one (K1).
+// made by compaction, whose version may be older than the key's current one. A key's version must never
+// decrease (K1).
 func (semantics) Replaces(v *batch.View) bool { return v.Original.Epoch == 0 }
 
 // Next returns a key's index entry after a record is applied, keeping whichever has the higher version. A copy
@@ -77,13 +78,14 @@ type GetResult struct {
 	Item  Item
 	Found bool
 	// Tick is set if the value has expired by the caller's clock, but the newest append time in the log is
-	// still before the expiry. The caller must commit a control batch with the current time and retry.
+	// still before the expiry. The caller must commit a control batch with the current time and retry, so that
+	// all replicas agree that the value has expired.
 	Tick bool
 }
 
-// Get looks up a key in the committed log. The current time is used only to set Tick, which flags a value whose
-// expiry is not yet recorded in the log. A stale read, which cannot append, should treat such a value as not
-// found.
+// Get looks up a key in the committed log. If the value has expired by the given current time, but the log has
+// no append that late yet, the result has Tick set. A stale read, which cannot append, should treat such a
+// value as not found.
 func (s State) Get(key []byte, now ident.Timestamp) GetResult {
 	e := s.Index.Get(key)
 	if !e.Live(s.Clock()) {

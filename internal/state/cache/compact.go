@@ -7,8 +7,9 @@ import (
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
-// CopyLive adds copies of the source's live values to b; see keyindex.Index.CopyLive. A copy keeps the version,
-// timestamps and expiry of its original (K2). Deleted and expired keys are not copied (K3).
+// CopyLive copies the values that are still current from a batch that is being compacted into the output batch
+// b; see keyindex.Index.CopyLive. A copy keeps the version, timestamps and expiry of its original (K2). Deleted
+// and expired keys are not copied (K3).
 func (s State) CopyLive(from *keyindex.Source, b *batch.Builder, budget int) (more bool, err error) {
 	return s.Index.CopyLive(from, b, budget, func(e *keyindex.Entry, v *batch.View) error {
 		v.Original = batch.Original{Epoch: e.Version.Epoch, Offset: e.Version.Offset, AppendTime: v.AppendTime}

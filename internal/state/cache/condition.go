@@ -24,7 +24,8 @@ type Decision struct {
 	// keep it.
 	Current keyindex.Version
 	Expiry  ident.Timestamp
-	// Place, Short and Size are the location, inline form and approximate size of the value, if there is one.
+	// Place is the log location of the key's value, if it has one. Short is the value itself if it is small
+	// enough to be stored in the index, and Size is its approximate size.
 	Place keyindex.Place
 	Short Short
 	Size  int
@@ -34,8 +35,9 @@ type Decision struct {
 	Tick bool
 }
 
-// Evaluate checks a condition at the given time for the next append. It sees uncommitted appends too (K7), so a
-// rejection must not be sent until the log is committed up to the current End (I13).
+// Evaluate checks the precondition of a put or delete as of the given time. The result can depend on
+// uncommitted appends (K7), which may still be lost. A rejection must therefore not be sent until everything
+// appended so far is committed (I13).
 func (s State) Evaluate(key []byte, c Condition, at ident.Timestamp) Decision {
 	at = max(at, s.AppendedClock())
 	e := s.Latest(key)

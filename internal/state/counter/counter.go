@@ -80,7 +80,7 @@ type Sum struct {
 	Expiry ident.Timestamp
 }
 
-// sumOf returns the counter for an entry at the given log time.
+// sumOf converts an index entry to the state of its counter at the given log time.
 func sumOf(e *keyindex.Entry, at ident.Timestamp) Sum {
 	if !e.Live(at) {
 		return Sum{Version: e.Version}
@@ -99,18 +99,19 @@ func (s State) Get(key []byte) Sum {
 	return sumOf(&e, s.Clock())
 }
 
-// LatestSum returns a counter as the next append would see it at the given time, including uncommitted deltas
-// (K7).
+// LatestSum returns a counter as the next append would see it at the given time, including increments that are
+// not committed yet (K7).
 func (s State) LatestSum(key []byte, at ident.Timestamp) Sum {
 	e := s.Latest(key)
 	return sumOf(&e, max(at, s.AppendedClock()))
 }
 
-// Plus returns the sum after adding delta, or sum_overflow.
+// Plus returns the sum after adding delta. It fails with the error code sum_overflow if the result does not fit
+// into an int64.
 func (s *Sum) Plus(delta int64) (int64, error) { return plus(s.Sum, delta) }
 
-// Sum returns the sum that a key would have if delta were appended next at the current log time, or
-// sum_overflow. See Evaluate.
+// Sum returns the value that a counter would have if delta were appended next at the current log time. It fails
+// with the error code sum_overflow if that does not fit into an int64. See Evaluate.
 func (s State) Sum(key []byte, delta int64) (int64, error) {
 	now := s.LatestSum(key, 0)
 	return now.Plus(delta)
@@ -126,8 +127,8 @@ func plus(sum, delta int64) (int64, error) {
 // Evaluate returns the sum after each delta of the batch in r, as if the batch were appended next at the
 // current log time. It fails if a record is not a valid delta or a sum would overflow. It consumes r.
 //
-// It sees uncommitted appends too (K7), so even a rejection must not be sent until the log is committed up to
-// the current End (I13).
+// The result can depend on uncommitted appends (K7), which may still be lost. Even a rejection must therefore
+// not be sent until everything appended so far is committed (I13).
 func (s State) Evaluate(r *batch.Reader) ([]int64, error) {
 	sums := make([]int64, 0, r.Header().Count)
 	here := map[string]int64{}
@@ -151,8 +152,9 @@ func (s State) Evaluate(r *batch.Reader) ([]int64, error) {
 	return sums, r.Err()
 }
 
-// CopyLive adds a checkpoint to b for each counter that still depends on a record of the source; see
-// keyindex.Index.CopyLive. A checkpoint has the version of the last delta that it includes.
+// CopyLive compacts one batch. For each counter whose sum still depends on a record of that batch, it adds a
+// checkpoint record with the whole sum to the output batch b; see keyindex.Index.CopyLive. A checkpoint has the
+// version of the last delta that it includes.
 func (s State) CopyLive(from *keyindex.Source, b *batch.Builder, budget int) (more bool, err error) {
 	now := s.AppendedClock()
 	return s.Index.CopyLive(from, b, budget, func(e *keyindex.Entry, v *batch.View) error {

@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The causes of a Result. The values are stable.
+// These constants name the possible reasons why a consumer receives no records. The values are stable.
 const (
 	NothingWrong = "nothing_wrong"
 	Empty        = "empty"
@@ -35,7 +35,8 @@ const (
 	StorageQuota   = "storage_quota"
 )
 
-// Result is a cause, its explanation and a remedy. Its JSON keys are stable.
+// Result is a diagnosis: the reason why a consumer receives no records, an explanation and a remedy. Its JSON
+// keys are stable.
 type Result struct {
 	Topic string `json:"topic"`
 	Cause string `json:"cause"`
@@ -65,8 +66,8 @@ type Health struct {
 // Contents summarizes a topic.
 type Contents struct {
 	Records uint64
-	// LiveKeys is set if the topic is a cache or counter and has at least one key. Records cannot show that,
-	// because it does not count the records that compaction has rewritten.
+	// LiveKeys is set if the topic is a cache or counter and has at least one key. The topic's record count
+	// cannot show that, because it excludes the records that compaction has rewritten.
 	LiveKeys bool
 	HotKeys  []HotKey
 }

@@ -12,7 +12,8 @@ type Append struct {
 	Data        int
 	ContentType string
 	Close       bool
-	// Sequence is the optional Stream-Seq. It must sort bytewise after the previous one.
+	// Sequence is the value of the optional Stream-Seq request header. It must sort bytewise after the previous
+	// append's value.
 	Sequence string
 	// Producer, if not nil, identifies the request so that retries are deduplicated.
 	Producer *Producer
@@ -29,7 +30,8 @@ const (
 	Closed
 	// TypeMismatch means that the stream has a different content type.
 	TypeMismatch
-	// OldSequence means that Stream-Seq is not greater than the previous one.
+	// OldSequence means that the request's Stream-Seq header is not greater than the last one that the stream
+	// accepted.
 	OldSequence
 	// Fenced means that the producer has started a newer epoch, which Rejection.Known holds.
 	Fenced

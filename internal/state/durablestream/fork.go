@@ -38,7 +38,8 @@ func (p *Part) Offset(version Offset) Offset {
 	return version
 }
 
-// After returns the log position from which to read the part's records that follow the client-visible offset o.
+// After converts the client-visible offset o to the log position from which to continue reading this span of
+// the stream.
 func (p *Part) After(o Offset) Offset {
 	if o.Compare(p.Offset(p.Begin)) < 0 {
 		return p.Begin
@@ -48,18 +49,19 @@ func (p *Part) After(o Offset) Offset {
 
 func (s *Stream) shifted(version Offset) Offset { return (&Part{Shift: s.Shift}).Offset(version) }
 
-// After returns the parts of the stream, including its own data, that end after o.
+// After returns the spans of records, both inherited and the stream's own, that end after the offset o.
 func (s *Stream) After(o Offset) []Part {
 	all := append(slices.Clone(s.Parts), Part{Name: s.Name, Begin: s.begin(), End: s.End(), Shift: s.Shift})
 	return slices.DeleteFunc(all, func(p Part) bool { return p.End.Compare(o) <= 0 })
 }
 
-// until returns the parts that hold the stream's data up to and including o.
+// until returns the spans of records, both inherited and the stream's own, that hold its data up to and
+// including the offset o.
 func (s *Stream) until(o Offset) (parts []Part) {
 	end := Offset{}
 	for _, p := range s.After(Offset{}) {
 		if p.End.Compare(end) <= 0 || end.Compare(o) >= 0 {
-			continue // a fork without data of its own ends where its last inherited part ends
+			continue // a fork without data of its own ends where its inherited data ends
 		}
 		if p.End.Compare(o) > 0 {
 			p.End = o

@@ -30,7 +30,7 @@ type State struct {
 	// this time.
 	Ends    int64 `json:"ends,omitempty"`
 	Deleted bool  `json:"deleted,omitempty"`
-	// Sequence is the last Stream-Seq.
+	// Sequence is the last value of the Stream-Seq request header that the stream accepted.
 	Sequence string `json:"sequence,omitempty"`
 	// Producers holds the last request of each recent producer, least recent first.
 	Producers []Producer `json:"producers,omitempty"`
@@ -52,8 +52,8 @@ type Config struct {
 	TTL       int64  `json:"ttl,omitempty"`
 	ExpiresAt string `json:"expires_at,omitempty"`
 	Closed    bool   `json:"closed,omitempty"`
-	// From is the source stream of a fork. The fork inherits its data up to FromOffset, plus the next FromNext
-	// bytes or messages.
+	// From names the stream that a fork is created from. The fork inherits that stream's data up to the offset
+	// FromOffset, plus as many further bytes or messages as FromNext specifies.
 	From       string `json:"from,omitempty"`
 	FromOffset string `json:"from_offset,omitempty"`
 	FromNext   int64  `json:"from_next,omitempty"`
@@ -133,7 +133,7 @@ func (s *State) renewExpiry(now time.Time) {
 	if s.TTL > 0 {
 		s.Ends = now.UnixMilli() + s.lifetime()*1250
 	} else if at, err := time.Parse(time.RFC3339, s.ExpiresAt); err == nil {
-		s.Ends = max(at.UnixMilli(), 1) // 0 would mean never
+		s.Ends = max(at.UnixMilli(), 1) // an expiry time of 0 would mean that the stream never expires
 	}
 }
 

@@ -69,8 +69,9 @@ type Member struct {
 	lastSeen time.Duration
 	// committed is set by the member's first commit. It is not stored.
 	committed bool
-	// owned holds the sorted key ranges that the member may be reading. assigned is the subset that it should
-	// keep. The member releases the rest by acknowledging the current generation.
+	// owned holds the sorted key ranges that the member may be reading, and "assigned" is the subset that it
+	// should keep. The member releases the rest when its heartbeat confirms that it has seen the latest
+	// assignment.
 	owned, assigned []keyspace.KeyRange
 
 	// These fields are scratch space for a rebalance. "next" is the member's new assignment, and "load" counts
@@ -92,8 +93,8 @@ type State struct {
 
 	cursor  cursors.Cursor
 	members []*Member // sorted by ID
-	// parts is the number of parts into which the keyspace is divided. plan is the target assignment, or nil if
-	// it must be recomputed.
+	// parts is the number of equal slices into which the keyspace is divided for assignment to members. plan is
+	// the target assignment, or nil if it must be recomputed.
 	parts int
 	plan  []assignment
 	// now is the latest time passed by the caller, and lastRebalance the time of the last rebalance.
@@ -111,7 +112,7 @@ func (s *State) Cursor() cursors.Cursor { return s.cursor }
 // Members returns the members, sorted by ID. The caller must not modify them.
 func (s *State) Members() []*Member { return s.members }
 
-// Join adds a member and starts a rebalance. The member receives its key ranges in later generations, as their
+// Join adds a member and starts a rebalance. The member receives its key ranges gradually, as their current
 // owners release them. Join is idempotent.
 func (s *State) Join(now time.Duration, id uint64, name string, session time.Duration) (*Member, error) {
 	i, is := s.index(id)
@@ -140,8 +141,9 @@ func (s *State) index(id uint64) (i int, is bool) {
 	return slices.BinarySearchFunc(s.members, id, func(m *Member, id uint64) int { return cmp.Compare(m.ID, id) })
 }
 
-// Heartbeat renews a member's session. If the member acknowledges its current generation, the key ranges that
-// are no longer assigned to it are released. changed reports whether the state must be saved.
+// Heartbeat renews a member's session. If the member confirms that it has seen its latest assignment, by
+// passing that assignment's generation number, the key ranges that are no longer assigned to it are released.
+// The boolean result reports whether the group's state must be saved.
 func (s *State) Heartbeat(now time.Duration, id, turn uint64) (m *Member, changed bool, err error) {
 	m = s.Find(id)
 	if m == nil {
@@ -159,8 +161,8 @@ func (s *State) Heartbeat(now time.Duration, id, turn uint64) (m *Member, change
 // Owned returns the key ranges that the member owns, including those that it has yet to release.
 func (m *Member) Owned() []keyspace.KeyRange { return m.owned }
 
-// Parts returns how much of the keyspace m owns, counted in the equal parts into which the group divides it. If
-// WholeRanges is set, it counts ranges instead. The result is at least 1 if m owns any keys.
+// Parts returns how many of the equal slices into which the group divides the keyspace are owned by m. If
+// WholeRanges is set, it counts the topic's ranges instead. The result is at least 1 if m owns any keys.
 func (s *State) Parts(m *Member) (n int) {
 	if !s.WholeRanges {
 		all := 0.0
@@ -218,7 +220,7 @@ func (s *State) IsStale(m *Member, share cursors.Cursor) bool {
 func (m *Member) HasCommitted() bool { return m.committed }
 
 // Release commits a member's progress, and releases the key ranges in that cursor that are no longer assigned
-// to the member. It lets a member hand over some keys before it is ready to acknowledge the whole generation.
+// to the member. It lets a member hand over some of its revoked keys before it has finished with all of them.
 // Key ranges that are still assigned are never released.
 func (s *State) Release(m *Member, share cursors.Cursor) error {
 	overtaken := s.IsStale(m, share)
@@ -307,7 +309,8 @@ func (s *State) runDeferredRebalance() bool {
 	return true
 }
 
-// Upgrade sets whether several members may share a range, and reports whether that caused a rebalance.
+// Upgrade sets whether the keys of one range may be divided among several members, and reports whether the
+// change caused a rebalance.
 func (s *State) Upgrade(parts bool) (changed bool) {
 	if s.WholeRanges == !parts {
 		return false
@@ -326,7 +329,7 @@ func (s *State) Paused() bool { return s.paused }
 //
 // All nodes must be able to read format version 3 before a group is paused.
 func (s *State) SetPaused(paused bool) {
-	s.paused, s.lastRebalance = paused, 0 // bypass the rate limit
+	s.paused, s.lastRebalance = paused, 0 // let the next rebalance bypass the rate limit
 	s.rebalance()
 }
 

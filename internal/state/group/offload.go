@@ -2,9 +2,9 @@ package group
 
 import "github.com/quirelog/quire/internal/format/cursors"
 
-// OffloadLagging moves parts of the keyspace from members that have not reached the given cursor to members
-// that have. Over time, a member whose keys have more or slower records is left with fewer keys, down to one
-// part. It reports whether any member is behind and whether the target assignment changed.
+// OffloadLagging moves slices of the keyspace from members that have not reached the given cursor to members
+// that have. Over time, a member whose keys have more or slower records is left with fewer keys, down to a
+// single slice. It reports whether any member is behind and whether the target assignment changed.
 func (s *State) OffloadLagging(end cursors.Cursor) (behind, changed bool) {
 	lag := s.cursor.Behind(end)
 	if behind = len(lag) > 0; !behind || s.WholeRanges || s.plan == nil {

@@ -34,7 +34,8 @@ func partsFor(members, now int) int {
 	return need
 }
 
-// part returns the key range of part i. parts must be a power of two.
+// part returns the key range of the i-th slice when the keyspace is divided into the given number of equal
+// slices, which must be a power of two.
 func part(i, parts int) keyspace.KeyRange {
 	shift := 64 - bits.TrailingZeros(uint(parts))
 	first := ident.Position(i) << shift
@@ -49,13 +50,14 @@ func width(b keyspace.KeyRange) float64 { return (float64(b.Last-b.First) + 1) /
 type piece struct {
 	assignment
 	width       float64
-	owner       *Member // current owner of the piece's first key, or nil
-	releaseRank int     // how many of the owner's pieces come before this one in the list to reassign
+	owner       *Member // the member that now owns the first key of this key range, or nil
+	releaseRank int     // how many key ranges of the same owner precede this one in the list to reassign
 }
 
 // planByKey computes a target assignment that gives every member the same fraction of the keyspace, to within
-// one part. A range that fits within a member's capacity is assigned whole, because it can then be read without
-// copying records. Within the other ranges, members keep their current pieces as far as their capacity allows.
+// one of the equal slices into which the group divides it. A range that fits within a member's fair share is
+// assigned whole, because it can then be read without copying records. Within the other ranges, members keep
+// their current keys as far as their fair share allows.
 func (s *State) planByKey(now assignments) []assignment {
 	s.parts = partsFor(len(s.members), s.parts)
 	for _, m := range s.members {
@@ -118,7 +120,8 @@ func (m *Member) ownsAll(r keyspace.KeyRange) bool {
 	return len(within) == 1 && within[0] == r
 }
 
-// tryAssign assigns pieces to m if it has the capacity for all of them, and reports whether it did.
+// tryAssign assigns the given key ranges to the member m if all of them fit within its fair share of the
+// keyspace, and reports whether it did.
 func (m *Member) tryAssign(pieces []piece) bool {
 	all := 0.0
 	for i := range pieces {
@@ -157,7 +160,7 @@ func (s *State) fill(list [][]piece) (left [][]piece) {
 	order, fresh := s.byFreeCapacity(), true
 	for _, pieces := range list {
 		taken := order[0].tryAssign(pieces)
-		for !taken && !fresh && len(order) > 1 { // move on to the next member that has received nothing
+		for !taken && !fresh && len(order) > 1 { // try the member with the next most free capacity
 			order, fresh = order[1:], true
 			taken = order[0].tryAssign(pieces)
 		}
@@ -204,7 +207,7 @@ func (s *State) assignRemainder(left [][]piece) {
 	}
 }
 
-// byFreeCapacity returns the members sorted by descending free capacity.
+// byFreeCapacity returns the members sorted by how much more of the keyspace they can take, largest first.
 func (s *State) byFreeCapacity() []*Member {
 	order := slices.Clone(s.members)
 	slices.SortStableFunc(order, func(a, b *Member) int { return cmp.Compare(b.free, a.free) })

@@ -53,9 +53,9 @@ func (r assignments) ownerAt(p ident.Position) *Member {
 	return nil
 }
 
-// rebalance moves the assignments toward the plan, computing a new plan if necessary. Each member is assigned
-// those of its planned keys that no other member still owns. With WholeRanges, a member gets a range only once
-// all others have released it, and until then keeps the part that it already owns.
+// rebalance moves the members' key ranges toward the target assignment, which it computes first if necessary.
+// Each member is assigned those of its target keys that no other member still owns. With WholeRanges, a member
+// gets a range only once all others have released it, and until then keeps the keys of it that it already owns.
 func (s *State) rebalance() {
 	if s.rebalanceDeferred = len(s.members) > 0 && !s.rebalanceAllowed(); s.rebalanceDeferred || len(s.members) == 0 {
 		return
@@ -128,8 +128,9 @@ func (s *State) planByRange(now assignments) []*Member {
 	return members
 }
 
-// balanceRanges updates wanted, which holds the current owner of each range or nil, so that the members' range
-// counts differ by at most one. The larger counts go to the members that own the most now.
+// balanceRanges reassigns ranges so that the members' range counts differ by at most one. The argument holds
+// the current owner of each range, or nil, and is updated in place. The larger counts go to the members that
+// own the most now.
 func (s *State) balanceRanges(wanted []*Member) {
 	for _, m := range s.members {
 		m.load = 0

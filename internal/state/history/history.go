@@ -38,11 +38,11 @@ type Condition struct {
 	Version keyindex.Version
 }
 
-// Evaluate checks a condition for the next append, and returns the key's current version, or zero if it has
-// none. kept reports whether a record is still retained.
+// Evaluate checks the precondition of an append, and returns the key's current version, or zero if it has none.
+// The callback reports whether a record is still retained.
 //
-// It sees uncommitted appends too (K7), so a rejection must not be sent until the log is committed up to the
-// current End (I13).
+// The result can depend on uncommitted appends (K7), which may still be lost. A rejection must therefore not be
+// sent until everything appended so far is committed (I13).
 func (s State) Evaluate(key []byte, c Condition, kept func(keyindex.Place) bool) (current keyindex.Version, holds bool) {
 	e := s.Latest(key)
 	if e.Version != (keyindex.Version{}) && kept(s.PlaceOf(&e)) {

@@ -10,14 +10,15 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 )
 
-// Map divides a segment into blocks and keeps a Bloom filter of the keys in each. It has about one false
-// positive per thousand blocks, and no false negatives. It is not safe for concurrent use.
+// Map is an approximate index of where each key occurs in a segment. It divides the segment into blocks of
+// consecutive batches and keeps a Bloom filter of the keys in each. It has about one false positive per
+// thousand blocks, and no false negatives. It is not safe for concurrent use.
 type Map struct {
-	// end is the end of the last batch that was added.
+	// end is the log position after the last batch that has been indexed.
 	end    Point
 	blocks []block
-	// open holds the key hashes of the last block until that block is full and gets its Bloom filter. bytes is
-	// the block's size so far.
+	// open holds the key hashes of the newest block of batches, until that block is full and gets its Bloom
+	// filter. bytes is the block's size so far.
 	open  []ident.Position
 	bytes int
 	size  int
@@ -29,31 +30,32 @@ type Point struct {
 	Hidden uint64
 }
 
-// block is a run of consecutive batches. It ends where the next block starts.
+// block is a run of consecutive batches whose keys share one Bloom filter. It ends where the next block starts.
 type block struct {
 	from Point
 	keys bloomFilter // nil until the block is full
 }
 
 const (
-	// BlockBytes is the minimum size of a full block.
+	// BlockBytes is how many bytes of batches one Bloom filter covers at least.
 	BlockBytes = 64 << 10
-	// blockOverheadBytes is the memory used by a block, excluding its filter.
+	// blockOverheadBytes is the memory used to track one block of batches, excluding its Bloom filter.
 	blockOverheadBytes = 40
-	// maxBlocksPerNext limits the number of blocks that one call of Next checks.
+	// maxBlocksPerNext limits the number of Bloom filters that one call of Map.Next checks.
 	maxBlocksPerNext = 1000
 )
 
-// NewMap returns an empty Map for a segment whose first offset is base.
+// NewMap returns an empty Bloom filter index for a segment that starts at the given offset.
 func NewMap(base ident.Offset) *Map { return &Map{end: Point{Offset: base}} }
 
-// End returns the offset up to which the segment has been added.
+// End returns the offset after the last batch that has been indexed.
 func (m *Map) End() ident.Offset { return m.end.Offset }
 
-// Size returns the approximate memory use of the map, in bytes.
+// Size returns the approximate memory use of the segment's Bloom filter index, in bytes.
 func (m *Map) Size() int { return m.size + 8*cap(m.open) }
 
-// Add adds the batch in r to the map and consumes r. A batch that does not start at End is ignored.
+// Add indexes the keys of the batch in r, and consumes r. It ignores a batch that does not directly follow the
+// last one indexed.
 func (m *Map) Add(r *batch.Reader) error {
 	h := r.Header()
 	if h.Base != m.end.Offset {
@@ -81,8 +83,8 @@ func (m *Map) Add(r *batch.Reader) error {
 	return r.Err()
 }
 
-// Truncate removes the given offset and all later ones. It removes whole blocks, so End may be below that
-// offset afterwards.
+// Truncate removes the given offset and all later ones from the index. A Bloom filter covers many batches and
+// can only be removed whole, so some earlier offsets may be removed too; see End.
 func (m *Map) Truncate(from ident.Offset) {
 	for m.end.Offset > from {
 		last := len(m.blocks) - 1
@@ -93,10 +95,10 @@ func (m *Map) Truncate(from ident.Offset) {
 	}
 }
 
-// Next skips the blocks that cannot contain the key. It returns the first point between the given start and end
-// at which the key may have a record. If the map does not extend as far as the start, it returns the start. To
-// keep each call short it checks a limited number of blocks, and its second result is true if it stopped for
-// that reason.
+// Next uses the Bloom filters to skip batches that cannot contain the key. It returns the first log position
+// between the given start and end at which the key may have a record. If the start has not been indexed yet, it
+// returns the start. To keep each call short it checks a limited number of filters, and its second result is
+// true if it stopped for that reason.
 func (m *Map) Next(from Point, end ident.Offset, key ident.Position) (to Point, more bool) {
 	if from.Offset >= m.end.Offset {
 		return from, false

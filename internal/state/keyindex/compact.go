@@ -11,7 +11,7 @@ import (
 )
 
 // Oldest returns the segment to compact next, which is the first one with live keys. It returns false if there
-// is none, if that is the open segment, or if Sweep must finish first.
+// is none, if that segment is still being written, or if Sweep has yet to remove stale keys from the index.
 func (x *Index) Oldest() (Extent, bool) {
 	if x.unswept {
 		return Extent{}, false
@@ -44,8 +44,8 @@ type Source struct {
 	held   bool // the reader's current record has not been processed yet
 }
 
-// Reset starts on a stored batch of range id. It does the expensive work, checksums and decompression, and
-// needs no lock.
+// Reset starts reading a stored batch of the range with the given ID. It verifies the checksums and
+// decompresses the batch, which is expensive but needs no lock.
 func (s *Source) Reset(id ident.RangeID, stored []byte) error {
 	s.id, s.held = id, false
 	return s.reader.Reset(stored)
@@ -107,7 +107,8 @@ func (x *Index) markExpired(key []byte) {
 	x.put(p, e)
 }
 
-// throughKey is the key of the control records created by EmptiedRecord.
+// throughKey is the key of the control records that state how far compaction has copied the log; see
+// EmptiedRecord.
 const throughKey = "restated-through"
 
 // EmptiedRecord returns a control record that marks the progress of compaction: all live records before the
@@ -128,7 +129,8 @@ func (x *Index) EmptiedRecord() (batch.Record, bool) {
 	return batch.Record{Key: []byte(throughKey), Value: value}, end != Place{}
 }
 
-// parseEmptied decodes a record created by EmptiedRecord. It returns false for any other record.
+// parseEmptied decodes a control record that states how far compaction has copied the log (see EmptiedRecord),
+// and returns that location. It returns false for any other record.
 func parseEmptied(v *batch.View) (Place, bool) {
 	if string(v.Key) != throughKey {
 		return Place{}, false
@@ -139,8 +141,8 @@ func parseEmptied(v *batch.View) (Place, bool) {
 }
 
 // noteControlRecord checks whether a control record declares how far compaction has copied the log (see
-// EmptiedRecord), and if so stores that location in f. Only records in the range's own log mark segments as
-// emptied.
+// EmptiedRecord), and if so stores that location with the uncommitted batch f. Only records in the range's own
+// log, not its ancestors', mark segments as fully compacted.
 func (x *Index) noteControlRecord(h *batch.Header, v *batch.View, f *pendingBatch) {
 	if h.Kind != batch.Control {
 		return

@@ -12,7 +12,8 @@ import (
 // second.
 const expiryStep = ident.Timestamp(100 * time.Millisecond / time.Microsecond)
 
-// ExpiryOf returns the log time at which a record expires: its expiry, rounded up to expiryStep. Zero, for no expiry, stays zero.
+// ExpiryOf returns the time at which a record's expiry takes effect, which is the requested time rounded up to
+// a multiple of 100 ms. Zero, for no expiry, stays zero.
 func ExpiryOf(t ident.Timestamp) ident.Timestamp {
 	if t <= 0 {
 		return min(t, 0) // no expiry, or one before 1970

@@ -22,9 +22,9 @@ type Extent struct {
 	Bytes uint64
 	// LastTime is the highest append time in the log up to the segment's last batch.
 	LastTime ident.Timestamp
-	// Live is the approximate number of bytes that the index still refers to, and Keys is the number of keys
-	// that they belong to. For a segment inherited from a parent range, both may be too high until Sweep has
-	// finished.
+	// Live is the approximate size in bytes of the segment's records that the key index still points to, and
+	// Keys is the number of their keys. For a segment inherited from a parent range, both may be too high until
+	// Sweep has removed the keys of other ranges.
 	Live, Keys uint64
 	// Emptied is set once compaction has copied all of the segment's live records, and a committed control
 	// record in this range's own log states so. See Index.EmptiedRecord.
@@ -49,7 +49,7 @@ func (x *Index) BeginExtent(e Extent) error {
 	return nil
 }
 
-// compare orders extents by range ID and offset. A child range has a higher ID than its parents.
+// compare orders segments by range ID and offset. A child range has a higher ID than its parents.
 func (e *Extent) compare(f *Extent) int {
 	return cmp.Or(cmp.Compare(e.Range, f.Range), cmp.Compare(e.Base, f.Base))
 }
@@ -80,7 +80,8 @@ func (x *Index) commitBatch(f pendingBatch) {
 	}
 }
 
-// account adds an entry to the live bytes and keys of its segment if sign is 1, and subtracts it if sign is -1.
+// account adds an index entry to its segment's counts of live bytes and live keys if sign is 1, and subtracts
+// it if sign is -1.
 func (x *Index) account(e *Entry, sign int) {
 	if e.Size == 0 {
 		return
@@ -91,7 +92,7 @@ func (x *Index) account(e *Entry, sign int) {
 	}
 }
 
-// extentOf returns the extent that contains an entry's record.
+// extentOf returns the segment that contains the record that an index entry points to.
 func (x *Index) extentOf(e *Entry) *Extent {
 	if e.extent < x.dropped {
 		return &Extent{Gone: true}
@@ -129,19 +130,19 @@ func (x *Index) PlaceOfVersion(key []byte, v Version) (Place, bool) {
 	return Place{}, false
 }
 
-// Extents returns the extents that have not been trimmed, oldest first.
+// Extents returns the segments that have not been trimmed, oldest first.
 func (x *Index) Extents() []Extent {
 	left := slices.DeleteFunc(slices.Clone(x.extents), func(e Extent) bool { return e.Gone })
 	slices.SortFunc(left, func(a, b Extent) int { return a.compare(&b) })
 	return left
 }
 
-// Trimmable returns the extents that this index no longer needs, oldest first. A segment may be deleted once it
-// is trimmable in every descendant of its range.
+// Trimmable returns the segments that this index no longer needs, oldest first. A segment may be deleted once
+// it is trimmable in every descendant of its range.
 //
-// Tombstones and expired records are not copied. They must stay until all older records of their key, including
-// copies, are gone, or a replay would bring the key back (K3). Those records all come earlier in the log. The
-// log is therefore trimmed only from its start, and a range only after its ancestors.
+// Compaction does not copy tombstones and expired records. They must stay until all older records of their key,
+// including copies, are gone, or a replay would bring the key back (K3). Those records all come earlier in the
+// log. The log is therefore trimmed only from its start, and a range only after its ancestors.
 func (x *Index) Trimmable() []Extent {
 	left := x.Extents()
 	for i := range left {
@@ -152,7 +153,8 @@ func (x *Index) Trimmable() []Extent {
 	return nil
 }
 
-// Trim records that the log of range id was trimmed up to an offset. Sweep later frees the affected entries.
+// Trim records that the log of the given range was trimmed up to an offset. Sweep later frees the index entries
+// that point to the trimmed records.
 func (x *Index) Trim(id ident.RangeID, to ident.Offset) {
 	for i := range x.extents {
 		if e := &x.extents[i]; e.Range == id && e.End <= to && i < len(x.extents)-1 && !e.Gone {

@@ -28,14 +28,15 @@ func (g Gaps) Visible(h *batch.Header, v *batch.View) bool {
 	return slices.ContainsFunc(g, func(gap cursors.Gap) bool {
 		from, to := Version{gap.Epoch, gap.Offset}, Version{gap.ToEpoch, gap.ToOffset}
 		// A counter's checkpoint record holds the sum of all earlier deltas. It may include deltas that the
-		// reader missed, so it is visible even if its own version is after the gap.
+		// reader missed, so the reader must see it even if its own version is after the span that the reader
+		// skipped.
 		return gap.KeyRange.Contains(at) && version.Compare(from) >= 0 && (version.Compare(to) < 0 || v.Kind == batch.Checkpoint)
 	})
 }
 
-// AfterControl returns the gaps that remain after the reader has passed control record v in the given key
-// range. A record from Index.EmptiedRecord declares that all copies of records before some location precede it,
-// which closes the gaps before that location.
+// AfterControl returns the skipped spans of the log (gaps) for which a reader still needs compacted copies,
+// after it has passed the control record v in the given key range. A record from Index.EmptiedRecord declares
+// that all copies of records before some location precede it, which closes the gaps before that location.
 //
 // The gaps of a key range are closed together or not at all, because a copy from the first gap may have been in
 // the second, and been copied again from there.

@@ -16,7 +16,8 @@ type Index struct {
 	semantics Semantics
 	table     *Table // committed entries
 	extents   []Extent
-	// dropped is the number of extents that were removed from the front of extents.
+	// dropped is the number of trimmed segments that have been removed from the front of the index's segment
+	// list.
 	dropped uint32
 	// replaced holds bitmaps of the overwritten records in the oldest few segments, which compaction can skip.
 	replaced []replaced
@@ -28,8 +29,8 @@ type Index struct {
 	// copiedThrough is the log location up to which compaction has copied all live records. It comes from the
 	// committed control records in this range's log and its ancestors' logs; see EmptiedRecord.
 	copiedThrough Place
-	// unswept is set while the table may contain keys that were trimmed or belong to another range. sweep is
-	// the key at which Sweep continues.
+	// unswept is set while the index may still contain keys that were trimmed or belong to another range. The
+	// "sweep" field is the key at which Sweep resumes removing them.
 	unswept bool
 	sweep   []byte
 	// part is the interval of keys that this index handles when several indexes replay one log in parallel; see
@@ -60,8 +61,9 @@ func (x *Index) AppendedClock() ident.Timestamp {
 	return x.clock
 }
 
-// End returns the end of the log, including uncommitted batches. A result of Latest may be shown to a client
-// only once the log is committed up to this offset (I13).
+// End returns the end offset of the log, including uncommitted batches. A lookup that includes uncommitted
+// changes (see Latest) may be shown to a client only once the log is committed up to this offset, because those
+// changes could still be lost (I13).
 func (x *Index) End() ident.Offset {
 	if n := len(x.tail.batches); n > 0 {
 		return x.tail.batches[n-1].end
@@ -153,8 +155,9 @@ func (x *Index) Commit(to ident.Offset, seen func(key string, e *Entry)) {
 // Discard rolls back the uncommitted batches at and after an offset, when the log is truncated.
 func (x *Index) Discard(from ident.Offset) { x.tail.discard(from) }
 
-// Latest returns a key's entry including uncommitted changes, as needed by conditions and adds (K7). It returns
-// the zero Entry for an unknown key. Deleted and expired entries are returned too; see Entry.Live.
+// Latest returns a key's index entry including uncommitted changes, which conditional writes and counter
+// increments must see (K7). It returns the zero Entry for an unknown key. Deleted and expired entries are
+// returned too; see Entry.Live.
 func (x *Index) Latest(key []byte) Entry { return x.latest(key, keyspace.PositionOf(key)) }
 
 func (x *Index) latest(key []byte, at ident.Position) Entry {
@@ -191,7 +194,7 @@ func (x *Index) affectsIndex(h *batch.Header, v *batch.View) bool {
 		(x.extents[len(x.extents)-1].Range == x.id || x.keyRange.Contains(keyspace.PositionOf(v.Key)))
 }
 
-// newEntry returns the entry for a record in the last extent.
+// newEntry returns an index entry that points to a record of the newest segment.
 func (x *Index) newEntry(h *batch.Header, v *batch.View) Entry {
 	n := len(x.extents) - 1
 	return Entry{
@@ -212,7 +215,8 @@ func (x *Index) apply(p *Entry, record recordPos, e Entry) {
 	x.put(p, e)
 }
 
-// put overwrites a table entry, and updates the live counts and the dead-record bitmaps.
+// put overwrites a key's index entry. It updates the segments' counts of live bytes and keys, and the bitmaps
+// of overwritten records that compaction can skip.
 func (x *Index) put(p *Entry, e Entry) {
 	if p.Size > 0 && p.pos() != e.pos() {
 		x.markReplaced(p.pos())

@@ -67,16 +67,18 @@ func (p Place) before(q Place) bool {
 type Entry struct {
 	// Version is the version of the key's newest record.
 	Version Version
-	// Number is the sum of a counter, or the inline value of a cache key.
+	// Number holds the sum of a counter, or the value of a cache key if that is short enough to be stored in
+	// the index.
 	Number int64
-	// Expiry is the expiry of the key, or zero for never. It takes effect at ExpiryOf(Expiry).
+	// Expiry is the time at which the key expires, or zero for never. It takes effect after rounding up; see
+	// ExpiryOf.
 	Expiry ident.Timestamp
 	// extent and relOffset locate the key's record. extent is the number of its segment within this index, and
 	// relOffset is the record's offset from the start of that segment.
 	extent, relOffset uint32
 	// Size is the approximate size of the record, or 0 if the key is deleted.
 	Size uint32
-	// keyEnd is the end of the key's bytes in leaf.keys.
+	// keyEnd is the offset at which this entry's key ends in the concatenated keys of its tree leaf.
 	keyEnd uint32
 }
 

@@ -25,8 +25,8 @@ func (l *leaf) key(i int) []byte {
 	return l.keys[start:l.cells[i].keyEnd]
 }
 
-// has reports whether cell i holds key. It first assumes that all keys have the same length, which is common.
-// The CPU can then speculatively load the key's bytes in parallel with the cell.
+// has reports whether the leaf's i-th entry has the given key. It first assumes that all keys have the same
+// length, which is common. The CPU can then speculatively load the key's bytes in parallel with the entry.
 func (l *leaf) has(i int, key []byte) bool {
 	start, end := i*len(key), (i+1)*len(key)
 	if i > 0 && int(l.cells[i-1].keyEnd) == start && int(l.cells[i].keyEnd) == end {
@@ -35,7 +35,7 @@ func (l *leaf) has(i int, key []byte) bool {
 	return bytes.Equal(l.key(i), key)
 }
 
-// find returns the index of a key's cell, or -1.
+// find returns the index of a key's entry in the leaf, or -1.
 func (l *leaf) find(tag byte, key []byte) int {
 	for from := 0; ; from++ {
 		i := bytes.IndexByte(l.tags[from:len(l.cells)], tag)
@@ -66,7 +66,7 @@ func reserve[T any](s []T, n int) []T {
 	return append(make([]T, 0, len(s)+n+len(s)/4), s...)
 }
 
-// sortedIndexes returns the cell indexes in key order, reusing the given slice.
+// sortedIndexes returns the indexes of the leaf's entries in key order, reusing the given slice.
 func (l *leaf) sortedIndexes(places []int) []int {
 	places = places[:0]
 	for i := range l.cells {
@@ -76,7 +76,7 @@ func (l *leaf) sortedIndexes(places []int) []int {
 	return places
 }
 
-// subset returns a new leaf with the cells at the given indexes.
+// subset returns a new leaf with only the entries at the given indexes.
 func (l *leaf) subset(o *owner, places []int) *leaf {
 	size := 0
 	for _, i := range places {
@@ -90,8 +90,8 @@ func (l *leaf) subset(o *owner, places []int) *leaf {
 	return p
 }
 
-// copy returns a copy of the leaf that the given copy-on-write owner may modify, with capacity for one more
-// cell.
+// copy returns a copy of the leaf, with capacity for one more entry. The table that holds the given
+// copy-on-write token may modify it.
 func (l *leaf) copy(o *owner) *leaf {
 	return &leaf{o, l.tags, reserve(slices.Clip(l.cells), 1), reserve(slices.Clip(l.keys), 1)}
 }

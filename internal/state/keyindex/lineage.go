@@ -88,8 +88,8 @@ func Merge(lower, upper *Index, id ident.RangeID) (*Index, error) {
 	return m, nil
 }
 
-// mergeExtents adds the extents of another index and returns their positions in x.extents. Extents that both
-// inherited from a common ancestor are not duplicated.
+// mergeExtents adds the segments of another index to this index's segment list, and returns their positions in
+// that list. Segments that both inherited from a common ancestor are not duplicated.
 func (x *Index) mergeExtents(extents []Extent) (numbers []uint32) {
 	for _, e := range extents {
 		n := slices.IndexFunc(x.extents, func(f Extent) bool { return f.compare(&e) == 0 })

@@ -12,15 +12,15 @@ func (s *keySpan) has(key []byte) bool {
 	return bytes.Compare(key, s.from) >= 0 && (len(s.to) == 0 || bytes.Compare(key, s.to) < 0)
 }
 
-// Parts splits x into indexes that can replay the same log in parallel, one goroutine each. Every batch must be
-// passed to all parts, and each part indexes the keys between two consecutive bounds. Join combines the
-// results. The bounds must be sorted and nonempty. x must be empty, and becomes the first part.
+// Parts splits x into partial indexes that can replay the same log in parallel, one goroutine each. Every batch
+// must be passed to all of them, and each indexes only the keys between two consecutive bounds. Join combines
+// the results. The bounds must be sorted and nonempty. x must be empty, and becomes the first partial index.
 func (x *Index) Parts(bounds [][]byte) []*Index {
 	parts := []*Index{x}
 	for _, from := range bounds {
 		p := New(x.id, x.keyRange, x.semantics)
-		// Give all parts the same copy-on-write owner, so that the joined table can modify all nodes without
-		// copying them.
+		// Give all partial indexes the same copy-on-write token, so that the table that later combines them can
+		// modify all tree nodes without copying them.
 		p.table.setOwner(x.table.owner)
 		p.part.from, parts[len(parts)-1].part.to = from, from
 		parts = append(parts, p)
@@ -42,7 +42,7 @@ func Join(parts []*Index) {
 	x.part = keySpan{}
 }
 
-// setOwner changes the owner of an empty table.
+// setOwner changes the copy-on-write token of an empty table.
 func (t *Table) setOwner(o *owner) {
 	t.owner, t.nodes[0].owner, t.nodes[0].leaves[0].owner = o, o, o
 }

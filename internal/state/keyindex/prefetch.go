@@ -26,8 +26,8 @@ type hint struct {
 
 func checkOf(at ident.Position) uint16 { return uint16(at / hintCount) }
 
-// enableHints allocates the hints once the table is large enough to benefit, and reports whether they are in
-// use.
+// enableHints allocates the cache of recent lookup results once the table is large enough to benefit, and
+// reports whether that cache is in use.
 func (t *Table) enableHints() bool {
 	if t.hints == nil && t.len >= smallTable {
 		t.hints = new([hintCount]hint)
@@ -35,7 +35,8 @@ func (t *Table) enableHints() bool {
 	return t.hints != nil
 }
 
-// hinted returns the leaf and cell that the hint for a key position points to, or a nil leaf.
+// hinted returns the tree leaf, and the index within it, at which a key with the given hash was last found. The
+// leaf is nil if no location is cached.
 func (t *Table) hinted(at ident.Position) (*leaf, int) {
 	if l := t.hintedLeaf(at); l != nil {
 		if cell := int(t.hints[at%hintCount].cell); cell < len(l.cells) {

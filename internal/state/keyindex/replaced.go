@@ -6,9 +6,9 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
-// replaced is a bitmap of the records in an extent that no entry points to: overwritten values, and deltas
-// after a counter's first. Compaction skips them without an index lookup. The bitmap may be incomplete, and a
-// child index starts without any.
+// replaced is a bitmap of the records in a segment that the key index does not point to: overwritten values,
+// and all but the first increment of a counter. Compaction skips them without an index lookup. The bitmap may
+// be incomplete, and the index of a child range starts without any.
 type replaced []uint64
 
 func (r replaced) has(behind ident.Offset) bool {

@@ -31,12 +31,12 @@ const (
 	maxScanBytes = 4 << 20
 )
 
-// Scan returns up to limit live keys with a prefix, in key order. To continue a scan, pass the Next of the
-// previous page as the place argument; for the first page, pass nil. Each page is a snapshot, but later pages
-// reflect later writes.
+// Scan returns up to limit live keys with a prefix, in key order. To continue a scan, pass the previous
+// result's Page.Next as the second argument; for the first page, pass nil. Each page is a snapshot, but later
+// pages reflect later writes.
 //
-// Next is simply the last key examined, so it stays valid across splits and merges. A scan of several ranges
-// can continue in all of them from the smallest Next.
+// Page.Next is simply the last key examined, so it stays valid across splits and merges. A scan of several
+// ranges can continue in all of them from the smallest such key.
 func (x *Index) Scan(prefix, place []byte, limit int, now ident.Timestamp) Page {
 	from := prefix
 	if place != nil && bytes.Compare(place, prefix) >= 0 {

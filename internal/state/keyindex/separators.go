@@ -25,9 +25,9 @@ func (b *separators) clone() separators {
 	return separators{slices.Clone(b.lows), slices.Clone(b.heads), b.prefixLen}
 }
 
-// computeHeads recomputes the prefix that the bounds share, and the 8 bytes of each bound that follow it. The
-// bounds are sorted, so a prefix shared by the second and the last is shared by all in between. The first bound
-// is never compared, and may be empty.
+// computeHeads recomputes the common prefix of a tree node's separator keys, and the 8 bytes of each separator
+// that follow it. The separators are sorted, so a prefix shared by the second and the last is shared by all in
+// between. The first separator is never compared, and may be empty.
 func (b *separators) computeHeads() {
 	first, last := b.lows[min(1, len(b.lows)-1)], b.lows[len(b.lows)-1]
 	b.prefixLen = 0
@@ -49,7 +49,8 @@ func head[K string | []byte](key K) uint64 {
 	return binary.BigEndian.Uint64(b[:])
 }
 
-// find returns the index of the last bound that is not greater than key, or 0 if there is none.
+// find returns the index of the last separator key that is not greater than the given key, or 0 if there is
+// none.
 func (b *separators) find(key []byte) int {
 	if len(b.lows) == 1 {
 		return 0
@@ -64,8 +65,8 @@ func (b *separators) find(key []byte) int {
 		}
 	}
 	h := head(key[b.prefixLen:])
-	// Find the last bound whose 8-byte abbreviation is not greater than the key's. The binary search is
-	// branchless because half of the branches would be mispredicted.
+	// Find the last separator key whose 8-byte abbreviation is not greater than the search key's. The binary
+	// search is branchless because half of the branches would be mispredicted.
 	last := 0
 	for n := len(b.heads); n > 1; n -= n / 2 {
 		_, above := bits.Sub64(h, b.heads[last+n/2], 0)
@@ -96,7 +97,8 @@ func (b *separators) insert(i int, low string) {
 	}
 }
 
-// remove deletes a bound. The common prefix may now be longer, but the old one is still correct.
+// remove deletes the i-th separator key. The remaining keys may now share a longer prefix, but the stored one
+// is still correct.
 func (b *separators) remove(i int) {
 	b.lows, b.heads = slices.Delete(b.lows, i, i+1), slices.Delete(b.heads, i, i+1)
 }

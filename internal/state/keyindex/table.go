@@ -32,8 +32,8 @@ type Table struct {
 // it modifies it.
 type owner struct{ _ byte }
 
-// node holds adjacent leaves. Leaf i has the keys from bound i up to the next bound. The first bound of the
-// table is the empty key.
+// node is an inner node of the tree, and holds adjacent leaves. Leaf i has the keys from the i-th separator key
+// up to the next one. The first separator of the whole table is the empty key.
 type node struct {
 	owner  *owner
 	bounds separators
@@ -67,8 +67,8 @@ func (t *Table) seek(key []byte) (n, l int) {
 	return n, t.nodes[n].bounds.find(key)
 }
 
-// Get returns the entry of a key, or nil. at must be the key's position. The entry is read-only, and valid
-// until the next Set or Sweep.
+// Get returns the entry of a key, or nil. The second argument must be the key's hash (keyspace.PositionOf). The
+// entry is read-only, and valid until the next Set or Sweep.
 func (t *Table) Get(key []byte, at ident.Position) *Entry {
 	if leaf, i := t.hinted(at); leaf != nil && bytes.Equal(leaf.key(i), key) {
 		return &leaf.cells[i]

@@ -13,12 +13,13 @@ type tail struct {
 	batches []pendingBatch
 	changes []change
 	first   int // sequence number of the oldest uncommitted change, changes[0]
-	// last holds the number of the newest change in each hash bucket. Its length is a power of two.
+	// last is the hash table of uncommitted changes to keys: for each bucket, it holds the sequence number of
+	// the newest change. Its length is a power of two.
 	last []int
-	// keys and changeBuf are the backing storage of changes.
+	// keys and changeBuf are the reusable buffers that store the uncommitted changes and their keys.
 	keys      []byte
 	changeBuf []change
-	// batchBuf is the backing storage of batches.
+	// batchBuf is the reusable buffer that stores the list of uncommitted batches.
 	batchBuf []pendingBatch
 }
 
@@ -43,8 +44,8 @@ type change struct {
 
 func newTail() tail { return tail{first: 1} }
 
-// keptChanges limits the capacity that is retained when no changes are uncommitted. keyChunk limits the size of
-// one allocation for keys.
+// keptChanges limits the capacity that the buffer of uncommitted changes keeps once it is empty. keyChunk
+// limits the size of one allocation for their keys.
 const (
 	keptChanges = 1 << 10
 	keyChunk    = 16 << 10
@@ -81,7 +82,7 @@ func (t *tail) addChange(c change) {
 	t.link(len(t.changes) - 1)
 }
 
-// link makes changes[i] the head of its bucket's chain.
+// link inserts the i-th uncommitted change at the head of its hash bucket's chain.
 func (t *tail) link(i int) {
 	c := &t.changes[i]
 	last := t.bucket(c.at)
@@ -102,7 +103,7 @@ func (t *tail) grow() {
 	}
 }
 
-// finishBatch appends a batch that consists of all changes added since the previous batch.
+// finishBatch records an uncommitted batch, to which all key changes added since the previous batch belong.
 func (t *tail) finishBatch(f pendingBatch) {
 	f.changes = t.first + len(t.changes)
 	if len(t.batches) == 0 {

@@ -8,9 +8,9 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 )
 
-// Accept records a batch that was appended at offset base in the given epoch, at log time now. Evaluate must
-// have approved the batch, either just before or when the log was first written. If the batch is invalid,
-// fenced or a duplicate, Accept returns an error wrapping ErrLog and changes nothing.
+// Accept records an idempotent producer's batch that was appended at the given offset, epoch and log time.
+// Evaluate must have approved the batch, either just before or when the log was first written. If the batch is
+// invalid, fenced or a duplicate, Accept returns an error wrapping ErrLog and changes nothing.
 func (s *State) Accept(h *batch.Producer, records []Record, epoch ident.Epoch, base ident.Offset, now ident.Timestamp) error {
 	s.mustBeComplete()
 	if err := s.check(h, records); err != nil {

@@ -56,14 +56,14 @@ func reject(code status.Code, format string, args ...any) Evaluation {
 	return Evaluation{Err: status.New(code, format, args...)}
 }
 
-// Evaluate decides whether a batch with producer fields h should be appended at log time now. It does not
+// Evaluate decides whether an idempotent producer's batch should be appended at the given log time. It does not
 // change the state. A rejection has one of these codes:
 //
-//   - invalid_argument: the fields and the records are inconsistent
+//   - invalid_argument: the producer fields and the records are inconsistent
 //   - producer_fenced: a newer session of the producer has started
 //   - partial_duplicate: only some records are in the log; Results shows which
-//   - window_full: the producer has too many sequence numbers above its floor
-//     (MaxWindow), or too many distinct key ranges (MaxEntries)
+//   - window_full: the producer has too many sequence numbers above its low
+//     watermark (MaxWindow), or too many distinct key ranges (MaxEntries)
 //   - out_of_order: an earlier record that may still arrive is not in the log
 //   - limit_reached: the range has too many other producers (MaxProducers)
 func (s *State) Evaluate(h *batch.Producer, records []Record, now ident.Timestamp) Evaluation {
@@ -111,14 +111,14 @@ func (p *producer) continuedBy(h *batch.Producer, records []Record) bool {
 	e := &p.entries[0]
 	return h.KeyRange.Contains(e.keyRange.First) && h.KeyRange.Contains(e.keyRange.Last) &&
 		h.First > e.top && (h.Prev == e.top || h.Prev <= max(e.floor, h.Floor)) &&
-		len(e.set)+2*firstRunBytes+runBytes*(len(records)+1) <= MaxWindow // allows for re-encoding the first run
+		len(e.set)+2*firstRunBytes+runBytes*(len(records)+1) <= MaxWindow // leaves space to re-encode the oldest sequence numbers
 }
 
 // evaluator checks a batch against the sequence numbers that a producer has already appended, which it decodes
 // on demand.
 type evaluator struct {
 	entries []entry
-	decoded [][]run // decoded sequence numbers per entry; nil until needed
+	decoded [][]run // the appended sequence numbers for each key range; nil until needed
 	results []Result
 }
 
@@ -171,7 +171,8 @@ func (j *evaluator) continues(h *batch.Producer) bool {
 	return true
 }
 
-// worstCasePlace differs greatly from any real Place in every field, so it has the longest delta encoding.
+// worstCasePlace is a log location for size estimates. It differs greatly from any real location in every
+// field, so it has the longest delta encoding.
 var worstCasePlace = Place{Range: 1 << 62, Epoch: 1 << 62, Offset: 1 << 62, AppendTime: -1 << 62, Sum: 1 << 62}
 
 // window returns an upper bound on the bytes needed to encode the producer's tracked sequence numbers after the

@@ -21,7 +21,8 @@ const (
 	CrowdedLifetime = 5 * time.Minute
 )
 
-// randomIDBit distinguishes random IDs from named ones. It is part of the ID because a replay has only the log.
+// randomIDBit distinguishes randomly generated producer IDs from those derived from a name. It is part of the
+// ID because a replay of the log has no other way to tell them apart.
 const randomIDBit = 0x80
 
 // IsRandomID reports whether id was generated randomly and not derived from a name.

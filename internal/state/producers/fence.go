@@ -14,7 +14,8 @@ import (
 // write to every range. A fence is a control record that announces the session to a range without a
 // batch, so that the whole topic can reject the earlier sessions.
 
-// FenceKey is the key of a fence record.
+// FenceKey is the key of the control record that announces a producer's new session, so that the range rejects
+// its earlier sessions.
 const FenceKey = "producer-fence"
 
 // CheckSession returns an error if a session of a producer must not write: producer_fenced if a later
@@ -62,12 +63,14 @@ func (s *State) replayFence(value []byte, at ident.Timestamp) error {
 	return err
 }
 
-// sessionValue encodes the value of a close or fence record.
+// sessionValue encodes a producer ID and session number as the value of a control record that closes the
+// session or fences earlier ones.
 func sessionValue(id batch.ProducerID, session uint64) []byte {
 	return binary.AppendUvarint(append([]byte{version}, id[:]...), session)
 }
 
-// parseSession decodes the value of a close or fence record during a replay.
+// parseSession decodes the producer ID and session number from a control record that closes the session or
+// fences earlier ones.
 func (s *State) parseSession(what string, value []byte) (id batch.ProducerID, session uint64, err error) {
 	in := varint.Scanner{Rest: value}
 	v := in.Take(1)

@@ -114,16 +114,16 @@ func (e *idEntry) scan(in *varint.Scanner, withSum bool) {
 type idLoader struct {
 	messages messages
 	parts    uint64
-	// appends and keyWrites are the numbers of message IDs of each kind that remain to be read from the
-	// snapshot.
+	// appends and keyWrites are the numbers of message IDs that remain to be read from the snapshot, for log
+	// appends and for key writes (puts, deletes, adds and touches) respectively.
 	appends, keyWrites uint64
 	last               idEntry
 }
 
 func (l *idLoader) done() bool { return l.appends+l.keyWrites == 0 }
 
-// replayIDs reads one record of a snapshot of the scoped message IDs. Part 0 starts a new snapshot, and
-// discards any that a crash left incomplete.
+// replayIDs reads one control record of a snapshot of the per-key message IDs. The records of a snapshot are
+// numbered. Record 0 starts a new snapshot, and discards any that a crash left incomplete.
 func (s *State) replayIDs(value []byte) error {
 	if len(value) == 0 || value[0] != idsVersion {
 		return fmt.Errorf("%w: unsupported message ID snapshot version", ErrCorrupt)

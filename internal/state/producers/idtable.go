@@ -28,9 +28,10 @@ type idEntry struct {
 type idTable struct {
 	ring        []idEntry // its length is zero or a power of two
 	head, count int
-	// index is the hash table over the ring. A free slot is zero. In a used slot, the low positionBits bits
-	// hold a ring position plus one, and the other bits hold part of the ID's hash, so that most probes need
-	// not read the ring. If an ID was written again after it expired, only its newest entry is indexed.
+	// index is a hash table over the ring buffer of message IDs. A free slot is zero. In a used slot, the low
+	// positionBits bits hold a ring position plus one, and the other bits hold part of the ID's hash, so that
+	// most probes need not read the ring. If an ID was written again after it expired, only its newest entry is
+	// indexed.
 	index []uint32
 	// uncommitted is how many of the newest entries may still be truncated from this range's log. Entries from
 	// a snapshot or a parent range are committed.
@@ -49,7 +50,8 @@ func (id *MessageID) hash() uint64 {
 	return (binary.BigEndian.Uint64(id[:8]) ^ binary.LittleEndian.Uint64(id[8:])) * 0x9e3779b97f4a7c15
 }
 
-// locate returns the first slot to probe for an ID, and the tag that its slot carries.
+// locate returns the first hash table slot to probe for a message ID, and the bits of the ID's hash that are
+// stored in its slot.
 func (t *idTable) locate(id *MessageID) (slot int, tag uint32) {
 	h := id.hash()
 	return int(h >> (bits.LeadingZeros64(uint64(len(t.index))) + 1)), uint32(h) &^ positionMask

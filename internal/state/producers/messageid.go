@@ -44,8 +44,8 @@ func MessageIn(headers []record.Header) (id MessageID, ok bool) {
 
 func digest(id []byte) MessageID { return xxh3.Hash128(id).Bytes() }
 
-// Position returns the position of a record that has this ID and no key, so that every retry goes to
-// the range that has the ID.
+// Position returns the keyspace position of a record that has this message ID and no key. It depends only on
+// the ID, so every retry goes to the range that can detect the duplicate.
 func (id *MessageID) Position() ident.Position {
 	return ident.Position(binary.BigEndian.Uint64(id[:]))
 }

@@ -10,8 +10,9 @@ import (
 )
 
 const (
-	// MaxMessages is how many message IDs a range keeps for appends. It keeps as many again for key writes.
-	// Beyond the limit the oldest are dropped, even within the duplicate window.
+	// MaxMessages is how many message IDs a range remembers for deduplicating appends. A separate limit of the
+	// same size applies to puts, deletes, adds and touches. Beyond the limit the oldest IDs are dropped, even
+	// within the deduplication window.
 	MaxMessages = 1 << 20
 	// maxUnscoped is the number of message IDs that a range keeps below feature level 4, where all of them must
 	// fit into one record.
@@ -73,7 +74,8 @@ func (s *State) Duplicates(list []Message, now ident.Timestamp) (repeated []int,
 	return repeated, last
 }
 
-// Remember records the messages of a batch that was appended with its first record at base.
+// Remember stores the message IDs of an appended batch, so that retries are detected as duplicates. The base
+// argument is the offset of the batch's first record.
 func (s *State) Remember(list []Message, epoch ident.Epoch, base ident.Offset, now ident.Timestamp) {
 	if s.Policy.Window == 0 {
 		return
@@ -95,12 +97,14 @@ func (s *State) Remember(list []Message, epoch ident.Epoch, base ident.Offset, n
 // and not in a record header so that readers do not see it and it is not copied along with the record.
 const keyWriteSession = math.MaxUint64
 
-// KeyWriteFields returns the producer fields that store a key write's message ID in its batch.
+// KeyWriteFields returns the producer fields for the batch of a put, delete, add or touch. They carry the
+// write's message ID in place of a producer ID.
 func KeyWriteFields(id MessageID) batch.Producer {
 	return batch.Producer{ID: batch.ProducerID(id), Session: keyWriteSession, First: 1, KeyRange: keyspace.Full()}
 }
 
-// FindKeyWrite returns the result of the key write with this ID, if there was one within the window.
+// FindKeyWrite returns the result of an earlier put, delete, add or touch with this message ID, if there was
+// one within the deduplication window.
 func (s *State) FindKeyWrite(id MessageID, now ident.Timestamp) (Place, bool) {
 	e := s.messages.keyWrites.find(id, windowStart(now, s.Policy.keyWriteWindow()))
 	if e == nil {
@@ -109,7 +113,8 @@ func (s *State) FindKeyWrite(id MessageID, now ident.Timestamp) (Place, bool) {
 	return s.placeOf(e), true
 }
 
-// RememberKeyWrite records the result of a key write that was appended with KeyWriteFields.
+// RememberKeyWrite stores the result of a put, delete, add or touch under its message ID, so that a retry gets
+// the same result. The write must have been appended with KeyWriteFields.
 func (s *State) RememberKeyWrite(id MessageID, at Place) {
 	e := idEntry{id: id, at: at.AppendTime, epoch: at.Epoch, offset: at.Offset, sum: at.Sum}
 	s.messages.keyWrites.add(&e, windowStart(at.AppendTime, s.Policy.keyWriteWindow()), MaxMessages)
@@ -127,7 +132,8 @@ func (s *State) ShortKeyWriteWindow(now ident.Timestamp) time.Duration {
 	return shortWindow(s.messages.keyWrites.droppedUntil, now, s.Policy.keyWriteWindow())
 }
 
-// Expire releases the message IDs and uploads that have left their windows, and reports whether any remain.
+// Expire forgets the message IDs and bulk uploads that are older than their deduplication windows, and reports
+// whether any remain.
 func (s *State) Expire(now ident.Timestamp) (remaining bool) {
 	since := windowStart(now, s.Policy.Window)
 	s.messages.appends.expire(since)

@@ -158,7 +158,7 @@ func (s *State) session(p *producer, session uint64) []entry {
 	return p.entries
 }
 
-// find returns the index of the entry that covers a position.
+// find returns the index of the entry whose key range contains the given keyspace position.
 func find(entries []entry, at ident.Position) int {
 	i, _ := slices.BinarySearchFunc(entries, at, func(e entry, at ident.Position) int {
 		if e.keyRange.Last < at {
@@ -201,8 +201,8 @@ func splitEntries(entries []entry, h *batch.Producer) []entry {
 // or outside that key range.
 func (e *entry) inside(h *batch.Producer) bool { return h.KeyRange.Contains(e.keyRange.First) }
 
-// floorAfter returns e's floor, the sequence number up to which the client will send nothing more, after a
-// batch with fields h is appended.
+// floorAfter returns the producer's low watermark for this key range after a batch with the producer fields h
+// is appended. The low watermark is the sequence number up to which the client will send nothing more.
 func (e *entry) floorAfter(h *batch.Producer) uint64 {
 	if e.inside(h) {
 		return max(e.floor, h.Floor)
@@ -255,8 +255,8 @@ func (e *entry) add(runs []run) {
 
 func (e *entry) runs() []run { return e.set.decode(e.floor) }
 
-// joinEntries merges adjacent entries that have identical state and lie within the batch's key range, in place.
-// This removes the extra entries that a range merge leaves behind.
+// joinEntries merges a producer's deduplication state for adjacent key ranges, in place, if it is identical and
+// they lie within the batch's key range. This removes the extra entries that a range merge leaves behind.
 //
 // A client switches to the merged key range only when it has no batch outstanding, so its new low watermark
 // covers all earlier sequence numbers and the entries become equal. Entries with different sequence numbers

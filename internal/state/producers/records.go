@@ -56,8 +56,8 @@ func sumOf(v *batch.View) int64 {
 	return 0
 }
 
-// readRecords reads an idempotent batch to its end and returns its records and messages. r must have just been
-// Reset.
+// readRecords reads an idempotent producer's batch to its end. It returns the deduplication data of each
+// record, and the message IDs of those that have one. r must have just been Reset.
 func readRecords(r *batch.Reader) ([]Record, []Message, error) {
 	h, _ := r.Producer()
 	records := make([]Record, 0, r.Header().Count)
@@ -72,7 +72,8 @@ func readRecords(r *batch.Reader) ([]Record, []Message, error) {
 	return records, messages, r.Err()
 }
 
-// RecordOf returns the Record for a record of a batch with producer fields h.
+// RecordOf extracts the data that deduplication needs from a record. h holds the producer fields of the
+// record's batch.
 func RecordOf(h *batch.Producer, v *batch.View) Record {
 	r := Record{Sequence: v.Sequence}
 	if v.Key == nil {

@@ -28,19 +28,21 @@ type run struct {
 
 func (r *run) end() uint64 { return r.first + r.count - 1 }
 
-// at returns the location of a sequence number in r.
+// at returns the log location of the record with the given sequence number, which must be one of the
+// consecutive numbers in r.
 func (r *run) at(sequence uint64) Place {
 	p := r.place
 	p.Offset += ident.Offset(sequence - r.first)
 	return p
 }
 
-// follows reports whether r directly continues l, so that they form one run.
+// follows reports whether the records in r directly continue those in l, so that both can be stored as one run
+// of consecutive sequence numbers.
 func (r *run) follows(l *run) bool {
 	return r.first == l.end()+1 && r.place == l.at(r.first)
 }
 
-// from returns the part of r that starts at sequence.
+// from returns r without the sequence numbers below the given one.
 func (r *run) from(sequence uint64) run {
 	return run{sequence, r.end() - sequence + 1, r.at(sequence)}
 }
@@ -54,11 +56,12 @@ type set []byte
 // bits of the run's length.
 const (
 	newRangeEpoch = 1 << iota // range and epoch follow
-	newOffset                 // the offset follows; it does not continue the previous run
+	newOffset                 // an offset is encoded, because the records do not directly follow the previous ones
 	newTime                   // the append time follows
 	newSum                    // the sum follows
 	runBits       = iota
-	// runBitsV1 is the number of flag bits in version 1, which had no sums.
+	// runBitsV1 is the number of flag bits per run of sequence numbers in format version 1, which had no flag
+	// for counter sums.
 	runBitsV1 = runBits - 1
 )
 
@@ -102,7 +105,8 @@ func appendRuns(b []byte, floor uint64, expect Place, runs []run) set {
 	return b
 }
 
-// decode returns the runs of a set that is known to be valid. It panics otherwise.
+// decode expands an encoded set of sequence numbers into runs of consecutive numbers. It panics if the encoding
+// is invalid.
 func (b set) decode(floor uint64) []run {
 	runs, ok := b.parse(floor, runBits)
 	if !ok {
@@ -111,10 +115,10 @@ func (b set) decode(floor uint64) []run {
 	return runs
 }
 
-// parse decodes a set with the given number of flag bits. It returns false unless the encoding is exactly what
-// appendRuns writes.
+// parse decodes a set of sequence numbers whose runs have the given number of flag bits. It returns false
+// unless the encoding is exactly what appendRuns writes.
 func (b set) parse(floor uint64, bits uint) ([]run, bool) {
-	runs := make([]run, 0, len(b)/2) // a run takes at least two bytes
+	runs := make([]run, 0, len(b)/2) // a run of sequence numbers takes at least two bytes
 	for w := (runScanner{in: varint.Scanner{Rest: b}, bits: bits, floor: floor}); ; {
 		more, ok := w.next()
 		if !ok || !more {
@@ -142,17 +146,18 @@ func (b set) above(floor, higher uint64) set {
 	}
 }
 
-// runScanner iterates over the runs of an encoded set.
+// runScanner decodes a set of sequence numbers, one run of consecutive numbers at a time.
 type runScanner struct {
 	in     varint.Scanner
-	bits   uint   // number of flag bits in a count
+	bits   uint   // how many low bits of a run's encoded length are flags
 	floor  uint64 // the sequence number that the next run is relative to
 	expect Place
 	some   bool
 	run    run
 }
 
-// next decodes one run. ok is false if the encoding is malformed or not canonical.
+// next decodes the next run of consecutive sequence numbers. ok is false if the encoding is malformed or not
+// canonical.
 func (w *runScanner) next() (more, ok bool) {
 	if len(w.in.Rest) == 0 {
 		return false, true
@@ -184,7 +189,8 @@ func (w *runScanner) next() (more, ok bool) {
 	return true, true
 }
 
-// canonical reports whether flags marks exactly the fields that differ from expect.
+// canonical reports whether the flags of an encoded run of sequence numbers mark exactly those fields of its
+// log location that differ from the expected location.
 func (r *run) canonical(flags uint64, expect Place) bool {
 	home := r.place.Range != expect.Range || r.place.Epoch != expect.Epoch
 	return home == (flags&newRangeEpoch != 0) &&
@@ -193,7 +199,8 @@ func (r *run) canonical(flags uint64, expect Place) bool {
 		(r.place.Sum != expect.Sum) == (flags&newSum != 0)
 }
 
-// union merges two sorted lists of runs, which must agree where they overlap.
+// union merges two sorted lists of sequence number runs. Where they overlap, they must have the same log
+// locations.
 func union(a, b []run) []run {
 	all := make([]run, 0, len(a)+len(b))
 	for len(a) > 0 || len(b) > 0 {
@@ -220,7 +227,8 @@ func union(a, b []run) []run {
 	return all
 }
 
-// search returns the location of a sequence number, or false if it is not in runs.
+// search returns the log location of the record with the given sequence number, or false if none of the runs
+// contains that number.
 func search(runs []run, sequence uint64) (Place, bool) {
 	low, high := 0, len(runs)
 	for low < high {

@@ -15,7 +15,8 @@ import (
 // ErrCorrupt is wrapped by errors about malformed control records.
 var ErrCorrupt = errors.New("corrupt producer state")
 
-// SnapshotKey and CloseKey are the keys of snapshot and close records. FORMAT.md describes their values.
+// SnapshotKey and CloseKey are the keys of the control records that store a snapshot of all producers and that
+// close a producer's session. FORMAT.md describes their values.
 const (
 	SnapshotKey = "producers"
 	CloseKey    = "producer-close"
@@ -24,7 +25,7 @@ const (
 const (
 	// version is the first byte of each value. Version 1, which had no sums, can still be read.
 	version = 2
-	// lastPart is the flag that marks the last part of a snapshot.
+	// lastPart is the flag that marks the last control record of a producer snapshot.
 	lastPart = 1
 	// partSize is the target size of one record of a snapshot. A producer's state for one key range, which is
 	// at most slightly larger than MaxWindow, is never split across records.
@@ -57,8 +58,8 @@ func (s *State) Snapshot(now ident.Timestamp) iter.Seq[batch.Record] {
 	}
 }
 
-// StartsSnapshot reports whether a stored batch contains the first part of a snapshot. A replay that starts
-// there needs no earlier batch.
+// StartsSnapshot reports whether a stored batch contains the first record of a snapshot of the deduplication
+// state. A replay that starts there needs no earlier batch.
 func StartsSnapshot(stored []byte) bool {
 	var r batch.Reader
 	if r.Reset(stored) != nil || r.Header().Kind != batch.Control || !r.Next() {
@@ -76,7 +77,7 @@ func StartsSnapshot(stored []byte) bool {
 	return in.Uvarint() == 0 && !in.Bad
 }
 
-// partWriter encodes the parts of a snapshot.
+// partWriter encodes a producer snapshot as a series of control records.
 type partWriter struct {
 	index uint64
 	last  ident.Timestamp // last-use time of the previous producer
@@ -114,10 +115,10 @@ func (w *partWriter) record(flags byte) batch.Record {
 	return batch.Record{Key: []byte(SnapshotKey), Value: value}
 }
 
-// snapshotParts decodes a snapshot part by part.
+// snapshotParts decodes a producer snapshot, one control record at a time.
 type snapshotParts struct {
 	state   *State
-	version byte // version of the current part
+	version byte // format version of the snapshot record being decoded
 	parts   uint64
 	// size is the payload size of the previous snapshot record. It is used to check that the record was full,
 	// as the canonical encoding requires.
@@ -131,8 +132,9 @@ type snapshotParts struct {
 	left uint64
 }
 
-// replayPart applies one part of a snapshot. Part 0 discards any incomplete snapshot, because a leader that
-// crashes can leave one unfinished, and its successor then writes the whole snapshot again.
+// replayPart applies one control record of a producer snapshot. The first record of a snapshot discards any
+// incomplete earlier one, because a leader that crashes can leave one unfinished, and its successor then writes
+// the whole snapshot again.
 func (s *State) replayPart(value []byte) error {
 	in := varint.Scanner{Rest: value}
 	head := in.Take(2)
@@ -168,7 +170,7 @@ func (s *State) replayPart(value []byte) error {
 	return nil
 }
 
-// part decodes the items of one part.
+// part decodes the producer states in one control record of a snapshot.
 func (c *snapshotParts) part(b []byte) error {
 	in := varint.Scanner{Rest: b}
 	if c.parts > 0 && len(b) == 0 {
@@ -227,7 +229,8 @@ func (c *snapshotParts) item(in *varint.Scanner) error {
 	return nil
 }
 
-// producer decodes the fields that precede a producer's entries.
+// producer decodes the snapshot fields that apply to a whole producer, which precede its state for each key
+// range.
 func (c *snapshotParts) producer(in *varint.Scanner) error {
 	id := in.Take(uint64(len(c.id)))
 	session := in.Uvarint()

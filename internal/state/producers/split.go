@@ -9,8 +9,8 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 )
 
-// Split returns the states of the two children of a split, where at is the first position of the upper child.
-// Each gets the parent's entries, restricted to its key range. s is not modified.
+// Split returns the deduplication states of the two children of a split, given the first keyspace position of
+// the upper child. Each gets the parent's state, restricted to its key range. s is not modified.
 func (s *State) Split(at ident.Position, lower, upper ident.RangeID) (*State, *State, error) {
 	if at <= s.keyRange.First || at > s.keyRange.Last {
 		return nil, nil, fmt.Errorf("cannot split the producer state of %s at %016x: position is outside the key range", s.keyRange, uint64(at))
@@ -23,8 +23,8 @@ func (s *State) Split(at ident.Position, lower, upper ident.RangeID) (*State, *S
 	return l, u, err
 }
 
-// Child returns the state of one child of a split: the parent's entries, restricted to keyRange. s is not
-// modified.
+// Child returns the deduplication state of one child of a split, which is the parent's state restricted to the
+// given key range. s is not modified.
 func (s *State) Child(id ident.RangeID, keyRange keyspace.KeyRange) (*State, error) {
 	s.mustBeComplete()
 	if both, some := s.keyRange.Intersect(keyRange); !some || both != keyRange {
@@ -68,7 +68,8 @@ func Merge(lower, upper *State, id ident.RangeID, now ident.Timestamp) (*State, 
 	return m, nil
 }
 
-// merge adds a producer's combined state from lower and upper to s, unless it has expired in both.
+// merge combines a producer's state from the two parent ranges of a merge and adds it to s, unless the producer
+// has expired in both.
 func (s *State) merge(id batch.ProducerID, lower, upper *State, now ident.Timestamp) {
 	l, u := lower.live(id, now), upper.live(id, now)
 	var p producer

@@ -31,9 +31,9 @@ const (
 // UploadID returns the producer ID of the upload with an idempotency key.
 func UploadID(key string) batch.ProducerID { return RandomID(digest([]byte("upload\x00" + key))) }
 
-// AnonymousUploadID returns the producer ID of an upload without an idempotency key. Its sequences let
-// a broker retry a batch whose outcome is unknown after a leader change. The bit that marks other IDs as
-// random is clear, which tells the two kinds of upload apart.
+// AnonymousUploadID returns the producer ID of a bulk upload without an idempotency key. Such an upload still
+// has sequence numbers, so that a broker can retry a batch whose outcome is unknown after a leader change. The
+// bit that marks an ID as random is clear here and set by UploadID, which tells the two kinds of upload apart.
 func AnonymousUploadID(random [16]byte) batch.ProducerID { return NamedID(random) }
 
 // uploadLifetime returns how long after its last use an upload expires.
@@ -56,8 +56,8 @@ func LineMessage(key string, index int, v *batch.View) Message {
 
 func (p *producer) isUpload() bool { return p.session == UploadSession }
 
-// usedAt returns the last-use time to record for a producer that appends now. An upload keeps its existing time
-// if a renewal has set that in the future.
+// usedAt returns the last-use time to record for a producer that appends now. Renewing a bulk upload's session
+// can set that time in the future, and such a time is kept.
 func (p *producer) usedAt(now ident.Timestamp) ident.Timestamp {
 	if p != nil && p.isUpload() {
 		return max(p.last, now)

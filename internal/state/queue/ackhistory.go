@@ -28,7 +28,7 @@ const (
 	AckUnknown
 )
 
-// Limits of the ack history.
+// These constants limit how many recent acks a queue remembers in order to answer retries.
 const (
 	// Recent acks are kept in two generations, and starting a new one drops the oldest. A new generation starts
 	// when the current one has maxGenerationSize entries, or has at least minGenerationSize and is older than
@@ -43,9 +43,11 @@ const (
 // ackHistory remembers recent acks, nacks and rejects. A consumer that retries after a lost response gets the
 // original result, even from the next coordinator.
 type ackHistory struct {
-	// young and old are the two generations of ack keys. old is dropped when a new generation starts.
+	// young holds the most recent acks, and old holds those of the period before. When a new period starts, old
+	// is dropped and young takes its place.
 	young, old map[uint64]struct{}
-	// youngSince is when the young generation started. The history has every ack since completeSince.
+	// youngSince is when the newer of the two sets of remembered acks was started. No ack since completeSince
+	// has been forgotten.
 	youngSince, completeSince time.Duration
 	// newest lists the most recent acks in order, so that they can be persisted with the queue's state. Each
 	// ack is included in two consecutive writes. "fresh" counts the acks at the end of the list that have not
@@ -54,10 +56,12 @@ type ackHistory struct {
 	fresh, stored int
 }
 
-// ackKey packs a lease's receipt hash and an ack kind into a history key.
+// ackKey returns the key under which an ack is remembered. It combines the hash of the lease's receipt with the
+// kind of request: ack, nack or reject.
 func ackKey(l Lease, v ackKind) uint64 { return l.Receipt&^3 | uint64(v) }
 
-// remember adds an ack to the history, first starting a new generation if one is due.
+// remember records an ack so that a retry of it gets the same result. If enough acks or time have accumulated,
+// it first drops the oldest acks.
 func (vs *ackHistory) remember(now time.Duration, l Lease, v ackKind) {
 	if n := len(vs.young); n >= maxGenerationSize || n >= minGenerationSize && now-vs.youngSince >= generationInterval {
 		vs.completeSince, vs.youngSince = vs.youngSince, now
@@ -85,8 +89,8 @@ func (vs *ackHistory) contains(l Lease, v ackKind) bool {
 	return young || old
 }
 
-// store returns the ack keys to include in the next write. It repeats the keys of the previous write, because
-// the responses that followed that write may be lost if the broker crashes.
+// store returns the recent acks to include in the next write of the queue's state. It repeats the acks of the
+// previous write, because the responses that followed that write may be lost if the broker crashes.
 func (vs *ackHistory) store() []uint64 {
 	n := min(max(vs.fresh+vs.stored, minGenerationSize), maxStoredAcks, len(vs.newest))
 	vs.newest = vs.newest[len(vs.newest)-n:]
@@ -104,8 +108,8 @@ func (vs *ackHistory) shrink(now time.Duration) {
 	}
 }
 
-// endLease applies an ack of kind v to l. If the lease is active, endLease ends it and returns its record.
-// Otherwise it returns nil and the result for a late or repeated request.
+// endLease applies an ack, nack or reject to a lease. If the lease is active, endLease ends it and returns its
+// record. Otherwise it returns nil and the result for a late or repeated request.
 func (s *State) endLease(now time.Duration, l Lease, v ackKind) (*record, AckResult) {
 	if r := s.activeLease(now, l); r != nil {
 		s.acks.remember(now, l, v)
@@ -128,8 +132,8 @@ func (s *State) endLease(now time.Duration, l Lease, v ackKind) (*record, AckRes
 	return nil, AckIgnored
 }
 
-// consistentWith reports whether the record's current state could be the result of ending l with an ack of kind
-// v.
+// consistentWith reports whether the current state of a lease's record could be the result of ending that lease
+// with the given kind of request (ack, nack or reject).
 func (s *State) consistentWith(l Lease, v ackKind) bool {
 	r := s.records[l.Place]
 	switch {

@@ -36,7 +36,7 @@ const (
 	recordBits = iota
 )
 
-// Flags in the header of a state.
+// Flags in the header of a queue's encoded state.
 const (
 	isOrdered = 1 << iota
 	hasLeases // the state includes leases; see HandOver

@@ -92,8 +92,8 @@ type TimedRecord struct {
 	Consumer string
 }
 
-// Peek returns the open records after the given location that are leased, or delayed if wantDelayed is set, sorted by
-// location. It changes nothing.
+// Peek lists the unacknowledged records that are leased, or those that are delayed if wantDelayed is set. It
+// returns only records after the given log location, sorted by location, and changes nothing.
 func (s *State) Peek(now time.Duration, wantDelayed bool, after keyindex.Place) (list []TimedRecord) {
 	names := map[ConsumerID]string{}
 	for name, c := range s.consumers {

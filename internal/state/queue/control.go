@@ -6,17 +6,17 @@ import (
 	"github.com/quirelog/quire/internal/format/cursors"
 )
 
-// A reset removes all records from a queue and moves its cursor. A purge is a reset to the end of the topic. It takes
-// three steps, so that it is atomic across the parts of a sharded queue:
+// A reset removes all records from a queue and moves its cursor. A purge is a reset to the end of the topic. A
+// reset takes three steps, so that it is atomic across the shards of a queue:
 //
-//  1. Suspend stops all deliveries. Once every part has stopped, the caller resolves the target cursor. No record
+//  1. Suspend stops all deliveries. Once every shard has stopped, the caller resolves the target cursor. No record
 //     after the end of the topic can then have been delivered, so a purge never repeats one.
-//  2. CommitReset stores the target and a new generation in the first part. That write decides the reset.
-//  3. Each part is loaded again, and ApplyReset moves it to the target. A running part never changes its generation,
+//  2. CommitReset stores the target and a new generation number in the first shard. That write decides the reset.
+//  3. Each shard is loaded again, and ApplyReset moves it to the target. A running shard never changes its generation,
 //     so reads and writes that are in flight cannot bring a removed record back.
 //
-// The generation is part of every receipt and of the keys in the schedule. Changing it ends all leases and hides all
-// scheduled records at once, however many there are.
+// The generation number is included in every receipt, and in the keys under which delayed records are stored.
+// Changing it ends all leases and hides all delayed records at once, however many there are.
 
 // maxRememberedResets is the number of resets whose retries a queue recognizes.
 const maxRememberedResets = 16
@@ -133,7 +133,7 @@ func (s *State) ApplyReset(first *State) error {
 	}
 	for r := s.last; r != nil; r = r.prev {
 		if r.phase == dying {
-			r.due = 0 // the reset invalidates its copy in the schedule, so read it from the log
+			r.due = 0 // the reset invalidates its copy in the store of delayed records, so read it from the log
 			continue
 		}
 		s.Forget(r.place)

@@ -8,7 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/base/varint"
 )
 
-// leaseTrailerSize is the size of the trailer of a state with leases: the receipt nonce and the queue's clock.
+// leaseTrailerSize is the size of the trailer that ends a queue's encoded state if that includes leases. The
+// trailer holds the nonce used in receipts and the queue's clock.
 const leaseTrailerSize = 16
 
 // HandOver is like Store but also encodes the leases, so that they survive a planned change of coordinator. The
@@ -33,8 +34,9 @@ func (s *State) HandOver(b []byte, now time.Duration, day ident.Timestamp, seal 
 	return binary.LittleEndian.AppendUint64(b, uint64(now))
 }
 
-// HandoverInfo returns the receipt nonce of a state written by HandOver, and the queue's clock advanced by the
-// wall-clock time since the write. ok is false if the state contains no leases section.
+// HandoverInfo reads a queue state that HandOver encoded for a new coordinator. It returns the nonce used in
+// the queue's receipts, and the queue's clock advanced by the wall-clock time since the write. ok is false if
+// the state does not include leases.
 func HandoverInfo(b []byte, day ident.Timestamp) (seal [8]byte, clock time.Duration, ok bool) {
 	_, b, _ = loadLayout(b)
 	in := varint.Scanner{Rest: b}

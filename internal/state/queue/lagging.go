@@ -9,12 +9,11 @@ import (
 	"github.com/quirelog/quire/internal/format/cursors"
 )
 
-// In an ordered queue, one key can have a long backlog behind a record that is being processed. Ingesting that
-// backlog would fill the window with blocked records and starve all other keys. The queue therefore ingests
-// only a limited number of records per key. At the limit the key becomes a lagging key: the cursor gets a
-// separate entry for the key's position, which stays before the first deferred record while the rest of the
-// cursor advances. When the key is running out of open records, it is refilled by a read of that position
-// alone.
+// In an ordered queue, one key can have a long backlog behind a record that is being processed. Loading that
+// backlog would use up the queue's limit of records in memory and starve all other keys. The queue therefore
+// loads only a limited number of records per key. At the limit the key becomes a lagging key: the cursor gets a
+// separate entry for the key's hash, which stays before the first skipped record while the rest of the cursor
+// advances. When the key is running out of records in memory, more are loaded by a read of that key alone.
 
 // maxLaggingKeys limits the number of keys whose backlog is left in the log for a later read, because each one
 // adds entries to the cursor.
@@ -27,11 +26,13 @@ type keyChain struct {
 	n    int
 }
 
-// keyLimit returns the maximum number of open records per key. The limit shrinks as the queue fills up.
+// keyLimit returns how many unacknowledged records of one key the queue may hold in memory. The limit shrinks
+// as the queue fills up.
 func (s *State) keyLimit() int { return max(min(s.FreeSlots()/10, s.MaxPerKey), 1) }
 
-// deferRecord reports whether t must be left in the log for a later read, because its key has too many open
-// records. If t is the first deferred record of its key, its location is added to the given map.
+// deferRecord reports whether a record must be left in the log for a later read, because its key already has
+// too many unacknowledged records in memory. If it is the first such record of its key, its location is added
+// to the given map.
 func (s *State) deferRecord(t *FetchedRecord, at map[uint64]cursors.Place) bool {
 	if _, lags := at[t.Key]; lags {
 		return true
@@ -166,8 +167,8 @@ func singlePosition(p ident.Position) keyspace.KeyRange { return keyspace.KeyRan
 // HasLaggingKeys reports whether any key has records that were left in the log for later.
 func (s *State) HasLaggingKeys() bool { return len(s.lagging) > 0 }
 
-// NeedsRefill reports whether a key with a backlog in the log should be read again, because it is down to half
-// of its limit of open records.
+// NeedsRefill reports whether a key with a backlog in the log should be read again, because its unacknowledged
+// records in memory are down to half of the per-key limit.
 func (s *State) NeedsRefill() bool {
 	for p := range s.lagging {
 		if s.keyChains[uint64(p)].n <= s.keyLimit()/2 {
@@ -178,8 +179,8 @@ func (s *State) NeedsRefill() bool {
 }
 
 // OthersDue reports whether the keys without a backlog should be read next. That is so if the last read covered
-// only keys with a backlog, and the others have fewer than n open records. Without this check they would starve
-// for as long as any backlog lasts.
+// only keys with a backlog, and the others have fewer than n unacknowledged records in memory. Without this
+// check they would starve for as long as any backlog lasts.
 func (s *State) OthersDue(n int) bool {
 	if !s.readingLagging {
 		return false
@@ -227,7 +228,7 @@ func (s *State) ReadFrom(others bool) (at cursors.Cursor, lagging, ok bool) {
 		return s.cursor, false, true
 	}
 	hungry := s.refillRanges()
-	if s.readingLagging = len(hungry) > 0 && !(others && s.readingLagging); s.readingLagging { // alternate if both need a read
+	if s.readingLagging = len(hungry) > 0 && !(others && s.readingLagging); s.readingLagging { // alternate between keys with and without a backlog
 		return s.cursor.Share(hungry), true, true
 	}
 	s.othersFrom = s.cursor.Share(s.nonLaggingRanges())

@@ -10,7 +10,8 @@ import (
 // Lease describes one delivery of a record to a consumer.
 type Lease struct {
 	Place keyindex.Place
-	// Attempt is the delivery count, starting at 1. Together with Place it identifies the lease.
+	// Attempt is the delivery count, starting at 1. Together with the record's log location, it identifies the
+	// lease.
 	Attempt uint32
 	// Since is the time of delivery, or 0 if an earlier coordinator granted the lease and did not hand it over.
 	Since time.Duration

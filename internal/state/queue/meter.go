@@ -29,8 +29,8 @@ func (m *Meter) Count(n int) (sampling bool) {
 // Sample records the key hash of a delivered record.
 func (m *Meter) Sample(key uint64) { m.sample[SlotOf(key)]++ }
 
-// Busy reports whether the queue has sustained the given rate, in records per second, for the given duration.
-// It must be called periodically, and the rate must be reached in every interval between calls.
+// Busy reports whether the queue has delivered at least the given number of records per second for the given
+// duration. It must be called periodically, and the rate must be reached in every interval between calls.
 func (m *Meter) Busy(now time.Duration, rate int, long time.Duration) bool {
 	passed, records := now-m.lastCheck, m.records
 	m.lastCheck, m.records = now, 0
@@ -46,8 +46,8 @@ func (m *Meter) Busy(now time.Duration, rate int, long time.Duration) bool {
 	return false
 }
 
-// Spreads reports whether the sampled traffic would be spread well enough over the given number of parts. Call
-// it only after Busy has returned true.
+// Spreads reports whether the sampled deliveries would be spread evenly enough over the given number of shards
+// to make sharding worthwhile. Call it only after Busy has returned true.
 func (m *Meter) Spreads(parts int) bool {
 	var each [MaxParts]uint64
 	all := uint64(0)

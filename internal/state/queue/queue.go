@@ -49,8 +49,8 @@ import (
 // acknowledged or dead-lettered. At the limit, the queue reads no new records and can only redeliver open ones.
 const Window = 10_000
 
-// maxLoadedRecords is the maximum number of records that Load accepts. It exceeds Window because released
-// versions have stored more than that.
+// maxLoadedRecords is the maximum number of unacknowledged records that Load accepts in a stored state. It
+// exceeds the normal limit (Window) because released versions have stored more than that.
 const maxLoadedRecords = 1 << 20
 
 // DefaultAttempts is the default for Settings.MaxAttempts.
@@ -73,7 +73,8 @@ const MaxBackoff = time.Hour
 // LeaseEnded is the dead-letter reason of a record whose last lease expired.
 const LeaseEnded = "the lease ended, and the record was not settled"
 
-// phase is the delivery state of an open record.
+// phase is the delivery state of a record that the queue has read but that is not yet acknowledged or
+// dead-lettered.
 type phase uint8
 
 const (
@@ -85,7 +86,8 @@ const (
 	parking              // waiting to be copied to the store of long-delayed records
 )
 
-// record is the in-memory state of an open record. It does not hold the payload.
+// record is the in-memory state of a record that the queue has read but that is not yet acknowledged or
+// dead-lettered. It does not hold the payload.
 type record struct {
 	place keyindex.Place
 	key   uint64 // key hash; set only in an ordered queue
@@ -102,12 +104,12 @@ type record struct {
 	slotNamed bool
 	heapIndex int32      // index in State.ready or State.timed
 	holder    ConsumerID // the consumer that last claimed the record
-	// prev and next link all open records in ingestion order. prevInKey and nextInKey link those with the same
-	// key.
+	// prev and next link all unacknowledged records in the order in which they were read. prevInKey and
+	// nextInKey link those with the same key.
 	prev, next, prevInKey, nextInKey *record
 }
 
-// State is the state machine of a queue or of one of its parts. It is not safe for concurrent use.
+// State is the state machine of a queue, or of one shard of a sharded queue. It is not safe for concurrent use.
 type State struct {
 	Settings
 	Layout
@@ -121,12 +123,14 @@ type State struct {
 
 	cursor  cursors.Cursor
 	records map[keyindex.Place]*record
-	// first and last are the ends of the list of open records, in ingestion order.
+	// first and last are the ends of the linked list of unacknowledged records, in the order in which they were
+	// read.
 	first, last *record
 	lastSeq     uint64
 	ready       seqHeap
 	timed       deadlineHeap
-	// keyChains maps each key hash to its open records. Only ordered queues use it.
+	// keyChains maps each key hash to the list of that key's unacknowledged records. Only ordered queues use
+	// it.
 	keyChains map[uint64]keyChain
 	// MaxPerKey limits the unacknowledged records of one key that are held in memory; 0 means no limit. lagging
 	// holds the hashes of the keys that reached the limit and so have a backlog in the log. readingLagging is
@@ -134,8 +138,8 @@ type State struct {
 	MaxPerKey      int
 	lagging        map[ident.Position]bool
 	readingLagging bool
-	// deferred estimates how many records were skipped and left in the log because their keys had too many open
-	// records.
+	// deferred estimates how many records were skipped and left in the log because their keys had too many
+	// unacknowledged records in memory.
 	deferred uint64
 	// deferredInexact is true if the count of skipped records may be too low because a range was split or
 	// merged. othersFrom is the cursor at which the last read of the keys without a backlog started.
@@ -176,7 +180,7 @@ func New(s Settings, at cursors.Cursor) *State {
 // Cursor returns the position after the last ingested record.
 func (s *State) Cursor() cursors.Cursor { return s.cursor }
 
-// FreeSlots returns how many more records may be ingested.
+// FreeSlots returns how many more records the queue may read into memory.
 func (s *State) FreeSlots() int {
 	if s.reordering {
 		return 0
@@ -190,10 +194,12 @@ func (s *State) Ready() int { return len(s.ready) }
 // Leased returns the number of records that are leased to consumers.
 func (s *State) Leased() int { return s.leased }
 
-// Open returns the number of records that are ingested but not settled.
+// Open returns the number of records that the queue has read but that are not yet acknowledged or
+// dead-lettered.
 func (s *State) Open() int { return len(s.records) }
 
-// Delayed returns the number of records that are not yet due, including those in the schedule.
+// Delayed returns the number of records that are not yet due, both in memory and in the store of delayed
+// records.
 func (s *State) Delayed() uint64 { return uint64(len(s.timed)-s.leased) + s.Scheduled }
 
 // FetchedRecord is the metadata of a record that was read from the log or from the schedule, the store of
@@ -228,7 +234,8 @@ type FetchResult struct {
 	Lost uint64
 }
 
-// Claimable reports whether t would be ready immediately if it were ingested now.
+// Claimable reports whether a consumer could claim the fetched record immediately if it were added to the queue
+// now.
 func (s *State) Claimable(t *FetchedRecord) bool {
 	return t.Delay == 0 && t.Due == 0 && (!s.Ordered || s.keyChains[t.Key].n == 0)
 }
@@ -335,7 +342,8 @@ func (s *State) Due(p keyindex.Place) ident.Timestamp {
 	return 0
 }
 
-// add appends r to the open records and queues it according to its phase.
+// add inserts a record into the queue's in-memory state, and files it according to its delivery state, such as
+// ready or delayed.
 func (s *State) add(r *record, now, delay time.Duration) {
 	s.lastSeq++
 	r.seq, r.prev = s.lastSeq, s.last
@@ -368,7 +376,8 @@ func (s *State) add(r *record, now, delay time.Duration) {
 	}
 }
 
-// makeAvailable moves r to the ready heap, or to the deadline heap if it has a delay.
+// makeAvailable makes a record ready to be claimed or, if it has a delay, schedules it to become ready when the
+// delay ends.
 func (s *State) makeAvailable(r *record) {
 	if r.until > 0 {
 		r.phase = delayed
@@ -379,8 +388,9 @@ func (s *State) makeAvailable(r *record) {
 	s.ready.push(r)
 }
 
-// DrainDying returns the records that have been marked for dead-lettering since the last call. Each stays open
-// until the caller has stored its dead letter and calls MarkDeadLettered, so that a crash cannot lose it (Q2).
+// DrainDying returns the records that have been marked for dead-lettering since the last call. Each stays in
+// the queue until the caller has stored its dead letter and calls MarkDeadLettered, so that a crash cannot lose
+// it (Q2).
 func (s *State) DrainDying() []keyindex.Place { return s.drainOpen(&s.dying) }
 
 // drainOpen empties the list and returns those of its records that the queue still holds.
@@ -408,8 +418,8 @@ func (s *State) LogLocations() (places []keyindex.Place) {
 	return places
 }
 
-// Oldest returns the location of the earliest ingested open record as a one-element slice, or nil if no record
-// is open.
+// Oldest returns the log location of the unacknowledged record that the queue read first, as a one-element
+// slice, or nil if there is none.
 func (s *State) Oldest() []keyindex.Place {
 	if s.first == nil {
 		return nil
@@ -417,7 +427,7 @@ func (s *State) Oldest() []keyindex.Place {
 	return []keyindex.Place{s.first.place}
 }
 
-// Attempts returns how many times the open record at p has been delivered.
+// Attempts returns how many times the unacknowledged record at the given log location has been delivered.
 func (s *State) Attempts(p keyindex.Place) uint32 {
 	if r := s.records[p]; r != nil {
 		return r.attempts
@@ -440,7 +450,8 @@ func (s *State) MarkDeadLettered(p keyindex.Place) bool {
 	return true
 }
 
-// Forget removes an open record in any phase, typically because it is no longer in the log.
+// Forget removes an unacknowledged record from the queue, whatever its delivery state. The typical reason is
+// that it is no longer in the log.
 func (s *State) Forget(p keyindex.Place) {
 	r := s.records[p]
 	if r == nil {
@@ -481,7 +492,8 @@ func (s *State) unlink(r *record) {
 	}
 }
 
-// unlinkFromKey removes r from its key's chain. If r was the head, its successor becomes available.
+// unlinkFromKey removes r from the list of its key's unacknowledged records. If r was the first, the key's next
+// record becomes available for delivery.
 func (s *State) unlinkFromKey(r *record) {
 	l := s.keyChains[r.key]
 	if l.n--; l.n <= 0 {

@@ -15,11 +15,12 @@ type readCheckpoint struct {
 	firstSeq uint64
 }
 
-// maxReadCheckpoints limits the number of checkpoints. At the limit, every second one is dropped.
+// maxReadCheckpoints limits how many starting points of recent log reads a queue keeps in order to undo those
+// reads. At the limit, every second one is dropped.
 const maxReadCheckpoints = 16
 
-// checkpointRead records the cursor at which the next ingested records were read, so that the read can be
-// undone.
+// checkpointRead saves the cursor at which a read from the log started, so that the read can later be undone to
+// free memory.
 func (s *State) checkpointRead(from string) {
 	if len(s.checkpoints) == maxReadCheckpoints {
 		for i := range maxReadCheckpoints / 2 {

@@ -12,31 +12,33 @@ import (
 // first part is stored where the unsharded queue was, and is the authority for the settings and the deletion of
 // all parts.
 
-// MaxParts is the maximum number of parts of a sharded queue.
+// MaxParts is the maximum number of shards of a queue.
 const MaxParts = 8
 
-// Slot is the most significant byte of a key's position. Each part owns a contiguous run of slots, and a
-// receipt carries a slot so that it can be routed to the right part.
+// Slot is the most significant byte of a key's hash. Each shard of a queue owns a contiguous interval of these
+// values, and a receipt carries one so that an ack can be routed to the right shard.
 type Slot uint8
 
 const slots, slotShift = 256, 56
 
-// SlotOf returns the slot of a key hash.
+// SlotOf returns the most significant byte of a key hash, which determines the key's shard.
 func SlotOf(key uint64) Slot { return Slot(key >> slotShift) }
 
-// Part returns the number of the part that owns s when the queue has the given number of parts.
+// Part returns the index of the shard that owns the keys whose hash starts with the byte s, given the queue's
+// number of shards.
 func (s Slot) Part(of int) int { return int(s) * of / slots }
 
-// Part identifies one part of a sharded queue. The zero value denotes an unsharded queue.
+// Part identifies one shard of a queue. The zero value denotes an unsharded queue.
 type Part struct {
-	// Number is the zero-based index of the part, and Of is the total number of parts.
+	// Number is the zero-based index of the shard, and Of is the total number of shards.
 	Number, Of int
 }
 
-// IsSharded reports whether the queue has several parts.
+// IsSharded reports whether the queue has several shards.
 func (p Part) IsSharded() bool { return p.Of > 0 }
 
-// Valid reports whether p is the zero value or has Number and Of within their limits.
+// Valid reports whether p denotes an unsharded queue, or has a shard index and a shard count within their
+// limits.
 func (p Part) Valid() bool {
 	return p == Part{} || p.Of >= 2 && p.Of <= MaxParts && p.Number >= 0 && p.Number < p.Of
 }
@@ -50,14 +52,14 @@ func (p Part) keyRanges() []keyspace.KeyRange {
 	return []keyspace.KeyRange{{First: ident.Position(p.firstSlot()) << slotShift, Last: ident.Position(next.firstSlot())<<slotShift - 1}}
 }
 
-// share returns this part's share of n when n is divided evenly. The shares of all parts add up to n.
+// share returns this shard's portion when n is divided evenly among all shards. The portions add up to n.
 func (p Part) share(n uint64) uint64 { return (n + uint64(p.Of-1-p.Number)) / uint64(p.Of) }
 
-// Layout is the sharding metadata that is stored with each part.
+// Layout describes how a queue is sharded. It is stored with each shard's state.
 type Layout struct {
 	Part
-	// LayoutID distinguishes the parts of this queue from stale parts left behind by a deleted or restored
-	// queue.
+	// LayoutID is the same in all shards of this queue. It distinguishes them from stale shards left behind by
+	// a deleted or restored queue.
 	LayoutID uint64
 	// ByKey is true if the records that were unacknowledged or delayed when the queue was sharded were
 	// distributed to the shards by key. Otherwise they all stayed in the first shard.
@@ -82,7 +84,8 @@ func (l *Layout) Revise() {
 	}
 }
 
-// MarkPropagated records that all parts have stored their state and applied revision.
+// MarkPropagated records that all shards have stored their own state and applied the first shard's changes up
+// to the given revision number.
 func (l *Layout) MarkPropagated(revision uint64) {
 	l.Seeds, l.Pending = nil, l.Pending && revision != l.Revision
 }
@@ -104,12 +107,13 @@ func (l *Layout) OwnsScheduled(mark uint32, key uint64) bool {
 	case !l.IsSharded():
 		return true
 	case mark > 0:
-		return (mark-1)%uint32(l.Of) == uint32(l.Number) // a restored queue may have been sharded into fewer parts
+		return (mark-1)%uint32(l.Of) == uint32(l.Number) // a restored queue may have fewer shards than the original
 	}
 	return l.inherits(key)
 }
 
-// inherits reports whether this part owns a record that was read before the queue was sharded.
+// inherits reports whether this shard is responsible for a record with the given key hash that was read before
+// the queue was sharded.
 func (l *Layout) inherits(key uint64) bool {
 	if l.ByKey {
 		return SlotOf(key).Part(l.Of) == l.Number
@@ -140,9 +144,9 @@ func (s *State) CanShard() bool {
 	return !s.IsSharded()
 }
 
-// Shard splits the queue into the given number of parts and appends the first part's state to b, in the format
-// of HandOver. The other parts' states are embedded in it as seeds, so a single write shards the queue
-// atomically. s must not be used afterwards.
+// Shard splits the queue into the given number of shards and appends the first shard's state to b, in the
+// format of HandOver. The initial states of the other shards are embedded in it, so a single write shards the
+// queue atomically. s must not be used afterwards.
 func (s *State) Shard(b []byte, now time.Duration, day ident.Timestamp, seal [8]byte, id uint64, parts int) ([]byte, error) {
 	whole := s.HandOver(nil, now, day, seal)
 	var first *State
@@ -162,7 +166,8 @@ func (s *State) Shard(b []byte, now time.Duration, day ident.Timestamp, seal [8]
 	return first.HandOver(b, now, day, seal), nil
 }
 
-// narrow turns a copy of the unsharded queue's state into the state of the one shard that l describes.
+// narrow turns a copy of the unsharded queue's state into the state of one shard, by dropping the keys and
+// records that belong to the other shards.
 func (s *State) narrow(l Layout) {
 	s.Layout, s.cursor = l, s.cursor.Share(l.keyRanges())
 	for r := s.last; r != nil; r = r.prev {
@@ -182,9 +187,10 @@ func (s *State) narrow(l Layout) {
 	}
 }
 
-// PartState, called on the first shard, returns the encoded state from which another shard must resume. That is
-// the shard's stored state, unless it was left behind by a deleted or restored queue. Otherwise it is the
-// initial state that was saved when the queue was sharded. PartState returns nil if there is neither.
+// PartState returns the encoded state from which another shard of the queue must resume, and must be called on
+// the first shard. Normally that is the state that the other shard has stored. If it has stored none, or only a
+// stale one from a deleted or restored queue, the result is the initial state that was saved for it when the
+// queue was sharded. PartState returns nil if that is gone too.
 func (s *State) PartState(number int, stored []byte) []byte {
 	// Pass malformed input through so that Load reports it.
 	if l, _, ok := loadLayout(stored); !ok || l.IsSharded() && l.LayoutID == s.LayoutID {
@@ -230,6 +236,6 @@ func (s *State) DeadSettled(n uint64) {
 	s.Dead -= n
 }
 
-// DeadTotal converts the sum of the parts' Dead counters to a number of dead letters, treating a negative sum
-// as 0.
+// DeadTotal converts the sum of all shards' dead-letter counters to a number of dead letters, treating a
+// negative sum as 0.
 func DeadTotal(sum uint64) uint64 { return uint64(max(int64(sum), 0)) }

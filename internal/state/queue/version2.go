@@ -39,8 +39,8 @@ func (s *State) appendV2(b []byte, marks []uint64) []byte {
 	return b
 }
 
-// reasonsToStore returns the distinct dead-letter reasons and, for each dying record, the 1-based index of its
-// reason, or 0 for none.
+// reasonsToStore returns the distinct dead-letter reasons and, for each record that is waiting to be
+// dead-lettered, the 1-based index of its reason, or 0 for none.
 func (s *State) reasonsToStore() (reasons []string, of []int) {
 	if len(s.reasons) == 0 {
 		return nil, nil

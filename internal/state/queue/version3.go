@@ -6,15 +6,15 @@ import (
 	"github.com/quirelog/quire/internal/base/varint"
 )
 
-// Flags of an encoded Layout.
+// Flags in the sharding header of a queue's encoded state.
 const (
 	isByKey = 1 << iota
 	isPending
 	isDeleting
 )
 
-// appendTo appends the version 3 header that precedes the state of a part. It appends nothing for an unsharded
-// queue.
+// appendTo appends the sharding header (format version 3) that precedes the encoded state of a shard. It
+// appends nothing for an unsharded queue.
 func (l *Layout) appendTo(b []byte) []byte {
 	if !l.IsSharded() {
 		return b
@@ -37,8 +37,9 @@ func (l *Layout) appendTo(b []byte) []byte {
 	return b
 }
 
-// loadLayout decodes the header written by appendTo and returns the state that follows it. It skips a version 4
-// header. The returned seeds alias b.
+// loadLayout decodes the sharding header of a queue's encoded state, and returns the bytes that follow it. It
+// first skips the header for pauses and resets (format version 4), if there is one. The returned Layout.Seeds
+// alias b.
 func loadLayout(b []byte) (l Layout, state []byte, ok bool) {
 	if _, b, ok = loadControl(b); !ok || len(b) == 0 || b[0] != version3 {
 		return l, b, ok
@@ -58,7 +59,8 @@ func loadLayout(b []byte) (l Layout, state []byte, ok bool) {
 	return l, in.Rest, !in.Bad && known && l.IsSharded() && l.Valid() && (seeds == 0 || seeds == l.Of-1)
 }
 
-// LayoutOf returns the layout of a stored state, or the zero Layout if the state is unsharded or malformed.
+// LayoutOf returns the sharding metadata of a queue's stored state, or the zero Layout if the queue is
+// unsharded or the state is malformed.
 func LayoutOf(stored []byte) Layout {
 	if l, _, ok := loadLayout(stored); ok {
 		return l

@@ -6,17 +6,19 @@ import (
 	"github.com/quirelog/quire/internal/base/varint"
 )
 
-// Flags of an encoded Control.
+// Flags in the header that stores a queue's pause and reset state.
 const (
 	isPaused = 1 << iota
 	isSuspended
 	isSweeping
 )
 
-// appendHeaders appends the headers of versions 4 and 3, each only if the queue needs it.
+// appendHeaders appends the optional headers of a queue's encoded state: one for pauses and resets (format
+// version 4), then one for sharding (format version 3).
 func (s *State) appendHeaders(b []byte) []byte { return s.Layout.appendTo(s.Control.appendTo(b)) }
 
-// appendTo appends the version 4 header. It appends nothing for a queue that is not paused and was never reset.
+// appendTo appends the header that stores a queue's pause and reset state (format version 4). It appends
+// nothing for a queue that is not paused and was never reset.
 func (c *Control) appendTo(b []byte) []byte {
 	flags := flagIf(c.Paused, isPaused) | flagIf(c.suspended, isSuspended) | flagIf(c.Sweeping, isSweeping)
 	if flags == 0 && c.Generation == 0 && c.committed == 0 {
@@ -41,7 +43,8 @@ func flagIf(set bool, flag byte) byte {
 	return 0
 }
 
-// loadControl decodes the version 4 header, if there is one, and returns the bytes that follow it.
+// loadControl decodes the header that stores a queue's pause and reset state (format version 4), if there is
+// one, and returns the bytes that follow it.
 func loadControl(b []byte) (c Control, rest []byte, ok bool) {
 	if len(b) == 0 || b[0] != version4 {
 		return c, b, true

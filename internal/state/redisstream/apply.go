@@ -69,7 +69,7 @@ func (a *arguments) int() int64 {
 	return n
 }
 
-// saveMetadata adds an undo step that restores the stream's fields other than its entries and groups.
+// saveMetadata saves the stream's fields other than its entries and groups, so that Rollback can restore them.
 func (s *Stream) saveMetadata() {
 	exists, last, deleted, added := s.Exists, s.Last, s.Deleted, s.Added
 	s.undo = append(s.undo, func() { s.Exists, s.Last, s.Deleted, s.Added = exists, last, deleted, added })
@@ -86,7 +86,7 @@ func (s *Stream) add(id ID, e Entry) {
 	if id.Compare(s.Last) <= 0 {
 		return
 	}
-	// Consecutive additions share one undo step.
+	// Consecutive new entries are rolled back together, by a single function in the undo list.
 	if s.addUndoLen == 0 || s.addUndoLen != len(s.undo) {
 		s.saveMetadata()
 		s.undo = append(s.undo, func() { s.entries.truncate(id, func(e *Entry) { s.bytes -= len(e.Fields) }) })

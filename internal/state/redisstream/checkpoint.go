@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// Limits of one step of a rewrite, so that its events fit into a batch and each event into a record.
+// A stream's state is rewritten to the log in steps. These constants limit one step, so that its events fit
+// into a batch and each event into a record.
 const (
 	maxStepEvents = 2048
 	maxClaims     = 1000
@@ -27,8 +28,9 @@ type Rewrite struct {
 	Token   string
 
 	phase phase
-	// next is the ID of the next entry or pending entry to copy. last is the stream's last ID when the rewrite
-	// began: later entries were appended after that and need no copy.
+	// next is the ID of the next entry, or pending entry of a group, to write to the log again. last is the
+	// stream's last ID when this rewrite of its state began: later entries were appended after that and need no
+	// copy.
 	next, last ID
 	// group and consumer are the names at which copying resumes. Groups and consumers are copied in name order.
 	group, consumer string
@@ -47,10 +49,10 @@ const (
 	phaseDone
 )
 
-// Done reports whether all steps have been taken.
+// Done reports whether the stream's state has been completely rewritten to the log.
 func (r Rewrite) Done() bool { return r.phase == phaseDone }
 
-// step collects the events of one step.
+// step collects the events for one batch of a rewrite of the stream's state.
 type step struct {
 	events []Event
 	budget int
@@ -95,8 +97,9 @@ func (r Rewrite) Step(s *Stream, budget int, fields func(*Entry) []byte) (Rewrit
 	switch {
 	case !r.Done() || !r.Entries:
 	case first:
-		// The whole rewrite fits into one step. A single snapshot event then replaces the metadata, begin,
-		// clear and end events, which saves space when there are many small streams.
+		// The stream's whole state fits into one batch. A single snapshot event then replaces the four events
+		// that frame a longer rewrite (metadata, begin, clear and end), which saves space when there are many
+		// small streams.
 		b.events = b.events[2:]
 		b.events[0] = Event{Name: snapshot, Args: append(metadata.Args, number(int64(len(b.events)-1)))}
 	default:
@@ -105,7 +108,8 @@ func (r Rewrite) Step(s *Stream, budget int, fields func(*Entry) []byte) (Rewrit
 	return r, b.events
 }
 
-// copyEntries adds a clear event for a range of IDs and a copy of each entry in that range.
+// copyEntries adds the events that rewrite the next interval of the stream's entries: one that makes a replay
+// discard all entries in that interval of IDs, and then a copy of each current entry in it.
 func (r *Rewrite) copyEntries(s *Stream, b *step, fields func(*Entry) []byte) {
 	at, from, to := len(b.events), r.next, r.last
 	b.add(Event{Name: clearRange})

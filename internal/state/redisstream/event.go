@@ -31,7 +31,7 @@ type Event struct {
 	Args    [][]byte
 }
 
-// Event names, each with its arguments.
+// The names of the events that change a stream. The comment on each lists its arguments.
 const (
 	drop         = "drop"          // no arguments
 	trim         = "trim"          // lowest ID to keep

@@ -103,9 +103,9 @@ func (s *Stream) Lag(g *Group) (lag int64, known bool) {
 	return int64(s.Added) - read, read >= 0
 }
 
-// CountWith returns the value that g.Read will have after id is delivered as the group's next entry, or -1 if
-// it is unknown. The counter is simply incremented only if no entry between the last delivered ID and id was
-// trimmed or deleted.
+// CountWith returns the value that the group's entries-read counter will have after the entry with the given ID
+// is delivered next, or -1 if that is unknown. The counter is simply incremented only if no entry between the
+// last delivered ID and this one was trimmed or deleted.
 func (s *Stream) CountWith(g *Group, id ID) int64 {
 	if g.Read >= 0 && g.Last.Compare(s.First()) >= 0 && !s.removedAfter(g.Last) {
 		return g.Read + 1

@@ -9,11 +9,12 @@ import (
 type History struct {
 	// Version is the version of the newest record.
 	Version keyindex.Version
-	// Base is the version of the newest known record at which a replay can start and still produce the exact
-	// state: a deletion, or the start of a complete rewrite. It is zero if there is none.
+	// Base is the version of the newest known record at which a replay can start and still produce the stream's
+	// exact state. That record either deletes the stream or starts a complete copy of its state in the log.
+	// Base is zero if there is none.
 	Base keyindex.Version
-	// Waiting is set if the newest record is a request by a writer, whose conditional appends keep failing, to
-	// let it append next; see Turn.
+	// Waiting is set if the stream's newest record asks all other writers to hold back. A writer appends such a
+	// record when its conditional appends keep losing to other writers; see Turn.
 	Waiting bool
 
 	// previous is the version of the record before the newest.
@@ -22,8 +23,9 @@ type History struct {
 	baseEnd keyindex.Version
 	// bytes estimates the total size of the records that a replay must read to rebuild the stream.
 	bytes int64
-	// open describes the most recent rewrite that has begun in the log but whose end event has not been
-	// replayed yet. It is nil if there is none.
+	// open tracks a copy of the stream's state that is being written to the log: its begin event has been
+	// replayed, but its end event has not. It is nil if there is none. If several overlap, it tracks the
+	// newest.
 	open *openRewrite
 	// NeedsRewrite measures the stream only occasionally, because that is expensive. It does so again when the
 	// history reaches nextCheck bytes, or when the stream shrinks to half of checkedLen, its entry count at the
@@ -49,8 +51,8 @@ func (h *History) Add(e *Event, at keyindex.Version) {
 		a.list = a.list[min(3, len(a.list)):]
 		*h = History{Version: at, Base: at, baseEnd: keyindex.Version{Epoch: at.Epoch, Offset: at.Offset + ident.Offset(a.int())}}
 	case beginRewrite:
-		// A rewrite begins with the stream's metadata, which is the record before this event. A replay must
-		// start there.
+		// A copy of the stream's state begins with its metadata, which is in the record before this event. A
+		// replay must start there.
 		h.open = &openRewrite{a.text(), h.previous, h.bytes}
 	case endRewrite:
 		if h.open != nil && h.open.token == a.text() {

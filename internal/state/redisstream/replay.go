@@ -9,7 +9,8 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// Names of the events that require RewriteLevel, each with its arguments. Only Replay applies them.
+// The names of the events that were added at feature level 5 (RewriteLevel). The comment on each lists its
+// arguments. Only Replay applies them.
 const (
 	snapshot     = "snapshot"  // the arguments of a "set" event, then the number of records that follow
 	beginRewrite = "rewrite"   // a token that identifies the rewrite
@@ -19,12 +20,13 @@ const (
 	turn         = "turn"      // no arguments
 )
 
-// copyHeader is the record header that holds the ID of an entry that a rewrite has copied, in the same format
-// as in the original record.
+// copyHeader is the record header that holds the ID of an entry that was written to the log again to shorten
+// the stream's history. The ID has the same format as in the original record.
 const copyHeader = "redis-stream-id"
 
-// BaseHeader holds the version of an earlier record of the key from which a replay can start. It is only a hint:
-// versions change when a backup is restored into a running cluster.
+// BaseHeader is the record header that holds the version of an earlier record of the stream, from which a
+// replay can rebuild the stream's state. It is only a hint: versions change when a backup is restored into a
+// running cluster.
 const BaseHeader = "redis-stream-base"
 
 // Turn returns an event by which a writer whose conditional appends keep failing asks the other writers to let
@@ -106,7 +108,8 @@ func decodeForeign(r *record.Record, appended time.Time) Event {
 	return Event{ID: id, Fields: AppendStrings(nil, fields...), foreign: true}
 }
 
-// ConcernsGroup reports whether the value of Header names an event that a consumer group depends on.
+// ConcernsGroup reports whether a consumer group depends on the event with the given name, which is the value
+// of a record's "redis-stream" header.
 func ConcernsGroup(name []byte) bool {
 	switch string(name) {
 	case setGroup, addConsumer, deliver, deliverNoAck, assign:

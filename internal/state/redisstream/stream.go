@@ -23,8 +23,9 @@ type Stream struct {
 	groups  map[string]*Group
 	// undo holds the steps that roll back the events applied since the last Commit. They run in reverse order.
 	undo []func()
-	// addUndoLen is the length that the undo list had just after an undo step for new entries was last pushed.
-	// While that step is still the newest, further new entries share it instead of pushing another.
+	// addUndoLen lets consecutive new entries share one rollback function. It is the length of the undo list
+	// just after such a function was last pushed. While the list still has that length, no further one is
+	// needed.
 	addUndoLen int
 	// bytes is the size of the entry fields held in memory. evictedTo is the ID at which EvictFields resumes.
 	bytes     int
@@ -45,7 +46,8 @@ type Entry struct {
 // Size estimates the heap memory that the stream refers to, in bytes.
 func (s *Stream) Size() int64 { return int64(s.bytes+s.bytes/8) + s.IndexSize() }
 
-// IndexSize estimates the part of Size that EvictFields cannot free.
+// IndexSize estimates the memory that the stream uses apart from its entries' field data, and so cannot be
+// freed by EvictFields.
 func (s *Stream) IndexSize() int64 {
 	const entry, pending, group, consumer = 80, 80, 500, 120
 	n := s.entries.len()*entry + cap(s.undo)*8
