@@ -28,8 +28,8 @@ func (s *dataFS) inheritPermissions(d vfs.File, empty bool) {
 	}
 }
 
-// chownToOwner transfers a new file or directory to the owner of the data directory. It acts only when the
-// process runs as root, as the doctor may, so that the broker's user can still open the file.
+// chownToOwner transfers a new file or directory to the owner of the data directory, so that the broker's user
+// can still open it. It acts only when the process runs as root, for example during an offline repair.
 func (s *dataFS) chownToOwner(f vfs.File) {
 	if s.uid != 0 {
 		_ = syscall.Fchown(int(f.Fd()), s.uid, s.gid)

@@ -8,16 +8,18 @@ import (
 )
 
 // ballast is a preallocated file that reserves disk space for use when the disk is full (D6). Its target size
-// is the journal's capacity, which replay may have to write to the segment files, plus a reserve.
+// is the journal's capacity plus a margin, because crash recovery may have to copy the whole journal to the
+// segment files.
 //
-// The file is deleted to make space for replay, for the manifest and for critical segments. The remaining space
-// is reserved again immediately, before another program can take it, because the next startup needs some too.
+// The file is deleted to make space for journal replay, for the manifest and for critical segments such as the
+// catalog's log. The remaining space is reserved again immediately, before another program can take it, because
+// the next startup needs some too.
 type ballast struct {
 	fs   vfs.FS
 	path string
-	// min is the disk space that must stay free in addition to the ballast file. The reserve field is the
-	// amount by which the file's target size exceeds the journal's capacity; a negative value disables the
-	// file.
+	// min is the disk space that must stay free in addition to the space that this file reserves. The reserve
+	// field is the amount by which the file's target size exceeds the journal's capacity; a negative value
+	// disables the file.
 	min, reserve int64
 
 	mu chanMutex // guards reserve and the fields below
@@ -36,14 +38,14 @@ func newBallast(fs vfs.FS, path string, minFree, reserve int64) *ballast {
 	return &ballast{fs: fs, path: path, min: max(minFree, 0), reserve: reserve, mu: make(chanMutex, 1)}
 }
 
-// detect records whether a ballast file exists from an earlier run.
+// detect records whether an earlier run left a ballast file, which reserves space for when the disk is full.
 func (b *ballast) detect() {
 	_, err := b.fs.Stat(b.path)
 	b.exists = err == nil
 }
 
-// resize sets the target size for a journal of the given capacity and tries to allocate it. It reports whether
-// the target is met, which is always the case for a disabled ballast.
+// resize sets how much emergency disk space to reserve for a journal of the given capacity, and tries to
+// allocate it. It returns true if all of it is allocated or the reservation is disabled.
 func (b *ballast) resize(journal int64) (bool, error) {
 	b.mu.lock()
 	defer b.mu.unlock()
@@ -52,19 +54,20 @@ func (b *ballast) resize(journal int64) (bool, error) {
 	return b.reserve < 0 || b.held >= b.size, err
 }
 
-// restore grows the ballast back to its target size, as far as free space allows.
+// restore grows the file that reserves emergency disk space back to its target size, as far as free space
+// allows.
 func (b *ballast) restore() error {
 	b.mu.lock()
 	defer b.mu.unlock()
 	return b.fill()
 }
 
-// minBallastBytes is the smallest useful ballast: enough for the next manifest.
+// minBallastBytes is the smallest useful amount of reserved disk space: enough to write the next manifest.
 const minBallastBytes = 64 << 10
 
-// fill grows the file toward its target size. It normally leaves twice the minimum free space for other writes,
-// but always tries to reserve a small amount, without which the store could not be opened on a full disk. The
-// caller must hold b.mu.
+// fill grows the file that reserves emergency disk space toward its target size. It normally leaves twice
+// Config.MinFreeBytes for other writes. It always tries to reserve a small amount, without which the store
+// could not be opened on a full disk. The caller must hold b.mu.
 func (b *ballast) fill() error {
 	if b.reserve < 0 || b.lent || b.held >= b.size {
 		return nil
@@ -76,7 +79,7 @@ func (b *ballast) fill() error {
 	free := int64(min(usage.AvailBytes, 1<<62))
 	size := b.held + free - 2*b.min
 	if b.released {
-		size = free // take back all free space, since deleting the ballast file freed it
+		size = free // reserve all free space, which came from deleting this file
 	}
 	size = min(max(size, b.held, min(free/4, 16*minBallastBytes)), b.size)
 	for ; size >= minBallastBytes && size > b.held; size -= max(size/8, minBallastBytes) {
@@ -110,15 +113,16 @@ func (b *ballast) allocate(size int64) error {
 	return err
 }
 
-// release frees the reserved space until the next restore. It reports whether there was a file to delete.
+// release frees the reserved disk space by deleting the file that holds it, until restore is called. It reports
+// whether there was a file to delete.
 func (b *ballast) release() bool {
 	b.mu.lock()
 	defer b.mu.unlock()
 	return b.remove()
 }
 
-// lend deletes the ballast file so that one group commit can use its disk space. Until reclaim is called,
-// restore does not recreate the file.
+// lend frees the reserved disk space so that one group commit can use it. The space is not reserved again until
+// reclaim is called.
 func (b *ballast) lend() bool {
 	b.mu.lock()
 	defer b.mu.unlock()
@@ -129,8 +133,8 @@ func (b *ballast) lend() bool {
 	return true
 }
 
-// reclaim recreates the ballast file after a group commit has used its space (see lend), as far as free space
-// allows.
+// reclaim reserves the emergency disk space again after a group commit has used it (see lend), as far as free
+// space allows.
 func (b *ballast) reclaim() error {
 	b.mu.lock()
 	defer b.mu.unlock()
@@ -138,7 +142,7 @@ func (b *ballast) reclaim() error {
 	return b.fill()
 }
 
-// remove deletes the ballast file and reports whether it did. The caller must hold b.mu.
+// remove deletes the file that reserves disk space, and reports whether it did. The caller must hold b.mu.
 func (b *ballast) remove() bool {
 	if !b.exists || b.fs.Remove(b.path) != nil {
 		return false

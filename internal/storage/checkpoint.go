@@ -14,8 +14,9 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// checkpointRequest asks for a checkpoint of the journal. Its through field is the last journal generation to
-// cover, and seq is the sequence number of the first group commit after that generation.
+// checkpointRequest asks for a checkpoint of the journal. Each use of a journal file has an increasing
+// generation number, and the "through" field is the last generation to cover. seq is the sequence number of the
+// first group commit after that generation.
 type checkpointRequest struct {
 	through uint64
 	seq     uint64
@@ -40,7 +41,7 @@ type checkpointer struct {
 	want  checkpointRequest
 	// running is set while a checkpoint is in progress. Its request can no longer be withdrawn.
 	running bool
-	// reached is the last generation covered by a completed checkpoint.
+	// reached is the generation number of the newest journal file that a completed checkpoint has covered.
 	reached uint64
 	wake    chan struct{}
 	stop    chan struct{}
@@ -113,8 +114,8 @@ func (c *checkpointer) run() {
 	}
 }
 
-// withdraw replaces the pending request with one that excludes the current journal file, because the writer
-// will keep appending to that file. It returns false if the checkpoint is running or has completed.
+// withdraw replaces the pending checkpoint request with one that excludes the current journal file, because the
+// writer will keep appending to that file. It returns false if the checkpoint is running or has completed.
 func (c *checkpointer) withdraw(instead checkpointRequest) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -125,7 +126,7 @@ func (c *checkpointer) withdraw(instead checkpointRequest) bool {
 	return true
 }
 
-// retry waits for spaceInterval and then schedules the last request again.
+// retry waits for spaceInterval and then schedules the failed checkpoint again.
 func (c *checkpointer) retry() {
 	t := time.NewTimer(spaceInterval)
 	defer t.Stop()
@@ -155,7 +156,8 @@ func (c *checkpointer) checkpoint(r checkpointRequest) error {
 	return nil
 }
 
-// checkpointAll runs the final checkpoint, without pacing. The writer must have stopped.
+// checkpointAll runs the store's final checkpoint, without the usual pauses between file syncs. The writer must
+// have stopped.
 func (c *checkpointer) checkpointAll(r checkpointRequest) error {
 	rest := func(time.Duration) bool { return true }
 	if err := c.s.checkpointSegments(r.through, rest); err != nil {
@@ -201,8 +203,9 @@ func (s *Store) syncSegments(dirty []*Segment, rest func(took time.Duration) boo
 	return workers.Wait()
 }
 
-// pace sleeps for as long as the last sync took, up to 20 ms. It does not sleep if the writer is about to run
-// out of journal files. It returns false if the store closes during the sleep.
+// pace pauses a checkpoint between file syncs, to leave disk time for appends. It sleeps for as long as the
+// last sync took, up to 20 ms, unless the writer is about to run out of journal files. It returns false if the
+// store closes during the sleep.
 func (c *checkpointer) pace(took time.Duration) bool {
 	if c.files.scarce() {
 		return true
@@ -217,8 +220,8 @@ func (c *checkpointer) pace(took time.Duration) bool {
 	}
 }
 
-// dirtySegments returns the segments with unsynced data from the given journal generation or an earlier one,
-// sorted by instance number.
+// dirtySegments returns, in creation order, the segments whose files have unsynced data from the journal file
+// with the given generation number or an older one.
 func (s *Store) dirtySegments(through uint64) []*Segment {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -332,7 +335,8 @@ func (s *Store) syncSegmentDir() error {
 	return nil
 }
 
-// writeManifest completes checkpoint r. Recovery no longer replays the generations that r covers.
+// writeManifest completes a checkpoint by writing a new manifest. Recovery then no longer replays the journal
+// files that the checkpoint covers.
 func (s *Store) writeManifest(r checkpointRequest) error {
 	s.manifestMu.Lock()
 	defer s.manifestMu.Unlock()
@@ -377,7 +381,8 @@ func (s *Store) writeManifestLocked(r checkpointRequest) error {
 	return s.storeManifest(&m)
 }
 
-// storeManifest writes m to disk. If the disk is full, it releases the ballast and retries.
+// storeManifest writes a manifest to disk. If the disk is full, it frees the store's reserved space and
+// retries.
 func (s *Store) storeManifest(m *manifest) error {
 	b := m.encode(s.id)
 	err := writeFile(s.fs, s.dir, manifestFile, b)

@@ -14,16 +14,17 @@ type Config struct {
 	// JournalFiles is the maximum number of journal files, from 1 to 16. When all are full, appends wait for a
 	// checkpoint. Default 4.
 	JournalFiles int
-	// RoundBytes limits the batch bytes in one commit round, although a round always takes at least one batch.
-	// Default 8 MiB, minimum 64 KiB.
+	// RoundBytes limits the total size of the batches in one group commit, although a group commit always takes
+	// at least one batch. Default 8 MiB, minimum 64 KiB.
 	RoundBytes int
-	// DirectBytes is the threshold at which a segment's writes in one round bypass the journal and are made
-	// durable by syncing the segment file. Default 128 KiB; see docs/decisions/006-one-journal-with-serial-group-commits.md.
+	// DirectBytes is the size from which a segment's writes in one group commit bypass the journal and are made
+	// durable by syncing the segment file. Default 128 KiB; see
+	// docs/decisions/006-one-journal-with-serial-group-commits.md.
 	DirectBytes int
 	// MarkInterval is the longest time before the journal records that earlier writes are durable. Recovery
-	// needs that proof to tell corruption from a torn write. For data synced directly to a segment file, the
-	// proof is a journal entry with the synced length. For data in the journal, it is any later group commit.
-	// Default 100 ms.
+	// needs that record to tell corruption from a write torn by a crash. For data synced directly to a segment
+	// file, the journal records the synced length. Data in the journal is known to be durable once any later
+	// group commit follows it. Default 100 ms.
 	MarkInterval time.Duration
 	// MarkBytes limits how much data may be synced directly to segment files before the journal records that it
 	// is durable. Default 64 MiB.
@@ -51,8 +52,8 @@ type Config struct {
 	// MinFreeBytes is the free disk space below which appends are rejected with disk_full. Default 64 MiB; a
 	// negative value disables the check.
 	MinFreeBytes int64
-	// BallastReserve is the disk space to reserve in addition to the journal's capacity. Default 16 MiB; a
-	// negative value disables the ballast file.
+	// BallastReserve sets the size of the file that reserves space for when the disk is full: the file is this
+	// much larger than the journal's capacity. Default 16 MiB; a negative value disables the file.
 	BallastReserve int64
 	// Observer receives the store's metrics events. It may be nil.
 	Observer Observer
@@ -63,8 +64,8 @@ type Config struct {
 // Observer receives metrics events from a store. Its methods are called from the store's goroutines and must
 // return quickly.
 type Observer interface {
-	// Round reports a completed commit round: its appends and bytes, how long the oldest append was queued, and
-	// how long the round took.
+	// Round reports a completed group commit: its appends and bytes, how long the oldest append was queued, and
+	// how long the commit took.
 	Round(RoundStats)
 	// Synced reports one fsync or fdatasync of a file.
 	Synced(kind SyncKind, took time.Duration)
@@ -73,7 +74,7 @@ type Observer interface {
 	Limit(name string)
 }
 
-// RoundStats describes a commit round.
+// RoundStats describes one group commit.
 type RoundStats struct {
 	Appends int
 	Bytes   int

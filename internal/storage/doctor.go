@@ -286,7 +286,7 @@ func (d *doctor) verify(g *recoveredSegment) (tip, error) {
 	return good, nil
 }
 
-// overlay returns a reader that applies the patches of a dry run on top of the file's contents.
+// overlay returns a reader that shows a segment file as if the writes recorded during a dry run had been made.
 func (g *recoveredSegment) overlay(read pieceReader) pieceReader {
 	return func(pos, n int64) ([]byte, error) {
 		b, err := read(pos, n)

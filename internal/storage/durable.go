@@ -113,7 +113,7 @@ func (w *writer) syncWeak(now time.Time) error {
 	return nil
 }
 
-// writeJournal appends the current round to the journal and syncs it.
+// writeJournal appends the entries of the current group commit to the journal and syncs it.
 func (w *writer) writeJournal() error {
 	if w.pos+w.round.size() > w.cur.size {
 		return fmt.Errorf("group commit of %d bytes unexpectedly does not fit in journal file %s", w.round.size(), w.cur.name)
@@ -148,9 +148,9 @@ func (w *writer) writeJournal() error {
 const closeTimeout = 10 * time.Second
 
 // reserveJournalSpace ensures that the group commit will fit in the journal before any of it is written. If
-// necessary it rotates to the next file, waiting for a checkpoint to free one. If no checkpoint can complete,
-// it returns the cause as its first result, and the rest of the current file is kept for deletions and critical
-// segments. The second result is any other error.
+// necessary it switches to the next journal file, waiting for a checkpoint to free one. If no checkpoint can
+// complete, it returns the cause as its first result, and the rest of the current file is kept for deletions
+// and for critical segments such as the catalog's log. The second result is any other error.
 func (w *writer) reserveJournalSpace() (starved, err error) {
 	if w.cur != nil && w.pos+w.maxRoundSize() <= w.cur.size {
 		return nil, nil
@@ -162,9 +162,9 @@ func (w *writer) reserveJournalSpace() (starved, err error) {
 	return nil, err
 }
 
-// maxRoundSize returns an upper bound on the size of the current group commit in the journal, excluding mark
-// entries. Batches take at most half a file, because larger writes bypass the journal, and queue.dequeue limits
-// the number of other entries.
+// maxRoundSize returns an upper bound on the size of the current group commit in the journal. It does not count
+// the entries that record how far segment files have been synced. Batches take at most half a journal file,
+// because larger writes bypass the journal, and queue.dequeue limits the number of other entries.
 func (w *writer) maxRoundSize() int64 {
 	batches, others := int64(0), int64(0)
 	for i := range w.ops {
@@ -241,9 +241,9 @@ func (w *writer) addMarks(now time.Time) {
 	}
 }
 
-// noteUnproven starts the MarkInterval timer when data is durable but the journal does not prove that yet. Data
-// synced directly to a segment file is proven once the journal records the synced length. Data in the journal
-// is proven once another group commit follows it.
+// noteUnproven starts the Config.MarkInterval timer, which limits how long data can be durable without recovery
+// being able to tell so from the journal. For data synced directly to a segment file, the journal must record
+// the synced length. For data in the journal, another group commit must follow it.
 func (w *writer) noteUnproven(bytes int) {
 	w.unmarkedBytes += int64(bytes)
 	if w.unmarkedSince.IsZero() {

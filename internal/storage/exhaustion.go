@@ -48,8 +48,8 @@ func (w *writer) retryOverwrite(f func() error) error {
 	return err
 }
 
-// borrowBallast frees the reserved disk space for the current group commit, until returnBallast is called. It
-// reports whether any space was reserved.
+// borrowBallast frees the store's emergency reserve of disk space so that the current group commit can use it,
+// until returnBallast is called. It reports whether there was a reserve to free.
 func (w *writer) borrowBallast() bool {
 	if !w.s.ballast.lend() {
 		return false
@@ -58,8 +58,8 @@ func (w *writer) borrowBallast() bool {
 	return true
 }
 
-// returnBallast reserves the disk space that borrowBallast freed again, as far as the group commit has not used
-// it.
+// returnBallast restores the store's emergency reserve of disk space, as far as free space allows, if the
+// current group commit freed it.
 func (w *writer) returnBallast() {
 	if !w.borrowed {
 		return

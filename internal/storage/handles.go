@@ -12,9 +12,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// handleCache is an LRU cache of open segment files. Files in use are never closed. Above the soft limit, idle
-// files are closed unless they have unsynced data. At the hard limit, the writer must sync those too, so that
-// they can be closed.
+// handleCache is an LRU cache of open segment files. Files in use are never closed. Above the soft limit
+// (Config.OpenFiles), idle files are closed unless they have unsynced data. At the hard limit
+// (Config.FileLimit), the writer must sync idle files so that they can be closed too.
 type handleCache struct {
 	s                *Store
 	limit, hardLimit int

@@ -34,8 +34,8 @@ type index struct {
 	saved int
 }
 
-// add is called for each batch that becomes readable, with the batch's start and append time. It adds an entry
-// if the previous one is at least indexSpacing bytes back.
+// add is called for each batch that becomes readable, with the batch's position and append time. It adds an
+// index entry for the batch if at least indexSpacing bytes have been written since the previous entry.
 func (x *index) add(at *tip, t ident.Timestamp) {
 	if n := len(x.entries); n > 0 && at.length-x.entries[n-1].pos < indexSpacing {
 		return
@@ -49,7 +49,8 @@ func (x *index) truncate(to ident.Offset) {
 	x.saved = min(x.saved, n)
 }
 
-// find returns the last entry that satisfies the predicate, or the given start entry if there is none.
+// find returns the last index entry that satisfies the predicate. If none does, it returns the given entry for
+// the start of the segment.
 func find(entries []indexEntry, start indexEntry, before func(indexEntry) bool) indexEntry {
 	n := sort.Search(len(entries), func(i int) bool { return !before(entries[i]) })
 	if n == 0 {

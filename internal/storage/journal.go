@@ -24,7 +24,8 @@ import (
 const (
 	roundMagic   = 0x4e524a51 // "QJRN"
 	roundVersion = 1
-	// roundHeader is the size of a round's header. See roundBuilder.finish for the layout.
+	// roundHeader is the size in bytes of the header that precedes each group commit in the journal.
+	// roundBuilder.finish writes its fields.
 	roundHeader = 4 + 4 + 4 + 4 + 16 + 8 + 8 + 8 + 4
 )
 
@@ -47,10 +48,10 @@ type entry struct {
 	meta     Meta   // for a creation
 	pos      int64  // for a data entry: position in the segment file
 	data     []byte // for a data entry: whole batches
-	tip      tip    // for a mark, truncation or seal: the segment's end position
+	tip      tip    // the segment's end position after a direct sync, truncation or seal
 }
 
-// round is a decoded journal round: the entries of one group commit.
+// round holds the decoded journal entries of one group commit.
 type round struct {
 	size       int64
 	generation uint64
@@ -58,12 +59,12 @@ type round struct {
 	entries    []entry
 }
 
-// roundBuilder encodes a round into a reusable buffer.
+// roundBuilder encodes the journal entries of one group commit into a reusable buffer.
 type roundBuilder struct {
 	e     encoder
 	count uint32
-	// proof forces this group commit to be written to the journal even if it has no entries. Its presence shows
-	// recovery that the previous one was durable.
+	// proof forces this group commit to be written to the journal even if it has no entries. Finding it there
+	// tells recovery that the previous group commit was durable.
 	proof bool
 }
 
@@ -77,7 +78,7 @@ func (r *roundBuilder) reset() {
 
 func (r *roundBuilder) empty() bool { return r.count == 0 && !r.proof }
 
-// size returns the round's size on disk, including padding.
+// size returns the size of the group commit in the journal, including padding.
 func (r *roundBuilder) size() int64 { return padded(int64(len(r.e.b))) }
 
 func padded(n int64) int64 { return (n + blockSize - 1) / blockSize * blockSize }
@@ -113,7 +114,8 @@ func (r *roundBuilder) tip(k entryKind, instance uint64, t *tip) {
 
 func (r *roundBuilder) delete(instance uint64) { r.begin(entryDelete, instance, 0) }
 
-// finish pads the round, fills in its header and returns the encoded bytes.
+// finish pads the encoded group commit to a block boundary, fills in its header and returns the bytes to write
+// to the journal.
 func (r *roundBuilder) finish(store ident.StoreID, generation, seq uint64) []byte {
 	length := len(r.e.b) - roundHeader
 	size := int(r.size())
@@ -138,8 +140,8 @@ func (r *roundBuilder) finish(store ident.StoreID, generation, seq uint64) []byt
 
 var zeroBlock [blockSize]byte
 
-// parseRound decodes the round at the start of b. It returns false unless that is an intact round written by
-// the given store.
+// parseRound decodes the group commit at the start of the journal data b. It returns false unless the commit is
+// intact and was written by the given store.
 func parseRound(b []byte, store ident.StoreID) (round, bool) {
 	if len(b) < blockSize || le.Uint32(b) != roundMagic {
 		return round{}, false
@@ -192,7 +194,7 @@ func (d *decoder) entry() (entry, bool) {
 	return e, body.err == nil
 }
 
-// roundRef is the location of an intact round in the journal.
+// roundRef is the location of an intact group commit in the journal.
 type roundRef struct {
 	file       string
 	at         int64
@@ -201,7 +203,7 @@ type roundRef struct {
 	seq        uint64
 }
 
-// journalReader is a buffered reader for the rounds of one journal file.
+// journalReader is a buffered reader for the group commits in one journal file.
 type journalReader struct {
 	f     vfs.File
 	name  string
@@ -228,7 +230,8 @@ func openJournal(fs vfs.FS, dir, name string, store ident.StoreID) (*journalRead
 
 func (j *journalReader) close() { _ = j.f.Close() }
 
-// window returns at least n bytes starting at position at, or fewer if the file ends first.
+// window returns at least n bytes of the journal file starting at the given position, or fewer if the file ends
+// first.
 func (j *journalReader) window(at, n int64) ([]byte, error) {
 	n = min(n, j.size-at)
 	if at >= j.at && at+n <= j.at+int64(len(j.buf)) {
@@ -246,8 +249,8 @@ func (j *journalReader) window(at, n int64) ([]byte, error) {
 	return j.buf, nil
 }
 
-// round reads the round at position at, and returns false if there is no intact round there. The round's data
-// is valid until the next call.
+// round reads the group commit at the given position of the journal file, and returns false if there is no
+// intact one there. The returned data is valid until the next call.
 func (j *journalReader) round(at int64) (round, bool, error) {
 	b, err := j.window(at, blockSize)
 	if err != nil || len(b) < blockSize || le.Uint32(b) != roundMagic {
@@ -264,9 +267,10 @@ func (j *journalReader) round(at int64) (round, bool, error) {
 	return r, ok, nil
 }
 
-// scan returns every intact round (group commit) in the file that has at least the given generation. It
-// continues past invalid and empty blocks, because only a later round can distinguish corruption from a torn
-// tail. Read errors are passed to onReadError, which returns nil to continue the scan.
+// scan returns every intact group commit in the journal file, except those with a generation number below the
+// given one, which are left over from earlier uses of the file. It continues past invalid and empty blocks: if
+// an intact commit follows one, the block is corrupt and not merely torn by a crash. Read errors are passed to
+// onReadError, which returns nil to continue the scan.
 func (j *journalReader) scan(from uint64, onReadError func(error) error) ([]roundRef, error) {
 	var refs []roundRef
 	for at := int64(0); at+blockSize <= j.size; {

@@ -22,7 +22,8 @@ type journalFile struct {
 type journalFiles struct {
 	fs  vfs.FS
 	dir string
-	// first is the size of the first file, and size is the size of later files.
+	// The field named "first" is the size of the first journal file, and the size field is the size of later
+	// ones.
 	first, size int64
 	limit       int
 
@@ -128,8 +129,8 @@ const journalName = journalDir + "/%06d.journal"
 
 const zeroStep = 1 << 20
 
-// zero fills the file with zeros, so that writing a round later changes no file metadata and its sync is as
-// cheap as possible. It syncs every zeroStep bytes, because concurrent commit rounds have to wait for all
+// zero fills a journal file with zeros, so that later writes to it change no file metadata and their syncs are
+// as cheap as possible. It syncs every zeroStep bytes, because concurrent group commits have to wait for all
 // writes already issued to the disk.
 func (j *journalFiles) zero(jf *journalFile) error {
 	zeros := make([]byte, min(jf.size, 64<<10))
@@ -183,7 +184,8 @@ func (j *journalFiles) releaseLater(jf *journalFile, last checkpointRequest) {
 	jf.generation = max(last.through, 1)
 }
 
-// acquire assigns a free file to the given generation and returns it, or returns nil if none is free.
+// acquire takes a free journal file from the pool and gives it the generation number that identifies this use
+// of the file. It returns nil if no file is free.
 func (j *journalFiles) acquire(generation uint64) *journalFile {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -207,7 +209,7 @@ func (j *journalFiles) release(jf *journalFile) {
 	}
 }
 
-// releaseThrough frees the files whose generation is at most g.
+// releaseThrough makes the journal files with a generation number up to g available for reuse.
 func (j *journalFiles) releaseThrough(g uint64) {
 	j.mu.Lock()
 	var done []*journalFile
@@ -222,8 +224,8 @@ func (j *journalFiles) releaseThrough(g uint64) {
 	}
 }
 
-// wantsSpare reports whether a spare file should be created. If it returns true, the caller must create the
-// file and then call spareMade.
+// wantsSpare reports whether another journal file should be created before the writer needs it. If it returns
+// true, the caller must create the file and then call spareMade.
 func (j *journalFiles) wantsSpare() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()

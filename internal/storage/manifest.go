@@ -149,8 +149,8 @@ func checkVersion(name string, b []byte, magic, version uint32) error {
 // manifest lists the store's segments and journal files as of a checkpoint. Recovery replays the journal on top
 // of it.
 type manifest struct {
-	// generation is the lowest journal generation to replay, and seq is the sequence number of the first round
-	// to replay.
+	// generation and seq tell recovery where to start replaying the journal. generation is the number of the
+	// oldest journal file still needed, and seq is the sequence number of the first group commit to replay.
 	generation   uint64
 	seq          uint64
 	nextInstance uint64

@@ -120,20 +120,21 @@ func (w *writer) file(g *Segment) (vfs.File, error) {
 	return f, err
 }
 
-// markDirty records that the segment file has unsynced data from the given journal generation. An earlier dirty
-// generation is kept.
+// markDirty records that the segment file has unsynced data, along with the generation number of the journal
+// file in use when it was written. If the file already has older unsynced data, the older number is kept.
 func (g *Segment) markDirty(generation uint64) { g.dirtyFrom.CompareAndSwap(0, generation) }
 
-// useDirectSync reports whether p's batches should be made durable by syncing their segment file instead of
-// through the journal. That is cheaper for a large write, and it keeps the group commit within half a journal
-// file.
+// useDirectSync reports whether one segment's batches in a group commit should be made durable by syncing the
+// segment file instead of through the journal. That is cheaper for a large write, and it keeps the group commit
+// within half a journal file.
 func (w *writer) useDirectSync(p *part) bool {
 	return p.bytes >= w.s.cfg.DirectBytes || int64(p.bytes) > w.cur.size/4 ||
 		w.round.size()+int64(p.bytes)+2*blockSize > w.cur.size/2
 }
 
-// writeBatches appends p's batches to the segment file, followed by the footer if p seals the segment. Small
-// batches are coalesced into one write, and large ones are written without copying.
+// writeBatches appends one segment's batches of a group commit to its file, followed by the footer if the
+// commit seals the segment. Small batches are coalesced into one write, and large ones are written without
+// copying.
 func (w *writer) writeBatches(f writerAt, p *part) error {
 	const large = 128 << 10
 	w.scratch = w.scratch[:0]
@@ -203,7 +204,7 @@ func (w *writer) rejectPart(p *part, cause error, wrote vfs.File) error {
 			return fmt.Errorf("truncate segment %v after a failed write: %w", g.meta.ID, err)
 		}
 	}
-	if isNoSpace(cause) { // only after a real ENOSPC, or repeated rejections would keep postponing the next free space check
+	if isNoSpace(cause) { // only after a real ENOSPC: marking the disk full postpones the next free space check
 		w.s.space.markFull()
 	}
 	p.err = g.rejectionError("append to", cause)
@@ -225,8 +226,8 @@ func (w *writer) rejectPart(p *part, cause error, wrote vfs.File) error {
 }
 
 // rejectForFullJournal fails the operations of a group commit when the journal is full and no checkpoint can
-// free it. Deletions still go ahead, and so do writes to critical segments, because the catalog must log a
-// deletion first. Both must fit in the current journal file.
+// free it. Segment deletions still go ahead. So do writes to critical segments such as the catalog's log, where
+// a deletion must be recorded first. Both must fit in the current journal file.
 func (w *writer) rejectForFullJournal(starved error) {
 	room := w.cur.size - w.pos - 2*blockSize
 	fits := func(bytes int) bool {

@@ -1,8 +1,8 @@
 package storage
 
 // publish makes one segment's batches of a group commit visible to readers. Unless the segment file was synced
-// directly, it marks the file dirty again, because a checkpoint since the write may have cleared the flag
-// without covering these batches.
+// directly, it also marks the file as having unsynced data again: a concurrent checkpoint may have cleared that
+// flag without syncing these batches.
 func (g *Segment) publish(p *part, generation uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

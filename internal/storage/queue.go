@@ -36,7 +36,7 @@ type op struct {
 	err        error
 }
 
-// queue holds the ops that are waiting for the next commit round.
+// queue holds the operations that are waiting for the next group commit.
 type queue struct {
 	mu     sync.Mutex
 	ops    []op
@@ -97,8 +97,8 @@ func (q *queue) signal() {
 	}
 }
 
-// hasLeader reports whether a Store.Lead call is submitting ops. That call will run the group commit itself or
-// wake the writer.
+// hasLeader reports whether a call of Store.Lead is currently queuing operations. That call will run the group
+// commit on its own goroutine or wake the writer.
 func (q *queue) hasLeader() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -109,8 +109,8 @@ func (q *queue) hasLeader() bool {
 // calling goroutine. This avoids the handoff to the writer goroutine and back, which can take longer than a
 // sync on a fast disk.
 //
-// If another round is in progress, Lead leaves the appends to the writer goroutine and returns immediately.
-// Otherwise it returns after the round's callbacks have run, so a hung disk blocks the caller.
+// If another group commit is in progress, Lead leaves the appends to the writer goroutine and returns
+// immediately. Otherwise it returns after the appends' callbacks have run, so a hung disk blocks the caller.
 func (s *Store) Lead(f func()) {
 	q, w := &s.queue, s.writer
 	q.mu.Lock()

@@ -123,8 +123,8 @@ type collector struct {
 	header [batch.HeaderSize]byte
 }
 
-// collect reads batches from file position pos, skips those before c.from, and verifies and collects the rest
-// until it reaches the limit or end.
+// collect reads batches from the given position of the segment file. It skips those before the requested
+// offset, and verifies and collects the rest until it reaches the read's limit or the given end position.
 func (c *collector) collect(pos, end int64) error {
 	for pos < end && !c.full {
 		n, err := c.chunkSize(pos, end)
@@ -375,8 +375,8 @@ func (g *Segment) walkFromIndex(before func(indexEntry) bool, fn func(h *batch.H
 	return g.walk(f, e.pos, end, func(h *batch.Header, _ int64) bool { return fn(h) })
 }
 
-// tipAt returns the end position that the segment had when it ended at offset o. It returns ErrOutOfRange
-// unless o is the start of a batch or the durable end.
+// tipAt returns the segment's end position as it would be if the segment ended at the given offset. It returns
+// ErrOutOfRange unless that offset is the start of a batch or the end of the durable data.
 func (g *Segment) tipAt(o ident.Offset) (tip, error) {
 	g.mu.Lock()
 	durable := g.durable

@@ -15,7 +15,7 @@ import (
 
 // Recovery summarizes the crash recovery that Open performed.
 type Recovery struct {
-	// Segments is the number of segments, and Rounds is the number of journal rounds replayed.
+	// Segments is the number of segments, and Rounds is the number of group commits replayed from the journal.
 	Segments int
 	Rounds   int
 	// Replayed is the number of bytes rewritten from the journal. Kept is the number of bytes of valid batches
@@ -23,8 +23,8 @@ type Recovery struct {
 	Replayed int64
 	Kept     int64
 	// Torn is the number of bytes after the segments' durable ends that were discarded because they did not
-	// form complete batches. These are normally writes torn by a crash, but corruption of the last round before
-	// a crash looks the same and is counted too.
+	// form complete batches. These are normally writes torn by a crash, but corruption of the last group commit
+	// before a crash looks the same and is counted too.
 	Torn int64
 	Took time.Duration
 }
@@ -51,13 +51,14 @@ type recoverer struct {
 	rounds   []roundRef
 	segs     map[uint64]*recoveredSegment
 	dead     []*recoveredSegment
-	// named is the set of segment instances that the journal mentions.
+	// named is the set of segments that have entries in the journal, identified by their store-local instance
+	// numbers.
 	named    map[uint64]struct{}
 	report   Recovery
 	verified atomic.Int64
-	// dry and tolerant are used by the doctor. If dry is set, writes are recorded in memory instead of changing
-	// files. If tolerant is set, journal corruption is collected in the holes field instead of failing the
-	// recovery.
+	// dry and tolerant are set when [Doctor] checks a data directory. If dry is set, writes are recorded in
+	// memory instead of changing files. If tolerant is set, journal corruption is collected in the holes field
+	// instead of failing the recovery.
 	dry      bool
 	tolerant bool
 	holes    []*CorruptError
@@ -130,7 +131,7 @@ func (r *recoverer) run(names []string) (manifest, error) {
 	return next, nil
 }
 
-// load reads the manifest and finds the journal's rounds.
+// load reads the manifest and finds the group commits in the journal that must be replayed.
 func (r *recoverer) load(names []string) error {
 	var err error
 	if r.manifest, err = readManifest(r.s.fs, r.s.dir, r.s.id); err != nil {
@@ -188,8 +189,8 @@ func (r *recoverer) checkJournalFile(j manifestJournal) error {
 	return nil
 }
 
-// noteHole handles journal corruption. In tolerant mode it records a CorruptError in r.holes and returns nil;
-// otherwise it returns err.
+// noteHole handles an error from reading the journal. During a check by [Doctor], it records a corruption error
+// for the report and returns nil. Otherwise it returns the error unchanged.
 func (r *recoverer) noteHole(err error) error {
 	var c *CorruptError
 	if !r.tolerant || !errors.As(err, &c) {
@@ -201,8 +202,8 @@ func (r *recoverer) noteHole(err error) error {
 	return nil
 }
 
-// findRounds collects the rounds to replay, sorted by sequence number. It reports a gap as corruption, because
-// an intact round proves that all earlier rounds were durable.
+// findRounds collects the group commits to replay from the journal, sorted by sequence number. It reports a gap
+// as corruption, because an intact group commit proves that all earlier ones were durable.
 func (r *recoverer) findRounds(names []string) error {
 	for _, name := range names {
 		j, err := openJournal(r.s.fs, r.s.dir, name, r.s.id)
@@ -253,8 +254,8 @@ func (r *recoverer) file(g *recoveredSegment) (vfs.File, error) {
 // ReadAt reads from the segment's current file, which a repair may replace during any write.
 func (g *recoveredSegment) ReadAt(b []byte, at int64) (int, error) { return g.f.ReadAt(b, at) }
 
-// write writes b to the segment's file and marks the file for the final sync. If the disk is full, it releases
-// the ballast and retries. In a dry run it records a patch instead.
+// write writes b to the segment's file and marks the file to be synced at the end of recovery. If the disk is
+// full, it frees the store's reserved space and retries. In a dry run it only records the write in memory.
 func (r *recoverer) write(g *recoveredSegment, b []byte, at int64) error {
 	if r.dry {
 		g.patches = append(g.patches, patch{at, slices.Clone(b)})
@@ -286,7 +287,7 @@ func (r *recoverer) write(g *recoveredSegment, b []byte, at int64) error {
 	return nil
 }
 
-// inOrder returns the segments sorted by instance number.
+// inOrder returns the segments in the order in which this store created them.
 func (r *recoverer) inOrder() []*recoveredSegment {
 	order := make([]*recoveredSegment, 0, len(r.segs))
 	for _, g := range r.segs {

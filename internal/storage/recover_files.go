@@ -186,8 +186,9 @@ func (r *recoverer) recoverTail(g *recoveredSegment, size int64) (kept, torn int
 	return kept, torn, nil
 }
 
-// zeroFrom overwrites the bytes [at, end) of f with zeros, without extending the file. It returns the number of
-// bytes erased, not counting trailing zeros in each chunk that it reads.
+// zeroFrom overwrites a byte range of f with zeros, without extending the file. It returns the approximate
+// number of bytes erased: it reads the range in chunks, and does not count the zeros that were already at the
+// end of each chunk.
 func zeroFrom(f vfs.File, name string, at, end int64) (int64, error) {
 	info, err := f.Stat()
 	if err != nil {

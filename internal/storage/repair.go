@@ -75,8 +75,9 @@ func (d *doctor) repairRounds() (filled int, err error) {
 	return filled, nil
 }
 
-// repairRound corrects a single flipped bit in the round at the start of b. It returns the position of the
-// corrected byte and the size of the round, or size 0 if one bit flip does not explain the corruption.
+// repairRound corrects a single flipped bit in the group commit at the start of the journal data b. It returns
+// the position of the corrected byte and the size of the group commit, or size 0 if one bit flip does not
+// explain the corruption.
 func repairRound(b []byte, store ident.StoreID) (at int, size int64) {
 	whole := func() int64 {
 		r, _ := parseRound(b, store)
@@ -130,8 +131,8 @@ func (d *doctor) read(g *recoveredSegment, at, n int64) ([]byte, error) {
 	return g.overlay(newPieceReader(f))(at, n)
 }
 
-// repairFooter adds a finding if the footer of a segment sealed in the journal lies in an unreadable block and
-// so cannot be written. No data is lost: the repair writes the footer to a new file.
+// repairFooter reports a problem if the journal shows that a segment was sealed, but its footer cannot be
+// written because that disk block is unreadable. No data is lost: the repair writes the footer to a new file.
 func (d *doctor) repairFooter(g *recoveredSegment) error {
 	if !g.sealed || !g.touched {
 		return nil // replay does not write this segment's footer; the verify method checks it
@@ -184,8 +185,8 @@ func (d *doctor) reportLossless(file string, at int64, what, how string) {
 }
 
 // adoptOrphans handles segment files that neither the manifest nor the journal lists. If part of the journal is
-// corrupt, their create entries may have been lost with it, so the segments are rebuilt from their file
-// headers. This can resurrect a deleted segment, which the layer that knows of the deletion deletes again.
+// corrupt, the entries that created these segments may have been lost, so the segments are rebuilt from their
+// file headers. This can bring back a deleted segment, which the broker later deletes again.
 func (d *doctor) adoptOrphans() {
 	if len(d.r.holes) == 0 {
 		return
@@ -237,8 +238,9 @@ func (d *doctor) readHeader(path string) (m manifestSegment, ok bool) {
 	return m, store == d.s.id && in.err == nil
 }
 
-// beyondRepair returns advice for the operator if g must not be truncated, and "" otherwise. Truncating a
-// critical segment would make the store look as if it had never held the missing catalog entries.
+// beyondRepair returns advice for the operator if a damaged segment must not be truncated, and "" otherwise.
+// Truncating a critical segment, such as the catalog's log, would make the store look as if it had never held
+// the missing entries.
 func beyondRepair(g *recoveredSegment) string {
 	if !g.meta.Critical {
 		return ""

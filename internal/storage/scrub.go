@@ -31,9 +31,9 @@ func newPieceReader(f io.ReaderAt) pieceReader {
 	}
 }
 
-// verify checks the checksums, offsets and chain digest of every batch in a segment, up to the expected end
-// position. It returns the position after the last valid batch, and a corruption error if that is not the
-// expected one.
+// verify checks every batch in a segment up to the expected end position: its own checksum, its offset and the
+// running checksum of the log. It returns the position after the last valid batch, and a corruption error if
+// that is not the expected one.
 func verify(name string, m *Meta, want tip, read pieceReader) (tip, error) {
 	const window = batch.MaxSize + 1<<20
 	good := m.startTip()
@@ -135,7 +135,7 @@ func (g *Segment) scrub(pace func(int64) error) error {
 	return err
 }
 
-// expect returns a corruption error unless f contains want at position at.
+// expect returns a corruption error unless the file contains the expected bytes at the given position.
 func expect(f vfs.File, name string, at int64, want []byte, what string) error {
 	got := make([]byte, len(want))
 	if n, err := f.ReadAt(got, at); n < len(got) || string(got) != string(want) {

@@ -31,8 +31,9 @@ import (
 type Durability struct {
 	// Weak acknowledges an append as soon as it is in the page cache, without a sync.
 	Weak bool
-	// Interval is how often a Weak segment is synced. If it is 0, flushing is left to the operating system,
-	// checkpoints and the seal.
+	// Interval is how often a segment is synced if its appends are acknowledged without a sync. If it is 0, the
+	// data reaches the disk only when the operating system flushes it, a checkpoint runs or the segment is
+	// sealed.
 	Interval time.Duration
 }
 
@@ -45,10 +46,11 @@ type Meta struct {
 	Base ident.Offset
 	// UserBefore is the number of user records in the range before this segment.
 	UserBefore uint64
-	// Chain is the running digest of the range's earlier batches. The first batch must carry it.
+	// Chain is the running checksum of all batches in the range before this segment. The header of the
+	// segment's first batch must contain it.
 	Chain uint64
-	// NotBefore is the range's clock when the segment was opened. It is a lower bound for the append times in
-	// the segment.
+	// NotBefore is a lower bound for the append times in the segment, so that they never decrease from one
+	// segment of a range to the next.
 	NotBefore  ident.Timestamp
 	Durability Durability
 	// Critical segments accept appends even when disk space is low, using the store's reserved space if
@@ -61,8 +63,8 @@ type Tail struct {
 	Base       ident.Offset
 	UserBefore uint64
 	Chain      uint64
-	// LastTime is the append time of the last batch, or the segment's
-	// NotBefore.
+	// LastTime is the append time of the last batch. In an empty segment it is the earliest append time allowed
+	// (Meta.NotBefore).
 	LastTime ident.Timestamp
 }
 
@@ -131,8 +133,8 @@ type Segment struct {
 	// appends, which is as far as readers can see.
 	submitted tip
 	durable   tip
-	// term is incremented when an append is rejected or the segment is truncated. Queued appends from an older
-	// term no longer continue the tail and are rejected too.
+	// term is a counter that is incremented when an append is rejected or the segment is truncated. Appends
+	// queued before the increment no longer start at the end of the segment, and are rejected too.
 	term       uint64
 	truncating bool
 	sealing    bool
@@ -145,8 +147,9 @@ type Segment struct {
 	// truncations counts truncations, so that a concurrent checkpoint or index load can detect that its result
 	// is stale.
 	truncations uint64
-	// syncingFrom is the oldest journal generation whose data a running checkpoint is syncing to the segment
-	// file, or 0 if no such sync is running. When the sync starts, the value moves here from dirtyFrom.
+	// syncingFrom keeps the value of dirtyFrom while a checkpoint is syncing the segment file, because the data
+	// is not durable there until the sync ends. It is the generation number of the oldest journal file that
+	// this data belongs to, or 0 if no such sync is running.
 	syncingFrom uint64
 
 	index index
@@ -162,8 +165,9 @@ type Segment struct {
 	// removed is set once the deletion is durable. The file must not be reopened.
 	removed atomic.Bool
 
-	// dirtyFrom is the oldest journal generation whose data has not been synced to the segment file, or 0 if
-	// there is none. Data that a running checkpoint is already syncing does not count; see syncingFrom.
+	// dirtyFrom is the generation number of the oldest journal file with data that has not been synced to the
+	// segment file, or 0 if there is none. Data that a running checkpoint is already syncing does not count;
+	// see syncingFrom.
 	dirtyFrom atomic.Uint64
 
 	// written, syncedDir and weakDirty are guarded by writer.roundMu.

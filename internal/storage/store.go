@@ -37,8 +37,9 @@ type Store struct {
 	queue   queue
 	handles *handleCache
 	tail    *tailCache
-	// largeReads is a semaphore for reads of large batches from files. A reader learns the size of a batch only by
-	// reading it, so many readers at once would exceed any memory budget. It admits about as much as the tail cache holds.
+	// largeReads is a semaphore that limits concurrent reads of large batches from files, to about as many
+	// bytes as the tail cache holds. Readers cannot reserve the memory in advance, because they learn the size
+	// of a batch only by reading it.
 	largeReads  chan struct{}
 	space       *spaceMonitor
 	ballast     *ballast
@@ -150,10 +151,10 @@ func syncAncestors(fsys vfs.FS, dir string) error {
 	return syncAncestors(fsys, parent)
 }
 
-// syncParent syncs an ancestor of the data directory. It returns false and no error if the broker may not read
-// that ancestor, in which case the broker created neither it nor any directory above it. The durability of a
-// subdirectory that the broker created there then depends on how the file system handles the sync of that
-// subdirectory.
+// syncParent syncs an ancestor of the data directory. It returns false and no error if the broker lacks
+// permission to read that directory, which means that the broker created neither it nor any directory above it.
+// If the broker created a subdirectory there, only that subdirectory can be synced, and whether that makes its
+// entry durable depends on the file system.
 func syncParent(fsys vfs.FS, dir string) (synced bool, err error) {
 	err = syncDir(fsys, dir)
 	if errors.Is(err, fs.ErrPermission) {
@@ -283,8 +284,8 @@ func (s *Store) journalNames() ([]string, error) {
 
 func (s *Store) path(name string) string { return s.fs.PathJoin(s.dir, name) }
 
-// Written returns the sequence number of the next journal round. It counts over the lifetime of the data
-// directory and does not decrease after a crash.
+// Written returns the sequence number of the next group commit that is written to the journal. It counts over
+// the lifetime of the data directory and does not decrease after a crash.
 func (s *Store) Written() uint64 { return s.written.Load() }
 
 // SyncedAppendRounds returns how many group commits so far have contained appends that waited for a sync. It

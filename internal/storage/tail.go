@@ -14,18 +14,19 @@ type cachedBatch struct {
 	batch     []byte
 }
 
-// run is a group of consecutively cached batches of one segment, and the unit of eviction. A single list of all
-// small batches would take milliseconds to copy each time it grew.
+// run is a group of consecutive batches of one segment in the tail cache, which are evicted together. Batches
+// are grouped because a single slice of all small batches would take milliseconds to copy each time it grew.
 type run struct {
 	seg     *Segment
-	batches []cachedBatch // nil once the run is dropped
+	batches []cachedBatch // nil once these batches have left the cache
 	bytes   int64
 }
 
-// runBytes is the maximum size of a run with more than one batch.
+// runBytes is the maximum size of a group of cached batches that are evicted together. A single batch may be
+// larger.
 const runBytes = 32 << 10
 
-// runs is a FIFO queue of runs, oldest first.
+// runs is a FIFO queue of groups of cached batches, oldest first.
 type runs []*run
 
 func (l *runs) shift() *run {
@@ -37,9 +38,9 @@ func (l *runs) shift() *run {
 // tailExpiryInterval is how often old batches are evicted from the tail cache.
 const tailExpiryInterval = 2 * time.Second
 
-// tailCache caches the newest batches of all segments within one size limit. It evicts the oldest run first,
-// regardless of segment. Readers at the tail are only milliseconds behind, so batches also expire after one to two
-// times tailExpiryInterval, and an idle store holds none.
+// tailCache caches the newest batches of all segments within one size limit. It evicts the oldest batches
+// first, regardless of segment. Readers at the tail are only milliseconds behind, so batches also expire after
+// one to two times tailExpiryInterval, and an idle store holds none.
 type tailCache struct {
 	limit int64
 
@@ -122,8 +123,8 @@ func (t *tailCache) drop(g *Segment) {
 	g.cache = nil
 }
 
-// get returns cached batches, starting with the one that contains the first offset and stopping at the second.
-// It returns at least one, and then as many as limit allows, or nil on a cache miss.
+// get returns a segment's cached batches between the two given offsets, starting with the batch that contains
+// the lower one. It returns at least one batch and then as many as the limit allows, or nil on a cache miss.
 func (t *tailCache) get(g *Segment, from, end ident.Offset, limit Limit) (out [][]byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -50,7 +50,7 @@ type writer struct {
 
 	generation uint64
 	seq        uint64
-	// firstSeq is the sequence number of the first round in the current journal file.
+	// firstSeq is the sequence number of the first group commit in the current journal file.
 	firstSeq uint64
 
 	// unmarked holds, for each segment whose file was synced directly, the synced position that the journal has
@@ -61,7 +61,7 @@ type writer struct {
 	unmarkedSince time.Time
 	weak          map[*Segment]struct{}
 	scratch       []byte
-	// borrowed is set while the current group commit is using the disk space that the ballast file reserved.
+	// borrowed is set while the current group commit is using the store's emergency reserve of disk space.
 	borrowed bool
 	// lastExhaustionLog is when a shortage of descriptors or memory was last logged.
 	lastExhaustionLog time.Time
@@ -74,8 +74,8 @@ func newWriter(s *Store, files *journalFiles, generation, seq uint64) *writer {
 	}
 }
 
-// run is the writer goroutine. It commits the rounds that are not committed inline, until the store fails, or
-// is closed and its queue is empty.
+// run is the writer goroutine. It performs the group commits that callers do not run inline with Store.Lead. It
+// exits when the store fails, or when the store is closed and the queue is empty.
 func (w *writer) run() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -116,8 +116,8 @@ func (w *writer) step() (rest time.Duration, ended bool) {
 	return 0, false
 }
 
-// commitQueued runs a round for the queued ops and reports whether there were any. The caller must hold
-// roundMu.
+// commitQueued runs a group commit for the queued operations and reports whether there were any. The caller
+// must hold roundMu.
 func (w *writer) commitQueued() bool {
 	w.ops = w.s.queue.dequeue(w.ops[:0], w.s.cfg.RoundBytes, int(w.files.first/8/maxEntryOverhead))
 	if len(w.ops) == 0 {
@@ -127,7 +127,7 @@ func (w *writer) commitQueued() bool {
 	return true
 }
 
-// runRound commits w.ops and stops the store if that fails.
+// runRound runs a group commit for the operations in w.ops, and stops the store if that fails.
 func (w *writer) runRound() {
 	err := w.commit()
 	clear(w.ops)
@@ -150,8 +150,8 @@ func (w *writer) untilNextTimer() time.Duration {
 	return max(next, 0)
 }
 
-// commit runs one round: it writes w.ops to the segment files, makes them durable and runs their callbacks. A
-// returned error is fatal, because the state of the disk is then unknown.
+// commit runs one group commit: it writes w.ops to the segment files, makes them durable and runs their
+// callbacks. A returned error is fatal, because the state of the disk is then unknown.
 func (w *writer) commit() error {
 	began := time.Now()
 	w.groupBySegment()
@@ -193,7 +193,7 @@ func (w *writer) commit() error {
 	if err := w.syncWeak(began); err != nil {
 		return w.failRound(err)
 	}
-	w.returnBallast() // reserve the space again before the callbacks run, so that another program cannot take it
+	w.returnBallast() // restore the disk space reserve before the callbacks run, so that another program cannot take it
 	if err := w.publish(); err != nil {
 		return err
 	}
@@ -202,8 +202,8 @@ func (w *writer) commit() error {
 	return nil
 }
 
-// failRound completes every op in the round with store_failed, which means that its outcome is unknown. It
-// returns err.
+// failRound completes every operation in the group commit with store_failed, which means that its outcome is
+// unknown. It returns err.
 func (w *writer) failRound(err error) error {
 	w.returnBallast()
 	failed := stoppedError(err)
@@ -334,7 +334,8 @@ func (w *writer) applyStructural() error {
 	return nil
 }
 
-// publish makes the round's changes visible and runs its callbacks. A returned error is fatal to the store.
+// publish makes the group commit's changes visible to readers and runs its callbacks. A returned error is fatal
+// to the store.
 func (w *writer) publish() (failed error) {
 	for _, p := range w.parts {
 		if p.err == nil {

@@ -15,7 +15,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// emptySpan is a deliberately invalid key range. It stands for the keys of a batch whose records have none.
+// emptySpan is a deliberately invalid key range, used as the Append.Span of a batch in which no record has a
+// key.
 var emptySpan = keyspace.KeyRange{First: 1}
 
 // Accept validates a batch for a topic and returns an Append with the metadata needed to route and deduplicate

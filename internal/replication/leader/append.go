@@ -71,9 +71,9 @@ type Result struct {
 	// Ambiguous is set if an earlier attempt on another broker got no response and may be in the log.
 	Keys      []KeyOutcome
 	Ambiguous bool
-	// Cuts tells the client where to split later batches. It is set if the client assumed the wrong number of
-	// key ranges, or if this batch spanned several. Each element is the first position of a range; a single 0
-	// means that there is only one range.
+	// Cuts holds the boundaries between the topic's key ranges, at which the client should split later batches.
+	// It is set if the client assumed the wrong number of ranges, or if this batch spanned several. Each
+	// element is the first key hash of a range; a single 0 means that there is only one range.
 	Cuts []ident.Position
 	// BatchBytes is the topic's preferred maximum batch size, if this batch exceeded it, and otherwise 0.
 	BatchBytes int
@@ -120,8 +120,8 @@ type Completion struct {
 	Err    error
 }
 
-// Finish releases the append's pooled memory and returns the values to pass to Done. It returns false if the
-// append was already acknowledged.
+// Finish releases the append's pooled memory and returns the values to pass to its Done callback. It returns
+// false if the append was already acknowledged.
 func (a *Completion) Finish() (Result, error, bool) {
 	defer a.sequenced.release()
 	if a.acked {
@@ -148,7 +148,8 @@ func (a *Completion) Finish() (Result, error, bool) {
 // Reject returns the Completion of an append that failed before any range accepted it.
 func Reject(a *Append, err error) Completion { return Completion{Append: *a, Err: err} }
 
-// complete records an append's outcome, for the driver to deliver after unlocking.
+// complete records an append's outcome. The code that drives the Leader delivers it after releasing the range's
+// lock.
 func (r *Leader) complete(a *Append, res Result, err error) {
 	if r.completions == nil {
 		if spare, ok := completionPool.Get().(*[]Completion); ok {
@@ -160,7 +161,7 @@ func (r *Leader) complete(a *Append, res Result, err error) {
 
 var completionPool sync.Pool
 
-// maxPooledCompletions is the largest capacity of a slice that is kept for reuse.
+// maxPooledCompletions is the largest capacity of a Completion slice that is kept for reuse.
 const maxPooledCompletions = 1024
 
 // RecycleCompletions returns a slice from Leader.Completions to the pool. Call it after running all the

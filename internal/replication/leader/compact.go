@@ -31,7 +31,7 @@ const (
 var ErrInterrupted = errors.New("compaction stopped because the range was split, merged, rolled back or lost its leader")
 
 // Usage is the size of a range's log, including the logs of its ancestors. All is the total in bytes, and Live
-// is the part that the index still needs.
+// is the size of the records that the key index still refers to.
 type Usage struct {
 	All, Live uint64
 	// openAll and openLive are the total bytes and the live bytes of the open segment.
@@ -40,13 +40,13 @@ type Usage struct {
 	emptied uint64
 }
 
-// Dead returns the bytes that the index no longer needs.
+// Dead returns the size of the obsolete records in the log, which the key index no longer refers to.
 func (u *Usage) Dead() uint64 { return u.All - min(u.All, u.Live) }
 
-// OpenDead returns the dead bytes in the open segment.
+// OpenDead returns the size of the obsolete records in the open segment.
 func (u *Usage) OpenDead() uint64 { return u.openAll - min(u.openAll, u.openLive) }
 
-// Usage sums the sizes of the log's extents.
+// Usage returns the total and live sizes of the log, summed over the segments in the key index.
 func (x *KeyIndex) Usage() (u Usage) {
 	for _, e := range x.Extents() {
 		u.All += e.Bytes
@@ -68,7 +68,7 @@ const (
 	// SweepKeys means that the index still has keys that were trimmed, or that belong to another range since a
 	// split.
 	SweepKeys
-	// Grace means that compacted segments are waiting for their grace period to end.
+	// Grace means that compacted segments are being kept a while longer, so that slow readers can finish them.
 	Grace
 	// TrimSegments means that compacted segments can be deleted.
 	TrimSegments
@@ -134,19 +134,19 @@ type Compaction struct {
 	r         *Leader
 	epoch     ident.Epoch
 	rollbacks int
-	// last and end determine where the compaction stops. last is the newest range, this one or an ancestor,
-	// whose segments are compacted. end is the first offset of the segment that was open when the compaction
-	// started.
+	// last and end determine where the compaction stops. The last field identifies the newest range (this one
+	// or an ancestor) whose segments are compacted. The end field is the first offset of the segment that was
+	// open when the compaction started.
 	last ident.RangeID
 	end  ident.Offset
-	// from is the segment being compacted, and at is the next offset to read from it.
+	// The from field is the segment being compacted, and the at field is the next offset to read from it.
 	from keyindex.Extent
 	at   ident.Offset
 	// until is the offset up to which the log must be committed before the compaction moves on to the next
 	// segment.
 	until ident.Offset
-	// held is set if the last trim removed nothing because other ranges still needed the segments. It is
-	// cleared when the next segment is started.
+	// held is set if the compaction's last attempt to delete old segments removed nothing, because other ranges
+	// still needed them. It is cleared when compaction of the next segment starts.
 	held   bool
 	copies batch.Builder
 	// late is for fault injection: with ruleKeyCopy disabled, it delays compacted records by one step, so they
@@ -213,8 +213,8 @@ func (c *Compaction) Next() (Step, error) {
 		return Step{Do: Again}, nil
 	}
 	if rec, due := r.keys.EmptiedRecord(); due {
-		// Append a control record that states up to which offset compaction has copied the live records.
-		// Segments may be trimmed only after it commits (K5).
+		// Append a control record that states up to which offset compaction has copied the live records. The
+		// old segments may be deleted only after that record commits (K5).
 		b := batch.NewBuilder(batch.Options{Kind: batch.Control})
 		rec.Time = r.now()
 		if err := b.Add(&rec); err != nil {
@@ -252,9 +252,9 @@ func (c *Compaction) needsMore() bool {
 // Trimmed tells the compaction whether a Trim step removed any segment.
 func (c *Compaction) Trimmed(some bool) { c.held = !some }
 
-// Copy appends one batch with the live records of the given sources, and returns the sources that it has not
-// finished. Checking liveness and appending happen in one call, because a write in between would be overwritten
-// by a stale copy (K2).
+// Copy appends one batch with the records of the given old batches that are still live, and returns the old
+// batches that it has not finished. Checking liveness and appending happen in one call, because a write in
+// between would be overwritten by a stale copy (K2).
 //
 // The boolean result reports whether there was anything to copy. If so, and there is no error, the done
 // callback is called when the batch is committed or has failed.

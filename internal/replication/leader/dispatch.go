@@ -52,8 +52,8 @@ func (r *Leader) DispatchQueued() {
 	if r.log.State() != quorum.Idle || r.ended != nil {
 		return // already leading or campaigning, or the range has ended
 	}
-	// Use the latest catalog entry. With an older one, a process that has just lost an election would depose
-	// the winner.
+	// Use the latest catalog entry. With an older one, a process that has just lost an election would start
+	// another and depose the winner.
 	cr := r.latestCatalogRange()
 	switch to := StoreFor(cr, r.cfg.Env.Alive); {
 	case cr.Open == nil:

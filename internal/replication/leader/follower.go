@@ -15,8 +15,8 @@ type Follower struct {
 	// These fields hold the segment and the offset up to which the log has been replayed.
 	in ident.SegmentID
 	at ident.Offset
-	// completeAt is the most recent catalog entry of the topic under which the index was known to contain every
-	// live key.
+	// completeAt is the topic's catalog entry from the last time that the follower's key index was known to
+	// contain every live key.
 	completeAt *catalog.Topic
 }
 
@@ -37,7 +37,7 @@ func (f *Follower) Memory() int64 {
 	return f.keys.Memory()
 }
 
-// Behind reports whether the index has not yet reached the given offset of the open segment.
+// Behind reports whether the follower's key index has yet to replay the open segment up to the given offset.
 func (f *Follower) Behind(cr *catalog.Range, end ident.Offset) bool {
 	return f.keys == nil || f.in != cr.Open.ID || f.at < end
 }

@@ -13,7 +13,8 @@ const (
 	// longer than a failover takes.
 	gracePeriod = 10 * time.Second
 	// graceFactor limits the disk space of compacted segments that are kept for slow readers. A segment is
-	// deleted early once the log after it has grown to graceFactor times the compaction threshold.
+	// deleted early once the log after it has grown to graceFactor times the amount of garbage that triggers a
+	// compaction.
 	graceFactor = 4
 )
 

@@ -25,8 +25,8 @@ type KeyOutcome struct {
 	Stored int
 	// Duplicate is set if an earlier attempt had already applied the operation.
 	Duplicate bool
-	// ShortWindow is the effective deduplication window if the range had to evict message IDs early, and zero
-	// otherwise. Only package kv sets it.
+	// ShortWindow is how far back duplicates are actually detected, if the range had to evict message IDs
+	// before the configured deduplication window ended. Otherwise it is zero. Only package kv sets it.
 	ShortWindow time.Duration
 }
 
@@ -37,8 +37,8 @@ var (
 	ErrResultLost = status.New(status.Unknown, "the operation was retried after a lost response, and its result is no longer known")
 )
 
-// CanonicalError returns the sentinel of package cache that equals an error received from another node, or
-// else the error itself.
+// CanonicalError converts an error received from another node to the matching sentinel error of package cache.
+// It returns the error unchanged if none matches.
 func CanonicalError(err *status.Error) error {
 	for _, known := range []*status.Error{cache.ErrNotInteger, cache.ErrNotFloat, cache.ErrOverflow, cache.ErrNotFinite, cache.ErrTooLong} {
 		if known.Code == err.Code && known.Message == err.Message {
@@ -48,7 +48,7 @@ func CanonicalError(err *status.Error) error {
 	return err
 }
 
-// IsBlind reports whether the operation is independent of the key's state.
+// IsBlind reports whether the operation can be applied without looking up the key's current state.
 func (w *KeyWrite) IsBlind() bool {
 	return w.Change <= KeyDelete && !w.IfAbsent && w.IfVersion == "" && w.If == 0 && !w.KeepTTL && !w.ReturnOld
 }

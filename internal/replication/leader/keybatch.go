@@ -6,7 +6,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Limits of the key operations that one append executes.
+// These constants limit how many key operations, such as puts and gets, one append executes.
 const (
 	// MaxKeyOps is the maximum number of operations.
 	MaxKeyOps = 1024
@@ -23,11 +23,11 @@ const (
 type KeyBatch struct {
 	// Ops holds at most MaxKeyOps operations that have passed Check.
 	Ops []KeyWrite
-	// Number, if not nil, holds the producer ID and sequence numbers by which retries are deduplicated. Ops[i]
-	// has the sequence number Number.First+i.
+	// Number, if not nil, holds the producer ID and sequence numbers by which retries are deduplicated. The
+	// operations are numbered consecutively, starting at Number.First.
 	Number *batch.Producer
 	Began  quorum.Instant
-	// Submit routes an append to the range of its first operation.
+	// Submit routes an append to the range that owns the key of its first operation.
 	Submit func(Append)
 	// Done receives the outcomes of a non-empty prefix of Ops. The remaining operations had no effect, and
 	// were skipped only to limit the size of the returned values.

@@ -14,7 +14,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// draft is a log batch that is being built from key operations.
+// draft is a log batch that is being built from key operations, such as puts and deletes.
 type draft struct {
 	builder  *batch.Builder
 	fields   batch.Producer
@@ -32,8 +32,9 @@ type draft struct {
 	// cache is set if the batch writes a value that should be added to the value cache. Short results of
 	// increments are not cached, because they are stored in the key index itself.
 	cache bool
-	// read holds the previous values that the operations have read. It is used only if the topic acknowledges
-	// writes before they commit, so that a write that is rolled back can be retried without a disk read.
+	// read holds the previous values of the keys that the batch's operations have read. It is used only if the
+	// topic acknowledges writes before they commit, so that a write that is rolled back can be retried without
+	// a disk read.
 	read []Load
 	// The remaining fields are scratch space, reused for each record to avoid allocations.
 	now, cached cache.Value
@@ -158,8 +159,9 @@ func (d *draft) add(w *KeyWrite, next *cache.Value, isCounter bool, id producers
 	return nil
 }
 
-// readKey sets d.now to the current state of the operation's key, including uncommitted records and those
-// already in this batch (K7). It returns false if the value must first be read from disk.
+// readKey looks up the current state of the operation's key and stores it in d.now. The lookup includes
+// uncommitted records and those already in the batch being built, so that each operation sees all earlier
+// writes (K7). It returns false if the value must first be read from disk.
 func (r *Leader) readKey(d *draft, a *Append, w *KeyWrite, position ident.Position, at ident.Timestamp) bool {
 	for i := len(d.records) - 1; i >= 0 && d.filter[position%filterBits/64]&(1<<(position%64)) != 0; i-- {
 		if v := &d.values[i]; d.records[i].Position == position && bytes.Equal(v.key, w.Key) {

@@ -13,8 +13,8 @@ import (
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
-// KeyIndex is the in-memory index of a range's keys. Exactly one of Cache, Counter and Log is set, depending on
-// the topic type, and it shares the embedded Index.
+// KeyIndex is the in-memory index of a range's keys. Exactly one of the fields Cache, Counter and Log is set,
+// depending on the topic type. That field is a type-specific view of the embedded Index.
 type KeyIndex struct {
 	*keyindex.Index
 	Cache   cache.State
@@ -62,7 +62,7 @@ func (x *KeyIndex) Forget(t *catalog.Topic) {
 	}
 }
 
-// append applies a batch that was just appended and is not committed yet.
+// append updates the key index with a batch that was just appended to the log and is not committed yet.
 func (x *KeyIndex) append(maps SegmentMaps, b []byte) error {
 	if err := x.reader.Reset(b); err != nil {
 		return err
@@ -77,14 +77,15 @@ func (x *KeyIndex) append(maps SegmentMaps, b []byte) error {
 	return maps.Append(x.open, b)
 }
 
-// truncateMaps removes the records at and after the given offset from the open segment's map of key locations.
+// truncateMaps makes the per-segment index from keys to record offsets forget the open segment's records at and
+// after the given offset.
 func (x *KeyIndex) truncateMaps(maps SegmentMaps, from ident.Offset) {
 	if maps != nil && x.Log.Index != nil {
 		maps.Cut(x.open, from)
 	}
 }
 
-// Read applies a committed batch.
+// Read updates the key index with a committed batch from the log.
 func (x *KeyIndex) Read(b []byte) error {
 	if err := x.reader.Reset(b); err != nil {
 		return err
@@ -92,8 +93,8 @@ func (x *KeyIndex) Read(b []byte) error {
 	return x.Replay(&x.reader)
 }
 
-// rewriteLive copies the records of s that are still live into b for compaction, until b has about the given
-// size in bytes. It reports whether s has more records.
+// rewriteLive is the copy step of compaction. It adds the records of the old batch s that are still live to the
+// new batch b, until b has about the given size in bytes. It reports whether s has more records.
 func (x *KeyIndex) rewriteLive(s *keyindex.Source, b *batch.Builder, budget int) (more bool, err error) {
 	if x.Cache.Index != nil {
 		return x.Cache.CopyLive(s, b, budget)
@@ -101,8 +102,9 @@ func (x *KeyIndex) rewriteLive(s *keyindex.Source, b *batch.Builder, budget int)
 	return x.Counter.CopyLive(s, b, budget)
 }
 
-// hasAll reports whether the index still contains every live key after old segments have been trimmed. That is
-// so if it has replayed the copies that compaction made of those segments' live records.
+// hasAll reports whether the key index still contains every live key after old segments have been deleted.
+// Compaction first copies those segments' live records to the end of the log, so the index is complete if it
+// has replayed the copies.
 func (x *KeyIndex) hasAll(t *catalog.Topic, cr *catalog.Range) bool {
 	if !t.Type.Compacts() || t.Settings.RetentionBytes > 0 || t.Settings.RetentionAge > 0 {
 		return true

@@ -9,7 +9,8 @@ import (
 
 // Found is the result of a key lookup.
 type Found struct {
-	// Found is set if the key exists. Its value is at Place, unless it is a counter.
+	// Found is set if the key exists. Unless the key is a counter, the Place field then locates its value in
+	// the log.
 	Found bool
 	Place keyindex.Place
 	// Version and Expiry describe the counter or the value that was found.
@@ -85,9 +86,9 @@ const (
 	NeedsQuorum
 )
 
-// CheckRead returns the status of a lookup that was just made. byQuorum disables the use of leases. Call it
-// after the lookup without releasing the lock in between; otherwise leadership could move away and back
-// unnoticed (R9).
+// CheckRead reports whether a key lookup that was just made on the leader is linearizable. If byQuorum is set,
+// a read lease is not accepted as proof of leadership. Call it after the lookup without releasing the lock in
+// between; otherwise leadership could move away and back unnoticed (R9).
 func (r *Leader) CheckRead(byQuorum bool) ReadStatus {
 	switch {
 	case r.log.State() != quorum.Serving:

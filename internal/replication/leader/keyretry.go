@@ -19,15 +19,16 @@ func (r *Leader) deduplicateKeyOps(a *Append, at ident.Timestamp) (byID, answere
 			r.completeRetry(a, []producers.Result{{Status: producers.Appended, Place: first}}, at)
 			return true, true
 		}
-		// If the first attempt was made before a cluster upgrade, the log has it under a producer ID instead of
-		// the message ID. Deduplicate by message ID alone only if there can be no such attempt.
+		// If the write was first tried before a cluster upgrade, the log may have recorded it under a producer
+		// ID instead of its message ID. Deduplicate by message ID alone only if no such earlier attempt can
+		// exist.
 		if !r.producers.Policy.Unscoped && !r.producers.Knows(w.Number.ID, at) {
 			return true, false
 		}
 	}
-	// Look up every operation whose key is in this range, even those that follow an operation of another range
-	// and so cannot be executed yet. A rejected operation leaves no record in the log, and only the record of a
-	// later operation proves that it was already evaluated.
+	// Check every operation whose key is in this range for an earlier attempt, even those that cannot run yet
+	// because they follow an operation for another range. A rejected operation leaves no record in the log, so
+	// only the record of a later operation proves that it was already evaluated.
 	all, prefix := a.sequenced.records, 0
 	for prefix < len(all) && r.cfg.KeyRange.Contains(all[prefix].Position) {
 		prefix++
@@ -97,9 +98,9 @@ func (r *Leader) completeRetry(a *Append, known []producers.Result, at ident.Tim
 	r.completeAfterCommit(p, ruleEarlyAnswer)
 }
 
-// appliedOps returns a copy of the operations that were executed. It is kept when they are acknowledged before
-// they commit, in case they must be retried. Operations that wrote nothing are replaced with gets instead of
-// being removed, so that the others keep their sequence numbers.
+// appliedOps returns a copy of the key operations that an append executed. The leader keeps the copy when it
+// acknowledges the append before it commits, in case the append must be retried. Operations that wrote nothing
+// are replaced with gets instead of being removed, so that the others keep their sequence numbers.
 func appliedOps(ops []KeyWrite, outcomes []KeyOutcome) []KeyWrite {
 	ops = CloneOps(ops[:len(outcomes)])
 	for i := range ops {
@@ -110,9 +111,10 @@ func appliedOps(ops []KeyWrite, outcomes []KeyOutcome) []KeyWrite {
 	return ops
 }
 
-// retries returns the appends that must be submitted to retry this one, which is normally just one copy of it.
-// If its key operations were already acknowledged, each write gets an append of its own. A combined append
-// might execute only some of them, for example after a split, and no caller would be left to submit the rest.
+// retries returns the appends to submit in order to retry this append. Normally that is a single copy of it. If
+// its key operations were already acknowledged to the client, each write gets an append of its own: a combined
+// append might execute only some of them, for example after a split, and no caller would be left to submit the
+// rest.
 func (a *Append) retries(returned bool) (list []Append) {
 	if !a.acked || a.Ops == nil {
 		return []Append{*a}

@@ -9,16 +9,17 @@ import (
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
-// Values is the driver's cache of committed values. Its methods must not block.
+// Values is the broker's in-memory cache of the committed values of keys. Its methods must not block.
 type Values interface {
-	// Get sets v to the value of key that has v.Version, and reports whether it is cached.
+	// Get looks up the version of the key that v.Version names. If that version is cached, Get stores its value
+	// in v and returns true.
 	Get(key []byte, v *cache.Value) bool
-	// Put adds a copy of v.
+	// Put adds a copy of a key's value to the cache.
 	Put(key []byte, v *cache.Value)
 }
 
-// Load is a committed record that a key operation needs and that is not in memory. The driver reads it and sets
-// Value. It leaves Value zero if the record is no longer in the log.
+// Load is a request to read from disk a committed record that a key operation needs. The code that drives the
+// Leader reads the record and sets Value, or leaves Value zero if the record is no longer in the log.
 type Load struct {
 	Key     []byte
 	Version keyindex.Version

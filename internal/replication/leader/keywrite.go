@@ -82,19 +82,19 @@ type KeyWrite struct {
 	// Delta is the amount to add.
 	Delta int64
 	// Number, if not nil, holds the producer ID, session and sequence number by which retries are deduplicated.
-	// Key writes may be applied in any order, so it must not require an earlier sequence number to be in the
-	// log (its Prev must equal its Floor).
+	// Key writes may be applied in any order, so Number must not name an earlier write that has to be in the
+	// log first. NumberOf returns such a value, in which Prev equals Floor.
 	Number *batch.Producer
 	// ID is the digest of the write's message ID, or zero. Set it with Identify.
 	ID producers.MessageID
 }
 
 // Identify gives the write a message ID: within the duplicate window, a later write with the same key, kind of
-// change and ID changes nothing and returns the result of this one. Key and Change must be set.
+// change and ID changes nothing and returns the result of this one. The Key and Change fields must be set.
 //
-// Nodes below feature level producers.Level deduplicate only by producer. For them, Identify also sets Number
-// to a single-use producer derived from the ID, unless the caller has set it. From that level on, the leader
-// does not store this producer.
+// Older nodes (below feature level producers.Level) deduplicate only by producer ID. For them, Identify also
+// sets the Number field to a single-use producer derived from the message ID, unless the caller has set it.
+// Newer leaders do not store this producer.
 func (w *KeyWrite) Identify(id []byte) error {
 	if len(id) > producers.MaxMessageIDBytes {
 		return status.New(status.InvalidArgument, "a message ID must have at most %d bytes, got %d", producers.MaxMessageIDBytes, len(id))
@@ -222,8 +222,8 @@ func (w *KeyWrite) expiry(at ident.Timestamp) ident.Timestamp {
 // completeRead completes a request that appends nothing, such as a get or a rejected write, once the records
 // that it read are committed. Even a rejection reveals the key's state, so it must be linearizable. Without a
 // valid lease, completeRead first appends an empty control record, whose commit proves that this process was
-// still the leader. It also appends one if the tick argument is set, which means that the result depends on an
-// expiry that the log's clock has not reached yet.
+// still the leader. It also appends one if the tick argument is set. That means that the result treats a key as
+// expired, although no record in the log has an append time that late yet.
 func (r *Leader) completeRead(p pending, tick bool, at ident.Timestamp) error {
 	if tick || !r.log.Leased() && !r.breaks(ruleKeyRefusal) {
 		if err := r.appendTimeRecord(at); err != nil {
@@ -234,14 +234,14 @@ func (r *Leader) completeRead(p pending, tick bool, at ident.Timestamp) error {
 	return nil
 }
 
-// appendTimeRecord appends an empty control record that advances the log's clock to the given time. A key
-// counts as expired only once that clock has reached its expiry, so that all replicas agree (K6).
+// appendTimeRecord appends an empty control record with the given append time. A key counts as expired only
+// once the log has a record appended at or after its expiry, so that all replicas agree (K6).
 func (r *Leader) appendTimeRecord(at ident.Timestamp) error {
 	return r.appendControl(at, pending{a: r.internalAppend(func(error) {})}, &batch.Record{})
 }
 
-// Tick advances log time to the present by appending a control record, and calls done when that is committed or
-// has failed.
+// Tick appends a control record with the current time, so that all replicas agree on which keys have expired by
+// now. It calls the done callback when the record is committed or has failed.
 func (r *Leader) Tick(done func(error)) error {
 	return r.appendControl(r.now(), pending{a: r.internalAppend(done)}, &batch.Record{})
 }

@@ -84,8 +84,8 @@ type Env interface {
 	Outdated(ident.SegmentID) bool
 	// Level returns the cluster's feature level.
 	Level() int
-	// Refusal returns the error with which the local store rejected the last append. Failure returns the error
-	// that stopped the store permanently.
+	// Refusal returns the error with which the local store rejected the last append. The Failure method returns
+	// the error that stopped the store permanently.
 	Refusal() error
 	Failure() error
 	// Limit counts a hit of the named limit in the metrics.
@@ -94,8 +94,8 @@ type Env interface {
 	Fault(what string, err error)
 }
 
-// SegmentMaps maintains, for logs with a key index, a map per segment from each key to the offsets of its
-// records.
+// SegmentMaps maintains an index for each segment that maps every key to the offsets of its records. It is used
+// for log topics that can be read by key.
 type SegmentMaps interface {
 	Begin(id ident.SegmentID, base ident.Offset)
 	Append(id ident.SegmentID, b []byte) error
@@ -135,11 +135,11 @@ type Leader struct {
 	cfg Config
 	log Log
 
-	// open is set while appends go straight to the log. Otherwise they wait in queue.
+	// open is set while new appends go straight to the log. Otherwise they are queued.
 	open  bool
 	queue []Append
-	// pending holds the uncommitted appends, and the responses that must wait for them to commit. orphaned
-	// holds such entries from before this process last lost leadership, until their outcome is known.
+	// pending holds the uncommitted appends, and the responses that must wait for them to commit. When this
+	// process loses leadership, these entries move to the orphaned field until their outcome is known.
 	pending, orphaned pendingQueue
 	pendingBuf        pendingQueue // backing array of pending; see addPending
 	token             uint64
@@ -150,8 +150,8 @@ type Leader struct {
 	onDrained func()
 
 	first ident.Timestamp // time of the open segment's first append, or 0
-	// end is the offset after the last batch passed to the log. rollbacks counts how often a truncation has
-	// lowered it.
+	// The end field is the offset after the last batch passed to the log. The rollbacks field counts how often
+	// a truncation has lowered that offset.
 	end       ident.Offset
 	rollbacks int
 	// producers is the deduplication state. It is nil until it has been recovered.
@@ -166,16 +166,16 @@ type Leader struct {
 	// ranges, or zero. In a later epoch another leader may have appended, so both must then be recovered from
 	// the log.
 	inherited ident.Epoch
-	// skipGraceUntil is the append time up to which compacted segments are trimmed at once, instead of being
-	// kept for slow readers; see SkipGrace.
+	// skipGraceUntil lets compacted segments be deleted at once, instead of being kept for slow readers, if
+	// their records were appended no later than this time; see SkipGrace.
 	skipGraceUntil ident.Timestamp
 
-	// probing is set while the driver checks that the control plane is reachable before a roll. rollReason is
+	// probing is set while a segment roll waits for a check that the control plane is reachable. rollReason is
 	// the reason for that roll.
 	probing    bool
 	rollReason RollReason
-	// ending is non-nil while the range is being frozen for a split or merge. It is called with the catalog
-	// proposal that seals the range's log; see Freeze.
+	// ending is the callback passed to Freeze, which receives the catalog proposal that seals the range's log.
+	// It is non-nil only while the range is being frozen for a split or merge.
 	ending func(quorum.Proposal)
 	// ended is the reason why the range accepts no more appends. It is ErrMoved after a split or merge.
 	ended error
@@ -201,7 +201,8 @@ const (
 	RetryInterval = 30 * time.Millisecond
 	// AppendTimeout is how long an append waits for a leader or for a quorum.
 	AppendTimeout = 10 * time.Second
-	// diskFullBackoff is how long a leader whose disk was full leaves the range to other stores.
+	// diskFullBackoff is how long a leader whose disk was full waits before it campaigns again, so that another
+	// store can take over.
 	diskFullBackoff = 2 * time.Second
 	// deposedBackoff is how long a former leader refrains from campaigning. Its successor needs that time,
 	// because it must wait for the old leases to expire.
@@ -211,7 +212,8 @@ const (
 // Work lists the tasks that a Leader needs from its driver. The driver performs them before it releases the
 // lock, or starts them in the background if they block. None of them calls the Log synchronously.
 type Work struct {
-	// Recover, if not zero, asks the driver to run a Recovery for this epoch and then call Recovered.
+	// Recover, if not zero, is a leader epoch for which the driver must rebuild the producer state and key
+	// index from the log (see Recovery) and then call Recovered.
 	Recover ident.Epoch
 	// ProbeControlPlane asks the driver to check that the control plane is reachable and then call
 	// OnControlPlaneProbe.
@@ -240,7 +242,8 @@ type Forward struct {
 	Append
 }
 
-// Work returns and clears the outstanding tasks. some is false if there are none.
+// Work returns and clears the tasks that the Leader's caller must perform. The boolean result is false if there
+// are none.
 func (r *Leader) Work() (w Work, some bool) {
 	w = r.work
 	some = w.Recover != 0 || w.ProbeControlPlane || w.Refresh || w.Retry || w.Yield || w.StateChanged ||

@@ -109,10 +109,10 @@ func (a *Append) cloneForRetry() Append {
 	return next
 }
 
-// lineMessages returns a message ID for every record in a batch of a bulk upload. Below feature level
-// producers.Level, uploads were deduplicated by per-record IDs derived from the upload's idempotency key. A
-// record without an ID of its own gets that derived ID, so that an upload first tried before the upgrade is
-// still deduplicated.
+// lineMessages returns a message ID for every record in a batch of a bulk upload. A record without an ID of its
+// own gets one derived from the upload's idempotency key. Older nodes (below feature level producers.Level)
+// deduplicated uploads by these derived IDs, so an upload first tried before a cluster upgrade is still
+// deduplicated.
 func (a *Append) lineMessages() []producers.Message {
 	var in batch.Reader
 	if in.Reset(a.Batch) != nil {

@@ -55,8 +55,9 @@ func (r *Leader) OnAppendResult(res quorum.Result) {
 	}
 }
 
-// completePending reports the outcome of an uncommitted append or a waiting response to its caller. It does
-// nothing for an entry without a callback.
+// completePending reports a request's outcome to its caller. The request is an append that was waiting to
+// commit, or one whose response was waiting for earlier appends. It does nothing if the request has no
+// callback.
 func (r *Leader) completePending(p *pending, err error) {
 	if p.a.Done == nil {
 		return
@@ -72,7 +73,7 @@ func (r *Leader) completePending(p *pending, err error) {
 }
 
 // outcomeError returns the error for an append that the disk rejected or whose outcome is unknown. For a
-// rejected append it also rolls back the derived state.
+// rejected append it also undoes the append's effects on the producer state and the key index.
 func (r *Leader) outcomeError(res quorum.Result) error {
 	if res.Outcome == quorum.Rejected {
 		r.rollBack(res.Base)
@@ -85,9 +86,9 @@ func (r *Leader) outcomeError(res quorum.Result) error {
 		"the range lost its leader before the append was confirmed; it may or may not have been committed")
 }
 
-// requeue queues an append again after its segment was sealed without it, so that it is validated again. To
-// preserve order, it goes after other such appends and before all new ones. The batch is copied, because
-// replication may still be sending the old bytes.
+// requeue queues an append for a retry because its segment was sealed before it committed. The append is then
+// validated again. To preserve order, it goes after other such retries and before all new appends. The batch is
+// copied, because replication may still be sending the old bytes.
 func (r *Leader) requeue(p *pending) {
 	switch {
 	case p.a.Done == nil:
@@ -100,9 +101,10 @@ func (r *Leader) requeue(p *pending) {
 		p.a = p.a.cloneForRetry()
 	}
 	if p.a.acked && p.a.sequenced != nil && p.a.Ops == nil {
-		// The write was acknowledged before it committed, so the producer may since have declared its sequence
-		// number complete or started a new session. A rollback undoes neither, and the retry would be
-		// discarded. Rebuild the deduplication state from the log instead.
+		// This write was acknowledged before it committed and must now be retried. Meanwhile the producer may
+		// have declared its sequence number complete or started a new session. Rolling back the log undoes
+		// neither, so deduplication would discard the retry. Rebuild the deduplication state from the log
+		// instead.
 		r.producers = nil
 	}
 	retries, loads := p.a.retries(true), r.committedValues(p.read)

@@ -35,10 +35,10 @@ func (r *Leader) ExportState(p *Parents, parent *catalog.Range) {
 	}
 }
 
-// Inherit initializes a child range from its parents' state, which saves replaying their logs. It applies only
-// if this process is the child's first leader, and the state is valid only in the epoch of cr. Any state that
-// cannot be inherited is recovered from the log later. Inherit reports whether there is producer state, which
-// should soon be written to the child's own log.
+// Inherit initializes a child range from its parents' in-memory state, which saves replaying their logs. It
+// applies only if this process is the child's first leader, and the state is valid only in the epoch of the
+// given catalog entry. Any state that cannot be inherited is recovered from the log later. Inherit reports
+// whether there is producer state, which should soon be written to the child's own log.
 func (r *Leader) Inherit(p *Parents, cr *catalog.Range) bool {
 	parents := len(cr.Parents)
 	if parents == 0 || cr.Owner != r.cfg.Self && !r.breaks(ruleParentOwner) || r.breaks(ruleInherit) {

@@ -10,7 +10,8 @@ import (
 // pending is an uncommitted append, or a response that must wait until the appends before it are committed
 // (I13).
 type pending struct {
-	// token identifies the append to the log, and increases with each one. It is zero for a waiting response.
+	// token is an increasing ID that matches the append with its replication result. It is zero if this entry
+	// is only a response that waits for earlier appends to commit.
 	token     uint64
 	base, end ident.Offset // offsets of the append
 	batch     []byte
@@ -18,8 +19,9 @@ type pending struct {
 	at        ident.Timestamp
 	res       Result
 	err       error
-	// cache is set if the batch's values go into the value cache when it commits. load is set if the append has
-	// no result yet, because the driver must first read the records that it needs; see Work.Load.
+	// The cache flag is set if the batch's values go into the value cache when it commits. The load flag is set
+	// if the append has no result yet, because the records that it needs must first be read from disk; see
+	// Work.Load.
 	cache, load bool
 	// read holds the existing values that the key operations have read, if the topic acknowledges writes before
 	// they commit. A retry after a rollback reuses them. If it had to wait for the disk, later writes of the
@@ -27,7 +29,8 @@ type pending struct {
 	read []Load
 }
 
-// pendingQueue holds pending entries in log order. The first entry is always an append.
+// pendingQueue holds, in log order, the uncommitted appends and the responses that wait for them to commit. The
+// first entry is always an append.
 type pendingQueue []pending
 
 // take removes and returns the oldest uncommitted append, if it has the given token, along with the responses
@@ -83,8 +86,8 @@ func (r *Leader) Shrink() (again ident.Timestamp) {
 	return r.now() + ident.Timestamp(idleExpiryInterval.Microseconds())
 }
 
-// completeAfterCommit completes p, which appends nothing, once all appends before it are committed. If a test
-// has disabled the given safety rule, it completes p at once.
+// completeAfterCommit completes a request that appends nothing, once all appends before it are committed. If a
+// test has disabled the given safety rule, it completes the request at once.
 func (r *Leader) completeAfterCommit(p pending, unless rule) {
 	if len(r.pending) == 0 || r.breaks(unless) {
 		r.completePending(&p, p.err)

@@ -51,9 +51,10 @@ func (r *Leader) Recovery(t *catalog.Topic, log Segments, workers *Workers) Reco
 	return x
 }
 
-// Producers rebuilds the range's producer state. Every segment starts with a snapshot of it, so the last
-// non-empty segment is normally enough. Earlier segments are read only if a crash cut that snapshot short, and
-// the parents only if the range has no complete state of its own.
+// Producers rebuilds the range's producer deduplication state. Every segment starts with a snapshot of that
+// state, so replaying the last non-empty segment is normally enough. Earlier segments are read only if a crash
+// left that snapshot incomplete. The parent ranges are read only if this range has no complete snapshot of its
+// own.
 func (x *Recovery) Producers() (*producers.State, error) { return x.producersOf(x.Range) }
 
 func (x *Recovery) producersOf(cr *catalog.Range) (*producers.State, error) {
@@ -82,8 +83,8 @@ func (x *Recovery) producersOf(cr *catalog.Range) (*producers.State, error) {
 	return childProducers(parents, cr.ID, cr.KeyRange, last, x.broken)
 }
 
-// producersIn replays a segment from its last complete snapshot. It returns nil if the segment does not contain
-// the whole state.
+// producersIn rebuilds the producer state by replaying a segment from its last complete snapshot. It returns
+// nil if the segment does not contain the whole state.
 func (x *Recovery) producersIn(cr *catalog.Range, g *catalog.OpenSegment) (*producers.State, error) {
 	// If a crash left the last producer snapshot incomplete, fall back to the previous one. No data follows an
 	// incomplete snapshot, so replaying the log up to its start yields the same state.
@@ -152,8 +153,8 @@ func (x *Recovery) lastSnapshot(cr *catalog.Range, g *catalog.OpenSegment, end i
 	return base, nil
 }
 
-// childProducers derives a range's producer state from those of its one or two parents. last is the parents'
-// final log time.
+// childProducers derives a range's producer state from the states of its one or two parent ranges. Its "last"
+// argument is the latest append time in the parents' logs.
 func childProducers(parents []*producers.State, id ident.RangeID, keyRange keyspace.KeyRange, last ident.Timestamp, broken rule) (*producers.State, error) {
 	if len(parents) == 1 {
 		return parents[0].Child(id, keyRange)

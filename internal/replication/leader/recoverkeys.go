@@ -95,8 +95,8 @@ func (x *Recovery) newReplay(index *keyindex.Index, log []segmentSpan) *parallel
 	return f
 }
 
-// bounds samples the log and returns the keys at which to partition it. A poor sample only unbalances the
-// workers.
+// bounds samples the log and returns the keys at which to divide the key index among the replay workers. A poor
+// sample only unbalances the workers.
 func (x *Recovery) bounds(log []segmentSpan, records ident.Offset, parts int) (bounds [][]byte) {
 	const batches, each = 32, 64
 	var keys [][]byte
@@ -134,7 +134,7 @@ func (f *parallelReplay) begin(e keyindex.Extent) error {
 	return nil
 }
 
-// replay applies the batches to every partition.
+// replay applies the batches to every worker's partition of the key index.
 func (f *parallelReplay) replay(list [][]byte) error {
 	work := func(i int) error {
 		for _, b := range list {

@@ -13,14 +13,16 @@ func SegmentsBefore(cr *catalog.Range, to ident.Offset) (n int) {
 	return n
 }
 
-// SnapshotHolders returns the active ranges that must have a producer snapshot in their open segment (see
-// HasSnapshot) before the last sealed segment of cr is trimmed. That segment may hold the only copy of their
-// producer state. Descendants with sealed segments of their own already have a snapshot there.
+// SnapshotHolders returns the active ranges that must write a snapshot of their producer state (see
+// HasSnapshot) before the given range's last sealed segment is deleted. That segment may hold the only copy of
+// their producer state. Descendant ranges with sealed segments of their own are omitted, because those segments
+// contain a snapshot.
 func (r *Leader) SnapshotHolders(t *catalog.Topic, cr *catalog.Range) (list []*catalog.Range) {
 	if r.breaks(ruleKeepState) {
 		return nil
 	}
-	// After a split and a merge, a descendant is reachable by several paths.
+	// Visit each descendant range only once: after a split followed by a merge, it is reachable by several
+	// paths.
 	seen := map[ident.RangeID]bool{}
 	var look func(*catalog.Range)
 	look = func(cr *catalog.Range) {

@@ -154,7 +154,8 @@ func (r *Leader) Freeze(proposed func(quorum.Proposal)) error {
 	return nil
 }
 
-// OnEndProposal passes the proposal that ends the range to the caller of Freeze.
+// OnEndProposal passes the catalog proposal that seals the range for a split or merge to the callback given to
+// Freeze.
 func (r *Leader) OnEndProposal(p quorum.Proposal) {
 	proposed := r.ending
 	if r.ending = nil; proposed == nil {

@@ -68,15 +68,16 @@ type Part struct {
 	Append
 }
 
-// Route assigns an append to its ranges. A batch without keys is assigned round-robin, using the given counter.
-// A batch that spans several ranges is split, preserving record order, unless it is idempotent: then it is
-// rejected and the producer must split it.
+// Route assigns an append to the ranges that own its keys. A batch without keys is assigned round-robin, using
+// the given counter. A batch that spans several ranges is split, preserving record order. If such a batch is
+// from an idempotent producer, it is rejected instead, and the producer must split it.
 func (s *Routes) Route(a *Append, turn uint64) ([]Part, error) {
 	if len(s.ranges) == 1 {
 		return []Part{{0, *a}}, nil
 	}
 	if !a.Located {
-		// The topic was split after the batch was validated, so its key span is not known yet.
+		// The topic had one range when the batch was validated, so its keys were not hashed. It has been split
+		// since. Validate the batch again to find the key range that it covers.
 		a.Records, a.messages = 0, a.messages[:0]
 		limits := batch.Limits{MaxValue: int(s.topic.Settings.MaxValueBytes), Span: &a.Span, Each: a.noteRecord}
 		if _, err := batch.Validate(a.Batch, limits); err != nil {
@@ -222,9 +223,9 @@ func (a *Append) markAmbiguous(err error) error {
 	case err == nil || !a.Ambiguous:
 		return err
 	case AsRejection(err) != nil, status.CodeOf(err) == status.ConditionFailed && a.ifVersion():
-		// These errors hold even if an earlier attempt is still in flight. After a Rejection, the producer
-		// retries with the same sequence numbers and is deduplicated. After a version mismatch, the earlier
-		// attempt fails too, because versions only increase.
+		// These errors remain accurate even if an earlier attempt of the append is still in flight. After a
+		// Rejection, the producer retries with the same sequence numbers and is deduplicated. After a version
+		// mismatch, the earlier attempt fails too, because versions only increase.
 		return err
 	}
 	return UnknownOutcome("an earlier attempt got no response, and the retry failed", err)

@@ -17,7 +17,7 @@ const (
 	ruleOrder       // an out-of-order batch is rejected
 	ruleFenced      // an older session is fenced
 	ruleEarlyAnswer // a duplicate is acknowledged only after the original commits
-	ruleDiscard     // truncation rolls back the derived state
+	ruleDiscard     // truncation rolls back the state built from the removed records
 	ruleSnapshot    // every segment starts with a producer snapshot
 	ruleInherit     // a child range inherits its parent's producers
 	ruleMerge       // a merge keeps the producers of both parents
@@ -27,21 +27,21 @@ const (
 	ruleKeyAppended  // a condition sees uncommitted appends
 	ruleKeyCommitted // a get sees only committed records
 	ruleKeyWait      // a rejection waits for the records it depends on to commit
-	ruleKeyTick      // an expiry is reported only after log time reaches it
+	ruleKeyTick      // a key expires only once the log has a record of that time
 	ruleKeyCurrent   // a get is linearizable
 	ruleKeyRefusal   // a rejection is linearizable
 	ruleKeyDiscard   // truncation rolls back the key index
 	ruleKeyInherit   // a range's index includes the keys of its ancestors
-	ruleKeyCopy      // a compacted copy is still live when it is appended
+	ruleKeyCopy      // compaction never copies a record that has been overwritten
 	ruleKeySharers   // a segment is trimmed only if no descendant needs it
 	ruleKeyOrder     // a tombstone is trimmed after the value that it deletes
-	ruleSumAppended  // an add sees uncommitted appends
+	ruleSumAppended  // a counter increment sees uncommitted appends
 )
 
 // breaks reports whether a test has disabled the rule.
 func (r *Leader) breaks(x rule) bool { return x != ruleNone && r.cfg.broken == x }
 
-// ignoresDecision reports whether a test has disabled the rule that led to v.
+// ignoresDecision reports whether a test has disabled the safety rule behind the given deduplication decision.
 func (r *Leader) ignoresDecision(v *producers.Evaluation) bool {
 	switch r.cfg.broken {
 	case ruleRetry:

@@ -31,8 +31,9 @@ func (n *sequenced) release() {
 	}
 }
 
-// collectSequences sets up limits so that validating the batch also collects each record's sequence number and
-// position. In an idempotent batch even keyless records have a position, so the span covers all records.
+// collectSequences adds a hook to the given validation limits that collects each record's sequence number and
+// position in the keyspace. In an idempotent batch even records without a key have a position, so the batch's
+// key range covers all of its records.
 func (a *Append) collectSequences(limits *batch.Limits) error {
 	fields, err := batch.ProducerOf(a.Batch)
 	if err != nil {
@@ -62,7 +63,8 @@ func NumberOf(id [16]byte, session, sequence, floor uint64) *batch.Producer {
 type Rejection struct {
 	// Err holds the code and the message.
 	Err *status.Error
-	// Cuts, for range_moved, lists the range boundaries as in Result.Cuts.
+	// Cuts lists the boundaries between the topic's key ranges, at which the producer must split its batches.
+	// It is set if the error code is range_moved.
 	Cuts []ident.Position
 	// Appended, for partial_duplicate, lists the batch's sequence numbers that must not be sent again. They are
 	// in the log already, or the producer has declared them completed or abandoned.
@@ -88,9 +90,10 @@ func moved(t *catalog.Topic) *Rejection {
 	}
 }
 
-// checkSequences checks an idempotent batch against the producer state at the given log time. It returns false
-// if the batch should be appended. Otherwise the batch is a duplicate or is rejected, and it completes once the
-// log so far is committed, because the decision depends on it (I13).
+// checkSequences checks an idempotent batch's sequence numbers against the producer state at the given time. It
+// returns false if the batch should be appended. Otherwise the batch is a duplicate or is rejected. That
+// decision may be based on uncommitted records, so the response waits until everything appended so far is
+// committed (I13).
 func (r *Leader) checkSequences(a *Append, at ident.Timestamp) (answered bool) {
 	v := r.producers.Evaluate(&a.sequenced.fields, a.sequenced.records, at)
 	p := pending{a: *a}

@@ -85,7 +85,8 @@ func (r *Leader) resume() {
 }
 
 // reloadState discards the in-memory state and recovers it from the log once no append is pending. A key index
-// is rebuilt from sealed segments only, so a range that has one resigns, which leads to a new segment.
+// can be rebuilt only from sealed segments. If the range has one, the leader therefore resigns, so that the
+// next election seals the open segment.
 func (r *Leader) reloadState() {
 	keyed := r.keys != nil
 	r.producers, r.keys = nil, nil

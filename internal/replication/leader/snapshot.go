@@ -8,8 +8,9 @@ import (
 // snapshot tracks the producer snapshots in the open segment. One is written at the start of the segment and
 // more at intervals, so that a new leader has little to replay.
 type snapshot struct {
-	// written is set if the open segment contains a snapshot of the producer state, and end is then the offset
-	// after that snapshot. next is the segment size in bytes at which another snapshot is due.
+	// The written flag is set if the open segment contains a snapshot of the producer state. The end field is
+	// then the offset after that snapshot. The next field is the segment size in bytes at which another
+	// snapshot is due.
 	written bool
 	end     ident.Offset
 	next    uint64

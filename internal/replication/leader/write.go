@@ -45,8 +45,9 @@ func (r *Leader) submit(a Append) error {
 	return r.enqueue(a)
 }
 
-// checkKeyMemory rejects a batch, which may add keys, while the key indexes are at their memory limit. Key
-// operations are checked one by one, so that deletes and writes to existing keys are allowed.
+// checkKeyMemory rejects a batch of records while the key indexes are at their memory limit, because the batch
+// may add keys. Key operations such as puts and deletes are checked individually instead, so that deletes and
+// writes to existing keys still succeed.
 func (r *Leader) checkKeyMemory(a *Append) error {
 	if r.keys == nil || a.Fences || len(a.Ops) > 0 {
 		return nil
@@ -113,7 +114,8 @@ func (r *Leader) tryAppend(a *Append) bool {
 	return true
 }
 
-// afterAppend does the bookkeeping for a client's append that is in the log and in the producer state.
+// afterAppend does the remaining bookkeeping after a client's batch has been appended to the log and recorded
+// in the producer state.
 func (r *Leader) afterAppend(a *Append, at ident.Timestamp) {
 	if a.Accepted != nil {
 		a.Accepted.Store(true)

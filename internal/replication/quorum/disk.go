@@ -105,8 +105,8 @@ func (r *Range) handleDiskFull(c *replica, w pendingWrite, serial uint64) {
 	}
 }
 
-// isSoleReplica reports whether this process leads c's segment and c is its only replica. A batch that the
-// local disk rejects then exists nowhere else.
+// isSoleReplica reports whether the given local replica is its segment's only replica and this process leads
+// that segment. A batch that the local disk rejects then exists nowhere else.
 func (r *Range) isSoleReplica(c *replica) bool {
 	return r.active != nil && r.active.seg.ID == c.seg.ID && len(r.active.seg.Replicas) == 1 && (r.state == Serving || r.state == Frozen)
 }
@@ -194,8 +194,8 @@ func (r *Range) completeSeal(c *replica) {
 	}
 }
 
-// maxClosed limits the list of locally sealed segments. All segments older than the list are treated as sealed
-// too, so that a late message cannot recreate one.
+// maxClosed limits how many IDs of locally sealed segments a range remembers. All segments older than the
+// remembered ones are treated as sealed too, so that a late message cannot recreate one.
 const maxClosed = 128
 
 func (r *Range) isClosed(id ident.SegmentID) bool {
@@ -231,7 +231,7 @@ func (r *Range) Trimmed(start ident.Offset) {
 	r.finishing = slices.DeleteFunc(r.finishing, func(s *stream) bool { return s.tail.End <= start })
 }
 
-// Observe reports how the catalog sealed one of this store's segments.
+// Observe tells the range that the catalog has sealed one of this store's segments, and at which end offset.
 func (r *Range) Observe(now Instant, id ident.SegmentID, seal catalog.Seal) {
 	r.advanceClock(now)
 	r.learnSeal(id, seal)
@@ -282,14 +282,14 @@ type pendingLoad struct {
 	id      uint64
 	segment ident.SegmentID
 	from    ident.Offset
-	// request is the Fetch message that the read responds to. It is zero if the read is for catching up a slow
-	// follower, and the field named "to" is then that follower's store.
+	// request is the Fetch message that this disk read serves. It is zero if the read is for catching up a slow
+	// follower instead. The field named "to" identifies that follower's store.
 	request Message
 	to      ident.StoreID
 }
 
-// Loaded completes a Load with the whole batches that were read, or with none if the read failed. The batches
-// may extend past the durable tail.
+// Loaded delivers the result of a disk read requested in Ready.Loads: the whole batches that were read, or none
+// if the read failed. The batches may extend past the end of the replica's durable data.
 func (r *Range) Loaded(now Instant, id uint64, batches [][]byte) {
 	r.advanceClock(now)
 	i := slices.IndexFunc(r.loads, func(l pendingLoad) bool { return l.id == id })

@@ -11,8 +11,9 @@ import (
 type election struct {
 	responses []Message // one per replica; Kind is zero until that store responds
 	sentAt    Instant
-	// durableSum and progressAt detect a stalled repair. durableSum is the sum of the replicas' durable end
-	// offsets, and progressAt is when that sum last grew.
+	// durableSum and progressAt detect when a candidate has stalled in copying the longest replica to the other
+	// stores. durableSum is the sum of the replicas' durable end offsets, and progressAt is when that sum last
+	// grew.
 	durableSum ident.Offset
 	progressAt Instant
 }
@@ -198,8 +199,9 @@ func (r *Range) serveEarly() {
 	r.serve(opened)
 }
 
-// retryPending handles the timeouts of a failover or proposal: it resends fences, abandons a stalled repair, or
-// asks for another catalog read.
+// retryPending handles timeouts during an election or while a catalog command is pending. It resends Fence
+// requests, abandons an election that has stalled in copying data between replicas, or asks for another catalog
+// read.
 func (r *Range) retryPending() {
 	switch {
 	case r.state == Fencing && r.now >= r.election.sentAt.Add(r.cfg.Retry):

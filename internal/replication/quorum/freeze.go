@@ -13,8 +13,8 @@ import (
 type pendingProposal struct {
 	Proposal
 	tail Tail
-	// proposedAt is when the command was proposed. checkedAt starts equal to it and advances with each periodic
-	// catalog read.
+	// proposedAt is when the command was proposed. checkedAt is when the catalog was last polled for its
+	// outcome, or equals proposedAt before the first poll.
 	proposedAt, checkedAt Instant
 }
 
@@ -89,8 +89,8 @@ func (r *Range) rollKind(t Tail) ProposalKind {
 	return ProposeRoll
 }
 
-// propose emits a command that seals the open segment at t. A retry compares the same catalog state, so at most
-// one attempt is applied.
+// propose emits a catalog command that seals the open segment at the given end position. The command is a
+// compare-and-set, so even if it is retried, at most one attempt is applied.
 func (r *Range) propose(k ProposalKind, t Tail) {
 	v := r.view.Range
 	r.proposals++
@@ -121,7 +121,7 @@ func (r *Range) Outcome(now Instant, o Outcome) {
 	r.resolveProposal(&o.View, o.Status == ProposalRejected)
 }
 
-// OnCatalogRead delivers the view that Ready.ReadCatalog asked for.
+// OnCatalogRead delivers the range's catalog entry from the linearizable read that Ready.ReadCatalog requested.
 func (r *Range) OnCatalogRead(now Instant, v View) {
 	r.advanceClock(now)
 	r.resolveOrphans(&v)
@@ -149,9 +149,9 @@ func (r *Range) resolveProposal(v *View, refused bool) {
 		r.repropose(refused)
 	case now.Owner == r.cfg.Self && now.Epoch == target && now.Version == was.Version+1 &&
 		(p.Kind != ProposeGrant || target > r.servedEpoch):
-		// The catalog has applied the proposal. The comparison with servedEpoch guards against a stale catalog
-		// entry that shows an epoch in which this process has already served. Serving in it again would assign
-		// the same offsets twice.
+		// The catalog has applied the proposal. Also check that this process has not served in the entry's
+		// epoch before, as it may have if the entry is stale. Serving in the same epoch again would assign the
+		// same offsets twice.
 		r.openNextSegment(v)
 	case !r.transferTarget.Process.IsZero() && now.Owner == r.transferTarget && now.Epoch == target:
 		r.stepDown(Transferred)
@@ -194,8 +194,8 @@ func (r *Range) openNextSegment(v *View) {
 	r.serve(opened)
 }
 
-// endRange moves to Ended after a split or merge. If this process ended the range, it keeps replicating the
-// last segment and its seal.
+// endRange moves the range to the Ended state after a split or merge. If this process made the split or merge,
+// it keeps replicating the last segment until the other stores have sealed it.
 func (r *Range) endRange(v *View) {
 	s := r.active
 	// Uncommitted appends can be retried in order only if this process ended the range. Otherwise other leaders
@@ -269,7 +269,8 @@ func (r *Range) orphan(s *stream) {
 	r.next.ReadCatalog = r.next.ReadCatalog || len(r.orphans.entries) > 0
 }
 
-// resolveOrphans completes the orphaned appends if v shows how their segment was sealed.
+// resolveOrphans completes the appends that were outstanding when this process lost leadership, if the given
+// catalog entry shows where their segment was sealed.
 func (r *Range) resolveOrphans(v *View) {
 	if len(r.orphans.entries) == 0 {
 		return

@@ -12,8 +12,9 @@ import (
 )
 
 const (
-	// maxExceptions limits the ranges that a lease excludes. A store that would have to list more stops
-	// renewing that holder's lease.
+	// maxExceptions limits how many ranges can be excluded from one read lease. A lease covers all ranges that
+	// its holder leads, except those in which the holder has been fenced. A store that would have to exclude
+	// more stops renewing that lease.
 	maxExceptions = 1024
 	// maxHolders limits the number of processes to which a store grants read leases. A process counts towards
 	// the limit until Gone reports that it has exited.
@@ -65,8 +66,8 @@ type grant struct {
 	except []fencedRange // sorted by range
 }
 
-// fencedRange is a range that is excluded from a holder's lease. It includes the expiry of the last lease that
-// still covered the range.
+// fencedRange is a range that is excluded from a process's read lease because a candidate has fenced that
+// process. It records when the last lease that still covered the range expires.
 type fencedRange struct {
 	Exception
 	until Instant
@@ -80,7 +81,8 @@ type heldLease struct {
 	except []Exception
 }
 
-// Exception excludes a range from a lease for all epochs below Epoch.
+// Exception excludes one range from a read lease, which otherwise covers all ranges that its holder leads. It
+// applies while the holder's epoch in that range is below Epoch.
 type Exception struct {
 	Range ident.RangeID
 	Epoch ident.Epoch
@@ -91,8 +93,8 @@ type Renewal struct {
 	Holder catalog.Owner
 	// Sent is the send time on the holder's clock. The response echoes it.
 	Sent Instant
-	// Dropped lists the excluded ranges that the store no longer needs to track, because the holder has stopped
-	// leading them or now leads them in a high enough epoch.
+	// Dropped lists ranges that the store has excluded from this lease and can now forget. The lease holder has
+	// stopped leading them, or now leads them in an epoch to which the exclusion does not apply.
 	Dropped []Exception
 }
 
@@ -159,8 +161,8 @@ func (l *Leases) Grant(now Instant, r Renewal) (a LeaseGrant, ok bool) {
 	return a, true
 }
 
-// grantOf returns the holder's entry, creating it if necessary, or nil if there are too many holders. The
-// caller must hold l.mu.
+// grantOf returns the state of the lease granted to a process, creating it if necessary. It returns nil if too
+// many processes hold leases. The caller must hold l.mu.
 func (l *Leases) grantOf(holder catalog.Owner) *grant {
 	g := l.granted[holder]
 	if g == nil && len(l.granted) < maxHolders {
@@ -218,8 +220,8 @@ func (l *Leases) stopServing(rng ident.RangeID) {
 	}
 }
 
-// fence excludes a range from all future leases of the holder. It returns the time until which an earlier lease
-// may be valid; the fence response must wait until then.
+// fence excludes a range from all future read leases granted to its old leader. It returns the time until which
+// an earlier lease may still be valid. The store must not respond to the candidate's Fence request before then.
 func (l *Leases) fence(now Instant, x Exception, claimant, holder catalog.Owner) Instant {
 	switch {
 	case l == nil, l.cfg.broken == ruleLeaseWait:

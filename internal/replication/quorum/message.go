@@ -45,7 +45,8 @@ const (
 	OK Rejection = iota
 	// StaleEpoch means that the store has promised a higher epoch.
 	StaleEpoch
-	// Gap means that the batches do not start at the replica's tail, which is at Message.Next.
+	// Gap means that the batches do not start where the replica ends. Message.Next holds the offset that the
+	// replica expects.
 	Gap
 	// Diverged means that the batches' running checksum does not match the replica's, or that the segment has a
 	// different writer. It indicates a protocol violation.
@@ -81,14 +82,14 @@ type Message struct {
 	At      ident.Offset
 	Chain   uint64
 	Batches [][]byte
-	// Commit is the leader's commit offset in an Append, and the follower's in an Appended. It applies only to
-	// Segment (R8).
+	// Commit is the sender's commit offset: the leader's in an Append message, and the follower's in the
+	// response. It is valid only for the segment that the message names (R8).
 	Commit ident.Offset
 	// Confirm is the sequence number of the leader's latest request to confirm its leadership for a
 	// linearizable read. The follower echoes it in Appended.
 	Confirm uint64
 
-	// Holder, in a Fence, is the previous leader, which may still hold leases.
+	// Holder is set in a Fence message. It identifies the previous leader, which may still hold read leases.
 	Holder catalog.Owner
 	// Seal, in a Seal message, is the segment's final end offset and checksum, as committed in the catalog.
 	Seal catalog.Seal
@@ -99,7 +100,8 @@ type Message struct {
 	Promise   ident.Epoch
 	// By is the sending process.
 	By ident.Incarnation
-	// Tail is the replica's durable tail. Next is the offset at which it expects the next batch.
+	// Tail describes where the replica's durable data ends. Next is the offset at which the replica expects the
+	// next batch.
 	Tail Tail
 	Next ident.Offset
 }

@@ -14,8 +14,9 @@ const maxRetryInterval = 2 * time.Second
 // peer tracks how far one store has replicated a segment, like Progress in etcd's raft.
 type peer struct {
 	store ident.StoreID // zero if no store is assigned to this position in the replica set
-	// known is set once the store has reported where its replica ends. durable is the end of the data that it
-	// has on stable storage, and next is the offset to send next.
+	// The known flag is set once the store has reported where its replica ends. The durable field is the end of
+	// the data that the store has on stable storage, and the next field is the offset of the next batch to
+	// send.
 	known   bool
 	durable Tail
 	next    ident.Offset
@@ -32,9 +33,9 @@ type peer struct {
 	// loading is set while the next batches for the store are being read or fetched.
 	loading bool
 	commit  ident.Offset // the commit offset that the store has acknowledged
-	// seq is the sequence number of the last message sent. rewound is its value when the leader last went back
-	// to resend from an earlier offset. Responses to messages up to that number are outdated and must not cause
-	// another resend.
+	// seq is the sequence number of the last message sent to the store. rewound is the value that seq had when
+	// the leader last went back to resend from an earlier offset. Responses to messages up to that number are
+	// outdated and must not cause another resend.
 	seq, rewound        uint64
 	sentAt, respondedAt Instant
 	// confirmSent and confirm track the numbered requests by which the leader confirms its leadership for
@@ -46,7 +47,8 @@ type peer struct {
 	followerProcess, tailProcess ident.Incarnation
 }
 
-// replicate sends any batches, heartbeats and seals that are due to each replica of a segment.
+// replicate sends each replica of a segment the messages that are due: batches, heartbeats, or the notice that
+// the segment is sealed.
 func (r *Range) replicate(s *stream) {
 	for i := range s.peers {
 		p := &s.peers[i]
@@ -58,7 +60,7 @@ func (r *Range) replicate(s *stream) {
 }
 
 func (r *Range) replicateTo(s *stream, p *peer) {
-	// Send the seal once the store has all of the segment's batches.
+	// Tell the store to seal its replica once it has all of the segment's batches.
 	if s.sealed != nil && p.known && p.durable.End >= s.tail.End {
 		if r.retryDue(p) {
 			m := r.message(Seal, s, p)
@@ -98,7 +100,7 @@ func (r *Range) replicateTo(s *stream, p *peer) {
 	}
 }
 
-// retryDue reports whether it is time to send the store another probe or seal.
+// retryDue reports whether it is time to resend a request that the store has not responded to.
 func (r *Range) retryDue(p *peer) bool {
 	return p.sendNow || p.seq == 0 || r.now >= p.sentAt.Add(r.retryInterval(p))
 }
@@ -109,7 +111,8 @@ func (r *Range) retryInterval(p *peer) time.Duration {
 	return min(max(r.cfg.Retry, time.Duration(r.now-p.respondedAt)/4), maxRetryInterval)
 }
 
-// rewind resets the next offset to send and enters probing mode.
+// rewind makes the leader resend to a store from an earlier offset, with one message in flight until the store
+// responds.
 func (p *peer) rewind(to ident.Offset) {
 	p.next, p.probing, p.rewound, p.sent = to, true, p.seq, p.durable.Bytes
 }
@@ -124,8 +127,9 @@ func (r *Range) message(k Kind, s *stream, p *peer) Message {
 	}
 }
 
-// sendEmpty sends a heartbeat, which requests the tail and carries the commit offset. It is positioned at the
-// next batch to send, so that a store that has missed batches responds with Gap.
+// sendEmpty sends a heartbeat, which carries the commit offset and asks where the store's replica ends. It also
+// carries the offset of the next batch to send, so that a store that has missed batches notices and responds
+// with Gap.
 func (r *Range) sendEmpty(s *stream, p *peer) {
 	m := r.message(Append, s, p)
 	m.At, m.Chain = s.seg.Base, s.seg.Chain
@@ -310,8 +314,8 @@ func (r *Range) handleAppended(m *Message) {
 }
 
 // updatePeerTail records where a store's durable data ends. It returns false if the store's checksum at that
-// offset differs from the leader's. An offset before the batches in memory cannot be checked, but that part of
-// the log can no longer change.
+// offset differs from the leader's. The check is skipped for offsets older than the batches that the leader has
+// in memory; that part of the log can no longer change.
 func (r *Range) updatePeerTail(s *stream, p *peer, t Tail) bool {
 	if mine, ok := s.tailAt(t.End); ok && mine.Chain != t.Chain || t.End < s.seg.Base {
 		return false
@@ -367,8 +371,8 @@ func (r *Range) reportIncomplete(s *stream) {
 	}
 }
 
-// finished reports whether every replica of the segment has been sealed. If the argument is false, it ignores
-// unassigned positions in the replica set and stores that can no longer replicate the segment.
+// finished reports whether every replica of the segment has been sealed. If its argument is false, it skips
+// replicas that have no store assigned or whose store can no longer replicate the segment.
 func (s *stream) finished(whole bool) bool {
 	for i := range s.peers {
 		if p := &s.peers[i]; !p.sealed && (whole || !p.store.IsZero() && !p.excluded) {

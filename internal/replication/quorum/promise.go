@@ -10,7 +10,7 @@ import (
 // and retry.
 const maxFences = 16
 
-// pendingFence is a Fence request whose response is not due yet.
+// pendingFence is a candidate's request to fence the old leader, to which this store may not respond yet.
 type pendingFence struct {
 	request Message
 	// A store responds to a fence only when its earlier writes are durable and the old leader's lease has
@@ -98,7 +98,8 @@ func (r *Range) respondToFence(f *pendingFence) {
 	r.send(a)
 }
 
-// dropFences drops the pending fences that depend on a failed write. Their candidates retry.
+// dropFences discards the waiting Fence requests whose responses depend on a disk write that has failed. The
+// candidates that sent them will retry.
 func (r *Range) dropFences(serial uint64) {
 	r.fences = slices.DeleteFunc(r.fences, func(f pendingFence) bool { return f.after >= serial })
 }

@@ -12,10 +12,10 @@ type Range struct {
 	cfg Config
 	now Instant
 
-	// Follower state. promise is the highest epoch that this store has promised, and promising is the highest
-	// that has been submitted to the disk. replicas holds the segments that are not sealed locally, and order
-	// lists their IDs in ascending order. A segment is sealed locally if its ID is in the closed list or is at
-	// most closedThrough.
+	// Follower state. This store rejects requests from epochs below the one that it has promised to a
+	// candidate: promise is the highest such epoch, and promising is the highest submitted to the disk. The
+	// replicas map holds the segments that are not sealed locally, and the order slice lists their IDs in
+	// ascending order. A segment is sealed locally if its ID is in the closed list or is at most closedThrough.
 	promise, promising ident.Epoch
 	replicas           map[ident.SegmentID]*replica
 	order              []ident.SegmentID
@@ -23,8 +23,9 @@ type Range struct {
 	closedThrough      ident.SegmentID
 	fences             []pendingFence
 
-	// Disk state. Writes are numbered: serial is the number of the last one issued, and stored that of the last
-	// one completed. pending holds the writes in flight, and writing is their total size in bytes.
+	// Disk state. Each write has a serial number. The serial field is the number of the last write issued, and
+	// the stored field is the number of the last one completed. The pending field holds the writes in flight,
+	// and the writing field is their total size in bytes.
 	serial, stored uint64
 	pending        fifo[pendingWrite]
 	writing        int
@@ -38,7 +39,7 @@ type Range struct {
 	servedEpoch ident.Epoch
 	view        View
 	election    election
-	active      *stream // the open segment, or the segment under repair
+	active      *stream // the segment being replicated as leader or candidate
 	proposal    pendingProposal
 	proposals   uint64
 	// finishing holds the sealed segments that the leader is still replicating to slow stores.
@@ -143,8 +144,8 @@ func (r *Range) Shrink() {
 	}
 }
 
-// Connected reports that a store is reachable again, and makes the leader probe it. The store may have
-// restarted and lost its commit offset, and without new appends it would not otherwise learn it again.
+// Connected tells the range that a store is reachable again, so that the leader contacts it. The store may have
+// restarted and forgotten the commit offset, which it would otherwise not learn until the next append.
 func (r *Range) Connected(now Instant, store ident.StoreID) {
 	r.advanceClock(now)
 	if r.active != nil {

@@ -9,9 +9,9 @@ type pendingRead struct {
 	until       Instant
 }
 
-// Commit returns the commit offset for a leased read, or false if the range is not serving. The caller must do
-// its lookup first and call Leased afterwards. In the opposite order, the lease could expire and another leader
-// could append before the lookup (R9).
+// Commit returns the commit offset for a read that relies on the leader's lease, or false if the range is not
+// serving. The caller must read its data first and check the lease with Leased afterwards. In the opposite
+// order, the lease could expire and another leader could append before the data is read (R9).
 func (r *Range) Commit() (ident.Offset, bool) {
 	if r.state != Serving && !(r.state == Frozen && r.cfg.breaks(ruleLeaseFrozen)) || r.active == nil {
 		return 0, false

@@ -169,8 +169,8 @@ const (
 
 func (k ProposalKind) String() string { return [...]string{"take", "roll", "end"}[k] }
 
-// Proposal is a catalog command that seals the open segment. It is a compare-and-set on Epoch, Version and
-// Open, so a duplicate has no effect.
+// Proposal is a catalog command that seals the open segment. It is applied only if the range's catalog entry
+// still matches its Epoch, Version and Open fields, so a duplicate has no effect.
 type Proposal struct {
 	Serial  uint64
 	Kind    ProposalKind
@@ -178,7 +178,8 @@ type Proposal struct {
 	Version uint64
 	Open    ident.SegmentID
 	Seal    catalog.Seal
-	// To, if not zero, is the new leader in a ProposeGrant; see TransferLeadership.
+	// To, if not zero, is the process to which this proposal transfers leadership. It is used only with
+	// ProposeGrant.
 	To catalog.Owner
 }
 
@@ -195,8 +196,8 @@ const (
 	ProposalRejected
 )
 
-// Outcome is the result of a Proposal. View must be read after the catalog's response, and is ignored if Status
-// is Unknown.
+// Outcome is the result of a Proposal. Its View field is the range's catalog entry, which must be read after
+// the catalog has responded. View is ignored if Status is Unknown.
 type Outcome struct {
 	Serial uint64
 	Status ProposalStatus

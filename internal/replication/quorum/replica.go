@@ -16,8 +16,8 @@ const maxMarks = 256
 // replica is the local replica of a segment that this store has not sealed yet.
 type replica struct {
 	seg Segment
-	// written is the end of the batches submitted to the disk, and durable is the end of those on stable
-	// storage.
+	// The written field is the end position of the batches submitted to the disk, and the durable field is the
+	// end position of the batches on stable storage.
 	written, durable Tail
 	created          bool // the segment's creation is durable
 	pending          int  // writes in flight
@@ -110,13 +110,14 @@ func (r *Range) replicaFor(m *Message) *replica {
 	return nil
 }
 
-// evictOldest makes space for a replica of the given segment by dropping the oldest replica and reporting it
-// for background repair. It returns false if that replica is not older than the given segment.
+// evictOldest makes space for a replica of a new segment when the range has too many unsealed replicas. It
+// stops tracking the oldest one and reports it for background repair. It returns false if that replica is not
+// older than the new segment.
 //
-// Dropping it is safe: the newer segment was opened only after the older one was sealed in the catalog, so no
-// leader appends to it or recovers it any more. It is unsealed here only because the leader that would have
-// sent the rest is gone. Without eviction, a store that missed the ends of many segments could never follow the
-// range again.
+// This is safe: the new segment was opened only after the old one was sealed in the catalog, so no leader
+// appends to the old one or recovers it any more. It is unsealed on this store only because its leader went
+// away before sending the last batches. Without eviction, a store that missed the ends of many segments could
+// never follow the range again.
 func (r *Range) evictOldest(later ident.SegmentID) bool {
 	oldest := r.order[0]
 	if oldest >= later {

@@ -20,9 +20,9 @@ const (
 	ruleQuorumAck  // an append completes only when a quorum has it
 	// These rules cover how a leader pauses appends while it seals a segment (R4).
 	ruleFreeze     // nothing commits while a proposal is pending
-	ruleUnknown    // a proposal with an unknown outcome keeps the range frozen
+	ruleUnknown    // appends stay paused while a proposal's outcome is unknown
 	ruleSealCommit // the segment is sealed at the commit offset
-	ruleReadSeal   // the seal comes from the catalog, not from the proposal
+	ruleReadSeal   // a sealed segment's end is read from the catalog, not the proposal
 	ruleReturn     // uncommitted appends are returned in order
 	// These rules cover how a store fences an old leader (R6).
 	ruleDurablePromise // a store persists the promised epoch before it responds
@@ -31,19 +31,19 @@ const (
 	// These rules cover how a new leader recovers the open segment (R7).
 	ruleLongest   // recovery picks the longest replica
 	ruleRepair    // a quorum has all recovered batches before the segment is sealed
-	ruleServe     // nothing is served before the seal is committed
+	ruleServe     // a new leader serves only after the old segment is sealed
 	ruleCut       // records past the end of a sealed segment are truncated
 	ruleQuorumAsk // recovery waits until a quorum has fenced the old leader
 	// These rules cover reads from followers (R8).
 	ruleNamedCommit  // a commit offset applies to one segment only
 	ruleReadToCommit // a follower serves only committed records
 	// These rules cover read leases (R9).
-	ruleLeaseWait    // a fence response waits for leases to expire
-	ruleLeaseSend    // the holder counts from the renewal's send time
+	ruleLeaseWait    // a store confirms a fence only after the old leader's lease expires
+	ruleLeaseSend    // a lease's duration counts from when its renewal was sent
 	ruleLeaseMargin  // the holder subtracts a margin for clock drift
-	ruleException    // a lease lists the fenced ranges
+	ruleException    // a lease excludes ranges in which its holder was fenced
 	ruleLeaseProcess // a lease counts only from a process that acknowledged an append
-	ruleLeaseStart   // a restarted process delays fence responses for one lease
+	ruleLeaseStart   // a restarted process waits one lease duration before confirming a fence
 	ruleLeaseFrozen  // a frozen range serves no leased reads
 	ruleConfirm      // a read without a lease is confirmed by a quorum
 	// This rule covers sealed segments (I4, S1).

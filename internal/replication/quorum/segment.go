@@ -14,7 +14,8 @@ type Segment struct {
 	catalog.OpenSegment
 	// Writer is the only process that may append new batches to the segment (I2).
 	Writer catalog.Owner
-	// NotBefore is the range's log time when the segment was opened.
+	// NotBefore is a lower bound for the append times of the segment's batches, so that they never decrease
+	// from one segment to the next.
 	NotBefore ident.Timestamp
 }
 
@@ -33,9 +34,10 @@ type Tail struct {
 	End ident.Offset
 	// Users is the number of user records in the prefix, and Bytes is the size of its batches.
 	Users, Bytes uint64
-	// Chain is the running digest of the log up to and including the last batch.
+	// Chain is the running checksum of the log up to and including the last batch.
 	Chain uint64
-	// LastTime is the append time of the last batch, or the segment's NotBefore.
+	// LastTime is the append time of the last batch. In an empty segment it is the earliest append time allowed
+	// (Segment.NotBefore).
 	LastTime ident.Timestamp
 }
 
@@ -87,7 +89,8 @@ func (v *View) sealed(id ident.SegmentID) (catalog.Seal, bool) {
 	return v.Range.Segments[i].Seal, true
 }
 
-// appendOutcome returns the outcome of an append at [base, end) in a segment that is no longer open.
+// appendOutcome returns the outcome of an append that was assigned the offsets [base, end) in a segment that is
+// no longer open.
 func (v *View) appendOutcome(id ident.SegmentID, base, end ident.Offset) AppendOutcome {
 	seal, ok := v.sealed(id)
 	switch {

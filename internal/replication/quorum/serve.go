@@ -24,9 +24,9 @@ func (r *Range) serve(e event) {
 	r.quorumAt = r.now
 }
 
-// Append adds a validated batch to the log and takes ownership of b. It stamps the batch with its position and
-// with the append time at, raised if necessary so that log time never decreases. A later Ready delivers the
-// Result under token.
+// Append adds a validated batch to the log and takes ownership of it. It stamps the batch with its offset and
+// the given append time, which it raises if necessary so that append times never decrease. A later Ready
+// delivers the append's Result, identified by the given token.
 func (r *Range) Append(now Instant, at ident.Timestamp, token uint64, b []byte) error {
 	r.advanceClock(now)
 	switch {
@@ -67,8 +67,8 @@ func (r *Range) Tail() Tail {
 	return r.active.tail
 }
 
-// Committed returns the open segment and its committed tail, or false unless the range is serving or frozen.
-// The committed prefix survives however the segment is sealed.
+// Committed returns the open segment and the end of its committed batches. It returns false unless the range is
+// in the Serving or Frozen state. These batches stay in the log no matter which leader seals the segment.
 func (r *Range) Committed() (catalog.OpenSegment, Tail, bool) {
 	if r.state != Serving && r.state != Frozen || r.active == nil {
 		return catalog.OpenSegment{}, Tail{}, false
@@ -84,8 +84,9 @@ func (r *Range) LocalEnd() ident.Offset {
 	return r.replicas[r.active.seg.ID].durable.End
 }
 
-// onPeerProgress acts on a follower's progress in a segment. A leader advances the commit offset, a candidate
-// checks whether its repair is complete, and replication of a sealed segment stops once all stores have it.
+// onPeerProgress is called when a follower has stored more of a segment. A leader then advances the commit
+// offset, and a candidate checks whether a quorum has all of the old leader's batches. Replication of a sealed
+// segment stops once all stores have it.
 func (r *Range) onPeerProgress(s *stream) {
 	switch {
 	case s != r.active:
@@ -192,9 +193,9 @@ func (r *Range) handleHigherPromise(s *stream, p *peer, promise ident.Epoch) {
 	}
 }
 
-// stepDownIfNoQuorum steps down if so many stores have permanently rejected the segment that no quorum is
-// possible. If the segment is already sealed, it only stops replicating the sealed segments that need no more
-// work.
+// stepDownIfNoQuorum makes the leader step down if so many stores have permanently rejected a segment that no
+// quorum is possible. For a segment that is already sealed, the leader stays, and only stops tracking the
+// sealed segments that have nothing left to replicate.
 func (r *Range) stepDownIfNoQuorum(s *stream) {
 	if s != r.active {
 		r.dropFinished()

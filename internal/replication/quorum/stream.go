@@ -9,8 +9,8 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
-// stream is the leader's state for replicating one segment to its stores. The segment may be open, under
-// repair, or sealed but still incomplete on slow stores.
+// stream is the leader's state for replicating one segment to its stores. The segment may be open, in recovery
+// during an election, or sealed but still incomplete on slow stores.
 type stream struct {
 	seg Segment
 	// tail is the end of all batches to send, and commit is the end of the committed ones.
@@ -19,15 +19,17 @@ type stream struct {
 	// is the log position at which the first of them begins.
 	entries fifo[entry]
 	start   Tail
-	// completed is the number of leading entries whose Result has been emitted.
+	// completed is the number of in-memory batches, counted from the oldest, whose append result has already
+	// been reported.
 	completed int
 	peers     []peer
-	// source is a store that has the batches that are not in memory.
+	// source is the store from which the leader reads older batches of the segment that it does not have in
+	// memory.
 	source ident.StoreID
 	// sealed is the segment's final end offset and checksum from the catalog, or nil if it is not sealed yet.
 	sealed *catalog.Seal
-	// credit is the number of uncommitted bytes allowed beyond the normal limit while a large snapshot is
-	// replicated. It applies until the commit offset reaches creditEnd.
+	// credit is the number of uncommitted bytes allowed beyond Config.MaxUncommittedBytes while a large
+	// snapshot of the producer state is being replicated. It applies until the commit offset reaches creditEnd.
 	credit    int
 	creditEnd ident.Offset
 }
@@ -102,10 +104,10 @@ func (s *stream) uncommitted() int { return int(s.tail.Bytes - s.commit.Bytes) }
 // producer state.
 const snapshotPartBytes = 256 << 10
 
-// snapshotCredit returns how many uncommitted bytes are currently allowed beyond the normal limit. The leader
-// appends all parts of its deduplication snapshot at once, and with a million message IDs the snapshot is about
-// as large as the limit. Each part therefore raises the limit by twice its size, so that once the first part is
-// accepted, neither the other parts nor the following appends are rejected.
+// snapshotCredit returns how many uncommitted bytes are currently allowed beyond Config.MaxUncommittedBytes.
+// The leader writes a snapshot of its deduplication state as several batches at once, and with a million
+// message IDs they alone about reach that limit. Each snapshot batch therefore raises the limit by twice its
+// size. Once the first is accepted, neither the rest of the snapshot nor the following appends are rejected.
 func (s *stream) snapshotCredit() int {
 	if s.commit.End >= s.creditEnd {
 		return 0

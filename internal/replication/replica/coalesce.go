@@ -2,7 +2,8 @@ package replica
 
 import "sync"
 
-// flushBatch collects the ranges whose flush is deferred by running calls of Coalesce.
+// flushBatch collects the ranges whose disk writes and messages are held back until a running Host.Coalesce
+// call ends.
 type flushBatch struct {
 	mu     sync.Mutex
 	calls  int
@@ -29,8 +30,8 @@ func (h *Host) Coalesce(f func()) {
 	}
 }
 
-// UnlockAfterAppend is like FlushAndUnlock, but while a Coalesce call is running it leaves the flush to that
-// call.
+// UnlockAfterAppend releases the range's lock and starts its pending disk writes and messages, like
+// FlushAndUnlock. If a Host.Coalesce call is running, they are started when that call ends instead.
 func (r *Driver) UnlockAfterAppend() {
 	if r.flushDeferred = r.flushDeferred || r.h.flushBatch.add(r); r.flushDeferred {
 		r.Unlock()

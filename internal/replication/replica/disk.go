@@ -22,12 +22,13 @@ type disk struct {
 	// machine. outOfOrder holds the outcomes of later writes that finished before their predecessors.
 	completed  uint64
 	outOfOrder []completion
-	// lastAppend is the serial of the last append that the store accepted. unreported holds durable appends
-	// that onAppendDone has not reported yet.
+	// lastAppend is the serial number of the last append that the store accepted. unreported holds the appends
+	// that are durable but have not been reported to the replication state machine yet.
 	lastAppend uint64
 	unreported []uint64
-	// created is the highest epoch of any durable local segment. After a restart, the store rejects epochs
-	// below that of its newest segment, so a promise up to this epoch needs no disk write of its own.
+	// created is the highest epoch of any durable local segment. After a restart, the store rejects requests
+	// from epochs below it anyway. A promise to reject older leaders therefore needs a disk write of its own
+	// only if it is for a higher epoch.
 	created ident.Epoch
 	// seg is the segment of the last append.
 	seg *storage.Segment

@@ -27,8 +27,8 @@ type Primary interface {
 	// responded for a long time.
 	OnHigherPromise()
 	OnQuorumLost()
-	// Release is called just before FlushAndUnlock unlocks. It returns a function to run after unlocking, or
-	// nil.
+	// Release is called just before Driver.FlushAndUnlock releases the range's lock. It returns a function to
+	// run after unlocking, or nil.
 	Release() func()
 }
 
@@ -108,7 +108,8 @@ func (r *Driver) processReady() {
 	}
 }
 
-// notifyPrimary delivers the results and events in rd to the Primary.
+// notifyPrimary delivers the append results and events from the replication state machine to the range's leader
+// logic.
 func (r *Driver) notifyPrimary(rd *quorum.Ready) {
 	for _, res := range rd.Results {
 		r.primary.OnAppendResult(res)
@@ -133,8 +134,8 @@ func (r *Driver) receive(m *quorum.Message) {
 	r.core.Step(r.h.now(), m)
 }
 
-// propose submits a proposal to the catalog in the background. A proposal to end the range goes to the Primary
-// instead.
+// propose submits a proposal to the catalog in the background. A proposal that seals the range for a split or
+// merge is passed to the range's leader logic (the Primary) instead.
 func (r *Driver) propose(p quorum.Proposal) {
 	if p.Kind == quorum.ProposeEnd && r.primary != nil {
 		r.primary.OnEndProposal(p)
@@ -200,7 +201,7 @@ func (r *Driver) AcquireLeadership(v quorum.View) error {
 // Roll seals the open segment and continues in a new one.
 func (r *Driver) Roll() error { return r.core.Roll(r.h.now()) }
 
-// Regrant rolls the segment under a new epoch.
+// Regrant seals the open segment and continues in a new one with a higher leader epoch.
 func (r *Driver) Regrant() error { return r.core.Regrant(r.h.now()) }
 
 // TransferLeadership makes another process the leader.
@@ -226,7 +227,7 @@ func (r *Driver) Leased() bool { return r.core.Leased(r.h.now()) }
 // Confirm asks a quorum whether this process is still the leader. Primary.Confirmed receives the result.
 func (r *Driver) Confirm(id uint64) error { return r.core.ReadQuorum(r.h.now(), id) }
 
-// Observe reports how the catalog sealed a segment.
+// Observe tells the replication state machine that the catalog has sealed a segment, and at which end offset.
 func (r *Driver) Observe(id ident.SegmentID, seal catalog.Seal) { r.core.Observe(r.h.now(), id, seal) }
 
 // Context returns a context that is canceled when the Host closes.

@@ -29,8 +29,8 @@ func (h *Host) load(id ident.RangeID, unsealed []storage.Info) *Driver {
 		if known && view.Range.Open != nil && view.Range.Open.ID == info.ID {
 			c.Segment.Replicas, c.Segment.Writer = view.Range.Open.Replicas, view.Range.Owner
 		}
-		// If this is the only replica, records lost to corruption remain as a gap. If there are others, mark it
-		// damaged so that recovery does not trust it.
+		// The segment has lost records to corruption. If this is its only replica, they remain as a gap in the
+		// log. Otherwise mark the replica damaged, so that a new leader does not recover from it.
 		c.Damaged = info.Lost > 0 && len(c.Segment.Replicas) > 1
 		d.Replicas = append(d.Replicas, c)
 		r.disk.created = max(r.disk.created, info.Epoch)
@@ -49,9 +49,9 @@ func (h *Host) load(id ident.RangeID, unsealed []storage.Info) *Driver {
 	return r
 }
 
-// withOpen returns the list of locally unsealed segments, adding the segment that the catalog considers open if
-// the store has already sealed it. A repair can leave that state, and so could versions before replication,
-// which sealed locally before updating the catalog.
+// withOpen returns the list of locally unsealed segments, plus the segment that the catalog considers open if
+// this store has already sealed it. That mismatch can result from a repair of the data directory, or from a
+// release without replication, which sealed segments locally before updating the catalog.
 func (h *Host) withOpen(cr *catalog.Range, unsealed []storage.Info) []storage.Info {
 	if cr.Open == nil || slices.ContainsFunc(unsealed, func(u storage.Info) bool { return u.ID == cr.Open.ID }) {
 		return unsealed

@@ -15,9 +15,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// promiseBit is set in the IDs of the internal segments in which a store persists the epochs that it has
-// promised to candidates. The control plane's log uses the next higher bit, and segment IDs from the catalog
-// have neither.
+// promiseBit marks the IDs of the internal segments in which a store persists, for each range, the leader epoch
+// below which it rejects requests. The segments of the control plane's log use the next higher bit, and those
+// of topics have neither bit.
 const promiseBit ident.SegmentID = 1 << 62
 
 // promises persists, for each range, the epoch below which this store rejects requests (R6). Each promise is a
@@ -33,7 +33,8 @@ type promises struct {
 	builder *batch.Builder
 }
 
-// openPromises loads the promises of earlier processes and compacts them into a new segment.
+// openPromises loads the minimum leader epochs that earlier processes on this store promised to enforce, and
+// compacts them into a new segment.
 func openPromises(store *storage.Store, clock func() time.Time) (*promises, error) {
 	p := &promises{
 		store: store, clock: clock, epochs: map[ident.RangeID]ident.Epoch{},
@@ -86,7 +87,7 @@ func (p *promises) read(info *storage.Info) error {
 // promiseSize is the size of a record's value: range ID and epoch, both little-endian.
 const promiseSize = 16
 
-// startSegment creates a segment, writes all promises to it and waits until they are durable.
+// startSegment creates a segment, writes every range's promised epoch to it and waits until they are durable.
 func (p *promises) startSegment(id ident.SegmentID) error {
 	seg, err := p.store.Create(storage.Meta{ID: id, Epoch: 1, Critical: true})
 	if err != nil {
@@ -119,7 +120,8 @@ func (p *promises) forget(r ident.RangeID) {
 	delete(p.epochs, r)
 }
 
-// promise records a promise and blocks until it is durable.
+// promise records that this store rejects a range's requests below the given epoch, and blocks until that
+// record is durable.
 func (p *promises) promise(r ident.RangeID, e ident.Epoch) error {
 	written, err := p.submit(r, e)
 	if err != nil {
@@ -140,7 +142,8 @@ func (p *promises) submit(r ident.RangeID, e ident.Epoch) (<-chan error, error) 
 	return p.append(r, e)
 }
 
-// append submits a promise record and returns a channel that receives the outcome.
+// append submits a record with a range's promised epoch to the store, and returns a channel that receives the
+// outcome.
 func (p *promises) append(r ident.RangeID, e ident.Epoch) (<-chan error, error) {
 	v := binary.LittleEndian.AppendUint64(nil, uint64(r))
 	v = binary.LittleEndian.AppendUint64(v, uint64(e))

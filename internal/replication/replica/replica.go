@@ -29,14 +29,15 @@ type Config struct {
 	Store *storage.Store
 	// Self identifies the local store and process.
 	Self catalog.Owner
-	// Clock returns the wall-clock time, which is used to timestamp promise records.
+	// Clock returns the wall-clock time. It timestamps the records in which the store persists promised leader
+	// epochs.
 	Clock func() time.Time
 	// Send sends a message to another store. It must not block and may drop the message. It must not retain the
 	// Message, but may retain the batches, which are immutable.
 	Send func(*quorum.Message)
 	// Catalog provides access to the control plane.
 	Catalog Catalog
-	// SingleNode is set if there are no other stores. Promises are then not persisted.
+	// SingleNode is set if there are no other stores. The epochs promised to candidates are then not persisted.
 	SingleNode bool
 	// Log is the logger. By default, output is discarded.
 	Log *slog.Logger
@@ -49,7 +50,8 @@ type Catalog interface {
 	View(ident.RangeID) (quorum.View, storage.Durability, bool)
 	// Look returns a range's catalog entry from a linearizable read, or false if the read failed.
 	Look(context.Context, ident.RangeID) (quorum.View, bool)
-	// Propose submits a grant or roll to the catalog and returns the outcome.
+	// Propose submits a command that changes a range's leader or rolls its segment to the catalog, and returns
+	// the outcome.
 	Propose(context.Context, ident.RangeID, quorum.Proposal) quorum.Outcome
 }
 
@@ -78,7 +80,7 @@ type Host struct {
 	tasks tasks.Group
 }
 
-// Open loads the store's promises and starts a Host.
+// Open loads the leader epochs that the store has promised to candidates, and starts a Host.
 func Open(cfg Config) (*Host, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
@@ -209,7 +211,7 @@ func (h *Host) tickBusy() bool {
 	return len(due) > 0
 }
 
-// setTicking adds a range to the busy set or removes it.
+// setTicking adds a range to, or removes it from, the set of ranges that receive periodic ticks.
 func (h *Host) setTicking(r *Driver, busy bool) {
 	h.busyMu.Lock()
 	defer h.busyMu.Unlock()

@@ -10,7 +10,8 @@ import (
 // set.
 type Stopwatch struct {
 	start time.Time
-	// slept returns the total suspended time since boot. before is its value when the stopwatch started.
+	// slept returns how long the machine has been suspended since boot. The field named "before" holds its
+	// result from when the stopwatch started.
 	slept  func() time.Duration
 	before time.Duration
 
