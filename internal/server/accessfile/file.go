@@ -42,7 +42,8 @@ var sections = []section{
 	{"identities", Identity, []string{"tenant", "tenant-admin", "external", "roles", "allow", "quota"}},
 }
 
-// Entry is a tenant, a role or an identity. Its Tokens and Backup are not part of the file.
+// Entry is one tenant, role or identity in an access file. Its Tokens and Backup fields are never written to
+// the file.
 type Entry struct {
 	Kind Kind
 	Name string
@@ -51,7 +52,8 @@ type Entry struct {
 	acl.Identity
 }
 
-// Facts returns the contents of e as sorted lines. Two entries mean the same if their facts are equal.
+// Facts returns the settings of e as sorted lines of text, for comparison. Two entries are equivalent if they
+// return the same lines.
 func (e *Entry) Facts() (facts []string) {
 	add := func(field string, values ...string) {
 		for _, value := range values {

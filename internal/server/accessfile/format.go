@@ -66,7 +66,8 @@ func (e *Entry) node() *yaml.Node {
 
 func newMapping() *yaml.Node { return &yaml.Node{Kind: yaml.MappingNode} }
 
-// text returns a string, which is quoted if it would otherwise be read as another type.
+// text returns the YAML node for a string. The string is quoted if YAML would otherwise read it as another
+// type, such as a number.
 func text(s string) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s} }
 
 func literal(s string) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Value: s} }

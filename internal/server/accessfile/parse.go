@@ -84,8 +84,9 @@ func decode(content []byte) (*yaml.Node, error) {
 // maxDepth exceeds the nesting of any valid file. It stops an alias that contains itself.
 const maxDepth = 16
 
-// checkExpansion subtracts the size of n, with its aliases expanded, from budget, and fails once that is used up. Otherwise
-// a small file could take any amount of memory and time.
+// checkExpansion subtracts the size of the YAML node n, with its aliases expanded, from the budget, and fails
+// once the budget is used up. Without this check, nested aliases would let a small file take any amount of
+// memory and time.
 func checkExpansion(n *yaml.Node, depth int, budget *int) error {
 	line := n.Line
 	n = resolveAlias(n)
@@ -222,7 +223,8 @@ func fieldName(key string) string {
 	return strings.ToLower(strings.ReplaceAll(strings.TrimSpace(key), "_", "-"))
 }
 
-// withText calls f with the text of a single value, and adds the line to its error. what names the value.
+// withText calls f with the text of a YAML scalar, and adds the line number to any error. The what argument
+// describes the value in error messages.
 func withText(n *yaml.Node, what string, f func(string) error) error {
 	if n.Kind != yaml.ScalarNode || isNull(n) {
 		return errorAt(n.Line, "%s must be a single value", what)

@@ -24,8 +24,8 @@ var (
 	}
 )
 
-// AccessFile exports the entries that the client administers or, if q.Apply is set, applies file. A dry run is audited
-// only if it is refused.
+// AccessFile exports, as YAML, the tenants, roles and identities that the client administers. If q.Apply is
+// set, it applies the given file instead. A dry run is audited only if it is refused.
 func (a Admin) AccessFile(ctx context.Context, q *quirev1.AccessFileRequest, file []byte) (*quirev1.AccessFileResponse, error) {
 	if err := a.s.Authorize(MayManageAccess, ""); err != nil {
 		return nil, err

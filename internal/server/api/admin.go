@@ -9,7 +9,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Admin manages topics, nodes, identities and backups. Operations lists what each request requires.
+// Admin manages topics, nodes, identities and backups. The Operations table lists the permission that each
+// request requires.
 type Admin struct{ s *Session }
 
 // Admin returns the session's administrative operations.
@@ -69,7 +70,8 @@ func (a Admin) AlterTopic(ctx context.Context, name string, changes map[string]s
 	return t, err
 }
 
-// DescribeTopic returns a topic with its ranges. Hot keys are record data, so only a reader of the topic gets them.
+// DescribeTopic returns a topic with its ranges. The list of most frequently used keys reveals record data, so
+// it is included only if the client may read the topic.
 func (a Admin) DescribeTopic(ctx context.Context, name string) (d TopicDescription, err error) {
 	err = a.s.perform(DescribeTopic, &name, func() (err error) {
 		d, err = a.s.backend.DescribeTopic(ctx, name)
@@ -128,7 +130,7 @@ func (a Admin) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsReques
 	return a.s.backend.BackupRecords(ctx, q)
 }
 
-// Access manages identities, roles, tenants and quotas. The required permission depends on the entry that is
+// Access manages identities, roles, tenants and quotas. The required permission depends on which of them is
 // changed, so package authz checks it while applying the change.
 func (a Admin) Access(ctx context.Context, q *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
 	return a.s.login.Access(ctx, q)

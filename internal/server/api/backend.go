@@ -16,8 +16,9 @@ import (
 	"github.com/quirelog/quire/internal/server/authz"
 )
 
-// Backend is the broker behind a Service. It trusts its caller: names are resolved, and nothing is checked or charged.
-// NodeBackend is the implementation; tests of the servers substitute their own.
+// Backend is the broker behind a Service. It trusts its caller: topic names must already be qualified with
+// their tenant, and it checks no permissions and charges no quotas. NodeBackend is the implementation; tests of
+// the servers substitute their own.
 type Backend interface {
 	logBackend
 	keyBackend
@@ -87,7 +88,8 @@ func NodeBackend(b *node.Broker, c *coordinator.Coordinator) Backend {
 	return &nodeBackend{b, nodeParts{b.Topics, b.Keys}, c}
 }
 
-// nodeParts is embedded one level deeper than the node, so that the node's own methods take precedence.
+// nodeParts adds the methods of the topic manager and the key-value store to nodeBackend. Wrapping them in a
+// struct embeds them one level deeper than node.Broker, whose methods therefore win when names collide.
 type nodeParts struct {
 	*topics.Manager
 	*kv.Store

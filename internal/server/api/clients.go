@@ -166,7 +166,7 @@ func (s *Service) ListLocalClients(m *quirev1.ListClientsRequest) (*quirev1.List
 	return page, nil
 }
 
-// describe returns the connection's entry in a list, or nil if its client has not logged in.
+// describe returns the connection's entry in the ListClients response, or nil if its client has not logged in.
 func (c *Connection) describe(node string) *quirev1.ClientConnection {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -182,7 +182,8 @@ func (c *Connection) describe(node string) *quirev1.ClientConnection {
 	}
 }
 
-// topicsUsedWith returns the sorted names of the topics on which the connection has used p.
+// topicsUsedWith returns the sorted names of the topics on which the connection has made requests that need the
+// permission p.
 func (c *Connection) topicsUsedWith(p Permission) (names []string) {
 	for _, use := range c.usedTopics() {
 		if use.used.Load()&(1<<p) == 0 {

@@ -10,8 +10,8 @@ import (
 // Directory lists the nodes of a cluster.
 type Directory = node.Directory
 
-// Cluster gives a Service access to the other nodes, whose own Services answer the requests on clients. [node.Broker]
-// implements it.
+// Cluster lets a Service reach the other nodes, to list or close the client connections that they serve.
+// [node.Broker] implements it.
 type Cluster interface {
 	Directory() Directory
 	ListClientsOn(ctx context.Context, node string, q *quirev1.ListClientsRequest) (*quirev1.ListClientsResponse, error)

@@ -9,11 +9,13 @@ import (
 
 // Commit runs one iteration of an event loop as a group commit.
 //
-// It calls begin, which starts the requests of the loop's connections. Meanwhile write batches and changes to Redis
-// streams are only collected. Commit then submits them together, so that they share a sync. A single stream with no
-// other writes runs inline, which saves starting a goroutine.
+// It calls the begin callback, which starts the requests of the loop's connections. While the callback runs,
+// key writes and changes to Redis streams are queued instead of submitted. Commit then submits them together,
+// so that they share a disk sync. If the only work is on a single stream, it runs on the calling goroutine,
+// which saves starting another.
 //
-// Requests that were queued behind these writes go into the next iteration. The result reports whether there are any.
+// Requests that were waiting for these writes go into the next iteration. The result reports whether there are
+// any.
 func (s *Service) Commit(begin func()) (more bool) {
 	g := &s.commit
 	g.open()
@@ -33,7 +35,8 @@ func (s *Service) Commit(begin func()) (more bool) {
 	return g.close()
 }
 
-// groupCommit collects the work that becomes runnable while an event loop is in Commit.
+// groupCommit collects the writes that become ready during Service.Commit, so that they can be submitted
+// together and share a disk sync.
 type groupCommit struct {
 	mu      sync.Mutex
 	loops   int
@@ -64,8 +67,9 @@ func drainCommit[T any](g *groupCommit, list *[]T) (all []T) {
 	return all
 }
 
-// addToCommit appends one to list, which is a field of g. It returns false if no loop is in Commit, in which case the
-// caller must do the work itself.
+// addToCommit adds an item to the given list, which is a field of g, so that it is submitted with the current
+// group commit. It returns false if no event loop is in Service.Commit, in which case the caller must submit
+// the item itself.
 func addToCommit[T any](g *groupCommit, list *[]T, one T) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

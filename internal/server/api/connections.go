@@ -51,7 +51,8 @@ type Connection struct {
 	// here saves an allocation for each HTTP request.
 	unrestricted Session
 
-	// topics is replaced, under mu, when a topic is added, so that requests can search it without a lock.
+	// topics lists the topics that the connection has used. The slice is copied, under mu, when a topic is
+	// added, so that requests can search it without a lock.
 	topics     atomic.Pointer[[]*topicUse]
 	moreTopics atomic.Bool
 
@@ -99,8 +100,8 @@ func (c *Connection) Disconnect() {
 	delete(all.open, c.number)
 }
 
-// Login is like Service.Login, and attributes the session's requests to the connection. A login as another identity
-// clears the recorded topics.
+// Login is like Service.Login, and attributes the session's requests to the connection. Logging in as a
+// different identity clears the list of topics that the connection has used.
 func (c *Connection) Login(claim tlsconf.Credentials) (session *Session, err error) {
 	session = &c.unrestricted
 	if c.service.RequiresLogin() {
@@ -189,7 +190,8 @@ func (c *Connection) findTopic(topic string) *topicUse {
 	return nil
 }
 
-// addTopic returns the entry for a topic, or nil if it cannot be recorded.
+// addTopic adds a topic to the list of those that the connection has used, and returns its entry. It returns
+// nil if the topic cannot be recorded.
 func (c *Connection) addTopic(topic string) *topicUse {
 	c.mu.Lock()
 	defer c.mu.Unlock()

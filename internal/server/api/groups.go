@@ -7,7 +7,8 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
-// Groups consumes topics through consumer groups. Its requests and responses are like those of Queues.
+// Groups consumes topics through consumer groups. Its requests and responses are the messages of the native
+// protocol, and its methods may modify their requests.
 type Groups struct{ s *Session }
 
 // Groups returns the session's operations on consumer groups.

@@ -19,7 +19,8 @@ type ReadBatch struct {
 	chargeAndFinish func()
 }
 
-// maxBatchReadBytes ends a ReadBatch early once the values read so far reach this size.
+// maxBatchReadBytes limits the total size of the values in one ReadBatch. Once it is reached, the remaining
+// keys are left for the next call.
 const maxBatchReadBytes = 1 << 20
 
 // ReadBatch reads keys from the start of b, at least one, and sets b.Read to their number. If it returns false,
@@ -49,7 +50,7 @@ func (k Keys) ReadBatch(ctx context.Context, b *ReadBatch) (finished bool) {
 	return finished
 }
 
-// readBatch reads keys without checking or charging anything.
+// readBatch reads the keys of a batch without checking permissions or charging the client's quota.
 func (s *Session) readBatch(b *ReadBatch) (finished bool) {
 	b.ReadBatch.Done, b.MaxBytes = b.Done, maxBatchReadBytes
 	return s.backend.ReadKeys(&b.ReadBatch)
@@ -77,8 +78,8 @@ type WriteBatch struct {
 // one element for each executed operation. WriteBatch blocks only for the client's quota. During
 // Service.Commit, the operations are held back to be committed with those of other clients.
 //
-// A batch may hold parts of several requests, and the write quotas must not reject only a part of one. So each
-// operation must belong to a KeyRequest that has been admitted.
+// A batch may hold operations of several requests, and a write quota must reject a request either entirely or
+// not at all. So the caller must first pass each request through the quota check in Redis.AdmitKeys.
 func (k Keys) WriteBatch(ctx context.Context, b *WriteBatch) {
 	s := k.s
 	if err := s.limitBatch(ctx, b); err != nil {

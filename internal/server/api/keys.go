@@ -56,8 +56,9 @@ func (k Keys) Write(ctx context.Context, w KeyWrite, opts WriteOptions) (res Key
 	return res, err
 }
 
-// TryRead is Read without blocking. If the value is available, it calls reserve with its size, so that the caller can
-// claim memory for the response. If TryRead reports false, nothing was charged and the caller must use Read.
+// TryRead is a non-blocking version of Read. If the value is available, it calls the reserve callback with its
+// size, so that the caller can reserve memory for the response. If TryRead reports false, the client's quota
+// was not charged and the caller must use Read.
 func (k Keys) TryRead(q KeyRead, reserve func(bytes int) bool) (KeyValue, bool) {
 	if !k.s.tryResolve(MayRead, &q.Topic) || k.s.meter.InDebt(Read) {
 		return KeyValue{}, false
@@ -91,8 +92,9 @@ func (k Keys) StartRead(q KeyRead, done func(KeyValue, error)) bool {
 	return true
 }
 
-// ReadAgain repeats a read whose value of the given size was charged but then dropped, for lack of memory. It does not
-// wait for the quota, and charges only the bytes by which the value has grown.
+// ReadAgain reads a key a second time, after the server discarded the first result for lack of memory. The
+// client's quota was already charged for the given size, so ReadAgain does not wait for the quota, and charges
+// only the bytes by which the value has grown.
 func (k Keys) ReadAgain(ctx context.Context, q KeyRead, charged int) (KeyValue, error) {
 	if err := k.s.resolve(MayRead, &q.Topic); err != nil {
 		return KeyValue{}, err

@@ -26,7 +26,8 @@ type ProduceRequest struct {
 	Topic string
 	// Batch belongs to the broker afterwards, even if the request fails.
 	Batch []byte
-	// KeyRanges is the number of key ranges by which the client splits its batches. 0 disables boundary hints.
+	// KeyRanges is the number of key ranges into which the client currently splits its batches. If it is 0, the
+	// broker sends the client no hints about the topic's range boundaries.
 	KeyRanges int
 	If        Condition
 }
@@ -41,7 +42,8 @@ func (l Log) Produce(ctx context.Context, req ProduceRequest, done func(AppendRe
 	l.s.produce(topics.ProduceRequest{Topic: req.Topic, Batch: req.Batch, KeyRanges: req.KeyRanges, If: req.If}, done)
 }
 
-// produce charges and submits a batch that has been authorized and admitted.
+// produce charges a batch to the client's quota and submits it to the broker. The caller must already have
+// checked the permission and the quota.
 func (s *Session) produce(req topics.ProduceRequest, done func(AppendResult, error)) {
 	s.chargeBatch(req.Batch)
 	s.backend.Produce(req, done)
@@ -71,7 +73,8 @@ func (l Log) Append(ctx context.Context, topic string, rec *record.Record, opts 
 	return res, err
 }
 
-// singleRecordBatch encodes rec as a batch. by is nil if the record has no producer.
+// singleRecordBatch encodes rec as a batch of one record. The producer argument is nil if the write is not
+// idempotent.
 func singleRecordBatch(rec *record.Record, by *batch.Producer) ([]byte, error) {
 	b := builders.Get().(*batch.Builder)
 	defer builders.Put(b)
@@ -119,8 +122,9 @@ func (l Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 	return d, err
 }
 
-// FetchWithin is Fetch for a caller that has memory for only limit bytes. A delivery consists of whole batches and can
-// exceed req.MaxBytes. If it exceeds limit, FetchWithin drops it without charging the client and reports false.
+// FetchWithin is like Fetch, for a caller that can hold only the given number of bytes. A result consists of
+// whole batches and so can exceed req.MaxBytes. If it also exceeds the caller's limit, FetchWithin discards it
+// without charging the client's quota and reports false.
 func (l Log) FetchWithin(ctx context.Context, req FetchRequest, limit int) (d Delivery, fits bool, err error) {
 	s := l.s
 	if err := s.begin(ctx, MayRead, Read, &req.Topic); err != nil {
@@ -149,7 +153,8 @@ func (l Log) fetch(ctx context.Context, req *FetchRequest) (Delivery, error) {
 	return t.Log().Fetch(ctx, *req)
 }
 
-// StartAfterVersion returns the position of the records of key that follow the given version.
+// StartAfterVersion returns the start position for reading the records that were written to a key after the
+// given version.
 func (l Log) StartAfterVersion(key []byte, version string) (Start, error) {
 	if err := l.s.backend.RequireFeatureLevel(2, "reading from a key version"); err != nil {
 		return Start{}, err

@@ -83,8 +83,9 @@ func (m *Member) sync(ctx context.Context, req *quirev1.SyncGroupRequest) (*quir
 // whose records the member may still be processing.
 var ErrLate = errors.New("the request is a late duplicate: the group member has since committed a later position")
 
-// checkLate returns ErrLate if res shows that the request is a late duplicate, and then moves the member to its
-// committed position.
+// checkLate returns ErrLate if the coordinator's response shows that the request is a delayed duplicate,
+// because the member has since committed a later position. In that case it also moves the member's cursor to
+// that position.
 func (m *Member) checkLate(res *quirev1.SyncGroupResponse) error {
 	if res.Cursor == "" || res.Turn != m.generation {
 		return nil
@@ -106,7 +107,8 @@ type JoinRequest struct {
 	From *quirev1.Start
 }
 
-// Join adds a member to a group and fetches its assignment. With ErrLate, it also returns the member.
+// Join adds a member to a consumer group and fetches its assignment. If the request is a delayed duplicate,
+// Join returns the member together with ErrLate.
 func (g Groups) Join(ctx context.Context, req JoinRequest) (*Member, error) {
 	var drawn [8]byte
 	_, _ = rand.Read(drawn[:]) // rand.Read never fails
@@ -202,8 +204,8 @@ func (m *Member) adoptAssignment(ctx context.Context) error {
 	}
 }
 
-// FetchFunc calls Log.Fetch within the memory limits of a server, waiting up to wait for a record. On success, release
-// frees the delivery.
+// FetchFunc is a server's wrapper around Log.Fetch, which applies the server's memory limits and waits up to
+// the given duration for a record. On success, the caller must call the returned function to free the records.
 type FetchFunc func(ctx context.Context, req FetchRequest, wait time.Duration) (d Delivery, release func(), err error)
 
 // Read waits for records in the member's assignment until the given time, keeping the session alive and
@@ -234,8 +236,8 @@ func (m *Member) Read(ctx context.Context, fetch FetchFunc, most int, until time
 			release()
 			release = func() {}
 			if len(d.Slices) == 0 && d.Gap == nil && d.Cursor != m.cursor {
-				// The cursor advanced without any records. Commit it anyway, because other members may be waiting
-				// for this member to reach the end of the range.
+				// The cursor advanced although no records were returned. Commit it anyway, because other
+				// members of the group may be waiting for this member to finish reading a key range.
 				m.cursor, m.uncommitted = d.Cursor, true
 			}
 			// The commit fails if the member's session has expired, in which case the records may now belong to

@@ -181,12 +181,12 @@ var (
 	BackUpRecords = &Operation{Permission: MayBackUp, Frame: wire.TypeBackupRecordsRequest}
 )
 
-// onTarget returns the run function for a method of Backend that takes only a name.
+// onTarget adapts a Backend method whose only argument is a name, so that it can be used as Operation.run.
 func onTarget(method func(Backend, context.Context, string) error) func(context.Context, Backend, Command) error {
 	return func(ctx context.Context, b Backend, c Command) error { return method(b, ctx, c.Target) }
 }
 
-// named decodes a request whose only argument is its field "name".
+// named is the Operation.decode function for a native request whose only argument is its "name" field.
 func named(m wire.Message) (Command, bool) {
 	return Command{Target: m.(interface{ GetName() string }).GetName()}, true
 }

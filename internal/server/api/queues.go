@@ -56,7 +56,8 @@ func manage[R wire.Message](ctx context.Context, s *Session, op *Operation, req 
 	return res, err
 }
 
-// nameConsumer names the consumer of a claim after its identity, unless it has chosen a name.
+// nameConsumer sets the consumer name in a claim request to the client's identity, unless the client has chosen
+// a name itself.
 func (q Queues) nameConsumer(req *quirev1.ClaimRequest) {
 	if req.Consumer == "" {
 		req.Consumer = ConsumerName(q.s.Name())
@@ -75,7 +76,7 @@ func ConsumerName(text string) string {
 	}, strings.ToValidUTF8(text[:min(len(text), maxBytes)], ""))
 }
 
-// Claim leases records.
+// Claim takes records from a queue and leases them to the client.
 func (q Queues) Claim(ctx context.Context, req *quirev1.ClaimRequest) (*quirev1.ClaimResponse, error) {
 	q.nameConsumer(req)
 	return shareRecords[*quirev1.ClaimResponse](ctx, q.s, wire.TypeClaimRequest, req, &req.Topic)

@@ -25,10 +25,12 @@ func (s *Session) HasQuota() bool { return s.meter != nil }
 // Throttled reports whether a request would have to wait for the client's quota.
 func (s *Session) Throttled(use Use) bool { return s.meter != nil && s.meter.InDebt(use) }
 
-// admission is the state of a request that passed the quota check in advance, through Session.Admit.
+// admission is the state of a request whose quota was checked in advance by Session.Admit, so that its first
+// API call need not check it again.
 type admission struct {
 	use Use
-	// spent is set once the request's first call has skipped its own quota check.
+	// spent is set once an API call has used the advance quota check. Later calls of the same request are
+	// checked again.
 	spent atomic.Bool
 }
 
@@ -72,7 +74,7 @@ func (s *Session) begin(ctx context.Context, p Permission, use Use, topic *strin
 	return s.admit(ctx, use)
 }
 
-// chargeBatch charges a batch that is about to be appended.
+// chargeBatch charges the client's quota for a batch that is about to be appended.
 func (s *Session) chargeBatch(b []byte) {
 	if s.meter != nil {
 		h, _ := batch.ParseHeader(b) // the broker rejects a malformed batch
@@ -80,21 +82,23 @@ func (s *Session) chargeBatch(b []byte) {
 	}
 }
 
-// chargeDelivery charges the stored batches that were read, regardless of how the server encodes them.
+// chargeDelivery charges the client's quota for records that it has read. It counts their stored size,
+// regardless of how the server encodes them.
 func (s *Session) chargeDelivery(d *Delivery) {
 	if s.meter != nil {
 		s.meter.CountRead(DeliveryBytes(d))
 	}
 }
 
-// chargeExcess charges the difference if a write stored more bytes than were already charged for its arguments.
+// chargeExcess charges the client's quota for any bytes that a write stored beyond the size of its arguments,
+// which was charged in advance.
 func (s *Session) chargeExcess(stored, charged int) {
 	if stored > charged {
 		s.meter.CountWrite(0, stored-charged)
 	}
 }
 
-// chargeKeys charges the keys and values of a scan.
+// chargeKeys charges the client's quota for the keys and values that a scan returned.
 func (s *Session) chargeKeys(page []KeyValue) {
 	size := 0
 	for i := range page {

@@ -19,7 +19,8 @@ var (
 		Permission: MayManage, Audit: "reset queue", Frame: wire.TypeResetQueueRequest,
 		Route: "POST /v1/topics/{topic}/queues/{queue}/reset", Summary: "Reset a queue to an earlier or later position",
 	}
-	// PreviewReset has no route of its own. It is the dry-run parameter of the purge and reset routes.
+	// PreviewReset is the dry run of a purge or reset. It has no HTTP route of its own: clients select it with
+	// the dry-run parameter of the purge and reset routes.
 	PreviewReset = &Operation{Permission: MayManage, Frame: wire.TypePreviewResetRequest}
 
 	PauseQueue  = pauseOperation("queue", false, "Stop delivering the records of a queue")
@@ -28,7 +29,8 @@ var (
 	ResumeGroup = pauseOperation("group", true, "Resume a paused group")
 )
 
-// pauseOperation returns the operation that pauses or resumes a reader of the given kind, "group" or "queue".
+// pauseOperation returns the administrative operation that pauses or resumes a consumer group or a queue. The
+// kind is "group" or "queue".
 func pauseOperation(kind string, resume bool, summary string) *Operation {
 	verb := "pause"
 	if resume {
@@ -68,9 +70,10 @@ func (q Queues) Peek(ctx context.Context, req *quirev1.PeekQueueRequest) (*quire
 }
 
 type (
-	// ReasonTally adds up the pages of Queues.CountDeadReasons.
+	// ReasonTally counts dead letters by failure reason, summed over the pages that Queues.CountDeadReasons
+	// returns.
 	ReasonTally = queue.ReasonTally
-	// ReasonCount is an entry of a ReasonTally.
+	// ReasonCount is the number of dead letters that have one failure reason.
 	ReasonCount = queue.ReasonCount
 )
 
@@ -79,7 +82,8 @@ func (q Queues) CountDeadReasons(ctx context.Context, req *quirev1.CountDeadReas
 	return shareRecords[*quirev1.CountDeadReasonsResponse](ctx, q.s, wire.TypeCountDeadReasonsRequest, req, &req.Topic)
 }
 
-// SettleDeadByReason redrives or discards a page of the dead letters with one reason, or of all.
+// SettleDeadByReason redrives or discards one page of a queue's dead letters. The request selects either those
+// with a given failure reason or all of them.
 func (q Queues) SettleDeadByReason(ctx context.Context, req *quirev1.SettleDeadByReasonRequest) (*quirev1.SettleDeadByReasonResponse, error) {
 	return settleDead[*quirev1.SettleDeadByReasonResponse](ctx, q.s, wire.TypeSettleDeadByReasonRequest, req, &req.Topic, req.Redrive)
 }
@@ -96,8 +100,9 @@ func (a Admin) ListReaderLag(ctx context.Context, req *quirev1.ListReaderLagRequ
 	return s.backend.ListReaderLag(ctx, req, s.mayShareListed)
 }
 
-// mayShareListed reports whether the client may consume the topic with the given short name. Unlike a name in a request,
-// that name is relative to the default tenant.
+// mayShareListed reports whether the client may consume a topic that appears in a broker's listing. If such a
+// name has no tenant, it belongs to the default tenant, whereas a name in a request would belong to the
+// client's tenant.
 func (s *Session) mayShareListed(topic string) bool {
 	if name, err := catalog.ParseName(topic); err == nil {
 		topic = name.String()

@@ -14,8 +14,8 @@ type ReadScope = readtoken.Scope
 // DefaultReadTokenTTL is the lifetime of a read token if the client names none.
 const DefaultReadTokenTTL = readtoken.DefaultTTL
 
-// IsReadToken reports whether text is a read token, and not the NAME.TOKEN of an identity whose name has the same
-// prefix.
+// IsReadToken reports whether the text is a read token, a short-lived read-only credential. An ordinary
+// NAME.TOKEN login does not count, even if its name starts with the prefix of read tokens.
 func IsReadToken(text string) bool {
 	return strings.HasPrefix(text, readtoken.Prefix) && !strings.Contains(text, ".")
 }
@@ -26,13 +26,15 @@ func (s *Session) UsesReadToken() bool { return s.login.Scope != nil }
 // ErrReadScope rejects a request that the client's read token does not cover.
 var ErrReadScope = status.New(status.NotPermitted, "a read token allows only reading the records and keys of its topics, and its streams")
 
-// RefuseReadToken audits and returns ErrReadScope.
+// RefuseReadToken records in the audit log that the client's read token does not cover a request, and returns
+// ErrReadScope.
 func (s *Session) RefuseReadToken(topic string) error {
 	return s.login.Audit("use read token", s.who.Resolve(topic), ErrReadScope)
 }
 
-// NewReadToken returns a token that can read scope for ttl, or until the client's own credentials expire. A broker
-// without authentication needs none and returns an empty one, so that the same web page works in development.
+// NewReadToken returns a token that grants read access to the given topics and streams. It expires after ttl,
+// or earlier with the client's own credentials. A broker without authentication returns an empty token instead
+// of an error, so that the same web page works in development.
 func (s *Session) NewReadToken(scope ReadScope, ttl time.Duration) (token string, expires time.Time, err error) {
 	if ttl < time.Second || ttl > readtoken.MaxTTL {
 		return "", expires, invalid("ttl must be between 1s and %v, got %v", readtoken.MaxTTL, ttl)

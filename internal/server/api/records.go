@@ -10,9 +10,10 @@ import (
 
 // Aliases for the types that browse and trim a topic.
 type (
-	// BackwardRequest is a request for a Page.
+	// BackwardRequest is a request to read a page of records, newest first.
 	BackwardRequest = logreader.BackwardRequest
-	// Page holds records and gaps, newest first.
+	// Page is the result of a backward read: records, newest first, and notices of any records that are missing
+	// between them.
 	Page = logreader.Page
 	// StoredRecord is a record with its ID and position.
 	StoredRecord = logreader.StoredRecord
@@ -48,7 +49,7 @@ var (
 	previewTrim = &Operation{Permission: TrimTopic.Permission}
 )
 
-// open authorizes and admits a read, and returns the reader of the topic's log.
+// open checks the client's permission and quota for a read, and returns a reader for the topic's log.
 func (l Log) open(ctx context.Context, op *Operation, topic string) (*logreader.Log, error) {
 	if err := l.s.begin(ctx, op.Permission, Read, &topic); err != nil {
 		return nil, err
@@ -60,7 +61,7 @@ func (l Log) open(ctx context.Context, op *Operation, topic string) (*logreader.
 	return t.Log(), nil
 }
 
-// openTopic returns a topic by its resolved name.
+// openTopic looks up a topic. The name must already be qualified with the client's tenant.
 func (s *Session) openTopic(ctx context.Context, topic string) (*topics.Topic, error) {
 	if s.login.ReadsAudit(topic) {
 		return s.backend.AuditTopic(ctx)

@@ -19,7 +19,7 @@ const (
 	RedisMessageTopic = "redis.messages"
 )
 
-// RedisTopics holds the resolved names of one tenant's topics.
+// RedisTopics holds the names of the topics that store one tenant's Redis data.
 type RedisTopics struct{ Strings, Streams, Messages string }
 
 func redisTopicsOf(tenant string) RedisTopics {
@@ -105,7 +105,7 @@ func (st *RedisStore) createTopics(ctx context.Context, names RedisTopics) error
 // first checks permissions and quotas for the whole command, which is called admitting it. The calls that
 // change or return data check the permission again. Admission is not safe for concurrent use.
 type Redis struct {
-	// Topics must not be modified.
+	// Topics names the topics that store the tenant's Redis data. It must not be modified.
 	Topics RedisTopics
 
 	s        *Session
@@ -116,8 +116,8 @@ type Redis struct {
 	beforeWait func()
 }
 
-// Redis returns the session's operations on a Redis database. beforeWait is called before an admission waits for a
-// quota, so that the server can send the replies to earlier commands.
+// Redis returns the session's operations on a Redis database. beforeWait is called before a command waits for
+// the client's quota, so that the server can first send the replies to earlier commands.
 func (s *Session) Redis(store *RedisStore, beforeWait func()) *Redis {
 	r := &Redis{Topics: redisTopicsOf(s.Tenant()), s: s, store: store, hasTopics: s.Tenant() == DefaultTenant, beforeWait: beforeWait}
 	for _, p := range store.prefixes {
@@ -128,10 +128,12 @@ func (s *Session) Redis(store *RedisStore, beforeWait func()) *Redis {
 	return r
 }
 
-// MayBlock reports whether an admission can wait, for a quota or for the creation of topics.
+// MayBlock reports whether Admit or AdmitKeys can block, either on the client's quota or while the tenant's
+// topics are created.
 func (r *Redis) MayBlock() bool { return r.s.HasQuota() || !r.hasTopics }
 
-// SyncsStrings reports whether each write of a string is synced. known is false if the topic does not exist yet.
+// SyncsStrings reports whether each write of a Redis string is synced to disk. The second result is false if
+// the topic that stores strings does not exist yet.
 func (r *Redis) SyncsStrings() (syncs, known bool) {
 	t, err := r.s.backend.Topic(r.Topics.Strings)
 	return err == nil && t.Settings.Values()["fsync"] == "always", err == nil
@@ -145,7 +147,7 @@ type RedisKey struct {
 	Key              []byte
 }
 
-// Locate returns the topics of a key, and the key with any configured prefix removed.
+// Locate returns the topics that can store a Redis key, and the key with any configured prefix removed.
 func (r *Redis) Locate(key []byte) RedisKey {
 	for _, p := range r.prefixes {
 		rest, ok := bytes.CutPrefix(key, []byte(p.Text))

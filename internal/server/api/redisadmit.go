@@ -86,7 +86,8 @@ func (r *Redis) admit(ctx context.Context, use Use) error {
 	return r.s.admit(ctx, use)
 }
 
-// admitWrite charges a write when it is admitted, so that a pipeline cannot queue more than the quota allows.
+// admitWrite checks the client's quota and charges it for a write before the write runs, so that a pipeline
+// cannot queue more than the quota allows.
 func (r *Redis) admitWrite(ctx context.Context, use Use, records, bytes int) error {
 	err := r.admit(ctx, use)
 	if err == nil {
@@ -144,7 +145,8 @@ type KeyRequest struct {
 	rewrites       bool
 }
 
-// NeedsAdmission reports whether the client has limits. If not, AddKey and AdmitKeys may be skipped.
+// NeedsAdmission reports whether the client's key operations must be checked against its permissions or quotas
+// in advance. If not, the caller may skip AddKey and AdmitKeys.
 func (r *Redis) NeedsAdmission() bool { return !r.s.isUnrestricted() }
 
 // AddKey checks the permissions of w and adds it to req. anyType is set if w also applies to a stream with that key.
@@ -165,9 +167,9 @@ func (r *Redis) AddKey(ctx context.Context, req *KeyRequest, at *RedisKey, w *Ke
 	return r.prepare(ctx, topic)
 }
 
-// AdmitKeys applies the write quotas to req and charges its arguments. The result last is true if the request's
-// full cost is known only after it has run. It must then finish before the connection's next request is
-// admitted.
+// AdmitKeys checks req against the client's write quotas and charges the size of its arguments. It returns true
+// if the request may store more than that, so that its full cost is known only after it has run. The caller
+// must then let it finish before checking the connection's next request.
 func (r *Redis) AdmitKeys(ctx context.Context, req *KeyRequest) (last bool, err error) {
 	if req.records == 0 || !r.s.HasQuota() {
 		return false, nil

@@ -8,9 +8,10 @@ import (
 	"github.com/quirelog/quire/internal/broker/kv"
 )
 
-// FindStreams looks up keys in the topic that stores streams, to find out which of them may hold a stream. It
-// completes like Keys.ReadBatch, but returns no values and is not charged. The keys must belong to admitted
-// operations. Any operation on a key reveals its type, so no further permission is needed.
+// FindStreams looks up keys in the topic that stores Redis streams, to find out which of them may hold a
+// stream. Like Keys.ReadBatch, it may finish asynchronously, but it returns no values and charges no quota. The
+// keys must belong to commands that have passed the permission and quota check. Any command on a key reveals
+// its type, so no further permission is needed.
 func (r *Redis) FindStreams(b *ReadBatch) (finished bool) {
 	for i := range b.Keys {
 		b.Keys[i].NoValue = true
@@ -18,9 +19,9 @@ func (r *Redis) FindStreams(b *ReadBatch) (finished bool) {
 	return r.s.readBatch(b)
 }
 
-// Inspect determines the type of a key that FindStreams has found. stream is true if the key holds a stream.
-// hidden is true instead if a string with the same key exists and takes precedence over the stream. The caller
-// sets noString if it already knows that there is no such string.
+// Inspect determines the type of a key that has a record in the stream topic. The first result is true if the
+// key holds a stream. The second is true instead if a string with the same key exists and takes precedence over
+// the stream. The caller sets noString if it already knows that there is no such string.
 func (r *Redis) Inspect(ctx context.Context, at *RedisKey, noString bool) (stream, hidden bool, err error) {
 	if stream, err = r.store.streams.Exists(ctx, at.Streams, at.Key); !stream || noString {
 		return stream, false, err
@@ -29,7 +30,8 @@ func (r *Redis) Inspect(ctx context.Context, at *RedisKey, noString bool) (strea
 	return !v.Found, v.Found, err
 }
 
-// DropStream deletes the stream that an admitted key operation deletes or replaces. done must not block.
+// DropStream deletes a Redis stream because a command such as DEL or SET deletes or replaces its key. That
+// command must have passed the permission and quota check. The done callback must not block.
 func (r *Redis) DropStream(at *RedisKey, done func(existed bool, err error)) {
 	if err := r.require(MayWrite, cmp.Or(at.Strings, at.Streams)); err != nil {
 		done(false, err)
@@ -38,8 +40,9 @@ func (r *Redis) DropStream(at *RedisKey, done func(existed bool, err error)) {
 	r.store.streams.Drop(at.Streams, at.Key, done)
 }
 
-// Walk calls f with each page of the keys that q selects, without their values, until f returns false. next is nil for
-// the last page. A quota slows it down but never ends it.
+// Walk calls f with each page of the keys that q selects, without their values, until f returns false. f also
+// receives the position of the next page, which is nil for the last one. The client's quota can slow the walk
+// down but never aborts it.
 func (r *Redis) Walk(ctx context.Context, q KeyScan, f func(page []KeyValue, next []byte) bool) error {
 	if err := r.require(MayRead, q.Topic); err != nil {
 		return err

@@ -10,8 +10,9 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// Publish appends an admitted message to the tenant's message topic, with its channel as the key. It does not block,
-// and calls done as Log.Produce does.
+// Publish appends a pub/sub message to the tenant's message topic, with its channel as the key. The command
+// must already have passed Redis.Admit. Publish does not block. The done callback is called exactly once, from
+// any goroutine, and must return quickly.
 func (r *Redis) Publish(channel, message []byte, done func(AppendResult, error)) {
 	b, err := []byte(nil), r.require(MayWrite, r.Topics.Messages)
 	if err == nil {
@@ -28,11 +29,12 @@ func (r *Redis) Publish(channel, message []byte, done func(AppendResult, error))
 // subscribeTimeout limits how long Subscribe looks for the end of the topic.
 const subscribeTimeout = 10 * time.Second
 
-// Subscribe starts a goroutine that calls deliver with each message that the tenant publishes from now on, until ctx is
-// done. If the topic is deleted and created again, it continues with the new one.
+// Subscribe starts a goroutine that calls deliver with each message that the tenant publishes from now on,
+// until ctx is done. If the topic is deleted and created again, it continues with the new one.
 //
-// One subscription can serve all of the tenant's clients and outlive this session. The server must admit each of them
-// with RedisRead, and call Delivered for what it sends.
+// One subscription can serve all of the tenant's clients and outlive this session. The server must check each
+// client's access by calling Admit with RedisRead, and call Delivered to charge the client for the messages
+// that it is sent.
 func (r *Redis) Subscribe(ctx context.Context, deliver func(channel, message []byte)) error {
 	topic, backend := r.Topics.Messages, r.s.backend
 	if err := r.require(MayRead, topic); err != nil {
@@ -60,7 +62,8 @@ func (r *Redis) Subscribe(ctx context.Context, deliver func(channel, message []b
 	return nil
 }
 
-// Delivered charges messages that were sent to the client, and waits until it may receive more.
+// Delivered charges the client's quota for pub/sub messages that were sent to it, and waits until the quota
+// allows more.
 func (r *Redis) Delivered(ctx context.Context, bytes int) {
 	r.s.meter.CountRead(bytes)
 	r.s.meter.Wait(ctx, Read)

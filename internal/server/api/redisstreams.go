@@ -23,7 +23,7 @@ type (
 	RedisGroup = redisstream.Group
 	// RedisPending is an entry that has been delivered but not acknowledged.
 	RedisPending = redisstream.Pending
-	// RedisClaim is an entry with its new delivery count.
+	// RedisClaim identifies a stream entry that a consumer has claimed, with its new delivery count.
 	RedisClaim = redisstream.Claim
 	// RedisEvent is one change to a stream.
 	RedisEvent = redisstream.Event
@@ -56,10 +56,11 @@ func AddEvent(id RedisID, fields [][]byte) RedisEvent {
 
 // RedisHandler implements an operation on one stream.
 type RedisHandler interface {
-	// Run reads the stream, emits events, and returns the size of its result. It may be called several times, and only
-	// the last call counts.
+	// Run reads the stream, emits an event for each change that it wants to make, and returns the size of its
+	// reply in bytes. It may be called several times, and only the last call takes effect.
 	Run(t *RedisTxn) (resultBytes int)
-	// Accepted may be called before Done, once later appends to the topic cannot overtake the events. It must not block.
+	// Accepted may be called before Done, once the operation's changes are ordered in the log ahead of any
+	// later append to the topic. It must not block.
 	Accepted()
 	// Done is called once and must not block. If err is nil, the last Run took effect, and changed reports whether it
 	// emitted events. Otherwise the operation had no effect, unless the code of err means an unknown outcome.
@@ -70,7 +71,8 @@ type RedisHandler interface {
 type RedisOp struct {
 	Handler RedisHandler
 	Access  RedisAccess
-	// Args are the arguments with which the operation was admitted.
+	// Args are the command's arguments that were passed to Redis.Admit, which has already charged the client's
+	// quota for them.
 	Args [][]byte
 	// AnyType makes a key that holds a string count as a missing stream instead of a type error.
 	AnyType bool
@@ -82,8 +84,8 @@ type RedisOp struct {
 	stored, returned int
 }
 
-// Submit queues an admitted operation after all earlier ones on its stream. It does not block, and calls the handler only
-// from other goroutines.
+// Submit queues an operation after all earlier ones on the same stream. The operation must already have passed
+// Redis.Admit. Submit does not block, and calls the handler only from other goroutines.
 func (r *Redis) Submit(at RedisKey, op *RedisOp) {
 	if err := r.authorize(op.Access, at.Streams); err != nil {
 		go op.Handler.Done(false, err)
@@ -129,7 +131,8 @@ func (op *storeOp) Done(changed bool, err error) {
 	op.Handler.Done(changed, err)
 }
 
-// checkNotString returns a status.WrongTopicType error if the key of a tenant's stream topic holds a string.
+// checkNotString returns a status.WrongTopicType error if the Redis key that a stream command addresses already
+// holds a string. Strings are stored in a separate topic, so it looks the key up there.
 func (st *RedisStore) checkNotString(t *RedisTxn) error {
 	scope, ok := strings.CutSuffix(t.Topic(), RedisStreamTopic)
 	if !ok || scope != "" && !strings.HasSuffix(scope, "/"+catalog.DefaultNamespace+"/") {
@@ -146,8 +149,8 @@ func (st *RedisStore) checkNotString(t *RedisTxn) error {
 	return err
 }
 
-// Watch sends to wake, without blocking, whenever the stream of an admitted read may have new entries, until unwatch is
-// called.
+// Watch sends to the given channel, without blocking, whenever a stream may have new entries, until the
+// returned function is called. The read must already have passed Redis.Admit.
 func (r *Redis) Watch(at RedisKey, wake chan<- struct{}) (unwatch func()) {
 	return r.store.streams.Watch(at.Streams, at.Key, wake)
 }

@@ -72,8 +72,8 @@ func (s *Service) Ready() error { return s.cfg.Backend.Ready() }
 // single node.
 func (s *Service) Brokers() (Brokers, <-chan struct{}) { return s.cfg.Backend.Brokers() }
 
-// BatchWrites calls f, which submits writes of any sessions without a quota, and commits those writes together. On a
-// single node it returns once they are on disk.
+// BatchWrites calls f and commits all writes that f submits together. The writes may come from different
+// sessions, but none of those may have a quota. On a single node, BatchWrites returns once they are on disk.
 func (s *Service) BatchWrites(f func()) { s.cfg.Backend.BatchWrites(f) }
 
 // lockKey acquires the lock stripe of a key.

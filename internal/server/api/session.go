@@ -21,7 +21,8 @@ type Session struct {
 	meter   quota.Meter
 	// conn is the connection that the client logged in on. It is nil for a session of Service.Login.
 	conn *Connection
-	// admission is set in the sessions that Admit returns.
+	// admission is set only in the per-request sessions that Admit returns. It records that the request's quota
+	// was checked in advance.
 	admission *admission
 }
 
@@ -107,7 +108,8 @@ func (s *Session) hasRole(p Permission) bool {
 // resolve checks a permission on *topic, and qualifies the name with the client's tenant.
 func (s *Session) resolve(p Permission, topic *string) error { return s.resolveStream(p, topic, "") }
 
-// resolveStream is like resolve for one Durable Stream of the topic, or for all of the topic if stream is empty.
+// resolveStream checks a permission on one Durable Stream of a topic, or on the whole topic if the stream name
+// is empty. It also qualifies the topic name with the client's tenant.
 func (s *Session) resolveStream(p Permission, topic *string, stream string) error {
 	err := s.check(p, *topic, stream)
 	if *topic = s.who.Resolve(*topic); err == nil {
@@ -125,8 +127,8 @@ func (s *Session) check(p Permission, topic, stream string) error {
 	return s.login.Authorize(topicRights[p], topic)
 }
 
-// tryResolve is like resolve, but only reports whether the client has the permission. It is for fast paths: on
-// false, the caller falls back to the slow path, which audits and returns the error.
+// tryResolve is like resolve, but only reports whether the client has the permission on the topic. It is for
+// fast paths: on false, the caller falls back to the slow path, which audits the refusal and returns the error.
 func (s *Session) tryResolve(p Permission, topic *string) bool {
 	if !s.allows(p, *topic) {
 		return false
@@ -159,8 +161,9 @@ func (s *Session) TopicName(name string) (string, error) {
 	return name, err
 }
 
-// Lookup returns the type and settings of a topic on which the client has the permission p. A server passes the
-// permission of the request that it is parsing, so that it is refused and audited as that request would be.
+// Lookup returns the type and settings of a topic on which the client has the permission p. A server that needs
+// them to parse a request passes the permission that the request requires. An unauthorized client then gets the
+// same error and audit entry as for the request itself.
 func (s *Session) Lookup(ctx context.Context, p Permission, topic string) (TopicInfo, error) {
 	if err := s.resolve(p, &topic); err != nil {
 		return TopicInfo{}, err

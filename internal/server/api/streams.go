@@ -104,8 +104,8 @@ func (st Streams) Create(
 	return store.Create(ctx, name, c, body, check)
 }
 
-// Append appends body, closes the stream, or both, and reports whether the request was a duplicate. With a
-// StreamRejection, Append and Create also return the stream.
+// Append appends the body to a Durable Stream, closes the stream, or both, and reports whether the request was
+// a duplicate. If Append or Create fails with a StreamRejection, it also returns the stream's current state.
 func (st Streams) Append(
 	ctx context.Context, name string, a *StreamAppend, body []byte, check StreamPrecondition,
 ) (s *Stream, repeated bool, err error) {
@@ -141,7 +141,8 @@ type StreamReader struct {
 	s *Session
 }
 
-// Next returns whole appends, up to about maxBytes, and advances the reader.
+// Next returns up to about maxBytes of the stream's data and advances the reader. It never splits the data of
+// one append.
 func (r *StreamReader) Next(ctx context.Context, maxBytes int) ([][]byte, error) {
 	r.s.meter.Wait(ctx, Read)
 	data, err := r.Reader.Next(ctx, r.s.meter.ReadSize(maxBytes))

@@ -12,9 +12,10 @@ import (
 )
 
 const (
-	// statsTimeout is how long a page of topics waits for the leaders of all its topics together.
+	// statsTimeout is the total time that a topic listing waits for range leaders to report the statistics of
+	// the topics on one page.
 	statsTimeout = time.Second
-	// statsConcurrency is the number of topics whose leaders are asked at a time.
+	// statsConcurrency is the number of topics whose statistics are fetched concurrently.
 	statsConcurrency = 32
 )
 

@@ -61,7 +61,8 @@ type (
 	Start = logreader.Start
 	// Filter selects records by key, key prefix or headers.
 	Filter = logreader.Filter
-	// Delivery is a sequence of stored batches. Its bytes are shared and must not be modified.
+	// Delivery is the result of one fetch: a sequence of record batches as they are stored. Its bytes are
+	// shared and must not be modified.
 	Delivery = logreader.Delivery
 	// Gap describes records that a reader has missed.
 	Gap = logreader.Gap
@@ -116,8 +117,8 @@ type (
 	Freshness = topics.Freshness
 )
 
-// The kinds of KeyWrite, its conditions and limits, and the consistency levels. The second group of kinds is for a
-// WriteBatch.
+// The kinds of KeyWrite, its conditions and limits, and the consistency levels of reads. The kinds from KeyGet
+// to KeySetRange are for use in a WriteBatch.
 const (
 	KeyPut    = leader.KeyPut
 	KeyDelete = leader.KeyDelete
@@ -176,10 +177,12 @@ func IsVersion(text string) bool {
 	return text != "" && err == nil
 }
 
-// VersionOf returns the version that a delivered record gave to its key.
+// VersionOf returns the version that a key had after the given record was written to it.
 func VersionOf(h *batch.Header, v *batch.View) string { return keyindex.VersionOf(h, v).String() }
 
-// RecordID returns the stable ID of a record. start is the decoded Delivery.Start, and entry is as in Delivery.Each.
+// RecordID returns the stable ID of a record in a Delivery. The start argument is the decoded cursor
+// Delivery.Start. The entry argument, which Delivery.Each passes with the record, is the index of the record's
+// range in that cursor.
 func RecordID(start *cursors.Cursor, entry int, v *batch.View) string {
 	at := keyindex.Place{Range: start.Entries[entry].Place.Range, Offset: v.Offset}
 	return queue.RecordID(start.Topic, at, v.AppendTime)

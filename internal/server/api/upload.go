@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// UploadBytes is the approximate memory of an Upload: the batch that is filling, and the copies of the one in
-	// flight.
+	// UploadBytes is the approximate memory that one Upload uses, for the batch that is being filled and for
+	// the copies of the batch that is being appended.
 	UploadBytes = 4 * uploadBatchBytes
 	// smallUploadBytes is the largest upload without a message ID that is sent without a producer ID. Like a
 	// single append, it then leaves no deduplication state in the topic's ranges.
@@ -33,8 +33,9 @@ type UploadRequest struct {
 	Failed func()
 }
 
-// Upload appends any number of records in order. The caller adds them, numbered by the lines of its input, and a
-// goroutine appends them in batches. A retry with the same Idempotency and lines appends only the missing records.
+// Upload is a streaming append of any number of records, in order. The caller adds each record with the number
+// of the input line that it came from, and a goroutine appends them in batches. If an upload is retried with
+// the same Idempotency and input, only the missing records are appended.
 type Upload struct {
 	s     *Session
 	queue *uploadQueue
@@ -42,10 +43,11 @@ type Upload struct {
 	sent chan error
 
 	maxValue int
-	// firstSequence is the producer sequence of line 1.
+	// firstSequence is the producer sequence number of the record on the first line of the input.
 	firstSequence uint64
-	// lineKey, if set, is the key from which each line's message ID is derived. It is used for deduplication
-	// instead of sequence numbers while the cluster's feature level is below producers.Level.
+	// lineKey, if set, is the key from which a message ID is derived for each input line. Those IDs deduplicate
+	// retries while the cluster is too old to use sequence numbers for that (its feature level is below
+	// producers.Level).
 	lineKey string
 
 	// These fields belong to the appending goroutine. producer is nil if the lines have no sequence numbers.
@@ -91,7 +93,8 @@ func (l Log) Upload(ctx context.Context, req UploadRequest) (*Upload, error) {
 	return u, nil
 }
 
-// chooseProducer decides how the lines are deduplicated. window is the topic's duplicate window.
+// chooseProducer decides how the records of a retried upload are deduplicated. The window argument is how long
+// the topic remembers writes for deduplication.
 func (u *Upload) chooseProducer(req *UploadRequest, window time.Duration) {
 	key := req.MessageID
 	if window == 0 {
@@ -135,7 +138,8 @@ func (u *Upload) Close() (UploadResult, error) {
 	return u.result, err
 }
 
-// sequenceOf returns the producer sequence of a line, or 0 if lines have none.
+// sequenceOf returns the producer sequence number for the record on the given input line, or 0 if the upload
+// does not use sequence numbers.
 func (u *Upload) sequenceOf(line int) uint64 {
 	if u.producer == nil {
 		return 0

@@ -11,8 +11,9 @@ import (
 const (
 	// uploadBatchBytes is the size at which the batch of an upload is full.
 	uploadBatchBytes = 1 << 20
-	// uploadBatchRecords keeps the sequence numbers of two batches within producers.MaxWindow, so that a retry
-	// can be deduplicated.
+	// uploadBatchRecords is the maximum number of records in one batch of an upload. Two such batches must fit
+	// into the window of sequence numbers that the broker remembers (producers.MaxWindow), so that a retry can
+	// be deduplicated.
 	uploadBatchRecords = 8192
 )
 
@@ -25,7 +26,7 @@ type uploadQueue struct {
 	lines   lineSpan // lines of the records in builder
 	// ready is set when the batch should be sent without waiting for more records.
 	ready, closed bool
-	// err is set when the consumer has stopped.
+	// err is set when the goroutine that appends the batches has stopped.
 	err error
 }
 
@@ -66,7 +67,8 @@ func (q *uploadQueue) full() bool {
 	return q.builder.Size() >= uploadBatchBytes || q.builder.Count() >= uploadBatchRecords
 }
 
-// awaitEmpty waits until the consumer has taken the batch or has stopped. The caller holds the lock.
+// awaitEmpty waits until the appending goroutine has taken the queued batch or has stopped. The caller holds
+// the lock.
 func (q *uploadQueue) awaitEmpty() {
 	q.ready = true
 	q.changed.Broadcast()
@@ -75,8 +77,8 @@ func (q *uploadQueue) awaitEmpty() {
 	}
 }
 
-// flush lets the consumer take the current batch even if it is not full. last signals that no records follow.
-// flush returns the consumer's error, if any.
+// flush lets the appending goroutine take the current batch even if it is not full, and returns that
+// goroutine's error, if any. The argument is true if no more records will be added.
 func (q *uploadQueue) flush(last bool) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -85,7 +87,8 @@ func (q *uploadQueue) flush(last bool) error {
 	return q.err
 }
 
-// take waits for the next batch. finish encodes it, under the lock. The batch is nil after the last one.
+// take waits until a batch is ready and returns it, encoded by the finish callback, which runs under the lock.
+// It returns a nil batch once the upload has no more records.
 func (q *uploadQueue) take(finish func(*batch.Builder, lineSpan) []byte) ([]byte, lineSpan) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -17,8 +17,8 @@ type Diagnosis = diagnosis.Result
 // matchTimeout limits the search for a record that matches a reader's filter.
 const matchTimeout = 5 * time.Second
 
-// Why diagnoses a reader at the given position. filter is nil if it has none. Like the other diagnoses, it consists of
-// the session's own operations, and so needs their permissions and quota.
+// Why explains why a reader at the given position receives no records. The filter may be nil. The diagnosis
+// makes ordinary requests through the client's session, so the client's permissions and quota apply.
 func (l Log) Why(ctx context.Context, topic string, from Start, filter *Filter) (Diagnosis, error) {
 	read := func(filter Filter) diagnosis.Read {
 		return func(ctx context.Context) (diagnosis.Next, error) {
@@ -58,14 +58,14 @@ func (l Log) next(ctx context.Context, req FetchRequest) (next diagnosis.Next, e
 	return next, status.New(status.Timeout, "no record matched the filter within %v of searching: start from a later position", matchTimeout)
 }
 
-// Why diagnoses the members of a group.
+// Why explains why the members of a consumer group receive no records.
 func (g Groups) Why(ctx context.Context, topic, group string) (Diagnosis, error) {
 	return diagnosis.Group(ctx, topic, group, topicFacts{g.s, topic}, func() (*quirev1.DescribeGroupResponse, error) {
 		return g.Describe(ctx, &quirev1.DescribeGroupRequest{Topic: topic, Group: group})
 	})
 }
 
-// Why diagnoses the consumers of a queue.
+// Why explains why the consumers of a queue receive no records.
 func (q Queues) Why(ctx context.Context, topic, queue string) (Diagnosis, error) {
 	return diagnosis.Queue(ctx, topic, queue, topicFacts{q.s, topic}, func() (diagnosis.QueueState, error) {
 		res, err := q.Describe(ctx, &quirev1.DescribeQueueRequest{Topic: topic, Queue: queue})

@@ -28,10 +28,12 @@ type WriteOptions struct {
 // Idempotency identifies a write, so that its retry is applied only once. At most one of MessageID and Producer may be
 // set.
 type Idempotency struct {
-	// MessageID identifies a single write. For an upload it names a short-lived producer.
+	// MessageID is the idempotency key of a single write. For a multi-record upload, it serves as the name of a
+	// short-lived producer that numbers the records.
 	MessageID string
-	// LegacyScope is hashed with MessageID to derive the producer ID by which nodes below feature level 4
-	// deduplicate a key write. Writes with different scopes are not duplicates there.
+	// LegacyScope is for compatibility with older nodes (below feature level 4), which deduplicate a key write
+	// by a producer ID that is the hash of LegacyScope and MessageID. On those nodes, writes with different
+	// scopes never count as duplicates.
 	LegacyScope string
 	Producer    NamedProducer
 }
@@ -78,8 +80,9 @@ func (i *Idempotency) applyTo(w *KeyWrite) error {
 	return w.Identify([]byte(i.MessageID))
 }
 
-// KeySequence returns KeyWrite.Number for a client that has its own producer. All sequence numbers up to floor must
-// have completed or been abandoned.
+// KeySequence returns the value of KeyWrite.Number, which deduplicates a key write, for a client that manages
+// its own producer ID and sequence numbers. The floor argument is the client's low watermark: all writes with
+// sequence numbers up to it must have completed or been abandoned.
 func KeySequence(id batch.ProducerID, session, sequence, floor uint64) batch.Producer {
 	return *leader.NumberOf(id, session, sequence, floor)
 }
@@ -87,7 +90,8 @@ func KeySequence(id batch.ProducerID, session, sequence, floor uint64) batch.Pro
 // maxConditionAttempts limits how often a write is retried because the key changed after its version was read.
 const maxConditionAttempts = 100
 
-// falseCondition returns a condition on a well-formed version that no key has.
+// falseCondition returns a write condition that always fails, because it requires a version that is well-formed
+// but that no key has.
 func falseCondition() Condition {
 	return Condition{IfVersion: keyindex.Version{Epoch: 1, Offset: math.MaxInt64}.String()}
 }

@@ -16,10 +16,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The catalog changes one access entry at a time. An access file is therefore applied in two passes: the first runs all
-// its steps on a copy of the entries and stores nothing, and the second runs the same steps on the catalog. Each step
-// repeats its checks there, so a concurrent change can stop the second pass, but cannot make it break a rule. Applying
-// the file again completes it.
+// The catalog can change only one tenant, role or identity at a time, so an access file is applied in two
+// passes. The first makes all changes to an in-memory copy, to validate them. The second makes the same changes
+// to the catalog, and validates each again. A concurrent change can therefore stop the second pass, but cannot
+// lead to an invalid state. Applying the file again makes the remaining changes.
 
 // stepTimeout limits the time to store one entry.
 const stepTimeout = 30 * time.Second
@@ -84,8 +84,9 @@ var (
 // keyOf returns the name of an entry in the catalog.
 func keyOf(e *accessfile.Entry) string { return entryPrefixes[e.Kind] + e.Name }
 
-// ApplyAccessFile makes the entries that the file lists match it, and audits each change. It changes nothing unless the
-// whole file is valid. The caller must have checked that the client is an administrator of the cluster or of a tenant.
+// ApplyAccessFile creates or updates the tenants, roles and identities that an access file lists, and audits
+// each change. It changes nothing unless the whole file is valid. The caller must have checked that the client
+// is an administrator of the cluster or of a tenant.
 func (s *Session) ApplyAccessFile(ctx context.Context, q *quirev1.AccessFileRequest, file []byte) (*quirev1.AccessFileResponse, error) {
 	before, err := s.currentSnapshot(ctx)
 	if err != nil {
@@ -110,8 +111,8 @@ func (s *Session) ApplyAccessFile(ctx context.Context, q *quirev1.AccessFileRequ
 	return res, nil
 }
 
-// runStep stores and audits one change. A step may end the client's own session, which cancels ctx. That must not stop the
-// remaining steps.
+// runStep stores and audits one change from an access file. The change may end the client's own session, which
+// cancels ctx. That must not stop the remaining changes.
 func (s *Session) runStep(ctx context.Context, step *fileStep) (err error) {
 	if ctx.Err() != nil && s.Over.Err() == nil {
 		return status.New(status.Canceled, "the request was canceled")
@@ -177,7 +178,7 @@ func fingerprint(changes []*quirev1.AccessChange) string {
 	return fmt.Sprintf("%x", h.Sum(nil)[:12])
 }
 
-// fileStep is the change of one entry.
+// fileStep is one change that applying an access file makes to a tenant, role or identity.
 type fileStep struct {
 	entry accessfile.Entry
 	audit string

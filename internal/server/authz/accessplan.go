@@ -21,15 +21,16 @@ const (
 	maxFileEntryBytes = catalog.MaxAccessBytes - hiddenEntries*catalog.MaxAccessValue
 )
 
-// filePlan holds the steps that apply an access file.
+// filePlan is the ordered list of catalog changes that are needed to apply an access file.
 type filePlan struct {
 	guard   *Guard
 	session *Session
 	// who is the session's administrator, or nil on a broker without authentication.
 	who *acl.Principal
-	// draft is a private copy of the entries, with the steps so far applied.
+	// draft is a private copy of the tenants, roles and identities, with the changes planned so far applied to
+	// it.
 	draft *aclSnapshot
-	// bytes is the total size of the draft's entries.
+	// bytes is the total encoded size of all tenants, roles and identities after the changes planned so far.
 	bytes int
 	steps []fileStep
 	// unlisted holds the entries that the administrator could delete and that the file does not list.
@@ -74,7 +75,8 @@ func (s *Session) planFile(before *aclSnapshot, file []byte, prune bool) (*fileP
 	return p, nil
 }
 
-// updates returns the steps for the listed entries, ordered so that each comes after the entries that it refers to.
+// updates returns the changes for the tenants, roles and identities that the file lists, ordered so that each
+// is stored after those that it refers to.
 func (p *filePlan) updates(entries []accessfile.Entry) []fileStep {
 	var newTenants, tenants, roles, admins, others []fileStep
 	step := func(e *accessfile.Entry, audit string, f func(*aclSnapshot, *accessfile.Entry) (catalog.Access, error)) fileStep {
@@ -102,8 +104,8 @@ func (p *filePlan) updates(entries []accessfile.Entry) []fileStep {
 	return slices.Concat(newTenants, tenants, roles, admins, others)
 }
 
-// deletions returns the steps for the unlisted entries. Roles and tenants come last, because they can be deleted only once no
-// identity refers to them.
+// deletions returns the changes that delete what the file does not list. Roles and tenants come last, because
+// they can be deleted only once no identity refers to them.
 func (p *filePlan) deletions() (steps []fileStep) {
 	for _, prefix := range []string{identityPrefix, rolePrefix, tenantPrefix} {
 		for _, key := range slices.Sorted(maps.Keys(p.unlisted)) {
@@ -123,7 +125,8 @@ func (p *filePlan) deletions() (steps []fileStep) {
 	return steps
 }
 
-// try applies a step to the draft, and adds it to the plan unless it changes nothing.
+// try applies one change to the plan's private copy of the access entries, and adds it to the plan unless it
+// has no effect.
 func (p *filePlan) try(step *fileStep) error {
 	stored, err := step.change(p.draft)
 	if err != nil || stored.Name == "" {
@@ -142,7 +145,8 @@ func (p *filePlan) try(step *fileStep) error {
 	return p.store(stored)
 }
 
-// store puts an entry into the draft. Only that entry's principal is computed, because no step reads the rules of another.
+// store puts an entry into the plan's private copy of the access entries. It recomputes the effective
+// permissions of that entry only, because validating a change never needs those of another.
 func (p *filePlan) store(stored catalog.Access) error {
 	if old := p.draft.entries[stored.Name]; old != nil {
 		p.bytes -= len(old.source.Value)
@@ -317,8 +321,9 @@ func (p *filePlan) checkStillAdmin(b *aclSnapshot) error {
 	return nil
 }
 
-// wouldAdminister reports whether the session's credentials are valid for i, which may be nil, and make it the same kind of
-// administrator.
+// wouldAdminister reports whether the client would still be an administrator, of the cluster or of its tenant
+// as it is now, if its identity were replaced by i. Its credentials must also remain valid. A nil i means that
+// the identity is deleted.
 func (s *Session) wouldAdminister(i *acl.Identity) bool {
 	now := s.guard.clock()
 	if i == nil || !s.expires.IsZero() && !now.Before(s.expires) {

@@ -21,8 +21,9 @@ func newHits() *prometheus.CounterVec {
 // Metrics returns the collector of the quota metrics.
 func (g *Guard) Metrics() prometheus.Collector { return g.hits }
 
-// openAccounts attaches a quota account to every entry of the new snapshot that has a quota. An entry whose
-// quota and permissions are unchanged keeps its account, and so its usage, from the old snapshot.
+// openAccounts attaches a quota account, which tracks usage, to every tenant and identity in the new snapshot
+// that has a quota. One whose quota and permissions are unchanged keeps its account, and so its usage, from the
+// old snapshot.
 func (g *Guard) openAccounts(next, old *aclSnapshot) {
 	for name, e := range next.entries {
 		switch was := old.entries[name]; {
@@ -76,8 +77,9 @@ func (g *Guard) newAccount(name string, e *entry) *quota.Account {
 	})
 }
 
-// meter returns the accounts of an identity and of its tenant. The admin, monitor and backup roles are exempt
-// from the tenant's quota, because they are needed most when it is exhausted.
+// meter returns the quota accounts that an identity's requests are charged to: its own and its tenant's. The
+// admin, monitor and backup roles are exempt from the tenant's quota, because they are needed most when it is
+// exhausted.
 func (b *aclSnapshot) meter(who *acl.Principal) (m quota.Meter) {
 	if own := b.entries[identityPrefix+who.Name].account; own != nil {
 		m = append(m, own)
@@ -88,9 +90,10 @@ func (b *aclSnapshot) meter(who *acl.Principal) (m quota.Meter) {
 	return m
 }
 
-// ReserveStorage implements coordinator.Quotas. It charges the topic's tenant, and each identity that both
-// writes and consumes the topic. The data also counts toward the quota of an identity that only writes, but
-// that quota does not block other identities' consumers.
+// ReserveStorage implements coordinator.Quotas. It charges storage that a group or queue needs to the topic's
+// tenant, and to each identity that may both write and consume the topic. The quota of an identity that only
+// writes is not checked, although the data counts toward it, so that a full producer quota cannot block other
+// identities' consumers.
 func (g *Guard) ReserveStorage(ctx context.Context, topic string, bytes int, overdraft bool) error {
 	name, err := catalog.ParseName(topic)
 	if err != nil || !g.authRequired {

@@ -24,8 +24,8 @@ const (
 	// the log. Failures beyond failuresPerSecond and failureBurst are only counted.
 	failuresPerSecond = 10
 	failureBurst      = 100
-	// floodPerSecond is the part of failuresPerSecond that hosts throttled for repeated failures may use. The
-	// rest is reserved for other hosts.
+	// floodPerSecond limits how many failures per second are logged for hosts that are throttled after repeated
+	// failures. It is below failuresPerSecond, so that the failures of other hosts are still logged.
 	floodPerSecond = 1
 	// maxAboutBytes limits the client-supplied text in an event. It fits the longest topic name.
 	maxAboutBytes = 750

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// maxBacklog limits the events queued for the audit topic. Further events are only counted in the topic,
-	// but are still written to the file.
+	// maxBacklog limits the events queued for the audit topic. Further events are still written to the audit
+	// file, but the topic gets only a count of how many were dropped.
 	maxBacklog = 1024
 	// publishPause is the pause between appends, so that a flood of failures causes few disk syncs.
 	publishPause = 250 * time.Millisecond
@@ -52,8 +52,8 @@ func (g *Guard) PublishAudit(b *node.Broker, name string) {
 	})
 }
 
-// publish passes batches of queued lines to write until running is canceled, retrying a batch until it
-// succeeds.
+// publish passes batches of queued audit events to the write callback until its context is canceled. A batch
+// that fails is retried until it succeeds.
 func (a *Audit) publish(running context.Context, write func(context.Context, [][]byte) error) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(running))
 	defer cancel()
@@ -84,8 +84,8 @@ func (a *Audit) publish(running context.Context, write func(context.Context, [][
 	}
 }
 
-// takeBacklog appends the queued lines to lines, followed by an event with the number of dropped lines if there
-// were any.
+// takeBacklog appends the queued audit events to the given slice. If any were dropped because the queue was
+// full, it adds an event that reports how many.
 func (a *Audit) takeBacklog(lines [][]byte) [][]byte {
 	for range len(a.backlog.lines) {
 		lines = append(lines, <-a.backlog.lines)

@@ -27,7 +27,8 @@ func errNoBackupRole(who *acl.Principal) error {
 	return status.New(status.NotPermitted, "%s does not have permission to take backups: the built-in backup or admin role is required", who.Name)
 }
 
-// export returns the page of access entries that starts after the given name. A nil identity is authorized.
+// export returns, for a backup, the page of access entries that starts after the given name. If the caller's
+// identity is nil, no permission is required.
 func (g *Guard) export(ctx context.Context, who *acl.Principal, after string) (*quirev1.AccessResponse, error) {
 	if who != nil && !who.Admin && !who.Backup {
 		return nil, errNoBackupRole(who)
@@ -51,7 +52,8 @@ func (g *Guard) export(ctx context.Context, who *acl.Principal, after string) (*
 	return &quirev1.AccessResponse{Asked: g.authRequired, Export: encoded, Next: next}, err
 }
 
-// setBackupKey stores the key for later exports. An empty key removes the stored one.
+// setBackupKey stores the backup key in the catalog, where later exports of the access entries find it. An
+// empty key removes the stored one.
 func (g *Guard) setBackupKey(ctx context.Context, key []byte) error {
 	if len(key) > 0 {
 		if _, err := acl.ParseBackupKey(key); err != nil {

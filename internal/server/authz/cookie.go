@@ -7,8 +7,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A login cookie stands in for the credentials that it was created with. Like a read token, it is signed instead of
-// stored, so every node accepts it, and it names its parent token, so it ends when that token is revoked.
+// A login cookie stands in for the credentials that it was created with. It is signed instead of stored, so
+// every node accepts it. It contains the ID of the token that the user logged in with, so it stops working when
+// that token is revoked.
 
 const (
 	cookieLevel   = 6
@@ -43,7 +44,8 @@ func (s *Session) NewCookie() (value string, expires time.Time, err error) {
 	return readtoken.SignCookie(&claims, key), time.UnixMilli(claims.ExpiresMs), nil
 }
 
-// useCookie fills in the session's identity and parent token, and returns the cookie's expiry.
+// useCookie authenticates a session with a login cookie. It sets the session's identity and the token from
+// which the cookie was created, and returns the cookie's expiry.
 func (s *Session) useCookie(value string) (time.Time, error) {
 	b := s.guard.acl.Load()
 	key, err := b.signingKey(cookiePurpose)

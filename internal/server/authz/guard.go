@@ -26,10 +26,12 @@ import (
 
 // Catalog stores the access configuration. [node.Broker] implements it.
 type Catalog interface {
-	// AccessEntries returns all access entries, a token that identifies their last change, and a channel that
-	// is closed when they may have changed again.
+	// AccessEntries returns all access entries, an ID for their last change, and a channel that is closed when
+	// they may have changed again.
 	AccessEntries() ([]*catalog.Access, ident.Incarnation, <-chan struct{})
-	// PutAccess stores an entry. It returns catalog.ErrConflict if before is not the token of the last change.
+	// PutAccess stores an access entry if nothing has changed since the caller read the entries. The last
+	// argument is the change ID that AccessEntries returned; if it is out of date, PutAccess returns
+	// catalog.ErrConflict.
 	PutAccess(ctx context.Context, entry catalog.Access, before ident.Incarnation) error
 	// SyncCatalog waits until this node has applied all changes made before the call.
 	SyncCatalog(ctx context.Context) error
@@ -65,7 +67,7 @@ type Guard struct {
 	acl      atomic.Pointer[aclSnapshot]
 	reloadMu sync.Mutex // serializes updates of acl
 
-	// planMu lets only one access file at a time take memory for parsing.
+	// planMu serializes the parsing of access files, each of which can take a lot of memory.
 	planMu sync.Mutex
 
 	mu       sync.Mutex
@@ -177,8 +179,8 @@ func (g *Guard) Login(claim tlsconf.Credentials) (*Session, error) {
 	return s, nil
 }
 
-// login checks the credentials in claim and opens s. After a failure, s.name is set if the credentials yielded
-// a name.
+// login checks the client's credentials and, if they are valid, activates the session s. After a failure,
+// s.name is set if the credentials contained a name.
 func (g *Guard) login(s *Session, claim tlsconf.Credentials) error {
 	var ends time.Time // expiry of a read token, a cookie or a provider's token
 	switch {
@@ -208,7 +210,8 @@ func (g *Guard) login(s *Session, claim tlsconf.Credentials) error {
 		hash := acl.HashOf(token)
 		s.name, s.token = name, &hash
 	}
-	// Load the snapshot under the lock, so that a concurrent reload either is seen here or finds this session.
+	// Load the snapshot of identities under the lock. If they change concurrently, either this login sees the
+	// change, or reload sees this session and can end it.
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now, acl := g.clock(), g.acl.Load()
@@ -264,8 +267,8 @@ const (
 	tenantPrefix   = acl.TenantEntry
 )
 
-// buildSnapshot decodes the catalog's entries, reusing the decoded identities of old for those that have not
-// changed.
+// buildSnapshot decodes the catalog's access entries. For entries that have not changed, it reuses the decoded
+// values from the previous snapshot.
 func buildSnapshot(old *aclSnapshot, entries []*catalog.Access, token ident.Incarnation, log *slog.Logger) *aclSnapshot {
 	b := &aclSnapshot{token: token, entries: make(map[string]*entry, len(entries)), unreadable: map[string]error{}}
 	for _, a := range entries {

@@ -17,11 +17,13 @@ type InitialAccess struct {
 	Admin, Monitor, Backup string
 }
 
-// ApplyInitial stores the CA if the cluster has none, and the logins if it has no administrator. It changes nothing
-// afterwards, so a restart does not bring back a revoked token. The administrator is stored last, which lets any node
-// complete an interrupted call. It must be called before Bootstrap.
+// ApplyInitial stores the operator's certificate authority if the cluster has none, and the operator's logins
+// if the cluster has no administrator. It changes nothing afterwards, so a restart does not bring back a
+// revoked token. The administrator is stored last, which lets any node complete an interrupted call. It must be
+// called before Bootstrap.
 //
-// The result names the values of initial that the cluster does not use: "CA", or the role of a login.
+// The result lists the supplied values that the cluster does not use: "CA" for the certificate authority, or
+// the role of a login.
 func (g *Guard) ApplyInitial(ctx context.Context, initial InitialAccess) (unused []string, err error) {
 	if initial.Authority != nil {
 		err = g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {

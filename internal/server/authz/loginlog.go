@@ -13,7 +13,8 @@ import (
 
 const (
 	loginLogsPerSecond, loginLogBurst = 1, 10
-	// maxLoginReasonBytes limits a reason, which can quote parts of the client's token header.
+	// maxLoginReasonBytes limits the logged reason for a failed login, which can quote text from the header of
+	// the client's token.
 	maxLoginReasonBytes = 500
 )
 

@@ -26,7 +26,8 @@ func (b *aclSnapshot) signingKey(purpose string) ([]byte, error) {
 	return b.authority.DeriveKey(purpose)
 }
 
-// claims returns claims for the session's identity and token. They expire after ttl, or with the session's credentials.
+// claims returns the signed contents of a new read token or login cookie: the session's identity and the token
+// that it logged in with. They expire after ttl, or earlier with the session's credentials.
 func (s *Session) claims(ttl time.Duration) readtoken.Claims {
 	claims := readtoken.Claims{Identity: s.name, ExpiresMs: earliest(s.guard.clock().Add(ttl), s.expires).UnixMilli()}
 	if s.token != nil {
@@ -35,8 +36,8 @@ func (s *Session) claims(ttl time.Duration) readtoken.Claims {
 	return claims
 }
 
-// adopt gives the session the identity and the parent token of verified claims. It reports false if that token has been
-// revoked.
+// adopt sets the session's identity from the verified claims of a read token or login cookie, and links the
+// session to the token from which those were created. It reports false if that token has been revoked.
 func (s *Session) adopt(claims *readtoken.Claims, b *aclSnapshot) bool {
 	if s.name = claims.Identity; claims.Parent == "" {
 		return true
@@ -84,7 +85,8 @@ func (s *Session) NewReadToken(scope readtoken.Scope, ttl time.Duration) (token 
 	return token, expires, err
 }
 
-// useReadToken fills in the session's identity, parent token and scope, and returns the token's expiry.
+// useReadToken authenticates a session with a read token. It sets the session's identity, the token from which
+// the read token was created, and what it may read. It returns the read token's expiry.
 func (s *Session) useReadToken(token string) (time.Time, error) {
 	b := s.guard.acl.Load()
 	key, err := b.signingKey(readTokenPurpose)
@@ -101,8 +103,8 @@ func (s *Session) useReadToken(token string) (time.Time, error) {
 	return time.UnixMilli(claims.ExpiresMs), nil
 }
 
-// restrict returns the principal with its permissions reduced to reading the scope. A nil scope restricts
-// nothing.
+// restrict returns the principal with its permissions reduced to reading the topics and streams that a read
+// token covers. A nil scope restricts nothing.
 func restrict(who *acl.Principal, scope *readtoken.Scope) *acl.Principal {
 	if scope == nil {
 		return who
@@ -110,8 +112,9 @@ func restrict(who *acl.Principal, scope *readtoken.Scope) *acl.Principal {
 	return who.ReadOnly(topicsOf(scope))
 }
 
-// topicsOf returns the topics that reading a scope touches. The HTTP server limits a token to its streams within
-// their topic, because a fork also reads the keys of other streams.
+// topicsOf returns the topics that a read token needs access to. A token for individual Durable Streams gets
+// their whole topic, because reading a forked stream also reads its source. The HTTP server then limits the
+// token to the named streams.
 func topicsOf(scope *readtoken.Scope) []string {
 	if len(scope.Streams) == 0 {
 		return scope.Topics

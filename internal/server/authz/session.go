@@ -53,7 +53,7 @@ func (s *Session) Authenticated() bool { return s.end != nil }
 // Principal returns the client's identity and permissions.
 func (s *Session) Principal() *acl.Principal { return s.principal }
 
-// Meter returns the accounts that the client is charged to.
+// Meter returns the quota accounts that the client's requests are charged to.
 func (s *Session) Meter() quota.Meter { return s.meter }
 
 // Close ends the session. It is idempotent.
@@ -138,7 +138,8 @@ func (s *Session) Access(ctx context.Context, q *quirev1.AccessRequest) (*quirev
 	return m, err
 }
 
-// RedactHotKeys removes the hot keys, which are record data, from d unless the client may read the topic.
+// RedactHotKeys removes the list of most frequently used keys from a topic description unless the client may
+// read the topic, because keys are record data.
 func (s *Session) RedactHotKeys(topic string, d *topics.TopicDescription) {
 	if !s.principal.Allows(acl.Read, topic) {
 		for i := range d.Ranges {

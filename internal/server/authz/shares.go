@@ -14,8 +14,8 @@ import (
 // delegationLevel is the feature level from which all nodes support shares and tenant administrators.
 const delegationLevel = 5
 
-// sharesOf implements acl.SharesOf. Shares are stored in their owner's entry, so they are deleted, backed up and
-// restored with it.
+// sharesOf implements acl.SharesOf. A share grants another tenant access to a tenant's topics. Shares are
+// stored in the owning tenant's catalog entry, so they are deleted, backed up and restored with it.
 func (b *aclSnapshot) sharesOf(owner string) []acl.TopicShare {
 	if e := b.entries[tenantPrefix+owner]; e != nil {
 		return e.identity.Shares
@@ -32,7 +32,7 @@ func (b *aclSnapshot) buildPrincipals() {
 	}
 }
 
-// changeShare adds or removes a share.
+// changeShare adds or removes a share, which grants one tenant access to topics of another.
 func (g *Guard) changeShare(ctx context.Context, who *acl.Principal, q *quirev1.AccessRequest) error {
 	tenant := acl.DefaultTenant
 	if who != nil {
@@ -63,7 +63,7 @@ func (g *Guard) changeShare(ctx context.Context, who *acl.Principal, q *quirev1.
 	})
 }
 
-// withShares returns the owner's entry with its shares replaced.
+// withShares returns a tenant's catalog entry with a new list of the topics that it shares with other tenants.
 func (g *Guard) withShares(b *aclSnapshot, owner string, shares []acl.TopicShare) (catalog.Access, error) {
 	var next acl.Identity
 	if e := b.entries[tenantPrefix+owner]; e != nil {
@@ -95,8 +95,8 @@ func (g *Guard) updateTenant(ctx context.Context, tenant string, f func(*aclSnap
 	}
 }
 
-// withoutSharesTo returns the entry of the first tenant that shares topics with reader, with those shares removed. The entry
-// has no name if there is no such tenant.
+// withoutSharesTo finds the first tenant that shares topics with the given tenant, and returns its catalog
+// entry with those shares removed. The entry has no name if there is no such tenant.
 func (g *Guard) withoutSharesTo(b *aclSnapshot, reader string) (catalog.Access, error) {
 	toReader := func(s acl.TopicShare) bool { return s.Reader == reader }
 	for _, owner := range b.tenants() {

@@ -78,9 +78,9 @@ func (b *aclSnapshot) checkDelegatedCreate(who *acl.Principal, q *quirev1.Access
 	return nil
 }
 
-// checkDelegatedEntry returns an error if a tenant's administrator may not store an identity's entry. quota
-// holds the limits that the request changes, which must not exceed the tenant's. granted holds the tokens that
-// gain permissions, which must not outlive the administrator's own token.
+// checkDelegatedEntry returns an error if a tenant's administrator may not make a change to an identity. The
+// quota limits that the request changes must not exceed the tenant's own limits, and the tokens that gain
+// permissions must not outlive the administrator's own token.
 func (b *aclSnapshot) checkDelegatedEntry(who *acl.Principal, stored catalog.Access, quota map[string]uint64, granted []acl.Token) error {
 	if e := b.visibleEntry(who, identityPrefix+who.Name); e == nil || !e.principal.TenantAdmin {
 		return status.New(status.NotPermitted, "%s no longer administers tenant %s", who.Name, who.Tenant)

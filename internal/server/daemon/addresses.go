@@ -113,7 +113,8 @@ func (d *daemon) advertisedAddr(l net.Listener, addr string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// urlAddresses returns the addresses for a credential URL, this node's first.
+// urlAddresses returns the broker addresses to put into a connection URL with credentials, starting with this
+// node's address.
 func (d *daemon) urlAddresses() string {
 	return tlsconf.AddressList([]string{d.advertisedAddr(d.nativeListener, d.cfg.Listen)}, d.broker.ClientAddresses())
 }

@@ -67,15 +67,15 @@ type Config struct {
 	Advertise string
 	// ReloadCertificates makes the daemon read the files of Certificates again whenever it delivers a value.
 	ReloadCertificates <-chan struct{}
-	// InitialAccess holds the CA and the logins with which a new cluster starts. It is used only if clients must
-	// authenticate.
+	// InitialAccess holds the certificate authority and the credentials with which a new cluster starts. It is
+	// used only if clients must authenticate.
 	InitialAccess authz.InitialAccess
 	// FirstAdmin must save the credential URL of the first administrator. It is called before the identity is
 	// stored, and the function that it returns is called once the administrator can log in. It is not called if
 	// InitialAccess supplies the administrator.
 	FirstAdmin func(url string) (made func(), err error)
-	// AddressesChanged, if not nil, receives the addresses for a credential URL when a node of a cluster starts, and
-	// again whenever the nodes change.
+	// AddressesChanged, if not nil, receives the broker addresses that clients should have in their connection
+	// URL. It is called when a node of a cluster starts, and again whenever the cluster's nodes change.
 	AddressesChanged func(addrs string)
 	// Ready, if not nil, is called once when the daemon starts serving. http and redis are nil if those servers
 	// are disabled.
@@ -166,7 +166,7 @@ type daemon struct {
 	certs         *tlsconf.Certificates
 	// provider is nil if no identity provider is configured.
 	provider *oidc.Provider
-	// connections is the limit on all client ports together.
+	// connections is the maximum number of client connections, summed over all ports.
 	connections int
 	// cancel stops the daemon's background goroutines.
 	cancel context.CancelFunc

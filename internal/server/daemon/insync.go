@@ -9,12 +9,14 @@ import (
 )
 
 const (
-	// inSyncCacheTime is how long the result of a check is reused. The probe needs no login, and a check visits every
-	// segment and asks every node, so clients must not control how often it runs.
+	// inSyncCacheTime is how long the result of the /readyz?in-sync check is reused. The check visits every
+	// segment and queries every node, and the endpoint needs no login, so clients must not control how often it
+	// runs.
 	inSyncCacheTime = 500 * time.Millisecond
-	// inSyncTimeout limits one check.
+	// inSyncTimeout limits the duration of one /readyz?in-sync check.
 	inSyncTimeout = 3 * time.Second
-	// inSyncLogInterval is how often a failing check is logged. An unauthenticated caller does not get the reason.
+	// inSyncLogInterval is how often a failure of the /readyz?in-sync check is logged. Operators need the log,
+	// because the response to an unauthenticated caller omits the reason.
 	inSyncLogInterval = 10 * time.Second
 )
 

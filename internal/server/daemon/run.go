@@ -23,7 +23,7 @@ import (
 // maxPortConnections limits the connections on one port.
 const maxPortConnections = 10_000
 
-// serve starts the coordinator, the guard and the servers.
+// serve starts the coordinator of groups and queues, the authentication guard, and the protocol servers.
 func (d *daemon) serve() (err error) {
 	d.connections = d.limitConnections()
 	d.coordinator = coordinator.New(d.broker, coordinator.Config{ReadAheadBytes: d.cfg.Node.Memory.ReadAhead})
@@ -133,7 +133,8 @@ func (d *daemon) openRedis(authenticator) (err error) {
 	return err
 }
 
-// withTLS wraps ln so that its clients must use TLS. Unauthenticated clients get only half of the connections.
+// withTLS wraps ln so that its clients must use TLS. Clients that have not authenticated yet may use only half
+// of the connection limit.
 func (d *daemon) withTLS(ln net.Listener) net.Listener {
 	return tlsconf.Listen(ln, d.certs.Config(), d.guard.Throttle(), d.connections/2)
 }

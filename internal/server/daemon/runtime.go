@@ -79,9 +79,10 @@ func softLimit(budget int64, h heapStats) int64 {
 	return max(budget-programBytes, h.overhead+h.live+max(h.live/8, 16<<20))
 }
 
-// releaseMemory calls release when the process has been idle for expiryChecks after a burst of work. The runtime
-// would otherwise keep twice the live heap indefinitely. A release collects garbage, so a larger heap needs a larger
-// burst.
+// releaseMemory calls the given function, which returns memory to the operating system, once the process has
+// stayed idle for a while after a burst of allocation. The runtime would otherwise keep twice the live heap
+// indefinitely. Returning memory runs the garbage collector, so the larger the heap, the larger the burst must
+// be to justify it.
 func releaseMemory(ctx context.Context, read func() heapStats, release func()) {
 	var last, released int64
 	idle := 0

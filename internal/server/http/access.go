@@ -140,7 +140,8 @@ func (q *request) callAccess(m *quirev1.AccessRequest) (*quirev1.AccessResponse,
 	return q.session.Admin().Access(q.Context(), m)
 }
 
-// changeAccess performs m on the entry that the path names, and responds without content.
+// changeAccess sends the request m for the identity, role or tenant that the URL path names, and responds with
+// no content.
 func (q *request) changeAccess(m *quirev1.AccessRequest) error {
 	m.Name = q.pathValue("name")
 	_, err := q.callAccess(m)
@@ -256,8 +257,8 @@ func (q *request) listTenants() error {
 	})
 }
 
-// writeEntryPage responds with the part of a list that the parameters prefix, from and max select. The list is ordered by
-// key, which is also the cursor.
+// writeEntryPage responds with the page of a list that the query parameters "prefix", "from" and "max" select.
+// The list is sorted by each item's key, which also serves as the pagination cursor.
 func writeEntryPage[T any](q *request, all []T, key func(T) string, line func(T) any) error {
 	limit, err := q.number("max", defaultEntryPage, maxEntryPage)
 	if err != nil {

@@ -35,8 +35,8 @@ func isLines(contentType string) bool {
 	return kind == linesType || kind == "application/ndjson" || kind == "application/jsonl"
 }
 
-// appendValue appends the body as the value of one record. indexed is set if the topic has a key index, in
-// which case the response includes the record's version.
+// appendValue appends the request body as the value of one record. If the topic has a key index, the response
+// includes the record's version.
 func (q *request) appendValue(maxBytes int, indexed bool) error {
 	rec := record.Record{Time: time.Now()}
 	err := q.parseRecordParams(&rec)

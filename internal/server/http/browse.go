@@ -10,7 +10,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// browseParams are the parameters of a read that bound it, reverse it or filter it by header.
+// browseParams are the query parameters that set the end position of a read, reverse its order, or filter its
+// records by header.
 var browseParams = []param{
 	{name: "to", description: "where a forward read stops: end, a time, an age or a cursor"},
 	{name: "last", description: "read this many records backwards, newest first, up to 10000; from is then the lower bound"},
@@ -74,7 +75,7 @@ func (q *request) rejectParams(kind string, names ...string) error {
 	return nil
 }
 
-// pageEnd is the last line of a backward read.
+// pageEnd is the last JSON line in the response to a backward read.
 type pageEnd struct {
 	pageCursor
 	AtStart   bool   `json:"at_start,omitempty"`
@@ -194,7 +195,8 @@ func (q *request) histogram() (err error) {
 
 // trimRequest is the body of a request that trims a topic.
 type trimRequest struct {
-	// Before is a cursor. In a dry run it can also be end, a time or an age.
+	// Before is the cursor before which records are removed. In a dry run it can also be "end", a time or an
+	// age.
 	Before string `json:"before"`
 }
 

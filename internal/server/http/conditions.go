@@ -82,7 +82,8 @@ func parseTagList(h http.Header, name string) (tagList, error) {
 	return list, nil
 }
 
-// matches reports whether the list names a resource. tag is empty if the resource has no ETag.
+// matches reports whether an If-Match or If-None-Match list matches a resource. The tag argument is the
+// resource's ETag, or empty if it has none.
 func (l *tagList) matches(exists bool, tag string) bool {
 	return exists && (l.any || tag != "" && slices.Contains(l.tags, tag))
 }
@@ -118,8 +119,8 @@ func (q *request) checkPreconditions() (err error) {
 		q.w.conditions = p
 		return nil
 	}
-	// Conditional routes evaluate the headers themselves. Other routes have no ETag, so an If-None-Match that lists
-	// tags always passes.
+	// A route that is marked as conditional evaluates If-Match and If-None-Match in its handler. Other routes
+	// have no ETag, so an If-None-Match that lists tags always passes.
 	if q.route.conditional || !p.noneMatch.any && !p.match.present {
 		return nil
 	}

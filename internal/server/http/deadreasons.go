@@ -47,7 +47,7 @@ func (q *request) deadReasons() error {
 	return q.writeJSON(out)
 }
 
-// settleByReason redrives or discards the dead letters with one reason, or all.
+// settleByReason redrives or discards either the dead letters with a given failure reason or all of them.
 func (q *request) settleByReason(l *deadLetterIDs, redrive bool) error {
 	if len(l.IDs) > 0 || l.All && l.Reason != nil {
 		return invalid(`give only one of "ids", "reason" and "all"`)

@@ -26,8 +26,9 @@ const (
 	eventBytes = 64 << 10
 	// eventRecords is the flow-control window in records.
 	eventRecords = 1000
-	// maxEventID is the longest cursor that is sent as the ID of every event. Topics with many ranges have
-	// longer cursors, which are sent only with the last event of each delivery.
+	// maxEventID is the length of the longest cursor that is sent as the ID of every server-sent event. Topics
+	// with many ranges have longer cursors, which are sent only with the last event of each fetched batch of
+	// records.
 	maxEventID = 1 << 10
 )
 
@@ -53,8 +54,8 @@ func (q *request) resumeStart(start api.Start) api.Start {
 	return start
 }
 
-// subscribe opens a feed on a topic. A start at the end or at a time is first resolved to a cursor, so that the
-// client can resume from it.
+// subscribe subscribes to a topic for an event stream. If the start position is "end" or a time, it is first
+// converted to a cursor, so that a client that reconnects can resume from the same point.
 func (q *request) subscribe(ctx context.Context, topic string, start api.Start, filter api.Filter) (f feed, err error) {
 	if start.Kind == api.StartEnd || start.Kind == api.StartTime {
 		d, err := q.session.Log().Fetch(ctx, api.FetchRequest{Topic: topic, Start: start, MaxRecords: 1, MaxBytes: 1})
@@ -115,11 +116,13 @@ func appendData(dst []byte, field string, value []byte) []byte {
 	return dst
 }
 
-// sender calls write to encode events, and flushes them to the client.
+// sender is a function that calls its argument to encode server-sent events, and then flushes them to the
+// client.
 type sender func(write func(*eventWriter) error) error
 
-// streamEvents runs an SSE response. It calls begin, if not nil, and then calls encode for each delivery of f.
-// While the feed is idle it sends keep-alive comments.
+// streamEvents runs a server-sent events response. It calls the begin callback once, if it is not nil, and then
+// the encode callback for each batch of records from the subscription. While no records arrive, it sends
+// keep-alive comments.
 func (q *request) streamEvents(
 	ctx context.Context, f *feed, begin func(sender) error, encode func(*eventWriter, *api.Delivery) error,
 ) error {
@@ -180,7 +183,8 @@ func (q *request) endEvents(ctx context.Context, send sender, err error) error {
 
 var errGone = status.New(status.Canceled, "the client is no longer reading the response")
 
-// forwardDeliveries sends the feed's deliveries to the client until the context is done or an error occurs.
+// forwardDeliveries sends the subscription's records to the client until the context is done or an error
+// occurs.
 func (q *request) forwardDeliveries(
 	silence context.Context, f *feed, send sender, encode func(*eventWriter, *api.Delivery) error,
 ) error {
@@ -209,8 +213,8 @@ type eventWriter struct {
 	topic      string
 	cursorToID func(cursor string) string
 	at         cursors.Tracker
-	// remaining counts the unwritten records of the current delivery, and endCursor is the cursor after its
-	// last record.
+	// remaining counts the fetched records that have not been written as events yet, and endCursor is the
+	// cursor after the last of them.
 	remaining   int
 	endCursor   string
 	longCursors bool
@@ -231,7 +235,8 @@ func (e *eventWriter) position(id string, visible bool) {
 	e.done()
 }
 
-// delivery writes the gap, if any, and the records of d as events.
+// delivery writes the records of d as server-sent events, preceded by a gap event if records were missed before
+// them.
 func (e *eventWriter) delivery(d *api.Delivery) error {
 	if d.Gap != nil {
 		e.gapEvent(d)
@@ -251,7 +256,7 @@ func (e *eventWriter) gapEvent(d *api.Delivery) {
 	e.done()
 }
 
-// begin starts tracking the cursor through the records of d.
+// begin prepares to compute the cursor after each record of d, for use as its event ID.
 func (e *eventWriter) begin(d *api.Delivery) {
 	e.at.Jump(d.Start)
 	e.remaining, e.endCursor, e.longCursors = d.Records(), d.Cursor, len(d.Start) > maxEventID

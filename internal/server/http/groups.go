@@ -14,8 +14,8 @@ import (
 type nextRequest struct {
 	// Member is the member's display name.
 	Member string `json:"member,omitempty"`
-	// Done is the cursor of the previous response, whose records it commits. If it is empty, the client joins
-	// the group.
+	// Done is the cursor from the previous response. Sending it back commits the records of that response. If
+	// it is empty, the client joins the group.
 	Done string `json:"done,omitempty"`
 	Wait string `json:"wait,omitempty"`
 	Max  int    `json:"max,omitempty"`

@@ -52,7 +52,7 @@ func ordinal(name, text string) (uint64, error) {
 }
 
 // reportDeduplication sets the response headers that show whether the request was a duplicate, and whether the
-// range had to drop message IDs early.
+// deduplication window is shorter than configured because message IDs were evicted early.
 func (q *request) reportDeduplication(repeated bool, shortWindow time.Duration) {
 	if repeated {
 		q.w.Header().Set("Quire-Repeated", "true")
@@ -62,7 +62,8 @@ func (q *request) reportDeduplication(repeated bool, shortWindow time.Duration) 
 	}
 }
 
-// appendWindowWarning adds the warning about a short duplicate window to an open JSON object.
+// appendWindowWarning adds a field to an unfinished JSON object, warning that the deduplication window is
+// shorter than configured.
 func appendWindowWarning(object []byte, shortWindow time.Duration) []byte {
 	if shortWindow == 0 {
 		return object

@@ -54,10 +54,11 @@ func (l *lineWriter) release() {
 	}
 }
 
-// delivery writes the gap, if any, and the records of d.
+// delivery writes the records of d as JSON Lines, preceded by a gap line if records were missed before them.
 func (l *lineWriter) delivery(d *api.Delivery) error { return l.deliveryWith(d, nil) }
 
-// deliveryWith is like delivery. If cursorAfter is not nil, it adds the cursor that this returns to each record.
+// deliveryWith writes the records of d as JSON Lines. If the cursorAfter callback is not nil, each line also
+// gets the cursor that the callback returns for its record.
 func (l *lineWriter) deliveryWith(d *api.Delivery, cursorAfter func(v *batch.View, entry int) string) error {
 	if d.Gap != nil {
 		l.gap(d.Gap)
@@ -95,7 +96,8 @@ func (l *lineWriter) record(v *batch.View) {
 	}
 }
 
-// isCounterChange reports whether the value of a record is an encoded number. Only counters have these kinds.
+// isCounterChange reports whether a record is of a kind whose value is an encoded number. Only counter topics
+// have such records.
 func isCounterChange(v *batch.View) bool { return v.Kind == batch.Delta || v.Kind == batch.Checkpoint }
 
 func (l *lineWriter) gap(g *api.Gap) {

@@ -98,8 +98,9 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) (*api.Sess
 	return session, err
 }
 
-// endSession is called when a request has ended. If the client has a quota, its session stays open until the
-// connection's next login or its end, so that an idle connection counts like one with a request in flight.
+// endSession releases a request's session. If the client has a quota, the session stays open until the
+// connection logs in again or closes, so that an idle connection still counts against the client's connection
+// limit.
 func (s *Server) endSession(r *http.Request, session *api.Session) {
 	nc := connOf(r)
 	if nc == nil || r.Close || r.ProtoMajor != 1 || !session.HasQuota() {

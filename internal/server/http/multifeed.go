@@ -19,8 +19,8 @@ type multiFeed struct {
 	names   []string
 	feeds   []feed
 	cursors []string
-	// arrived receives the deliveries of all topics, each from its own goroutine. at is the index of the topic
-	// that Next returned last.
+	// arrived receives the records of all topics, each of which is read by its own goroutine. The field at
+	// holds the index of the topic whose records Next returned last.
 	arrived chan arrival
 	at      int
 

@@ -13,8 +13,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Limits of a JSON request body. A decoded value takes many times the two bytes of its shortest encoding, so the
-// size alone would not limit memory.
+// Limits of a JSON request body. A JSON value can be as short as two bytes but takes far more memory once
+// decoded, so the number of values is limited as well as the size.
 const (
 	maxObjectBytes  = 1 << 20
 	maxObjectValues = 20_000
@@ -64,8 +64,9 @@ func kindOf(t reflect.Type) string {
 	return "a number"
 }
 
-// checkJSON returns an error if the next JSON value exceeds the limits, or if one of its objects repeats a field,
-// ignoring case. encoding/json would silently keep the last one. values counts the values so far.
+// checkJSON returns an error if the next JSON value exceeds the limits, or if one of its objects repeats a
+// field, ignoring case. encoding/json would silently keep the last one. The values argument is the running
+// count of JSON values in the body.
 func checkJSON(dec *json.Decoder, depth int, values *int) error {
 	if *values++; *values > maxObjectValues || depth > maxObjectDepth {
 		return fmt.Errorf("it exceeds the limit of %d values or %d levels of nesting", maxObjectValues, maxObjectDepth)
@@ -107,7 +108,8 @@ func (q *request) writeJSON(answer any) error {
 	return q.writeJSONBytes(append(body, '\n'))
 }
 
-// list sends the pages that next returns as JSON Lines. It holds one page in memory at a time.
+// list sends a paginated listing as JSON Lines, calling the given function for each page. It holds one page in
+// memory at a time.
 func list[T any](q *request, next func() (page []T, more bool, err error)) error {
 	q.w.Header().Set("Content-Type", linesType)
 	q.w.Header().Set("Cache-Control", "no-store")

@@ -37,7 +37,8 @@ func (s *Server) handler(metrics prometheus.Gatherer) http.Handler {
 	}))
 }
 
-// serveIf applies the preconditions of a request to the response of an operator route.
+// serveIf applies a request's If-Match and If-None-Match headers to the response of a health, metrics or
+// profiling endpoint.
 func serveIf(h http.Handler, w http.ResponseWriter, r *http.Request) {
 	p, err := parsePreconditions(r.Header)
 	switch {

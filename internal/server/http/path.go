@@ -30,8 +30,9 @@ func split(escaped string) ([]string, error) {
 	return parts, nil
 }
 
-// joinStreamName makes the rest of a path under /v1/stream/ one part, because a stream name may contain slashes. Durable
-// Streams reserves __ds/ for subscriptions, which must not be mistaken for streams.
+// joinStreamName joins all path segments after /v1/stream/ into one, because a stream name may contain slashes.
+// The Durable Streams protocol reserves the prefix __ds/ for subscriptions, so those paths must not be mistaken
+// for streams.
 func joinStreamName(parts []string) []string {
 	if len(parts) <= 3 || parts[1] != "stream" || parts[2] == "__ds" {
 		return parts

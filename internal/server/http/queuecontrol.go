@@ -42,7 +42,8 @@ func inspectionRoutes() []route {
 	}
 }
 
-// resetRoutes returns the handlers of the operations that move a group or queue.
+// resetRoutes returns the handlers of the operations that move a consumer group or queue to another position in
+// its topic.
 func resetRoutes() map[*api.Operation]route {
 	dryRun, effect := []param{dryRunParam}, []any{resetEffect{}}
 	return map[*api.Operation]route{
@@ -90,7 +91,7 @@ func (q *request) resetTarget() (*quirev1.Start, error) {
 	return parseGroupStart(p.To)
 }
 
-// previewReset responds with the effect of moving the request's group.
+// previewReset responds with what a reset of the request's consumer group would change, without performing it.
 func (q *request) previewReset(to *quirev1.Start) error {
 	res, err := q.session.Admin().PreviewReset(q.Context(), &quirev1.PreviewResetRequest{
 		Topic: q.topic, Group: q.pathValue("group"), Start: to,

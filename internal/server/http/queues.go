@@ -17,7 +17,7 @@ import (
 // maxClaim is the maximum number of records in one claim or in one page of dead letters.
 const maxClaim = 1000
 
-// claim leases records from a queue and responds with one job per line.
+// claim leases records from a queue and responds with one leased record per JSON line.
 func (q *request) claim() error {
 	most, err := q.number("max", 1, maxClaim)
 	if err != nil {
@@ -87,15 +87,16 @@ type settleRequest struct {
 	Reason string `json:"reason,omitempty"`
 }
 
-// settleResponse reports how many receipts or dead letters were processed.
+// settleResponse reports how many leased records or dead letters a request has processed.
 type settleResponse struct {
 	Settled int `json:"settled"`
 	// Cursor is set if dead letters remain to be redriven or discarded by reason.
 	Cursor string `json:"cursor,omitempty"`
 }
 
-// settle acks, nacks, rejects or extends claimed records. Stale receipts are listed in the error, and the
-// others are still applied.
+// settle acks, nacks or rejects claimed records, or extends their leases. Each record is identified by the
+// receipt from its claim. Receipts that are no longer valid are listed in the error, and the others are still
+// applied.
 func (q *request) settle() error {
 	var s settleRequest
 	err := q.decodeJSON(&s)
@@ -158,7 +159,8 @@ func (q *request) settle() error {
 	return q.writeJSON(settleResponse{Settled: n})
 }
 
-// settledSoFar adds the number of receipts already applied, if any, to err.
+// settledSoFar adds to err the number of records that the request had already acked, nacked, rejected or
+// extended before it failed, if there are any.
 func settledSoFar(err error, n int) error {
 	var coded *status.Error
 	if n == 0 || !errors.As(err, &coded) {

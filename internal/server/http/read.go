@@ -18,7 +18,8 @@ const (
 	maxRead = 10_000
 	// readBytes is the approximate size limit of a response. The first record may exceed it.
 	readBytes = 1 << 20
-	// pollBytes limits the fetch that waits in a long poll, which holds no memory reservation.
+	// pollBytes limits how much a long poll fetches when records arrive. It must be small, because a waiting
+	// poll has reserved no memory.
 	pollBytes = 64 << 10
 	// searchTimeout limits how long a filtered read scans without finding a match, regardless of its wait
 	// parameter.
@@ -116,12 +117,13 @@ func (q *request) parseEnd() (*api.Start, error) {
 	return &end, err
 }
 
-// fetch reads one delivery, waiting up to wait for a record. It reserves memory for the read, and the caller
-// must call the returned function to release it. If a filter matches nothing, fetch keeps scanning for up to
-// searchTimeout, so that an empty response usually means the end of the topic.
+// fetch reads records, waiting up to the given duration for the first. It reserves memory for the read, and the
+// caller must call the returned function to release it. If a filter matches nothing, fetch keeps scanning for
+// up to searchTimeout, so that an empty response usually means the end of the topic.
 func (q *request) fetch(ctx context.Context, req api.FetchRequest, wait time.Duration) (api.Delivery, func(), error) {
 	until, search := time.Now().Add(wait), time.Now().Add(searchTimeout)
-	// A delivery consists of whole batches. If one exceeds the usual reservation, it is read again with a larger one.
+	// A fetch returns whole batches, so its result can exceed the memory reserved for it. In that case, reserve
+	// more and read again.
 	room, limit := int64(readBytes), 2*readBytes
 	scanned := 0
 	for {
@@ -168,7 +170,7 @@ func (q *request) fetch(ctx context.Context, req api.FetchRequest, wait time.Dur
 	}
 }
 
-// reasonOf returns the name of a gap reason in JSON output.
+// reasonOf returns the JSON name for the reason why a reader has missed records.
 func reasonOf(r api.GapReason) string {
 	switch r {
 	case api.GapRetention:

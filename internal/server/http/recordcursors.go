@@ -6,8 +6,8 @@ import "github.com/quirelog/quire/internal/server/api"
 // parameter because older brokers ignore those, while they reject an unknown query parameter.
 const recordCursorsParameter = "cursors=each"
 
-// deliveryWithCursors writes a delivery and adds to each record the cursor that resumes after it. It follows the rule
-// for event IDs: if cursors are longer than maxEventID, only the last record has one.
+// deliveryWithCursors writes fetched records and adds to each the cursor that resumes after it. If the topic's
+// cursors are longer than maxEventID, only the last record gets one.
 func (l *lineWriter) deliveryWithCursors(d *api.Delivery) error {
 	position := eventWriter{lineWriter: l}
 	position.begin(d)

@@ -255,7 +255,8 @@ func streamRoutes() []route {
 
 // adminRoutes returns the routes of api.Operations.
 func adminRoutes() (all []route) {
-	// An operation needs an entry here only if it has a body, a result or query parameters.
+	// An administrative operation needs an entry in this map only if it has a request body, a result or query
+	// parameters. The others share a generic handler.
 	custom := map[*api.Operation]route{
 		api.CreateTopic: {
 			serve: (*request).createTopic, conditional: true, status: http.StatusCreated,

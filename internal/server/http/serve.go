@@ -19,7 +19,8 @@ type request struct {
 	s     *Server
 	w     *responseWriter
 	route *route
-	// session is nil on the routes of loginPath, if the broker requires a login.
+	// session is the client's session. It is nil for requests to the login endpoint itself, if the broker
+	// requires a login.
 	session *api.Session
 	// topic is the name of the request's topic, including scope. scope is the "tenant/namespace/" given in the
 	// path, or empty.
@@ -93,7 +94,8 @@ const (
 	drainBytes   = 16 << 20
 )
 
-// resolve finds the request's route and topic, validates its query, and calls permit.
+// resolve finds the request's route and topic, validates its query parameters, and applies the server's own
+// access checks.
 func (q *request) resolve() (err error) {
 	if q.parts, err = split(q.URL.EscapedPath()); err != nil {
 		return err
@@ -105,7 +107,8 @@ func (q *request) resolve() (err error) {
 	if q.query, err = url.ParseQuery(q.URL.RawQuery); err != nil {
 		return invalid("invalid query string: %w", err)
 	}
-	// Authentication has already consumed this parameter, and routes would reject it as unknown.
+	// Remove the access token from the query. Authentication has already used it, and the route would reject it
+	// as an unknown parameter.
 	q.query.Del(accessTokenParameter)
 	if err = q.route.check(q.query); err != nil {
 		return err
@@ -126,8 +129,8 @@ func (q *request) lookup(p api.Permission) (api.TopicInfo, error) {
 	return q.session.Lookup(q.Context(), p, q.topic)
 }
 
-// permit applies the server's own admission checks: local-only access, the connection limit, and the routes that take
-// a read token.
+// permit applies the checks that are specific to the HTTP server: whether only local clients are allowed,
+// whether the connection limit is exceeded, and whether the route accepts a read token.
 func (q *request) permit() error {
 	switch excess := eventloop.Excess(connOf(q.Request)); {
 	case q.s.local && !isLoopback(q.RemoteAddr):
@@ -219,7 +222,8 @@ func (a *responseWriter) admit(code int) bool {
 	return a.replacedBy == 0
 }
 
-// finish takes the result of the handler and returns the result of the request, which differs if a precondition failed.
+// finish takes the handler's error and returns the final error of the request. They differ if an If-Match or
+// If-None-Match header has replaced the response with 304 or 412.
 func (a *responseWriter) finish(err error) error {
 	if err == nil {
 		// Evaluate the preconditions even if the handler wrote no response.
@@ -247,7 +251,8 @@ func (a *responseWriter) WriteHeader(code int) {
 
 func (a *responseWriter) Write(b []byte) (int, error) {
 	if !a.admit(http.StatusOK) {
-		// A precondition replaced the response. Return an error so that a streaming handler stops.
+		// The response was replaced with 304 or 412 because of a conditional header. Return an error so that a
+		// streaming handler stops.
 		return 0, http.ErrBodyNotAllowed
 	}
 	a.started = true

@@ -40,7 +40,8 @@ const (
 	ReadTimeout = 10 * time.Second
 	// BodyTimeout limits the time to read a single value, and the pause between two reads of an upload.
 	BodyTimeout = time.Minute
-	// WriteTimeout limits the time to write a response on the operator routes. It is long enough for a profile.
+	// WriteTimeout limits the time to write a response to a health, metrics or profiling request. It is long
+	// enough for a profile.
 	WriteTimeout = 2 * time.Minute
 	// DefaultStall is the default for Config.Stall.
 	DefaultStall = 30 * time.Second
@@ -68,7 +69,8 @@ type Config struct {
 	Stall time.Duration
 	// Registerer registers the server's own metrics. If it is nil, they are not registered.
 	Registerer prometheus.Registerer
-	// Local restricts the client API to loopback connections. It does not affect the operator routes.
+	// Local restricts the client API to loopback connections. It does not affect health checks, metrics or
+	// profiles.
 	Local bool
 	// TLS is the listener's TLS configuration, or nil for plain HTTP.
 	TLS *tls.Config

@@ -80,7 +80,8 @@ func (q *request) readStream() error {
 	return r.catchUp(now)
 }
 
-// catchUp responds with the data that is available, without waiting. now is set for offset=now.
+// catchUp responds with the stream data that is available, without waiting. The argument is true if the request
+// has offset=now.
 func (r *streamReader) catchUp(now bool) error {
 	from := r.Position
 	data, release, err := r.next()
@@ -163,8 +164,8 @@ func (r *streamReader) writeBody(data [][]byte) error {
 	return nil
 }
 
-// next reads whole appends, up to about readBytes, and advances the reader. On success the caller must call
-// release to free the reserved memory.
+// next reads up to about readBytes of the stream, never splitting the data of one append, and advances the
+// reader. On success the caller must call the returned function to free the reserved memory.
 func (r *streamReader) next() (data [][]byte, release func(), err error) {
 	if r.AtEnd() {
 		return nil, func() {}, nil
@@ -261,7 +262,8 @@ var cursorEpoch = time.Date(2024, 10, 9, 0, 0, 0, 0, time.UTC)
 
 const (
 	cursorInterval = 20 * time.Second
-	// maxStreamCursor keeps the successor of a client's cursor from overflowing.
+	// maxStreamCursor is the value from which a client's Stream-Cursor is ignored, so that computing the next
+	// value cannot overflow.
 	maxStreamCursor = 1 << 62
 )
 

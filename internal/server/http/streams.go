@@ -14,7 +14,8 @@ import (
 
 // This file handles the Durable Streams requests that change a stream.
 
-// maxName limits the length of Producer-Id and Stream-Seq, which are stored in every state record.
+// maxName limits the length of the Producer-Id and Stream-Seq headers, whose values are stored again with every
+// change to the stream.
 const maxName = 256
 
 // rejectionError converts an api.StreamRejection of a change to s into the status and headers that the protocol

@@ -14,7 +14,7 @@ var topicListParams = []param{
 	{name: "stats", description: "add each topic's records, bytes, active ranges and write rate"},
 }
 
-// listedTopic is a line of a page of topics.
+// listedTopic is one JSON line in a paginated topic listing.
 type listedTopic struct {
 	topicInfo
 	*topicStats
@@ -53,7 +53,7 @@ func (q *request) listTopicPage() (err error) {
 	})
 }
 
-// pageCursor is the last line of a page.
+// pageCursor is the last JSON line of a paginated listing. It holds the cursor for the next page.
 type pageCursor struct {
 	Type   string `json:"type"`
 	Cursor string `json:"cursor"`

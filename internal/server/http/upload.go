@@ -19,8 +19,9 @@ import (
 const (
 	// uploadBuffer is the size of an upload's read buffer.
 	uploadBuffer = 256 << 10
-	// uploadLinger is how long the body of a failed upload may still arrive. A client that reads the response only
-	// after it has sent everything would otherwise see a broken pipe instead of the error.
+	// uploadLinger is how long the server keeps reading the request body after an upload has failed. A client
+	// that reads the response only after it has sent everything would otherwise see a broken pipe instead of
+	// the error.
 	uploadLinger = time.Second
 	// uploadBytes is the approximate memory of an upload.
 	uploadBytes = api.UploadBytes + 2*uploadBuffer
@@ -35,7 +36,8 @@ type upload struct {
 	q       *request
 	records *api.Upload
 	line    int // number of the last line read
-	// long assembles a line that exceeds the read buffer. release frees the memory reserved for it.
+	// long is the buffer for an input line that does not fit into the read buffer. The release function frees
+	// the memory reserved for it.
 	long    []byte
 	release func()
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
-// accessFile starts a request whose payload is an access file, and takes over the payload's budget.
+// accessFile starts a request whose payload is an access file. It takes over the memory reserved for the
+// payload.
 func (c *conn) accessFile(f wire.Frame, held int64) error {
 	a, ok, err := c.registerCoordinatorRequest(f)
 	if !ok {

@@ -28,7 +28,8 @@ type conn struct {
 	reader    *wire.Reader
 	decoder   writeKeyDecoder
 	out       *outbox
-	// produces limits the bytes of incoming writes, and responses the bytes of queued responses.
+	// produces is the memory budget for incoming writes, and responses is the memory budget for responses that
+	// have not been sent yet.
 	produces  allowance
 	responses allowance
 	requests  requests
@@ -37,8 +38,9 @@ type conn struct {
 	worker    chan func()    // hands a request to the idle worker; see work
 	notices   bool           // the client accepts unsolicited frames
 
-	// streak counts consecutive requests of one kind, to decide when the connection joins an event loop.
-	// coalescing is set while that loop is responsible for flushing the acknowledgements.
+	// streak counts consecutive requests of one kind, to decide when the connection joins an event loop that it
+	// shares with other connections. coalescing is set while that loop is responsible for flushing the
+	// responses to writes.
 	streak     eventloop.Streak
 	coalescing atomic.Bool
 
@@ -181,10 +183,10 @@ func (c *conn) reportReadError(err error) bool {
 	return false
 }
 
-// respond sends the response that completes a request. t is the request's frame type, and the second type is
-// the response's. held is the memory budget reserved for the response, and done, if non-nil, is called once it
-// is written. If no other request is in flight, there is nothing to coalesce with, so respond tries a
-// non-blocking write itself.
+// respond sends the response that completes a request. It takes the frame types of the request and of the
+// response. The held argument is the number of bytes reserved for the response, and the done callback, if
+// non-nil, is called once the response is written. If no other request is in flight, there is nothing to
+// coalesce with, so respond tries a non-blocking write itself.
 func (c *conn) respond(t wire.Type, id uint64, as wire.Type, m wire.Message, payload [][]byte, held int64, done func()) {
 	if left := c.requests.end(id); left > 0 {
 		c.finishRequest(t, id, c.out.add(as, id, m, payload, held, done))
@@ -204,9 +206,9 @@ func (c *conn) finishRequest(t wire.Type, id uint64, err error) {
 	c.requests.markResponded()
 }
 
-// acknowledge sends the response to a write. alone means that no other write is in flight on the server. The
-// response is then written inline, because there is nothing to coalesce with and waking the writer would cost
-// more than the write.
+// acknowledge sends the response to a write request. The last argument is true if no other write is in flight
+// on the server. The response is then sent from the calling goroutine, because there is nothing to coalesce it
+// with and waking the writer goroutine would cost more than the system call.
 func (c *conn) acknowledge(t wire.Type, id uint64, m wire.Message, alone bool) {
 	if c.coalescing.Load() {
 		c.requests.end(id)

@@ -69,7 +69,7 @@ func subscribeRequest(m *quirev1.SubscribeRequest) (api.SubscribeRequest, error)
 // bounded converts n to an int without overflowing on 32-bit platforms. The broker applies lower limits.
 func bounded(n uint32) int { return int(min(n, math.MaxInt32)) }
 
-// delivery converts d to a wire message and its payload batches.
+// delivery converts fetched records to a protocol message and the batches that form its payload.
 func delivery(d *api.Delivery) (*quirev1.Delivery, [][]byte) {
 	m := &quirev1.Delivery{Start: d.Start, Cursor: d.Cursor, AtEnd: d.AtEnd}
 	if d.Gap != nil {
@@ -90,7 +90,8 @@ func delivery(d *api.Delivery) (*quirev1.Delivery, [][]byte) {
 	return m, batches
 }
 
-// sliceCost approximates the memory overhead of a slice, excluding its batch.
+// sliceCost approximates the memory that a response needs to refer to one batch, excluding the batch's own
+// bytes.
 const sliceCost = 128
 
 // deliverySize estimates the memory that d occupies until it is written.

@@ -43,8 +43,9 @@ func (c *conn) callCoordinator(a coordinatorRequest) {
 	c.await(a, func(ctx context.Context) (wire.Message, int64, error) { return c.dispatch(ctx, a.typ, a.request) })
 }
 
-// await calls wait on another goroutine and sends its result as the response. wait also returns the response
-// budget that it holds.
+// await calls the given blocking function on another goroutine and sends its result as the response to the
+// request. The function also returns the number of bytes that it has reserved for the response; if that is 0,
+// await reserves them.
 func (c *conn) await(a coordinatorRequest, wait func(context.Context) (wire.Message, int64, error)) {
 	c.work(func() {
 		defer a.cancel(nil)
@@ -62,8 +63,9 @@ func (c *conn) await(a coordinatorRequest, wait func(context.Context) (wire.Mess
 	})
 }
 
-// work runs request on another goroutine. The first such goroutine is kept as a worker, because growing a new
-// stack accounts for a tenth of the cost of a claim. Only the reader may call work.
+// work runs a function on another goroutine. The first goroutine that it starts stays alive and is reused
+// whenever it is idle, because growing a new goroutine's stack takes about a tenth of the CPU time of a queue
+// claim request. Only the connection's reader goroutine may call work.
 func (c *conn) work(request func()) {
 	if c.worker != nil {
 		select {

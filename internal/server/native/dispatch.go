@@ -8,11 +8,12 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 )
 
-// pageReservation is the response budget that a request for a page of keys or dead letters holds while it reads.
+// pageReservation is the number of bytes of response memory that are reserved before a page of keys or dead
+// letters is read.
 const pageReservation = 4 << 20
 
 // dispatch serves a request. Before it reads any records, it waits for room in the memory budget for responses.
-// held is the number of bytes reserved for the response; if it is 0, the caller must reserve them.
+// It returns the response and the number of bytes reserved for it; if that is 0, the caller must reserve them.
 func (c *conn) dispatch(ctx context.Context, t wire.Type, m wire.Message) (answer wire.Message, held int64, err error) {
 	s := c.session
 	switch t {
@@ -22,8 +23,8 @@ func (c *conn) dispatch(ctx context.Context, t wire.Type, m wire.Message) (answe
 			held, err = c.reserveResponse(ctx, pageReservation)
 		}
 	case wire.TypeClaimRequest:
-		// A claim may block for a long time, so wait until response memory is available, but do not keep it
-		// reserved.
+		// A claim on a queue may wait a long time for records. So check that there is memory for a response,
+		// waiting if necessary, but do not keep it reserved.
 		var turn int64
 		turn, err = c.reserveResponse(ctx, 1)
 		c.responses.release(turn)

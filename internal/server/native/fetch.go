@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 )
 
-// maxPoll limits the bytes that a long poll reads without a reservation.
+// maxPoll limits the bytes that a long poll may read without first reserving memory for the response.
 const maxPoll = 64 << 10
 
 // fetch starts a fetch request on its own goroutine.
@@ -72,7 +72,7 @@ func (c *conn) read(
 	}
 }
 
-// readNow reserves response budget and fetches the available records without waiting for new ones.
+// readNow reserves memory for the response and fetches the available records without waiting for new ones.
 func (c *conn) readNow(ctx context.Context, log api.Log, req api.FetchRequest) (api.Delivery, int64, error) {
 	room := int64(api.MaxFetchBytes)
 	if req.MaxBytes > 0 {
@@ -97,8 +97,8 @@ func (c *conn) readNow(ctx context.Context, log api.Log, req api.FetchRequest) (
 
 func empty(d *api.Delivery) bool { return len(d.Slices) == 0 && d.Gap == nil }
 
-// poll waits for the first record, and reports whether the delivery is within maxPoll. It ends early
-// if the connection is stopping.
+// poll waits for the first record, and reports whether the fetched records fit into maxPoll bytes. It ends
+// early if the connection is stopping.
 func (c *conn) poll(
 	ctx context.Context, cancel context.CancelCauseFunc, log api.Log, req api.FetchRequest, wait time.Duration,
 ) (api.Delivery, bool, error) {

@@ -81,8 +81,8 @@ func (c *conn) slowHandshake(err error) error {
 	return err
 }
 
-// readError classifies a read error. A status error becomes a violation, and an I/O error is returned
-// unchanged.
+// readError classifies an error from reading a frame. A status error means that the client broke the protocol,
+// and is wrapped in a violation. An I/O error is returned unchanged.
 func (c *conn) readError(id uint64, err error) error {
 	var e *status.Error
 	if errors.As(err, &e) {

@@ -58,10 +58,12 @@ func (r *pendingRead) complete(v api.KeyValue, err error) {
 	}
 }
 
-// blockingRead returns a value and the response budget that is reserved for it.
+// blockingRead is a function that finishes a key read and may block. It returns the value and the number of
+// bytes that it has reserved for the response.
 type blockingRead func(context.Context) (v api.KeyValue, held int64, err error)
 
-// block finishes the read on a goroutine that spawn starts, unless the read has been canceled.
+// block runs the blocking remainder of a key read on a new goroutine, which it starts with the spawn callback,
+// and sends the response. It does nothing if the read has been canceled.
 func (r *pendingRead) block(spawn func(func()), read blockingRead) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -86,7 +88,7 @@ func (r *pendingRead) respond(v *api.KeyValue, held int64, err error) {
 	r.c.respond(wire.TypeReadKeyRequest, r.id, wire.TypeReadKeyResponse, answer, value, held, nil)
 }
 
-// readReserved reads a key and reserves response budget for its value.
+// readReserved reads a key and reserves memory for the response that will carry its value.
 func (c *conn) readReserved(ctx context.Context, q api.KeyRead) (api.KeyValue, int64, error) {
 	v, err := c.session.Keys().Read(ctx, q)
 	if err != nil {

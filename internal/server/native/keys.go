@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// writeKey submits a key write to the broker without waiting for the result, like produce.
+// writeKey submits a key write to the broker without waiting for the result.
 func (c *conn) writeKey(f wire.Frame, held int64) error {
 	m, err := c.decoder.read(f)
 	ok := false
@@ -72,7 +72,8 @@ func (c *writeKeyDecoder) read(f wire.Frame) (*quirev1.WriteKeyRequest, error) {
 	return &c.request, err
 }
 
-// keyWrite converts a request to an api.KeyWrite. number provides the storage for its producer sequence.
+// keyWrite converts a request to an api.KeyWrite. The caller passes in the batch.Producer that will hold the
+// write's producer ID and sequence number.
 func keyWrite(m *quirev1.WriteKeyRequest, value []byte, number *batch.Producer) (api.KeyWrite, error) {
 	w := api.KeyWrite{
 		Topic: m.Topic, Key: keyOf(m.Key), Value: value, TTL: time.Duration(min(m.TtlUs, maxTTL)) * time.Microsecond,

@@ -21,9 +21,10 @@ func (s *Server) loopsFor(t wire.Type, payload int) *eventloop.Loops {
 // loopBytes is the largest write payload that an event loop serves.
 const loopBytes = 2 << 10
 
-// joinLoop is called after each request. After a long streak of requests of one kind, it runs the connection in
-// the event loop for that kind until the streak ends. The loop combines the writes of many connections into one
-// group commit, and their responses are flushed after it.
+// joinLoop is called after each request. Once the client has sent many consecutive requests of one kind, such
+// as small writes, it serves the connection in a shared event loop for that kind until a different request
+// arrives. The loop combines the writes of many connections into one group commit, and their responses are
+// flushed after it.
 func (c *conn) joinLoop(f *wire.Frame) (err error) {
 	loops := c.srv.loopsFor(f.Type, len(f.Payload))
 	if c.streak.Add(loops); !c.streak.Long() || c.reader.Buffered() > 0 || c.session.HasQuota() { // throttling would block the loop
@@ -50,8 +51,8 @@ func (c *conn) joinLoop(f *wire.Frame) (err error) {
 	return err
 }
 
-// beginBuffered starts the requests that are fully buffered. It stops at the first one that does not belong to
-// loops or would block.
+// beginBuffered starts the requests that are completely in the read buffer. It stops at the first one that the
+// given event loops do not serve, or that would block.
 func (c *conn) beginBuffered(loops *eventloop.Loops, begin func(wire.Frame, int64) error) error {
 	for {
 		h, whole := c.reader.Peek()

@@ -15,7 +15,8 @@ const (
 	copyBelow = 1 << 10
 	// keptBuffer is the size of the largest buffer kept for reuse. It limits the memory of an idle connection.
 	keptBuffer = 16 << 10
-	// coalesceBytes is the buffer size at which stage wakes the writer without waiting for a flush.
+	// coalesceBytes is the amount of buffered responses at which the writer goroutine is woken even though
+	// flush has not been called.
 	coalesceBytes = 32 << 10
 )
 
@@ -34,14 +35,15 @@ type outbox struct {
 	socket  eventloop.TryWriter
 }
 
-// writeBuffer is a sequence of frames and their budget reservations.
+// writeBuffer holds encoded response frames, and records how much of the memory budget each has reserved.
 type writeBuffer struct {
 	wire.WriteBuffer
 	frames       int
 	reservations []reservation
 }
 
-// reservation is the budget held by the frame that ends at byte offset end of a writeBuffer.
+// reservation records how many bytes of the memory budget one frame in a writeBuffer holds, and the offset at
+// which that frame ends.
 type reservation struct {
 	end  int
 	held int64
@@ -75,9 +77,9 @@ func newOutbox(release func(int64), socket eventloop.TryWriter) *outbox {
 	return o
 }
 
-// add queues a frame and wakes the writer. The outbox takes over the held bytes of budget, and releases them
-// when the frame is written or dropped. done, if non-nil, is called once the payload has been written or
-// copied.
+// add queues a frame and wakes the writer goroutine. The outbox takes over the memory that the caller reserved
+// for the frame, and releases it when the frame is written or dropped. The done callback, if non-nil, is called
+// once the payload has been written or copied.
 //
 // add fails only if the frame is too large. A closed outbox drops the frame silently.
 func (o *outbox) add(t wire.Type, id uint64, m wire.Message, payload [][]byte, held int64, done func()) error {
@@ -130,8 +132,8 @@ func (o *outbox) stage(t wire.Type, id uint64, m wire.Message, payload [][]byte,
 	return nil
 }
 
-// flush sends the staged frames. If the writer is idle, it tries a non-blocking write itself and leaves any
-// remainder to the writer. It returns the number of bytes that it wrote.
+// flush sends the frames that stage has queued. If the writer goroutine is idle, flush tries a non-blocking
+// write itself and leaves any remainder to that goroutine. It returns the number of bytes that it wrote.
 func (o *outbox) flush() (n int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -196,7 +198,7 @@ func (o *outbox) wait(n int) bool {
 	return !o.dead
 }
 
-// full reports whether wait(n) would block.
+// full reports whether at least n frames are still unwritten, so that wait would block.
 func (o *outbox) full(n int) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

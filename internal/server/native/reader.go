@@ -57,8 +57,8 @@ func (c *conn) readRequests() error {
 	}
 }
 
-// readFrame reads one frame. It reserves budget for the payload before reading it, and returns the amount as
-// held.
+// readFrame reads one frame. It reserves memory for the payload before reading it, and also returns the number
+// of bytes reserved.
 func (c *conn) readFrame() (f wire.Frame, held int64, err error) {
 	if c.reader.Buffered() == 0 {
 		c.flushStaged()
@@ -98,7 +98,8 @@ func (c *conn) readFrame() (f wire.Frame, held int64, err error) {
 	return f, held, nil
 }
 
-// flushStaged sends the staged responses. The reader must call it before anything that may block.
+// flushStaged sends the responses that were buffered for coalescing. The reader goroutine must call it before
+// anything that may block.
 func (c *conn) flushStaged() {
 	if n := c.out.flush(); n > 0 {
 		c.srv.metrics.bytesOut.Add(float64(n))
@@ -141,8 +142,8 @@ func (c *conn) slowFrame(err error) error {
 	return err
 }
 
-// begin starts the request in f and takes over the held budget. An error means that the client violated the
-// protocol.
+// begin starts the request in frame f, and takes over the memory reserved for its payload. An error means that
+// the client violated the protocol.
 func (c *conn) begin(f wire.Frame, held int64) error {
 	switch f.Type {
 	case wire.TypeProduceRequest:
@@ -221,9 +222,9 @@ func (c *conn) produce(f wire.Frame, held int64) error {
 	return nil
 }
 
-// beginWrite counts a write as in flight before it is submitted. If the client has a quota, it also flushes
-// staged responses, because submitting may block the reader. Blocking keeps writes in order and makes them
-// queue in the client's memory rather than the broker's.
+// beginWrite counts a write as in flight before it is submitted. If the client has a quota, it also sends any
+// buffered responses, because submitting may block the reader goroutine. Blocking keeps writes in order and
+// makes them queue in the client's memory rather than the broker's.
 func (c *conn) beginWrite() {
 	if c.session.HasQuota() {
 		c.flushStaged()

@@ -8,7 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 )
 
-// dispatchReaders serves the requests of readers.proto that have a result, and passes all others to dispatchAdmin.
+// dispatchReaders serves the requests that inspect or control consumer groups and queues (readers.proto) and
+// return a result. It passes all other requests to dispatchAdmin.
 func dispatchReaders(ctx context.Context, s *api.Session, t wire.Type, m wire.Message) (wire.Message, error) {
 	switch m := m.(type) {
 	case *quirev1.ResetQueueRequest:

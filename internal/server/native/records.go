@@ -29,7 +29,7 @@ func dispatchRecords(ctx context.Context, s *api.Session, m wire.Message) (wire.
 	return &quirev1.TrimTopicResponse{Before: res.Before, Records: res.Records, Bytes: res.Bytes, UnconfirmedNodes: res.Unconfirmed}, err
 }
 
-// endOf converts an upper bound, whose default is the end of the topic.
+// endOf converts the position at which a read request stops. The default is the end of the topic.
 func endOf(m *quirev1.Start) api.Start {
 	if m.GetAt() == nil {
 		return api.Start{Kind: api.StartEnd}

@@ -18,8 +18,8 @@ type roster struct {
 	clients map[*conn]struct{}
 }
 
-// sendHello queues the handshake response with the current broker list. If notices is set, it also registers c
-// for updates.
+// sendHello queues the handshake response with the current broker list. If the client accepts unsolicited
+// frames, it also registers the connection for updates to that list.
 func (r *roster) sendHello(c *conn, id uint64, m *quirev1.HelloResponse, notices bool) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

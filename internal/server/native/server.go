@@ -16,14 +16,15 @@ type Server struct {
 	service *api.Service
 	cfg     Config
 	metrics *metrics
-	// produces and responses are the byte budgets shared by all connections.
+	// produces and responses are the memory budgets, shared by all connections, for incoming writes and for
+	// unsent responses.
 	produces  *budget
 	responses *budget
 	// producing is the number of produces and key writes in flight in the broker.
 	producing atomic.Int64
 	roster    roster
-	// accepting is canceled by stopAccepting when shutdown begins. running is canceled by abort, which aborts
-	// all connections.
+	// The accepting context is canceled, with stopAccepting, when shutdown begins. The running context is
+	// canceled, with abort, to tear down all connections.
 	accepting     context.Context
 	stopAccepting context.CancelFunc
 	running       context.Context

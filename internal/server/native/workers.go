@@ -11,9 +11,9 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 )
 
-// workersLinger is how long the queue loop waits for more acks before it commits. It is roughly the time for a
-// claim and an ack on a fast network. Workers whose acks share a sync get their responses together, so their
-// next acks can share a sync too.
+// workersLinger is how long the event loop for queue requests waits for more acks before it commits. It is
+// roughly the time for a claim and an ack on a fast network. Consumers whose acks share a disk sync get their
+// responses together, so their next acks can share a sync too.
 const workersLinger = 250 * time.Microsecond
 
 // maxAcksPerCommit is the number of pending acks at which a connection stops reading until they are committed.
@@ -23,7 +23,8 @@ const maxAcksPerCommit = 64
 type workerBatch struct {
 	c       *conn
 	pending []pendingRequest
-	// declined is set once a request had to take the blocking path, which makes the connection leave the loop.
+	// declined is set once a request could not be started without blocking. The connection then leaves the
+	// shared event loop and returns to its own goroutine.
 	declined bool
 	// expected is the number of the client's queue consumers that have received a response and are expected to
 	// send their next request soon.
@@ -35,8 +36,9 @@ type pendingRequest struct {
 	coordinatorRequest
 }
 
-// run serves one loop iteration. It responds to claims immediately, and to acks after the iteration's commit.
-// While it waits for the commit, it keeps serving the connection's other workers.
+// run serves a connection's queue requests for one iteration of the event loop. It responds to claims
+// immediately, and to acks once the iteration's group commit has finished. While it waits for the commit, it
+// keeps serving the other queue consumers that share the connection.
 func (w *workerBatch) run(m *eventloop.Member) error {
 	c := w.c
 	save := func() { w.save(m) }
@@ -112,8 +114,8 @@ func (w *workerBatch) save(m *eventloop.Member) {
 	}
 }
 
-// respond stages the response to b. If that would block on the disk or the response budget, it hands b to
-// another goroutine.
+// respond buffers the response to a queue request. If that would have to wait for the disk or for memory, it
+// hands the request to another goroutine.
 func (w *workerBatch) respond(b *pendingRequest) {
 	c := w.c
 	if !b.Ready() {
@@ -147,8 +149,9 @@ func (s *saves) add(save func()) {
 	s.list = append(s.list, save)
 }
 
-// commit calls add to collect the saves and then runs them concurrently. It runs the last one inline and waits
-// only for that one.
+// commit calls the add callback, during which connections register functions that persist their modified
+// queues, and then runs those functions concurrently. The last one runs on the calling goroutine, and commit
+// waits only for that one.
 func (s *saves) commit(add func()) (more bool) {
 	add()
 	s.mu.Lock()

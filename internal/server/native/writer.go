@@ -11,14 +11,15 @@ import (
 )
 
 const (
-	// maxWrite is the maximum size of one write. Budget is released after each write for the frames that it
-	// completed.
+	// maxWrite is the maximum size of one write to the socket. After each write, the memory reserved for the
+	// frames that it completed is released.
 	maxWrite = 1 << 20
-	// keptList is the capacity of the largest buffer list kept for reuse.
+	// keptList is the capacity of the largest slice of buffers for a vectored write that is kept for reuse.
 	keptList = 64
 	// writeTick is the interval at which a blocked write is checked for progress.
 	writeTick = 2 * time.Second
-	// contendedStall replaces Config.WriteStall while goroutines are waiting for the shared response budget.
+	// contendedStall is the shorter time that a client may leave its responses unread while other requests are
+	// waiting for the server's response memory. It replaces Config.WriteStall.
 	contendedStall = 2 * writeTick
 )
 
@@ -42,8 +43,8 @@ func (c *conn) write() {
 	}
 }
 
-// writeFrames writes l and releases its budget, even on failure. list is scratch space, and is returned for
-// reuse.
+// writeFrames writes the frames in l and releases the memory reserved for them, even on failure. The list
+// argument is scratch space, and is returned for reuse.
 func (c *conn) writeFrames(l *writeBuffer, list net.Buffers) (net.Buffers, error) {
 	for sent := 0; ; {
 		var n int
@@ -54,8 +55,8 @@ func (c *conn) writeFrames(l *writeBuffer, list net.Buffers) (net.Buffers, error
 		err := c.writeAll(&work)
 		clear(list)
 		if err != nil {
-			// Abort before releasing the budget, so that it is not used for another response on this dead
-			// connection.
+			// Abort the connection before releasing the reserved memory, so that the memory is not used for
+			// another response on this dead connection.
 			c.abort(err)
 			c.responses.release(l.releaseWritten(l.Size()))
 			return list, err

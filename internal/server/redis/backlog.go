@@ -36,8 +36,9 @@ const (
 	// chunk is small.
 	minChunkBytes = 256
 	maxChunkBytes = 64 << 10
-	// fullBacklogTimeout is how long a connection may stay blocked with a full backlog before the rest of its
-	// pipeline is rejected. Until then the client is only slowed down, which is enough if it also reads.
+	// fullBacklogTimeout is how long a connection may stay blocked with its input buffer full before the rest
+	// of its pipelined commands are rejected. Until then the server only stops reading, which is enough for a
+	// client that reads its replies while it writes.
 	fullBacklogTimeout = 5 * time.Second
 	// A closing connection discards input until none arrives for lingerQuietTimeout, for at most lingerTimeout.
 	lingerQuietTimeout = 50 * time.Millisecond
@@ -74,8 +75,9 @@ func (b *backlog) read(p []byte) (int, error) {
 	return b.src.Read(p)
 }
 
-// resize changes the capacity by delta and reports whether the server's budget allows that. The first
-// idleBufferBytes are free, so that an exhausted budget does not affect ordinary clients.
+// resize changes the recorded capacity of the input buffer by delta, and reports whether the server's memory
+// budget allows that. The first idleBufferBytes are not counted, so that an exhausted budget does not affect
+// ordinary clients.
 func (b *backlog) resize(delta int) bool {
 	if !b.server.reserve(max(b.capacity+delta, idleBufferBytes) - max(b.capacity, idleBufferBytes)) {
 		return false
@@ -90,8 +92,8 @@ func (b *backlog) release() {
 	b.chunks = nil
 }
 
-// tail returns the last chunk, after adding one if it is full. It returns nil if the backlog would exceed limit
-// or the server's budget.
+// tail returns the last chunk of buffered input, after adding a new chunk if that one is full. It returns nil
+// if the buffered input would exceed the given limit or the server's memory budget.
 func (b *backlog) tail(limit int) *[]byte {
 	if n := len(b.chunks); n == 0 || len(b.chunks[n-1]) == cap(b.chunks[n-1]) {
 		size := min(max(b.capacity, minChunkBytes), maxChunkBytes)
@@ -120,8 +122,8 @@ func (c *conn) whileOpen(ctx context.Context, f func(context.Context)) {
 	c.closing = c.closing || c.backlog.closed
 }
 
-// readDuring calls f while another goroutine reads the client's input into the backlog. That goroutine calls
-// onClose if the client closes the connection.
+// readDuring calls f while another goroutine reads and buffers the client's input. That goroutine calls onClose
+// if the client closes the connection.
 func (c *conn) readDuring(f, onClose func()) {
 	c.member.Load().Leave()
 	limit := c.s.maxPipelineBytes()
@@ -182,7 +184,8 @@ func (c *conn) readChunk(chunk *[]byte) error {
 	return err
 }
 
-// awaitFullBacklog waits for the connection to resume, and rejects the rest of the pipeline if it does not.
+// awaitFullBacklog is called when no more input can be buffered. It waits for the connection to resume running
+// commands, and rejects the remaining pipelined commands if that takes too long.
 func (c *conn) awaitFullBacklog(limit int, stop <-chan struct{}) {
 	select {
 	case <-stop:

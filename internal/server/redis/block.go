@@ -40,8 +40,9 @@ func xreadCommand(grouped bool) func(*call) {
 	}
 }
 
-// needsCheck reports whether all groups must be checked first, so that a command that fails for one stream
-// takes no entries from the others.
+// needsCheck reports whether the command is an XREADGROUP on several streams. Its consumer group must then be
+// checked in every stream before any is read, so that a command that fails for one stream takes no entries from
+// the others.
 func (r *xreadArgs) needsCheck() bool { return r.grouped && len(r.keys) > 1 }
 
 // readAndWait reads all streams of a command and writes its reply. All earlier commands must be complete.

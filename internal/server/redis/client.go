@@ -24,7 +24,8 @@ type clientState struct {
 	lastActive time.Duration
 }
 
-// publishState updates the state that other connections see.
+// publishState updates the copy of this connection's details that other connections read, for example for
+// CLIENT LIST.
 func (c *conn) publishState() {
 	c.stateMu.Lock()
 	defer c.stateMu.Unlock()

@@ -10,8 +10,8 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 )
 
-// action classifies a command as reading or writing data. It determines the command's flags and its event loop,
-// but not the permission that it needs.
+// action classifies a command as reading or writing data. It determines the flags that COMMAND reports and the
+// event loop that runs the command, but not the permission that it needs.
 type action string
 
 const (
@@ -29,10 +29,11 @@ type command struct {
 	// counts from the end.
 	first, last, step int
 
-	// parse converts the command's arguments for one string key into a key operation, and may be nil. respond
-	// converts the outcome into the reply; see strings.go. anyType allows the key to hold a stream instead of
-	// failing with WRONGTYPE. ignoresStreams makes a stream count as a missing key, and typeOnly is set if the
-	// command treats strings and streams alike.
+	// These fields describe a command on string keys. The parse function, which may be nil, converts the
+	// arguments for one key into a key operation. The respond function converts the operation's outcome into
+	// the reply; see strings.go. anyType allows the key to hold a stream instead of failing with WRONGTYPE.
+	// ignoresStreams makes a stream count as a missing key, and typeOnly is set if the command treats strings
+	// and streams alike.
 	parse                             parser
 	respond                           func(*op, *api.KeyOutcome)
 	anyType, ignoresStreams, typeOnly bool
@@ -56,7 +57,8 @@ type command struct {
 
 const errLoading = "LOADING Redis is loading the dataset in memory"
 
-// parser fills in the key operation of a command, or returns an error reply.
+// parser is a function that converts a command's arguments into an operation on one key, or returns an error
+// reply.
 type parser func(*op, *api.KeyWrite) (fault string)
 
 // singleKey returns a command that operates on one string key.
@@ -64,7 +66,8 @@ func singleKey(name string, arity int, does action, parse parser, respond func(*
 	return command{name: name, arity: arity, access: does, first: 1, last: 1, step: 1, parse: parse, respond: respond}
 }
 
-// multiKey returns a command that operates on several keys of any type, one every step arguments.
+// multiKey returns a command that operates on several keys of any type. The step argument is the distance from
+// one key to the next in the command's arguments.
 func multiKey(name string, arity int, does action, step int, parse parser, respond func(*op, *api.KeyOutcome), join func(*call)) command {
 	c := singleKey(name, arity, does, parse, respond)
 	c.last, c.step, c.join, c.anyType = -1, step, join, true
@@ -86,7 +89,8 @@ func (c command) onTypeOnly() command {
 	return c
 }
 
-// as returns the command with the given kind, which selects the permission and quota that it needs.
+// as returns a copy of the command with its access kind set, which selects the permission and quota that it
+// needs.
 func (c command) as(kind api.RedisAccess) command {
 	c.kind = kind
 	return c
@@ -194,8 +198,8 @@ func (k *call) admit(topics ...string) bool {
 	return err == nil
 }
 
-// runStringCommand checks permissions and quotas for a command on string keys, and queues it in the key
-// pipeline.
+// runStringCommand checks permissions and quotas for a command on string keys, and queues it after the
+// connection's earlier commands on string keys.
 func (c *conn) runStringCommand(k *call) {
 	cmd := k.command
 	last := cmd.last

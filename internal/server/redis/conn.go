@@ -30,7 +30,7 @@ type conn struct {
 	nc net.Conn
 	// tryWriter writes to nc without blocking.
 	tryWriter eventloop.TryWriter
-	// db holds what this server keeps for the client's tenant.
+	// db holds the pub/sub subscribers and the statistics of the client's tenant.
 	db *database
 	// session and redis are the client's access to the broker. They are nil before authentication.
 	session *api.Session
@@ -72,20 +72,22 @@ type conn struct {
 	open context.Context
 	end  context.CancelFunc
 
-	// calls[:used] are the commands of the current round. The rest are kept for reuse.
+	// calls[:used] are the pipelined commands that have been started and not yet answered. The rest are kept
+	// for reuse.
 	calls []*call
 	used  int
-	// pending counts the unfinished commands of the current batch, plus one while the connection's goroutine is
-	// not yet waiting for them. The command that brings it to zero sends on roundDone.
+	// pending counts the commands that have been started but have not finished, plus one until the connection's
+	// goroutine begins to wait for them. The command that brings it to zero sends on roundDone.
 	pending   atomic.Int32
 	roundDone chan struct{}
-	// keys executes the commands on string keys. lastAccess is the most recent command of the current batch
-	// that uses a topic; it determines whether the next command must wait.
+	// keys executes the connection's commands on string keys. lastAccess is the most recently started command
+	// that uses a topic; it determines whether the next command must wait for the earlier ones to finish.
 	keys       keyPipeline
 	lastAccess *call
 	chain      streamChain
-	// size is the bytes of completed replies in the current batch of commands, limited by maxRoundBytes. reads
-	// counts its operations of unknown size, limited by maxRoundReads.
+	// size is the total size of the replies that are complete but not sent yet. reads counts the started
+	// operations whose size is not known in advance. Once they reach maxRoundBytes or maxRoundReads, no more
+	// commands start until the replies have been sent.
 	size, reads int
 	// replyBytes is counted against Config.CommandMemory until the replies have been sent.
 	replyBytes int
@@ -99,8 +101,8 @@ type conn struct {
 	// is its membership in that loop, or nil.
 	streak eventloop.Streak
 	member atomic.Pointer[eventloop.Member]
-	// startFunc caches the method value startCommands. mayBlock is set when startCommands stopped at a command
-	// that cannot run in the connection's current event loop.
+	// startFunc caches the method value startCommands, to save an allocation. mayBlock is set when the next
+	// command cannot run in the connection's current event loop, because it might block the loop.
 	startFunc func()
 	mayBlock  bool
 }
@@ -168,7 +170,7 @@ func (c *conn) serve() {
 	}
 }
 
-// step runs one round of commands and sends the replies.
+// step starts a batch of pipelined commands, waits for them and sends their replies.
 func (c *conn) step() {
 	err := c.round()
 	if c.finishRound() != nil {
@@ -238,8 +240,8 @@ func (c *conn) round() error {
 	}
 }
 
-// startCommands starts the complete commands in the buffer, up to the limits of a round. Inside an event loop
-// it stops at a command that the loop cannot run, and sets mayBlock.
+// startCommands starts the complete commands in the read buffer, up to the limits on one batch of pipelined
+// commands. Inside an event loop it stops at a command that the loop cannot run, and sets mayBlock.
 func (c *conn) startCommands() {
 	for c.used < maxRound && c.size < maxRoundBytes && c.reads < maxRoundReads && !c.closing && c.readAhead() && !c.mustWait() {
 		loops := c.s.loopsFor(c.ahead.command)
@@ -281,7 +283,8 @@ func (c *conn) setPartial(partial bool) {
 	_ = c.nc.SetReadDeadline(until) // if this fails, so does the next read
 }
 
-// call returns a reset call for the next command, reusing one from an earlier round if possible.
+// call returns an empty call struct for the next command, reusing that of an already answered command if
+// possible.
 func (c *conn) call() *call {
 	if c.used == len(c.calls) {
 		c.calls = append(c.calls, &call{conn: c})
@@ -300,7 +303,7 @@ const (
 	maxIdleBytes = 16 << 10
 )
 
-// finishRound waits for all commands of the round and sends their replies.
+// finishRound waits for all commands that have been started and sends their replies.
 func (c *conn) finishRound() error {
 	c.await()
 	c.write(c.calls[:c.used])
@@ -412,8 +415,8 @@ func (c *conn) releaseReplies() {
 	}
 }
 
-// flush sends the output buffer. For a subscriber it also releases the write lock, which lets queued messages
-// through.
+// flush sends the output buffer. If the client has pub/sub subscriptions, it also releases the connection's
+// write lock, so that queued messages can be sent.
 func (c *conn) flush() error {
 	if s := c.sub; s != nil {
 		if !s.held && !s.writing.TryLock() {
@@ -458,8 +461,8 @@ func (c *conn) send(b []byte) error {
 	return err
 }
 
-// extendWriteDeadline leaves at least Stall for the next write. Setting a deadline is expensive, so it sets one
-// twice as far ahead.
+// extendWriteDeadline ensures that the write deadline is at least Config.Stall away. Setting a deadline is
+// expensive, so it sets one twice as far ahead, which lets later calls skip the update.
 func (c *conn) extendWriteDeadline() error {
 	now := time.Now()
 	if c.writeDeadline.Sub(now) >= c.s.cfg.Stall {
@@ -483,16 +486,16 @@ func (k *call) split(n int) {
 	}
 }
 
-// completePart marks one operation of the command as finished, and wakes the connection if that completes the
-// round. It may be called from any goroutine.
+// completePart marks one operation of the command as finished, and wakes the connection's goroutine if no
+// started command remains unfinished. It may be called from any goroutine.
 func (k *call) completePart() {
 	if k.pending.Add(-1) == 0 {
 		k.conn.completeStep()
 	}
 }
 
-// completeStep decrements c.pending when an asynchronous step has finished, and wakes the connection if it was
-// the last. It may be called from any goroutine.
+// completeStep decrements the connection's count of unfinished asynchronous work, and wakes the connection's
+// goroutine if it reaches zero. It may be called from any goroutine.
 func (c *conn) completeStep() {
 	if c.pending.Add(-1) == 0 {
 		c.roundDone <- struct{}{}

@@ -21,7 +21,8 @@ type database struct {
 	lastScanned [2]atomic.Pointer[[]byte]
 }
 
-// maxCachedDatabases is the number of tenant databases at which those without clients are evicted.
+// maxCachedDatabases is the number of tenants for which the server keeps state before it evicts the state of
+// those without clients.
 const maxCachedDatabases = 1000
 
 func (s *Server) newDatabase(tenant string) *database {

@@ -15,7 +15,8 @@ const (
 	maxChannelBytes = record.MaxKey
 	maxPatternBytes = 1 << 10
 	maxPatterns     = 10_000
-	// maxSubscriptionBytes limits the subscriptions, each of which counts as its name plus subscriptionOverhead.
+	// maxSubscriptionBytes limits the memory of a tenant's subscriptions. Each counts as the length of its
+	// channel name or pattern plus subscriptionOverhead.
 	maxSubscriptionBytes = 32 << 20
 	subscriptionOverhead = 256
 	// maxTenantQueueBytes limits the undelivered messages of all subscribers. Above it, the subscriber that is
@@ -53,7 +54,8 @@ func newHub() *hub {
 	}
 }
 
-// subscriptions returns the subscribers by pattern if pattern is set, and by channel otherwise.
+// subscriptions returns the map from pattern to subscribers if the argument is true, and the map from channel
+// to subscribers otherwise.
 func (h *hub) subscriptions(pattern bool) map[string]map[*conn]struct{} {
 	if pattern {
 		return h.patterns
@@ -75,7 +77,8 @@ func (h *hub) subscribe(c *conn, names [][]byte, pattern bool) error {
 		err := c.redis.Subscribe(ctx, func(channel, message []byte) {
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			// Once canceled, this log reader must not deliver: a newer one serves the current subscribers.
+			// Deliver nothing once this subscription to the message topic has been canceled. A newer
+			// subscription serves the current subscribers.
 			if ctx.Err() == nil {
 				h.broadcast(channel, message)
 			}
@@ -97,7 +100,8 @@ func (h *hub) subscribe(c *conn, names [][]byte, pattern bool) error {
 	return nil
 }
 
-// checkLimits returns the value of h.bytes after c has subscribed to names, or an error if that exceeds a limit.
+// checkLimits returns the memory that the tenant's subscriptions would use after c has subscribed to the given
+// channels or patterns, or an error if that would exceed a limit.
 func (h *hub) checkLimits(c *conn, names [][]byte, pattern bool) (bytes int, err error) {
 	bytes, patterns, seen := h.bytes, len(h.patterns), map[string]bool{}
 	limit := int(c.s.pubsubLimit(maxSubscriptionBytes))

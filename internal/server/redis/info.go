@@ -19,7 +19,8 @@ type infoText struct{ strings.Builder }
 
 func (t *infoText) field(name string, value any) { fmt.Fprintf(t, "%s:%v\r\n", name, value) }
 
-// bytes writes a size, followed by its readable form.
+// bytes writes an INFO field with a size in bytes, followed by a field with the same size in human-readable
+// form.
 func (t *infoText) bytes(name string, n uint64) {
 	t.field(name, n)
 	t.field(name+"_human", fmt.Sprintf("%.2fM", float64(n)/(1<<20)))

@@ -20,8 +20,8 @@ type keyCountCache struct {
 }
 
 const (
-	// A key count stays valid for keyCountReuse times the duration of the counting, which limits the share of
-	// time spent counting.
+	// A cached key count is reused for keyCountReuse times as long as it took to compute. This limits the share
+	// of time that is spent counting keys.
 	keyCountReuse = 100
 	// keyCountTimeout is how long INFO waits for a new count before it reports the previous one.
 	keyCountTimeout = 50 * time.Millisecond

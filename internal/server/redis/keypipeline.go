@@ -52,11 +52,11 @@ type keyPipeline struct {
 	ops    []op
 	writes []api.KeyWrite
 	next   int
-	// paused is set if advance has stopped so that the replies can be sent.
+	// paused is set if the pipeline has stopped executing commands so that the replies so far can be sent.
 	paused bool
 	// checking is set while an asynchronous lookup is finding out whether keys hold streams.
 	checking bool
-	// resume, if not nil, handles the result of the step in flight.
+	// resume, if not nil, handles the result of the asynchronous read or write that is in flight.
 	resume func(*keyPipeline)
 	read   api.ReadBatch
 	// readOps maps the keys of the current read back to their operations: read.Keys[i] belongs to
@@ -73,9 +73,9 @@ type keyPipeline struct {
 // busy reports whether any command has not finished.
 func (p *keyPipeline) busy() bool { return len(p.calls) > 0 || p.next < len(p.ops) }
 
-// advance executes operations until all have finished or an asynchronous step is in flight. It also pauses when
-// the replies must be sent first, either to limit memory or before a wait for the quota. No step may be in
-// flight when it is called.
+// advance executes the queued key operations until all have finished or it has started an asynchronous read or
+// write. It also pauses when the replies must be sent first, either to limit memory or before a wait for the
+// quota. It must not be called while such a read or write is in flight.
 func (p *keyPipeline) advance() {
 	for waiting := false; !waiting; {
 		if resume := p.resume; resume != nil {
@@ -137,7 +137,8 @@ func (p *keyPipeline) release() {
 	}
 }
 
-// step starts the next step, and reports whether it is in flight.
+// step executes the next key operation, batched with the following ones if possible. It reports whether the
+// work is still running asynchronously.
 func (p *keyPipeline) step() (waiting bool) {
 	o := &p.ops[p.next]
 	switch {
@@ -148,7 +149,7 @@ func (p *keyPipeline) step() (waiting bool) {
 	case o.err != nil || o.stream || o.missing && o.checked:
 		return p.stepAlone(o, &p.writes[p.next])
 	}
-	// A run is a sequence of operations on the same topics that can be sent together.
+	// Find the consecutive operations that use the same topics and so can be sent to the broker as one batch.
 	end, writes, unchecked := p.next, false, false
 	for ; end < len(p.ops); end++ {
 		x := &p.ops[end]
@@ -208,9 +209,9 @@ func (p *keyPipeline) onValues() {
 	p.outcome = api.KeyOutcome{}
 }
 
-// checkStreams starts a lookup in the stream topic to find out which keys may hold a stream. It covers the
-// unchecked operations before index end, and any later reads that found no string. It reports whether the
-// lookup is still running.
+// checkStreams starts a lookup in the topic that stores streams, to find out which keys may hold a stream. It
+// covers the queued operations before the given index whose keys have not been looked up yet, and any later
+// reads that found no string. It reports whether the lookup is still running.
 func (p *keyPipeline) checkStreams(topic string, end int) (waiting bool) {
 	p.read.Keys, p.readOps = p.read.Keys[:0], p.readOps[:0]
 	for i := p.next; i < len(p.ops); i++ {
@@ -270,7 +271,8 @@ func (p *keyPipeline) stepAlone(o *op, w *api.KeyWrite) (waiting bool) {
 	return false
 }
 
-// dropStream deletes the stream that a write has deleted or replaced, and then finishes o with p.outcome.
+// dropStream deletes the stream at a key that a write has deleted or overwritten, and then completes the
+// operation with the saved result of that write.
 func (p *keyPipeline) dropStream(o *op) (waiting bool) {
 	var existed bool
 	var err error
@@ -294,8 +296,8 @@ func (p *keyPipeline) dropStream(o *op) (waiting bool) {
 	return true
 }
 
-// startWrites submits the operations before index end as one batch. During an event loop's group commit, they
-// are held back to be committed with the writes of the loop's other connections.
+// startWrites submits the queued operations up to the given index, exclusive, as one batch. During an event
+// loop's group commit, they are held back to be committed with the writes of the loop's other connections.
 func (p *keyPipeline) startWrites(end int) (waiting bool) {
 	p.write.Topic, p.write.Ops, p.resume = p.ops[p.next].Strings, p.writes[p.next:end], (*keyPipeline).onWrites
 	p.c.pending.Add(1)
@@ -339,7 +341,8 @@ func (p *keyPipeline) finish(o *op, out *api.KeyOutcome) {
 
 // keyError writes the reply for an operation that failed.
 func (r *reply) keyError(err error) {
-	// Match only unwrapped errors. If one of them is wrapped in another error, the command's outcome is unknown.
+	// Compare the error directly instead of using errors.Is. These Redis errors tell the client that the
+	// command had no effect, which is not certain if the error is wrapped in another.
 	switch known, _ := err.(*status.Error); known {
 	case api.ErrTooLong:
 		r.fail(errTooLong)
@@ -366,7 +369,8 @@ func (p *keyPipeline) sendFinished() {
 			c.out = append(c.out, k.reply.buf...)
 			c.db.stats.countOutput(len(k.reply.buf))
 		}
-		// Drop the reply buffer. Its contents are now in c.out, which is counted against the memory limit.
+		// Drop the command's reply buffer. Its contents have moved to the connection's output buffer, which is
+		// counted against the memory limit.
 		k.reply.buf = nil
 	} else if k.command.ignoresStreams {
 		p.abandon(k)

@@ -32,7 +32,7 @@ func (c *conn) readAhead() bool {
 	return a.ready
 }
 
-// pop moves the command into k.
+// pop moves the parsed command and its arguments into the call k, which will run it.
 func (a *lookahead) pop(k *call) {
 	k.args, a.args, k.command, a.ready = a.args, k.args, a.command, false
 	clear(a.args) // do not keep a large read buffer alive

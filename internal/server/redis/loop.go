@@ -15,8 +15,9 @@ func (s *Server) loopsFor(cmd *command) *eventloop.Loops {
 	return nil
 }
 
-// wantsLoop reports whether the connection should join an event loop. It must have sent a long run of suitable
-// commands, and must be authenticated and unable to block on a quota, on topic creation or on pub/sub.
+// wantsLoop reports whether the connection should join an event loop that it shares with other connections. It
+// must have sent many consecutive commands that such a loop can run, must be authenticated, and must be unable
+// to block on a quota, on topic creation or on pub/sub.
 func (c *conn) wantsLoop() bool {
 	return c.streak.Long() && !c.unauthenticated() && !c.redis.MayBlock() && c.sub == nil
 }

@@ -19,7 +19,7 @@ func (c *conn) reserve(bytes int) bool {
 	return true
 }
 
-// maxPipelineBytes returns the limit of one connection's backlog.
+// maxPipelineBytes returns how many bytes of pipelined commands one connection may buffer while it is blocked.
 func (s *Server) maxPipelineBytes() int { return int(s.cfg.CommandMemory / 2) }
 
 // reserve counts bytes against Config.CommandMemory and reports whether they fit. A negative value releases memory.

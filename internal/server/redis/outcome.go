@@ -9,7 +9,8 @@ import (
 // outcome combines the results of a command that handles each of its keys separately. Clients retry
 // after TRYAGAIN, so the error of one key may be passed on unchanged only if no other key was changed.
 type outcome struct {
-	// err is the first ambiguous error, or else the first error.
+	// err is the first error that leaves it unknown whether a write was applied or, if there is none, the first
+	// error of any kind.
 	err error
 	// changed reports whether the command is known to have changed a key.
 	changed bool

@@ -51,8 +51,8 @@ func publish(k *call) {
 	})
 }
 
-// updateSubscriptions adds (if on is set) or removes the subscriptions that k names, and writes one reply for
-// each. Unsubscribing without names removes all channels, or all patterns.
+// updateSubscriptions subscribes to the channels or patterns in the command's arguments, or unsubscribes from
+// them, and writes one reply for each. Unsubscribing without arguments removes all channels, or all patterns.
 func (c *conn) updateSubscriptions(k *call, pattern, on bool) {
 	if !k.admit(c.redis.Topics.Messages) {
 		return
@@ -94,8 +94,8 @@ func (c *conn) updateSubscriptions(k *call, pattern, on bool) {
 	}
 }
 
-// unsubscribe removes subscriptions from the hub and returns their names. No names means all channels, or all
-// patterns.
+// unsubscribe removes the connection's subscriptions to the given channels or patterns, and returns their
+// names. If none are given, it removes all channels, or all patterns.
 func (c *conn) unsubscribe(names [][]byte, pattern bool) [][]byte {
 	if len(names) == 0 {
 		for _, name := range slices.Sorted(maps.Keys(c.sub.names(pattern))) {
@@ -109,7 +109,7 @@ func (c *conn) unsubscribe(names [][]byte, pattern bool) [][]byte {
 }
 
 // enterPubSub starts message delivery for the connection if necessary, and holds messages back until the
-// round's replies have been sent.
+// replies to the commands in progress have been sent.
 func (c *conn) enterPubSub() {
 	if c.sub == nil {
 		c.sub = &subscriber{channels: map[string]struct{}{}, patterns: map[string]struct{}{}, queued: make(chan struct{}, 1)}

@@ -14,8 +14,9 @@ const (
 	maxArgumentBytes = maxStringBytes
 	// maxCommandBytes limits the size of a whole command.
 	maxCommandBytes = 64 << 20
-	// Running a command takes about argumentOverhead bytes for each argument. That memory is reserved in steps
-	// of argumentsPerReservation arguments. The first step needs no reservation.
+	// Running a command takes about argumentOverhead bytes of memory for each argument. The parser reserves
+	// that memory for argumentsPerReservation arguments at a time, and reserves none for a command with fewer
+	// arguments than that.
 	argumentOverhead        = 256
 	argumentsPerReservation = 256
 )
@@ -62,17 +63,17 @@ type reader struct {
 	// buf[start:end] has been received but not consumed.
 	start, end int
 
-	// at, missing, length and spans are the parser's state for a partially received command. at is the offset
-	// from start at which to resume, missing is the number of arguments still to parse, and length is the size
-	// of the next one; the last two are -1 until known. spans locates the arguments parsed so far.
+	// These fields are the parser's state for a partially received command. The field "at" is the offset in the
+	// command at which parsing resumes, "missing" is the number of arguments still to parse, and "length" is
+	// the size of the next one; the last two are -1 until known. "spans" locates the arguments parsed so far.
 	at, missing, length int
 	spans               []span
 	// rejected is the reason why the current command is being skipped. skip is the number of bytes of the
 	// current argument that are still to be discarded.
 	rejected error
 	skip     int
-	// reservedCurrent and reservedParsed are the bytes reserved for the arguments of the current command and of
-	// the commands returned since releaseParsed.
+	// reservedCurrent is the memory reserved for the arguments of the command that is being parsed.
+	// reservedParsed is the same for the commands that were parsed since the last call to releaseParsed.
 	reservedCurrent, reservedParsed int
 	// unauthenticated enables the smaller limits that apply before login.
 	unauthenticated bool
@@ -94,8 +95,8 @@ func (r *reader) release() {
 	r.buf, r.reservedCurrent, r.reservedParsed = nil, 0, 0
 }
 
-// releaseParsed returns the memory reserved for running the commands parsed so far. It reports whether they may
-// have been large.
+// releaseParsed releases the memory reserved for running the commands parsed so far. It reports whether any of
+// them may have been large, either in bytes or in its number of arguments.
 func (r *reader) releaseParsed() (large bool) {
 	if r.reservedParsed == 0 {
 		return len(r.buf) > 4*idleBufferBytes

@@ -17,8 +17,9 @@ import (
 // keep it in a float64. So the cursor is 52 bits of the hash of the last key listed, plus a lowest bit that is set
 // for streams.
 
-// cursors is a two-generation cache that maps SCAN cursors back to keys. A cursor that was evicted, or issued
-// by another broker, is resolved by scanning for the key with that hash.
+// cursors is a cache that maps SCAN cursors back to keys. It has two maps, and evicts by dropping the older one
+// when the newer one is full. A cursor that was evicted, or issued by another broker, is resolved by scanning
+// for the key with that hash.
 type cursors struct {
 	mu         sync.Mutex
 	young, old map[scanCursor][]byte
@@ -31,7 +32,8 @@ type scanCursor struct {
 	number uint64
 }
 
-// maxGenerationBytes limits each of the cache's two maps, in which an entry takes cursorOverhead bytes besides its key.
+// maxGenerationBytes limits each of the two maps in the cache of SCAN cursors. An entry counts as the length of
+// its key plus cursorOverhead.
 const (
 	maxGenerationBytes = 1 << 20
 	cursorOverhead     = 64
@@ -65,7 +67,8 @@ func (c *cursors) get(cursor scanCursor) ([]byte, bool) {
 	return key, ok
 }
 
-// resolvePageKeys is the page size of the search for a cursor's key.
+// resolvePageKeys is the number of keys read at a time when searching for the key that an uncached SCAN cursor
+// stands for.
 const resolvePageKeys = 256
 
 // resolveCursor returns the key that a cursor stands for. If it finds none, it returns nil and the scan

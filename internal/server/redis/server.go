@@ -53,8 +53,8 @@ type Config struct {
 	// commands that have not started. One connection's pipeline may use half of it. The default is 1 GiB.
 	CommandMemory int64
 	// SharedMemory, if not 0, is a soft limit, below CommandMemory, on the memory for large commands and
-	// replies. A connection may exceed it only while the others hold almost nothing. It lets a small broker
-	// accept the largest command, but not several at once.
+	// replies. A connection may exceed it only while the other connections use almost no memory. This lets a
+	// small broker accept a command of the maximum size, but not several at once.
 	SharedMemory int64
 	// StreamLimits limits the memory of streams.
 	StreamLimits api.RedisStreamLimits
@@ -85,8 +85,8 @@ type Server struct {
 	reserved atomic.Int64 // bytes counted against Config.CommandMemory
 	// lastLimitLog is the Unix time, in seconds, of the last warning about a client that reached a limit.
 	lastLimitLog atomic.Int64
-	// serving is canceled when the server begins to shut down, which ends blocked commands. running is canceled
-	// when the other commands have been answered or the time for that has run out.
+	// The serving context is canceled when the server begins to shut down, which ends blocked commands. The
+	// running context is canceled once the other commands have been answered or the shutdown has timed out.
 	serving, running context.Context
 	stop, abort      context.CancelFunc
 	tasks            sync.WaitGroup

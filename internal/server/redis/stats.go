@@ -52,7 +52,8 @@ func (s *stats) countConnection() {
 	s.connections++
 }
 
-// countOutput counts the part of a reply that is sent before its call has completed.
+// countOutput adds to the output statistics the bytes of a reply that are sent before its command has
+// completed.
 func (s *stats) countOutput(bytes int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

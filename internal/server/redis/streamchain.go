@@ -6,8 +6,8 @@ import "sync"
 // operation is submitted once the previous one has been ordered in the log, or has completed.
 type streamChain struct {
 	mu sync.Mutex
-	// blocker is the last submitted operation, or nil once its order in the log is fixed. waiting holds the
-	// later operations, which have not been submitted yet.
+	// blocker is the submitted operation that later ones must wait for, or nil once its position in the log is
+	// fixed. waiting holds the later operations, which have not been submitted yet.
 	blocker *streamOp
 	waiting []*streamOp
 	// first is the stream key of the first operation in the current batch of commands. several is set if a
@@ -16,7 +16,8 @@ type streamChain struct {
 	several bool
 }
 
-// crossesStreams reports whether the round has operations on more than one stream.
+// crossesStreams reports whether the current batch of pipelined commands has operations on more than one
+// stream.
 func (c *streamChain) crossesStreams() bool { return c.several }
 
 func (c *streamChain) endRound() { c.first, c.several = nil, false }
@@ -33,7 +34,8 @@ func (c *streamChain) add(o *streamOp) {
 	c.submitReady()
 }
 
-// release reports that later operations can no longer overtake o.
+// release is called once the position of o in the log is fixed, so that later operations can no longer overtake
+// it. It submits the operations that were waiting for o.
 func (c *streamChain) release(o *streamOp) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

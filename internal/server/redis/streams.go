@@ -39,7 +39,7 @@ type streamOp struct {
 	view streamTxn
 }
 
-// reset prepares o to run a part of k that writes its reply to out.
+// reset prepares o to run the command k on one of its streams, using the given handler and reply buffer.
 func (o *streamOp) reset(k *call, run func(*streamTxn), out *reply) {
 	*o = streamOp{call: k, run: run, out: out, request: api.RedisOp{Handler: o, Access: k.kind, Args: k.args[1:]}}
 }
@@ -73,11 +73,12 @@ type streamTxn struct {
 	txn *api.RedisTxn
 	// now is the current Unix time in milliseconds.
 	now int64
-	// fault replaces the reply with an error and discards the command's events.
+	// fault, if set, is the error that the client receives instead of the reply. The command's changes to the
+	// stream are then discarded.
 	fault error
 }
 
-// emit applies an event to the state and queues it to be appended to the log.
+// emit applies one change to the in-memory stream and queues it to be appended to the log.
 func (t *streamTxn) emit(e api.RedisEvent) { t.txn.Emit(e) }
 
 // fields returns the encoded fields of an entry. On failure it sets t.fault and returns nil.
@@ -89,7 +90,7 @@ func (t *streamTxn) fields(e *api.RedisEntry) []byte {
 	return fields
 }
 
-// full reports whether the stream must not grow, and if so writes the error.
+// full reports whether the stream has reached its memory limit, and if so writes the error reply.
 func (t *streamTxn) full() bool {
 	limit, full := t.txn.Full()
 	if full {

@@ -298,8 +298,8 @@ func countExisting(o *op, out *api.KeyOutcome) {
 	}
 }
 
-// joinArray completes MGET, whose elements are written as they are read. Once a part has been sent, an error
-// can only take the place of an element.
+// joinArray completes the reply to MGET, whose elements are written as they are read. An error replaces the
+// whole reply only if none of it has been sent. Otherwise the error appears as an element of the array.
 func joinArray(k *call) {
 	if !k.partlySent {
 		k.failed()

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// subcommand is one form of a container command such as CLIENT.
+// subcommand describes a subcommand, such as LIST in CLIENT LIST.
 type subcommand struct {
 	name string
 	// arity counts the command and the subcommand too. A negative value -n means at least n.
@@ -16,7 +16,8 @@ type subcommand struct {
 	run   func(*call)
 }
 
-// subcommands returns the handler of a container command, which must have at least one argument. It adds HELP.
+// subcommands returns a handler that dispatches on the first argument of a command such as CLIENT, which must
+// have at least one argument. It adds a HELP subcommand.
 func subcommands(list ...subcommand) func(*call) {
 	list = append(list, subcommand{"help", 2, "", func(k *call) {
 		k.reply.array(len(list) + 1)

@@ -13,11 +13,12 @@ import (
 // disconnected.
 const maxQueueBytes = 32 << 20
 
-// messageWriteBytes is the size up to which messages are copied into one write.
+// messageWriteBytes is the size up to which pub/sub messages are copied into one buffer and sent with a single
+// write.
 const messageWriteBytes = 16 << 10
 
-// message is a published message. All subscribers share it, and it counts against the hub's limit until the
-// last has released it.
+// message is a published message. All subscribers share it, and it counts against the tenant's limit on
+// undelivered messages until the last of them has released it.
 type message struct {
 	hub *hub
 	// encoded holds the channel and the payload as bulk strings.
@@ -66,7 +67,7 @@ func (q queuedMessage) size() int {
 	return referenceBytes + len(q.encoded) + len(*q.pattern)
 }
 
-// messageHeader writes the part of a message that precedes q.encoded.
+// messageHeader writes the start of a pub/sub message, which precedes its already encoded channel and payload.
 func (r *reply) messageHeader(q queuedMessage) {
 	if q.pattern == nil {
 		r.push(3)

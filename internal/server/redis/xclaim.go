@@ -13,8 +13,8 @@ type claimArgs struct {
 	group, consumer string
 	idle            int64
 	force, justID   bool
-	// delivered and retries are the delivery time and count to set on claimed entries. retries is negative without
-	// RETRYCOUNT.
+	// delivered is the delivery time to set on claimed entries. retries is the delivery count to set on them,
+	// or negative if the command has no RETRYCOUNT option.
 	delivered, retries int64
 	last               api.RedisID
 	// from and count are the start and the size of the scan of XAUTOCLAIM.
@@ -28,8 +28,8 @@ type claimer struct {
 	claimArgs
 	t *streamTxn
 	g *api.RedisGroup
-	// gone lists the pending entries that are no longer in the stream. counts has the new delivery count of each
-	// entry in claims.
+	// gone lists the pending entries that have been deleted from the stream. counts holds the new delivery
+	// count of each claimed entry.
 	gone   []api.RedisID
 	claims []api.RedisClaim
 	counts map[api.RedisID]int64

@@ -44,7 +44,8 @@ func setKind(kind api.RedisAccess) func(*call) { return func(k *call) { k.kind =
 
 func submitToStream(k *call) { k.conn.runStreamCommand(k) }
 
-// parsed returns a stream command whose arguments are validated before the type of its key, as in Redis.
+// parsed defines a stream command from a function that parses its arguments and one that runs it. As in Redis,
+// invalid arguments are reported before the type of the key is checked.
 func parsed[T any](name string, arity int, does action, parse func([][]byte) (T, string), run func(*streamTxn, T)) command {
 	return command{
 		name: name, arity: arity, access: does, first: 1, last: 1, step: 1,

@@ -70,8 +70,8 @@ func (t *streamTxn) entries(from, to api.RedisID, count int64, back bool) {
 
 func xlen(t *streamTxn) { t.out.int(int64(t.Len())) }
 
-// parseBound parses the start (if from is set) or end of an ID range. "-" and "+" are the lowest and highest
-// ID, and the prefix "(" makes the bound exclusive.
+// parseBound parses one end of a range of stream IDs; the boolean argument is true for the lower end. "-" and
+// "+" are the lowest and highest ID, and the prefix "(" makes the bound exclusive.
 func parseBound(b []byte, from bool) (id api.RedisID, fault string) {
 	switch string(b) {
 	case "-":
@@ -248,8 +248,9 @@ func (r *xreadArgs) readStream(i int) func(*streamTxn) {
 			r.readGroup(t, i)
 			return
 		}
-		// $ is the last ID when the command arrived. The first read may run on a stale state and be repeated,
-		// so every run before the command blocks resolves it again.
+		// The ID "$" means the stream's last ID when the command arrived. The first read may see a stale state
+		// of the stream and be repeated, so look the ID up again on every attempt until the command has
+		// blocked.
 		if r.fromEnd[i] && !r.waited {
 			last := t.Last
 			r.from[i] = &last
@@ -281,7 +282,8 @@ func (r *xreadArgs) readAfter(t *streamTxn, i int, after api.RedisID, count int6
 	return list
 }
 
-// findGroup returns the group in stream number i. If there is none, it writes an error and returns nil.
+// findGroup returns the consumer group that XREADGROUP names, in the command's i-th stream. If there is none,
+// it writes an error and returns nil.
 func (r *xreadArgs) findGroup(t *streamTxn, i int) *api.RedisGroup {
 	g := t.Group(r.group)
 	if g == nil {
@@ -305,7 +307,8 @@ func (r *xreadArgs) admitGroup(t *streamTxn, i int) *api.RedisGroup {
 	return g
 }
 
-// checkGroup returns an operation that only checks that stream number i would accept the read.
+// checkGroup returns an operation that checks whether XREADGROUP could read the command's i-th stream, without
+// reading it.
 func (r *xreadArgs) checkGroup(i int) func(*streamTxn) {
 	return func(t *streamTxn) { t.none = r.admitGroup(t, i) != nil }
 }

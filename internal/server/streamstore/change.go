@@ -16,14 +16,15 @@ import (
 // MaxAppendBytes limits the data of an append, which must fit into one batch to be atomic.
 const MaxAppendBytes = batch.MaxSize - 256<<10
 
-// maxMessages limits the messages of an append. The state record takes the last place in the batch.
+// maxMessages limits the number of messages in one append. It leaves room in the batch for one more record,
+// which stores the stream's new state.
 const maxMessages = batch.MaxRecords - 1
 
 // Precondition is evaluated atomically with a change, and rejects it by returning an error.
 type Precondition func(s *Stream, exists bool) error
 
-// Create creates a stream or a fork, and reports whether it already existed with the same configuration. With a
-// durablestream.Rejection, this and the other changes also return the stream.
+// Create creates a stream or a fork, and reports whether it already existed with the same configuration. If
+// Create or another change fails with a durablestream.Rejection, it also returns the stream's current state.
 func (st Store) Create(
 	ctx context.Context, name string, c durablestream.Config, body []byte, check Precondition,
 ) (s *Stream, existed bool, err error) {

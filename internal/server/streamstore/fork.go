@@ -20,7 +20,7 @@ import (
 // with one.
 func forksOf(name string) string { return name + "\x00forks" }
 
-// forkList is the value stored under the key that forksOf returns.
+// forkList lists the forks of one stream. It is stored under a separate key; see forksOf.
 type forkList struct {
 	Forks []string `json:"forks"`
 }
@@ -28,7 +28,8 @@ type forkList struct {
 // maxForks is the maximum number of forks of one stream.
 const maxForks = 1000
 
-// fork returns the change that creates s as a fork. Before returning, it registers s in the source's fork list.
+// fork returns the write that creates s as a fork, a stream that starts with the data of an existing source
+// stream. Before returning, it adds s to the source's list of forks.
 func (st Store) fork(ctx context.Context, s *Stream, c *durablestream.Config, body []byte) (*change, error) {
 	source, err := st.loadLive(ctx, c.From)
 	if err != nil {

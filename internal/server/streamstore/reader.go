@@ -16,7 +16,8 @@ import (
 // fetchBytes is the size of one read from the log.
 const fetchBytes = 1 << 20
 
-// Reader reads a stream. Its Stream is a snapshot, which Renew and Wait replace.
+// Reader reads a Durable Stream. Its Stream field is a snapshot of the stream's state, which Renew and Wait
+// refresh.
 type Reader struct {
 	*Stream
 	// Position is the offset after the last data that was read.
@@ -30,7 +31,7 @@ func (st Store) Open(ctx context.Context, name string) (*Reader, error) {
 	return &Reader{Stream: s, store: st}, err
 }
 
-// AtEnd reports whether the reader has read all data of its snapshot.
+// AtEnd reports whether the reader has read all data that the stream had when its state was last loaded.
 func (r *Reader) AtEnd() bool { return r.Position == r.End() }
 
 // Renew extends the expiry of a stream with a TTL if that is due, since a read counts as use.
@@ -71,7 +72,8 @@ func (r *Reader) Wait(ctx context.Context, until time.Time) error {
 	return nil
 }
 
-// awaitRecord reports whether the stream got a record after the snapshot, waiting until the deadline for one.
+// awaitRecord reports whether a record was written to the stream after the reader last loaded its state,
+// waiting until the deadline for one.
 func (r *Reader) awaitRecord(ctx context.Context, until time.Time) (bool, error) {
 	next := keyindex.Version(r.At)
 	next.Offset++
@@ -91,7 +93,8 @@ func (r *Reader) awaitRecord(ctx context.Context, until time.Time) (bool, error)
 // errStopRead stops the iteration over a delivery once enough has been read.
 var errStopRead = errors.New("read limit reached")
 
-// Next returns whole appends, at least one and up to about maxBytes, and advances the reader.
+// Next returns up to about maxBytes of the stream's data and advances the reader. It never splits the data of
+// one append, and returns at least one append even if that is larger.
 func (r *Reader) Next(ctx context.Context, maxBytes int) (data [][]byte, err error) {
 	if r.AtEnd() {
 		return nil, nil
@@ -112,7 +115,8 @@ func (r *Reader) Next(ctx context.Context, maxBytes int) (data [][]byte, err err
 	return data, nil
 }
 
-// readPart reads whole appends from p, up to about maxBytes.
+// readPart reads up to about maxBytes from p, a span of the stream whose records are stored under one key. A
+// forked stream has several such spans. It never splits the data of one append.
 func (r *Reader) readPart(ctx context.Context, p *durablestream.Part, maxBytes int) (data [][]byte, err error) {
 	req := recordsFrom(p.Name, keyindex.Version(p.After(r.Position)))
 	req.MaxBytes = fetchBytes

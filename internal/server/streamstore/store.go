@@ -113,9 +113,10 @@ type change struct {
 	next durablestream.State
 }
 
-// update performs an optimistic read-modify-write. It reads the stream with load and writes the change that decide
-// returns, starting over if the stream changed in between. A nil change writes nothing. If decide fails, update also
-// returns the state that it was given.
+// update performs an optimistic read-modify-write of a stream. It reads the stream with the load callback and
+// writes the change that the decide callback returns, starting over if the stream changed in between. A nil
+// change writes nothing. If the decide callback fails, update returns its error together with the state that
+// was read.
 func (st Store) update(
 	ctx context.Context, name string, load func(context.Context, string) (*Stream, error), decide func(*Stream) (*change, error),
 ) (*Stream, error) {
