@@ -37,7 +37,7 @@ func NewShare(tenant, pattern, reader string) (TopicShare, error) {
 	s := TopicShare{pattern, reader}
 	switch {
 	case s.Owner() == reader:
-		return TopicShare{}, status.New(status.InvalidArgument, "%s already belongs to tenant %s: use `quire access create --allow` instead", pattern, reader)
+		return TopicShare{}, status.New(status.InvalidArgument, "cannot share %s with its own tenant %s: to grant access within a tenant, use `quire access create --allow`", pattern, reader)
 	case isInternalTopic(pattern[strings.LastIndexByte(pattern, '/')+1:]):
 		return TopicShare{}, status.New(status.InvalidArgument, "internal topics such as %s cannot be shared", pattern)
 	}

@@ -45,7 +45,7 @@ func (c PutAccess) apply(s *State) (Result, error) {
 		return Result{}, fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
 	if c.Token.IsZero() || c.Token == c.Before {
-		return Result{}, fmt.Errorf("%w: ACL change token %v must be nonzero and differ from the previous token %v", ErrMalformed, c.Token, c.Before)
+		return Result{}, fmt.Errorf("%w: the ACL update's idempotency token %v must be nonzero and differ from that of the previous update, %v", ErrMalformed, c.Token, c.Before)
 	}
 	i, found := slices.BinarySearchFunc(s.access, c.Entry.Name, func(a *Access, name string) int { return strings.Compare(a.Name, name) })
 	remove := len(c.Entry.Value) == 0
@@ -91,7 +91,7 @@ func (a *Access) check() error {
 // checkAccess verifies that the access entries are valid, sorted and unique by name.
 func (s *State) checkAccess() error {
 	if len(s.access) > MaxAccess || len(s.access) > 0 && s.accessToken.IsZero() {
-		return fmt.Errorf("too many ACL entries (%d, maximum %d) or missing change token (%v)", len(s.access), MaxAccess, s.accessToken)
+		return fmt.Errorf("the ACL has too many entries (%d, maximum %d) or lacks the idempotency token of its last update (%v)", len(s.access), MaxAccess, s.accessToken)
 	}
 	for i, a := range s.access {
 		if err := a.check(); err != nil {

@@ -37,7 +37,7 @@ func (c SplitVnode) apply(s *State) (Result, error) {
 	case c.Child < s.child():
 		return Result{Repeated: true}, nil
 	case c.Child > s.child() || s.vnode == Root && !s.table.Has(c.Child):
-		return Result{}, fmt.Errorf("%w: vnode %d is not the next to be split off", ErrConflict, c.Child)
+		return Result{}, fmt.Errorf("%w: cannot create vnode %d: it is not what the next split of its parent vnode produces", ErrConflict, c.Child)
 	}
 	return Result{Child: s.splitOffChild()}, nil
 }

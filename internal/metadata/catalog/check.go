@@ -19,7 +19,7 @@ const counterBound = 1 << 62
 func (s *State) Check() error {
 	if s.nextRange < 1 || s.nextSegment < 1 || s.nextRange > counterBound || s.nextSegment > counterBound ||
 		s.deletions > counterBound {
-		return fmt.Errorf("counters are out of bounds: range %d, segment %d, deletions %d",
+		return fmt.Errorf("the catalog's counters are out of bounds: next range ID %d, next segment ID %d, %d topic deletions",
 			s.nextRange, s.nextSegment, s.deletions)
 	}
 	if err := s.checkVnode(); err != nil {
@@ -84,10 +84,10 @@ func (s *State) checkTopics(used *usedIDs) error {
 	}
 	for i, t := range s.ordered {
 		if s.byID[t.ID] != t || s.byName[t.Name] != t {
-			return fmt.Errorf("topic %s: the name and ID indexes disagree", t.Name)
+			return fmt.Errorf("topic %s differs between the catalog's index by name and its index by ID", t.Name)
 		}
 		if i > 0 && s.ordered[i-1].Name.Compare(t.Name) >= 0 {
-			return fmt.Errorf("topic %s is out of order", t.Name)
+			return fmt.Errorf("topic %s is out of order in the catalog's sorted list of topics", t.Name)
 		}
 		if err := t.check(); err != nil {
 			return fmt.Errorf("topic %s: %w", t.Name, err)
@@ -97,7 +97,7 @@ func (s *State) checkTopics(used *usedIDs) error {
 		}
 	}
 	if len(s.rangeTopics) != len(used.ranges) {
-		return fmt.Errorf("the range index has %d entries, but there are %d ranges", len(s.rangeTopics), len(used.ranges))
+		return fmt.Errorf("the catalog's index of ranges has %d entries, but the topics have %d ranges", len(s.rangeTopics), len(used.ranges))
 	}
 	return nil
 }
@@ -114,7 +114,7 @@ func (t *Topic) check() error {
 	case t.Version < 1 || t.Version > counterBound:
 		return fmt.Errorf("topic version %d is out of range", t.Version)
 	case t.Token.IsZero() != (t.Version == 1):
-		return fmt.Errorf("topic version %d is inconsistent with token %v", t.Version, t.Token)
+		return fmt.Errorf("topic version %d has the idempotency token %v, which must be zero in version 1 and nonzero afterwards", t.Version, t.Token)
 	}
 	if err := checkSettings(t.Type, t.Settings); err != nil {
 		return err

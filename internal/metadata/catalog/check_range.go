@@ -20,7 +20,7 @@ func (r *Range) check() error {
 	case r.Start > counterBound || r.UserBefore > uint64(r.Start):
 		return fmt.Errorf("invalid start of the range's log: %d user records are counted before start offset %d", r.UserBefore, r.Start)
 	case r.Floor.Offset > r.End() || r.Floor.UserBefore > uint64(r.Floor.Offset):
-		return fmt.Errorf("invalid floor %+v: the sealed segments end at offset %d", r.Floor, r.End())
+		return fmt.Errorf("the range is trimmed to %+v, which is invalid because its sealed segments end at offset %d", r.Floor, r.End())
 	case len(r.Segments) > MaxSegments+grantReserve:
 		return fmt.Errorf("%d segments exceed the limit of %d", len(r.Segments), MaxSegments+grantReserve)
 	}
@@ -45,7 +45,7 @@ func (r *Range) check() error {
 		return fmt.Errorf("append time %s does not match the last sealed segment", formatTime(r.LastTime))
 	}
 	if (r.Open == nil) != (len(r.Children) > 0) {
-		return fmt.Errorf("sealed=%v is inconsistent with %d child ranges", r.Open == nil, len(r.Children))
+		return fmt.Errorf("the range has sealed=%v and %d child ranges, but exactly the sealed ranges must have children", r.Open == nil, len(r.Children))
 	}
 	if r.Open == nil {
 		if due.Epoch > r.Epoch {

@@ -49,19 +49,19 @@ type RangeFloor struct {
 
 func (c RaiseFloors) apply(s *State) (Result, error) {
 	if len(c.Floors) > MaxFloors {
-		return Result{}, fmt.Errorf("%w: cannot raise %d floors at once, maximum is %d", ErrMalformed, len(c.Floors), MaxFloors)
+		return Result{}, fmt.Errorf("%w: cannot trim %d ranges in one command, maximum is %d", ErrMalformed, len(c.Floors), MaxFloors)
 	}
 	t, err := s.find(c.Topic)
 	if err != nil {
 		return Result{}, err
 	}
 	if t.Type != Log {
-		return Result{}, fmt.Errorf("%w: %v topic %s cannot have a floor", ErrMalformed, t.Type, t.Name)
+		return Result{}, fmt.Errorf("%w: %v topic %s cannot be trimmed", ErrMalformed, t.Type, t.Name)
 	}
 	var raised []*Range
 	for i, f := range c.Floors {
 		if i > 0 && f.Range <= c.Floors[i-1].Range || f.UserBefore > uint64(f.Offset) {
-			return Result{}, fmt.Errorf("%w: floor %+v is out of order or counts too many records", ErrMalformed, f)
+			return Result{}, fmt.Errorf("%w: cannot trim to %+v: ranges must be sorted and distinct, and the record count must not exceed the offset", ErrMalformed, f)
 		}
 		r, ok := t.Range(f.Range)
 		if !ok || f.Offset <= r.Floor.Offset {

@@ -44,7 +44,7 @@ const (
 	atEnd
 )
 
-var errOrder = errors.New("item is out of order")
+var errOrder = errors.New("an item of the catalog snapshot is out of order")
 
 // NewLoader returns a Loader that expects the first chunk of a snapshot.
 func NewLoader() *Loader { return &Loader{state: empty()} }

@@ -120,7 +120,7 @@ func (s *State) checkVnode() error {
 	case err != nil || !slices.Equal(table, s.table):
 		return fmt.Errorf("invalid vnode table %v", s.table)
 	case !s.owns(uint64(s.nextRange)) || !s.owns(uint64(s.nextSegment)):
-		return fmt.Errorf("vnode %d at depth %d does not own its next range ID %v or segment ID %v", s.vnode, s.depth, s.nextRange, s.nextSegment)
+		return fmt.Errorf("catalog shard (vnode) %d at depth %d would allocate range ID %v or segment ID %v, which belongs to another vnode", s.vnode, s.depth, s.nextRange, s.nextSegment)
 	case s.vnode != Root && len(s.table)+len(s.nodes)+len(s.access) > 0:
 		return fmt.Errorf("vnode %d has a vnode table, nodes or ACL entries, which only the root may have", s.vnode)
 	case len(s.losses) > MaxNodes || len(s.losses) > 0 && !s.sharded():

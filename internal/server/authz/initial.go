@@ -74,7 +74,7 @@ func (g *Guard) addInitialLogin(ctx context.Context, role, login string) (valid 
 		if e := b.entries[identityPrefix+name]; e != nil {
 			if next = *e.identity; !slices.Contains(next.Roles, role) {
 				return catalog.Access{}, status.New(status.UsageError,
-					"the identity %s exists without the role %s: use another name in %[2]s-token-file", name, role)
+					"identity %s already exists but lacks the role %s: put another identity's name in the file that %[2]s-token-file names", name, role)
 			}
 		}
 		next.Tokens = append(slices.Clone(next.Tokens), acl.Token{Hash: hash, Created: g.clock()})

@@ -148,7 +148,7 @@ func Load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 	control, _, _ := loadControl(b) // a malformed header is reported by loadLayout below
 	layout, b, ok := loadLayout(b)
 	if !ok {
-		return nil, fmt.Errorf("%w: invalid layout", ErrCorrupt)
+		return nil, fmt.Errorf("%w: cannot decode the layout of the queue's shards", ErrCorrupt)
 	}
 	s, err := load(b, now, day)
 	if err == nil {

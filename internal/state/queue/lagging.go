@@ -113,10 +113,9 @@ func (s *State) countCaughtUp(read []FetchedRecord) (n uint64) {
 	return n
 }
 
-// Lost returns how many records the queue has missed because of a gap that the last read reported. The gap has
-// exactly n records if the second argument is true, and at most n otherwise. If the read covered only keys with
-// a backlog, an inexact count is capped at the size of that backlog. The gap's other records were either
-// ingested earlier or will be counted when the other keys are read.
+// Lost returns how many of a gap's n records this queue has missed. If known is true, n is exact and is the result.
+// Otherwise n is an upper bound, which Lost lowers in two cases. If the read covered only the keys that an ordered
+// queue had postponed, at most their postponed records were missed. And a shard of a queue counts only its share.
 func (s *State) Lost(n uint64, known bool) uint64 {
 	if s.readingLagging && !known && !s.deferredInexact {
 		n = min(n, s.deferred)
