@@ -169,8 +169,11 @@ func applyOverlay(files map[string][]byte) error {
 // fixtures.
 func ignored(rel string) bool {
 	switch rel {
-	case ".git", "quire", "quire-data", rulesDir, "clients/typescript/node_modules", "clients/typescript/dist", "clients/conformance/node_modules",
-		"clients/conformance/redis/node_modules":
+	case ".git", "quire", "quire-data", rulesDir:
+		return true
+	}
+	switch path.Base(rel) {
+	case "node_modules", "dist", "screenshots", "__pycache__", ".mypy_cache", ".ruff_cache", ".pytest_cache":
 		return true
 	}
 	switch path.Ext(rel) {
