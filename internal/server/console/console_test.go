@@ -9,6 +9,7 @@ import (
 	"os"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -72,7 +73,7 @@ func TestVendoredFilesMatchChecksumsInNotice(t *testing.T) {
 func TestReferencesMatchEmbeddedFiles(t *testing.T) {
 	references := map[string]*regexp.Regexp{
 		".html": regexp.MustCompile(`(?:href|src)="([^"]+)"`),
-		".js":   regexp.MustCompile(`(?m)^import[^;]*?from ?['"]([^'"]+)['"]`),
+		".js":   regexp.MustCompile(`(?m)(?:^import[^;]*?from ?|await import\()['"]([^'"]+)['"]`),
 		".css":  regexp.MustCompile(`(?:url\(|@import )['"]?([^'")]+)`),
 	}
 	files := readFiles(t)
@@ -92,5 +93,25 @@ func TestReferencesMatchEmbeddedFiles(t *testing.T) {
 		if !used[name] {
 			t.Errorf("%s is embedded, but no file refers to it", name)
 		}
+	}
+}
+
+func TestIndexPreloadsExactlyTheStaticImports(t *testing.T) {
+	files := readFiles(t)
+	staticImport := regexp.MustCompile(`(?m)^import [^;@]*?from ['"](\.[^'"]+)`)
+	imported := []string{"main.js"}
+	for i := 0; i < len(imported); i++ {
+		for _, m := range staticImport.FindAllStringSubmatch(files[imported[i]], -1) {
+			if name := path.Join(path.Dir(imported[i]), m[1]); !slices.Contains(imported, name) {
+				imported = append(imported, name)
+			}
+		}
+	}
+	var preloaded []string
+	for _, m := range regexp.MustCompile(`rel="modulepreload" href="([^"]+)"`).FindAllStringSubmatch(files["index.html"], -1) {
+		preloaded = append(preloaded, m[1])
+	}
+	if want := slices.Sorted(slices.Values(imported[1:])); !slices.Equal(preloaded, want) {
+		t.Errorf("index.html preloads %q, want %q", preloaded, want)
 	}
 }

@@ -1,22 +1,28 @@
 // The entry point: logs in, and renders the page that the URL names.
 import { events, get } from './lib/api.js';
+import { lazy, preload } from './lib/lazy.js';
 import { usePoll } from './lib/poll.js';
 import { useRoute } from './lib/router.js';
 import { SessionContext, useCluster, useSession } from './lib/session.js';
 import { html, render, useEffect, useErrorBoundary, useRef, useState } from './lib/view.js';
-import { AccessPage } from './pages/access.js';
-import { ClientsPage } from './pages/clients.js';
-import { GroupPage } from './pages/group.js';
 import { LoginPage } from './pages/login.js';
 import { NodesPage } from './pages/nodes.js';
 import { OverviewPage } from './pages/overview.js';
-import { QueuePage } from './pages/queue.js';
 import { ReadersPage } from './pages/readers.js';
-import { TopicPage } from './pages/topic.js';
 import { TopicsPage } from './pages/topics.js';
 import { restoreTheme, Sidebar } from './ui/sidebar.js';
 import { Empty, Failure, Loading, Notice } from './ui/states.js';
 import { Toasts } from './ui/toast.js';
+
+/** Milliseconds after which the remaining pages are loaded. */
+const preloadDelay = 1000;
+
+const loading = html`<${Loading} />`;
+const AccessPage = lazy(async () => (await import('./pages/access.js')).AccessPage, loading);
+const ClientsPage = lazy(async () => (await import('./pages/clients.js')).ClientsPage, loading);
+const GroupPage = lazy(async () => (await import('./pages/group.js')).GroupPage, loading);
+const QueuePage = lazy(async () => (await import('./pages/queue.js')).QueuePage, loading);
+const TopicPage = lazy(async () => (await import('./pages/topic.js')).TopicPage, loading);
 
 /** Returns the sidebar's entry and the page for a path. @param {string[]} parts @returns {[string, unknown]} */
 function resolve([section = 'overview', topic, tab, name]) {
@@ -93,3 +99,4 @@ function Authenticated() {
 
 restoreTheme();
 render(html`<${App} />`, document.body);
+setTimeout(preload, preloadDelay);
