@@ -298,6 +298,9 @@ func request[R wire.Message](ctx context.Context, u *user, t wire.Type, m wire.M
 	if down || u.travel(b) != nil {
 		return res, status.New(status.Unavailable, "the broker is down")
 	}
+	// A crashed broker's goroutines keep running in the simulation, and would retry their writes for ever.
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
 	answer, err := b.c.Handle(context.WithValue(ctx, userKey{}, u), t, m)
 	if u.travel(b) != nil {
 		return res, status.New(status.Unknown, "the connection broke")
