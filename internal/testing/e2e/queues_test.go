@@ -197,8 +197,14 @@ func (c *cluster) checkRedrive(queue *client.Queue, want map[string]int, kill *m
 	}
 	var killed sync.WaitGroup
 	killed.Go(kill.Kill)
-	// If a response is lost, the retry may find that the dead letters are already gone.
-	if err := queue.Redrive(t.Context(), ids...); err != nil && status.CodeOf(err) != status.KeyNotFound {
+	// If a response is lost, the outcome is unknown. A second call then redrives the rest, or finds none left.
+	err := queue.Redrive(t.Context(), ids...)
+	if status.CodeOf(err) == status.Unknown {
+		if err = queue.Redrive(t.Context(), ids...); status.CodeOf(err) == status.DeadLetterNotFound {
+			err = nil
+		}
+	}
+	if err != nil {
 		t.Fatal(err)
 	}
 	killed.Wait()
