@@ -12,6 +12,9 @@ import { useEffect, useRef, useState } from './view.js';
 /** How long a response may be overdue before the previous one counts as stale. */
 const staleDelay = 3000;
 
+/** The longest wait after a failed request, so that a page recovers soon after its broker does. */
+const retryDelay = 3000;
+
 /** @param {unknown} error */
 export const asApiError = (error) => (error instanceof ApiError ? error : new ApiError(0, { detail: String(error) }));
 
@@ -49,7 +52,7 @@ export function usePoll(load, identity, interval = 2000) {
 			if (signal.aborted) return;
 			update(result);
 			markStaleAfter(interval + staleDelay);
-			if (interval > 0) next = setTimeout(run, interval);
+			if (interval > 0) next = setTimeout(run, result.error ? Math.min(interval, retryDelay) : interval);
 		}
 		markStaleAfter(staleDelay);
 		run();
