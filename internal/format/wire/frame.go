@@ -164,6 +164,12 @@ const (
 	TypeTrimTopicResponse    Type = 111
 )
 
+// Frame types of transactions.proto. They require feature level 7.
+const (
+	TypeCommitRequest  Type = 130
+	TypeCommitResponse Type = 131
+)
+
 // messages maps each frame type to a constructor for its message.
 var messages = map[Type]func() Message{
 	TypeHelloRequest:              func() Message { return new(quirev1.HelloRequest) },
@@ -272,6 +278,9 @@ var messages = map[Type]func() Message{
 	TypeCountDeadReasonsResponse:   func() Message { return new(quirev1.CountDeadReasonsResponse) },
 	TypeSettleDeadByReasonRequest:  func() Message { return new(quirev1.SettleDeadByReasonRequest) },
 	TypeSettleDeadByReasonResponse: func() Message { return new(quirev1.SettleDeadByReasonResponse) },
+
+	TypeCommitRequest:  func() Message { return new(quirev1.CommitRequest) },
+	TypeCommitResponse: func() Message { return new(quirev1.CommitResponse) },
 }
 
 // New returns an empty message of type t, or nil if t is unknown.

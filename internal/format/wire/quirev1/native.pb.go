@@ -6748,6 +6748,9 @@ type SyncGroupRequest struct {
 	// How long to wait for a generation other than heard_turn.
 	WaitMs uint32 `protobuf:"varint,7,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	Join   bool   `protobuf:"varint,12,opt,name=join,proto3" json:"join,omitempty"`
+	// Level 7: the number of transactions that the member has sent since it joined, including the one
+	// that carries this request. A cursor with any other count fences the member.
+	Transactions uint64 `protobuf:"varint,14,opt,name=transactions,proto3" json:"transactions,omitempty"`
 	// The remaining fields apply only to a join: the display name, the session timeout (0 means 10
 	// s), and the start position if the group does not exist yet.
 	Name          string `protobuf:"bytes,8,opt,name=name,proto3" json:"name,omitempty"`
@@ -6855,6 +6858,13 @@ func (x *SyncGroupRequest) GetJoin() bool {
 		return x.Join
 	}
 	return false
+}
+
+func (x *SyncGroupRequest) GetTransactions() uint64 {
+	if x != nil {
+		return x.Transactions
+	}
+	return 0
 }
 
 func (x *SyncGroupRequest) GetName() string {
@@ -8058,7 +8068,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x03ids\x18\x03 \x03(\tR\x03ids\x12\x18\n" +
 	"\aredrive\x18\x04 \x01(\bR\aredrive\"5\n" +
 	"\x19SettleDeadLettersResponse\x12\x18\n" +
-	"\aunknown\x18\x01 \x03(\rR\aunknown\"\xd7\x02\n" +
+	"\aunknown\x18\x01 \x03(\rR\aunknown\"\xfb\x02\n" +
 	"\x10SyncGroupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x16\n" +
@@ -8070,7 +8080,8 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\alets_go\x18\r \x01(\bR\x06letsGo\x12\x14\n" +
 	"\x05leave\x18\x06 \x01(\bR\x05leave\x12\x17\n" +
 	"\await_ms\x18\a \x01(\rR\x06waitMs\x12\x12\n" +
-	"\x04join\x18\f \x01(\bR\x04join\x12\x12\n" +
+	"\x04join\x18\f \x01(\bR\x04join\x12\"\n" +
+	"\ftransactions\x18\x0e \x01(\x04R\ftransactions\x12\x12\n" +
 	"\x04name\x18\b \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
 	"session_ms\x18\t \x01(\rR\tsessionMs\x12%\n" +

@@ -5664,6 +5664,11 @@ func (m *SyncGroupRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Transactions != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Transactions))
+		i--
+		dAtA[i] = 0x70
+	}
 	if m.LetsGo {
 		i--
 		if m.LetsGo {
@@ -8637,6 +8642,9 @@ func (m *SyncGroupRequest) SizeVT() (n int) {
 	}
 	if m.LetsGo {
 		n += 2
+	}
+	if m.Transactions != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Transactions))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -23660,6 +23668,25 @@ func (m *SyncGroupRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.LetsGo = bool(v != 0)
+		case 14:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Transactions", wireType)
+			}
+			m.Transactions = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Transactions |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
