@@ -22,7 +22,7 @@ type Loss struct {
 
 func (c NoteLoss) apply(s *State) (Result, error) {
 	switch {
-	case c.Vnode != s.vnode || c.Vnode == Root || c.Before >= MaxNodes || c.Loss.Store.IsZero() || c.Loss.Process.IsZero():
+	case c.Vnode != s.vnode || c.Vnode == Root || c.Before >= MaxLosses || c.Loss.Store.IsZero() || c.Loss.Process.IsZero():
 		return Result{}, fmt.Errorf("%w: invalid node loss command for vnode %d: %+v", ErrMalformed, s.vnode, c)
 	case int(c.Before) < len(s.losses):
 		return Result{Repeated: true}, nil

@@ -29,8 +29,8 @@ func (c PutNode) apply(s *State) (Result, error) {
 		known = &Node{Joined: c.Node.Joined}
 	}
 	switch {
-	case known.Lost:
-		return Result{}, known.LostError()
+	case s.lost(c.Node.Store):
+		return Result{}, s.CheckNotLost(c.Node.Store)
 	case known.Process == c.Node.Process:
 		return Result{Repeated: true}, nil
 	case known.Process != c.Before:
@@ -53,10 +53,10 @@ func (c PutNode) apply(s *State) (Result, error) {
 func (c RemoveNode) apply(s *State) (Result, error) {
 	n, known := s.Node(c.Store)
 	switch {
+	case s.lost(c.Store):
+		return Result{Repeated: true}, nil
 	case !known:
 		return Result{}, fmt.Errorf("%w: no node has store %v", ErrMalformed, c.Store)
-	case n.Lost:
-		return Result{Repeated: true}, nil
 	case n.Process != c.Process:
 		return Result{}, fmt.Errorf("%w: cannot remove the node with store %v: its registered process is %v, but the request expected %v", ErrConflict, c.Store, n.Process, c.Process)
 	}

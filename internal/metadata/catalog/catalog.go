@@ -43,7 +43,7 @@ const (
 	MaxStubs = 4_096
 	// MaxConfirm limits the number of segment deletions that one ConfirmRetired command may confirm.
 	MaxConfirm = 1_000
-	// MaxNodes limits the number of nodes, including lost ones.
+	// MaxNodes limits the number of nodes, including lost ones that have not been forgotten; see ForgetNode.
 	MaxNodes = 1_000
 	// MaxAttributes limits the number of attributes of a node.
 	MaxAttributes = 16

@@ -114,6 +114,10 @@ func (s *State) sharded() bool { return s.depth > 0 || len(s.table) > 0 }
 // checkVnode verifies that the vnode's depth and table are valid, and that it holds and allocates only names
 // and IDs that it owns.
 func (s *State) checkVnode() error {
+	registered := func(l Loss) bool { // an unsharded catalog lists only the losses of forgotten nodes
+		_, known := s.searchNode(l.Store)
+		return known
+	}
 	switch table, err := Table(nil).with(s.table); {
 	case s.depth > maxDepth || s.depth < s.vnode.firstDepth():
 		return fmt.Errorf("vnode %d has invalid depth %d", s.vnode, s.depth)
@@ -123,7 +127,7 @@ func (s *State) checkVnode() error {
 		return fmt.Errorf("catalog shard (vnode) %d at depth %d would allocate range ID %v or segment ID %v, which belongs to another vnode", s.vnode, s.depth, s.nextRange, s.nextSegment)
 	case s.vnode != Root && len(s.table)+len(s.nodes)+len(s.access) > 0:
 		return fmt.Errorf("vnode %d has a vnode table, nodes or ACL entries, which only the root may have", s.vnode)
-	case len(s.losses) > MaxNodes || len(s.losses) > 0 && !s.sharded():
+	case len(s.losses) > MaxLosses || !s.sharded() && slices.ContainsFunc(s.losses, registered):
 		return fmt.Errorf("invalid lost node count %d", len(s.losses))
 	}
 	for _, t := range s.ordered {
