@@ -25,6 +25,8 @@ const (
 	version2 = 2
 	// pausedVersion is a byte that precedes the state of a paused group.
 	pausedVersion = 3
+	// transactionsVersion starts a header with the members' last transactions, which precedes all of the above.
+	transactionsVersion = 4
 )
 
 // Append appends the group's persistent state to b. Heartbeat times are not stored, so every member gets a full
@@ -34,7 +36,7 @@ func (s *State) Append(b []byte) []byte {
 	if s.WholeRanges {
 		version = version1
 	}
-	if s.paused {
+	if b = s.appendTransactions(b); s.paused {
 		b = append(b, pausedVersion)
 	}
 	b = append(b, version)
@@ -79,6 +81,7 @@ func appendKeyRanges(b []byte, version byte, keyRanges []keyspace.KeyRange) []by
 
 // Load decodes a state written by Append.
 func Load(b []byte, now time.Duration) (*State, error) {
+	last, b := loadTransactions(b)
 	b, paused := bytes.CutPrefix(b, []byte{pausedVersion})
 	in := varint.Scanner{Rest: b}
 	v := in.Take(1)
@@ -95,7 +98,7 @@ func Load(b []byte, now time.Duration) (*State, error) {
 	s.paused = paused
 	for n := in.Uvarint(); n > 0 && !in.Bad && len(s.members) < MaxMembers; n-- {
 		m := &Member{ID: in.Uvarint(), Generation: in.Uvarint(), Session: time.Duration(in.Uvarint()) * time.Millisecond, lastSeen: now}
-		m.Name = string(in.Take(in.Uvarint()))
+		m.Name, m.last = string(in.Take(in.Uvarint())), last[m.ID]
 		m.owned = readKeyRanges(&in, version)
 		if m.assigned = m.owned; version == version1 || in.Uvarint() != 0 {
 			m.assigned = readKeyRanges(&in, version)

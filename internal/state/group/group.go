@@ -69,6 +69,10 @@ type Member struct {
 	lastSeen time.Duration
 	// committed is set by the member's first commit. It is not stored.
 	committed bool
+	// last is the member's last committed transaction. reserved is true while the outcome of its next one is open,
+	// and leaving if it has asked to leave in the meantime. Only last is stored.
+	last              Transaction
+	reserved, leaving bool
 	// owned holds the sorted key ranges that the member may be reading, and "assigned" is the subset that it
 	// should keep. The member releases the rest when its heartbeat confirms that it has seen the latest
 	// assignment.
@@ -150,7 +154,7 @@ func (s *State) Heartbeat(now time.Duration, id, turn uint64) (m *Member, change
 		return nil, false, ErrFenced
 	}
 	m.lastSeen, s.now = now, now
-	if turn == m.Generation && !slices.Equal(m.owned, m.assigned) {
+	if turn == m.Generation && !m.reserved && !slices.Equal(m.owned, m.assigned) {
 		m.owned = m.assigned
 		s.rebalance()
 		changed = true
@@ -190,14 +194,9 @@ func (s *State) Assignment(m *Member) cursors.Cursor { return s.cursor.Share(m.a
 // which the member's cursor is not ahead of the group's stay as they are, even if they now belong to another
 // member. Commit returns ErrFenced if it is ahead in a key range that the member does not own.
 func (s *State) Commit(m *Member, share cursors.Cursor) error {
-	if share.Topic != s.cursor.Topic {
-		return fmt.Errorf("%w: the cursor belongs to a different topic", ErrFenced)
-	}
-	behind, ahead := compare(share, s.cursor)
-	for _, b := range ahead {
-		if !slices.ContainsFunc(m.owned, func(h keyspace.KeyRange) bool { return h.First <= b.First && b.Last <= h.Last }) {
-			return ErrFenced
-		}
+	behind, ahead, err := s.checkOwner(m, share)
+	if err != nil {
+		return err
 	}
 	accepted := slices.Clone(ahead)
 	for _, b := range m.owned {
@@ -207,6 +206,21 @@ func (s *State) Commit(m *Member, share cursors.Cursor) error {
 	m.committed = true
 	s.onCursorMoved()
 	return nil
+}
+
+// checkOwner returns ErrFenced unless m owns all key ranges in which its cursor is ahead of the group's. It also
+// returns the results of compare.
+func (s *State) checkOwner(m *Member, share cursors.Cursor) (behind, ahead []keyspace.KeyRange, err error) {
+	if share.Topic != s.cursor.Topic {
+		return nil, nil, fmt.Errorf("%w: the cursor belongs to a different topic", ErrFenced)
+	}
+	behind, ahead = compare(share, s.cursor)
+	for _, b := range ahead {
+		if !slices.ContainsFunc(m.owned, func(h keyspace.KeyRange) bool { return h.First <= b.First && b.Last <= h.Last }) {
+			return nil, nil, ErrFenced
+		}
+	}
+	return behind, ahead, nil
 }
 
 // IsStale reports whether the member has already committed a later position than the given cursor. A request
@@ -338,9 +352,11 @@ func (s *State) Reset(at cursors.Cursor) {
 	s.cursor, s.members, s.plan = at, nil, nil
 }
 
-// Leave removes a member and reassigns its key ranges.
+// Leave removes a member and reassigns its key ranges. A reserved member is removed when its transaction ends.
 func (s *State) Leave(id uint64) {
-	if i, is := s.index(id); is {
+	if i, is := s.index(id); is && s.members[i].reserved {
+		s.members[i].leaving = true
+	} else if is {
 		s.members = slices.Delete(s.members, i, i+1)
 		s.replan()
 	}
@@ -351,7 +367,7 @@ func (s *State) Leave(id uint64) {
 func (s *State) Expire(now time.Duration) bool {
 	n := len(s.members)
 	s.now = now
-	s.members = slices.DeleteFunc(s.members, func(m *Member) bool { return now-m.lastSeen >= m.Session })
+	s.members = slices.DeleteFunc(s.members, func(m *Member) bool { return now-m.lastSeen >= m.Session && !m.reserved })
 	if len(s.members) == n {
 		return s.runDeferredRebalance()
 	}

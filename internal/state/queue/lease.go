@@ -118,7 +118,7 @@ func (s *State) Reject(now time.Duration, l Lease, reason string) AckResult {
 func (s *State) Extend(now time.Duration, l Lease, lease time.Duration) bool {
 	r := s.activeLease(now, l)
 	if r == nil {
-		return false
+		return s.isReserved(l.Place) && s.Attempts(l.Place) == l.Attempt // a reserved record does not expire
 	}
 	r.until = now + lease
 	s.timed.fix(r)

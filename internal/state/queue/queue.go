@@ -78,12 +78,13 @@ const LeaseEnded = "the lease ended, and the record was not settled"
 type phase uint8
 
 const (
-	ready   phase = iota // can be claimed
-	leased               // being processed by a consumer
-	delayed              // waiting for a delay to elapse
-	blocked              // waiting for an earlier record with the same key
-	dying                // waiting to be written as a dead letter
-	parking              // waiting to be copied to the store of long-delayed records
+	ready    phase = iota // can be claimed
+	leased                // being processed by a consumer
+	delayed               // waiting for a delay to elapse
+	blocked               // waiting for an earlier record with the same key
+	dying                 // waiting to be written as a dead letter
+	parking               // waiting to be copied to the store of long-delayed records
+	reserved              // waiting for the outcome of a transaction
 )
 
 // record is the in-memory state of a record that the queue has read but that is not yet acknowledged or
@@ -158,8 +159,8 @@ type State struct {
 	consumers    map[string]*Consumer
 	lastConsumer ConsumerID
 
-	leased int
-	acks   ackHistory
+	leased, reserved int
+	acks             ackHistory
 	// ackedUnwritten holds the records of an ordered queue that were acked since the state was last encoded,
 	// and ackedWriting those in the write in flight. Both block their keys until the ack is durable.
 	ackedUnwritten, ackedWriting []*record
@@ -191,8 +192,8 @@ func (s *State) FreeSlots() int {
 // Ready returns the number of records that can be claimed now.
 func (s *State) Ready() int { return len(s.ready) }
 
-// Leased returns the number of records that are leased to consumers.
-func (s *State) Leased() int { return s.leased }
+// Leased returns the number of records that are leased to consumers or reserved by their transactions.
+func (s *State) Leased() int { return s.leased + s.reserved }
 
 // Open returns the number of records that the queue has read but that are not yet acknowledged or
 // dead-lettered.
@@ -462,6 +463,8 @@ func (s *State) Forget(p keyindex.Place) {
 		s.ready.remove(r)
 	case leased, delayed:
 		s.stopTimer(r)
+	case reserved:
+		s.reserved--
 	}
 	s.remove(r)
 }

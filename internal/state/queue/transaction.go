@@ -1,0 +1,120 @@
+package queue
+
+import (
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/state/keyindex"
+)
+
+// A transaction acknowledges records together with writes to other topics. Until its outcome is known, its records
+// are reserved: they do not expire, and accept no ack, nack or reject, so no other consumer can process them.
+//
+// Reservations are not part of the stored state, in which a reserved record is simply open. The stored transaction
+// names its records, and the next coordinator reserves them again before it serves any request.
+
+// TxResult is the outcome of Reserve.
+type TxResult uint8
+
+const (
+	// TxReserved means that the records are now reserved.
+	TxReserved TxResult = iota
+	// TxCommitted means that the same transaction has already committed.
+	TxCommitted
+	// TxRefused means that the condition of the same transaction has already failed.
+	TxRefused
+	// TxStale means that a lease has ended, and that the transaction has not committed.
+	TxStale
+	// TxUnknown means that the records are gone, and that this transaction may have acknowledged them.
+	TxUnknown
+)
+
+const (
+	// MaxConflicts is the attempt from which a failed condition dead-letters a record. A conflict with another
+	// writer is not the record's fault, so the usual limit would be too strict.
+	MaxConflicts = 100
+	// conflictPause is the longest pause after a record's first failed condition. It grows with each attempt.
+	conflictPause = 5 * time.Millisecond
+)
+
+// ConditionFailed is the dead-letter reason of a record whose transactions kept failing their condition.
+const ConditionFailed = "the condition of its transaction failed on every attempt"
+
+// FindTransaction returns the outcome of a recently finished transaction, which is identified by a digest of its
+// content and receipts.
+func (s *State) FindTransaction(digest uint64) (_ TxResult, found bool) {
+	if s.acks.contains(Lease{Receipt: digest}, acked) {
+		return TxCommitted, true
+	}
+	return TxRefused, s.acks.contains(Lease{Receipt: digest}, nacked)
+}
+
+// Reserve reserves the records of all the leases, or of none. The caller must first check that the transaction
+// is neither in progress nor known to FindTransaction.
+func (s *State) Reserve(now time.Duration, leases []Lease) TxResult {
+	if slices.ContainsFunc(leases, func(l Lease) bool { return s.activeLease(now, l) == nil }) {
+		// A committed transaction has removed all of its records.
+		for _, l := range leases {
+			if !s.consistentWith(l, acked) || l.Since > 0 && l.Since >= s.acks.completeSince {
+				return TxStale
+			}
+		}
+		return TxUnknown
+	}
+	for _, l := range leases {
+		s.ReserveStored(l.Place)
+	}
+	return TxReserved
+}
+
+// ReserveStored reserves a record that a stored transaction names, and reports whether it did. The record is
+// missing if an earlier coordinator has already stored its acknowledgement.
+func (s *State) ReserveStored(p keyindex.Place) bool {
+	r := s.records[p]
+	switch {
+	case r == nil:
+		return false
+	case r.phase == ready:
+		s.ready.remove(r)
+	case r.phase == leased || r.phase == delayed:
+		s.stopTimer(r)
+	default:
+		return false
+	}
+	r.phase = reserved
+	s.reserved++
+	return true
+}
+
+// CommitReserved acknowledges the records of a transaction whose effects are applied. Unlike Ack, it unblocks
+// their keys at once, because the stored transaction outlives a crash.
+func (s *State) CommitReserved(now time.Duration, digest uint64, places []keyindex.Place) {
+	s.acks.remember(now, Lease{Receipt: digest}, acked)
+	for _, p := range places {
+		if s.isReserved(p) {
+			s.Forget(p)
+		}
+	}
+}
+
+// RefuseReserved returns the records of a transaction whose condition has failed to the queue. They are delivered
+// again after a pseudo-random pause, so that conflicting consumers drift apart.
+func (s *State) RefuseReserved(now time.Duration, digest uint64, places []keyindex.Place) {
+	s.acks.remember(now, Lease{Receipt: digest}, nacked)
+	for _, p := range places {
+		if !s.isReserved(p) {
+			continue
+		}
+		r := s.records[p]
+		s.reserved--
+		if s.MaxAttempts > 0 && r.attempts >= max(s.MaxAttempts, MaxConflicts) {
+			s.markDead(r, ConditionFailed)
+			continue
+		}
+		longest := conflictPause * time.Duration(min(max(r.attempts, 1), MaxConflicts))
+		r.until = now + 1 + time.Duration(digest%uint64(longest))
+		s.makeAvailable(r)
+	}
+}
+
+func (s *State) isReserved(p keyindex.Place) bool { return s.Has(p) && s.records[p].phase == reserved }
