@@ -86,7 +86,7 @@ func (s *State) rollSegment(t *Topic, next *Range, seal Seal, slots []ident.Stor
 		// Append without copying, although older versions of the range may share the segment slice's backing
 		// array. That is safe because their slices end before the new element and are never appended to. It
 		// keeps the cost of rolling a segment independent of the number of segments.
-		next.Segments = append(next.Segments, SealedSegment{*open, seal})
+		next.Segments = append(next.Segments, SealedSegment{OpenSegment: *open, Seal: seal})
 		next.LastTime = seal.LastTime
 	}
 	next.Version++
@@ -127,7 +127,12 @@ func (c Trim) apply(s *State) (Result, error) {
 	if err := s.checkRetiredLimit(len(retired)); err != nil {
 		return Result{}, err
 	}
+	objects := objectsOf(r.Segments[:i+1])
+	if err := s.checkRetiredObjectLimit(len(objects)); err != nil {
+		return Result{}, err
+	}
 	s.retire(retired)
+	s.retireObjects(objects)
 	last := &r.Segments[i]
 	next := *r
 	next.Start, next.UserBefore = last.End, last.UserBefore+last.Users

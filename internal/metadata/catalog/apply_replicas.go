@@ -23,6 +23,8 @@ func (c AssignReplicas) apply(s *State) (Result, error) {
 		return Result{}, fmt.Errorf("%w: range %v has no sealed segment %v", ErrConflict, r.ID, c.Segment)
 	case slices.Equal(r.Segments[i].Replicas, c.After):
 		return Result{Repeated: true, Topic: t}, nil
+	case r.Segments[i].Released():
+		return Result{}, fmt.Errorf("%w: segment %v is stored only in the bucket", ErrConflict, c.Segment)
 	case !slices.Equal(r.Segments[i].Replicas, c.Before):
 		return Result{}, fmt.Errorf("%w: the replicas of segment %v have changed", ErrConflict, c.Segment)
 	}

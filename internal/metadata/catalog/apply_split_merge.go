@@ -147,7 +147,7 @@ func (r *Range) end(e Ending) *Range {
 	if e.Seal.End != r.Open.Base {
 		// Older versions of the range may share the segment slice's backing array. Appending is safe because
 		// their slices end before the new element; see rollSegment.
-		next.Segments = append(next.Segments, SealedSegment{*r.Open, e.Seal})
+		next.Segments = append(next.Segments, SealedSegment{OpenSegment: *r.Open, Seal: e.Seal})
 		next.LastTime = e.Seal.LastTime
 	}
 	next.Open = nil

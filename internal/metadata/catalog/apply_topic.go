@@ -111,6 +111,10 @@ func checkSettings(t TopicType, settings Settings) error {
 	if t != Log && settings.KeyIndex {
 		return status.New(status.InvalidArgument, "key-index applies only to log topics: a %v topic is always indexed by key", t)
 	}
+	if settings.Tiered() && (t != Log || settings.KeyIndex) {
+		return status.New(status.InvalidArgument, "local-age and local-bytes apply only to log topics without key-index: "+
+			"a topic that is indexed by key is read in full at each failover, so it must stay on the nodes")
+	}
 	copies := settings.Replicas
 	if copies == 0 {
 		copies = AutoReplicas
@@ -209,6 +213,11 @@ func (c DeleteTopic) apply(s *State) (Result, error) {
 	if err := s.checkRetiredLimit(len(retired)); err != nil {
 		return Result{}, err
 	}
+	objects := slices.Collect(t.Objects())
+	if err := s.checkRetiredObjectLimit(len(objects)); err != nil {
+		return Result{}, err
+	}
+	s.retireObjects(objects)
 	s.remove(t)
 	s.retire(retired)
 	s.addTombstone(Tombstone{ID: t.ID, Name: t.Name, Deleted: c.Deleted})

@@ -41,6 +41,9 @@ func (s *State) Check() error {
 	if err := s.checkRetired(used); err != nil {
 		return err
 	}
+	if err := s.checkObjects(); err != nil {
+		return err
+	}
 	return s.checkTombstones()
 }
 

@@ -30,6 +30,9 @@ func (r *Range) check() error {
 		if err := g.follows(due, i == 0 && r.Start > 0); err != nil {
 			return err
 		}
+		if err := g.checkStorage(); err != nil {
+			return err
+		}
 		if err := g.checkEnd(); err != nil {
 			return err
 		}
@@ -56,6 +59,9 @@ func (r *Range) check() error {
 	if err := r.Open.follows(due, len(r.Segments) == 0 && r.Start > 0); err != nil {
 		return err
 	}
+	if err := r.Open.checkReplicas(); err != nil {
+		return err
+	}
 	if r.Open.Epoch != r.Epoch || !r.Open.On(r.Owner.Store) {
 		return fmt.Errorf("open segment %v has epoch %d and stores %v, but the range has epoch %d and owner %v",
 			r.Open.ID, r.Open.Epoch, r.Open.Replicas, r.Epoch, r.Owner.Store)
@@ -76,6 +82,10 @@ func (s *OpenSegment) follows(due OpenSegment, anyChain bool) error {
 	case s.Chain != due.Chain && !anyChain:
 		return fmt.Errorf("segment %v has chain hash %016x, expected %016x", s.ID, s.Chain, due.Chain)
 	}
+	return nil
+}
+
+func (s *OpenSegment) checkReplicas() error {
 	if err := checkSlots(s.Replicas); err != nil {
 		return fmt.Errorf("segment %v: %w", s.ID, err)
 	}

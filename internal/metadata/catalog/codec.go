@@ -11,7 +11,7 @@ import (
 )
 
 // CommandVersion is the newest command format version that this build can read.
-const CommandVersion = 8
+const CommandVersion = 9
 
 // releasedVersion is the format version that all nodes can read, whatever their feature level. Anything that it
 // can represent is encoded in it, so that mixed-version clusters interoperate.
@@ -92,7 +92,7 @@ func minCommandVersion(c Command) uint32 {
 	switch c := c.(type) {
 	case CreateTopic:
 		if c.AnyNamespace {
-			return 7
+			return max(7, minSettingsVersion(c.Settings))
 		}
 		if first, slots = minSettingsVersion(c.Settings), len(c.Replicas); c.OwnEpochs {
 			first = max(first, 6)
@@ -113,6 +113,8 @@ func minCommandVersion(c Command) uint32 {
 		first = 3
 	case FoundCluster, PutNode:
 		first = 4
+	case PutBucket, BeginUpload, CommitUpload, ReleaseReplicas, DateObjects, ForgetObjects:
+		return 9
 	case RaiseFloors:
 		return 8
 	case AddVnodes, SplitVnode, NoteLoss:
@@ -128,6 +130,9 @@ func minCommandVersion(c Command) uint32 {
 
 // minSettingsVersion returns the oldest format version that can represent s.
 func minSettingsVersion(s Settings) uint32 {
+	if s.Tiered() {
+		return 9
+	}
 	if s.SplitBytes != defaultSplitBytes {
 		return 7
 	}
@@ -232,6 +237,26 @@ func commandToPB(c Command) (*pb.Command, error) {
 		m.Command = &pb.Command_SplitVnode{SplitVnode: &pb.SplitVnode{Child: uint32(c.Child)}}
 	case NoteLoss:
 		m.Command = &pb.Command_NoteLoss{NoteLoss: &pb.NoteLoss{Vnode: uint32(c.Vnode), Before: c.Before, Loss: lossToPB(c.Loss)}}
+	case PutBucket:
+		m.Command = &pb.Command_PutBucket{PutBucket: &pb.PutBucket{Bucket: bucketToPB(&c.Bucket), Before: idBytes(c.Before)}}
+	case BeginUpload:
+		m.Command = &pb.Command_BeginUpload{BeginUpload: &pb.BeginUpload{
+			Topic: idBytes(c.Topic), Range: uint64(c.Range), Object: objectIDToPB(c.Object), Before: idBytes(c.Before),
+		}}
+	case CommitUpload:
+		m.Command = &pb.Command_CommitUpload{CommitUpload: &pb.CommitUpload{
+			Topic: idBytes(c.Topic), Range: uint64(c.Range), Object: objectToPB(&c.Object),
+		}}
+	case ReleaseReplicas:
+		m.Command = &pb.Command_ReleaseReplicas{ReleaseReplicas: &pb.ReleaseReplicas{
+			Topic: idBytes(c.Topic), TopicVersion: c.TopicVersion, Range: uint64(c.Range), Object: objectIDToPB(c.Object),
+		}}
+	case DateObjects:
+		m.Command = &pb.Command_DateObjects{DateObjects: &pb.DateObjects{
+			Vnode: uint32(c.Vnode), NowUs: int64(c.Now), Objects: objectIDsToPB(c.Objects),
+		}}
+	case ForgetObjects:
+		m.Command = &pb.Command_ForgetObjects{ForgetObjects: &pb.ForgetObjects{Vnode: uint32(c.Vnode), Objects: objectIDsToPB(c.Objects)}}
 	default:
 		return nil, fmt.Errorf("%w: unknown command type %T", ErrMalformed, c)
 	}
@@ -329,6 +354,24 @@ func commandFromPB(m *pb.Command) (Command, error) {
 		c = SplitVnode{Child: Vnode(m.SplitVnode.Child)}
 	case *pb.Command_NoteLoss:
 		c = NoteLoss{Vnode: Vnode(m.NoteLoss.Vnode), Before: m.NoteLoss.Before, Loss: d.loss(m.NoteLoss.Loss)}
+	case *pb.Command_PutBucket:
+		c = PutBucket{Bucket: d.bucket(m.PutBucket.Bucket), Before: d.id(m.PutBucket.Before)}
+	case *pb.Command_BeginUpload:
+		m2 := m.BeginUpload
+		c = BeginUpload{Topic: d.id(m2.Topic), Range: ident.RangeID(m2.Range), Object: d.objectID(m2.Object), Before: d.id(m2.Before)}
+	case *pb.Command_CommitUpload:
+		m2 := m.CommitUpload
+		c = CommitUpload{Topic: d.id(m2.Topic), Range: ident.RangeID(m2.Range), Object: d.object(m2.Object)}
+	case *pb.Command_ReleaseReplicas:
+		m2 := m.ReleaseReplicas
+		c = ReleaseReplicas{
+			Topic: d.id(m2.Topic), TopicVersion: m2.TopicVersion, Range: ident.RangeID(m2.Range), Object: d.objectID(m2.Object),
+		}
+	case *pb.Command_DateObjects:
+		m2 := m.DateObjects
+		c = DateObjects{Vnode: Vnode(m2.Vnode), Now: ident.Timestamp(m2.NowUs), Objects: d.objectIDs(m2.Objects)}
+	case *pb.Command_ForgetObjects:
+		c = ForgetObjects{Vnode: Vnode(m.ForgetObjects.Vnode), Objects: d.objectIDs(m.ForgetObjects.Objects)}
 	default:
 		return nil, errors.New("unknown command kind")
 	}

@@ -60,6 +60,13 @@ func commands() []Command {
 		SplitVnode{Child: 3},
 		NoteLoss{Vnode: 3, Before: 2, Loss: Loss{Store: store1, Process: identity(3), Accepted: true, Heir: store2}},
 		RaiseFloors{Topic: identity(1), Floors: []RangeFloor{{2, Floor{150, 148}}, {3, Floor{7, 7}}}},
+		AlterTopic{Topic: identity(1), Version: 7, Token: identity(0xef), Settings: tieredSettings()},
+		PutBucket{Bucket: exampleBucket(), Before: identity(7)},
+		BeginUpload{Topic: identity(1), Range: 2, Object: attempt(3, 0xa1), Before: identity(0xa0)},
+		CommitUpload{Topic: identity(1), Range: 2, Object: Object{attempt(3, 0xa1), 5000, 4000}},
+		ReleaseReplicas{Topic: identity(1), TopicVersion: 4, Range: 2, Object: attempt(3, 0xa1)},
+		DateObjects{Vnode: 3, Now: 1_700_000_000_000_003, Objects: []ObjectID{attempt(3, 0xa0), attempt(4, 0xa2)}},
+		ForgetObjects{Vnode: 3, Objects: []ObjectID{attempt(3, 0xa0)}},
 	}
 }
 
@@ -124,7 +131,7 @@ func TestUnmarshalRejectsInvalidCommands(t *testing.T) {
 		code status.Code
 	}{
 		{"nothing", nil, "has no version", status.DataCorrupt},
-		{"newer", bytesOf(newer), "catalog command has version 9, but this program supports up to version 8", status.DataNewer},
+		{"newer", bytesOf(newer), "catalog command has version 10, but this program supports up to version 9", status.DataNewer},
 		{"no version", bytesOf(noVersion), "has no version", status.DataCorrupt},
 		{"no kind", bytesOf(noKind), "unknown command kind", status.DataCorrupt},
 		{"unknown kind", withField99(bytesOf(noKind)), "unknown command kind", status.DataCorrupt},

@@ -80,7 +80,7 @@ func settingsToPB(s Settings) *pb.Settings {
 		Ack: pb.Ack(s.Ack), Replicas: uint32(s.Replicas), MaxValueBytes: s.MaxValueBytes,
 		SegmentBytes: s.SegmentBytes, SegmentAgeMs: s.SegmentAge.Milliseconds(),
 		RetentionBytes: s.RetentionBytes, RetentionAgeMs: s.RetentionAge.Milliseconds(), KeyIndex: s.KeyIndex,
-		RetentionHoldBytes: s.RetentionHoldBytes,
+		RetentionHoldBytes: s.RetentionHoldBytes, LocalAgeMs: s.LocalAge.Milliseconds(), LocalBytes: s.LocalBytes,
 	}
 	if s.MaxRanges != defaultMaxRanges {
 		m.MaxRanges = s.MaxRanges
@@ -113,7 +113,7 @@ func settingsFromPB(m *pb.Settings) Settings {
 		Ack: Ack(m.GetAck()), Replicas: uint8(m.GetReplicas()), MaxValueBytes: m.GetMaxValueBytes(),
 		SegmentBytes: m.GetSegmentBytes(), SegmentAge: millis(m.GetSegmentAgeMs()),
 		RetentionBytes: m.GetRetentionBytes(), RetentionAge: millis(m.GetRetentionAgeMs()), KeyIndex: m.GetKeyIndex(),
-		RetentionHoldBytes: m.GetRetentionHoldBytes(),
+		RetentionHoldBytes: m.GetRetentionHoldBytes(), LocalAge: millis(m.GetLocalAgeMs()), LocalBytes: m.GetLocalBytes(),
 	}
 	if s.MaxRanges = m.GetMaxRanges(); s.MaxRanges == 0 {
 		s.MaxRanges = defaultMaxRanges
@@ -261,11 +261,15 @@ func endingFromPB(m *pb.Ending) Ending {
 }
 
 func sealedToPB(s SealedSegment) *pb.SealedSegment {
-	return &pb.SealedSegment{Opened: openToPB(s.OpenSegment), Seal: sealToPB(s.Seal)}
+	return &pb.SealedSegment{Opened: openToPB(s.OpenSegment), Seal: sealToPB(s.Seal), Object: objectToPB(s.Object)}
 }
 
 func (d *decoder) sealed(m *pb.SealedSegment) SealedSegment {
-	return SealedSegment{d.open(m.Opened), sealFromPB(m.Seal)}
+	g := SealedSegment{OpenSegment: d.open(m.Opened), Seal: sealFromPB(m.Seal)}
+	if m.Object != nil {
+		g.Object = new(d.object(m.Object))
+	}
+	return g
 }
 
 func retiredToPB(r Retired) *pb.Retired {

@@ -28,13 +28,14 @@ func (c *Catalog) Excerpt(topics []*Topic) *State {
 // known to be deleted. The topics may be from a different point in time; the ID counters are raised above all
 // IDs that they use.
 //
-// The copy omits retired segments and access entries. Excerpts leave the cluster, and the access entries
-// contain the private key of its certificate authority.
+// The copy omits retired segments and objects, and access entries. Excerpts leave the cluster, and the access
+// entries contain the private key of its certificate authority.
 func (s *State) Excerpt(topics []*Topic) *State {
 	e := *s
 	e.byID, e.byName, e.rangeTopics = map[ident.TopicID]*Topic{}, map[Name]*Topic{}, map[ident.RangeID]ident.TopicID{}
 	e.access, e.accessToken = nil, ident.Incarnation{}
 	e.ordered, e.retired = nil, map[retiredCopy]ident.TopicID{}
+	e.retiredObjects = map[ObjectID]RetiredObject{}
 	e.tombstones, e.tombstonesByID = slices.Clone(s.tombstones), maps.Clone(s.tombstonesByID)
 	for _, t := range topics {
 		if _, gone := e.tombstonesByID[t.ID]; gone {
@@ -78,6 +79,7 @@ func (s *State) TrimThrough(topic ident.TopicID, in ident.RangeID, through ident
 	}
 	_, err = s.Apply(Trim{Topic: topic, TopicVersion: t.Version, Range: in, Through: through})
 	clear(s.retired)
+	clear(s.retiredObjects)
 	return err
 }
 
@@ -90,6 +92,14 @@ const movedRanges = 1 << 24
 // given owner's store. Topics, ranges and segments keep their IDs, and active ranges continue at an epoch that
 // the source cluster will not reach. All open segments must be empty, which the End method ensures.
 func (s *State) Moved(owner Owner) *State {
+	return s.MovedWith(owner, func(ident.SegmentID) bool { return false })
+}
+
+// MovedWith is like Moved, but leaves segments in the bucket if they have a committed object and inBucket
+// returns true for them. All other segments lose their objects. The new cluster owns no objects, so it reads
+// the inherited ones but does not delete them.
+func (s *State) MovedWith(owner Owner, inBucket func(ident.SegmentID) bool) *State {
+	var bucket *Bucket
 	slots := []ident.StoreID{owner.Store}
 	var topics []*Topic
 	for _, t := range s.ordered {
@@ -100,7 +110,12 @@ func (s *State) Moved(owner Owner) *State {
 			r.Owner = owner
 			r.Segments = slices.Clone(r.Segments)
 			for j := range r.Segments {
-				r.Segments[j].Replicas = slots
+				g := &r.Segments[j]
+				if s.bucket != nil && g.Object.Committed() && inBucket(g.ID) {
+					g.Replicas, bucket = nil, &Bucket{Location: s.bucket.Location}
+				} else {
+					g.Replicas, g.Object = slots, nil
+				}
 			}
 			if r.Open != nil {
 				r.Epoch += ident.Epoch(firstEpoch(movedRanges) - 1)
@@ -114,6 +129,7 @@ func (s *State) Moved(owner Owner) *State {
 	}
 	m := s.Excerpt(topics)
 	m.cluster, m.nodes = ident.Incarnation{}, nil
+	m.bucket = bucket
 	m.nextRange += movedRanges
 	return m
 }

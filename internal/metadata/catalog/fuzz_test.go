@@ -53,7 +53,7 @@ func FuzzLoader(f *testing.F) {
 		f.Add(chunks[0])
 		f.Add(chunks[1])
 	}
-	older := New().items(SnapshotVersion-1, nil)
+	older := New().items(SnapshotVersion-1, nil, nil)
 	f.Add(marshalChunk(f, 0, slices.Collect(older)...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var chunk pb.SnapshotChunk

@@ -79,6 +79,9 @@ func (s *State) Level() int {
 
 // Level returns the cluster feature level that these settings require.
 func (s Settings) Level() int {
+	if s.Tiered() {
+		return TierLevel
+	}
 	if s.DuplicateWindow > time.Hour { // brokers below level 4 allow at most one hour
 		return 4
 	}

@@ -120,10 +120,10 @@ func TestGrantSucceedsAtSegmentLimit(t *testing.T) {
 	for n := range MaxSegments {
 		at := uint64(n)
 		r.Segments = append(r.Segments, SealedSegment{
-			OpenSegment{
+			OpenSegment: OpenSegment{
 				ID: ident.SegmentID(n + 1), Epoch: 1, Base: ident.Offset(n), UserBefore: at, Chain: at, Replicas: []ident.StoreID{store1},
 			},
-			Seal{End: ident.Offset(n + 1), Digest: at + 1, Users: 1},
+			Seal: Seal{End: ident.Offset(n + 1), Digest: at + 1, Users: 1},
 		})
 	}
 	r.Open = &OpenSegment{

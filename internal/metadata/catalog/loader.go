@@ -28,6 +28,8 @@ type Loader struct {
 	topic   *Topic
 	rng     *Range
 	retired Retired
+	// object is the retired object that was most recently read.
+	object ObjectID
 }
 
 // stage is the section of the snapshot being loaded. It only moves forward.
@@ -40,6 +42,7 @@ const (
 	atAccess
 	atTopics
 	atRetired
+	atRetiredObjects
 	atTombstones
 	atEnd
 )
@@ -128,6 +131,9 @@ func (l *Loader) addItem(item *pb.SnapshotItem) (*pb.SnapshotItem, error) {
 		for _, loss := range m.Header.Losses {
 			l.state.losses = append(l.state.losses, d.loss(loss))
 		}
+		if m.Header.Bucket != nil {
+			l.state.bucket = new(d.bucket(m.Header.Bucket))
+		}
 		err = l.addHeader(m.Header)
 		again = l.state.headerItem(m.Header.Version)
 	case *pb.SnapshotItem_Namespace:
@@ -159,6 +165,10 @@ func (l *Loader) addItem(item *pb.SnapshotItem) (*pb.SnapshotItem, error) {
 		r := d.retired(m.Retired)
 		again = retiredItem(r)
 		err = l.addRetired(r)
+	case *pb.SnapshotItem_RetiredObject:
+		o := d.retiredObject(m.RetiredObject)
+		again = retiredObjectItem(o)
+		err = l.addRetiredObject(o)
 	case *pb.SnapshotItem_Tombstone:
 		t := d.tombstone(m.Tombstone)
 		again = tombstoneItem(t)
@@ -194,7 +204,7 @@ func (l *Loader) addHeader(h *pb.SnapshotHeader) error {
 	l.state.nextSegment = ident.SegmentID(h.NextSegment)
 	l.state.deletions = h.Deletions
 	l.state.vnode, l.state.depth, l.state.table = Vnode(h.Vnode), int(h.Depth), numbers[Vnode](h.Table)
-	if l.version < 4 && len(h.Cluster) > 0 || l.version < 7 && l.state.sharded() {
+	if l.version < 4 && len(h.Cluster) > 0 || l.version < 7 && l.state.sharded() || l.version < 9 && h.Bucket != nil {
 		return errUnknownFields
 	}
 	return nil
@@ -261,6 +271,9 @@ func (l *Loader) addSegment(g SealedSegment) error {
 	if l.stage != atTopics || l.rng == nil {
 		return errOrder
 	}
+	if l.version < 9 && g.Object != nil {
+		return errUnknownFields
+	}
 	if n := len(l.rng.Segments); n > 0 {
 		g.Replicas = sharedSlots(g.Replicas, l.rng.Segments[n-1].Replicas)
 	}
@@ -286,6 +299,17 @@ func (l *Loader) addRetired(r Retired) error {
 	l.retired = r
 	l.state.retire([]Retired{r})
 	return nil
+}
+
+func (l *Loader) addRetiredObject(o RetiredObject) error {
+	if l.version < 9 {
+		return errUnknownFields
+	}
+	if l.object.compare(o.ObjectID) >= 0 {
+		return errOrder
+	}
+	l.object, l.state.retiredObjects[o.ObjectID] = o.ObjectID, o
+	return l.advance(atRetiredObjects)
 }
 
 func (l *Loader) addTombstone(t Tombstone) error {

@@ -31,7 +31,7 @@ func marshalChunk(t testing.TB, index uint64, items ...*pb.SnapshotItem) []byte 
 // exampleItems returns the items of the example state's snapshot, without the footer.
 func exampleItems(t testing.TB) []*pb.SnapshotItem {
 	s := example(t)
-	return slices.Collect(s.items(SnapshotVersion, s.retiredInOrder()))
+	return slices.Collect(s.items(SnapshotVersion, s.retiredInOrder(), nil))
 }
 
 func TestLoaderRejectsInvalidSnapshots(t *testing.T) {

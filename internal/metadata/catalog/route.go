@@ -33,6 +33,16 @@ func (c *Catalog) Route(cmd Command) Vnode {
 		return c.vnodeOfTopic(cmd.Topic)
 	case RaiseFloors:
 		return c.vnodeOfTopic(cmd.Topic)
+	case BeginUpload:
+		return c.vnodeOfTopic(cmd.Topic)
+	case CommitUpload:
+		return c.vnodeOfTopic(cmd.Topic)
+	case ReleaseReplicas:
+		return c.vnodeOfTopic(cmd.Topic)
+	case DateObjects:
+		return cmd.Vnode
+	case ForgetObjects:
+		return cmd.Vnode
 	case SplitVnode:
 		return cmd.Child.Parent()
 	case NoteLoss:

@@ -34,6 +34,10 @@ type Settings struct {
 	// RetentionHoldBytes is the topic size up to which segments past retention are kept for groups and queues
 	// that still need them.
 	RetentionHoldBytes uint64
+	// LocalAge and LocalBytes are the age and size beyond which the oldest segments are kept only in the bucket;
+	// 0 means no limit.
+	LocalAge   time.Duration
+	LocalBytes uint64
 	// MaxValueBytes limits the size of a record's value.
 	MaxValueBytes uint64
 	// MaxRanges limits the number of active ranges.
@@ -143,6 +147,9 @@ func (s Settings) Values() map[string]string {
 // Weak reports whether acknowledged records at the end of the log can be lost in a crash or with the leader's
 // disk (R11).
 func (s Settings) Weak() bool { return s.Ack != AckQuorum || s.Fsync != FsyncAlways }
+
+// Tiered reports whether the topic's sealed segments are uploaded to the bucket.
+func (s Settings) Tiered() bool { return s.LocalAge != 0 || s.LocalBytes != 0 }
 
 // spreadsAs reports whether s and t have the same zone requirements.
 func (s Settings) spreadsAs(t Settings) bool {

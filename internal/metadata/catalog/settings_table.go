@@ -95,6 +95,14 @@ var settingsTable = []Setting{
 		"records that groups or queues still need are kept past retention while the topic is no larger "+
 			"than this; 0 disables the hold",
 		func(s *Settings) *uint64 { return &s.RetentionHoldBytes }),
+	sizeSetting("local-bytes", "0", 1, 1<<50, true,
+		"sealed segments are uploaded to the bucket, and the oldest leave the nodes while the topic's sealed segments "+
+			"there are larger than this; 0 sets no limit; only for logs without key-index",
+		func(s *Settings) *uint64 { return &s.LocalBytes }),
+	durationSetting("local-age", "0", time.Second, 36_500*day, true,
+		"sealed segments are uploaded to the bucket, and leave the nodes when their newest record is older than this; "+
+			"0 sets no limit; only for logs without key-index",
+		func(s *Settings) *time.Duration { return &s.LocalAge }),
 	sizeSetting("max-value-bytes", "1MiB", 1, record.MaxValueBound, false,
 		"the maximum size of a record's value",
 		func(s *Settings) *uint64 { return &s.MaxValueBytes }),

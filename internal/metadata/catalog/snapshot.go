@@ -10,7 +10,7 @@ import (
 )
 
 // SnapshotVersion is the newest snapshot format version that this build can read.
-const SnapshotVersion = 8
+const SnapshotVersion = 9
 
 // MaxChunk is the maximum size of a snapshot chunk in bytes.
 const MaxChunk = 256 << 10
@@ -22,16 +22,19 @@ func (s *State) Snapshot() iter.Seq[[]byte] { return s.snapshot(s.minVersion()) 
 
 // minVersion returns the oldest format version that can represent the state, but at least releasedVersion.
 func (s *State) minVersion() uint32 {
+	if s.usesBucket() {
+		return 9
+	}
 	version := uint32(releasedVersion)
 	if s.sharded() {
 		version = 7
 	}
 	for _, t := range s.ordered {
 		if slices.ContainsFunc(t.Ranges, func(r *Range) bool { return r.Floor != Floor{} }) {
-			return 8
+			version = max(version, 8)
 		}
 		if _, listed := s.namespace(t.Name); !listed {
-			version = 7
+			version = max(version, 7)
 		}
 		version = max(version, minSettingsVersion(t.Settings))
 		if slices.ContainsFunc(t.Ranges, func(r *Range) bool { return r.ByLoad }) {
@@ -48,14 +51,14 @@ func (s *State) snapshot(version uint32) iter.Seq[[]byte] {
 	// A shallow copy is enough: topics, nodes and access entries are immutable, and the shared slices are only
 	// appended to or resliced from the front.
 	view := &State{
-		vnode: s.vnode, depth: s.depth, table: s.table, losses: s.losses,
+		vnode: s.vnode, depth: s.depth, table: s.table, losses: s.losses, bucket: s.bucket,
 		cluster: s.cluster, nodes: s.nodes, access: s.access, accessToken: s.accessToken, rebalance: s.rebalance, namespaces: s.namespaces, ordered: slices.Clone(s.ordered), tombstones: s.tombstones,
 		deletions: s.deletions, nextRange: s.nextRange, nextSegment: s.nextSegment,
 	}
-	retired := s.retiredInOrder()
+	retired, objects := s.retiredInOrder(), s.RetiredObjects()
 	return func(yield func([]byte) bool) {
 		w := chunkWriter{yield: yield}
-		for item := range view.items(version, retired) {
+		for item := range view.items(version, retired, objects) {
 			if !w.add(item) {
 				return
 			}
@@ -67,7 +70,7 @@ func (s *State) snapshot(version uint32) iter.Seq[[]byte] {
 }
 
 // items iterates over the snapshot's items in order, excluding the footer.
-func (s *State) items(version uint32, retired []Retired) iter.Seq[*pb.SnapshotItem] {
+func (s *State) items(version uint32, retired []Retired, objects []RetiredObject) iter.Seq[*pb.SnapshotItem] {
 	return func(yield func(*pb.SnapshotItem) bool) {
 		if !yield(s.headerItem(version)) {
 			return
@@ -96,6 +99,11 @@ func (s *State) items(version uint32, retired []Retired) iter.Seq[*pb.SnapshotIt
 		}
 		for _, r := range retired {
 			if !yield(retiredItem(r)) {
+				return
+			}
+		}
+		for _, o := range objects {
+			if !yield(retiredObjectItem(o)) {
 				return
 			}
 		}
@@ -129,7 +137,7 @@ func (s *State) headerItem(version uint32) *pb.SnapshotItem {
 	h := &pb.SnapshotHeader{
 		Version: version, NextRange: uint64(s.nextRange), NextSegment: uint64(s.nextSegment),
 		Deletions: s.deletions, Cluster: idBytes(s.cluster), Rebalance: uint64(s.rebalance), Access: idBytes(s.accessToken),
-		Vnode: uint32(s.vnode), Depth: uint32(s.depth), Table: numbers[uint32](s.table),
+		Vnode: uint32(s.vnode), Depth: uint32(s.depth), Table: numbers[uint32](s.table), Bucket: bucketToPB(s.bucket),
 	}
 	for _, l := range s.losses {
 		h.Losses = append(h.Losses, lossToPB(l))

@@ -23,6 +23,7 @@ type State struct {
 	namespaces []Namespace // sorted
 	nodes      []*Node     // sorted by store ID
 	rebalance  ident.SegmentID
+	bucket     *Bucket // nil if the cluster never had one
 	// access holds the access-control entries sorted by name, and accessToken is the token of their last
 	// change.
 	access      []*Access
@@ -37,6 +38,8 @@ type State struct {
 
 	// retired maps each replica awaiting deletion to the topic that it belonged to.
 	retired map[retiredCopy]ident.TopicID
+	// retiredObjects holds the objects awaiting deletion. They stay with the parent when the vnode splits.
+	retiredObjects map[ObjectID]RetiredObject
 
 	// tombstones lists the remembered deleted topics, oldest first, and tombstonesByID indexes them. deletions
 	// counts all deletions ever.
@@ -62,6 +65,7 @@ func empty() *State {
 		byName:         map[Name]*Topic{},
 		rangeTopics:    map[ident.RangeID]ident.TopicID{},
 		retired:        map[retiredCopy]ident.TopicID{},
+		retiredObjects: map[ObjectID]RetiredObject{},
 		tombstonesByID: map[ident.TopicID]Tombstone{},
 		nextRange:      1,
 		nextSegment:    1,

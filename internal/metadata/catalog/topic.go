@@ -240,7 +240,8 @@ type OpenSegment struct {
 	Chain uint64
 	// Replicas lists the segment's 1 to MaxSlots replica slots. The stores are distinct and include the
 	// writer's. A vacant slot is zero and still counts towards the total from which the majority is computed
-	// (R3). The slice is never modified in place.
+	// (R3). The slice is never modified in place. It is empty only in a sealed segment that is stored in the
+	// bucket alone; see Released.
 	Replicas []ident.StoreID
 }
 
@@ -248,6 +249,8 @@ type OpenSegment struct {
 type SealedSegment struct {
 	OpenSegment
 	Seal
+	// Object is the segment's copy in the bucket, or nil if no upload has begun.
+	Object *Object
 }
 
 // Seal describes the final contents of a segment.

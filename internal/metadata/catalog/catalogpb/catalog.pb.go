@@ -207,6 +207,12 @@ type Command struct {
 	//	*Command_SplitVnode
 	//	*Command_NoteLoss
 	//	*Command_RaiseFloors
+	//	*Command_PutBucket
+	//	*Command_BeginUpload
+	//	*Command_CommitUpload
+	//	*Command_ReleaseReplicas
+	//	*Command_DateObjects
+	//	*Command_ForgetObjects
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -454,6 +460,60 @@ func (x *Command) GetRaiseFloors() *RaiseFloors {
 	return nil
 }
 
+func (x *Command) GetPutBucket() *PutBucket {
+	if x != nil {
+		if x, ok := x.Command.(*Command_PutBucket); ok {
+			return x.PutBucket
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetBeginUpload() *BeginUpload {
+	if x != nil {
+		if x, ok := x.Command.(*Command_BeginUpload); ok {
+			return x.BeginUpload
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetCommitUpload() *CommitUpload {
+	if x != nil {
+		if x, ok := x.Command.(*Command_CommitUpload); ok {
+			return x.CommitUpload
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetReleaseReplicas() *ReleaseReplicas {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ReleaseReplicas); ok {
+			return x.ReleaseReplicas
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDateObjects() *DateObjects {
+	if x != nil {
+		if x, ok := x.Command.(*Command_DateObjects); ok {
+			return x.DateObjects
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetForgetObjects() *ForgetObjects {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ForgetObjects); ok {
+			return x.ForgetObjects
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -552,6 +612,31 @@ type Command_RaiseFloors struct {
 	RaiseFloors *RaiseFloors `protobuf:"bytes,23,opt,name=raise_floors,json=raiseFloors,proto3,oneof"`
 }
 
+type Command_PutBucket struct {
+	// Since version 9.
+	PutBucket *PutBucket `protobuf:"bytes,24,opt,name=put_bucket,json=putBucket,proto3,oneof"`
+}
+
+type Command_BeginUpload struct {
+	BeginUpload *BeginUpload `protobuf:"bytes,25,opt,name=begin_upload,json=beginUpload,proto3,oneof"`
+}
+
+type Command_CommitUpload struct {
+	CommitUpload *CommitUpload `protobuf:"bytes,26,opt,name=commit_upload,json=commitUpload,proto3,oneof"`
+}
+
+type Command_ReleaseReplicas struct {
+	ReleaseReplicas *ReleaseReplicas `protobuf:"bytes,27,opt,name=release_replicas,json=releaseReplicas,proto3,oneof"`
+}
+
+type Command_DateObjects struct {
+	DateObjects *DateObjects `protobuf:"bytes,28,opt,name=date_objects,json=dateObjects,proto3,oneof"`
+}
+
+type Command_ForgetObjects struct {
+	ForgetObjects *ForgetObjects `protobuf:"bytes,29,opt,name=forget_objects,json=forgetObjects,proto3,oneof"`
+}
+
 func (*Command_CreateTopic) isCommand_Command() {}
 
 func (*Command_AlterTopic) isCommand_Command() {}
@@ -595,6 +680,18 @@ func (*Command_SplitVnode) isCommand_Command() {}
 func (*Command_NoteLoss) isCommand_Command() {}
 
 func (*Command_RaiseFloors) isCommand_Command() {}
+
+func (*Command_PutBucket) isCommand_Command() {}
+
+func (*Command_BeginUpload) isCommand_Command() {}
+
+func (*Command_CommitUpload) isCommand_Command() {}
+
+func (*Command_ReleaseReplicas) isCommand_Command() {}
+
+func (*Command_DateObjects) isCommand_Command() {}
+
+func (*Command_ForgetObjects) isCommand_Command() {}
 
 // SnapshotChunk is one part of a snapshot: its zero-based index and a run of consecutive items.
 type SnapshotChunk struct {
@@ -650,8 +747,8 @@ func (x *SnapshotChunk) GetItems() []*SnapshotItem {
 }
 
 // SnapshotItem is one entry of a snapshot. The order is: header, namespaces, nodes, access entries,
-// topics, retired segments, tombstones. Each topic is followed by its ranges, and each range by its
-// sealed segments. The footer is alone in the last chunk.
+// topics, retired segments, retired objects, tombstones. Each topic is followed by its ranges, and
+// each range by its sealed segments. The footer is alone in the last chunk.
 type SnapshotItem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Item:
@@ -666,6 +763,7 @@ type SnapshotItem struct {
 	//	*SnapshotItem_Footer
 	//	*SnapshotItem_Node
 	//	*SnapshotItem_Access
+	//	*SnapshotItem_RetiredObject
 	Item          isSnapshotItem_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -798,6 +896,15 @@ func (x *SnapshotItem) GetAccess() *Access {
 	return nil
 }
 
+func (x *SnapshotItem) GetRetiredObject() *RetiredObject {
+	if x != nil {
+		if x, ok := x.Item.(*SnapshotItem_RetiredObject); ok {
+			return x.RetiredObject
+		}
+	}
+	return nil
+}
+
 type isSnapshotItem_Item interface {
 	isSnapshotItem_Item()
 }
@@ -844,6 +951,11 @@ type SnapshotItem_Access struct {
 	Access *Access `protobuf:"bytes,10,opt,name=access,proto3,oneof"`
 }
 
+type SnapshotItem_RetiredObject struct {
+	// Since version 9.
+	RetiredObject *RetiredObject `protobuf:"bytes,11,opt,name=retired_object,json=retiredObject,proto3,oneof"`
+}
+
 func (*SnapshotItem_Header) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_Namespace) isSnapshotItem_Item() {}
@@ -864,6 +976,8 @@ func (*SnapshotItem_Node) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_Access) isSnapshotItem_Item() {}
 
+func (*SnapshotItem_RetiredObject) isSnapshotItem_Item() {}
+
 // SnapshotHeader is the first item of a snapshot.
 type SnapshotHeader struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -883,7 +997,9 @@ type SnapshotHeader struct {
 	// Since version 7, in the root only: the other vnodes that should exist, in ascending order.
 	Table []uint32 `protobuf:"varint,10,rep,packed,name=table,proto3" json:"table,omitempty"`
 	// Since version 7: the lost nodes, in the order in which the root recorded them.
-	Losses        []*Loss `protobuf:"bytes,11,rep,name=losses,proto3" json:"losses,omitempty"`
+	Losses []*Loss `protobuf:"bytes,11,rep,name=losses,proto3" json:"losses,omitempty"`
+	// Since version 9, in the root only: unset if the cluster never had a bucket.
+	Bucket        *Bucket `protobuf:"bytes,12,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -991,6 +1107,13 @@ func (x *SnapshotHeader) GetTable() []uint32 {
 func (x *SnapshotHeader) GetLosses() []*Loss {
 	if x != nil {
 		return x.Losses
+	}
+	return nil
+}
+
+func (x *SnapshotHeader) GetBucket() *Bucket {
+	if x != nil {
+		return x.Bucket
 	}
 	return nil
 }
@@ -3087,7 +3210,10 @@ type Settings struct {
 	// Since version 6; 0 is 32 MiB, -1 is none.
 	SplitRate int64 `protobuf:"varint,17,opt,name=split_rate,json=splitRate,proto3" json:"split_rate,omitempty"`
 	// Since version 7; 0 is 64 GiB, -1 is none.
-	SplitBytes    int64 `protobuf:"varint,18,opt,name=split_bytes,json=splitBytes,proto3" json:"split_bytes,omitempty"`
+	SplitBytes int64 `protobuf:"varint,18,opt,name=split_bytes,json=splitBytes,proto3" json:"split_bytes,omitempty"`
+	// Since version 9; 0 is no limit.
+	LocalAgeMs    int64  `protobuf:"varint,19,opt,name=local_age_ms,json=localAgeMs,proto3" json:"local_age_ms,omitempty"`
+	LocalBytes    uint64 `protobuf:"varint,20,opt,name=local_bytes,json=localBytes,proto3" json:"local_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3244,6 +3370,20 @@ func (x *Settings) GetSplitRate() int64 {
 func (x *Settings) GetSplitBytes() int64 {
 	if x != nil {
 		return x.SplitBytes
+	}
+	return 0
+}
+
+func (x *Settings) GetLocalAgeMs() int64 {
+	if x != nil {
+		return x.LocalAgeMs
+	}
+	return 0
+}
+
+func (x *Settings) GetLocalBytes() uint64 {
+	if x != nil {
+		return x.LocalBytes
 	}
 	return 0
 }
@@ -3659,9 +3799,11 @@ func (x *OpenSegment) GetReplicas() [][]byte {
 }
 
 type SealedSegment struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Opened        *OpenSegment           `protobuf:"bytes,1,opt,name=opened,proto3" json:"opened,omitempty"`
-	Seal          *Seal                  `protobuf:"bytes,2,opt,name=seal,proto3" json:"seal,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Opened *OpenSegment           `protobuf:"bytes,1,opt,name=opened,proto3" json:"opened,omitempty"`
+	Seal   *Seal                  `protobuf:"bytes,2,opt,name=seal,proto3" json:"seal,omitempty"`
+	// Since version 9: the current upload attempt. If it is committed, the segment may have no replicas.
+	Object        *Object `protobuf:"bytes,3,opt,name=object,proto3" json:"object,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3706,6 +3848,13 @@ func (x *SealedSegment) GetOpened() *OpenSegment {
 func (x *SealedSegment) GetSeal() *Seal {
 	if x != nil {
 		return x.Seal
+	}
+	return nil
+}
+
+func (x *SealedSegment) GetObject() *Object {
+	if x != nil {
+		return x.Object
 	}
 	return nil
 }
@@ -3908,12 +4057,643 @@ func (x *Tombstone) GetDeletedUs() int64 {
 	return 0
 }
 
+// Bucket records where the cluster stores its objects, and which of them it may delete.
+type Bucket struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Location      string                 `protobuf:"bytes,1,opt,name=location,proto3" json:"location,omitempty"`
+	Owner         []byte                 `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`
+	Adopted       [][]byte               `protobuf:"bytes,3,rep,name=adopted,proto3" json:"adopted,omitempty"`
+	Heartbeats    [][]byte               `protobuf:"bytes,4,rep,name=heartbeats,proto3" json:"heartbeats,omitempty"`
+	Contested     bool                   `protobuf:"varint,5,opt,name=contested,proto3" json:"contested,omitempty"`
+	Token         []byte                 `protobuf:"bytes,6,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Bucket) Reset() {
+	*x = Bucket{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Bucket) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Bucket) ProtoMessage() {}
+
+func (x *Bucket) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Bucket.ProtoReflect.Descriptor instead.
+func (*Bucket) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *Bucket) GetLocation() string {
+	if x != nil {
+		return x.Location
+	}
+	return ""
+}
+
+func (x *Bucket) GetOwner() []byte {
+	if x != nil {
+		return x.Owner
+	}
+	return nil
+}
+
+func (x *Bucket) GetAdopted() [][]byte {
+	if x != nil {
+		return x.Adopted
+	}
+	return nil
+}
+
+func (x *Bucket) GetHeartbeats() [][]byte {
+	if x != nil {
+		return x.Heartbeats
+	}
+	return nil
+}
+
+func (x *Bucket) GetContested() bool {
+	if x != nil {
+		return x.Contested
+	}
+	return false
+}
+
+func (x *Bucket) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+type PutBucket struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Bucket        *Bucket                `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	Before        []byte                 `protobuf:"bytes,2,opt,name=before,proto3" json:"before,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutBucket) Reset() {
+	*x = PutBucket{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutBucket) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutBucket) ProtoMessage() {}
+
+func (x *PutBucket) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutBucket.ProtoReflect.Descriptor instead.
+func (*PutBucket) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *PutBucket) GetBucket() *Bucket {
+	if x != nil {
+		return x.Bucket
+	}
+	return nil
+}
+
+func (x *PutBucket) GetBefore() []byte {
+	if x != nil {
+		return x.Before
+	}
+	return nil
+}
+
+// ObjectId identifies one attempt to upload a segment.
+type ObjectId struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Owner         []byte                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
+	Segment       uint64                 `protobuf:"varint,2,opt,name=segment,proto3" json:"segment,omitempty"`
+	Attempt       []byte                 `protobuf:"bytes,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ObjectId) Reset() {
+	*x = ObjectId{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ObjectId) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ObjectId) ProtoMessage() {}
+
+func (x *ObjectId) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ObjectId.ProtoReflect.Descriptor instead.
+func (*ObjectId) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *ObjectId) GetOwner() []byte {
+	if x != nil {
+		return x.Owner
+	}
+	return nil
+}
+
+func (x *ObjectId) GetSegment() uint64 {
+	if x != nil {
+		return x.Segment
+	}
+	return 0
+}
+
+func (x *ObjectId) GetAttempt() []byte {
+	if x != nil {
+		return x.Attempt
+	}
+	return nil
+}
+
+type Object struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    *ObjectId              `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Both are 0 until the upload is committed.
+	Size          uint64 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
+	IndexAt       uint64 `protobuf:"varint,3,opt,name=index_at,json=indexAt,proto3" json:"index_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Object) Reset() {
+	*x = Object{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Object) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Object) ProtoMessage() {}
+
+func (x *Object) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Object.ProtoReflect.Descriptor instead.
+func (*Object) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *Object) GetId() *ObjectId {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *Object) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *Object) GetIndexAt() uint64 {
+	if x != nil {
+		return x.IndexAt
+	}
+	return 0
+}
+
+// RetiredObject is an object whose deletion is not yet confirmed.
+type RetiredObject struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    *ObjectId              `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Size  uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
+	// The start of the grace period, or 0.
+	SinceUs       int64 `protobuf:"varint,3,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetiredObject) Reset() {
+	*x = RetiredObject{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetiredObject) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetiredObject) ProtoMessage() {}
+
+func (x *RetiredObject) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetiredObject.ProtoReflect.Descriptor instead.
+func (*RetiredObject) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *RetiredObject) GetId() *ObjectId {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *RetiredObject) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *RetiredObject) GetSinceUs() int64 {
+	if x != nil {
+		return x.SinceUs
+	}
+	return 0
+}
+
+type BeginUpload struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Topic  []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Range  uint64                 `protobuf:"varint,2,opt,name=range,proto3" json:"range,omitempty"`
+	Object *ObjectId              `protobuf:"bytes,3,opt,name=object,proto3" json:"object,omitempty"`
+	// The attempt that this one replaces; empty for the first.
+	Before        []byte `protobuf:"bytes,4,opt,name=before,proto3" json:"before,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginUpload) Reset() {
+	*x = BeginUpload{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginUpload) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginUpload) ProtoMessage() {}
+
+func (x *BeginUpload) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginUpload.ProtoReflect.Descriptor instead.
+func (*BeginUpload) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *BeginUpload) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *BeginUpload) GetRange() uint64 {
+	if x != nil {
+		return x.Range
+	}
+	return 0
+}
+
+func (x *BeginUpload) GetObject() *ObjectId {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+func (x *BeginUpload) GetBefore() []byte {
+	if x != nil {
+		return x.Before
+	}
+	return nil
+}
+
+type CommitUpload struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Range         uint64                 `protobuf:"varint,2,opt,name=range,proto3" json:"range,omitempty"`
+	Object        *Object                `protobuf:"bytes,3,opt,name=object,proto3" json:"object,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CommitUpload) Reset() {
+	*x = CommitUpload{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CommitUpload) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CommitUpload) ProtoMessage() {}
+
+func (x *CommitUpload) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CommitUpload.ProtoReflect.Descriptor instead.
+func (*CommitUpload) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *CommitUpload) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *CommitUpload) GetRange() uint64 {
+	if x != nil {
+		return x.Range
+	}
+	return 0
+}
+
+func (x *CommitUpload) GetObject() *Object {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+type ReleaseReplicas struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	TopicVersion  uint64                 `protobuf:"varint,2,opt,name=topic_version,json=topicVersion,proto3" json:"topic_version,omitempty"`
+	Range         uint64                 `protobuf:"varint,3,opt,name=range,proto3" json:"range,omitempty"`
+	Object        *ObjectId              `protobuf:"bytes,4,opt,name=object,proto3" json:"object,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseReplicas) Reset() {
+	*x = ReleaseReplicas{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseReplicas) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseReplicas) ProtoMessage() {}
+
+func (x *ReleaseReplicas) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseReplicas.ProtoReflect.Descriptor instead.
+func (*ReleaseReplicas) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *ReleaseReplicas) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *ReleaseReplicas) GetTopicVersion() uint64 {
+	if x != nil {
+		return x.TopicVersion
+	}
+	return 0
+}
+
+func (x *ReleaseReplicas) GetRange() uint64 {
+	if x != nil {
+		return x.Range
+	}
+	return 0
+}
+
+func (x *ReleaseReplicas) GetObject() *ObjectId {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+// DateObjects starts the grace period of retired objects.
+type DateObjects struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vnode         uint32                 `protobuf:"varint,1,opt,name=vnode,proto3" json:"vnode,omitempty"`
+	NowUs         int64                  `protobuf:"varint,2,opt,name=now_us,json=nowUs,proto3" json:"now_us,omitempty"`
+	Objects       []*ObjectId            `protobuf:"bytes,3,rep,name=objects,proto3" json:"objects,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DateObjects) Reset() {
+	*x = DateObjects{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DateObjects) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DateObjects) ProtoMessage() {}
+
+func (x *DateObjects) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DateObjects.ProtoReflect.Descriptor instead.
+func (*DateObjects) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *DateObjects) GetVnode() uint32 {
+	if x != nil {
+		return x.Vnode
+	}
+	return 0
+}
+
+func (x *DateObjects) GetNowUs() int64 {
+	if x != nil {
+		return x.NowUs
+	}
+	return 0
+}
+
+func (x *DateObjects) GetObjects() []*ObjectId {
+	if x != nil {
+		return x.Objects
+	}
+	return nil
+}
+
+// ForgetObjects removes retired objects from the catalog.
+type ForgetObjects struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vnode         uint32                 `protobuf:"varint,1,opt,name=vnode,proto3" json:"vnode,omitempty"`
+	Objects       []*ObjectId            `protobuf:"bytes,2,rep,name=objects,proto3" json:"objects,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForgetObjects) Reset() {
+	*x = ForgetObjects{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForgetObjects) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForgetObjects) ProtoMessage() {}
+
+func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForgetObjects.ProtoReflect.Descriptor instead.
+func (*ForgetObjects) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *ForgetObjects) GetVnode() uint32 {
+	if x != nil {
+		return x.Vnode
+	}
+	return 0
+}
+
+func (x *ForgetObjects) GetObjects() []*ObjectId {
+	if x != nil {
+		return x.Objects
+	}
+	return nil
+}
+
 var File_quire_catalog_v1_catalog_proto protoreflect.FileDescriptor
 
 const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\n" +
-	"\x1equire/catalog/v1/catalog.proto\x12\x10quire.catalog.v1\"\xff\n" +
-	"\n" +
+	"\x1equire/catalog/v1/catalog.proto\x12\x10quire.catalog.v1\"\xa6\x0e\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12B\n" +
 	"\fcreate_topic\x18\x02 \x01(\v2\x1d.quire.catalog.v1.CreateTopicH\x00R\vcreateTopic\x12?\n" +
@@ -3944,11 +4724,18 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\vsplit_vnode\x18\x15 \x01(\v2\x1c.quire.catalog.v1.SplitVnodeH\x00R\n" +
 	"splitVnode\x129\n" +
 	"\tnote_loss\x18\x16 \x01(\v2\x1a.quire.catalog.v1.NoteLossH\x00R\bnoteLoss\x12B\n" +
-	"\fraise_floors\x18\x17 \x01(\v2\x1d.quire.catalog.v1.RaiseFloorsH\x00R\vraiseFloorsB\t\n" +
+	"\fraise_floors\x18\x17 \x01(\v2\x1d.quire.catalog.v1.RaiseFloorsH\x00R\vraiseFloors\x12<\n" +
+	"\n" +
+	"put_bucket\x18\x18 \x01(\v2\x1b.quire.catalog.v1.PutBucketH\x00R\tputBucket\x12B\n" +
+	"\fbegin_upload\x18\x19 \x01(\v2\x1d.quire.catalog.v1.BeginUploadH\x00R\vbeginUpload\x12E\n" +
+	"\rcommit_upload\x18\x1a \x01(\v2\x1e.quire.catalog.v1.CommitUploadH\x00R\fcommitUpload\x12N\n" +
+	"\x10release_replicas\x18\x1b \x01(\v2!.quire.catalog.v1.ReleaseReplicasH\x00R\x0freleaseReplicas\x12B\n" +
+	"\fdate_objects\x18\x1c \x01(\v2\x1d.quire.catalog.v1.DateObjectsH\x00R\vdateObjects\x12H\n" +
+	"\x0eforget_objects\x18\x1d \x01(\v2\x1f.quire.catalog.v1.ForgetObjectsH\x00R\rforgetObjectsB\t\n" +
 	"\acommand\"[\n" +
 	"\rSnapshotChunk\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x124\n" +
-	"\x05items\x18\x02 \x03(\v2\x1e.quire.catalog.v1.SnapshotItemR\x05items\"\xc0\x04\n" +
+	"\x05items\x18\x02 \x03(\v2\x1e.quire.catalog.v1.SnapshotItemR\x05items\"\x8a\x05\n" +
 	"\fSnapshotItem\x12:\n" +
 	"\x06header\x18\x01 \x01(\v2 .quire.catalog.v1.SnapshotHeaderH\x00R\x06header\x12;\n" +
 	"\tnamespace\x18\x02 \x01(\v2\x1b.quire.catalog.v1.NamespaceH\x00R\tnamespace\x12/\n" +
@@ -3960,8 +4747,9 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x06footer\x18\b \x01(\v2 .quire.catalog.v1.SnapshotFooterH\x00R\x06footer\x12,\n" +
 	"\x04node\x18\t \x01(\v2\x16.quire.catalog.v1.NodeH\x00R\x04node\x122\n" +
 	"\x06access\x18\n" +
-	" \x01(\v2\x18.quire.catalog.v1.AccessH\x00R\x06accessB\x06\n" +
-	"\x04item\"\xcc\x02\n" +
+	" \x01(\v2\x18.quire.catalog.v1.AccessH\x00R\x06access\x12H\n" +
+	"\x0eretired_object\x18\v \x01(\v2\x1f.quire.catalog.v1.RetiredObjectH\x00R\rretiredObjectB\x06\n" +
+	"\x04item\"\xfe\x02\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -3975,7 +4763,8 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x05depth\x18\t \x01(\rR\x05depth\x12\x14\n" +
 	"\x05table\x18\n" +
 	" \x03(\rR\x05table\x12.\n" +
-	"\x06losses\x18\v \x03(\v2\x16.quire.catalog.v1.LossR\x06losses\">\n" +
+	"\x06losses\x18\v \x03(\v2\x16.quire.catalog.v1.LossR\x06losses\x120\n" +
+	"\x06bucket\x18\f \x01(\v2\x18.quire.catalog.v1.BucketR\x06bucket\">\n" +
 	"\x0eSnapshotFooter\x12\x14\n" +
 	"\x05items\x18\x01 \x01(\x04R\x05items\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x06R\x06digest\"\xfe\x02\n" +
@@ -4130,7 +4919,7 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x04Name\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x14\n" +
-	"\x05topic\x18\x03 \x01(\tR\x05topic\"\xa6\x05\n" +
+	"\x05topic\x18\x03 \x01(\tR\x05topic\"\xe9\x05\n" +
 	"\bSettings\x12'\n" +
 	"\x03ack\x18\x01 \x01(\x0e2\x15.quire.catalog.v1.AckR\x03ack\x12-\n" +
 	"\x05fsync\x18\x02 \x01(\x0e2\x17.quire.catalog.v1.FsyncR\x05fsync\x12*\n" +
@@ -4155,7 +4944,11 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\n" +
 	"split_rate\x18\x11 \x01(\x03R\tsplitRate\x12\x1f\n" +
 	"\vsplit_bytes\x18\x12 \x01(\x03R\n" +
-	"splitBytes\"7\n" +
+	"splitBytes\x12 \n" +
+	"\flocal_age_ms\x18\x13 \x01(\x03R\n" +
+	"localAgeMs\x12\x1f\n" +
+	"\vlocal_bytes\x18\x14 \x01(\x04R\n" +
+	"localBytes\"7\n" +
 	"\x05Owner\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\fR\x05store\x12\x18\n" +
 	"\aprocess\x18\x02 \x01(\fR\aprocess\"\x97\x02\n" +
@@ -4196,10 +4989,11 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"userBefore\x12\x14\n" +
 	"\x05chain\x18\x05 \x01(\x06R\x05chain\x12\x14\n" +
 	"\x05store\x18\x06 \x01(\fR\x05store\x12\x1a\n" +
-	"\breplicas\x18\a \x03(\fR\breplicas\"r\n" +
+	"\breplicas\x18\a \x03(\fR\breplicas\"\xa4\x01\n" +
 	"\rSealedSegment\x125\n" +
 	"\x06opened\x18\x01 \x01(\v2\x1d.quire.catalog.v1.OpenSegmentR\x06opened\x12*\n" +
-	"\x04seal\x18\x02 \x01(\v2\x16.quire.catalog.v1.SealR\x04seal\"~\n" +
+	"\x04seal\x18\x02 \x01(\v2\x16.quire.catalog.v1.SealR\x04seal\x120\n" +
+	"\x06object\x18\x03 \x01(\v2\x18.quire.catalog.v1.ObjectR\x06object\"~\n" +
 	"\x04Seal\x12\x10\n" +
 	"\x03end\x18\x01 \x01(\x04R\x03end\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x06R\x06digest\x12\x14\n" +
@@ -4215,7 +5009,52 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12*\n" +
 	"\x04name\x18\x02 \x01(\v2\x16.quire.catalog.v1.NameR\x04name\x12\x1d\n" +
 	"\n" +
-	"deleted_us\x18\x03 \x01(\x03R\tdeletedUs*i\n" +
+	"deleted_us\x18\x03 \x01(\x03R\tdeletedUs\"\xa8\x01\n" +
+	"\x06Bucket\x12\x1a\n" +
+	"\blocation\x18\x01 \x01(\tR\blocation\x12\x14\n" +
+	"\x05owner\x18\x02 \x01(\fR\x05owner\x12\x18\n" +
+	"\aadopted\x18\x03 \x03(\fR\aadopted\x12\x1e\n" +
+	"\n" +
+	"heartbeats\x18\x04 \x03(\fR\n" +
+	"heartbeats\x12\x1c\n" +
+	"\tcontested\x18\x05 \x01(\bR\tcontested\x12\x14\n" +
+	"\x05token\x18\x06 \x01(\fR\x05token\"U\n" +
+	"\tPutBucket\x120\n" +
+	"\x06bucket\x18\x01 \x01(\v2\x18.quire.catalog.v1.BucketR\x06bucket\x12\x16\n" +
+	"\x06before\x18\x02 \x01(\fR\x06before\"T\n" +
+	"\bObjectId\x12\x14\n" +
+	"\x05owner\x18\x01 \x01(\fR\x05owner\x12\x18\n" +
+	"\asegment\x18\x02 \x01(\x04R\asegment\x12\x18\n" +
+	"\aattempt\x18\x03 \x01(\fR\aattempt\"c\n" +
+	"\x06Object\x12*\n" +
+	"\x02id\x18\x01 \x01(\v2\x1a.quire.catalog.v1.ObjectIdR\x02id\x12\x12\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x19\n" +
+	"\bindex_at\x18\x03 \x01(\x04R\aindexAt\"j\n" +
+	"\rRetiredObject\x12*\n" +
+	"\x02id\x18\x01 \x01(\v2\x1a.quire.catalog.v1.ObjectIdR\x02id\x12\x12\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x19\n" +
+	"\bsince_us\x18\x03 \x01(\x03R\asinceUs\"\x85\x01\n" +
+	"\vBeginUpload\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
+	"\x05range\x18\x02 \x01(\x04R\x05range\x122\n" +
+	"\x06object\x18\x03 \x01(\v2\x1a.quire.catalog.v1.ObjectIdR\x06object\x12\x16\n" +
+	"\x06before\x18\x04 \x01(\fR\x06before\"l\n" +
+	"\fCommitUpload\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
+	"\x05range\x18\x02 \x01(\x04R\x05range\x120\n" +
+	"\x06object\x18\x03 \x01(\v2\x18.quire.catalog.v1.ObjectR\x06object\"\x96\x01\n" +
+	"\x0fReleaseReplicas\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\fR\x05topic\x12#\n" +
+	"\rtopic_version\x18\x02 \x01(\x04R\ftopicVersion\x12\x14\n" +
+	"\x05range\x18\x03 \x01(\x04R\x05range\x122\n" +
+	"\x06object\x18\x04 \x01(\v2\x1a.quire.catalog.v1.ObjectIdR\x06object\"p\n" +
+	"\vDateObjects\x12\x14\n" +
+	"\x05vnode\x18\x01 \x01(\rR\x05vnode\x12\x15\n" +
+	"\x06now_us\x18\x02 \x01(\x03R\x05nowUs\x124\n" +
+	"\aobjects\x18\x03 \x03(\v2\x1a.quire.catalog.v1.ObjectIdR\aobjects\"[\n" +
+	"\rForgetObjects\x12\x14\n" +
+	"\x05vnode\x18\x01 \x01(\rR\x05vnode\x124\n" +
+	"\aobjects\x18\x02 \x03(\v2\x1a.quire.catalog.v1.ObjectIdR\aobjects*i\n" +
 	"\tTopicType\x12\x1a\n" +
 	"\x16TOPIC_TYPE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eTOPIC_TYPE_LOG\x10\x01\x12\x14\n" +
@@ -4245,56 +5084,66 @@ func file_quire_catalog_v1_catalog_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_catalog_v1_catalog_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_quire_catalog_v1_catalog_proto_goTypes = []any{
-	(TopicType)(0),         // 0: quire.catalog.v1.TopicType
-	(Ack)(0),               // 1: quire.catalog.v1.Ack
-	(Fsync)(0),             // 2: quire.catalog.v1.Fsync
-	(*Command)(nil),        // 3: quire.catalog.v1.Command
-	(*SnapshotChunk)(nil),  // 4: quire.catalog.v1.SnapshotChunk
-	(*SnapshotItem)(nil),   // 5: quire.catalog.v1.SnapshotItem
-	(*SnapshotHeader)(nil), // 6: quire.catalog.v1.SnapshotHeader
-	(*SnapshotFooter)(nil), // 7: quire.catalog.v1.SnapshotFooter
-	(*CreateTopic)(nil),    // 8: quire.catalog.v1.CreateTopic
-	(*AlterTopic)(nil),     // 9: quire.catalog.v1.AlterTopic
-	(*DeleteTopic)(nil),    // 10: quire.catalog.v1.DeleteTopic
-	(*Grant)(nil),          // 11: quire.catalog.v1.Grant
-	(*Roll)(nil),           // 12: quire.catalog.v1.Roll
-	(*Ending)(nil),         // 13: quire.catalog.v1.Ending
-	(*Split)(nil),          // 14: quire.catalog.v1.Split
-	(*Merge)(nil),          // 15: quire.catalog.v1.Merge
-	(*OpenSession)(nil),    // 16: quire.catalog.v1.OpenSession
-	(*FoundCluster)(nil),   // 17: quire.catalog.v1.FoundCluster
-	(*PutNode)(nil),        // 18: quire.catalog.v1.PutNode
-	(*RemoveNode)(nil),     // 19: quire.catalog.v1.RemoveNode
-	(*DrainNode)(nil),      // 20: quire.catalog.v1.DrainNode
-	(*Rebalance)(nil),      // 21: quire.catalog.v1.Rebalance
-	(*NoteWritten)(nil),    // 22: quire.catalog.v1.NoteWritten
-	(*Written)(nil),        // 23: quire.catalog.v1.Written
-	(*PutAccess)(nil),      // 24: quire.catalog.v1.PutAccess
-	(*Access)(nil),         // 25: quire.catalog.v1.Access
-	(*AddVnodes)(nil),      // 26: quire.catalog.v1.AddVnodes
-	(*SplitVnode)(nil),     // 27: quire.catalog.v1.SplitVnode
-	(*NoteLoss)(nil),       // 28: quire.catalog.v1.NoteLoss
-	(*Loss)(nil),           // 29: quire.catalog.v1.Loss
-	(*AssignReplicas)(nil), // 30: quire.catalog.v1.AssignReplicas
-	(*Trim)(nil),           // 31: quire.catalog.v1.Trim
-	(*RaiseFloors)(nil),    // 32: quire.catalog.v1.RaiseFloors
-	(*RangeFloor)(nil),     // 33: quire.catalog.v1.RangeFloor
-	(*ConfirmRetired)(nil), // 34: quire.catalog.v1.ConfirmRetired
-	(*Namespace)(nil),      // 35: quire.catalog.v1.Namespace
-	(*Node)(nil),           // 36: quire.catalog.v1.Node
-	(*Attribute)(nil),      // 37: quire.catalog.v1.Attribute
-	(*Name)(nil),           // 38: quire.catalog.v1.Name
-	(*Settings)(nil),       // 39: quire.catalog.v1.Settings
-	(*Owner)(nil),          // 40: quire.catalog.v1.Owner
-	(*Topic)(nil),          // 41: quire.catalog.v1.Topic
-	(*Range)(nil),          // 42: quire.catalog.v1.Range
-	(*OpenSegment)(nil),    // 43: quire.catalog.v1.OpenSegment
-	(*SealedSegment)(nil),  // 44: quire.catalog.v1.SealedSegment
-	(*Seal)(nil),           // 45: quire.catalog.v1.Seal
-	(*Retired)(nil),        // 46: quire.catalog.v1.Retired
-	(*Tombstone)(nil),      // 47: quire.catalog.v1.Tombstone
+	(TopicType)(0),          // 0: quire.catalog.v1.TopicType
+	(Ack)(0),                // 1: quire.catalog.v1.Ack
+	(Fsync)(0),              // 2: quire.catalog.v1.Fsync
+	(*Command)(nil),         // 3: quire.catalog.v1.Command
+	(*SnapshotChunk)(nil),   // 4: quire.catalog.v1.SnapshotChunk
+	(*SnapshotItem)(nil),    // 5: quire.catalog.v1.SnapshotItem
+	(*SnapshotHeader)(nil),  // 6: quire.catalog.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),  // 7: quire.catalog.v1.SnapshotFooter
+	(*CreateTopic)(nil),     // 8: quire.catalog.v1.CreateTopic
+	(*AlterTopic)(nil),      // 9: quire.catalog.v1.AlterTopic
+	(*DeleteTopic)(nil),     // 10: quire.catalog.v1.DeleteTopic
+	(*Grant)(nil),           // 11: quire.catalog.v1.Grant
+	(*Roll)(nil),            // 12: quire.catalog.v1.Roll
+	(*Ending)(nil),          // 13: quire.catalog.v1.Ending
+	(*Split)(nil),           // 14: quire.catalog.v1.Split
+	(*Merge)(nil),           // 15: quire.catalog.v1.Merge
+	(*OpenSession)(nil),     // 16: quire.catalog.v1.OpenSession
+	(*FoundCluster)(nil),    // 17: quire.catalog.v1.FoundCluster
+	(*PutNode)(nil),         // 18: quire.catalog.v1.PutNode
+	(*RemoveNode)(nil),      // 19: quire.catalog.v1.RemoveNode
+	(*DrainNode)(nil),       // 20: quire.catalog.v1.DrainNode
+	(*Rebalance)(nil),       // 21: quire.catalog.v1.Rebalance
+	(*NoteWritten)(nil),     // 22: quire.catalog.v1.NoteWritten
+	(*Written)(nil),         // 23: quire.catalog.v1.Written
+	(*PutAccess)(nil),       // 24: quire.catalog.v1.PutAccess
+	(*Access)(nil),          // 25: quire.catalog.v1.Access
+	(*AddVnodes)(nil),       // 26: quire.catalog.v1.AddVnodes
+	(*SplitVnode)(nil),      // 27: quire.catalog.v1.SplitVnode
+	(*NoteLoss)(nil),        // 28: quire.catalog.v1.NoteLoss
+	(*Loss)(nil),            // 29: quire.catalog.v1.Loss
+	(*AssignReplicas)(nil),  // 30: quire.catalog.v1.AssignReplicas
+	(*Trim)(nil),            // 31: quire.catalog.v1.Trim
+	(*RaiseFloors)(nil),     // 32: quire.catalog.v1.RaiseFloors
+	(*RangeFloor)(nil),      // 33: quire.catalog.v1.RangeFloor
+	(*ConfirmRetired)(nil),  // 34: quire.catalog.v1.ConfirmRetired
+	(*Namespace)(nil),       // 35: quire.catalog.v1.Namespace
+	(*Node)(nil),            // 36: quire.catalog.v1.Node
+	(*Attribute)(nil),       // 37: quire.catalog.v1.Attribute
+	(*Name)(nil),            // 38: quire.catalog.v1.Name
+	(*Settings)(nil),        // 39: quire.catalog.v1.Settings
+	(*Owner)(nil),           // 40: quire.catalog.v1.Owner
+	(*Topic)(nil),           // 41: quire.catalog.v1.Topic
+	(*Range)(nil),           // 42: quire.catalog.v1.Range
+	(*OpenSegment)(nil),     // 43: quire.catalog.v1.OpenSegment
+	(*SealedSegment)(nil),   // 44: quire.catalog.v1.SealedSegment
+	(*Seal)(nil),            // 45: quire.catalog.v1.Seal
+	(*Retired)(nil),         // 46: quire.catalog.v1.Retired
+	(*Tombstone)(nil),       // 47: quire.catalog.v1.Tombstone
+	(*Bucket)(nil),          // 48: quire.catalog.v1.Bucket
+	(*PutBucket)(nil),       // 49: quire.catalog.v1.PutBucket
+	(*ObjectId)(nil),        // 50: quire.catalog.v1.ObjectId
+	(*Object)(nil),          // 51: quire.catalog.v1.Object
+	(*RetiredObject)(nil),   // 52: quire.catalog.v1.RetiredObject
+	(*BeginUpload)(nil),     // 53: quire.catalog.v1.BeginUpload
+	(*CommitUpload)(nil),    // 54: quire.catalog.v1.CommitUpload
+	(*ReleaseReplicas)(nil), // 55: quire.catalog.v1.ReleaseReplicas
+	(*DateObjects)(nil),     // 56: quire.catalog.v1.DateObjects
+	(*ForgetObjects)(nil),   // 57: quire.catalog.v1.ForgetObjects
 }
 var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	8,  // 0: quire.catalog.v1.Command.create_topic:type_name -> quire.catalog.v1.CreateTopic
@@ -4319,52 +5168,69 @@ var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	27, // 19: quire.catalog.v1.Command.split_vnode:type_name -> quire.catalog.v1.SplitVnode
 	28, // 20: quire.catalog.v1.Command.note_loss:type_name -> quire.catalog.v1.NoteLoss
 	32, // 21: quire.catalog.v1.Command.raise_floors:type_name -> quire.catalog.v1.RaiseFloors
-	5,  // 22: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
-	6,  // 23: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
-	35, // 24: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
-	41, // 25: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
-	42, // 26: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
-	44, // 27: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
-	46, // 28: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
-	47, // 29: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
-	7,  // 30: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
-	36, // 31: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
-	25, // 32: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
-	29, // 33: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
-	38, // 34: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
-	0,  // 35: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
-	39, // 36: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
-	40, // 37: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
-	39, // 38: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
-	45, // 39: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
-	40, // 40: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
-	45, // 41: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
-	45, // 42: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
-	13, // 43: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
-	13, // 44: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
-	13, // 45: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
-	36, // 46: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
-	23, // 47: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
-	25, // 48: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
-	29, // 49: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
-	33, // 50: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
-	46, // 51: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
-	37, // 52: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
-	1,  // 53: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
-	2,  // 54: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
-	38, // 55: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
-	0,  // 56: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
-	39, // 57: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
-	40, // 58: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
-	43, // 59: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
-	43, // 60: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
-	45, // 61: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
-	38, // 62: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
-	63, // [63:63] is the sub-list for method output_type
-	63, // [63:63] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	49, // 22: quire.catalog.v1.Command.put_bucket:type_name -> quire.catalog.v1.PutBucket
+	53, // 23: quire.catalog.v1.Command.begin_upload:type_name -> quire.catalog.v1.BeginUpload
+	54, // 24: quire.catalog.v1.Command.commit_upload:type_name -> quire.catalog.v1.CommitUpload
+	55, // 25: quire.catalog.v1.Command.release_replicas:type_name -> quire.catalog.v1.ReleaseReplicas
+	56, // 26: quire.catalog.v1.Command.date_objects:type_name -> quire.catalog.v1.DateObjects
+	57, // 27: quire.catalog.v1.Command.forget_objects:type_name -> quire.catalog.v1.ForgetObjects
+	5,  // 28: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
+	6,  // 29: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
+	35, // 30: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
+	41, // 31: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
+	42, // 32: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
+	44, // 33: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
+	46, // 34: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
+	47, // 35: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
+	7,  // 36: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
+	36, // 37: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
+	25, // 38: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
+	52, // 39: quire.catalog.v1.SnapshotItem.retired_object:type_name -> quire.catalog.v1.RetiredObject
+	29, // 40: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
+	48, // 41: quire.catalog.v1.SnapshotHeader.bucket:type_name -> quire.catalog.v1.Bucket
+	38, // 42: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
+	0,  // 43: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
+	39, // 44: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
+	40, // 45: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
+	39, // 46: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
+	45, // 47: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
+	40, // 48: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
+	45, // 49: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
+	45, // 50: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
+	13, // 51: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
+	13, // 52: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
+	13, // 53: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
+	36, // 54: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
+	23, // 55: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
+	25, // 56: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
+	29, // 57: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
+	33, // 58: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
+	46, // 59: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
+	37, // 60: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
+	1,  // 61: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
+	2,  // 62: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
+	38, // 63: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
+	0,  // 64: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
+	39, // 65: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
+	40, // 66: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
+	43, // 67: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
+	43, // 68: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
+	45, // 69: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
+	51, // 70: quire.catalog.v1.SealedSegment.object:type_name -> quire.catalog.v1.Object
+	38, // 71: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
+	48, // 72: quire.catalog.v1.PutBucket.bucket:type_name -> quire.catalog.v1.Bucket
+	50, // 73: quire.catalog.v1.Object.id:type_name -> quire.catalog.v1.ObjectId
+	50, // 74: quire.catalog.v1.RetiredObject.id:type_name -> quire.catalog.v1.ObjectId
+	50, // 75: quire.catalog.v1.BeginUpload.object:type_name -> quire.catalog.v1.ObjectId
+	51, // 76: quire.catalog.v1.CommitUpload.object:type_name -> quire.catalog.v1.Object
+	50, // 77: quire.catalog.v1.ReleaseReplicas.object:type_name -> quire.catalog.v1.ObjectId
+	50, // 78: quire.catalog.v1.DateObjects.objects:type_name -> quire.catalog.v1.ObjectId
+	50, // 79: quire.catalog.v1.ForgetObjects.objects:type_name -> quire.catalog.v1.ObjectId
+	80, // [80:80] is the sub-list for method output_type
+	80, // [80:80] is the sub-list for method input_type
+	80, // [80:80] is the sub-list for extension type_name
+	80, // [80:80] is the sub-list for extension extendee
+	0,  // [0:80] is the sub-list for field type_name
 }
 
 func init() { file_quire_catalog_v1_catalog_proto_init() }
@@ -4395,6 +5261,12 @@ func file_quire_catalog_v1_catalog_proto_init() {
 		(*Command_SplitVnode)(nil),
 		(*Command_NoteLoss)(nil),
 		(*Command_RaiseFloors)(nil),
+		(*Command_PutBucket)(nil),
+		(*Command_BeginUpload)(nil),
+		(*Command_CommitUpload)(nil),
+		(*Command_ReleaseReplicas)(nil),
+		(*Command_DateObjects)(nil),
+		(*Command_ForgetObjects)(nil),
 	}
 	file_quire_catalog_v1_catalog_proto_msgTypes[2].OneofWrappers = []any{
 		(*SnapshotItem_Header)(nil),
@@ -4407,6 +5279,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 		(*SnapshotItem_Footer)(nil),
 		(*SnapshotItem_Node)(nil),
 		(*SnapshotItem_Access)(nil),
+		(*SnapshotItem_RetiredObject)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -4414,7 +5287,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_catalog_v1_catalog_proto_rawDesc), len(file_quire_catalog_v1_catalog_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   45,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,98 @@
+package catalog
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+)
+
+// Limits of a Bucket.
+const (
+	// MaxBucketLocation limits the length of Bucket.Location in bytes.
+	MaxBucketLocation = 1024
+	// MaxAdopted limits the number of earlier owners whose objects a cluster has adopted.
+	MaxAdopted = 256
+	// MaxHeartbeats is the number of its own heartbeats that a cluster remembers.
+	MaxHeartbeats = 8
+)
+
+// Bucket records where the cluster stores its objects, and which of them it may delete. It is kept in the root
+// vnode. Like Topic, it is immutable.
+type Bucket struct {
+	// Location is the bucket and prefix, as in s3://BUCKET/PREFIX.
+	Location string
+	// Owner is the random ID under which the cluster writes objects. A restored cluster has none at first, and
+	// then chooses a new one, because it reuses the segment IDs of its original.
+	Owner ident.Incarnation
+	// Adopted lists the earlier owners whose objects this cluster may delete too.
+	Adopted []ident.Incarnation
+	// Heartbeats lists the latest values that the cluster has chosen for its heartbeat object, oldest first.
+	Heartbeats []ident.Incarnation
+	// Contested is set once the heartbeat object had a value that is not in Heartbeats. Another cluster then
+	// uses the same Owner, so nothing is deleted until an operator clears the flag.
+	Contested bool
+	// Token is the idempotency token of the last PutBucket.
+	Token ident.Incarnation
+}
+
+// Owns reports whether the cluster is responsible for deleting the objects of an owner.
+func (b Bucket) Owns(owner ident.Incarnation) bool {
+	return !owner.IsZero() && (owner == b.Owner || slices.Contains(b.Adopted, owner))
+}
+
+// Bucket returns the cluster's bucket, or the zero value if it never had one. The caller must not modify its
+// slices.
+func (s *State) Bucket() Bucket {
+	if s.bucket == nil {
+		return Bucket{}
+	}
+	return *s.bucket
+}
+
+// PutBucket replaces the record of the cluster's bucket, if its token still equals Before. Bucket.Token is the
+// idempotency token.
+type PutBucket struct {
+	Bucket Bucket
+	Before ident.Incarnation
+}
+
+func (c PutBucket) apply(s *State) (Result, error) {
+	if err := c.Bucket.check(); err != nil {
+		return Result{}, fmt.Errorf("%w: %w", ErrMalformed, err)
+	}
+	switch token := s.Bucket().Token; {
+	case s.vnode != Root || c.Bucket.Token.IsZero() || c.Bucket.Token == c.Before:
+		return Result{}, fmt.Errorf("%w: a change of the bucket needs a new token and must go to the root vnode", ErrMalformed)
+	case token == c.Bucket.Token:
+		return Result{Repeated: true}, nil
+	case token != c.Before:
+		return Result{}, fmt.Errorf("%w: the bucket's latest change has ID %v, expected %v", ErrConflict, token, c.Before)
+	}
+	c.Bucket.Adopted, c.Bucket.Heartbeats = slices.Clone(c.Bucket.Adopted), slices.Clone(c.Bucket.Heartbeats)
+	s.bucket = &c.Bucket
+	return Result{}, nil
+}
+
+func (b *Bucket) check() error {
+	switch {
+	case b.Location == "" || len(b.Location) > MaxBucketLocation:
+		return fmt.Errorf("the bucket's location must have 1 to %d bytes, got %d", MaxBucketLocation, len(b.Location))
+	case len(b.Adopted) > MaxAdopted || len(b.Heartbeats) > MaxHeartbeats:
+		return fmt.Errorf("the bucket has %d adopted owners and %d heartbeats, maximum is %d and %d",
+			len(b.Adopted), len(b.Heartbeats), MaxAdopted, MaxHeartbeats)
+	case slices.ContainsFunc(slices.Concat(b.Adopted, b.Heartbeats), ident.Incarnation.IsZero):
+		return fmt.Errorf("bucket %s has an adopted owner or a heartbeat that is zero", quote(b.Location))
+	}
+	return nil
+}
+
+func (s *State) checkBucket() error {
+	switch {
+	case s.bucket == nil:
+		return nil
+	case s.vnode != Root:
+		return fmt.Errorf("vnode %d has a bucket, which only the root may have", s.vnode)
+	}
+	return s.bucket.check()
+}

@@ -1,0 +1,340 @@
+package catalog
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/status"
+)
+
+// TierLevel is the cluster feature level that is required to store segments in a bucket.
+const TierLevel = 7
+
+// MaxRetiredObjects limits the objects of one vnode that await deletion. They are counted apart from retired
+// replicas, so that an unreachable bucket does not block the retention of other topics.
+const MaxRetiredObjects = 1 << 20
+
+// ObjectID identifies an object in the bucket. Objects are immutable: each attempt to upload a segment has an
+// ID of its own, and the catalog decides which attempt counts.
+type ObjectID struct {
+	// Owner is the Bucket.Owner of the cluster that began the upload.
+	Owner   ident.Incarnation
+	Segment ident.SegmentID
+	// Attempt is chosen at random.
+	Attempt ident.Incarnation
+}
+
+// Key returns the object's name below the bucket's prefix: OWNER/segments/XX/SEGMENT-ATTEMPT. XX is the first
+// byte of the attempt, which spreads requests over the store's partitions.
+func (id ObjectID) Key() string {
+	return fmt.Sprintf("%v/segments/%02x/%d-%v", id.Owner, id.Attempt[0], uint64(id.Segment), id.Attempt)
+}
+
+func (id ObjectID) valid() bool { return !id.Owner.IsZero() && !id.Attempt.IsZero() && id.Segment > 0 }
+
+func (id ObjectID) compare(o ObjectID) int {
+	return cmp.Or(cmp.Compare(id.Segment, o.Segment), slices.Compare(id.Attempt[:], o.Attempt[:]),
+		slices.Compare(id.Owner[:], o.Owner[:]))
+}
+
+// Object is the current attempt to store a sealed segment in the bucket. Like Topic, it is immutable.
+type Object struct {
+	ObjectID
+	// Size is the length of the object, and IndexAt the position of its index. Both are zero until the upload
+	// is committed.
+	Size, IndexAt uint64
+}
+
+// Committed reports whether the object was uploaded and verified. It returns false for a nil object.
+func (o *Object) Committed() bool { return o != nil && o.Size > 0 }
+
+// Released reports whether the segment has no replicas any more, and is stored only in the bucket.
+func (s *OpenSegment) Released() bool { return len(s.Replicas) == 0 }
+
+// Sealed segments are sorted by ID, so findSegment is a binary search.
+func (r *Range) findSegment(id ident.SegmentID) (int, bool) {
+	return slices.BinarySearchFunc(r.Segments, id, func(g SealedSegment, id ident.SegmentID) int {
+		return cmp.Compare(g.ID, id)
+	})
+}
+
+// Segment returns the sealed segment with the given ID, or nil. The caller must not modify it.
+func (r *Range) Segment(id ident.SegmentID) *SealedSegment {
+	if i, ok := r.findSegment(id); ok {
+		return &r.Segments[i]
+	}
+	return nil
+}
+
+// Objects iterates over the topic's objects, including uploads that are not committed.
+func (t *Topic) Objects() iter.Seq[*Object] {
+	return func(yield func(*Object) bool) {
+		for _, r := range t.Ranges {
+			for i := range r.Segments {
+				if o := r.Segments[i].Object; o != nil && !yield(o) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// RetiredObject is an object that no segment refers to any more, and whose deletion is not yet confirmed. It
+// may be an unfinished upload, in which case Size is zero.
+type RetiredObject struct {
+	ObjectID
+	Size uint64
+	// Since is when the grace period before the deletion started. It is zero until DateObjects sets it.
+	Since ident.Timestamp
+}
+
+// RetiredObjects returns the vnode's objects that await deletion, sorted by segment.
+func (s *State) RetiredObjects() []RetiredObject {
+	return slices.SortedFunc(maps.Values(s.retiredObjects), func(a, b RetiredObject) int { return a.compare(b.ObjectID) })
+}
+
+// CountRetiredObjects returns the number of the vnode's objects that await deletion.
+func (s *State) CountRetiredObjects() int { return len(s.retiredObjects) }
+
+// BeginUpload names a new object for a sealed segment before that object exists, if the segment's current
+// attempt still equals Before. It retires the earlier object. Object.Attempt is the idempotency token.
+//
+// A segment never returns to having no attempt, so a delayed duplicate cannot revive a retired object.
+type BeginUpload struct {
+	Topic  ident.TopicID
+	Range  ident.RangeID
+	Object ObjectID
+	Before ident.Incarnation
+}
+
+// CommitUpload records that an object was uploaded and verified, if it is still the segment's current attempt.
+// The command is idempotent.
+type CommitUpload struct {
+	Topic  ident.TopicID
+	Range  ident.RangeID
+	Object Object
+}
+
+// ReleaseReplicas retires all replicas of a segment, if Object is still its committed object. TopicVersion must
+// still match, so that a release decided under outdated settings is rejected. The command is idempotent.
+type ReleaseReplicas struct {
+	Topic        ident.TopicID
+	TopicVersion uint64
+	Range        ident.RangeID
+	Object       ObjectID
+}
+
+// DateObjects starts the grace period of retired objects that have none yet. The commands that retire objects
+// carry no time, so the node that deletes objects dates them when it first sees them. The command is idempotent.
+type DateObjects struct {
+	Vnode Vnode
+	Now   ident.Timestamp
+	// Objects has at most MaxConfirm entries.
+	Objects []ObjectID
+}
+
+// ForgetObjects removes retired objects from the catalog, because they were deleted or because another cluster
+// is responsible for them. The command is idempotent.
+type ForgetObjects struct {
+	Vnode Vnode
+	// Objects has at most MaxConfirm entries.
+	Objects []ObjectID
+}
+
+func (c BeginUpload) apply(s *State) (Result, error) {
+	if c.Object.Attempt == c.Before {
+		return Result{}, fmt.Errorf("%w: upload attempt %v cannot replace itself", ErrMalformed, c.Before)
+	}
+	t, r, g, err := s.findUploaded(c.Topic, c.Range, c.Object)
+	if err != nil {
+		return Result{}, err
+	}
+	var current ident.Incarnation
+	if g.Object != nil {
+		current = g.Object.Attempt
+	}
+	switch _, retired := s.retiredObjects[c.Object]; {
+	case t.ReadByKey():
+		return Result{}, fmt.Errorf("%w: topic %s is indexed by key and cannot be stored in a bucket", ErrMalformed, t.Name)
+	case current == c.Object.Attempt:
+		return Result{Repeated: true, Topic: t}, nil
+	case current != c.Before || retired:
+		return Result{}, fmt.Errorf("%w: segment %v has upload attempt %v, expected %v", ErrConflict, g.ID, current, c.Before)
+	case g.Released():
+		return Result{}, fmt.Errorf("%w: segment %v has no replicas to upload from", ErrConflict, g.ID)
+	}
+	replaced := objectsOf([]SealedSegment{g})
+	if err := s.checkRetiredObjectLimit(len(replaced)); err != nil {
+		return Result{}, err
+	}
+	s.retireObjects(replaced)
+	g.Object = &Object{ObjectID: c.Object}
+	return Result{Topic: s.replaceSegment(t, r, g)}, nil
+}
+
+func (c CommitUpload) apply(s *State) (Result, error) {
+	if c.Object.IndexAt == 0 || c.Object.IndexAt >= c.Object.Size || c.Object.Size > counterBound {
+		return Result{}, fmt.Errorf("%w: object of %d bytes has its index at %d", ErrMalformed, c.Object.Size, c.Object.IndexAt)
+	}
+	t, r, g, err := s.findUploaded(c.Topic, c.Range, c.Object.ObjectID)
+	switch {
+	case err != nil:
+		return Result{}, err
+	case g.Object != nil && *g.Object == c.Object:
+		return Result{Repeated: true, Topic: t}, nil
+	case g.Object == nil || g.Object.ObjectID != c.Object.ObjectID || g.Object.Committed():
+		return Result{}, fmt.Errorf("%w: %v is not the pending upload of segment %v", ErrConflict, c.Object.Attempt, g.ID)
+	}
+	g.Object = &c.Object
+	return Result{Topic: s.replaceSegment(t, r, g)}, nil
+}
+
+func (c ReleaseReplicas) apply(s *State) (Result, error) {
+	t, r, g, err := s.findUploaded(c.Topic, c.Range, c.Object)
+	switch {
+	case err != nil:
+		return Result{}, err
+	case !g.Object.Committed() || g.Object.ObjectID != c.Object:
+		return Result{}, fmt.Errorf("%w: %v is not the committed object of segment %v", ErrConflict, c.Object.Attempt, g.ID)
+	case g.Released():
+		return Result{Repeated: true, Topic: t}, nil
+	case t.Version != c.TopicVersion:
+		return Result{}, fmt.Errorf("%w: topic %s has version %d, expected %d", ErrConflict, t.Name, t.Version, c.TopicVersion)
+	}
+	retired := s.appendRetired(nil, t.ID, &g.OpenSegment)
+	if err := s.checkRetiredLimit(len(retired)); err != nil {
+		return Result{}, err
+	}
+	s.retire(retired)
+	g.Replicas = nil
+	return Result{Topic: s.replaceSegment(t, r, g), Retired: retired}, nil
+}
+
+func (c DateObjects) apply(s *State) (Result, error) {
+	if c.Vnode != s.vnode || c.Now <= 0 || len(c.Objects) > MaxConfirm {
+		return Result{}, fmt.Errorf("%w: cannot date %d objects of vnode %d at %d in vnode %d",
+			ErrMalformed, len(c.Objects), c.Vnode, c.Now, s.vnode)
+	}
+	repeated := true
+	for _, id := range c.Objects {
+		if o, ok := s.retiredObjects[id]; ok && o.Since == 0 {
+			o.Since, repeated = c.Now, false
+			s.retiredObjects[id] = o
+		}
+	}
+	return Result{Repeated: repeated}, nil
+}
+
+func (c ForgetObjects) apply(s *State) (Result, error) {
+	if c.Vnode != s.vnode || len(c.Objects) > MaxConfirm {
+		return Result{}, fmt.Errorf("%w: cannot forget %d objects of vnode %d in vnode %d",
+			ErrMalformed, len(c.Objects), c.Vnode, s.vnode)
+	}
+	before := len(s.retiredObjects)
+	for _, id := range c.Objects {
+		delete(s.retiredObjects, id)
+	}
+	return Result{Repeated: len(s.retiredObjects) == before}, nil
+}
+
+// findUploaded returns a copy of the sealed segment that an object belongs to, with its topic and range.
+func (s *State) findUploaded(topic ident.TopicID, in ident.RangeID, id ObjectID) (*Topic, *Range, SealedSegment, error) {
+	if !id.valid() {
+		return nil, nil, SealedSegment{}, fmt.Errorf("%w: invalid object ID %s", ErrMalformed, id.Key())
+	}
+	t, err := s.find(topic)
+	if err != nil {
+		return nil, nil, SealedSegment{}, err
+	}
+	if r, ok := t.Range(in); ok {
+		if g := r.Segment(id.Segment); g != nil {
+			return t, r, *g, nil
+		}
+	}
+	return nil, nil, SealedSegment{}, fmt.Errorf("%w: range %v has no sealed segment %v", ErrConflict, in, id.Segment)
+}
+
+// replaceSegment stores a copy of t in which g replaces the sealed segment of r that has the same ID.
+func (s *State) replaceSegment(t *Topic, r *Range, g SealedSegment) *Topic {
+	i, _ := r.findSegment(g.ID)
+	next := *r
+	next.Segments = slices.Clone(r.Segments)
+	next.Segments[i] = g
+	t = t.with(&next)
+	s.put(t)
+	return t
+}
+
+func objectsOf(segments []SealedSegment) (list []*Object) {
+	for i := range segments {
+		if o := segments[i].Object; o != nil {
+			list = append(list, o)
+		}
+	}
+	return list
+}
+
+func (s *State) retireObjects(list []*Object) {
+	for _, o := range list {
+		s.retiredObjects[o.ObjectID] = RetiredObject{ObjectID: o.ObjectID, Size: o.Size}
+	}
+}
+
+func (s *State) checkRetiredObjectLimit(n int) error {
+	if len(s.retiredObjects)+n > MaxRetiredObjects {
+		return status.New(status.LimitReached, "%d objects are pending deletion from the bucket; %d more would exceed the limit of %d",
+			len(s.retiredObjects), n, MaxRetiredObjects)
+	}
+	return nil
+}
+
+// checkStorage verifies that a sealed segment has replicas or a committed object.
+func (g *SealedSegment) checkStorage() error {
+	if o := g.Object; o != nil {
+		pending := o.Size == 0 && o.IndexAt == 0
+		if !o.valid() || o.Segment != g.ID || !pending && (o.IndexAt == 0 || o.IndexAt >= o.Size || o.Size > counterBound) {
+			return fmt.Errorf("segment %v has the invalid object %s of %d bytes with its index at %d", g.ID, o.Key(), o.Size, o.IndexAt)
+		}
+	}
+	if g.Released() && g.Object.Committed() {
+		return nil
+	}
+	return g.checkReplicas()
+}
+
+// checkObjects verifies that no object is both in use and retired, and that only plain logs have objects.
+func (s *State) checkObjects() error {
+	if len(s.retiredObjects) > MaxRetiredObjects {
+		return fmt.Errorf("%d retired objects exceed the limit of %d", len(s.retiredObjects), MaxRetiredObjects)
+	}
+	for _, o := range s.RetiredObjects() {
+		if !o.valid() || o.Since < 0 || o.Size > counterBound {
+			return fmt.Errorf("invalid retired object %s of %d bytes, dated %d", o.Key(), o.Size, o.Since)
+		}
+	}
+	for _, t := range s.ordered {
+		for o := range t.Objects() {
+			if _, retired := s.retiredObjects[o.ObjectID]; retired || t.ReadByKey() {
+				return fmt.Errorf("topic %s uses object %s, but that is retired or the topic is indexed by key", t.Name, o.Key())
+			}
+		}
+	}
+	return s.checkBucket()
+}
+
+// usesBucket reports whether the state has any of the data that describes a bucket and its objects.
+func (s *State) usesBucket() bool {
+	return s.bucket != nil || len(s.retiredObjects) > 0 || slices.ContainsFunc(s.ordered, (*Topic).HasObjects)
+}
+
+// HasObjects reports whether any of the topic's segments has an object.
+func (t *Topic) HasObjects() bool {
+	for range t.Objects() {
+		return true
+	}
+	return false
+}
