@@ -117,7 +117,14 @@ func minCommandVersion(c Command) uint32 {
 		return 9
 	case RaiseFloors:
 		return 8
-	case AddVnodes, SplitVnode, NoteLoss:
+	case ForgetNode:
+		return 9
+	case NoteLoss:
+		if c.Before >= MaxNodes {
+			return 9
+		}
+		return 7
+	case AddVnodes, SplitVnode:
 		return 7
 	case AssignReplicas, RemoveNode, DrainNode, Rebalance, NoteWritten, PutAccess:
 		return 6
@@ -235,6 +242,8 @@ func commandToPB(c Command) (*pb.Command, error) {
 		m.Command = &pb.Command_AddVnodes{AddVnodes: &pb.AddVnodes{Vnodes: numbers[uint32](c.Vnodes)}}
 	case SplitVnode:
 		m.Command = &pb.Command_SplitVnode{SplitVnode: &pb.SplitVnode{Child: uint32(c.Child)}}
+	case ForgetNode:
+		m.Command = &pb.Command_ForgetNode{ForgetNode: &pb.ForgetNode{Store: idBytes(c.Store)}}
 	case NoteLoss:
 		m.Command = &pb.Command_NoteLoss{NoteLoss: &pb.NoteLoss{Vnode: uint32(c.Vnode), Before: c.Before, Loss: lossToPB(c.Loss)}}
 	case PutBucket:
@@ -352,6 +361,8 @@ func commandFromPB(m *pb.Command) (Command, error) {
 		c = AddVnodes{Vnodes: numbers[Vnode](m.AddVnodes.Vnodes)}
 	case *pb.Command_SplitVnode:
 		c = SplitVnode{Child: Vnode(m.SplitVnode.Child)}
+	case *pb.Command_ForgetNode:
+		c = ForgetNode{Store: d.id(m.ForgetNode.Store)}
 	case *pb.Command_NoteLoss:
 		c = NoteLoss{Vnode: Vnode(m.NoteLoss.Vnode), Before: m.NoteLoss.Before, Loss: d.loss(m.NoteLoss.Loss)}
 	case *pb.Command_PutBucket:

@@ -67,6 +67,7 @@ func commands() []Command {
 		ReleaseReplicas{Topic: identity(1), TopicVersion: 4, Range: 2, Object: attempt(3, 0xa1)},
 		DateObjects{Vnode: 3, Now: 1_700_000_000_000_003, Objects: []ObjectID{attempt(3, 0xa0), attempt(4, 0xa2)}},
 		ForgetObjects{Vnode: 3, Objects: []ObjectID{attempt(3, 0xa0)}},
+		ForgetNode{Store: store1},
 	}
 }
 

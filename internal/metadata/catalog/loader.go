@@ -37,6 +37,7 @@ type stage uint8
 
 const (
 	atHeader stage = iota
+	atLosses
 	atNamespaces
 	atNodes
 	atAccess
@@ -81,6 +82,9 @@ func (l *Loader) Add(b []byte) error {
 func (l *Loader) State() (*State, error) {
 	if l.stage != atEnd {
 		return nil, status.New(status.DataCorrupt, "catalog snapshot: missing footer after %d chunks", l.next)
+	}
+	if l.version < 9 && l.state.hasForgottenNodes() {
+		return nil, status.New(status.DataCorrupt, "catalog snapshot: version %d does not support forgotten nodes", l.version)
 	}
 	if err := l.state.Check(); err != nil {
 		return nil, status.New(status.DataCorrupt, "catalog snapshot: %w", err)
@@ -136,6 +140,10 @@ func (l *Loader) addItem(item *pb.SnapshotItem) (*pb.SnapshotItem, error) {
 		}
 		err = l.addHeader(m.Header)
 		again = l.state.headerItem(m.Header.Version)
+	case *pb.SnapshotItem_Loss:
+		loss := d.loss(m.Loss)
+		again = lossItem(loss)
+		err = l.addLoss(loss)
 	case *pb.SnapshotItem_Namespace:
 		n := Namespace{m.Namespace.Tenant, m.Namespace.Namespace}
 		err = l.advance(atNamespaces)
@@ -199,7 +207,7 @@ func (l *Loader) addHeader(h *pb.SnapshotHeader) error {
 	if l.stage != atHeader {
 		return errOrder
 	}
-	l.stage, l.version = atNamespaces, h.Version
+	l.stage, l.version = atLosses, h.Version
 	l.state.nextRange = ident.RangeID(h.NextRange)
 	l.state.nextSegment = ident.SegmentID(h.NextSegment)
 	l.state.deletions = h.Deletions
@@ -208,6 +216,15 @@ func (l *Loader) addHeader(h *pb.SnapshotHeader) error {
 		return errUnknownFields
 	}
 	return nil
+}
+
+// addLoss appends a loss for which the header has no room.
+func (l *Loader) addLoss(loss Loss) error {
+	if l.version < 9 || len(l.state.losses) < MaxNodes {
+		return errUnknownFields
+	}
+	l.state.losses = append(l.state.losses, loss)
+	return l.advance(atLosses)
 }
 
 // addNode appends a node. Check verifies the order later.

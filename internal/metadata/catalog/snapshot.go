@@ -22,7 +22,7 @@ func (s *State) Snapshot() iter.Seq[[]byte] { return s.snapshot(s.minVersion()) 
 
 // minVersion returns the oldest format version that can represent the state, but at least releasedVersion.
 func (s *State) minVersion() uint32 {
-	if s.usesBucket() {
+	if s.usesBucket() || s.hasForgottenNodes() {
 		return 9
 	}
 	version := uint32(releasedVersion)
@@ -74,6 +74,12 @@ func (s *State) items(version uint32, retired []Retired, objects []RetiredObject
 	return func(yield func(*pb.SnapshotItem) bool) {
 		if !yield(s.headerItem(version)) {
 			return
+		}
+		_, losses := s.splitLosses()
+		for _, l := range losses {
+			if !yield(lossItem(l)) {
+				return
+			}
 		}
 		for _, n := range s.namespaces {
 			if !yield(namespaceItem(n)) {
@@ -139,10 +145,15 @@ func (s *State) headerItem(version uint32) *pb.SnapshotItem {
 		Deletions: s.deletions, Cluster: idBytes(s.cluster), Rebalance: uint64(s.rebalance), Access: idBytes(s.accessToken),
 		Vnode: uint32(s.vnode), Depth: uint32(s.depth), Table: numbers[uint32](s.table), Bucket: bucketToPB(s.bucket),
 	}
-	for _, l := range s.losses {
+	losses, _ := s.splitLosses()
+	for _, l := range losses {
 		h.Losses = append(h.Losses, lossToPB(l))
 	}
 	return &pb.SnapshotItem{Item: &pb.SnapshotItem_Header{Header: h}}
+}
+
+func lossItem(l Loss) *pb.SnapshotItem {
+	return &pb.SnapshotItem{Item: &pb.SnapshotItem_Loss{Loss: lossToPB(l)}}
 }
 
 func namespaceItem(n Namespace) *pb.SnapshotItem {

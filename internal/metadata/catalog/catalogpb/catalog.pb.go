@@ -213,6 +213,7 @@ type Command struct {
 	//	*Command_ReleaseReplicas
 	//	*Command_DateObjects
 	//	*Command_ForgetObjects
+	//	*Command_ForgetNode
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -514,6 +515,15 @@ func (x *Command) GetForgetObjects() *ForgetObjects {
 	return nil
 }
 
+func (x *Command) GetForgetNode() *ForgetNode {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ForgetNode); ok {
+			return x.ForgetNode
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -637,6 +647,10 @@ type Command_ForgetObjects struct {
 	ForgetObjects *ForgetObjects `protobuf:"bytes,29,opt,name=forget_objects,json=forgetObjects,proto3,oneof"`
 }
 
+type Command_ForgetNode struct {
+	ForgetNode *ForgetNode `protobuf:"bytes,30,opt,name=forget_node,json=forgetNode,proto3,oneof"`
+}
+
 func (*Command_CreateTopic) isCommand_Command() {}
 
 func (*Command_AlterTopic) isCommand_Command() {}
@@ -692,6 +706,8 @@ func (*Command_ReleaseReplicas) isCommand_Command() {}
 func (*Command_DateObjects) isCommand_Command() {}
 
 func (*Command_ForgetObjects) isCommand_Command() {}
+
+func (*Command_ForgetNode) isCommand_Command() {}
 
 // SnapshotChunk is one part of a snapshot: its zero-based index and a run of consecutive items.
 type SnapshotChunk struct {
@@ -764,6 +780,7 @@ type SnapshotItem struct {
 	//	*SnapshotItem_Node
 	//	*SnapshotItem_Access
 	//	*SnapshotItem_RetiredObject
+	//	*SnapshotItem_Loss
 	Item          isSnapshotItem_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -905,6 +922,15 @@ func (x *SnapshotItem) GetRetiredObject() *RetiredObject {
 	return nil
 }
 
+func (x *SnapshotItem) GetLoss() *Loss {
+	if x != nil {
+		if x, ok := x.Item.(*SnapshotItem_Loss); ok {
+			return x.Loss
+		}
+	}
+	return nil
+}
+
 type isSnapshotItem_Item interface {
 	isSnapshotItem_Item()
 }
@@ -956,6 +982,11 @@ type SnapshotItem_RetiredObject struct {
 	RetiredObject *RetiredObject `protobuf:"bytes,11,opt,name=retired_object,json=retiredObject,proto3,oneof"`
 }
 
+type SnapshotItem_Loss struct {
+	// Since version 9: a loss after the first 1,000, which are in the header.
+	Loss *Loss `protobuf:"bytes,15,opt,name=loss,proto3,oneof"`
+}
+
 func (*SnapshotItem_Header) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_Namespace) isSnapshotItem_Item() {}
@@ -977,6 +1008,8 @@ func (*SnapshotItem_Node) isSnapshotItem_Item() {}
 func (*SnapshotItem_Access) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_RetiredObject) isSnapshotItem_Item() {}
+
+func (*SnapshotItem_Loss) isSnapshotItem_Item() {}
 
 // SnapshotHeader is the first item of a snapshot.
 type SnapshotHeader struct {
@@ -2521,6 +2554,51 @@ func (x *NoteLoss) GetLoss() *Loss {
 	return nil
 }
 
+// ForgetNode deletes the entry of a lost node. Its store stays in the list of losses.
+type ForgetNode struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Store         []byte                 `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForgetNode) Reset() {
+	*x = ForgetNode{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForgetNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForgetNode) ProtoMessage() {}
+
+func (x *ForgetNode) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForgetNode.ProtoReflect.Descriptor instead.
+func (*ForgetNode) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *ForgetNode) GetStore() []byte {
+	if x != nil {
+		return x.Store
+	}
+	return nil
+}
+
 type Loss struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Store   []byte                 `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
@@ -2535,7 +2613,7 @@ type Loss struct {
 
 func (x *Loss) Reset() {
 	*x = Loss{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[26]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2547,7 +2625,7 @@ func (x *Loss) String() string {
 func (*Loss) ProtoMessage() {}
 
 func (x *Loss) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[26]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2560,7 +2638,7 @@ func (x *Loss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Loss.ProtoReflect.Descriptor instead.
 func (*Loss) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{26}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Loss) GetStore() []byte {
@@ -2604,7 +2682,7 @@ type AssignReplicas struct {
 
 func (x *AssignReplicas) Reset() {
 	*x = AssignReplicas{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[27]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2616,7 +2694,7 @@ func (x *AssignReplicas) String() string {
 func (*AssignReplicas) ProtoMessage() {}
 
 func (x *AssignReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[27]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2629,7 +2707,7 @@ func (x *AssignReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignReplicas.ProtoReflect.Descriptor instead.
 func (*AssignReplicas) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{27}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AssignReplicas) GetTopic() []byte {
@@ -2679,7 +2757,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[28]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2691,7 +2769,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[28]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2704,7 +2782,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{28}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Trim) GetTopic() []byte {
@@ -2746,7 +2824,7 @@ type RaiseFloors struct {
 
 func (x *RaiseFloors) Reset() {
 	*x = RaiseFloors{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2758,7 +2836,7 @@ func (x *RaiseFloors) String() string {
 func (*RaiseFloors) ProtoMessage() {}
 
 func (x *RaiseFloors) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2771,7 +2849,7 @@ func (x *RaiseFloors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFloors.ProtoReflect.Descriptor instead.
 func (*RaiseFloors) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{29}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RaiseFloors) GetTopic() []byte {
@@ -2799,7 +2877,7 @@ type RangeFloor struct {
 
 func (x *RangeFloor) Reset() {
 	*x = RangeFloor{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2811,7 +2889,7 @@ func (x *RangeFloor) String() string {
 func (*RangeFloor) ProtoMessage() {}
 
 func (x *RangeFloor) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2824,7 +2902,7 @@ func (x *RangeFloor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeFloor.ProtoReflect.Descriptor instead.
 func (*RangeFloor) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{30}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RangeFloor) GetRange() uint64 {
@@ -2857,7 +2935,7 @@ type ConfirmRetired struct {
 
 func (x *ConfirmRetired) Reset() {
 	*x = ConfirmRetired{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2869,7 +2947,7 @@ func (x *ConfirmRetired) String() string {
 func (*ConfirmRetired) ProtoMessage() {}
 
 func (x *ConfirmRetired) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2882,7 +2960,7 @@ func (x *ConfirmRetired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRetired.ProtoReflect.Descriptor instead.
 func (*ConfirmRetired) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{31}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ConfirmRetired) GetRetired() []*Retired {
@@ -2903,7 +2981,7 @@ type Namespace struct {
 
 func (x *Namespace) Reset() {
 	*x = Namespace{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2915,7 +2993,7 @@ func (x *Namespace) String() string {
 func (*Namespace) ProtoMessage() {}
 
 func (x *Namespace) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2928,7 +3006,7 @@ func (x *Namespace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Namespace.ProtoReflect.Descriptor instead.
 func (*Namespace) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{32}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Namespace) GetTenant() string {
@@ -2968,7 +3046,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2980,7 +3058,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2993,7 +3071,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{33}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Node) GetStore() []byte {
@@ -3083,7 +3161,7 @@ type Attribute struct {
 
 func (x *Attribute) Reset() {
 	*x = Attribute{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3095,7 +3173,7 @@ func (x *Attribute) String() string {
 func (*Attribute) ProtoMessage() {}
 
 func (x *Attribute) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3108,7 +3186,7 @@ func (x *Attribute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attribute.ProtoReflect.Descriptor instead.
 func (*Attribute) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{34}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Attribute) GetName() string {
@@ -3136,7 +3214,7 @@ type Name struct {
 
 func (x *Name) Reset() {
 	*x = Name{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3148,7 +3226,7 @@ func (x *Name) String() string {
 func (*Name) ProtoMessage() {}
 
 func (x *Name) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3161,7 +3239,7 @@ func (x *Name) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Name.ProtoReflect.Descriptor instead.
 func (*Name) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{35}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Name) GetTenant() string {
@@ -3220,7 +3298,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3232,7 +3310,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3245,7 +3323,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{36}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Settings) GetAck() Ack {
@@ -3398,7 +3476,7 @@ type Owner struct {
 
 func (x *Owner) Reset() {
 	*x = Owner{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3410,7 +3488,7 @@ func (x *Owner) String() string {
 func (*Owner) ProtoMessage() {}
 
 func (x *Owner) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3423,7 +3501,7 @@ func (x *Owner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Owner.ProtoReflect.Descriptor instead.
 func (*Owner) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{37}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Owner) GetStore() []byte {
@@ -3458,7 +3536,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3470,7 +3548,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3483,7 +3561,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{38}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Topic) GetId() []byte {
@@ -3571,7 +3649,7 @@ type Range struct {
 
 func (x *Range) Reset() {
 	*x = Range{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3583,7 +3661,7 @@ func (x *Range) String() string {
 func (*Range) ProtoMessage() {}
 
 func (x *Range) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3596,7 +3674,7 @@ func (x *Range) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Range.ProtoReflect.Descriptor instead.
 func (*Range) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{39}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Range) GetId() uint64 {
@@ -3721,7 +3799,7 @@ type OpenSegment struct {
 
 func (x *OpenSegment) Reset() {
 	*x = OpenSegment{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3733,7 +3811,7 @@ func (x *OpenSegment) String() string {
 func (*OpenSegment) ProtoMessage() {}
 
 func (x *OpenSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3746,7 +3824,7 @@ func (x *OpenSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSegment.ProtoReflect.Descriptor instead.
 func (*OpenSegment) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{40}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *OpenSegment) GetId() uint64 {
@@ -3810,7 +3888,7 @@ type SealedSegment struct {
 
 func (x *SealedSegment) Reset() {
 	*x = SealedSegment{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3822,7 +3900,7 @@ func (x *SealedSegment) String() string {
 func (*SealedSegment) ProtoMessage() {}
 
 func (x *SealedSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3835,7 +3913,7 @@ func (x *SealedSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedSegment.ProtoReflect.Descriptor instead.
 func (*SealedSegment) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{41}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SealedSegment) GetOpened() *OpenSegment {
@@ -3872,7 +3950,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3884,7 +3962,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3897,7 +3975,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{42}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Seal) GetEnd() uint64 {
@@ -3947,7 +4025,7 @@ type Retired struct {
 
 func (x *Retired) Reset() {
 	*x = Retired{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3959,7 +4037,7 @@ func (x *Retired) String() string {
 func (*Retired) ProtoMessage() {}
 
 func (x *Retired) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3972,7 +4050,7 @@ func (x *Retired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retired.ProtoReflect.Descriptor instead.
 func (*Retired) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{43}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Retired) GetSegment() uint64 {
@@ -4008,7 +4086,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4020,7 +4098,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4033,7 +4111,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{44}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Tombstone) GetId() []byte {
@@ -4072,7 +4150,7 @@ type Bucket struct {
 
 func (x *Bucket) Reset() {
 	*x = Bucket{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4084,7 +4162,7 @@ func (x *Bucket) String() string {
 func (*Bucket) ProtoMessage() {}
 
 func (x *Bucket) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4097,7 +4175,7 @@ func (x *Bucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bucket.ProtoReflect.Descriptor instead.
 func (*Bucket) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{45}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Bucket) GetLocation() string {
@@ -4152,7 +4230,7 @@ type PutBucket struct {
 
 func (x *PutBucket) Reset() {
 	*x = PutBucket{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4164,7 +4242,7 @@ func (x *PutBucket) String() string {
 func (*PutBucket) ProtoMessage() {}
 
 func (x *PutBucket) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4177,7 +4255,7 @@ func (x *PutBucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBucket.ProtoReflect.Descriptor instead.
 func (*PutBucket) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{46}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *PutBucket) GetBucket() *Bucket {
@@ -4206,7 +4284,7 @@ type ObjectId struct {
 
 func (x *ObjectId) Reset() {
 	*x = ObjectId{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4218,7 +4296,7 @@ func (x *ObjectId) String() string {
 func (*ObjectId) ProtoMessage() {}
 
 func (x *ObjectId) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4231,7 +4309,7 @@ func (x *ObjectId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectId.ProtoReflect.Descriptor instead.
 func (*ObjectId) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{47}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ObjectId) GetOwner() []byte {
@@ -4267,7 +4345,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4279,7 +4357,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4292,7 +4370,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{48}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Object) GetId() *ObjectId {
@@ -4329,7 +4407,7 @@ type RetiredObject struct {
 
 func (x *RetiredObject) Reset() {
 	*x = RetiredObject{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4341,7 +4419,7 @@ func (x *RetiredObject) String() string {
 func (*RetiredObject) ProtoMessage() {}
 
 func (x *RetiredObject) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4354,7 +4432,7 @@ func (x *RetiredObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetiredObject.ProtoReflect.Descriptor instead.
 func (*RetiredObject) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{49}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RetiredObject) GetId() *ObjectId {
@@ -4391,7 +4469,7 @@ type BeginUpload struct {
 
 func (x *BeginUpload) Reset() {
 	*x = BeginUpload{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4403,7 +4481,7 @@ func (x *BeginUpload) String() string {
 func (*BeginUpload) ProtoMessage() {}
 
 func (x *BeginUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4416,7 +4494,7 @@ func (x *BeginUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginUpload.ProtoReflect.Descriptor instead.
 func (*BeginUpload) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{50}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *BeginUpload) GetTopic() []byte {
@@ -4458,7 +4536,7 @@ type CommitUpload struct {
 
 func (x *CommitUpload) Reset() {
 	*x = CommitUpload{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4470,7 +4548,7 @@ func (x *CommitUpload) String() string {
 func (*CommitUpload) ProtoMessage() {}
 
 func (x *CommitUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4483,7 +4561,7 @@ func (x *CommitUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitUpload.ProtoReflect.Descriptor instead.
 func (*CommitUpload) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{51}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *CommitUpload) GetTopic() []byte {
@@ -4519,7 +4597,7 @@ type ReleaseReplicas struct {
 
 func (x *ReleaseReplicas) Reset() {
 	*x = ReleaseReplicas{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4531,7 +4609,7 @@ func (x *ReleaseReplicas) String() string {
 func (*ReleaseReplicas) ProtoMessage() {}
 
 func (x *ReleaseReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4544,7 +4622,7 @@ func (x *ReleaseReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseReplicas.ProtoReflect.Descriptor instead.
 func (*ReleaseReplicas) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{52}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ReleaseReplicas) GetTopic() []byte {
@@ -4587,7 +4665,7 @@ type DateObjects struct {
 
 func (x *DateObjects) Reset() {
 	*x = DateObjects{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4599,7 +4677,7 @@ func (x *DateObjects) String() string {
 func (*DateObjects) ProtoMessage() {}
 
 func (x *DateObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4612,7 +4690,7 @@ func (x *DateObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DateObjects.ProtoReflect.Descriptor instead.
 func (*DateObjects) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{53}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DateObjects) GetVnode() uint32 {
@@ -4647,7 +4725,7 @@ type ForgetObjects struct {
 
 func (x *ForgetObjects) Reset() {
 	*x = ForgetObjects{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4659,7 +4737,7 @@ func (x *ForgetObjects) String() string {
 func (*ForgetObjects) ProtoMessage() {}
 
 func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4672,7 +4750,7 @@ func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetObjects.ProtoReflect.Descriptor instead.
 func (*ForgetObjects) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{54}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ForgetObjects) GetVnode() uint32 {
@@ -4693,7 +4771,7 @@ var File_quire_catalog_v1_catalog_proto protoreflect.FileDescriptor
 
 const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\n" +
-	"\x1equire/catalog/v1/catalog.proto\x12\x10quire.catalog.v1\"\xa6\x0e\n" +
+	"\x1equire/catalog/v1/catalog.proto\x12\x10quire.catalog.v1\"\xe7\x0e\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12B\n" +
 	"\fcreate_topic\x18\x02 \x01(\v2\x1d.quire.catalog.v1.CreateTopicH\x00R\vcreateTopic\x12?\n" +
@@ -4731,11 +4809,13 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\rcommit_upload\x18\x1a \x01(\v2\x1e.quire.catalog.v1.CommitUploadH\x00R\fcommitUpload\x12N\n" +
 	"\x10release_replicas\x18\x1b \x01(\v2!.quire.catalog.v1.ReleaseReplicasH\x00R\x0freleaseReplicas\x12B\n" +
 	"\fdate_objects\x18\x1c \x01(\v2\x1d.quire.catalog.v1.DateObjectsH\x00R\vdateObjects\x12H\n" +
-	"\x0eforget_objects\x18\x1d \x01(\v2\x1f.quire.catalog.v1.ForgetObjectsH\x00R\rforgetObjectsB\t\n" +
+	"\x0eforget_objects\x18\x1d \x01(\v2\x1f.quire.catalog.v1.ForgetObjectsH\x00R\rforgetObjects\x12?\n" +
+	"\vforget_node\x18\x1e \x01(\v2\x1c.quire.catalog.v1.ForgetNodeH\x00R\n" +
+	"forgetNodeB\t\n" +
 	"\acommand\"[\n" +
 	"\rSnapshotChunk\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x124\n" +
-	"\x05items\x18\x02 \x03(\v2\x1e.quire.catalog.v1.SnapshotItemR\x05items\"\x8a\x05\n" +
+	"\x05items\x18\x02 \x03(\v2\x1e.quire.catalog.v1.SnapshotItemR\x05items\"\xb8\x05\n" +
 	"\fSnapshotItem\x12:\n" +
 	"\x06header\x18\x01 \x01(\v2 .quire.catalog.v1.SnapshotHeaderH\x00R\x06header\x12;\n" +
 	"\tnamespace\x18\x02 \x01(\v2\x1b.quire.catalog.v1.NamespaceH\x00R\tnamespace\x12/\n" +
@@ -4748,7 +4828,8 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x04node\x18\t \x01(\v2\x16.quire.catalog.v1.NodeH\x00R\x04node\x122\n" +
 	"\x06access\x18\n" +
 	" \x01(\v2\x18.quire.catalog.v1.AccessH\x00R\x06access\x12H\n" +
-	"\x0eretired_object\x18\v \x01(\v2\x1f.quire.catalog.v1.RetiredObjectH\x00R\rretiredObjectB\x06\n" +
+	"\x0eretired_object\x18\v \x01(\v2\x1f.quire.catalog.v1.RetiredObjectH\x00R\rretiredObject\x12,\n" +
+	"\x04loss\x18\x0f \x01(\v2\x16.quire.catalog.v1.LossH\x00R\x04lossB\x06\n" +
 	"\x04item\"\xfe\x02\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
@@ -4867,7 +4948,10 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\bNoteLoss\x12\x14\n" +
 	"\x05vnode\x18\x01 \x01(\rR\x05vnode\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\rR\x06before\x12*\n" +
-	"\x04loss\x18\x03 \x01(\v2\x16.quire.catalog.v1.LossR\x04loss\"f\n" +
+	"\x04loss\x18\x03 \x01(\v2\x16.quire.catalog.v1.LossR\x04loss\"\"\n" +
+	"\n" +
+	"ForgetNode\x12\x14\n" +
+	"\x05store\x18\x01 \x01(\fR\x05store\"f\n" +
 	"\x04Loss\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\fR\x05store\x12\x18\n" +
 	"\aprocess\x18\x02 \x01(\fR\aprocess\x12\x1a\n" +
@@ -5084,7 +5168,7 @@ func file_quire_catalog_v1_catalog_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_catalog_v1_catalog_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
+var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
 var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(TopicType)(0),          // 0: quire.catalog.v1.TopicType
 	(Ack)(0),                // 1: quire.catalog.v1.Ack
@@ -5115,35 +5199,36 @@ var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(*AddVnodes)(nil),       // 26: quire.catalog.v1.AddVnodes
 	(*SplitVnode)(nil),      // 27: quire.catalog.v1.SplitVnode
 	(*NoteLoss)(nil),        // 28: quire.catalog.v1.NoteLoss
-	(*Loss)(nil),            // 29: quire.catalog.v1.Loss
-	(*AssignReplicas)(nil),  // 30: quire.catalog.v1.AssignReplicas
-	(*Trim)(nil),            // 31: quire.catalog.v1.Trim
-	(*RaiseFloors)(nil),     // 32: quire.catalog.v1.RaiseFloors
-	(*RangeFloor)(nil),      // 33: quire.catalog.v1.RangeFloor
-	(*ConfirmRetired)(nil),  // 34: quire.catalog.v1.ConfirmRetired
-	(*Namespace)(nil),       // 35: quire.catalog.v1.Namespace
-	(*Node)(nil),            // 36: quire.catalog.v1.Node
-	(*Attribute)(nil),       // 37: quire.catalog.v1.Attribute
-	(*Name)(nil),            // 38: quire.catalog.v1.Name
-	(*Settings)(nil),        // 39: quire.catalog.v1.Settings
-	(*Owner)(nil),           // 40: quire.catalog.v1.Owner
-	(*Topic)(nil),           // 41: quire.catalog.v1.Topic
-	(*Range)(nil),           // 42: quire.catalog.v1.Range
-	(*OpenSegment)(nil),     // 43: quire.catalog.v1.OpenSegment
-	(*SealedSegment)(nil),   // 44: quire.catalog.v1.SealedSegment
-	(*Seal)(nil),            // 45: quire.catalog.v1.Seal
-	(*Retired)(nil),         // 46: quire.catalog.v1.Retired
-	(*Tombstone)(nil),       // 47: quire.catalog.v1.Tombstone
-	(*Bucket)(nil),          // 48: quire.catalog.v1.Bucket
-	(*PutBucket)(nil),       // 49: quire.catalog.v1.PutBucket
-	(*ObjectId)(nil),        // 50: quire.catalog.v1.ObjectId
-	(*Object)(nil),          // 51: quire.catalog.v1.Object
-	(*RetiredObject)(nil),   // 52: quire.catalog.v1.RetiredObject
-	(*BeginUpload)(nil),     // 53: quire.catalog.v1.BeginUpload
-	(*CommitUpload)(nil),    // 54: quire.catalog.v1.CommitUpload
-	(*ReleaseReplicas)(nil), // 55: quire.catalog.v1.ReleaseReplicas
-	(*DateObjects)(nil),     // 56: quire.catalog.v1.DateObjects
-	(*ForgetObjects)(nil),   // 57: quire.catalog.v1.ForgetObjects
+	(*ForgetNode)(nil),      // 29: quire.catalog.v1.ForgetNode
+	(*Loss)(nil),            // 30: quire.catalog.v1.Loss
+	(*AssignReplicas)(nil),  // 31: quire.catalog.v1.AssignReplicas
+	(*Trim)(nil),            // 32: quire.catalog.v1.Trim
+	(*RaiseFloors)(nil),     // 33: quire.catalog.v1.RaiseFloors
+	(*RangeFloor)(nil),      // 34: quire.catalog.v1.RangeFloor
+	(*ConfirmRetired)(nil),  // 35: quire.catalog.v1.ConfirmRetired
+	(*Namespace)(nil),       // 36: quire.catalog.v1.Namespace
+	(*Node)(nil),            // 37: quire.catalog.v1.Node
+	(*Attribute)(nil),       // 38: quire.catalog.v1.Attribute
+	(*Name)(nil),            // 39: quire.catalog.v1.Name
+	(*Settings)(nil),        // 40: quire.catalog.v1.Settings
+	(*Owner)(nil),           // 41: quire.catalog.v1.Owner
+	(*Topic)(nil),           // 42: quire.catalog.v1.Topic
+	(*Range)(nil),           // 43: quire.catalog.v1.Range
+	(*OpenSegment)(nil),     // 44: quire.catalog.v1.OpenSegment
+	(*SealedSegment)(nil),   // 45: quire.catalog.v1.SealedSegment
+	(*Seal)(nil),            // 46: quire.catalog.v1.Seal
+	(*Retired)(nil),         // 47: quire.catalog.v1.Retired
+	(*Tombstone)(nil),       // 48: quire.catalog.v1.Tombstone
+	(*Bucket)(nil),          // 49: quire.catalog.v1.Bucket
+	(*PutBucket)(nil),       // 50: quire.catalog.v1.PutBucket
+	(*ObjectId)(nil),        // 51: quire.catalog.v1.ObjectId
+	(*Object)(nil),          // 52: quire.catalog.v1.Object
+	(*RetiredObject)(nil),   // 53: quire.catalog.v1.RetiredObject
+	(*BeginUpload)(nil),     // 54: quire.catalog.v1.BeginUpload
+	(*CommitUpload)(nil),    // 55: quire.catalog.v1.CommitUpload
+	(*ReleaseReplicas)(nil), // 56: quire.catalog.v1.ReleaseReplicas
+	(*DateObjects)(nil),     // 57: quire.catalog.v1.DateObjects
+	(*ForgetObjects)(nil),   // 58: quire.catalog.v1.ForgetObjects
 }
 var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	8,  // 0: quire.catalog.v1.Command.create_topic:type_name -> quire.catalog.v1.CreateTopic
@@ -5151,14 +5236,14 @@ var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	10, // 2: quire.catalog.v1.Command.delete_topic:type_name -> quire.catalog.v1.DeleteTopic
 	11, // 3: quire.catalog.v1.Command.grant:type_name -> quire.catalog.v1.Grant
 	12, // 4: quire.catalog.v1.Command.roll:type_name -> quire.catalog.v1.Roll
-	31, // 5: quire.catalog.v1.Command.trim:type_name -> quire.catalog.v1.Trim
-	34, // 6: quire.catalog.v1.Command.confirm_retired:type_name -> quire.catalog.v1.ConfirmRetired
+	32, // 5: quire.catalog.v1.Command.trim:type_name -> quire.catalog.v1.Trim
+	35, // 6: quire.catalog.v1.Command.confirm_retired:type_name -> quire.catalog.v1.ConfirmRetired
 	14, // 7: quire.catalog.v1.Command.split:type_name -> quire.catalog.v1.Split
 	15, // 8: quire.catalog.v1.Command.merge:type_name -> quire.catalog.v1.Merge
 	16, // 9: quire.catalog.v1.Command.open_session:type_name -> quire.catalog.v1.OpenSession
 	17, // 10: quire.catalog.v1.Command.found_cluster:type_name -> quire.catalog.v1.FoundCluster
 	18, // 11: quire.catalog.v1.Command.put_node:type_name -> quire.catalog.v1.PutNode
-	30, // 12: quire.catalog.v1.Command.assign_replicas:type_name -> quire.catalog.v1.AssignReplicas
+	31, // 12: quire.catalog.v1.Command.assign_replicas:type_name -> quire.catalog.v1.AssignReplicas
 	19, // 13: quire.catalog.v1.Command.remove_node:type_name -> quire.catalog.v1.RemoveNode
 	20, // 14: quire.catalog.v1.Command.drain_node:type_name -> quire.catalog.v1.DrainNode
 	21, // 15: quire.catalog.v1.Command.rebalance:type_name -> quire.catalog.v1.Rebalance
@@ -5167,70 +5252,72 @@ var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	26, // 18: quire.catalog.v1.Command.add_vnodes:type_name -> quire.catalog.v1.AddVnodes
 	27, // 19: quire.catalog.v1.Command.split_vnode:type_name -> quire.catalog.v1.SplitVnode
 	28, // 20: quire.catalog.v1.Command.note_loss:type_name -> quire.catalog.v1.NoteLoss
-	32, // 21: quire.catalog.v1.Command.raise_floors:type_name -> quire.catalog.v1.RaiseFloors
-	49, // 22: quire.catalog.v1.Command.put_bucket:type_name -> quire.catalog.v1.PutBucket
-	53, // 23: quire.catalog.v1.Command.begin_upload:type_name -> quire.catalog.v1.BeginUpload
-	54, // 24: quire.catalog.v1.Command.commit_upload:type_name -> quire.catalog.v1.CommitUpload
-	55, // 25: quire.catalog.v1.Command.release_replicas:type_name -> quire.catalog.v1.ReleaseReplicas
-	56, // 26: quire.catalog.v1.Command.date_objects:type_name -> quire.catalog.v1.DateObjects
-	57, // 27: quire.catalog.v1.Command.forget_objects:type_name -> quire.catalog.v1.ForgetObjects
-	5,  // 28: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
-	6,  // 29: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
-	35, // 30: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
-	41, // 31: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
-	42, // 32: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
-	44, // 33: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
-	46, // 34: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
-	47, // 35: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
-	7,  // 36: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
-	36, // 37: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
-	25, // 38: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
-	52, // 39: quire.catalog.v1.SnapshotItem.retired_object:type_name -> quire.catalog.v1.RetiredObject
-	29, // 40: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
-	48, // 41: quire.catalog.v1.SnapshotHeader.bucket:type_name -> quire.catalog.v1.Bucket
-	38, // 42: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
-	0,  // 43: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
-	39, // 44: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
-	40, // 45: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
-	39, // 46: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
-	45, // 47: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
-	40, // 48: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
-	45, // 49: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
-	45, // 50: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
-	13, // 51: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
-	13, // 52: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
-	13, // 53: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
-	36, // 54: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
-	23, // 55: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
-	25, // 56: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
-	29, // 57: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
-	33, // 58: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
-	46, // 59: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
-	37, // 60: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
-	1,  // 61: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
-	2,  // 62: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
-	38, // 63: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
-	0,  // 64: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
-	39, // 65: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
-	40, // 66: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
-	43, // 67: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
-	43, // 68: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
-	45, // 69: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
-	51, // 70: quire.catalog.v1.SealedSegment.object:type_name -> quire.catalog.v1.Object
-	38, // 71: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
-	48, // 72: quire.catalog.v1.PutBucket.bucket:type_name -> quire.catalog.v1.Bucket
-	50, // 73: quire.catalog.v1.Object.id:type_name -> quire.catalog.v1.ObjectId
-	50, // 74: quire.catalog.v1.RetiredObject.id:type_name -> quire.catalog.v1.ObjectId
-	50, // 75: quire.catalog.v1.BeginUpload.object:type_name -> quire.catalog.v1.ObjectId
-	51, // 76: quire.catalog.v1.CommitUpload.object:type_name -> quire.catalog.v1.Object
-	50, // 77: quire.catalog.v1.ReleaseReplicas.object:type_name -> quire.catalog.v1.ObjectId
-	50, // 78: quire.catalog.v1.DateObjects.objects:type_name -> quire.catalog.v1.ObjectId
-	50, // 79: quire.catalog.v1.ForgetObjects.objects:type_name -> quire.catalog.v1.ObjectId
-	80, // [80:80] is the sub-list for method output_type
-	80, // [80:80] is the sub-list for method input_type
-	80, // [80:80] is the sub-list for extension type_name
-	80, // [80:80] is the sub-list for extension extendee
-	0,  // [0:80] is the sub-list for field type_name
+	33, // 21: quire.catalog.v1.Command.raise_floors:type_name -> quire.catalog.v1.RaiseFloors
+	50, // 22: quire.catalog.v1.Command.put_bucket:type_name -> quire.catalog.v1.PutBucket
+	54, // 23: quire.catalog.v1.Command.begin_upload:type_name -> quire.catalog.v1.BeginUpload
+	55, // 24: quire.catalog.v1.Command.commit_upload:type_name -> quire.catalog.v1.CommitUpload
+	56, // 25: quire.catalog.v1.Command.release_replicas:type_name -> quire.catalog.v1.ReleaseReplicas
+	57, // 26: quire.catalog.v1.Command.date_objects:type_name -> quire.catalog.v1.DateObjects
+	58, // 27: quire.catalog.v1.Command.forget_objects:type_name -> quire.catalog.v1.ForgetObjects
+	29, // 28: quire.catalog.v1.Command.forget_node:type_name -> quire.catalog.v1.ForgetNode
+	5,  // 29: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
+	6,  // 30: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
+	36, // 31: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
+	42, // 32: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
+	43, // 33: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
+	45, // 34: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
+	47, // 35: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
+	48, // 36: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
+	7,  // 37: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
+	37, // 38: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
+	25, // 39: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
+	53, // 40: quire.catalog.v1.SnapshotItem.retired_object:type_name -> quire.catalog.v1.RetiredObject
+	30, // 41: quire.catalog.v1.SnapshotItem.loss:type_name -> quire.catalog.v1.Loss
+	30, // 42: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
+	49, // 43: quire.catalog.v1.SnapshotHeader.bucket:type_name -> quire.catalog.v1.Bucket
+	39, // 44: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
+	0,  // 45: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
+	40, // 46: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
+	41, // 47: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
+	40, // 48: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
+	46, // 49: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
+	41, // 50: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
+	46, // 51: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
+	46, // 52: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
+	13, // 53: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
+	13, // 54: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
+	13, // 55: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
+	37, // 56: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
+	23, // 57: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
+	25, // 58: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
+	30, // 59: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
+	34, // 60: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
+	47, // 61: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
+	38, // 62: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
+	1,  // 63: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
+	2,  // 64: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
+	39, // 65: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
+	0,  // 66: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
+	40, // 67: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
+	41, // 68: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
+	44, // 69: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
+	44, // 70: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
+	46, // 71: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
+	52, // 72: quire.catalog.v1.SealedSegment.object:type_name -> quire.catalog.v1.Object
+	39, // 73: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
+	49, // 74: quire.catalog.v1.PutBucket.bucket:type_name -> quire.catalog.v1.Bucket
+	51, // 75: quire.catalog.v1.Object.id:type_name -> quire.catalog.v1.ObjectId
+	51, // 76: quire.catalog.v1.RetiredObject.id:type_name -> quire.catalog.v1.ObjectId
+	51, // 77: quire.catalog.v1.BeginUpload.object:type_name -> quire.catalog.v1.ObjectId
+	52, // 78: quire.catalog.v1.CommitUpload.object:type_name -> quire.catalog.v1.Object
+	51, // 79: quire.catalog.v1.ReleaseReplicas.object:type_name -> quire.catalog.v1.ObjectId
+	51, // 80: quire.catalog.v1.DateObjects.objects:type_name -> quire.catalog.v1.ObjectId
+	51, // 81: quire.catalog.v1.ForgetObjects.objects:type_name -> quire.catalog.v1.ObjectId
+	82, // [82:82] is the sub-list for method output_type
+	82, // [82:82] is the sub-list for method input_type
+	82, // [82:82] is the sub-list for extension type_name
+	82, // [82:82] is the sub-list for extension extendee
+	0,  // [0:82] is the sub-list for field type_name
 }
 
 func init() { file_quire_catalog_v1_catalog_proto_init() }
@@ -5267,6 +5354,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 		(*Command_ReleaseReplicas)(nil),
 		(*Command_DateObjects)(nil),
 		(*Command_ForgetObjects)(nil),
+		(*Command_ForgetNode)(nil),
 	}
 	file_quire_catalog_v1_catalog_proto_msgTypes[2].OneofWrappers = []any{
 		(*SnapshotItem_Header)(nil),
@@ -5280,6 +5368,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 		(*SnapshotItem_Node)(nil),
 		(*SnapshotItem_Access)(nil),
 		(*SnapshotItem_RetiredObject)(nil),
+		(*SnapshotItem_Loss)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -5287,7 +5376,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_catalog_v1_catalog_proto_rawDesc), len(file_quire_catalog_v1_catalog_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   55,
+			NumMessages:   56,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
