@@ -2,8 +2,12 @@ package outbox
 
 import (
 	"cmp"
+	"encoding/binary"
 	"fmt"
+	"math"
 
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/varint"
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
@@ -23,4 +27,40 @@ func (id ID) Compare(other ID) int {
 
 func (id ID) String() string {
 	return fmt.Sprintf("%d.%d.%d", id.Version.Epoch, id.Version.Offset, id.Index)
+}
+
+// appendID appends the encoding of an ID relative to a base.
+func appendID(b []byte, id, base ID) []byte {
+	b = varint.AppendDifference(b, uint64(id.Version.Epoch), uint64(base.Version.Epoch))
+	b = varint.AppendDifference(b, uint64(id.Version.Offset), uint64(base.Version.Offset))
+	return binary.AppendUvarint(b, uint64(id.Index))
+}
+
+func takeID(in *varint.Scanner, base ID) (id ID) {
+	id.Version.Epoch = ident.Epoch(in.Difference(uint64(base.Version.Epoch)))
+	id.Version.Offset = ident.Offset(in.Difference(uint64(base.Version.Offset)))
+	index := in.Uvarint()
+	if index >= MaxEffects {
+		fail(in)
+	}
+	id.Index = uint32(index)
+	return id
+}
+
+func appendIDs(b []byte, list []ID) []byte {
+	b = binary.AppendUvarint(b, uint64(len(list)))
+	var previous ID
+	for _, id := range list {
+		b, previous = appendID(b, id, previous), id
+	}
+	return b
+}
+
+func takeIDs(in *varint.Scanner) (list []ID) {
+	var previous ID
+	for range takeCount(in, math.MaxInt) {
+		previous = takeID(in, previous)
+		list = append(list, previous)
+	}
+	return list
 }
