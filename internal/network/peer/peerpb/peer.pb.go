@@ -375,8 +375,10 @@ type WriteKeyRequest struct {
 	// The remaining fields, and further values of change, are used only in a WriteKeysRequest.
 	ExpireAtUs int64 `protobuf:"varint,16,opt,name=expire_at_us,json=expireAtUs,proto3" json:"expire_at_us,omitempty"`
 	// A set of leader.KeyCondition.
-	Conditions    uint32 `protobuf:"varint,17,opt,name=conditions,proto3" json:"conditions,omitempty"`
-	ReturnOld     bool   `protobuf:"varint,18,opt,name=return_old,json=returnOld,proto3" json:"return_old,omitempty"`
+	Conditions uint32 `protobuf:"varint,17,opt,name=conditions,proto3" json:"conditions,omitempty"`
+	ReturnOld  bool   `protobuf:"varint,18,opt,name=return_old,json=returnOld,proto3" json:"return_old,omitempty"`
+	// Links the operation with the next one into an atomic group. It requires feature level 7.
+	WithNext      bool `protobuf:"varint,19,opt,name=with_next,json=withNext,proto3" json:"with_next,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -533,6 +535,13 @@ func (x *WriteKeyRequest) GetConditions() uint32 {
 func (x *WriteKeyRequest) GetReturnOld() bool {
 	if x != nil {
 		return x.ReturnOld
+	}
+	return false
+}
+
+func (x *WriteKeyRequest) GetWithNext() bool {
+	if x != nil {
+		return x.WithNext
 	}
 	return false
 }
@@ -738,7 +747,9 @@ type ReadKeysResponse struct {
 	// The length of each value. The values are concatenated in the payload of the frame.
 	ValueSizes []uint32 `protobuf:"varint,8,rep,packed,name=value_sizes,json=valueSizes,proto3" json:"value_sizes,omitempty"`
 	// The XXH3 hash of the payload, which the frame's checksum does not cover.
-	PayloadHash   uint64 `protobuf:"fixed64,9,opt,name=payload_hash,json=payloadHash,proto3" json:"payload_hash,omitempty"`
+	PayloadHash uint64 `protobuf:"fixed64,9,opt,name=payload_hash,json=payloadHash,proto3" json:"payload_hash,omitempty"`
+	// Set if all keys were read at the same instant. It is sent only from feature level 7.
+	Snapshot      bool `protobuf:"varint,10,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -827,6 +838,13 @@ func (x *ReadKeysResponse) GetPayloadHash() uint64 {
 		return x.PayloadHash
 	}
 	return 0
+}
+
+func (x *ReadKeysResponse) GetSnapshot() bool {
+	if x != nil {
+		return x.Snapshot
+	}
+	return false
 }
 
 type WriteKeyResponse struct {
@@ -2875,7 +2893,7 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\bappended\x18\x06 \x03(\x04R\bappended\x12\x14\n" +
 	"\x05epoch\x18\a \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06offset\x18\b \x01(\x04R\x06offset\x12&\n" +
-	"\x0fshort_window_us\x18\t \x01(\x03R\rshortWindowUs\"\xe9\x03\n" +
+	"\x0fshort_window_us\x18\t \x01(\x03R\rshortWindowUs\"\x86\x04\n" +
 	"\x0fWriteKeyRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x10\n" +
@@ -2901,7 +2919,8 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"conditions\x18\x11 \x01(\rR\n" +
 	"conditions\x12\x1d\n" +
 	"\n" +
-	"return_old\x18\x12 \x01(\bR\treturnOld\"R\n" +
+	"return_old\x18\x12 \x01(\bR\treturnOld\x12\x1b\n" +
+	"\twith_next\x18\x13 \x01(\bR\bwithNext\"R\n" +
 	"\x10WriteKeysRequest\x12>\n" +
 	"\n" +
 	"operations\x18\x01 \x03(\v2\x1e.quire.peer.v1.WriteKeyRequestR\n" +
@@ -2915,7 +2934,7 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x04keys\x18\x03 \x01(\fR\x04keys\x12\x1b\n" +
 	"\tkey_sizes\x18\x06 \x03(\rR\bkeySizes\x12\x19\n" +
 	"\bno_value\x18\x04 \x03(\bR\anoValue\x12\x18\n" +
-	"\awritten\x18\x05 \x01(\bR\awritten\"\xee\x01\n" +
+	"\awritten\x18\x05 \x01(\bR\awritten\"\x8a\x02\n" +
 	"\x10ReadKeysResponse\x12\x14\n" +
 	"\x05found\x18\x02 \x03(\bR\x05found\x12\x16\n" +
 	"\x06epochs\x18\x03 \x03(\x04R\x06epochs\x12\x18\n" +
@@ -2926,7 +2945,9 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"written_us\x18\a \x03(\x10R\twrittenUs\x12\x1f\n" +
 	"\vvalue_sizes\x18\b \x03(\rR\n" +
 	"valueSizes\x12!\n" +
-	"\fpayload_hash\x18\t \x01(\x06R\vpayloadHash\"\xbf\x02\n" +
+	"\fpayload_hash\x18\t \x01(\x06R\vpayloadHash\x12\x1a\n" +
+	"\bsnapshot\x18\n" +
+	" \x01(\bR\bsnapshot\"\xbf\x02\n" +
 	"\x10WriteKeyResponse\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x10\n" +

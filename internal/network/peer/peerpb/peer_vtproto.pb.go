@@ -236,6 +236,18 @@ func (m *WriteKeyRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.WithNext {
+		i--
+		if m.WithNext {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x98
+	}
 	if m.ReturnOld {
 		i--
 		if m.ReturnOld {
@@ -586,6 +598,16 @@ func (m *ReadKeysResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.Snapshot {
+		i--
+		if m.Snapshot {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x50
 	}
 	if m.PayloadHash != 0 {
 		i -= 8
@@ -2572,6 +2594,9 @@ func (m *WriteKeyRequest) SizeVT() (n int) {
 	if m.ReturnOld {
 		n += 3
 	}
+	if m.WithNext {
+		n += 3
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -2690,6 +2715,9 @@ func (m *ReadKeysResponse) SizeVT() (n int) {
 	}
 	if m.PayloadHash != 0 {
 		n += 9
+	}
+	if m.Snapshot {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4437,6 +4465,26 @@ func (m *WriteKeyRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.ReturnOld = bool(v != 0)
+		case 19:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field WithNext", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.WithNext = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -5472,6 +5520,26 @@ func (m *ReadKeysResponse) UnmarshalVT(dAtA []byte) error {
 			}
 			m.PayloadHash = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
 			iNdEx += 8
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Snapshot", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Snapshot = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
