@@ -42,6 +42,7 @@ const (
 	TypeUsage       // requires feature level 6
 	TypeListClients // requires feature level 6
 	TypeCloseClient // requires feature level 6
+	TypeDeliver     // requires feature level 7
 )
 
 // Request types for nodes that are not in a cluster.
