@@ -28,12 +28,16 @@ type call struct {
 	// conditionFinal indicates that once the condition of this conditional write has failed, it can never hold
 	// again. An earlier attempt that is still in transit therefore cannot succeed later.
 	conditionFinal bool
+	// transaction indicates a commit, which has a retry policy of its own. See canRetryCommit.
+	transaction bool
 	// longPoll indicates that the broker may hold the request until an event occurs.
 	longPoll bool
 	// cancel makes the client send a Cancel frame when the caller's context is done.
 	cancel bool
 	// level is the feature level that the broker must support. See HelloResponse.
 	level uint32
+	// feature, if not empty, names what needs that level, for the error about an older broker.
+	feature string
 	// op describes the call in error messages, for example "opening a producer". Any %s in it is replaced by
 	// topic when an error is built, so that successful calls do not pay for formatting.
 	op, topic string
@@ -106,6 +110,9 @@ func (c *Client) doWithRetries(ctx context.Context, call *call) ([]byte, error) 
 // roundTrip makes a single attempt on cn.
 func (call *call) roundTrip(ctx context.Context, cn *conn) ([]byte, error) {
 	if err := cn.requireLevel(call.level); err != nil {
+		if call.feature != "" {
+			err = status.New(status.NotSupported, "broker at %s is too old to support %s: upgrade it", cn.addrs[0], call.feature)
+		}
 		return nil, err
 	}
 	proto.Reset(call.resp)
@@ -129,6 +136,8 @@ func (call *call) roundTrip(ctx context.Context, cn *conn) ([]byte, error) {
 func (call *call) canRetry(err error) bool {
 	broken, is := asBroken(err)
 	switch {
+	case call.transaction:
+		return call.canRetryCommit(err)
 	case is && isPermanent(broken.cause):
 		return false
 	case !isAmbiguous(err) || call.retries == unlimitedRetries:

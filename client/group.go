@@ -21,7 +21,8 @@ import (
 // Create a Member with [Group.Join] and poll it from one goroutine. Close may be called from any goroutine.
 //
 // Delivery is at least once. Records that were polled but not committed are redelivered if the member closes or
-// dies, or its session expires. Use [Member.RecordID] to detect redeliveries.
+// dies, or its session expires. Effects in [Member.Tx] are applied exactly once. For other effects, use
+// [Member.RecordID] to detect redeliveries.
 type Member struct {
 	c            *Client
 	topic, group string
@@ -48,6 +49,11 @@ type Member struct {
 	uncommitted int
 	polled      polledRecords
 	sizer       pollSizer
+	// tx has the effects of the uncommitted records, and transactions counts the committed transactions of this
+	// membership. txRecords, unless it is 0, limits a poll so that its effects are likely to fit in a transaction.
+	tx           Tx
+	transactions uint64
+	txRecords    int
 
 	mu     sync.Mutex
 	closed bool
@@ -128,6 +134,7 @@ func (m *Member) join(ctx context.Context) error {
 		return err
 	}
 	m.at, m.done, m.committed, m.fenceErr = cursors.Cursor{}, "", "", nil
+	m.transactions = 0
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.id, m.generation, m.next, m.membershipErr = id, 0, nil, nil
@@ -138,7 +145,9 @@ func (m *Member) join(ctx context.Context) error {
 
 // sync sends a SyncGroup request and, if it succeeds, updates lastSync.
 func (m *Member) sync(ctx context.Context, req *quirev1.SyncGroupRequest) (*quirev1.SyncGroupResponse, error) {
-	req.Topic, req.Group = m.topic, m.group
+	if req.Topic, req.Group = m.topic, m.group; req.Cursor != "" {
+		req.Transactions = m.transactions
+	}
 	began := time.Now()
 	var res quirev1.SyncGroupResponse
 	_, err := m.c.do(ctx, call{
@@ -237,12 +246,18 @@ func (m *Member) Close() error {
 	if again {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(withLongRunning(m.c.ctx, 0), closeTimeout)
+	defer cancel()
 	farewell := &quirev1.SyncGroupRequest{Member: m.id, Turn: m.generation, HeardTurn: m.generation, Leave: true}
+	if m.done != m.committed && !m.tx.empty() {
+		if err := m.sendTx(ctx); err != nil {
+			_, _ = m.sync(ctx, farewell) // leave without committing; if that fails too, the session expires
+			return err
+		}
+	}
 	if m.done != m.committed {
 		farewell.Cursor = m.done
 	}
-	ctx, cancel := context.WithTimeout(withLongRunning(m.c.ctx, 0), closeTimeout)
-	defer cancel()
 	_, err := m.sync(ctx, farewell)
 	if code := status.CodeOf(err); farewell.Cursor == "" && (code == status.MemberFenced || code == status.ReaderNotFound) {
 		return nil // no longer a member, and nothing to commit

@@ -15,6 +15,9 @@ type GroupRecord struct {
 	record.Record
 	// ID identifies the record. It is the same for every delivery. See [Member.RecordID].
 	ID string
+	// Tx collects effects that are committed together with the record. It also has those of the batch's earlier
+	// records, and must not be used after the handler has returned.
+	Tx *Tx `json:"-"`
 }
 
 // OnGap makes [Group.Process] call f and continue when the group has missed records, instead of returning a
@@ -37,7 +40,10 @@ func OnGap(f func(Gap)) MemberOption {
 //
 // Delivery is at least once. Process commits after each batch, which takes about a second at most unless a single
 // record takes longer. Records handled since then are redelivered if the program crashes or the member is fenced.
-// Use [GroupRecord.ID] to detect redeliveries.
+// Effects that handle adds to [GroupRecord.Tx] are applied exactly once: they commit with the record, and are
+// discarded if handle returns an error. For other effects, use [GroupRecord.ID] to detect redeliveries. A batch ends
+// early when its transaction is full, and a record whose effects have a condition is committed alone; handle may then
+// be called again for that record. If the broker rejects a transaction, Process returns the error.
 //
 // The session stays alive however long handle takes. The handler's context is canceled only if the client is
 // closed or the membership is lost, in which case another member may have the record. After a lost membership,
@@ -127,8 +133,21 @@ func (m *Member) handleBatch(
 		if ctx.Err() != nil || held.Err() != nil || m.checkMembership(waiting) != nil {
 			return i, nil
 		}
-		if err := handle(held, GroupRecord{recs[i], m.RecordID(i)}); err != nil {
+		before := m.tx.mark()
+		if err := handle(held, GroupRecord{recs[i], m.RecordID(i), &m.tx}); err != nil {
+			// Tx.Get fails once the transaction is full, and then the record only has to wait for the next batch.
+			full := i > 0 && m.tx.Err() != nil && errors.Is(err, m.tx.Err())
+			if m.tx.rollBack(before); full {
+				err = nil
+			}
 			return i, unlessDone(held, err)
+		}
+		if keep, more, err := m.admitRecord(before, i == 0); !more {
+			if keep {
+				i++
+			}
+			m.txRecords = max(i, 1)
+			return i, err
 		}
 	}
 	return len(recs), nil

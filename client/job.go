@@ -5,10 +5,14 @@ import (
 	"time"
 )
 
-// Ack acknowledges the job, so that it is never delivered again. See [Queue.Ack] for the errors.
+// Ack acknowledges the job, so that it is never delivered again. See [Queue.Ack] for the errors. If [Job.Tx]
+// has effects, Ack commits them too, like [Queue.Commit].
 func (j Job) Ack(ctx context.Context) error {
 	if j.queue == nil {
 		return unclaimedJobError()
+	}
+	if !j.Tx.empty() {
+		return j.queue.Commit(ctx, j.Tx, j.Receipt)
 	}
 	return j.queue.Ack(ctx, j.Receipt)
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/quirelog/quire/internal/format/cursors"
@@ -50,7 +51,7 @@ func (m *Member) closedErr() error {
 //
 // Poll waits through outages for as long as ctx allows. If records are missing, it returns a [*GapError] and
 // the next call continues after the gap. Other errors are final: ctx is done, the member is closed, or the
-// group or topic was deleted.
+// group or topic was deleted. See [Member.Tx] for the errors of a transaction.
 func (m *Member) Poll(ctx context.Context) ([]record.Record, error) { return m.PollMax(ctx, 0) }
 
 // PollMax is like [Member.Poll] but returns up to n records regardless of processing time. If n is 0, it is
@@ -86,8 +87,14 @@ func (m *Member) PollMax(ctx context.Context, n int) ([]record.Record, error) {
 
 // poll commits the processed records, applies any new assignment, and fetches.
 func (m *Member) poll(ctx context.Context, n int, until time.Time) ([]record.Record, error) {
-	if err := m.commit(withLongRunning(ctx, 0)); err != nil && status.CodeOf(err) != status.MemberFenced {
-		return nil, err
+	if err := m.commit(withLongRunning(ctx, 0)); err != nil {
+		_, shrunk := errors.AsType[*shrinkError](err)
+		if code := status.CodeOf(err); !shrunk && code != status.MemberFenced && code != status.ConditionFailed {
+			return nil, err
+		}
+	}
+	if m.txRecords > 0 {
+		n = min(n, m.txRecords)
 	}
 	changed, err := m.applyAssignment(m.pollContext(ctx, until))
 	if err != nil {
@@ -227,6 +234,8 @@ func (m *Member) fetch(ctx context.Context, changed <-chan struct{}, cfg fetchCo
 //
 // It fails with [status.MemberFenced] if the member's session expired and its keys were reassigned. The
 // uncommitted records are then redelivered, and the next poll rejoins the group.
+//
+// The effects in [Member.Tx] are committed with the position, all or nothing.
 func (m *Member) Commit(ctx context.Context) error {
 	during, end, err := m.begin(ctx)
 	if err != nil {
@@ -242,18 +251,28 @@ func (m *Member) Commit(ctx context.Context) error {
 
 // commit marks the polled records as processed and sends the position to the group.
 func (m *Member) commit(ctx context.Context) error {
-	if len(m.at.KeyRanges()) == 0 {
+	if len(m.at.KeyRanges()) == 0 && (m.fenceErr != nil || m.tx.empty()) {
+		m.tx.Reset()
 		return m.fenceErr
+	}
+	if !m.tx.empty() {
+		// The records stay busy until their effects are committed, so that releaseKeys does not commit them.
+		return m.commitTx(ctx)
 	}
 	m.polled.busy = keyspaceBitmap{}
 	if m.done = m.at.Encode(); m.done == m.committed {
 		return nil
 	}
-	err := m.sendCommit(ctx)
+	return m.withFarewell(ctx, m.sendCommit)
+}
+
+// withFarewell calls send. If that fails because ctx is done, it calls send again for up to farewellTimeout.
+func (m *Member) withFarewell(ctx context.Context, send func(context.Context) error) error {
+	err := send(ctx)
 	if err != nil && ctx.Err() != nil && m.alive.Err() == nil {
 		late, cancel := context.WithTimeout(withLongRunning(m.alive, 0), farewellTimeout)
 		defer cancel()
-		if told := m.sendCommit(late); late.Err() == nil {
+		if told := send(late); late.Err() == nil {
 			return told
 		}
 	}
@@ -281,6 +300,7 @@ func (m *Member) sendCommit(ctx context.Context) error {
 func (m *Member) fence(err error) {
 	reported, event := m.fenceErr != nil, Fenced{Uncommitted: m.uncommitted, Err: err}
 	m.at, m.done, m.committed, m.fenceErr, m.uncommitted = cursors.Cursor{}, "", "", err, 0
+	m.tx.Reset()
 	m.mu.Lock()
 	m.membershipErr = err
 	m.mu.Unlock()

@@ -1,10 +1,13 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/quirelog/quire/status"
 )
 
 // ErrReject can be returned or wrapped by a [Queue.Process] handler to dead-letter the record immediately,
@@ -32,14 +35,18 @@ const (
 // the error is [ErrReject].
 //
 // Delivery is at least once. A handled record is redelivered if the program or the queue's coordinator fails
-// before the acknowledgement. Use [Job.ID] to detect redeliveries.
+// before the acknowledgement. Effects that handle adds to [Job.Tx] are applied exactly once: they commit with the
+// acknowledgement, and are discarded if handle returns an error. For other effects, use [Job.ID] to detect
+// redeliveries. If the transaction's condition fails, the record is redelivered. If the transaction is invalid or too
+// large, that counts as an error of handle.
 //
 // Process extends the leases while handlers run. A handler's context is canceled only if its lease is lost, in
 // which case another consumer may have the record.
 //
 // Process waits through outages. When ctx is done, it stops claiming records, waits for the running handlers
 // and returns nil. It returns an error if claiming fails permanently, for example because the topic was
-// deleted.
+// deleted, or if a transaction names a topic that is missing, forbidden or of the wrong type, or the broker does
+// not support transactions.
 func (q *Queue) Process(ctx context.Context, handle func(context.Context, Job) error, opts ...ClaimOption) error {
 	cfg := claim{lease: defaultLease, wait: processWait, workers: 1}
 	for _, o := range opts {
@@ -49,14 +56,17 @@ func (q *Queue) Process(ctx context.Context, handle func(context.Context, Job) e
 		return invalid("number of workers must be between 1 and %d, got %d", MaxClaim, cfg.workers)
 	}
 	p := processor{q: q, lease: cfg.lease, running: map[string]context.CancelFunc{}, free: make(chan struct{}, cfg.workers)}
+	claiming, abort := context.WithCancel(ctx)
+	defer abort()
+	p.abort = abort
 	stop := make(chan struct{})
 	var extender sync.WaitGroup
 	extender.Go(func() { p.extend(stop) })
-	err := p.claim(ctx, handle, &cfg)
+	err := p.claim(claiming, handle, &cfg)
 	p.handlers.Wait()
 	close(stop)
 	extender.Wait()
-	return err
+	return cmp.Or(err, p.setupErr)
 }
 
 // processor holds the state of one Process call.
@@ -68,6 +78,9 @@ type processor struct {
 	handlers sync.WaitGroup
 	mu       sync.Mutex
 	running  map[string]context.CancelFunc // keyed by receipt
+	// setupErr is the error of a transaction that no job can commit. abort stops the claims when it is set.
+	setupErr error
+	abort    context.CancelFunc
 }
 
 // claim claims records for idle workers until ctx is done.
@@ -87,10 +100,16 @@ func (p *processor) claim(ctx context.Context, handle func(context.Context, Job)
 		for range n - len(jobs) {
 			<-p.free
 		}
-		for _, job := range jobs {
+		for i := range jobs {
+			// One allocation holds both, so a handler without effects pays nothing for its Tx.
+			w := &struct {
+				job Job
+				tx  Tx
+			}{job: jobs[i]}
+			w.job.Tx = &w.tx
 			p.handlers.Go(func() {
 				defer func() { <-p.free }()
-				p.handle(ctx, handle, job)
+				p.handle(ctx, handle, w.job)
 			})
 		}
 		switch {
@@ -125,12 +144,33 @@ func (p *processor) handle(ctx context.Context, handle func(context.Context, Job
 // settle acks, rejects or nacks the job according to the handler's error.
 func (p *processor) settle(ctx context.Context, job Job, err error) error {
 	switch {
-	case err == nil:
+	case err == nil && job.Tx.empty():
 		return p.q.Ack(ctx, job.Receipt)
+	case err == nil:
+		return p.commit(ctx, job)
 	case errors.Is(err, ErrReject):
 		return p.q.RejectWithReason(ctx, err.Error(), job.Receipt)
 	}
 	return p.q.NackWithReason(ctx, err.Error(), min(firstBackoff<<min(job.Attempt-1, 10), lastBackoff), job.Receipt)
+}
+
+// commit commits the job's transaction. If that fails and the job still has its lease, it nacks the job with the
+// error as the reason. A nack cannot undo a transaction whose outcome is unknown: the queue rejects it if it committed.
+func (p *processor) commit(ctx context.Context, job Job) error {
+	err := p.q.Commit(ctx, job.Tx, job.Receipt)
+	if code := status.CodeOf(err); err == nil || code == status.ConditionFailed || code == status.StaleReceipt {
+		return nil
+	}
+	if ctx.Err() != nil {
+		return err
+	}
+	if isSetupError(err) {
+		p.mu.Lock()
+		p.setupErr = cmp.Or(p.setupErr, err)
+		p.mu.Unlock()
+		defer p.abort()
+	}
+	return p.settle(ctx, job, err)
 }
 
 // extend periodically extends the leases of running handlers.

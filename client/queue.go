@@ -40,9 +40,12 @@ type Job struct {
 	// ID identifies the record. It is the same for every delivery and in every queue, and is empty if the
 	// broker is too old to provide it.
 	//
-	// A processed record is redelivered if the program or a broker fails before the acknowledgement. To process
-	// it only once, store the ID in your database in the same transaction as the results.
+	// A processed record is redelivered if the program or a broker fails before the acknowledgement. To write its
+	// results only once, add them to Tx, or store the ID in your database in the same transaction as the results.
 	ID string
+	// Tx collects effects that [Queue.Process] commits together with the acknowledgement. It is nil for a job from
+	// [Queue.Claim]; see [Queue.Commit].
+	Tx *Tx `json:"-"`
 
 	queue *Queue // the queue that delivered the job, or nil
 }

@@ -30,6 +30,8 @@ type Member struct {
 	// uncommitted is set until that position has been committed.
 	cursor      string
 	uncommitted bool
+	// transactions counts the transactions that the member has committed.
+	transactions uint64
 
 	lastContact time.Time
 }
@@ -41,8 +43,14 @@ const generationCheckInterval = 2 * time.Second
 func (m *Member) Token() string {
 	b := binary.LittleEndian.AppendUint64(nil, m.id)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, m.generation), Millis(m.session))
-	if m.uncommitted {
+	switch {
+	case m.uncommitted:
 		b = append(b, 1)
+	case m.transactions > 0:
+		b = append(b, 0)
+	}
+	if m.transactions > 0 {
+		b = binary.AppendUvarint(b, m.transactions)
 	}
 	return "m" + base64.RawURLEncoding.EncodeToString(b) + "." + m.cursor
 }
@@ -63,13 +71,22 @@ func (g Groups) Member(topic, group, token string) (*Member, error) {
 	if n <= 0 || k <= 0 || m.id == 0 || session == 0 || session > Millis(time.Hour) {
 		return nil, ErrMemberToken
 	}
-	m.generation, m.session, m.uncommitted = generation, time.Duration(session)*time.Millisecond, len(b) > 8+n+k
+	m.generation, m.session = generation, time.Duration(session)*time.Millisecond
+	if rest := b[8+n+k:]; len(rest) > 0 {
+		m.uncommitted = rest[0] != 0
+		if m.transactions, n = binary.Uvarint(rest[1:]); n != len(rest)-1 {
+			return nil, ErrMemberToken
+		}
+	}
 	return m, nil
 }
 
 // sync sends req to the group's coordinator on behalf of the member, and records the time of the contact.
 func (m *Member) sync(ctx context.Context, req *quirev1.SyncGroupRequest) (*quirev1.SyncGroupResponse, error) {
 	req.Topic, req.Group, req.Member = m.topic, m.group, m.id
+	if req.Cursor != "" {
+		req.Transactions = m.transactions
+	}
 	began := time.Now()
 	res, err := m.groups.Sync(ctx, req)
 	if err == nil {
@@ -140,6 +157,29 @@ func (m *Member) Commit(ctx context.Context) error {
 		err = m.adoptUnlessLate(ctx)
 	}
 	return err
+}
+
+// CommitTransaction is like Commit, and also applies the effects in req, all or nothing. It sets the input of req,
+// and reports whether an earlier request has committed the same transaction.
+//
+// It does not adopt a new assignment. The member's next Commit does, so no error can follow a successful commit.
+func (m *Member) CommitTransaction(ctx context.Context, req *quirev1.CommitRequest) (repeated bool, err error) {
+	if !m.uncommitted {
+		return false, invalid(`field "done" must be the cursor of a response with records: this one has nothing to commit`)
+	}
+	req.Topic, req.Member = m.topic, &quirev1.SyncGroupRequest{
+		Group: m.group, Member: m.id, Turn: m.generation, HeardTurn: m.generation, Cursor: m.cursor, Transactions: m.transactions + 1,
+	}
+	res, err := m.groups.s.Transactions().Commit(ctx, req)
+	if err != nil {
+		return false, err
+	}
+	m.uncommitted = false
+	m.transactions++
+	if res.Member == nil {
+		return res.Repeated, nil
+	}
+	return res.Repeated, m.checkLate(res.Member)
 }
 
 // Leave removes the member from the group, so that its keys are reassigned immediately. If commit is set, it first

@@ -27,6 +27,7 @@ var requestTypes = func() map[wire.Type]bool {
 		wire.TypeListDeadLettersRequest, wire.TypeSettleDeadLettersRequest,
 		wire.TypeSyncGroupRequest, wire.TypeListReadersRequest, wire.TypeDescribeGroupRequest,
 		wire.TypeListReaderLagRequest, wire.TypePeekQueueRequest, wire.TypeCountDeadReasonsRequest, wire.TypeSettleDeadByReasonRequest,
+		wire.TypeCommitRequest,
 	} {
 		all[t] = true
 	}
@@ -164,6 +165,8 @@ func (c *conn) begin(f wire.Frame, held int64) error {
 		return c.readKey(f)
 	case wire.TypeAccessFileRequest:
 		return c.accessFile(f, held)
+	case wire.TypeCommitRequest:
+		return c.commitTransaction(f, held)
 	case wire.TypeListClientsRequest, wire.TypeCloseClientRequest, wire.TypeWhoamiRequest:
 		return c.topic(f)
 	}

@@ -84,6 +84,9 @@ func (Effect_Kind) EnumDescriptor() ([]byte, []int) {
 
 // CommitRequest acknowledges an input and applies effects, all or nothing. It has exactly one of
 // receipts, member and message_id. A retry must have the same content, and gets the first result.
+//
+// A client sends targets and effects in the frame's payload, as a second encoded CommitRequest that
+// has only those two fields.
 type CommitRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The topic of the queue or group. With a message_id the client leaves it empty, and the broker
