@@ -3001,9 +3001,12 @@ type BackupCatalogRequest struct {
 	// Otherwise, return topics whose names sort after this one; empty starts at the first.
 	After string `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`
 	// Read nothing, and record that a backup has just been completed, for monitoring. Requires level 6.
-	Completed     bool `protobuf:"varint,3,opt,name=completed,proto3" json:"completed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Completed bool `protobuf:"varint,3,opt,name=completed,proto3" json:"completed,omitempty"`
+	// If set, read nothing, and reject new transactions for this long, at most a minute; 0 ends the
+	// pause. Requires level 7.
+	PauseTransactionsMs *uint32 `protobuf:"varint,14,opt,name=pause_transactions_ms,json=pauseTransactionsMs,proto3,oneof" json:"pause_transactions_ms,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *BackupCatalogRequest) Reset() {
@@ -3057,6 +3060,13 @@ func (x *BackupCatalogRequest) GetCompleted() bool {
 	return false
 }
 
+func (x *BackupCatalogRequest) GetPauseTransactionsMs() uint32 {
+	if x != nil && x.PauseTransactionsMs != nil {
+		return *x.PauseTransactionsMs
+	}
+	return 0
+}
+
 type BackupCatalogResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A catalog snapshot with only these topics, each chunk compressed with zstd. The format is
@@ -3065,9 +3075,13 @@ type BackupCatalogResponse struct {
 	// The `after` for the next page; empty after the last page.
 	More string `protobuf:"bytes,2,opt,name=more,proto3" json:"more,omitempty"`
 	// The 16-byte ID of the responding broker's data directory.
-	Store         []byte `protobuf:"bytes,3,opt,name=store,proto3" json:"store,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Store []byte `protobuf:"bytes,3,opt,name=store,proto3" json:"store,omitempty"`
+	// The response to pause_transactions_ms: the number of transactions that are still being applied,
+	// and a value that is never empty and changes whenever a transaction may have started.
+	UnfinishedTransactions uint64 `protobuf:"varint,14,opt,name=unfinished_transactions,json=unfinishedTransactions,proto3" json:"unfinished_transactions,omitempty"`
+	TransactionActivity    []byte `protobuf:"bytes,15,opt,name=transaction_activity,json=transactionActivity,proto3" json:"transaction_activity,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *BackupCatalogResponse) Reset() {
@@ -3117,6 +3131,20 @@ func (x *BackupCatalogResponse) GetMore() string {
 func (x *BackupCatalogResponse) GetStore() []byte {
 	if x != nil {
 		return x.Store
+	}
+	return nil
+}
+
+func (x *BackupCatalogResponse) GetUnfinishedTransactions() uint64 {
+	if x != nil {
+		return x.UnfinishedTransactions
+	}
+	return 0
+}
+
+func (x *BackupCatalogResponse) GetTransactionActivity() []byte {
+	if x != nil {
+		return x.TransactionActivity
 	}
 	return nil
 }
@@ -6124,7 +6152,9 @@ type DescribeQueueResponse struct {
 	QuotaError string `protobuf:"bytes,11,opt,name=quota_error,json=quotaError,proto3" json:"quota_error,omitempty"`
 	Paused     bool   `protobuf:"varint,12,opt,name=paused,proto3" json:"paused,omitempty"`
 	// The consumers that hold a lease or have claimed in the last 30 s, sorted by name; at most 1,000.
-	Consumers     []*QueueConsumer `protobuf:"bytes,13,rep,name=consumers,proto3" json:"consumers,omitempty"`
+	Consumers []*QueueConsumer `protobuf:"bytes,13,rep,name=consumers,proto3" json:"consumers,omitempty"`
+	// Set if transactions of this queue are waiting for a topic.
+	Stuck         *StuckTransactions `protobuf:"bytes,14,opt,name=stuck,proto3" json:"stuck,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6250,6 +6280,75 @@ func (x *DescribeQueueResponse) GetConsumers() []*QueueConsumer {
 	return nil
 }
 
+func (x *DescribeQueueResponse) GetStuck() *StuckTransactions {
+	if x != nil {
+		return x.Stuck
+	}
+	return nil
+}
+
+// StuckTransactions describes the topic that a reader's transactions have waited for the longest.
+type StuckTransactions struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Topic    string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	WaitedMs uint64                 `protobuf:"varint,2,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
+	// The message of the last error of a write to the topic.
+	Error         string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StuckTransactions) Reset() {
+	*x = StuckTransactions{}
+	mi := &file_quire_v1_native_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StuckTransactions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StuckTransactions) ProtoMessage() {}
+
+func (x *StuckTransactions) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_native_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StuckTransactions.ProtoReflect.Descriptor instead.
+func (*StuckTransactions) Descriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *StuckTransactions) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *StuckTransactions) GetWaitedMs() uint64 {
+	if x != nil {
+		return x.WaitedMs
+	}
+	return 0
+}
+
+func (x *StuckTransactions) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 type QueueConsumer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -6263,7 +6362,7 @@ type QueueConsumer struct {
 
 func (x *QueueConsumer) Reset() {
 	*x = QueueConsumer{}
-	mi := &file_quire_v1_native_proto_msgTypes[80]
+	mi := &file_quire_v1_native_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6275,7 +6374,7 @@ func (x *QueueConsumer) String() string {
 func (*QueueConsumer) ProtoMessage() {}
 
 func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[80]
+	mi := &file_quire_v1_native_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6288,7 +6387,7 @@ func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueConsumer.ProtoReflect.Descriptor instead.
 func (*QueueConsumer) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{80}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *QueueConsumer) GetName() string {
@@ -6324,7 +6423,7 @@ type AlterQueueRequest struct {
 
 func (x *AlterQueueRequest) Reset() {
 	*x = AlterQueueRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6336,7 +6435,7 @@ func (x *AlterQueueRequest) String() string {
 func (*AlterQueueRequest) ProtoMessage() {}
 
 func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6349,7 +6448,7 @@ func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueRequest.ProtoReflect.Descriptor instead.
 func (*AlterQueueRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *AlterQueueRequest) GetTopic() string {
@@ -6382,7 +6481,7 @@ type AlterQueueResponse struct {
 
 func (x *AlterQueueResponse) Reset() {
 	*x = AlterQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6394,7 +6493,7 @@ func (x *AlterQueueResponse) String() string {
 func (*AlterQueueResponse) ProtoMessage() {}
 
 func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6407,7 +6506,7 @@ func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueResponse.ProtoReflect.Descriptor instead.
 func (*AlterQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *AlterQueueResponse) GetSettings() *QueueSettings {
@@ -6432,7 +6531,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6444,7 +6543,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6457,7 +6556,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *DeadLetter) GetId() string {
@@ -6502,7 +6601,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6514,7 +6613,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6527,7 +6626,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ListDeadLettersRequest) GetTopic() string {
@@ -6570,7 +6669,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6582,7 +6681,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6595,7 +6694,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ListDeadLettersResponse) GetLetters() []*DeadLetter {
@@ -6627,7 +6726,7 @@ type SettleDeadLettersRequest struct {
 
 func (x *SettleDeadLettersRequest) Reset() {
 	*x = SettleDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6639,7 +6738,7 @@ func (x *SettleDeadLettersRequest) String() string {
 func (*SettleDeadLettersRequest) ProtoMessage() {}
 
 func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6652,7 +6751,7 @@ func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SettleDeadLettersRequest) GetTopic() string {
@@ -6693,7 +6792,7 @@ type SettleDeadLettersResponse struct {
 
 func (x *SettleDeadLettersResponse) Reset() {
 	*x = SettleDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6705,7 +6804,7 @@ func (x *SettleDeadLettersResponse) String() string {
 func (*SettleDeadLettersResponse) ProtoMessage() {}
 
 func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6718,7 +6817,7 @@ func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SettleDeadLettersResponse) GetUnknown() []uint32 {
@@ -6762,7 +6861,7 @@ type SyncGroupRequest struct {
 
 func (x *SyncGroupRequest) Reset() {
 	*x = SyncGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6774,7 +6873,7 @@ func (x *SyncGroupRequest) String() string {
 func (*SyncGroupRequest) ProtoMessage() {}
 
 func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6787,7 +6886,7 @@ func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupRequest.ProtoReflect.Descriptor instead.
 func (*SyncGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SyncGroupRequest) GetTopic() string {
@@ -6905,7 +7004,7 @@ type SyncGroupResponse struct {
 
 func (x *SyncGroupResponse) Reset() {
 	*x = SyncGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6917,7 +7016,7 @@ func (x *SyncGroupResponse) String() string {
 func (*SyncGroupResponse) ProtoMessage() {}
 
 func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6930,7 +7029,7 @@ func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupResponse.ProtoReflect.Descriptor instead.
 func (*SyncGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SyncGroupResponse) GetTurn() uint64 {
@@ -6967,7 +7066,7 @@ type ListReadersRequest struct {
 
 func (x *ListReadersRequest) Reset() {
 	*x = ListReadersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6979,7 +7078,7 @@ func (x *ListReadersRequest) String() string {
 func (*ListReadersRequest) ProtoMessage() {}
 
 func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6992,7 +7091,7 @@ func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersRequest.ProtoReflect.Descriptor instead.
 func (*ListReadersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ListReadersRequest) GetTopic() string {
@@ -7026,7 +7125,7 @@ type ListReadersResponse struct {
 
 func (x *ListReadersResponse) Reset() {
 	*x = ListReadersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7038,7 +7137,7 @@ func (x *ListReadersResponse) String() string {
 func (*ListReadersResponse) ProtoMessage() {}
 
 func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7051,7 +7150,7 @@ func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersResponse.ProtoReflect.Descriptor instead.
 func (*ListReadersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ListReadersResponse) GetNames() []string {
@@ -7078,7 +7177,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7090,7 +7189,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7103,7 +7202,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *DescribeGroupRequest) GetTopic() string {
@@ -7123,17 +7222,19 @@ func (x *DescribeGroupRequest) GetGroup() string {
 type DescribeGroupResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The position of the whole group.
-	Cursor        string         `protobuf:"bytes,1,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	Lag           *Lag           `protobuf:"bytes,2,opt,name=lag,proto3" json:"lag,omitempty"`
-	Members       []*GroupMember `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
-	Paused        bool           `protobuf:"varint,4,opt,name=paused,proto3" json:"paused,omitempty"`
+	Cursor  string         `protobuf:"bytes,1,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Lag     *Lag           `protobuf:"bytes,2,opt,name=lag,proto3" json:"lag,omitempty"`
+	Members []*GroupMember `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
+	Paused  bool           `protobuf:"varint,4,opt,name=paused,proto3" json:"paused,omitempty"`
+	// Set if transactions of this group are waiting for a topic.
+	Stuck         *StuckTransactions `protobuf:"bytes,5,opt,name=stuck,proto3" json:"stuck,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7145,7 +7246,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7158,7 +7259,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *DescribeGroupResponse) GetCursor() string {
@@ -7189,6 +7290,13 @@ func (x *DescribeGroupResponse) GetPaused() bool {
 	return false
 }
 
+func (x *DescribeGroupResponse) GetStuck() *StuckTransactions {
+	if x != nil {
+		return x.Stuck
+	}
+	return nil
+}
+
 // Lag is how far a reader is behind the end.
 type Lag struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -7203,7 +7311,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7215,7 +7323,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7228,7 +7336,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Lag) GetRecords() uint64 {
@@ -7265,7 +7373,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7277,7 +7385,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7290,7 +7398,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *GroupMember) GetMember() uint64 {
@@ -7333,7 +7441,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7345,7 +7453,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7358,7 +7466,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ResetGroupRequest) GetTopic() string {
@@ -7391,7 +7499,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7403,7 +7511,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7416,7 +7524,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ResetGroupResponse) GetCursor() string {
@@ -7439,7 +7547,7 @@ type DeleteReaderRequest struct {
 
 func (x *DeleteReaderRequest) Reset() {
 	*x = DeleteReaderRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7451,7 +7559,7 @@ func (x *DeleteReaderRequest) String() string {
 func (*DeleteReaderRequest) ProtoMessage() {}
 
 func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7464,7 +7572,7 @@ func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReaderRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *DeleteReaderRequest) GetTopic() string {
@@ -7496,7 +7604,7 @@ type DeleteReaderResponse struct {
 
 func (x *DeleteReaderResponse) Reset() {
 	*x = DeleteReaderResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[99]
+	mi := &file_quire_v1_native_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7508,7 +7616,7 @@ func (x *DeleteReaderResponse) String() string {
 func (*DeleteReaderResponse) ProtoMessage() {}
 
 func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[99]
+	mi := &file_quire_v1_native_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7521,7 +7629,7 @@ func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReaderResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{100}
 }
 
 var File_quire_v1_native_proto protoreflect.FileDescriptor
@@ -7756,15 +7864,19 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"created_us\x18\x02 \x01(\x03R\tcreatedUs\x12\x1d\n" +
 	"\n" +
 	"expires_us\x18\x03 \x01(\x03R\texpiresUs\x12\x17\n" +
-	"\aused_us\x18\x04 \x01(\x03R\x06usedUs\"`\n" +
+	"\aused_us\x18\x04 \x01(\x03R\x06usedUs\"\xb3\x01\n" +
 	"\x14BackupCatalogRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x1c\n" +
-	"\tcompleted\x18\x03 \x01(\bR\tcompleted\"Y\n" +
+	"\tcompleted\x18\x03 \x01(\bR\tcompleted\x127\n" +
+	"\x15pause_transactions_ms\x18\x0e \x01(\rH\x00R\x13pauseTransactionsMs\x88\x01\x01B\x18\n" +
+	"\x16_pause_transactions_ms\"\xc5\x01\n" +
 	"\x15BackupCatalogResponse\x12\x16\n" +
 	"\x06chunks\x18\x01 \x03(\fR\x06chunks\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\tR\x04more\x12\x14\n" +
-	"\x05store\x18\x03 \x01(\fR\x05store\"\xa3\x01\n" +
+	"\x05store\x18\x03 \x01(\fR\x05store\x127\n" +
+	"\x17unfinished_transactions\x18\x0e \x01(\x04R\x16unfinishedTransactions\x121\n" +
+	"\x14transaction_activity\x18\x0f \x01(\fR\x13transactionActivity\"\xa3\x01\n" +
 	"\x14BackupRecordsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x10\n" +
 	"\x03log\x18\x02 \x01(\x04R\x03log\x12\x12\n" +
@@ -8020,7 +8132,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"B\n" +
 	"\x14DescribeQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
-	"\x05queue\x18\x02 \x01(\tR\x05queue\"\x9f\x03\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\"\xd2\x03\n" +
 	"\x15DescribeQueueResponse\x123\n" +
 	"\bsettings\x18\x01 \x01(\v2\x17.quire.v1.QueueSettingsR\bsettings\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\x04R\x05depth\x12\x1b\n" +
@@ -8037,7 +8149,12 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\vquota_error\x18\v \x01(\tR\n" +
 	"quotaError\x12\x16\n" +
 	"\x06paused\x18\f \x01(\bR\x06paused\x125\n" +
-	"\tconsumers\x18\r \x03(\v2\x17.quire.v1.QueueConsumerR\tconsumers\"d\n" +
+	"\tconsumers\x18\r \x03(\v2\x17.quire.v1.QueueConsumerR\tconsumers\x121\n" +
+	"\x05stuck\x18\x0e \x01(\v2\x1b.quire.v1.StuckTransactionsR\x05stuck\"\\\n" +
+	"\x11StuckTransactions\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1b\n" +
+	"\twaited_ms\x18\x02 \x01(\x04R\bwaitedMs\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"d\n" +
 	"\rQueueConsumer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tin_flight\x18\x02 \x01(\x04R\binFlight\x12\"\n" +
@@ -8101,12 +8218,13 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x04more\x18\x02 \x01(\bR\x04more\"B\n" +
 	"\x14DescribeGroupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
-	"\x05group\x18\x02 \x01(\tR\x05group\"\x99\x01\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\"\xcc\x01\n" +
 	"\x15DescribeGroupResponse\x12\x16\n" +
 	"\x06cursor\x18\x01 \x01(\tR\x06cursor\x12\x1f\n" +
 	"\x03lag\x18\x02 \x01(\v2\r.quire.v1.LagR\x03lag\x12/\n" +
 	"\amembers\x18\x03 \x03(\v2\x15.quire.v1.GroupMemberR\amembers\x12\x16\n" +
-	"\x06paused\x18\x04 \x01(\bR\x06paused\"Z\n" +
+	"\x06paused\x18\x04 \x01(\bR\x06paused\x121\n" +
+	"\x05stuck\x18\x05 \x01(\v2\x1b.quire.v1.StuckTransactionsR\x05stuck\"Z\n" +
 	"\x03Lag\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x1b\n" +
 	"\toldest_us\x18\x02 \x01(\x03R\boldestUs\x12\x1c\n" +
@@ -8158,7 +8276,7 @@ func file_quire_v1_native_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_v1_native_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 106)
+var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 107)
 var file_quire_v1_native_proto_goTypes = []any{
 	(GapReason)(0),                    // 0: quire.v1.GapReason
 	(Overflow)(0),                     // 1: quire.v1.Overflow
@@ -8247,38 +8365,39 @@ var file_quire_v1_native_proto_goTypes = []any{
 	(*QueueSettings)(nil),             // 84: quire.v1.QueueSettings
 	(*DescribeQueueRequest)(nil),      // 85: quire.v1.DescribeQueueRequest
 	(*DescribeQueueResponse)(nil),     // 86: quire.v1.DescribeQueueResponse
-	(*QueueConsumer)(nil),             // 87: quire.v1.QueueConsumer
-	(*AlterQueueRequest)(nil),         // 88: quire.v1.AlterQueueRequest
-	(*AlterQueueResponse)(nil),        // 89: quire.v1.AlterQueueResponse
-	(*DeadLetter)(nil),                // 90: quire.v1.DeadLetter
-	(*ListDeadLettersRequest)(nil),    // 91: quire.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),   // 92: quire.v1.ListDeadLettersResponse
-	(*SettleDeadLettersRequest)(nil),  // 93: quire.v1.SettleDeadLettersRequest
-	(*SettleDeadLettersResponse)(nil), // 94: quire.v1.SettleDeadLettersResponse
-	(*SyncGroupRequest)(nil),          // 95: quire.v1.SyncGroupRequest
-	(*SyncGroupResponse)(nil),         // 96: quire.v1.SyncGroupResponse
-	(*ListReadersRequest)(nil),        // 97: quire.v1.ListReadersRequest
-	(*ListReadersResponse)(nil),       // 98: quire.v1.ListReadersResponse
-	(*DescribeGroupRequest)(nil),      // 99: quire.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),     // 100: quire.v1.DescribeGroupResponse
-	(*Lag)(nil),                       // 101: quire.v1.Lag
-	(*GroupMember)(nil),               // 102: quire.v1.GroupMember
-	(*ResetGroupRequest)(nil),         // 103: quire.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),        // 104: quire.v1.ResetGroupResponse
-	(*DeleteReaderRequest)(nil),       // 105: quire.v1.DeleteReaderRequest
-	(*DeleteReaderResponse)(nil),      // 106: quire.v1.DeleteReaderResponse
-	nil,                               // 107: quire.v1.TopicSettings.ValuesEntry
-	nil,                               // 108: quire.v1.AccessRequest.QuotaEntry
-	nil,                               // 109: quire.v1.Tenant.QuotaEntry
-	nil,                               // 110: quire.v1.Identity.QuotaEntry
-	nil,                               // 111: quire.v1.Node.AttributesEntry
-	nil,                               // 112: quire.v1.QueueSettings.ValuesEntry
-	(*Problem)(nil),                   // 113: quire.v1.Problem
-	(*NodeUsage)(nil),                 // 114: quire.v1.NodeUsage
+	(*StuckTransactions)(nil),         // 87: quire.v1.StuckTransactions
+	(*QueueConsumer)(nil),             // 88: quire.v1.QueueConsumer
+	(*AlterQueueRequest)(nil),         // 89: quire.v1.AlterQueueRequest
+	(*AlterQueueResponse)(nil),        // 90: quire.v1.AlterQueueResponse
+	(*DeadLetter)(nil),                // 91: quire.v1.DeadLetter
+	(*ListDeadLettersRequest)(nil),    // 92: quire.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),   // 93: quire.v1.ListDeadLettersResponse
+	(*SettleDeadLettersRequest)(nil),  // 94: quire.v1.SettleDeadLettersRequest
+	(*SettleDeadLettersResponse)(nil), // 95: quire.v1.SettleDeadLettersResponse
+	(*SyncGroupRequest)(nil),          // 96: quire.v1.SyncGroupRequest
+	(*SyncGroupResponse)(nil),         // 97: quire.v1.SyncGroupResponse
+	(*ListReadersRequest)(nil),        // 98: quire.v1.ListReadersRequest
+	(*ListReadersResponse)(nil),       // 99: quire.v1.ListReadersResponse
+	(*DescribeGroupRequest)(nil),      // 100: quire.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),     // 101: quire.v1.DescribeGroupResponse
+	(*Lag)(nil),                       // 102: quire.v1.Lag
+	(*GroupMember)(nil),               // 103: quire.v1.GroupMember
+	(*ResetGroupRequest)(nil),         // 104: quire.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),        // 105: quire.v1.ResetGroupResponse
+	(*DeleteReaderRequest)(nil),       // 106: quire.v1.DeleteReaderRequest
+	(*DeleteReaderResponse)(nil),      // 107: quire.v1.DeleteReaderResponse
+	nil,                               // 108: quire.v1.TopicSettings.ValuesEntry
+	nil,                               // 109: quire.v1.AccessRequest.QuotaEntry
+	nil,                               // 110: quire.v1.Tenant.QuotaEntry
+	nil,                               // 111: quire.v1.Identity.QuotaEntry
+	nil,                               // 112: quire.v1.Node.AttributesEntry
+	nil,                               // 113: quire.v1.QueueSettings.ValuesEntry
+	(*Problem)(nil),                   // 114: quire.v1.Problem
+	(*NodeUsage)(nil),                 // 115: quire.v1.NodeUsage
 }
 var file_quire_v1_native_proto_depIdxs = []int32{
 	9,   // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
-	107, // 1: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
+	108, // 1: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
 	13,  // 2: quire.v1.Topic.settings:type_name -> quire.v1.TopicSettings
 	13,  // 3: quire.v1.CreateTopicRequest.settings:type_name -> quire.v1.TopicSettings
 	14,  // 4: quire.v1.CreateTopicResponse.topic:type_name -> quire.v1.Topic
@@ -8291,19 +8410,19 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	14,  // 11: quire.v1.AlterTopicResponse.topic:type_name -> quire.v1.Topic
 	3,   // 12: quire.v1.PlanRequest.plan:type_name -> quire.v1.PlanRequest.Plan
 	4,   // 13: quire.v1.AccessRequest.action:type_name -> quire.v1.AccessRequest.Action
-	108, // 14: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
+	109, // 14: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
 	43,  // 15: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
 	42,  // 16: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
 	44,  // 17: quire.v1.AccessResponse.shares:type_name -> quire.v1.Share
-	109, // 18: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
+	110, // 18: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
 	45,  // 19: quire.v1.Identity.tokens:type_name -> quire.v1.Token
-	110, // 20: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
+	111, // 20: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
 	53,  // 21: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
 	54,  // 22: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
 	52,  // 23: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
-	113, // 24: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
-	114, // 25: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
-	111, // 26: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
+	114, // 24: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
+	115, // 25: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
+	112, // 26: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
 	78,  // 27: quire.v1.Filter.headers:type_name -> quire.v1.Header
 	61,  // 28: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
 	62,  // 29: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
@@ -8321,23 +8440,25 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	78,  // 41: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
 	79,  // 42: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
 	6,   // 43: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
-	112, // 44: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
+	113, // 44: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
 	84,  // 45: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	87,  // 46: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
-	84,  // 47: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
-	84,  // 48: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	79,  // 49: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
-	90,  // 50: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
-	61,  // 51: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
-	101, // 52: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
-	102, // 53: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
-	101, // 54: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
-	61,  // 55: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
-	56,  // [56:56] is the sub-list for method output_type
-	56,  // [56:56] is the sub-list for method input_type
-	56,  // [56:56] is the sub-list for extension type_name
-	56,  // [56:56] is the sub-list for extension extendee
-	0,   // [0:56] is the sub-list for field type_name
+	88,  // 46: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
+	87,  // 47: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
+	84,  // 48: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
+	84,  // 49: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	79,  // 50: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
+	91,  // 51: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
+	61,  // 52: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
+	102, // 53: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
+	103, // 54: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
+	87,  // 55: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
+	102, // 56: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
+	61,  // 57: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
+	58,  // [58:58] is the sub-list for method output_type
+	58,  // [58:58] is the sub-list for method input_type
+	58,  // [58:58] is the sub-list for extension type_name
+	58,  // [58:58] is the sub-list for extension extendee
+	0,   // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_native_proto_init() }
@@ -8348,6 +8469,7 @@ func file_quire_v1_native_proto_init() {
 	file_quire_v1_admin_proto_init()
 	file_quire_v1_native_proto_msgTypes[15].OneofWrappers = []any{}
 	file_quire_v1_native_proto_msgTypes[21].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[39].OneofWrappers = []any{}
 	file_quire_v1_native_proto_msgTypes[54].OneofWrappers = []any{
 		(*Start_Beginning)(nil),
 		(*Start_End)(nil),
@@ -8367,7 +8489,7 @@ func file_quire_v1_native_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_native_proto_rawDesc), len(file_quire_v1_native_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   106,
+			NumMessages:   107,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
