@@ -291,10 +291,10 @@ func New(t Type) Message {
 	return nil
 }
 
-// HasPayload reports whether raw batches, a value or a file may follow a message of type t.
+// HasPayload reports whether raw batches, a value, a file or effects may follow a message of type t.
 func (t Type) HasPayload() bool {
 	switch t {
-	case TypeProduceRequest, TypeDelivery, TypeWriteKeyRequest, TypeReadKeyResponse, TypeAccessFileRequest:
+	case TypeProduceRequest, TypeDelivery, TypeWriteKeyRequest, TypeReadKeyResponse, TypeAccessFileRequest, TypeCommitRequest:
 		return true
 	}
 	return false
