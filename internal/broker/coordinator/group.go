@@ -230,10 +230,11 @@ func (g *group) commit(m *rg.Member, share cursors.Cursor, letsGo bool) error {
 	return err
 }
 
-// notify wakes the waiters whose member has a new generation or has left. The caller must hold g.mu.
+// notify wakes the waiters whose member has a new generation or has left, or all of them if this broker is giving up
+// the group. The caller must hold g.mu.
 func (g *group) notify() {
 	for w := range g.waiters {
-		if m := g.state.Find(w.member); m == nil || m.Generation != w.generation {
+		if m := g.state.Find(w.member); m == nil || m.Generation != w.generation || g.moving || g.closedErr != nil {
 			close(w.wake)
 			delete(g.waiters, w)
 		}
@@ -268,6 +269,10 @@ func (g *group) awaitAssignment(ctx context.Context, m *quirev1.SyncGroupRequest
 		if left <= 0 {
 			g.mu.Unlock()
 			return out, g.confirmOwnership(ctx)
+		}
+		if g.moving {
+			g.mu.Unlock()
+			return nil, errNotCoordinator
 		}
 		w := &waiter{member.ID, member.Generation, make(chan struct{})}
 		g.waiters[w] = struct{}{}
