@@ -170,6 +170,14 @@ const (
 	TypeCommitResponse Type = 131
 )
 
+// Frame types of bucket.proto. They require feature level 7.
+const (
+	TypeCheckBucketRequest  Type = 140
+	TypeCheckBucketResponse Type = 141
+	TypeAdoptBucketRequest  Type = 142
+	TypeAdoptBucketResponse Type = 143
+)
+
 // messages maps each frame type to a constructor for its message.
 var messages = map[Type]func() Message{
 	TypeHelloRequest:              func() Message { return new(quirev1.HelloRequest) },
@@ -281,6 +289,11 @@ var messages = map[Type]func() Message{
 
 	TypeCommitRequest:  func() Message { return new(quirev1.CommitRequest) },
 	TypeCommitResponse: func() Message { return new(quirev1.CommitResponse) },
+
+	TypeCheckBucketRequest:  func() Message { return new(quirev1.CheckBucketRequest) },
+	TypeCheckBucketResponse: func() Message { return new(quirev1.CheckBucketResponse) },
+	TypeAdoptBucketRequest:  func() Message { return new(quirev1.AdoptBucketRequest) },
+	TypeAdoptBucketResponse: func() Message { return new(quirev1.AdoptBucketResponse) },
 }
 
 // New returns an empty message of type t, or nil if t is unknown.
