@@ -279,9 +279,9 @@ func (b *Manager) completeAppend(a *leader.Completion, now quorum.Instant, led *
 		m.Produce.Observe(time.Duration(now - a.Began).Seconds())
 		records := a.Appended(&res)
 		m.ProduceRecords.Add(float64(records))
-		m.ProduceBytes.Add(float64(len(a.Batch)))
+		m.ProduceBytes.Add(float64(a.AppendedBytes()))
 		if led != nil {
-			m.Traffic.Appended(led.id, led.name, records, len(a.Batch))
+			m.Traffic.Appended(led.id, led.name, records, a.AppendedBytes())
 		}
 	}
 	a.Done(res, err)

@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/outbox"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/status"
 )
@@ -42,7 +43,10 @@ func (r *Range) forward(to ident.StoreID, a leader.Append) {
 	req := wire.Message(produce)
 	var body []byte
 	var err error
+	payload := a.Batch
 	switch {
+	case a.Delivery != nil:
+		typ, payload = membership.TypeDeliver, a.Delivery.Encode()
 	case len(a.Ops) > 0:
 		typ, req, err = r.keyRequest(&a)
 	case a.Fences:
@@ -58,7 +62,7 @@ func (r *Range) forward(to ident.StoreID, a leader.Append) {
 		return
 	}
 	// The leader modifies only its own copy of the batch, so a.Batch can be sent again.
-	r.b.cluster.Start(to, peer.Bulk, peer.Message{Type: typ, Body: body, Payload: a.Batch},
+	r.b.cluster.Start(to, peer.Bulk, peer.Message{Type: typ, Body: body, Payload: payload},
 		func(m peer.Message, err error) {
 			m.Type = typ
 			r.onForwardResponse(a, m, err)
@@ -94,6 +98,10 @@ func (r *Range) onForwardResponse(a leader.Append, m peer.Message, err error) {
 func parseForwardResponse(a *leader.Append, m *peer.Message) (leader.Result, error) {
 	if len(a.Ops) > 0 {
 		return parseKeyResponse(a, m.Type, m.Body)
+	}
+	if a.Delivery != nil {
+		receipt, err := outbox.DecodeReceipt(m.Body)
+		return leader.Result{Receipt: receipt}, err
 	}
 	var res peerpb.ProduceResponse
 	err := res.UnmarshalVT(m.Body)

@@ -27,6 +27,9 @@ func (b *Manager) HandlePeerRequest(m *peer.Message, answer func(peer.Message, e
 	case membership.TypeProduce:
 		b.handleProduce(m, answer)
 		return
+	case membership.TypeDeliver:
+		b.handleDelivery(m, answer)
+		return
 	case membership.TypeWriteKey, membership.TypeWriteKeys:
 		b.handleKeyWrites(m, answer)
 		return

@@ -10,6 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/outbox"
 	"github.com/quirelog/quire/internal/state/producers"
 )
 
@@ -29,6 +30,8 @@ type Append struct {
 	Loads  []Load
 	Began  quorum.Instant
 	Done   func(Result, error)
+	// Delivery, if not nil, holds effects of transactions from which the leader builds batches; see Deliver.
+	Delivery *outbox.Delivery
 	// Internal is set if the broker itself issued the append. It is not retried automatically.
 	Internal bool
 	// Ambiguous is set if an earlier attempt on another broker got no response and may be in the log.
@@ -80,6 +83,8 @@ type Result struct {
 	// ShortWindow is the effective deduplication window, if the write has a message ID and its range had to
 	// evict IDs before the configured window ended. Otherwise it is zero.
 	ShortWindow time.Duration
+	// Receipt is the result of a delivery.
+	Receipt *outbox.Receipt
 }
 
 // Size returns the approximate memory that the append uses while it is queued.
@@ -87,6 +92,9 @@ func (a *Append) Size() int64 {
 	n := int64(len(a.Batch))
 	for i := range a.Ops {
 		n += int64(len(a.Ops[i].Key) + len(a.Ops[i].Value))
+	}
+	if a.Delivery != nil {
+		n += int64(a.Delivery.Size())
 	}
 	if a.sequenced != nil {
 		n += sequencedRecordBytes * int64(len(a.sequenced.records))
@@ -205,4 +213,12 @@ func (a *Append) Appended(res *Result) (records int) {
 		}
 	}
 	return records
+}
+
+// AppendedBytes returns the size of the append's data in the log, which for a delivery is an estimate.
+func (a *Append) AppendedBytes() int {
+	if a.Delivery != nil {
+		return a.Delivery.Size()
+	}
+	return len(a.Batch)
 }

@@ -51,7 +51,7 @@ func (r *Leader) Inherit(p *Parents, cr *catalog.Range) bool {
 	if len(p.keys) == parents {
 		r.keys = childKeys(p.keys, cr.ID, cr.KeyRange)
 	}
-	return r.producers != nil && r.producers.Len()+r.producers.Messages() > 0
+	return r.producers != nil && !r.producers.Empty()
 }
 
 // childKeys derives a range's key index from those of its one or two parents. It returns nil if the index must

@@ -115,7 +115,8 @@ func (r *Leader) ackLocallyDurable() {
 		if p.token != 0 && p.end > own {
 			return
 		}
-		if p.a.Done != nil && !p.a.acked && !p.load {
+		// A delivery always waits for a quorum, because its transaction is forgotten afterwards.
+		if p.a.Done != nil && !p.a.acked && !p.load && p.a.Delivery == nil {
 			early := *p
 			// The append may still be retried after this early acknowledgement. The pending entry therefore
 			// keeps the pooled memory, and needs its own copy of the key operations.

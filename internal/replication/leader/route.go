@@ -75,6 +75,9 @@ func (s *Routes) Route(a *Append, turn uint64) ([]Part, error) {
 	if len(s.ranges) == 1 {
 		return []Part{{0, *a}}, nil
 	}
+	if a.Delivery != nil {
+		return s.splitDelivery(a), nil
+	}
 	if !a.Located {
 		// The topic had one range when the batch was validated, so its keys were not hashed. It has been split
 		// since. Validate the batch again to find the key range that it covers.

@@ -35,7 +35,7 @@ func (s *snapshot) due(tail *quorum.Tail) bool { return !s.written || tail.Bytes
 func (r *Leader) writeSnapshot(at ident.Timestamp) error {
 	before := r.log.Tail().Bytes
 	r.snapshot.written = false
-	if r.producers.Len()+r.producers.Messages() > 0 && !r.breaks(ruleSnapshot) {
+	if !r.producers.Empty() && !r.breaks(ruleSnapshot) {
 		if err := r.writeProducers(at); err != nil {
 			return err
 		}

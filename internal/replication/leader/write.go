@@ -33,7 +33,7 @@ func (r *Leader) AppendForwarded(a Append) error {
 var ErrNotLeader = status.New(status.Unavailable, "this broker is not the leader of the range")
 
 func (r *Leader) submit(a Append) error {
-	if err := r.cfg.Env.Room(len(a.Batch)); err != nil {
+	if err := r.cfg.Env.Room(a.AppendedBytes()); err != nil {
 		return err
 	}
 	if err := r.checkKeyMemory(&a); err != nil {
@@ -49,7 +49,7 @@ func (r *Leader) submit(a Append) error {
 // may add keys. Key operations such as puts and deletes are checked individually instead, so that deletes and
 // writes to existing keys still succeed.
 func (r *Leader) checkKeyMemory(a *Append) error {
-	if r.keys == nil || a.Fences || len(a.Ops) > 0 {
+	if r.keys == nil || a.Fences || len(a.Ops) > 0 || a.Delivery != nil {
 		return nil
 	}
 	return r.cfg.Env.RoomForKeys()
@@ -83,6 +83,9 @@ func (r *Leader) tryAppend(a *Append) bool {
 	}
 	if a.Fences {
 		return r.fence(a, at)
+	}
+	if a.Delivery != nil {
+		return r.tryDelivery(a, at)
 	}
 	if len(a.Ops) > 0 {
 		return r.tryKeyOps(a, at)

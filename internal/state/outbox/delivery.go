@@ -3,6 +3,7 @@ package outbox
 import (
 	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 
 	"github.com/zeebo/xxh3"
 
@@ -76,7 +77,8 @@ func (d *Delivery) Size() (n int) {
 
 const deliveryVersion = 1
 
-// Encode returns the form in which a delivery is sent to another node. It omits the topic.
+// Encode returns the form in which a delivery is sent to another node. It omits the topic. It ends with a checksum,
+// because the peer protocol does not check payloads.
 func (d *Delivery) Encode() []byte {
 	b := append(append(make([]byte, 0, d.Size()+64), deliveryVersion), d.Store[:]...)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(d.KeyRange.First)), uint64(d.KeyRange.Last))
@@ -85,15 +87,18 @@ func (d *Delivery) Encode() []byte {
 	for _, it := range d.Items {
 		b, previous = appendEffect(appendID(b, it.ID, previous), it.Effect), it.ID
 	}
-	return b
+	return binary.LittleEndian.AppendUint32(b, checksum(b))
 }
+
+func checksum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 
 // DecodeDelivery decodes and validates the result of Encode. The delivery refers to the memory of b.
 func DecodeDelivery(b []byte, topic Target) (*Delivery, error) {
-	if len(b) == 0 || b[0] != deliveryVersion {
-		return nil, fmt.Errorf("%w: unsupported delivery version", ErrCorrupt)
+	end := len(b) - crc32.Size
+	if end < 1 || b[0] != deliveryVersion || binary.LittleEndian.Uint32(b[end:]) != checksum(b[:end]) {
+		return nil, fmt.Errorf("%w: delivery has an unsupported version or a wrong checksum", ErrCorrupt)
 	}
-	in, d := varint.Scanner{Rest: b[1:]}, &Delivery{Topic: topic}
+	in, d := varint.Scanner{Rest: b[1:end]}, &Delivery{Topic: topic}
 	copy(d.Store[:], in.Take(uint64(len(d.Store))))
 	d.KeyRange = keyspace.KeyRange{First: ident.Position(in.Uvarint()), Last: ident.Position(in.Uvarint())}
 	d.Decided = takeID(&in, ID{})

@@ -149,6 +149,12 @@ func EffectError(i int, e *Effect, err error) error {
 	return status.New(status.CodeOf(err), "effect %d (%v): %w", i+1, e.Kind, err)
 }
 
+// firstTime and lastTime bound the years 0 to 9999.
+const (
+	firstTime = -62_167_219_200_000_000
+	lastTime  = 253_402_300_799_999_999
+)
+
 func (e *Effect) check() error {
 	invalid := func(format string, args ...any) error { return status.New(status.InvalidArgument, format, args...) }
 	recordFields := len(e.Headers) > 0 || e.Time != 0 || e.NotBefore != 0 || e.Expires != 0 || e.Tombstone
@@ -165,6 +171,10 @@ func (e *Effect) check() error {
 		return invalid("only a put or an appended record that is not a tombstone can have a value")
 	case recordFields && e.Kind != Append:
 		return invalid("only an append can have headers, times or the tombstone flag")
+	case e.Tombstone && e.Expires != 0:
+		return invalid("a tombstone cannot have an expiry")
+	case min(e.Time, e.NotBefore, e.Expires) < firstTime || max(e.Time, e.NotBefore, e.Expires) > lastTime:
+		return invalid("the times of a record must be in the years 0 to 9999")
 	case e.Delta != 0 && e.Kind != Add:
 		return invalid("only an add can have a delta")
 	case e.TTL < 0:

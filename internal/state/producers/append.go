@@ -97,6 +97,7 @@ func runsIn(runs []run, keyRange keyspace.KeyRange, records []Record, place Plac
 // client and remain true without the records. A state replayed from the log may lack them, but makes the same
 // decisions for clients that follow the protocol.
 func (s *State) Discard(from ident.Offset) {
+	s.Effects.Discard(from)
 	s.messages.discard(from)
 	for _, p := range s.producers {
 		entries := make([]entry, len(p.entries))

@@ -7,6 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/varint"
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/state/outbox"
 	"github.com/quirelog/quire/status"
 )
 
@@ -26,7 +27,7 @@ func (s *State) CheckSession(id batch.ProducerID, session uint64, now ident.Time
 
 func (s *State) checkSession(p *producer, session uint64, now ident.Timestamp) *status.Error {
 	switch {
-	case session == keyWriteSession:
+	case session == keyWriteSession, session == outbox.Session:
 		return status.New(status.InvalidArgument, "producer session %d is reserved", session)
 	case p != nil && session < p.session:
 		return status.New(status.ProducerFenced, "the producer was fenced by a later session or epoch of the same name")

@@ -54,6 +54,9 @@ func (s *State) Checkpoint(now ident.Timestamp) iter.Seq[[]*batch.Record] {
 		if unscoped, some := s.snapshotUnscoped(); some {
 			next = append(next, &unscoped)
 		}
+		if !s.Effects.Empty() {
+			next = append(next, new(s.Effects.Snapshot()))
+		}
 		yield(next)
 	}
 }

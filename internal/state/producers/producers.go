@@ -35,6 +35,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/state/outbox"
 )
 
 // The limits of a State.
@@ -78,6 +79,9 @@ type State struct {
 	// uploads counts the producers that represent bulk uploads. When that count reaches trimAt, expired and
 	// excess uploads are removed.
 	uploads, trimAt int
+	// Effects records which effects of transactions the range has applied. The leader advances it; snapshots,
+	// truncation, splits and merges treat it like the rest of the state.
+	Effects outbox.Applied
 }
 
 // producer is the state of one producer: its current session, the time of its last use, and its appended
@@ -114,6 +118,9 @@ func New(id ident.RangeID, keyRange keyspace.KeyRange) *State {
 
 // Len returns the number of producers in memory; some may have expired.
 func (s *State) Len() int { return len(s.producers) }
+
+// Empty reports whether the state has nothing that a snapshot would store.
+func (s *State) Empty() bool { return s.Len()+s.Messages() == 0 && s.Effects.Empty() }
 
 // Complete reports whether no snapshot is partly replayed. An incomplete State must not be queried.
 func (s *State) Complete() bool { return s.pending == nil && s.loading == nil }

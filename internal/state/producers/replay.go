@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/state/outbox"
 )
 
 // Replay applies a stored batch to the state. It uses data batches and the control records written by
@@ -40,6 +41,10 @@ func (s *State) replayData(r *batch.Reader, p *batch.Producer) error {
 	if s.pending != nil {
 		return fmt.Errorf("%w: the log has records in the middle of a producer snapshot, after %d of its parts", ErrLog, s.pending.parts)
 	}
+	if mark, ok := outbox.MarkOf(p); ok {
+		s.Effects.Replay(&mark)
+		return nil
+	}
 	h := r.Header()
 	records, messages, err := readRecords(r)
 	if err != nil {
@@ -68,6 +73,8 @@ func (s *State) replayControl(r *batch.Reader) error {
 			err = s.replayUnscoped(v.Value)
 		case IDsKey:
 			err = s.replayIDs(v.Value)
+		case outbox.AppliedKey:
+			err = s.Effects.Load(v.Value)
 		case FenceKey:
 			err = s.replayFence(v.Value, r.Header().AppendTime)
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/state/outbox"
 )
 
 // Split returns the deduplication states of the two children of a split, given the first keyspace position of
@@ -40,6 +41,7 @@ func (s *State) Child(id ident.RangeID, keyRange keyspace.KeyRange) (*State, err
 		}
 		c.put(producerID, &producer{p.session, p.last, entries})
 	}
+	c.Effects = s.Effects.Child(keyRange)
 	c.Policy, c.messages = s.Policy, s.messages.child(keyRange)
 	return c, nil
 }
@@ -64,6 +66,7 @@ func Merge(lower, upper *State, id ident.RangeID, now ident.Timestamp) (*State, 
 			m.merge(producerID, lower, upper, now)
 		}
 	}
+	m.Effects = outbox.Merge(&lower.Effects, &upper.Effects)
 	m.Policy, m.messages = lower.Policy, mergeMessages(&lower.messages, &upper.messages)
 	return m, nil
 }

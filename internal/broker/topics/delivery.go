@@ -1,0 +1,143 @@
+package topics
+
+import (
+	"slices"
+
+	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/network/peer"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/outbox"
+	"github.com/quirelog/quire/status"
+)
+
+// This file validates the effects of transactions, and delivers those of committed ones to their ranges.
+
+// BindEffects validates the effects of a transaction and sets their topic IDs. It checks everything that could make
+// a range reject them, because nothing can be rejected once the transaction is committed (T2). It does not check
+// permissions or quotas. It may block to sync the catalog.
+func (b *Manager) BindEffects(effects []outbox.Effect) error {
+	if err := b.RequireFeatureLevel(outbox.Level, "a transaction"); err != nil {
+		return err
+	}
+	if err := outbox.Check(effects); err != nil {
+		return err
+	}
+	// Each name is looked up once, so all effects for it go to the same topic even if that is being recreated.
+	bound := make(map[string]*catalog.Topic, 4)
+	for i := range effects {
+		e := &effects[i]
+		info := bound[e.Topic.Name]
+		if info == nil {
+			t, err := b.Lookup(e.Topic.Name)
+			if err != nil {
+				return outbox.EffectError(i, e, err)
+			}
+			info = t.Info()
+			bound[e.Topic.Name] = info
+		}
+		if err := leader.CheckEffect(info, e); err != nil {
+			return outbox.EffectError(i, e, err)
+		}
+		e.Topic = outbox.Target{Name: info.Name.Short(), ID: info.ID}
+	}
+	if len(bound) > 1 {
+		return outbox.Check(effects) // two spellings of a name may have hidden a write to the key of the condition
+	}
+	return nil
+}
+
+// Deliver applies the effects of committed transactions to their topic, without waiting for the result. done is
+// called exactly once, possibly before Deliver returns, and must not block. After an error any of the effects may
+// have been applied, and the delivery can be repeated. The error is topic_not_found only if an up-to-date catalog
+// shows that the topic was deleted (T10).
+func (b *Manager) Deliver(d *outbox.Delivery, done func(outbox.Receipt, error)) {
+	b.mu.RLock()
+	t := b.topics[d.Topic.ID]
+	b.mu.RUnlock()
+	if t != nil && !t.Gone() {
+		t.deliver(d, done)
+		return
+	}
+	b.SpawnOr(func() {
+		t, err := b.findTarget(d.Topic)
+		if err != nil {
+			done(outbox.Receipt{}, err)
+			return
+		}
+		t.deliver(d, done)
+	}, func() { done(outbox.Receipt{}, errClosed) })
+}
+
+// findTarget returns the topic that effects were bound to. It syncs the catalog first, because the local one may
+// still have an earlier topic of the same name.
+func (b *Manager) findTarget(target outbox.Target) (*Topic, error) {
+	name, err := catalog.ParseName(target.Name)
+	if err != nil {
+		return nil, err
+	}
+	if err := b.control.BarrierOf(b.ctx, name); err != nil {
+		return nil, err
+	}
+	t, err := b.LookupName(name)
+	if status.CodeOf(err) == status.TopicNotFound || err == nil && t.id != target.ID {
+		b.log.Warn("dropping the writes of committed transactions, because their topic was deleted", "topic", name)
+		return nil, status.New(status.TopicNotFound, "topic %q was deleted", target.Name)
+	}
+	return t, err
+}
+
+func (t *Topic) deliver(d *outbox.Delivery, done func(outbox.Receipt, error)) {
+	t.Append(leader.Deliver(d, t.b.replicas.Now(), func(res leader.Result, err error) {
+		if status.CodeOf(err) == status.TopicNotFound {
+			// Only findTarget concludes that effects may be dropped. The retry will get there.
+			err = status.New(status.Unavailable, "topic %q is being deleted", d.Topic.Name)
+		}
+		if err != nil {
+			done(outbox.Receipt{}, err)
+			return
+		}
+		t.logOverflows(d, res.Receipt.Overflowed)
+		done(*res.Receipt, nil)
+	}))
+}
+
+// logOverflows reports the adds that a delivery has skipped, with the first of them as an example.
+func (t *Topic) logOverflows(d *outbox.Delivery, skipped []outbox.ID) {
+	if len(skipped) == 0 {
+		return
+	}
+	if i := slices.IndexFunc(d.Items, func(it outbox.Item) bool { return it.ID == skipped[0] }); i >= 0 {
+		t.b.log.Error("skipped adds of committed transactions, because the sums would overflow 64 bits",
+			"topic", t.name, "adds", len(skipped), "key", string(d.Items[i].Key), "delta", d.Items[i].Delta)
+	}
+}
+
+// handleDelivery handles a delivery forwarded by another broker.
+func (b *Manager) handleDelivery(m *peer.Message, answer func(peer.Message, error)) {
+	var q peerpb.ProduceRequest
+	var r *Range
+	var d *outbox.Delivery
+	err := q.UnmarshalVT(m.Body)
+	if err == nil {
+		r, err = b.ActiveRange(q.Topic, q.Range)
+	}
+	if err == nil {
+		d, err = outbox.DecodeDelivery(m.Payload, outbox.Target{Name: r.t.Name(), ID: r.t.id})
+	}
+	if err != nil {
+		answer(peer.Message{}, err)
+		return
+	}
+	a := leader.Deliver(d, b.replicas.Now(), func(res leader.Result, err error) {
+		if err != nil {
+			answer(peer.Message{}, err)
+			return
+		}
+		answer(peer.Message{Type: membership.TypeDeliver, Body: res.Receipt.Encode()}, nil)
+	})
+	if err = r.SubmitFromPeer(a); err != nil {
+		b.RejectAppend(&a, err)
+	}
+}

@@ -1,0 +1,28 @@
+package leader
+
+import (
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/outbox"
+	"github.com/quirelog/quire/status"
+)
+
+// CheckEffect returns an error if a topic cannot take an effect that has passed outbox.Check. A transaction is
+// forgotten once its effects are acknowledged, so the topic must not be one that can lose acknowledged writes.
+func CheckEffect(t *catalog.Topic, e *outbox.Effect) error {
+	name, s := t.Name.Short(), &t.Settings
+	switch {
+	case s.Ack == catalog.AckPrimary || s.Fsync != catalog.FsyncAlways:
+		return status.New(status.NotSupported,
+			"topic %q has ack=%v and fsync=%v, so it can lose writes: transactions require ack=quorum and fsync=always", name, s.Ack, s.Fsync)
+	case e.Kind != outbox.Append:
+		w := KeyWriteOf(e)
+		return w.Check(t.Type, s)
+	case t.Type != catalog.Log:
+		return status.New(status.WrongTopicType, "topic %q is a %v topic, but a transaction can append only to a log", name, t.Type)
+	case uint64(len(e.Value)) > s.MaxValueBytes:
+		return status.New(status.RecordTooLarge, "value must be at most %d bytes, got %d", s.MaxValueBytes, len(e.Value))
+	case e.Conditional() && !s.KeyIndex:
+		return status.New(status.NoKeyIndex, "topic %q has no key index, which conditional appends require", name)
+	}
+	return nil
+}
