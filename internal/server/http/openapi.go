@@ -143,6 +143,11 @@ func (r *route) parameters() []object {
 		}
 		list = append(list, object{"name": p.name, "in": "query", "description": p.description + ".", "schema": schema})
 	}
+	if r.path == commitPath {
+		header := stringField("message ID that deduplicates the transaction.")
+		header["name"], header["in"], header["required"] = "Idempotency-Key", "header", true
+		list = append(list, header)
+	}
 	if r.deduplicates() {
 		for _, p := range []param{
 			{name: "Idempotency-Key", description: "message ID that deduplicates the write, or the whole upload"},

@@ -1,0 +1,218 @@
+package httpfront
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/status"
+)
+
+// commitPath is the route of a transaction without an input.
+const commitPath = "/v1/commit"
+
+// maxCommitBytes limits the body of a transaction. It leaves space for the base64 form of the largest one.
+const maxCommitBytes = 2 * wire.MaxTxBytes
+
+func transactionRoutes() []route {
+	all := []route{
+		{
+			path: queuePath + "/commit", serve: (*request).commitJobs, requestBodies: []any{commitJobsRequest{}},
+			summary: "Acknowledge claimed records and apply effects, all or nothing",
+		},
+		{
+			path: groupPath + "/commit", serve: (*request).commitBatch, requestBodies: []any{commitBatchRequest{}},
+			summary: "Commit a member's batch and apply effects, all or nothing, and return its next cursor",
+		},
+		{
+			path: commitPath, serve: (*request).commitEffects, requestBodies: []any{commitEffectsRequest{}},
+			summary: "Apply effects, all or nothing, once for each Idempotency-Key",
+		},
+	}
+	for i := range all {
+		all[i].method, all[i].access, all[i].responseBodies = http.MethodPost, writes, []any{commitResponse{}}
+	}
+	return all
+}
+
+// These types only provide OpenAPI schemas. The bodies are decoded by parseCommit.
+type (
+	commitEffectsRequest struct {
+		Effects []effectObject `json:"effects"`
+	}
+	commitJobsRequest struct {
+		Ack     []string       `json:"ack"`
+		Effects []effectObject `json:"effects,omitempty"`
+	}
+	commitBatchRequest struct {
+		Done    string         `json:"done"`
+		Effects []effectObject `json:"effects,omitempty"`
+	}
+	effectObject struct {
+		Append    string         `json:"append,omitempty"`
+		Put       string         `json:"put,omitempty"`
+		Delete    string         `json:"delete,omitempty"`
+		Add       string         `json:"add,omitempty"`
+		Key       any            `json:"key,omitempty"`
+		Value     any            `json:"value,omitempty"`
+		Delta     int64          `json:"delta,omitempty"`
+		TTL       string         `json:"ttl,omitempty"`
+		KeepTTL   bool           `json:"keep_ttl,omitempty"`
+		IfVersion string         `json:"if_version,omitempty"`
+		IfAbsent  bool           `json:"if_absent,omitempty"`
+		Headers   map[string]any `json:"headers,omitempty"`
+		Time      string         `json:"time,omitempty"`
+		NotBefore string         `json:"not_before,omitempty"`
+		Expires   string         `json:"expires,omitempty"`
+		Deleted   bool           `json:"deleted,omitempty"`
+	}
+)
+
+// commitResponse is the result of a transaction.
+type commitResponse struct {
+	// Repeated is set if an earlier request committed the transaction.
+	Repeated bool `json:"repeated"`
+	// Cursor is the "done" of a group member's next request.
+	Cursor string `json:"cursor,omitempty"`
+}
+
+// commitJobs commits a transaction whose input is claimed records.
+func (q *request) commitJobs() error {
+	return q.commit("ack", func(req *quirev1.CommitRequest, _ string) (commitResponse, error) {
+		if len(req.Receipts) == 0 {
+			return commitResponse{}, invalid(`request body has no receipts: list them in "ack"`)
+		}
+		req.Topic, req.Queue = q.topic, q.pathValue("queue")
+		res, err := q.session.Transactions().Commit(q.Context(), req)
+		return commitResponse{Repeated: res.GetRepeated()}, err
+	})
+}
+
+// commitBatch commits a transaction whose input is the batch of a group member.
+func (q *request) commitBatch() error {
+	return q.commit("done", func(req *quirev1.CommitRequest, done string) (res commitResponse, err error) {
+		m, err := q.member(done)
+		if err != nil {
+			return res, err
+		}
+		if len(req.Effects) == 0 {
+			err = m.Commit(q.Context())
+		} else {
+			res.Repeated, err = m.CommitTransaction(q.Context(), req)
+		}
+		if errors.Is(err, api.ErrLate) {
+			res.Repeated, err = true, nil
+		}
+		res.Cursor = m.Token()
+		return res, fenced(err)
+	})
+}
+
+// commitEffects commits a transaction without an input.
+func (q *request) commitEffects() error {
+	id, err := q.idempotency()
+	if err != nil {
+		return err
+	}
+	if id.MessageID == "" {
+		return invalid("a transaction without an input needs an Idempotency-Key header, so that a retry is applied only once")
+	}
+	return q.commit("", func(req *quirev1.CommitRequest, _ string) (commitResponse, error) {
+		req.MessageId = []byte(id.MessageID)
+		res, err := q.session.Transactions().Commit(q.Context(), req)
+		return commitResponse{Repeated: res.GetRepeated()}, err
+	})
+}
+
+// commit reads a transaction whose input is in the named field, passes it to send, and responds with the result.
+func (q *request) commit(input string, send func(req *quirev1.CommitRequest, done string) (commitResponse, error)) (err error) {
+	// Wait for the rate limits before the body takes shared memory. The storage quota depends on the effects, so
+	// the request API applies it later.
+	if q.session, err = q.session.Admit(q.Context(), api.Free); err != nil {
+		return err
+	}
+	body, release, err := q.readBody(maxCommitBytes)
+	if status.CodeOf(err) == status.RecordTooLarge {
+		err = status.New(status.BatchTooLarge, "request body exceeds the limit of %d bytes: split the transaction", maxCommitBytes)
+	}
+	if err != nil {
+		return err
+	}
+	defer release()
+	req, done, err := parseCommit(body, input)
+	if err != nil {
+		return err
+	}
+	res, err := send(req, done)
+	if err != nil {
+		return err
+	}
+	q.reportDeduplication(res.Repeated, 0)
+	return q.writeJSON(res)
+}
+
+// parseCommit decodes the body of a transaction. input is the field that it may have besides "effects": "ack",
+// "done" or none. The request points into body.
+func parseCommit(body []byte, input string) (req *quirev1.CommitRequest, done string, err error) {
+	req = &quirev1.CommitRequest{}
+	err = jsonl.Members(body, func(name string, raw []byte) (err error) {
+		switch {
+		case name == "effects":
+			return jsonl.Elements(raw, func(object []byte) error { return addEffect(req, object) })
+		case name == "ack" && input == "ack":
+			return jsonl.Elements(raw, func(receipt []byte) error { return addReceipt(req, receipt) })
+		case name == "done" && input == "done":
+			done, err = jsonl.String(name, raw)
+			return err
+		}
+		return fmt.Errorf("unknown field %.40q", name)
+	})
+	switch code := status.CodeOf(err); code {
+	case "":
+	case status.Internal: // the error has no code
+		err = invalid("invalid request body: %w", err)
+	default:
+		err = status.New(code, "%w", err)
+	}
+	return req, done, err
+}
+
+func addReceipt(req *quirev1.CommitRequest, raw []byte) error {
+	if len(req.Receipts) == maxClaim {
+		return fmt.Errorf(`"ack" must have at most %d receipts`, maxClaim)
+	}
+	receipt, err := jsonl.String("ack", raw)
+	req.Receipts = append(req.Receipts, receipt)
+	return err
+}
+
+var effectKinds = map[string]quirev1.Effect_Kind{
+	jsonl.EffectAppend: quirev1.Effect_KIND_APPEND, jsonl.EffectPut: quirev1.Effect_KIND_PUT,
+	jsonl.EffectDelete: quirev1.Effect_KIND_DELETE, jsonl.EffectAdd: quirev1.Effect_KIND_ADD,
+}
+
+// addEffect decodes an effect and adds it to req. It stops at the limits, so that the effects' memory is bounded.
+func addEffect(req *quirev1.CommitRequest, object []byte) error {
+	parsed, err := jsonl.ParseEffect(object, api.ParseDuration)
+	if err != nil {
+		return fmt.Errorf("effect %d: %w", len(req.Effects)+1, err)
+	}
+	target := slices.IndexFunc(req.Targets, func(t *quirev1.Target) bool { return t.Topic == parsed.Topic })
+	if target < 0 {
+		target, req.Targets = len(req.Targets), append(req.Targets, &quirev1.Target{Topic: parsed.Topic})
+	}
+	e := &quirev1.Effect{
+		Target: uint32(target), Delta: parsed.Delta, KeepTtl: parsed.KeepTTL, IfAbsent: parsed.IfAbsent, IfVersion: parsed.IfVersion,
+		TtlUs: (uint64(parsed.TTL) + uint64(time.Microsecond) - 1) / uint64(time.Microsecond),
+	}
+	wire.SetRecord(e, &parsed.Record)
+	e.Kind = effectKinds[parsed.Kind]
+	req.Effects = append(req.Effects, e)
+	return wire.CheckTxSize(0, len(req.Effects), len(req.Targets))
+}
