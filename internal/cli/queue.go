@@ -29,6 +29,7 @@ func (a *app) queueCommand() *cobra.Command {
 	for _, sub := range []*cobra.Command{
 		a.queueClaimCommand(),
 		a.receiptCommand("ack", "Acknowledge records as processed", "  quire queue ack mails sender RECEIPT", nil, (*client.Queue).Ack),
+		a.queueCommitCommand(),
 		a.queueNackCommand(), a.queueExtendCommand(),
 		a.queueRejectCommand(),
 		a.readersCommand("queues", (*client.Admin).Queues), a.queueDescribeCommand(), a.queueSetCommand(),
