@@ -101,6 +101,7 @@ func (a *app) root() *cobra.Command {
 		a.counterCommand(),
 		a.groupCommand(),
 		a.queueCommand(),
+		a.commitCommand(),
 		a.allReadersCommand(),
 		a.withTopicCompletion(a.whyCommand(), cobra.ShellCompDirectiveNoFileComp),
 		a.accessCommand(), a.tenantCommand(),

@@ -78,7 +78,7 @@ const (
 // table returns all routes of the client API.
 func table() []route {
 	all := slices.Concat(recordRoutes(), keyRoutes(), queueRoutes(), groupRoutes(), inspectionRoutes(), streamRoutes(), adminRoutes(), helpRoutes(),
-		accessRoutes(), loginRoutes(), diagnosisRoutes())
+		accessRoutes(), loginRoutes(), diagnosisRoutes(), transactionRoutes())
 	for i := range all {
 		all[i].parts = strings.Split(all[i].path[1:], "/")
 	}
