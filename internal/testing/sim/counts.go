@@ -18,6 +18,8 @@ type Counts struct {
 	Sessions, Moved, Partial                int
 	Gets, Unmet, Expired, Adds, Copied      int // caches and counters only
 	KeyBatches, ValueLoads                  int
+	// These events occur only in the scenario "transactions".
+	Transactions, RejectedTransactions, HeldConditions, LateDeliveries int
 	// Blocked counts the runs that ended without the final checks because a range had lost its majority.
 	Blocked int
 }
@@ -29,6 +31,8 @@ func (c *Counts) Add(d Counts) { world.Add(c, &d) }
 func (c *Counts) Missing() []string {
 	wanted := *c
 	wanted.Blocked = 1 // do not report Blocked as missing: runs are not expected to lose a majority
+	// The transaction test checks the events of its scenario.
+	wanted.Transactions, wanted.RejectedTransactions, wanted.HeldConditions, wanted.LateDeliveries = 1, 1, 1, 1
 	return world.Missing(&wanted)
 }
 

@@ -62,6 +62,7 @@ func (s *sim) bootstrap() {
 	s.Every(pace/4, 2*pace, s.fault)
 	s.Every(200*time.Millisecond, s.scenario.maxChangeInterval, s.change)
 	s.plan()
+	s.startTransactions()
 	s.shard()
 	if s.cfg.Type == catalog.Log { // retention would drop live values of caches and counters
 		s.Every(100*time.Millisecond, 5*time.Second, s.retain)

@@ -13,6 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/outbox"
 	"github.com/quirelog/quire/internal/testing/sim/keyhistory"
 )
 
@@ -91,7 +92,7 @@ func (s *sim) allClientsProgressed() bool {
 			done[f.writer] = true
 		}
 	}
-	return len(done) == len(s.writers)+len(s.users)
+	return len(done) == len(s.writers)+len(s.users)+len(s.stores)
 }
 
 // stop stops the creation of records and makes all readers catch up, including a new reader for each saved
@@ -130,7 +131,7 @@ func (s *sim) pendingWork() string {
 			return what
 		}
 	}
-	return cmp.Or(s.retrying(), s.unsettledVnode())
+	return cmp.Or(s.unfinishedTransactions(), s.retrying(), s.unsettledVnode())
 }
 
 // underReplicated reports whether a segment of the range has a lost, damaged or lagging replica. The leader
@@ -251,7 +252,10 @@ func (h *history) batch(k *segmentState, b []byte) {
 			continue
 		}
 		id := v.Sequence - 1 // a key operation may have no value, so its sequence number carries its ID
-		if p, _ := h.reader.Producer(); v.Kind == batch.Value && p.ID[0] != userMark {
+		if p, _ := h.reader.Producer(); p.Session == outbox.Session {
+			id = effectID(v)
+			h.o.observeEffect(h.o.records[id], keyindex.VersionOf(at, v), v)
+		} else if v.Kind == batch.Value && p.ID[0] != userMark {
 			id = binary.BigEndian.Uint64(v.Value)
 		}
 		f := h.o.records[id]

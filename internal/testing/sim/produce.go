@@ -164,8 +164,11 @@ func (p *rangeDriver) forward(to ident.StoreID, a leader.Append) {
 	if number := a.Producer(); len(ops) > 0 && number != nil {
 		ops[0].Number = new(*number)
 	}
+	if a.Delivery != nil {
+		raw = a.Delivery.Encode()
+	}
 	n.Call(o.Machine, func(answer func(func())) {
-		o.serve(p.id, raw, ops, func(res leader.Result, err error) {
+		o.serve(p.id, raw, ops, a.Delivery != nil, func(res leader.Result, err error) {
 			answer(func() { answered(res, err) })
 		})
 	})
@@ -175,9 +178,13 @@ func (p *rangeDriver) forward(to ident.StoreID, a leader.Append) {
 }
 
 // serve handles an append forwarded by another node.
-func (n *node) serve(id ident.RangeID, raw []byte, ops []leader.KeyWrite, done func(leader.Result, error)) {
+func (n *node) serve(id ident.RangeID, raw []byte, ops []leader.KeyWrite, isDelivery bool, done func(leader.Result, error)) {
 	if cr := n.catalogRange(id); n.seen == nil || cr == nil || cr.Open == nil {
 		done(leader.Result{}, leader.ErrNotLeader)
+		return
+	}
+	if isDelivery {
+		n.driver(id).serveDelivery(raw, done)
 		return
 	}
 	var a leader.Append

@@ -35,6 +35,8 @@ type scenario struct {
 	// maxFaultInterval limits a run's typical time between faults, and maxChangeInterval the time between
 	// splits, merges and rolls.
 	maxFaultInterval, maxChangeInterval time.Duration
+	// transactions adds state stores whose relays deliver effects to the topic.
+	transactions bool
 }
 
 // scenarios holds the scenarios by name. The default has the empty name.
@@ -53,6 +55,16 @@ var scenarios = map[string]scenario{
 		sizes:            []int{3},
 		faults:           []faultKind{faultClockJump, faultClockJump, faultContest, faultTakeover, faultHeal, faultHeal},
 		maxFaultInterval: 300 * time.Millisecond, maxChangeInterval: 3 * time.Second,
+	},
+	// Relays deliver transactions to ranges that often change, under every kind of fault.
+	"transactions": {
+		sizes: []int{1, 3, 3, 3, 5},
+		faults: []faultKind{
+			faultPartition, faultLinks, faultIsolate, faultHeal, faultHeal, faultHeal, faultHeal, faultCrash, faultCrash,
+			faultPower, faultPause, faultDiskHang, faultDiskFull, faultDiskFull, faultDiskError, faultClockJump,
+			faultDiskLoss, faultTakeover, faultTakeover, faultContest,
+		},
+		maxFaultInterval: 2 * time.Second, maxChangeInterval: 600 * time.Millisecond, transactions: true,
 	},
 	// Leaders lose the control plane while they roll, split or merge.
 	"rolls": {

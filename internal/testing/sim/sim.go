@@ -3,6 +3,7 @@
 //
 // The simulation drives the production state machines: quorum replicates ranges, leader deduplicates writes and
 // indexes keys, multiraft replicates the catalog, cursors orders reads, and planner places segments and voters.
+// In the scenario "transactions", outbox also relays the effects of transactions.
 // Only the environment, the clients and the oracle are specific to the simulation. The network delays, drops,
 // duplicates and reorders messages, and partitions in one or both directions. Disks lose unsynced writes, fail,
 // fill up and hang. Clocks drift and jump. Processes crash, pause, and restart with or without their disk.
@@ -87,6 +88,7 @@ type sim struct {
 	writers []*writer
 	users   []*user
 	readers []*reader
+	stores  []*stateStore
 	oracle  *oracle
 	counts  Counts
 }
