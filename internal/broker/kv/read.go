@@ -27,6 +27,8 @@ type Lookup struct {
 	// Value is the result of the lookup. Its write time may be omitted if the value is short.
 	cache.Value
 	Err error
+	// WithPrevious is set if the key was read at the same instant as the previous key of its batch.
+	WithPrevious bool
 }
 
 // ReadBatch is a list of keys of one topic, which are read in order.
@@ -67,7 +69,7 @@ func (b *ReadBatch) next() *topics.Range {
 
 // add records the result of the next key.
 func (b *ReadBatch) add(v *cache.Value) {
-	b.Keys[b.Read].Value, b.Keys[b.Read].Err = *v, nil
+	b.Keys[b.Read].Value, b.Keys[b.Read].Err, b.Keys[b.Read].WithPrevious = *v, nil, false
 	b.Read, b.bytes = b.Read+1, b.bytes+len(v.Bytes)
 }
 
@@ -154,6 +156,7 @@ func (k *Store) lookUp(r *topics.Range, b *ReadBatch) (stopped leader.Found) {
 			return f
 		}
 		b.add(&v)
+		l.WithPrevious = n > 0
 	}
 	return stopped
 }

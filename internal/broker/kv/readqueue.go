@@ -129,10 +129,11 @@ func (q *rangeQueues) completeReads(batches []*ReadBatch, counts []int, m *peer.
 			q.store.readInBackground(b)
 			continue
 		}
-		for range min(counts[i], results.left()) {
+		for n := range min(counts[i], results.left()) {
 			v := results.next()
 			if b.began = now; !b.finished() {
 				b.add(&v)
+				b.Keys[b.Read-1].WithPrevious = n > 0 && results.res.Snapshot
 			}
 		}
 		if q.store.readMemory(b) {
@@ -158,7 +159,7 @@ func (k *Store) handleReads(m *peer.Message, answer func(peer.Message, error)) {
 	}
 	b := &ReadBatch{Keys: keys, written: q.Written}
 	if b.reset(r.Topic()); k.readMemory(b) {
-		res, payload := encodeReadResults(b.Keys[:b.Read])
+		res, payload := k.readResponse(b.Keys[:b.Read])
 		body, err := membership.Marshal(res)
 		answer(peer.Message{Type: m.Type, Body: body, Payload: payload}, err)
 		return
@@ -169,9 +170,26 @@ func (k *Store) handleReads(m *peer.Message, answer func(peer.Message, error)) {
 		if err := k.readAsLeader(ctx, r, b); b.Read == 0 {
 			return nil, nil, err
 		}
-		res, payload := encodeReadResults(b.Keys[:b.Read])
+		res, payload := k.readResponse(b.Keys[:b.Read])
 		return res, payload, nil
 	})
+}
+
+// readResponse returns the response for finished lookups, and the payload that holds their values.
+func (k *Store) readResponse(keys []Lookup) (*peerpb.ReadKeysResponse, []byte) {
+	res, payload := encodeReadResults(keys)
+	res.Snapshot = k.manager.Level() >= leader.AtomicLevel && IsSnapshot(keys)
+	return res, payload
+}
+
+// IsSnapshot reports whether consecutive keys of a ReadBatch, at least one, were all read at the same instant.
+func IsSnapshot(keys []Lookup) bool {
+	for i := range keys {
+		if keys[i].Err != nil || i > 0 && !keys[i].WithPrevious {
+			return false
+		}
+	}
+	return true
 }
 
 // readAsLeader serves another broker's read request. It stops at the first key that is outside the range led by

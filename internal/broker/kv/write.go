@@ -14,8 +14,11 @@ import (
 type WriteBatch struct {
 	Topic string
 	// Ops must not set Number or ID, the client's deduplication fields; use WriteKey for such writes. The Store
-	// makes its own retries idempotent.
+	// makes its own retries idempotent. Operations that are linked by WithNext take effect together or not at all.
 	Ops []leader.KeyWrite
+	// Claimant is set if Ops is the retry of an atomic group that has claimed its keys. It then bypasses the range's
+	// queued writes, which may be waiting for it.
+	Claimant bool
 	// Outcomes receives the outcome of each operation that was executed. Once the returned values total
 	// leader.MaxReturnedBytes, the remaining operations may be skipped, and the caller must submit them again.
 	// The slice is reused.
@@ -45,9 +48,7 @@ func (k *Store) WriteKeys(batches ...*WriteBatch) {
 		var err error
 		b.Outcomes, b.queue, b.returned, b.timedOut = b.Outcomes[:0], nil, 0, nil
 		if b.topic, err = k.manager.Lookup(b.Topic); err != nil {
-			for range b.Ops {
-				b.Outcomes = append(b.Outcomes, leader.KeyOutcome{Err: err})
-			}
+			b.fail(len(b.Ops), err)
 		}
 		wake = k.advance(b, wake)
 	}
@@ -61,14 +62,18 @@ func (k *Store) WriteKeys(batches ...*WriteBatch) {
 // queue's sendWrites.
 func (k *Store) advance(b *WriteBatch, wake []*rangeQueues) []*rangeQueues {
 	for len(b.Outcomes) < len(b.Ops) && b.returned < leader.MaxReturnedBytes {
-		w := &b.Ops[len(b.Outcomes)]
-		if err := k.check(b.topic, w); err != nil {
-			b.Outcomes = append(b.Outcomes, leader.KeyOutcome{Err: err})
+		ops := b.Ops[len(b.Outcomes):]
+		ops = ops[:leader.GroupLen(ops)]
+		if err := k.checkGroup(b.topic, ops); err != nil {
+			b.fail(len(ops), err)
 			continue
 		}
-		q := k.queuesOf(b.topic.ActiveRange(keyspace.PositionOf(w.Key)))
+		q := k.queuesOf(b.topic.ActiveRange(keyspace.PositionOf(ops[0].Key)))
+		if b.Claimant {
+			q = q.claimants
+		}
 		if slices.Contains(b.timedOut, q) {
-			b.Outcomes = append(b.Outcomes, leader.KeyOutcome{Err: leader.ErrNoLeader})
+			b.fail(len(ops), leader.ErrNoLeader)
 			continue
 		}
 		if q != b.queue {
@@ -81,6 +86,29 @@ func (k *Store) advance(b *WriteBatch, wake []*rangeQueues) []*rangeQueues {
 	}
 	b.Done()
 	return wake
+}
+
+// fail records an error for the next n operations.
+func (b *WriteBatch) fail(n int, err error) {
+	for range n {
+		b.Outcomes = append(b.Outcomes, leader.KeyOutcome{Err: err})
+	}
+}
+
+// checkGroup is like check, for a single operation or an atomic group.
+func (k *Store) checkGroup(t *topics.Topic, ops []leader.KeyWrite) error {
+	for i := range ops {
+		if err := k.check(t, &ops[i]); err != nil {
+			return err
+		}
+	}
+	if !ops[0].WithNext && ops[0].Change != leader.KeyCheck {
+		return nil
+	}
+	if err := k.manager.RequireFeatureLevel(leader.AtomicLevel, "an atomic write of several keys"); err != nil {
+		return err
+	}
+	return leader.CheckGroup(ops)
 }
 
 // check returns an error if the topic or the cluster does not support an operation.

@@ -22,6 +22,8 @@ import (
 type rangeQueues struct {
 	store *Store
 	r     *topics.Range
+	// claimants is a second write queue for the range; see WriteBatch.Claimant.
+	claimants *rangeQueues
 
 	mu     sync.Mutex
 	writes []*WriteBatch
@@ -34,7 +36,9 @@ type rangeQueues struct {
 }
 
 func (k *Store) queuesOf(r *topics.Range) *rangeQueues {
-	return r.KeyQueues(func(r *topics.Range) any { return &rangeQueues{store: k, r: r} }).(*rangeQueues)
+	return r.KeyQueues(func(r *topics.Range) any {
+		return &rangeQueues{store: k, r: r, claimants: &rangeQueues{store: k, r: r}}
+	}).(*rangeQueues)
 }
 
 // sequence is an idempotent producer of this process with at most one request in flight.
@@ -114,14 +118,18 @@ func (q *rangeQueues) nextGroup() *writeGroup {
 	g, total, size := &writeGroup{queue: q, counts: make([]int, 0, min(len(q.writes), leader.MaxKeyOps))}, 0, 0
 	for _, b := range q.writes {
 		n := 0
-		for i := len(b.Outcomes); i < len(b.Ops) && total+n < leader.MaxKeyOps; i, n = i+1, n+1 {
-			w := &b.Ops[i]
-			if n > 0 && (b.topic.ActiveRange(keyspace.PositionOf(w.Key)) != q.r || q.store.check(b.topic, w) != nil) {
+		for rest := b.Ops[len(b.Outcomes):]; len(rest) > 0; {
+			ops := rest[:leader.GroupLen(rest)] // an atomic group is never divided
+			if n > 0 && (b.topic.ActiveRange(keyspace.PositionOf(ops[0].Key)) != q.r || q.store.checkGroup(b.topic, ops) != nil) {
 				break
 			}
-			if size += len(w.Key) + len(w.Value) + opOverheadBytes; size > groupBytes && total+n > 0 {
+			for i := range ops {
+				size += len(ops[i].Key) + len(ops[i].Value) + opOverheadBytes
+			}
+			if (size > groupBytes || total+n+len(ops) > leader.MaxKeyOps) && total+n > 0 {
 				break
 			}
+			n, rest = n+len(ops), rest[len(ops):]
 		}
 		if n == 0 {
 			break

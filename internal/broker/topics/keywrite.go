@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
@@ -55,12 +56,16 @@ func (v topicValues) Get(key []byte, into *cache.Value) bool {
 func (v topicValues) Put(key []byte, value *cache.Value) { v.t.b.values.PutCached(v.t, key, value) }
 
 // loadValues reads from the log the current values that an append's key operations depend on, and then
-// resubmits the append. It rejects the append if the read fails or times out.
+// resubmits the append. It rejects the append if the read fails or times out. An append that needs no value was
+// deferred by a claim on its keys, and is resubmitted after a pause.
 func (r *Range) loadValues(a leader.Append) {
 	left := time.Duration(a.Began.Add(leader.AppendTimeout) - r.b.replicas.Now())
 	ctx, cancel := context.WithTimeoutCause(r.b.ctx, left, leader.ErrNoLeader)
 	defer cancel()
 	err := error(status.New(status.Overloaded, "timed out reading the key's current value"))
+	if len(a.Loads) == 0 {
+		tasks.Pause(ctx, leader.ClaimPollInterval)
+	}
 	if left > 0 {
 		err = r.b.values.LoadValues(ctx, r, a.Loads)
 	}
@@ -83,6 +88,7 @@ func (r *Range) keyRequest(a *leader.Append) (peer.Type, wire.Message, error) {
 		m.Key, m.Change, m.Value, m.Delta = w.Key, uint32(w.Change), w.Value, w.Delta
 		m.TtlUs, m.KeepTtl, m.ExpireAtUs = w.TTL.Microseconds(), w.KeepTTL, int64(w.ExpireAt)
 		m.IfAbsent, m.IfVersion, m.Conditions, m.ReturnOld = w.IfAbsent, w.IfVersion, uint32(w.If), w.ReturnOld
+		m.WithNext = w.WithNext
 		if w.TTLMicros > 0 && r.b.Level() >= producers.Level {
 			m.TtlUs = w.TTLMicros
 		}
@@ -111,8 +117,8 @@ func (b *Manager) handleKeyWrites(m *peer.Message, answer func(peer.Message, err
 		req = q.Operations[0]
 	}
 	err := req.UnmarshalVT(m.Body)
-	if n := len(q.Operations); err == nil && (n == 0 || n > leader.MaxKeyOps) {
-		err = status.New(status.ProtocolViolation, "a request must have between 1 and %d key operations, got %d", leader.MaxKeyOps, n)
+	if n := len(q.Operations); err == nil && (n == 0 || n > leader.MaxAtomicOps) {
+		err = status.New(status.ProtocolViolation, "a request must have between 1 and %d key operations, got %d", leader.MaxAtomicOps, n)
 	}
 	var r *Range
 	var ops []leader.KeyWrite
@@ -151,6 +157,7 @@ func (r *Range) parseKeyOps(list []*peerpb.WriteKeyRequest) ([]leader.KeyWrite, 
 			TTL: time.Duration(min(q.TtlUs, math.MaxInt64/int64(time.Microsecond))) * time.Microsecond, TTLMicros: q.TtlUs,
 			KeepTTL: q.KeepTtl, ExpireAt: ident.Timestamp(q.ExpireAtUs),
 			IfAbsent: q.IfAbsent, IfVersion: q.IfVersion, If: leader.KeyCondition(q.Conditions), ReturnOld: q.ReturnOld,
+			WithNext: q.WithNext,
 		}
 		copy(ops[i].ID[:], q.MessageId)
 		if err := ops[i].Check(info.Type, &unlimited); err != nil {

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"errors"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -37,10 +38,13 @@ var (
 	ErrResultLost = status.New(status.Unknown, "the operation was retried after a lost response, and its result is no longer known")
 )
 
-// CanonicalError converts an error received from another node to the matching sentinel error of package cache.
+// CanonicalError converts an error received from another node to the matching sentinel error.
 // It returns the error unchanged if none matches.
 func CanonicalError(err *status.Error) error {
-	for _, known := range []*status.Error{cache.ErrNotInteger, cache.ErrNotFloat, cache.ErrOverflow, cache.ErrNotFinite, cache.ErrTooLong} {
+	for _, known := range []*status.Error{
+		cache.ErrNotInteger, cache.ErrNotFloat, cache.ErrOverflow, cache.ErrNotFinite, cache.ErrTooLong,
+		ErrKeyChanged, ErrGroupFailed, ErrSeveralRanges,
+	} {
 		if known.Code == err.Code && known.Message == err.Message {
 			return known
 		}
@@ -54,7 +58,9 @@ func (w *KeyWrite) IsBlind() bool {
 }
 
 // needsValue reports whether the operation uses the key's current value, and not just its index entry.
-func (w *KeyWrite) needsValue() bool { return w.Change > KeyDelete || w.ReturnOld }
+func (w *KeyWrite) needsValue() bool {
+	return w.Change > KeyDelete && w.Change != KeyCheck || w.ReturnOld
+}
 
 // Apply evaluates the operation against a key's current state at the given log time. It returns the key's next
 // state and whether that must be written to the log. It also fills in the outcome, except for the new version,
@@ -153,9 +159,9 @@ func (w *KeyWrite) checkConditions(now *cache.Value, isCounter bool, expiry iden
 
 // markAmbiguous changes a rejection to unknown_outcome, because an earlier attempt of the write got no response
 // and may still be applied. A failed IfVersion condition stays a rejection: versions only increase, so the
-// earlier attempt would fail that condition too.
+// earlier attempt would fail that condition too. In an atomic group, that holds only for the operation that failed.
 func (w *KeyWrite) markAmbiguous(out *KeyOutcome) {
-	if out.Err == nil || w.IfVersion != "" && status.CodeOf(out.Err) == status.ConditionFailed {
+	if out.Err == nil || w.IfVersion != "" && status.CodeOf(out.Err) == status.ConditionFailed && !errors.Is(out.Err, ErrGroupFailed) {
 		return
 	}
 	out.Err = UnknownOutcome("an earlier attempt got no response, and the retry failed", out.Err)

@@ -1,6 +1,9 @@
 package leader
 
 import (
+	"errors"
+	"slices"
+
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/status"
@@ -21,7 +24,7 @@ const (
 // need no value from disk. The next append is submitted only after that one has completed. The order therefore
 // survives failovers, splits and merges, which may reorder appends that are in flight together.
 type KeyBatch struct {
-	// Ops holds at most MaxKeyOps operations that have passed Check.
+	// Ops holds at most MaxKeyOps operations that have passed Check, or else a single atomic group.
 	Ops []KeyWrite
 	// Number, if not nil, holds the producer ID and sequence numbers by which retries are deduplicated. The
 	// operations are numbered consecutively, starting at Number.First.
@@ -30,7 +33,7 @@ type KeyBatch struct {
 	// Submit routes an append to the range that owns the key of its first operation.
 	Submit func(Append)
 	// Done receives the outcomes of a non-empty prefix of Ops. The remaining operations had no effect, and
-	// were skipped only to limit the size of the returned values.
+	// were skipped to limit the size of the returned values, or to report a failed atomic group at once.
 	Done func([]KeyOutcome)
 
 	outcomes  []KeyOutcome
@@ -71,9 +74,13 @@ func (b *KeyBatch) onResult(res Result, err error) {
 	// submitted even if the response is over its size limit, so that they keep their sequence numbers and are
 	// deduplicated.
 	b.ambiguous = res.Ambiguous
-	if len(b.outcomes) == len(b.Ops) || b.returned >= MaxReturnedBytes && !b.ambiguous {
+	if len(b.outcomes) == len(b.Ops) || !b.ambiguous && (b.returned >= MaxReturnedBytes || slices.ContainsFunc(res.Keys, mayHoldClaim)) {
 		b.Done(b.outcomes)
 		return
 	}
 	b.Run()
 }
+
+// mayHoldClaim reports whether an operation has failed and may have claimed its keys. The following operations could
+// then be waiting for its retry, so its outcome must not wait for them.
+func mayHoldClaim(out KeyOutcome) bool { return out.Err != nil && errors.Is(out.Err, ErrKeyChanged) }

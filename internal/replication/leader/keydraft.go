@@ -36,6 +36,8 @@ type draft struct {
 	// topic acknowledges writes before they commit, so that a write that is rolled back can be retried without
 	// a disk read.
 	read []Load
+	// broken is set if a record of an atomic group could not be added, so that the batch must not be appended.
+	broken error
 	// The remaining fields are scratch space, reused for each record to avoid allocations.
 	now, cached cache.Value
 	delta       []byte
@@ -68,6 +70,8 @@ func (r *Leader) tryKeyOps(a *Append, at ident.Timestamp) bool {
 	r.draftOps(d, a, at)
 	p := pending{a: *a, at: at, res: Result{Keys: d.outcomes}, read: d.read}
 	switch {
+	case d.broken != nil:
+		return r.handleAppendError(a, d.broken)
 	case len(d.outcomes) == 0:
 		p.a.Loads, p.load = r.missingValues(a), true
 		r.completeAfterCommit(p, ruleNone)
@@ -100,14 +104,24 @@ func (d *draft) reset() {
 }
 
 // draftOps evaluates the append's key operations and adds their records to the batch being built. It stops at
-// an operation that belongs to another range, needs a value from disk, or does not fit into the batch.
+// an operation that belongs to another range, needs a value from disk, does not fit into the batch, or must wait
+// for a claim.
 func (r *Leader) draftOps(d *draft, a *Append, at ident.Timestamp) {
 	first := keyindex.Version{Epoch: r.log.Epoch(), Offset: r.log.Tail().End}
 	isCounter, maxBytes := r.keys.Counter.Index != nil, int(r.cfg.Env.Topic().Settings.MaxValueBytes)
 	full, returned := r.cfg.Env.RoomForKeys(), 0
 	d.outcomes = make([]KeyOutcome, 0, len(a.Ops))
-	for i := 0; i < len(a.Ops) && returned < MaxReturnedBytes; i++ {
+	for i := 0; i < len(a.Ops) && returned < MaxReturnedBytes; i = len(d.outcomes) {
 		w, out := &a.Ops[i], &d.outcomes[:i+1][i]
+		if w.startsGroup() {
+			if !r.draftGroup(d, a, at) {
+				return
+			}
+			continue
+		}
+		if len(r.keys.claims) > 0 && r.isClaimed(a, a.Ops[i:i+1]) {
+			return
+		}
 		if i%keyindex.PrefetchKeys == 0 && !w.IsBlind() {
 			r.keys.Prefetch(len(a.Ops)-i, func(n int) []byte { return a.Ops[i+n].Key })
 		}

@@ -22,6 +22,8 @@ type KeyIndex struct {
 	Log     history.State
 	reader  batch.Reader
 	scratch draft
+	// claims lists the keys that are reserved for the retries of failed atomic groups.
+	claims []keyClaim
 	// open is the segment that is currently being appended to.
 	open ident.SegmentID
 }

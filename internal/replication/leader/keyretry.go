@@ -72,7 +72,7 @@ func (r *Leader) completeRetry(a *Append, known []producers.Result, at ident.Tim
 		out.Duplicate, out.Existed, out.Found, out.Stored = true, w.If&IfExists != 0, w.Change != KeyDelete, len(w.Key)+len(w.Value)
 		out.Version, out.Sum, out.Written = keyindex.Version{Epoch: first.Epoch, Offset: first.Offset}, first.Sum, first.AppendTime
 		switch status := known[i].Status; {
-		case status == producers.NotKnown, w.ReturnOld, status == producers.BelowFloor && w.Change >= KeyGet:
+		case status == producers.NotKnown, w.ReturnOld, w.Change == KeyCheck, status == producers.BelowFloor && w.Change >= KeyGet:
 			*out = KeyOutcome{Err: ErrResultLost}
 		case status == producers.BelowFloor && w.Change == KeyAdd:
 			out.Sum, _ = r.keys.Counter.Sum(w.Key, 0) // the original result is gone; use the current sum
@@ -92,7 +92,7 @@ func (r *Leader) completeRetry(a *Append, known []producers.Result, at ident.Tim
 			}
 		}
 	}
-	if len(missing) > 0 {
+	if p.res.Keys = completeGroups(a.Ops, p.res.Keys); len(missing) > 0 {
 		p.a.Loads, p.load = append(missing, a.Loads...), true
 	}
 	r.completeAfterCommit(p, ruleEarlyAnswer)
@@ -112,22 +112,27 @@ func appliedOps(ops []KeyWrite, outcomes []KeyOutcome) []KeyWrite {
 }
 
 // retries returns the appends to submit in order to retry this append. Normally that is a single copy of it. If
-// its key operations were already acknowledged to the client, each write gets an append of its own: a combined
-// append might execute only some of them, for example after a split, and no caller would be left to submit the
-// rest.
+// its key operations were already acknowledged to the client, each write or atomic group gets an append of its
+// own: a combined append might execute only some of them, for example after a split, and no caller would be left
+// to submit the rest.
 func (a *Append) retries(returned bool) (list []Append) {
 	if !a.acked || a.Ops == nil {
 		return []Append{*a}
 	}
-	for i, w := range a.Ops {
-		if w.Change == KeyGet {
-			continue
-		}
+	for i, n := 0, 0; i < len(a.Ops); i += n {
+		w := a.Ops[i]
 		if w.Number = nil; a.sequenced != nil {
 			w.Number = new(a.sequenced.fields)
 			w.Number.First = a.sequenced.records[i].Sequence
 		}
-		one := w.Append(a.Began, a.Done)
+		var one Append
+		if n = GroupLen(a.Ops[i:]); n == 1 && w.Change != KeyGet {
+			one = w.Append(a.Began, a.Done)
+		} else if group := unconditionalGroup(a.Ops[i : i+n]); group != nil {
+			one = KeyAppendOf(group, w.Number, a.Began, a.Done)
+		} else {
+			continue
+		}
 		one.acked, one.returned = true, returned
 		list = append(list, one)
 	}

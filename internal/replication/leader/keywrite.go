@@ -35,6 +35,10 @@ const (
 	// KeyAppend appends Value to the key's value, and KeySetRange writes it at the offset Delta.
 	KeyAppend
 	KeySetRange
+	// KeyCheck changes nothing, and makes its atomic group depend on a key; see WithNext. With both IfAbsent and
+	// IfVersion, it requires that the key has no value and has not been written at or after that version. If the key
+	// has no value, the outcome has the version to use in such a later check.
+	KeyCheck
 )
 
 // KeyCondition is a set of conditions on a key's existence and expiry.
@@ -79,7 +83,13 @@ type KeyWrite struct {
 	ReturnOld bool
 	// Uncached keeps the new value out of the value cache.
 	Uncached bool
-	// Delta is the amount to add.
+	// WithNext links the operation with the next one into an atomic group, which takes effect entirely or not at all.
+	// A group consists of checks, puts and deletes, whose only conditions are IfAbsent and IfVersion. It needs
+	// AtomicLevel.
+	WithNext bool
+	// Delta is the amount to add. In an atomic group it is instead zero or a random ID of the caller, which must then
+	// be set in the last operation too. If the condition of an operation with an ID fails, the leader reserves the
+	// group's keys briefly for the caller's next attempt.
 	Delta int64
 	// Number, if not nil, holds the producer ID, session and sequence number by which retries are deduplicated.
 	// Key writes may be applied in any order, so Number must not name an earlier write that has to be in the
@@ -118,13 +128,13 @@ func (w *KeyWrite) Check(typ catalog.TopicType, settings *catalog.Settings) erro
 		return status.New(status.RecordTooLarge, "key must be at most %d bytes, got %d", record.MaxKey, len(w.Key))
 	case uint64(len(w.Value)) > settings.MaxValueBytes:
 		return w.valueTooLarge(settings.MaxValueBytes)
-	case w.Change > KeySetRange:
+	case w.Change > KeyCheck:
 		return status.New(status.InvalidArgument, "unknown key operation %d", w.Change)
 	case w.Change == KeySetRange && w.Delta < 0:
 		return status.New(status.InvalidArgument, "offset must not be negative, got %d", w.Delta)
 	case w.TTL < 0:
 		return status.New(status.InvalidArgument, "TTL must not be negative, got %v", w.TTL)
-	case w.IfAbsent && w.IfVersion != "":
+	case w.IfAbsent && w.IfVersion != "" && w.Change != KeyCheck:
 		return status.New(status.InvalidArgument, "a write cannot have both an if-absent and an if-version condition")
 	case w.Change == KeyDelete && (w.TTL > 0 || w.KeepTTL):
 		return status.New(status.InvalidArgument, "a delete cannot set or keep a TTL")

@@ -1,0 +1,218 @@
+package leader
+
+import (
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/state/cache"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/producers"
+	"github.com/quirelog/quire/status"
+)
+
+// An atomic group is a run of key operations that are linked by KeyWrite.WithNext. It consists of checks, puts and
+// deletes on one range of a cache. The leader evaluates all conditions against the state before the group, and then
+// appends either all of its records, in one log batch, or none. A log batch commits as a whole, so no reader and no
+// later leader sees a part of a group.
+//
+// Groups travel in a KeyBatch like other operations, and so share its forwarding, deduplication and commits.
+
+// AtomicLevel is the feature level from which leaders understand atomic groups.
+const AtomicLevel = 7
+
+// The limits of an atomic group, which must fit into one log batch. AtomicSize gives the size of an operation.
+const (
+	MaxAtomicOps   = batch.MaxRecords
+	MaxAtomicBytes = batch.MaxSize - 16<<10
+)
+
+// AtomicSize returns how much an operation with this key and value counts against MaxAtomicBytes.
+func AtomicSize(key, value []byte) int { return len(key) + len(value) + 64 }
+
+// The errors of an atomic group, none of whose operations had an effect.
+var (
+	// ErrKeyChanged is the outcome of the first operation whose condition failed, and ErrGroupFailed that of the others.
+	ErrKeyChanged  = status.New(status.ConditionFailed, "the key has changed")
+	ErrGroupFailed = status.New(status.ConditionFailed, "another key of the atomic write has changed")
+	// ErrSeveralRanges rejects a group whose keys belong to more than one range.
+	ErrSeveralRanges = status.New(status.NotAtomic, "the keys of an atomic write belong to several ranges")
+)
+
+// startsGroup reports whether an operation that does not follow a linked one is the first of an atomic group. A
+// single check is a group too.
+func (w *KeyWrite) startsGroup() bool { return w.WithNext || w.Change == KeyCheck }
+
+// GroupLen returns the number of operations in the atomic group that starts at ops[0], or 1 if none starts there.
+func GroupLen(ops []KeyWrite) int {
+	n := 1
+	for n < len(ops) && ops[n-1].WithNext {
+		n++
+	}
+	return n
+}
+
+// CheckGroup returns an error if the operations, which must have passed Check, are not a valid atomic group.
+func CheckGroup(ops []KeyWrite) error {
+	size := 0
+	for i := range ops {
+		w := &ops[i]
+		if w.Change > KeyDelete && w.Change != KeyCheck || w.If != 0 || w.KeepTTL || w.ReturnOld || w.hasID() {
+			return status.New(status.InvalidArgument, "an atomic write can have only checks, puts and deletes, with conditions on versions")
+		}
+		size += AtomicSize(w.Key, w.Value)
+	}
+	switch {
+	case ops[len(ops)-1].WithNext:
+		return status.New(status.InvalidArgument, "the last operation of an atomic write is missing")
+	case len(ops) > MaxAtomicOps || size > MaxAtomicBytes:
+		return status.New(status.BatchTooLarge, "an atomic write must have at most %d operations and %d bytes, got %d and %d",
+			MaxAtomicOps, MaxAtomicBytes, len(ops), size)
+	}
+	return nil
+}
+
+// draftGroup evaluates the atomic group that follows the operations already in d, and adds its outcomes and records.
+// It returns false, and adds nothing, if the group must be left for a later append.
+func (r *Leader) draftGroup(d *draft, a *Append, at ident.Timestamp) bool {
+	first := len(d.outcomes)
+	ops := a.Ops[first:][:GroupLen(a.Ops[first:])]
+	size := 0
+	for i := range ops {
+		size += len(ops[i].Key) + len(ops[i].Value)
+	}
+	if !r.cfg.KeyRange.Contains(keyspace.PositionOf(ops[0].Key)) || len(d.records) > 0 && d.builder.Size()+size > KeyedBatchBytes {
+		return false
+	}
+	if r.releaseClaim(ops); r.isClaimed(a, ops) {
+		return false
+	}
+	d.outcomes = d.outcomes[:first+len(ops)]
+	outcomes := d.outcomes[first:]
+	if err := r.admitGroup(ops); err != nil {
+		failAll(outcomes, err)
+		return true
+	}
+	for i := range ops {
+		if !r.groupConditionHolds(d, a, &ops[i], at, &outcomes[i]) {
+			failAll(outcomes, ErrGroupFailed)
+			if outcomes[i].Err = ErrKeyChanged; ops[i].Delta != 0 {
+				r.claim(ops)
+			}
+			return true
+		}
+	}
+	for i := range ops {
+		if ops[i].Change != KeyCheck {
+			r.draftGroupWrite(d, ops[i], d.fields.First+uint64(first+i), at, &outcomes[i])
+		}
+	}
+	return true
+}
+
+func failAll(outcomes []KeyOutcome, err error) {
+	for i := range outcomes {
+		outcomes[i] = KeyOutcome{Err: err}
+	}
+}
+
+// admitGroup returns the error that a write of the group would fail with regardless of its conditions, if any.
+func (r *Leader) admitGroup(ops []KeyWrite) error {
+	if r.keys.Cache.Index == nil {
+		return status.New(status.WrongTopicType, "only cache topics support atomic writes")
+	}
+	maxBytes, full := r.cfg.Env.Topic().Settings.MaxValueBytes, r.cfg.Env.RoomForKeys()
+	for i := range ops {
+		switch w := &ops[i]; {
+		case !r.cfg.KeyRange.Contains(keyspace.PositionOf(w.Key)):
+			return ErrSeveralRanges
+		case uint64(len(w.Value)) > maxBytes:
+			return w.valueTooLarge(maxBytes)
+		case full != nil && w.Change == KeyPut && r.keys.Latest(w.Key).Version == keyindex.Version{}:
+			return full
+		}
+	}
+	return CheckGroup(ops)
+}
+
+// groupConditionHolds evaluates the condition of one operation of an atomic group, and sets the outcome of a check.
+func (r *Leader) groupConditionHolds(d *draft, a *Append, w *KeyWrite, at ident.Timestamp, out *KeyOutcome) bool {
+	if w.IsBlind() {
+		return true
+	}
+	d.now = cache.Value{}
+	r.readKey(d, a, w, keyspace.PositionOf(w.Key), at) // the value is not needed, so this cannot need the disk
+	*out = KeyOutcome{Value: cache.Value{Found: d.now.Found, Version: d.now.Version, Expiry: d.now.Expiry}, Existed: d.now.Found}
+	if !d.now.Found {
+		out.Version = r.nextVersion(d)
+	}
+	version, _ := keyindex.ParseVersion(w.IfVersion) // validated by Check
+	switch {
+	case w.IfAbsent && w.IfVersion != "":
+		written := slices.ContainsFunc(d.values, func(v draftValue) bool {
+			return string(v.key) == string(w.Key) && v.Version.Compare(version) >= 0
+		})
+		return !d.now.Found && !written && r.keys.UnchangedSince(w.Key, version)
+	case w.IfAbsent:
+		return !d.now.Found
+	}
+	return w.IfVersion == "" || d.now.Found && d.now.Version == version
+}
+
+// nextVersion returns the version that the next record of the batch being built will get.
+func (r *Leader) nextVersion(d *draft) keyindex.Version {
+	return keyindex.Version{Epoch: r.log.Epoch(), Offset: r.log.Tail().End + ident.Offset(len(d.records))}
+}
+
+// draftGroupWrite adds the record of a put or delete whose group has passed all checks.
+func (r *Leader) draftGroupWrite(d *draft, w KeyWrite, sequence uint64, at ident.Timestamp, out *KeyOutcome) {
+	w.IfAbsent, w.IfVersion = false, ""
+	next, _ := w.Apply(&cache.Value{}, false, at, len(w.Value), out)
+	next.Version = r.nextVersion(d)
+	out.Version = next.Version
+	if err := d.add(&w, &next, false, producers.Record{Sequence: sequence, Position: keyspace.PositionOf(w.Key)}); err != nil {
+		d.broken = InvalidBatch(err)
+	}
+}
+
+// completeGroups corrects the outcomes of a retry so that each atomic group has a single result, and extends them to
+// the end of the last group. A group was applied if any of its records is in the log; its checks leave none.
+func completeGroups(ops []KeyWrite, outcomes []KeyOutcome) []KeyOutcome {
+	for i, n := 0, 0; i < len(outcomes); i += n {
+		if n = GroupLen(ops[i:]); n == 1 {
+			continue
+		}
+		for len(outcomes) < i+n {
+			outcomes = append(outcomes, KeyOutcome{Err: ErrResultLost})
+		}
+		group := outcomes[i : i+n]
+		if !slices.ContainsFunc(group, func(out KeyOutcome) bool { return out.Duplicate }) {
+			continue
+		}
+		for j := range group {
+			if w := &ops[i+j]; w.Change == KeyCheck {
+				group[j] = KeyOutcome{Duplicate: true}
+			} else if group[j].Err != nil { // the key has moved to another range since
+				group[j] = KeyOutcome{Duplicate: true, Stored: len(w.Key) + len(w.Value)}
+			}
+		}
+	}
+	return outcomes
+}
+
+// unconditionalGroup returns the operations with which to repeat an atomic group that was acknowledged and then rolled
+// back, or nil if the group wrote nothing. Its argument is a part of the result of appliedOps.
+func unconditionalGroup(applied []KeyWrite) []KeyWrite {
+	if !slices.ContainsFunc(applied, func(w KeyWrite) bool { return w.Change != KeyGet }) {
+		return nil
+	}
+	ops := slices.Clone(applied)
+	for i := range ops {
+		w := &ops[i]
+		if w.IfAbsent, w.IfVersion, w.Number = false, "", nil; w.Change == KeyGet {
+			w.Change = KeyCheck
+		}
+	}
+	return ops
+}

@@ -1,0 +1,71 @@
+package leader
+
+import (
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/replication/quorum"
+)
+
+// A caller that reads keys and then submits an atomic group with their versions can starve: a writer that is closer to
+// the leader, or that does not read first, changes a busy key before each attempt arrives. So a group that fails may
+// claim its keys. The leader then defers other callers' operations on these keys until the claimant's next group
+// arrives. Claims affect only the order of concurrent operations. They are not logged, and no guarantee depends on them.
+
+const (
+	// claimTimeout is how long a claim lasts if the claimant does not retry.
+	claimTimeout = 100 * time.Millisecond
+	// maxClaims limits the claims of a range. A group that fails beyond it gets no claim.
+	maxClaims = 64
+	// ClaimPollInterval is how long the driver waits before it resubmits an append that a claim has deferred. Such an
+	// append appears in Work.Load with no Loads.
+	ClaimPollInterval = time.Millisecond
+)
+
+type keyClaim struct {
+	owner     int64
+	until     quorum.Instant
+	positions []ident.Position // sorted
+}
+
+// claimantOf returns the ID of the caller that submitted an atomic group, or 0; see KeyWrite.Delta.
+func claimantOf(group []KeyWrite) int64 { return group[len(group)-1].Delta }
+
+// claim reserves the keys of a failed group for its next attempt. No other claim may cover any of them.
+func (r *Leader) claim(group []KeyWrite) {
+	if len(r.keys.claims) == maxClaims {
+		return
+	}
+	c := keyClaim{owner: claimantOf(group), until: r.cfg.Env.Elapsed().Add(claimTimeout)}
+	for i := range group {
+		c.positions = append(c.positions, keyspace.PositionOf(group[i].Key))
+	}
+	slices.Sort(c.positions)
+	r.keys.claims = append(r.keys.claims, c)
+}
+
+// releaseClaim drops the claim of a group's caller. A caller therefore holds no claim while it waits for another.
+func (r *Leader) releaseClaim(group []KeyWrite) {
+	r.keys.claims = slices.DeleteFunc(r.keys.claims, func(c keyClaim) bool { return c.owner == claimantOf(group) })
+}
+
+// isClaimed reports whether the operations, which belong to a, must wait for a claim. Single writes and retries of
+// acknowledged writes never wait, because later writes of their client could overtake them.
+func (r *Leader) isClaimed(a *Append, ops []KeyWrite) bool {
+	if len(r.keys.claims) == 0 || a.Single || a.acked {
+		return false
+	}
+	now := r.cfg.Env.Elapsed()
+	r.keys.claims = slices.DeleteFunc(r.keys.claims, func(c keyClaim) bool { return c.until <= now })
+	for i := range ops {
+		position := keyspace.PositionOf(ops[i].Key)
+		for _, c := range r.keys.claims {
+			if _, found := slices.BinarySearch(c.positions, position); found {
+				return true
+			}
+		}
+	}
+	return false
+}
