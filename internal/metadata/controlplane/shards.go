@@ -16,23 +16,38 @@ type shards struct {
 	// mu protects readers of catalog. Only the driver goroutine writes, so it may read without mu.
 	mu      sync.RWMutex
 	catalog *catalog.Catalog
+	recent  recentChanges
 	changed func(Change)
 }
 
 func (s *shards) machine(id multiraft.GroupID) Machine { return machine{s, VnodeOf(id)} }
 
 // replace applies a slow change to a copy of the catalog and then swaps the copy in. This avoids blocking
-// readers, which include every fetch request.
-func (s *shards) replace(change func(*catalog.Catalog)) {
+// readers, which include every fetch request. It returns the Change that apply reports.
+func (s *shards) replace(apply func(*catalog.Catalog) Change) Change {
 	draft := s.catalog.Draft()
-	change(draft)
+	change := apply(draft)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.catalog = draft
+	s.recent.add(change)
+	return change
+}
+
+// update is like replace for a fast change, which it applies in place.
+func (s *shards) update(apply func(*catalog.Catalog) Change) Change {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	change := apply(s.catalog)
+	s.recent.add(change)
+	return change
 }
 
 func (s *shards) set(state *catalog.State) {
-	s.replace(func(c *catalog.Catalog) { c.Restore(state) })
+	s.replace(func(c *catalog.Catalog) Change {
+		c.Restore(state)
+		return Change{All: true}
+	})
 }
 
 // adopt loads the catalog from a legacy (pre-Raft) log.
@@ -78,19 +93,20 @@ func (m machine) Apply(command []byte) (any, error) {
 		return nil, err
 	}
 	var res catalog.Result
-	if _, splits := cmd.(catalog.SplitVnode); splits {
-		m.replace(func(c *catalog.Catalog) { res, err = c.Apply(m.vnode, cmd) })
-	} else {
-		m.mu.Lock()
-		res, err = m.catalog.Apply(m.vnode, cmd)
-		m.mu.Unlock()
-	}
-	if err == nil && !res.Repeated {
-		change := changeBy(cmd, res)
-		if res.Child != nil && res.Child != m.catalog.State(res.Child.Vnode()) {
+	apply := func(c *catalog.Catalog) (change Change) {
+		if res, err = c.Apply(m.vnode, cmd); err != nil || res.Repeated {
+			return change
+		}
+		change = changeBy(cmd, res)
+		if res.Child != nil && res.Child != c.State(res.Child.Vnode()) {
 			change.All = true // the new vnode's snapshot arrived before the split, so its topics may have changed unnoticed
 		}
-		m.notify(change)
+		return change
+	}
+	if _, splits := cmd.(catalog.SplitVnode); splits {
+		m.notify(m.replace(apply))
+	} else {
+		m.notify(m.update(apply))
 	}
 	return applied{res, err}, nil
 }
