@@ -14,6 +14,7 @@ func (g *group) tick() {
 	g.ageReads()
 	g.ageTransfers()
 	if g.leading() {
+		g.learnerBeat.ticks++
 		g.rn.Tick()
 		g.observe()
 		g.leaveJoint()

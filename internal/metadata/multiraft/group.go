@@ -25,6 +25,7 @@ type group struct {
 	timeout     int // value of elapsed at which to campaign
 	eagerTicks  int // ticks for which a newly forked group still campaigns on every tick
 	jointTicks  int // ticks spent as an idle leader in a joint configuration
+	learnerBeat learnerBeat
 
 	// These flags apply to a group that was split off from a parent group. unwritten is set until its initial
 	// state has been queued for the disk, and unstored until that state is durable.
@@ -199,6 +200,7 @@ func (g *group) drainReady() {
 			g.readAt(s)
 		}
 	}
+	g.learnerBeat.drained()
 	g.answerReads()
 	if g.needsSnapshotRequest() {
 		g.wantedAge = 1
@@ -219,6 +221,9 @@ func (g *group) needsSnapshotRequest() bool {
 }
 
 func (g *group) send(m raftpb.Message) {
+	if g.skipsHeartbeat(&m) {
+		return
+	}
 	if isVoteRejection(&m) {
 		g.attachCommit(&m)
 	}
