@@ -55,8 +55,7 @@ func (l *Log) allReplicasLost(g *catalog.OpenSegment) bool {
 	gone := false
 	l.host.View(func(s *catalog.Catalog) {
 		gone = !slices.ContainsFunc(g.Replicas, func(store ident.StoreID) bool {
-			n, known := s.Root().Node(store)
-			return !store.IsZero() && (!known || !n.Lost)
+			return !store.IsZero() && !s.Root().Lost(store)
 		})
 	})
 	return gone

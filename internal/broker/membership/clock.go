@@ -30,6 +30,8 @@ type Clock struct {
 	mu        sync.Mutex
 	untrusted bool
 	others    map[ident.StoreID]otherClock
+	// unused is the number of samples received since the median was last computed.
+	unused int
 }
 
 // otherClock is the latest sample of another node's clock: how many microseconds it is ahead of the local
@@ -45,6 +47,9 @@ const (
 	maxAhead = int64(time.Second / time.Microsecond)
 	// clockSampleTTL is how long a sample of another node's clock stays valid.
 	clockSampleTTL = 10 * time.Second
+	// mediansPerRound limits how often the median is computed in one round of samples from all nodes. Computing it for
+	// each sample would take time quadratic in the number of nodes.
+	mediansPerRound = 4
 )
 
 // NewClock returns a Clock that reads the wall time from now.
@@ -67,6 +72,10 @@ func (c *Clock) Observe(store ident.StoreID, theirs ident.Timestamp) {
 		c.others = map[ident.StoreID]otherClock{}
 	}
 	c.others[store] = otherClock{int64(theirs - ident.TimestampOf(c.now())), now}
+	if c.unused++; c.unused*mediansPerRound < len(c.others) {
+		return
+	}
+	c.unused = 0
 	all := []int64{0}
 	for s, o := range c.others {
 		if now-o.heard > clockSampleTTL {

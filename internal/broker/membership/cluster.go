@@ -56,6 +56,8 @@ type Config struct {
 	// FoundAfter is how long a node with an empty data directory waits to be dialed by an existing cluster
 	// before it creates a new one. Servers use DefaultFoundAfter. Zero does not wait.
 	FoundAfter time.Duration
+	// ForgetAfter is the minimum time for which the catalog keeps the entry of a lost node. Default 10 minutes.
+	ForgetAfter time.Duration
 	// SendQueueBytes limits the batches that are queued for one other broker. Default 64 MiB.
 	SendQueueBytes int
 	// Dial opens connections to other brokers. Default: TCP.
@@ -105,6 +107,8 @@ type Cluster struct {
 	id atomic.Pointer[ident.Incarnation]
 	// nodes wakes the membership maintenance loop when the catalog's node list changes.
 	nodes chan struct{}
+	// followed is the catalog's node list at the last call of Follow.
+	followed atomic.Pointer[[]*catalog.Node]
 	// changed is called when the catalog's node list changes.
 	changed func()
 	// joined is closed once this node has the catalog and is registered in it.
@@ -207,6 +211,7 @@ func (c *Cluster) Run() {
 	c.Go(c.maintain)
 	c.Go(c.maintainVnodes)
 	c.Go(c.renew)
+	c.Go(c.forgetLoop)
 }
 
 // ErrClosed is returned for requests to a closed broker.
@@ -370,8 +375,16 @@ func (c *Cluster) Follow() {
 		c.id.Store(&id)
 	}
 	c.connect()
-	c.progress.mergeCatalog(c.Nodes())
-	c.Members.generation.Add(1)
+	nodes := c.Nodes()
+	c.progress.mergeCatalog(nodes)
+	// A new generation makes the background loops visit every topic, so changes that do not affect placement, such as
+	// write progress and access entries, must not start one.
+	if before := c.followed.Swap(&nodes); before == nil {
+		c.Members.generation.Add(1)
+	} else if !slices.EqualFunc(*before, nodes, (*catalog.Node).SameRegistration) {
+		c.Members.generation.Add(1)
+		c.dropForgotten(*before, nodes)
+	}
 	select {
 	case c.nodes <- struct{}{}:
 	default:

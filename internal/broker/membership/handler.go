@@ -66,6 +66,7 @@ func (c *Cluster) presence(m *peer.Message) error {
 func (c handler) Up(r peer.Remote) {
 	c.Log.Info("peer connected", "peer", r.Name, "store", r.Store)
 	c.locked.Store(0)
+	c.Members.connections.Add(1)
 	c.Go(func() { c.replicas.Connected(r.Store) })
 }
 
@@ -136,16 +137,18 @@ func (c *Cluster) admit(ctx context.Context, from peer.Remote, q *peerpb.JoinReq
 	}
 	var known *catalog.Node
 	var holder *catalog.Node
+	var lost error
 	c.control.ViewRoot(func(s *catalog.State) {
 		known, _ = s.Node(node.Store)
+		lost = s.CheckNotLost(node.Store)
 		for _, n := range s.Nodes() {
 			if n.Name == node.Name && n.Store != node.Store && !n.Lost {
 				holder = n
 			}
 		}
 	})
-	if known != nil && known.Lost {
-		return nil, known.LostError()
+	if lost != nil {
+		return nil, lost
 	}
 	if len(c.control.Vnodes()) > 1 && node.Level() < catalog.VnodeLevel {
 		return nil, status.New(status.NotSupported,

@@ -63,10 +63,12 @@ func (c *Cluster) connect() {
 		if n.Peer != "" && c.leavers.connected(n) {
 			peers = append(peers, peer.Peer{Store: n.Store, Addr: n.Peer})
 		}
-		if n.Store == c.Owner.Store && n.Lost {
-			c.setRejected(n.LostError())
-		}
 	}
+	c.control.ViewRoot(func(s *catalog.State) {
+		if err := s.CheckNotLost(c.Owner.Store); err != nil {
+			c.setRejected(err)
+		}
+	})
 	if len(peers) > 0 {
 		c.mesh.SetPeers(peers)
 	}

@@ -27,5 +27,9 @@ func (m *Members) SetLoad(s ident.StoreID, load uint64) {
 	if m.loads.stores == nil {
 		m.loads.stores = map[ident.StoreID]uint64{}
 	}
-	m.loads.stores[s] = load
+	if load == 0 {
+		delete(m.loads.stores, s)
+	} else {
+		m.loads.stores[s] = load
+	}
 }

@@ -1,7 +1,6 @@
 package membership
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -23,8 +22,10 @@ type Members struct {
 	alone bool
 	// generation counts the changes to the live set and to the catalog's node list.
 	generation atomic.Uint64
-	full       fullDisks
-	loads      loads
+	// connections counts the connections to other nodes that have been established.
+	connections atomic.Uint64
+	full        fullDisks
+	loads       loads
 	// level is the cluster's feature level, or 0 until it is read from the catalog.
 	level atomic.Int32
 }
@@ -34,6 +35,10 @@ func NewMembers(self ident.StoreID, alone bool) *Members { return &Members{self:
 
 // Generation returns a counter that changes whenever the set of live nodes or the catalog's node list changes.
 func (m *Members) Generation() uint64 { return m.generation.Load() }
+
+// Reachability returns a counter that changes with Generation, and also whenever a connection to a node is established.
+// That covers a network failure between two nodes, during which both are considered alive.
+func (m *Members) Reachability() uint64 { return m.generation.Load() + m.connections.Load() }
 
 // Level returns the feature level that all nodes support. Data that needs a higher level must be neither stored
 // nor sent. A standalone broker has the newest level.
@@ -91,6 +96,6 @@ func (m *Members) list() []ident.StoreID {
 	for s := range m.live {
 		list = append(list, s)
 	}
-	slices.SortFunc(list, func(a, b ident.StoreID) int { return cmp.Compare(a.String(), b.String()) })
+	slices.SortFunc(list, func(a, b ident.StoreID) int { return slices.Compare(a[:], b[:]) })
 	return list
 }

@@ -97,6 +97,13 @@ func (h *writeProgress) disconnected(store ident.StoreID) {
 	}
 }
 
+// drop stops tracking a store.
+func (h *writeProgress) drop(store ident.StoreID) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(h.stores, store)
+}
+
 // mergeCatalog updates the stores' known counts of completed group commits with the counts recorded in the
 // catalog.
 func (h *writeProgress) mergeCatalog(nodes []*catalog.Node) {

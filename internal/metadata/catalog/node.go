@@ -36,6 +36,12 @@ func (n *Node) LostError() error {
 	return status.New(status.NodeLost, "node %s (store %v) was removed or replaced", n.Name, n.Store)
 }
 
+// SameRegistration reports whether n and m describe the same process in the same state. It ignores Written, which
+// changes every minute on a busy node. The other fields change only together with Process.
+func (n *Node) SameRegistration(m *Node) bool {
+	return n.Store == m.Store && n.Process == m.Process && n.Lost == m.Lost && n.Draining == m.Draining
+}
+
 // Cluster returns the cluster ID, or zero before the cluster is bootstrapped.
 func (s *State) Cluster() ident.Incarnation { return s.cluster }
 
