@@ -13,11 +13,11 @@ import (
 // maxAssignments is the maximum number of segments whose replicas are changed in one pass.
 const maxAssignments = 100
 
-// plan holds the inputs with which a range's replica sets were last checked: the topic's placement requirements
-// and the requested rebalance, if any.
-type plan struct {
-	layout    planner.Layout
-	rebalance ident.SegmentID
+// placement holds the inputs, besides a range's entry and its topic's settings, that determine its replica sets: the
+// version of the cluster's membership and the requested rebalance, if any.
+type placement struct {
+	generation uint64
+	rebalance  ident.SegmentID
 }
 
 // assign proposes new replica sets for sealed segments. It replaces lost and draining replicas, adds replicas
@@ -25,47 +25,45 @@ type plan struct {
 // vnode.
 func (r *Repairer) assign(ctx context.Context) {
 	if !r.cfg.Control.Root().Leading() || r.cfg.Members.Level() < 2 {
+		r.unassigned = worklist{}
 		return
 	}
-	if turn := r.cfg.Members.Generation(); turn != r.generation {
-		r.generation, r.assigned = turn, nil
-	}
+	generation := r.cfg.Members.Generation() // before the nodes, so that a concurrent change causes another pass
 	nodes, rebalance := r.cfg.Control.Nodes(), ident.SegmentID(0)
 	r.cfg.Control.ViewRoot(func(s *catalog.State) { rebalance = s.Rebalancing() })
+	if p := (placement{generation, rebalance}); p != r.placement {
+		r.placement, r.unassigned = p, worklist{}
+	}
 	there := max(planner.Remaining(nodes), 1)
 	whole := r.lazyInventory(ctx, nodes)
-	assigned := map[*catalog.Range]plan{}
 	// Group the reassignments by the segment's number of live replicas, so that the segments most at risk are
 	// handled first.
 	var urgent [catalog.MaxSlots + 1][]catalog.AssignReplicas
 	moving := false
-	for _, t := range r.cfg.Control.Topics() {
-		p := plan{planner.LayoutOf(t.Settings, there), rebalance}
-		for _, cr := range t.Ranges {
-			if before, ok := r.assigned[cr]; ok && before == p {
-				assigned[cr] = p
+	for _, x := range r.unassigned.update(r.cfg.Control.ChangesSince(r.unassigned.version)) {
+		layout, all := planner.LayoutOf(x.topic.Settings, there), true
+		for i := range x.rng.Segments {
+			g := &x.rng.Segments[i]
+			if g.Released() {
 				continue
 			}
-			all := true
-			for i := range cr.Segments {
-				g := &cr.Segments[i]
-				sealed := planner.Sealed{ID: g.ID, Have: g.Replicas, Rebalance: g.ID < rebalance}
-				next, done := planner.Assign(nodes, r.cfg.Members.Alive, p.layout, sealed, func(s ident.StoreID) bool { return whole(s, g.ID) })
-				all = all && done
-				moving = moving || !done && sealed.Rebalance
-				if slices.Equal(next, g.Replicas) {
-					continue
-				}
-				if left := r.liveReplicas(nodes, g.Replicas); len(urgent[left]) < maxAssignments {
-					urgent[left] = append(urgent[left], catalog.AssignReplicas{Topic: t.ID, Range: cr.ID, Segment: g.ID, Before: g.Replicas, After: next})
-				}
+			sealed := planner.Sealed{ID: g.ID, Have: g.Replicas, Rebalance: g.ID < rebalance}
+			next, done := planner.Assign(nodes, r.cfg.Members.Alive, layout, sealed, func(s ident.StoreID) bool { return whole(s, g.ID) })
+			all = all && done
+			moving = moving || !done && sealed.Rebalance
+			if slices.Equal(next, g.Replicas) {
+				continue
 			}
-			if all {
-				assigned[cr] = p
+			if left := r.liveReplicas(nodes, g.Replicas); len(urgent[left]) < maxAssignments {
+				urgent[left] = append(urgent[left], catalog.AssignReplicas{
+					Topic: x.topic.ID, Range: x.rng.ID, Segment: g.ID, Before: g.Replicas, After: next,
+				})
 			}
 		}
+		if all {
+			r.unassigned.done(x)
+		}
 	}
-	r.assigned = assigned
 	list := slices.Concat(urgent[:]...)
 	for _, c := range list[:min(len(list), maxAssignments)] {
 		if _, err := r.cfg.Propose(ctx, c); err != nil && !errors.Is(err, catalog.ErrConflict) {

@@ -3,6 +3,7 @@ package repair
 import (
 	"context"
 	"encoding/binary"
+	"maps"
 	"sync"
 	"time"
 
@@ -20,16 +21,61 @@ type Holds func(ident.StoreID, ident.SegmentID) bool
 // inventoryTimeout limits how long Inventory waits for the nodes to respond.
 const inventoryTimeout = 5 * time.Second
 
-// Inventory asks all live nodes which segments they are missing. A node that does not respond is treated as
-// holding nothing. Below feature level 2 nodes cannot be asked, so live nodes are assumed to hold everything.
-// The same applies if r is nil.
+// Survey maps each store that responded to the sealed segments that are assigned to it but absent or incomplete.
+type Survey map[ident.StoreID]map[ident.SegmentID]bool
+
+// AssumeComplete returns a Survey in which the live nodes hold all their segments.
+func AssumeComplete(nodes []*catalog.Node, alive func(ident.StoreID) bool) Survey {
+	s := Survey{}
+	for _, n := range nodes {
+		if !n.Lost && alive(n.Store) {
+			s[n.Store] = nil
+		}
+	}
+	return s
+}
+
+// Holds reports whether a store to which the segment is assigned has a complete replica. A store that did not respond
+// holds nothing.
+func (s Survey) Holds(store ident.StoreID, id ident.SegmentID) bool {
+	lacks, known := s[store]
+	return known && !lacks[id]
+}
+
+// SameStores reports whether the same stores responded in both surveys.
+func (s Survey) SameStores(other Survey) bool {
+	return maps.EqualFunc(s, other, func(_, _ map[ident.SegmentID]bool) bool { return true })
+}
+
+// Differences returns the segments that some store is missing in only one of two surveys of the same stores.
+func (s Survey) Differences(other Survey) map[ident.SegmentID]bool {
+	differ := map[ident.SegmentID]bool{}
+	for _, pair := range [][2]Survey{{s, other}, {other, s}} {
+		for store, lacks := range pair[0] {
+			for id := range lacks {
+				if !pair[1][store][id] {
+					differ[id] = true
+				}
+			}
+		}
+	}
+	return differ
+}
+
+// Inventory returns the Holds method of a new Survey.
 func (r *Repairer) Inventory(ctx context.Context, nodes []*catalog.Node, alive func(ident.StoreID) bool) Holds {
+	return r.Survey(ctx, nodes, alive).Holds
+}
+
+// Survey asks all live nodes which segments they are missing. Below feature level 2 nodes cannot be asked, so live
+// nodes are assumed to hold everything. The same applies if r is nil.
+func (r *Repairer) Survey(ctx context.Context, nodes []*catalog.Node, alive func(ident.StoreID) bool) Survey {
 	if r == nil || r.cfg.Members.Level() < 2 {
-		return func(s ident.StoreID, _ ident.SegmentID) bool { return alive(s) }
+		return AssumeComplete(nodes, alive)
 	}
 	ctx, cancel := context.WithTimeout(ctx, inventoryTimeout)
 	defer cancel()
-	missing := map[ident.StoreID]map[ident.SegmentID]bool{}
+	missing := Survey{}
 	var mu sync.Mutex
 	var asked errgroup.Group
 	for _, n := range nodes {
@@ -47,10 +93,7 @@ func (r *Repairer) Inventory(ctx context.Context, nodes []*catalog.Node, alive f
 		})
 	}
 	_ = asked.Wait() // a node that did not respond has no entry in the map
-	return func(s ident.StoreID, id ident.SegmentID) bool {
-		lacks, known := missing[s]
-		return known && !lacks[id]
-	}
+	return missing
 }
 
 // missingOn returns the segments that a store reports as missing.

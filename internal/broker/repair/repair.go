@@ -50,6 +50,8 @@ type Members interface {
 	Level() int
 	// Generation changes whenever the set of live nodes or the catalog's node list changes.
 	Generation() uint64
+	// Reachability changes with Generation, and also whenever a connection to a node is established.
+	Reachability() uint64
 }
 
 // Repairer copies the sealed segments that this store is missing. It is safe for concurrent use, but only one
@@ -61,17 +63,15 @@ type Repairer struct {
 	// missing holds, for each segment that this store lacks, when to try copying it next.
 	missing map[ident.SegmentID]missingSegment
 	bytes   uint64 // total size of the missing segments
-	// whole holds the catalog entries of the ranges for which this store had all its segments, so that the next
-	// check can skip those that have not changed. damages is the store's corruption count at the last check.
-	// When that count changes, whole is cleared.
-	whole   map[*catalog.Range]bool
-	damages uint64
+	// incomplete holds the ranges of which this store may lack a segment. damages is the store's corruption count at
+	// the last check. When that count changes, all ranges are checked.
+	incomplete worklist
+	damages    uint64
 
-	// assigned holds the catalog entries of the ranges whose replica sets needed no change, each with the
-	// placement settings that it was checked against, so that the next pass can skip them. generation is the
-	// version of the cluster's membership for which those results are valid. Only Run uses these fields.
-	assigned   map[*catalog.Range]plan
-	generation uint64
+	// unassigned holds the ranges whose replica sets may need a change, and placement the inputs with which all other
+	// ranges were found to need none. Only Run uses these fields.
+	unassigned worklist
+	placement  placement
 }
 
 // New returns a Repairer. Call Run to start it.
@@ -89,13 +89,18 @@ type copyJob struct {
 func (r *Repairer) Run(ctx context.Context) {
 	ticker := time.NewTicker(r.cfg.Interval)
 	defer ticker.Stop()
-	for {
+	for tick := 1; ; tick++ {
 		select {
 		case <-ctx.Done():
 			return
 		case <-r.cfg.Store.Done():
 			return
 		case <-ticker.C:
+		}
+		if tick%fullPassIntervals == 0 {
+			r.mu.Lock()
+			r.incomplete, r.unassigned = worklist{}, worklist{}
+			r.mu.Unlock()
 		}
 		r.assign(ctx)
 		var copying errgroup.Group
@@ -114,7 +119,7 @@ func (r *Repairer) repair(ctx context.Context, x *copyJob) {
 	if ctx.Err() != nil {
 		return
 	}
-	members := r.cfg.Members.Generation()
+	members := r.cfg.Members.Reachability()
 	if err := r.copySegment(ctx, x); err != nil {
 		r.scheduleRetry(x.seg.ID, members)
 		r.cfg.Log.Warn("failed to copy missing segment", "topic", x.topic.Name.Short(), "segment", x.seg.ID, "err", err)
@@ -128,38 +133,32 @@ func (r *Repairer) compare() (due []copyJob) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if damages := r.cfg.Store.DamagedSegments(); damages != r.damages {
-		r.damages, r.whole = damages, nil
+		r.damages, r.incomplete = damages, worklist{}
 	}
-	known, now, members := r.missing, time.Now(), r.cfg.Members.Generation()
-	missing, whole := map[ident.SegmentID]missingSegment{}, map[*catalog.Range]bool{}
+	known, now, members := r.missing, time.Now(), r.cfg.Members.Reachability()
+	missing := map[ident.SegmentID]missingSegment{}
 	r.bytes = 0
-	for _, t := range r.cfg.Control.Topics() {
-		for _, cr := range t.Ranges {
-			if r.whole[cr] {
-				whole[cr] = true
+	for _, x := range r.incomplete.update(r.cfg.Control.ChangesSince(r.incomplete.version)) {
+		before := len(missing)
+		for i := range x.rng.Segments {
+			g := &x.rng.Segments[i]
+			if !g.On(r.cfg.Self) || r.hasWhole(g) {
 				continue
 			}
-			before := len(missing)
-			for i := range cr.Segments {
-				g := &cr.Segments[i]
-				if !g.On(r.cfg.Self) || r.hasWhole(g) {
-					continue
-				}
-				r.bytes += g.Bytes
-				m, ok := known[g.ID]
-				if !ok {
-					m.due = now.Add(graceIntervals * r.cfg.Interval)
-				}
-				if missing[g.ID] = m; m.ready(now, members) {
-					due = append(due, copyJob{topic: t, in: cr, seg: g})
-				}
+			r.bytes += g.Bytes
+			m, ok := known[g.ID]
+			if !ok {
+				m.due = now.Add(graceIntervals * r.cfg.Interval)
 			}
-			if len(missing) == before {
-				whole[cr] = true
+			if missing[g.ID] = m; m.ready(now, members) {
+				due = append(due, copyJob{topic: x.topic, in: x.rng, seg: g})
 			}
 		}
+		if len(missing) == before {
+			r.incomplete.done(x)
+		}
 	}
-	r.missing, r.whole = missing, whole
+	r.missing = missing
 	return due
 }
 

@@ -14,13 +14,12 @@ type missingSegment struct {
 	due time.Time
 	// delay is the current backoff between attempts to copy the segment, or zero if no attempt has failed.
 	delay time.Duration
-	// members is the version of the cluster's membership (Members.Generation) when the last failed attempt
-	// began.
+	// members is the value of Members.Reachability when the last failed attempt began.
 	members uint64
 }
 
-// ready reports whether to attempt the copy. A change of the live nodes ends the delay after a failure, because the
-// node that has the segment may be back.
+// ready reports whether to attempt the copy. A change of the live nodes or a new connection ends the delay after a
+// failure, because the node that has the segment may be back.
 func (m missingSegment) ready(now time.Time, members uint64) bool {
 	return !now.Before(m.due) || m.delay > 0 && members != m.members
 }

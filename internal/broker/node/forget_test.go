@@ -1,0 +1,95 @@
+package node_test
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/status"
+)
+
+func TestLostNodeIsForgottenOnceUnused(t *testing.T) {
+	t.Parallel()
+	const forgetAfter = 3 * time.Second
+	inSite(t, func(t *testing.T, s *site) {
+		s.join = peers("n1", "n2", "n3")
+		for _, name := range []string{"n1", "n2", "n3"} {
+			s.startWith(name, func(c *node.ClusterConfig) { c.ForgetAfter = forgetAfter })
+		}
+		s.joined("n1", "n2", "n3")
+		b := s.brokers["n1"]
+		create(t, s.brokers["n3"], "only", map[string]string{"replicas": "1"})
+		sealSegments(t, s.brokers["n3"], "only", 1)
+		s.stop("n3")
+		tasks.Pause(t.Context(), 3*time.Second)
+		if err := b.ForceRemoveNode(t.Context(), "n3"); err != nil {
+			t.Fatal(err)
+		}
+		entries := func() int {
+			tasks.Pause(t.Context(), 3*forgetAfter)
+			return len(b.Topics.Nodes())
+		}
+		if n := entries(); n != 3 {
+			t.Fatalf("the catalog has %d nodes while a segment names the lost one, want 3", n)
+		}
+		if err := b.Topics.DeleteTopic(t.Context(), "only"); err != nil {
+			t.Fatal(err)
+		}
+		if n := entries(); n != 2 {
+			t.Fatalf("the catalog has %d nodes, want the lost one forgotten", n)
+		}
+		s.start("n3")
+		if err := s.awaitJoin("n3"); status.CodeOf(err) != status.NodeLost {
+			t.Errorf("rejoin of a forgotten node = %v, want node_lost", err)
+		}
+	})
+}
+
+// Only the link between the two replicas fails, so both stay alive for the control plane, which a third node leads.
+func TestFailedCopyIsRetriedWhenLinkReturns(t *testing.T) {
+	t.Parallel()
+	inSite(t, func(t *testing.T, s *site) {
+		var broken atomic.Bool
+		broken.Store(true)
+		s.join = peers("n1")
+		for name, other := range map[string]string{"n1": "", "n2": "n3", "n3": "n2"} {
+			s.startWith(name, func(c *node.ClusterConfig) {
+				c.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+					if broken.Load() && addr == other+peerPort {
+						return nil, syscall.EHOSTUNREACH
+					}
+					return s.dial(ctx, network, addr)
+				}
+			})
+		}
+		s.joined("n1", "n2", "n3")
+		source, copier := s.brokers["n2"], s.brokers["n3"]
+		create(t, source, "t", map[string]string{"replicas": "1"})
+		records := sealSegments(t, source, "t", 1)
+		if err := source.DrainNode(t.Context(), "n1", true); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := source.Topics.AlterTopic(t.Context(), "t", map[string]string{"replicas": "2"}); err != nil {
+			t.Fatal(err)
+		}
+		for began := time.Now(); s.logged("at=n3", "failed to copy missing segment") < 5; tasks.Pause(t.Context(), time.Second) {
+			if time.Since(began) > 3*time.Minute {
+				t.Fatal("the copy did not fail five times")
+			}
+		}
+		broken.Store(false) // the next attempt is 16 s away
+		tasks.Pause(t.Context(), 4*time.Second)
+		if missing := copier.Missing(); len(missing) > 0 {
+			t.Fatalf("segments %v are still missing", missing)
+		}
+		if got, _ := readAll(t, copier, "t", logreader.Start{}, 0); len(got) != records {
+			t.Errorf("%d records, want %d", len(got), records)
+		}
+	})
+}
