@@ -19,6 +19,8 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/controlplane"
 	"github.com/quirelog/quire/internal/metadata/planner"
 )
 
@@ -31,10 +33,6 @@ const (
 	// splitRetrySamples is the number of load samples between attempts to split a busy or large range. Such
 	// attempts fail while a single hot key receives most of the writes.
 	splitRetrySamples = 12
-	// scanSamples is the number of load samples between scans of the catalog. A scan finds topics that were
-	// once split because of write load and that this process is not monitoring, so that they can be merged
-	// again.
-	scanSamples = 60
 	// cooldownSamples is the minimum number of load samples between two attempts to move the leader of a range.
 	cooldownSamples = 12
 )
@@ -61,6 +59,8 @@ type Config struct {
 type Balancer struct {
 	cfg     Config
 	samples int
+	// catalog is the version of the catalog at the last sample.
+	catalog controlplane.Version
 	// topics holds the tracked topics: those with write load or with ranges that may be merged.
 	topics map[*topics.Topic]struct{}
 	loads  map[ident.RangeID]planner.Load
@@ -139,25 +139,28 @@ func (b *Balancer) tick(ctx context.Context) {
 	}
 }
 
-// trackTopics starts monitoring the load of the topics that were recently written. Periodically it also adds
-// the topics that were once split because of write load, which may need merging. Other topics are not
+// trackTopics starts monitoring the load of the topics that were recently written. It also adds the topics
+// that were split because of write load, which may need merging. Other topics are not
 // monitored, so an idle topic costs nothing.
 func (b *Balancer) trackTopics() {
 	for _, t := range b.cfg.Topics.DrainWrittenTopics() {
 		b.topics[t] = struct{}{}
 	}
-	if b.samples%scanSamples == 0 {
-		for _, t := range b.cfg.Topics.AllTopics() {
-			if splitByLoad(t) {
-				b.topics[t] = struct{}{}
-			}
+	changes := b.cfg.Topics.ChangesSince(b.catalog)
+	for _, info := range changes.Topics {
+		if !splitByLoad(info) {
+			continue
+		}
+		if t := b.cfg.Topics.Served(info.ID); t != nil {
+			b.topics[t] = struct{}{}
 		}
 	}
+	b.catalog = changes.Version
 	b.samples++
 }
 
-func splitByLoad(t *topics.Topic) bool {
-	return slices.ContainsFunc(t.ActiveRanges(), func(r *topics.Range) bool { return r.Catalog().ByLoad })
+func splitByLoad(t *catalog.Topic) bool {
+	return slices.ContainsFunc(t.Ranges, func(r *catalog.Range) bool { return r.ByLoad && !r.Sealed() })
 }
 
 // measure samples the ranges that this broker leads in the tracked topics, and stops tracking idle or deleted
@@ -166,7 +169,7 @@ func (b *Balancer) measure() (list []ledRange) {
 	b.trackTopics()
 	now, seen := time.Duration(b.cfg.Topics.Elapsed()), make(map[ident.RangeID]planner.Load, len(b.loads))
 	for t := range b.topics {
-		rate, ranges, busy := t.Info().Settings.SplitRate, t.ActiveRanges(), splitByLoad(t)
+		rate, ranges, busy := t.Info().Settings.SplitRate, t.ActiveRanges(), splitByLoad(t.Info())
 		var before *topics.Range
 		for _, r := range ranges {
 			written := r.WrittenBytes()

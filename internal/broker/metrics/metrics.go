@@ -45,6 +45,7 @@ type Metrics struct {
 	log *slog.Logger
 	// lastDiskFullLog is the Unix time at which a full disk was last logged.
 	lastDiskFullLog atomic.Int64
+	rounds          atomic.Uint64
 	// keysFull is true while the key indexes are at their limit.
 	keysFull atomic.Bool
 }
@@ -125,13 +126,7 @@ func (m *Metrics) RegisterGauges(store *storage.Store, topics func() int) {
 	}
 	gauge("quire_topics", "Number of topics served by this broker.", func() float64 { return float64(topics()) })
 	gauge("quire_segments", "Number of segments stored on this broker.", func() float64 { return float64(store.Len()) })
-	gauge("quire_segment_bytes", "Total size of the segments stored on this broker, in bytes.", func() float64 {
-		sum := int64(0)
-		for _, s := range store.Segments() {
-			sum += s.Bytes
-		}
-		return float64(sum)
-	})
+	gauge("quire_segment_bytes", "Total size of the segments stored on this broker, in bytes.", m.segmentBytes(store))
 	gauge("quire_disk_free_bytes", "Free space on the disk of the data directory, in bytes.", func() float64 {
 		free, err := store.Free()
 		if err != nil {
@@ -151,6 +146,31 @@ func (m *Metrics) RegisterGauges(store *storage.Store, topics func() int) {
 	})
 }
 
+// segmentBytes returns a function that returns the total size of the store's segments. It visits them only if the store
+// was written since the last call.
+func (m *Metrics) segmentBytes(store *storage.Store) func() float64 {
+	type sample struct {
+		rounds uint64
+		bytes  int64
+	}
+	var last atomic.Pointer[sample]
+	return func() float64 {
+		s := last.Load()
+		if rounds := m.Rounds(); s == nil || s.rounds != rounds {
+			s = &sample{rounds: rounds}
+			for _, info := range store.Segments() {
+				s.bytes += info.Bytes
+			}
+			last.Store(s)
+		}
+		return float64(s.bytes)
+	}
+}
+
+// Rounds returns the number of group commits that the store has completed in this process. Unlike
+// storage.Store.Written, it includes those that were not synced.
+func (m *Metrics) Rounds() uint64 { return m.rounds.Load() }
+
 // RegisterTraffic registers the counters per topic. exists reports whether a topic has not been deleted.
 func (m *Metrics) RegisterTraffic(exists func(ident.TopicID) bool) {
 	m.Traffic.exists = exists
@@ -169,6 +189,7 @@ func (m *Metrics) ProduceFailed(err error) {
 
 // Round records the statistics of one group commit, for storage.Observer.
 func (m *Metrics) Round(r storage.RoundStats) {
+	m.rounds.Add(1)
 	m.round.Observe(r.Took.Seconds())
 	if r.Appends > 0 {
 		m.queued.Observe(r.Queued.Seconds())

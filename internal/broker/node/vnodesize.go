@@ -8,12 +8,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/controlplane"
 	"github.com/quirelog/quire/internal/metadata/planner"
 )
 
 const (
 	// measureEveryTicks is the number of maintenance intervals between two measurements of the sizes of the
-	// vnodes (catalog shards). A measurement visits every range.
+	// vnodes (catalog shards). A measurement visits every range of the vnodes that have changed.
 	measureEveryTicks = 30
 	// sizeWarningInterval is how often the log repeats that a vnode is too large.
 	sizeWarningInterval = 10 * time.Minute
@@ -23,7 +24,11 @@ const (
 type vnodeSizes struct {
 	largestBytes atomic.Int64
 	warnings     atomic.Pointer[[]string]
-	// logged is when the warnings were last logged. Only maintainVnodes uses it.
+
+	// Only maintainVnodes uses the following fields. measured holds the size of each vnode as of the catalog's version.
+	measured []planner.VnodeSize
+	version  controlplane.Version
+	// logged is when the warnings were last logged.
 	logged time.Time
 }
 
@@ -46,34 +51,50 @@ func (s *vnodeSizes) currentWarnings() []string {
 	return nil
 }
 
+// update measures the vnodes that have changed since the last call.
+func (s *vnodeSizes) update(control *controlplane.Control) {
+	changes := control.ChangesSince(s.version)
+	s.version = changes.Version
+	outdated := map[int][]*catalog.Topic{}
+	control.View(func(c *catalog.Catalog) { // topics are immutable, so they are measured after unlocking
+		all := changes.All || len(changes.Deleted) > 0 || len(c.Vnodes()) != len(s.measured)
+		var changed [catalog.MaxVnodes]bool
+		for _, t := range changes.Topics {
+			changed[c.Of(t.Name).Vnode()] = true
+		}
+		if all {
+			s.measured = make([]planner.VnodeSize, len(c.Vnodes()))
+		}
+		for i, v := range c.Vnodes() {
+			if all || changed[v.Vnode()] {
+				s.measured[i].Vnode, outdated[i] = v.Vnode(), slices.Collect(v.After(catalog.Name{}))
+			}
+		}
+	})
+	for i, topics := range outdated {
+		s.measured[i] = planner.MeasureVnode(s.measured[i].Vnode, topics)
+	}
+}
+
 // measureVnodes measures the size of each vnode (catalog shard) and updates the size metric and warnings. It
 // returns the new vnodes that would split those that have grown too large.
 func (b *Broker) measureVnodes() (add []catalog.Vnode) {
-	type shard struct {
-		vnode  catalog.Vnode
-		topics []*catalog.Topic
-		busy   bool
-	}
-	var shards []shard
-	var table catalog.Table
-	b.control.View(func(c *catalog.Catalog) { // topics are immutable, so they are measured after unlocking
-		table = c.Table()
-		for _, s := range c.Vnodes() {
-			shards = append(shards, shard{s.Vnode(), slices.Collect(s.After(catalog.Name{})), c.Due(s.Vnode()) != nil})
-		}
-	})
+	b.sizes.update(b.control)
 	var largest int64
 	var warnings []string
-	for _, s := range shards {
-		size := planner.MeasureVnode(s.vnode, s.topics)
-		largest = max(largest, size.Bytes)
-		if warning := size.Warning(table, b.cfg.VnodeSnapshotBytes); warning != "" {
-			warnings = append(warnings, warning)
+	b.control.View(func(c *catalog.Catalog) {
+		current := len(c.Vnodes()) == len(b.sizes.measured) // false if a vnode was split during the measurement
+		for _, size := range b.sizes.measured {
+			largest = max(largest, size.Bytes)
+			if warning := size.Warning(c.Table(), b.cfg.VnodeSnapshotBytes); warning != "" {
+				warnings = append(warnings, warning)
+			}
+			child, ok := c.Table().Child(size.Vnode)
+			if ok && current && c.Due(size.Vnode) == nil && size.ShouldSplit(b.cfg.VnodeSnapshotBytes) {
+				add = append(add, child)
+			}
 		}
-		if child, ok := table.Child(s.vnode); ok && !s.busy && size.ShouldSplit(b.cfg.VnodeSnapshotBytes) {
-			add = append(add, child)
-		}
-	}
+	})
 	b.sizes.largestBytes.Store(largest)
 	b.sizes.warnings.Store(&warnings)
 	if len(warnings) > 0 && time.Since(b.sizes.logged) >= sizeWarningInterval {

@@ -17,6 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/controlplane"
 	"github.com/quirelog/quire/internal/state/durablestream"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/redisstream"
@@ -70,9 +71,14 @@ type reclaimState struct {
 }
 
 func (s *Store) runReclaimer() {
+	var changes controlplane.Delta
 	for ; s.ctx.Err() == nil; tasks.Pause(s.ctx, reclaimInterval) {
-		for _, t := range s.broker.AllTopics() {
-			if t.Info().HoldsRedisStreams() || slices.Contains(s.cfg.Topics, t.Name()) && t.Info().Settings.KeyIndex {
+		changes = s.broker.ChangesSince(changes.Version)
+		for _, info := range changes.Topics {
+			if !info.HoldsRedisStreams() && !(info.Settings.KeyIndex && slices.Contains(s.cfg.Topics, info.Name.Short())) {
+				continue
+			}
+			if t := s.broker.Served(info.ID); t != nil {
 				s.logOf(t)
 			}
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/controlplane"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/redisstream"
 )
@@ -31,7 +32,8 @@ type Broker interface {
 	Now() ident.Timestamp
 	Level() int
 	Lookup(name string) (*topics.Topic, error)
-	AllTopics() []*topics.Topic
+	ChangesSince(v controlplane.Version) controlplane.Delta
+	Served(id ident.TopicID) *topics.Topic
 	BatchWrites(f func())
 	Produce(req topics.ProduceRequest, done func(leader.Result, error))
 	Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error)

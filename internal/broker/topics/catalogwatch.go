@@ -115,6 +115,7 @@ func (b *Manager) getOrAddTopic(info *catalog.Topic) (t *Topic, added bool) {
 	if t = b.topics[info.ID]; t == nil {
 		t, added = newTopic(b, info), true
 		b.topics[t.id] = t
+		b.needsMaintenance.add(t)
 	}
 	return t, added
 }
@@ -134,5 +135,6 @@ func (b *Manager) markDeleted(t *Topic) {
 		r.end(status.New(status.TopicNotFound, "topic %q was deleted", t.name.Short()))
 		b.replicas.Drop(r.id)
 	}
+	b.needsMaintenance.add(t) // cancels its deadline
 	t.log.Notifier.Notify()
 }

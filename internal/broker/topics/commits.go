@@ -18,6 +18,9 @@ const (
 	// cutOffSaveInterval is how often the commit offsets of open segments are saved to disk while this broker
 	// is partitioned from the cluster.
 	cutOffSaveInterval = time.Second
+	// Collecting the offsets visits every segment, so it stops after quietSaves intervals without a write to the store
+	// or a change of the nodes. One is not enough, because records are committed a little after they are written.
+	quietSaves = 2
 )
 
 // saveCommits saves the commit offsets periodically, and once more when the broker stops.
@@ -27,7 +30,9 @@ func (b *Manager) saveCommits() {
 	}
 	ticker := time.NewTicker(cutOffSaveInterval)
 	defer ticker.Stop()
-	last, failing := time.Now(), false
+	type activity struct{ rounds, generation uint64 }
+	var before activity
+	last, failing, quiet := time.Now(), false, 0
 	for stopping := false; !stopping; {
 		select {
 		case <-b.store.Done():
@@ -40,6 +45,12 @@ func (b *Manager) saveCommits() {
 			}
 		}
 		if b.Level() < 4 || b.store.Err() != nil {
+			continue
+		}
+		if now := (activity{b.metrics.Rounds(), b.members.Generation()}); now != before || failing || stopping {
+			before, quiet = now, 0
+		} else if quiet++; quiet > quietSaves {
+			last = time.Now()
 			continue
 		}
 		err := b.store.SaveCommits(b.commits())

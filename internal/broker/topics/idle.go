@@ -26,26 +26,29 @@ func (r *Range) isIdle(topic *catalog.Topic, now ident.Timestamp) bool {
 	return l != nil && l.topic == topic && l.nodesGeneration == r.b.members.Generation() && now < l.until
 }
 
-// expiresBefore reports whether the range is idle but will need maintenance before the given time.
-func (r *Range) expiresBefore(by ident.Timestamp) bool {
-	l := r.idleState.Load()
-	return l != nil && l.until < by
+// maintenanceDeadline returns when the range needs maintenance if nothing changes. It ignores a range that is in use,
+// because Release has already asked for its maintenance.
+func (r *Range) maintenanceDeadline(s catalog.Settings) ident.Timestamp {
+	if l := r.idleState.Load(); l != nil {
+		return l.until
+	}
+	return r.openSegmentExpiry(s)
 }
 
 // markIdle marks the range as idle, unless it has pending work, and frees its spare buffers. The mark takes
 // effect when the lock is released. The caller must hold the range lock.
 func (r *Range) markIdle(part *replica.Driver, topic *catalog.Topic, nodes uint64) {
 	s := topic.Settings
-	l := &idleState{topic: topic, nodesGeneration: nodes, until: 1 << 62}
+	l := &idleState{topic: topic, nodesGeneration: nodes, until: never}
 	_, tail, serving := part.Committed()
 	switch {
 	case r.Busy():
 		return
-	case !serving && (part.State() != quorum.Idle || s.RetentionAge > 0):
-		// The range is not idle: its leader is changing, or retention may have to expire records written by a
-		// previous process.
-		return
-	case serving && r.FirstAppendTime() != 0:
+	case !serving && part.State() != quorum.Idle:
+		return // the leader is changing
+	case !serving:
+		l.until = r.openSegmentExpiry(s) // of the records that a previous process wrote
+	case r.FirstAppendTime() != 0:
 		l.until = r.FirstAppendTime() + ident.Timestamp(leader.RollAge(&s).Microseconds())
 	}
 	if serving && s.RetentionAge > 0 && tail.Users > 0 {

@@ -3,10 +3,10 @@ package topics
 import "github.com/quirelog/quire/internal/broker/logreader"
 
 // The key indexes of caches, counters and indexed logs are held in memory. Their total size is tracked
-// incrementally and recomputed at each full maintenance scan. Once it reaches Config.KeyIndexBytes, new keys
+// incrementally and recomputed after ranges are dropped. Once it reaches Config.KeyIndexBytes, new keys
 // are rejected and no new follower index is built. Existing keys are never affected.
 
-// recomputeKeyMemory sets the total size of the key indexes from the per-range sizes, and updates the metric.
+// recomputeKeyMemory sets the total size of the key indexes from the per-range sizes.
 func (b *Manager) recomputeKeyMemory(topics []*Topic) {
 	sum := int64(0)
 	for _, t := range topics {
@@ -15,7 +15,6 @@ func (b *Manager) recomputeKeyMemory(topics []*Topic) {
 		}
 	}
 	b.keyMemory.Store(sum)
-	b.metrics.KeyIndexes(sum, b.cfg.KeyIndexBytes)
 }
 
 // KeyIndexBytes returns the estimated size of all key indexes.

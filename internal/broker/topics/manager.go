@@ -300,43 +300,6 @@ func (b *Manager) LookupName(n catalog.Name) (*Topic, error) {
 	return t, nil
 }
 
-// fullScanTicks is the number of maintenance ticks between two scans of all topics. Idle topics are only
-// visited by these scans.
-const fullScanTicks = 10
-
-// maintenanceLoop periodically checks the clock for jumps and runs Topic.maintain. Most ticks visit only the
-// topics in needsMaintenance. All topics are visited every fullScanTicks ticks, and whenever the state of the
-// nodes has changed.
-func (b *Manager) maintenanceLoop() {
-	ticker := time.NewTicker(b.cfg.MaintenanceInterval)
-	defer ticker.Stop()
-	for tick, turn := 0, uint64(0); ; tick++ {
-		select {
-		case <-b.ctx.Done():
-			return
-		case <-b.store.Done():
-			return
-		case <-ticker.C:
-		}
-		now, clockOK := b.clock.Check()
-		if !clockOK {
-			b.metrics.Limit("clock_jump")
-		}
-		topics := b.needsMaintenance.drain()
-		nodes := b.members.Generation()
-		all := tick%fullScanTicks == 0 || nodes != turn
-		if turn = nodes; all {
-			topics = b.AllTopics()
-		}
-		for _, t := range topics {
-			t.maintain(now, clockOK)
-		}
-		if all {
-			b.recomputeKeyMemory(topics)
-		}
-	}
-}
-
 // deleteRetired is the background loop that deletes local segments once a committed catalog command has marked
 // them for deletion (retired them). It then confirms the deletion in the catalog.
 func (b *Manager) deleteRetired() {

@@ -17,36 +17,64 @@ import (
 	"github.com/quirelog/quire/internal/replication/replica"
 )
 
-// maintain runs the periodic maintenance of the topic's ranges and applies retention. Only the leader of the
-// first range trims the topic. If clockOK is false, because the clock has jumped, nothing is deleted by age.
-func (t *Topic) maintain(now ident.Timestamp, clockOK bool) {
+// maintain runs the maintenance of the topic's ranges and applies retention. Only the leader of the first range trims
+// the topic. If clockOK is false, because the clock has jumped, nothing is deleted by age. It returns when the topic
+// needs maintenance again even if nothing changes: now while work is pending, a later time, or never.
+func (t *Topic) maintain(now ident.Timestamp, clockOK bool) (next ident.Timestamp) {
+	next = never
+	if t.Gone() {
+		return next
+	}
 	state := t.state.Load()
 	s := state.Info.Settings
-	soon := now + ident.Timestamp((2 * fullScanTicks * t.b.cfg.MaintenanceInterval).Microseconds())
 	for _, r := range state.activeRanges {
-		if r.expiresBefore(soon) {
-			t.b.needsMaintenance.add(t)
-		}
-		if !r.isIdle(state.Info, now) && (r.localReplica.Load() != nil || clockOK && r.hasExpiredOpenSegment(s, now) || r.isUnderReplicated(state.Info)) {
+		if !r.isIdle(state.Info, now) &&
+			(r.localReplica.Load() != nil || clockOK && now >= r.openSegmentExpiry(s) || r.isUnderReplicated(state.Info)) {
 			r.maintain(state.Info, now, clockOK)
 		}
-		if t.b.cluster != nil && state.Info.Type.Compacts() {
-			r.catchUpFollowerIndex()
-			t.b.needsMaintenance.add(t)
+		next = min(next, r.maintenanceDeadline(s))
+		// This comes after the range was marked idle, so that records that arrive meanwhile cause another visit.
+		if t.b.cluster != nil && state.Info.Type.Compacts() && !r.catchUpFollowerIndex() {
+			next = now
 		}
+	}
+	if !state.activeRanges[0].RemoteLeader().IsZero() {
+		return next
 	}
 	if slices.ContainsFunc(state.Info.Ranges, hasSegmentBelowFloor) {
-		if t.b.needsMaintenance.add(t); state.activeRanges[0].RemoteLeader().IsZero() {
-			t.deleteBelowFloors(state.Info)
-		}
+		t.deleteBelowFloors(state.Info)
+		next = now
 	}
 	if s.RetentionBytes == 0 && s.RetentionAge == 0 {
-		return
+		return next
 	}
-	t.b.needsMaintenance.add(t)
-	if first := state.activeRanges[0]; first.RemoteLeader().IsZero() {
-		t.trim(state.Info, now, clockOK)
+	if t.trim(state.Info, now, clockOK) {
+		return now
 	}
+	return min(next, t.retentionDeadline(state, now))
+}
+
+// retentionDeadline returns when retention has to be checked again for a topic that has no expired segment.
+func (t *Topic) retentionDeadline(state *topicState, now ident.Timestamp) ident.Timestamp {
+	next, s := never, &state.Info.Settings
+	for _, cr := range state.Info.Ranges {
+		if len(cr.Segments) == 0 {
+			continue
+		}
+		if s.RetentionAge > 0 {
+			next = min(next, expiry(cr.Segments[0].LastTime, s.RetentionAge))
+		}
+		if s.RetentionBytes > 0 && t.b.cluster != nil && len(state.activeRanges) > 1 {
+			// This broker can learn that a range with a remote leader has grown without locking that range.
+			next = min(next, expiry(now, minScanTicks*t.b.cfg.MaintenanceInterval))
+		}
+	}
+	return next
+}
+
+// expiry returns the first time at which something written at the given time is older than age.
+func expiry(written ident.Timestamp, age time.Duration) ident.Timestamp {
+	return written + ident.Timestamp(age.Microseconds()) + 1
 }
 
 // maintain times out queued appends and starts compaction if needed. It rolls the open segment if it is too old
@@ -92,7 +120,7 @@ func (r *Range) rollByAge(part *replica.Driver, s catalog.Settings, now ident.Ti
 		return false
 	case serving:
 		return r.RollIfOld(&s, now)
-	case !r.hasExpiredOpenSegment(s, now):
+	case now < r.openSegmentExpiry(s):
 		return false
 	}
 	// Acquire leadership of the idle range, which seals the expired segment.
@@ -111,31 +139,34 @@ func (r *Range) isUnderReplicated(t *catalog.Topic) bool {
 	return planner.UnderReplicated(nodes, t.Settings, cr.Open.Replicas) && r.b.members.PlacementWouldImprove(nodes, t, r.id, cr)
 }
 
-// hasExpiredOpenSegment reports whether this store should lead the range and all records of its open segment
-// are past the retention age. It detects segments left open by a previous process.
-func (r *Range) hasExpiredOpenSegment(s catalog.Settings, now ident.Timestamp) bool {
+// openSegmentExpiry returns when all records of the open segment are past the retention age, if this store should
+// lead the range, and never otherwise. It detects segments left open by a previous process.
+func (r *Range) openSegmentExpiry(s catalog.Settings) ident.Timestamp {
 	if s.RetentionAge == 0 {
-		return false
+		return never
 	}
 	cr := r.catalogRange()
 	if cr.Open == nil || leader.StoreFor(cr, r.b.members.Alive) != r.b.owner.Store {
-		return false
+		return never
 	}
 	seg, ok := r.b.store.Segment(cr.Open.ID)
 	if !ok {
-		return false
+		return never
 	}
 	tail := seg.Info().Tail
-	return tail.UserBefore != cr.Open.UserBefore && now.Sub(tail.LastTime) > s.RetentionAge
+	if tail.UserBefore == cr.Open.UserBefore {
+		return never
+	}
+	return expiry(tail.LastTime, s.RetentionAge)
 }
 
 // trim starts a goroutine that removes the segments that exceed the retention settings, unless one is already
-// running.
-func (t *Topic) trim(info *catalog.Topic, now ident.Timestamp, clockOK bool) {
+// running. It reports whether there are any such segments.
+func (t *Topic) trim(info *catalog.Topic, now ident.Timestamp, clockOK bool) bool {
 	kept := t.bytes(info)
 	gone := planner.Expired(info, info.Settings, kept, now, clockOK)
 	if len(gone) == 0 || !t.trimming.CompareAndSwap(false, true) {
-		return
+		return len(gone) > 0
 	}
 	started := t.b.Spawn(func() {
 		defer t.trimming.Store(false)
@@ -170,6 +201,7 @@ func (t *Topic) trim(info *catalog.Topic, now ident.Timestamp, clockOK bool) {
 	if !started {
 		t.trimming.Store(false)
 	}
+	return true
 }
 
 // producerStateSurvivesTrim reports whether the range's producer deduplication state has a snapshot in a

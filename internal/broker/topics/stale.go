@@ -49,21 +49,25 @@ func (r *Range) FindStale(key []byte, version keyindex.Version) (f leader.Found,
 }
 
 // catchUpFollowerIndex applies newly committed records to the follower index in the background. It does nothing
-// on the leader, and drops the index if this store is no longer a replica.
-func (r *Range) catchUpFollowerIndex() {
+// on the leader, and drops the index if this store is no longer a replica. It returns false if it must be called again
+// even if the range does not change.
+func (r *Range) catchUpFollowerIndex() (done bool) {
 	s, cr := &r.followerIndex, r.catalogRange()
-	if cr.Open == nil || cr.Owner.Store == r.b.owner.Store || !s.mu.TryLock() {
-		return // this store is not a follower, or another goroutine is using its key index
+	if cr.Open == nil || cr.Owner.Store == r.b.owner.Store {
+		return true // this store is not a follower
+	}
+	if !s.mu.TryLock() {
+		return false // another goroutine is using the index
 	}
 	if !slices.Contains(cr.Open.Replicas, r.b.owner.Store) {
 		s.Drop()
 		s.unlock()
-		return
+		return true
 	}
 	end, ok := r.followerCommit(cr)
-	if !ok || !s.fits(r.b.cfg.KeyIndexBytes) || !s.Behind(cr, end) {
+	if fits := !ok || s.fits(r.b.cfg.KeyIndexBytes); !ok || !fits || !s.Behind(cr, end) {
 		s.unlock()
-		return
+		return fits
 	}
 	r.b.SpawnOr(func() {
 		defer s.unlock()
@@ -71,6 +75,7 @@ func (r *Range) catchUpFollowerIndex() {
 			_ = s.Follow(&x, end, r.b.maps) // retried on the next maintenance tick
 		}
 	}, s.unlock)
+	return false
 }
 
 // fits reports whether the follower index may be built or extended, given the broker's memory limit for all key
@@ -121,8 +126,13 @@ func (r *Range) followerCommit(cr *catalog.Range) (ident.Offset, bool) {
 		return 0, false
 	}
 	saved := r.b.savedCommit(cr.Open.ID)
+	attached := r.localReplica.Load() != nil
 	part := r.lock()
-	defer part.FlushAndUnlock()
+	if attached {
+		defer part.Unlock() // nothing changes, and a flush would make the range need maintenance again
+	} else {
+		defer part.FlushAndUnlock()
+	}
 	if _, _, serving := part.Committed(); serving {
 		return 0, false
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -33,6 +32,10 @@ type Topic struct {
 	// written is set while the topic is in the Manager's set of recently written topics, and needsMaintenance
 	// while it is in the set of topics to visit on the next maintenance tick.
 	written, needsMaintenance atomic.Bool
+	// deadline is when the topic is maintained next if nothing changes, and deadlineIndex is its position in the heap
+	// of deadlines. A zero deadline means that it is not in the heap. Only maintenanceLoop uses them.
+	deadline      ident.Timestamp
+	deadlineIndex int32
 	// trimming is set while a retention goroutine is running.
 	trimming atomic.Bool
 	// retentionGuard, if set, is called before retention deletes segments.
@@ -281,9 +284,7 @@ func (t *Topic) onTopicChanged() {
 	for _, r := range t.state.Load().activeRanges {
 		r.onSettingsChanged()
 	}
-	if slices.ContainsFunc(t.Info().Ranges, hasSegmentBelowFloor) {
-		t.b.needsMaintenance.add(t)
-	}
+	t.b.needsMaintenance.add(t)
 }
 
 // DeleteTopic deletes a topic and all its records.
