@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"math"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -25,6 +24,8 @@ const (
 	minReleaseBytes = 32 << 20
 	// programBytes is the allowance for the resident part of the executable, which the runtime does not count.
 	programBytes = 24 << 20
+	// minPausedHeap is the live heap from which an idle process avoids the runtime's periodic collections.
+	minPausedHeap = 32 << 20
 )
 
 // heapStats holds the runtime's memory statistics, in bytes. overhead is the runtime's memory that holds no objects
@@ -45,24 +46,44 @@ func readHeapStats() heapStats {
 	return heapStats{allocated: n(0), live: n(1), overhead: n(2) - n(3) - n(4) - n(5)}
 }
 
-// ManageRuntime keeps the Go runtime within a memory budget, and returns unused memory to the operating system
-// when the process becomes idle. It sets no limit if GOMEMLIMIT is set. It runs until ctx is canceled,
-// and is meant for a process that only runs a broker.
+// ManageRuntime keeps the Go runtime within a memory budget. When the process becomes idle, it returns unused memory
+// to the operating system and stops periodic garbage collection. The budget is ignored if GOMEMLIMIT is set. It runs
+// until ctx is canceled, and is meant for a process that only runs a broker.
 func ManageRuntime(ctx context.Context, budget int64) {
-	var limiting sync.WaitGroup
-	defer limiting.Wait()
-	if budget > 0 && os.Getenv("GOMEMLIMIT") == "" {
-		limiting.Go(func() { limitRuntime(ctx, budget) })
+	c := &collector{initialLimit: debug.SetMemoryLimit(-1)}
+	if os.Getenv("GOMEMLIMIT") == "" {
+		c.budget = budget
 	}
-	releaseMemory(ctx, readHeapStats, debug.FreeOSMemory)
+	var limiting sync.WaitGroup
+	limiting.Go(func() { c.followHeap(ctx) })
+	releaseMemory(ctx, readHeapStats, debug.FreeOSMemory, c.setIdle)
+	limiting.Wait()
+	c.setIdle(false)
+	debug.SetMemoryLimit(c.initialLimit)
 }
 
-// limitRuntime sets the runtime's soft limit, and adjusts it after each garbage collection.
-func limitRuntime(ctx context.Context, budget int64) {
-	defer debug.SetMemoryLimit(math.MaxInt64)
+// collector controls the runtime's garbage collector.
+//
+// The runtime forces a collection every two minutes, whose cost grows with the catalog and would be most of an idle
+// broker's CPU time. Only turning GOGC off prevents that. An idle process does so, and lowers the memory limit to
+// where GOGC would have started the next collection, so a sudden burst uses no more memory than otherwise.
+type collector struct {
+	// budget is the memory budget, or 0 if initialLimit applies instead.
+	budget, initialLimit int64
+
+	mu sync.Mutex
+	// paused is set while GOGC is off because the process is idle. percent is then its previous value.
+	paused  bool
+	percent int
+}
+
+// followHeap sets the runtime's soft limit, and adjusts it after each garbage collection.
+func (c *collector) followHeap(ctx context.Context) {
 	collected := make(chan struct{}, 1)
 	for {
-		debug.SetMemoryLimit(softLimit(budget, readHeapStats()))
+		c.mu.Lock()
+		debug.SetMemoryLimit(c.limit(readHeapStats()))
+		c.mu.Unlock()
 		// The cleanup of an unreachable object runs after the next collection.
 		runtime.AddCleanup(new(*byte), func(c chan struct{}) { c <- struct{}{} }, collected)
 		select {
@@ -71,6 +92,36 @@ func limitRuntime(ctx context.Context, budget int64) {
 			return
 		}
 	}
+}
+
+// setIdle pauses or resumes periodic collections.
+func (c *collector) setIdle(idle bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if idle == c.paused {
+		return
+	}
+	switch h := readHeapStats(); {
+	case !idle:
+		debug.SetGCPercent(c.percent)
+		c.paused = false
+		debug.SetMemoryLimit(c.limit(h))
+	case h.live >= minPausedHeap:
+		c.paused, c.percent = true, debug.SetGCPercent(-1)
+		debug.SetMemoryLimit(c.limit(h))
+	}
+}
+
+// limit returns the runtime's memory limit. c.mu must be held.
+func (c *collector) limit(h heapStats) int64 {
+	limit := c.initialLimit
+	if c.budget > 0 {
+		limit = softLimit(c.budget, h)
+	}
+	if c.paused && c.percent >= 0 {
+		limit = min(limit, h.overhead+h.live+max(h.live/100*int64(c.percent), minReleaseBytes))
+	}
+	return limit
 }
 
 // softLimit returns the runtime's memory limit. It exceeds the budget only if the live heap leaves too little room
@@ -82,8 +133,8 @@ func softLimit(budget int64, h heapStats) int64 {
 // releaseMemory calls the given function, which returns memory to the operating system, once the process has
 // stayed idle for a while after a burst of allocation. The runtime would otherwise keep twice the live heap
 // indefinitely. Returning memory runs the garbage collector, so the larger the heap, the larger the burst must
-// be to justify it.
-func releaseMemory(ctx context.Context, read func() heapStats, release func()) {
+// be to justify it. After each check it passes to setIdle whether the process has been idle for that long.
+func releaseMemory(ctx context.Context, read func() heapStats, release func(), setIdle func(bool)) {
 	var last, released int64
 	idle := 0
 	for tasks.Pause(ctx, idleCheckInterval); ctx.Err() == nil; tasks.Pause(ctx, idleCheckInterval) {
@@ -98,5 +149,6 @@ func releaseMemory(ctx context.Context, read func() heapStats, release func()) {
 			release()
 			released = h.allocated
 		}
+		setIdle(idle >= expiryChecks)
 	}
 }
