@@ -151,7 +151,7 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	s.Usage = <-usage
 	loads := loadsOf(s.Nodes)
 	for _, t := range all {
-		loads.add(t, has)
+		loads.add(t, has, 1)
 		if h := health(t, nodes, alive, b.members.Full, has); h.Blocked+h.UnderReplicated+h.UnderReplicatedSegments+h.TooFewZones > 0 {
 			s.Unhealthy = append(s.Unhealthy, h)
 		}
@@ -210,8 +210,9 @@ func loadsOf(nodes []NodeStatus) nodeLoads {
 	return l
 }
 
-// add adds a topic's leaders and replicas to the counts of their nodes.
-func (l nodeLoads) add(t *catalog.Topic, has repair.Holds) {
+// add adds a topic's leaders and replicas to the counts of their nodes if sign is 1, and subtracts them if it is -1.
+func (l nodeLoads) add(t *catalog.Topic, has repair.Holds, sign int) {
+	one := uint64(sign) // wraps around for -1, and so do the sums
 	for _, r := range t.Ranges {
 		for i := range r.Segments {
 			g := &r.Segments[i]
@@ -220,11 +221,11 @@ func (l nodeLoads) add(t *catalog.Topic, has repair.Holds) {
 				if n == nil {
 					continue
 				}
-				n.Copies++
-				n.CopyBytes += g.Bytes
+				n.Copies += one
+				n.CopyBytes += one * g.Bytes
 				if !has(s, g.ID) {
-					n.Missing++
-					n.MissingBytes += g.Bytes
+					n.Missing += one
+					n.MissingBytes += one * g.Bytes
 				}
 			}
 		}
@@ -232,11 +233,11 @@ func (l nodeLoads) add(t *catalog.Topic, has repair.Holds) {
 			continue
 		}
 		if n := l[r.Owner.Store]; n != nil {
-			n.Leads++
+			n.Leads += one
 		}
 		for _, s := range r.Open.Replicas {
 			if n := l[s]; n != nil {
-				n.Copies++
+				n.Copies += one
 			}
 		}
 	}
@@ -271,7 +272,7 @@ func health(t *catalog.Topic, nodes []*catalog.Node, alive, full func(ident.Stor
 		for i := range r.Segments {
 			g := &r.Segments[i].OpenSegment
 			if !slices.ContainsFunc(nodes, func(n *catalog.Node) bool { return g.On(n.Store) }) {
-				continue // the segment is permanently lost, and an operator has accepted that
+				continue // the segment is only in the bucket, or permanently lost and an operator has accepted that
 			}
 			h.Segments++
 			n := countReplicas(g, func(s ident.StoreID) bool { return has(s, g.ID) })

@@ -40,7 +40,7 @@ func BenchmarkStatusOfAMillionSegments(b *testing.B) {
 	nobody := func(ident.StoreID) bool { return false }
 	for b.Loop() {
 		status := []NodeStatus{{Store: replicas[0]}, {Store: replicas[1]}, {Store: replicas[2]}}
-		loadsOf(status).add(t, has)
+		loadsOf(status).add(t, has, 1)
 		if h := health(t, nodes, everybody, nobody, has); h.UnderReplicatedSegments != 1 || status[0].Missing != 1 {
 			b.Fatalf("%+v", h)
 		}
