@@ -177,6 +177,7 @@ type Broker struct {
 	clients     atomic.Value // the ClientHandler that SetClientHandler installs
 	started     time.Time    // when the traffic counters began
 	sizes       vnodeSizes
+	summaries   struct{ status, metrics replicationSummary }
 	memoryUse   memoryUse
 
 	closeOnce sync.Once
