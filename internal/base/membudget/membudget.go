@@ -45,6 +45,9 @@ type Shares struct {
 	// SharedReads limits the cache of decoded batches that the members of a consumer group share. ReadAhead
 	// limits the records that queues prefetch.
 	SharedReads, ReadAhead int64
+	// BucketReads limits the cache of objects read from the bucket, and BucketUploads the buffers of uploads. See
+	// WithBucket.
+	BucketReads, BucketUploads int64
 	// Connections is the memory reserved for the fixed cost of client connections, at ConnectionBytes each.
 	Connections int64
 	// NativeRequests, NativeResponses, HTTP and Redis limit the memory that each protocol's server uses for
@@ -135,6 +138,24 @@ func Default(available int64, servers Servers) Shares {
 	return s
 }
 
+// uploadBytes is the memory of one upload to the bucket, or of its verification.
+const uploadBytes = 32 * mib
+
+// WithBucket returns the shares of a broker that has a bucket. Reads and uploads get their memory from the share of
+// the key indexes, as far as half of that share goes.
+func (s Shares) WithBucket() Shares {
+	s.BucketReads, s.BucketUploads = 256*mib, 2*uploadBytes
+	if s.Total > 0 {
+		s.BucketReads = min(max(s.Total/8, 16*mib), s.BucketReads)
+		s.BucketUploads = min(max(s.Total/16/uploadBytes, 1)*uploadBytes, s.BucketUploads)
+		s.KeyIndex = max(s.KeyIndex-s.BucketReads-s.BucketUploads, s.KeyIndex/2)
+	}
+	return s
+}
+
+// Uploads returns the number of concurrent uploads that BucketUploads allows.
+func (s Shares) Uploads() int { return int(s.BucketUploads / uploadBytes) }
+
 // Share is the portion of the memory budget that one cache or buffer gets, with its name for logs and metrics.
 type Share struct {
 	Name  string
@@ -151,6 +172,8 @@ func (s Shares) List() (list []Share) {
 		{"positions", s.Positions},
 		{"shared_reads", s.SharedReads},
 		{"read_ahead", s.ReadAhead},
+		{"bucket_reads", s.BucketReads},
+		{"bucket_uploads", s.BucketUploads},
 		{"connections", s.Connections},
 		{"native_requests", s.NativeRequests},
 		{"native_responses", s.NativeResponses},

@@ -12,8 +12,8 @@ import (
 	"github.com/quirelog/quire/internal/storage"
 )
 
-// Cache holds the broker-wide read caches: the key maps of segments, and the unpacked batches that several
-// readers share. It is safe for concurrent use.
+// Cache holds the broker-wide read caches: the key maps of segments, the unpacked batches that several readers
+// share, and the reader of the bucket. It is safe for concurrent use.
 //
 // A key map lets a read of one key skip most of a segment, in topics with a key index. A leader builds the maps
 // while it appends or recovers, and other brokers build them when they first read a segment. At the size limit
@@ -21,6 +21,7 @@ import (
 type Cache struct {
 	limit  int64
 	shared sharedBatchCache
+	bucket Bucket // nil if the broker has none
 
 	mu    sync.Mutex
 	maps  map[ident.SegmentID]*segmentMap

@@ -32,6 +32,10 @@ func (l *Log) Lag(ctx context.Context, c cursors.Cursor) (lag Lag, err error) {
 	}
 	l.eachUnread(c, func(a unreadSpan) {
 		at, e := l.firstAppendTime(a.cr, a.from, a.to)
+		if open, _ := a.cr.Find(a.from); e != nil && open.ID != 0 && open.Released() {
+			// The lag matters most when the bucket is down, so estimate the time from the catalog.
+			at, e, lag.Estimated = a.cr.Segment(open.ID).LastTime, nil, true
+		}
 		if err = errors.Join(err, e); at > 0 && (lag.Oldest == 0 || at < lag.Oldest) {
 			lag.Oldest = at
 		}
@@ -56,6 +60,13 @@ func (l *Log) LagRecords(ctx context.Context, readers []cursors.Cursor) ([]uint6
 func (l *Log) firstAppendTime(cr *catalog.Range, from, to ident.Offset) (ident.Timestamp, error) {
 	for _, open := range cr.All() {
 		seg := l.Segment(cr, &open)
+		if open.Released() && from < seg.End && open.Base < to {
+			next, err := l.nextReleasedRecord(cr, &open, max(from, open.Base))
+			if err != nil || next.Time != 0 && next.Offset < to {
+				return next.Time, err
+			}
+			continue
+		}
 		for b, err := range seg.Scan(max(from, open.Base), min(to, seg.End)) {
 			if err != nil {
 				return 0, err

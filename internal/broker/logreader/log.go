@@ -15,7 +15,7 @@
 //     read to its end, which preserves the order of each key across splits and merges.
 //  3. Skip records that were trimmed or lost, and report them as a [Gap].
 //  4. Read the ranges round-robin, up to their high watermarks. Each segment is read from the
-//     local replica if that has the data, and from a remote one otherwise.
+//     local replica if that has the data, and otherwise from a remote one or from the [Bucket].
 //  5. If the read reached the known end, confirm that end with the leaders, because the high
 //     watermark of a remote range may be stale. This is free for a range leased locally.
 //  6. If there is nothing to deliver, wait on [Log.Notifier] and repeat from step 2.

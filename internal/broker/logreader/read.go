@@ -199,6 +199,9 @@ func (l *Log) readPart(s *readResult, p *rangePart, b readLimits) (end bool, err
 		if p.Until > 0 && at.Offset >= p.Until || at.Offset < p.cr.First().Offset || l.lostAt(p.cr, at.Offset) != nil {
 			return false, nil // a gap is reported by the next read
 		}
+		if s.records > 0 && l.wouldWait(p.cr, at.Offset) {
+			return false, nil
+		}
 		some, done, err := l.readNext(s, p, b)
 		switch {
 		case errors.Is(err, storage.ErrOutOfRange) && stale < attempts:
@@ -270,17 +273,19 @@ func (l *Log) ReadRange(cr *catalog.Range, offset ident.Offset, limit storage.Li
 }
 
 func (l *Log) readOpen(cr *catalog.Range, open *catalog.OpenSegment, offset ident.Offset, limit storage.Limit) (storage.Batches, error) {
-	if open.OnlyOn(l.host.Self()) {
-		seg, there := l.host.Local(open.ID)
-		switch {
-		case there:
-			return seg.Read(offset, limit)
-		case cr.Open != nil && open.ID == cr.Open.ID:
-			return storage.Batches{}, nil // in the catalog but not yet created on disk, so it is empty
-		}
-		return storage.Batches{}, storage.ErrOutOfRange
+	if !open.OnlyOn(l.host.Self()) {
+		return l.Segment(cr, open).Read(offset, limit)
 	}
-	return l.Segment(cr, open).Read(offset, limit)
+	list, err := storage.Batches{}, storage.ErrOutOfRange
+	if seg, there := l.host.Local(open.ID); there {
+		list, err = seg.Read(offset, limit)
+	} else if cr.Open != nil && open.ID == cr.Open.ID {
+		return list, nil // in the catalog but not yet created on disk, so it is empty
+	}
+	if err != nil {
+		return l.readObject(cr, open, offset, limit, err)
+	}
+	return list, nil
 }
 
 // Segment returns a reader for the committed part of a segment.
@@ -288,8 +293,8 @@ func (l *Log) Segment(cr *catalog.Range, open *catalog.OpenSegment) *Segment {
 	end := cr.End()
 	if cr.Open != nil && open.ID == cr.Open.ID {
 		end = l.topic.HighWatermark(cr).End
-	} else if i := slices.IndexFunc(cr.Segments, func(g catalog.SealedSegment) bool { return g.ID == open.ID }); i >= 0 {
-		end = cr.Segments[i].End
+	} else if g := cr.Segment(open.ID); g != nil {
+		end = g.End
 	}
-	return &Segment{l: l, open: open, End: end}
+	return &Segment{l: l, in: cr, open: open, End: end}
 }

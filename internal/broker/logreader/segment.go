@@ -13,9 +13,11 @@ import (
 )
 
 // Segment reads one segment up to End, a committed offset, from whichever replica has the data. It prefers the
-// local replica. An individual replica may end before End, or contain uncommitted records after it.
+// local replica, and uses the segment's object in the bucket last. An individual replica may end before End, or
+// contain uncommitted records after it.
 type Segment struct {
 	l    *Log
+	in   *catalog.Range
 	open *catalog.OpenSegment
 	End  ident.Offset
 	// RemoteOnly excludes the local replica.
@@ -39,7 +41,7 @@ func (r *Segment) Read(from ident.Offset, l storage.Limit) (out storage.Batches,
 	if from >= r.End {
 		return out, nil
 	}
-	err = r.tryReplicas(func(c Replica) error {
+	err = r.tryCopies(func(c Replica) error {
 		list, err := c.Read(from, l)
 		if err == nil {
 			list.List, err = truncateBatches(list.List, r.End)
@@ -58,7 +60,7 @@ func (r *Segment) SeekTime(t ident.Timestamp) (at ident.Offset, err error) {
 	if r.End <= r.open.Base {
 		return r.open.Base, nil
 	}
-	err = r.tryReplicas(func(c Replica) (err error) {
+	err = r.tryCopies(func(c Replica) (err error) {
 		at, err = c.SeekTime(t, r.End)
 		return err
 	})
@@ -70,7 +72,7 @@ func (r *Segment) UserBefore(at ident.Offset) (n uint64, err error) {
 	if at <= r.open.Base {
 		return r.open.UserBefore, nil
 	}
-	err = r.tryReplicas(func(c Replica) (err error) {
+	err = r.tryCopies(func(c Replica) (err error) {
 		n, err = c.UserBefore(at)
 		return err
 	})
@@ -79,6 +81,21 @@ func (r *Segment) UserBefore(at ident.Offset) (n uint64, err error) {
 
 // ErrShortReplica means that a replica ends before the requested offset.
 var ErrShortReplica = errors.New("the segment replica ends before the requested offset")
+
+// tryCopies calls f for the replicas and then for the object, until it succeeds.
+func (r *Segment) tryCopies(f func(Replica) error) error {
+	if r.open.Released() {
+		o, err := r.l.object(r.in, r.open.ID)
+		if err != nil {
+			return err
+		}
+		return f(o)
+	}
+	if err := r.tryReplicas(f); err != nil {
+		return r.tryObject(f, err)
+	}
+	return nil
+}
 
 // tryReplicas calls f for one replica after another until it succeeds: first the local one, then the live
 // remote ones in round-robin order. The error wraps errLost if all replicas are too short or permanently lost.

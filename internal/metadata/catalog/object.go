@@ -55,8 +55,8 @@ func (o *Object) Committed() bool { return o != nil && o.Size > 0 }
 // Released reports whether the segment has no replicas any more, and is stored only in the bucket.
 func (s *OpenSegment) Released() bool { return len(s.Replicas) == 0 }
 
-// Sealed segments are sorted by ID, so findSegment is a binary search.
-func (r *Range) findSegment(id ident.SegmentID) (int, bool) {
+// FindSegment returns the index in r.Segments of the segment with the given ID, and whether it is there.
+func (r *Range) FindSegment(id ident.SegmentID) (int, bool) {
 	return slices.BinarySearchFunc(r.Segments, id, func(g SealedSegment, id ident.SegmentID) int {
 		return cmp.Compare(g.ID, id)
 	})
@@ -64,7 +64,7 @@ func (r *Range) findSegment(id ident.SegmentID) (int, bool) {
 
 // Segment returns the sealed segment with the given ID, or nil. The caller must not modify it.
 func (r *Range) Segment(id ident.SegmentID) *SealedSegment {
-	if i, ok := r.findSegment(id); ok {
+	if i, ok := r.FindSegment(id); ok {
 		return &r.Segments[i]
 	}
 	return nil
@@ -260,7 +260,7 @@ func (s *State) findUploaded(topic ident.TopicID, in ident.RangeID, id ObjectID)
 
 // replaceSegment stores a copy of t in which g replaces the sealed segment of r that has the same ID.
 func (s *State) replaceSegment(t *Topic, r *Range, g SealedSegment) *Topic {
-	i, _ := r.findSegment(g.ID)
+	i, _ := r.FindSegment(g.ID)
 	next := *r
 	next.Segments = slices.Clone(r.Segments)
 	next.Segments[i] = g

@@ -25,7 +25,7 @@ func changeBy(cmd catalog.Command, r catalog.Result) Change {
 	switch cmd := cmd.(type) {
 	case catalog.DeleteTopic:
 		c.Topic = cmd.Topic
-	case catalog.ConfirmRetired, catalog.AddVnodes:
+	case catalog.ConfirmRetired, catalog.AddVnodes, catalog.PutBucket, catalog.DateObjects, catalog.ForgetObjects:
 	case catalog.SplitVnode:
 		c.Retired = true // some segments awaiting deletion have moved to the new vnode
 	case catalog.RemoveNode:

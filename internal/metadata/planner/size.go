@@ -2,9 +2,11 @@ package planner
 
 import "github.com/quirelog/quire/internal/metadata/catalog"
 
-// Large reports whether a range should be split because of its size. Its children start empty.
+// Large reports whether a range should be split because of its size. Its children start empty. Segments that are only in
+// the bucket take no disk space and do not count, but a tiered range is split well before it reaches the limit
+// on its number of segments.
 func Large(s *catalog.Settings, r *catalog.Range) bool {
-	return s.SplitRate > 0 && s.SplitBytes > 0 && sealedBytes(r) >= s.SplitBytes
+	return s.SplitRate > 0 && s.SplitBytes > 0 && (sealedBytes(r) >= s.SplitBytes || s.Tiered() && len(r.Segments) >= catalog.MaxSegments/2)
 }
 
 // TooLargeToMerge reports whether a topic stores too much data for two of its ranges to be merged. The
@@ -30,7 +32,9 @@ func splitsByLoad(t *catalog.Topic) (n int) {
 
 func sealedBytes(r *catalog.Range) (n uint64) {
 	for i := range r.Segments {
-		n += r.Segments[i].Bytes
+		if g := &r.Segments[i]; !g.Released() {
+			n += g.Bytes
+		}
 	}
 	return n
 }

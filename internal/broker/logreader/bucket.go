@@ -1,0 +1,131 @@
+package logreader
+
+import (
+	"context"
+	"errors"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/status"
+)
+
+// Bucket reads the segments that are stored as objects.
+type Bucket interface {
+	// Object returns a reader for the first of a range's sealed segments, whose object must be committed. It may read
+	// ahead into the others.
+	Object(topic ident.TopicID, in ident.RangeID, segments []catalog.SealedSegment) Object
+}
+
+// Object is a segment's copy in the bucket. Its errors are unavailable, data_corrupt and data_newer, so the records
+// of a segment that has an object are never reported as lost.
+type Object interface {
+	Replica
+	// Ready reports whether Read would return without waiting for the bucket. If not, it starts the request.
+	Ready(ident.Offset) bool
+	// NextUserRecord returns the first user record at or after an offset. Its time is 0 if there is none.
+	NextUserRecord(ident.Offset) (TimedOffset, error)
+}
+
+// TimedOffset is the offset and the append time of a record.
+type TimedOffset struct {
+	Offset ident.Offset
+	Time   ident.Timestamp
+}
+
+// SetBucket makes the broker's reads use a bucket. It must be called before the cache is used.
+func (h *Cache) SetBucket(b Bucket) { h.bucket = b }
+
+// HasBucket reports whether SetBucket was called.
+func (h *Cache) HasBucket() bool { return h.bucket != nil }
+
+// object returns the reader of a segment's object. It returns nil if the segment has no committed object, and an error
+// if this broker has no bucket to read it from.
+func (l *Log) object(cr *catalog.Range, id ident.SegmentID) (Object, error) {
+	i, sealed := cr.FindSegment(id)
+	switch {
+	case !sealed || !cr.Segments[i].Object.Committed():
+		return nil, nil
+	case l.maps.bucket == nil:
+		return nil, status.New(status.Unavailable, "segment %v is stored in a bucket, but this node was started without --bucket", id)
+	}
+	return l.maps.bucket.Object(l.id, cr.ID, cr.Segments[i:]), nil
+}
+
+// tryObject calls f for the segment's object, after the replicas have failed with the given error. It returns that
+// error if there is no object.
+//
+// The caller's catalog entry may predate the release of the replicas, and even the upload. So may this node's whole
+// catalog, since the other nodes delete their replicas as soon as they learn of the release. Before an error is
+// returned that could be taken for a loss, the catalog is therefore synced.
+func (r *Segment) tryObject(f func(Replica) error, failure error) error {
+	l := r.l
+	if l.info().ReadByKey() || r.in.Segment(r.open.ID) == nil && l.maps.bucket == nil {
+		return failure
+	}
+	gone := errors.Is(failure, errLost) || errors.Is(failure, storage.ErrOutOfRange)
+	for synced := false; ; synced = true {
+		var info *catalog.Topic
+		l.host.View(func(c *catalog.Catalog) { info, _ = c.Topic(l.id) })
+		if info == nil {
+			return failure
+		}
+		if cr, ok := info.Range(r.in.ID); ok {
+			if o, err := l.object(cr, r.open.ID); err != nil {
+				return err
+			} else if o != nil {
+				return f(o)
+			}
+		}
+		if synced || !gone || l.maps.bucket == nil && !info.Settings.Tiered() {
+			return failure
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), barrierTimeout)
+		err := l.host.BarrierOf(ctx, l.name)
+		if cancel(); err != nil && info.Settings.Tiered() {
+			return errNoReplica(r.open.ID)
+		}
+	}
+}
+
+// readObject reads from a segment's object, after its only replica has failed with the given error.
+func (l *Log) readObject(cr *catalog.Range, open *catalog.OpenSegment, at ident.Offset, limit storage.Limit, failure error) (list storage.Batches, err error) {
+	err = l.Segment(cr, open).tryObject(func(o Replica) (err error) {
+		list, err = o.Read(at, limit)
+		return err
+	}, failure)
+	return list, err
+}
+
+// wouldWait reports whether reading an offset would have to wait for the bucket. If so, the request is started. A read
+// that already has records returns them instead of waiting.
+func (l *Log) wouldWait(cr *catalog.Range, at ident.Offset) bool {
+	if cr.Open != nil && at >= cr.Open.Base {
+		return false
+	}
+	open, ok := cr.Find(at)
+	if !ok || !open.Released() {
+		return false
+	}
+	o, err := l.object(cr, open.ID)
+	return err != nil || !o.Ready(at)
+}
+
+// nextReleasedRecord returns the first user record of a released segment at or after an offset.
+func (l *Log) nextReleasedRecord(cr *catalog.Range, open *catalog.OpenSegment, from ident.Offset) (TimedOffset, error) {
+	o, err := l.object(cr, open.ID)
+	if err != nil {
+		return TimedOffset{}, err
+	}
+	return o.NextUserRecord(from)
+}
+
+// firstLocal returns the offset after a range's last released segment, or its start.
+func firstLocal(cr *catalog.Range) ident.Offset {
+	for i := len(cr.Segments) - 1; i >= 0; i-- {
+		if cr.Segments[i].Released() {
+			return cr.Segments[i].End
+		}
+	}
+	return cr.Start
+}

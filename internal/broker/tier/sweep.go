@@ -1,0 +1,270 @@
+package tier
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/tiering"
+	"github.com/quirelog/quire/internal/storage/objstore"
+)
+
+const (
+	// sweepIntervals is the period of the heartbeat and of deletions, in units of Config.Interval.
+	sweepIntervals = 60
+	// deleteConcurrency is the number of objects that are deleted at a time.
+	deleteConcurrency = 8
+	// maxHeirs limits the markers that are listed for one owner.
+	maxHeirs = 2 * catalog.MaxAdopted
+)
+
+// sweeper performs the duties of the control plane's leader: it claims the bucket, writes the heartbeat and the
+// markers for inherited objects, and deletes retired objects. One goroutine owns it.
+type sweeper struct {
+	*Tier
+	// markers maps the owners of inherited objects to the marker that this process has written for them.
+	markers map[ident.Incarnation]string
+}
+
+func (s *sweeper) run(ctx context.Context) {
+	ticker := time.NewTicker(s.cfg.Interval)
+	defer ticker.Stop()
+	var retry backoff
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		if !s.control.Root().Leading() || s.cfg.Members.Level() < catalog.TierLevel {
+			retry = backoff{}
+			s.setHeirs(nil)
+			continue
+		}
+		if renewed := retry.pause == 0 && s.record().Owner.IsZero(); retry.waiting() && !renewed {
+			continue
+		}
+		if err := s.round(ctx); err == nil {
+			retry = backoff{until: time.Now().Add(sweepIntervals * s.cfg.Interval)}
+		} else if retry.fail(s.cfg.Interval); ctx.Err() == nil && !errors.Is(err, catalog.ErrConflict) {
+			s.cfg.Log.Warn("failed to maintain the bucket", "bucket", s.cfg.Bucket.String(), "err", err)
+		}
+	}
+}
+
+func (s *sweeper) round(ctx context.Context) error {
+	if err := s.claim(ctx); err != nil || !s.env().Usable() {
+		return err
+	}
+	marking := s.markInherited(ctx)
+	found, err := s.heartbeat(ctx)
+	if err == nil {
+		err = s.sweep(ctx, found)
+	}
+	return errors.Join(marking, err)
+}
+
+func (s *sweeper) barrier(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
+	defer cancel()
+	return s.control.Barrier(ctx)
+}
+
+// claim gives the cluster an owner ID in this node's bucket, if it needs one.
+func (s *sweeper) claim(ctx context.Context) error {
+	if s.env().Usable() {
+		return nil
+	}
+	if err := s.barrier(ctx); err != nil {
+		return err
+	}
+	inUse := s.retiredObjects() > 0 || slices.ContainsFunc(s.control.Topics(), func(t *catalog.Topic) bool { return tiering.UsageOf(t).Topics > 0 })
+	cmd, ok := s.env().Claim(inUse, ident.NewIncarnation(), ident.NewIncarnation(), ident.NewIncarnation())
+	if !ok {
+		return nil
+	}
+	if err := s.writeHeartbeat(ctx, cmd.Bucket.Owner, cmd.Bucket.Heartbeats[0]); err != nil {
+		return err
+	}
+	s.cfg.Log.Info("claiming the bucket", "bucket", cmd.Bucket.Location, "owner", cmd.Bucket.Owner)
+	return s.propose(ctx, cmd)
+}
+
+func (s *sweeper) writeHeartbeat(ctx context.Context, owner, value ident.Incarnation) error {
+	return s.bucket.Put(ctx, tiering.HeartbeatKey(owner), strings.NewReader(value.String()))
+}
+
+// heartbeat replaces the heartbeat object, and returns its previous contents.
+func (s *sweeper) heartbeat(ctx context.Context) (string, error) {
+	owner := s.record().Owner
+	var buffer [64]byte
+	n, err := s.bucket.ReadAt(ctx, tiering.HeartbeatKey(owner), buffer[:], 0)
+	if err != nil && !errors.Is(err, objstore.ErrNotFound) {
+		return "", err
+	}
+	if err := s.barrier(ctx); err != nil {
+		return "", err
+	}
+	e, found := s.env(), string(buffer[:n])
+	if e.Bucket.Owner != owner {
+		return "", catalog.ErrConflict
+	}
+	value, cmd := e.Heartbeat(found, ident.NewIncarnation(), ident.NewIncarnation())
+	if cmd != nil {
+		if err := s.propose(ctx, cmd); err != nil {
+			return "", err
+		}
+	}
+	if !e.Bucket.Contested && s.record().Contested {
+		s.cfg.Log.Error("another cluster uses this cluster's objects: releases and deletions are stopped", "bucket", e.Location, "owner", owner)
+	}
+	return found, s.writeHeartbeat(ctx, owner, value)
+}
+
+// markInherited writes a marker for each other owner whose objects the catalog refers to, and deletes the markers
+// that are no longer needed.
+func (s *sweeper) markInherited(ctx context.Context) error {
+	b, needed := s.record(), map[ident.Incarnation]string{}
+	need := func(owner ident.Incarnation) {
+		if _, ok := needed[owner]; !ok && !b.Owns(owner) {
+			needed[owner] = tiering.HeirKey(owner, b.Owner)
+		}
+	}
+	s.mu.Lock()
+	for _, t := range s.topics {
+		for _, owner := range t.owners {
+			need(owner)
+		}
+	}
+	s.mu.Unlock()
+	for _, v := range s.control.Vnodes() {
+		for _, o := range s.retiredIn(v.Number) {
+			need(o.Owner)
+		}
+	}
+	for owner, key := range needed {
+		if s.markers[owner] != key {
+			if err := s.bucket.Put(ctx, key, strings.NewReader(b.Owner.String())); err != nil {
+				return err
+			}
+			s.markers[owner] = key
+		}
+	}
+	for owner, key := range s.markers {
+		if _, ok := needed[owner]; !ok {
+			if err := s.bucket.Delete(ctx, key); err != nil {
+				return err
+			}
+			delete(s.markers, owner)
+		}
+	}
+	return nil
+}
+
+// sweep dates, deletes and forgets retired objects.
+func (s *sweeper) sweep(ctx context.Context, heartbeat string) error {
+	seen := tiering.Evidence{Heartbeat: heartbeat, Heirs: map[ident.Incarnation][]string{}}
+	var heirs []string
+	for _, v := range s.control.Vnodes() {
+		// Stop in time for the next heartbeat, even if many objects are left.
+		for end := time.Now().Add(sweepIntervals * s.cfg.Interval); time.Now().Before(end); {
+			e := s.env()
+			plan := e.Sweep(s.retiredIn(v.Number), s.cfg.Grace, seen)
+			if len(plan.Date)+len(plan.Delete)+len(plan.Forget)+len(plan.List) == 0 {
+				break
+			}
+			for _, owner := range plan.List {
+				keys, err := s.listHeirs(ctx, owner)
+				if err != nil {
+					return err
+				}
+				seen.Heirs[owner], heirs = keys, append(heirs, e.ForeignHeirs(owner, keys)...)
+			}
+			if err := s.apply(ctx, v.Number, e.Now, plan); err != nil {
+				return err
+			}
+		}
+	}
+	s.setHeirs(heirs)
+	return nil
+}
+
+func (s *sweeper) apply(ctx context.Context, v catalog.Vnode, now ident.Timestamp, plan tiering.Sweep) error {
+	if len(plan.Date) > 0 {
+		if err := s.propose(ctx, catalog.DateObjects{Vnode: v, Now: now, Objects: plan.Date}); err != nil {
+			return err
+		}
+	}
+	deleted, err := s.delete(ctx, plan.Delete)
+	for _, list := range [][]catalog.ObjectID{deleted, plan.Forget} {
+		if len(list) > 0 {
+			err = errors.Join(err, s.propose(ctx, catalog.ForgetObjects{Vnode: v, Objects: list}))
+		}
+	}
+	return err
+}
+
+// delete deletes objects and their unfinished uploads until one fails, and returns those that are gone.
+func (s *sweeper) delete(ctx context.Context, list []catalog.ObjectID) (deleted []catalog.ObjectID, err error) {
+	gone := make([]bool, len(list))
+	deleting, ctx := errgroup.WithContext(ctx)
+	deleting.SetLimit(deleteConcurrency)
+	for i, id := range list {
+		deleting.Go(func() (err error) {
+			if err = ctx.Err(); err == nil {
+				err = s.bucket.AbortUploads(ctx, id.Key())
+			}
+			if err == nil {
+				err = s.bucket.Delete(ctx, id.Key())
+			}
+			gone[i] = err == nil
+			return err
+		})
+	}
+	err = deleting.Wait()
+	for i, id := range list {
+		if gone[i] {
+			deleted = append(deleted, id)
+		}
+	}
+	return deleted, err
+}
+
+func (s *sweeper) listHeirs(ctx context.Context, owner ident.Incarnation) (keys []string, err error) {
+	for o, err := range s.bucket.List(ctx, tiering.HeirsPrefix(owner)) {
+		if err != nil {
+			return nil, err
+		}
+		if keys = append(keys, o.Key); len(keys) == maxHeirs {
+			break
+		}
+	}
+	return keys, nil
+}
+
+func (t *Tier) setHeirs(keys []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.heirs = keys
+}
+
+func (t *Tier) retiredIn(v catalog.Vnode) (list []catalog.RetiredObject) {
+	t.control.View(func(c *catalog.Catalog) { list = c.State(v).RetiredObjects() })
+	return list
+}
+
+// retiredObjects returns the number of objects that await deletion.
+func (t *Tier) retiredObjects() (n int) {
+	t.control.View(func(c *catalog.Catalog) {
+		for _, s := range c.Vnodes() {
+			n += s.CountRetiredObjects()
+		}
+	})
+	return n
+}
