@@ -22,7 +22,7 @@ func (s *State) Snapshot() iter.Seq[[]byte] { return s.snapshot(s.minVersion()) 
 
 // minVersion returns the oldest format version that can represent the state, but at least releasedVersion.
 func (s *State) minVersion() uint32 {
-	if s.usesBucket() || s.hasForgottenNodes() {
+	if s.usesBucket() || s.hasForgottenNodes() || s.pinnedLevel > 0 {
 		return 9
 	}
 	version := uint32(releasedVersion)
@@ -51,7 +51,7 @@ func (s *State) snapshot(version uint32) iter.Seq[[]byte] {
 	// A shallow copy is enough: topics, nodes and access entries are immutable, and the shared slices are only
 	// appended to or resliced from the front.
 	view := &State{
-		vnode: s.vnode, depth: s.depth, table: s.table, losses: s.losses, bucket: s.bucket,
+		vnode: s.vnode, depth: s.depth, table: s.table, losses: s.losses, bucket: s.bucket, pinnedLevel: s.pinnedLevel,
 		cluster: s.cluster, nodes: s.nodes, access: s.access, accessToken: s.accessToken, rebalance: s.rebalance, namespaces: s.namespaces, ordered: slices.Clone(s.ordered), tombstones: s.tombstones,
 		deletions: s.deletions, nextRange: s.nextRange, nextSegment: s.nextSegment,
 	}
@@ -144,6 +144,7 @@ func (s *State) headerItem(version uint32) *pb.SnapshotItem {
 		Version: version, NextRange: uint64(s.nextRange), NextSegment: uint64(s.nextSegment),
 		Deletions: s.deletions, Cluster: idBytes(s.cluster), Rebalance: uint64(s.rebalance), Access: idBytes(s.accessToken),
 		Vnode: uint32(s.vnode), Depth: uint32(s.depth), Table: numbers[uint32](s.table), Bucket: bucketToPB(s.bucket),
+		PinnedLevel: s.pinnedLevel,
 	}
 	losses, _ := s.splitLosses()
 	for _, l := range losses {

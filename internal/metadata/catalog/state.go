@@ -23,7 +23,9 @@ type State struct {
 	namespaces []Namespace // sorted
 	nodes      []*Node     // sorted by store ID
 	rebalance  ident.SegmentID
-	bucket     *Bucket // nil if the cluster never had one
+	// pinnedLevel is the feature level below which nodes are rejected; see PinLevel.
+	pinnedLevel uint32
+	bucket      *Bucket // nil if the cluster never had one
 	// access holds the access-control entries sorted by name, and accessToken is the token of their last
 	// change.
 	access      []*Access

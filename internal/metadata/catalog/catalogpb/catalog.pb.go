@@ -214,6 +214,7 @@ type Command struct {
 	//	*Command_DateObjects
 	//	*Command_ForgetObjects
 	//	*Command_ForgetNode
+	//	*Command_PinLevel
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -524,6 +525,15 @@ func (x *Command) GetForgetNode() *ForgetNode {
 	return nil
 }
 
+func (x *Command) GetPinLevel() *PinLevel {
+	if x != nil {
+		if x, ok := x.Command.(*Command_PinLevel); ok {
+			return x.PinLevel
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -651,6 +661,10 @@ type Command_ForgetNode struct {
 	ForgetNode *ForgetNode `protobuf:"bytes,30,opt,name=forget_node,json=forgetNode,proto3,oneof"`
 }
 
+type Command_PinLevel struct {
+	PinLevel *PinLevel `protobuf:"bytes,31,opt,name=pin_level,json=pinLevel,proto3,oneof"`
+}
+
 func (*Command_CreateTopic) isCommand_Command() {}
 
 func (*Command_AlterTopic) isCommand_Command() {}
@@ -708,6 +722,8 @@ func (*Command_DateObjects) isCommand_Command() {}
 func (*Command_ForgetObjects) isCommand_Command() {}
 
 func (*Command_ForgetNode) isCommand_Command() {}
+
+func (*Command_PinLevel) isCommand_Command() {}
 
 // SnapshotChunk is one part of a snapshot: its zero-based index and a run of consecutive items.
 type SnapshotChunk struct {
@@ -1032,7 +1048,9 @@ type SnapshotHeader struct {
 	// Since version 7: the lost nodes, in the order in which the root recorded them.
 	Losses []*Loss `protobuf:"bytes,11,rep,name=losses,proto3" json:"losses,omitempty"`
 	// Since version 9, in the root only: unset if the cluster never had a bucket.
-	Bucket        *Bucket `protobuf:"bytes,12,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	Bucket *Bucket `protobuf:"bytes,12,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	// Since version 9, in the root only: nodes below this feature level are rejected.
+	PinnedLevel   uint32 `protobuf:"varint,13,opt,name=pinned_level,json=pinnedLevel,proto3" json:"pinned_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1149,6 +1167,13 @@ func (x *SnapshotHeader) GetBucket() *Bucket {
 		return x.Bucket
 	}
 	return nil
+}
+
+func (x *SnapshotHeader) GetPinnedLevel() uint32 {
+	if x != nil {
+		return x.PinnedLevel
+	}
+	return 0
 }
 
 // SnapshotFooter is the last item of a snapshot. It has the number of preceding items and the
@@ -2599,6 +2624,51 @@ func (x *ForgetNode) GetStore() []byte {
 	return nil
 }
 
+// PinLevel rejects nodes below a feature level from now on.
+type PinLevel struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Level         uint32                 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PinLevel) Reset() {
+	*x = PinLevel{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PinLevel) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PinLevel) ProtoMessage() {}
+
+func (x *PinLevel) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PinLevel.ProtoReflect.Descriptor instead.
+func (*PinLevel) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *PinLevel) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
+}
+
 type Loss struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Store   []byte                 `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
@@ -2613,7 +2683,7 @@ type Loss struct {
 
 func (x *Loss) Reset() {
 	*x = Loss{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[27]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2625,7 +2695,7 @@ func (x *Loss) String() string {
 func (*Loss) ProtoMessage() {}
 
 func (x *Loss) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[27]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2638,7 +2708,7 @@ func (x *Loss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Loss.ProtoReflect.Descriptor instead.
 func (*Loss) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{27}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Loss) GetStore() []byte {
@@ -2682,7 +2752,7 @@ type AssignReplicas struct {
 
 func (x *AssignReplicas) Reset() {
 	*x = AssignReplicas{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[28]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2694,7 +2764,7 @@ func (x *AssignReplicas) String() string {
 func (*AssignReplicas) ProtoMessage() {}
 
 func (x *AssignReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[28]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2707,7 +2777,7 @@ func (x *AssignReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignReplicas.ProtoReflect.Descriptor instead.
 func (*AssignReplicas) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{28}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AssignReplicas) GetTopic() []byte {
@@ -2757,7 +2827,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2769,7 +2839,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2782,7 +2852,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{29}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Trim) GetTopic() []byte {
@@ -2824,7 +2894,7 @@ type RaiseFloors struct {
 
 func (x *RaiseFloors) Reset() {
 	*x = RaiseFloors{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2836,7 +2906,7 @@ func (x *RaiseFloors) String() string {
 func (*RaiseFloors) ProtoMessage() {}
 
 func (x *RaiseFloors) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2849,7 +2919,7 @@ func (x *RaiseFloors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFloors.ProtoReflect.Descriptor instead.
 func (*RaiseFloors) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{30}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RaiseFloors) GetTopic() []byte {
@@ -2877,7 +2947,7 @@ type RangeFloor struct {
 
 func (x *RangeFloor) Reset() {
 	*x = RangeFloor{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2889,7 +2959,7 @@ func (x *RangeFloor) String() string {
 func (*RangeFloor) ProtoMessage() {}
 
 func (x *RangeFloor) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2902,7 +2972,7 @@ func (x *RangeFloor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeFloor.ProtoReflect.Descriptor instead.
 func (*RangeFloor) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{31}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RangeFloor) GetRange() uint64 {
@@ -2935,7 +3005,7 @@ type ConfirmRetired struct {
 
 func (x *ConfirmRetired) Reset() {
 	*x = ConfirmRetired{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2947,7 +3017,7 @@ func (x *ConfirmRetired) String() string {
 func (*ConfirmRetired) ProtoMessage() {}
 
 func (x *ConfirmRetired) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2960,7 +3030,7 @@ func (x *ConfirmRetired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRetired.ProtoReflect.Descriptor instead.
 func (*ConfirmRetired) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{32}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ConfirmRetired) GetRetired() []*Retired {
@@ -2981,7 +3051,7 @@ type Namespace struct {
 
 func (x *Namespace) Reset() {
 	*x = Namespace{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2993,7 +3063,7 @@ func (x *Namespace) String() string {
 func (*Namespace) ProtoMessage() {}
 
 func (x *Namespace) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3006,7 +3076,7 @@ func (x *Namespace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Namespace.ProtoReflect.Descriptor instead.
 func (*Namespace) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{33}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Namespace) GetTenant() string {
@@ -3046,7 +3116,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3058,7 +3128,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3071,7 +3141,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{34}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Node) GetStore() []byte {
@@ -3161,7 +3231,7 @@ type Attribute struct {
 
 func (x *Attribute) Reset() {
 	*x = Attribute{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3173,7 +3243,7 @@ func (x *Attribute) String() string {
 func (*Attribute) ProtoMessage() {}
 
 func (x *Attribute) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3186,7 +3256,7 @@ func (x *Attribute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attribute.ProtoReflect.Descriptor instead.
 func (*Attribute) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{35}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Attribute) GetName() string {
@@ -3214,7 +3284,7 @@ type Name struct {
 
 func (x *Name) Reset() {
 	*x = Name{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3226,7 +3296,7 @@ func (x *Name) String() string {
 func (*Name) ProtoMessage() {}
 
 func (x *Name) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3239,7 +3309,7 @@ func (x *Name) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Name.ProtoReflect.Descriptor instead.
 func (*Name) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{36}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Name) GetTenant() string {
@@ -3298,7 +3368,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3310,7 +3380,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3323,7 +3393,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{37}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Settings) GetAck() Ack {
@@ -3476,7 +3546,7 @@ type Owner struct {
 
 func (x *Owner) Reset() {
 	*x = Owner{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3488,7 +3558,7 @@ func (x *Owner) String() string {
 func (*Owner) ProtoMessage() {}
 
 func (x *Owner) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3501,7 +3571,7 @@ func (x *Owner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Owner.ProtoReflect.Descriptor instead.
 func (*Owner) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{38}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Owner) GetStore() []byte {
@@ -3536,7 +3606,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3548,7 +3618,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3561,7 +3631,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{39}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Topic) GetId() []byte {
@@ -3649,7 +3719,7 @@ type Range struct {
 
 func (x *Range) Reset() {
 	*x = Range{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3661,7 +3731,7 @@ func (x *Range) String() string {
 func (*Range) ProtoMessage() {}
 
 func (x *Range) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3674,7 +3744,7 @@ func (x *Range) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Range.ProtoReflect.Descriptor instead.
 func (*Range) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{40}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Range) GetId() uint64 {
@@ -3799,7 +3869,7 @@ type OpenSegment struct {
 
 func (x *OpenSegment) Reset() {
 	*x = OpenSegment{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3811,7 +3881,7 @@ func (x *OpenSegment) String() string {
 func (*OpenSegment) ProtoMessage() {}
 
 func (x *OpenSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3824,7 +3894,7 @@ func (x *OpenSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSegment.ProtoReflect.Descriptor instead.
 func (*OpenSegment) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{41}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *OpenSegment) GetId() uint64 {
@@ -3888,7 +3958,7 @@ type SealedSegment struct {
 
 func (x *SealedSegment) Reset() {
 	*x = SealedSegment{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3900,7 +3970,7 @@ func (x *SealedSegment) String() string {
 func (*SealedSegment) ProtoMessage() {}
 
 func (x *SealedSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3913,7 +3983,7 @@ func (x *SealedSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedSegment.ProtoReflect.Descriptor instead.
 func (*SealedSegment) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{42}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SealedSegment) GetOpened() *OpenSegment {
@@ -3950,7 +4020,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3962,7 +4032,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3975,7 +4045,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{43}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Seal) GetEnd() uint64 {
@@ -4025,7 +4095,7 @@ type Retired struct {
 
 func (x *Retired) Reset() {
 	*x = Retired{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4037,7 +4107,7 @@ func (x *Retired) String() string {
 func (*Retired) ProtoMessage() {}
 
 func (x *Retired) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4050,7 +4120,7 @@ func (x *Retired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retired.ProtoReflect.Descriptor instead.
 func (*Retired) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{44}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Retired) GetSegment() uint64 {
@@ -4086,7 +4156,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4098,7 +4168,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4111,7 +4181,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{45}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Tombstone) GetId() []byte {
@@ -4150,7 +4220,7 @@ type Bucket struct {
 
 func (x *Bucket) Reset() {
 	*x = Bucket{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4162,7 +4232,7 @@ func (x *Bucket) String() string {
 func (*Bucket) ProtoMessage() {}
 
 func (x *Bucket) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4175,7 +4245,7 @@ func (x *Bucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bucket.ProtoReflect.Descriptor instead.
 func (*Bucket) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{46}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Bucket) GetLocation() string {
@@ -4230,7 +4300,7 @@ type PutBucket struct {
 
 func (x *PutBucket) Reset() {
 	*x = PutBucket{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4242,7 +4312,7 @@ func (x *PutBucket) String() string {
 func (*PutBucket) ProtoMessage() {}
 
 func (x *PutBucket) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4255,7 +4325,7 @@ func (x *PutBucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBucket.ProtoReflect.Descriptor instead.
 func (*PutBucket) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{47}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *PutBucket) GetBucket() *Bucket {
@@ -4284,7 +4354,7 @@ type ObjectId struct {
 
 func (x *ObjectId) Reset() {
 	*x = ObjectId{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4296,7 +4366,7 @@ func (x *ObjectId) String() string {
 func (*ObjectId) ProtoMessage() {}
 
 func (x *ObjectId) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4309,7 +4379,7 @@ func (x *ObjectId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectId.ProtoReflect.Descriptor instead.
 func (*ObjectId) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{48}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ObjectId) GetOwner() []byte {
@@ -4345,7 +4415,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4357,7 +4427,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4370,7 +4440,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{49}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Object) GetId() *ObjectId {
@@ -4407,7 +4477,7 @@ type RetiredObject struct {
 
 func (x *RetiredObject) Reset() {
 	*x = RetiredObject{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4419,7 +4489,7 @@ func (x *RetiredObject) String() string {
 func (*RetiredObject) ProtoMessage() {}
 
 func (x *RetiredObject) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4432,7 +4502,7 @@ func (x *RetiredObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetiredObject.ProtoReflect.Descriptor instead.
 func (*RetiredObject) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{50}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RetiredObject) GetId() *ObjectId {
@@ -4469,7 +4539,7 @@ type BeginUpload struct {
 
 func (x *BeginUpload) Reset() {
 	*x = BeginUpload{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4481,7 +4551,7 @@ func (x *BeginUpload) String() string {
 func (*BeginUpload) ProtoMessage() {}
 
 func (x *BeginUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4494,7 +4564,7 @@ func (x *BeginUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginUpload.ProtoReflect.Descriptor instead.
 func (*BeginUpload) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{51}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *BeginUpload) GetTopic() []byte {
@@ -4536,7 +4606,7 @@ type CommitUpload struct {
 
 func (x *CommitUpload) Reset() {
 	*x = CommitUpload{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4548,7 +4618,7 @@ func (x *CommitUpload) String() string {
 func (*CommitUpload) ProtoMessage() {}
 
 func (x *CommitUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4561,7 +4631,7 @@ func (x *CommitUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitUpload.ProtoReflect.Descriptor instead.
 func (*CommitUpload) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{52}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CommitUpload) GetTopic() []byte {
@@ -4597,7 +4667,7 @@ type ReleaseReplicas struct {
 
 func (x *ReleaseReplicas) Reset() {
 	*x = ReleaseReplicas{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4609,7 +4679,7 @@ func (x *ReleaseReplicas) String() string {
 func (*ReleaseReplicas) ProtoMessage() {}
 
 func (x *ReleaseReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4622,7 +4692,7 @@ func (x *ReleaseReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseReplicas.ProtoReflect.Descriptor instead.
 func (*ReleaseReplicas) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{53}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ReleaseReplicas) GetTopic() []byte {
@@ -4665,7 +4735,7 @@ type DateObjects struct {
 
 func (x *DateObjects) Reset() {
 	*x = DateObjects{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4677,7 +4747,7 @@ func (x *DateObjects) String() string {
 func (*DateObjects) ProtoMessage() {}
 
 func (x *DateObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4690,7 +4760,7 @@ func (x *DateObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DateObjects.ProtoReflect.Descriptor instead.
 func (*DateObjects) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{54}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DateObjects) GetVnode() uint32 {
@@ -4725,7 +4795,7 @@ type ForgetObjects struct {
 
 func (x *ForgetObjects) Reset() {
 	*x = ForgetObjects{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[55]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4737,7 +4807,7 @@ func (x *ForgetObjects) String() string {
 func (*ForgetObjects) ProtoMessage() {}
 
 func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[55]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4750,7 +4820,7 @@ func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetObjects.ProtoReflect.Descriptor instead.
 func (*ForgetObjects) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{55}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ForgetObjects) GetVnode() uint32 {
@@ -4771,7 +4841,7 @@ var File_quire_catalog_v1_catalog_proto protoreflect.FileDescriptor
 
 const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\n" +
-	"\x1equire/catalog/v1/catalog.proto\x12\x10quire.catalog.v1\"\xe7\x0e\n" +
+	"\x1equire/catalog/v1/catalog.proto\x12\x10quire.catalog.v1\"\xa2\x0f\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12B\n" +
 	"\fcreate_topic\x18\x02 \x01(\v2\x1d.quire.catalog.v1.CreateTopicH\x00R\vcreateTopic\x12?\n" +
@@ -4811,7 +4881,8 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\fdate_objects\x18\x1c \x01(\v2\x1d.quire.catalog.v1.DateObjectsH\x00R\vdateObjects\x12H\n" +
 	"\x0eforget_objects\x18\x1d \x01(\v2\x1f.quire.catalog.v1.ForgetObjectsH\x00R\rforgetObjects\x12?\n" +
 	"\vforget_node\x18\x1e \x01(\v2\x1c.quire.catalog.v1.ForgetNodeH\x00R\n" +
-	"forgetNodeB\t\n" +
+	"forgetNode\x129\n" +
+	"\tpin_level\x18\x1f \x01(\v2\x1a.quire.catalog.v1.PinLevelH\x00R\bpinLevelB\t\n" +
 	"\acommand\"[\n" +
 	"\rSnapshotChunk\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x124\n" +
@@ -4830,7 +4901,7 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	" \x01(\v2\x18.quire.catalog.v1.AccessH\x00R\x06access\x12H\n" +
 	"\x0eretired_object\x18\v \x01(\v2\x1f.quire.catalog.v1.RetiredObjectH\x00R\rretiredObject\x12,\n" +
 	"\x04loss\x18\x0f \x01(\v2\x16.quire.catalog.v1.LossH\x00R\x04lossB\x06\n" +
-	"\x04item\"\xfe\x02\n" +
+	"\x04item\"\xa1\x03\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -4845,7 +4916,8 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x05table\x18\n" +
 	" \x03(\rR\x05table\x12.\n" +
 	"\x06losses\x18\v \x03(\v2\x16.quire.catalog.v1.LossR\x06losses\x120\n" +
-	"\x06bucket\x18\f \x01(\v2\x18.quire.catalog.v1.BucketR\x06bucket\">\n" +
+	"\x06bucket\x18\f \x01(\v2\x18.quire.catalog.v1.BucketR\x06bucket\x12!\n" +
+	"\fpinned_level\x18\r \x01(\rR\vpinnedLevel\">\n" +
 	"\x0eSnapshotFooter\x12\x14\n" +
 	"\x05items\x18\x01 \x01(\x04R\x05items\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x06R\x06digest\"\xfe\x02\n" +
@@ -4951,7 +5023,9 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x04loss\x18\x03 \x01(\v2\x16.quire.catalog.v1.LossR\x04loss\"\"\n" +
 	"\n" +
 	"ForgetNode\x12\x14\n" +
-	"\x05store\x18\x01 \x01(\fR\x05store\"f\n" +
+	"\x05store\x18\x01 \x01(\fR\x05store\" \n" +
+	"\bPinLevel\x12\x14\n" +
+	"\x05level\x18\x01 \x01(\rR\x05level\"f\n" +
 	"\x04Loss\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\fR\x05store\x12\x18\n" +
 	"\aprocess\x18\x02 \x01(\fR\aprocess\x12\x1a\n" +
@@ -5168,7 +5242,7 @@ func file_quire_catalog_v1_catalog_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_catalog_v1_catalog_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
+var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(TopicType)(0),          // 0: quire.catalog.v1.TopicType
 	(Ack)(0),                // 1: quire.catalog.v1.Ack
@@ -5200,35 +5274,36 @@ var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(*SplitVnode)(nil),      // 27: quire.catalog.v1.SplitVnode
 	(*NoteLoss)(nil),        // 28: quire.catalog.v1.NoteLoss
 	(*ForgetNode)(nil),      // 29: quire.catalog.v1.ForgetNode
-	(*Loss)(nil),            // 30: quire.catalog.v1.Loss
-	(*AssignReplicas)(nil),  // 31: quire.catalog.v1.AssignReplicas
-	(*Trim)(nil),            // 32: quire.catalog.v1.Trim
-	(*RaiseFloors)(nil),     // 33: quire.catalog.v1.RaiseFloors
-	(*RangeFloor)(nil),      // 34: quire.catalog.v1.RangeFloor
-	(*ConfirmRetired)(nil),  // 35: quire.catalog.v1.ConfirmRetired
-	(*Namespace)(nil),       // 36: quire.catalog.v1.Namespace
-	(*Node)(nil),            // 37: quire.catalog.v1.Node
-	(*Attribute)(nil),       // 38: quire.catalog.v1.Attribute
-	(*Name)(nil),            // 39: quire.catalog.v1.Name
-	(*Settings)(nil),        // 40: quire.catalog.v1.Settings
-	(*Owner)(nil),           // 41: quire.catalog.v1.Owner
-	(*Topic)(nil),           // 42: quire.catalog.v1.Topic
-	(*Range)(nil),           // 43: quire.catalog.v1.Range
-	(*OpenSegment)(nil),     // 44: quire.catalog.v1.OpenSegment
-	(*SealedSegment)(nil),   // 45: quire.catalog.v1.SealedSegment
-	(*Seal)(nil),            // 46: quire.catalog.v1.Seal
-	(*Retired)(nil),         // 47: quire.catalog.v1.Retired
-	(*Tombstone)(nil),       // 48: quire.catalog.v1.Tombstone
-	(*Bucket)(nil),          // 49: quire.catalog.v1.Bucket
-	(*PutBucket)(nil),       // 50: quire.catalog.v1.PutBucket
-	(*ObjectId)(nil),        // 51: quire.catalog.v1.ObjectId
-	(*Object)(nil),          // 52: quire.catalog.v1.Object
-	(*RetiredObject)(nil),   // 53: quire.catalog.v1.RetiredObject
-	(*BeginUpload)(nil),     // 54: quire.catalog.v1.BeginUpload
-	(*CommitUpload)(nil),    // 55: quire.catalog.v1.CommitUpload
-	(*ReleaseReplicas)(nil), // 56: quire.catalog.v1.ReleaseReplicas
-	(*DateObjects)(nil),     // 57: quire.catalog.v1.DateObjects
-	(*ForgetObjects)(nil),   // 58: quire.catalog.v1.ForgetObjects
+	(*PinLevel)(nil),        // 30: quire.catalog.v1.PinLevel
+	(*Loss)(nil),            // 31: quire.catalog.v1.Loss
+	(*AssignReplicas)(nil),  // 32: quire.catalog.v1.AssignReplicas
+	(*Trim)(nil),            // 33: quire.catalog.v1.Trim
+	(*RaiseFloors)(nil),     // 34: quire.catalog.v1.RaiseFloors
+	(*RangeFloor)(nil),      // 35: quire.catalog.v1.RangeFloor
+	(*ConfirmRetired)(nil),  // 36: quire.catalog.v1.ConfirmRetired
+	(*Namespace)(nil),       // 37: quire.catalog.v1.Namespace
+	(*Node)(nil),            // 38: quire.catalog.v1.Node
+	(*Attribute)(nil),       // 39: quire.catalog.v1.Attribute
+	(*Name)(nil),            // 40: quire.catalog.v1.Name
+	(*Settings)(nil),        // 41: quire.catalog.v1.Settings
+	(*Owner)(nil),           // 42: quire.catalog.v1.Owner
+	(*Topic)(nil),           // 43: quire.catalog.v1.Topic
+	(*Range)(nil),           // 44: quire.catalog.v1.Range
+	(*OpenSegment)(nil),     // 45: quire.catalog.v1.OpenSegment
+	(*SealedSegment)(nil),   // 46: quire.catalog.v1.SealedSegment
+	(*Seal)(nil),            // 47: quire.catalog.v1.Seal
+	(*Retired)(nil),         // 48: quire.catalog.v1.Retired
+	(*Tombstone)(nil),       // 49: quire.catalog.v1.Tombstone
+	(*Bucket)(nil),          // 50: quire.catalog.v1.Bucket
+	(*PutBucket)(nil),       // 51: quire.catalog.v1.PutBucket
+	(*ObjectId)(nil),        // 52: quire.catalog.v1.ObjectId
+	(*Object)(nil),          // 53: quire.catalog.v1.Object
+	(*RetiredObject)(nil),   // 54: quire.catalog.v1.RetiredObject
+	(*BeginUpload)(nil),     // 55: quire.catalog.v1.BeginUpload
+	(*CommitUpload)(nil),    // 56: quire.catalog.v1.CommitUpload
+	(*ReleaseReplicas)(nil), // 57: quire.catalog.v1.ReleaseReplicas
+	(*DateObjects)(nil),     // 58: quire.catalog.v1.DateObjects
+	(*ForgetObjects)(nil),   // 59: quire.catalog.v1.ForgetObjects
 }
 var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	8,  // 0: quire.catalog.v1.Command.create_topic:type_name -> quire.catalog.v1.CreateTopic
@@ -5236,14 +5311,14 @@ var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	10, // 2: quire.catalog.v1.Command.delete_topic:type_name -> quire.catalog.v1.DeleteTopic
 	11, // 3: quire.catalog.v1.Command.grant:type_name -> quire.catalog.v1.Grant
 	12, // 4: quire.catalog.v1.Command.roll:type_name -> quire.catalog.v1.Roll
-	32, // 5: quire.catalog.v1.Command.trim:type_name -> quire.catalog.v1.Trim
-	35, // 6: quire.catalog.v1.Command.confirm_retired:type_name -> quire.catalog.v1.ConfirmRetired
+	33, // 5: quire.catalog.v1.Command.trim:type_name -> quire.catalog.v1.Trim
+	36, // 6: quire.catalog.v1.Command.confirm_retired:type_name -> quire.catalog.v1.ConfirmRetired
 	14, // 7: quire.catalog.v1.Command.split:type_name -> quire.catalog.v1.Split
 	15, // 8: quire.catalog.v1.Command.merge:type_name -> quire.catalog.v1.Merge
 	16, // 9: quire.catalog.v1.Command.open_session:type_name -> quire.catalog.v1.OpenSession
 	17, // 10: quire.catalog.v1.Command.found_cluster:type_name -> quire.catalog.v1.FoundCluster
 	18, // 11: quire.catalog.v1.Command.put_node:type_name -> quire.catalog.v1.PutNode
-	31, // 12: quire.catalog.v1.Command.assign_replicas:type_name -> quire.catalog.v1.AssignReplicas
+	32, // 12: quire.catalog.v1.Command.assign_replicas:type_name -> quire.catalog.v1.AssignReplicas
 	19, // 13: quire.catalog.v1.Command.remove_node:type_name -> quire.catalog.v1.RemoveNode
 	20, // 14: quire.catalog.v1.Command.drain_node:type_name -> quire.catalog.v1.DrainNode
 	21, // 15: quire.catalog.v1.Command.rebalance:type_name -> quire.catalog.v1.Rebalance
@@ -5252,72 +5327,73 @@ var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	26, // 18: quire.catalog.v1.Command.add_vnodes:type_name -> quire.catalog.v1.AddVnodes
 	27, // 19: quire.catalog.v1.Command.split_vnode:type_name -> quire.catalog.v1.SplitVnode
 	28, // 20: quire.catalog.v1.Command.note_loss:type_name -> quire.catalog.v1.NoteLoss
-	33, // 21: quire.catalog.v1.Command.raise_floors:type_name -> quire.catalog.v1.RaiseFloors
-	50, // 22: quire.catalog.v1.Command.put_bucket:type_name -> quire.catalog.v1.PutBucket
-	54, // 23: quire.catalog.v1.Command.begin_upload:type_name -> quire.catalog.v1.BeginUpload
-	55, // 24: quire.catalog.v1.Command.commit_upload:type_name -> quire.catalog.v1.CommitUpload
-	56, // 25: quire.catalog.v1.Command.release_replicas:type_name -> quire.catalog.v1.ReleaseReplicas
-	57, // 26: quire.catalog.v1.Command.date_objects:type_name -> quire.catalog.v1.DateObjects
-	58, // 27: quire.catalog.v1.Command.forget_objects:type_name -> quire.catalog.v1.ForgetObjects
+	34, // 21: quire.catalog.v1.Command.raise_floors:type_name -> quire.catalog.v1.RaiseFloors
+	51, // 22: quire.catalog.v1.Command.put_bucket:type_name -> quire.catalog.v1.PutBucket
+	55, // 23: quire.catalog.v1.Command.begin_upload:type_name -> quire.catalog.v1.BeginUpload
+	56, // 24: quire.catalog.v1.Command.commit_upload:type_name -> quire.catalog.v1.CommitUpload
+	57, // 25: quire.catalog.v1.Command.release_replicas:type_name -> quire.catalog.v1.ReleaseReplicas
+	58, // 26: quire.catalog.v1.Command.date_objects:type_name -> quire.catalog.v1.DateObjects
+	59, // 27: quire.catalog.v1.Command.forget_objects:type_name -> quire.catalog.v1.ForgetObjects
 	29, // 28: quire.catalog.v1.Command.forget_node:type_name -> quire.catalog.v1.ForgetNode
-	5,  // 29: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
-	6,  // 30: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
-	36, // 31: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
-	42, // 32: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
-	43, // 33: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
-	45, // 34: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
-	47, // 35: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
-	48, // 36: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
-	7,  // 37: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
-	37, // 38: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
-	25, // 39: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
-	53, // 40: quire.catalog.v1.SnapshotItem.retired_object:type_name -> quire.catalog.v1.RetiredObject
-	30, // 41: quire.catalog.v1.SnapshotItem.loss:type_name -> quire.catalog.v1.Loss
-	30, // 42: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
-	49, // 43: quire.catalog.v1.SnapshotHeader.bucket:type_name -> quire.catalog.v1.Bucket
-	39, // 44: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
-	0,  // 45: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
-	40, // 46: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
-	41, // 47: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
-	40, // 48: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
-	46, // 49: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
-	41, // 50: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
-	46, // 51: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
-	46, // 52: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
-	13, // 53: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
-	13, // 54: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
-	13, // 55: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
-	37, // 56: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
-	23, // 57: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
-	25, // 58: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
-	30, // 59: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
-	34, // 60: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
-	47, // 61: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
-	38, // 62: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
-	1,  // 63: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
-	2,  // 64: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
-	39, // 65: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
-	0,  // 66: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
-	40, // 67: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
-	41, // 68: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
-	44, // 69: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
-	44, // 70: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
-	46, // 71: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
-	52, // 72: quire.catalog.v1.SealedSegment.object:type_name -> quire.catalog.v1.Object
-	39, // 73: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
-	49, // 74: quire.catalog.v1.PutBucket.bucket:type_name -> quire.catalog.v1.Bucket
-	51, // 75: quire.catalog.v1.Object.id:type_name -> quire.catalog.v1.ObjectId
-	51, // 76: quire.catalog.v1.RetiredObject.id:type_name -> quire.catalog.v1.ObjectId
-	51, // 77: quire.catalog.v1.BeginUpload.object:type_name -> quire.catalog.v1.ObjectId
-	52, // 78: quire.catalog.v1.CommitUpload.object:type_name -> quire.catalog.v1.Object
-	51, // 79: quire.catalog.v1.ReleaseReplicas.object:type_name -> quire.catalog.v1.ObjectId
-	51, // 80: quire.catalog.v1.DateObjects.objects:type_name -> quire.catalog.v1.ObjectId
-	51, // 81: quire.catalog.v1.ForgetObjects.objects:type_name -> quire.catalog.v1.ObjectId
-	82, // [82:82] is the sub-list for method output_type
-	82, // [82:82] is the sub-list for method input_type
-	82, // [82:82] is the sub-list for extension type_name
-	82, // [82:82] is the sub-list for extension extendee
-	0,  // [0:82] is the sub-list for field type_name
+	30, // 29: quire.catalog.v1.Command.pin_level:type_name -> quire.catalog.v1.PinLevel
+	5,  // 30: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
+	6,  // 31: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
+	37, // 32: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
+	43, // 33: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
+	44, // 34: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
+	46, // 35: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
+	48, // 36: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
+	49, // 37: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
+	7,  // 38: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
+	38, // 39: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
+	25, // 40: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
+	54, // 41: quire.catalog.v1.SnapshotItem.retired_object:type_name -> quire.catalog.v1.RetiredObject
+	31, // 42: quire.catalog.v1.SnapshotItem.loss:type_name -> quire.catalog.v1.Loss
+	31, // 43: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
+	50, // 44: quire.catalog.v1.SnapshotHeader.bucket:type_name -> quire.catalog.v1.Bucket
+	40, // 45: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
+	0,  // 46: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
+	41, // 47: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
+	42, // 48: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
+	41, // 49: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
+	47, // 50: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
+	42, // 51: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
+	47, // 52: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
+	47, // 53: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
+	13, // 54: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
+	13, // 55: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
+	13, // 56: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
+	38, // 57: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
+	23, // 58: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
+	25, // 59: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
+	31, // 60: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
+	35, // 61: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
+	48, // 62: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
+	39, // 63: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
+	1,  // 64: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
+	2,  // 65: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
+	40, // 66: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
+	0,  // 67: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
+	41, // 68: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
+	42, // 69: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
+	45, // 70: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
+	45, // 71: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
+	47, // 72: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
+	53, // 73: quire.catalog.v1.SealedSegment.object:type_name -> quire.catalog.v1.Object
+	40, // 74: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
+	50, // 75: quire.catalog.v1.PutBucket.bucket:type_name -> quire.catalog.v1.Bucket
+	52, // 76: quire.catalog.v1.Object.id:type_name -> quire.catalog.v1.ObjectId
+	52, // 77: quire.catalog.v1.RetiredObject.id:type_name -> quire.catalog.v1.ObjectId
+	52, // 78: quire.catalog.v1.BeginUpload.object:type_name -> quire.catalog.v1.ObjectId
+	53, // 79: quire.catalog.v1.CommitUpload.object:type_name -> quire.catalog.v1.Object
+	52, // 80: quire.catalog.v1.ReleaseReplicas.object:type_name -> quire.catalog.v1.ObjectId
+	52, // 81: quire.catalog.v1.DateObjects.objects:type_name -> quire.catalog.v1.ObjectId
+	52, // 82: quire.catalog.v1.ForgetObjects.objects:type_name -> quire.catalog.v1.ObjectId
+	83, // [83:83] is the sub-list for method output_type
+	83, // [83:83] is the sub-list for method input_type
+	83, // [83:83] is the sub-list for extension type_name
+	83, // [83:83] is the sub-list for extension extendee
+	0,  // [0:83] is the sub-list for field type_name
 }
 
 func init() { file_quire_catalog_v1_catalog_proto_init() }
@@ -5355,6 +5431,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 		(*Command_DateObjects)(nil),
 		(*Command_ForgetObjects)(nil),
 		(*Command_ForgetNode)(nil),
+		(*Command_PinLevel)(nil),
 	}
 	file_quire_catalog_v1_catalog_proto_msgTypes[2].OneofWrappers = []any{
 		(*SnapshotItem_Header)(nil),
@@ -5376,7 +5453,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_catalog_v1_catalog_proto_rawDesc), len(file_quire_catalog_v1_catalog_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   56,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
