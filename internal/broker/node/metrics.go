@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"iter"
 	"math"
 	"slices"
 
@@ -10,6 +9,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/metrics"
+	"github.com/quirelog/quire/internal/broker/repair"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
 )
@@ -123,7 +123,7 @@ func (c *nodeCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(c.vnodesUnled, leaderless)
 }
 
-// rangeSampler returns the collector of the replication state of all ranges, which visits the whole catalog.
+// rangeSampler returns the collector of the replication state of all ranges.
 func (b *Broker) rangeSampler() prometheus.Collector {
 	desc := func(name, help string) *prometheus.Desc { return prometheus.NewDesc(name, help, nil, nil) }
 	ranges := desc("quire_ranges", "Number of active ranges in the cluster.")
@@ -136,18 +136,11 @@ func (b *Broker) rangeSampler() prometheus.Collector {
 		"Number of sealed segments in the cluster that are assigned to fewer live nodes than wanted.")
 	measure := func(_ context.Context, s *metrics.Sample) error {
 		view := b.clusterView()
-		onLiveNode := func(s ident.StoreID, _ ident.SegmentID) bool { return view.alive(s) }
-		var sum TopicHealth
-		unled := 0
-		for topics, led := range b.topicsByVnode(view) {
-			for _, t := range topics {
-				h := health(t, view.nodes, view.alive, b.members.Full, onLiveNode)
-				sum.Ranges += h.Ranges
-				sum.Blocked += h.Blocked
-				sum.UnderReplicated += h.UnderReplicated
-				sum.UnderReplicatedSegments += h.UnderReplicatedSegments
-				unled += leaderlessRanges(t, view.alive, led)
-			}
+		now := b.conditionsOf(view.nodes, view.alive, repair.AssumeComplete(view.nodes, view.alive))
+		totals := b.summaries.metrics.update(b.summaries.metrics.changes(b.control), now)
+		sum, unled := totals.ranges, totals.withoutMajority
+		for _, t := range b.topicsOfLeaderlessVnodes(view) {
+			unled += leaderlessRanges(t, now.isAlive, false) - leaderlessRanges(t, now.isAlive, true)
 		}
 		s.Add(ranges, float64(sum.Ranges))
 		s.Add(leaderless, float64(unled))
@@ -162,23 +155,16 @@ func (b *Broker) rangeSampler() prometheus.Collector {
 	})
 }
 
-// topicsByVnode iterates over the topics of each vnode, together with whether that vnode has a leader. The catalog is
-// not locked during the loop body.
-func (b *Broker) topicsByVnode(view clusterView) iter.Seq2[[]*catalog.Topic, bool] {
-	return func(yield func([]*catalog.Topic, bool) bool) {
-		for _, v := range b.control.Vnodes() {
-			var topics []*catalog.Topic
+// topicsOfLeaderlessVnodes returns the topics of the vnodes that have no leader.
+func (b *Broker) topicsOfLeaderlessVnodes(view clusterView) (topics []*catalog.Topic) {
+	for _, v := range b.control.Vnodes() {
+		if !view.hasLeader(v) {
 			b.control.View(func(c *catalog.Catalog) {
-				// Skip a new vnode until the split that creates it has been applied.
-				if s := c.State(v.Number); slices.Contains(c.Vnodes(), s) {
-					topics = slices.Collect(s.After(catalog.Name{}))
-				}
+				topics = slices.AppendSeq(topics, c.State(v.Number).After(catalog.Name{}))
 			})
-			if !yield(topics, view.hasLeader(v)) {
-				return
-			}
 		}
 	}
+	return topics
 }
 
 // leaderlessRanges returns the number of a topic's ranges that cannot get a leader. A range does not count

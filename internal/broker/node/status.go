@@ -138,8 +138,9 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	}
 	s.VotersWanted = planner.VoterCount(max(len(nodes), 1))
 	slices.SortFunc(s.Nodes, func(x, y NodeStatus) int { return cmp.Compare(x.Name, y.Name) })
-	all := b.control.Topics() // list the topics before asking the nodes, so that their responses cover every segment
-	if s.Topics = len(all); b.cluster != nil {
+	// Read the topics before asking the nodes, so that their responses cover every segment.
+	changes := b.summaries.status.changes(b.control)
+	if b.cluster != nil {
 		b.control.ViewRoot(func(state *catalog.State) {
 			s.Cluster, s.Rebalancing = state.Cluster().String(), state.Rebalancing() > 0
 		})
@@ -147,20 +148,15 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	deadline, _ := limited.Deadline()
 	listing, stop := context.WithTimeout(ctx, max(time.Until(deadline), minInventoryTimeout))
 	defer stop()
-	has := b.repairer.Inventory(listing, nodes, alive)
+	totals := b.summaries.status.update(changes, b.conditionsOf(nodes, alive, b.repairer.Survey(listing, nodes, alive)))
 	s.Usage = <-usage
-	loads := loadsOf(s.Nodes)
-	for _, t := range all {
-		loads.add(t, has, 1)
-		if h := health(t, nodes, alive, b.members.Full, has); h.Blocked+h.UnderReplicated+h.UnderReplicatedSegments+h.TooFewZones > 0 {
-			s.Unhealthy = append(s.Unhealthy, h)
+	s.Topics, s.UnhealthyTopics, s.Unhealthy = totals.topics, totals.unhealthy, totals.worst
+	statuses := loadsOf(s.Nodes)
+	for _, l := range totals.loads {
+		if n := statuses[l.Store]; n != nil {
+			n.Leads, n.Copies, n.CopyBytes, n.Missing, n.MissingBytes = l.Leads, l.Copies, l.CopyBytes, l.Missing, l.MissingBytes
 		}
 	}
-	s.UnhealthyTopics = len(s.Unhealthy)
-	slices.SortStableFunc(s.Unhealthy, func(x, y TopicHealth) int {
-		return cmp.Or(cmp.Compare(y.Blocked, x.Blocked), cmp.Compare(x.Copies, y.Copies), cmp.Compare(x.Topic, y.Topic))
-	})
-	s.Unhealthy = s.Unhealthy[:min(len(s.Unhealthy), maxList)]
 	return s, nil
 }
 
