@@ -33,6 +33,9 @@ func newPace(store *storage.Store) *pace {
 	return &pace{store: store, since: time.Now(), awaited: store.SyncedAppendRounds(), shared: true}
 }
 
+// Pacer returns a function that throttles another background copy in the same way as a repair.
+func Pacer(store *storage.Store) func(context.Context) { return newPace(store).throttle }
+
 // throttle blocks until repair may copy the next chunk of a segment.
 func (p *pace) throttle(ctx context.Context) {
 	worked := time.Since(p.since)

@@ -162,6 +162,9 @@ func (b *Manager) Create(ctx context.Context, n catalog.Name, typ catalog.TopicT
 
 // validateSettings rejects settings that the cluster cannot provide or that are invalid for the topic's type.
 func (b *Manager) validateSettings(typ catalog.TopicType, s catalog.Settings) error {
+	if err := b.validateTiering(s); err != nil {
+		return err
+	}
 	if err := b.RequireFeatureLevel(s.Level(), "setting duplicate-window, split-rate or split-bytes"); err != nil {
 		return err
 	}
