@@ -695,3 +695,16 @@ func TestLeaseCountsOnlyFromFollowingProcess(t *testing.T) {
 		}
 	}
 }
+
+// An idle range is not ticked, so the time without a quorum must count from the first append after the pause.
+func TestFirstAppendAfterIdleTimeDoesNotReportQuorumLoss(t *testing.T) {
+	tr := newTrio(t, nil)
+	tr.serve()
+	tr.now = tr.now.Add(time.Minute)
+	tr.slow = [3]bool{true, true, true}
+	tr.must(tr.ranges[0].Append(tr.now, 1, 1, oneRecord(t, 100)))
+	tr.ranges[0].Tick(tr.now.Add(10 * time.Millisecond))
+	if tr.settle(); tr.ranges[0].quorumLostAt != 0 {
+		t.Error("loss of quorum was reported 10 ms after an append")
+	}
+}

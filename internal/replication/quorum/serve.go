@@ -42,6 +42,11 @@ func (r *Range) Append(now Instant, at ident.Timestamp, token uint64, b []byte) 
 		return ErrOverloaded
 	}
 	s := r.active
+	if s.uncommitted() == 0 {
+		// An idle range is not ticked, so start the wait for a quorum here. Otherwise the idle time would count
+		// as a loss of the quorum, and a healthy leader would give the range away.
+		r.quorumAt = r.now
+	}
 	stamp := batch.Stamp{
 		Epoch: s.seg.Epoch, Base: s.tail.End, UserBefore: s.seg.UserBefore + s.tail.Users, Chain: s.tail.Chain,
 		AppendTime: max(at, s.tail.LastTime),
