@@ -110,21 +110,24 @@ func (b *backlogSource) measure(ctx context.Context, s *brokermetrics.Sample) er
 // scan adds this broker's groups or queues to byTopic, and returns how many exceed maxMeasuredReaders. It skips those
 // whose state cannot be loaded, and then returns the last such error.
 func (b *backlogSource) scan(ctx context.Context, k kind, byTopic map[ident.TopicID][]storedReader) (over int, err error) {
-	store, err := b.c.mainStore(ctx)
-	if err != nil {
-		return 0, err
-	}
 	const nameStart = 1 + len(ident.TopicID{})
 	var loadErr error
 	total := 0
-	err = b.c.scanStates(ctx, []byte{byte(k)}, func(key, value []byte) error {
-		if len(key) <= nameStart || !store.Home(key).IsZero() {
-			return nil
+	err = b.c.scanDirectory(ctx, []byte{byte(k)}, func(key []byte, entry storedValue) error {
+		store, err := b.c.partStore(ctx, entry.Store)
+		if err != nil || len(key) <= nameStart || !store.Home(key).IsZero() {
+			return err
 		}
 		if total++; total > maxMeasuredReaders {
 			return nil
 		}
-		r, err := b.c.loadReader(ctx, key, stateOf(value))
+		var r storedReader
+		l, err := b.c.follow(ctx, key, entry)
+		if err == nil && l.state() == nil {
+			return nil
+		} else if err == nil {
+			r, err = b.c.loadReader(ctx, key, l.state())
+		}
 		if err != nil {
 			loadErr = err
 			return ctx.Err()

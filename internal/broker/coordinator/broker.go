@@ -38,15 +38,17 @@ type peers interface {
 	Forward(ctx context.Context, to ident.StoreID, part rq.Part, t wire.Type, request wire.Message) (wire.Message, error)
 	StateStore(ctx context.Context, name string) (*statestore.Store, error)
 	HasStateStore(name string) bool
+	KnowsStateStore(name string) bool
 }
 
-// nodes provides the cluster information needed to shard a busy queue and to spread its shards over the
-// brokers.
+// nodes provides the cluster information needed to shard a busy queue, and to spread groups, queues and shards over
+// the brokers.
 type nodes interface {
 	BusyQueueRate() int
 	NodeCount() int
 	NodeName() string
 	PlanMove(stores []string, which int) func(context.Context)
+	ProtectStateStores(ctx context.Context, topics []ident.TopicID)
 }
 
 // sources looks up and manages the topics that groups and queues read.

@@ -61,21 +61,21 @@ func (c *Coordinator) checkCreation(ctx context.Context, s *requestTarget) error
 	if err := c.locate(ctx, s); err != nil {
 		return err
 	}
-	if v, err := s.store.Get(ctx, s.key); err != nil || v.Found {
+	if v, err := c.readValue(ctx, 0, s.key); err != nil || v.found() {
 		return err
 	}
 	s.missing = true
-	return s.checkKind(ctx)
+	return c.checkKind(ctx, s)
 }
 
 // checkKind is called when a requested group or queue does not exist. It returns an error if the request asks
 // for a group but the name belongs to a queue, or the reverse.
-func (s *requestTarget) checkKind(ctx context.Context) error {
+func (c *Coordinator) checkKind(ctx context.Context, s *requestTarget) error {
 	other, is, isNot := queueKind, "queue", "group"
 	if s.kind == queueKind {
 		other, is, isNot = groupKind, isNot, is
 	}
-	if v, err := s.store.Get(ctx, append([]byte{byte(other)}, s.key[1:]...)); err != nil || !v.Found {
+	if v, err := c.readValue(ctx, 0, append([]byte{byte(other)}, s.key[1:]...)); err != nil || !v.found() {
 		return err
 	}
 	return status.New(status.ReaderNotFound, "%q of topic %q is a %s, not a %s: use `quire %[3]s`", s.name, s.topic, is, isNot)

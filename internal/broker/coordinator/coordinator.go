@@ -1,8 +1,9 @@
 // Package coordinator serves consumer groups and queues.
 //
 // The state of each group or queue is the value of a key in an internal cache (a state store). The broker that leads
-// the key's range is the coordinator, and other brokers forward requests to it. A busy queue is sharded into
-// parts, each with its own coordinator.
+// the key's range is the coordinator, and other brokers forward requests to it. A cluster has one store per
+// node, over which the groups and queues are spread; see directory.go. A busy queue is sharded into parts, each
+// with its own coordinator.
 //
 // The state machines are in packages group and queue. This package drives them: it persists
 // their state, reads the log for queues, and runs the timers. See ownedState for how ownership is acquired and
@@ -27,6 +28,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	rq "github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
@@ -73,8 +75,10 @@ type Coordinator struct {
 	log *slog.Logger
 	*metrics
 	ahead prefetchBudget
-	// stores caches the opened state stores, indexed by queue shard number.
-	stores [rq.MaxParts]atomic.Pointer[statestore.Store]
+	// stores caches the opened state stores, indexed by their numbers.
+	stores [statestore.MaxStores]atomic.Pointer[statestore.Store]
+	// readerCreated is set when this broker adds a group or queue to the directory.
+	readerCreated atomic.Bool
 	// handoverMu ensures that only one transfer of groups and queues to other brokers runs at a time.
 	handoverMu sync.Mutex
 	quotas     atomic.Pointer[Quotas]
@@ -82,6 +86,10 @@ type Coordinator struct {
 	mu       sync.Mutex
 	sessions map[sessionID]session
 	routes   map[string]*route
+	// hints holds the stores of the groups and queues outside the directory that this broker has requests for, by
+	// their keys. hintsPruned is when unused hints were last dropped.
+	hints       map[string]*storeHint
+	hintsPruned time.Time
 	// readerCounts caches the number of groups or queues of each topic, by the prefix of their state keys.
 	// waiting counts the long polls in progress for each group or queue.
 	readerCounts map[string]readerCount
@@ -90,9 +98,9 @@ type Coordinator struct {
 	// up.
 	swept uint64
 	// moving is non-nil while this broker hands its groups and queues over to other brokers. It reports whether
-	// the handover includes the queue shards with a given number. Those shards are not loaded again in the
+	// the handover includes the state store with a given number. No state is loaded from such a store in the
 	// meantime.
-	moving func(part int) bool
+	moving func(store int) bool
 
 	ctx   context.Context
 	stop  context.CancelFunc
@@ -129,7 +137,7 @@ func New(b Broker, cfg Config) *Coordinator {
 	cfg.MaxReaders, cfg.MaxWaiting = cmp.Or(cfg.MaxReaders, defaultMaxReaders), cmp.Or(cfg.MaxWaiting, defaultMaxWaiting)
 	c := &Coordinator{
 		cfg: cfg, b: b, log: b.Log(), sessions: map[sessionID]session{}, routes: map[string]*route{},
-		readerCounts: map[string]readerCount{}, waiting: map[waitKey]int{},
+		readerCounts: map[string]readerCount{}, waiting: map[waitKey]int{}, hints: map[string]*storeHint{},
 	}
 	c.ahead.limit, c.ahead.perQueue = cfg.ReadAheadBytes, cfg.ReadAheadBytes/8
 	c.metrics = newMetrics(b.Registry(), c)
@@ -138,6 +146,7 @@ func New(b Broker, cfg Config) *Coordinator {
 	c.tasks.Go(c.maintain)
 	c.tasks.Go(c.maintainTopics)
 	c.tasks.Go(c.placementLoop)
+	c.tasks.Go(c.spreadLoop)
 	return c
 }
 
@@ -168,9 +177,11 @@ type requestTarget struct {
 	start   logreader.Start
 	// missing is true if a reset, or its preview, found that the group or queue does not exist yet.
 	missing bool
-	// store and key identify where the state of the group or queue is stored. Coordinator.locate sets them.
-	store *statestore.Store
-	key   []byte
+	// key identifies the group or queue. store is the state store that has its state, and storeNumber is that
+	// store's number. Coordinator.locate sets them from a hint, which a session corrects when it loads the state.
+	key         []byte
+	store       *statestore.Store
+	storeNumber int
 	// part is the queue shard that the request is for. It is zero if the sender believes that the queue is not
 	// sharded.
 	part rq.Part
@@ -234,7 +245,10 @@ func (c *Coordinator) locate(ctx context.Context, s *requestTarget) error {
 		return err
 	}
 	s.key = append(prefixOf(s.kind, id), s.name...)
-	s.store, err = c.partStore(ctx, s.part.Number)
+	if s.storeNumber = s.part.Number; !s.part.IsSharded() {
+		s.storeNumber = c.hintedStore(s.key)
+	}
+	s.store, err = c.partStore(ctx, s.storeNumber)
 	return err
 }
 
@@ -318,8 +332,10 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 			return nil, err
 		case time.Since(since) > coordinatorTimeout:
 			return nil, timeoutError(m)
-		case isRoutable(m) && c.reroute(ctx, &s) != via:
-			continue
+		default:
+			if r := c.reroute(ctx, &s); isRoutable(m) && r != via || c.hintedStore(s.key) != s.storeNumber {
+				continue
+			}
 		}
 		if err := c.await(ctx, nil, pollInterval); err != nil {
 			return nil, err
@@ -357,6 +373,9 @@ func (c *Coordinator) serve(ctx context.Context, s *requestTarget, m wire.Messag
 		return nil, err
 	}
 	h := d.base()
+	if move, ok := m.(*peerpb.MoveReaderRequest); ok {
+		return &peerpb.MoveReaderResponse{}, h.moveTo(ctx, int(move.Store))
+	}
 	if !h.beginRequest() {
 		return nil, errNotCoordinator
 	}
@@ -375,7 +394,7 @@ func (c *Coordinator) serve(ctx context.Context, s *requestTarget, m wire.Messag
 func (c *Coordinator) session(ctx context.Context, s *requestTarget) (session, error) {
 	c.mu.Lock()
 	d := c.sessions[s.id()]
-	if d == nil && c.ctx.Err() == nil && (c.moving == nil || !c.moving(s.part.Number)) {
+	if d == nil && c.ctx.Err() == nil {
 		if d = newQueue(&c.ahead); s.kind == groupKind {
 			d = newGroup(s.start)
 		}
@@ -396,8 +415,7 @@ func (c *Coordinator) session(ctx context.Context, s *requestTarget) (session, e
 	}
 }
 
-// mainStore returns the state store for groups, for unsharded queues, and for the first shard of each sharded
-// queue.
+// mainStore returns the directory, which is state store 0.
 func (c *Coordinator) mainStore(ctx context.Context) (*statestore.Store, error) {
 	return c.partStore(ctx, 0)
 }

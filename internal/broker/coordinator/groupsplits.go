@@ -44,7 +44,8 @@ func (c *Coordinator) mergeGroupSplits(sparse map[ident.TopicID]time.Time) error
 	if err != nil {
 		return err
 	}
-	return c.scanStates(c.ctx, []byte{byte(groupSplitKind)}, func(key, value []byte) error {
+	return scanStore(c.ctx, store, []byte{byte(groupSplitKind)}, func(v *kv.KeyValue) error {
+		key, value := v.Key, v.Value
 		id, in := ident.TopicID(key[1:]), varint.Scanner{Rest: value}
 		splits := in.Uvarint()
 		topic := string(in.Rest)

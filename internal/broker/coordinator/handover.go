@@ -16,17 +16,20 @@ func (c *Coordinator) HandOver(ctx context.Context, move func(context.Context)) 
 	c.handOver(ctx, func(int) bool { return true }, move)
 }
 
-// handOver is like HandOver, but transfers only the queue shards whose numbers the given predicate selects.
-func (c *Coordinator) handOver(ctx context.Context, parts func(number int) bool, move func(context.Context)) {
+// handOver is like HandOver, but transfers only the state stores whose numbers the given predicate selects.
+func (c *Coordinator) handOver(ctx context.Context, stores func(number int) bool, move func(context.Context)) {
 	c.handoverMu.Lock()
 	defer c.handoverMu.Unlock()
-	c.setMoving(parts)
+	c.setMoving(stores)
 	defer c.setMoving(nil)
 	var writing sync.WaitGroup
-	for _, d := range c.openSessions() {
-		if h := d.base(); parts(h.part.Number) {
-			writing.Go(func() { h.handOver(ctx) })
-		}
+	// Include the sessions that are still loading, which may be about to take over the leases of another handover.
+	for _, d := range c.sessionsWhere(func(h *ownedState) bool { return h.located && stores(h.storeNumber) }) {
+		writing.Go(func() {
+			if h := d.base(); h.c.await(ctx, h.opened, coordinatorTimeout) == nil && h.isOpened() {
+				h.handOver(ctx)
+			}
+		})
 	}
 	writing.Wait()
 	move(ctx)
@@ -77,8 +80,11 @@ func (h *ownedState) quiesce(ctx context.Context) bool {
 
 // handOver saves the state for the next coordinator and closes the session.
 func (h *ownedState) handOver(ctx context.Context) {
-	if !h.quiesce(ctx) {
-		return
+	// A move to another store may be in progress. It either closes the session or is canceled.
+	for !h.quiesce(ctx) {
+		if h.isClosed() || h.c.await(ctx, nil, pollInterval) != nil {
+			return
+		}
 	}
 	if h.session.flush(ctx) == nil {
 		h.mu.Lock()
@@ -89,4 +95,10 @@ func (h *ownedState) handOver(ctx context.Context) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.closeSession(errNotCoordinator)
+}
+
+func (h *ownedState) isClosed() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.closedErr != nil
 }

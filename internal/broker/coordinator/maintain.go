@@ -38,10 +38,15 @@ func (c *Coordinator) maintain() {
 // deleted topics, and merges ranges that older releases split for consumer groups.
 func (c *Coordinator) maintainTopics() {
 	sparse := map[ident.TopicID]time.Time{}
-	for {
-		if c.await(c.ctx, nil, c.cfg.SweepEvery) != nil {
-			return
+	var leftovers map[sessionID]string
+	for sweeps := 1; c.await(c.ctx, nil, c.cfg.SweepEvery) == nil; sweeps++ {
+		if sweeps%leftoverSweeps == 0 {
+			var err error
+			if leftovers, err = c.removeLeftovers(leftovers); err != nil && c.ctx.Err() == nil {
+				c.log.Warn("failed to remove old copies of moved groups and queues", "err", err)
+			}
 		}
+		c.forgetHints()
 		c.forgetRoutes()
 		c.forgetCounts()
 		if err := c.sweep(); err != nil && c.ctx.Err() == nil {
@@ -54,17 +59,17 @@ func (c *Coordinator) maintainTopics() {
 }
 
 // openSessions returns the groups and queues that have finished loading, sorted by state key and shard number.
-func (c *Coordinator) openSessions() []session {
+func (c *Coordinator) openSessions() []session { return c.sessionsWhere((*ownedState).isOpened) }
+
+// sessionsWhere returns the groups and queues that match, in the same order. It calls match with c.mu held.
+func (c *Coordinator) sessionsWhere(match func(*ownedState) bool) []session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	list := make([]session, 0, len(c.sessions))
 	inOrder := func(a, b sessionID) int { return cmp.Or(cmp.Compare(a.key, b.key), a.part-b.part) }
 	for _, id := range slices.SortedFunc(maps.Keys(c.sessions), inOrder) {
-		d := c.sessions[id]
-		select {
-		case <-d.base().opened:
+		if d := c.sessions[id]; match(d.base()) {
 			list = append(list, d)
-		default:
 		}
 	}
 	return list

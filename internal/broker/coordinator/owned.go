@@ -9,7 +9,6 @@ import (
 	"sync"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/base/varint"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	rq "github.com/quirelog/quire/internal/state/queue"
@@ -37,6 +36,14 @@ type ownedState struct {
 	// result of that attempt.
 	opened  chan struct{}
 	openErr error
+	// located is true once the state's store is known. It is guarded by Coordinator.mu, and the store does not change
+	// afterwards.
+	located bool
+	// storeKey is the key of the state in its store.
+	storeKey []byte
+	// arrived is true if the store had no state when this broker took over: the group or queue is new, or has just
+	// moved there.
+	arrived bool
 
 	// mu guards the fields below and the state of the embedding session.
 	mu sync.Mutex
@@ -44,6 +51,12 @@ type ownedState struct {
 	// written value unique.
 	version      string
 	term, serial uint64
+	// role and placement are the other fields of the stored value's header.
+	role      statestore.Role
+	placement statestore.Placement
+	// handedOver, if not nil, is the loaded state with the leases of a handover. It is written back unchanged until
+	// the takeover is complete, so that a takeover that fails does not end the leases.
+	handedOver []byte
 	// leaderEpoch is this broker's leader epoch for the key's range at the last successful write.
 	leaderEpoch ident.Epoch
 	// unsaved is true if the state has changes that no request is waiting to see written.
@@ -102,19 +115,29 @@ func (h *ownedState) flush(context.Context) error { return nil }
 
 func (h *ownedState) admit(rq.Part, wire.Message) error { return nil }
 
+// isOpened reports whether the attempt to take ownership has finished.
+func (h *ownedState) isOpened() bool {
+	select {
+	case <-h.opened:
+		return true
+	default:
+		return false
+	}
+}
+
 // open loads the state and takes ownership of it with a first write.
 func (h *ownedState) open() {
 	defer close(h.opened)
 	ctx, cancel := context.WithTimeout(h.c.ctx, coordinatorTimeout)
 	defer cancel()
-	stored, err := h.load(ctx)
+	stored, entry, err := h.load(ctx)
 	if err == nil && h.store.LeaderEpoch(h.key) == 0 {
 		// Only the leader of the range that stores the state may coordinate the group or queue; see
 		// confirmOwnership.
 		err = errNotCoordinator
 	}
 	if err == nil && stored == nil && !h.creates && h.part.Number == 0 {
-		err = cmp.Or(h.checkKind(ctx), error(status.New(status.ReaderNotFound, "topic %q has no group or queue %q", h.topic, h.name)))
+		err = cmp.Or(h.c.checkKind(ctx, &h.requestTarget), error(status.New(status.ReaderNotFound, "topic %q has no group or queue %q", h.topic, h.name)))
 	}
 	if err == nil && stored == nil && h.part.Number == 0 {
 		err = h.c.admitReader(ctx, &h.requestTarget)
@@ -130,45 +153,106 @@ func (h *ownedState) open() {
 		return
 	}
 	h.term++
-	// Every stored value includes a serial number. Start from a random one, so that two brokers that loaded the
-	// same state write different values and each can recognize its own write.
-	var drawn [8]byte
-	_, _ = rand.Read(drawn[:]) // never fails
-	h.serial = binary.LittleEndian.Uint64(drawn[:]) >> 1
+	// Start from a random serial number, so that two brokers that loaded the same state write different values and
+	// each can recognize its own write.
+	h.serial = randomSerial()
+	if _, _, handed := rq.HandoverInfo(stored, 0); handed && h.kind == queueKind {
+		h.handedOver = stored
+	}
 	done := h.save()
 	h.mu.Unlock()
 	if h.openErr = h.awaitSave(ctx, done); h.openErr == nil {
+		h.openErr = h.confirmArrival(ctx, entry)
+	}
+	if h.openErr == nil {
 		h.openErr = h.session.onTakeover(ctx)
+	}
+	if h.openErr == nil {
+		h.openErr = h.consumeHandover(ctx)
 	}
 	if h.openErr != nil {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		h.closeSession(h.openErr) // the next request tries again
+	} else if stored == nil && h.part.Number == 0 {
+		h.c.readerCreated.Store(true)
 	}
 }
 
-// stateOf returns the encoded group or queue in a stored value. It strips the header, which holds a count of
-// ownership changes and a serial number.
-func stateOf(value []byte) []byte {
-	in := varint.Scanner{Rest: value}
-	in.Uvarint()
-	in.Uvarint()
-	return in.Rest
+// consumeHandover removes the leases of a handover from the stored state. That must happen before this broker grants
+// a lease. Otherwise the next coordinator would continue with the same receipt nonce without knowing of that lease.
+func (h *ownedState) consumeHandover(ctx context.Context) error {
+	h.mu.Lock()
+	if h.handedOver == nil {
+		h.mu.Unlock()
+		return nil
+	}
+	h.handedOver = nil
+	done := h.save()
+	h.mu.Unlock()
+	return h.awaitSave(ctx, done)
 }
 
-// load reads the stored state and sets h.version and h.term. It returns nil if there is no state.
-func (h *ownedState) load(ctx context.Context) ([]byte, error) {
-	v, err := h.store.Get(ctx, h.key)
-	if err != nil || !v.Found {
-		return nil, err
+func randomSerial() uint64 {
+	var drawn [8]byte
+	_, _ = rand.Read(drawn[:]) // never fails
+	return binary.LittleEndian.Uint64(drawn[:]) >> 1
+}
+
+// load finds the state's store, reads the state, and sets the fields that describe the stored value. The state is nil
+// if there is none. If the state is outside the directory, load also returns the pointer to it.
+func (h *ownedState) load(ctx context.Context) (state []byte, pointer storedValue, err error) {
+	var l location
+	number := h.part.Number
+	if number > 0 {
+		l.entry, err = h.c.readValue(ctx, number, h.key)
+	} else {
+		l, err = h.c.settledLocation(ctx, h.key)
+		number = l.entry.Store
 	}
-	in := varint.Scanner{Rest: v.Value}
-	h.version, h.term = v.Version, in.Uvarint()
-	in.Uvarint() // skip the previous owner's serial
-	if in.Bad {
-		return nil, status.New(status.DataCorrupt, "stored state of group or queue %q on topic %q is corrupt", h.name, h.topic)
+	if err == nil {
+		err = h.setStore(ctx, number)
 	}
-	return in.Rest, nil
+	if err != nil {
+		return nil, pointer, err
+	}
+	h.storeKey, h.version, h.term, h.arrived = h.key, l.entry.version, l.entry.Term, !l.entry.found()
+	if l.entry.Role == statestore.Pointer {
+		pointer, h.arrived = l.entry, !l.arrived()
+		h.storeKey, h.version = statestore.HostedKey(h.key), l.hosted.version
+		h.role, h.placement = statestore.Hosted, pointer.Placement
+		if l.arrived() {
+			h.term, h.placement = l.hosted.Term, l.hosted.Placement
+		}
+	}
+	return l.state(), pointer, nil
+}
+
+// setStore records which store has the state. It fails while this broker is handing that store over.
+func (h *ownedState) setStore(ctx context.Context, number int) error {
+	store, err := h.c.partStore(ctx, number)
+	if err != nil {
+		return err
+	}
+	h.c.mu.Lock()
+	defer h.c.mu.Unlock()
+	if h.c.moving != nil && h.c.moving(number) {
+		return errNotCoordinator
+	}
+	h.store, h.storeNumber, h.located = store, number, true
+	return nil
+}
+
+// encodeValue returns the next value to store. The caller must hold h.mu.
+func (h *ownedState) encodeValue() []byte {
+	h.serial++
+	header := statestore.Value{Term: h.term, Serial: h.serial, Role: h.role, Placement: h.placement, State: h.handedOver}
+	value := header.Append(make([]byte, 0, h.size+h.size/8))
+	if h.handedOver == nil {
+		value = h.session.encode(value)
+	}
+	h.size = len(value)
+	return value
 }
 
 // save schedules a write of the current state and returns a channel that receives the result. The caller must
@@ -259,15 +343,12 @@ func (h *ownedState) saveOnce() (more bool) {
 	if h.closedErr == nil {
 		waiting, last := h.waiting, h.last
 		h.waiting, h.unsaved = nil, false
-		h.serial++
 		h.c.writes.Inc()
-		value := binary.AppendUvarint(make([]byte, 0, h.size+h.size/8), h.term)
-		value = h.session.encode(binary.AppendUvarint(value, h.serial))
-		h.size = len(value)
+		value := h.encodeValue()
 		version := h.version
 		h.mu.Unlock()
 		leaderEpoch := h.store.LeaderEpoch(h.key) // read before the write, whose success then confirms ownership in this epoch
-		version, err := h.store.Put(h.c.ctx, h.key, value, version)
+		version, err := h.store.Put(h.c.ctx, h.storeKey, value, version)
 		h.mu.Lock()
 		switch {
 		case err == nil:

@@ -52,3 +52,17 @@ func (p *pageIterator) next(ctx context.Context, most int) (items []kv.KeyValue,
 	p.after = page.Next
 	return page.Items, page.Next != nil, nil
 }
+
+// scanStore calls f for each key of a store that has the given prefix.
+func scanStore(ctx context.Context, store *statestore.Store, prefix []byte, f func(*kv.KeyValue) error) error {
+	list := pageIterator{store: store, prefix: prefix}
+	for {
+		items, more, err := list.next(ctx, maxPageKeys)
+		for i := 0; err == nil && i < len(items); i++ {
+			err = f(&items[i])
+		}
+		if err != nil || !more {
+			return err
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	rq "github.com/quirelog/quire/internal/state/queue"
@@ -12,17 +13,14 @@ import (
 
 var errNoPart = status.New(status.ReaderNotFound, "the queue shard no longer exists")
 
-// storedPart returns the stored state of one shard of a queue, or nil if there is none.
+// storedPart returns the stored state of one shard of a queue, or nil if there is none. The first shard is always
+// resident in the directory.
 func (c *Coordinator) storedPart(ctx context.Context, key []byte, number int) ([]byte, error) {
-	l, err := c.partStore(ctx, number)
-	if err != nil {
+	v, err := c.readValue(ctx, number, key)
+	if v.Role != statestore.Resident {
 		return nil, err
 	}
-	v, err := l.Get(ctx, key)
-	if err != nil || !v.Found {
-		return nil, err
-	}
-	return stateOf(v.Value), nil
+	return v.State, err
 }
 
 // storedParts loads the states of all shards of a queue, given the stored state of the first shard.

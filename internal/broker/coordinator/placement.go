@@ -2,7 +2,6 @@ package coordinator
 
 import (
 	"context"
-	"slices"
 
 	"github.com/quirelog/quire/internal/broker/statestore"
 )
@@ -11,9 +10,8 @@ import (
 // moved. The delay keeps state stores from moving back to a node that has just handed them over in order to stop.
 const overloadChecks = 3
 
-// placementLoop balances queue shards across brokers. All shards with the same number share one state store,
-// whose leader serves them. The loop hands stores over to other brokers while this one leads too many, which
-// happens after the first queue is sharded and after a node returns.
+// placementLoop balances the state stores across brokers. It hands stores over to other brokers while this one
+// leads too many, which happens after the first queue is sharded and after a node returns.
 func (c *Coordinator) placementLoop() {
 	for looks := 0; c.await(c.ctx, nil, c.cfg.MaintenanceEvery+pollInterval) == nil; {
 		number, move := c.planStoreMove()
@@ -24,29 +22,37 @@ func (c *Coordinator) placementLoop() {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(c.ctx, coordinatorTimeout)
-		c.handOver(ctx, func(part int) bool { return part == number }, move)
+		c.handOver(ctx, func(store int) bool { return store == number }, move)
 		cancel()
 	}
 }
 
 // planStoreMove picks a state store that this broker leads and should hand over to balance the load. It returns
-// the store's index, which is also the shard number that it serves, and a function that moves it. The function
-// is nil if no store should move. State store 0 is never moved, because it also holds all groups and unsharded
-// queues.
+// the store's number and a function that moves it. The function is nil if no store should move. The directory is
+// never moved, because loading any state depends on it.
 func (c *Coordinator) planStoreMove() (number int, move func(context.Context)) {
-	var served []int
+	var served [statestore.MaxStores]bool
 	c.mu.Lock()
-	for id := range c.sessions {
-		if id.part > 0 {
-			served = append(served, id.part)
+	for _, d := range c.sessions {
+		if h := d.base(); h.located {
+			served[h.storeNumber] = true
 		}
 	}
 	c.mu.Unlock()
-	slices.Sort(served)
-	for _, number := range slices.Compact(served) {
-		if move := c.b.PlanMove(statestore.StateTopics(), number); move != nil {
+	for number := 1; number < len(served); number++ {
+		if !served[number] {
+			continue
+		}
+		if move := c.planMoveOf(number); move != nil {
 			return number, move
 		}
 	}
 	return 0, nil
+}
+
+// planMoveOf returns a function that transfers a state store to a broker that leads fewer, or nil. After a cluster
+// has shrunk, the surplus stores are mostly empty and must not count against the others.
+func (c *Coordinator) planMoveOf(number int) func(context.Context) {
+	inUse := min(max(c.b.NodeCount(), number+1), statestore.MaxStores)
+	return c.b.PlanMove(statestore.StateTopics()[:inUse], number)
 }

@@ -58,7 +58,7 @@ func (c *Coordinator) ListReaderLag(
 	if len(found) > limit {
 		found, out.Next = found[:limit], base64.RawURLEncoding.EncodeToString(found[limit-1].key)
 	}
-	out.Readers = c.measureReaders(ctx, store, found)
+	out.Readers = c.measureReaders(ctx, found)
 	return out, nil
 }
 
@@ -115,7 +115,7 @@ func (c *Coordinator) findReaders(
 
 // measureReaders fills in the lag and other statistics of each listed group or queue, or the error that
 // prevented measuring it. It omits those that were deleted meanwhile.
-func (c *Coordinator) measureReaders(ctx context.Context, store *statestore.Store, found []listedReader) (list []*quirev1.ReaderLag) {
+func (c *Coordinator) measureReaders(ctx context.Context, found []listedReader) (list []*quirev1.ReaderLag) {
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
 	deleted := make([]bool, len(found))
@@ -123,13 +123,13 @@ func (c *Coordinator) measureReaders(ctx context.Context, store *statestore.Stor
 	measuring.SetLimit(lagConcurrency)
 	for i, r := range found {
 		measuring.Go(func() error {
-			v, err := store.Get(ctx, r.key)
+			l, err := c.lookUp(ctx, r.key)
 			switch {
 			case err != nil:
-			case !v.Found:
+			case l.state() == nil:
 				deleted[i] = true
 			default:
-				err = c.measureReader(ctx, r, stateOf(v.Value))
+				err = c.measureReader(ctx, r, l.state())
 			}
 			if err != nil {
 				r.Lag, r.Error = nil, messageOf(err)

@@ -57,7 +57,7 @@ func (c *Coordinator) erase(ctx context.Context, key []byte, parts int) error {
 			}
 		}
 	}
-	for number := max(parts-1, 0); number >= 0; number-- {
+	for number := parts - 1; number > 0; number-- {
 		store, err := c.partStore(ctx, number)
 		if err != nil {
 			return err
@@ -66,7 +66,11 @@ func (c *Coordinator) erase(ctx context.Context, key []byte, parts int) error {
 			return err
 		}
 	}
-	return nil
+	return c.deleteState(ctx, key, func() {
+		if parts == 0 {
+			c.closeDeleted(key) // a concurrent request has loaded the state again
+		}
+	})
 }
 
 // clear deletes all keys with the given prefix from the named state store.
@@ -95,7 +99,7 @@ func (c *Coordinator) clear(ctx context.Context, name string, prefix []byte) err
 	return nil
 }
 
-// sweep removes the groups and queues of deleted topics for which this broker is responsible. It does nothing
+// sweep removes the groups and queues of deleted topics, if this broker leads the directory. It does nothing
 // unless a topic has been deleted since the last sweep.
 func (c *Coordinator) sweep() error {
 	deletions := c.b.Deletions()
@@ -103,21 +107,24 @@ func (c *Coordinator) sweep() error {
 		return nil
 	}
 	store, err := c.mainStore(c.ctx)
-	if err != nil {
+	if err != nil || !store.Home(nil).IsZero() {
 		return err
 	}
-	err = c.scanStates(c.ctx, nil, func(key, value []byte) error {
-		if !c.b.Deleted(ident.TopicID(key[1:])) || !store.Home(key).IsZero() {
-			return nil
+	for _, k := range []kind{groupKind, queueKind} {
+		err := c.scanDirectory(c.ctx, []byte{byte(k)}, func(key []byte, entry storedValue) error {
+			if !c.b.Deleted(ident.TopicID(key[1:])) {
+				return nil
+			}
+			parts := 0
+			if k == queueKind {
+				parts = rq.LayoutOf(entry.State).Of
+			}
+			return c.remove(c.ctx, key, parts)
+		})
+		if err != nil {
+			return err
 		}
-		parts := 0
-		if kind(key[0]) == queueKind {
-			parts = rq.LayoutOf(stateOf(value)).Of
-		}
-		return c.remove(c.ctx, key, parts)
-	})
-	if err == nil {
-		c.swept = deletions
 	}
-	return err
+	c.swept = deletions
+	return nil
 }

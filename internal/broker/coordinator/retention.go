@@ -24,8 +24,8 @@ func (c *Coordinator) retentionHolds(ctx context.Context, topic ident.TopicID) (
 	if err != nil {
 		return nil, nil, err
 	}
-	err = c.scanStates(ctx, prefixOf(queueKind, topic), func(key, value []byte) error {
-		parts, err := c.storedParts(ctx, key, stateOf(value))
+	err = c.scanStates(ctx, prefixOf(queueKind, topic), func(key, state []byte) error {
+		parts, err := c.storedParts(ctx, key, state)
 		for _, q := range parts {
 			behind, open = append(behind, q.Cursor()), append(open, q.LogLocations()...)
 		}
@@ -36,28 +36,32 @@ func (c *Coordinator) retentionHolds(ctx context.Context, topic ident.TopicID) (
 
 // eachState calls f with the stored state of each group or each queue of a topic.
 func (c *Coordinator) eachState(ctx context.Context, k kind, topic ident.TopicID, f func(state []byte) error) error {
-	return c.scanStates(ctx, prefixOf(k, topic), func(_, value []byte) error {
-		return f(stateOf(value))
+	return c.scanStates(ctx, prefixOf(k, topic), func(_, state []byte) error { return f(state) })
+}
+
+// scanStates calls f with the key and the stored state of each group or queue whose key has the given prefix.
+func (c *Coordinator) scanStates(ctx context.Context, prefix []byte, f func(key, state []byte) error) error {
+	return c.scanDirectory(ctx, prefix, func(key []byte, entry storedValue) error {
+		l, err := c.follow(ctx, key, entry)
+		if err != nil || l.state() == nil {
+			return err
+		}
+		return f(key, l.state())
 	})
 }
 
-// scanStates calls f for each key with the given prefix in the state store.
-func (c *Coordinator) scanStates(ctx context.Context, prefix []byte, f func(key, value []byte) error) error {
+// scanDirectory calls f with the directory entry of each group or queue whose key has the given prefix. The prefix
+// must not be empty, because the store has other keys too.
+func (c *Coordinator) scanDirectory(ctx context.Context, prefix []byte, f func(key []byte, entry storedValue) error) error {
 	store, err := c.mainStore(ctx)
 	if err != nil {
 		return err
 	}
-	list := pageIterator{store: store, prefix: prefix}
-	for more := true; more; {
-		var items []kv.KeyValue
-		if items, more, err = list.next(ctx, maxPageKeys); err != nil {
+	return scanStore(ctx, store, prefix, func(v *kv.KeyValue) error {
+		entry, err := parseStored(v)
+		if err != nil {
 			return err
 		}
-		for i := range items {
-			if err := f(items[i].Key, items[i].Value); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+		return f(v.Key, entry)
+	})
 }

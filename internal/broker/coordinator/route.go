@@ -70,13 +70,18 @@ func (c *Coordinator) routeOf(key []byte) *route {
 // rerouteTimeout limits the time spent looking up how many shards a queue has.
 const rerouteTimeout = time.Second
 
-// reroute reads from the state store how many shards a queue has, and returns the updated routing state. If the
-// lookup fails, the cached routing state is kept.
+// reroute reads from the directory which store has a group or queue, and how many shards a queue has. It updates
+// the cached routing state, and returns that of a sharded queue. If the lookup fails, the cache is kept.
 func (c *Coordinator) reroute(ctx context.Context, s *requestTarget) *route {
 	ctx, cancel := context.WithTimeout(ctx, rerouteTimeout)
 	defer cancel()
-	stored, err := c.storedPart(ctx, s.key, 0)
-	key, parts := string(s.key), rq.LayoutOf(stored).Of
+	entry, err := c.readValue(ctx, 0, s.key)
+	key, parts := string(s.key), 0
+	if err == nil {
+		if c.rememberStore(s.key, entry.Store); s.kind == queueKind {
+			parts = rq.LayoutOf(entry.State).Of
+		}
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch r := c.routes[key]; {
@@ -98,7 +103,7 @@ func (c *Coordinator) forgetRoutes() {
 
 // callPart sends a request to one shard of a queue, without retrying.
 func (c *Coordinator) callPart(ctx context.Context, s requestTarget, part rq.Part, t wire.Type, m wire.Message) (_ wire.Message, err error) {
-	s.part, s.creates = part, false
+	s.part, s.storeNumber, s.creates = part, part.Number, false
 	if s.store, err = c.partStore(ctx, part.Number); err != nil {
 		return nil, err
 	}

@@ -64,21 +64,19 @@ func (q *queue) shard(parts int) error {
 			return err
 		}
 	}
-	if !q.quiesce(ctx) {
-		return nil
+	if q.storeNumber > 0 {
+		if err := q.checkStores(ctx, 0); err != nil {
+			return err
+		}
 	}
-	q.mu.Lock()
-	busy := q.requests > 0 // in-flight requests would lose their responses, so try later
-	q.mu.Unlock()
-	err := q.flush(ctx)
-	q.mu.Lock()
-	if busy || err != nil {
-		q.moving = false
-		q.mu.Unlock()
+	if err := q.drain(ctx); err == error(errMoveRefused) || err == error(errNotCoordinator) {
+		return nil // try later
+	} else if err != nil {
 		return err
 	}
+	q.mu.Lock()
 	q.shardCount = parts
-	done := q.saveLast()
+	done := q.saveLastTo(0) // backups and the other shards expect the first shard in the directory
 	q.mu.Unlock()
 	if err := q.awaitSave(ctx, done); err != nil {
 		return err
@@ -100,14 +98,16 @@ func (q *queue) encodeSharded(b []byte) []byte {
 	return cut
 }
 
-// partStore returns the state store that holds the shard with the given number, for all queues.
+// partStore returns the state store with the given number, and creates it if necessary. It returns the same pointer
+// each time.
 func (c *Coordinator) partStore(ctx context.Context, number int) (*statestore.Store, error) {
 	if l := c.stores[number].Load(); l != nil {
 		return l, nil
 	}
 	l, err := c.b.StateStore(ctx, statestore.StateTopics()[number])
-	if err == nil {
-		c.stores[number].Store(l)
+	if err != nil {
+		return nil, err
 	}
-	return l, err
+	c.stores[number].CompareAndSwap(nil, l)
+	return c.stores[number].Load(), nil
 }

@@ -112,6 +112,10 @@ func (b *simBroker) StateStore(_ context.Context, name string) (*statestore.Stor
 
 func (b *simBroker) HasStateStore(name string) bool { return b.w.caches[name] != nil }
 
+func (b *simBroker) KnowsStateStore(name string) bool { return b.HasStateStore(name) }
+
+func (b *simBroker) ProtectStateStores(context.Context, []ident.TopicID) {}
+
 // simCache simulates an internal cache.
 type simCache struct {
 	values map[string]kv.KeyValue

@@ -36,10 +36,17 @@ func (b *Broker) SetCoordinator(c CoordinatorHooks) { b.coordinator.Store(&c) }
 // (peerpb.QueuePartRequest). No client request has this type.
 const TypeQueuePart wire.Type = 0
 
+// TypeMoveReader is the type of peerpb.MoveReaderRequest, which only brokers send. The native protocol must not use
+// this number for a group or queue request.
+const TypeMoveReader wire.Type = 170
+
 // messagesOf returns an empty request and an empty response for a request type.
 func messagesOf(t wire.Type) (request, answer wire.Message) {
-	if t == TypeQueuePart {
+	switch t {
+	case TypeQueuePart:
 		return &peerpb.QueuePartRequest{}, &peerpb.QueuePartResponse{}
+	case TypeMoveReader:
+		return &peerpb.MoveReaderRequest{}, &peerpb.MoveReaderResponse{}
 	}
 	return wire.New(t), wire.New(t + 1)
 }

@@ -76,7 +76,7 @@ func (b *Broker) StoredBytes(ctx context.Context, list []*catalog.Topic) uint64 
 	defer cancel()
 	stores := statestore.Stores{}
 	for _, name := range append(statestore.StateTopics(), statestore.Dead, statestore.Schedule) {
-		if b.HasStateStore(name) {
+		if b.KnowsStateStore(name) {
 			// A state store that fails to open stays nil and is not measured.
 			stores[name], _ = b.StateStore(ctx, name)
 		}

@@ -1,25 +1,31 @@
 package statestore
 
 import (
+	"slices"
 	"strconv"
+	"sync"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/state/queue"
 )
 
-// Readers is the name of the state store that holds the state of groups, of unsharded queues, and of the first shard
-// of sharded queues.
+// Readers is the name of state store 0, the directory. It has a key for each group and queue, which holds the state
+// or points to the store that hosts it.
 const Readers = "_quire.readers"
 
-// StateTopics returns the names of the state stores, indexed by queue shard. All but the first are created when a
-// queue is sharded.
-func StateTopics() []string {
+// MaxStores is the maximum number of state stores for groups and queues, and so of the brokers that coordinate them.
+const MaxStores = 64
+
+// StateTopics returns the names of the state stores, indexed by their numbers. Each is created when it is first
+// needed. Store n also holds shard n of every sharded queue. The caller must not modify the result.
+func StateTopics() []string { return stateTopics() }
+
+var stateTopics = sync.OnceValue(func() []string {
 	names := []string{Readers}
-	for number := 1; number < queue.MaxParts; number++ {
+	for number := 1; number < MaxStores; number++ {
 		names = append(names, Readers+"-"+strconv.Itoa(number))
 	}
-	return names
-}
+	return slices.Clip(names)
+})
 
 const (
 	// Dead is the name of the state store that holds the dead letters of all queues.
@@ -36,6 +42,10 @@ const (
 
 // StatePrefix returns the common prefix of the state keys of a topic's groups or queues. The name follows it.
 func StatePrefix(kind byte, topic ident.TopicID) []byte { return append([]byte{kind}, topic[:]...) }
+
+// HostedKey returns the key of a state in a store other than the directory, given its key in the directory. The two
+// differ because the shards of a queue use the latter in every store.
+func HostedKey(key []byte) []byte { return append([]byte{'h'}, key...) }
 
 // QueuePrefix returns the key prefix of a queue's dead letters and scheduled records: the length of the queue's
 // name, followed by its state key.

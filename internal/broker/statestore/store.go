@@ -122,6 +122,15 @@ func (s *Store) Delete(ctx context.Context, gone ...[]byte) error {
 	}
 }
 
+// DeleteVersion deletes a key if it is at the given version, and otherwise returns ErrDeposed. It tries only once.
+func (s *Store) DeleteVersion(key []byte, version string) error {
+	_, errs := s.writeEach([]leader.KeyWrite{{Key: key, Change: leader.KeyDelete, IfVersion: version}})
+	if status.CodeOf(errs[0]) == status.ConditionFailed {
+		return ErrDeposed
+	}
+	return errs[0]
+}
+
 // Get returns the value of a key. A key that holds only WriteFenced's placeholder is reported as absent.
 func (s *Store) Get(ctx context.Context, key []byte) (kv.KeyValue, error) {
 	v, err := s.keys.Value(ctx, key)

@@ -52,9 +52,14 @@ func (all Stores) TopicBytes(ctx context.Context, topic ident.TopicID) (sum uint
 		})
 	}
 	add(Readers, StatePrefix(GroupKind, topic))
+	hasGroups := sum > 0
 	add(Readers, StatePrefix(QueueKind, topic))
-	if len(recordPrefixes) > 0 {
-		for _, store := range StateTopics()[1:] {
+	for _, store := range StateTopics()[1:] {
+		if hasGroups {
+			add(store, HostedKey(StatePrefix(GroupKind, topic)))
+		}
+		if len(recordPrefixes) > 0 {
+			add(store, HostedKey(StatePrefix(QueueKind, topic)))
 			add(store, StatePrefix(QueueKind, topic))
 		}
 	}

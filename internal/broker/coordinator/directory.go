@@ -1,0 +1,246 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"time"
+
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/status"
+)
+
+// State store 0 is the directory: it has a key for every group and queue. The key holds either the state itself or
+// a pointer to the store that hosts the state (decision 054). Listing and counting therefore scan one store.
+//
+//	directory.go  finding a state, and the steps that change the directory
+//	move.go       moving a group or queue to another store
+//	spread.go     deciding which ones to move
+//	placement.go  spreading the leadership of the stores over the brokers
+
+// storedValue is a decoded value of a state store, with its version. The version is empty if the key is absent.
+type storedValue struct {
+	statestore.Value
+	version string
+}
+
+func (v *storedValue) found() bool { return v.version != "" }
+
+func parseStored(v *kv.KeyValue) (storedValue, error) {
+	if !v.Found {
+		return storedValue{}, nil
+	}
+	value, err := statestore.ParseValue(v.Value)
+	return storedValue{value, v.Version}, err
+}
+
+// readValue reads a key of the state store with the given number.
+func (c *Coordinator) readValue(ctx context.Context, number int, key []byte) (storedValue, error) {
+	store, err := c.partStore(ctx, number)
+	if err != nil {
+		return storedValue{}, err
+	}
+	v, err := store.Get(ctx, key)
+	if err != nil {
+		return storedValue{}, err
+	}
+	return parseStored(&v)
+}
+
+// location is what the state stores hold for one group or queue.
+type location struct {
+	// entry is its value in the directory. If that is a pointer, hosted is its value in the store that the pointer
+	// names, which may be absent or a leftover.
+	entry, hosted storedValue
+}
+
+// arrived reports whether the store that the directory points to has its own copy of the state.
+func (l *location) arrived() bool { return l.hosted.Continues(l.entry.Placement) }
+
+// state returns the latest stored state, or nil if the group or queue does not exist or is being deleted.
+func (l *location) state() []byte {
+	state := l.entry.State
+	if l.arrived() {
+		state = l.hosted.State
+	}
+	if len(state) == 0 {
+		return nil
+	}
+	return state
+}
+
+// lookUp reads the directory entry of a group or queue, and the value that it points to.
+func (c *Coordinator) lookUp(ctx context.Context, key []byte) (location, error) {
+	entry, err := c.readValue(ctx, 0, key)
+	if err != nil {
+		return location{}, err
+	}
+	return c.follow(ctx, key, entry)
+}
+
+// follow is like lookUp, for a directory entry that the caller has read.
+func (c *Coordinator) follow(ctx context.Context, key []byte, entry storedValue) (l location, err error) {
+	for l.entry = entry; l.entry.Role == statestore.Pointer; l = (location{entry: entry}) {
+		if l.hosted, err = c.readValue(ctx, l.entry.Store, statestore.HostedKey(key)); err != nil || l.arrived() || len(l.entry.State) > 0 {
+			return l, err
+		}
+		// Neither value has the state. Either the entry is out of date, or a backup was taken during a deletion.
+		if entry, err = c.readValue(ctx, 0, key); err != nil || entry.version == l.entry.version {
+			return l, err
+		}
+	}
+	return l, nil
+}
+
+// finishTransition completes a move or deletion that a hosted value records, if there is one, and reports whether
+// there was. Any broker may call it, also concurrently or late, because each step is conditional.
+func (c *Coordinator) finishTransition(ctx context.Context, key []byte, l *location) (bool, error) {
+	switch {
+	case l.entry.Role != statestore.Pointer:
+		return false, nil
+	case l.state() == nil:
+		return true, c.finishDeletion(ctx, key, l)
+	case l.arrived() && l.hosted.Role == statestore.Leaving:
+		next := l.hosted.Value
+		if next.Role = statestore.Pointer; next.Store == 0 {
+			next.Role = statestore.Resident
+		}
+		return true, c.replaceEntry(ctx, key, &l.entry, &next)
+	}
+	return false, nil
+}
+
+// finishDeletion removes a pointer and then the value that it pointed to. In the other order, a late first write of
+// an earlier coordinator could bring the state back.
+func (c *Coordinator) finishDeletion(ctx context.Context, key []byte, l *location) error {
+	directory, err := c.mainStore(ctx)
+	if err != nil {
+		return err
+	}
+	if err := directory.DeleteVersion(key, l.entry.version); err != nil || !l.arrived() {
+		return err
+	}
+	if store, err := c.partStore(ctx, l.entry.Store); err == nil {
+		_ = store.DeleteVersion(statestore.HostedKey(key), l.hosted.version) // else removeLeftovers deletes it
+	}
+	return nil
+}
+
+// replaceEntry replaces a directory entry, unless it has changed since it was read.
+func (c *Coordinator) replaceEntry(ctx context.Context, key []byte, entry *storedValue, next *statestore.Value) error {
+	directory, err := c.mainStore(ctx)
+	if err == nil {
+		_, err = directory.Put(ctx, key, next.Append(nil), entry.version)
+	}
+	return err
+}
+
+// settledLocation is like lookUp, but first completes any interrupted move or deletion.
+func (c *Coordinator) settledLocation(ctx context.Context, key []byte) (location, error) {
+	for {
+		l, err := c.lookUp(ctx, key)
+		if err != nil {
+			return l, err
+		}
+		switch pending, err := c.finishTransition(ctx, key, &l); {
+		case !pending:
+			c.rememberStore(key, l.entry.Store)
+			return l, nil
+		case err != nil && !errors.Is(err, statestore.ErrDeposed):
+			// The caller's own request has had no effect, whatever became of this write.
+			return l, status.New(status.Unavailable, "the group or queue is being moved or deleted: %w", err)
+		}
+	}
+}
+
+// deleteState deletes the state of a group or queue, wherever it is stored. It calls onConflict before it retries a
+// deletion that a concurrent write has prevented.
+//
+// The deletion is conditional. Otherwise a late one could remove a pointer, and leave the hosted state in service.
+func (c *Coordinator) deleteState(ctx context.Context, key []byte, onConflict func()) error {
+	for {
+		l, err := c.settledLocation(ctx, key)
+		if err == nil && l.entry.found() {
+			err = c.deleteAt(ctx, key, &l)
+		}
+		switch code := status.CodeOf(err); {
+		case err == nil:
+			return nil
+		case ctx.Err() != nil:
+			return status.New(status.Unknown, "outcome of the deletion is unknown: %w", err)
+		case errors.Is(err, statestore.ErrDeposed):
+			onConflict()
+		case !status.Lookup(code).Retryable || code == status.DiskFull:
+			return err
+		case c.await(ctx, nil, pollInterval) != nil:
+			return status.New(status.Unknown, "outcome of the deletion is unknown: %w", err)
+		}
+	}
+}
+
+func (c *Coordinator) deleteAt(ctx context.Context, key []byte, l *location) error {
+	store, err := c.partStore(ctx, l.entry.Store)
+	if err != nil {
+		return err
+	}
+	if l.entry.Role == statestore.Resident {
+		return store.DeleteVersion(key, l.entry.version)
+	}
+	l.hosted.Value = statestore.Value{Serial: randomSerial(), Role: statestore.Deleting, Placement: l.entry.Placement}
+	if l.hosted.version, err = store.Put(ctx, statestore.HostedKey(key), l.hosted.Append(nil), l.hosted.version); err != nil {
+		return err
+	}
+	return c.finishDeletion(ctx, key, l)
+}
+
+// storeHint is the store in which this broker last found a group or queue. It is only a cache: a broker that
+// receives a request for a state that it has not loaded reads the directory.
+type storeHint struct {
+	number int
+	// used is set by each request, and cleared every idleTimeout.
+	used bool
+}
+
+// hintedStore returns the number of the store to whose leader requests for a group or queue are sent.
+func (c *Coordinator) hintedStore(key []byte) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	hint := c.hints[string(key)]
+	if hint == nil {
+		return 0
+	}
+	hint.used = true
+	return hint.number
+}
+
+func (c *Coordinator) rememberStore(key []byte, number int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if number == 0 {
+		delete(c.hints, string(key))
+	} else {
+		c.hints[string(key)] = &storeHint{number: number, used: true}
+	}
+}
+
+// forgetHints drops the hints that have been unused for at least idleTimeout.
+func (c *Coordinator) forgetHints() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.hintsPruned) < idleTimeout {
+		return
+	}
+	c.hintsPruned = time.Now()
+	maps.DeleteFunc(c.hints, func(_ string, hint *storeHint) bool {
+		unused := !hint.used
+		hint.used = false
+		return unused
+	})
+}
+
+// storeNumberOf reads from the directory which store has the state of a group or queue.
+func (c *Coordinator) storeNumberOf(ctx context.Context, key []byte) (int, error) {
+	entry, err := c.readValue(ctx, 0, key)
+	return entry.Store, err
+}

@@ -1,0 +1,133 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/status"
+)
+
+// A group or queue moves to another state store in up to three conditional writes (Q8):
+//
+//  1. Its coordinator's last write stores the final state, with the leases, and names the destination. This write
+//     commits the move, and fences all earlier coordinators like any other write.
+//  2. The directory entry is replaced by a pointer to the destination that holds the final state. For a state that
+//     was resident in the directory, step 1 has done that already.
+//  3. The destination's leader takes the state over from the pointer, and then removes it from there.
+//
+// Whichever broker loads the state next performs the missing steps, so a crash at any point loses nothing.
+
+const (
+	// spreadLevel is the feature level from which all brokers can find a state outside the directory.
+	spreadLevel = 7
+	// moveCheckTimeout limits the check that a move's stores are available, and moveDrainTimeout the wait for a
+	// reader's transactions to finish.
+	moveCheckTimeout = 2 * time.Second
+	moveDrainTimeout = time.Second
+)
+
+var errMoveRefused = status.New(status.Overloaded, "the group or queue is too busy to be moved now")
+
+// moveTo moves the group or queue to the state store with the given number, and returns nil if it is there or
+// cannot move because it is sharded. After a move it returns errNotCoordinator, so that the request is retried at
+// the destination, which then loads the state.
+func (h *ownedState) moveTo(ctx context.Context, number int) error {
+	if number >= statestore.MaxStores || h.c.b.Level() < spreadLevel {
+		return errUnexpectedRequest
+	}
+	if q, ok := h.session.(*queue); ok && q.state.IsSharded() || number == h.storeNumber {
+		return h.confirmOwnership(ctx)
+	}
+	if err := h.checkStores(ctx, 0, number); err != nil {
+		return err
+	}
+	if err := h.drain(ctx); err != nil {
+		return err
+	}
+	h.mu.Lock()
+	done := h.saveLastTo(number)
+	h.mu.Unlock()
+	_ = h.awaitSave(ctx, done) // the retry finds out whether the move is committed
+	return errNotCoordinator
+}
+
+// checkStores returns an error unless the given state stores respond, so that a group or queue that works is not
+// moved into an outage.
+func (h *ownedState) checkStores(ctx context.Context, numbers ...int) error {
+	ctx, cancel := context.WithTimeout(ctx, moveCheckTimeout)
+	defer cancel()
+	for _, number := range numbers {
+		if _, err := h.c.readValue(ctx, number, statestore.HostedKey(h.key)); err != nil {
+			return status.New(status.Unavailable, "state store %d does not respond: %w", number, err)
+		}
+	}
+	return nil
+}
+
+// drain stops accepting requests, and waits until the stored state can describe the group or queue completely. If
+// that takes too long, it accepts requests again and returns an error.
+func (h *ownedState) drain(ctx context.Context) error {
+	if !h.quiesce(ctx) {
+		return errNotCoordinator
+	}
+	busy := func() bool {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		return h.requests > 0
+	}
+	var err error
+	for deadline := time.Now().Add(moveDrainTimeout); err == nil && busy(); {
+		if err = h.c.await(ctx, nil, pollInterval); time.Now().After(deadline) {
+			err = errMoveRefused
+		}
+	}
+	if err == nil {
+		err = h.session.flush(ctx)
+	}
+	if err != nil {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.moving = false
+	}
+	return err
+}
+
+// saveLastTo is like saveLast, and also moves the state to the store with the given number. The caller must hold
+// h.mu.
+func (h *ownedState) saveLastTo(number int) <-chan error {
+	switch {
+	case number == h.storeNumber:
+		return h.saveLast()
+	case h.role == statestore.Resident:
+		h.role, h.placement.Lineage = statestore.Pointer, randomSerial()
+	default:
+		h.role = statestore.Leaving
+	}
+	// The generation follows the clock, so that it also exceeds those that a restored backup has left in other
+	// stores.
+	h.placement.Store, h.placement.Generation = number, max(h.placement.Generation+1, uint64(h.c.b.Now()))
+	return h.saveLast()
+}
+
+// confirmArrival runs after the first write of a state that the directory's pointer still holds. That write may have
+// been delayed until after the state moved on or was deleted, so the pointer must be checked again. confirmArrival
+// then removes the state from the pointer.
+func (h *ownedState) confirmArrival(ctx context.Context, entry storedValue) error {
+	for len(entry.State) > 0 {
+		pointer := entry.Value
+		pointer.Serial, pointer.State = randomSerial(), nil
+		err := h.c.replaceEntry(ctx, h.key, &entry, &pointer)
+		if err == nil {
+			return nil
+		}
+		if errors.Is(err, statestore.ErrDeposed) {
+			entry, err = h.c.readValue(ctx, 0, h.key)
+		}
+		if err != nil || entry.Placement != pointer.Placement {
+			return errNotCoordinator
+		}
+	}
+	return nil
+}

@@ -1,0 +1,212 @@
+package coordinator
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/zeebo/xxh3"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/metadata/planner"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/status"
+)
+
+const (
+	// moveConcurrency is the number of groups and queues that move at a time.
+	moveConcurrency = 16
+	// scanPauseFactor is the least ratio of the pause after a scan of the directory to the scan's duration. It
+	// bounds the cost of a large directory that keeps changing.
+	scanPauseFactor = 10
+	// topicsPerTick is the average number of topics whose settings are compared with those of the state stores in
+	// one maintenance interval.
+	topicsPerTick = 1000
+)
+
+// spreader spreads the groups and queues over one state store per node, and keeps the stores as well protected as
+// the topics that they read. It acts only while this broker leads the directory.
+type spreader struct {
+	c *Coordinator
+	// stores is the number of stores in the last plan, or 0 if this broker has not planned since it last became
+	// the directory's leader.
+	stores int
+	// due is when the next plan is made if nothing changes, and earliest is when it may be made otherwise.
+	due, earliest time.Time
+	// backoff is the pause after a plan that could not be carried out.
+	backoff time.Duration
+	// topics lists the topics that have groups or queues. It is nil until the directory has been scanned.
+	topics []ident.TopicID
+	ticks  int
+}
+
+func (c *Coordinator) spreadLoop() {
+	s := spreader{c: c}
+	for c.await(c.ctx, nil, c.cfg.MaintenanceEvery+pollInterval/2) == nil {
+		s.tick()
+	}
+}
+
+func (s *spreader) tick() {
+	c := s.c
+	if !s.active() {
+		s.stores, s.topics = 0, nil
+		return
+	}
+	stores, now := min(c.b.NodeCount(), statestore.MaxStores), time.Now()
+	if stores == 1 && s.stores == 1 && s.backoff == 0 {
+		return // everything is in the directory, and stays there
+	}
+	// Protect the stores first, because a store that needs more nodes than remain cannot be scanned.
+	if s.ticks++; s.ticks > len(s.topics)/topicsPerTick {
+		s.ticks = 0
+		c.b.ProtectStateStores(c.ctx, s.topics)
+	}
+	if now.Before(s.earliest) || !c.readerCreated.Swap(false) && stores == s.stores && now.Before(s.due) {
+		return
+	}
+	s.stores, s.due = stores, now.Add(c.cfg.SweepEvery)
+	moves, err := s.plan()
+	s.earliest = time.Now().Add(min(scanPauseFactor*time.Since(now), c.cfg.SweepEvery))
+	if err == nil {
+		err = s.execute(moves)
+	}
+	if err == nil || c.ctx.Err() != nil {
+		s.backoff = 0
+		return
+	}
+	s.backoff = min(max(2*s.backoff, c.cfg.MaintenanceEvery), c.cfg.SweepEvery)
+	s.due = time.Now().Add(s.backoff)
+	if s.backoff == c.cfg.SweepEvery { // earlier failures are normal during a failover
+		c.log.Warn("failed to spread groups and queues over the nodes", "err", err)
+	}
+}
+
+// active reports whether this broker leads the directory of a cluster that can have states outside it.
+func (s *spreader) active() bool {
+	c := s.c
+	if c.b.Level() < spreadLevel || !c.b.KnowsStateStore(stateTopic) {
+		return false
+	}
+	directory, err := c.mainStore(c.ctx)
+	return err == nil && directory.Home(nil).IsZero()
+}
+
+// plannedMove is a group or queue, given by its key, and the store to which it should move.
+type plannedMove struct {
+	key []byte
+	to  int
+}
+
+// plan scans the directory and returns the moves that would spread the groups and queues. Groups and queues are
+// spread separately, because they cost their coordinators very different amounts. The shards of sharded queues have
+// fixed stores.
+func (s *spreader) plan() (moves []plannedMove, err error) {
+	ctx, cancel := context.WithTimeout(s.c.ctx, time.Minute)
+	defer cancel()
+	topics := map[ident.TopicID]bool{}
+	for _, k := range []kind{groupKind, queueKind} {
+		var keys [][]byte
+		var readers []planner.Reader
+		err := s.c.scanDirectory(ctx, []byte{byte(k)}, func(key []byte, entry storedValue) error {
+			topic := ident.TopicID(key[1:])
+			if s.c.b.Deleted(topic) {
+				return nil
+			}
+			if topics[topic] = true; k == groupKind || entry.Store > 0 || !rq.LayoutOf(entry.State).IsSharded() {
+				keys = append(keys, slices.Clone(key))
+				readers = append(readers, planner.Reader{Hash: xxh3.Hash(key), Store: entry.Store})
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+		for i, to := range planner.SpreadReaders(readers, s.stores) {
+			if to != readers[i].Store {
+				moves = append(moves, plannedMove{keys[i], to})
+			}
+		}
+	}
+	s.topics = slices.AppendSeq(make([]ident.TopicID, 0, len(topics)), maps.Keys(topics))
+	return moves, nil
+}
+
+// execute creates the missing stores and carries out the moves. It returns the first error, but tries all moves
+// unless a store is unavailable.
+func (s *spreader) execute(moves []plannedMove) error {
+	c := s.c
+	var used [statestore.MaxStores]bool
+	for _, m := range moves {
+		used[m.to] = true
+	}
+	for number, name := range statestore.StateTopics() {
+		if used[number] && !c.b.KnowsStateStore(name) {
+			if err := c.createStore(number); err != nil {
+				return err
+			}
+		}
+	}
+	c.b.ProtectStateStores(c.ctx, s.topics)
+	moving, ctx := errgroup.WithContext(c.ctx)
+	moving.SetLimit(moveConcurrency)
+	errs := make([]error, len(moves))
+	for i, m := range moves {
+		moving.Go(func() error {
+			if ctx.Err() == nil {
+				errs[i] = c.requestMove(m)
+			}
+			if errs[i] == error(errNoCoordinator) {
+				return errs[i] // each further move would wait for coordinatorTimeout too
+			}
+			return nil
+		})
+	}
+	_ = moving.Wait()
+	return cmp.Or(errs...)
+}
+
+// createStore creates a state store, and gives it to a broker that leads fewer than this one while it is still empty.
+func (c *Coordinator) createStore(number int) error {
+	ctx, cancel := context.WithTimeout(c.ctx, coordinatorTimeout)
+	defer cancel()
+	if _, err := c.partStore(ctx, number); err != nil {
+		return err
+	}
+	if move := c.planMoveOf(number); move != nil {
+		c.handOver(ctx, func(store int) bool { return store == number }, move)
+	}
+	return nil
+}
+
+// requestMove asks the coordinator of a group or queue to move it. It ignores one that no longer exists.
+func (c *Coordinator) requestMove(m plannedMove) error {
+	s, ok := c.targetOfKey(m.key)
+	if !ok {
+		return nil
+	}
+	request := &peerpb.MoveReaderRequest{Topic: s.topic, Queue: s.name, Store: uint32(m.to)}
+	if s.kind == groupKind {
+		request.Group, request.Queue = s.name, ""
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, 2*coordinatorTimeout)
+	defer cancel()
+	_, err := c.Handle(ctx, node.TypeMoveReader, request)
+	if code := status.CodeOf(err); code == status.ReaderNotFound || code == status.TopicNotFound {
+		return nil
+	}
+	return err
+}
+
+// targetOfKey returns the group or queue with the given key. It returns false if the topic does not exist.
+func (c *Coordinator) targetOfKey(key []byte) (s requestTarget, ok bool) {
+	s = requestTarget{kind: kind(key[0]), name: string(key[1+len(ident.TopicID{}):]), key: key}
+	s.topic, ok = c.b.TopicName(ident.TopicID(key[1:]))
+	return s, ok
+}
