@@ -30,6 +30,7 @@ type Broker interface {
 	sources
 	cursorResolver
 	records
+	transactor
 }
 
 // peers provides access to other brokers and to the shared state stores.

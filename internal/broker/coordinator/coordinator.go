@@ -82,6 +82,7 @@ type Coordinator struct {
 	// handoverMu ensures that only one transfer of groups and queues to other brokers runs at a time.
 	handoverMu sync.Mutex
 	quotas     atomic.Pointer[Quotas]
+	relays     relays
 
 	mu       sync.Mutex
 	sessions map[sessionID]session
@@ -142,6 +143,7 @@ func New(b Broker, cfg Config) *Coordinator {
 	c.ahead.limit, c.ahead.perQueue = cfg.ReadAheadBytes, cfg.ReadAheadBytes/8
 	c.metrics = newMetrics(b.Registry(), c)
 	c.ctx, c.stop = context.WithCancel(context.Background())
+	c.startRelays()
 	b.SetCoordinator(node.CoordinatorHooks{Handle: c.handleForwarded, RetentionHolds: c.retentionHolds, HandOver: c.HandOver})
 	c.tasks.Go(c.maintain)
 	c.tasks.Go(c.maintainTopics)
@@ -200,6 +202,9 @@ func targetOf(m wire.Message) (s requestTarget, ok bool) {
 	topic, _ := m.(interface{ GetTopic() string })
 	group, _ := m.(interface{ GetGroup() string })
 	queue, _ := m.(interface{ GetQueue() string })
+	if commit, ok := m.(*quirev1.CommitRequest); ok && commit.Member != nil {
+		group, queue = commit.Member, nil
+	}
 	switch {
 	case topic == nil:
 		return s, false
@@ -272,6 +277,9 @@ var errNoCoordinator = status.New(status.Unavailable, "the group or queue has no
 func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (wire.Message, error) {
 	if l, ok := m.(*quirev1.ListReadersRequest); ok {
 		return c.list(ctx, l)
+	}
+	if number, ok := storeOfRequest(m); ok {
+		return c.handleStoreRequest(ctx, number, t, m)
 	}
 	s, ok := targetOf(m)
 	if !ok {
@@ -355,6 +363,9 @@ var errUnexpectedRequest = status.New(status.ProtocolViolation, "unexpected requ
 
 // handleForwarded serves a request that another broker has forwarded.
 func (c *Coordinator) handleForwarded(ctx context.Context, part rq.Part, m wire.Message) (wire.Message, error) {
+	if number, ok := storeOfRequest(m); ok {
+		return c.serveStoreRequest(ctx, number, m)
+	}
 	s, ok := targetOf(m)
 	if !ok || !part.Valid() || part.IsSharded() && s.kind != queueKind {
 		return nil, errUnexpectedRequest
@@ -381,7 +392,7 @@ func (c *Coordinator) serve(ctx context.Context, s *requestTarget, m wire.Messag
 	}
 	defer h.endRequest()
 	if _, ok := m.(*quirev1.DeleteReaderRequest); ok {
-		return &quirev1.DeleteReaderResponse{}, d.delete(ctx)
+		return &quirev1.DeleteReaderResponse{}, h.withoutTransactions(ctx, d.delete)
 	}
 	if err := d.admit(s.part, m); err != nil {
 		return nil, err

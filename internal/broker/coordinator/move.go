@@ -22,10 +22,8 @@ import (
 const (
 	// spreadLevel is the feature level from which all brokers can find a state outside the directory.
 	spreadLevel = 7
-	// moveCheckTimeout limits the check that a move's stores are available, and moveDrainTimeout the wait for a
-	// reader's transactions to finish.
+	// moveCheckTimeout limits the check that the stores of a move are available.
 	moveCheckTimeout = 2 * time.Second
-	moveDrainTimeout = time.Second
 )
 
 var errMoveRefused = status.New(status.Overloaded, "the group or queue is too busy to be moved now")
@@ -72,18 +70,14 @@ func (h *ownedState) drain(ctx context.Context) error {
 	if !h.quiesce(ctx) {
 		return errNotCoordinator
 	}
-	busy := func() bool {
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		return h.requests > 0
-	}
-	var err error
-	for deadline := time.Now().Add(moveDrainTimeout); err == nil && busy(); {
-		if err = h.c.await(ctx, nil, pollInterval); time.Now().After(deadline) {
-			err = errMoveRefused
-		}
-	}
-	if err == nil {
+	h.mu.Lock()
+	busy := h.requests > 0 // these requests could still change a lease after the last write
+	h.mu.Unlock()
+	limited, cancel := context.WithTimeout(ctx, drainTimeout)
+	defer cancel()
+	err := error(errMoveRefused)
+	// Another store, or another shard, would not know the inputs of an unfinished transaction.
+	if !busy && h.awaitNoEntries(limited) == nil {
 		err = h.session.flush(ctx)
 	}
 	if err != nil {

@@ -73,6 +73,7 @@ type ownedState struct {
 	requests int
 	moving   bool
 	drained  chan struct{}
+	tx       transactions
 }
 
 // session is a group or queue that this broker coordinates.
@@ -101,6 +102,7 @@ type session interface {
 	onClose(err error)
 	// notify wakes the requests that are waiting for a state change. It is called with the lock held.
 	notify()
+	transactionInputs
 }
 
 func (h *ownedState) base() *ownedState { return h }
@@ -165,10 +167,13 @@ func (h *ownedState) open() {
 		h.openErr = h.confirmArrival(ctx, entry)
 	}
 	if h.openErr == nil {
-		h.openErr = h.session.onTakeover(ctx)
+		h.openErr = h.reserveEntries(ctx)
 	}
 	if h.openErr == nil {
 		h.openErr = h.consumeHandover(ctx)
+	}
+	if h.openErr == nil {
+		h.openErr = h.session.onTakeover(ctx)
 	}
 	if h.openErr != nil {
 		h.mu.Lock()
@@ -324,6 +329,7 @@ func (h *ownedState) closeSession(err error) {
 	if h.closedErr == nil {
 		h.closedErr = err
 		h.c.forget(h.id())
+		h.abandonTransactions()
 		h.session.onClose(err)
 		h.session.notify()
 	}
@@ -345,10 +351,10 @@ func (h *ownedState) saveOnce() (more bool) {
 		h.waiting, h.unsaved = nil, false
 		h.c.writes.Inc()
 		value := h.encodeValue()
-		version := h.version
+		version, entries := h.version, h.takeEntries()
 		h.mu.Unlock()
 		leaderEpoch := h.store.LeaderEpoch(h.key) // read before the write, whose success then confirms ownership in this epoch
-		version, err := h.store.Put(h.c.ctx, h.storeKey, value, version)
+		version, err := h.putState(h.storeKey, value, version, entries)
 		h.mu.Lock()
 		switch {
 		case err == nil:

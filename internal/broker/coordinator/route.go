@@ -49,9 +49,11 @@ var errRerouted = status.New(status.Unavailable, "the queue was split into shard
 // isRoutable reports whether a request is a claim or an acknowledgement, which may go to any shard of a queue.
 // All other requests go to the first shard.
 func isRoutable(m wire.Message) bool {
-	switch m.(type) {
+	switch m := m.(type) {
 	case *quirev1.ClaimRequest, *quirev1.SettleRequest:
 		return true
+	case *quirev1.CommitRequest:
+		return m.Queue != ""
 	}
 	return false
 }
@@ -76,6 +78,9 @@ func (c *Coordinator) reroute(ctx context.Context, s *requestTarget) *route {
 	ctx, cancel := context.WithTimeout(ctx, rerouteTimeout)
 	defer cancel()
 	entry, err := c.readValue(ctx, 0, s.key)
+	if err == nil {
+		_, err = c.partStore(ctx, entry.Store) // opened here, because Begin must not block
+	}
 	key, parts := string(s.key), 0
 	if err == nil {
 		if c.rememberStore(s.key, entry.Store); s.kind == queueKind {
@@ -122,6 +127,9 @@ func (r *route) call(ctx context.Context, number int, t wire.Type, m wire.Messag
 func (r *route) serve(ctx context.Context, m wire.Message) (wire.Message, error) {
 	if claim, ok := m.(*quirev1.ClaimRequest); ok {
 		return r.claim(ctx, claim)
+	}
+	if commit, ok := m.(*quirev1.CommitRequest); ok {
+		return r.commit(ctx, commit)
 	}
 	return r.settle(ctx, m.(*quirev1.SettleRequest))
 }

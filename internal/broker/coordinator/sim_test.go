@@ -159,6 +159,9 @@ type world struct {
 	level atomic.Int32
 	// lateWrites is set by withLateWrites.
 	lateWrites atomic.Bool
+	// moves is set by withMoves, and nodes is the number of nodes that the brokers then believe to exist.
+	moves atomic.Bool
+	nodes atomic.Int32
 	// calm is true once fault injection has stopped.
 	calm   bool
 	broken []string
@@ -207,6 +210,9 @@ func live(seed uint64, cuts, tracing bool, options []func(*world)) *world {
 		w.users.Go(func() { group.share(reader) })
 	}
 	w.users.Go(producer.write)
+	if w.moves.Load() {
+		w.users.Go(w.user().moveReaders)
+	}
 	w.faults.Go(w.injectFaults)
 	if cuts {
 		if !w.lateWrites.Load() {

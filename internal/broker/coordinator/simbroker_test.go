@@ -71,6 +71,9 @@ func (b *simBroker) Now() ident.Timestamp            { return now() }
 
 // Level returns the feature level, which rises during the run.
 func (b *simBroker) Level() int {
+	if b.w.moves.Load() {
+		return 7
+	}
 	if b.w.lateWrites.Load() {
 		return max(int(b.w.level.Load()), 4)
 	}
@@ -178,8 +181,9 @@ func (k simKeys) Change(w leader.KeyWrite, done func(kv.KeyResult, error)) {
 			return
 		}
 		world.mu.Lock()
-		// Only dead letters and the schedule have a listener.
-		if world.lateWrites.Load() && !world.calm && k.heard != nil && w.Change != leader.KeyDelete && k.b.rng.IntN(10) == 0 {
+		// Only dead letters and the schedule have a listener. States are written conditionally.
+		late := k.heard != nil && w.Change != leader.KeyDelete || world.moves.Load() && (w.IfAbsent || w.IfVersion != "")
+		if world.lateWrites.Load() && !world.calm && late && k.b.rng.IntN(10) == 0 {
 			world.counts["late writes"]++
 			time.AfterFunc(draw(k.b.rng, faultDuration), func() {
 				world.mu.Lock()

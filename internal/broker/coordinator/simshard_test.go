@@ -1,6 +1,7 @@
 package coordinator_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -26,7 +27,7 @@ func (b *simBroker) BusyQueueRate() int {
 	return 0
 }
 
-func (b *simBroker) NodeCount() int   { return simBrokers }
+func (b *simBroker) NodeCount() int   { return cmp.Or(int(b.w.nodes.Load()), simBrokers) }
 func (b *simBroker) NodeName() string { return fmt.Sprint("n", b.at) }
 
 // PlanMove occasionally requests that parts be moved.

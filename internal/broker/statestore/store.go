@@ -33,6 +33,7 @@ type Keys interface {
 	Value(ctx context.Context, key []byte) (kv.KeyValue, error)
 	Page(ctx context.Context, q kv.KeyScan) (kv.KeyPage, error)
 	Locator
+	BatchWriter
 }
 
 // Locator finds the coordinator of a key. See Store.Home and Store.LeaderEpoch.
