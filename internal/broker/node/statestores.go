@@ -60,6 +60,9 @@ func (b *Broker) PlanMove(stores []string, which int) func(context.Context) {
 		return nil
 	}
 	return func(ctx context.Context) {
+		if !r.RemoteLeader().IsZero() {
+			return
+		}
 		err := r.EnsureLeader(ctx) // an idle range must be acquired before it can be transferred
 		if err == nil {
 			err = r.TransferLeadership(ctx, to)
