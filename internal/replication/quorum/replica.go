@@ -34,9 +34,10 @@ type replica struct {
 	// offset.
 	marks []mark
 	// lastRequest is the leader's latest request, which the next acknowledgement responds to. needsAck is set
-	// while an acknowledgement is due.
+	// while an acknowledgement is due, and ackedAt is when the last one was sent.
 	lastRequest Message
 	needsAck    bool
+	ackedAt     Instant
 }
 
 type mark struct {
@@ -167,6 +168,7 @@ func (r *Range) handleAppend(m *Message) {
 	case foreign:
 		a.Rejection = Diverged
 	default:
+		urgent := m.Confirm != c.lastRequest.Confirm || c.pending > 0 && r.now >= c.ackedAt.Add(r.cfg.Heartbeat)
 		if c.lastRequest = *m; c.seal == nil {
 			c.commit = max(c.commit, m.Commit)
 		}
@@ -176,7 +178,10 @@ func (r *Range) handleAppend(m *Message) {
 			if c.written.End == had && len(m.Batches) > 0 && r.cfg.breaks(ruleRepetition) {
 				return
 			}
-			c.needsAck = true // sendAcks later reports how far the replica is durable
+			// New batches are acknowledged once they are durable, since an earlier response would report no
+			// progress. The exceptions are a leadership check, which must not wait for the disk, and a slow
+			// disk, which must not look like a lost node.
+			c.needsAck = c.needsAck || c.written.End == had || urgent || r.cfg.breaks(ruleDurableAck)
 			return
 		}
 	}
@@ -242,7 +247,7 @@ func (r *Range) sendAcks() {
 		if !c.needsAck || c.lastRequest.Kind != Append || !c.created && !r.cfg.breaks(ruleDurableAck) {
 			continue
 		}
-		c.needsAck = false
+		c.needsAck, c.ackedAt = false, r.now
 		a := c.lastRequest.response(Appended)
 		a.Promise, a.Tail, a.Next, a.Commit, a.Confirm = r.promise, c.durable, c.written.End, c.commit, c.lastRequest.Confirm
 		if r.cfg.breaks(ruleDurableAck) {

@@ -42,3 +42,35 @@ func TestOldestUnsealedReplicaIsEvicted(t *testing.T) {
 		t.Errorf("response to a late message = %+v, want Closed", out)
 	}
 }
+
+func TestFollowerAcknowledgesAppendOnlyWhenDurable(t *testing.T) {
+	tr := newTrio(t, nil)
+	tr.serve()
+	tr.must(tr.append(1))
+	tr.must(tr.ranges[0].Append(tr.now, 1, 2, oneRecord(t, 100)))
+	out := tr.ranges[0].Ready()
+	m := out.Messages[slices.IndexFunc(out.Messages, func(m Message) bool { return m.To == tr.owner(1).Store })]
+	follower := tr.ranges[1]
+	follower.Step(tr.now, &m)
+	if out = follower.Ready(); len(out.Writes) != 1 || len(out.Messages) != 0 {
+		t.Fatalf("before the sync: %d writes and %d messages, want 1 and 0", len(out.Writes), len(out.Messages))
+	}
+	follower.Stored(tr.now, out.Writes[0].Serial, Durable)
+	if out = follower.Ready(); len(out.Messages) != 1 || out.Messages[0].Tail != tr.ranges[0].Tail() {
+		t.Errorf("after the sync: messages = %+v, want one that reports the leader's tail", out.Messages)
+	}
+}
+
+func TestSlowDisksAreNotReportedAsQuorumLoss(t *testing.T) {
+	tr := newTrio(t, nil)
+	tr.serve()
+	tr.must(tr.append(1))
+	tr.slow = [3]bool{true, true, true}
+	for token := range uint64(700) {
+		tr.must(tr.append(2 + token))
+		tr.advance(10 * time.Millisecond)
+	}
+	if tr.ranges[0].quorumLostAt != 0 {
+		t.Error("loss of quorum was reported although both followers were reachable")
+	}
+}
