@@ -183,7 +183,7 @@ func BenchmarkDecode(b *testing.B) {
 			left = records
 		}
 		left--
-		if _, _, ok, err := w.next(); !ok || err != nil {
+		if ok, err := w.next(); !ok || err != nil {
 			b.Fatal(ok, err)
 		}
 	}

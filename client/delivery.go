@@ -50,6 +50,8 @@ type delivery struct {
 	// records is the number of records in the delivery, and bytes is the size of its payload.
 	records int
 	bytes   int
+	// payload is the memory that the slices point into.
+	payload []byte
 }
 
 // slice selects the records [skip, skip+take) of a batch. A cursor has one entry per key range, and entry is
@@ -64,12 +66,13 @@ type slice struct {
 // are not copied.
 func deliveryOf(m *quirev1.Delivery, payload []byte) (delivery, error) {
 	d := delivery{
-		start:  m.Start,
-		cursor: m.Cursor,
-		gap:    gapOf(m.Gap),
-		atEnd:  m.AtEnd,
-		bytes:  len(payload),
-		slices: make([]slice, 0, len(m.Slices)),
+		start:   m.Start,
+		cursor:  m.Cursor,
+		gap:     gapOf(m.Gap),
+		atEnd:   m.AtEnd,
+		bytes:   len(payload),
+		payload: payload,
+		slices:  make([]slice, 0, len(m.Slices)),
 	}
 	for _, s := range m.Slices {
 		if int64(s.Size) > int64(len(payload)) || s.Take > batch.MaxRecords || s.Skip > batch.MaxRecords {
@@ -118,6 +121,9 @@ type walker struct {
 	left   int // records remaining in the first slice
 	begun  bool
 	reader batch.Reader
+	// rec is the current record, and at is the position after it. Both are overwritten by next.
+	rec record.Record
+	at  place
 	// decompressed indicates that records already returned point into the batch reader's decompression buffer,
 	// so that reader must not be reused.
 	decompressed bool
@@ -141,29 +147,25 @@ type place struct {
 	copied bool
 }
 
-// next returns the next record and the position after it. ok is false at the end of the delivery.
-func (w *walker) next() (rec record.Record, at place, ok bool, err error) {
+// next advances w.rec and w.at to the next record. It returns false at the end of the delivery.
+func (w *walker) next() (bool, error) {
 	for {
 		if w.begun && w.left > 0 {
 			if !w.reader.Next() {
-				return record.Record{}, place{}, false, w.short()
+				return false, w.short()
 			}
 			w.left--
-			v := w.reader.Record()
-			h := w.reader.Header()
-			at = place{w.slices[0].entry, cursors.Step{
-				Epoch: h.Epoch, Next: v.Offset + 1, Hidden: h.Hidden(v.Offset + 1),
-			}, h.Kind == batch.Restated}
-			return w.record(v), at, true, nil
+			w.decode()
+			return true, nil
 		}
 		if w.begun {
 			w.slices, w.begun = w.slices[1:], false
 		}
 		if len(w.slices) == 0 {
-			return record.Record{}, place{}, false, nil
+			return false, nil
 		}
 		if err := w.open(); err != nil {
-			return record.Record{}, place{}, false, err
+			return false, err
 		}
 	}
 }
@@ -196,13 +198,14 @@ func (w *walker) damaged(err error) error {
 	return status.New(status.DataCorrupt, "received a corrupt batch of topic %s: %w", w.topic, err)
 }
 
-// record converts v to a Record that aliases its bytes.
-func (w *walker) record(v *batch.View) record.Record {
-	rec := v.Bare()
-	if v.NumHeaders() > 0 {
-		rec.Headers = w.headersOf(v)
+// decode sets w.rec and w.at from the batch reader's current record. w.rec aliases the batch.
+func (w *walker) decode() {
+	v, h := w.reader.Record(), w.reader.Header()
+	w.at.entry, w.at.copied = w.slices[0].entry, h.Kind == batch.Restated
+	w.at.step.Epoch, w.at.step.Next, w.at.step.Hidden = h.Epoch, v.Offset+1, h.Hidden(v.Offset+1)
+	if v.Fill(&w.rec); v.NumHeaders() > 0 {
+		w.rec.Headers = w.headersOf(v)
 	}
-	return rec
 }
 
 // headersOf returns the headers of v. Most records of a topic have the same header names in the same order, so

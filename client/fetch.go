@@ -115,11 +115,11 @@ func (d *delivery) all(topic string) (recs []record.Record, last cursors.Step, e
 	w := walker{topic: topic}
 	w.reset(d)
 	for {
-		rec, at, ok, err := w.next()
+		ok, err := w.next()
 		if err != nil || !ok {
 			return recs, last, err
 		}
-		recs, last = append(recs, rec), at.step
+		recs, last = append(recs, w.rec), w.at.step
 	}
 }
 

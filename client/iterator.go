@@ -40,28 +40,36 @@ func (p *recordIterator) setDelivery(d *delivery) {
 	}
 }
 
-// next returns the next record, or a [*GapError] for missing records. It returns false at the end of the
-// current delivery and on any other error.
-func (p *recordIterator) next() (record.Record, bool, error) {
+// step advances to the next record, which is then in p.walker.rec, or returns true and a [*GapError] for missing
+// records. It returns false at the end of the current delivery and on any other error.
+func (p *recordIterator) step() (bool, error) {
 	if g := p.gap; g != nil {
 		p.gap = nil
 		p.pos.jump(p.d.begin())
-		return record.Record{}, true, &GapError{*g}
+		return true, &GapError{*g}
 	}
 	for {
-		rec, at, ok, err := p.walker.next()
+		ok, err := p.walker.next()
 		switch {
 		case err != nil:
-			return record.Record{}, false, err
+			return false, err
 		case !ok:
 			if p.d != nil {
 				p.pos.jump(p.d.cursor)
 			}
-			return record.Record{}, false, nil
-		case p.pos.move(at) || at.copied && p.originalInBounds():
-			return rec, true, nil
+			return false, nil
+		case p.pos.move(&p.walker.at) || p.walker.at.copied && p.originalInBounds():
+			return true, nil
 		}
 	}
+}
+
+// yieldTo passes the current record to yield, or err if it is not nil, and returns yield's result.
+func (p *recordIterator) yieldTo(yield func(record.Record, error) bool, err error) bool {
+	if err != nil {
+		return yield(record.Record{}, err)
+	}
+	return yield(p.walker.rec, nil)
 }
 
 // originalInBounds reports whether a read with an end position should yield the current record although it lies
@@ -71,4 +79,10 @@ func (p *recordIterator) originalInBounds() bool {
 	version, kind := p.walker.current()
 	key := p.walker.reader.Record().Key
 	return kind == batch.Checkpoint || p.end.Has(keyspace.PositionOf(key), version.Epoch, version.Offset)
+}
+
+// next is like step, but also returns the record.
+func (p *recordIterator) next() (record.Record, bool, error) {
+	ok, err := p.step()
+	return p.walker.rec, ok, err
 }

@@ -23,7 +23,7 @@ func (p *position) jump(cursor string) {
 }
 
 // move advances past a record. It returns false if the record lies beyond the end of a bounded read.
-func (p *position) move(to place) bool {
+func (p *position) move(to *place) bool {
 	p.mu.Lock()
 	moved := p.tracker.Move(to.entry, to.step)
 	if moved {

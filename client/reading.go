@@ -6,6 +6,7 @@ import (
 	"iter"
 	"sync/atomic"
 
+	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -99,11 +100,11 @@ func (r *Reader) All() iter.Seq2[record.Record, error] {
 		defer r.busy.Store(false)
 		r.fetchAhead()
 		for {
-			rec, err := r.next()
+			err := r.next()
 			if err == errEnd {
 				return
 			}
-			if !yield(rec, err) || r.failed != nil {
+			if !r.yieldTo(yield, err) || r.failed != nil {
 				return
 			}
 		}
@@ -127,28 +128,28 @@ func (r *Reader) open(d *delivery) (err error) {
 	return err
 }
 
-// next returns the next record or gap, or errEnd at the end. Any other error is final and is stored in
+// next advances to the next record. It returns a [*GapError] for a gap, and errEnd at the end. Any other error is final and is stored in
 // r.failed.
-func (r *Reader) next() (record.Record, error) {
+func (r *Reader) next() error {
 	for r.failed == nil {
 		if r.over {
-			return record.Record{}, errEnd
+			return errEnd
 		}
 		if r.ctx.Err() != nil {
 			r.failed = contextError(r.ctx, "reading "+r.topic)
 			break
 		}
-		rec, ok, err := r.recordIterator.next()
+		ok, err := r.recordIterator.step()
 		switch {
 		case ok:
-			return rec, err
+			return err
 		case err != nil:
 			r.failed = err
 		default:
 			r.failed = r.advance()
 		}
 	}
-	return record.Record{}, r.failed
+	return r.failed
 }
 
 // advance moves to the next delivery, or marks the read as finished.
@@ -166,6 +167,9 @@ func (r *Reader) advance() error {
 	if f.d.cursor == r.d.cursor && !f.d.atEnd && f.d.gap == nil {
 		// The fetch made no progress, so retrying would loop forever.
 		return status.New(status.ProtocolViolation, "broker returned no records of topic %s although the end was not reached", r.topic)
+	}
+	if r.cfg.reuse {
+		wire.Recycle(r.d.payload)
 	}
 	if err := r.open(&f.d); err != nil {
 		return err

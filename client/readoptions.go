@@ -57,7 +57,16 @@ func (cfg *fetchConfig) check() error {
 type readConfig struct {
 	filter *quirev1.Filter
 	to     *From
+	reuse  bool
 }
+
+type reuseMemory struct{}
+
+func (reuseMemory) setRead(cfg *readConfig) { cfg.reuse = true }
+
+// ReadReuseMemory makes a [Reader] reuse its buffers, which speeds up long reads. A record's key, value and header
+// values are then valid only until the iteration continues, as with [bufio.Scanner.Bytes]. Copy any that you keep.
+func ReadReuseMemory() ReadOption { return reuseMemory{} }
 
 type upperBound From
 

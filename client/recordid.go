@@ -77,18 +77,18 @@ func (g *polledRecords) load(topic string, d *delivery) ([]record.Record, error)
 	w := walker{topic: topic}
 	w.reset(d)
 	for {
-		rec, at, ok, err := w.next()
+		ok, err := w.next()
 		if err != nil || !ok {
 			return recs, err
 		}
-		v := w.reader.Record()
+		v, at := w.reader.Record(), &w.at
 		if n := len(g.runs); n > 0 && g.runs[n-1].next == v.Offset && g.runs[n-1].entry == at.entry && g.runs[n-1].appended == v.AppendTime {
 			g.runs[n-1].next++
 		} else {
 			g.runs = append(g.runs, run{len(recs), at.entry, v.Offset, v.Offset + 1, v.AppendTime})
 		}
 		g.busy.mark(v.Key, g.keyRange(at.entry))
-		recs = append(recs, rec)
+		recs = append(recs, w.rec)
 	}
 }
 

@@ -103,11 +103,11 @@ func (s *Subscription) All() iter.Seq2[record.Record, error] {
 		}
 		defer s.busy.Store(false)
 		for {
-			rec, err := s.next()
+			err := s.next()
 			if err == errEnd {
 				return
 			}
-			if !yield(rec, err) || s.failed != nil {
+			if !s.yieldTo(yield, err) || s.failed != nil {
 				return
 			}
 		}
@@ -140,32 +140,32 @@ func (s *Subscription) shutdown() {
 	})
 }
 
-// next returns the next record or gap, or errEnd after Close. Any other error is final and is stored in
+// next advances to the next record. It returns a [*GapError] for a gap, and errEnd after Close. Any other error is final and is stored in
 // s.failed.
-func (s *Subscription) next() (record.Record, error) {
+func (s *Subscription) next() error {
 	for s.failed == nil {
 		if s.ended() {
 			if s.ctx.Err() == nil {
-				return record.Record{}, errEnd
+				return errEnd
 			}
-			return record.Record{}, s.fail(contextError(s.ctx, "reading "+s.topic))
+			return s.fail(contextError(s.ctx, "reading "+s.topic))
 		}
-		rec, ok, err := s.recordIterator.next()
+		ok, err := s.recordIterator.step()
 		switch {
 		case ok && err != nil:
 			// A gap is not a record, so it does not count against the flow-control window.
-			return rec, err
+			return err
 		case ok:
 			s.consumed(credit{records: 1})
-			return rec, nil
+			return nil
 		case err != nil:
-			return rec, s.fail(err)
+			return s.fail(err)
 		}
 		if err := s.advance(); err != nil && !s.ended() {
-			return record.Record{}, s.fail(err)
+			return s.fail(err)
 		}
 	}
-	return record.Record{}, s.failed
+	return s.failed
 }
 
 func (s *Subscription) ended() bool { return s.open.Err() != nil }

@@ -182,7 +182,7 @@ func openReader(ctx context.Context, c *client.Client, topic string, f consumeFl
 	case f.last > 0:
 		return readLast(ctx, c, topic, f)
 	}
-	var reads []client.ReadOption
+	reads := []client.ReadOption{client.ReadReuseMemory()} // the printer keeps nothing of a record
 	var subscribes []client.SubscribeOption
 	for _, filter := range f.filters {
 		reads, subscribes = append(reads, filter), append(subscribes, filter)

@@ -104,7 +104,7 @@ func (r *run) verify(ctx context.Context) (there uint64, err error) {
 func (r *run) readTopic(
 	ctx context.Context, c *client.Client, name string, check func(key, value []byte) error, at func(*client.Reader),
 ) error {
-	reading, err := c.Read(ctx, name, client.FromStart())
+	reading, err := c.Read(ctx, name, client.FromStart(), client.ReadReuseMemory())
 	if err != nil {
 		return err
 	}

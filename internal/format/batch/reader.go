@@ -123,7 +123,7 @@ func (r *Reader) Skip(n int) {
 func (r *Reader) body() ([]byte, bool) {
 	s := scanner{b: r.data}
 	body := s.field()
-	r.data = s.b
+	r.data = s.rest()
 	return body, !s.bad
 }
 
@@ -150,7 +150,7 @@ func (r *Reader) parsePrefix(body []byte) bool {
 	}
 	r.view.Offset = r.next + ident.Offset(gap)
 	r.next = r.view.Offset + 1
-	r.rest = s.b
+	r.rest = s.rest()
 	return !s.bad && uint64(r.view.Offset) >= gap && r.next != 0 && !(first && gap != 0)
 }
 

@@ -243,7 +243,7 @@ func TestUvarintLenMatchesEncoding(t *testing.T) {
 		for _, x := range []uint64{1<<shift - 1, 1 << shift, 1<<shift + 1} {
 			b := binary.AppendUvarint(nil, x)
 			s := scanner{b: b}
-			if got := s.uvarint(); got != x || s.bad || len(s.b) > 0 || uvarintLen(x) != len(b) {
+			if got := s.uvarint(); got != x || s.bad || len(s.rest()) > 0 || uvarintLen(x) != len(b) {
 				t.Errorf("%d: %d bytes, predicted %d, read %d", x, len(b), uvarintLen(x), got)
 			}
 			if z := int64(x); unzigzag(zigzag(z)) != z {

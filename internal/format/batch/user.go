@@ -93,18 +93,21 @@ func badName(name string) error {
 	return fmt.Errorf("%w: %q: use a UTF-8 name and put binary data in the header value", ErrHeaderName, name)
 }
 
-// Bare returns the record without its headers. Its key and value alias the View's bytes.
-func (v *View) Bare() record.Record {
-	return record.Record{
-		Key: v.Key, Value: v.Value, Time: time.UnixMicro(int64(v.Time)).UTC(), AppendTime: v.AppendTime.Time(),
-		NotBefore: v.NotBefore.Time(), Expires: v.Expiry.Time(), Deleted: v.Kind == Tombstone,
-	}
+// Fill sets r to the record without its headers. Its key and value alias the View's bytes. Fill assigns the
+// fields one by one, because copying a whole record.Record costs as much as decoding it.
+func (v *View) Fill(r *record.Record) {
+	r.Key, r.Value, r.Headers, r.Deleted = v.Key, v.Value, nil, v.Kind == Tombstone
+	r.Time = time.UnixMicro(int64(v.Time)).UTC()
+	r.AppendTime = v.AppendTime.Time()
+	r.NotBefore = v.NotBefore.Time()
+	r.Expires = v.Expiry.Time()
 }
 
 // Shared returns the record without copying its key and values. It is valid only as long as the batch is, and
 // for a compressed batch only until the Reader is reset.
 func (v *View) Shared() record.Record {
-	r := v.Bare()
+	var r record.Record
+	v.Fill(&r)
 	if v.numHeaders > 0 {
 		r.Headers = make([]record.Header, 0, v.numHeaders)
 		for k, val := range v.Headers() {

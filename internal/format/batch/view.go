@@ -50,7 +50,7 @@ func (v *View) parse(flags byte, rest []byte, h *Header) bool {
 	if flags&flagHeaders != 0 {
 		v.parseHeaders(&s)
 	}
-	v.Value = s.b
+	v.Value = s.rest()
 	return !s.bad && (v.Kind != Tombstone || v.Key != nil && len(v.Value) == 0)
 }
 
@@ -81,7 +81,7 @@ func (v *View) parseTimes(flags byte, s *scanner, k Kind) {
 // parseHeaders validates the headers, so that Headers does not need to handle errors.
 func (v *View) parseHeaders(s *scanner) {
 	n := s.uvarint()
-	start := s.b
+	start := s.rest()
 	if n == 0 || n > uint64(len(start)/2) {
 		s.fail()
 		return
@@ -93,7 +93,7 @@ func (v *View) parseHeaders(s *scanner) {
 			return
 		}
 	}
-	v.headers = start[:len(start)-len(s.b)]
+	v.headers = start[:len(start)-len(s.rest())]
 }
 
 // NumHeaders returns the number of headers.

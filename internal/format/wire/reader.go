@@ -174,7 +174,7 @@ func (r *Reader) Body() (Frame, error) {
 	if h.Payload == 0 {
 		return f, nil
 	}
-	f.Payload = make([]byte, h.Payload)
+	f.Payload = newPayload(h.Payload)
 	// Drain the buffered bytes first, so that the buffer can grow before it is refilled.
 	n, err := r.buf.Read(f.Payload[:min(h.Payload, r.buf.Buffered())])
 	if err == nil && n < h.Payload {
