@@ -69,6 +69,7 @@ func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRespons
 		return nil, at, err
 	}
 	q.describeHeld(out)
+	out.Stuck = q.stuckTransactions()
 	if name := q.c.b.NodeName(); name != "" && q.c.b.Level() >= shardingLevel {
 		out.Brokers = []string{name}
 	}
@@ -97,6 +98,9 @@ func addPart(sum *quirev1.DescribeQueueResponse, at cursors.Cursor, part *peerpb
 	sum.Dead += d.Dead
 	sum.OverQuota, sum.QuotaError = sum.OverQuota+d.OverQuota, cmp.Or(sum.QuotaError, d.QuotaError)
 	sum.Full, sum.OldestUs = sum.Full || d.Full, earlier(sum.OldestUs, d.OldestUs)
+	if sum.Stuck == nil || d.Stuck.GetWaitedMs() > sum.Stuck.WaitedMs {
+		sum.Stuck = d.Stuck
+	}
 	sum.Brokers = append(sum.Brokers, d.Brokers...)
 	sum.Consumers = mergeConsumers(sum.Consumers, d.Consumers)
 	share, err := cursors.Decode(part.Cursor)

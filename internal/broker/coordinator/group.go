@@ -149,14 +149,17 @@ func (g *group) applySync(m *quirev1.SyncGroupRequest, share *cursors.Cursor) (d
 	}
 	member, turned, err := g.state.Heartbeat(g.now(), m.Member, m.Turn)
 	if err == nil && share != nil {
-		err = g.commit(member, *share, m.LetsGo)
+		if err = g.state.CheckCommit(member, m.Transactions, *share); err == nil {
+			err = g.commitCursor(member, *share, m.LetsGo)
+		}
 		changed = true
 	}
 	if errors.Is(err, rg.ErrFenced) && member != nil {
 		g.state.Leave(m.Member) // a fenced member must rejoin anyway
 	}
 	if err != nil {
-		return nil, fenced(err)
+		g.notify() // other members may have expired
+		return nil, memberError(err)
 	}
 	if m.Leave {
 		g.state.Leave(m.Member)
@@ -191,9 +194,17 @@ func (g *group) join(m *quirev1.SyncGroupRequest) error {
 	return nil
 }
 
-func fenced(err error) error {
-	if errors.Is(err, rg.ErrFenced) {
+// memberError adds the status code to an error of package group.
+func memberError(err error) error {
+	switch {
+	case errors.Is(err, rg.ErrFenced):
 		return status.New(status.MemberFenced, "%w", err)
+	case errors.Is(err, rg.ErrReserved):
+		return status.New(status.Unavailable, "%w", err)
+	case errors.Is(err, rg.ErrSuperseded):
+		return status.NewPermanent(status.Unknown, "%w", err)
+	case errors.Is(err, rg.ErrNoProgress):
+		return status.New(status.InvalidArgument, "%w", err)
 	}
 	return err
 }
@@ -205,6 +216,11 @@ func (g *group) confirmFenced(ctx context.Context, err error) error {
 	if status.CodeOf(err) != status.MemberFenced {
 		return err
 	}
+	return g.saveThenFail(ctx, err)
+}
+
+// saveThenFail returns err once the state is durable, or the error of saving it.
+func (g *group) saveThenFail(ctx context.Context, err error) error {
 	g.mu.Lock()
 	g.notify()
 	done := g.save()
@@ -212,9 +228,9 @@ func (g *group) confirmFenced(ctx context.Context, err error) error {
 	return cmp.Or(g.awaitSave(ctx, done), err)
 }
 
-// commit records member m's position from the cursor that it sent. If letsGo is set, the member also gives up
+// commitCursor records member m's position from the cursor that it sent. If letsGo is set, the member also gives up
 // the key ranges that were revoked from it. The caller must hold g.mu.
-func (g *group) commit(m *rg.Member, share cursors.Cursor, letsGo bool) error {
+func (g *group) commitCursor(m *rg.Member, share cursors.Cursor, letsGo bool) error {
 	take := g.state.Commit
 	if letsGo {
 		take = g.state.Release
@@ -222,6 +238,11 @@ func (g *group) commit(m *rg.Member, share cursors.Cursor, letsGo bool) error {
 	if err := take(m, share); err != nil {
 		return err
 	}
+	return g.normalize()
+}
+
+// normalize follows the topic's splits and merges after a commit. The caller must hold g.mu.
+func (g *group) normalize() error {
 	g.balance.moved = true
 	normal, err := g.c.b.Normalize(g.topic, g.state.Cursor())
 	if err == nil {
@@ -253,7 +274,7 @@ func (g *group) awaitAssignment(ctx context.Context, m *quirev1.SyncGroupRequest
 		}
 		if err != nil {
 			g.mu.Unlock()
-			return nil, fenced(err)
+			return nil, memberError(err)
 		}
 		out := &quirev1.SyncGroupResponse{Turn: member.Generation}
 		if member.Generation != m.HeardTurn {
@@ -311,6 +332,8 @@ func (g *group) serve(ctx context.Context, m wire.Message) (wire.Message, error)
 	case *quirev1.SyncGroupRequest:
 		res, err := g.sync(ctx, m)
 		return res, g.confirmFenced(ctx, err)
+	case *quirev1.CommitRequest:
+		return g.commitMember(ctx, m)
 	case *quirev1.DescribeGroupRequest:
 		return g.describe(ctx)
 	case *quirev1.ResetGroupRequest:
@@ -330,7 +353,7 @@ func (g *group) describe(ctx context.Context) (*quirev1.DescribeGroupResponse, e
 	}
 	g.mu.Lock()
 	at := g.state.Cursor()
-	out := &quirev1.DescribeGroupResponse{Cursor: at.Encode(), Paused: g.state.Paused()}
+	out := &quirev1.DescribeGroupResponse{Cursor: at.Encode(), Paused: g.state.Paused(), Stuck: g.stuckTransactions()}
 	var shares []cursors.Cursor
 	for _, m := range g.state.Members() {
 		shares = append(shares, at.Share(m.Owned()))
@@ -352,16 +375,19 @@ func (c *Coordinator) lag(ctx context.Context, topic string, at cursors.Cursor) 
 	return &quirev1.Lag{Records: lag.Records, OldestUs: int64(lag.Oldest), Estimated: lag.Estimated}, err
 }
 
-// reset moves the group's cursor and fences all members.
+// reset moves the group's cursor and fences all members. It waits for their transactions, so that no record is
+// read again while its effects are still being applied.
 func (g *group) reset(ctx context.Context, m *quirev1.ResetGroupRequest) (*quirev1.ResetGroupResponse, error) {
 	at, err := g.c.b.Resolve(ctx, g.topic, logreader.StartOf(m.Start))
 	if err != nil {
 		return nil, err
 	}
-	g.mu.Lock()
-	g.state.Reset(at)
-	g.notify()
-	done := g.save()
-	g.mu.Unlock()
-	return &quirev1.ResetGroupResponse{Cursor: at.Encode()}, g.awaitSave(ctx, done)
+	return &quirev1.ResetGroupResponse{Cursor: at.Encode()}, g.withoutTransactions(ctx, func(ctx context.Context) error {
+		g.mu.Lock()
+		g.state.Reset(at)
+		g.notify()
+		done := g.save()
+		g.mu.Unlock()
+		return g.awaitSave(ctx, done)
+	})
 }

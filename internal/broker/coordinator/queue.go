@@ -185,6 +185,8 @@ func (q *queue) serve(ctx context.Context, m wire.Message) (wire.Message, error)
 		return q.claim(ctx, m)
 	case *quirev1.SettleRequest:
 		return q.settle(ctx, m)
+	case *quirev1.CommitRequest:
+		return q.commitJobs(ctx, m)
 	case *quirev1.DescribeQueueRequest:
 		return q.describe(ctx)
 	case *quirev1.AlterQueueRequest:

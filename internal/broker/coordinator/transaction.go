@@ -2,49 +2,314 @@ package coordinator
 
 import (
 	"context"
+	"slices"
+	"time"
 
-	"github.com/quirelog/quire/internal/format/wire"
-	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/outbox"
+	"github.com/quirelog/quire/status"
 )
 
-// This file defines the points at which transactions enter the coordinator. No transaction is accepted yet.
+// A transaction acknowledges an input and writes to other topics, all or nothing (decision 050). It takes these
+// steps:
+//
+//  1. The session checks the input and reserves it, so that no other consumer gets it (T3).
+//  2. The next write of the session's state also stores the transaction as an entry, on the same condition (T4).
+//     Unless the transaction has a condition of its own, that write commits it.
+//  3. The store's relay delivers the effects.
+//  4. The relay passes the finished entry to the reader's current session, which acknowledges the input and
+//     responds. Once that is durable, the relay deletes the entry (T11).
+//
+// A session and a relay know each other only through stored entries, so either can be replaced at any time. A new
+// session reserves the inputs of its entries before it serves any request (T12), and a new relay delivers all entries
+// again.
+//
+//	txrequest.go    converting a request to an entry
+//	transaction.go  what queues and groups have in common
+//	txqueue.go      jobs as the input
+//	txgroup.go      a member's cursor as the input
+//	txmessage.go    transactions without an input
+//	relay.go        the driver of outbox.Relay
+//	relaywrite.go   storing entries in order
+//	relays.go       starting and stopping relays
+//	txsettle.go     finishing entries
+//	txstatus.go     stuck transactions, and the pause for backups
 
-type (
-	transactions      struct{}
-	relays            struct{}
-	admitted          struct{}
-	transactor        interface{}
-	transactionInputs interface{}
+// commitTimeout is how long a request waits for the effects of its transaction.
+const commitTimeout = 10 * time.Second
+
+var (
+	errConditionFailed = status.New(status.ConditionFailed, "the condition of the transaction did not hold, so it had no effect")
+	errCommitTimeout   = status.New(status.Timeout,
+		"the transaction is not finished after %v and may still commit: send the same request again, or run `quire why`", commitTimeout)
+	errCommitInterrupted = status.New(status.Unknown,
+		"the coordinator changed during the transaction, which may still commit: send the same request again")
 )
 
-func (c *Coordinator) startRelays() {}
-
-func storeOfRequest(wire.Message) (number int, ok bool) { return 0, false }
-
-func (c *Coordinator) handleStoreRequest(context.Context, int, wire.Type, wire.Message) (wire.Message, error) {
-	return nil, errUnexpectedRequest
+// transactionInputs is the part of a session that knows what a transaction's input is. Its methods receive the
+// description of the input that the session stored in the entry.
+type transactionInputs interface {
+	// reserveStored reserves the input of an entry that an earlier session stored, and reports whether any of it
+	// was still open. It is called with the lock held.
+	reserveStored(digest uint64, input []byte, rejected bool) bool
+	// finish acknowledges the input, or releases it if the transaction was rejected. Unless this session has
+	// reserved the input, it must leave it alone. It is called with the lock held, possibly more than once.
+	finish(digest uint64, input []byte, reserved, rejected bool)
+	// cleanUp is called without the lock when the results of finish are durable. The entries are deleted
+	// once it has succeeded.
+	cleanUp(ctx context.Context, finished []outbox.Stored) error
 }
 
-func (c *Coordinator) serveStoreRequest(context.Context, int, wire.Message) (wire.Message, error) {
-	return nil, errUnexpectedRequest
+// transactions holds the unfinished transactions of a session. It is guarded by ownedState.mu.
+type transactions struct {
+	// open holds the transactions whose inputs are reserved, by digest.
+	open map[uint64]*reservation
+	// unwritten lists those that the next write of the state will store.
+	unwritten []*reservation
+	// blocked counts the operations that are waiting for all transactions to finish, and admit no new ones.
+	blocked int
 }
 
-func (r *route) commit(context.Context, *quirev1.CommitRequest) (wire.Message, error) {
-	return nil, errUnexpectedRequest
+// reservation is a transaction whose outcome is open.
+type reservation struct {
+	key string
+	// draft is the entry and relay is the relay that admitted it. Both are nil once a write has taken the entry.
+	draft *draft
+	relay *relay
+	// done is closed when err is set.
+	done chan struct{}
+	err  error
 }
 
-func (h *ownedState) takeEntries() []admitted { return nil }
-
-func (h *ownedState) putState(key, value []byte, version string, _ []admitted) (string, error) {
-	return h.store.Put(h.c.ctx, key, value, version)
+func newReservation(key string) *reservation {
+	return &reservation{key: key, done: make(chan struct{})}
 }
 
-func (h *ownedState) abandonTransactions() {}
+func (r *reservation) end(err error) {
+	r.err = err
+	close(r.done)
+}
 
-func (h *ownedState) reserveEntries(context.Context) error { return nil }
+func (r *reservation) ended() bool {
+	select {
+	case <-r.done:
+		return true
+	default:
+		return false
+	}
+}
 
-func (h *ownedState) awaitNoEntries(context.Context) error { return nil }
+func (t *transactions) add(digest uint64, r *reservation) {
+	if t.open == nil {
+		t.open = map[uint64]*reservation{}
+	}
+	t.open[digest] = r
+}
 
+// awaitOutcome waits until a transaction's effects are applied or its condition has failed.
+func (c *Coordinator) awaitOutcome(ctx context.Context, r *reservation) error {
+	err := c.await(ctx, r.done, commitTimeout)
+	if r.ended() {
+		return r.err
+	}
+	if err != nil {
+		return errCommitInterrupted
+	}
+	return errCommitTimeout
+}
+
+// commit runs a transaction, and reports whether an earlier request had started it. Both callbacks run with the
+// lock held. lookUp reports whether the transaction has already finished, and with which error. reserve checks and
+// reserves the input.
+func (h *ownedState) commit(ctx context.Context, d *draft, lookUp func() (bool, error), reserve func() error) (repeated bool, err error) {
+	relay, err := h.c.relayOf(ctx, h.store)
+	if err != nil {
+		_ = h.confirmOwnership(ctx) // closes the session if it is outdated, so that the retry finds the current one
+		return false, err
+	}
+	h.mu.Lock()
+	r, repeated := h.tx.open[d.digest]
+	if !repeated {
+		if repeated, err = lookUp(); !repeated {
+			r, err = h.begin(relay, d, reserve)
+		}
+	}
+	var write func()
+	if r != nil && !repeated {
+		_, write = h.saveInline()
+	}
+	h.mu.Unlock()
+	if write != nil {
+		write()
+	}
+	if r != nil {
+		return repeated, h.c.awaitOutcome(ctx, r)
+	}
+	// A deposed coordinator does not know what has become of the input.
+	if lost := h.confirmOwnership(ctx); lost != nil {
+		return false, unavailable(lost)
+	}
+	return repeated, err
+}
+
+// begin admits a new transaction and reserves its input. The caller must hold h.mu, and must then save the state.
+func (h *ownedState) begin(relay *relay, d *draft, reserve func() error) (*reservation, error) {
+	switch {
+	case h.closedErr != nil:
+		return nil, h.closedErr
+	case h.tx.blocked > 0 || h.last:
+		return nil, status.New(status.Unavailable, "the group or queue is being reset, moved or deleted")
+	case d.invalid != nil:
+		return nil, d.invalid
+	}
+	if err := relay.admit(d); err != nil {
+		return nil, err
+	}
+	if err := reserve(); err != nil {
+		relay.remove(d.key)
+		return nil, err
+	}
+	r := newReservation(d.key)
+	r.draft, r.relay = d, relay
+	h.tx.add(d.digest, r)
+	h.tx.unwritten = append(h.tx.unwritten, r)
+	return r, nil
+}
+
+// admitted is an entry that a relay has admitted and that is about to be written.
+type admitted struct {
+	*draft
+	relay *relay
+}
+
+// maxEntryBytesPerWrite limits the entries of one write, unless there is only one. It leaves space for the state.
+const maxEntryBytesPerWrite = 4 << 20
+
+// takeEntries returns the entries to store with the state that has just been encoded. The caller must hold h.mu.
+func (h *ownedState) takeEntries() (entries []admitted) {
+	size := 0
+	for _, r := range h.tx.unwritten {
+		if size += leader.AtomicSize([]byte(r.key), r.draft.value); size > maxEntryBytesPerWrite && len(entries) > 0 {
+			_ = h.save() // for the remaining entries
+			break
+		}
+		entries = append(entries, admitted{r.draft, r.relay})
+		r.draft, r.relay = nil, nil
+	}
+	h.tx.unwritten = slices.Delete(h.tx.unwritten, 0, len(entries))
+	return entries
+}
+
+// putState is like statestore.Store.Put, but also stores entries on the same condition. The condition keeps a
+// deposed coordinator from committing. The state itself is needed too: a claim is not stored, so the next
+// coordinator might otherwise not find the input open, and could not reserve it.
+func (h *ownedState) putState(key, value []byte, version string, entries []admitted) (string, error) {
+	if len(entries) == 0 {
+		return h.store.Put(h.c.ctx, key, value, version)
+	}
+	version, err := h.c.writeEntries(h.store, leader.KeyWrite{Key: key, Value: value, IfVersion: version}, entries)
+	switch {
+	case err == nil:
+		return version, nil
+	case status.CodeOf(err) == status.ConditionFailed:
+		err = errNotCoordinator
+	case isAmbiguous(err):
+		return "", status.New(status.Unknown, "outcome of the state write is unknown: %w", err)
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, e := range entries {
+		h.endTransaction(e.digest, err)
+	}
+	return "", err
+}
+
+func isAmbiguous(err error) bool {
+	return err != nil && status.Lookup(status.CodeOf(err)).Outcome == status.MaybeApplied
+}
+
+// endTransaction responds to the requests that wait for a transaction. The caller must hold h.mu.
+func (h *ownedState) endTransaction(digest uint64, err error) {
+	if r := h.tx.open[digest]; r != nil {
+		delete(h.tx.open, digest)
+		r.end(err)
+	}
+}
+
+// abandonTransactions fails the requests of a session that has closed. Its stored entries are finished by the
+// next session. The caller must hold h.mu.
+func (h *ownedState) abandonTransactions() {
+	for _, r := range h.tx.unwritten {
+		r.relay.remove(r.key)
+		h.endTransaction(r.draft.digest, errNotCoordinator)
+	}
+	h.tx.unwritten = nil
+	for digest := range h.tx.open {
+		h.endTransaction(digest, errCommitInterrupted)
+	}
+}
+
+// reserveEntries reserves the inputs of the reader's stored entries. It must run after the session's first write,
+// which ensures that earlier sessions add no further entry.
+func (h *ownedState) reserveEntries(ctx context.Context) error {
+	entries, err := h.store.Entries(ctx, statestore.EntryPrefix(h.key))
+	if err != nil || len(entries) == 0 {
+		return err
+	}
+	h.c.wakeRelays()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, e := range entries {
+		if digest, input := splitInput(e.Entry); h.closedErr == nil && h.session.reserveStored(digest, input, e.Entry.Rejected) {
+			h.tx.add(digest, newReservation(e.Key))
+		}
+	}
+	return nil
+}
+
+// awaitNoEntries waits until the reader has no entry, either stored or in flight. The caller must prevent new
+// transactions, and must not hold h.mu.
+func (h *ownedState) awaitNoEntries(ctx context.Context) error {
+	for {
+		h.mu.Lock()
+		busy, err := len(h.tx.open) > 0, h.closedErr
+		h.mu.Unlock()
+		if err == nil && !busy {
+			if busy, err = h.store.HasEntries(ctx, statestore.EntryPrefix(h.key)); err == nil && !busy {
+				return nil
+			}
+		}
+		if err == nil {
+			err = h.c.await(ctx, nil, pollInterval)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// drainTransactionsTimeout is how long a reset or a deletion waits for unfinished transactions.
+const drainTransactionsTimeout = 5 * time.Second
+
+// withoutTransactions finishes the reader's transactions, and calls f while no new one can start.
 func (h *ownedState) withoutTransactions(ctx context.Context, f func(context.Context) error) error {
-	return f(ctx)
+	block := func(n int) {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.tx.blocked += n
+	}
+	block(1)
+	defer block(-1)
+	limited, cancel := context.WithTimeout(ctx, drainTransactionsTimeout)
+	defer cancel()
+	switch err := h.awaitNoEntries(limited); {
+	case err == nil:
+		return f(ctx)
+	case limited.Err() != nil && ctx.Err() == nil:
+		return status.New(status.Overloaded, "%q of topic %q has transactions that have not finished within %v: "+
+			"`quire why` names the topic that they wait for; repair or delete it, and try again", h.name, h.topic, drainTransactionsTimeout)
+	default:
+		return err
+	}
 }

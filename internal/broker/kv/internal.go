@@ -70,6 +70,24 @@ func (o *InternalCache) ChangeEach(writes []leader.KeyWrite, done func(int, KeyR
 	})
 }
 
+// ID returns the ID of the cache's topic.
+func (o *InternalCache) ID() ident.TopicID { return o.t.ID() }
+
+// ChangeInOrder executes operations, which may form atomic groups, and passes the outcome of each to done. Like
+// Change, it may run the commit on the calling goroutine.
+func (o *InternalCache) ChangeInOrder(ops []leader.KeyWrite, done func([]leader.KeyOutcome)) {
+	for i := range ops {
+		ops[i].Topic, ops[i].Uncached = o.t.Name(), true
+	}
+	b := &WriteBatch{Ops: ops, topic: o.t}
+	b.Done = func() { done(b.Outcomes) }
+	o.all.manager.BatchWrites(func() {
+		for _, q := range o.all.advance(b, nil) {
+			q.sendWrites()
+		}
+	})
+}
+
 // ChangeAll applies the changes unconditionally, with one batch per range.
 func (o *InternalCache) ChangeAll(changes []Change, done func(error)) {
 	b := batch.NewBuilder(batch.Options{})

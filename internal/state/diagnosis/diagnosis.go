@@ -33,6 +33,8 @@ const (
 	Delayed        = "delayed"
 	TooManyOpen    = "too_many_open"
 	StorageQuota   = "storage_quota"
+	// StuckTransactions means that committed transactions are waiting for a topic that they write to.
+	StuckTransactions = "transactions_stuck"
 )
 
 // Result is a diagnosis: the reason why a consumer receives no records, an explanation and a remedy. Its JSON

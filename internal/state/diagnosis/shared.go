@@ -3,6 +3,7 @@ package diagnosis
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
@@ -31,6 +32,8 @@ func groupResult(topic, group string, g *quirev1.DescribeGroupResponse) (r Resul
 		}
 	}
 	switch {
+	case g.Stuck != nil:
+		return stuckResult("members", g.Stuck)
 	case g.Paused:
 		r.Cause, r.What = Paused, fmt.Sprintf("the group is paused, with a lag of %d records", lag)
 		r.Do = "resume it with `quire group resume " + topic + " " + group + "`"
@@ -48,6 +51,17 @@ func groupResult(topic, group string, g *quirev1.DescribeGroupResponse) (r Resul
 		r.Do = "run `quire group describe " + topic + " " + group + "` to find the lagging member, and check it"
 	}
 	return r
+}
+
+// stuckResult explains stuck transactions. inputs names what they hold until they finish.
+func stuckResult(inputs string, s *quirev1.StuckTransactions) Result {
+	return Result{
+		Cause: StuckTransactions,
+		What: fmt.Sprintf("transactions have waited %v for topic %q, and their %s are held until they finish: %s",
+			(time.Duration(s.WaitedMs) * time.Millisecond).Round(time.Second), s.Topic, inputs, s.Error),
+		Do: "make that topic writable, see `quire cluster status`, and the transactions finish automatically; " +
+			"deleting it drops their writes to it",
+	}
 }
 
 // QueueState is the description of a queue.
@@ -74,6 +88,8 @@ func Queue(ctx context.Context, topic, queue string, src Source, describe func()
 func queueResult(args string, q QueueState) (r Result) {
 	ready := q.Depth - min(q.InFlight+q.Delayed, q.Depth)
 	switch {
+	case q.Stuck != nil:
+		return stuckResult("jobs", q.Stuck)
 	case q.Paused:
 		r.Cause, r.What = Paused, fmt.Sprintf("the queue is paused, with %d pending records", q.Depth)
 		r.Do = "resume it with `quire queue resume " + args + "`"

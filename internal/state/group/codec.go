@@ -103,6 +103,7 @@ func Load(b []byte, now time.Duration) (*State, error) {
 		if m.assigned = m.owned; version == version1 || in.Uvarint() != 0 {
 			m.assigned = readKeyRanges(&in, version)
 		}
+		m.tenure = loadedTenure(m)
 		s.members = append(s.members, m)
 	}
 	if version == version2 {

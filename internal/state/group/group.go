@@ -73,6 +73,7 @@ type Member struct {
 	// and leaving if it has asked to leave in the meantime. Only last is stored.
 	last              Transaction
 	reserved, leaving bool
+	tenure            tenure
 	// owned holds the sorted key ranges that the member may be reading, and "assigned" is the subset that it
 	// should keep. The member releases the rest when its heartbeat confirms that it has seen the latest
 	// assignment.
@@ -154,6 +155,7 @@ func (s *State) Heartbeat(now time.Duration, id, turn uint64) (m *Member, change
 		return nil, false, ErrFenced
 	}
 	m.lastSeen, s.now = now, now
+	m.tenure.confirm(min(turn, m.Generation))
 	if turn == m.Generation && !m.reserved && !slices.Equal(m.owned, m.assigned) {
 		m.owned = m.assigned
 		s.rebalance()
@@ -249,6 +251,7 @@ func (s *State) Release(m *Member, share cursors.Cursor) error {
 		has = append(has, b.Outside(gone)...)
 	}
 	m.owned = has
+	m.tenure.release(gone, m.Generation)
 	s.rebalance()
 	return nil
 }

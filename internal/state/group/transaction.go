@@ -25,12 +25,13 @@ type Transaction struct {
 	Number, Digest uint64
 }
 
+// LastTransaction returns the member's last committed transaction, or the zero value.
+func (m *Member) LastTransaction() Transaction { return m.last }
+
 // Errors of Reserve and CheckCommit, besides ErrFenced.
 var (
 	// ErrReserved means that an earlier transaction of the member is still in progress.
 	ErrReserved = errors.New("a transaction of the member is still in progress")
-	// ErrRepeated means that the transaction has already committed.
-	ErrRepeated = errors.New("the transaction has already committed")
 	// ErrSuperseded means that a transaction with this number has committed, which may have been another one.
 	ErrSuperseded = errors.New("the member has committed later transactions, and the result of this one is no longer known")
 	// ErrNoProgress rejects a first transaction that covers no record. It may be a late copy, from before the member
@@ -38,17 +39,18 @@ var (
 	ErrNoProgress = errors.New("the first transaction of a member must commit at least one record")
 )
 
-// Reserve checks that a member may commit the cursor with its next transaction, and reserves the member.
-func (s *State) Reserve(m *Member, tx Transaction, share cursors.Cursor) error {
+// Reserve checks that a member may commit the cursor with its next transaction, and reserves the member. turn is the
+// generation in which the member read the records. The caller must first check that tx is not a retry of LastTransaction.
+func (s *State) Reserve(m *Member, tx Transaction, turn uint64, share cursors.Cursor) error {
 	switch {
-	case tx == m.last && tx.Number > 0:
-		return ErrRepeated
 	case tx.Number < m.last.Number:
 		return ErrSuperseded
 	case m.reserved:
 		return ErrReserved
 	case tx.Number != m.last.Number+1:
 		return fmt.Errorf("%w: expected its transaction %d, got %d", ErrFenced, m.last.Number+1, tx.Number)
+	case !m.hasOwnedSince(turn, share.KeyRanges()):
+		return fmt.Errorf("%w: it has released keys of the transaction", ErrFenced)
 	case s.IsStale(m, share):
 		return fmt.Errorf("%w: it has already committed a later position", ErrFenced)
 	}

@@ -1,0 +1,190 @@
+package coordinator
+
+import (
+	"context"
+	"crypto/rand"
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/state/outbox"
+	"github.com/quirelog/quire/status"
+)
+
+// relay drives the outbox.Relay of one state store: it stores entries, delivers their effects and passes finished
+// entries to their readers.
+//
+// A range skips every effect whose ID precedes one that it has applied, so a relay must never pass an entry that it
+// has not seen (T5). It starts by rewriting the store's fence key and then reads all entries. Every write of an entry
+// is conditional on that key's version, so from then on no earlier relay can add one. A relay that does not learn
+// the outcome of one of its own writes stops, and is replaced in the same way.
+type relay struct {
+	c     *Coordinator
+	store *statestore.Store
+	began time.Time
+	// ctx is canceled when the relay stops.
+	ctx    context.Context
+	cancel context.CancelFunc
+	// started is closed once startErr and fence, the version of the fence key, are set.
+	started  chan struct{}
+	startErr error
+	fence    string
+
+	// mu guards the remaining fields. It may be taken while a session's lock is held.
+	mu      sync.Mutex
+	core    *outbox.Relay
+	stopped bool
+	// timer calls the core again when it has a delivery to retry.
+	timer *time.Timer
+	// queued holds the writes that wait for the one in flight, if writing is set.
+	queued  []*entryWrite
+	writing bool
+	// messages holds the transactions that have a message ID, by the key of their mark.
+	messages map[string]messageTx
+	// collecting holds each session's finished entries during cleanUpDelay.
+	collecting map[*ownedState][]outbox.Stored
+	// admitted counts the transactions that the relay has admitted. It admits none before pausedUntil.
+	admitted    uint64
+	pausedUntil time.Time
+	// dropped is the core's count of dropped effects when the metrics were last updated.
+	dropped uint64
+}
+
+func newRelay(c *Coordinator, store *statestore.Store) *relay {
+	r := &relay{
+		c: c, store: store, began: time.Now(), started: make(chan struct{}), core: outbox.NewRelay(store.ID()),
+		messages: map[string]messageTx{}, collecting: map[*ownedState][]outbox.Stored{},
+	}
+	r.ctx, r.cancel = context.WithCancel(c.ctx)
+	return r
+}
+
+func (r *relay) now() time.Duration { return time.Since(r.began) + 1 }
+
+// start fences all earlier relays of the store, and takes over their entries.
+func (r *relay) start() {
+	defer close(r.started)
+	entries, err := r.takeOver()
+	if err != nil {
+		r.startErr = unavailable(err)
+		r.stop()
+		return
+	}
+	r.update(func() {
+		for _, e := range entries {
+			r.core.Add(e, r.now())
+			if e.Entry.Reader[0] != statestore.MessageKind {
+				continue
+			}
+			// Of several entries with one ID, all but the last have been rejected.
+			id, digest, _ := messageInput(e.Entry)
+			r.messages[string(id)] = messageTx{newReservation(e.Key), digest}
+		}
+	})
+}
+
+func (r *relay) takeOver() ([]outbox.Stored, error) {
+	ctx, cancel := context.WithTimeout(r.ctx, coordinatorTimeout)
+	defer cancel()
+	key := []byte(statestore.FenceKey)
+	old, err := r.store.Get(ctx, key)
+	if err != nil {
+		return nil, err
+	}
+	if r.store.LeaderEpoch(key) == 0 {
+		return nil, errNotCoordinator // do not disturb the leader's relay
+	}
+	if r.fence, err = r.store.Put(ctx, key, []byte(rand.Text()), old.Version); err != nil {
+		return nil, err
+	}
+	return r.store.Entries(r.ctx, []byte{statestore.EntryKind})
+}
+
+// unavailable converts the error of a step that precedes a transaction's write, so that a request does not report an
+// unknown outcome and is retried instead.
+func unavailable(err error) error {
+	if isAmbiguous(err) {
+		return status.New(status.Unavailable, "the state store is unavailable: %s", err.Error())
+	}
+	return err
+}
+
+// stop ends the relay. Its entries stay in the store for the next one.
+func (r *relay) stop() {
+	r.c.forgetRelay(r)
+	r.cancel()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.stopped = true
+	if r.timer != nil {
+		r.timer.Stop()
+	}
+	for _, m := range r.messages {
+		if !m.ended() {
+			m.end(errCommitInterrupted)
+		}
+	}
+}
+
+var errPaused = status.New(status.Overloaded, "transactions are paused for a backup: try again")
+
+// admit reserves space for a new entry, or returns the reason why it must wait. Call remove if it is not stored.
+func (r *relay) admit(d *draft) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if time.Now().Before(r.pausedUntil) {
+		return errPaused
+	}
+	err := r.core.Admit(d.key, &d.entry, r.now())
+	if err == nil {
+		r.admitted++
+	}
+	return err
+}
+
+// remove releases the space of an admitted entry that was not stored.
+func (r *relay) remove(key string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.core.Remove(key)
+}
+
+// update calls f with the lock held, and then starts the work that the core asks for. It does not block.
+func (r *relay) update(f func()) {
+	r.mu.Lock()
+	if r.stopped || r.ctx.Err() != nil {
+		r.mu.Unlock()
+		return
+	}
+	f()
+	work := r.core.Next(r.now())
+	switch {
+	case work.Wake == 0:
+	case r.timer == nil:
+		r.timer = time.AfterFunc(work.Wake-r.now(), func() { r.update(func() {}) })
+	default:
+		r.timer.Reset(work.Wake - r.now())
+	}
+	r.mu.Unlock()
+	if len(work.Deliveries) > 0 {
+		r.c.tasks.Go(func() { r.deliver(work.Deliveries) })
+	}
+	for _, v := range work.Verdicts {
+		r.c.tasks.Go(func() { r.storeVerdict(v) })
+	}
+	r.c.countFinished(work.Finished)
+	for _, finished := range byReader(work.Finished) {
+		r.c.tasks.Go(func() { r.settle(finished) })
+	}
+}
+
+// deliver starts deliveries together, so that they share a group commit. It may run that commit.
+func (r *relay) deliver(deliveries []*outbox.Delivery) {
+	r.c.b.BatchWrites(func() {
+		for _, d := range deliveries {
+			r.c.b.Deliver(d, func(receipt outbox.Receipt, err error) {
+				r.update(func() { r.core.Delivered(d, receipt, err, r.now()) })
+			})
+		}
+	})
+}

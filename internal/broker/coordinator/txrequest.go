@@ -1,0 +1,140 @@
+package coordinator
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/binary"
+	"math"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/state/outbox"
+	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
+)
+
+// draft is a transaction that has not been stored yet.
+type draft struct {
+	// digest is a hash of the effects and the input, by which a retry is recognized (T13).
+	digest uint64
+	// invalid is the reason why the effects cannot be applied, or nil. It is reported only if the request is not a
+	// retry, because a target may have been deleted or altered since the first attempt.
+	invalid error
+	entry   outbox.Entry
+	// key and value are the entry's stored form; see seal.
+	key   string
+	value []byte
+}
+
+// newDraft converts a request's effects and binds them to their topics. identity is what distinguishes the input
+// from all others.
+func (c *Coordinator) newDraft(m *quirev1.CommitRequest, identity []byte) (*draft, error) {
+	d := &draft{entry: outbox.Entry{Input: identity, Effects: make([]outbox.Effect, len(m.Effects))}}
+	for i, e := range m.Effects {
+		if int(e.GetTarget()) >= len(m.Targets) {
+			return nil, status.New(status.InvalidArgument, "effect %d refers to target %d of %d", i+1, e.GetTarget()+1, len(m.Targets))
+		}
+		d.entry.Effects[i] = effectOf(e, m.Targets[e.Target].GetTopic())
+		if err := checkTimes(e); err != nil {
+			return nil, outbox.EffectError(i, &d.entry.Effects[i], err)
+		}
+	}
+	if err := outbox.Check(d.entry.Effects); err != nil {
+		return nil, err
+	}
+	d.digest = xxh3.Hash(d.entry.Encode())
+	if d.invalid = c.b.BindEffects(d.entry.Effects); d.invalid != nil {
+		return d, nil
+	}
+	for i, e := range m.Effects {
+		// Effects on a deleted topic are dropped, so an outdated catalog must not bind them to one.
+		if seen, bound := m.Targets[e.Target].Id, &d.entry.Effects[i].Topic; len(seen) > 0 && !bytes.Equal(seen, bound.ID[:]) {
+			d.invalid = status.New(status.Unavailable, "topic %q was deleted and created again while the request was in progress", bound.Name)
+		}
+	}
+	return d, nil
+}
+
+func effectOf(e *quirev1.Effect, topic string) outbox.Effect {
+	out := outbox.Effect{
+		Kind: effectKinds[e.Kind], Topic: outbox.Target{Name: topic}, Key: e.Key, Value: e.Value, Delta: e.Delta,
+		TTL: time.Duration(min(e.TtlUs, math.MaxInt64/1000-1)) * time.Microsecond, KeepTTL: e.KeepTtl,
+		IfAbsent: e.IfAbsent, IfVersion: e.IfVersion, Tombstone: e.Deleted,
+		Time: ident.Timestamp(e.GetTimeUs()), NotBefore: ident.Timestamp(e.GetNotBeforeUs()), Expires: ident.Timestamp(e.GetExpiresUs()),
+	}
+	for _, h := range e.Headers {
+		out.Headers = append(out.Headers, record.Header{Key: h.GetKey(), Value: h.GetValue()})
+	}
+	return out
+}
+
+// checkTimes returns an error if a time of an appended record cannot be stored.
+func checkTimes(e *quirev1.Effect) error {
+	for _, us := range []*int64{e.TimeUs, e.NotBeforeUs, e.ExpiresUs} {
+		if us == nil {
+			continue
+		}
+		if at := time.UnixMicro(*us).UTC(); at.Year() < 0 || at.Year() > 9999 {
+			return status.New(status.InvalidArgument, "a time must be between the years 0 and 9999, got %v", at)
+		}
+	}
+	if e.TimeUs != nil && *e.TimeUs == 0 || e.ExpiresUs != nil && *e.ExpiresUs == 0 {
+		return status.New(status.InvalidArgument, "in a transaction, a record's time and expiry must not be exactly 1970-01-01T00:00:00Z")
+	}
+	return nil
+}
+
+var effectKinds = map[quirev1.Effect_Kind]outbox.Kind{
+	quirev1.Effect_KIND_APPEND: outbox.Append, quirev1.Effect_KIND_PUT: outbox.Put,
+	quirev1.Effect_KIND_DELETE: outbox.Delete, quirev1.Effect_KIND_ADD: outbox.Add,
+}
+
+// seal completes the entry and encodes it. The entry's input is the digest followed by the given bytes; see
+// splitInput. Its key is random, so that a late deletion of one entry cannot remove another.
+func (d *draft) seal(reader, input []byte) error {
+	if d.invalid != nil {
+		return nil // the entry is never stored
+	}
+	if len(input) > outbox.MaxInputBytes/2 {
+		return status.New(status.BatchTooLarge, "the cursor of a transaction must have at most %d bytes, got %d", outbox.MaxInputBytes/2, len(input))
+	}
+	var unique [12]byte
+	_, _ = rand.Read(unique[:]) // never fails
+	d.entry.Reader, d.entry.Input = string(reader), append(binary.LittleEndian.AppendUint64(nil, d.digest), input...)
+	d.key, d.value = string(append(statestore.EntryPrefix(reader), unique[:]...)), d.entry.Encode()
+	// The relay keeps the entry after the request has returned, so it must not refer to the request's memory.
+	owned, err := outbox.DecodeEntry(d.value)
+	if err == nil {
+		d.entry = *owned
+	}
+	return err
+}
+
+// splitInput returns the digest of a stored transaction, and the description of its input.
+func splitInput(e *outbox.Entry) (digest uint64, input []byte) {
+	if len(e.Input) < 8 {
+		return 0, nil
+	}
+	return binary.LittleEndian.Uint64(e.Input), e.Input[8:]
+}
+
+// checkInput returns an error unless a transaction has exactly one kind of input.
+func checkInput(m *quirev1.CommitRequest) error {
+	inputs := 0
+	for _, has := range []bool{m.Queue != "" || len(m.Receipts) > 0, m.Member != nil, len(m.MessageId) > 0} {
+		if has {
+			inputs++
+		}
+	}
+	if len(m.Receipts) > 0 && m.Queue == "" {
+		return status.New(status.InvalidArgument, "a transaction with receipts must name their queue")
+	}
+	if inputs != 1 {
+		return status.New(status.InvalidArgument, "a transaction must have exactly one of receipts, a group member and a message ID")
+	}
+	return nil
+}

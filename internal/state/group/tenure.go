@@ -1,0 +1,44 @@
+package group
+
+import (
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/keyspace"
+)
+
+// tenure tells whether a member has owned keys without interruption. It is not stored.
+//
+// A plain commit is harmless for keys whose position it does not move, whoever owns them. A transaction is not: if
+// it arrives after its member has released the keys, another member may have committed the same records with effects
+// of its own, and may even have returned the keys since.
+type tenure struct {
+	// confirmed is the latest generation that the member has applied. It may have released any key of earlier ones.
+	confirmed uint64
+	// released holds the key ranges that it has given up without applying the generation releasedIn.
+	released   []keyspace.KeyRange
+	releasedIn uint64
+}
+
+// loadedTenure returns what follows from a member's stored state. Losing a key and regaining it takes two
+// generations, so the member has never lost the keys of the previous generation that it owns now.
+func loadedTenure(m *Member) tenure {
+	return tenure{max(m.Generation, 1) - 1, keyspace.Full().Outside(m.owned), m.Generation}
+}
+
+func (t *tenure) confirm(generation uint64) {
+	if t.confirmed = max(t.confirmed, generation); t.confirmed >= t.releasedIn {
+		t.released = nil
+	}
+}
+
+func (t *tenure) release(keyRanges []keyspace.KeyRange, generation uint64) {
+	t.released, t.releasedIn = mergeKeyRanges(append(t.released, keyRanges...)), generation
+}
+
+// hasOwnedSince reports whether m has owned the key ranges ever since it applied the given generation.
+func (m *Member) hasOwnedSince(generation uint64, keyRanges []keyspace.KeyRange) bool {
+	t := &m.tenure
+	return generation >= t.confirmed && !slices.ContainsFunc(keyRanges, func(r keyspace.KeyRange) bool {
+		return len(r.Outside(m.owned)) > 0 || generation < t.releasedIn && len(r.Within(t.released)) > 0
+	})
+}
