@@ -1,6 +1,7 @@
 package topics
 
 import (
+	"context"
 	"slices"
 
 	"github.com/quirelog/quire/internal/broker/membership"
@@ -16,7 +17,7 @@ import (
 
 // BindEffects validates the effects of a transaction and sets their topic IDs. It checks everything that could make
 // a range reject them, because nothing can be rejected once the transaction is committed (T2). It does not check
-// permissions or quotas. It may block to sync the catalog.
+// permissions or quotas. It may block to sync or change the catalog.
 func (b *Manager) BindEffects(effects []outbox.Effect) error {
 	if err := b.RequireFeatureLevel(outbox.Level, "a transaction"); err != nil {
 		return err
@@ -42,10 +43,30 @@ func (b *Manager) BindEffects(effects []outbox.Effect) error {
 		}
 		e.Topic = outbox.Target{Name: info.Name.Short(), ID: info.ID}
 	}
-	if len(bound) > 1 {
-		return outbox.Check(effects) // two spellings of a name may have hidden a write to the key of the condition
+	if len(bound) > 1 && slices.ContainsFunc(effects, func(e outbox.Effect) bool { return e.Conditional() }) {
+		// Two spellings of a name may have hidden an earlier write to the key of the condition.
+		if err := outbox.Check(effects); err != nil {
+			return err
+		}
 	}
-	return nil
+	return b.pinTransactionLevel()
+}
+
+// pinTransactionLevel locks older nodes out of the cluster before its first transaction (T15). They would ignore
+// unfinished entries, and leave the applied effects out of their snapshots.
+func (b *Manager) pinTransactionLevel() error {
+	pinned := 0
+	if b.control.View(func(c *catalog.Catalog) { pinned = c.Root().PinnedLevel() }); pinned >= outbox.Level {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(b.ctx, leader.AppendTimeout)
+	defer cancel()
+	_, err := b.Propose(ctx, catalog.PinLevel{Level: outbox.Level})
+	if err != nil && status.Lookup(status.CodeOf(err)).Outcome != status.NotApplied {
+		// Whatever became of the command, the transaction has had no effect.
+		return status.New(status.Unavailable, "cannot enable transactions in the catalog: %s", err.Error())
+	}
+	return err
 }
 
 // Deliver applies the effects of committed transactions to their topic, without waiting for the result. done is
