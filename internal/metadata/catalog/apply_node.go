@@ -24,6 +24,9 @@ func (c PutNode) apply(s *State) (Result, error) {
 	if err := c.check(); err != nil {
 		return Result{}, err
 	}
+	if err := s.checkPinnedLevel(&c.Node); err != nil {
+		return Result{}, err
+	}
 	known, found := s.Node(c.Node.Store)
 	if !found {
 		known = &Node{Joined: c.Node.Joined}
