@@ -4,6 +4,7 @@ import { hasCode } from './errors.js';
 import { type ExpiryOptions, expiryQuery, type GetOptions, KeyRequests, type WriteOptions } from './keys.js';
 import { type Line, optionalDate, parseLine, required } from './ndjson.js';
 import type { CallOptions, Reply } from './request.js';
+import type { Transaction } from './transaction.js';
 import type { Change, WatchOptions } from './watch.js';
 import type { Condition } from './write.js';
 
@@ -28,13 +29,23 @@ export interface PutOptions extends WriteOptions, ExpiryOptions, Condition {}
 /** A cache holds the newest value of each key. A write resolves when a majority of replicas has it on disk. */
 export class Cache {
 	readonly #keys: KeyRequests;
+	readonly #topic: string;
 
 	constructor(connection: Connection, topic: string) {
+		this.#topic = topic;
 		this.#keys = new KeyRequests(connection, topic);
 	}
 
-	/** Returns a key's value, or undefined if it has none. With `version`, it returns that value if it is still stored. */
-	async get(key: Bytes, options: GetOptions & { version?: string } = {}): Promise<CacheItem | undefined> {
+	/**
+	 * Returns a key's value, or undefined if it has none. With `version`, it returns that value if it is still stored. With
+	 * `tx`, it observes that transaction's own writes, whose version is empty.
+	 */
+	async get(key: Bytes, options: GetOptions & { version?: string; tx?: Transaction } = {}): Promise<CacheItem | undefined> {
+		const own = options.version === undefined ? options.tx?.ownWrite(this.#topic, key) : undefined;
+		if (own !== undefined) {
+			const { value } = own;
+			return value === undefined ? undefined : { key, value: toArray(value).slice(), text: toText(value), version: '', expires: undefined };
+		}
 		try {
 			return decodeItem(await this.#keys.get(key, options, options.version));
 		} catch (error) {

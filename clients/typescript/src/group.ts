@@ -1,10 +1,27 @@
 import type { Connection } from './connection.js';
 import { hasCode } from './errors.js';
 import { Member } from './member.js';
+import type { Line } from './ndjson.js';
 import { type Gap, QuireRecord, reportGap } from './records.js';
 import type { CallOptions } from './request.js';
 import { anchorStart } from './start.js';
 import { milliseconds } from './time.js';
+import { Transaction } from './transaction.js';
+
+/** A record that a group delivered. */
+export class GroupRecord extends QuireRecord {
+	readonly #tx: Transaction;
+
+	constructor(line: Line, tx: Transaction) {
+		super(line);
+		this.#tx = tx;
+	}
+
+	/** Collects effects that are committed with the record's batch, all or nothing. The batch's records share it. */
+	get tx(): Transaction {
+		return this.#tx;
+	}
+}
 
 /** How a member takes part in a group. */
 export interface GroupOptions {
@@ -44,7 +61,7 @@ export interface GroupInfo extends Lag {
  * A consumer group. Each `for await (const record of group)` loop is one member. A batch is committed when the loop asks
  * for the record after it. When the loop ends, the member leaves and its unfinished batch goes to the other members.
  */
-export class Group implements AsyncIterable<QuireRecord> {
+export class Group implements AsyncIterable<GroupRecord> {
 	readonly #connection: Connection;
 	readonly #path: string;
 	readonly #options: GroupOptions;
@@ -55,7 +72,7 @@ export class Group implements AsyncIterable<QuireRecord> {
 		this.#options = options;
 	}
 
-	async *[Symbol.asyncIterator](): AsyncGenerator<QuireRecord> {
+	async *[Symbol.asyncIterator](): AsyncGenerator<GroupRecord> {
 		const { member: name, from, max = 100, session = '30s', signal } = this.#options;
 		const start = from === undefined ? () => undefined : anchorStart(from);
 		const config = { name, start, max, session: milliseconds('session', session), signal };
@@ -80,7 +97,7 @@ export class Group implements AsyncIterable<QuireRecord> {
 	}
 
 	/** Yields records until the member is fenced or the loop ends, and then leaves the group. */
-	async *#consume(member: Member): AsyncGenerator<QuireRecord> {
+	async *#consume(member: Member): AsyncGenerator<GroupRecord> {
 		const { signal, onGap, onFenced } = this.#options;
 		let uncommitted: QuireRecord[] = [];
 		let batchFinished = true;
@@ -89,6 +106,7 @@ export class Group implements AsyncIterable<QuireRecord> {
 			for (;;) {
 				const lines = await member.next();
 				[uncommitted, batchFinished, stopHeartbeats] = [[], false, member.startHeartbeats()];
+				const tx = new Transaction(this.#connection.tracing);
 				for (const line of lines) {
 					signal?.throwIfAborted();
 					if (member.fenced) {
@@ -96,10 +114,18 @@ export class Group implements AsyncIterable<QuireRecord> {
 					} else if (line.type === 'gap') {
 						reportGap(line, onGap);
 					} else if (line.type === 'record') {
-						const record = new QuireRecord(line);
+						const record = new GroupRecord(line, tx);
 						uncommitted.push(record);
 						yield record;
 					}
+				}
+				tx.end();
+				if (tx.size > 0) {
+					await member.commit(tx);
+					if (member.fenced) {
+						return;
+					}
+					uncommitted = [];
 				}
 				batchFinished = true;
 				stopHeartbeats();

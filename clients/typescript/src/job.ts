@@ -2,6 +2,7 @@ import { Lease } from './lease.js';
 import type { Line } from './ndjson.js';
 import type { Queue } from './queue.js';
 import { QuireRecord } from './records.js';
+import { Transaction } from './transaction.js';
 
 /** Without a delay, a loop would claim the same job again at once and never reach the jobs behind it. */
 const loopNackDelay = '1s';
@@ -13,10 +14,13 @@ export class Job extends QuireRecord {
 	/** How many times the record has been delivered, including this time. */
 	readonly attempt: number;
 	readonly #lease: Lease;
+	readonly #queue: Queue;
+	#tx: Transaction | undefined;
 
 	constructor(queue: Queue, line: Line, lease = new Lease((verdicts) => queue.settle(verdicts), line.receipt ?? '')) {
 		super(line);
 		this.#lease = lease;
+		this.#queue = queue;
 		this.receipt = lease.receipt;
 		this.attempt = line.attempt ?? 1;
 	}
@@ -31,9 +35,22 @@ export class Job extends QuireRecord {
 		return this.#lease.lost;
 	}
 
-	/** Marks the job as done. */
+	/** Collects effects that are committed with the acknowledgement, all or nothing. A nack or reject discards them. */
+	get tx(): Transaction {
+		this.#tx ??= new Transaction(this.#queue.tracing);
+		if (this.settled) {
+			this.#tx.end();
+		}
+		return this.#tx;
+	}
+
+	/** Marks the job as done, and commits the effects in `tx`. If their condition fails, the job is delivered again. */
 	async ack(): Promise<void> {
-		await this.#lease.settle({ ack: [this.receipt] });
+		const tx = this.#tx;
+		tx?.end();
+		await (tx === undefined || tx.size === 0
+			? this.#lease.settle({ ack: [this.receipt] })
+			: this.#lease.settleWith(() => this.#queue.commit(tx, [this.receipt])));
 	}
 
 	/**

@@ -51,9 +51,14 @@ export class Lease {
 
 	/** Sends the final verdict. Extensions continue until the broker has responded, because that may take retries. */
 	async settle(verdicts: Verdicts): Promise<void> {
+		await this.settleWith(() => this.#send(verdicts, {}));
+	}
+
+	/** Like settle, for a verdict that has a request of its own. */
+	async settleWith(send: () => Promise<void>): Promise<void> {
 		this.settled = true;
 		try {
-			await this.#send(verdicts, {});
+			await send();
 		} finally {
 			this.stopExtending();
 		}

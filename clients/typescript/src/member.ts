@@ -1,8 +1,9 @@
 import type { Connection } from './connection.js';
-import { hasCode } from './errors.js';
-import { type Line, parseRecordPage } from './ndjson.js';
+import { hasCode, QuireError } from './errors.js';
+import { type Line, parseRecordPage, required } from './ndjson.js';
 import { pollWait, type Request } from './request.js';
 import { repeat } from './time.js';
+import { sendCommit, type Transaction } from './transaction.js';
 import { randomId } from './write.js';
 
 /** The settings of a membership. */
@@ -44,6 +45,22 @@ export class Member {
 		this.#committedToken = this.#token;
 		this.#token = page.cursor;
 		return page.lines;
+	}
+
+	/**
+	 * Commits the current batch with a transaction's effects. If the batch can succeed when it is delivered again, a failure
+	 * only sets `fenced`. After any failure, the caller must leave without committing.
+	 */
+	async commit(tx: Transaction): Promise<void> {
+		try {
+			const { cursor } = await sendCommit(this.#connection, { path: `${this.#path}/commit` }, { done: this.#token, effects: tx });
+			this.#token = required(cursor);
+		} catch (error) {
+			if (!(error instanceof QuireError && (error.again || error.unknown)) && !hasCode(error, 'member_fenced', 'condition_failed')) {
+				throw error;
+			}
+			this.fenced = true;
+		}
 	}
 
 	/** Keeps the session alive until the returned function is called. */

@@ -20,6 +20,11 @@ export interface NewRecord {
 
 /** Encodes a record as one line of an upload, including the line break. */
 export function encodeLine(record: NewRecord): string {
+	return `${JSON.stringify(recordFields(record))}\n`;
+}
+
+/** Returns the JSON fields of a record. */
+export function recordFields(record: NewRecord): object {
 	const { key = null, time, delay, messageId } = record;
 	const headers = headerEntries(record);
 	if (messageId !== undefined) {
@@ -27,14 +32,13 @@ export function encodeLine(record: NewRecord): string {
 		headers.push([messageIdHeader, messageId]); // Replaces an earlier entry with this name.
 	}
 	const notBefore = typeof delay === 'string' ? new Date(Date.now() + milliseconds('delay', delay)) : delay;
-	const line = JSON.stringify({
+	return {
 		key: key === null ? undefined : toWire(requireBytes('a key', key)),
 		value: toWire(encodeValue(record.value)),
 		headers: headers.length === 0 ? undefined : Object.fromEntries(headers.map(([name, value]) => [name, toWire(value)])),
 		time: time?.toISOString(),
 		not_before: notBefore?.toISOString(),
-	});
-	return `${line}\n`;
+	};
 }
 
 /** Encodes a record for the route that appends a single value, which takes everything but the value in the query. */

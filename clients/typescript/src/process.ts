@@ -1,6 +1,7 @@
 import { onAbort } from './abort.js';
-import { invalidArgument, RejectError } from './errors.js';
+import { hasCode, invalidArgument, QuireError, RejectError } from './errors.js';
 import type { Job } from './job.js';
+import { isSetupError } from './transaction.js';
 
 /** Works on one job. Returning acknowledges the job, throwing retries it, and throwing a RejectError dead-letters it. */
 export type JobHandler = (job: Job) => unknown;
@@ -74,11 +75,36 @@ async function runJob(job: Job, handler: JobHandler, onError: (error: unknown, j
 	} catch (error) {
 		errors.push(error);
 	}
+	let fatal: unknown;
 	if (!job.settled) {
-		await (errors.length === 0 ? job.ack() : settleFailed(job, errors[0])).catch((error: unknown) => errors.push(error));
+		await (errors.length === 0 ? ackOrNack(job) : settleFailed(job, errors[0])).catch((error: unknown) => {
+			fatal = errors.length === 0 && job.tx.size > 0 && isSetupError(error) ? error : undefined;
+			errors.push(error);
+		});
+	}
+	if (fatal instanceof Error) {
+		throw fatal;
 	}
 	for (const error of errors) {
 		onError(error, job);
+	}
+}
+
+/**
+ * Acknowledges a job. A failed condition is not an error, because the queue delivers the job again. If the broker rejects
+ * the job's transaction, the job is nacked with the error as its reason, and the error is thrown.
+ */
+export async function ackOrNack(job: Job): Promise<void> {
+	try {
+		await job.ack();
+	} catch (error) {
+		if (hasCode(error, 'condition_failed')) {
+			return;
+		}
+		if (job.tx.size > 0 && error instanceof QuireError && !error.again && error.code !== 'stale_receipt') {
+			await settleFailed(job, error).catch(() => undefined); // Otherwise the lease expires.
+		}
+		throw error;
 	}
 }
 

@@ -6,10 +6,12 @@ import { defaultLease, Lease, type Settle, type Verdicts } from './lease.js';
 import { listAll } from './listing.js';
 import { parseLines } from './ndjson.js';
 import { withQuery } from './paths.js';
-import { type JobHandler, processJobs, type ProcessOptions, warnJobFailed } from './process.js';
+import { ackOrNack, type JobHandler, processJobs, type ProcessOptions, warnJobFailed } from './process.js';
 import { type CallOptions, pollWait } from './request.js';
 import { encodeSettings, type TopicSettings } from './settings.js';
 import { milliseconds } from './time.js';
+import type { Tracing } from './tracing.js';
+import { sendCommit, type Transaction } from './transaction.js';
 
 const firstAbandonDelay = 100;
 const maxAbandonDelay = 60_000;
@@ -63,9 +65,23 @@ export class Queue implements AsyncIterable<Job> {
 	}
 
 	/**
+	 * Acknowledges jobs of one claim and applies a transaction's effects, all or nothing. It throws `stale_receipt` if any
+	 * lease has ended, and `condition_failed` if the condition does not hold, in which case the jobs are delivered again.
+	 */
+	async commit(tx: Transaction, receipts: string[], { signal }: CallOptions = {}): Promise<void> {
+		await sendCommit(this.#connection, { path: `${this.#path}/commit`, signal }, { ack: receipts, effects: tx });
+	}
+
+	/** @internal The tracing for the transactions of the queue's jobs. */
+	get tracing(): Tracing | undefined {
+		return this.#connection.tracing;
+	}
+
+	/**
 	 * Runs a handler on each job until the signal aborts, and extends the leases while handlers run. A job whose handler
 	 * throws is retried after a delay that doubles from one second to one minute. The promise rejects only if jobs can no
-	 * longer be claimed, for example because the topic was deleted.
+	 * longer be claimed, for example because the topic was deleted, or if `job.tx` names a topic that is missing,
+	 * forbidden or of the wrong type.
 	 */
 	async process(handler: JobHandler, options: ProcessOptions = {}): Promise<void> {
 		const signal = options.signal ?? this.#options.signal;
@@ -163,7 +179,7 @@ async function settleAfterLoopBody(job: Job, finished: boolean): Promise<void> {
 		return;
 	}
 	try {
-		await (finished ? job.ack() : job.nack({ delay: `${abandonDelay(job.attempt)}ms` }));
+		await (finished ? ackOrNack(job) : job.nack({ delay: `${abandonDelay(job.attempt)}ms` }));
 	} catch (error) {
 		const transient = (error instanceof QuireError && error.again) || hasCode(error, 'stale_receipt');
 		if (finished && !transient) {

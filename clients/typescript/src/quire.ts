@@ -8,6 +8,8 @@ import { topicPath, withQuery } from './paths.js';
 import type { CallOptions } from './request.js';
 import { encodeSettings, type TopicSettings } from './settings.js';
 import { Topic } from './topic.js';
+import { sendCommit, Transaction } from './transaction.js';
+import { writeHeaders } from './write.js';
 
 /** A topic's name and type. */
 export interface TopicInfo {
@@ -48,6 +50,21 @@ export class Quire {
 	/** Returns a handle for an existing counter. */
 	counter(name: string): Counter {
 		return new Counter(this.#connection, name);
+	}
+
+	/** Returns an empty transaction, for `commit` or `Queue.commit`. */
+	transaction(): Transaction {
+		return new Transaction(this.#connection.tracing);
+	}
+
+	/**
+	 * Applies the effects of a transaction that has no input, all or nothing. If a transaction with the same `messageId` and
+	 * the same first topic has committed within that topic's `duplicate-window`, nothing changes and `repeated` is true.
+	 * The default ID is random, which covers the client's own retries.
+	 */
+	async commit(tx: Transaction, { messageId, signal }: CallOptions & { messageId?: string } = {}): Promise<{ repeated: boolean }> {
+		const headers = writeHeaders({}, messageId);
+		return tx.size === 0 ? { repeated: false } : sendCommit(this.#connection, { path: '/v1/commit', headers, signal }, { effects: tx });
 	}
 
 	/** Creates a topic. Returns false if it already exists with this type and these settings, even from a retry of this call. */

@@ -1,7 +1,7 @@
 // Implements the driver commands of ../../../scenarios/README.md. This module runs unchanged in Node and in a page.
 import { Quire, QuireError } from '../../dist/index.js';
 import { openLoop } from './loops.js';
-import { decodeBytes, encodeItem, encodeSum, toNewRecord, toOptions } from './values.js';
+import { addEffects, decodeBytes, encodeItem, encodeSum, toNewRecord, toOptions } from './values.js';
 
 const sessions = new Map();
 
@@ -26,8 +26,8 @@ const commands = {
 			for (const value of values) await quire.topic(to).append({ key, value, headers });
 		}
 	},
-	async get({ quire }, { topic, key }) {
-		const item = await quire.cache(topic).get(decodeBytes(key));
+	async get({ quire, loops }, { topic, key, loop, in_tx: inTx }) {
+		const item = await quire.cache(topic).get(decodeBytes(key), inTx ? { tx: loops.get(loop).tx() } : {});
 		return item && encodeItem(item);
 	},
 	put: ({ quire }, args) => quire.cache(args.topic).put(decodeBytes(args.key), decodeBytes(args.value), toOptions(args)),
@@ -38,6 +38,14 @@ const commands = {
 	get_sum: async ({ quire }, { topic, key }) => String(await quire.counter(topic).get(decodeBytes(key))),
 	delete_sum: ({ quire }, { topic, key }) => quire.counter(topic).delete(decodeBytes(key)),
 	scan_sums: ({ quire }, { topic, prefix = '' }) => collect(quire.counter(topic).scan(decodeBytes(prefix)), encodeSum),
+	commit: ({ quire }, args) => quire.commit(addEffects(quire.transaction(), args.effects), toOptions(args)),
+	async claim_and_commit({ quire }, { topic, max, effects }) {
+		const queue = quire.topic(topic).queue('q');
+		const receipts = (await queue.claim(max)).map((job) => job.receipt);
+		await queue.commit(addEffects(quire.transaction(), effects), receipts);
+		return receipts.length;
+	},
+	effects: ({ loops }, { loop, value, effects }) => addEffects(loops.get(loop).tx(value), effects).size,
 	open({ quire, loops }, args) {
 		loops.set(args.loop, openLoop(quire, args));
 	},

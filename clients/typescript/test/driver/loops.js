@@ -27,6 +27,10 @@ class IteratorLoop {
 		return this.#iterable.cursor;
 	}
 
+	tx() {
+		return this.#current.tx;
+	}
+
 	finish(value, outcome) {
 		return this.#current[{ ok: 'ack', fail: 'nack', reject: 'reject' }[outcome]]();
 	}
@@ -58,6 +62,10 @@ class ProcessLoop {
 
 	async next() {
 		return (await Promise.race([this.#reader.read(), this.#done]))?.value;
+	}
+
+	tx(value) {
+		return this.#running.get(value).job.tx;
 	}
 
 	finish(value, outcome) {

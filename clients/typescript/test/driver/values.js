@@ -36,3 +36,15 @@ export function encodeItem({ type, key, value, version, expires }) {
 export function encodeSum({ type, key, sum }) {
 	return { type, key: encodeBytes(key), sum: sum?.toString() };
 }
+
+/** Adds effects in the form of the HTTP API to a transaction, and returns it. */
+export function addEffects(tx, effects) {
+	for (const effect of effects) {
+		const [key, options] = [decodeBytes(effect.key), toOptions(effect)];
+		if (effect.append) tx.append(effect.append, toNewRecord(effect), options);
+		if (effect.put) tx.put(effect.put, key, decodeBytes(effect.value), options);
+		if (effect.delete) tx.delete(effect.delete, key, options);
+		if (effect.add) tx.add(effect.add, key, BigInt(effect.delta), options);
+	}
+	return tx;
+}

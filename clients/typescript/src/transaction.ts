@@ -1,0 +1,129 @@
+import { type Bytes, byteString, encodeValue, requireBytes, toArray, toWire } from './bytes.js';
+import type { Connection } from './connection.js';
+import { hasCode, invalidArgument, QuireError } from './errors.js';
+import type { ExpiryOptions } from './keys.js';
+import { required } from './ndjson.js';
+import { type NewRecord, recordFields } from './newrecord.js';
+import type { Request } from './request.js';
+import { type Tracing, withTraceContext } from './tracing.js';
+import type { Condition } from './write.js';
+
+/** The last write of a transaction to a key. `value` is undefined after a delete. */
+interface OwnWrite {
+	value: Bytes | undefined;
+}
+
+/**
+ * A transaction collects effects on any topics, and sends nothing until it is committed with its input. At most one
+ * transaction commits for an input, and each of its effects is then applied exactly once. One effect may have a condition.
+ *
+ * Use `job.tx` in a queue, `record.tx` in a group, and `quire.transaction()` otherwise.
+ */
+export class Transaction {
+	readonly #tracing: Tracing | undefined;
+	readonly #effects: object[] = [];
+	readonly #writes = new Map<string, OwnWrite>();
+	#ended = false;
+
+	constructor(tracing?: Tracing) {
+		this.#tracing = tracing;
+	}
+
+	/** The number of effects. */
+	get size(): number {
+		return this.#effects.length;
+	}
+
+	/** Appends a record to a log. A condition needs a log with `key_index`. */
+	append(topic: string, record: NewRecord, condition: Condition = {}): void {
+		this.#add({ append: topic, ...recordFields(withTraceContext(this.#tracing, topic, record)), ...conditionFields(condition) });
+		if (record.key !== undefined && record.key !== null) {
+			this.#writes.set(writeId(topic, record.key), { value: encodeValue(record.value) });
+		}
+	}
+
+	/** Sets a key of a cache. The value is encoded like that of a record. */
+	put(topic: string, key: Bytes, value: unknown, options: ExpiryOptions & Condition = {}): void {
+		const bytes = encodeValue(value);
+		this.#add({ put: topic, key: keyField(key), value: toWire(bytes), ...expiryFields(options), ...conditionFields(options) });
+		this.#writes.set(writeId(topic, key), { value: bytes });
+	}
+
+	/** Deletes a key of a cache or counter. */
+	delete(topic: string, key: Bytes, condition: Pick<Condition, 'ifVersion'> = {}): void {
+		this.#add({ delete: topic, key: keyField(key), ...conditionFields(condition) });
+		this.#writes.set(writeId(topic, key), { value: undefined });
+	}
+
+	/** Adds a whole number to a key of a counter. */
+	add(topic: string, key: Bytes, delta: number | bigint = 1, options: ExpiryOptions = {}): void {
+		if (typeof delta === 'number' && !Number.isInteger(delta)) {
+			throw invalidArgument(`delta must be a whole number, got ${delta}`);
+		}
+		this.#add({ add: topic, key: keyField(key), delta: BigInt(delta).toString(), ...expiryFields(options) });
+	}
+
+	/** Returns the effects in the form of the HTTP API. */
+	toJSON(): readonly object[] {
+		return this.#effects;
+	}
+
+	/** @internal Returns the transaction's last write to a key, if it has one. */
+	ownWrite(topic: string, key: Bytes): OwnWrite | undefined {
+		return this.#writes.get(writeId(topic, key));
+	}
+
+	/** @internal Rejects further effects, which would never be committed. */
+	end(): void {
+		this.#ended = true;
+	}
+
+	#add(effect: object): void {
+		if (this.#ended) {
+			throw invalidArgument('the transaction has ended, because its job or batch is finished', 'await all work that adds effects');
+		}
+		this.#effects.push(effect);
+	}
+}
+
+function keyField(key: Bytes): unknown {
+	return toWire(requireBytes('a key', key));
+}
+
+function writeId(topic: string, key: Bytes): string {
+	return `${topic}\0${byteString(toArray(requireBytes('a key', key)))}`;
+}
+
+function conditionFields({ ifVersion, ifAbsent }: Condition): object {
+	return { if_version: ifVersion, if_absent: ifAbsent };
+}
+
+function expiryFields({ ttl, keepTtl }: ExpiryOptions): object {
+	return { ttl, keep_ttl: keepTtl };
+}
+
+/** The response to a commit. */
+interface Committed {
+	repeated: boolean;
+	cursor?: string;
+}
+
+/** Sends a transaction. The broker answers a retry with the first result. */
+export async function sendCommit(connection: Connection, request: Pick<Request, 'path' | 'headers' | 'signal'>, body: object): Promise<Committed> {
+	try {
+		return await connection.call({ ...request, method: 'POST', body: JSON.stringify(body), write: 'idempotent' }, (reply) => {
+			const { repeated, ...rest } = JSON.parse(reply.text) as Partial<Committed>;
+			return { ...rest, repeated: required(repeated) };
+		});
+	} catch (error) {
+		if (hasCode(error, 'invalid_argument') && /^route .* not found$/.test(error.detail)) {
+			throw new QuireError('not_supported', 'the broker is too old to support transactions', 'upgrade it', false, error.unknown);
+		}
+		throw error;
+	}
+}
+
+/** Reports whether a transaction failed because of the broker's topics, permissions or version, as every other one would. */
+export function isSetupError(error: unknown): boolean {
+	return hasCode(error, 'not_supported', 'not_permitted', 'topic_not_found', 'wrong_topic_type', 'no_key_index');
+}
