@@ -41,6 +41,21 @@ def fields(record):
     return {"key": decode(record.get("key")), "headers": headers, **pick(record, "message_id", "delay")}
 
 
+def add_effects(tx, effects):
+    for effect in effects:
+        key, options = decode(effect.get("key")), pick(effect, "ttl", "keep_ttl", "if_version", "if_absent")
+        match effect:
+            case {"append": topic}:
+                tx.append(topic, decode(effect["value"]), **fields(effect), **options)
+            case {"put": topic}:
+                tx.put(topic, key, decode(effect["value"]), **options)
+            case {"delete": topic}:
+                tx.delete(topic, key, **options)
+            case {"add": topic}:
+                tx.add(topic, key, int(effect["delta"]), **options)
+    return tx
+
+
 def show(item):
     match item:
         case quire.Change():
@@ -73,6 +88,9 @@ class Stepper:
         self.current = await call(next if BLOCKING else anext, self.iterator, None)
         return self.current
 
+    def tx(self, value=None):
+        return self.current.tx
+
     async def finish(self, value, outcome):
         await call(getattr(self.current, {"ok": "ack", "fail": "nack", "reject": "reject"}[outcome]))
 
@@ -99,6 +117,9 @@ class Processor:
 
     async def next(self):
         return await self.started.get() or await self.done
+
+    def tx(self, value):
+        return self.running[value][0].tx
 
     async def finish(self, value, outcome):
         result = self.running[value][1]
@@ -174,7 +195,7 @@ class Session:
                     for value in args["values"]:
                         await call(self.client.topic(args["to"]).append, value, key=read.key, headers=read.headers)
             case "get":
-                return show(await call(cache.get, key))
+                return show(await call(cache.get, key, tx=loop.tx() if args.get("in_tx") else None))
             case "put":
                 return await call(cache.put, key, decode(args["value"]), **options)
             case "delete" | "touch":
@@ -191,6 +212,16 @@ class Session:
                 return str(await call(counter.get, key))
             case "delete_sum":
                 await call(counter.delete, key)
+            case "commit":
+                tx = add_effects(self.client.transaction(), args["effects"])
+                return {"repeated": await call(self.client.commit, tx, **options)}
+            case "claim_and_commit":
+                queue = topic.queue("q")
+                receipts = [job.receipt for job in await call(queue.claim, args["max"])]
+                await call(queue.commit, add_effects(self.client.transaction(), args["effects"]), receipts)
+                return len(receipts)
+            case "effects":
+                return add_effects(loop.tx(args.get("value")), args["effects"]).size
             case "open":
                 self.loops[args.get("loop", "main")] = self.open(args)
             case "next":

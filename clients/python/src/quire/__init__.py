@@ -7,6 +7,7 @@ from ._group import AsyncGroup
 from ._jobs import AsyncJob
 from ._keys import AsyncCache, AsyncCounter
 from ._loops import AsyncLoop
+from ._member import GroupRecord
 from ._options import Options
 from ._producer import AsyncProducer
 from ._queue import AsyncQueue
@@ -15,6 +16,7 @@ from ._records import CacheItem, Change, DeadLetter, Gap, Record, Sum
 from ._runner import Loop, Reading
 from ._topic import AsyncTopic
 from ._tracing import Tracing
+from ._transaction import Transaction
 from ._version import __version__
 
 __all__ = [
@@ -35,6 +37,7 @@ __all__ = [
     "DeadLetter",
     "Gap",
     "Group",
+    "GroupRecord",
     "Job",
     "Loop",
     "Options",
@@ -48,5 +51,6 @@ __all__ = [
     "Sum",
     "Topic",
     "Tracing",
+    "Transaction",
     "__version__",
 ]

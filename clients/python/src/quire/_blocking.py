@@ -11,6 +11,7 @@ from ._client import AsyncQuire
 from ._group import AsyncGroup
 from ._jobs import AsyncJob
 from ._keys import AsyncCache, AsyncCounter
+from ._member import GroupRecord
 from ._newrecord import Fields
 from ._options import Options
 from ._producer import AsyncProducer
@@ -18,6 +19,7 @@ from ._queue import AsyncQueue
 from ._records import Record
 from ._runner import Loop, Reading, Runner, Wrapper, blocking, looping, wait_for, wrapping
 from ._topic import AsyncTopic
+from ._transaction import Transaction
 from ._values import Duration
 from ._worker import HandlerMisuseError, Pool, log_failure
 
@@ -37,6 +39,8 @@ class Job(Record, Wrapper[AsyncJob]):
         """How many times the record has been delivered, including this time."""
         self.lease_lost: threading.Event = inner._lost_for_threads
         """Set when an extension finds that the lease was lost. Another worker may have the job by then."""
+        self.tx = inner.tx
+        """Collects effects that are committed with the acknowledgement. A nack or reject discards them."""
 
     @property
     def settled(self) -> bool:
@@ -120,6 +124,7 @@ class Queue(Wrapper[AsyncQueue]):
                 threads.shutdown(wait=False)
 
     settle = blocking(AsyncQueue.settle)
+    commit = blocking(AsyncQueue.commit)
     describe = blocking(AsyncQueue.describe)
     configure = blocking(AsyncQueue.configure)
     delete = blocking(AsyncQueue.delete)
@@ -135,7 +140,7 @@ class Group(Wrapper[AsyncGroup]):
     unfinished batch goes to the other members.
     """
 
-    def __iter__(self) -> Iterator[Record]:
+    def __iter__(self) -> Iterator[GroupRecord]:
         return iter(self.records())
 
     records = looping(AsyncGroup.records)
@@ -226,11 +231,16 @@ class Quire(Wrapper[AsyncQuire]):
     topic = wrapping(AsyncQuire.topic, Topic)
     cache = wrapping(AsyncQuire.cache, Cache)
     counter = wrapping(AsyncQuire.counter, Counter)
+    commit = blocking(AsyncQuire.commit)
     create = blocking(AsyncQuire.create)
     describe = blocking(AsyncQuire.describe)
     configure = blocking(AsyncQuire.configure)
     topics = looping(AsyncQuire.topics)
     delete = blocking(AsyncQuire.delete)
+
+    def transaction(self) -> Transaction:
+        """Return an empty transaction, for `commit` or `Queue.commit`."""
+        return self._inner.transaction()
 
     def close(self) -> None:
         """Wait for queued records, and close the connections. This also happens when the interpreter exits."""

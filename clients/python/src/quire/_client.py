@@ -7,8 +7,9 @@ from ._connection import Connection
 from ._keys import AsyncCache, AsyncCounter
 from ._loops import AsyncLoop, Listing
 from ._options import Options
-from ._request import Request, json_body, parse_object, topic_path, with_query
+from ._request import Request, json_body, parse_object, topic_path, with_query, write_headers
 from ._topic import AsyncTopic
+from ._transaction import Transaction, send_commit
 from ._values import encode_settings
 
 
@@ -33,6 +34,19 @@ class AsyncQuire:
     def counter(self, name: str) -> AsyncCounter:
         """Return a handle for an existing counter."""
         return AsyncCounter(self._connection, name)
+
+    def transaction(self) -> Transaction:
+        """Return an empty transaction, for `commit` or `Queue.commit`."""
+        return Transaction(self._connection.tracing)
+
+    async def commit(self, tx: Transaction, *, message_id: str | None = None) -> bool:
+        """Apply the effects of a transaction that has no input, all or nothing. Return whether it was a repetition.
+
+        Nothing changes if a transaction with the same message ID and the same first topic has committed within that
+        topic's duplicate-window. The default ID is random, which covers the client's own retries.
+        """
+        headers = write_headers(message_id)
+        return tx.size > 0 and (await send_commit(self._connection, "/v1/commit", tx, headers=headers))["repeated"]
 
     async def create(
         self, /, name: str, type: Literal["log", "cache", "counter"] = "log", **settings: str | int | bool

@@ -5,8 +5,7 @@ from typing import Any
 
 from ._connection import Connection
 from ._loops import AsyncLoop
-from ._member import Member, MemberConfig
-from ._records import Record
+from ._member import GroupRecord, Member, MemberConfig
 from ._request import Request, json_body, parse_object
 from ._values import Start, anchor_start, start_text
 
@@ -21,10 +20,10 @@ class AsyncGroup:
     def __init__(self, connection: Connection, path: str, start: Start, config: MemberConfig) -> None:
         self._connection, self._path, self._start, self._config = connection, path, start, config
 
-    def __aiter__(self) -> AsyncIterator[Record]:
+    def __aiter__(self) -> AsyncIterator[GroupRecord]:
         return aiter(self.records())
 
-    def records(self) -> AsyncLoop[Record]:
+    def records(self) -> AsyncLoop[GroupRecord]:
         """Return the loop of a new member, which can also be closed from outside."""
         return AsyncLoop(Member(self._connection, self._path, anchor_start(self._start), self._config))
 

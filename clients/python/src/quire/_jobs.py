@@ -4,11 +4,13 @@ import asyncio
 import contextlib
 import math
 import threading
+from collections.abc import Awaitable
 
 from ._connection import Connection
 from ._errors import QuireError
 from ._records import Record
 from ._request import Line, Request, json_body
+from ._transaction import Transaction, send_commit
 from ._values import Duration, duration_text, seconds
 
 # With four extensions per lease, two in a row can be lost without losing the lease.
@@ -41,10 +43,15 @@ class AsyncJob(Record):
         """Whether ack, nack or reject has been called."""
         self.lease_lost = asyncio.Event()
         """Set when an extension finds that the lease was lost. Another worker may have the job by then."""
+        self.tx = Transaction(connection.tracing)
+        """Collects effects that are committed with the acknowledgement. A nack or reject discards them."""
 
     async def ack(self) -> None:
-        """Mark the job as done."""
-        await self._settle(ack=[self.receipt])
+        """Mark the job as done, and commit the effects in `tx`. If their condition fails, it is delivered again."""
+        if self.tx.size == 0:
+            await self._settle(ack=[self.receipt])
+        else:
+            await self._finish(send_commit(self._connection, f"{self._path}/commit", self.tx, ack=[self.receipt]))
 
     async def nack(self, *, delay: Duration | None = None, reason: str | None = None) -> None:
         """Return the job to the queue, which uses up one of its attempts.
@@ -69,9 +76,12 @@ class AsyncJob(Record):
             self._start_extending()
 
     async def _settle(self, **verdicts: object) -> None:
-        self.settled = True
+        await self._finish(settle(self._connection, self._path, verdicts))
+
+    async def _finish(self, request: Awaitable[object]) -> None:
+        self.settled = self.tx._ended = True
         try:
-            await settle(self._connection, self._path, verdicts)  # extensions continue during its retries
+            await request  # extensions continue during its retries
         finally:
             self._stop_extending()
 

@@ -11,6 +11,7 @@ from ._loops import AsyncLoop, Listing
 from ._newrecord import key_query
 from ._records import CacheItem, Change, GapHandler, Sum, decode_item, decode_sum
 from ._request import Line, Query, Request, parse_object, parse_version, topic_path, with_query, write_headers
+from ._transaction import Transaction
 from ._values import Bytes, Duration, duration_text, encode_value, to_bytes
 from ._watch import Watch
 
@@ -72,9 +73,20 @@ class AsyncCache(_Keys[CacheItem]):
         super().__init__(connection, topic, decode_item)
 
     async def get(
-        self, key: Bytes, *, consistency: Consistency | None = None, version: str | None = None
+        self,
+        key: Bytes,
+        *,
+        consistency: Consistency | None = None,
+        version: str | None = None,
+        tx: Transaction | None = None,
     ) -> CacheItem | None:
-        """Return a key's value, or None if it has none. With `version`, return that value if it is still stored."""
+        """Return a key's value, or None if it has none. With `version`, return that value if it is still stored.
+
+        With `tx`, observe that transaction's own writes, whose version is empty.
+        """
+        if tx is not None and version is None and (own := (self._topic, to_bytes("a key", key))) in tx._writes:
+            value = tx._writes[own]
+            return None if value is None else CacheItem(key=own[1], value=value, version="", expires=None)
         try:
             return await self._get(key, consistency, version)
         except QuireError as error:

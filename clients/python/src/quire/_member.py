@@ -1,6 +1,7 @@
 """Membership in a consumer group."""
 
 import asyncio
+import math
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -10,6 +11,7 @@ from ._errors import QuireError, log
 from ._loops import Source, cancel_and_wait
 from ._records import GapHandler, Record, report_gap
 from ._request import POLL_WAIT, Line, Page, Request, json_body, parse_record_page, write_headers
+from ._transaction import Transaction, send_commit
 from ._values import duration_text
 
 # Leaving only saves the other members the wait for the session to expire, so it must not delay shutdown for long.
@@ -27,7 +29,18 @@ class MemberConfig:
     on_fenced: Callable[[list[Record]], object] | None
 
 
-class Member(Source[Record]):
+class GroupRecord(Record):
+    """A record that a group delivered."""
+
+    __slots__ = ("tx",)
+
+    def __init__(self, line: Line, tx: Transaction) -> None:
+        self._line = line
+        self.tx = tx
+        """Collects effects that are committed with the record's batch, all or nothing. The batch's records share it."""
+
+
+class Member(Source[GroupRecord]):
     """Commits a batch when it fetches the next one, and joins again after it was fenced."""
 
     finishes_batch = True
@@ -38,17 +51,18 @@ class Member(Source[Record]):
         self._token: str | None = None  # identifies the current batch; sending it as `done` commits the batch
         self._lines: deque[Line] = deque()
         self._uncommitted: list[Record] = []
+        self._tx = Transaction(connection.tracing)  # the effects of the current batch
         self._batch_finished = False
         self._fenced = False
         self._unreported: list[Record] | None = None  # the argument of a due on_fenced call
         self._heartbeats: asyncio.Task[None] | None = None
         self._joining: asyncio.Task[Page] | None = None
 
-    def poll(self) -> Record | None:
+    def poll(self) -> GroupRecord | None:
         while self._lines and not self._fenced:
             line = self._lines.popleft()
             if line["type"] == "record":
-                self._uncommitted.append(record := Record(line))
+                self._uncommitted.append(record := GroupRecord(line, self._tx))
                 return record
             if line["type"] == "gap":
                 report_gap(line, self._config.on_gap)
@@ -63,7 +77,27 @@ class Member(Source[Record]):
         elif records:
             log.warning("the group reassigned this member's keys; %d records may be delivered again", len(records))
 
+    async def _commit_effects(self, timeout: float) -> None:
+        """Commit a finished batch that has effects. If it is canceled, another call repeats the same transaction.
+
+        After a failure the batch counts as unfinished, so that it is never committed without its effects.
+        """
+        tx = self._tx
+        tx._ended = True
+        if tx.size == 0 or not self._batch_finished or self._fenced:
+            return
+        try:
+            response = await send_commit(self.connection, f"{self._path}/commit", tx, timeout=timeout, done=self._token)
+        except QuireError as error:
+            self._batch_finished = False
+            if not (error.again or error.unknown or error.code in ("member_fenced", "condition_failed")):
+                raise
+            self._fenced = True
+        else:
+            self._token, self._uncommitted, self._tx = response["cursor"], [], Transaction(self.connection.tracing)
+
     async def _fill(self) -> bool:
+        await self._commit_effects(math.inf)
         await self._stop_heartbeats()
         if not self._fenced:
             try:
@@ -75,6 +109,7 @@ class Member(Source[Record]):
             else:
                 self._token, self._lines = page.cursor, deque(page.lines)
                 self._uncommitted, self._batch_finished = [], False
+                self._tx = Transaction(self.connection.tracing)
                 self._heartbeats = asyncio.create_task(self._send_heartbeats())
                 return True
         await self._release()
@@ -125,8 +160,14 @@ class Member(Source[Record]):
         """Leave the group, and commit the batch if the loop has finished it."""
         await self._finish_interrupted_join()
         await self._stop_heartbeats()
+        try:
+            await self._commit_effects(_LEAVE_TIMEOUT)
+        finally:
+            await self._leave()
+
+    async def _leave(self) -> None:
         if self._token is not None:
-            commit = self._batch_finished and not self._fenced
+            commit = self._batch_finished and not self._fenced and self._tx.size == 0
             if commit:
                 self._fenced = await self._is_fenced_by("leave", _LEAVE_TIMEOUT, done=self._token)
             if not commit or self._fenced:
@@ -134,6 +175,7 @@ class Member(Source[Record]):
         if self._fenced:
             self._unreported = self._uncommitted
         self._token, self._lines, self._uncommitted, self._fenced = None, deque(), [], False
+        self._tx = Transaction(self.connection.tracing)
 
     async def _is_fenced_by(self, action: str, timeout: float, **fields: object) -> bool:
         try:

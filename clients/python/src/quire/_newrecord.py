@@ -29,7 +29,7 @@ class Fields(TypedDict, total=False):
 _encode_json = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False).encode
 
 
-def _to_wire(data: bytes) -> str | dict[str, str]:
+def to_wire(data: bytes) -> str | dict[str, str]:
     try:
         return data.decode()
     except UnicodeDecodeError:
@@ -49,17 +49,22 @@ def _headers(fields: Fields, topic: str, tracing: Tracing | None) -> dict[str, b
 
 def encode_line(value: object, fields: Fields, topic: str, tracing: Tracing | None) -> bytes:
     """Encode a record as one line of an upload, including the line break."""
-    line: dict[str, object] = {"value": _to_wire(encode_value(value))}
+    return (_encode_json(record_fields(value, fields, topic, tracing)) + "\n").encode()
+
+
+def record_fields(value: object, fields: Fields, topic: str, tracing: Tracing | None) -> dict[str, object]:
+    """Return the JSON fields of a record."""
+    line: dict[str, object] = {"value": to_wire(encode_value(value))}
     if (key := fields.get("key")) is not None:
-        line["key"] = _to_wire(to_bytes("a key", key))
+        line["key"] = to_wire(to_bytes("a key", key))
     if headers := _headers(fields, topic, tracing):
-        line["headers"] = {name: _to_wire(data) for name, data in headers.items()}
+        line["headers"] = {name: to_wire(data) for name, data in headers.items()}
     if (time := fields.get("time")) is not None:
         line["time"] = time_text(time)
     if (delay := fields.get("delay")) is not None:
         due = delay if isinstance(delay, datetime) else datetime.now(UTC) + timedelta(seconds=seconds("delay", delay))
         line["not_before"] = time_text(due)
-    return (_encode_json(line) + "\n").encode()
+    return line
 
 
 def encode_query(fields: Fields, topic: str, tracing: Tracing | None) -> tuple[Query, str | None]:

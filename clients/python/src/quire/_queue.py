@@ -11,6 +11,7 @@ from ._jobs import AsyncJob, settle
 from ._loops import AsyncLoop, Listing
 from ._records import DeadLetter, Record, decode_dead_letter
 from ._request import POLL_WAIT, Request, json_body, parse_lines, parse_object, segment, topic_path, with_query
+from ._transaction import Transaction, send_commit
 from ._values import Duration, duration_text, encode_settings, seconds
 from ._worker import JobSource, Pool, log_failure
 
@@ -81,6 +82,14 @@ class AsyncQueue:
         verdicts["delay"] = None if delay is None else duration_text("delay", delay)
         verdicts["lease"] = None if lease is None else duration_text("lease", lease)
         await settle(self._connection, self._path, {**verdicts, "reason": reason})
+
+    async def commit(self, tx: Transaction, receipts: Iterable[str]) -> None:
+        """Acknowledge jobs of one claim and apply a transaction's effects, all or nothing.
+
+        It raises stale_receipt if any lease has ended, and condition_failed if the condition does not hold, in which
+        case the jobs are delivered again.
+        """
+        await send_commit(self._connection, f"{self._path}/commit", tx, ack=list(receipts))
 
     async def describe(self) -> dict[str, Any]:
         """Return the queue's counts and settings."""

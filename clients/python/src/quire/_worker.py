@@ -5,6 +5,7 @@ the process turn the jobs behind it into dead letters.
 """
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
 
@@ -12,6 +13,7 @@ from ._connection import Connection
 from ._errors import QuireError, Reject, invalid, log
 from ._jobs import AsyncJob
 from ._loops import Source, cancel_and_wait
+from ._transaction import SETUP_ERRORS
 
 Claim = Callable[[int], Coroutine[Any, Any, list[AsyncJob]]]
 """Waits for up to a number of jobs, whose leases are extended until they are settled."""
@@ -54,7 +56,7 @@ class JobSource(Source[AsyncJob]):
 
     async def _ack(self, job: AsyncJob) -> None:
         try:
-            await job.ack()
+            await _ack_or_nack(job)
         except QuireError as error:
             # A lost lease or an outage does not end the loop, because the queue delivers the job again.
             if not error.again and error.code != "stale_receipt":
@@ -149,10 +151,28 @@ class Pool:
             errors.append(error)
         try:
             if not job.settled:
-                await (_settle_failed(job, errors[0]) if errors else job.ack())
+                await (_settle_failed(job, errors[0]) if errors else _ack_or_nack(job))
         except QuireError as error:
+            if not errors and job.tx.size > 0 and error.code in SETUP_ERRORS:
+                raise
             errors.append(error)
         return errors
+
+
+async def _ack_or_nack(job: AsyncJob) -> None:
+    """Acknowledge a job. If the broker rejects its transaction, nack it with the error as its reason, and raise.
+
+    A failed condition is not an error, because the queue delivers the job again.
+    """
+    try:
+        await job.ack()
+    except QuireError as error:
+        if error.code == "condition_failed":
+            return
+        if job.tx.size > 0 and not error.again and error.code != "stale_receipt":
+            with contextlib.suppress(QuireError):  # otherwise the lease expires
+                await _settle_failed(job, error)
+        raise
 
 
 async def _settle_failed(job: AsyncJob, error: Exception) -> None:
