@@ -93,7 +93,7 @@ func (tx *Tx) add(topic string, e *quirev1.Effect, opts []WriteOption) {
 	if b.err != nil {
 		return
 	}
-	if err := applyOptions(e, opts); err != nil {
+	if err := setEffectOptions(e, opts); err != nil {
 		b.err = status.New(status.CodeOf(err), "effect %d: %w", b.effects+1, err)
 		return
 	}
@@ -112,8 +112,8 @@ func (tx *Tx) add(topic string, e *quirev1.Effect, opts []WriteOption) {
 	b.err = wire.CheckTxSize(b.effectBytes, b.effects, b.targets)
 }
 
-// applyOptions sets the fields of e that the options stand for.
-func applyOptions(e *quirev1.Effect, opts []WriteOption) error {
+// setEffectOptions sets the fields of e that the options stand for.
+func setEffectOptions(e *quirev1.Effect, opts []WriteOption) error {
 	if len(opts) == 0 {
 		return nil
 	}
