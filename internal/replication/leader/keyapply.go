@@ -1,7 +1,6 @@
 package leader
 
 import (
-	"errors"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -161,7 +160,7 @@ func (w *KeyWrite) checkConditions(now *cache.Value, isCounter bool, expiry iden
 // and may still be applied. A failed IfVersion condition stays a rejection: versions only increase, so the
 // earlier attempt would fail that condition too. In an atomic group, that holds only for the operation that failed.
 func (w *KeyWrite) markAmbiguous(out *KeyOutcome) {
-	if out.Err == nil || w.IfVersion != "" && status.CodeOf(out.Err) == status.ConditionFailed && !errors.Is(out.Err, ErrGroupFailed) {
+	if out.Err == nil || w.IfVersion != "" && status.CodeOf(out.Err) == status.ConditionFailed && out.Err != ErrGroupFailed {
 		return
 	}
 	out.Err = UnknownOutcome("an earlier attempt got no response, and the retry failed", out.Err)

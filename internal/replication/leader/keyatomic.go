@@ -32,6 +32,7 @@ const (
 func AtomicSize(key, value []byte) int { return len(key) + len(value) + 64 }
 
 // The errors of an atomic group, none of whose operations had an effect.
+// Compare them with ==, because errors.Is compares only the codes.
 var (
 	// ErrKeyChanged is the outcome of the first operation whose condition failed, and ErrGroupFailed that of the others.
 	ErrKeyChanged  = status.New(status.ConditionFailed, "the key has changed")

@@ -1,7 +1,6 @@
 package leader
 
 import (
-	"errors"
 	"slices"
 
 	"github.com/quirelog/quire/internal/format/batch"
@@ -83,4 +82,4 @@ func (b *KeyBatch) onResult(res Result, err error) {
 
 // mayHoldClaim reports whether an operation has failed and may have claimed its keys. The following operations could
 // then be waiting for its retry, so its outcome must not wait for them.
-func mayHoldClaim(out KeyOutcome) bool { return out.Err != nil && errors.Is(out.Err, ErrKeyChanged) }
+func mayHoldClaim(out KeyOutcome) bool { return out.Err == ErrKeyChanged }
