@@ -92,6 +92,17 @@ func (s TopicSettings) RetentionHoldBytes(n int64) TopicSettings {
 	return s.with("retention-hold-bytes", strconv.FormatInt(n, 10))
 }
 
+// LocalBytes sets the size beyond which a log's oldest sealed segments are kept only in the brokers' bucket. Zero
+// means no limit.
+func (s TopicSettings) LocalBytes(n int64) TopicSettings {
+	return s.with("local-bytes", strconv.FormatInt(n, 10))
+}
+
+// LocalAge sets the age beyond which a log's sealed segments are kept only in the brokers' bucket. Zero means no limit.
+func (s TopicSettings) LocalAge(d time.Duration) TopicSettings {
+	return s.with("local-age", d.String())
+}
+
 // MaxValueBytes limits the size of a record's value.
 func (s TopicSettings) MaxValueBytes(n int64) TopicSettings {
 	return s.with("max-value-bytes", strconv.FormatInt(n, 10))

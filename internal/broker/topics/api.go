@@ -107,4 +107,18 @@ type SegmentDescription struct {
 	// Nodes names the nodes known to have a complete replica. For an open segment, it names the assigned
 	// replicas that are alive.
 	Nodes []string
+	// InBucket is set if the bucket has a verified copy, and Released if that is the only one.
+	InBucket, Released bool
+}
+
+// ReleasedBytes returns the size of the topic's segments that are stored only in the bucket.
+func (d *TopicDescription) ReleasedBytes() (n uint64) {
+	for i := range d.Ranges {
+		for _, s := range d.Ranges[i].Segments {
+			if s.Released {
+				n += s.Bytes
+			}
+		}
+	}
+	return n
 }

@@ -71,6 +71,7 @@ func (t *Topic) describeRange(cr *catalog.Range) RangeDescription {
 		g := &cr.Segments[i]
 		d.Segments = append(d.Segments, SegmentDescription{
 			ID: g.ID, Epoch: g.Epoch, Start: g.Base, End: g.End, Sealed: true, Bytes: g.Bytes,
+			InBucket: g.Object.Committed(), Released: g.Released(),
 		})
 		d.Bytes += g.Bytes
 	}

@@ -58,6 +58,9 @@ type Segment struct {
 	Bytes  uint64 `json:"bytes"`
 	// Nodes lists the nodes that hold a complete replica. It is empty on a single-node broker.
 	Nodes []string `json:"nodes"`
+	// InBucket is set if the bucket has a verified copy, and Released if that is the only one.
+	InBucket bool `json:"in_bucket,omitempty"`
+	Released bool `json:"released,omitempty"`
 }
 
 // Position formats a keyspace position as 16 hexadecimal digits.

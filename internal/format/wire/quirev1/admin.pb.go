@@ -134,8 +134,13 @@ type NodeUsage struct {
 	AppendedBytes   uint64 `protobuf:"varint,6,opt,name=appended_bytes,json=appendedBytes,proto3" json:"appended_bytes,omitempty"`
 	FetchedRecords  uint64 `protobuf:"varint,7,opt,name=fetched_records,json=fetchedRecords,proto3" json:"fetched_records,omitempty"`
 	FetchedBytes    uint64 `protobuf:"varint,8,opt,name=fetched_bytes,json=fetchedBytes,proto3" json:"fetched_bytes,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Level 7: the node's bucket, the error with which requests to it currently fail, and the marker
+	// of another cluster that postpones deletions. Each may be empty.
+	Bucket        string `protobuf:"bytes,9,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	BucketError   string `protobuf:"bytes,10,opt,name=bucket_error,json=bucketError,proto3" json:"bucket_error,omitempty"`
+	BucketHeir    string `protobuf:"bytes,11,opt,name=bucket_heir,json=bucketHeir,proto3" json:"bucket_heir,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeUsage) Reset() {
@@ -222,6 +227,27 @@ func (x *NodeUsage) GetFetchedBytes() uint64 {
 		return x.FetchedBytes
 	}
 	return 0
+}
+
+func (x *NodeUsage) GetBucket() string {
+	if x != nil {
+		return x.Bucket
+	}
+	return ""
+}
+
+func (x *NodeUsage) GetBucketError() string {
+	if x != nil {
+		return x.BucketError
+	}
+	return ""
+}
+
+func (x *NodeUsage) GetBucketHeir() string {
+	if x != nil {
+		return x.BucketHeir
+	}
+	return ""
 }
 
 // ListClientsRequest lists the client connections of all nodes, ordered by node and age.
@@ -1048,6 +1074,129 @@ func (x *PermissionCheck) GetNeeds() string {
 	return ""
 }
 
+// BucketStatus describes the cluster's bucket and the sealed segments of its tiered topics. Sizes
+// count one replica.
+type BucketStatus struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Location string                 `protobuf:"bytes,1,opt,name=location,proto3" json:"location,omitempty"`
+	// The bucket works on every node that has responded, and no other cluster contests it.
+	Healthy bool `protobuf:"varint,2,opt,name=healthy,proto3" json:"healthy,omitempty"`
+	// The number of topics that are tiered or have objects.
+	Topics uint32 `protobuf:"varint,3,opt,name=topics,proto3" json:"topics,omitempty"`
+	// A segment can be both on the nodes and in the bucket. Released segments are only in the bucket.
+	LocalBytes    uint64 `protobuf:"varint,4,opt,name=local_bytes,json=localBytes,proto3" json:"local_bytes,omitempty"`
+	BucketBytes   uint64 `protobuf:"varint,5,opt,name=bucket_bytes,json=bucketBytes,proto3" json:"bucket_bytes,omitempty"`
+	ReleasedBytes uint64 `protobuf:"varint,6,opt,name=released_bytes,json=releasedBytes,proto3" json:"released_bytes,omitempty"`
+	// The segments that wait for their upload, and the last append time of the oldest one.
+	BacklogSegments uint64 `protobuf:"varint,7,opt,name=backlog_segments,json=backlogSegments,proto3" json:"backlog_segments,omitempty"`
+	BacklogBytes    uint64 `protobuf:"varint,8,opt,name=backlog_bytes,json=backlogBytes,proto3" json:"backlog_bytes,omitempty"`
+	BacklogSinceUs  int64  `protobuf:"varint,9,opt,name=backlog_since_us,json=backlogSinceUs,proto3" json:"backlog_since_us,omitempty"`
+	// The objects that await deletion.
+	RetiredObjects uint64 `protobuf:"varint,10,opt,name=retired_objects,json=retiredObjects,proto3" json:"retired_objects,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *BucketStatus) Reset() {
+	*x = BucketStatus{}
+	mi := &file_quire_v1_admin_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BucketStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BucketStatus) ProtoMessage() {}
+
+func (x *BucketStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_admin_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BucketStatus.ProtoReflect.Descriptor instead.
+func (*BucketStatus) Descriptor() ([]byte, []int) {
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *BucketStatus) GetLocation() string {
+	if x != nil {
+		return x.Location
+	}
+	return ""
+}
+
+func (x *BucketStatus) GetHealthy() bool {
+	if x != nil {
+		return x.Healthy
+	}
+	return false
+}
+
+func (x *BucketStatus) GetTopics() uint32 {
+	if x != nil {
+		return x.Topics
+	}
+	return 0
+}
+
+func (x *BucketStatus) GetLocalBytes() uint64 {
+	if x != nil {
+		return x.LocalBytes
+	}
+	return 0
+}
+
+func (x *BucketStatus) GetBucketBytes() uint64 {
+	if x != nil {
+		return x.BucketBytes
+	}
+	return 0
+}
+
+func (x *BucketStatus) GetReleasedBytes() uint64 {
+	if x != nil {
+		return x.ReleasedBytes
+	}
+	return 0
+}
+
+func (x *BucketStatus) GetBacklogSegments() uint64 {
+	if x != nil {
+		return x.BacklogSegments
+	}
+	return 0
+}
+
+func (x *BucketStatus) GetBacklogBytes() uint64 {
+	if x != nil {
+		return x.BacklogBytes
+	}
+	return 0
+}
+
+func (x *BucketStatus) GetBacklogSinceUs() int64 {
+	if x != nil {
+		return x.BacklogSinceUs
+	}
+	return 0
+}
+
+func (x *BucketStatus) GetRetiredObjects() uint64 {
+	if x != nil {
+		return x.RetiredObjects
+	}
+	return 0
+}
+
 var File_quire_v1_admin_proto protoreflect.FileDescriptor
 
 const file_quire_v1_admin_proto_rawDesc = "" +
@@ -1060,7 +1209,7 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06remedy\x18\x05 \x01(\tR\x06remedy\x12\x12\n" +
 	"\x04node\x18\x06 \x01(\tR\x04node\x12\x14\n" +
-	"\x05topic\x18\a \x01(\tR\x05topic\"\xae\x02\n" +
+	"\x05topic\x18\a \x01(\tR\x05topic\"\x8a\x03\n" +
 	"\tNodeUsage\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1d\n" +
 	"\n" +
@@ -1070,7 +1219,12 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\x10appended_records\x18\x05 \x01(\x04R\x0fappendedRecords\x12%\n" +
 	"\x0eappended_bytes\x18\x06 \x01(\x04R\rappendedBytes\x12'\n" +
 	"\x0ffetched_records\x18\a \x01(\x04R\x0efetchedRecords\x12#\n" +
-	"\rfetched_bytes\x18\b \x01(\x04R\ffetchedBytes\"\x8e\x01\n" +
+	"\rfetched_bytes\x18\b \x01(\x04R\ffetchedBytes\x12\x16\n" +
+	"\x06bucket\x18\t \x01(\tR\x06bucket\x12!\n" +
+	"\fbucket_error\x18\n" +
+	" \x01(\tR\vbucketError\x12\x1f\n" +
+	"\vbucket_heir\x18\v \x01(\tR\n" +
+	"bucketHeir\"\x8e\x01\n" +
 	"\x12ListClientsRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x1a\n" +
@@ -1139,7 +1293,20 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"permission\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x18\n" +
 	"\aallowed\x18\x03 \x01(\bR\aallowed\x12\x14\n" +
-	"\x05needs\x18\x04 \x01(\tR\x05needsB@Z>github.com/quirelog/quire/internal/format/wire/quirev1;quirev1b\x06proto3"
+	"\x05needs\x18\x04 \x01(\tR\x05needs\"\xea\x02\n" +
+	"\fBucketStatus\x12\x1a\n" +
+	"\blocation\x18\x01 \x01(\tR\blocation\x12\x18\n" +
+	"\ahealthy\x18\x02 \x01(\bR\ahealthy\x12\x16\n" +
+	"\x06topics\x18\x03 \x01(\rR\x06topics\x12\x1f\n" +
+	"\vlocal_bytes\x18\x04 \x01(\x04R\n" +
+	"localBytes\x12!\n" +
+	"\fbucket_bytes\x18\x05 \x01(\x04R\vbucketBytes\x12%\n" +
+	"\x0ereleased_bytes\x18\x06 \x01(\x04R\rreleasedBytes\x12)\n" +
+	"\x10backlog_segments\x18\a \x01(\x04R\x0fbacklogSegments\x12#\n" +
+	"\rbacklog_bytes\x18\b \x01(\x04R\fbacklogBytes\x12(\n" +
+	"\x10backlog_since_us\x18\t \x01(\x03R\x0ebacklogSinceUs\x12'\n" +
+	"\x0fretired_objects\x18\n" +
+	" \x01(\x04R\x0eretiredObjectsB@Z>github.com/quirelog/quire/internal/format/wire/quirev1;quirev1b\x06proto3"
 
 var (
 	file_quire_v1_admin_proto_rawDescOnce sync.Once
@@ -1153,7 +1320,7 @@ func file_quire_v1_admin_proto_rawDescGZIP() []byte {
 	return file_quire_v1_admin_proto_rawDescData
 }
 
-var file_quire_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_quire_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_quire_v1_admin_proto_goTypes = []any{
 	(*Problem)(nil),             // 0: quire.v1.Problem
 	(*NodeUsage)(nil),           // 1: quire.v1.NodeUsage
@@ -1168,11 +1335,12 @@ var file_quire_v1_admin_proto_goTypes = []any{
 	(*WhoamiRequest)(nil),       // 10: quire.v1.WhoamiRequest
 	(*WhoamiResponse)(nil),      // 11: quire.v1.WhoamiResponse
 	(*PermissionCheck)(nil),     // 12: quire.v1.PermissionCheck
-	nil,                         // 13: quire.v1.ListClientsResponse.UnreachableEntry
+	(*BucketStatus)(nil),        // 13: quire.v1.BucketStatus
+	nil,                         // 14: quire.v1.ListClientsResponse.UnreachableEntry
 }
 var file_quire_v1_admin_proto_depIdxs = []int32{
 	4,  // 0: quire.v1.ListClientsResponse.clients:type_name -> quire.v1.ClientConnection
-	13, // 1: quire.v1.ListClientsResponse.unreachable:type_name -> quire.v1.ListClientsResponse.UnreachableEntry
+	14, // 1: quire.v1.ListClientsResponse.unreachable:type_name -> quire.v1.ListClientsResponse.UnreachableEntry
 	9,  // 2: quire.v1.AccessFileResponse.changes:type_name -> quire.v1.AccessChange
 	9,  // 3: quire.v1.AccessFileResponse.unlisted:type_name -> quire.v1.AccessChange
 	12, // 4: quire.v1.WhoamiResponse.permissions:type_name -> quire.v1.PermissionCheck
@@ -1194,7 +1362,7 @@ func file_quire_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_admin_proto_rawDesc), len(file_quire_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
