@@ -25,6 +25,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/metrics"
 	"github.com/quirelog/quire/internal/broker/repair"
+	"github.com/quirelog/quire/internal/broker/tier"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
@@ -32,6 +33,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/planner"
 	"github.com/quirelog/quire/internal/replication/replica"
 	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/internal/storage/objstore"
 )
 
 // Config configures a broker. A zero field selects its default.
@@ -95,6 +97,10 @@ type Config struct {
 	ScrubInterval time.Duration
 	// ScrubRate limits the read rate of a scrub, in bytes per second. Default 64 MiB.
 	ScrubRate int64
+	// Bucket stores the old segments of tiered topics. All nodes of a cluster must have the same one. Default: none.
+	Bucket objstore.Bucket
+	// BucketGrace is how long an object stays in the bucket after its records were deleted. Default 24 h.
+	BucketGrace time.Duration
 }
 
 func (c Config) withDefaults() Config {
@@ -121,6 +127,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.SnapshotBytes == 0 {
 		c.SnapshotBytes = 64 << 20
+	}
+	if c.Bucket != nil {
+		c.Memory = c.Memory.WithBucket()
 	}
 	m := &c.Memory
 	m.Waiting = cmp.Or(c.WaitingBytes, m.Waiting, 64<<20)
@@ -170,6 +179,8 @@ type Broker struct {
 	accessChanged logreader.Notifier
 	// repairer restores missing and damaged segments. It is nil on a single-node broker.
 	repairer *repair.Repairer
+	// tier is nil unless the broker has a bucket.
+	tier *tier.Tier
 
 	// coordinator is nil until SetCoordinator is called.
 	coordinator atomic.Pointer[CoordinatorHooks]
@@ -206,6 +217,7 @@ func Open(cfg Config) (*Broker, error) {
 		HistoryBytes: cfg.Memory.Positions, KeyIndexBytes: cfg.Memory.KeyIndex, CompactRate: cfg.CompactRate, MaintenanceInterval: cfg.MaintenanceInterval,
 	})
 	b.Topics.ReadCache().LimitShared(cfg.Memory.SharedReads)
+	b.tier = b.newTier()
 	b.Keys = kv.New(b.Topics, cfg.Memory.Values)
 	controlConfig := controlplane.Config{Clock: cfg.Clock, Log: cfg.Log, Changed: b.catalogChanged, Voters: []ident.StoreID{store.Identity()}}
 	if cfg.Cluster != nil {
@@ -230,6 +242,9 @@ func Open(cfg Config) (*Broker, error) {
 		return nil, errors.Join(err, b.cluster.Close(), store.Close())
 	}
 	b.cluster.Attach(b.control, b.replicas)
+	if b.tier != nil {
+		b.tier.Start(b.control)
+	}
 	served := b.Topics.Serve(b.replicas, b.cluster)
 	if b.cluster != nil {
 		b.startRepairer()

@@ -1612,7 +1612,10 @@ type Segment struct {
 	Sealed      bool                   `protobuf:"varint,5,opt,name=sealed,proto3" json:"sealed,omitempty"`
 	Bytes       uint64                 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The nodes known to have a complete replica.
-	Nodes         []string `protobuf:"bytes,7,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	Nodes []string `protobuf:"bytes,7,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// Level 7: the bucket has a verified copy, and that is the only one.
+	InBucket      bool `protobuf:"varint,8,opt,name=in_bucket,json=inBucket,proto3" json:"in_bucket,omitempty"`
+	Released      bool `protobuf:"varint,9,opt,name=released,proto3" json:"released,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1694,6 +1697,20 @@ func (x *Segment) GetNodes() []string {
 		return x.Nodes
 	}
 	return nil
+}
+
+func (x *Segment) GetInBucket() bool {
+	if x != nil {
+		return x.InBucket
+	}
+	return false
+}
+
+func (x *Segment) GetReleased() bool {
+	if x != nil {
+		return x.Released
+	}
+	return false
 }
 
 type AlterTopicRequest struct {
@@ -3371,8 +3388,10 @@ type ClusterStatusResponse struct {
 	// Conditions that need an operator before they cause a failure, each a sentence that says what to do.
 	Warnings []string `protobuf:"bytes,11,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Level 6: what needs attention, worst first, and the usage of each node that has responded.
-	Problems      []*Problem   `protobuf:"bytes,12,rep,name=problems,proto3" json:"problems,omitempty"`
-	Usage         []*NodeUsage `protobuf:"bytes,13,rep,name=usage,proto3" json:"usage,omitempty"`
+	Problems []*Problem   `protobuf:"bytes,12,rep,name=problems,proto3" json:"problems,omitempty"`
+	Usage    []*NodeUsage `protobuf:"bytes,13,rep,name=usage,proto3" json:"usage,omitempty"`
+	// Level 7: unset if the cluster has no bucket and no tiered topics.
+	Bucket        *BucketStatus `protobuf:"bytes,16,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3494,6 +3513,13 @@ func (x *ClusterStatusResponse) GetProblems() []*Problem {
 func (x *ClusterStatusResponse) GetUsage() []*NodeUsage {
 	if x != nil {
 		return x.Usage
+	}
+	return nil
+}
+
+func (x *ClusterStatusResponse) GetBucket() *BucketStatus {
+	if x != nil {
+		return x.Bucket
 	}
 	return nil
 }
@@ -7731,7 +7757,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\bended_us\x18\x12 \x01(\x03R\aendedUs\x12\x16\n" +
 	"\x06origin\x18\x13 \x01(\tR\x06originB\n" +
 	"\n" +
-	"\b_hot_key\"\xb5\x01\n" +
+	"\b_hot_key\"\xee\x01\n" +
 	"\aSegment\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12!\n" +
@@ -7740,7 +7766,9 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"end_offset\x18\x04 \x01(\x04R\tendOffset\x12\x16\n" +
 	"\x06sealed\x18\x05 \x01(\bR\x06sealed\x12\x14\n" +
 	"\x05bytes\x18\x06 \x01(\x04R\x05bytes\x12\x14\n" +
-	"\x05nodes\x18\a \x03(\tR\x05nodes\"\\\n" +
+	"\x05nodes\x18\a \x03(\tR\x05nodes\x12\x1b\n" +
+	"\tin_bucket\x18\b \x01(\bR\binBucket\x12\x1a\n" +
+	"\breleased\x18\t \x01(\bR\breleased\"\\\n" +
 	"\x11AlterTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x123\n" +
 	"\bsettings\x18\x02 \x01(\v2\x17.quire.v1.TopicSettingsR\bsettings\";\n" +
@@ -7889,7 +7917,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x03end\x18\x02 \x01(\x04R\x03end\x12\x18\n" +
 	"\abatches\x18\x03 \x01(\fR\abatches\x12\x12\n" +
 	"\x04lost\x18\x04 \x01(\bR\x04lost\"\x16\n" +
-	"\x14ClusterStatusRequest\"\xd5\x03\n" +
+	"\x14ClusterStatusRequest\"\x85\x04\n" +
 	"\x15ClusterStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12$\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x0e.quire.v1.NodeR\x05nodes\x12\x10\n" +
@@ -7904,7 +7932,8 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	" \x03(\v2\x0f.quire.v1.VnodeR\x06vnodes\x12\x1a\n" +
 	"\bwarnings\x18\v \x03(\tR\bwarnings\x12-\n" +
 	"\bproblems\x18\f \x03(\v2\x11.quire.v1.ProblemR\bproblems\x12)\n" +
-	"\x05usage\x18\r \x03(\v2\x13.quire.v1.NodeUsageR\x05usage\"\xc5\x01\n" +
+	"\x05usage\x18\r \x03(\v2\x13.quire.v1.NodeUsageR\x05usage\x12.\n" +
+	"\x06bucket\x18\x10 \x01(\v2\x16.quire.v1.BucketStatusR\x06bucket\"\xc5\x01\n" +
 	"\x05Vnode\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x14\n" +
 	"\x05parts\x18\x02 \x01(\rR\x05parts\x12\x16\n" +
@@ -8394,6 +8423,7 @@ var file_quire_v1_native_proto_goTypes = []any{
 	nil,                               // 113: quire.v1.QueueSettings.ValuesEntry
 	(*Problem)(nil),                   // 114: quire.v1.Problem
 	(*NodeUsage)(nil),                 // 115: quire.v1.NodeUsage
+	(*BucketStatus)(nil),              // 116: quire.v1.BucketStatus
 }
 var file_quire_v1_native_proto_depIdxs = []int32{
 	9,   // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
@@ -8422,43 +8452,44 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	52,  // 23: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
 	114, // 24: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
 	115, // 25: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
-	112, // 26: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
-	78,  // 27: quire.v1.Filter.headers:type_name -> quire.v1.Header
-	61,  // 28: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
-	62,  // 29: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
-	65,  // 30: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
-	66,  // 31: quire.v1.Delivery.gap:type_name -> quire.v1.Gap
-	0,   // 32: quire.v1.Gap.reason:type_name -> quire.v1.GapReason
-	61,  // 33: quire.v1.SubscribeRequest.start:type_name -> quire.v1.Start
-	62,  // 34: quire.v1.SubscribeRequest.filter:type_name -> quire.v1.Filter
-	1,   // 35: quire.v1.SubscribeRequest.overflow:type_name -> quire.v1.Overflow
-	68,  // 36: quire.v1.SubscribeRequest.credit:type_name -> quire.v1.Credit
-	5,   // 37: quire.v1.WriteKeyRequest.change:type_name -> quire.v1.WriteKeyRequest.Change
-	71,  // 38: quire.v1.WriteKeyRequest.number:type_name -> quire.v1.WriteNumber
-	2,   // 39: quire.v1.ReadKeyRequest.by:type_name -> quire.v1.ReadBy
-	77,  // 40: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
-	78,  // 41: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
-	79,  // 42: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
-	6,   // 43: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
-	113, // 44: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
-	84,  // 45: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	88,  // 46: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
-	87,  // 47: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
-	84,  // 48: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
-	84,  // 49: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	79,  // 50: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
-	91,  // 51: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
-	61,  // 52: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
-	102, // 53: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
-	103, // 54: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
-	87,  // 55: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
-	102, // 56: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
-	61,  // 57: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
-	58,  // [58:58] is the sub-list for method output_type
-	58,  // [58:58] is the sub-list for method input_type
-	58,  // [58:58] is the sub-list for extension type_name
-	58,  // [58:58] is the sub-list for extension extendee
-	0,   // [0:58] is the sub-list for field type_name
+	116, // 26: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
+	112, // 27: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
+	78,  // 28: quire.v1.Filter.headers:type_name -> quire.v1.Header
+	61,  // 29: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
+	62,  // 30: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
+	65,  // 31: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
+	66,  // 32: quire.v1.Delivery.gap:type_name -> quire.v1.Gap
+	0,   // 33: quire.v1.Gap.reason:type_name -> quire.v1.GapReason
+	61,  // 34: quire.v1.SubscribeRequest.start:type_name -> quire.v1.Start
+	62,  // 35: quire.v1.SubscribeRequest.filter:type_name -> quire.v1.Filter
+	1,   // 36: quire.v1.SubscribeRequest.overflow:type_name -> quire.v1.Overflow
+	68,  // 37: quire.v1.SubscribeRequest.credit:type_name -> quire.v1.Credit
+	5,   // 38: quire.v1.WriteKeyRequest.change:type_name -> quire.v1.WriteKeyRequest.Change
+	71,  // 39: quire.v1.WriteKeyRequest.number:type_name -> quire.v1.WriteNumber
+	2,   // 40: quire.v1.ReadKeyRequest.by:type_name -> quire.v1.ReadBy
+	77,  // 41: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
+	78,  // 42: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
+	79,  // 43: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
+	6,   // 44: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
+	113, // 45: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
+	84,  // 46: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	88,  // 47: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
+	87,  // 48: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
+	84,  // 49: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
+	84,  // 50: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	79,  // 51: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
+	91,  // 52: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
+	61,  // 53: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
+	102, // 54: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
+	103, // 55: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
+	87,  // 56: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
+	102, // 57: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
+	61,  // 58: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
+	59,  // [59:59] is the sub-list for method output_type
+	59,  // [59:59] is the sub-list for method input_type
+	59,  // [59:59] is the sub-list for extension type_name
+	59,  // [59:59] is the sub-list for extension extendee
+	0,   // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_native_proto_init() }
