@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -11,6 +12,7 @@ import (
 	"github.com/vbauerster/mpb/v8/decor"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/cli/backup"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
@@ -20,8 +22,10 @@ func (a *app) backupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup",
 		Short: "Back up and restore a cluster",
-		Long: "Back up a running cluster to a directory, and restore the whole cluster or single\n" +
-			"topics. Backups are incremental: each one after the first copies only new data.",
+		Long: "Back up a running cluster to a directory or to s3://BUCKET/PREFIX, and restore the whole\n" +
+			"cluster or single topics. Backups are incremental: each one after the first copies only\n" +
+			"new data. A bucket's endpoint, region and credentials come from the usual AWS_…\n" +
+			"variables and files, or from the --bucket-… flags.",
 		Example: "  quire backup create /backup/quire --keep 14\n" +
 			"  quire backup verify /backup/quire\n" +
 			"  quire backup restore /backup/quire --data ./quire-data",
@@ -31,41 +35,63 @@ func (a *app) backupCommand() *cobra.Command {
 	return cmd
 }
 
+// runOnBackups makes cmd call f with the directory or bucket in its first argument, and adds the flags for a bucket.
+func (a *app) runOnBackups(cmd *cobra.Command, f func(context.Context, *backup.Dir) error) {
+	addBucketAccessFlags(cmd.Flags())
+	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
+		if !urlLike.MatchString(args[0]) {
+			return f(ctx, backup.NewDir(vfs.Default, args[0]))
+		}
+		bucket, err := a.openBucketAt(args[0], cmd.Flags())
+		if err != nil {
+			return err
+		}
+		dir := backup.InBucket(bucket)
+		dir.Waiting = func() {
+			fmt.Fprintf(a.stderr, "%v is locked; waiting up to 30 seconds to see whether the other process still runs\n", dir)
+		}
+		return explainBucket(f(ctx, dir))
+	})
+}
+
+// urlLike matches text that starts with a scheme, and so is not meant as a path.
+var urlLike = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+]+://`)
+
 // backupRate is the default limit on bytes per second, low enough that producers are barely affected.
 const backupRate = "32MiB"
 
 func (a *app) backupCreateCommand() *cobra.Command {
-	var cfg backup.Config
+	var cfg archive.Config
 	rate := backupRate
 	cmd := &cobra.Command{
-		Use:   "create DIR",
+		Use:   "create DIR|URL",
 		Short: "Back up all topics, groups, queues, tenants and identities",
 		Long: "Back up all topics with their settings, the progress of groups and queues, and tenants,\n" +
-			"roles, identities and quotas. It needs the role backup or admin. Data that the directory\n" +
+			"roles, identities and quotas. It needs the role backup or admin. Data that the destination\n" +
 			"already has is not copied again. An interrupted backup is not usable; the same command\n" +
 			"resumes it.\n\n" +
 			"Tokens and the certificate authority are included only after `quire backup key set`, and\n" +
 			"only encrypted. Without them, every credential URL, pin and CA file must be replaced\n" +
 			"after a restore.",
 		Example: "  quire backup create /backup/quire\n" +
-			"  quire backup create /backup/quire --keep 14 --rate 100MiB",
+			"  quire backup create s3://backups/quire --keep 14 --rate 100MiB",
 		Args: cobra.ExactArgs(1),
-		RunE: a.run(func(ctx context.Context, args []string) error {
-			if cfg.Keep < 0 {
-				return usage("--keep must not be negative, got %d", cfg.Keep)
-			}
-			var err error
-			if cfg.Rate, err = parseRate(rate); err != nil {
-				return err
-			}
-			return a.backupCreate(ctx, args[0], cfg)
-		}),
 	}
+	a.runOnBackups(cmd, func(ctx context.Context, dir *backup.Dir) error {
+		if cfg.Keep < 0 {
+			return usage("--keep must not be negative, got %d", cfg.Keep)
+		}
+		var err error
+		if cfg.Rate, err = parseRate(rate); err != nil {
+			return err
+		}
+		return a.backupCreate(ctx, dir, cfg)
+	})
 	flags := cmd.Flags()
 	flags.StringVar(&rate, "rate", rate, "maximum bytes per second to read from the cluster; 0 means no limit")
 	flags.IntVar(&cfg.Keep, "keep", 0, "number of backups to keep, including this one; 0 keeps all")
 	flags.StringSliceVar(&cfg.Without, "without", nil, "topics to exclude, such as unavailable ones; each must exist")
-	flags.BoolVar(&cfg.Reread, "reread", false, "verify the files already in the backup directory and copy damaged ones again")
+	flags.BoolVar(&cfg.Reread, "reread", false, "verify the files already in the backup and copy damaged ones again")
 	return cmd
 }
 
@@ -84,18 +110,18 @@ type backupOut struct {
 	Missing []string `json:"missing,omitempty"`
 }
 
-func backupJSON(b *backup.Summary) backupOut {
+func backupJSON(b *archive.Summary) backupOut {
 	return backupOut{b.Name, b.Began, b.Ended, b.Topics, b.Segments, b.Records, b.Bytes, b.Access.KeyID(), missingAccess(b.Coverage())}
 }
 
-func (a *app) backupCreate(ctx context.Context, dir string, cfg backup.Config) error {
+func (a *app) backupCreate(ctx context.Context, dir *backup.Dir, cfg archive.Config) error {
 	c, err := a.dial(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	meter := a.newByteMeter("backup", &cfg.Progress)
-	done, err := backup.NewDir(vfs.Default, dir).Create(ctx, c, cfg)
+	done, err := dir.Create(ctx, c.Admin(), cfg)
 	meter.End()
 	if err != nil {
 		return explainBackup(dir, err)
@@ -133,8 +159,13 @@ func (a *app) recordBackup(ctx context.Context, c *client.Client) {
 
 // explainBackup adds a hint suited to a backup directory. The default hints in package status assume a broker's
 // data directory.
-func explainBackup(dir string, err error) error {
+func explainBackup(dir *backup.Dir, err error) error {
+	if archive.IsBucketError(err) {
+		return err // runOnBackups adds the hint
+	}
 	switch status.CodeOf(err) {
+	case status.DataLocked:
+		return withHint(err, "run the command again when the other process has finished")
 	case status.DataCorrupt:
 		return withHint(err,
 			"`quire backup verify %s` lists all damaged files; `quire backup list %s` shows the available backups", dir, dir)
@@ -170,66 +201,67 @@ func (a *app) newByteMeter(name string, progress *func(done, all uint64)) *byteM
 }
 
 func (a *app) backupListCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:     "list DIR",
-		Short:   "List the backups in a directory",
+	cmd := &cobra.Command{
+		Use:     "list DIR|URL",
+		Short:   "List the backups in a directory or bucket",
 		Example: "  quire backup list /backup/quire",
 		Args:    cobra.ExactArgs(1),
-		RunE: a.run(func(_ context.Context, args []string) error {
-			list, bad, err := backup.NewDir(vfs.Default, args[0]).List()
-			if err != nil {
-				return err
-			}
-			var rows [][]string
-			for i := range list {
-				b := &list[i]
-				if a.json {
-					if err := a.printJSON(backupJSON(b)); err != nil {
-						return err
-					}
-				}
-				rows = append(rows, []string{b.Name, fmt.Sprint(b.Topics), fmt.Sprint(b.Records), fmt.Sprint(b.Bytes)})
-			}
-			if !a.json {
-				err = a.table("BACKUP TOPICS RECORDS BYTES", rows)
-			}
-			if err == nil && len(bad) > 0 {
-				err = explainBackup(args[0], bad[0])
-			}
-			return err
-		}),
 	}
+	a.runOnBackups(cmd, func(ctx context.Context, dir *backup.Dir) error {
+		list, bad, err := dir.List(ctx)
+		if err != nil {
+			return err
+		}
+		var rows [][]string
+		for i := range list {
+			b := &list[i]
+			if a.json {
+				if err := a.printJSON(backupJSON(b)); err != nil {
+					return err
+				}
+			}
+			rows = append(rows, []string{b.Name, fmt.Sprint(b.Topics), fmt.Sprint(b.Records), fmt.Sprint(b.Bytes)})
+		}
+		if !a.json {
+			err = a.table("BACKUP TOPICS RECORDS BYTES", rows)
+		}
+		if err == nil && len(bad) > 0 {
+			err = explainBackup(dir, bad[0])
+		}
+		return err
+	})
+	return cmd
 }
 
 func (a *app) backupVerifyCommand() *cobra.Command {
 	var name, keyFile string
 	cmd := &cobra.Command{
-		Use:   "verify DIR",
+		Use:   "verify DIR|URL",
 		Short: "Verify the checksums of backups",
-		Long: "Read every file that the backups in a directory need and verify its checksums. The exit\n" +
-			"status is 1 if any data is missing or corrupt.\n\n" +
+		Long: "Read every file that the backups in a directory or bucket need and verify its checksums.\n" +
+			"The exit status is 1 if any data is missing or corrupt.\n\n" +
 			"If a backup key is given, first check that it decrypts the secrets of the newest backup,\n" +
 			"or of the one selected with --backup.",
 		Example: "  quire backup verify /backup/quire\n  quire backup verify /backup/quire --backup 2027-01-31T020000Z",
 		Args:    cobra.ExactArgs(1),
-		RunE:    a.run(func(ctx context.Context, args []string) error { return a.backupVerify(ctx, args[0], name, keyFile) }),
 	}
+	a.runOnBackups(cmd, func(ctx context.Context, dir *backup.Dir) error { return a.backupVerify(ctx, dir, name, keyFile) })
 	cmd.Flags().StringVar(&name, "backup", "", "verify only the backup with this `NAME`, as shown by quire backup list")
 	cmd.Flags().StringVar(&keyFile, "key-file", "", backupKeyHelp)
 	return cmd
 }
 
-func (a *app) backupVerify(ctx context.Context, dir, name, keyFile string) error {
+func (a *app) backupVerify(ctx context.Context, dir *backup.Dir, name, keyFile string) error {
 	key, err := a.backupKey(keyFile)
 	if err == nil && key != nil {
-		err = backup.NewDir(vfs.Default, dir).CheckKey(name, key)
+		err = dir.CheckKey(ctx, name, key)
 	}
 	if err != nil {
 		return err
 	}
 	var progress func(done, all uint64)
 	meter := a.newByteMeter("verify", &progress)
-	v, err := backup.NewDir(vfs.Default, dir).Verify(ctx, name, progress)
+	v, err := dir.Verify(ctx, name, progress)
 	meter.End()
 	if err != nil {
 		return err
@@ -270,7 +302,7 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 	var into backup.TopicTarget
 	rate := backupRate
 	cmd := &cobra.Command{
-		Use:   "restore DIR",
+		Use:   "restore DIR|URL",
 		Short: "Restore a backup as a new cluster, or restore topics into a running one",
 		Long: "With --data, create the data directory of a new cluster. It contains all topics,\n" +
 			"consumer groups and queues, and existing cursors and versions stay valid. Start it with\n" +
@@ -286,7 +318,7 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 			"  quire backup restore /backup/quire --backup 2027-01-31T020000Z",
 		Args: cobra.ExactArgs(1),
 	}
-	cmd.RunE = a.run(func(ctx context.Context, args []string) (err error) {
+	a.runOnBackups(cmd, func(ctx context.Context, dir *backup.Dir) (err error) {
 		switch {
 		case data != "" && into.Topic != "":
 			return usage("--topic cannot be used with --data, which restores all topics into a new cluster")
@@ -299,14 +331,14 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.backupRestore(ctx, args[0], backup.Target{Path: data, Backup: into.Backup, Key: key})
+			return a.backupRestore(ctx, dir, archive.Target{Path: data, Backup: into.Backup, Key: key})
 		case keyFile != "":
 			return usage("--key-file needs --data: a running cluster keeps its own identities and certificate authority")
 		}
 		if into.Rate, err = parseRate(rate); err != nil {
 			return err
 		}
-		return a.backupTopics(ctx, args[0], into)
+		return a.backupTopics(ctx, dir, into)
 	})
 	flags := cmd.Flags()
 	flags.StringVar(&data, "data", "", "data directory to create for the new cluster")
@@ -330,30 +362,34 @@ func parseRate(text string) (int64, error) {
 	return int64(min(n, 1<<62)), nil
 }
 
-func (a *app) backupRestore(ctx context.Context, dir string, to backup.Target) error {
+func (a *app) backupRestore(ctx context.Context, dir *backup.Dir, to archive.Target) error {
 	to.FS = vfs.Default
 	meter := a.newByteMeter("restore", &to.Progress)
-	b, err := backup.NewDir(vfs.Default, dir).Restore(ctx, to)
+	b, err := dir.Restore(ctx, to)
 	meter.End()
 	if err != nil {
 		return explainBackup(dir, err)
 	}
+	return a.printRestored(&b, to.Path)
+}
+
+func (a *app) printRestored(b *archive.Restored, path string) error {
 	for _, name := range b.Without {
 		fmt.Fprintf(a.stderr, "topic %s is not in the backup: it was excluded with --without\n", name)
 	}
 	a.printDeferredSettings(b.Later)
-	a.warnRestoreCoverage(&b, to.Path)
+	a.warnRestoreCoverage(b, path)
 	if a.json {
 		out := backupJSON(&b.Summary)
 		out.Missing = missingAccess(b.AccessRestored)
 		return a.printJSON(out)
 	}
-	_, err = fmt.Fprintf(a.stdout, "restored %s to %s: topics=%d records=%d bytes=%d\n", b.Name, to.Path, b.Topics, b.Records, b.Bytes)
+	_, err := fmt.Fprintf(a.stdout, "restored %s to %s: topics=%d records=%d bytes=%d\n", b.Name, path, b.Topics, b.Records, b.Bytes)
 	return err
 }
 
 // printDeferredSettings prints the commands that reapply topic settings which the restore left out.
-func (a *app) printDeferredSettings(list []backup.Setting) {
+func (a *app) printDeferredSettings(list []archive.Setting) {
 	for _, s := range list {
 		when := "once the cluster has enough nodes"
 		if s.Name == "retention-age" {
@@ -363,7 +399,7 @@ func (a *app) printDeferredSettings(list []backup.Setting) {
 	}
 }
 
-func (a *app) backupTopics(ctx context.Context, dir string, into backup.TopicTarget) error {
+func (a *app) backupTopics(ctx context.Context, dir *backup.Dir, into backup.TopicTarget) error {
 	c, err := a.dial(ctx)
 	if err != nil {
 		return err
@@ -371,7 +407,7 @@ func (a *app) backupTopics(ctx context.Context, dir string, into backup.TopicTar
 	defer c.Close()
 	into.Client = c
 	meter := a.newByteMeter("restore", &into.Progress)
-	done, err := backup.NewDir(vfs.Default, dir).RestoreTopics(ctx, into)
+	done, err := dir.RestoreTopics(ctx, into)
 	if meter.End(); err != nil {
 		err = explainBackup(dir, err)
 	}

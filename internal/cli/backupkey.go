@@ -11,7 +11,7 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/auth/acl"
-	"github.com/quirelog/quire/internal/cli/backup"
+	"github.com/quirelog/quire/internal/broker/archive"
 )
 
 const (
@@ -123,34 +123,34 @@ func (a *app) backupKey(file string) (*acl.BackupKey, error) {
 }
 
 // missingAccess lists what a backup or a restored cluster lacks, for JSON output. The values are stable.
-func missingAccess(c backup.Coverage) []string {
+func missingAccess(c archive.Coverage) []string {
 	switch c {
-	case backup.NoAccess:
+	case archive.NoAccess:
 		return []string{"tenants", "roles", "identities", "quotas", "tokens", "certificate_authority"}
-	case backup.AccessWithoutSecrets:
+	case archive.AccessWithoutSecrets:
 		return []string{"tokens", "certificate_authority"}
 	}
 	return nil
 }
 
 // warnBackupCoverage prints what a restore of a new backup will lack.
-func (a *app) warnBackupCoverage(b *backup.Summary) {
+func (a *app) warnBackupCoverage(b *archive.Summary) {
 	switch b.Coverage() {
-	case backup.NoAccess:
+	case archive.NoAccess:
 		fmt.Fprintln(a.stderr, "warning: this broker cannot export tenants, roles, identities, quotas, tokens or the certificate authority, so the backup has none: upgrade the broker")
-	case backup.AccessWithoutSecrets:
+	case archive.AccessWithoutSecrets:
 		fmt.Fprintln(a.stderr, "warning: the backup has tenants, roles, identities and quotas, but no tokens and no certificate authority: after a restore, every credential URL, pin and CA file must be replaced")
 		fmt.Fprintln(a.stderr, "hint: to include them encrypted, an administrator runs `quire backup key set --key-file FILE` once")
 	}
 }
 
 // warnRestoreCoverage prints what a restored cluster lacks, and what to do about it.
-func (a *app) warnRestoreCoverage(b *backup.Restored, dir string) {
+func (a *app) warnRestoreCoverage(b *archive.Restored, dir string) {
 	id := b.Access.KeyID()
 	switch {
-	case b.AccessRestored == backup.NoAccess:
+	case b.AccessRestored == archive.NoAccess:
 		fmt.Fprintln(a.stderr, "warning: this backup has no tenants, roles, identities, quotas, tokens or certificate authority: if the cluster had any, create them again and replace every credential URL, pin and CA file")
-	case b.AccessRestored == backup.AccessWithoutSecrets:
+	case b.AccessRestored == archive.AccessWithoutSecrets:
 		fmt.Fprintln(a.stderr, "warning: restored tenants, roles, identities and quotas, but no tokens and no certificate authority: no existing credential URL, pin or CA file will work")
 		if id != "" {
 			fmt.Fprintf(a.stderr, "hint: the backup has them, encrypted with key %s: remove %s and restore again with --key-file FILE\n", id, dir)

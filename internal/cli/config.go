@@ -100,6 +100,11 @@ func serveSettings() []setting {
 		{"insecure", "false", "disable TLS and authentication on all addresses, including those reachable from the network"},
 		{"memory", "auto", "memory budget that sizes all caches and buffers, such as 512MiB or 4GiB; auto is 80% of " +
 			"the container's limit or the machine's memory; at least 128MiB, or 256MiB with the Redis port"},
+		{"bucket-endpoint", "", "URL of the object store, by default from AWS_ENDPOINT_URL, or else Amazon S3"},
+		{"bucket-region", "", "region of the bucket, by default from AWS_REGION, or else us-east-1"},
+		{"bucket-credentials-file", "", "file with the bucket's keys in the format of ~/.aws/credentials, reloaded when it " +
+			"changes; by default the keys come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from that file"},
+		{"bucket-use-role", "false", "use the AWS role of the instance, task or pod if the bucket has no keys"},
 		{"log-format", "text", "log format: text or json"},
 		{"log-level", "info", "minimum log level: debug, info, warn or error"},
 	}
@@ -129,11 +134,15 @@ func (c *serveConfig) servers() membudget.Servers {
 func addSettingFlags(flags *pflag.FlagSet) {
 	flags.String("config", "", "YAML configuration file")
 	for _, s := range serveSettings() {
-		if s.fallback == "false" {
-			flags.Bool(s.name, false, s.usage)
-		} else {
-			flags.String(s.name, s.fallback, s.usage)
-		}
+		s.addFlag(flags)
+	}
+}
+
+func (s setting) addFlag(flags *pflag.FlagSet) {
+	if s.fallback == "false" {
+		flags.Bool(s.name, false, s.usage)
+	} else {
+		flags.String(s.name, s.fallback, s.usage)
 	}
 }
 

@@ -111,7 +111,8 @@ func hideSecrets(name, value string) string {
 			return hidden
 		}
 	}
-	if acl.Redact(value) != value {
+	// An AWS secret key may contain slashes, so urlCredentials would miss it.
+	if acl.Redact(value) != value || (name == "bucket" || name == "bucket-endpoint") && strings.ContainsAny(value, "@?") {
 		return hidden
 	}
 	return urlCredentials.ReplaceAllString(value, "//"+hidden+"@")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/cli/backup"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/record"
@@ -47,10 +48,10 @@ func grant(t *testing.T, admin *client.Client, a client.Access) string {
 }
 
 // backUp takes a backup with the backup role.
-func (c *securedCluster) backUp() (*backup.Dir, backup.Created) {
+func (c *securedCluster) backUp() (*backup.Dir, archive.Created) {
 	c.t.Helper()
 	dir := backup.NewDir(newDisk(), "/b")
-	created, err := dir.Create(c.t.Context(), c.cron, backup.Config{})
+	created, err := dir.Create(c.t.Context(), c.cron, archive.Config{})
 	must(c.t, err)
 	return dir, created
 }
@@ -60,10 +61,10 @@ func (c *securedCluster) at(other *server, url string) string {
 	return strings.Replace(url, c.nativeAddr, other.nativeAddr, 1)
 }
 
-func restoreDisk(t *testing.T, dir *backup.Dir, key *acl.BackupKey, want backup.Coverage) *faultfs.FS {
+func restoreDisk(t *testing.T, dir *backup.Dir, key *acl.BackupKey, want archive.Coverage) *faultfs.FS {
 	t.Helper()
 	disk := newDisk()
-	restored, err := dir.Restore(t.Context(), backup.Target{FS: disk, Path: "/data", Key: key})
+	restored, err := dir.Restore(t.Context(), archive.Target{FS: disk, Path: "/data", Key: key})
 	if err != nil || restored.AccessRestored != want {
 		t.Fatalf("restore has coverage %d, want %d: %v", restored.AccessRestored, want, err)
 	}
@@ -96,10 +97,10 @@ func TestRestoreWithKeyKeepsCredentials(t *testing.T) {
 	key, err := acl.DeriveBackupKey(testSecret)
 	must(t, err)
 	dir, created := c.backUp()
-	if created.Access.KeyID() != id || created.Coverage() != backup.FullAccess {
+	if created.Access.KeyID() != id || created.Coverage() != archive.FullAccess {
 		t.Fatalf("the backup has key %q, want %q", created.Access.KeyID(), id)
 	}
-	restored := serve(t, restoreDisk(t, dir, &key, backup.FullAccess), true, 0)
+	restored := serve(t, restoreDisk(t, dir, &key, archive.FullAccess), true, 0)
 	if restored.adminURL != "" {
 		t.Error("the restored cluster created another administrator")
 	}
@@ -112,7 +113,7 @@ func TestRestoreWithKeyKeepsCredentials(t *testing.T) {
 	if after, err := admin.Admin().Authority(t.Context()); err != nil || !bytes.Equal(before, after) {
 		t.Errorf("the CA certificate changed: %v", err)
 	}
-	next, err := backup.NewDir(newDisk(), "/b").Create(t.Context(), admin, backup.Config{})
+	next, err := backup.NewDir(newDisk(), "/b").Create(t.Context(), admin, archive.Config{})
 	if err != nil || next.Access.KeyID() != id {
 		t.Errorf("a backup of the restored cluster has key %q, want %q: %v", next.Access.KeyID(), id, err)
 	}
@@ -121,14 +122,14 @@ func TestRestoreWithKeyKeepsCredentials(t *testing.T) {
 func TestRestoreWithoutKeyKeepsPermissionsOnly(t *testing.T) {
 	c := newSecuredCluster(t)
 	plain, created := c.backUp()
-	if created.Coverage() != backup.AccessWithoutSecrets {
+	if created.Coverage() != archive.AccessWithoutSecrets {
 		t.Errorf("a backup without a key has coverage %d", created.Coverage())
 	}
 	_, err := c.admin.Admin().SetBackupKey(t.Context(), testSecret)
 	must(t, err)
 	encrypted, _ := c.backUp()
 	for _, dir := range []*backup.Dir{plain, encrypted} {
-		restored := serve(t, restoreDisk(t, dir, nil, backup.AccessWithoutSecrets), true, 0)
+		restored := serve(t, restoreDisk(t, dir, nil, archive.AccessWithoutSecrets), true, 0)
 		admin := dial(t, restored.adminURL)
 		compareAccess(t, c.admin, admin)
 		list, err := client.Collect(admin.Admin().Identities(t.Context()))
@@ -153,7 +154,7 @@ func TestWrongKeyFailsBeforeRestoreWrites(t *testing.T) {
 	must(t, err)
 	dir, _ := c.backUp()
 	disk := newDisk()
-	_, err = dir.Restore(t.Context(), backup.Target{FS: disk, Path: "/data", Key: &acl.BackupKey{1}})
+	_, err = dir.Restore(t.Context(), archive.Target{FS: disk, Path: "/data", Key: &acl.BackupKey{1}})
 	if status.CodeOf(err) != status.InvalidArgument || disk.Changes() != 0 {
 		t.Errorf("restore made %d changes and returned %v", disk.Changes(), err)
 	}

@@ -1,114 +1,99 @@
-// Package backup copies a cluster to a directory, and restores a whole cluster or single topics from it. A
-// backup consists of the segments' bytes, as the brokers store them, and a manifest with the matching catalog.
-// FORMAT.md describes the files.
-//
-// A manifest is written only after everything that it references is durable. All data that is read back is
-// verified against the checksum chain in the catalog. A cluster restore is atomic: the data directory either
-// matches one manifest or cannot be opened.
+// Package backup connects package archive to a cluster's client: it backs up a cluster through the native protocol,
+// and restores single topics into a running cluster.
 package backup
 
 import (
 	"context"
-	"errors"
-	"io/fs"
-	"syscall"
+	"encoding/json"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/archive"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/status"
 )
 
-// Dir is a directory that holds the backups of one cluster.
-type Dir struct {
-	fs   vfs.FS
-	path string
-}
+// Dir is a directory, or a prefix in a bucket, that holds the backups of one cluster.
+type Dir struct{ *archive.Repository }
 
 // NewDir returns the backup directory at path, which need not exist yet.
-func NewDir(fsys vfs.FS, path string) *Dir { return &Dir{optionalDirSync{fsys}, path} }
+func NewDir(fsys vfs.FS, path string) *Dir { return &Dir{archive.InDirectory(fsys, path)} }
 
-const (
-	manifestDir = "manifests"
-	segmentDir  = "segments"
-	lockFile    = "LOCK"
-	tempSuffix  = ".tmp"
-)
+// InBucket returns the backups under a bucket's prefix.
+func InBucket(bucket objstore.Bucket) *Dir { return &Dir{archive.InBucket(bucket)} }
 
-func (d *Dir) at(elem ...string) string {
-	return d.fs.PathJoin(append([]string{d.path}, elem...)...)
+// Source is the cluster to back up. client.Admin implements it.
+type Source interface {
+	BackupCatalog(ctx context.Context, topic, after string) (client.BackupCatalog, error)
+	BackupRecords(ctx context.Context, p client.BackupPart) (client.BackupRecords, error)
+	BackupAccess(ctx context.Context, after string) (page []byte, next string, err error)
 }
 
-// syncNames syncs a subdirectory, making its entries durable.
-func (d *Dir) syncNames(elem ...string) error { return syncDir(d.fs, d.at(elem...)) }
-
-func syncDir(fsys vfs.FS, path string) error {
-	dir, err := fsys.OpenDir(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+// Create takes a backup, copying only the data that the repository does not have yet.
+func (d *Dir) Create(ctx context.Context, from Source, cfg archive.Config) (archive.Created, error) {
+	return d.Repository.Create(ctx, remote{from}, cfg)
 }
 
-// makeDir durably creates a directory and any missing parents.
-func makeDir(fsys vfs.FS, path string) error { return storage.MakeDir(fsys, path, 0o700) }
+// remote adapts a Source to archive.Source.
+type remote struct{ Source }
 
-// write creates a file atomically: f fills a temporary file, which is synced and then renamed to name.
-func (d *Dir) write(dir, name string, f func(vfs.File) error) error {
-	temp := d.at(dir, name+tempSuffix)
-	file, err := d.fs.Create(temp, vfs.WriteCategoryUnspecified)
-	if err != nil {
-		return err
+// Catalog implements archive.Source.
+func (r remote) Catalog(ctx context.Context, topic string) (*catalog.State, []byte, error) {
+	var topics []*catalog.Topic
+	for after := ""; ; {
+		answer, err := r.BackupCatalog(ctx, topic, after)
+		if err != nil {
+			return nil, nil, err
+		}
+		state, err := archive.LoadState(answer.Chunks)
+		if err != nil {
+			return nil, nil, err
+		}
+		topics = slices.AppendSeq(topics, state.After(catalog.Name{}))
+		if after = answer.More; after == "" {
+			return state.Excerpt(topics), answer.Store, nil
+		}
 	}
-	if err = f(file); err == nil {
-		err = file.Sync()
-	}
-	if err = errors.Join(err, file.Close()); err == nil {
-		err = d.fs.Rename(temp, d.at(dir, name))
-	}
-	if err != nil {
-		return errors.Join(err, ignoreMissing(d.fs.Remove(temp)))
-	}
-	return d.syncNames(dir)
 }
 
-func ignoreMissing(err error) error {
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return err
+// Records implements archive.Source.
+func (r remote) Records(ctx context.Context, q archive.Span) (logreader.RawChunk, error) {
+	answer, err := r.BackupRecords(ctx, client.BackupPart{
+		Topic: q.Topic[:], Log: uint64(q.Range), File: uint64(q.Segment), From: uint64(q.From), End: uint64(q.End), FollowsRewrites: true,
+	})
+	return logreader.RawChunk{Gone: answer.Gone, End: ident.Offset(answer.End), Batches: answer.Batches, Lost: answer.Lost}, err
 }
 
-// wrapOSError converts an operating system error to a status error whose message starts with a description of
-// the failed action. Errors that already have a code are returned unchanged.
-func wrapOSError(doing string, err error) error {
-	switch {
-	case err == nil:
-		return nil
-	case status.CodeOf(err) != status.Internal, errors.Is(err, context.Canceled):
-		return err
-	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		return status.New(status.DiskFull, "%s: the disk is full: %w", doing, err)
-	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
-		return status.New(status.DataReadOnly, "%s: %w", doing, err)
-	case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrExist), errors.Is(err, syscall.ENOTDIR):
-		return status.New(status.InvalidArgument, "%s: %w", doing, err)
+// Access implements archive.Source.
+func (r remote) Access(ctx context.Context) (*acl.Export, error) {
+	export := &acl.Export{}
+	for after := ""; ; {
+		encoded, next, err := r.BackupAccess(ctx, after)
+		if after == "" && status.CodeOf(err) == status.NotSupported {
+			return nil, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		var page acl.ExportPage
+		if err := json.Unmarshal(encoded, &page); err != nil {
+			return nil, status.New(status.ProtocolViolation, "read the broker's tenants and identities: %w", err)
+		}
+		if export.Pages = append(export.Pages, page); page.KeyID != export.KeyID() {
+			return nil, status.New(status.ConditionFailed, "the backup key changed during the backup: run the command again")
+		}
+		if next == "" {
+			return export, nil
+		}
+		if next <= after {
+			return nil, status.New(status.ProtocolViolation, "cannot export tenants and identities: the broker's next page does not advance past entry %q", after)
+		}
+		after = next
 	}
-	return status.New(status.Internal, "%s: %w", doing, err)
-}
-
-// checkFreeSpace returns an error unless the disk at path has room for the given number of bytes plus
-// reservedBytes.
-func checkFreeSpace(fsys vfs.FS, path string, bytes uint64) error {
-	usage, err := fsys.GetDiskUsage(path)
-	if errors.Is(err, vfs.ErrUnsupported) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	if need := bytes + reservedBytes; usage.AvailBytes < need {
-		return status.New(status.DiskFull, "%s has %s free, but %s are needed", path, formatBytes(usage.AvailBytes), formatBytes(need))
-	}
-	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quirelog/quire"
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/cli/backup"
@@ -74,7 +75,7 @@ func TestPowerFailureLeavesNoInvalidBackup(t *testing.T) {
 	from := newCluster(t)
 	from.produce(8)
 	first := faultfs.New(faultfs.Config{Seed: 1})
-	if _, err := backup.NewDir(first, "/b").Create(t.Context(), from, backup.Config{}); err != nil {
+	if _, err := backup.NewDir(first, "/b").Create(t.Context(), from, archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	from.produce(8)
@@ -82,7 +83,7 @@ func TestPowerFailureLeavesNoInvalidBackup(t *testing.T) {
 		disk := first.Crash(faultfs.CrashOptions{Seed: uint64(change), Survive: 50, Mixed: true})
 		start := disk.Changes()
 		disk.CrashAt(start + change - first.Changes())
-		_, err := backup.NewDir(disk, "/b").Create(t.Context(), from, backup.Config{Keep: 1})
+		_, err := backup.NewDir(disk, "/b").Create(t.Context(), from, archive.Config{Keep: 1})
 		if err == nil {
 			return
 		}
@@ -91,7 +92,7 @@ func TestPowerFailureLeavesNoInvalidBackup(t *testing.T) {
 		if got, err := dir.Verify(t.Context(), "", nil); err != nil || len(got.Problems) > 0 {
 			t.Fatalf("after change %d: %v, %+v", change, err, got)
 		}
-		if _, err := dir.Create(t.Context(), from, backup.Config{Keep: 1}); err != nil {
+		if _, err := dir.Create(t.Context(), from, archive.Config{Keep: 1}); err != nil {
 			t.Fatalf("after change %d: %v", change, err)
 		}
 		if got, err := dir.Verify(t.Context(), "", nil); err != nil || got.Backups != 1 || len(got.Problems) > 0 {
@@ -107,7 +108,7 @@ func TestFullDiskIsReported(t *testing.T) {
 	from.produce(8)
 	disk := faultfs.New(faultfs.Config{Capacity: 1 << 20})
 	dir := backup.NewDir(disk, "/b")
-	if _, err := dir.Create(t.Context(), from, backup.Config{}); status.CodeOf(err) != status.DiskFull {
+	if _, err := dir.Create(t.Context(), from, archive.Config{}); status.CodeOf(err) != status.DiskFull {
 		t.Fatalf("on a disk that is too small: %v", err)
 	}
 	if n := disk.TotalCount().BytesWritten; n > 0 {
@@ -120,11 +121,11 @@ func TestFullDiskIsReported(t *testing.T) {
 		}
 		return f
 	})
-	if _, err := dir.Create(t.Context(), from, backup.Config{}); status.CodeOf(err) != status.DiskFull {
+	if _, err := dir.Create(t.Context(), from, archive.Config{}); status.CodeOf(err) != status.DiskFull {
 		t.Fatalf("Create on a disk that fills up meanwhile = %v, want disk_full", err)
 	}
 	disk.SetInjector(nil)
-	if _, err := dir.Create(t.Context(), from, backup.Config{}); err != nil {
+	if _, err := dir.Create(t.Context(), from, archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := dir.Verify(t.Context(), "", nil); err != nil || len(got.Problems) > 0 {
@@ -139,11 +140,11 @@ func TestInterruptedRestoreCannotBeOpened(t *testing.T) {
 	from := newCluster(t)
 	from.produce(8)
 	backups := faultfs.New(faultfs.Config{})
-	if _, err := backup.NewDir(backups, "/b").Create(t.Context(), from, backup.Config{}); err != nil {
+	if _, err := backup.NewDir(backups, "/b").Create(t.Context(), from, archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	restore := func(disk vfs.FS) error {
-		_, err := backup.NewDir(backups, "/b").Restore(t.Context(), backup.Target{FS: disk, Path: "/data"})
+		_, err := backup.NewDir(backups, "/b").Restore(t.Context(), archive.Target{FS: disk, Path: "/data"})
 		return err
 	}
 	for change := int64(1); ; change++ {

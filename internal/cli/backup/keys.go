@@ -11,6 +11,7 @@ import (
 
 	"github.com/quirelog/quire"
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
@@ -22,11 +23,11 @@ const maxConcurrentKeys = 256
 func (r *topicRestore) restoreKeys(ctx context.Context, t *catalog.Topic, as string) (uint64, error) {
 	dir, err := os.MkdirTemp(r.to.Scratch, "quire-restore-")
 	if err != nil {
-		return 0, wrapOSError("restore a cache", err)
+		return 0, archive.WrapOSError("restore a cache", err)
 	}
 	defer os.RemoveAll(dir)
 	data := vfs.Default.PathJoin(dir, "data")
-	if _, err := r.Restore(ctx, Target{FS: vfs.Default, Path: data, Backup: r.to.Backup, only: func(other *catalog.Topic) *catalog.Topic {
+	if _, err := r.Restore(ctx, archive.Target{FS: vfs.Default, Path: data, Backup: r.to.Backup, Only: func(other *catalog.Topic) *catalog.Topic {
 		if other.ID != t.ID {
 			return nil
 		}
@@ -72,7 +73,7 @@ type keyWriter struct {
 
 // write calls f in the background, passing the key's remaining TTL if it has one. Expired keys are skipped.
 func (w *keyWriter) write(size int, expires time.Time, f func(...client.WriteOption) error) error {
-	if err := w.pace.wait(w.ctx, size); err != nil {
+	if err := w.pace.Wait(w.ctx, size); err != nil {
 		return err
 	}
 	w.group.Go(func() error {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/cli/backup"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 )
@@ -78,7 +79,7 @@ func TestBackupOmitsSegmentsRemovedByRetention(t *testing.T) {
 		c.until("retention", func(d *client.TopicDescription) bool { return d.Ranges[0].Start > 0 }, "orders")
 	}}
 	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
-	if _, err := dir.Create(t.Context(), from, backup.Config{}); err != nil {
+	if _, err := dir.Create(t.Context(), from, archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	here, err := c.Fetch(t.Context(), "orders", client.FromStart())
@@ -136,7 +137,7 @@ func backUpBesideCompaction(t *testing.T, late bool) {
 		}, "cache")
 	}}
 	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
-	if _, err := dir.Create(t.Context(), from, backup.Config{}); err != nil {
+	if _, err := dir.Create(t.Context(), from, archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	if from.happen != nil {

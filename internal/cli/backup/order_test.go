@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/cli/backup"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 )
@@ -52,7 +53,7 @@ func TestRestoredGroupIsNotAheadOfTopic(t *testing.T) {
 	}
 	c.take(member, 3)
 	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
-	if _, err := dir.Create(t.Context(), &reading{c, member}, backup.Config{}); err != nil {
+	if _, err := dir.Create(t.Context(), &reading{c, member}, archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	there := &cluster{Client: c.restored(dir), t: t}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/cli/backup"
 )
 
@@ -20,7 +21,7 @@ func TestReleasedBackupRestores(t *testing.T) {
 		t.Fatalf("verify: %+v, %v", v, err)
 	}
 	t.Run("new cluster", func(t *testing.T) {
-		s := serve(t, restoreDisk(t, dir, &acl.BackupKey{1}, backup.NoAccess), false, 0)
+		s := serve(t, restoreDisk(t, dir, &acl.BackupKey{1}, archive.NoAccess), false, 0)
 		checkReleasedData(s)
 		group, err := dial(t, s.nativeAddr).Group("orders", "billing").Describe(t.Context())
 		if err != nil || group.Lag.Records != 50 {

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/cli/backup"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/record"
@@ -21,7 +22,7 @@ import (
 func (c *cluster) restored(dir *backup.Dir) *client.Client {
 	c.t.Helper()
 	there := &cluster{t: c.t, dir: filepath.Join(c.t.TempDir(), "data")}
-	if _, err := dir.Restore(c.t.Context(), backup.Target{FS: vfs.Default, Path: there.dir}); err != nil {
+	if _, err := dir.Restore(c.t.Context(), archive.Target{FS: vfs.Default, Path: there.dir}); err != nil {
 		c.t.Fatal(err)
 	}
 	there.open()
@@ -51,7 +52,7 @@ func TestRestoreKeepsQueueState(t *testing.T) {
 		}
 	}
 	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
-	if _, err := dir.Create(t.Context(), c, backup.Config{}); err != nil {
+	if _, err := dir.Create(t.Context(), c, archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	queue := c.restored(dir).Queue("orders", "q")
@@ -93,12 +94,12 @@ func TestRetentionDoesNotDeleteRestoredRecords(t *testing.T) {
 	if _, err := c.Admin().AlterTopic(t.Context(), "orders", map[string]string{"retention-age": "7d"}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := dir.Create(t.Context(), c, backup.Config{}); err != nil {
+	if _, err := dir.Create(t.Context(), c, archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
-	for days, want := range map[int][]backup.Setting{6: nil, 8: {{Topic: "orders", Name: "retention-age", Value: "7d"}}} {
+	for days, want := range map[int][]archive.Setting{6: nil, 8: {{Topic: "orders", Name: "retention-age", Value: "7d"}}} {
 		there := &cluster{t: t, dir: filepath.Join(t.TempDir(), "data")}
-		got, err := dir.Restore(t.Context(), backup.Target{
+		got, err := dir.Restore(t.Context(), archive.Target{
 			FS: vfs.Default, Path: there.dir, Clock: func() time.Time { return time.Now().AddDate(0, 0, days) },
 		})
 		if err != nil || !slices.Equal(got.Later, want) {
@@ -122,7 +123,7 @@ func TestCursorsFromAfterBackupAreNotMisread(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
-	if _, err := dir.Create(t.Context(), c, backup.Config{}); err != nil {
+	if _, err := dir.Create(t.Context(), c, archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	for n := range 3 { // each start is a new epoch, as in the restored cluster
@@ -168,7 +169,7 @@ func TestRolledBackClusterIsRejected(t *testing.T) {
 	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
 	create := func() error {
 		c.produce(1)
-		_, err := dir.Create(t.Context(), c, backup.Config{})
+		_, err := dir.Create(t.Context(), c, archive.Config{})
 		return err
 	}
 	if err := create(); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/redisstreams"
 	"github.com/quirelog/quire/internal/cli/backup"
@@ -55,7 +56,7 @@ func newRewritingCluster(t *testing.T) *moving {
 func TestBackupIncludesRewrittenRedisStreams(t *testing.T) {
 	from := newRewritingCluster(t)
 	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
-	if _, err := dir.Create(t.Context(), from, backup.Config{}); err != nil {
+	if _, err := dir.Create(t.Context(), from, archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	got, err := from.restored(dir).Fetch(t.Context(), catalog.RedisStreamTopic, client.FromStart())
@@ -74,10 +75,10 @@ func (o olderCommand) BackupRecords(ctx context.Context, p client.BackupPart) (c
 
 func TestOlderBackupFailsIfRedisStreamsMove(t *testing.T) {
 	from, dir := olderCommand{newRewritingCluster(t)}, backup.NewDir(newDisk(), "/b")
-	if _, err := dir.Create(t.Context(), from, backup.Config{}); status.CodeOf(err) != status.NotSupported {
+	if _, err := dir.Create(t.Context(), from, archive.Config{}); status.CodeOf(err) != status.NotSupported {
 		t.Errorf("got %v, want not_supported", err)
 	}
-	_, err := dir.Create(t.Context(), from, backup.Config{}) // nothing moves this time
+	_, err := dir.Create(t.Context(), from, archive.Config{}) // nothing moves this time
 	must(t, err)
 }
 
@@ -136,11 +137,11 @@ func TestRestoreKeepsReclaimedRedisStreams(t *testing.T) {
 	})
 	reclaimRedisStreams(t, source)
 	from, dir := serve(t, source, false, 0), backup.NewDir(newDisk(), "/b")
-	_, err := dir.Create(t.Context(), dial(t, from.nativeAddr), backup.Config{})
+	_, err := dir.Create(t.Context(), dial(t, from.nativeAddr), archive.Config{})
 	must(t, err)
 
 	disk := newDisk()
-	_, err = dir.Restore(t.Context(), backup.Target{FS: disk, Path: "/data"})
+	_, err = dir.Restore(t.Context(), archive.Target{FS: disk, Path: "/data"})
 	must(t, err)
 	restored, imported := serve(t, disk, false, 0), serve(t, newDisk(), false, 0)
 	_, err = dir.RestoreTopics(t.Context(), backup.TopicTarget{Client: dial(t, imported.nativeAddr)})

@@ -41,7 +41,7 @@ func (r *topicRestore) indexStreams(ctx context.Context, t *catalog.Topic) (*str
 	if !t.Settings.KeyIndex {
 		return x, nil
 	}
-	for b, err := range r.records(r.about, t) {
+	for b, err := range r.Records(ctx, r.about, t) {
 		if err != nil {
 			return nil, err
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -44,7 +45,7 @@ type Copy struct {
 	Records uint64
 	// Later lists the topic settings that were relaxed because the cluster has too few nodes or zones. The
 	// operator must set them again.
-	Later []Setting
+	Later []archive.Setting
 	// Streams counts the Durable Streams, which have new offsets. IncompleteStreams names the ones for which the backup
 	// lacks records.
 	Streams           int
@@ -61,7 +62,7 @@ type Copies struct {
 // RestoreTopics creates topics in a running cluster and writes the backup's data to them. A topic that cannot
 // be completed is deleted. After an error, done lists the topics that were completed.
 func (d *Dir) RestoreTopics(ctx context.Context, to TopicTarget) (done Copies, err error) {
-	a, state, err := d.pick(to.Backup)
+	a, state, err := d.Load(ctx, to.Backup)
 	if err != nil {
 		return done, err
 	}
@@ -76,11 +77,14 @@ func (d *Dir) RestoreTopics(ctx context.Context, to TopicTarget) (done Copies, e
 		return done, status.New(status.TopicNotFound, "the backup has no topic %q", to.Topic)
 	}
 	r := &topicRestore{Dir: d, to: to, about: &a}
-	if r.pending, done.Deleted, err = d.beginRestore(ctx, to.Client); err != nil {
+	if r.pending, err = d.LockPendingTopics(ctx); err != nil {
 		return done, err
 	}
-	defer r.pending.close()
-	r.pace.begin(to.Rate)
+	defer r.pending.Close()
+	if done.Deleted, err = deleteIncomplete(ctx, to.Client, r.pending); err != nil {
+		return done, err
+	}
+	r.pace.Begin(to.Rate)
 	for _, t := range topics {
 		r.all += topicBytes(t)
 	}
@@ -107,9 +111,9 @@ func topicBytes(t *catalog.Topic) (n uint64) {
 type topicRestore struct {
 	*Dir
 	to      TopicTarget
-	about   *Summary
-	pending *pendingRestores
-	pace    pacer
+	about   *archive.Summary
+	pending *archive.PendingTopics
+	pace    archive.Pacer
 	done    uint64
 	all     uint64
 }
@@ -129,7 +133,7 @@ func (r *topicRestore) restoreTopic(ctx context.Context, t *catalog.Topic) (c Co
 	if err != nil {
 		return c, err
 	}
-	if err = r.pending.begin(made.ID); err == nil {
+	if err = r.pending.Begin(ctx, made.ID); err == nil {
 		err = r.fill(ctx, t, &c)
 	}
 	if err == nil {
@@ -138,7 +142,8 @@ func (r *topicRestore) restoreTopic(ctx context.Context, t *catalog.Topic) (c Co
 	if err != nil {
 		return c, errors.Join(err, r.discard(ctx, made))
 	}
-	return c, r.pending.end(made.ID)
+	// A marker that outlived its restore would make the next one delete a complete topic.
+	return c, r.pending.End(context.WithoutCancel(ctx), made.ID)
 }
 
 func (r *topicRestore) fill(ctx context.Context, t *catalog.Topic, c *Copy) (err error) {
@@ -165,7 +170,7 @@ func (r *topicRestore) discard(ctx context.Context, made client.Topic) error {
 	if err := r.to.Client.Admin().DeleteTopic(ctx, made.Name); err != nil {
 		return fmt.Errorf("topic %s is incomplete and has to be deleted: %w", made.Name, err)
 	}
-	return r.pending.end(made.ID)
+	return r.pending.End(ctx, made.ID)
 }
 
 // temporarySettings apply to a topic while it is being restored. Deduplication is off because a message ID may
@@ -188,10 +193,10 @@ func (r *topicRestore) create(ctx context.Context, t *catalog.Topic, c *Copy) (c
 		}
 		switch code := status.CodeOf(err); {
 		case code == status.NotSupported && settings["replicas"] != "":
-			c.Later = append(c.Later, Setting{c.As, "replicas", settings["replicas"]})
+			c.Later = append(c.Later, archive.Setting{Topic: c.As, Name: "replicas", Value: settings["replicas"]})
 			delete(settings, "replicas")
 		case code == status.TooFewZones && settings["spread-mode"] == "":
-			c.Later = append(c.Later, Setting{c.As, "spread-mode", "hard"})
+			c.Later = append(c.Later, archive.Setting{Topic: c.As, Name: "spread-mode", Value: "hard"})
 			settings["spread-mode"] = "soft"
 		default:
 			return made, err
@@ -260,7 +265,7 @@ func (r *topicRestore) progress(bytes uint64) {
 func (r *topicRestore) restoreLog(ctx context.Context, t *catalog.Topic, as string, streams *streamIndex) (records uint64, err error) {
 	p := r.to.Client.NewProducer(as)
 	var failed firstError // later errors are consequences of the first
-	for b, err := range r.records(r.about, t) {
+	for b, err := range r.Records(ctx, r.about, t) {
 		failed.set(err)
 		for failed.get() == nil && b.Next() {
 			rec := streams.copy(b.Record().Shared(), keyindex.VersionOf(b.Header(), b.Record()))
@@ -273,7 +278,7 @@ func (r *topicRestore) restoreLog(ctx context.Context, t *catalog.Topic, as stri
 		size := b.Header().Size
 		r.progress(uint64(size))
 		failed.set(b.Err())
-		failed.set(r.pace.wait(ctx, int(size)))
+		failed.set(r.pace.Wait(ctx, int(size)))
 	}
 	failed.set(p.Close(ctx))
 	return records, failed.get()

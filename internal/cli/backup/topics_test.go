@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/cli/backup"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/record"
@@ -55,7 +56,7 @@ func TestTopicIsRestoredInAppendOrder(t *testing.T) {
 		}
 	}
 	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
-	if _, err := dir.Create(t.Context(), c, backup.Config{}); err != nil {
+	if _, err := dir.Create(t.Context(), c, archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	done, err := dir.RestoreTopics(t.Context(), backup.TopicTarget{Client: c.Client, Topic: "orders", As: "again"})
@@ -87,7 +88,7 @@ func TestIncompleteTopicIsDeleted(t *testing.T) {
 	c.produce(8)
 	disk := faultfs.New(faultfs.Config{})
 	dir := backup.NewDir(disk, "/b")
-	if _, err := dir.Create(t.Context(), c, backup.Config{}); err != nil {
+	if _, err := dir.Create(t.Context(), c, archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cut := context.WithCancelCause(t.Context())

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/cli/backup"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 )
@@ -16,10 +17,10 @@ func TestDamageIsReportedOnlyForAffectedBackups(t *testing.T) {
 	c := newCluster(t)
 	disk := faultfs.New(faultfs.Config{})
 	dir := backup.NewDir(disk, "/b")
-	var made []backup.Created
+	var made []archive.Created
 	for range 2 {
 		c.produce(1)
-		b, err := dir.Create(t.Context(), c, backup.Config{})
+		b, err := dir.Create(t.Context(), c, archive.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -45,7 +46,7 @@ func TestDamageIsReportedOnlyForAffectedBackups(t *testing.T) {
 	if got, err := dir.Verify(t.Context(), made[0].Name, nil); err != nil || len(got.Problems) > 0 {
 		t.Errorf("Verify of the older backup = %+v, %v", got, err)
 	}
-	if _, err := dir.Create(t.Context(), c, backup.Config{Reread: true}); err != nil {
+	if _, err := dir.Create(t.Context(), c, archive.Config{Reread: true}); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := dir.Verify(t.Context(), "", nil); err != nil || got.Backups != 3 || len(got.Problems) > 0 {

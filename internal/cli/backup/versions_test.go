@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -58,14 +59,14 @@ func TestVersionFromAfterBackupBeginsWithGap(t *testing.T) {
 			write(kept...)
 			events.before(c)
 			dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
-			if _, err := dir.Create(t.Context(), c, backup.Config{}); err != nil {
+			if _, err := dir.Create(t.Context(), c, archive.Config{}); err != nil {
 				t.Fatal(err)
 			}
 			events.after(c)
 			write("lost0", "lost1")
 
 			path := filepath.Join(t.TempDir(), "data")
-			if _, err := dir.Restore(t.Context(), backup.Target{FS: vfs.Default, Path: path}); err != nil {
+			if _, err := dir.Restore(t.Context(), archive.Target{FS: vfs.Default, Path: path}); err != nil {
 				t.Fatal(err)
 			}
 			b, err := node.Open(node.Config{Dir: path, FS: vfs.Default})

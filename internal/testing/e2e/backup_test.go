@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/cli/backup"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
@@ -49,7 +50,7 @@ func TestBackupUnderLoadRestores(t *testing.T) {
 		if err := cl.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := dir.Create(t.Context(), cl, backup.Config{Keep: 1}); err != nil {
+		if _, err := dir.Create(t.Context(), cl, archive.Config{Keep: 1}); err != nil {
 			t.Fatal(err)
 		}
 		l.awaitProgress()
@@ -60,7 +61,7 @@ func TestBackupUnderLoadRestores(t *testing.T) {
 	}
 	old.killAll()
 
-	if _, err := dir.Restore(t.Context(), backup.Target{FS: vfs.Default, Path: data}); err != nil {
+	if _, err := dir.Restore(t.Context(), archive.Target{FS: vfs.Default, Path: data}); err != nil {
 		t.Fatal(err)
 	}
 	c := &cluster{t: t, dir: t.TempDir()}
@@ -298,10 +299,10 @@ func TestBackupFailsOver(t *testing.T) {
 			killed = true
 		}
 	}
-	if _, err := dir.Create(t.Context(), c.dial(c.nodes[0]), backup.Config{Progress: kill}); err != nil || !killed {
+	if _, err := dir.Create(t.Context(), c.dial(c.nodes[0]), archive.Config{Progress: kill}); err != nil || !killed {
 		t.Fatalf("killed %v, %v", killed, err)
 	}
-	if _, err := dir.Restore(t.Context(), backup.Target{FS: vfs.Default, Path: data}); err != nil {
+	if _, err := dir.Restore(t.Context(), archive.Target{FS: vfs.Default, Path: data}); err != nil {
 		t.Fatal(err)
 	}
 	there := &cluster{t: t, dir: t.TempDir()}

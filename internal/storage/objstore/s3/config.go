@@ -35,8 +35,8 @@ type Config struct {
 
 	// Timeout ends a request that makes no progress. Default 15 s.
 	Timeout time.Duration
-	// Attempts is how often a request is sent before a transient failure is returned. Default 4.
-	Attempts int
+	// RetryFor is how long a request is retried after a transient failure. It is sent at least four times in any case.
+	RetryFor time.Duration
 	// PartBytes is the size of the parts of a large upload. Default 16 MiB; stores require at least 5 MiB.
 	PartBytes int
 	// Transport sends all requests, including those for a role's credentials. Default: the network.
@@ -93,7 +93,7 @@ func (c Config) withDefaults() (Config, error) {
 	c.Region = cmp.Or(c.Region, c.Getenv("AWS_REGION"), c.Getenv("AWS_DEFAULT_REGION"), shared["region"], "us-east-1")
 	c.Endpoint = cmp.Or(c.Endpoint, c.Getenv("AWS_ENDPOINT_URL_S3"), c.Getenv("AWS_ENDPOINT_URL"), shared["endpoint_url"],
 		amazonEndpoint(c.Region))
-	c.Timeout, c.Attempts, c.PartBytes = cmp.Or(c.Timeout, 15*time.Second), cmp.Or(c.Attempts, 4), cmp.Or(c.PartBytes, 16<<20)
+	c.Timeout, c.PartBytes = cmp.Or(c.Timeout, 15*time.Second), cmp.Or(c.PartBytes, 16<<20)
 	if c.Transport == nil {
 		c.Transport, err = newTransport(c.Getenv("AWS_CA_BUNDLE"))
 		return c, err

@@ -18,9 +18,11 @@ import (
 )
 
 const (
+	// minAttempts is how often a request is sent before a transient failure is returned; see also Config.RetryFor.
+	minAttempts = 4
 	// firstBackoff is the pause before the first retry. It doubles with each one, up to maxBackoff.
 	firstBackoff = 100 * time.Millisecond
-	maxBackoff   = 10 * time.Second
+	maxBackoff   = 5 * time.Second
 	// maxRequestTime ends a request that makes progress too slowly. It lets a part of 16 MiB upload at 28 KiB/s.
 	maxRequestTime = 10 * time.Minute
 	// maxCauseBytes limits the text of the store's response in an error.
@@ -55,7 +57,7 @@ func (r *watchedReader) Read(p []byte) (int, error) {
 // retry calls send until it succeeds, fails permanently, or has used up the attempts.
 func (b *Bucket) retry(ctx context.Context, op objstore.Op, key string, send func(*request) error) error {
 	reloaded := false
-	for failures := 0; ; {
+	for failures, since := 0, time.Now(); ; {
 		advanced, err := b.attempt(ctx, send)
 		if err == nil {
 			return nil
@@ -64,7 +66,7 @@ func (b *Bucket) retry(ctx context.Context, op objstore.Op, key string, send fun
 			return ctx.Err()
 		}
 		if advanced {
-			failures = 0
+			failures, since = 0, time.Now()
 		}
 		kind, transient := classify(err)
 		if kind == objstore.ErrDenied && !reloaded { // the keys may have been rotated
@@ -72,7 +74,7 @@ func (b *Bucket) retry(ctx context.Context, op objstore.Op, key string, send fun
 			b.signer.Expire()
 			continue
 		}
-		if failures++; !transient || failures >= b.cfg.Attempts {
+		if failures++; !transient || failures >= minAttempts && time.Since(since) >= b.cfg.RetryFor {
 			return b.failure(op, key, kind, err)
 		}
 		backoff := min(firstBackoff<<min(failures-1, 16), maxBackoff)

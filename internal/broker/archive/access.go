@@ -1,8 +1,7 @@
-package backup
+package archive
 
 import (
 	"context"
-	"encoding/json"
 
 	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/base/ident"
@@ -38,34 +37,6 @@ func (a *Summary) coverage(withSecrets bool) Coverage {
 	return FullAccess
 }
 
-// exportAccess reads all pages of the access configuration. It returns nil if the broker cannot export it.
-func exportAccess(ctx context.Context, from Source) (*acl.Export, error) {
-	export := &acl.Export{}
-	for after := ""; ; {
-		encoded, next, err := from.BackupAccess(ctx, after)
-		if after == "" && status.CodeOf(err) == status.NotSupported {
-			return nil, nil
-		}
-		if err != nil {
-			return nil, err
-		}
-		var page acl.ExportPage
-		if err := json.Unmarshal(encoded, &page); err != nil {
-			return nil, status.New(status.ProtocolViolation, "read the broker's tenants and identities: %w", err)
-		}
-		if export.Pages = append(export.Pages, page); page.KeyID != export.KeyID() {
-			return nil, status.New(status.ConditionFailed, "the backup key changed during the backup: run the command again")
-		}
-		if next == "" {
-			return export, nil
-		}
-		if next <= after {
-			return nil, status.New(status.ProtocolViolation, "cannot export tenants and identities: the broker's next page does not advance past entry %q", after)
-		}
-		after = next
-	}
-}
-
 // accessEntries returns the access configuration to restore. It includes the token hashes and the certificate
 // authority if the backup has them and key is not nil.
 func (a *Summary) accessEntries(key *acl.BackupKey) (entries []acl.Entry, coverage Coverage, err error) {
@@ -91,8 +62,8 @@ func putAccess(state *catalog.State, entries []acl.Entry) error {
 }
 
 // CheckKey returns an error unless key decrypts the secrets of the named backup, or of the newest if name is empty.
-func (d *Dir) CheckKey(name string, key *acl.BackupKey) error {
-	a, _, err := d.pick(name)
+func (d *Repository) CheckKey(ctx context.Context, name string, key *acl.BackupKey) error {
+	a, _, err := d.Load(ctx, name)
 	if err != nil {
 		return err
 	}

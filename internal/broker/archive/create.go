@@ -1,25 +1,31 @@
-package backup
+package archive
 
 import (
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
 	"time"
 
-	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
 )
 
-// Source is the cluster to back up. client.Client implements it.
+// Source is the cluster to back up.
 type Source interface {
-	BackupCatalog(ctx context.Context, topic, after string) (client.BackupCatalog, error)
-	BackupRecords(ctx context.Context, p client.BackupPart) (client.BackupRecords, error)
-	BackupAccess(ctx context.Context, after string) (page []byte, next string, err error)
+	// Catalog returns a current excerpt of the catalog with one topic, or with all topics if topic is empty. The caller
+	// may modify it. Catalog also returns the ID of the responding broker's store.
+	Catalog(ctx context.Context, topic string) (state *catalog.State, store []byte, err error)
+	// Records returns the first batches of a span.
+	Records(ctx context.Context, q Span) (logreader.RawChunk, error)
+	// Access returns the access configuration, or nil if the broker cannot export it.
+	Access(ctx context.Context) (*acl.Export, error)
 }
 
 // Config holds the options of Create.
@@ -37,6 +43,10 @@ type Config struct {
 	Clock func() time.Time
 	// Progress, if not nil, is called with the bytes stored so far and the total.
 	Progress func(done, all uint64)
+
+	// recovery makes the backup a recovery manifest; see Recovery.Write. held then takes the place of the lock.
+	recovery bool
+	held     lock
 }
 
 // reservedBytes is the disk space that a backup or restore leaves free.
@@ -56,41 +66,36 @@ type Created struct {
 	Removed int
 }
 
-// Create takes a backup, copying only the data that the directory does not have yet.
-func (d *Dir) Create(ctx context.Context, from Source, cfg Config) (Created, error) {
+// Create takes a backup, copying only the data that the repository does not have yet.
+func (d *Repository) Create(ctx context.Context, from Source, cfg Config) (Created, error) {
 	if cfg.Clock == nil {
 		cfg.Clock = time.Now
 	}
-	if _, err := d.fs.Stat(d.at("STORE")); err == nil {
-		return Created{}, status.New(status.InvalidArgument,
-			"%s is a broker's data directory: choose a separate directory for backups", d.path)
-	}
-	for _, part := range []string{manifestDir, segmentDir} {
-		if err := makeDir(d.fs, d.at(part)); err != nil {
-			return Created{}, wrapOSError("create "+d.at(part), err)
-		}
-	}
-	lock, err := d.fs.Lock(d.at(lockFile))
-	if err != nil {
-		return Created{}, status.New(status.DataLocked, "another backup is being written to %s: %w", d.path, err)
-	}
-	defer lock.Close()
 	c := &backupJob{
-		Dir: d, from: from, cfg: cfg, began: cfg.Clock(),
+		Repository: d, from: from, cfg: cfg, began: cfg.Clock(),
 		have: map[ident.SegmentID]catalog.Seal{}, ends: map[ident.SegmentID]catalog.Seal{}, lost: map[ident.SegmentID]Lost{},
 	}
-	c.pace.begin(cfg.Rate)
+	var err error
+	if c.to, err = d.files.beginBackup(ctx, c); errors.As(err, new(lockedError)) {
+		return Created{}, status.New(status.DataLocked, "another backup is being written to %v: %w", d, err)
+	}
+	if err != nil {
+		return Created{}, WrapOSError("back up to "+d.String(), err)
+	}
+	defer c.to.Close()
+	c.pace.Begin(cfg.Rate)
 	done, err := c.run(ctx)
-	return done, wrapOSError("back up to "+d.path, err)
+	return done, WrapOSError("back up to "+d.String(), err)
 }
 
 // backupJob holds the state of one call to Create.
 type backupJob struct {
-	*Dir
+	*Repository
 	from  Source
+	to    destination
 	cfg   Config
 	began time.Time
-	pace  pacer
+	pace  Pacer
 
 	// have records how much of each segment is known to be durably stored, according to the last backup's
 	// manifest or because this job copied it.
@@ -106,30 +111,32 @@ type backupJob struct {
 }
 
 func (c *backupJob) run(ctx context.Context) (Created, error) {
-	state, store, err := c.catalog(ctx, "", "")
+	state, store, err := c.from.Catalog(ctx, "")
 	if err != nil {
 		return Created{}, err
 	}
 	if c.cfg.Without, err = resolveWithout(state, c.cfg.Without); err != nil {
 		return Created{}, err
 	}
-	if err := c.checkSameCluster(state, store); err != nil {
+	if err := c.checkSameCluster(ctx, state, store); err != nil {
 		return Created{}, err
 	}
-	if err := c.prepare(state); err != nil {
-		return Created{}, err
+	for g := range c.segmentsToCopy(state) {
+		c.all += g.Bytes
 	}
-	if c.cfg.Reread {
-		clear(c.have)
+	if err := c.to.prepare(ctx, state); err != nil {
+		return Created{}, err
 	}
 	// The first pass copies the bulk of the data and may take hours. The second pass copies only the changes
-	// since, and defines the backup's contents.
-	if err := c.copyTopics(ctx, state, c.cfg.Without); err != nil {
-		return Created{}, err
+	// since, and defines the backup's contents. For a recovery manifest, the previous one was the first pass.
+	if !c.cfg.recovery {
+		if err := c.copyTopics(ctx, state, c.cfg.Without); err != nil {
+			return Created{}, err
+		}
 	}
 	c.began, c.cfg.Progress, c.topics = c.cfg.Clock(), nil, nil
 	for _, name := range ledgers {
-		if state, _, err = c.catalog(ctx, name, ""); err != nil {
+		if state, _, err = c.from.Catalog(ctx, name); err != nil {
 			return Created{}, err
 		}
 		if err := c.copyTopics(ctx, state, nil); err != nil {
@@ -138,33 +145,13 @@ func (c *backupJob) run(ctx context.Context) (Created, error) {
 	}
 	// Fetch the catalog after copying the state of groups and queues, so that no stored cursor is ahead of its
 	// topic.
-	if state, _, err = c.catalog(ctx, "", ""); err != nil {
+	if state, _, err = c.from.Catalog(ctx, ""); err != nil {
 		return Created{}, err
 	}
 	if err := c.copyTopics(ctx, state, slices.Concat(ledgers, c.cfg.Without)); err != nil {
 		return Created{}, err
 	}
 	return c.finish(ctx)
-}
-
-// catalog fetches the catalog of one topic, or of all topics if topic is empty. It also returns the ID of the
-// responding broker's store.
-func (c *backupJob) catalog(ctx context.Context, topic, after string) (*catalog.State, []byte, error) {
-	var topics []*catalog.Topic
-	for {
-		answer, err := c.from.BackupCatalog(ctx, topic, after)
-		if err != nil {
-			return nil, nil, err
-		}
-		state, err := loadState(answer.Chunks)
-		if err != nil {
-			return nil, nil, err
-		}
-		topics = slices.AppendSeq(topics, state.After(catalog.Name{}))
-		if after = answer.More; after == "" {
-			return state.Excerpt(topics), answer.Store, nil
-		}
-	}
 }
 
 // resolveWithout returns the short names of the topics to leave out. A name that matches nothing is an error, because
@@ -188,28 +175,20 @@ func resolveWithout(state *catalog.State, names []string) (short []string, err e
 	return short, nil
 }
 
-// prepare computes the total size for progress reports, and fails if the missing segments do not fit on the
-// disk. Open segments are not counted, because their size is unknown.
-func (c *backupJob) prepare(state *catalog.State) error {
-	var missing uint64
-	for g := range allSegments(state) {
-		if slices.Contains(c.cfg.Without, g.topic.Name.Short()) {
-			continue
-		}
-		there, err := c.has(g.ID, g.End)
-		if err != nil {
-			return err
-		}
-		if c.all += g.Bytes; !there {
-			missing += g.Bytes
+// segmentsToCopy iterates over the sealed segments that the backup must contain.
+func (c *backupJob) segmentsToCopy(state *catalog.State) iter.Seq[segmentRef] {
+	return func(yield func(segmentRef) bool) {
+		for g := range allSegments(state) {
+			if !slices.Contains(c.cfg.Without, g.topic.Name.Short()) && !c.refersTo(g.SealedSegment) && !yield(g) {
+				return
+			}
 		}
 	}
-	return checkFreeSpace(c.fs, c.path, missing)
 }
 
 // finish writes the manifest and prunes old backups.
 func (c *backupJob) finish(ctx context.Context) (Created, error) {
-	base, store, err := c.catalog(ctx, ledgers[0], "")
+	base, store, err := c.from.Catalog(ctx, ledgers[0])
 	if err != nil {
 		return Created{}, err
 	}
@@ -236,19 +215,25 @@ func (c *backupJob) finish(ctx context.Context) (Created, error) {
 	}
 	// Export the access configuration after copying the topics, so that it includes the tenant of every copied
 	// topic.
-	if a.Access, err = exportAccess(ctx, c.from); err != nil {
+	if a.Access, err = c.from.Access(ctx); err != nil {
 		return Created{}, err
 	}
-	if a.Name, err = c.name(); err != nil {
+	if a.Name, err = c.name(ctx); err != nil {
 		return Created{}, err
 	}
-	if err := c.syncNames(segmentDir); err != nil {
+	if c.cfg.recovery {
+		a.Bucket = state.Bucket().Location
+	}
+	if err := c.to.flush(&a, state); err != nil {
 		return Created{}, err
 	}
-	if err := c.save(&a, state); err != nil {
+	if err := c.to.check(ctx); err != nil {
 		return Created{}, err
 	}
-	removed, err := c.prune()
+	if err := c.save(ctx, &a, state); err != nil {
+		return Created{}, err
+	}
+	removed, err := c.prune(ctx)
 	if err != nil {
 		err = fmt.Errorf("backup %s is complete, but removing old backups failed: %w", a.Name, err)
 	}
@@ -257,8 +242,8 @@ func (c *backupJob) finish(ctx context.Context) (Created, error) {
 
 // name returns the new backup's name, which is its start time. If the clock has gone backward, the name is
 // adjusted to sort after all existing backups.
-func (c *backupJob) name() (string, error) {
-	names, err := c.names()
+func (c *backupJob) name(ctx context.Context) (string, error) {
+	names, err := c.names(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -266,7 +251,7 @@ func (c *backupJob) name() (string, error) {
 	if n := len(names); n > 0 && name <= names[n-1] {
 		last, err := time.Parse(nameLayout, names[n-1])
 		if err != nil {
-			return "", status.New(status.InvalidArgument, "%s does not have a valid backup name: move it out of the directory", c.at(manifestDir, names[n-1]+manifestSuffix))
+			return "", status.New(status.InvalidArgument, "%s does not have a valid backup name: move it out of the directory", c.files.locate(manifestDir, names[n-1]+manifestSuffix))
 		}
 		name = last.Add(time.Second).Format(nameLayout)
 	}
@@ -300,20 +285,26 @@ func storesOf(s *catalog.State, self []byte) []string {
 	return list
 }
 
-// checkSameCluster fails if the directory holds backups of another cluster, which pruning would delete. A
+// checkSameCluster fails if the repository holds backups of another cluster, which pruning would delete. A
 // single-node broker that has since grown into a cluster counts as the same. It also notes, from the latest
 // manifest, which segments are already stored.
-func (c *backupJob) checkSameCluster(state *catalog.State, store []byte) error {
-	names, err := c.names()
+func (c *backupJob) checkSameCluster(ctx context.Context, state *catalog.State, store []byte) error {
+	if c.cfg.recovery { // the location is named for the cluster
+		return nil
+	}
+	names, err := c.names(ctx)
 	if err != nil || len(names) == 0 {
 		return err
 	}
-	last, before, err := c.load(names[len(names)-1])
+	last, before, err := c.load(ctx, names[len(names)-1])
+	if IsBucketError(err) {
+		return err
+	}
 	if err != nil {
 		return fmt.Errorf("%w; move that file elsewhere, and run the command again", err)
 	}
 	for g := range allSegments(before) {
-		if _, lost := last.stored(g.SealedSegment); lost == 0 {
+		if last.stored(g.SealedSegment).lost == 0 {
 			c.have[g.ID] = g.Seal
 		}
 	}
@@ -323,7 +314,7 @@ func (c *backupJob) checkSameCluster(state *catalog.State, store []byte) error {
 		same = slices.ContainsFunc(storesOf(state, store), func(s string) bool { return slices.Contains(last.Stores, s) })
 	}
 	if !same {
-		return status.New(status.InvalidArgument, "%s has backups of another cluster: choose another directory for this one", c.path)
+		return status.New(status.InvalidArgument, "%s has backups of another cluster: choose another directory or prefix for this one", c.Repository)
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package backup
+package archive
 
 import (
 	"context"
@@ -8,16 +8,17 @@ import (
 	"github.com/quirelog/quire/internal/base/tasks"
 )
 
-// pacer limits throughput to rate bytes per second.
-type pacer struct {
+// Pacer limits throughput to rate bytes per second.
+type Pacer struct {
 	rate int64
 	due  time.Time
 }
 
-func (p *pacer) begin(rate int64) { p.rate, p.due = rate, time.Now() }
+// Begin sets the rate. 0 means unlimited.
+func (p *Pacer) Begin(rate int64) { p.rate, p.due = rate, time.Now() }
 
-// wait accounts for n bytes and sleeps as long as the rate requires.
-func (p *pacer) wait(ctx context.Context, n int) error {
+// Wait accounts for n bytes and sleeps as long as the rate requires.
+func (p *Pacer) Wait(ctx context.Context, n int) error {
 	if p.rate > 0 {
 		now := time.Now()
 		if p.due.Before(now.Add(-time.Second)) {

@@ -1,4 +1,4 @@
-package backup
+package archive
 
 import (
 	"cmp"
@@ -9,7 +9,6 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
-	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
 // Verified is the result of Verify.
@@ -30,16 +29,16 @@ type Problem struct {
 // segmentUse is one backup's reference to a segment.
 type segmentUse struct {
 	backup, topic string
-	segment       *catalog.SealedSegment
+	segment       storedSegment
 }
 
 // Verify reads all data of the named backup, or of all backups if name is empty, and checks it against its
 // checksums.
-func (d *Dir) Verify(ctx context.Context, name string, progress func(done, all uint64)) (Verified, error) {
+func (d *Repository) Verify(ctx context.Context, name string, progress func(done, all uint64)) (Verified, error) {
 	names := []string{name}
 	if name == "" {
 		var err error
-		if names, err = d.names(); err != nil {
+		if names, err = d.names(ctx); err != nil {
 			return Verified{}, err
 		}
 		if len(names) == 0 {
@@ -49,28 +48,35 @@ func (d *Dir) Verify(ctx context.Context, name string, progress func(done, all u
 	v := Verified{Backups: len(names)}
 	uses, all := map[ident.SegmentID][]segmentUse{}, uint64(0)
 	for _, name := range names {
-		a, state, err := d.load(name)
+		a, state, err := d.load(ctx, name)
+		if IsBucketError(err) {
+			return v, err
+		}
 		if err != nil {
 			v.Problems = append(v.Problems, Problem{Backup: name, Err: err})
 			continue
 		}
 		for g := range allSegments(state) {
-			has, _ := a.stored(g.SealedSegment)
-			uses[g.ID] = append(uses[g.ID], segmentUse{name, g.topic.Name.Short(), has})
+			uses[g.ID] = append(uses[g.ID], segmentUse{name, g.topic.Name.Short(), a.stored(g.SealedSegment)})
 		}
 	}
 	for _, list := range uses {
 		all += slices.MaxFunc(list, compareEnds).segment.Bytes
 	}
 	for _, id := range slices.Sorted(maps.Keys(uses)) {
-		if err := ctx.Err(); err != nil {
-			return v, err
-		}
 		list := uses[id]
 		slices.SortFunc(list, compareEnds)
 		v.Segments++
 		v.Bytes += list[len(list)-1].segment.Bytes
-		v.Problems = append(v.Problems, d.check(list)...)
+		for len(list) > 0 {
+			var shared []segmentUse
+			shared, list = splitShared(list)
+			bad, err := d.check(ctx, shared)
+			if err != nil {
+				return v, err
+			}
+			v.Problems = append(v.Problems, bad...)
+		}
 		if progress != nil {
 			progress(v.Bytes, all)
 		}
@@ -80,10 +86,24 @@ func (d *Dir) Verify(ctx context.Context, name string, progress func(done, all u
 
 func compareEnds(a, b segmentUse) int { return cmp.Compare(a.segment.End, b.segment.End) }
 
-// check verifies a segment's file for all backups that reference it, in a single pass. uses must be sorted by
-// end offset.
-func (d *Dir) check(uses []segmentUse) (bad []Problem) {
-	err := d.read(uses[len(uses)-1].segment, func(b []byte) error {
+// splitShared separates the uses whose files the last use needs too from the rest. Backups in a bucket may have
+// different pieces of the same segment.
+func splitShared(uses []segmentUse) (shared, rest []segmentUse) {
+	all := uses[len(uses)-1].segment.names()
+	for _, u := range uses {
+		if own := u.segment.names(); slices.Equal(own, all[:min(len(own), len(all))]) {
+			shared = append(shared, u)
+		} else {
+			rest = append(rest, u)
+		}
+	}
+	return shared, rest
+}
+
+// check verifies a segment's files for all backups that reference them, in a single pass. uses must be sorted by
+// end offset. An error means that nothing is known about the files.
+func (d *Repository) check(ctx context.Context, uses []segmentUse) (bad []Problem, err error) {
+	err = d.read(ctx, uses[len(uses)-1].segment, true, func(b []byte) error {
 		h, err := batch.ParseHeader(b)
 		for err == nil && len(uses) > 0 && h.End() >= uses[0].segment.End {
 			if g := uses[0].segment; h.End() != g.End || batch.NextChain(b) != g.Digest {
@@ -93,12 +113,15 @@ func (d *Dir) check(uses []segmentUse) (bad []Problem) {
 		}
 		return err
 	})
+	if IsBucketError(err) || ctx.Err() != nil {
+		return nil, cmp.Or(ctx.Err(), err)
+	}
 	if err != nil {
 		for _, u := range uses {
 			bad = append(bad, Problem{u.backup, u.topic, err})
 		}
 	}
-	return bad
+	return bad, nil
 }
 
 func (p Problem) Error() string {

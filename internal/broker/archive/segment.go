@@ -1,7 +1,8 @@
-package backup
+package archive
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -54,6 +55,18 @@ func (w *walker) next(b []byte) (int, error) {
 	return int(h.Size), nil
 }
 
+// all verifies and consumes all batches in b.
+func (w *walker) all(b []byte) error {
+	for len(b) > 0 {
+		n, err := w.next(b)
+		if err != nil {
+			return err
+		}
+		b = b[n:]
+	}
+	return nil
+}
+
 // seal returns the catalog's seal (end offset, checksum and totals) for a segment that ends after the last
 // verified batch.
 func (w *walker) seal(g *catalog.OpenSegment) catalog.Seal {
@@ -103,13 +116,12 @@ var (
 )
 
 // read calls f for each batch of the segment g, and verifies that the file matches the end offset and checksum
-// in g's seal. The caller must first truncate g to the backed-up part with Summary.stored.
-func (d *Dir) read(g *catalog.SealedSegment, f func(b []byte) error) error {
+// in g's seal.
+func (d *Repository) read(ctx context.Context, g storedSegment, readAhead bool, f func(b []byte) error) error {
 	if g.End == g.Base {
 		return nil
 	}
-	path := d.at(segmentDir, segmentName(g.ID))
-	file, err := d.fs.Open(path)
+	file, path, err := d.files.openSegment(ctx, g, readAhead)
 	if err != nil {
 		return err
 	}
@@ -122,6 +134,8 @@ func (d *Dir) read(g *catalog.SealedSegment, f func(b []byte) error) error {
 		return errStopWalk
 	})
 	switch {
+	case IsBucketError(err):
+		return err
 	case err != nil && !errors.Is(err, errStopWalk):
 		return fmt.Errorf("%s, after byte %d: %w", path, w.bytes, err)
 	case w.end < g.End:

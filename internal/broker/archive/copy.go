@@ -1,17 +1,12 @@
-package backup
+package archive
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"math"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -60,7 +55,7 @@ func (c *backupJob) copyTopic(ctx context.Context, state *catalog.State, name ca
 			return err
 		}
 		c.done = done
-		if state, _, err = c.catalog(ctx, name.Short(), ""); err != nil {
+		if state, _, err = c.from.Catalog(ctx, name.Short()); err != nil {
 			return err
 		}
 	}
@@ -91,26 +86,29 @@ func (c *backupJob) copyRange(ctx context.Context, state *catalog.State, t *cata
 	return nil
 }
 
-// copySegment ensures that a segment is in the backup directory, and returns the end offset, checksum and
+// copySegment ensures that a segment is in the repository, and returns the end offset, checksum and
 // totals of the copy. The parameter "sealed" is nil for a segment that is still being written, which is copied
 // up to its commit offset.
 func (c *backupJob) copySegment(
 	ctx context.Context, t *catalog.Topic, r *catalog.Range, open *catalog.OpenSegment, sealed *catalog.SealedSegment,
 ) (catalog.Seal, error) {
-	q := client.BackupPart{Topic: t.ID[:], Log: uint64(r.ID), File: uint64(open.ID), From: uint64(open.Base), FollowsRewrites: true}
+	q := Span{Topic: t.ID, Range: r.ID, Segment: open.ID, From: open.Base}
 	if sealed != nil {
-		if there, err := c.has(open.ID, sealed.End); err != nil || there {
-			if err == nil && !c.matchesStored(sealed) {
+		if c.refersTo(sealed) {
+			return sealed.Seal, nil
+		}
+		if there, err := c.to.complete(ctx, sealed); err != nil || there {
+			if errors.Is(err, errChain) {
 				err = c.rolledBackError(open.ID)
 			}
 			c.progress(sealed.Bytes)
 			return sealed.Seal, err
 		}
-		q.End = uint64(sealed.End)
+		q.End = sealed.End
 	} else {
 		ask := q
 		ask.From = math.MaxUint64 // request only the commit offset, without data
-		answer, err := c.from.BackupRecords(ctx, ask)
+		answer, err := c.from.Records(ctx, ask)
 		if err != nil {
 			return catalog.Seal{}, err
 		}
@@ -144,12 +142,9 @@ func (c *backupJob) copySegment(
 	return seal, nil
 }
 
-// matchesStored reports whether the stored copy of g matches the cluster's segment.
-func (c *backupJob) matchesStored(g *catalog.SealedSegment) bool {
-	if have := c.have[g.ID]; have.End == g.End {
-		return have.Digest == g.Digest
-	}
-	return c.read(g, func([]byte) error { return nil }) == nil // the copy is longer, since a power failure truncated the segment
+// refersTo reports whether the manifest refers to a segment's object in the cluster's bucket, instead of to a copy.
+func (c *backupJob) refersTo(g *catalog.SealedSegment) bool {
+	return c.cfg.recovery && g.Object.Committed()
 }
 
 // rolledBackError returns the error for a segment ID that the cluster has reused since the last backup. That
@@ -157,45 +152,21 @@ func (c *backupJob) matchesStored(g *catalog.SealedSegment) bool {
 func (c *backupJob) rolledBackError(id ident.SegmentID) error {
 	return status.New(status.InvalidArgument,
 		"%s has backups from before the cluster was rolled back, and segment %v now has different contents: choose "+
-			"another directory", c.path, id)
+			"another directory or prefix", c.Repository, id)
 }
 
-// has reports whether the segment is already stored up to end. The file's size alone is not proof, because an
-// interrupted copy can leave a file with the right length but without the data.
-func (c *backupJob) has(id ident.SegmentID, end ident.Offset) (bool, error) {
-	have, ok := c.have[id]
-	if !ok || have.End < end {
-		return false, nil
-	}
-	info, err := c.fs.Stat(c.at(segmentDir, segmentName(id)))
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return false, nil
-	case err != nil:
-		return false, err
-	}
-	return uint64(info.Size()) >= have.Bytes, nil
-}
-
-// resumePoint returns how much of a segment, up to q.End, is already in file. A prefix that is known to be
-// durable is not read again; instead its last batch is compared with the cluster's.
-func (c *backupJob) resumePoint(ctx context.Context, open *catalog.OpenSegment, q client.BackupPart, file io.Reader) (walker, error) {
-	have := c.have[open.ID]
-	there, err := c.has(open.ID, have.End)
-	if !there || err != nil || have.End > ident.Offset(q.End) {
-		return validPrefix(open, ident.Offset(q.End), file)
-	}
-	w := walker{open.Epoch, have.End, have.Digest, have.Users, have.Bytes, have.LastTime}
-	q.From, q.End = uint64(have.End)-1, uint64(have.End)
-	answer, err := c.from.BackupRecords(ctx, q)
+// compareLastBatch returns errChain unless the cluster has a batch of the segment that ends at the given position.
+func (c *backupJob) compareLastBatch(ctx context.Context, q Span, end position) error {
+	q.From, q.End = end.offset-1, end.offset
+	answer, err := c.from.Records(ctx, q)
 	if err != nil || answer.Gone || answer.Lost {
-		return w, err // the caller's next request gets the same response
+		return err // the caller's next request gets the same response
 	}
 	h, err := batch.ParseHeader(answer.Batches)
-	if err == nil && (h.End() != have.End || int(h.Size) != len(answer.Batches) || batch.NextChain(answer.Batches) != have.Digest) {
+	if err == nil && (h.End() != end.offset || int(h.Size) != len(answer.Batches) || batch.NextChain(answer.Batches) != end.digest) {
 		err = errChain
 	}
-	return w, err
+	return err
 }
 
 // progress adds to the count of stored bytes and reports it to the Progress callback. The reported total covers
@@ -209,22 +180,18 @@ func (c *backupJob) progress(bytes uint64) {
 // errLost means that the tail of a segment was abandoned by a repair or lost in a power failure.
 var errLost = errors.New("the end of the segment is missing on all brokers")
 
-// fetch copies the missing part of a segment to its file and syncs it. If it returns errLost, the file holds
-// everything that still exists.
-func (c *backupJob) fetch(ctx context.Context, open *catalog.OpenSegment, q client.BackupPart) (w walker, err error) {
-	file, err := c.fs.OpenReadWrite(c.at(segmentDir, segmentName(open.ID)), vfs.WriteCategoryUnspecified)
+// fetch stores the missing part of a segment. If it returns errLost, everything that still exists is stored.
+func (c *backupJob) fetch(ctx context.Context, open *catalog.OpenSegment, q Span) (w walker, err error) {
+	w, out, err := c.to.resume(ctx, open, q)
 	if err != nil {
 		return w, err
 	}
-	defer func() { err = errors.Join(err, file.Close()) }()
-	if w, err = c.resumePoint(ctx, open, q, file); err != nil {
-		return w, err
-	}
+	defer func() { err = errors.Join(err, out.Close()) }()
 	c.progress(w.bytes)
 	lost := false
-	for w.end < ident.Offset(q.End) && !lost {
-		q.From = uint64(w.end)
-		answer, err := c.from.BackupRecords(ctx, q)
+	for w.end < q.End && !lost {
+		q.From = w.end
+		answer, err := c.from.Records(ctx, q)
 		switch {
 		case err != nil:
 			return w, err
@@ -235,24 +202,19 @@ func (c *backupJob) fetch(ctx context.Context, open *catalog.OpenSegment, q clie
 		case len(answer.Batches) == 0:
 			return w, errIncomplete
 		}
-		at := int64(w.bytes)
-		for rest := answer.Batches; len(rest) > 0; {
-			n, err := w.next(rest)
-			if err != nil {
-				return w, err
-			}
-			rest = rest[n:]
+		if err := w.all(answer.Batches); err != nil {
+			return w, err
 		}
-		if _, err := file.WriteAt(answer.Batches, at); err != nil {
+		if err := out.write(answer.Batches, w); err != nil {
 			return w, err
 		}
 		c.copied += uint64(len(answer.Batches))
 		c.progress(uint64(len(answer.Batches)))
-		if err := c.pace.wait(ctx, len(answer.Batches)); err != nil {
+		if err := c.pace.Wait(ctx, len(answer.Batches)); err != nil {
 			return w, err
 		}
 	}
-	if err := file.Sync(); err != nil {
+	if err := out.finish(); err != nil {
 		return w, err
 	}
 	if lost {

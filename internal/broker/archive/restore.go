@@ -1,4 +1,4 @@
-package backup
+package archive
 
 import (
 	"bytes"
@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/base/ident"
@@ -33,9 +35,15 @@ type Target struct {
 	// Progress, if not nil, is called with the bytes restored so far and the total.
 	Progress func(done, all uint64)
 
-	// only, if not nil, is called for each topic and returns the topic to restore, possibly modified, or nil to
+	// Download makes the restore of a recovery manifest copy the tiered segments too, so that the new cluster does not
+	// depend on the original's objects.
+	Download bool
+	// Only, if not nil, is called for each topic and returns the topic to restore, possibly modified, or nil to
 	// omit it.
-	only func(*catalog.Topic) *catalog.Topic
+	Only func(*catalog.Topic) *catalog.Topic
+
+	// protect, if not nil, is called before a restore that may leave segments in the bucket copies anything.
+	protect func(*catalog.State) error
 }
 
 // storeFiles lists the entries of a data directory in the order in which they are moved into place. The
@@ -53,6 +61,10 @@ type Restored struct {
 	Later []Setting
 	// AccessRestored is how much of the access configuration the new cluster has.
 	AccessRestored Coverage
+	// TieredBytes is the size of the segments that the new cluster reads from the bucket.
+	TieredBytes uint64
+	// Damaged lists the tiered segments that could not be downloaded, and which the new cluster cannot read either.
+	Damaged []Problem
 }
 
 // Setting is the value of one setting of a topic.
@@ -60,8 +72,8 @@ type Setting struct{ Topic, Name, Value string }
 
 // Restore creates the data directory of a new single-node cluster from a backup. Running it again resumes an
 // interrupted restore.
-func (d *Dir) Restore(ctx context.Context, to Target) (Restored, error) {
-	a, state, err := d.pick(to.Backup)
+func (d *Repository) Restore(ctx context.Context, to Target) (Restored, error) {
+	a, state, err := d.Load(ctx, to.Backup)
 	if err != nil {
 		return Restored{Summary: a}, err
 	}
@@ -70,11 +82,11 @@ func (d *Dir) Restore(ctx context.Context, to Target) (Restored, error) {
 	if err != nil {
 		return Restored{Summary: a}, err
 	}
-	if to.only != nil {
+	if to.Only != nil {
 		entries = nil
 		var topics []*catalog.Topic
 		for t := range state.After(catalog.Name{}) {
-			if t = to.only(t); t != nil {
+			if t = to.Only(t); t != nil {
 				topics = append(topics, t)
 			}
 		}
@@ -87,8 +99,9 @@ func (d *Dir) Restore(ctx context.Context, to Target) (Restored, error) {
 	if err != nil {
 		return Restored{Summary: a}, err
 	}
-	r := &restoreJob{Dir: d, to: to, about: &a, state: state, access: entries}
-	return Restored{a, later, coverage}, wrapOSError("restore to "+to.Path, r.run(ctx))
+	r := &restoreJob{Repository: d, to: to, about: &a, state: state, access: entries}
+	err = r.run(ctx)
+	return Restored{a, later, coverage, r.tieredBytes, r.damaged}, WrapOSError("restore to "+to.Path, err)
 }
 
 // relaxSettings removes from state the topic settings that a single node cannot satisfy, and retention limits
@@ -127,13 +140,20 @@ func expired(t *catalog.Topic, now ident.Timestamp) bool {
 }
 
 type restoreJob struct {
-	*Dir
+	*Repository
 	to     Target
 	about  *Summary
 	state  *catalog.State
 	access []acl.Entry
-	done   uint64
 	all    uint64
+	// tieredBytes is the size of the segments that planDownloads left in the bucket.
+	tieredBytes uint64
+
+	mu sync.Mutex // guards the fields below, and the calls of Target.Progress, while segments are copied
+	// inBucket holds the segments that the new cluster has no replica of.
+	inBucket map[ident.SegmentID]bool
+	damaged  []Problem
+	done     uint64
 }
 
 func (r *restoreJob) path(elem ...string) string {
@@ -144,8 +164,11 @@ func (r *restoreJob) run(ctx context.Context) error {
 	if there, err := r.reserve(); err != nil || there {
 		return err
 	}
-	for g := range allSegments(r.state) {
-		r.all += g.Bytes
+	r.planDownloads()
+	if r.to.protect != nil && !r.to.Download {
+		if err := r.to.protect(r.state); err != nil {
+			return err
+		}
 	}
 	if err := checkFreeSpace(r.to.FS, r.to.Path, r.all); err != nil {
 		return err
@@ -163,8 +186,24 @@ func (r *restoreJob) run(ctx context.Context) error {
 	return r.publish()
 }
 
+// planDownloads decides which tiered segments stay in the bucket. The last segment of an active range does not, because
+// a new leader reads its producer snapshot and must not depend on the bucket.
+func (r *restoreJob) planDownloads() {
+	r.inBucket = map[ident.SegmentID]bool{}
+	for g := range allSegments(r.state) {
+		last := g.in.Open != nil && g.ID == g.in.Segments[len(g.in.Segments)-1].ID
+		if r.about.stored(g.SealedSegment).tiered && !last && !r.to.Download {
+			r.inBucket[g.ID] = true
+			r.tieredBytes += g.Bytes
+		} else {
+			r.all += g.Bytes
+		}
+	}
+}
+
 func (r *restoreJob) writeCatalog(store *storage.Store) error {
-	state := r.state.Moved(catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()})
+	owner := catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()}
+	state := r.state.MovedWith(owner, func(id ident.SegmentID) bool { return r.inBucket[id] })
 	if err := putAccess(state, r.access); err != nil {
 		return err
 	}
@@ -225,18 +264,29 @@ func (r *restoreJob) publish() error {
 
 // fill copies the backup's segments into store and deletes any others.
 func (r *restoreJob) fill(ctx context.Context, store *storage.Store) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(r.files.parallelism())
+	for _, g := range slices.DeleteFunc(slices.Collect(allSegments(r.state)), func(g segmentRef) bool { return r.inBucket[g.ID] }) {
+		group.Go(func() error {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			stored := r.about.stored(g.SealedSegment)
+			switch err := r.segment(ctx, store, g.in, stored); {
+			case stored.tiered && !r.to.Download && status.CodeOf(err) == status.DataCorrupt:
+				r.leaveInBucket(g, err) // one damaged object must not prevent the recovery of everything else
+			case err != nil:
+				return fmt.Errorf("topic %s: %w", g.topic.Name.Short(), err)
+			}
+			return nil
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return err
+	}
 	wanted := map[ident.SegmentID]bool{}
 	for g := range allSegments(r.state) {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		if err := r.segment(store, g.in, g.SealedSegment); err != nil {
-			return fmt.Errorf("topic %s: %w", g.topic.Name.Short(), err)
-		}
-		wanted[g.ID] = true
-		if r.done += g.Bytes; r.to.Progress != nil {
-			r.to.Progress(r.done, r.all)
-		}
+		wanted[g.ID] = !r.inBucket[g.ID]
 	}
 	var others []ident.SegmentID // segments left by an interrupted restore of another backup
 	for _, info := range store.Segments() {
@@ -247,12 +297,27 @@ func (r *restoreJob) fill(ctx context.Context, store *storage.Store) error {
 	return store.Delete(others...)
 }
 
+func (r *restoreJob) leaveInBucket(g segmentRef, cause error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.inBucket[g.ID] = true
+	r.damaged = append(r.damaged, Problem{r.about.Name, g.topic.Name.Short(), cause})
+}
+
+func (r *restoreJob) progress(bytes uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.done += bytes; r.to.Progress != nil {
+		r.to.Progress(r.done, r.all)
+	}
+}
+
 // segment copies one segment, unless an interrupted attempt has already done so.
-func (r *restoreJob) segment(store *storage.Store, in *catalog.Range, g *catalog.SealedSegment) error {
-	g, lost := r.about.stored(g)
+func (r *restoreJob) segment(ctx context.Context, store *storage.Store, in *catalog.Range, g storedSegment) error {
 	if seg, ok := store.Segment(g.ID); ok {
 		info := seg.Info()
-		if info.Sealed && info.Range == in.ID && info.Tail.Base == g.End && info.Tail.Chain == g.Digest && info.Lost == lost {
+		if info.Sealed && info.Range == in.ID && info.Tail.Base == g.End && info.Tail.Chain == g.Digest && info.Lost == g.lost {
+			r.progress(g.Bytes)
 			return nil
 		}
 		if err := store.Delete(g.ID); err != nil {
@@ -261,20 +326,28 @@ func (r *restoreJob) segment(store *storage.Store, in *catalog.Range, g *catalog
 	}
 	seg, err := store.CreateWithLost(storage.Meta{
 		ID: g.ID, Range: in.ID, Epoch: g.Epoch, Base: g.Base, UserBefore: g.UserBefore, Chain: g.Chain,
-	}, lost)
+	}, g.lost)
 	if err != nil {
 		return err
 	}
 	appends := appender{seg: seg, results: make(chan error, maxPendingBatches)}
-	err = errors.Join(r.read(g, appends.add), appends.wait(0))
-	switch {
-	case status.CodeOf(err) != status.Internal: // an error of the target disk
+	unreported := g.Bytes
+	err = r.read(ctx, g, true, func(b []byte) error {
+		n := min(uint64(len(b)), unreported)
+		unreported -= n
+		r.progress(n)
+		return appends.add(b)
+	})
+	switch err = errors.Join(err, appends.wait(0)); {
+	case err == nil:
+		_, err = seg.Seal()
 		return err
-	case err != nil:
-		return status.New(status.DataCorrupt, "%w", err)
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case status.CodeOf(err) != status.Internal: // an error of the target disk or of the bucket
+		return err
 	}
-	_, err = seg.Seal()
-	return err
+	return status.New(status.DataCorrupt, "%w", err)
 }
 
 // maxPendingBatches limits the appends in flight.

@@ -1,4 +1,4 @@
-package backup
+package archive
 
 import (
 	"testing"
@@ -9,12 +9,12 @@ import (
 // The pacer enforces its rate, and does not make up for a slow period with a burst.
 func TestPacerLimitsRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var p pacer
-		p.begin(1 << 20)
+		var p Pacer
+		p.Begin(1 << 20)
 		copied := func(mib int) time.Duration {
 			began := time.Now()
 			for range mib {
-				if err := p.wait(t.Context(), 1<<20); err != nil {
+				if err := p.Wait(t.Context(), 1<<20); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -1,8 +1,9 @@
-package backup
+package archive
 
 import (
 	"cmp"
 	"container/heap"
+	"context"
 	"errors"
 	"iter"
 	"slices"
@@ -12,11 +13,12 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
-// records iterates over a topic's user batches in append-time order, with child ranges after their parents. A
+// Records iterates over a topic's user batches in append-time order, with child ranges after their parents. A
 // batch is valid only until the next iteration.
-func (d *Dir) records(a *Summary, t *catalog.Topic) iter.Seq2[*batch.Reader, error] {
+func (d *Repository) Records(ctx context.Context, a *Summary, t *catalog.Topic) iter.Seq2[*batch.Reader, error] {
 	return func(yield func(*batch.Reader, error) bool) {
-		m := merge{d: d, about: a, topic: t, ended: map[ident.RangeID]bool{}}
+		m := merge{topic: t, ended: map[ident.RangeID]bool{}}
+		m.batches = func(r *catalog.Range) iter.Seq2[[]byte, error] { return d.batches(ctx, a, r) }
 		defer m.close()
 		for _, r := range t.Ranges {
 			if err := m.open(r); err != nil {
@@ -39,11 +41,10 @@ func (d *Dir) records(a *Summary, t *catalog.Topic) iter.Seq2[*batch.Reader, err
 
 // merge is a k-way merge of a topic's ranges by append time.
 type merge struct {
-	d     *Dir
-	about *Summary
-	topic *catalog.Topic
-	logs  readerHeap
-	ended map[ident.RangeID]bool
+	batches func(*catalog.Range) iter.Seq2[[]byte, error]
+	topic   *catalog.Topic
+	logs    readerHeap
+	ended   map[ident.RangeID]bool
 }
 
 // rangeReader reads the batches of one range.
@@ -66,7 +67,7 @@ func (m *merge) open(r *catalog.Range) error {
 		return nil
 	}
 	l := &rangeReader{in: r}
-	l.next, l.stop = iter.Pull2(m.d.batches(m.about, r))
+	l.next, l.stop = iter.Pull2(m.batches(r))
 	more, err := l.advance()
 	if err != nil {
 		l.stop()
@@ -135,11 +136,11 @@ func (l *rangeReader) advance() (bool, error) {
 var errStopped = errors.New("iteration stopped by the caller")
 
 // batches iterates over the stored batches of a range.
-func (d *Dir) batches(a *Summary, r *catalog.Range) iter.Seq2[[]byte, error] {
+func (d *Repository) batches(ctx context.Context, a *Summary, r *catalog.Range) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		for i := range r.Segments {
-			g, _ := a.stored(&r.Segments[i])
-			err := d.read(g, func(b []byte) error {
+			// All ranges of a topic are read at the same time, so reading ahead would take too much memory.
+			err := d.read(ctx, a.stored(&r.Segments[i]), false, func(b []byte) error {
 				if !yield(b, nil) {
 					return errStopped
 				}

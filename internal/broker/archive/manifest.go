@@ -1,16 +1,15 @@
-package backup
+package archive
 
 import (
+	"context"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
-	"io"
 	"io/fs"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/zeebo/xxh3"
 
 	"github.com/quirelog/quire/internal/auth/acl"
@@ -20,9 +19,11 @@ import (
 )
 
 const (
-	manifestMagic   = "QBAK"
-	manifestVersion = 1
-	manifestSuffix  = ".manifest"
+	manifestMagic = "QBAK"
+	// A manifest has the lowest version that can describe its backup, so that older programs can read a directory.
+	versionFiles   = 1
+	versionPieces  = 2
+	manifestSuffix = ".manifest"
 	// maxManifest is the size of the largest manifest that is read, enough for about ten million segments.
 	maxManifest = 1 << 30
 	// nameLayout is the time format of a backup's name.
@@ -51,6 +52,11 @@ type Summary struct {
 	// Access holds the tenants, roles and identities, and the encrypted secrets. It is nil if the broker could not
 	// export them.
 	Access *acl.Export `json:"access,omitempty"`
+	// Bucket is set only in a recovery manifest. It is the location of the objects that the catalog refers to, whose
+	// segments were not copied.
+	Bucket string `json:"bucket,omitempty"`
+	// Pieces lists the objects that hold each copied segment. It is nil for a backup that was written to a directory.
+	Pieces map[ident.SegmentID][]piece `json:"pieces,omitzero"`
 }
 
 // Lost describes a segment of which only a prefix could be copied.
@@ -64,16 +70,24 @@ type Lost struct {
 	Records uint64       `json:"records"`
 }
 
-// stored returns g truncated to the part that the backup has, and the number of missing records.
-func (a *Summary) stored(g *catalog.SealedSegment) (*catalog.SealedSegment, uint64) {
+// stored returns the part of g that the backup has.
+func (a *Summary) stored(g *catalog.SealedSegment) storedSegment {
+	s := storedSegment{SealedSegment: g, pieces: a.Pieces[g.ID], tiered: a.Bucket != "" && g.Object.Committed()}
 	for _, l := range a.Lost {
-		if l.Segment == g.ID {
+		if l.Segment == g.ID && !s.tiered {
 			short := *g
 			short.End, short.Digest = l.End, l.Digest
-			return &short, l.Records
+			s.SealedSegment, s.lost = &short, l.Records
 		}
 	}
-	return g, 0
+	return s
+}
+
+func (a *Summary) version() uint32 {
+	if a.Pieces == nil && a.Bucket == "" {
+		return versionFiles
+	}
+	return versionPieces
 }
 
 // encodeManifest serializes a backup's summary and catalog.
@@ -83,7 +97,7 @@ func encodeManifest(a *Summary, state *catalog.State) ([]byte, error) {
 		return nil, err
 	}
 	b := append([]byte(manifestMagic), 0, 0, 0, 0)
-	binary.LittleEndian.PutUint32(b[4:], manifestVersion)
+	binary.LittleEndian.PutUint32(b[4:], a.version())
 	b = appendPart(b, about)
 	for chunk := range state.Snapshot() {
 		b = appendPart(b, chunk)
@@ -102,8 +116,8 @@ func decodeManifest(b []byte) (a Summary, state *catalog.State, err error) {
 	if len(b) < head+4+8 || string(b[:len(manifestMagic)]) != manifestMagic {
 		return a, nil, errors.New("manifest is truncated or has an invalid header")
 	}
-	if v := binary.LittleEndian.Uint32(b[len(manifestMagic):]); v != manifestVersion {
-		return a, nil, status.New(status.DataNewer, "manifest has version %d, but this program supports version %d", v, manifestVersion)
+	if v := binary.LittleEndian.Uint32(b[len(manifestMagic):]); v != versionFiles && v != versionPieces {
+		return a, nil, status.New(status.DataNewer, "manifest has version %d, but this program supports up to version %d", v, versionPieces)
 	}
 	body, sum := b[:len(b)-8], binary.LittleEndian.Uint64(b[len(b)-8:])
 	if xxh3.Hash(body) != sum {
@@ -129,11 +143,12 @@ func decodeManifest(b []byte) (a Summary, state *catalog.State, err error) {
 	if err := json.Unmarshal(parts[0], &a); err != nil {
 		return a, nil, err
 	}
-	state, err = loadState(parts[1:])
+	state, err = LoadState(parts[1:])
 	return a, state, err
 }
 
-func loadState(chunks [][]byte) (*catalog.State, error) {
+// LoadState decodes the chunks of a catalog snapshot.
+func LoadState(chunks [][]byte) (*catalog.State, error) {
 	l := catalog.NewLoader()
 	for _, c := range chunks {
 		if err := l.Add(c); err != nil {
@@ -144,13 +159,10 @@ func loadState(chunks [][]byte) (*catalog.State, error) {
 }
 
 // names returns the names of the backups, oldest first.
-func (d *Dir) names() ([]string, error) {
-	files, err := d.fs.List(d.at(manifestDir))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
+func (d *Repository) names(ctx context.Context) ([]string, error) {
+	files, err := d.files.list(ctx, manifestDir)
 	if err != nil {
-		return nil, wrapOSError("list the backups in "+d.path, err)
+		return nil, WrapOSError("list the backups in "+d.String(), err)
 	}
 	var names []string
 	for _, file := range files {
@@ -163,15 +175,15 @@ func (d *Dir) names() ([]string, error) {
 }
 
 // load reads the manifest of the named backup.
-func (d *Dir) load(name string) (Summary, *catalog.State, error) {
-	path := d.at(manifestDir, name+manifestSuffix)
-	b, err := d.readFile(path)
+func (d *Repository) load(ctx context.Context, name string) (Summary, *catalog.State, error) {
+	path := d.files.locate(manifestDir, name+manifestSuffix)
+	b, err := d.files.readFile(ctx, manifestDir, name+manifestSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Summary{}, nil, status.New(status.InvalidArgument,
-			"%s has no backup %q; `quire backup list` shows the available backups", d.path, name)
+			"%s has no backup %q; `quire backup list` shows the available backups", d, name)
 	}
 	if err != nil {
-		return Summary{}, nil, wrapOSError("read "+path, err)
+		return Summary{}, nil, WrapOSError("read "+path, err)
 	}
 	a, state, err := decodeManifest(b)
 	if status.CodeOf(err) == status.DataNewer {
@@ -184,39 +196,30 @@ func (d *Dir) load(name string) (Summary, *catalog.State, error) {
 	return a, state, nil
 }
 
-func (d *Dir) readFile(path string) ([]byte, error) {
-	f, err := d.fs.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxManifest+1))
-	if err == nil && len(b) > maxManifest {
-		err = status.New(status.DataCorrupt, "%s exceeds %d bytes", path, maxManifest)
-	}
-	return b, err
+func errTooLarge(path string) error {
+	return status.New(status.DataCorrupt, "%s exceeds %d bytes", path, maxManifest)
 }
 
 // save writes the manifest, which commits the backup.
-func (d *Dir) save(a *Summary, state *catalog.State) error {
+func (d *Repository) save(ctx context.Context, a *Summary, state *catalog.State) error {
 	b, err := encodeManifest(a, state)
 	if err != nil {
 		return err
 	}
-	return d.write(manifestDir, a.Name+manifestSuffix, func(f vfs.File) error {
-		_, err := f.Write(b)
-		return err
-	})
+	return d.files.writeFile(ctx, manifestDir, a.Name+manifestSuffix, b)
 }
 
 // List returns the backups, oldest first, and a Problem for each manifest that cannot be read.
-func (d *Dir) List() (list []Summary, bad []Problem, err error) {
-	names, err := d.names()
+func (d *Repository) List(ctx context.Context) (list []Summary, bad []Problem, err error) {
+	names, err := d.names(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, name := range names {
-		a, _, err := d.load(name)
+		a, _, err := d.load(ctx, name)
+		if IsBucketError(err) || ctx.Err() != nil {
+			return nil, nil, err
+		}
 		if err != nil {
 			bad = append(bad, Problem{Backup: name, Err: err})
 			continue
@@ -226,10 +229,10 @@ func (d *Dir) List() (list []Summary, bad []Problem, err error) {
 	return list, bad, nil
 }
 
-// pick loads the named backup, or the newest if name is empty.
-func (d *Dir) pick(name string) (Summary, *catalog.State, error) {
+// Load reads the named backup, or the newest if name is empty.
+func (d *Repository) Load(ctx context.Context, name string) (Summary, *catalog.State, error) {
 	if name == "" {
-		names, err := d.names()
+		names, err := d.names(ctx)
 		if err != nil {
 			return Summary{}, nil, err
 		}
@@ -238,10 +241,10 @@ func (d *Dir) pick(name string) (Summary, *catalog.State, error) {
 		}
 		name = names[len(names)-1]
 	}
-	return d.load(name)
+	return d.load(ctx, name)
 }
 
-func (d *Dir) errNoBackups() error {
+func (d *Repository) errNoBackups() error {
 	return status.New(status.InvalidArgument,
-		"%s has no finished backup; if one was interrupted, run `quire backup create` to resume it", d.path)
+		"%s has no finished backup; if one was interrupted, run `quire backup create` to resume it", d)
 }

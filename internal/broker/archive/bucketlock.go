@@ -1,0 +1,153 @@
+package archive
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	mathrand "math/rand/v2"
+	"path"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/storage/objstore"
+	"github.com/quirelog/quire/status"
+)
+
+const (
+	// lockRefreshInterval is how often the holder of a lock rewrites it.
+	lockRefreshInterval = 5 * time.Second
+	// lockStaleAge is the age, by the store's clock, at which another process removes a lock.
+	lockStaleAge = 30 * time.Second
+	// lockLease is how long after a refresh the holder relies on its lock. The rest of lockStaleAge is the time for a
+	// request that it sends at the last moment.
+	lockLease = 15 * time.Second
+	// unlockTimeout limits the attempt to remove a lock, which expires anyway.
+	unlockTimeout = 5 * time.Second
+
+	lockText = "quire backup\n"
+)
+
+// bucketLock is a lock that needs no conditional write. A process writes an object with a random name and then lists
+// the directory. It has the lock if it sees no other object: of two processes, at least the later one sees both.
+type bucketLock struct {
+	bucket      objstore.Bucket
+	prefix, key string
+	stop        context.CancelFunc
+	refresher   sync.WaitGroup
+
+	mu      sync.Mutex // held during a refresh, so that concurrent checks share it
+	renewed time.Time  // when the last successful refresh started
+	lost    bool
+}
+
+// acquire waits until it can tell whether the holder of an existing lock is alive, which takes up to lockStaleAge.
+func (b *bucketFiles) acquire(ctx context.Context, dir string, waiting func()) (lock, error) {
+	l := &bucketLock{bucket: b.bucket, prefix: path.Join(dir, "locks") + "/"}
+	seen := map[string]time.Time{}
+	for {
+		l.key = l.prefix + rand.Text()
+		others, err := l.announce(ctx)
+		if err == nil && len(others) == 0 {
+			break
+		}
+		if l.withdraw(); err != nil {
+			return nil, wrapBucketError(err)
+		}
+		if waiting != nil && len(seen) == 0 {
+			waiting()
+		}
+		for _, o := range others {
+			if before, ok := seen[o.Key]; ok && !o.Modified.Equal(before) {
+				return nil, lockedError{fmt.Errorf("a running process holds %v/%s", b.bucket, o.Key)}
+			}
+			seen[o.Key] = o.Modified
+		}
+		tasks.Pause(ctx, time.Second+mathrand.N(2*time.Second))
+	}
+	ctx, l.stop = context.WithCancel(ctx)
+	l.refresher.Go(func() {
+		for tasks.Pause(ctx, lockRefreshInterval); ctx.Err() == nil; tasks.Pause(ctx, lockRefreshInterval) {
+			_ = l.refresh(ctx, 0) // check reports a lock that could not be refreshed
+		}
+	})
+	return l, nil
+}
+
+// announce writes the lock's object, removes stale locks, and returns the remaining locks of other processes.
+func (l *bucketLock) announce(ctx context.Context) (others []objstore.Object, err error) {
+	started := time.Now()
+	if err := l.bucket.Put(ctx, l.key, strings.NewReader(lockText)); err != nil {
+		return nil, err
+	}
+	var all []objstore.Object
+	var now time.Time
+	for o, err := range l.bucket.List(ctx, l.prefix) {
+		if err != nil {
+			return nil, err
+		}
+		if o.Key == l.key {
+			now = o.Modified
+		} else {
+			all = append(all, o)
+		}
+	}
+	for _, o := range all {
+		if now.Sub(o.Modified) < lockStaleAge {
+			others = append(others, o)
+		} else if err := l.bucket.Delete(ctx, o.Key); err != nil {
+			return nil, err
+		}
+	}
+	if len(others) == 0 {
+		l.renewed = started
+	}
+	return others, nil
+}
+
+func (l *bucketLock) check(ctx context.Context) error { return l.refresh(ctx, lockLease) }
+
+// refresh rewrites the lock unless it is younger than maxAge. After an outage or a pause of the process, the lock
+// counts only if no other process has removed it or is announcing its own.
+func (l *bucketLock) refresh(ctx context.Context, maxAge time.Duration) (err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	// The wall clock is used because the monotonic one may stand still while the machine is suspended.
+	started := time.Now()
+	switch age := max(started.Sub(l.renewed), started.Round(0).Sub(l.renewed)); {
+	case l.lost, age < maxAge:
+	case age < lockLease:
+		// A later write could recreate a lock that another process has removed.
+		ctx, cancel := context.WithDeadline(ctx, l.renewed.Add(lockStaleAge-lockRefreshInterval))
+		defer cancel()
+		if err = l.bucket.Put(ctx, l.key, strings.NewReader(lockText)); err == nil {
+			l.renewed = started
+		}
+	default:
+		var others []objstore.Object
+		if _, err = l.bucket.Stat(ctx, l.key); err == nil {
+			others, err = l.announce(ctx)
+		}
+		l.lost = errors.Is(err, objstore.ErrNotFound) || len(others) > 0
+	}
+	if l.lost {
+		return status.New(status.DataLocked, "the lock on %v expired and another process may have taken it: run the command again", l.bucket)
+	}
+	return wrapBucketError(err)
+}
+
+func (l *bucketLock) withdraw() {
+	ctx, cancel := context.WithTimeout(context.Background(), unlockTimeout)
+	defer cancel()
+	_ = l.bucket.Delete(ctx, l.key)
+}
+
+// Close releases the lock.
+func (l *bucketLock) Close() error {
+	l.stop()
+	l.refresher.Wait()
+	l.withdraw()
+	return nil
+}

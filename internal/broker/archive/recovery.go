@@ -1,0 +1,118 @@
+package archive
+
+import (
+	"context"
+	"encoding/hex"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/storage/objstore"
+	"github.com/quirelog/quire/status"
+)
+
+const (
+	// recoveryPrefix holds the manifests of all clusters, so that one short listing finds them.
+	recoveryPrefix = "recovery/"
+	// keptManifests is the least number of recovery manifests that a cluster keeps. It keeps up to twice as many.
+	keptManifests = 10
+	// recoveryRate limits how fast a broker copies data for a recovery manifest, in bytes per second.
+	recoveryRate = 128 << 20
+	// RecoveredMark is what a recovery writes into the heartbeat object of the original cluster. If that cluster still
+	// runs, it finds a value that it did not write, and stops deleting objects.
+	RecoveredMark = "recovered\n"
+)
+
+// Recovery holds the recovery manifests of one cluster, which it writes to its own bucket. They differ from backups in
+// that they refer to tiered segments instead of copying them.
+type Recovery struct {
+	*Repository
+	bucket objstore.Bucket
+	owner  ident.Incarnation
+}
+
+// RecoveryOf returns the recovery manifests of the cluster that writes objects as owner.
+func RecoveryOf(bucket objstore.Bucket, owner ident.Incarnation) *Recovery {
+	prefixes := map[string]string{manifestDir: manifestPrefix(owner), segmentDir: piecePrefix(owner)}
+	return &Recovery{&Repository{files: &bucketFiles{bucket, prefixes}}, bucket, owner}
+}
+
+func manifestPrefix(owner ident.Incarnation) string { return recoveryPrefix + owner.String() + "/" }
+
+func piecePrefix(owner ident.Incarnation) string { return owner.String() + "/pieces/" }
+
+// HeartbeatKey returns the key of the object that a running cluster rewrites each minute.
+func HeartbeatKey(owner ident.Incarnation) string { return owner.String() + "/heartbeat" }
+
+// Write stores a recovery manifest and the data that it needs, and prunes old ones. It takes no lock in the bucket,
+// because the lock of a crashed broker would delay the next manifest. Instead it calls stillWriter before it writes the
+// manifest and before each deletion. That must return an error if another broker may have taken over.
+func (r *Recovery) Write(ctx context.Context, from Source, clock func() time.Time, stillWriter func(context.Context) error) (Created, error) {
+	return r.Create(ctx, from, Config{Rate: recoveryRate, Keep: keptManifests, Clock: clock, recovery: true, held: checkFunc(stillWriter)})
+}
+
+// checkFunc is a lock that the caller manages.
+type checkFunc func(context.Context) error
+
+func (f checkFunc) check(ctx context.Context) error { return f(ctx) }
+
+func (checkFunc) Close() error { return nil }
+
+// Restore creates the data directory of a new cluster from a recovery manifest. Unless to.Download is set, the new
+// cluster reads the original's objects, so the original is told to stop deleting them.
+func (r *Recovery) Restore(ctx context.Context, to Target) (Restored, error) {
+	to.protect = func(state *catalog.State) error {
+		if !slices.ContainsFunc(slices.Collect(state.After(catalog.Name{})), (*catalog.Topic).HasObjects) {
+			return nil
+		}
+		return wrapBucketError(r.bucket.Put(ctx, HeartbeatKey(r.owner), strings.NewReader(RecoveredMark)))
+	}
+	return r.Repository.Restore(ctx, to)
+}
+
+// Recoverable describes the recovery manifests of one cluster.
+type Recoverable struct {
+	Owner ident.Incarnation
+	// Manifests lists their names, oldest first. Stored is when the newest was written, by the store's clock.
+	Manifests []string
+	Stored    time.Time
+}
+
+// ListRecoverable returns the clusters that have recovery manifests in a bucket, the most recently active one first.
+func ListRecoverable(ctx context.Context, bucket objstore.Bucket) (list []Recoverable, err error) {
+	for o, err := range bucket.List(ctx, recoveryPrefix) {
+		if err != nil {
+			return nil, wrapBucketError(err)
+		}
+		owner, rest, ok := splitOwner(strings.TrimPrefix(o.Key, recoveryPrefix))
+		name, isManifest := strings.CutSuffix(rest, manifestSuffix)
+		if !ok || !isManifest {
+			continue
+		}
+		if len(list) == 0 || list[len(list)-1].Owner != owner {
+			list = append(list, Recoverable{Owner: owner})
+		}
+		last := &list[len(list)-1]
+		last.Manifests, last.Stored = append(last.Manifests, name), o.Modified
+	}
+	slices.SortStableFunc(list, func(a, b Recoverable) int { return b.Stored.Compare(a.Stored) })
+	return list, nil
+}
+
+// ParseOwner parses the ID under which a cluster writes objects.
+func ParseOwner(text string) (owner ident.Incarnation, err error) {
+	b, err := hex.DecodeString(text)
+	if copy(owner[:], b); err != nil || len(b) != len(owner) || owner.IsZero() {
+		return ident.Incarnation{}, status.New(status.InvalidArgument, "an owner must be %d hexadecimal digits, got %.80q", 2*len(owner), text)
+	}
+	return owner, nil
+}
+
+// splitOwner splits a key of the form OWNER/REST.
+func splitOwner(key string) (owner ident.Incarnation, rest string, ok bool) {
+	first, rest, _ := strings.Cut(key, "/")
+	owner, err := ParseOwner(first)
+	return owner, rest, err == nil && first == owner.String()
+}
