@@ -135,13 +135,8 @@ func (c *backupJob) run(ctx context.Context) (Created, error) {
 		}
 	}
 	c.began, c.cfg.Progress, c.topics = c.cfg.Clock(), nil, nil
-	for _, name := range ledgers {
-		if state, _, err = c.from.Catalog(ctx, name); err != nil {
-			return Created{}, err
-		}
-		if err := c.copyTopics(ctx, state, nil); err != nil {
-			return Created{}, err
-		}
+	if err := c.copyLedgers(ctx); err != nil {
+		return Created{}, err
 	}
 	// Fetch the catalog after copying the state of groups and queues, so that no stored cursor is ahead of its
 	// topic.
@@ -152,6 +147,34 @@ func (c *backupJob) run(ctx context.Context) (Created, error) {
 		return Created{}, err
 	}
 	return c.finish(ctx)
+}
+
+// copyLedgers copies the ledgers in order, each as it is after the previous one was copied.
+func (c *backupJob) copyLedgers(ctx context.Context) error {
+	var existing *catalog.State
+	for _, text := range ledgers {
+		name, err := catalog.ParseInternalName(text)
+		if err != nil {
+			return err
+		}
+		if existing != nil && slices.Contains(statestore.StateTopics(), text) {
+			if _, ok := existing.Lookup(name); !ok {
+				continue
+			}
+		}
+		state, _, err := c.from.Catalog(ctx, text)
+		if err == nil {
+			err = c.copyTopics(ctx, state, nil)
+		}
+		// Most state stores do not exist. Those that the first one points to existed before it was copied.
+		if err == nil && existing == nil {
+			existing, _, err = c.from.Catalog(ctx, "")
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // resolveWithout returns the short names of the topics to leave out. A name that matches nothing is an error, because

@@ -78,7 +78,7 @@ func TestFirstManifestFormatStaysReadable(t *testing.T) {
 		t.Errorf("manifest does not round-trip: %v", err)
 	}
 	newer := append([]byte(nil), old...)
-	newer[4]++
+	newer[4] = versionPieces + 1
 	if _, _, err := decodeManifest(newer); status.CodeOf(err) != status.DataNewer {
 		t.Errorf("decoding a newer version = %v, want data_newer", err)
 	}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/status"
 )
@@ -20,9 +19,6 @@ const (
 	keptManifests = 10
 	// recoveryRate limits how fast a broker copies data for a recovery manifest, in bytes per second.
 	recoveryRate = 128 << 20
-	// RecoveredMark is what a recovery writes into the heartbeat object of the original cluster. If that cluster still
-	// runs, it finds a value that it did not write, and stops deleting objects.
-	RecoveredMark = "recovered\n"
 )
 
 // Recovery holds the recovery manifests of one cluster, which it writes to its own bucket. They differ from backups in
@@ -30,21 +26,17 @@ const (
 type Recovery struct {
 	*Repository
 	bucket objstore.Bucket
-	owner  ident.Incarnation
 }
 
 // RecoveryOf returns the recovery manifests of the cluster that writes objects as owner.
 func RecoveryOf(bucket objstore.Bucket, owner ident.Incarnation) *Recovery {
 	prefixes := map[string]string{manifestDir: manifestPrefix(owner), segmentDir: piecePrefix(owner)}
-	return &Recovery{&Repository{files: &bucketFiles{bucket, prefixes}}, bucket, owner}
+	return &Recovery{&Repository{files: &bucketFiles{bucket, prefixes}}, bucket}
 }
 
 func manifestPrefix(owner ident.Incarnation) string { return recoveryPrefix + owner.String() + "/" }
 
 func piecePrefix(owner ident.Incarnation) string { return owner.String() + "/pieces/" }
-
-// HeartbeatKey returns the key of the object that a running cluster rewrites each minute.
-func HeartbeatKey(owner ident.Incarnation) string { return owner.String() + "/heartbeat" }
 
 // Write stores a recovery manifest and the data that it needs, and prunes old ones. It takes no lock in the bucket,
 // because the lock of a crashed broker would delay the next manifest. Instead it calls stillWriter before it writes the
@@ -61,13 +53,10 @@ func (f checkFunc) check(ctx context.Context) error { return f(ctx) }
 func (checkFunc) Close() error { return nil }
 
 // Restore creates the data directory of a new cluster from a recovery manifest. Unless to.Download is set, the new
-// cluster reads the original's objects, so the original is told to stop deleting them.
+// cluster reads the original's objects, and leaves a marker that keeps the original from deleting them.
 func (r *Recovery) Restore(ctx context.Context, to Target) (Restored, error) {
-	to.protect = func(state *catalog.State) error {
-		if !slices.ContainsFunc(slices.Collect(state.After(catalog.Name{})), (*catalog.Topic).HasObjects) {
-			return nil
-		}
-		return wrapBucketError(r.bucket.Put(ctx, HeartbeatKey(r.owner), strings.NewReader(RecoveredMark)))
+	if !to.Download {
+		to.inherit = r.bucket
 	}
 	return r.Repository.Restore(ctx, to)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -17,7 +18,9 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
+	"github.com/quirelog/quire/internal/metadata/tiering"
 	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/status"
 )
 
@@ -42,8 +45,8 @@ type Target struct {
 	// omit it.
 	Only func(*catalog.Topic) *catalog.Topic
 
-	// protect, if not nil, is called before a restore that may leave segments in the bucket copies anything.
-	protect func(*catalog.State) error
+	// inherit is the bucket in which tiered segments stay. If it is nil, they are downloaded.
+	inherit objstore.Bucket
 }
 
 // storeFiles lists the entries of a data directory in the order in which they are moved into place. The
@@ -109,7 +112,11 @@ func (d *Repository) Restore(ctx context.Context, to Target) (Restored, error) {
 func relaxSettings(state *catalog.State, now ident.Timestamp) (later []Setting, err error) {
 	for _, t := range slices.Collect(state.After(catalog.Name{})) {
 		s, own := t.Settings, t.Settings.Values()
-		without := func(name string) { later = append(later, Setting{t.Name.Short(), name, own[name]}) }
+		without := func(name string) {
+			if !t.Name.IsInternal() || name == "retention-age" { // brokers manage the replicas of internal topics
+				later = append(later, Setting{t.Name.Short(), name, own[name]})
+			}
+		}
 		if s.Replicas > 1 {
 			s.Replicas = 0
 			without("replicas")
@@ -165,11 +172,6 @@ func (r *restoreJob) run(ctx context.Context) error {
 		return err
 	}
 	r.planDownloads()
-	if r.to.protect != nil && !r.to.Download {
-		if err := r.to.protect(r.state); err != nil {
-			return err
-		}
-	}
 	if err := checkFreeSpace(r.to.FS, r.to.Path, r.all); err != nil {
 		return err
 	}
@@ -177,8 +179,13 @@ func (r *restoreJob) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err = r.fill(ctx, store); err == nil {
-		err = r.writeCatalog(store)
+	// The store's identity is random and survives an interruption, so a resumed restore leaves no stale markers.
+	heir := ident.Incarnation(store.Identity())
+	if err = r.markInherited(ctx, heir); err == nil {
+		err = r.fill(ctx, store)
+	}
+	if err == nil {
+		err = r.writeCatalog(store, heir)
 	}
 	if err = errors.Join(err, store.Close()); err != nil {
 		return err
@@ -192,7 +199,7 @@ func (r *restoreJob) planDownloads() {
 	r.inBucket = map[ident.SegmentID]bool{}
 	for g := range allSegments(r.state) {
 		last := g.in.Open != nil && g.ID == g.in.Segments[len(g.in.Segments)-1].ID
-		if r.about.stored(g.SealedSegment).tiered && !last && !r.to.Download {
+		if r.about.stored(g.SealedSegment).tiered && !last && r.to.inherit != nil {
 			r.inBucket[g.ID] = true
 			r.tieredBytes += g.Bytes
 		} else {
@@ -201,9 +208,31 @@ func (r *restoreJob) planDownloads() {
 	}
 }
 
-func (r *restoreJob) writeCatalog(store *storage.Store) error {
+// markInherited tells the owners of the segments that stay in the bucket not to delete them, in case they still run.
+func (r *restoreJob) markInherited(ctx context.Context, heir ident.Incarnation) error {
+	marked := map[ident.Incarnation]bool{}
+	for g := range allSegments(r.state) {
+		if !r.inBucket[g.ID] || marked[g.Object.Owner] {
+			continue
+		}
+		marked[g.Object.Owner] = true
+		if err := r.to.inherit.Put(ctx, tiering.HeirKey(g.Object.Owner, heir), strings.NewReader(heir.String())); err != nil {
+			return wrapBucketError(err)
+		}
+	}
+	return nil
+}
+
+func (r *restoreJob) writeCatalog(store *storage.Store, heir ident.Incarnation) error {
 	owner := catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()}
 	state := r.state.MovedWith(owner, func(id ident.SegmentID) bool { return r.inBucket[id] })
+	if len(r.inBucket) > 0 {
+		// The location may differ from the manifest's, if the bucket is a replica of the original's.
+		record := catalog.Bucket{Location: r.to.inherit.String(), Owner: heir, Token: ident.NewIncarnation()}
+		if _, err := state.Apply(catalog.PutBucket{Bucket: record, Before: state.Bucket().Token}); err != nil {
+			return err
+		}
+	}
 	if err := putAccess(state, r.access); err != nil {
 		return err
 	}
@@ -273,7 +302,7 @@ func (r *restoreJob) fill(ctx context.Context, store *storage.Store) error {
 			}
 			stored := r.about.stored(g.SealedSegment)
 			switch err := r.segment(ctx, store, g.in, stored); {
-			case stored.tiered && !r.to.Download && status.CodeOf(err) == status.DataCorrupt:
+			case stored.tiered && r.to.inherit != nil && status.CodeOf(err) == status.DataCorrupt:
 				r.leaveInBucket(g, err) // one damaged object must not prevent the recovery of everything else
 			case err != nil:
 				return fmt.Errorf("topic %s: %w", g.topic.Name.Short(), err)

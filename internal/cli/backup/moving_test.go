@@ -27,7 +27,7 @@ type moving struct {
 
 func (m *moving) BackupCatalog(ctx context.Context, topic, after string) (client.BackupCatalog, error) {
 	if topic == "" {
-		if m.looked++; m.looked == 2 {
+		if m.looked++; m.looked == 3 { // the first pass, the list of state stores, the second pass
 			m.write()
 			m.seen = true
 		}
