@@ -28,6 +28,9 @@ func TestMain(m *testing.M) {
 	if os.Getenv(asNode) != "" {
 		os.Exit(faultnode.Main(os.Args[1:], os.Stderr))
 	}
+	if brokers := os.Getenv(asOrderWorker); brokers != "" {
+		os.Exit(processOrders(brokers))
+	}
 	os.Exit(m.Run())
 }
 
