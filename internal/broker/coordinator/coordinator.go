@@ -59,6 +59,8 @@ type Config struct {
 	// MaxStored is the size above which a dead letter or delayed record is stored as two entries, with the
 	// record's value under a separate key. The default and maximum is record.MaxValueBound.
 	MaxStored int
+	// MinBaseBytes is the size from which a state is stored as its difference from an earlier one. Default 8 KiB.
+	MinBaseBytes int
 	// BusyFor is how long a queue must be busy before it is sharded. Default 10 s.
 	BusyFor time.Duration
 	// MaxReaders limits the number of consumer groups per topic and, separately, the number of queues. Default
@@ -135,6 +137,7 @@ func New(b Broker, cfg Config) *Coordinator {
 	if cfg.ReadAheadBytes == 0 {
 		cfg.ReadAheadBytes = 64 << 20
 	}
+	cfg.MinBaseBytes = cmp.Or(cfg.MinBaseBytes, defaultMinBaseBytes)
 	cfg.MaxReaders, cfg.MaxWaiting = cmp.Or(cfg.MaxReaders, defaultMaxReaders), cmp.Or(cfg.MaxWaiting, defaultMaxWaiting)
 	c := &Coordinator{
 		cfg: cfg, b: b, log: b.Log(), sessions: map[sessionID]session{}, routes: map[string]*route{},

@@ -27,6 +27,7 @@ type storedValue struct {
 
 func (v *storedValue) found() bool { return v.version != "" }
 
+// parseStored decodes a value without resolving a difference; see resolveValue.
 func parseStored(v *kv.KeyValue) (storedValue, error) {
 	if !v.Found {
 		return storedValue{}, nil
@@ -45,7 +46,7 @@ func (c *Coordinator) readValue(ctx context.Context, number int, key []byte) (st
 	if err != nil {
 		return storedValue{}, err
 	}
-	return parseStored(&v)
+	return resolveValue(ctx, store, key, v)
 }
 
 // location is what the state stores hold for one group or queue.
@@ -163,6 +164,9 @@ func (c *Coordinator) deleteState(ctx context.Context, key []byte, onConflict fu
 		l, err := c.settledLocation(ctx, key)
 		if err == nil && l.entry.found() {
 			err = c.deleteAt(ctx, key, &l)
+		}
+		if err == nil && l.entry.Base|l.hosted.Base != 0 {
+			c.removeBasesOf(ctx, l.entry.Store, key, statestore.HostedKey(key))
 		}
 		switch code := status.CodeOf(err); {
 		case err == nil:

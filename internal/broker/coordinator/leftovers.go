@@ -10,16 +10,16 @@ import (
 // leftoverSweeps is the number of Config.SweepEvery intervals between two searches for leftovers.
 const leftoverSweeps = 60
 
-// removeLeftovers deletes, from the stores that this broker leads, the hosted values that the directory does not
-// point to. Moves leave them behind, as do late writes and restores.
+// removeLeftovers deletes, from the stores that this broker leads, the unused bases and the hosted values that the
+// directory does not point to. Moves leave them behind, as do late writes and restores.
 //
-// A value is deleted only by the second search that finds it, an hour after the first. A backup that has copied the
+// A hosted value is deleted only by the second search that finds it, an hour after the first. A backup that has copied the
 // directory before a move needs the value that the move left behind. The argument holds the versions that the last
 // search found, by store and key, and the result holds those that this one found.
 func (c *Coordinator) removeLeftovers(earlier map[sessionID]string) (found map[sessionID]string, err error) {
 	found = map[sessionID]string{}
 	for number, name := range statestore.StateTopics() {
-		if number == 0 || !c.b.KnowsStateStore(name) {
+		if !c.b.KnowsStateStore(name) {
 			continue
 		}
 		store, err := c.partStore(c.ctx, number)
@@ -28,6 +28,9 @@ func (c *Coordinator) removeLeftovers(earlier map[sessionID]string) (found map[s
 		}
 		if !store.Home(nil).IsZero() {
 			continue
+		}
+		if err := removeUnusedBases(c.ctx, store, nil); err != nil {
+			return earlier, err
 		}
 		err = scanStore(c.ctx, store, statestore.HostedKey(nil), func(v *kv.KeyValue) error {
 			key := v.Key[len(statestore.HostedKey(nil)):]

@@ -63,8 +63,9 @@ type ownedState struct {
 	unsaved bool
 	waiting []chan<- error
 	saving  bool
-	// size is the size of the last encoded value, used to preallocate the next.
-	size int
+	// size is the size of the last encoded state, used to preallocate the next.
+	size  int
+	delta deltaWriter
 	// last is true if this broker gives up the group or queue after the next write of its state.
 	last      bool
 	closedErr error
@@ -222,12 +223,14 @@ func (h *ownedState) load(ctx context.Context) (state []byte, pointer storedValu
 		return nil, pointer, err
 	}
 	h.storeKey, h.version, h.term, h.arrived = h.key, l.entry.version, l.entry.Term, !l.entry.found()
+	// The first write stores the whole state, so that a takeover needs only one.
+	h.delta = deltaWriter{stored: l.entry.Base, skip: 1}
 	if l.entry.Role == statestore.Pointer {
 		pointer, h.arrived = l.entry, !l.arrived()
 		h.storeKey, h.version = statestore.HostedKey(h.key), l.hosted.version
 		h.role, h.placement = statestore.Hosted, pointer.Placement
 		if l.arrived() {
-			h.term, h.placement = l.hosted.Term, l.hosted.Placement
+			h.term, h.placement, h.delta.stored = l.hosted.Term, l.hosted.Placement, l.hosted.Base
 		}
 	}
 	return l.state(), pointer, nil
@@ -248,16 +251,15 @@ func (h *ownedState) setStore(ctx context.Context, number int) error {
 	return nil
 }
 
-// encodeValue returns the next value to store. The caller must hold h.mu.
-func (h *ownedState) encodeValue() []byte {
+// nextValue returns the next value to store. The caller must hold h.mu.
+func (h *ownedState) nextValue() statestore.Value {
 	h.serial++
-	header := statestore.Value{Term: h.term, Serial: h.serial, Role: h.role, Placement: h.placement, State: h.handedOver}
-	value := header.Append(make([]byte, 0, h.size+h.size/8))
-	if h.handedOver == nil {
-		value = h.session.encode(value)
+	v := statestore.Value{Term: h.term, Serial: h.serial, Role: h.role, Placement: h.placement, State: h.handedOver}
+	if v.State == nil {
+		v.State = h.session.encode(make([]byte, 0, h.size+h.size/8))
 	}
-	h.size = len(value)
-	return value
+	h.size = len(v.State)
+	return v
 }
 
 // save schedules a write of the current state and returns a channel that receives the result. The caller must
@@ -350,15 +352,17 @@ func (h *ownedState) saveOnce() (more bool) {
 		waiting, last := h.waiting, h.last
 		h.waiting, h.unsaved = nil, false
 		h.c.writes.Inc()
-		value := h.encodeValue()
+		value := h.nextValue()
 		version, entries := h.version, h.takeEntries()
 		h.mu.Unlock()
+		h.shrink(&value, version, last)
 		leaderEpoch := h.store.LeaderEpoch(h.key) // read before the write, whose success then confirms ownership in this epoch
-		version, err := h.putState(h.storeKey, value, version, entries)
+		version, err := h.putState(h.storeKey, value.Append(nil), version, entries)
 		h.mu.Lock()
 		switch {
 		case err == nil:
 			h.version, h.leaderEpoch = version, leaderEpoch
+			h.releaseBase(value.Base)
 			h.session.onDurable()
 		case errors.Is(err, statestore.ErrDeposed):
 			h.closeSession(errNotCoordinator)

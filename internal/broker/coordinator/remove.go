@@ -65,6 +65,9 @@ func (c *Coordinator) erase(ctx context.Context, key []byte, parts int) error {
 		if err := store.Delete(ctx, key); err != nil {
 			return err
 		}
+		if c.b.Level() >= spreadLevel {
+			c.removeBasesOf(ctx, number, key)
+		}
 	}
 	return c.deleteState(ctx, key, func() {
 		if parts == 0 {

@@ -58,8 +58,8 @@ func (c *Coordinator) scanDirectory(ctx context.Context, prefix []byte, f func(k
 		return err
 	}
 	return scanStore(ctx, store, prefix, func(v *kv.KeyValue) error {
-		entry, err := parseStored(v)
-		if err != nil {
+		entry, err := resolveValue(ctx, store, v.Key, *v)
+		if err != nil || !entry.found() {
 			return err
 		}
 		return f(v.Key, entry)

@@ -54,6 +54,9 @@ func (w *world) start(at int) *simBroker {
 	if b.rng.IntN(2) == 0 {
 		cfg.MaxStored = 1 // every record needs an overflow entry
 	}
+	if at > 0 {
+		cfg.MinBaseBytes = 1 // takes effect at level 7
+	}
 	b.c = coordinator.New(b, cfg)
 	return b
 }

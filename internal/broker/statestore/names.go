@@ -1,6 +1,7 @@
 package statestore
 
 import (
+	"encoding/binary"
 	"slices"
 	"strconv"
 	"sync"
@@ -46,6 +47,18 @@ func StatePrefix(kind byte, topic ident.TopicID) []byte { return append([]byte{k
 // HostedKey returns the key of a state in a store other than the directory, given its key in the directory. The two
 // differ because the shards of a queue use the latter in every store.
 func HostedKey(key []byte) []byte { return append([]byte{'h'}, key...) }
+
+// BasePrefix returns the common prefix of the keys of the bases of all states whose keys start with the given bytes.
+func BasePrefix(key []byte) []byte { return append([]byte{'b'}, key...) }
+
+// BaseKey returns the key of a base of a large state, given the state's key in the same store and the base's ID.
+func BaseKey(key []byte, id uint64) []byte { return binary.BigEndian.AppendUint64(BasePrefix(key), id) }
+
+// SplitBaseKey is the inverse of BaseKey.
+func SplitBaseKey(b []byte) (key []byte, id uint64) {
+	at := len(b) - 8
+	return b[1:at], binary.BigEndian.Uint64(b[at:])
+}
 
 // QueuePrefix returns the key prefix of a queue's dead letters and scheduled records: the length of the queue's
 // name, followed by its state key.

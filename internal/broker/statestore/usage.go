@@ -51,16 +51,19 @@ func (all Stores) TopicBytes(ctx context.Context, topic ident.TopicID) (sum uint
 			}
 		})
 	}
-	add(Readers, StatePrefix(GroupKind, topic))
-	hasGroups := sum > 0
-	add(Readers, StatePrefix(QueueKind, topic))
-	for _, store := range StateTopics()[1:] {
-		if hasGroups {
-			add(store, HostedKey(StatePrefix(GroupKind, topic)))
+	for _, kind := range []byte{GroupKind, QueueKind} {
+		prefix, before := StatePrefix(kind, topic), sum
+		if add(Readers, prefix); sum == before {
+			continue // the directory has a key for each group and queue
 		}
-		if len(recordPrefixes) > 0 {
-			add(store, HostedKey(StatePrefix(QueueKind, topic)))
-			add(store, StatePrefix(QueueKind, topic))
+		add(Readers, BasePrefix(prefix))
+		for _, store := range StateTopics()[1:] {
+			add(store, HostedKey(prefix))
+			add(store, BasePrefix(HostedKey(prefix)))
+			if kind == QueueKind { // shards
+				add(store, prefix)
+				add(store, BasePrefix(prefix))
+			}
 		}
 	}
 	for _, prefix := range recordPrefixes {

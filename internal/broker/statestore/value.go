@@ -2,6 +2,7 @@ package statestore
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/quirelog/quire/internal/base/varint"
 	"github.com/quirelog/quire/status"
@@ -26,6 +27,9 @@ const (
 	Deleting Role = 0xf3
 )
 
+// deltaMarker precedes the ID of a base.
+const deltaMarker = 0xf4
+
 // Placement identifies one stay of a group or queue in a store other than the directory.
 type Placement struct {
 	// Store is the number of the store. In a Leaving value it is the destination.
@@ -44,16 +48,23 @@ type Value struct {
 	Role         Role
 	// Placement is zero for a resident state.
 	Placement
+	// Base, if not 0, identifies the stored base from which State is a difference; see ApplyDelta.
+	Base uint64
 	// State is the encoded group or queue. It is empty in a Deleting value, and may be empty in a Pointer.
 	State []byte
 }
 
-// Append appends the encoding of v to b. The state comes last, so a caller may leave v.State empty and append it.
+// Append appends the encoding of v to b.
 func (v *Value) Append(b []byte) []byte {
+	const maxHeaderBytes = 5*binary.MaxVarintLen64 + 3
+	b = slices.Grow(b, maxHeaderBytes+len(v.State))
 	b = binary.AppendUvarint(binary.AppendUvarint(b, v.Term), v.Serial)
 	if v.Role != Resident {
 		b = append(b, byte(v.Role), byte(v.Store))
 		b = binary.AppendUvarint(binary.AppendUvarint(b, v.Lineage), v.Generation)
+	}
+	if v.Base != 0 {
+		b = binary.AppendUvarint(append(b, deltaMarker), v.Base)
 	}
 	return append(b, v.State...)
 }
@@ -67,6 +78,11 @@ func ParseValue(b []byte) (v Value, err error) {
 			v.Role, v.Store = Role(head[0]), int(head[1])
 		}
 		v.Lineage, v.Generation = in.Uvarint(), in.Uvarint()
+	}
+	if len(in.Rest) > 0 && in.Rest[0] == deltaMarker {
+		in.Take(1)
+		v.Base = in.Uvarint()
+		in.Bad = in.Bad || v.Base == 0
 	}
 	if in.Bad || v.Store >= MaxStores || v.Role == Pointer && v.Store == 0 {
 		return Value{}, status.New(status.DataCorrupt, "the stored state of a group or queue has an invalid header")
