@@ -146,6 +146,7 @@ type world struct {
 	mu      sync.Mutex
 	rng     *rand.Rand
 	topic   *simTopic
+	targets *simTargets // nil in runs without transactions
 	caches  map[string]*simCache
 	brokers []*simBroker
 	// home is the broker that leads the caches' ranges in the current epoch. It is sometimes unable to confirm

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -159,7 +158,7 @@ func (c *simCache) change(w *leader.KeyWrite) (kv.KeyResult, error) {
 		delete(c.values, key)
 		return kv.KeyResult{}, nil
 	}
-	now = kv.KeyValue{Key: bytes.Clone(w.Key), Found: true, Value: bytes.Clone(w.Value), Version: strconv.Itoa(c.writes)}
+	now = kv.KeyValue{Key: bytes.Clone(w.Key), Found: true, Value: bytes.Clone(w.Value), Version: versionOf(c.writes).String()}
 	c.values[key] = now
 	return kv.KeyResult{Version: now.Version}, nil
 }
@@ -259,6 +258,9 @@ func (k simKeys) Value(_ context.Context, key []byte) (kv.KeyValue, error) {
 }
 
 func (k simKeys) Page(_ context.Context, q kv.KeyScan) (page kv.KeyPage, err error) {
+	if k.b.w.targets == nil && bytes.HasPrefix(q.Prefix, []byte{statestore.EntryKind}) {
+		return page, nil // runs without transactions have no entries
+	}
 	if err := k.b.travel(); err != nil {
 		return page, err
 	}

@@ -22,6 +22,8 @@ import (
 type CoordinatorHooks struct {
 	// Handle handles a group or queue request that another broker sent with Forward.
 	Handle func(ctx context.Context, part queue.Part, request wire.Message) (wire.Message, error)
+	// AskRelays reports on unfinished transactions, and can pause new ones.
+	AskRelays AskRelaysFunc
 	// RetentionHolds reports which records groups and queues still need.
 	RetentionHolds topics.RetentionHoldFunc
 	// HandOver releases the groups and queues that this broker coordinates. It calls move to transfer
@@ -47,6 +49,8 @@ func messagesOf(t wire.Type) (request, answer wire.Message) {
 		return &peerpb.QueuePartRequest{}, &peerpb.QueuePartResponse{}
 	case TypeMoveReader:
 		return &peerpb.MoveReaderRequest{}, &peerpb.MoveReaderResponse{}
+	case TypeRelay:
+		return &peerpb.RelayRequest{}, &peerpb.RelayResponse{}
 	}
 	return wire.New(t), wire.New(t + 1)
 }
