@@ -46,7 +46,7 @@ type Result struct {
 	Code status.Code `json:"code,omitempty"`
 	What string      `json:"what"`
 	Do   string      `json:"do"`
-	// Also describes hot keys that slow the topic down, if there are any.
+	// Also describes hot keys that slow the topic down, and a failing bucket that affects it.
 	Also string `json:"also,omitempty"`
 }
 
@@ -63,6 +63,8 @@ type Health struct {
 	Blocked, Ranges int
 	// FullDisks names the nodes that have no space for appends.
 	FullDisks []string
+	// BucketCause and BucketRemedy are set if some nodes cannot use the bucket.
+	BucketCause, BucketRemedy string
 }
 
 // Contents summarizes a topic.
@@ -72,6 +74,8 @@ type Contents struct {
 	// cannot show that, because it excludes the records that compaction has rewritten.
 	LiveKeys bool
 	HotKeys  []HotKey
+	// ReleasedBytes is the size of the segments that are only in the bucket.
+	ReleasedBytes uint64
 }
 
 // HotKey is a key that receives a large share of an active range's writes. Rate is the range's write rate in
