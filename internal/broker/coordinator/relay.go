@@ -86,6 +86,9 @@ func (r *relay) start() {
 func (r *relay) takeOver() ([]outbox.Stored, error) {
 	ctx, cancel := context.WithTimeout(r.ctx, coordinatorTimeout)
 	defer cancel()
+	if err := r.c.b.BindEffects(nil); err != nil { // keeps older nodes out of the cluster from now on (T15)
+		return nil, err
+	}
 	key := []byte(statestore.FenceKey)
 	old, err := r.store.Get(ctx, key)
 	if err != nil {

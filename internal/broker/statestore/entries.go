@@ -26,7 +26,8 @@ const (
 func EntryPrefix(reader []byte) []byte { return append([]byte{EntryKind}, QueuePrefix(reader)...) }
 
 // FenceKey is the key whose version identifies a store's current relay. Every write of an entry is conditional on it.
-const FenceKey = "X"
+// Like all keys of a state store, it is long enough for code that expects a kind and a topic ID.
+const FenceKey = "X fence of the relay"
 
 // BatchWriter is the part of Keys that transactions need; see kv.InternalCache.
 type BatchWriter interface {
