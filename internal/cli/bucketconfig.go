@@ -3,10 +3,14 @@ package cli
 import (
 	"slices"
 	"strconv"
+	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 
 	"github.com/quirelog/quire/internal/broker/archive"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/internal/storage/objstore/s3"
 )
 
@@ -22,6 +26,41 @@ func addBucketAccessFlags(flags *pflag.FlagSet) {
 	}
 }
 
+// bucketConfig holds a broker's settings for its bucket. access.URL is empty if it has none.
+type bucketConfig struct {
+	access                  s3.Config
+	grace, recoveryInterval time.Duration
+}
+
+func parseBucket(text func(string) string) (cfg bucketConfig, err error) {
+	if cfg.access, err = parseBucketAccess(text("bucket"), text); err != nil {
+		return cfg, err
+	}
+	if cfg.grace, err = catalog.ParseDuration(text("bucket-grace")); err != nil || cfg.grace < time.Second {
+		return cfg, usage("bucket-grace must be a duration of at least 1s, such as 24h or 7d, got %q", text("bucket-grace"))
+	}
+	interval := text("bucket-recovery-interval")
+	if strings.EqualFold(interval, "off") || interval == "false" {
+		return cfg, nil
+	}
+	if cfg.recoveryInterval, err = catalog.ParseDuration(interval); err != nil || cfg.recoveryInterval < time.Second {
+		return cfg, usage("bucket-recovery-interval must be off or a duration of at least 1s, got %q", interval)
+	}
+	if cfg.grace < 2*cfg.recoveryInterval {
+		return cfg, withHint(usage("bucket-grace (%s) must be at least twice bucket-recovery-interval (%s)", text("bucket-grace"), interval),
+			"the newest recovery manifest could refer to objects that are deleted already")
+	}
+	return cfg, nil
+}
+
+// openBrokerBucket returns nil if the broker has no bucket. It makes no request.
+func (a *app) openBrokerBucket(cfg *serveConfig) (objstore.Bucket, error) {
+	if cfg.bucket.access.URL == "" {
+		return nil, nil
+	}
+	return a.openBucket(cfg.bucket.access)
+}
+
 // parseBucketAccess parses the settings that say how to reach the bucket at url.
 func parseBucketAccess(url string, text func(string) string) (cfg s3.Config, err error) {
 	cfg = s3.Config{
@@ -34,7 +73,7 @@ func parseBucketAccess(url string, text func(string) string) (cfg s3.Config, err
 }
 
 // openBucketAt opens the bucket at url for a command that has the flags of addBucketAccessFlags.
-func (a *app) openBucketAt(url string, flags *pflag.FlagSet) (*s3.Bucket, error) {
+func (a *app) openBucketAt(url string, flags *pflag.FlagSet) (objstore.Bucket, error) {
 	settings, err := a.mergeSettings(flags)
 	if err != nil {
 		return nil, err
@@ -47,7 +86,7 @@ func (a *app) openBucketAt(url string, flags *pflag.FlagSet) (*s3.Bucket, error)
 	return a.openBucket(cfg)
 }
 
-func (a *app) openBucket(cfg s3.Config) (*s3.Bucket, error) {
+func (a *app) openBucket(cfg s3.Config) (objstore.Bucket, error) {
 	cfg.Getenv = func(name string) string { return a.getenv(name, "") }
 	bucket, err := s3.Open(cfg)
 	if err != nil {

@@ -100,6 +100,11 @@ func serveSettings() []setting {
 		{"insecure", "false", "disable TLS and authentication on all addresses, including those reachable from the network"},
 		{"memory", "auto", "memory budget that sizes all caches and buffers, such as 512MiB or 4GiB; auto is 80% of " +
 			"the container's limit or the machine's memory; at least 128MiB, or 256MiB with the Redis port"},
+		{"bucket", "", "bucket for tiered topics and recovery manifests, as s3://BUCKET/PREFIX and the same on every node; " +
+			"by default none"},
+		{"bucket-grace", "24h", "how long an object stays in the bucket after its records were deleted"},
+		{"bucket-recovery-interval", "1m", "how often the cluster copies its untiered data and a recovery manifest to the " +
+			"bucket; off disables it"},
 		{"bucket-endpoint", "", "URL of the object store, by default from AWS_ENDPOINT_URL, or else Amazon S3"},
 		{"bucket-region", "", "region of the bucket, by default from AWS_REGION, or else us-east-1"},
 		{"bucket-credentials-file", "", "file with the bucket's keys in the format of ~/.aws/credentials, reloaded when it " +
@@ -122,6 +127,7 @@ type serveConfig struct {
 	provider                        oidc.Config
 	initialAccess                   authz.InitialAccess
 	memory                          membudget.Shares
+	bucket                          bucketConfig
 	logLevel                        slog.Leveler
 	logJSON                         bool
 }
@@ -286,6 +292,9 @@ func parseConfig(k *koanf.Koanf) (cfg serveConfig, err error) {
 		return cfg, usage("tls-cert and tls-key must be set together")
 	}
 	if cfg.initialAccess, err = parseInitialAccess(text); err != nil {
+		return cfg, err
+	}
+	if cfg.bucket, err = parseBucket(text); err != nil {
 		return cfg, err
 	}
 	if cfg.logLevel, err = parseLogLevel(text("log-level")); err != nil {

@@ -49,6 +49,9 @@ func (a *app) configShowCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if _, err := a.openBrokerBucket(&cfg); err != nil {
+			return err
+		}
 		return hideSecretsInError(&settings, daemon.Check(cfg.daemonConfig()))
 	})
 	return cmd

@@ -61,6 +61,9 @@ type recoveredOut struct {
 }
 
 func (a *app) printRecovered(dir string, r *node.RecoveryReport) error {
+	if r.OldOwner != "" {
+		fmt.Fprintf(a.stderr, "the cluster deletes none of its existing objects in the bucket until you run `quire bucket adopt %s`\n", r.OldOwner)
+	}
 	if a.json {
 		out := recoveredOut{r.Node, []string{}, r.Lost, []string{}}
 		out.Left, out.Topics = append(out.Left, r.Left...), append(out.Topics, r.Topics...)

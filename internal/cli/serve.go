@@ -52,6 +52,10 @@ func (a *app) serve(ctx context.Context, flags *pflag.FlagSet) error {
 	if err != nil {
 		return err
 	}
+	bucket, err := a.openBrokerBucket(&cfg)
+	if err != nil {
+		return err
+	}
 	var level slog.LevelVar // SIGHUP may change it
 	level.Set(cfg.logLevel.Level())
 	cfg.logLevel = &level
@@ -82,7 +86,7 @@ func (a *app) serve(ctx context.Context, flags *pflag.FlagSet) error {
 	}
 	releasing.Go(func() { handleHangups(serving, hangups, log.log, terminalClosed, reloads.reload, served) })
 	run := cfg.daemonConfig()
-	run.Node.Log, run.Node.Registry = log.log, registry
+	run.Node.Log, run.Node.Registry, run.Node.Bucket = log.log, registry, bucket
 	run.ReloadCertificates, run.Ready = reloads.certificates, log.ready
 	run.FirstAdmin = func(url string) (func(), error) { return log.firstAdmin(cfg.data, url) }
 	run.AddressesChanged = func(addrs string) {
@@ -96,14 +100,14 @@ func (a *app) serve(ctx context.Context, flags *pflag.FlagSet) error {
 // daemonConfig returns the part of the daemon's configuration that follows from the settings.
 func (c *serveConfig) daemonConfig() daemon.Config {
 	return daemon.Config{
-		Node:   node.Config{Dir: c.data, Memory: c.memory},
+		Node:   node.Config{Dir: c.data, Memory: c.memory, BucketGrace: c.bucket.grace},
 		Name:   "quire/" + buildVersion().Version,
 		Listen: c.listen, Advertise: c.advertise,
 		HTTP: c.http, HTTPHosts: c.httpHosts, HTTPOrigins: c.httpOrigins,
 		Redis: c.redis, RedisPrefixes: c.redisPrefixes,
 		Cluster:  c.cluster,
 		Insecure: c.insecure, Secure: c.secure, Certificates: c.files, Provider: c.provider, Audit: c.audit,
-		InitialAccess: c.initialAccess,
+		InitialAccess: c.initialAccess, RecoveryInterval: c.bucket.recoveryInterval,
 	}
 }
 

@@ -25,6 +25,8 @@ type RecoveryReport struct {
 	Left, Lost []string
 	// Topics names the topics that may have lost acknowledged records.
 	Topics []string
+	// OldOwner is the ID under which the cluster wrote to its bucket until now, or empty.
+	OldOwner string
 }
 
 // Recover restores service after the permanent loss of a majority of nodes (R13). It removes the named nodes
@@ -66,10 +68,25 @@ func Recover(fs vfs.FS, dir string, lost []string) (out RecoveryReport, err erro
 			out.Left = append(out.Left, n.Name)
 		}
 	}
+	if out.OldOwner, err = renewOwner(ctx, plane); err != nil {
+		return out, err
+	}
 	slices.Sort(out.Left)
 	slices.Sort(out.Lost)
 	slices.Sort(out.Topics)
 	return out, plane.Follow(ctx)
+}
+
+// renewOwner makes the cluster draw a new owner ID for its bucket, and returns the old one. The recovered catalog may be
+// older than the bucket, and the "lost" nodes may still run, so the cluster must not delete any existing object.
+func renewOwner(ctx context.Context, plane *controlplane.Control) (old string, err error) {
+	var record catalog.Bucket
+	if plane.ViewRoot(func(s *catalog.State) { record = s.Bucket() }); record.Owner.IsZero() {
+		return "", nil
+	}
+	next := catalog.Bucket{Location: record.Location, Token: ident.NewIncarnation()}
+	_, err = plane.Propose(ctx, catalog.PutBucket{Bucket: next, Before: record.Token})
+	return record.Owner.String(), err
 }
 
 // mayLose reports whether less than a majority of a segment's replicas survives, so that acknowledged records

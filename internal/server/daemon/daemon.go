@@ -50,6 +50,8 @@ type Config struct {
 	Redis string
 	// RedisPrefixes maps Redis key prefixes to topics other than the default ones.
 	RedisPrefixes []redis.Prefix
+	// RecoveryInterval is how often the cluster writes a recovery manifest to Node.Bucket. If it is 0, it writes none.
+	RecoveryInterval time.Duration
 	// Cluster configures membership in a cluster. It is nil for a single-node broker.
 	Cluster *ClusterConfig
 	// By default, all clients must use TLS and authenticate if any client address is not a loopback address.
@@ -140,6 +142,10 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	if err == nil && cfg.Cluster != nil && cfg.AddressesChanged != nil {
 		d.workers.Go(func() { d.followAddresses(running) })
+	}
+	if err == nil {
+		manifests := broker.NewRecoveryManifests()
+		d.workers.Go(func() { manifests.Run(running, cfg.RecoveryInterval) })
 	}
 	if err == nil && cfg.Ready != nil {
 		cfg.Ready(addrOf(d.nativeListener), addrOf(d.httpListener), addrOf(d.redisListener))

@@ -1,0 +1,106 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+)
+
+// bucketLevel is the feature level that a broker needs to check a bucket and to adopt its objects.
+const bucketLevel = 7
+
+// BucketReport is the result of [Admin.CheckBucket].
+type BucketReport struct {
+	// Location is the bucket and prefix, and Owner the ID under which the cluster writes objects there.
+	Location, Owner string
+	// Contested is set if a copy of the cluster uses the same owner ID. Nothing is deleted then.
+	Contested bool
+	// Objects and Bytes count the objects that hold the cluster's segments and have the right size.
+	Objects, Bytes uint64
+	// Missing counts the objects that are absent or have the wrong size.
+	Missing uint64
+	// Orphans and OrphanBytes count the objects that the cluster may delete and does not refer to.
+	Orphans, OrphanBytes uint64
+	// Deleted is the number of orphans that the call deleted.
+	Deleted uint64
+	// Findings names the first 1,000 missing objects and the first 1,000 orphans.
+	Findings []BucketFinding
+	// Others lists the other clusters that have objects under the prefix, unless they were adopted.
+	Others []BucketOwner
+	// Manifest is when the cluster's newest recovery manifest was stored. It is zero if there is none.
+	Manifest time.Time
+}
+
+// BucketFinding is a missing or orphaned object.
+type BucketFinding struct {
+	// Kind is "missing", "wrong_size" or "orphan".
+	Kind string
+	// Key is relative to [BucketReport.Location].
+	Key string
+	// Topic is empty for an orphan.
+	Topic string
+	// Local is set if the nodes still have the object's records.
+	Local bool
+}
+
+// BucketOwner describes the objects of another cluster.
+type BucketOwner struct {
+	Owner          string
+	Objects, Bytes uint64
+	// Inherited is how many of the objects this cluster reads.
+	Inherited uint64
+}
+
+// BucketCheck holds the options of [Admin.CheckBucket].
+type BucketCheck struct {
+	// DeleteOrphans deletes the orphans. The call fails with condition_failed if another cluster may need them.
+	DeleteOrphans bool
+}
+
+// CheckBucket makes a broker list the cluster's bucket and compare it with the catalog, which takes one request to the
+// bucket for every 1,000 objects. It requires the admin role.
+func (a *Admin) CheckBucket(ctx context.Context, options BucketCheck) (BucketReport, error) {
+	var m quirev1.CheckBucketResponse
+	_, err := a.c.do(ctx, call{
+		typ: wire.TypeCheckBucketRequest, req: &quirev1.CheckBucketRequest{DeleteOrphans: options.DeleteOrphans},
+		want: wire.TypeCheckBucketResponse, resp: &m, level: bucketLevel, op: "checking the bucket",
+	})
+	if err != nil {
+		return BucketReport{}, err
+	}
+	r := BucketReport{
+		Location: m.Location, Owner: m.Owner, Contested: m.Contested, Objects: m.Objects, Bytes: m.Bytes,
+		Missing: m.Missing, Orphans: m.Orphans, OrphanBytes: m.OrphanBytes, Deleted: m.Deleted,
+	}
+	for _, f := range m.Findings {
+		r.Findings = append(r.Findings, BucketFinding{f.Kind, f.Key, f.Topic, f.Local})
+	}
+	for _, o := range m.Others {
+		r.Others = append(r.Others, BucketOwner{o.Owner, o.Objects, o.Bytes, o.Inherited})
+	}
+	if m.ManifestUs != 0 {
+		r.Manifest = time.UnixMicro(m.ManifestUs).UTC()
+	}
+	return r, nil
+}
+
+// BucketAdoption holds the options of [Admin.AdoptBucket].
+type BucketAdoption struct {
+	// Owners lists the owners to adopt. By default, they are the owners of all objects that the cluster has inherited.
+	Owners []string
+	// Force adopts an owner even if its cluster was running in the last three minutes.
+	Force bool
+}
+
+// AdoptBucket lets a recovered cluster delete the objects of its original when retention removes their records. The
+// original must never run again. AdoptBucket returns the newly adopted owners, and requires the admin role.
+func (a *Admin) AdoptBucket(ctx context.Context, options BucketAdoption) ([]string, error) {
+	var m quirev1.AdoptBucketResponse
+	_, err := a.c.do(ctx, call{
+		typ: wire.TypeAdoptBucketRequest, req: &quirev1.AdoptBucketRequest{Owners: options.Owners, Force: options.Force},
+		want: wire.TypeAdoptBucketResponse, resp: &m, level: bucketLevel, op: "adopting the bucket's objects",
+	})
+	return m.Adopted, err
+}

@@ -1,0 +1,118 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/archive"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/status"
+)
+
+// putBucketAttempts limits the attempts to change the catalog's record of the bucket, which the heartbeat changes too.
+const putBucketAttempts = 10
+
+// CheckBucket finds the objects that are missing from the bucket and those that nothing refers to.
+func (b *Broker) CheckBucket(ctx context.Context, q *quirev1.CheckBucketRequest) (*quirev1.CheckBucketResponse, error) {
+	return archive.Check(ctx, b.cfg.Bucket, b.bucketReferences, q.DeleteOrphans)
+}
+
+// bucketReferences returns the objects of an up-to-date catalog. It fails unless this broker has the cluster's bucket.
+func (b *Broker) bucketReferences(ctx context.Context) (*archive.References, error) {
+	if b.cfg.Bucket == nil {
+		return nil, status.New(status.InvalidArgument, "this broker has no bucket: start it with --bucket s3://BUCKET/PREFIX")
+	}
+	if err := b.Topics.RequireFeatureLevel(catalog.TierLevel, "a bucket"); err != nil {
+		return nil, err
+	}
+	if err := b.control.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	var record catalog.Bucket
+	var topics []*catalog.Topic
+	var retired []catalog.RetiredObject
+	b.control.View(func(c *catalog.Catalog) {
+		record, topics = c.Root().Bucket(), c.Topics()
+		for _, s := range c.Vnodes() {
+			retired = append(retired, s.RetiredObjects()...)
+		}
+	})
+	switch {
+	case record.Owner.IsZero():
+		return nil, status.New(status.Unavailable, "the cluster has not written to %v yet; `quire cluster status` shows why", b.cfg.Bucket)
+	case record.Location != b.cfg.Bucket.String():
+		return nil, status.New(status.InvalidArgument, "this broker has the bucket %v, but the cluster uses %s", b.cfg.Bucket, record.Location)
+	}
+	return archive.NewReferences(record, topics, retired), nil
+}
+
+// AdoptBucket makes the cluster responsible for deleting the objects of earlier owners. If a copy of the cluster was
+// using its owner ID, the cluster adopts that ID too and continues under a new one.
+func (b *Broker) AdoptBucket(ctx context.Context, q *quirev1.AdoptBucketRequest) (*quirev1.AdoptBucketResponse, error) {
+	for range putBucketAttempts {
+		refs, err := b.bucketReferences(ctx)
+		if err != nil {
+			return nil, err
+		}
+		record := refs.Bucket()
+		owners, err := b.ownersToAdopt(ctx, refs, q)
+		if err != nil {
+			return nil, err
+		}
+		next, answer := record, &quirev1.AdoptBucketResponse{}
+		if record.Contested {
+			next, owners = catalog.Bucket{Location: record.Location, Owner: ident.NewIncarnation()}, append(owners, record.Owner)
+		}
+		if next.Adopted, next.Token = slices.Concat(record.Adopted, owners), ident.NewIncarnation(); len(owners) == 0 {
+			return answer, nil
+		}
+		if len(next.Adopted) > catalog.MaxAdopted {
+			return nil, status.New(status.LimitReached, "a cluster can adopt at most %d owners", catalog.MaxAdopted)
+		}
+		for _, owner := range owners {
+			answer.Adopted = append(answer.Adopted, owner.String())
+		}
+		if _, err := b.Topics.Propose(ctx, catalog.PutBucket{Bucket: next, Before: record.Token}); !errors.Is(err, catalog.ErrConflict) {
+			return answer, err
+		}
+	}
+	return nil, status.New(status.Overloaded, "cannot adopt: too many concurrent changes to the record of the bucket")
+}
+
+// ownersToAdopt returns the requested owners that are not adopted yet. Unless the request is forced, it fails if one of
+// their clusters seems to be running.
+func (b *Broker) ownersToAdopt(ctx context.Context, refs *archive.References, q *quirev1.AdoptBucketRequest) (owners []ident.Incarnation, err error) {
+	if refs.Bucket().Contested && !q.Force {
+		return nil, status.New(status.ConditionFailed, "a copy of this cluster uses the same objects: stop the copy for good, then pass --force")
+	}
+	if len(q.Owners) == 0 {
+		owners = refs.Inherited()
+	}
+	for _, text := range q.Owners {
+		owner, err := archive.ParseOwner(text)
+		if err != nil {
+			return nil, err
+		}
+		if !refs.Bucket().Owns(owner) && !slices.Contains(owners, owner) {
+			owners = append(owners, owner)
+		}
+	}
+	for _, owner := range owners {
+		active, err := archive.LastActive(ctx, b.cfg.Bucket, owner)
+		switch ago := b.cfg.Clock().Sub(active); {
+		case err != nil:
+			return nil, err
+		case q.Force:
+		case active.IsZero() && len(q.Owners) > 0:
+			return nil, status.New(status.InvalidArgument, "no cluster has written to %v as owner %v; `quire bucket check` lists the owners", b.cfg.Bucket, owner)
+		case ago < archive.ActiveWithin:
+			return nil, status.New(status.ConditionFailed, "the cluster of owner %v was running %v ago and may still need its objects: "+
+				"stop it for good and wait %v, or pass --force", owner, max(ago, 0).Round(time.Second), archive.ActiveWithin)
+		}
+	}
+	return owners, nil
+}

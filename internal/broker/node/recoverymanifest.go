@@ -1,0 +1,162 @@
+package node
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/archive"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+)
+
+const (
+	// writerPollInterval is how often a broker checks whether it must write recovery manifests.
+	writerPollInterval = time.Second
+	// sourceTimeout limits each request of a recovery manifest to the cluster. Reading from the bucket may be part of it.
+	sourceTimeout = 2 * time.Minute
+)
+
+// RecoveryManifests keeps a recent recovery manifest in the bucket. It is the archive.Source of the broker's own cluster.
+type RecoveryManifests struct {
+	b                *Broker
+	failures         int
+	failing, written prometheus.Gauge
+}
+
+// NewRecoveryManifests returns the broker's writer of recovery manifests, and registers its metrics.
+func (b *Broker) NewRecoveryManifests() *RecoveryManifests {
+	w := &RecoveryManifests{
+		b: b,
+		failing: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "quire_recovery_manifest_failures",
+			Help: "Consecutive failures to write a recovery manifest to the bucket; 0 on brokers that do not lead the control plane.",
+		}),
+		written: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "quire_last_recovery_manifest_timestamp_seconds",
+			Help: "Time up to which the last recovery manifest that this broker wrote has the cluster's data, in seconds since the Unix epoch, or 0.",
+		}),
+	}
+	b.cfg.Registry.MustRegister(w.failing, w.written)
+	return w
+}
+
+// Run writes a manifest every interval until ctx ends. Every broker runs it, and the leader of the control plane does
+// the work. It returns at once if the broker has no bucket or interval is 0.
+func (w *RecoveryManifests) Run(ctx context.Context, interval time.Duration) {
+	for w.b.cfg.Bucket != nil && interval > 0 && ctx.Err() == nil {
+		owner, ok := w.owner()
+		if !ok {
+			w.failures = 0
+			w.failing.Set(0)
+			tasks.Pause(ctx, min(interval, writerPollInterval))
+			continue
+		}
+		started := time.Now()
+		w.write(ctx, owner)
+		// A cluster that needs longer than the interval must not spend all its time on manifests.
+		tasks.Pause(ctx, max(interval-time.Since(started), interval/4))
+	}
+}
+
+// owner returns the cluster's owner ID, and reports whether this broker must write the manifests. Nobody writes while a
+// copy of the cluster uses the same ID, because each would prune the other's data.
+func (w *RecoveryManifests) owner() (ident.Incarnation, bool) {
+	var record catalog.Bucket
+	w.b.control.ViewRoot(func(s *catalog.State) { record = s.Bucket() })
+	usable := !record.Owner.IsZero() && !record.Contested && record.Location == w.b.cfg.Bucket.String()
+	return record.Owner, usable && w.b.control.Root().Leading()
+}
+
+var errNotWriter = errors.New("this broker no longer writes the recovery manifests")
+
+func (w *RecoveryManifests) write(ctx context.Context, owner ident.Incarnation) {
+	stillWriter := func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
+		defer cancel()
+		if err := w.b.control.Root().Barrier(ctx); err != nil {
+			return err
+		}
+		if now, ok := w.owner(); !ok || now != owner {
+			return errNotWriter
+		}
+		return nil
+	}
+	done, err := archive.RecoveryOf(w.b.cfg.Bucket, owner).Write(ctx, w, w.b.cfg.Clock, stillWriter)
+	if done.Name != "" {
+		w.written.Set(float64(done.Began.UnixMicro()) / 1e6)
+	}
+	switch {
+	case ctx.Err() != nil, errors.Is(err, errNotWriter):
+	case err != nil:
+		w.failures++
+		w.b.log.Warn("failed to write a recovery manifest", "failures", w.failures, "err", err)
+	default:
+		w.failures = 0
+		w.b.log.Debug("wrote a recovery manifest", "name", done.Name, "copied_bytes", done.Copied)
+	}
+	w.failing.Set(float64(w.failures))
+}
+
+// Catalog implements archive.Source.
+func (w *RecoveryManifests) Catalog(ctx context.Context, topic string) (state *catalog.State, store []byte, err error) {
+	var name catalog.Name
+	if topic != "" {
+		if name, err = catalog.ParseInternalName(topic); err != nil {
+			return nil, nil, err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
+	defer cancel()
+	if err := w.b.control.Barrier(ctx); err != nil {
+		return nil, nil, err
+	}
+	w.b.control.View(func(c *catalog.Catalog) {
+		var topics []*catalog.Topic
+		if topic == "" {
+			topics = c.Topics()
+		} else if t, ok := c.Lookup(name); ok {
+			topics = append(topics, t)
+		}
+		state = c.Excerpt(topics)
+	})
+	return state, w.b.owner.Store[:], nil
+}
+
+// Records implements archive.Source.
+func (w *RecoveryManifests) Records(ctx context.Context, q archive.Span) (logreader.RawChunk, error) {
+	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
+	defer cancel()
+	answer, err := w.b.BackupRecords(ctx, &quirev1.BackupRecordsRequest{
+		Topic: q.Topic[:], Log: uint64(q.Range), File: uint64(q.Segment), From: uint64(q.From), End: uint64(q.End), FollowsRewrites: true,
+	})
+	if err != nil {
+		return logreader.RawChunk{}, err
+	}
+	return logreader.RawChunk{Gone: answer.Gone, End: ident.Offset(answer.End), Batches: answer.Batches, Lost: answer.Lost}, nil
+}
+
+// Access implements archive.Source. The caller has just synced the catalog.
+func (w *RecoveryManifests) Access(context.Context) (*acl.Export, error) {
+	stored, _, _ := w.b.AccessEntries()
+	entries := make([]acl.Entry, len(stored))
+	for i, e := range stored {
+		entries[i] = acl.Entry(*e)
+	}
+	export := &acl.Export{}
+	for after := ""; ; {
+		var nonce acl.Nonce
+		_, _ = rand.Read(nonce[:]) // never returns an error
+		page, next, err := acl.ExportAfter(entries, after, nonce)
+		if export.Pages, after = append(export.Pages, page), next; err != nil || next == "" {
+			return export, err
+		}
+	}
+}
