@@ -90,7 +90,7 @@ func (a *app) root() *cobra.Command {
 		a.serveCommand(), a.configCommand(), a.healthCommand(),
 		a.clusterCommand(),
 		a.consoleCommand(),
-		a.backupCommand(),
+		a.backupCommand(), a.bucketCommand(),
 		a.demoCommand(),
 		a.doctorCommand(),
 		a.benchCommand(),

@@ -24,6 +24,7 @@ type Backend interface {
 	keyBackend
 	coordinatorBackend
 	adminBackend
+	bucketBackend
 	redisstreams.Broker
 	Ready() error
 	RequireFeatureLevel(level int, what string) error

@@ -117,6 +117,9 @@ func operations() []operation {
 		{name: "split vnode", needs: api.MayAdminister, audit: "split vnode", frame: wire.TypePlanRequest, message: &plan{Plan: quirev1.PlanRequest_PLAN_SPLIT_VNODE, Number: 7}, route: "POST /v1/cluster/vnodes/7/split"},
 		{name: "back up catalog", needs: api.MayBackUp, audit: "back up", frame: wire.TypeBackupCatalogRequest, message: &quirev1.BackupCatalogRequest{}},
 		{name: "back up records", needs: api.MayBackUp, frame: wire.TypeBackupRecordsRequest, message: &quirev1.BackupRecordsRequest{}},
+		{name: "check bucket", needs: api.MayAdminister, frame: wire.TypeCheckBucketRequest, message: &quirev1.CheckBucketRequest{}},
+		{name: "delete orphans", needs: api.MayAdminister, audit: "delete orphaned objects", frame: wire.TypeCheckBucketRequest, message: &quirev1.CheckBucketRequest{DeleteOrphans: true}},
+		{name: "adopt bucket", needs: api.MayAdminister, audit: "adopt objects", frame: wire.TypeAdoptBucketRequest, message: &quirev1.AdoptBucketRequest{}},
 	}
 }
 

@@ -110,6 +110,10 @@ func dispatchAdmin(ctx context.Context, s *api.Session, t wire.Type, m wire.Mess
 		return admin.BackupCatalog(ctx, m)
 	case *quirev1.BackupRecordsRequest:
 		return admin.BackupRecords(ctx, m)
+	case *quirev1.CheckBucketRequest:
+		return admin.CheckBucket(ctx, m)
+	case *quirev1.AdoptBucketRequest:
+		return admin.AdoptBucket(ctx, m)
 	}
 	op, command, err := api.DecodeCommand(t, m)
 	if err != nil {
