@@ -33,6 +33,8 @@ type ClusterStatus struct {
 	// responded. Brokers of earlier releases report neither.
 	Problems []Problem
 	Usage    []NodeUsage
+	// Bucket is nil if the cluster has no bucket and no tiered topics.
+	Bucket *BucketStatus
 
 	// Deprecated: Use UnhealthyTopics instead of AilingTopics, and Unhealthy instead of Ailing.
 	AilingTopics int
@@ -180,7 +182,7 @@ func (a *Admin) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	s := ClusterStatus{
 		Cluster: m.Cluster, Led: m.Led, VotersWanted: int(m.VotersWanted),
 		Topics: int(m.Topics), UnhealthyTopics: int(m.AilingTopics), AilingTopics: int(m.AilingTopics),
-		Rebalancing: m.Rebalancing, Exposed: m.Exposed, Warnings: m.Warnings,
+		Rebalancing: m.Rebalancing, Exposed: m.Exposed, Warnings: m.Warnings, Bucket: bucketStatusOf(m.Bucket),
 	}
 	for _, n := range m.Nodes {
 		s.Nodes = append(s.Nodes, Node{

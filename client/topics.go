@@ -98,6 +98,8 @@ type SegmentInfo struct {
 	Bytes      uint64
 	// Nodes lists the nodes known to hold a complete replica.
 	Nodes []string
+	// InBucket indicates that the bucket has a verified copy, and Released that this is the only one.
+	InBucket, Released bool
 }
 
 // Records returns the total number of records in all ranges.
@@ -326,6 +328,7 @@ func rangeOf(r *quirev1.Range) RangeInfo {
 	for _, s := range r.Segments {
 		info.Segments = append(info.Segments, SegmentInfo{
 			ID: s.Id, Epoch: s.Epoch, Start: s.StartOffset, End: s.EndOffset, Sealed: s.Sealed, Bytes: s.Bytes, Nodes: s.Nodes,
+			InBucket: s.InBucket, Released: s.Released,
 		})
 	}
 	return info

@@ -97,6 +97,32 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has found damaged data"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quiredataisdamaged
+      - alert: QuireBucketIsFailing
+        expr: quire_bucket_healthy == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the bucket"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirebucketisfailing
+      - alert: QuireUploadsFallBehind
+        expr: min by (job) (quire_upload_backlog_age_seconds > 7200 and delta(quire_upload_backlog_bytes[15m]) >= 0)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Sealed segments of {{ $labels.job }} are not reaching the bucket"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quireuploadsfallbehind
+      - alert: QuireBucketIsContested
+        expr: max by (job) (quire_bucket_contested) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Another cluster uses the objects of {{ $labels.job }}, so its disks are no longer freed"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirebucketiscontested
+      - alert: QuireObjectIsDamaged
+        expr: increase(quire_bucket_damaged_objects_total[10m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} found a missing or altered object in the bucket"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quireobjectisdamaged
       - alert: QuireTenantNearsQuota
         expr: max by (job, tenant) (quire_tenant_storage_bytes / quire_tenant_storage_quota_bytes) > 0.9
         for: 5m

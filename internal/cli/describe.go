@@ -25,10 +25,11 @@ type topicOut struct {
 // descriptionOut is the JSON output of `topic describe`.
 type descriptionOut struct {
 	topicOut
-	Records uint64        `json:"records"`
-	Bytes   uint64        `json:"bytes"`
-	Keys    *usageOut     `json:"key_usage,omitempty"`
-	Ranges  []jsonl.Range `json:"ranges"`
+	Records uint64         `json:"records"`
+	Bytes   uint64         `json:"bytes"`
+	Keys    *usageOut      `json:"key_usage,omitempty"`
+	Tiering *jsonl.Tiering `json:"tiering,omitempty"`
+	Ranges  []jsonl.Range  `json:"ranges"`
 }
 
 // usageOut is the JSON form of the space usage of a cache or counter topic.
@@ -69,10 +70,12 @@ func descriptionJSON(d client.TopicDescription) descriptionOut {
 		for _, s := range r.Segments {
 			ro.Segments = append(ro.Segments, jsonl.Segment{
 				ID: s.ID, Epoch: s.Epoch, Start: s.Start, End: s.End, Sealed: s.Sealed, Bytes: s.Bytes, Nodes: append([]string{}, s.Nodes...),
+				InBucket: s.InBucket, Released: s.Released,
 			})
 		}
 		out.Ranges = append(out.Ranges, ro)
 	}
+	out.Tiering = jsonl.TieringOf(d.Settings, out.Ranges)
 	return out
 }
 
@@ -83,7 +86,8 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 		Long: "Show the settings, ranges and segments of a topic.\n\n" +
 			"Rows r1, r2, … are ranges, and the indented rows s1, s2, … are their segments. POSITIONS\n" +
 			"is the part of the keyspace that a range covers. START and END are offsets. NODES shows\n" +
-			"the leader of a range, and the replicas of a segment.\n\n" +
+			"the leader of a range, and the replicas of a segment. A segment of a tiered topic is\n" +
+			"uploaded once the bucket has a verified copy, and released once the nodes have none.\n\n" +
 			"EPOCH identifies a leadership term and increases when a range gets a new leader. It is\n" +
 			"not a count of failovers: a topic's first epoch is derived from a range ID, so a new\n" +
 			"topic can start at a large number such as 327681.",
@@ -121,6 +125,9 @@ func (a *app) printDescription(d descriptionOut, from *client.TopicDescription) 
 	if d.Keys != nil {
 		fmt.Fprintf(a.stdout, "%d bytes live, %d dead, %d of them reclaimable by compaction\n", d.Keys.Live, d.Keys.Dead, d.Keys.Reclaimable)
 	}
+	if t := d.Tiering; t != nil {
+		fmt.Fprintf(a.stdout, "%d bytes on the nodes, %d in the bucket, %d waiting for upload\n", t.LocalBytes, t.BucketBytes, t.BacklogBytes)
+	}
 	fmt.Fprintln(a.stdout)
 	var rows [][]string
 	for key, value := range from.Settings {
@@ -146,7 +153,12 @@ func (a *app) printDescription(d descriptionOut, from *client.TopicDescription) 
 		})
 		for _, s := range r.Segments {
 			state := "open"
-			if s.Sealed {
+			switch {
+			case s.Released:
+				state = "released"
+			case s.InBucket:
+				state = "uploaded"
+			case s.Sealed:
 				state = "sealed"
 			}
 			rows = append(rows, []string{

@@ -19,22 +19,23 @@ import (
 
 // summaryOut is the first JSON line of `cluster status`.
 type summaryOut struct {
-	Type            string            `json:"type"`
-	Cluster         string            `json:"cluster"`
-	Nodes           int               `json:"nodes"`
-	Dead            []string          `json:"dead"`
-	Leader          string            `json:"leader"`
-	Voters          int               `json:"voters"`
-	VotersWanted    int               `json:"voters_wanted"`
-	Topics          int               `json:"topics"`
-	AilingTopics    int               `json:"ailing_topics"` // deprecated: use unhealthy_topics
-	UnhealthyTopics int               `json:"unhealthy_topics"`
-	Rebalancing     bool              `json:"rebalancing"`
-	Exposed         []string          `json:"exposed,omitempty"`
-	Leaderless      []int             `json:"leaderless_vnodes,omitempty"`
-	Warnings        []string          `json:"warnings,omitempty"`
-	Problems        []jsonl.Problem   `json:"problems,omitempty"`
-	Usage           []jsonl.NodeUsage `json:"usage,omitempty"`
+	Type            string              `json:"type"`
+	Cluster         string              `json:"cluster"`
+	Nodes           int                 `json:"nodes"`
+	Dead            []string            `json:"dead"`
+	Leader          string              `json:"leader"`
+	Voters          int                 `json:"voters"`
+	VotersWanted    int                 `json:"voters_wanted"`
+	Topics          int                 `json:"topics"`
+	AilingTopics    int                 `json:"ailing_topics"` // deprecated: use unhealthy_topics
+	UnhealthyTopics int                 `json:"unhealthy_topics"`
+	Rebalancing     bool                `json:"rebalancing"`
+	Exposed         []string            `json:"exposed,omitempty"`
+	Leaderless      []int               `json:"leaderless_vnodes,omitempty"`
+	Warnings        []string            `json:"warnings,omitempty"`
+	Problems        []jsonl.Problem     `json:"problems,omitempty"`
+	Usage           []jsonl.NodeUsage   `json:"usage,omitempty"`
+	Bucket          *jsonl.BucketStatus `json:"bucket,omitempty"`
 }
 
 // unhealthyOut is the JSON line that `cluster status` prints for each unhealthy topic.
@@ -212,6 +213,15 @@ func summary(s *client.ClusterStatus) summaryOut {
 			Kind: p.Kind, Severity: jsonl.Severity(p.Critical), Summary: p.Summary, Cause: p.Cause, Remedy: p.Remedy, Node: p.Node, Topic: p.Topic,
 		})
 	}
+	if b := s.Bucket; b != nil {
+		out.Bucket = &jsonl.BucketStatus{
+			Location: b.Location, Healthy: b.Healthy, Topics: b.Topics, LocalBytes: b.LocalBytes, BucketBytes: b.BucketBytes,
+			ReleasedBytes: b.ReleasedBytes, BacklogSegments: b.BacklogSegments, BacklogBytes: b.BacklogBytes, RetiredObjects: b.RetiredObjects,
+		}
+		if !b.BacklogSince.IsZero() {
+			out.Bucket.BacklogSince = jsonTime(b.BacklogSince)
+		}
+	}
 	for _, u := range s.Usage {
 		out.Usage = append(out.Usage, jsonl.NodeUsage{
 			Node: u.Node, Started: jsonTime(u.Started), DiskFreeBytes: u.DiskFreeBytes, DiskSizeBytes: u.DiskSizeBytes,
@@ -250,6 +260,7 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 	for _, warning := range s.Warnings {
 		fmt.Fprintln(a.stdout, "WARNING: "+printable(warning))
 	}
+	a.printBucketStatus(s.Bucket)
 	if s.Cluster == "" {
 		_, err := fmt.Fprintf(a.stdout, "this broker is standalone: %d topics, internal ones included, each with one replica\n", s.Topics)
 		return err
@@ -293,6 +304,20 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 		})
 	}
 	return a.table("TOPIC COPIES ZONES RANGES BLOCKED UNDER-REPLICATED OLD-SEGMENTS", rows)
+}
+
+// printBucketStatus prints a line about the bucket, if the cluster has one.
+func (a *app) printBucketStatus(b *client.BucketStatus) {
+	if b == nil {
+		return
+	}
+	health := "is healthy"
+	if !b.Healthy {
+		health = "NEEDS ATTENTION"
+	}
+	fmt.Fprintf(a.stdout, "bucket: %s %s; %d tiered topics have %s in it, %s sealed on the nodes and %s waiting for upload\n",
+		printable(cmp.Or(b.Location, "none")), health, b.Topics,
+		sizeText(int64(b.BucketBytes)), sizeText(int64(b.LocalBytes)), sizeText(int64(b.BacklogBytes)))
 }
 
 // printProblems prints the cause and the remedy of each problem, except for the warnings that printHealth has printed.

@@ -19,6 +19,7 @@ func (b *Broker) usage() *quirev1.NodeUsage {
 	if disk, err := b.cfg.FS.GetDiskUsage(b.cfg.Dir); err == nil {
 		u.DiskFreeBytes, u.DiskSizeBytes = disk.AvailBytes, disk.TotalBytes
 	}
+	b.addBucketUsage(u)
 	return u
 }
 

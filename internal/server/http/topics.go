@@ -27,10 +27,11 @@ func infoOf(t *api.TopicInfo) topicInfo {
 // topicDetail is the operator's view of a topic, as in `quire topic describe --json`.
 type topicDetail struct {
 	topicInfo
-	Records uint64        `json:"records"`
-	Bytes   uint64        `json:"bytes"`
-	Keys    *usage        `json:"key_usage,omitempty"`
-	Ranges  []jsonl.Range `json:"ranges"`
+	Records uint64         `json:"records"`
+	Bytes   uint64         `json:"bytes"`
+	Keys    *usage         `json:"key_usage,omitempty"`
+	Tiering *jsonl.Tiering `json:"tiering,omitempty"`
+	Ranges  []jsonl.Range  `json:"ranges"`
 }
 
 type usage struct {
@@ -61,16 +62,19 @@ func (q *request) describeTopic() error {
 			Segments: []jsonl.Segment{}, Parents: numbers(r.Parents), Children: numbers(r.Children),
 		}
 		row.SetHistory(r.Leader, r.Origin, r.Created.Time(), r.Ended.Time())
-		if q.query.Has("segments") && !withSegments {
-			r.Segments = nil
-		}
 		for _, s := range r.Segments {
 			row.Segments = append(row.Segments, jsonl.Segment{
 				ID: uint64(s.ID), Epoch: uint64(s.Epoch), Start: uint64(s.Start), End: uint64(s.End), Sealed: s.Sealed, Bytes: s.Bytes,
-				Nodes: append([]string{}, s.Nodes...),
+				Nodes: append([]string{}, s.Nodes...), InBucket: s.InBucket, Released: s.Released,
 			})
 		}
 		out.Ranges = append(out.Ranges, row)
+	}
+	out.Tiering = jsonl.TieringOf(d.Settings.Values(), out.Ranges)
+	if q.query.Has("segments") && !withSegments {
+		for i := range out.Ranges {
+			out.Ranges[i].Segments = []jsonl.Segment{}
+		}
 	}
 	return q.writeJSON(out)
 }

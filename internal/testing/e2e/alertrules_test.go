@@ -50,6 +50,12 @@ var ruleCases = []ruleCase{
 	{"damage found by reads", 2, map[string]string{
 		`quire_damaged_segments_total{}`: "0+1", `quire_scrub_damage_total{}`: "0",
 	}, "QuireDataIsDamaged"},
+	{"failing bucket", 20, map[string]string{
+		`quire_bucket_healthy{}`: "0", `quire_upload_backlog_age_seconds{}`: "7300+60", `quire_upload_backlog_bytes{}`: "100+1",
+	}, "QuireBucketIsFailing QuireUploadsFallBehind"},
+	{"tampered bucket", 2, map[string]string{
+		`quire_bucket_contested{}`: "1", `quire_bucket_damaged_objects_total{}`: "0+1",
+	}, "QuireBucketIsContested QuireObjectIsDamaged"},
 	{"full tenant", 6, map[string]string{
 		`quire_tenant_storage_bytes{tenant="t"}`: "95", `quire_tenant_storage_quota_bytes{tenant="t"}`: "100",
 	}, "QuireTenantNearsQuota"},

@@ -23,6 +23,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/internal/server/daemon"
+	"github.com/quirelog/quire/internal/testing/faultbucket"
 )
 
 // metric is a row of docs/metrics.md.
@@ -120,7 +121,7 @@ func startFullBroker(t *testing.T) *prometheus.Registry {
 	const anyPort = "127.0.0.1:0"
 	ready, stopped := make(chan struct{}), make(chan struct{})
 	cfg := daemon.Config{
-		Node:   node.Config{Dir: t.TempDir(), Registry: prometheus.NewRegistry()},
+		Node:   node.Config{Dir: t.TempDir(), Registry: prometheus.NewRegistry(), Bucket: faultbucket.New()},
 		Listen: anyPort, HTTP: anyPort, Redis: anyPort,
 		Cluster:      &daemon.ClusterConfig{Name: "n1", Peer: anyPort, Secret: []byte(rand.Text())},
 		Secure:       true,

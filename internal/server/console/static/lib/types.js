@@ -24,8 +24,10 @@
  * }} Usage
  * @typedef {{
  *   led: boolean, time: string, node: string, topics: number, rebalancing: boolean, nodes: Node[],
- *   problems: Problem[], usage: Usage[],
+ *   problems: Problem[], usage: Usage[], bucket?: Bucket,
  * }} Cluster
+ * @typedef {{local_bytes: Int, bucket_bytes: Int, backlog_bytes: Int}} Tiering
+ * @typedef {Tiering & {location: string, healthy: boolean, topics: number, backlog_segments: Int}} Bucket
  *
  * @typedef {{
  *   id: Int, first_position: string, last_position: string, epoch: Int, records: Int, bytes: Int,
@@ -35,7 +37,7 @@
  * @typedef {{name: string, type: string, created: string, settings: Record<string, string>, records: Int,
  *   bytes: Int}} TopicBase
  * @typedef {TopicBase & {ranges: number, bytes_per_second: Int, stale?: boolean}} TopicRow
- * @typedef {TopicBase & {ranges: Range[]}} Topic
+ * @typedef {TopicBase & {ranges: Range[], tiering?: Tiering}} Topic
  * @typedef {{topic: Topic, may: TopicPermissions}} TopicProps
  * @typedef {{from: string, to: string, step_us: number, counts: Int[], ranges?: {id: Int, counts: Int[]}[]}} Histogram
  *

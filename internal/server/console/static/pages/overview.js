@@ -5,7 +5,7 @@ import { useSession } from '../lib/session.js';
 import { html } from '../lib/view.js';
 import { LineChart } from '../ui/chart.js';
 import { Command } from '../ui/command.js';
-import { Card, Header } from '../ui/page.js';
+import { Card, Facts, Header } from '../ui/page.js';
 import { ProblemNotice } from '../ui/problem.js';
 import { Failure, Forbidden, Loaded, Loading, Notice } from '../ui/states.js';
 import { nodeTable } from './nodes.js';
@@ -13,7 +13,7 @@ import { readerSummary } from './readers.js';
 import { topicSummary } from './topics.js';
 
 /**
- * @import {Cluster, Problem} from '../lib/types.js'
+ * @import {Bucket, Cluster, Problem} from '../lib/types.js'
  * @typedef {import('../lib/poll.js').Polled<{problems: Problem[], more?: boolean} | null>} Source
  */
 
@@ -55,8 +55,22 @@ export function OverviewPage() {
 			<${Card} title="Nodes" actions=${html`<a href="#/nodes">Manage</a>`}>
 				<${Loaded} from=${cluster}>${(/** @type {Cluster} */ data) => nodeTable(data)}<//>
 			<//>`}
+		${status?.bucket && html`
+			<${Card} title="Bucket" note=${status.bucket.location}>
+				<${Loaded} from=${cluster}>${(/** @type {Cluster} */ data) => data.bucket && bucketFacts(data.bucket)}<//>
+			<//>`}
 		<${Command} line="quire cluster status" />`;
 }
+
+/** @param {Bucket} bucket */
+const bucketFacts = (bucket) => html`
+	<${Facts} of=${[
+		['State', bucket.healthy ? 'Healthy' : 'Needs attention'],
+		['Tiered topics', count(bucket.topics)],
+		['In the bucket', size(bucket.bucket_bytes)],
+		['Sealed on the nodes', size(bucket.local_bytes)],
+		['Waiting for upload', `${size(bucket.backlog_bytes)} in ${plural(bucket.backlog_segments, 'segment')}`],
+	]} />`;
 
 /**
  * Lists the problems that are known to be current. It reports health only if every source has just confirmed it.

@@ -40,7 +40,9 @@ export function TopicPage({ name, tab }) {
 
 /** @param {Topic} topic */
 function summarize(topic) {
-	return [plural(topic.records, 'record'), size(topic.bytes), plural(activeRanges(topic).length, 'range')].join(' · ');
+	const { tiering } = topic;
+	const tiers = tiering ? ` (${size(tiering.local_bytes)} on the nodes, ${size(tiering.bucket_bytes)} in the bucket)` : '';
+	return [plural(topic.records, 'record'), size(topic.bytes) + tiers, plural(activeRanges(topic).length, 'range')].join(' · ');
 }
 
 /** @param {Topic} topic @param {TopicPermissions} may @param {string=} requested */

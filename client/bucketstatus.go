@@ -1,0 +1,54 @@
+package client
+
+import (
+	"time"
+
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+)
+
+// BucketStatus describes the cluster's bucket and the sealed segments of its tiered topics. Sizes count one replica.
+type BucketStatus struct {
+	// Location is the bucket and prefix, as in s3://BUCKET/PREFIX.
+	Location string
+	// Healthy indicates that the bucket works on every node that has responded. Otherwise [ClusterStatus.Problems] has
+	// the cause.
+	Healthy bool
+	// Topics is the number of topics that have a local limit or data in the bucket.
+	Topics int
+	// LocalBytes is the size of the segments on the nodes, and BucketBytes of those in the bucket. A segment can count
+	// towards both. ReleasedBytes is the size of those that are only in the bucket.
+	LocalBytes, BucketBytes, ReleasedBytes uint64
+	// BacklogSegments and BacklogBytes measure the segments that wait for their upload. BacklogSince is the time of the
+	// last append to the oldest one, or zero.
+	BacklogSegments, BacklogBytes uint64
+	BacklogSince                  time.Time
+	// RetiredObjects is the number of objects that await deletion.
+	RetiredObjects uint64
+}
+
+func bucketStatusOf(m *quirev1.BucketStatus) *BucketStatus {
+	if m == nil {
+		return nil
+	}
+	s := &BucketStatus{
+		Location: m.Location, Healthy: m.Healthy, Topics: int(m.Topics),
+		LocalBytes: m.LocalBytes, BucketBytes: m.BucketBytes, ReleasedBytes: m.ReleasedBytes,
+		BacklogSegments: m.BacklogSegments, BacklogBytes: m.BacklogBytes, RetiredObjects: m.RetiredObjects,
+	}
+	if m.BacklogSinceUs != 0 {
+		s.BacklogSince = time.UnixMicro(m.BacklogSinceUs)
+	}
+	return s
+}
+
+// ReleasedBytes returns the size of the topic's segments that are stored only in the bucket.
+func (d *TopicDescription) ReleasedBytes() (n uint64) {
+	for i := range d.Ranges {
+		for _, s := range d.Ranges[i].Segments {
+			if s.Released {
+				n += s.Bytes
+			}
+		}
+	}
+	return n
+}

@@ -1,0 +1,135 @@
+package node
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/tiering"
+)
+
+// maxBacklogAge is how long a sealed segment may wait for its upload before that is a problem. The wait is measured
+// from the segment's last append, so the topic's segment-age is added.
+const maxBacklogAge = 30 * time.Minute
+
+// BucketStatus is the part of the cluster's status that concerns the bucket.
+type BucketStatus struct {
+	// Bucket is nil if the cluster has no bucket and no tiered topics.
+	Bucket *quirev1.BucketStatus
+	// bucketProblems lists what is wrong with it.
+	bucketProblems []*problem
+}
+
+// bucketStatus combines the catalog with the nodes' own reports about the bucket.
+func (b *Broker) bucketStatus(nodes []*quirev1.NodeUsage) (s BucketStatus) {
+	var record catalog.Bucket
+	retired := 0
+	b.control.View(func(c *catalog.Catalog) {
+		record = c.Root().Bucket()
+		for _, v := range c.Vnodes() {
+			retired += v.CountRetiredObjects()
+		}
+	})
+	var topics []*catalog.Topic
+	if b.tier != nil {
+		topics = b.tier.Topics()
+	} else if record.Location != "" {
+		topics = b.control.Topics()
+	}
+	var sum tiering.Usage
+	var late *catalog.Topic
+	for _, t := range topics {
+		u := tiering.UsageOf(t)
+		if sum.Add(u); late == nil && u.BacklogSince != 0 && b.Now().Sub(u.BacklogSince) > t.Settings.SegmentAge+maxBacklogAge {
+			late = t
+		}
+	}
+	location, inUse, configured := record.Location, sum.Topics+retired > 0, false
+	for _, n := range nodes {
+		location, configured = cmp.Or(location, n.Bucket), configured || n.Bucket != ""
+	}
+	if !inUse && !configured {
+		return s
+	}
+	s.bucketProblems = nodeBucketProblems(nodes, location, sum.ReleasedBytes > 0)
+	if record.Contested {
+		s.bucketProblems = append(s.bucketProblems, &problem{
+			Kind: "bucket_contested", Summary: "another cluster uses this cluster's objects in " + location,
+			Cause:  "the heartbeat object has a value that this cluster did not write, so segments are no longer released or deleted",
+			Remedy: "stop the cluster that was started from a copy of this one, then see `quire bucket adopt --help`",
+		})
+	}
+	s.Bucket = &quirev1.BucketStatus{
+		Location: location, Healthy: len(s.bucketProblems) == 0, Topics: uint32(sum.Topics),
+		LocalBytes: sum.LocalBytes, BucketBytes: sum.BucketBytes, ReleasedBytes: sum.ReleasedBytes,
+		BacklogSegments: sum.BacklogSegments, BacklogBytes: sum.BacklogBytes, BacklogSinceUs: int64(sum.BacklogSince),
+		RetiredObjects: uint64(retired),
+	}
+	for _, n := range nodes {
+		if n.BucketHeir != "" {
+			s.bucketProblems = append(s.bucketProblems, &problem{
+				Kind: "bucket_shared", Summary: "deleted records stay in the bucket",
+				Cause:  "a cluster that was recovered from this bucket still refers to its objects",
+				Remedy: "once that cluster is gone, delete the object " + location + "/" + n.BucketHeir,
+			})
+		}
+	}
+	if late != nil {
+		s.bucketProblems = append(s.bucketProblems, &problem{
+			Kind: "upload_backlog", Topic: late.Name.Short(),
+			Summary: fmt.Sprintf("%d sealed segments (%d MiB) wait for their upload", sum.BacklogSegments, sum.BacklogBytes>>20),
+			Cause:   "the bucket is failing or slower than the producers, or the topic's older data is still being uploaded",
+			Remedy:  "check the nodes' logs and their free disk space; segments stay on the nodes until they are uploaded",
+		})
+	}
+	return s
+}
+
+// nodeBucketProblems returns one problem for the nodes that do not have the cluster's bucket, and one for those on which
+// it is failing. They are critical if some records are only in the bucket.
+func nodeBucketProblems(nodes []*quirev1.NodeUsage, location string, critical bool) (all []*problem) {
+	var misconfigured, failing []string
+	var wrong, failed *quirev1.NodeUsage
+	for _, n := range nodes {
+		switch name := cmp.Or(n.Node, "this broker"); {
+		case n.Bucket != location || location == "":
+			misconfigured, wrong = append(misconfigured, name), cmp.Or(wrong, n)
+		case n.BucketError != "":
+			failing, failed = append(failing, name), cmp.Or(failed, n)
+		}
+	}
+	if wrong != nil {
+		all = append(all, &problem{
+			Kind: "bucket_misconfigured", Critical: critical, Node: wrong.Node,
+			Summary: "the cluster's bucket is not configured on " + strings.Join(misconfigured, ", "),
+			Cause: fmt.Sprintf("%s has %s, but tiered topics need %s",
+				misconfigured[0], cmp.Or(wrong.Bucket, "no bucket"), cmp.Or(location, "one")),
+			Remedy: "restart with --bucket " + cmp.Or(location, "s3://BUCKET/PREFIX"),
+		})
+	}
+	if failed != nil {
+		all = append(all, &problem{
+			Kind: "bucket_failing", Critical: critical, Node: failed.Node,
+			Summary: "requests to the bucket fail on " + strings.Join(failing, ", "), Cause: failed.BucketError,
+			Remedy: "check the store, the credentials and their permissions; uploads and reads then resume automatically",
+		})
+	}
+	return all
+}
+
+// addBucketUsage adds this node's view of the bucket to its usage.
+func (b *Broker) addBucketUsage(u *quirev1.NodeUsage) {
+	if b.tier == nil {
+		return
+	}
+	h := b.tier.Health()
+	if u.Bucket = h.Location; h.Failure != nil {
+		u.BucketError = strings.ToValidUTF8(h.Failure.Error(), "?")
+	}
+	if len(h.Heirs) > 0 {
+		u.BucketHeir = strings.ToValidUTF8(h.Heirs[0], "?")
+	}
+}
