@@ -2,7 +2,7 @@
 // request.
 //
 // An identity has rules, both its own and those of its roles. A rule grants some of the rights read, write,
-// share and manage on one topic, or on all topics with a name prefix. Anything that no rule allows is denied.
+// share, manage and script on one topic, or on all topics with a name prefix. Anything that no rule allows is denied.
 // An identity belongs to one tenant, and can read the topics of another only through a TopicShare.
 package acl
 
@@ -27,15 +27,18 @@ const (
 	Share
 	// Manage allows creating, altering and deleting the topic, its groups and its queues.
 	Manage
+	// Script, on the topic that stores a tenant's Redis strings, allows running Redis scripts. Scripts use processor time
+	// that no quota limits, so a tenant's administrator does not have this right implicitly.
+	Script
 
-	// Any is the set of all rights. A client with at least one of them can see that the topic exists.
+	// Any is the set of the rights on a topic's data. A tenant's administrator has them all.
 	Any = Read | Write | Share | Manage
 )
 
 var rightNames = []struct {
 	right Rights
 	name  string
-}{{Read, "read"}, {Write, "write"}, {Share, "share"}, {Manage, "manage"}}
+}{{Read, "read"}, {Write, "write"}, {Share, "share"}, {Manage, "manage"}, {Script, "script"}}
 
 // String returns the rights in the format that ParseRights accepts.
 func (r Rights) String() string {
@@ -60,7 +63,7 @@ func ParseRights(text string) (Rights, error) {
 			return n.name == strings.TrimSpace(name)
 		})
 		if i < 0 {
-			return 0, status.New(status.InvalidArgument, "unknown permission %q: must be read, write, share or manage", name)
+			return 0, status.New(status.InvalidArgument, "unknown permission %q: must be read, write, share, manage or script", name)
 		}
 		all |= rightNames[i].right
 	}
@@ -103,6 +106,9 @@ func isPattern(text string) bool {
 	}
 	return last == "*" || len(scope) != 1 && isPart(strings.TrimSuffix(last, "*"))
 }
+
+// GrantsScript reports whether the rule includes the right Script.
+func (r Rule) GrantsScript() bool { return r.Rights&Script != 0 }
 
 func (r Rule) String() string { return r.Rights.String() + ":" + r.Topic }
 
@@ -235,7 +241,7 @@ func (w *Principal) Explain(right Rights, name string) (bool, string) {
 	if !own {
 		return w.explainShared(right, name)
 	}
-	if w.TenantAdmin && !isInternalTopic(topic) {
+	if w.TenantAdmin && right&Any != 0 && !isInternalTopic(topic) {
 		return true, "the administrator of the tenant " + w.Tenant + " has all permissions on its topics"
 	}
 	for i := range w.grants {

@@ -106,7 +106,11 @@ func (i *Identity) CheckScope() error {
 
 // Version returns the lowest version of the stored format that can represent i. Version 2 adds tenants,
 // namespaces and quotas. Version 3 adds the built-in backup role. Version 4 adds tenant administrators and shares.
+// Version 5 adds the right Script.
 func (i *Identity) Version() int {
+	if slices.ContainsFunc(i.Rules, Rule.GrantsScript) {
+		return 5
+	}
 	if i.TenantAdmin || len(i.Shares) > 0 {
 		return 4
 	}
@@ -188,8 +192,8 @@ func Decode(b []byte) (*Identity, error) {
 	if err := in.Decode(&s); err != nil {
 		return nil, fmt.Errorf("decode stored identity: %w", err)
 	}
-	if s.Version < 1 || s.Version > 4 {
-		return nil, status.New(status.DataNewer, "stored identity has version %d, but this program supports versions 1 to 4", s.Version)
+	if s.Version < 1 || s.Version > 5 {
+		return nil, status.New(status.DataNewer, "stored identity has version %d, but this program supports versions 1 to 5", s.Version)
 	}
 	quota, err := Quota{}.With(s.Quota)
 	if err != nil {

@@ -63,6 +63,8 @@ func (b *aclSnapshot) checkDelegatedCreate(who *acl.Principal, q *quirev1.Access
 	switch {
 	case q.Tenant != "" && q.Tenant != who.Tenant:
 		return status.New(status.NotPermitted, "%s can only create identities of tenant %s", who.Name, who.Tenant)
+	case slices.ContainsFunc(q.Allow, grantsScript) && !who.Allows(acl.Script, "redis"):
+		return status.New(status.NotPermitted, "%s cannot grant the permission script, because it does not have it: ask an administrator of the cluster", who.Name)
 	case len(q.Roles) > 0:
 		return status.New(status.NotPermitted, "roles belong to the cluster, so assigning one requires the admin role: use --allow or --tenant-admin")
 	case q.External && (e == nil || !e.identity.External):
@@ -76,6 +78,11 @@ func (b *aclSnapshot) checkDelegatedCreate(who *acl.Principal, q *quirev1.Access
 		return status.New(status.NotPermitted, "the name %s is reserved: choose another one", q.Name)
 	}
 	return nil
+}
+
+func grantsScript(rule string) bool {
+	r, err := acl.ParseRule(rule)
+	return err == nil && r.GrantsScript()
 }
 
 // checkDelegatedEntry returns an error if a tenant's administrator may not make a change to an identity. The

@@ -14,6 +14,9 @@ import (
 // tenantLevel is the feature level from which all nodes support tenants, quotas and the audit topic.
 const tenantLevel = 3
 
+// scriptLevel is the feature level from which all nodes can read rules that grant acl.Script.
+const scriptLevel = 7
+
 func (b *aclSnapshot) hasTenant(name string) bool {
 	return name == acl.DefaultTenant || b.entries[tenantPrefix+name] != nil
 }
@@ -31,6 +34,9 @@ func (g *Guard) encodeEntry(name string, i *acl.Identity) (catalog.Access, error
 	}
 	if err == nil && (i.TenantAdmin || len(i.Shares) > 0) {
 		err = g.catalog.RequireFeatureLevel(delegationLevel, "a tenant administrator or a shared topic")
+	}
+	if err == nil && slices.ContainsFunc(i.Rules, acl.Rule.GrantsScript) {
+		err = g.catalog.RequireFeatureLevel(scriptLevel, "the permission script")
 	}
 	if err == nil && i.Backup {
 		err = g.catalog.RequireFeatureLevel(backupLevel, "the backup role")
