@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"log/slog"
 
@@ -48,6 +49,8 @@ type RedisStore struct {
 	backend  Backend
 	prefixes []RedisPrefix
 	streams  *redisstreams.Store
+	lanes    lanes
+	log      *slog.Logger
 }
 
 // NewRedisStore returns a store that works until ctx is done. The caller must also call Run and CreateTopics.
@@ -56,7 +59,10 @@ func (s *Service) NewRedisStore(ctx context.Context, cfg RedisConfig) *RedisStor
 	for _, p := range cfg.Prefixes {
 		streams.Topics = append(streams.Topics, p.Topic)
 	}
-	return &RedisStore{s.cfg.Backend, cfg.Prefixes, redisstreams.New(ctx, streams)}
+	return &RedisStore{
+		backend: s.cfg.Backend, prefixes: cfg.Prefixes, streams: redisstreams.New(ctx, streams),
+		lanes: lanes{byKey: map[laneKey]laneRef{}}, log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
+	}
 }
 
 // Run reclaims the space of streams in the background. It returns when the store has stopped.

@@ -151,20 +151,22 @@ func (r *Redis) NeedsAdmission() bool { return !r.s.isUnrestricted() }
 
 // AddKey checks the permissions of w and adds it to req. anyType is set if w also applies to a stream with that key.
 func (r *Redis) AddKey(ctx context.Context, req *KeyRequest, at *RedisKey, w *KeyWrite, anyType bool) error {
-	topic := cmp.Or(at.Strings, at.Streams)
-	err := authorizeKey(w, func(p Permission) error {
-		if err := r.require(p, topic); err != nil || !anyType || at.Streams == "" {
-			return err
-		}
-		return r.require(p, at.Streams)
-	})
-	if err != nil {
+	if err := r.authorizeOp(at, w, anyType); err != nil {
 		return err
 	}
 	if w.Change != KeyGet {
 		*req = KeyRequest{useOf(w), req.records + 1, req.bytes + sizeOf(w), req.rewrites || rewritesValue(w)}
 	}
-	return r.prepare(ctx, topic)
+	return r.prepare(ctx, cmp.Or(at.Strings, at.Streams))
+}
+
+func (r *Redis) authorizeOp(at *RedisKey, w *KeyWrite, anyType bool) error {
+	return authorizeKey(w, func(p Permission) error {
+		if err := r.require(p, cmp.Or(at.Strings, at.Streams)); err != nil || !anyType || at.Streams == "" {
+			return err
+		}
+		return r.require(p, at.Streams)
+	})
 }
 
 // AdmitKeys checks req against the client's write quotas and charges the size of its arguments. It returns true

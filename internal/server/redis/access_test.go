@@ -23,14 +23,15 @@ func secureService(t *testing.T, b *testBroker) *api.Service {
 	})
 	t.Cleanup(guard.Close)
 	const create = quirev1.AccessRequest_ACTION_CREATE
-	all, logins := []string{"read,write,share,manage:*"}, map[string]string{}
+	all, logins := []string{"read,write,share,manage,script:*"}, map[string]string{}
 	requests := []*quirev1.AccessRequest{
 		{Action: quirev1.AccessRequest_ACTION_CREATE_TENANT, Name: "acme"},
 		{Action: create, Name: "acme", Tenant: "acme", Allow: all},
 		{Action: create, Name: "default", Allow: all},
+		{Action: create, Name: "acme-admin", Tenant: "acme", TenantAdmin: true},
 		{Action: create, Name: "limited", Allow: all, Quota: map[string]uint64{"read-bytes": 100_000, "write-bytes": 100_000}},
 	}
-	for _, name := range []string{"read", "write", "share", "manage", "read-write"} {
+	for _, name := range []string{"read", "write", "share", "manage", "read-write", "read-script"} {
 		requests = append(requests, &quirev1.AccessRequest{Action: create, Name: name, Allow: []string{strings.ReplaceAll(name, "-", ",") + ":*"}})
 	}
 	for _, q := range requests {
@@ -79,6 +80,7 @@ func TestPipelineStopsAtQuota(t *testing.T) {
 	large := strings.Repeat("v", 30_000)
 	for _, command := range []string{
 		"setrange new%d 300000 x", "append k%d x", "expire k%d 100", "get k%d", "getset k%d x", "xrange s%d - +",
+		"eval redis.call(ARGV[1],KEYS[1],1) 1 k%d append", "eval return#redis.call(ARGV[1],KEYS[1]) 1 k%d get", "rename k%d new",
 		"xadd s%d * f " + large + " g " + large,
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -16,7 +16,7 @@ type clientState struct {
 	// database is nil while the client is unauthenticated, so that it belongs to no tenant.
 	database                        *database
 	user, name, libName, libVersion string
-	channels, patterns              int
+	channels, patterns, queued      int
 	protocol                        int
 	inTransaction, blocked          bool
 	lastCommand                     string
@@ -35,7 +35,7 @@ func (c *conn) publishState() {
 	}
 	s.database, s.user, s.name, s.libName, s.libVersion = c.db, c.user, c.name, c.libName, c.libVersion
 	s.protocol, s.inTransaction, s.blocked, s.lastActive = 2, c.inTransaction, c.blocked, c.timedSince
-	if c.unauthenticated() {
+	if s.queued = len(c.txn.queued); c.unauthenticated() {
 		s.database = nil
 	}
 	if c.resp3 {
@@ -83,7 +83,7 @@ func (s *clientSnapshot) describe() string {
 		flags += "P"
 	}
 	if s.inTransaction {
-		flags, multi = flags+"x", 0
+		flags, multi = flags+"x", s.queued
 	}
 	if s.blocked {
 		flags += "b"

@@ -46,9 +46,10 @@ type command struct {
 	stream func(*streamTxn)
 	// run handles a command that has no keys or that locates its keys itself.
 	run func(*call)
-
-	// unlisted hides the command from COMMAND, because it exists only to fail safely.
-	unlisted bool
+	// inTxn runs the command inside a transaction or, unless noScript is set, a script. Commands on string keys do not
+	// need it. Other commands without it are rejected there.
+	inTxn    func(*call)
+	noScript bool
 
 	// index is the command's position in the table.
 	index             int
@@ -98,7 +99,8 @@ func (c command) as(kind api.RedisAccess) command {
 
 // commandTable returns all supported commands.
 func commandTable() []command {
-	return slices.Concat(sessionCommands(), keyspaceCommands(), streamCommands(), pubsubCommands(), stringCommands())
+	return slices.Concat(sessionCommands(), keyspaceCommands(), streamCommands(), pubsubCommands(), stringCommands(),
+		multiKeyCommands(), transactionCommands(), scriptCommands())
 }
 
 // commands returns the commands indexed by lower-case name, with their metrics attached.
@@ -114,26 +116,26 @@ func commands(m *metrics) map[string]*command {
 
 // run validates a command and starts it. The reply may be completed asynchronously.
 func (c *conn) run(k *call) {
-	if len(k.args) == 0 {
+	switch {
+	case len(k.args) == 0:
 		k.reply.fail("ERR " + c.ahead.rejected.Error())
-		return
-	}
-	if k.command == nil {
+	case k.command == nil:
 		k.reply.fail(unknownCommandError(k.args))
-		return
-	}
-	if !hasArity(k.args, k.command.arity) {
+	case !hasArity(k.args, k.command.arity):
 		k.reply.fail(arityError(k.command.name))
-		return
-	}
-	if c.unauthenticated() && !k.command.allowedBeforeAuth() {
+	case c.unauthenticated() && !k.command.allowedBeforeAuth():
 		k.reply.fail(errNoAuth)
+	case c.inTransaction && !k.command.controlsTransaction():
+		c.enqueue(k)
+	default:
+		c.start(k)
 		return
 	}
-	if c.inTransaction && !k.command.runsInTransaction() {
-		k.reply.fail(errTransaction)
-		return
-	}
+	c.txn.rejected = c.txn.rejected || c.inTransaction && k.reply.isError()
+}
+
+// start starts a valid command.
+func (c *conn) start(k *call) {
 	if c.restricted(k.command) {
 		k.reply.fail("ERR Can't execute '" + k.command.name +
 			"': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
@@ -202,12 +204,8 @@ func (k *call) admit(topics ...string) bool {
 // connection's earlier commands on string keys.
 func (c *conn) runStringCommand(k *call) {
 	cmd := k.command
-	last := cmd.last
-	if last < 0 {
-		last += len(k.args)
-	}
-	n := (last-cmd.first)/cmd.step + 1
-	if (len(k.args)-cmd.first)%cmd.step != 0 {
+	n := k.countKeys()
+	if !k.hasWholePairs() {
 		k.reply.fail(arityError(cmd.name))
 		return
 	}
@@ -221,7 +219,17 @@ func (c *conn) runStringCommand(k *call) {
 	if k.keys, k.join = n, cmd.join; cmd.ignoresStreams {
 		k.reply.array(n)
 	}
+	k.atomic = n > 1 && k.canBeAtomic()
 	c.keys.calls = append(c.keys.calls, k)
+}
+
+// countKeys returns the number of keys of a command on string keys.
+func (k *call) countKeys() int {
+	last := k.command.last
+	if last < 0 {
+		last += len(k.args)
+	}
+	return (last-k.command.first)/k.command.step + 1
 }
 
 // admitKeys checks permissions and quotas for all n keys of a command before any is executed. On failure it

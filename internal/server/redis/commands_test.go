@@ -94,19 +94,6 @@ func TestDistantPastExpiryDeletesKey(t *testing.T) {
 	})
 }
 
-func TestTransactionHasNoEffect(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
-		for end, want := range map[string]string{"exec": "-EXECABORT", "discard": "OK", "reset": "RESET"} {
-			c.expect("multi", "OK")
-			c.expect("incr paid", "-"+errTransaction)
-			c.expect(end, want)
-			c.expect("get paid", "nil")
-		}
-		c.expect("exec", "-ERR EXEC without MULTI")
-	})
-}
-
 func TestRejectedGroupReadTakesNoEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServer(t, Config{Service: serviceOf(openBroker(t))})

@@ -53,6 +53,7 @@ type conn struct {
 	closing             bool
 	// inTransaction is set between MULTI and EXEC or DISCARD.
 	inTransaction bool
+	txn           transaction
 	// repliesOff and skipReply are set by CLIENT REPLY. blocked is set while a command waits for data.
 	repliesOff, skipReply, blocked bool
 	// created is the server's uptime when the client connected. timedSince is the uptime from which the
@@ -124,6 +125,10 @@ type call struct {
 	sum        int64
 	outcome    outcome
 	partlySent bool
+	// atomic is set for an MSET or MGET whose keys are written or read together.
+	atomic bool
+	// txn is the transaction or script that the command is part of, or nil.
+	txn *txnRun
 	// streamOps are the command's operations on streams, and parts holds their replies. pending counts the
 	// unfinished operations. join, if not nil, builds the reply from their results.
 	streamOps []streamOp
@@ -292,7 +297,7 @@ func (c *conn) call() *call {
 	k := c.calls[c.used]
 	k.reply.buf, k.reply.resp3 = k.reply.buf[:0], c.resp3
 	k.streamOps, k.parts, k.join, k.command = k.streamOps[:0], k.parts[:0], nil, nil
-	k.keys, k.sum, k.outcome, k.partlySent = 0, 0, outcome{}, false
+	k.keys, k.sum, k.outcome, k.partlySent, k.atomic = 0, 0, outcome{}, false, false
 	k.pending.Store(0)
 	return k
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 )
 
-// database holds the server's state for one tenant: its subscribers and its statistics.
+// database holds the server's state for one tenant: its subscribers, its scripts and its statistics.
 type database struct {
 	*Server
 	tenant string
@@ -16,6 +16,7 @@ type database struct {
 	clients, blocked atomic.Int64
 	stats            stats
 	keyCount         keyCountCache
+	scripts          scriptCache
 	// lastScanned holds the key at which the most recently issued SCAN cursor resumes, separately for strings
 	// and for streams.
 	lastScanned [2]atomic.Pointer[[]byte]

@@ -67,7 +67,7 @@ func expiryError(o *op) string {
 // setExpiry sets the expiry of w from a time argument of n units, which is either a duration or a Unix time. A
 // duration is measured by the clock of the range's leader.
 func (u timeUnit) setExpiry(o *op, w *api.KeyWrite, n int64) (fault string) {
-	now := o.call.conn.s.store.Now()
+	now := o.call.now()
 	at, ok := u.at(n, now)
 	switch {
 	case !ok:
@@ -140,7 +140,7 @@ func replyTTL(u timeUnit) func(*op, *api.KeyOutcome) {
 			o.call.reply.int(-1)
 		default:
 			if !u.absolute {
-				left = max(left-int64(o.call.conn.s.store.Now()), 0)
+				left = max(left-int64(o.call.now()), 0)
 			}
 			if u.us == seconds.us {
 				left += u.us / 2 // rounded, as Redis does

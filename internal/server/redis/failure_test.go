@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -57,21 +58,21 @@ func (b *faultyBroker) ReadKeys(r *kv.ReadBatch) bool {
 	return b.testBroker.ReadKeys(r)
 }
 
-// WriteKeys executes the operations one at a time, so that each can fail by itself.
+// WriteKeys executes the operations and atomic groups one at a time, so that each can fail by itself.
 func (b *faultyBroker) WriteKeys(batches ...*kv.WriteBatch) {
 	for _, w := range batches {
 		go func() {
 			w.Outcomes = nil
-			for i := range w.Ops {
+			for rest := w.Ops; len(rest) > 0; rest = w.Ops[len(w.Outcomes):] {
 				done := make(chan struct{})
-				one := kv.WriteBatch{Topic: w.Topic, Ops: w.Ops[i : i+1], Done: func() { close(done) }}
+				one := kv.WriteBatch{Topic: w.Topic, Ops: rest[:leader.GroupLen(rest)], Claimant: w.Claimant, Done: func() { close(done) }}
 				if err := b.before("WriteKeys", w.Topic); err != nil {
-					one.Outcomes = []leader.KeyOutcome{{Err: err}}
+					one.Outcomes = slices.Repeat([]leader.KeyOutcome{{Err: err}}, len(one.Ops))
 				} else {
 					b.testBroker.WriteKeys(&one)
 					<-done
 				}
-				w.Outcomes = append(w.Outcomes, one.Outcomes[0])
+				w.Outcomes = append(w.Outcomes, one.Outcomes...)
 			}
 			w.Done()
 		}()
@@ -262,10 +263,13 @@ var dataCommands = []string{
 	"xgroup create s other $", "xgroup destroy s g", "xread streams s t 0 0", "xread block 10 streams s 1-1",
 	"xreadgroup group g ann streams s >", "xreadgroup group g ann streams s 0", "xreadgroup group g ann noack streams s t > >",
 	"publish channel message",
+	"msetnx new 1 a 2", "rename a new", "renamenx a b", "watch a new",
+	"eval return(redis.call('incr',KEYS[1])+redis.call('incr','b')) 1 a", "eval_ro return(redis.call('mget','a','b')) 0",
 }
 
 func TestDataCommandsCoverCommandTable(t *testing.T) {
-	covered := map[string]bool{"pubsub": true} // PUBSUB does not call the broker
+	// PUBSUB does not call the broker, and EXEC and EVALSHA make the same calls as EVAL.
+	covered := map[string]bool{"pubsub": true, "exec": true, "evalsha": true, "evalsha_ro": true}
 	for _, command := range dataCommands {
 		covered[strings.Fields(command)[0]] = true
 	}

@@ -28,9 +28,7 @@ func commandCommand() func(*call) {
 // listedCommands returns the commands that COMMAND reports.
 func (s *Server) listedCommands() (list []*command) {
 	for i := range s.table {
-		if !s.table[i].unlisted {
-			list = append(list, &s.table[i])
-		}
+		list = append(list, &s.table[i])
 	}
 	return list
 }
@@ -52,7 +50,7 @@ func commandInfo(k *call) {
 	}
 	k.reply.array(len(list))
 	for _, cmd := range list {
-		if cmd == nil || cmd.unlisted {
+		if cmd == nil {
 			k.reply.null()
 		} else {
 			cmd.describe(&k.reply)
@@ -62,6 +60,8 @@ func commandInfo(k *call) {
 
 // hasMovableKeys reports whether the command's keys follow the keyword STREAMS.
 func (c *command) hasMovableKeys() bool { return c.name == "xread" || c.name == "xreadgroup" }
+
+func (c *command) hasKeys() bool { return c.first > 0 || c.hasMovableKeys() || c.isEval() }
 
 func (c *command) isPubSub() bool {
 	return c.isSubscription() || c.name == "publish" || c.name == "pubsub"
@@ -77,6 +77,14 @@ func (c *command) flags() (flags, categories []string) {
 		return []string{"pubsub"}, []string{"@pubsub"}
 	case c.allowedBeforeAuth():
 		return []string{"no_auth"}, []string{"@connection"}
+	case c.isEval() && c.access == reads:
+		return []string{"readonly", "noscript", "movablekeys"}, []string{"@scripting"}
+	case c.isEval():
+		return []string{"noscript", "movablekeys"}, []string{"@scripting"}
+	case c.isScripting():
+		return []string{"noscript"}, []string{"@scripting"}
+	case c.controlsTransaction(), c.name == "unwatch":
+		return []string{"noscript"}, []string{"@transaction"}
 	case c.access == "":
 		return nil, nil
 	}
@@ -113,7 +121,7 @@ func (c *command) describe(r *reply) {
 
 // describeKeys writes the command's key specifications.
 func (c *command) describeKeys(r *reply) {
-	if c.first == 0 && !c.hasMovableKeys() {
+	if !c.hasKeys() {
 		r.array(0)
 		return
 	}
@@ -131,6 +139,15 @@ func (c *command) describeKeys(r *reply) {
 		r.statusSet("RW")
 	} else {
 		r.statusSet("RO")
+	}
+	if c.isEval() {
+		beginSpec("begin_search", "index", 1)
+		r.intField("index", 2)
+		beginSpec("find_keys", "keynum", 3)
+		r.intField("keynumidx", 0)
+		r.intField("firstkey", 1)
+		r.intField("keystep", 1)
+		return
 	}
 	last, step, limit := max(c.last-c.first, -1), c.step, 0
 	if c.hasMovableKeys() {
@@ -159,6 +176,10 @@ func (c *command) streamsSearchStart() int {
 
 // keys returns the keys among args, which must have the command's arity.
 func (c *command) keys(args [][]byte) (keys [][]byte) {
+	if c.isEval() {
+		keys, _, _ = splitEvalArgs(args)
+		return keys
+	}
 	if c.hasMovableKeys() {
 		for i := c.streamsSearchStart(); i < len(args); i++ {
 			if bytes.EqualFold(args[i], []byte("streams")) {
@@ -178,13 +199,13 @@ func commandGetKeys(k *call) {
 	switch cmd := k.conn.find(args[0]); {
 	case cmd == nil:
 		k.reply.fail("ERR Invalid command specified")
-	case cmd.first == 0 && !cmd.hasMovableKeys():
+	case !cmd.hasKeys():
 		k.reply.fail("ERR The command has no key arguments")
 	case !hasArity(args, cmd.arity):
 		k.reply.fail("ERR Invalid number of arguments specified for command")
 	default:
 		keys := cmd.keys(args)
-		if len(keys) == 0 {
+		if len(keys) == 0 && !cmd.isEval() {
 			k.reply.fail("ERR Invalid arguments specified for command")
 			return
 		}

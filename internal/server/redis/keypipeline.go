@@ -29,7 +29,9 @@ type op struct {
 	// missing is set if a read found no string. replaced is set if a write has succeeded and the stream with
 	// the same key must now be deleted.
 	missing, replaced, finished bool
-	err                         error
+	// first is set for the first key of a command.
+	first bool
+	err   error
 }
 
 // keyPipeline executes a connection's commands on string keys, in order.
@@ -56,6 +58,8 @@ type keyPipeline struct {
 	paused bool
 	// checking is set while an asynchronous lookup is finding out whether keys hold streams.
 	checking bool
+	// torn is set if the next operation starts an MGET that must be repeated as a transaction.
+	torn bool
 	// resume, if not nil, handles the result of the asynchronous read or write that is in flight.
 	resume func(*keyPipeline)
 	read   api.ReadBatch
@@ -102,7 +106,7 @@ func (p *keyPipeline) fill() {
 	clear(p.writes)
 	p.ops, p.writes, p.next = p.ops[:0], p.writes[:0], 0
 	done := 0
-	for done < len(p.calls) && len(p.ops) < api.MaxKeyOps {
+	for done < len(p.calls) && (len(p.ops) < api.MaxKeyOps || p.key > 0 && p.calls[done].atomic) {
 		k, key, n := p.calls[done], p.key, len(p.ops)
 		if p.key++; p.key == k.keys {
 			done, p.key = done+1, 0
@@ -111,6 +115,8 @@ func (p *keyPipeline) fill() {
 		if fault := k.parseKey(key, &p.ops[n], &p.writes[n]); fault != "" {
 			k.reply.fail(fault)
 			p.ops, p.writes = p.ops[:n], p.writes[:n]
+		} else if k.atomic && k.command.access == writes {
+			p.writes[n].WithNext = key < k.keys-1
 		}
 	}
 	p.calls = slices.Delete(p.calls, 0, done)
@@ -119,7 +125,7 @@ func (p *keyPipeline) fill() {
 // parseKey sets o and w to the operation on the command's i-th key, or returns an error reply.
 func (k *call) parseKey(i int, o *op, w *api.KeyWrite) (fault string) {
 	at := k.command.first + i*k.command.step
-	*o = op{call: k, RedisKey: k.conn.redis.Locate(k.args[at]), args: k.args[at-1:], respond: k.command.respond}
+	*o = op{call: k, RedisKey: k.conn.redis.Locate(k.args[at]), args: k.args[at-1:], respond: k.command.respond, first: i == 0}
 	*w = api.KeyWrite{Topic: o.Strings, Key: o.Key, Change: api.KeyGet}
 	o.checked, o.suspect, o.missing = o.Streams == "" || o.Strings == "", o.Strings == "", o.Strings == ""
 	if k.command.parse == nil {
@@ -141,7 +147,15 @@ func (p *keyPipeline) release() {
 // work is still running asynchronously.
 func (p *keyPipeline) step() (waiting bool) {
 	o := &p.ops[p.next]
+	if p.writes[p.next].WithNext {
+		if waiting, handled := p.prepareGroup(); handled {
+			return waiting
+		}
+	}
 	switch {
+	case p.torn:
+		p.torn = false
+		return p.readSnapshot()
 	case o.replaced:
 		return p.dropStream(o)
 	case o.suspect:
@@ -150,17 +164,25 @@ func (p *keyPipeline) step() (waiting bool) {
 		return p.stepAlone(o, &p.writes[p.next])
 	}
 	// Find the consecutive operations that use the same topics and so can be sent to the broker as one batch.
-	end, writes, unchecked := p.next, false, false
+	end, writes, snapshots, unchecked := p.next, false, false, false
 	for ; end < len(p.ops); end++ {
 		x := &p.ops[end]
 		if x.Strings != o.Strings || x.Streams != o.Streams || x.missing != o.missing || x.finished || x.suspect || x.err != nil || x.hidden && x != o {
 			break
 		}
-		writes, unchecked = writes || p.writes[end].Change != api.KeyGet, unchecked || !x.checked
+		// The leader may divide a batch of writes between any two reads, so an atomic MGET is never part of one.
+		isWrite := p.writes[end].Change != api.KeyGet
+		if snapshots = snapshots || x.call.atomic && !isWrite; snapshots && (writes || isWrite) {
+			break
+		}
+		writes, unchecked = writes || isWrite, unchecked || !x.checked
 		if x.hidden {
 			end++
 			break
 		}
+	}
+	for p.writes[end-1].WithNext {
+		end-- // leave an atomic MSET for the next step if one of its keys needs special treatment
 	}
 	switch {
 	case o.missing, writes && unchecked:
@@ -198,6 +220,10 @@ func (p *keyPipeline) inFlight(finished bool) bool {
 func (p *keyPipeline) onValues() {
 	for n := range p.read.Keys[:p.read.Read] {
 		l, o := &p.read.Keys[n], &p.ops[p.readOps[n]]
+		if p.isTorn(n) {
+			p.torn = n == 0 // otherwise the next read starts with this command, and may succeed
+			break
+		}
 		if o.missing = l.Err == nil && !l.Found && !o.checked && !o.call.command.ignoresStreams; !o.missing {
 			p.outcome = api.KeyOutcome{Err: l.Err, Value: l.Value, Existed: l.Found}
 			p.finish(o, &p.outcome)
@@ -256,7 +282,7 @@ func (p *keyPipeline) stepAlone(o *op, w *api.KeyWrite) (waiting bool) {
 	switch {
 	case o.err != nil:
 	case o.stream && (!o.call.command.anyType || w.ReturnOld):
-		p.outcome.Err = status.New(status.WrongTopicType, "the key holds a stream")
+		p.outcome.Err = errHoldsStream
 	case o.stream && w.Change == api.KeyDelete:
 		return p.dropStream(o)
 	case o.stream && w.Change == api.KeyPut && !w.IfAbsent:
@@ -319,10 +345,16 @@ func (p *keyPipeline) onWrites() {
 	}
 }
 
-// finish passes an operation's outcome to its command.
+// finish completes an operation and counts the size of its reply.
 func (p *keyPipeline) finish(o *op, out *api.KeyOutcome) {
+	before := len(o.call.reply.buf)
+	o.complete(out)
+	p.c.size += len(o.call.reply.buf) - before
+}
+
+// complete passes an operation's outcome to its command.
+func (o *op) complete(out *api.KeyOutcome) {
 	k, err := o.call, out.Err
-	before := len(k.reply.buf)
 	o.finished = true
 	if err != nil && status.CodeOf(err) == status.ConditionFailed {
 		err = nil
@@ -336,7 +368,6 @@ func (p *keyPipeline) finish(o *op, out *api.KeyOutcome) {
 	case k.command.join == nil || k.command.ignoresStreams:
 		k.reply.keyError(err)
 	}
-	p.c.size += len(k.reply.buf) - before
 }
 
 // keyError writes the reply for an operation that failed.
@@ -381,12 +412,13 @@ func (p *keyPipeline) sendFinished() {
 	}
 }
 
-// abandon skips the remaining keys of an MGET that has failed before any of its reply was sent.
+// abandon skips the remaining keys of an MGET that was read as a snapshot, or has failed before any of its reply was
+// sent.
 func (p *keyPipeline) abandon(k *call) {
 	for i := p.next; i < len(p.ops) && p.ops[i].call == k; i++ {
 		p.ops[i].finished = true
 	}
-	if len(p.calls) > 0 && p.calls[0] == k {
+	if p.torn = false; len(p.calls) > 0 && p.calls[0] == k {
 		p.calls, p.key = p.calls[1:], 0
 	}
 }

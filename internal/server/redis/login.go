@@ -101,6 +101,7 @@ func (c *conn) logout() {
 		c.stopWatching()
 		c.session.Close()
 	}
+	c.endTransaction()
 	c.session, c.redis, c.in.unauthenticated = nil, nil, true
 }
 

@@ -39,12 +39,11 @@ func TestResetRestartsLoginTimeout(t *testing.T) {
 func TestTransactionSurvivesRejectedCommands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
-		c.expect("watch k", "-ERR unknown command")
 		c.expect("multi", "OK")
 		c.expect("multi", "-ERR MULTI calls can not be nested")
-		for _, command := range []string{"watch k", "unwatch", "exec now", "discard now", "hello 3", "client reply off"} {
+		for _, command := range []string{"watch k", "exec now", "discard now", "hello 3", "client reply off", "xadd s * f v", "flushall"} {
 			c.expect(command, "-ERR")
-			c.expect("incr k", "-"+errTransaction)
+			c.expect("incr k", "QUEUED")
 		}
 		c.expect("exec", "-EXECABORT")
 		c.expect("get k", "nil")
@@ -126,7 +125,7 @@ func TestCommandDescribesKeys(t *testing.T) {
 		c.expect("command getkeys xreadgroup group streams c streams a b > >", "[a b]")
 		c.expect("command getkeys ping", "-ERR The command has no key arguments")
 		c.expect("command list filterby pattern mse?", "[mset]")
-		c.expect("command info multi mset", "[nil [mset -3 [write] 1 -1 2 [@write] [] [[flags [RW] begin_search [type index spec [index 1]] "+
+		c.expect("command info lpush mset", "[nil [mset -3 [write] 1 -1 2 [@write] [] [[flags [RW] begin_search [type index spec [index 1]] "+
 			"find_keys [type range spec [lastkey -1 keystep 2 limit 0]]]] []]]")
 		c.expect("client id 1", "-ERR wrong number of arguments for 'client|id' command")
 	})

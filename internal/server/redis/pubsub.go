@@ -13,7 +13,7 @@ func pubsubCommands() []command {
 		return command{name: name, arity: arity, access: reads, run: func(k *call) { k.conn.updateSubscriptions(k, pattern, on) }}
 	}
 	return []command{
-		{name: "publish", arity: 3, access: writes, kind: api.RedisWrite, run: publish},
+		{name: "publish", arity: 3, access: writes, kind: api.RedisWrite, run: publish, inTxn: publishAfterCommit},
 		subscribe("subscribe", -2, false, true),
 		subscribe("unsubscribe", -1, false, false),
 		subscribe("psubscribe", -2, true, true),
@@ -49,6 +49,19 @@ func publish(k *call) {
 		}
 		k.completePart()
 	})
+}
+
+// publishAfterCommit implements PUBLISH inside a transaction or script.
+func publishAfterCommit(k *call) {
+	err := checkNameLength(k.args[1], false)
+	if err == nil {
+		err, k.txn.err = k.txn.view.Publish(k.args[1], k.args[2])
+	}
+	if err != nil {
+		k.reply.brokerError(err)
+		return
+	}
+	k.reply.int(int64(k.conn.db.hub.count(k.args[1])))
 }
 
 // updateSubscriptions subscribes to the channels or patterns in the command's arguments, or unsubscribes from

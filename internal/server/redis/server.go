@@ -7,7 +7,8 @@
 // connection's memory grows only with what the client has sent. Commands take effect in order: the broker keeps
 // the order of those on strings (keypipeline.go), each stream has a queue (streams.go), and a command that could
 // overtake another starts a new round (lookahead.go). Busy connections share event
-// loops, which commit their writes together (loop.go).
+// loops, which commit their writes together (loop.go). A transaction or script blocks its connection until it has
+// committed (atomic.go).
 //
 // The daemon runs this server alongside the native one.
 package redis
@@ -18,12 +19,14 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quirelog/quire/internal/base/lua"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/internal/server/api"
@@ -83,6 +86,11 @@ type Server struct {
 	ids      atomic.Int64
 	rejected atomic.Int64 // connections over the limit
 	reserved atomic.Int64 // bytes counted against Config.CommandMemory
+	// scriptGlobals is shared by all scripts. compiling is held while one is compiled, and slowScripts has an element
+	// for each running script that has taken more than a few milliseconds.
+	scriptGlobals *lua.Table
+	compiling     sync.Mutex
+	slowScripts   chan struct{}
 	// lastLimitLog is the Unix time, in seconds, of the last warning about a client that reached a limit.
 	lastLimitLog atomic.Int64
 	// The serving context is canceled when the server begins to shut down, which ends blocked commands. The
@@ -122,6 +130,7 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{
 		cfg: cfg, tenants: map[string]*database{}, metrics: m, started: time.Now(),
 		conns: map[*conn]struct{}{}, ready: make(chan struct{}), table: commandTable(), commands: commands(m),
+		scriptGlobals: newScriptGlobals(), slowScripts: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)),
 	}
 	s.running, s.abort = context.WithCancel(context.Background())
 	s.serving, s.stop = context.WithCancel(s.running)

@@ -199,7 +199,7 @@ func TestHTTPRequestClosesConnection(t *testing.T) {
 
 func TestCommandErrorKeepsConnectionOpen(t *testing.T) {
 	c := dial(t, start(t))
-	for _, bad := range [][]string{{"client", "tracking", "on"}, {"eval", "return 1", "0"}, {"lpush", "l", "1"}, {"set", strings.Repeat("k", 5000), "v"}} {
+	for _, bad := range [][]string{{"client", "tracking", "on"}, {"eval", "return (", "0"}, {"lpush", "l", "1"}, {"set", strings.Repeat("k", 5000), "v"}} {
 		if got := c.do(bad...); !strings.HasPrefix(got, "-ERR ") {
 			t.Errorf("%.30s: %.100s", bad, got)
 		}

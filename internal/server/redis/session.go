@@ -7,31 +7,35 @@ import (
 )
 
 // redisVersion is the Redis version whose commands and replies the server emulates. Some clients check it.
-const redisVersion = "7.2.4"
+const (
+	redisVersion       = "7.2.4"
+	redisVersionNumber = 0x07_02_04
+)
 
 // sessionCommands returns the commands that concern the connection or the server and have no keys.
 func sessionCommands() []command {
 	plain := func(name string, arity int, run func(*call)) command {
 		return command{name: name, arity: arity, run: run}
 	}
+	// A pure command has no effect, so it can be part of a transaction.
+	pure := func(name string, arity int, run func(*call)) command {
+		return command{name: name, arity: arity, run: run, inTxn: run}
+	}
 	return []command{
-		plain("ping", -1, ping),
-		plain("echo", 2, func(k *call) { k.reply.bulk(k.args[1]) }),
+		pure("ping", -1, ping),
+		pure("echo", 2, func(k *call) { k.reply.bulk(k.args[1]) }),
 		plain("hello", -1, hello),
 		plain("auth", -2, auth),
-		plain("select", 2, selectDB),
+		pure("select", 2, selectDB),
 		plain("quit", -1, quit),
 		plain("reset", 1, reset),
-		{name: "multi", arity: 1, run: multi, unlisted: true},
-		{name: "exec", arity: 1, run: exec, unlisted: true},
-		{name: "discard", arity: 1, run: discard, unlisted: true},
 		plain("client", -2, clientCommand()),
 		plain("command", -1, commandCommand()),
 		plain("config", -2, configCommand()),
 		plain("slowlog", -2, slowlogCommand()),
 		plain("latency", -2, latencyCommand()),
 		plain("info", -1, info),
-		plain("time", 1, timeCommand),
+		pure("time", 1, timeCommand),
 		plain("cluster", -2, func(k *call) { k.reply.fail("ERR This instance has cluster support disabled") }),
 	}
 }
@@ -180,13 +184,14 @@ func reset(k *call) {
 			c.loginTimer.Reset(loginTimeout)
 		}
 	}
-	c.resp3, c.name, c.inTransaction, c.repliesOff = false, "", false, false
+	c.endTransaction()
+	c.resp3, c.name, c.repliesOff = false, "", false
 	k.reply.resp3, k.silent = false, false
 	k.reply.simple("RESET")
 }
 
 func timeCommand(k *call) {
-	now := int64(k.conn.s.store.Now())
+	now := int64(k.now())
 	k.reply.array(2)
 	k.reply.text(strconv.FormatInt(now/1_000_000, 10))
 	k.reply.text(strconv.FormatInt(now%1_000_000, 10))

@@ -1,12 +1,71 @@
 package redis
 
-import "strings"
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
 
-// Transactions are not supported. Rejecting only MULTI would not be safe: clients pipeline the whole
-// transaction, so its commands would run although the client reports an error. Instead MULTI succeeds and
-// every command in the transaction is rejected, which is how Redis handles commands that it cannot queue.
+	"github.com/quirelog/quire/internal/server/api"
+)
 
-const errTransaction = "ERR transactions are not supported: send the commands without MULTI"
+// This file implements MULTI, EXEC, DISCARD, WATCH and UNWATCH. EXEC runs the queued commands as in atomic.go.
+
+func transactionCommands() []command {
+	return []command{
+		{name: "multi", arity: 1, run: multi},
+		{name: "exec", arity: 1, access: writes, run: exec},
+		{name: "discard", arity: 1, run: discard},
+		{name: "watch", arity: -2, access: reads, first: 1, last: -1, step: 1, run: watch},
+		{name: "unwatch", arity: 1, run: unwatch, inTxn: func(k *call) { k.reply.ok() }, noScript: true},
+	}
+}
+
+const (
+	// maxQueuedBytes limits the queued commands and watched keys of a connection. Each argument counts as its length
+	// plus queuedArgumentBytes.
+	maxQueuedBytes      = 64 << 20
+	queuedArgumentBytes = 64
+)
+
+// transaction is a connection's queued commands and watched keys.
+type transaction struct {
+	queued  []invocation
+	watches []api.RedisWatch
+	// rejected is set if a command could not be queued, so that EXEC must fail.
+	rejected bool
+	bytes    int
+	memory   reservation
+}
+
+// endTransaction forgets the queued commands and the watched keys.
+func (c *conn) endTransaction() {
+	c.txn.memory.release(c)
+	c.txn, c.inTransaction = transaction{}, false
+}
+
+// keep copies a command's arguments out of the read buffer. If there is no memory for them, it writes the error reply
+// and returns nil.
+func (k *call) keep(args [][]byte) [][]byte {
+	t, size := &k.conn.txn, 0
+	for _, arg := range args {
+		size += len(arg) + queuedArgumentBytes
+	}
+	if t.bytes+size > maxQueuedBytes {
+		k.reply.fail(fmt.Sprintf("ERR the commands of a transaction must have at most %d MiB: split it", maxQueuedBytes>>20))
+		return nil
+	}
+	if err := t.memory.grow(k.conn, t.bytes+size); err != nil {
+		k.reply.txnError(err)
+		return nil
+	}
+	t.bytes += size
+	kept, all := make([][]byte, len(args)), bytes.Join(args, nil)
+	for i, arg := range args {
+		kept[i], all = all[:len(arg):len(arg)], all[len(arg):]
+	}
+	return kept
+}
 
 func multi(k *call) {
 	if k.conn.inTransaction {
@@ -17,33 +76,98 @@ func multi(k *call) {
 	k.reply.ok()
 }
 
+// controlsTransaction reports whether the command runs at once between MULTI and EXEC, instead of being queued.
+func (c *command) controlsTransaction() bool {
+	switch c.name {
+	case "multi", "exec", "discard", "watch", "quit", "reset":
+		return true
+	}
+	return false
+}
+
+// enqueue adds a command to the open transaction, after checking that it is permitted.
+func (c *conn) enqueue(k *call) {
+	switch {
+	case !k.command.runsInTxn():
+		k.reply.fail("ERR '" + k.command.name + "' is not supported inside a transaction: send it outside MULTI")
+	case !c.s.isReady():
+		k.reply.fail(errLoading)
+	case c.txn.rejected:
+		k.reply.simple("QUEUED") // EXEC will fail, so the command need not be kept
+	default:
+		if err := k.authorize(); err != nil {
+			k.reply.brokerError(err)
+		} else if args := k.keep(k.args); args != nil {
+			c.txn.queued = append(c.txn.queued, invocation{k.command, args})
+			k.reply.simple("QUEUED")
+		}
+	}
+}
+
 func exec(k *call) {
-	if k.endTransaction() {
-		k.reply.fail("EXECABORT Transaction discarded because transactions are not supported.")
+	c := k.conn
+	if !k.requireTransaction() {
+		return
+	}
+	defer c.endTransaction()
+	if c.txn.rejected {
+		k.reply.fail("EXECABORT Transaction discarded because of previous errors.")
+		return
+	}
+	err := k.runAtomically(c.txn.queued, c.txn.watches, true)
+	if err == api.ErrWatchFailed {
+		k.reply.nullArray()
+	} else if err != nil {
+		k.reply.txnError(err)
 	}
 }
 
 func discard(k *call) {
-	if k.endTransaction() {
+	if k.requireTransaction() {
+		k.conn.endTransaction()
 		k.reply.ok()
 	}
 }
 
-// endTransaction reports whether a transaction was open, and writes an error if none was.
-func (k *call) endTransaction() bool {
-	open := k.conn.inTransaction
-	k.conn.inTransaction = false
-	if !open {
+// requireTransaction reports whether a transaction is open, and writes an error if none is.
+func (k *call) requireTransaction() bool {
+	if !k.conn.inTransaction {
 		k.reply.fail("ERR " + strings.ToUpper(k.command.name) + " without MULTI")
 	}
-	return open
+	return k.conn.inTransaction
 }
 
-// runsInTransaction reports whether the command is run between MULTI and EXEC.
-func (c *command) runsInTransaction() bool {
-	switch c.name {
-	case "multi", "exec", "discard", "quit", "reset":
-		return true
+func watch(k *call) {
+	c := k.conn
+	switch {
+	case c.inTransaction:
+		k.reply.fail("ERR WATCH inside MULTI is not allowed")
+		return
+	case !c.s.isReady():
+		k.reply.fail(errLoading)
+		return
+	case len(c.txn.watches)+len(k.args)-1 > api.MaxAtomicOps:
+		k.reply.fail(fmt.Sprintf("ERR a connection can watch at most %d keys", api.MaxAtomicOps))
+		return
 	}
-	return false
+	names := k.keep(k.args[1:])
+	if names == nil {
+		return
+	}
+	keys := make([]api.RedisKey, len(names))
+	for i, name := range names {
+		keys[i] = c.redis.Locate(name)
+	}
+	watches, err := c.redis.WatchKeys(c.s.serving, keys)
+	if err != nil {
+		k.reply.txnError(err)
+		return
+	}
+	c.txn.watches = slices.Concat(c.txn.watches, watches)
+	k.reply.ok()
+}
+
+func unwatch(k *call) {
+	k.conn.endTransaction()
+	k.reply.ok()
 }

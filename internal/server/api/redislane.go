@@ -1,0 +1,103 @@
+package api
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+)
+
+const (
+	// maxLaneKeys is how many of a transaction's keys are used to find the queue that it joins.
+	maxLaneKeys = 16
+	// maxRoundTxns limits the transactions that share a commit.
+	maxRoundTxns = 1024
+)
+
+// lanes queues the transactions of this broker that name the same key, which would otherwise make each other fail. One
+// round of a queue is in flight at a time, and the transactions that arrive meanwhile form the next round. A busy key
+// therefore costs one write for each commit. Correctness does not depend on the queues.
+//
+// A queue has no goroutine: the goroutine of its first transaction runs the round.
+type lanes struct {
+	mu    sync.Mutex
+	byKey map[laneKey]laneRef
+}
+
+type laneKey struct {
+	topic    string
+	position ident.Position
+}
+
+// laneRef is the queue of a key, and the number of its transactions that name the key.
+type laneRef struct {
+	lane  *lane
+	users int
+}
+
+// lane holds the running transactions followed by the waiting ones.
+type lane struct{ txns []*RedisTransaction }
+
+// run returns when the transaction has finished.
+func (ls *lanes) run(ctx context.Context, t *RedisTransaction) {
+	l, first := ls.join(t)
+	if !first && !<-t.wake {
+		return
+	}
+	ls.mu.Lock()
+	txns := slices.Clone(l.txns[:min(len(l.txns), maxRoundTxns)])
+	ls.mu.Unlock()
+	txns = txns[:runRound(ctx, txns)]
+	if next := ls.leave(l, txns); next != nil {
+		next.wake <- true
+	}
+	for _, other := range txns[1:] {
+		other.wake <- false
+	}
+}
+
+// join adds a transaction to the queue of one of its keys, or to a new queue, in which case it returns true.
+func (ls *lanes) join(t *RedisTransaction) (l *lane, first bool) {
+	keys := make([]laneKey, min(len(t.Keys), maxLaneKeys))
+	for i := range keys {
+		keys[i] = laneKey{t.Keys[i].Strings, keyspace.PositionOf(t.Keys[i].Key)}
+	}
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	for i := 0; i < len(keys) && l == nil; i++ {
+		l = ls.byKey[keys[i]].lane
+	}
+	if first = l == nil; first {
+		l = &lane{}
+	} else {
+		t.wake = make(chan bool, 1)
+	}
+	l.txns, t.laneKeys = append(l.txns, t), keys[:0]
+	for _, key := range keys {
+		if ref := ls.byKey[key]; ref.lane == nil || ref.lane == l {
+			ls.byKey[key], t.laneKeys = laneRef{l, ref.users + 1}, append(t.laneKeys, key)
+		}
+	}
+	return l, first
+}
+
+// leave removes finished transactions from the front of a queue, and returns the next transaction, if any.
+func (ls *lanes) leave(l *lane, finished []*RedisTransaction) *RedisTransaction {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	for _, t := range finished {
+		for _, key := range t.laneKeys {
+			if users := ls.byKey[key].users; users > 1 {
+				ls.byKey[key] = laneRef{l, users - 1}
+			} else {
+				delete(ls.byKey, key)
+			}
+		}
+	}
+	if l.txns = slices.Delete(l.txns, 0, len(finished)); len(l.txns) == 0 {
+		return nil
+	}
+	return l.txns[0]
+}

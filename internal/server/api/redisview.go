@@ -1,0 +1,200 @@
+package api
+
+import (
+	"bytes"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/cache"
+	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
+)
+
+// RedisView is the access of one run of a transaction to the database. It shows the transaction's own changes. An error
+// from one of its methods is fatal, and the transaction must return it.
+type RedisView struct {
+	r     *Redis
+	txn   *RedisTransaction
+	round *round
+	now   ident.Timestamp
+	// first is the first key that the transaction has used. atomic caches whether it may use others.
+	first  *RedisKey
+	atomic bool
+	// undo holds the state of each key before the transaction first used it.
+	undo     []undoEntry
+	messages []redisMessage
+	used     txnUsage
+	mayStore bool
+}
+
+type undoEntry struct {
+	e      *roundEntry
+	before keyChanges
+}
+
+type redisMessage struct{ channel, text []byte }
+
+// txnUsage is what the commands of a transaction would have been charged one by one, and the memory that they hold.
+type txnUsage struct{ records, writtenBytes, readBytes, heldBytes int }
+
+// Now returns the time of this run, which does not advance.
+func (v *RedisView) Now() ident.Timestamp { return v.now }
+
+// HeldBytes returns the memory of the values that the transaction has read and of its messages.
+func (v *RedisView) HeldBytes() int { return v.used.heldBytes }
+
+// declare checks that the keys which are known in advance can be used together.
+func (v *RedisView) declare() error {
+	for i := range v.txn.Keys {
+		if err := v.admitKey(&v.txn.Keys[i].RedisKey); err != nil {
+			return err
+		}
+	}
+	for i := range v.txn.Watches {
+		if err := v.admitKey(&v.txn.Watches[i].RedisKey); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// admitKey returns an error if the transaction cannot use a key together with its other keys.
+func (v *RedisView) admitKey(at *RedisKey) error {
+	switch {
+	case len(at.Key) > record.MaxKey:
+		return status.New(status.RecordTooLarge, "key must be at most %d bytes, got %d", record.MaxKey, len(at.Key))
+	case at.Strings == "":
+		return status.New(status.WrongTopicType, "the key can hold only a stream")
+	case v.first == nil:
+		v.first = new(*at)
+	case at.Strings != v.first.Strings:
+		return ErrCrossSlot
+	case !v.atomic && !bytes.Equal(at.Key, v.first.Key):
+		if _, err := v.r.s.backend.Topic(at.Strings); err != nil {
+			return err
+		}
+		if v.atomic = v.r.IsAtomic(at.Strings); !v.atomic {
+			return ErrCrossSlot
+		}
+	}
+	return nil
+}
+
+// Apply executes an operation as the range's leader would, and sets out. The view keeps the memory of w. anyType is as
+// in AddKey. If the key holds a stream, Apply changes nothing and returns true.
+func (v *RedisView) Apply(at *RedisKey, w *KeyWrite, anyType bool, out *KeyOutcome) (stream bool, err error) {
+	if *out = (KeyOutcome{Err: v.r.authorizeOp(at, w, anyType)}); out.Err != nil {
+		return false, nil
+	}
+	e, err := v.use(at, !w.IsBlind())
+	if err != nil {
+		return false, err
+	}
+	if e.stream || e.hidesStream && w.Change != KeyGet {
+		return true, nil
+	}
+	if w.Change == leader.KeyCheck {
+		out.Existed = e.value.Found
+		return false, nil
+	}
+	if w.Change != KeyGet {
+		if err := v.admitWrite(useOf(w)); err != nil {
+			return false, err
+		}
+	}
+	next, write := w.Apply(&e.value, false, v.now, v.round.maxValueBytes, out)
+	if len(w.Value) > v.round.maxValueBytes {
+		return false, out.Err
+	}
+	if returnsValue(w) {
+		v.used.readBytes += len(w.Key) + len(out.Bytes)
+	}
+	if w.Change != KeyGet {
+		v.used.records, v.used.writtenBytes = v.used.records+1, v.used.writtenBytes+max(sizeOf(w), out.Stored)
+	}
+	if write {
+		v.round.change(e, e.after(w, next, v.now))
+	}
+	return false, v.round.checkSize()
+}
+
+// KeyExists is a KeyChange for RedisView.Apply that only sets Existed in the outcome. It is a part of a conditional
+// write, and needs the permission to write.
+const KeyExists = leader.KeyCheck
+
+// after returns the state of a key after w has given it the next value.
+func (c keyChanges) after(w *KeyWrite, next cache.Value, now ident.Timestamp) keyChanges {
+	if w.TTLMicros > 0 && next.Expiry == now+ident.Timestamp(w.TTLMicros) {
+		c.ttlMicros = w.TTLMicros
+	} else if next.Expiry != c.value.Expiry {
+		c.ttlMicros = 0
+	}
+	c.value, c.dirty = next, true
+	return c
+}
+
+// use returns the entry of a key, after reading what is needed of it.
+func (v *RedisView) use(at *RedisKey, read bool) (*roundEntry, error) {
+	rd := v.round
+	if err := v.admitKey(at); err != nil {
+		return nil, err
+	}
+	if err := rd.bind(at); err != nil {
+		return nil, err
+	}
+	e := rd.entry(at.Key)
+	if read = read && !e.dirty; read && !e.loaded {
+		if err := rd.load([]*roundEntry{e}); err != nil {
+			return nil, err
+		}
+	}
+	if !e.searched && !v.txn.IgnoresStreams {
+		if err := rd.findStreams([]*roundEntry{e}); err != nil {
+			return nil, err
+		}
+	}
+	if e.user != v {
+		e.user, v.undo = v, append(v.undo, undoEntry{e, e.keyChanges})
+		v.used.heldBytes += len(e.key) + len(e.value.Bytes)
+	}
+	if read && !e.read {
+		c := e.keyChanges
+		c.read = true
+		rd.change(e, c)
+	}
+	return e, rd.checkSize()
+}
+
+// admitWrite checks the storage quota once for each run.
+func (v *RedisView) admitWrite(use Use) error {
+	if use != Write || v.mayStore {
+		return nil
+	}
+	v.mayStore = true
+	return v.r.s.meter.CheckStorage(v.round.ctx)
+}
+
+// Publish queues a message, which is sent once the transaction has committed. The view keeps the arguments. The first
+// result is an error that fails only this command.
+func (v *RedisView) Publish(channel, text []byte) (rejected, err error) {
+	if err := v.r.authorize(RedisWrite, v.r.Topics.Messages); err != nil {
+		return err, nil
+	}
+	if len(v.messages) == MaxAtomicOps {
+		return nil, status.New(status.BatchTooLarge, "a transaction or script can publish at most %d messages", MaxAtomicOps)
+	}
+	size := len(channel) + len(text)
+	v.messages = append(v.messages, redisMessage{channel, text})
+	v.used.records, v.used.writtenBytes, v.used.heldBytes = v.used.records+1, v.used.writtenBytes+size, v.used.heldBytes+size
+	return nil, v.admitWrite(Write)
+}
+
+// run runs the transaction on the state of a round. If it fails, the round is left as it was.
+func (v *RedisView) run(rd *round) error {
+	v.round, v.now, v.undo, v.messages, v.used, v.mayStore = rd, v.r.store.Now(), v.undo[:0], nil, txnUsage{}, false
+	err := v.txn.Run(v)
+	for i := 0; err != nil && i < len(v.undo); i++ {
+		rd.change(v.undo[i].e, v.undo[i].before)
+	}
+	return err
+}

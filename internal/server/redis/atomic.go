@@ -1,0 +1,257 @@
+package redis
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/status"
+)
+
+// This file runs commands against the view of an api.RedisTransaction: those of a transaction or a script, and the commands that
+// are a small transaction by themselves. A command on strings is parsed and answered by the same functions as in the key
+// pipeline.
+
+// maxTxnBytes limits the memory of one run of a transaction: the values that it reads, its reply and its scripts.
+const maxTxnBytes = 128 << 20
+
+// txnFault is the error reply of a transaction or script that had no effect.
+type txnFault string
+
+func (f txnFault) Error() string { return string(f) }
+
+const (
+	errChangesStream = txnFault("ERR a stream cannot be replaced, renamed or deleted atomically; nothing was changed")
+	errTxnMemory     = txnFault("TRYAGAIN memory limit for transactions and scripts reached across all clients")
+	errCrossSlot     = "CROSSSLOT Keys in request don't hash to the same slot: " +
+		"transactions and scripts with several keys need them in one topic that has max-ranges=1 and one range"
+)
+
+// txnError writes the reply for a transaction that failed.
+func (r *reply) txnError(err error) {
+	if fault, ok := errors.AsType[txnFault](err); ok {
+		r.fail(string(fault))
+	} else if errors.Is(err, api.ErrCrossSlot) {
+		r.fail(errCrossSlot)
+	} else {
+		r.brokerError(err)
+	}
+}
+
+// reservation is growing memory that is counted against Config.CommandMemory. A small amount is not counted, so that an
+// exhausted budget does not affect ordinary clients.
+type reservation struct{ bytes int }
+
+const unreservedBytes = 128 << 10
+
+func (r *reservation) grow(c *conn, total int) error {
+	if more := total - unreservedBytes - r.bytes; more > 0 {
+		if !c.reserve(more) {
+			return errTxnMemory
+		}
+		r.bytes += more
+	}
+	return nil
+}
+
+func (r *reservation) release(c *conn) {
+	c.reserve(-r.bytes)
+	r.bytes = 0
+}
+
+// invocation is a command with its arguments, whose number is valid.
+type invocation struct {
+	command *command
+	args    [][]byte
+}
+
+// txnRun is the state of a running transaction.
+type txnRun struct {
+	conn *conn
+	view *api.RedisView
+	// err is set once the transaction must be abandoned.
+	err error
+	// out is the reply so far.
+	out      *reply
+	maxBytes int
+	memory   reservation
+	// storedBytes is the total size of the values that the commands have computed.
+	storedBytes int
+}
+
+// checkMemory returns an error if the transaction, with this many further bytes, exceeds a limit on memory.
+func (t *txnRun) checkMemory(more int) error {
+	total := len(t.out.buf) + t.view.HeldBytes() + more
+	if total > t.maxBytes {
+		return txnFault(fmt.Sprintf("ERR the transaction or script needs more than %d MiB of memory; nothing was changed", t.maxBytes>>20))
+	}
+	return t.memory.grow(t.conn, total)
+}
+
+func (c *command) runsInTxn() bool { return c.respond != nil || c.inTxn != nil }
+
+// now returns the time for expiry, which stands still during a transaction.
+func (k *call) now() ident.Timestamp {
+	if k.txn != nil {
+		return k.txn.view.Now()
+	}
+	return k.conn.s.store.Now()
+}
+
+// eachKey calls f with each key of a command. For a command on strings, w is the operation on that key.
+func (k *call) eachKey(f func(at *api.RedisKey, w *api.KeyWrite) error) error {
+	var o op
+	var w api.KeyWrite
+	for i, key := range k.command.keys(k.args) {
+		if k.command.respond == nil {
+			o.RedisKey, w = k.conn.redis.Locate(key), api.KeyWrite{Change: api.KeyExists}
+		} else if !k.hasWholePairs() || k.parseKey(i, &o, &w) != "" {
+			return nil // the command fails when it runs
+		}
+		if err := f(&o.RedisKey, &w); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// hasWholePairs reports whether each key of a command such as MSET is followed by its value.
+func (k *call) hasWholePairs() bool { return (len(k.args)-k.command.first)%k.command.step == 0 }
+
+// authorize checks the permissions of a command that is about to become part of a transaction.
+func (k *call) authorize() error {
+	c, ctx := k.conn, k.conn.s.serving
+	switch {
+	case !c.redis.NeedsAdmission():
+		return nil
+	case k.command.isScripting():
+		return c.redis.AuthorizeScripts(ctx)
+	case k.command.name == "publish":
+		return c.redis.AuthorizePublish(ctx)
+	}
+	return k.eachKey(func(at *api.RedisKey, w *api.KeyWrite) error {
+		if k.command.movesValue() {
+			w.ReturnOld = true
+		}
+		return c.redis.AddKey(ctx, &api.KeyRequest{}, at, w, k.command.typeOnly)
+	})
+}
+
+// runAlone is the handler of a command that is a transaction by itself.
+func runAlone(k *call) {
+	if !k.conn.s.isReady() {
+		k.reply.fail(errLoading)
+		return
+	}
+	err := k.authorize()
+	if err == nil {
+		err = k.runAtomically([]invocation{{k.command, k.args}}, nil, false)
+	}
+	if err != nil {
+		k.reply.txnError(err)
+	}
+}
+
+// runAtomically runs commands as one transaction, and waits until that is committed. It writes their replies, as an
+// array if asArray is set, or else returns an error. All earlier commands of the connection must be complete.
+func (k *call) runAtomically(commands []invocation, watches []api.RedisWatch, asArray bool) error {
+	c := k.conn
+	run := &txnRun{conn: c, out: &k.reply, maxBytes: maxTxnBytes}
+	defer run.memory.release(c)
+	t, inner := &api.RedisTransaction{Watches: watches}, &call{conn: c}
+	for _, one := range commands {
+		inner.command, inner.args = one.command, one.args
+		inner.declare(t)
+	}
+	t.Run = func(v *api.RedisView) error {
+		run.view, run.err, k.reply.buf = v, nil, k.reply.buf[:0]
+		if asArray {
+			k.reply.array(len(commands))
+		}
+		for i := 0; i < len(commands) && run.err == nil; i++ {
+			run.execute(inner, commands[i], k.reply.resp3)
+			if k.reply.buf = append(k.reply.buf, inner.reply.buf...); run.err == nil {
+				run.err = run.checkMemory(0)
+			}
+		}
+		return run.err
+	}
+	c.reads++ // limits how long the replies to earlier commands are held back
+	err := c.redis.AdmitTxn(c.s.serving, t)
+	if err == nil {
+		err = c.redis.RunTxn(c.s.running, t)
+	}
+	if err != nil {
+		k.reply.buf = k.reply.buf[:0]
+	}
+	return err
+}
+
+// declare adds the keys of a command to a transaction.
+func (k *call) declare(t *api.RedisTransaction) {
+	t.Writes = t.Writes || k.command.access == writes
+	t.Reads = t.Reads || k.command.access == reads || k.command.isScripting()
+	_ = k.eachKey(func(at *api.RedisKey, w *api.KeyWrite) error { // the callback does not fail
+		t.Keys, t.Reads = append(t.Keys, api.RedisTxnKey{RedisKey: *at, Blind: w.IsBlind()}), t.Reads || w.ReturnOld
+		return nil
+	})
+}
+
+// execute runs one command, using k for its state and its reply.
+func (t *txnRun) execute(k *call, one invocation, resp3 bool) {
+	k.command, k.args, k.txn, k.reply = one.command, one.args, t, reply{k.reply.buf[:0], resp3}
+	k.sum, k.outcome = 0, outcome{}
+	switch cmd := k.command; {
+	case cmd.step > 0 && !k.hasWholePairs():
+		k.reply.fail(arityError(cmd.name))
+	case cmd.inTxn != nil:
+		cmd.inTxn(k)
+	default:
+		if k.keys = k.countKeys(); cmd.ignoresStreams {
+			k.reply.array(k.keys)
+		}
+		if t.applyAll(k); cmd.join != nil {
+			cmd.join(k)
+		}
+	}
+}
+
+// applyAll executes a command on strings for each of its keys.
+func (t *txnRun) applyAll(k *call) {
+	var o op
+	var w api.KeyWrite
+	var out api.KeyOutcome
+	for i := 0; i < k.keys && t.err == nil; i++ {
+		if fault := k.parseKey(i, &o, &w); fault != "" {
+			k.reply.fail(fault)
+			return
+		}
+		switch o.stream = t.apply(&o.RedisKey, &w, k.command.typeOnly, &out) && !k.command.ignoresStreams; {
+		case t.err != nil:
+			return
+		case !o.stream:
+		case !k.command.anyType || w.ReturnOld:
+			out.Err = errHoldsStream
+		case w.Change == api.KeyDelete, w.Change == api.KeyPut && !w.IfAbsent:
+			t.err = errChangesStream
+			return
+		case w.Change != api.KeyGet:
+			out.Err = errConditionFailed
+		}
+		if o.complete(&out); k.keys > 1 {
+			t.err = t.checkMemory(len(k.reply.buf))
+		}
+	}
+}
+
+var errHoldsStream = status.New(status.WrongTopicType, "the key holds a stream")
+
+// apply executes one operation, unless the transaction has failed, and reports whether the key holds a stream.
+func (t *txnRun) apply(at *api.RedisKey, w *api.KeyWrite, anyType bool, out *api.KeyOutcome) (stream bool) {
+	if t.err == nil {
+		stream, t.err = t.view.Apply(at, w, anyType, out)
+		t.storedBytes += out.Stored
+	}
+	return stream
+}

@@ -1,0 +1,223 @@
+package redis
+
+import (
+	"bytes"
+	"crypto/sha1"
+	"encoding/hex"
+	"strings"
+	"sync"
+
+	"github.com/quirelog/quire/internal/base/lua"
+)
+
+// This file implements EVAL, EVALSHA and SCRIPT, and the cache of compiled scripts. scriptrun.go runs a script.
+
+func scriptCommands() []command {
+	evalCommand := func(name string, does action) command {
+		return command{name: name, arity: -3, access: does, run: runAlone, inTxn: eval, noScript: true}
+	}
+	manage := subcommands(
+		subcommand{"load", 3, "<script>", scriptLoad},
+		subcommand{"exists", -3, "<sha1> ...", scriptExists},
+		subcommand{"flush", -2, "[ASYNC|SYNC]", scriptFlush},
+		subcommand{"kill", 2, "(scripts stop at their limits by themselves)", func(k *call) {
+			k.reply.fail("NOTBUSY No scripts in execution right now.")
+		}},
+	)
+	return []command{
+		evalCommand("eval", writes), evalCommand("evalsha", writes), evalCommand("eval_ro", reads), evalCommand("evalsha_ro", reads),
+		{name: "script", arity: -2, inTxn: manage, noScript: true, run: func(k *call) {
+			if err := k.authorize(); err != nil {
+				k.reply.brokerError(err)
+				return
+			}
+			manage(k)
+		}},
+	}
+}
+
+func (c *command) isEval() bool { return strings.HasPrefix(c.name, "eval") }
+
+// isScripting reports whether the command needs the permission to run scripts.
+func (c *command) isScripting() bool { return c.isEval() || c.name == "script" }
+
+// script is a compiled script.
+type script struct {
+	sha      string
+	main     *lua.Function
+	readOnly bool
+	// size is what the script counts against maxScriptBytes.
+	size int
+}
+
+const (
+	// maxScriptBytes limits the text of a tenant's cached scripts. Each counts as its length plus scriptOverhead.
+	maxScriptBytes = 2 << 20
+	scriptOverhead = 128
+)
+
+// scriptCache holds a tenant's scripts on this broker. When it is full, it evicts the oldest script that came with EVAL,
+// or else the oldest that came with SCRIPT LOAD. Clients load a script again when they get NOSCRIPT.
+type scriptCache struct {
+	mu    sync.RWMutex
+	bySHA map[string]*script
+	// evaluated and loaded list the scripts, oldest first.
+	evaluated, loaded []*script
+	bytes             int
+}
+
+func (c *scriptCache) find(sha []byte) *script {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if s := c.bySHA[string(sha)]; s != nil || len(sha) != 2*sha1.Size {
+		return s
+	}
+	return c.bySHA[string(bytes.ToLower(sha))]
+}
+
+func (c *scriptCache) add(s *script, loaded bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.bySHA[s.sha] != nil {
+		return
+	}
+	for c.bytes += s.size; c.bytes > maxScriptBytes; {
+		list := &c.evaluated
+		if len(*list) == 0 {
+			list = &c.loaded
+		}
+		oldest := (*list)[0]
+		(*list)[0], *list, c.bytes = nil, (*list)[1:], c.bytes-oldest.size
+		delete(c.bySHA, oldest.sha)
+	}
+	if c.bySHA == nil {
+		c.bySHA = map[string]*script{}
+	}
+	if c.bySHA[s.sha] = s; loaded {
+		c.loaded = append(c.loaded, s)
+	} else {
+		c.evaluated = append(c.evaluated, s)
+	}
+}
+
+func (c *scriptCache) flush() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.bySHA, c.evaluated, c.loaded, c.bytes = nil, nil, nil, 0
+}
+
+func sha1Hex(text []byte) []byte {
+	sum := sha1.Sum(text)
+	return hex.AppendEncode(make([]byte, 0, 2*sha1.Size), sum[:])
+}
+
+// compileScript returns the script with the given text from the cache, or compiles and adds it. On failure it writes the
+// error reply and returns nil.
+func (k *call) compileScript(text []byte, loaded bool) *script {
+	cache, sha := &k.conn.db.scripts, sha1Hex(text)
+	if s := cache.find(sha); s != nil {
+		return s
+	}
+	s := &script{sha: string(sha), size: len(text) + scriptOverhead}
+	source, fault := s.parseShebang(string(text))
+	if fault != "" {
+		k.reply.fail(fault)
+		return nil
+	}
+	// Parsing takes many times the memory of the text, so only one script is compiled at a time.
+	k.conn.s.compiling.Lock()
+	main, err := lua.Compile(source)
+	k.conn.s.compiling.Unlock()
+	if err != nil {
+		k.reply.fail("ERR Error compiling script (new function): " + err.Error())
+		return nil
+	}
+	s.main = main
+	cache.add(s, loaded)
+	return s
+}
+
+// parseShebang applies a first line such as "#!lua flags=no-writes", and returns the text without it.
+func (s *script) parseShebang(text string) (source, fault string) {
+	if !strings.HasPrefix(text, "#!") {
+		return text, ""
+	}
+	end := strings.IndexByte(text, '\n')
+	if end < 0 {
+		return "", "ERR Invalid script shebang"
+	}
+	words := strings.Fields(text[:end])
+	if words[0] != "#!lua" {
+		return "", "ERR Unexpected engine in script shebang: " + words[0]
+	}
+	for _, word := range words[1:] {
+		flags, ok := strings.CutPrefix(word, "flags=")
+		if !ok {
+			return "", "ERR Unknown lua shebang option: " + word
+		}
+		for flag := range strings.SplitSeq(flags, ",") {
+			switch flag {
+			case "no-writes":
+				s.readOnly = true
+			case "", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys":
+			default:
+				return "", "ERR Unexpected flag in script shebang: " + flag
+			}
+		}
+	}
+	return text[end:], ""
+}
+
+func scriptLoad(k *call) {
+	if s := k.compileScript(k.args[2], true); s != nil {
+		k.reply.text(s.sha)
+	}
+}
+
+func scriptExists(k *call) {
+	k.reply.array(len(k.args) - 2)
+	for _, sha := range k.args[2:] {
+		k.reply.bool(k.conn.db.scripts.find(sha) != nil)
+	}
+}
+
+func scriptFlush(k *call) {
+	if mode := strings.ToLower(string(bytes.Join(k.args[2:], []byte(" ")))); mode != "" && mode != "sync" && mode != "async" {
+		k.reply.fail("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
+		return
+	}
+	k.conn.db.scripts.flush()
+	k.reply.ok()
+}
+
+// splitEvalArgs returns the keys and the other arguments of EVAL, or an error reply.
+func splitEvalArgs(args [][]byte) (keys, rest [][]byte, fault string) {
+	switch n, ok := integer(args[2]); {
+	case !ok:
+		return nil, nil, errInteger
+	case n > int64(len(args)-3):
+		return nil, nil, "ERR Number of keys can't be greater than number of args"
+	case n < 0:
+		return nil, nil, "ERR Number of keys can't be negative"
+	default:
+		return args[3:][:n], args[3+n:], ""
+	}
+}
+
+// eval implements EVAL, EVALSHA and their read-only forms, inside a transaction.
+func eval(k *call) {
+	keys, rest, fault := splitEvalArgs(k.args)
+	if fault != "" {
+		k.reply.fail(fault)
+		return
+	}
+	var s *script
+	if !strings.HasPrefix(k.command.name, "evalsha") {
+		s = k.compileScript(k.args[1], false)
+	} else if s = k.conn.db.scripts.find(k.args[1]); s == nil {
+		k.reply.fail("NOSCRIPT No matching script. Please use EVAL.")
+	}
+	if s != nil {
+		k.runScript(s, keys, rest)
+	}
+}
