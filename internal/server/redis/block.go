@@ -159,15 +159,13 @@ func (c *conn) block(k *call, r *xreadArgs) {
 			// After the timeout, read the streams one last time. If this broker cannot read the log, the client
 			// then gets an error instead of a false report that there are no entries.
 			if expired = errors.Is(ctx.Err(), context.DeadlineExceeded); ctx.Err() != nil && !expired {
-				k.reply.buf = k.reply.buf[:0]
-				k.reply.brokerError(errInterrupted)
+				// The broker is stopping, or the connection is closed. Keep the reply of the last read, which
+				// found nothing, so that the client sees a timeout and asks again on its next connection.
 				return
 			}
 		}
 	})
 }
-
-var errInterrupted = status.New(status.Unavailable, "the wait was interrupted because the broker is stopping or the connection was closed")
 
 // foundNothing reports whether the reply is the null array, which means that the read found no entries.
 func (k *call) foundNothing() bool {

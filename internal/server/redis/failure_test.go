@@ -357,15 +357,15 @@ func TestBlockedReadReportsOutage(t *testing.T) {
 	})
 }
 
-func TestBlockedReadReportsShutdown(t *testing.T) {
+func TestBlockedReadTimesOutAtShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		c.expect("xlen s", "0")
 		c.send("xread block 0 streams s $")
 		synctest.Wait()
 		c.server.stop()
-		if got := c.read(); !strings.HasPrefix(got, "-TRYAGAIN") {
-			t.Errorf("got %s, want TRYAGAIN", got)
+		if got := c.read(); got != "nil" {
+			t.Errorf("got %s, want nil", got)
 		}
 	})
 }
