@@ -25,6 +25,9 @@ func (b *Broker) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequ
 	if q.Completed {
 		return &quirev1.BackupCatalogResponse{}, b.recordBackup(ctx)
 	}
+	if q.PauseTransactionsMs != nil {
+		return b.pauseTransactions(ctx, *q.PauseTransactionsMs)
+	}
 	name, err := catalog.Name{}, error(nil)
 	if text := q.Topic + q.After; text != "" {
 		if name, err = catalog.ParseInternalName(text); err != nil {

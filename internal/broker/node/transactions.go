@@ -2,12 +2,15 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/state/outbox"
+	"github.com/quirelog/quire/status"
 )
 
 // TypeRelay is the type of the requests that brokers send to each other about the transactions of a state store
@@ -36,4 +39,49 @@ func (b *Broker) DuplicateWindow(topic string) (ident.TopicID, time.Duration, er
 		return ident.TopicID{}, 0, err
 	}
 	return t.ID(), t.Info().Settings.DuplicateWindow, nil
+}
+
+// maxTransactionPause limits one pause, so that transactions resume by themselves if the backup dies.
+const maxTransactionPause = time.Minute
+
+// pauseTransactions rejects new transactions for the given time, and reports on those that have started (T16).
+func (b *Broker) pauseTransactions(ctx context.Context, ms uint32) (*quirev1.BackupCatalogResponse, error) {
+	if err := b.RequireFeatureLevel(outbox.Level, "pausing transactions"); err != nil {
+		return nil, err
+	}
+	if d := time.Duration(ms) * time.Millisecond; d > maxTransactionPause {
+		return nil, status.New(status.InvalidArgument, "transactions can be paused for at most %v at a time, got %v", maxTransactionPause, d)
+	}
+	h := b.coordinator.Load()
+	if h == nil {
+		return nil, status.New(status.Unavailable, "%w", errNoCoordinator)
+	}
+	if err := b.control.Barrier(ctx); err != nil { // learn of all state stores
+		return nil, err
+	}
+	relays, err := h.AskRelays(ctx, &ms)
+	if err != nil {
+		return nil, err
+	}
+	out := &quirev1.BackupCatalogResponse{}
+	for number, r := range relays {
+		if r != nil {
+			out.UnfinishedTransactions += r.Unfinished
+			out.TransactionActivity = fmt.Appendf(out.TransactionActivity, "%d %s;", number, r.Activity)
+		}
+	}
+	return out, nil
+}
+
+// stuckTargets returns the topics that transactions are waiting for, according to the relays that respond in time.
+func (b *Broker) stuckTargets(ctx context.Context) (stuck []*peerpb.StuckTarget) {
+	h := b.coordinator.Load()
+	if h == nil || h.AskRelays == nil || b.Level() < outbox.Level {
+		return nil
+	}
+	relays, _ := h.AskRelays(ctx, nil) // the status reports a store without a leader as a blocked topic
+	for _, r := range relays {
+		stuck = append(stuck, r.GetStuck()...)
+	}
+	return stuck
 }

@@ -1,0 +1,34 @@
+package client
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/status"
+)
+
+// PauseTransactions makes the cluster reject new transactions with overloaded for the given time, at most a minute.
+// Call it again to extend the pause, or with 0 to end it. It is intended for `quire backup`, and requires the backup or
+// admin role.
+//
+// It returns the number of transactions that are still being applied, and an opaque value. A failover can end a pause
+// early, but no transaction has started between two calls that return the same value.
+func (a *Admin) PauseTransactions(ctx context.Context, d time.Duration) (unfinished uint64, activity string, err error) {
+	if d < 0 {
+		return 0, "", status.New(status.InvalidArgument, "the pause must not be negative, got %v", d)
+	}
+	var resp quirev1.BackupCatalogResponse
+	_, err = a.c.do(ctx, call{
+		typ:     wire.TypeBackupCatalogRequest,
+		req:     &quirev1.BackupCatalogRequest{PauseTransactionsMs: new(uint32(min(d.Milliseconds(), math.MaxUint32)))},
+		want:    wire.TypeBackupCatalogResponse,
+		resp:    &resp,
+		level:   7,
+		retries: unlimitedRetries,
+		op:      "pausing transactions",
+	})
+	return resp.UnfinishedTransactions, string(resp.TransactionActivity), err
+}
