@@ -72,7 +72,29 @@ func (b *simBroker) DuplicateWindow(string) (ident.TopicID, time.Duration, error
 	return simTopicID, time.Hour, nil
 }
 
-func (b *simBroker) Deliver(*outbox.Delivery, func(outbox.Receipt, error)) {}
+// Deliver may lose a delivery or its response, and may apply a copy much later.
+func (b *simBroker) Deliver(d *outbox.Delivery, done func(outbox.Receipt, error)) {
+	w := b.w
+	go func() {
+		var receipt outbox.Receipt
+		err := b.travel()
+		w.mu.Lock()
+		if err == nil && time.Now().Before(w.targets.downUntil[d.Topic.Name]) {
+			err = status.New(status.DiskFull, "the disk is full")
+		}
+		if err == nil {
+			receipt = w.targets.apply(d)
+		}
+		if !w.calm && !b.dead && b.rng.IntN(20) == 0 {
+			w.later(draw(b.rng, 20*time.Second), func() { w.targets.apply(d) })
+		}
+		w.mu.Unlock()
+		if err == nil {
+			err = b.travel()
+		}
+		done(receipt, err)
+	}()
+}
 
 // later calls f with w.mu held after a delay.
 func (w *world) later(delay time.Duration, f func()) {
