@@ -36,8 +36,8 @@
 // which makes it at-least-once. Reads are always retried.
 //
 // Groups and queues deliver at least once. A processed record is redelivered if the program or its connection
-// fails before the broker has recorded the commit or acknowledgement. Use [Member.RecordID] or [Job.ID] to detect
-// redeliveries.
+// fails before the broker has recorded the commit or acknowledgement. Writes that are added to a [Tx] commit
+// together with the record, exactly once. For other work, use [Member.RecordID] or [Job.ID] to detect redeliveries.
 //
 // # Goroutines and memory
 //

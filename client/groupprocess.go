@@ -186,7 +186,7 @@ func (m *Member) markProcessed(n, polled int) error {
 		it := recordIterator{walker: walker{topic: m.topic}}
 		it.setDelivery(m.polled.delivery)
 		for range n {
-			if _, _, err := it.next(); err != nil {
+			if _, err := it.step(); err != nil {
 				return err
 			}
 		}

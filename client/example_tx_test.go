@@ -1,0 +1,110 @@
+package client_test
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"strconv"
+
+	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
+)
+
+// openShop is like open, and also creates the cache "status", the counter "revenue" and the log "events".
+func openShop(ctx context.Context, orders ...record.Record) (c *client.Client, stop func()) {
+	c, stop = open(ctx, "orders", orders...)
+	for name, typ := range map[string]string{"status": "cache", "revenue": "counter", "events": "log"} {
+		if _, err := c.Admin().CreateTopic(ctx, name, client.TopicConfig{Type: typ}); err != nil {
+			log.Fatal(err)
+		}
+	}
+	return c, stop
+}
+
+func ExampleTx() {
+	ctx := context.Background()
+	c, end := openShop(ctx, order("17", "1250"), order("18", "800"))
+	defer end()
+	working, stop := context.WithCancel(ctx)
+	left := 2
+	err := c.Queue("orders", "billing").Process(working, func(_ context.Context, job client.Job) error {
+		if left--; left == 0 {
+			stop()
+		}
+		cents, err := strconv.ParseInt(string(job.Value), 10, 64)
+		if err != nil {
+			return client.ErrReject
+		}
+		job.Tx.Put("status", job.Key, []byte("paid"))
+		job.Tx.Add("revenue", []byte("total"), cents)
+		job.Tx.Append("events", record.Record{Key: job.Key, Value: []byte("paid")})
+		return nil // commits the three writes with the acknowledgement
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(c.Counter("revenue").Get(ctx, []byte("total")))
+	// Output: 2050 <nil>
+}
+
+func ExampleQueue_Commit() {
+	ctx := context.Background()
+	c, end := openShop(ctx, order("17", "tea"), order("18", "jam"))
+	defer end()
+	billing := c.Queue("orders", "billing")
+	jobs, err := billing.Claim(ctx, 100)
+	if err != nil {
+		log.Fatal(err)
+	}
+	var tx client.Tx
+	var receipts []string
+	for _, job := range jobs {
+		tx.Add("revenue", []byte("orders"), 1)
+		receipts = append(receipts, job.Receipt)
+	}
+	fmt.Println(billing.Commit(ctx, &tx, receipts...))
+	fmt.Println(billing.Commit(ctx, &tx, receipts...)) // a repetition changes nothing
+	fmt.Println(c.Counter("revenue").Get(ctx, []byte("orders")))
+	// Output:
+	// <nil>
+	// <nil>
+	// 2 <nil>
+}
+
+func ExampleMember_Tx() {
+	ctx := context.Background()
+	c, end := openShop(ctx, order("17", "tea"), order("18", "jam"))
+	defer end()
+	member, err := c.Group("orders", "copier").Join(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer member.Close()
+	recs, err := member.Poll(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	for _, rec := range recs {
+		member.Tx().Append("events", record.Record{Key: rec.Key, Value: rec.Value})
+	}
+	fmt.Println(member.Tx().Len(), member.Commit(ctx)) // the next Poll would commit them too
+	// Output: 2 <nil>
+}
+
+func ExampleClient_Commit() {
+	ctx := context.Background()
+	c, end := openShop(ctx)
+	defer end()
+	var tx client.Tx
+	tx.Put("status", []byte("17"), []byte("placed"), client.IfAbsent())
+	tx.Append("orders", order("17", "1250"))
+	fmt.Println(c.Commit(ctx, &tx, "request-1"))
+	fmt.Println(c.Commit(ctx, &tx, "request-1"))
+	_, err := c.Commit(ctx, &tx, "request-2")
+	fmt.Println(status.CodeOf(err))
+	// Output:
+	// false <nil>
+	// true <nil>
+	// condition_failed
+}
