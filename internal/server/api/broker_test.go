@@ -188,6 +188,9 @@ func (b *testBroker) sendNative(login, topic string, op *operation) (status.Code
 			break
 		}
 	}
+	if commit, ok := op.message.(*quirev1.CommitRequest); ok && commit.MessageId != nil {
+		commit.Topic, commit.Targets = "", []*quirev1.Target{{Topic: topic}}
+	}
 	nc := b.native.dial()
 	defer nc.Close()
 	_, err := io.WriteString(nc, wire.Preface)
@@ -217,8 +220,11 @@ func (b *testBroker) sendHTTP(login, topic string, op *operation) (status.Code, 
 	if !ok {
 		return "", false
 	}
-	req, err := http.NewRequestWithContext(b.t.Context(), method, "http://broker"+path, strings.NewReader(op.body))
+	req, err := http.NewRequestWithContext(b.t.Context(), method, "http://broker"+path, strings.NewReader(strings.ReplaceAll(op.body, "TOPIC", topic)))
 	check(b.t, err)
+	if path == "/v1/commit" {
+		req.Header.Set("Idempotency-Key", "id")
+	}
 	req.Header.Set("Authorization", "Bearer "+login)
 	dial := func(context.Context, string, string) (net.Conn, error) { return b.http.dial(), nil }
 	resp, err := (&http.Transport{DialContext: dial, DisableKeepAlives: true}).RoundTrip(req)

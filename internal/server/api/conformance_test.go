@@ -64,6 +64,8 @@ func operations() []operation {
 
 		{name: "claim", needs: api.MayShare, charges: "read", frame: wire.TypeClaimRequest, message: &quirev1.ClaimRequest{Queue: "q", Max: 1}, route: "POST" + queue + "/claim", redis: "XREADGROUP GROUP r c STREAMS KEY >", redisSizeDiffers: true},
 		{name: "settle", needs: api.MayShare, frame: wire.TypeSettleRequest, message: &quirev1.SettleRequest{Queue: "q", Verdict: quirev1.SettleRequest_VERDICT_ACK, Receipts: []string{"x"}}, route: "POST" + queue + "/settle", body: `{"ack":["x"]}`, redis: "XACK KEY r 1-1"},
+		{name: "commit jobs", needs: api.MayShare, frame: wire.TypeCommitRequest, message: &quirev1.CommitRequest{Queue: "q", Receipts: []string{"x"}}, route: "POST" + queue + "/commit", body: `{"ack":["x"]}`},
+		{name: "commit effects", needs: api.MayWrite, charges: "write", frame: wire.TypeCommitRequest, message: &quirev1.CommitRequest{MessageId: []byte("id")}, payload: wire.AppendEffect(nil, &quirev1.Effect{Kind: quirev1.Effect_KIND_APPEND, Value: []byte("value")}), route: "POST /v1/commit", body: `{"effects":[{"append":"TOPIC","value":"value"}]}`},
 		{name: "describe queue", needs: api.MayShare, frame: wire.TypeDescribeQueueRequest, message: &quirev1.DescribeQueueRequest{Queue: "q"}, route: "GET" + queue},
 		{name: "list queues", needs: api.MayShare, frame: wire.TypeListReadersRequest, message: &quirev1.ListReadersRequest{Queues: true}, route: "GET" + topic + "/queues"},
 		{name: "list dead letters", needs: api.MayShare, frame: wire.TypeListDeadLettersRequest, message: &quirev1.ListDeadLettersRequest{Queue: "q"}, route: "GET" + queue + "/dead"},
