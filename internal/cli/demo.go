@@ -21,8 +21,9 @@ func (a *app) demoCommand() *cobra.Command {
 		Short: "Run a short tour of Quire on real data",
 		Long: "Start a broker, load 38,094 earthquake records from 2016, and verify them as a stream, a\n" +
 			"cache, counters, a queue and a consumer group. Then kill the broker during a load and\n" +
-			"check that no acknowledged record is lost. The demo uses free ports and a temporary\n" +
-			"directory, which it removes afterwards.\n\n" +
+			"check that no acknowledged record is lost, and during transactions and check that each\n" +
+			"record is counted exactly once. The demo uses free ports and a temporary directory,\n" +
+			"which it removes afterwards.\n\n" +
 			"With --console, run a cluster of three nodes with a live workload until an interrupt, and\n" +
 			"print the address of its web console.",
 		Example: "  quire demo\n  quire demo --console\n  quire demo --data ./demo-data",

@@ -2,8 +2,8 @@
 //
 // It starts a broker as a child process, loads the earthquakes of 2016 and reads them back. It then follows the
 // tail, uses a cache and counters, splits and merges a topic under load, consumes through a queue and a group,
-// and kills the broker in the middle of a load. Every printed figure is measured in that run, and the demo
-// fails if a guarantee is violated.
+// and kills the broker twice: in the middle of a load, and while workers commit transactions. Every printed figure
+// is measured in that run, and the demo fails if a guarantee is violated.
 //
 // RunLive implements `quire demo --console`, which keeps a cluster busy for the web console.
 //
@@ -96,7 +96,7 @@ func Run(ctx context.Context, opts Options) (err error) {
 		}
 	}()
 	for _, step := range []func(context.Context) (Step, error){
-		r.start, r.load, r.readBack, r.follow, r.readByKey, r.reshape, r.share, r.crash, r.recover, r.resume,
+		r.start, r.load, r.readBack, r.follow, r.readByKey, r.reshape, r.share, r.crash, r.recover, r.resume, r.transact,
 	} {
 		s, err := step(ctx)
 		if err != nil {
