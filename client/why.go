@@ -20,7 +20,7 @@ type Diagnosis struct {
 	Code status.Code
 	// What is a sentence that explains the cause, and Do is a suggested remedy.
 	What, Do string
-	// Also is an additional note about hot keys that slow the topic down. It is empty if there are none.
+	// Also is an additional note about hot keys that slow the topic down, or about a failing bucket. It may be empty.
 	Also string
 }
 
@@ -114,6 +114,9 @@ func (f topicFacts) Health(ctx context.Context) (h diagnosis.Health, err error) 
 			h.Blocked, h.Ranges = t.Blocked, t.Ranges
 		}
 	}
+	for _, p := range s.Problems {
+		h.NoteProblem(p.Kind, p.Cause, p.Remedy)
+	}
 	for i := range s.Nodes {
 		if s.Nodes[i].DiskFull {
 			h.FullDisks = append(h.FullDisks, s.Nodes[i].Name)
@@ -124,7 +127,7 @@ func (f topicFacts) Health(ctx context.Context) (h diagnosis.Health, err error) 
 
 func (f topicFacts) Contents(ctx context.Context) (diagnosis.Contents, error) {
 	d, err := f.c.Admin().DescribeTopic(ctx, f.topic)
-	c := diagnosis.Contents{Records: d.Records(), LiveKeys: d.Keys != nil && d.Keys.Live > 0}
+	c := diagnosis.Contents{Records: d.Records(), LiveKeys: d.Keys != nil && d.Keys.Live > 0, ReleasedBytes: d.ReleasedBytes()}
 	for i := range d.Ranges {
 		if r := &d.Ranges[i]; r.HotKey != nil && len(r.Children) == 0 {
 			c.HotKeys = append(c.HotKeys, diagnosis.HotKey{Key: r.HotKey, Rate: r.Rate, Percent: r.HotPercent})

@@ -123,6 +123,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} found a missing or altered object in the bucket"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quireobjectisdamaged
+      - alert: QuireRecoveryManifestIsFailing
+        expr: quire_recovery_manifest_failures > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} cannot write its recovery manifest to the bucket"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirerecoverymanifestisfailing
       - alert: QuireTenantNearsQuota
         expr: max by (job, tenant) (quire_tenant_storage_bytes / quire_tenant_storage_quota_bytes) > 0.9
         for: 5m

@@ -90,6 +90,9 @@ func (f topicFacts) Health(ctx context.Context) (h diagnosis.Health, err error) 
 			h.Blocked, h.Ranges = t.Blocked, t.Ranges
 		}
 	}
+	for _, p := range s.Problems() {
+		h.NoteProblem(p.Kind, p.Cause, p.Remedy)
+	}
 	for i := range s.Nodes {
 		if s.Nodes[i].DiskFull {
 			h.FullDisks = append(h.FullDisks, s.Nodes[i].Name)
@@ -100,7 +103,7 @@ func (f topicFacts) Health(ctx context.Context) (h diagnosis.Health, err error) 
 
 func (f topicFacts) Contents(ctx context.Context) (diagnosis.Contents, error) {
 	d, err := f.s.Admin().DescribeTopic(ctx, f.topic)
-	c := diagnosis.Contents{Records: d.Records(), LiveKeys: d.Keys != nil && d.Keys.Live > 0}
+	c := diagnosis.Contents{Records: d.Records(), LiveKeys: d.Keys != nil && d.Keys.Live > 0, ReleasedBytes: d.ReleasedBytes()}
 	for i := range d.Ranges {
 		if r := &d.Ranges[i]; r.HotKey != nil && len(r.Children) == 0 {
 			c.HotKeys = append(c.HotKeys, diagnosis.HotKey{Key: r.HotKey, Rate: r.Rate, Percent: r.HotPercent})

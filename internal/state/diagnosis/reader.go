@@ -33,9 +33,11 @@ const checkConsumer = "check the consumer: it is not fetching, its flow control 
 // the reader's filter. nextMatch reads with it, and is nil if the reader has no filter.
 func Reader(ctx context.Context, topic string, src Source, next, nextMatch Read) (Result, error) {
 	return diagnose(ctx, topic, src, func(health *Health) (Result, error) {
-		found, err := next(ctx)
+		found, failure, err := readUnlessBucketFails(ctx, src, health, next)
 		record := "the next record"
 		switch {
+		case failure != nil:
+			return *failure, nil
 		case err != nil:
 			return Result{}, err
 		case found.Gap == nil && found.AppendTime.IsZero():

@@ -52,7 +52,8 @@ var ruleCases = []ruleCase{
 	}, "QuireDataIsDamaged"},
 	{"failing bucket", 20, map[string]string{
 		`quire_bucket_healthy{}`: "0", `quire_upload_backlog_age_seconds{}`: "7300+60", `quire_upload_backlog_bytes{}`: "100+1",
-	}, "QuireBucketIsFailing QuireUploadsFallBehind"},
+		`quire_recovery_manifest_failures{}`: "1+1",
+	}, "QuireBucketIsFailing QuireUploadsFallBehind QuireRecoveryManifestIsFailing"},
 	{"tampered bucket", 2, map[string]string{
 		`quire_bucket_contested{}`: "1", `quire_bucket_damaged_objects_total{}`: "0+1",
 	}, "QuireBucketIsContested QuireObjectIsDamaged"},
