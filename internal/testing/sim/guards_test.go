@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"strings"
+	"slices"
 	"testing"
 
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -65,7 +66,7 @@ func TestSimulationDetectsEachDisabledRule(t *testing.T) {
 
 // A scenario must fail only because of the disabled rule, so it has to pass with all rules enabled.
 func TestScenariosKeepInvariants(t *testing.T) {
-	for _, name := range Scenarios() {
+	for _, name := range slices.DeleteFunc(Scenarios(), func(name string) bool { return name == "large" }) { // see large_test.go
 		for seed := uint64(1); seed <= 6; seed++ {
 			topic := []catalog.TopicType{catalog.Log, catalog.Cache, catalog.Counter}[seed%3]
 			if _, err := Run(Config{Seed: seed, Faults: shortFaults, Type: topic, Scenario: name}); err != nil {

@@ -65,7 +65,7 @@ func (n *node) heal(t *catalog.Topic) {
 	cr := t.Ranges[n.s.Rand.IntN(len(t.Ranges))]
 	for i := range cr.Segments {
 		g := &cr.Segments[i]
-		from := n.s.nodes[n.s.Rand.IntN(len(n.s.nodes))]
+		from := n.s.nodeAmong(g.Replicas)
 		if !g.On(n.store) || n.Disk.HasComplete(g) || from == n || from.Lost || !from.Up || !from.Disk.HasComplete(g) {
 			continue
 		}

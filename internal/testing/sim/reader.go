@@ -294,7 +294,7 @@ func (n *node) readableEnd(cr *catalog.Range) (ident.Offset, bool) {
 // must cover everything acknowledged before the read started (R9).
 func (s *sim) readCurrent() {
 	t := s.oracle.topic()
-	n := s.nodes[s.Rand.IntN(len(s.nodes))]
+	n := s.involvedNode()
 	if s.Now < s.oldUntil && s.Chance(2) {
 		n = s.old
 	}

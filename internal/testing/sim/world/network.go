@@ -79,10 +79,10 @@ func (w *World) Partition() {
 	w.Heal()
 	w.Counts.Cuts++
 	both := w.Chance(2)
-	side := w.Rand.Uint32()
+	side := w.Rand.Uint32() // machines whose numbers differ by 32 are on the same side
 	for a := range w.machines {
 		for b := range w.machines {
-			if x, y := side>>a&1, side>>b&1; x != y && (both || x == 1) {
+			if x, y := side>>(a%32)&1, side>>(b%32)&1; x != y && (both || x == 1) {
 				w.block[a][b] = true
 			}
 		}

@@ -16,7 +16,7 @@ import (
 )
 
 // MaxMachines is the maximum number of machines in a World.
-const MaxMachines = 16
+const MaxMachines = 128
 
 // World is the event queue, clock and network of one simulation run.
 type World struct {
