@@ -5,8 +5,8 @@ package sim
 import (
 	"errors"
 	"flag"
-	"strings"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/quirelog/quire/internal/metadata/catalog"
