@@ -32,6 +32,8 @@ type testCluster struct {
 	balance time.Duration
 	// maintenance is the MaintenanceInterval of brokers started from now on; 0 selects 50 ms.
 	maintenance time.Duration
+	// configure, if not nil, changes the configuration of each broker.
+	configure func(*node.Config)
 }
 
 // link is a connection from one broker to another.
@@ -83,11 +85,17 @@ type member struct {
 func newTestCluster(t testing.TB, n int) *testCluster {
 	t.Helper()
 	c := &testCluster{t: t}
-	for i := range n {
-		c.nodes = append(c.nodes, &member{fs: faultfs.New(faultfs.Config{}), peer: "127.0.0.1:0"})
-		c.start(i)
-	}
+	c.grow(n)
 	return c
+}
+
+// grow starts n new brokers.
+func (c *testCluster) grow(n int) {
+	c.t.Helper()
+	for range n {
+		c.nodes = append(c.nodes, &member{fs: faultfs.New(faultfs.Config{}), peer: "127.0.0.1:0"})
+		c.start(len(c.nodes) - 1)
+	}
 }
 
 // start starts broker i on its previous address and waits until it has joined the cluster.
@@ -122,6 +130,9 @@ func (c *testCluster) begin(i int) {
 	}
 	if i > 0 || m.join != "" {
 		cfg.Cluster.Join = []string{cmp.Or(m.join, c.nodes[0].peer)}
+	}
+	if c.configure != nil {
+		c.configure(&cfg)
 	}
 	if m.Broker, err = node.Open(cfg); err != nil {
 		c.t.Fatal(err)

@@ -42,6 +42,7 @@ type ClusterStatus struct {
 	// Usage holds the disk space and traffic counters of each node that responded. On a single-node broker it
 	// has one element, with an empty node name.
 	Usage []*quirev1.NodeUsage
+	BucketStatus
 	// diskFull is set if this node has no disk space for appends.
 	diskFull bool
 }
@@ -150,6 +151,7 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	defer stop()
 	totals := b.summaries.status.update(changes, b.conditionsOf(nodes, alive, b.repairer.Survey(listing, nodes, alive)))
 	s.Usage = <-usage
+	s.BucketStatus = b.bucketStatus(s.Usage)
 	s.Topics, s.UnhealthyTopics, s.Unhealthy = totals.topics, totals.unhealthy, totals.worst
 	statuses := loadsOf(s.Nodes)
 	for _, l := range totals.loads {
