@@ -13,6 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/multiraft"
 	"github.com/quirelog/quire/internal/metadata/planner"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
 )
 
 // ClusterStatus is one broker's view of the state of the cluster.
@@ -45,6 +46,8 @@ type ClusterStatus struct {
 	BucketStatus
 	// diskFull is set if this node has no disk space for appends.
 	diskFull bool
+	// stuck lists the topics that transactions are waiting for.
+	stuck []*peerpb.StuckTarget
 }
 
 // Role is a node's Raft role in the control plane.
@@ -114,6 +117,8 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	s := ClusterStatus{Node: b.name(), Time: b.cfg.Clock(), Warnings: b.sizes.currentWarnings(), diskFull: b.store.Full()}
 	usage := make(chan []*quirev1.NodeUsage, 1)
 	go func() { usage <- b.clusterUsage(limited) }()
+	stuck := make(chan []*peerpb.StuckTarget, 1)
+	go func() { stuck <- b.stuckTargets(limited) }()
 	s.Vnodes = b.vnodeStatuses(limited)
 	s.Led = s.Vnodes[catalog.Root].Led
 	nodes := b.Topics.Nodes()
@@ -150,7 +155,7 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	listing, stop := context.WithTimeout(ctx, max(time.Until(deadline), minInventoryTimeout))
 	defer stop()
 	totals := b.summaries.status.update(changes, b.conditionsOf(nodes, alive, b.repairer.Survey(listing, nodes, alive)))
-	s.Usage = <-usage
+	s.Usage, s.stuck = <-usage, <-stuck
 	s.BucketStatus = b.bucketStatus(s.Usage)
 	s.Topics, s.UnhealthyTopics, s.Unhealthy = totals.topics, totals.unhealthy, totals.worst
 	statuses := loadsOf(s.Nodes)
