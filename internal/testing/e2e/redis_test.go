@@ -64,6 +64,9 @@ func (r *redisClient) do(args ...string) ([]string, error) {
 		r.conn = nil
 		return nil, err
 	}
+	if len(items) == 0 {
+		return nil, nil
+	}
 	switch first := items[0]; {
 	case strings.HasPrefix(first, "-TRYAGAIN"), strings.HasPrefix(first, "-LOADING"):
 		return nil, errNoEffect
