@@ -69,7 +69,12 @@ const partsLevel = 2
 // canShareRanges reports whether several members may read the same range.
 func (g *group) canShareRanges() bool { return g.c.b.Level() >= partsLevel }
 
-func (g *group) encode(b []byte) []byte { return g.state.Append(b) }
+func (g *group) encode(b []byte) []byte {
+	if g.c.b.Level() >= spreadLevel {
+		return g.state.AppendCompact(b)
+	}
+	return g.state.Append(b)
+}
 
 // Limits of the session timeout, and of one long poll for a new assignment.
 const (

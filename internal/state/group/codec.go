@@ -2,6 +2,7 @@ package group
 
 import (
 	"bytes"
+	"encoding/base64"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -27,11 +28,19 @@ const (
 	pausedVersion = 3
 	// transactionsVersion starts a header with the members' last transactions, which precedes all of the above.
 	transactionsVersion = 4
+	// binaryCursorVersion is a byte that precedes a state whose cursor is stored as bytes instead of base64.
+	binaryCursorVersion = 5
 )
 
 // Append appends the group's persistent state to b. Heartbeat times are not stored, so every member gets a full
 // session timeout after Load.
-func (s *State) Append(b []byte) []byte {
+func (s *State) Append(b []byte) []byte { return s.append(b, false) }
+
+// AppendCompact is like Append, but needs feature level 7. Successive results differ only where the state has changed,
+// whereas a position that grows by a byte changes all later characters of the cursor's token.
+func (s *State) AppendCompact(b []byte) []byte { return s.append(b, true) }
+
+func (s *State) append(b []byte, binaryCursor bool) []byte {
 	version := byte(version2)
 	if s.WholeRanges {
 		version = version1
@@ -39,8 +48,12 @@ func (s *State) Append(b []byte) []byte {
 	if b = s.appendTransactions(b); s.paused {
 		b = append(b, pausedVersion)
 	}
+	token := []byte(s.cursor.Encode())
+	if binaryCursor {
+		b = append(b, binaryCursorVersion)
+		token, _ = base64.RawURLEncoding.AppendDecode(nil, token) // a token is valid base64
+	}
 	b = append(b, version)
-	token := s.cursor.Encode()
 	b = append(binary.AppendUvarint(b, uint64(len(token))), token...)
 	b = binary.AppendUvarint(b, uint64(len(s.members)))
 	for _, m := range s.members {
@@ -79,10 +92,11 @@ func appendKeyRanges(b []byte, version byte, keyRanges []keyspace.KeyRange) []by
 	return b
 }
 
-// Load decodes a state written by Append.
+// Load decodes a state written by Append or AppendCompact.
 func Load(b []byte, now time.Duration) (*State, error) {
 	last, b := loadTransactions(b)
 	b, paused := bytes.CutPrefix(b, []byte{pausedVersion})
+	b, binaryCursor := bytes.CutPrefix(b, []byte{binaryCursorVersion})
 	in := varint.Scanner{Rest: b}
 	v := in.Take(1)
 	if in.Bad || v[0] != version1 && v[0] != version2 {
@@ -90,6 +104,9 @@ func Load(b []byte, now time.Duration) (*State, error) {
 	}
 	version := v[0]
 	token := in.Take(in.Uvarint())
+	if binaryCursor {
+		token = base64.RawURLEncoding.AppendEncode(nil, token)
+	}
 	at, err := cursors.Decode(string(token))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
