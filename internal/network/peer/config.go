@@ -94,7 +94,7 @@ type Config struct {
 	// HandshakeTimeout limits the duration of a handshake. Default 5 s.
 	HandshakeTimeout time.Duration
 	// PingEvery is the idle time after which a ping is sent on the small lane. The bulk lane waits four times
-	// as long. Default 250 ms.
+	// as long, and so does an inbound connection while there is an outbound one. Default 250 ms.
 	PingEvery time.Duration
 	// MaxSilence is how long a connection may receive nothing before it is closed. Default 3 s; minimum 5 times
 	// PingEvery.

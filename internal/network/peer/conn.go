@@ -169,7 +169,9 @@ func (c *conn) check(now time.Duration) {
 		return
 	}
 	every := c.mesh.cfg.PingEvery
-	if c.lane == Bulk {
+	// One connection in each direction is enough to show that this node is alive. The others need pings only to stay
+	// open. In an idle cluster, pings on the inbound connections would be a quarter of all frames.
+	if c.lane == Bulk || !c.dialed && c.node.out[Small].Load() != nil {
 		every *= 4
 	}
 	n, waiting := c.out.sent()
