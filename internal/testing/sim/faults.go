@@ -14,7 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/testing/sim/world"
 )
 
-// bootstrap starts a cluster of one to five nodes and schedules its clients and faults. Some nodes bootstrap
+// bootstrap starts a cluster and schedules its clients and faults. Some nodes bootstrap
 // the control plane and the rest join later, so that the voter set grows from one to three to five.
 func (s *sim) bootstrap() {
 	s.oracle = newOracle(s)
@@ -26,7 +26,7 @@ func (s *sim) bootstrap() {
 	s.oracle.rollBytes = uint64(4<<10 + s.Rand.IntN(24<<10))
 	count := s.scenario.sizes[s.Rand.IntN(len(s.scenario.sizes))]
 	for i := range count {
-		s.newNode(string(rune('a' + i)))
+		s.newNode(nodeName(i))
 	}
 	founders := []int{1, 3, 5}[s.Rand.IntN(3)]
 	for founders > count {
@@ -101,7 +101,7 @@ func (s *sim) fault() {
 	if s.Calm {
 		return
 	}
-	n := s.nodes[s.Rand.IntN(len(s.nodes))]
+	n := s.involvedNode()
 	switch s.scenario.faults[s.Rand.IntN(len(s.scenario.faults))] {
 	case faultContest:
 		s.contestLeader()

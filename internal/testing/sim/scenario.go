@@ -66,6 +66,16 @@ var scenarios = map[string]scenario{
 		},
 		maxFaultInterval: 2 * time.Second, maxChangeInterval: 600 * time.Millisecond, transactions: true,
 	},
+	// A hundred nodes, of which most faults hit the few that hold a replica or a vote.
+	"large": {
+		sizes: []int{100},
+		faults: []faultKind{
+			faultPartition, faultLinks, faultIsolate, faultHeal, faultHeal, faultHeal, faultHeal, faultCrash, faultCrash,
+			faultCrash, faultPower, faultPause, faultPause, faultDiskHang, faultDiskFull, faultDiskError, faultClockJump,
+			faultDiskLoss, faultTakeover, faultContest,
+		},
+		maxFaultInterval: 2 * time.Second, maxChangeInterval: time.Second,
+	},
 	// Leaders lose the control plane while they roll, split or merge.
 	"rolls": {
 		sizes:            []int{3, 5},
