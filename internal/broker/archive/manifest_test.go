@@ -124,6 +124,55 @@ func TestManifestWithAccessStaysReadable(t *testing.T) {
 	}
 }
 
+// examplePieces returns the contents of the golden file of version 2.
+func examplePieces(t testing.TB) (Summary, *catalog.State) {
+	about, state := example(t)
+	about.Bucket, about.Lost = "s3://bucket/prefix", nil
+	about.Pieces = map[ident.SegmentID][]piece{1: {
+		{position{0, 0}, position{3, 1 << 63}, 2, 1, 60}, {position{3, 1 << 63}, position{5, 7}, 4, 2, 39},
+	}}
+	return about, state
+}
+
+func TestManifestWithPiecesStaysReadable(t *testing.T) {
+	const path = "testdata/manifest-v2.txt"
+	about, state := examplePieces(t)
+	if _, err := os.Stat(path); err != nil && *update {
+		b, err := encodeManifest(&about, state)
+		if err = errors.Join(err, os.WriteFile(path, []byte(hex.EncodeToString(b)+"\n"), 0o644)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b, err := hex.DecodeString(strings.TrimSpace(string(text)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, _, err := decodeManifest(b)
+	if diff := cmp.Diff(about, got, cmp.AllowUnexported(piece{}, position{})); err != nil || diff != "" || b[4] != versionPieces {
+		t.Errorf("version %d, %v\n%s", b[4], err, diff)
+	}
+	const name = "0000000000000001/3-5-8000000000000000-0000000000000007-4-2-39"
+	if id, p, ok := parsePieceName(name); !ok || id != 1 || p != about.Pieces[1][1] {
+		t.Errorf("%s is piece %v of segment %v, %t", name, p, id, ok)
+	}
+}
+
+// FuzzPieceName checks that a name is accepted only in its one canonical form.
+func FuzzPieceName(f *testing.F) {
+	f.Add("0000000000000001/3-5-8000000000000000-0000000000000007-4--2-39")
+	f.Add("0000000000000001/5-3-8000000000000000-0000000000000007-4-2-39/../x")
+	f.Fuzz(func(t *testing.T, name string) {
+		id, p, ok := parsePieceName(name)
+		if ok && (p.name(id) != name || p.size > maxPieceBytes || strings.Count(name, "/") != 1) {
+			t.Errorf("accepted %q as %v", name, p)
+		}
+	})
+}
+
 // FuzzManifest checks that any input is either rejected or decodes to a consistent catalog.
 func FuzzManifest(f *testing.F) {
 	about, state := example(f)
@@ -133,12 +182,20 @@ func FuzzManifest(f *testing.F) {
 	}
 	f.Add(whole)
 	f.Add(whole[:len(whole)/2])
+	about, state = examplePieces(f)
+	if whole, err = encodeManifest(&about, state); err != nil {
+		f.Fatal(err)
+	}
+	f.Add(whole)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if n := len(b) - 8; n >= 0 { // fix the checksum so that the rest is parsed
 			b = binary.LittleEndian.AppendUint64(b[:n:n], xxh3.Hash(b[:n]))
 		}
 		about, state, err := decodeManifest(b)
 		if err == nil { // errors are expected, panics are not
+			for g := range allSegments(state) {
+				_ = findPieces(&g.OpenSegment, about.stored(g.SealedSegment).pieces, func(position) bool { return true })
+			}
 			_, _, _ = about.accessEntries(nil)
 			_, _, _ = about.accessEntries(&acl.BackupKey{})
 		}

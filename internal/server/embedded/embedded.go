@@ -56,6 +56,9 @@ func (b *Broker) Serve(ln net.Listener) {
 // Dial opens an in-memory connection. It returns [net.ErrClosed] after the broker is closed.
 func (b *Broker) Dial(ctx context.Context) (net.Conn, error) { return b.pipes.dial(ctx) }
 
+// Node returns the broker's node.
+func (b *Broker) Node() *node.Broker { return b.node }
+
 // Done returns a channel that is closed if the broker stops because of a disk failure.
 func (b *Broker) Done() <-chan struct{} { return b.node.Done() }
 
