@@ -62,6 +62,7 @@ const backupRate = "32MiB"
 
 func (a *app) backupCreateCommand() *cobra.Command {
 	var cfg archive.Config
+	var pause bool
 	rate := backupRate
 	cmd := &cobra.Command{
 		Use:   "create DIR|URL",
@@ -85,12 +86,14 @@ func (a *app) backupCreateCommand() *cobra.Command {
 		if cfg.Rate, err = parseRate(rate); err != nil {
 			return err
 		}
-		return a.backupCreate(ctx, dir, cfg)
+		return a.backupCreate(ctx, dir, cfg, pause)
 	})
 	flags := cmd.Flags()
 	flags.StringVar(&rate, "rate", rate, "maximum bytes per second to read from the cluster; 0 means no limit")
 	flags.IntVar(&cfg.Keep, "keep", 0, "number of backups to keep, including this one; 0 keeps all")
 	flags.StringSliceVar(&cfg.Without, "without", nil, "topics to exclude, such as unavailable ones; each must exist")
+	flags.BoolVar(&pause, "pause-transactions", false,
+		"make transactions wait while the latest changes are copied, so that none is applied twice after a restore")
 	flags.BoolVar(&cfg.Reread, "reread", false, "verify the files already in the backup and copy damaged ones again")
 	return cmd
 }
@@ -114,12 +117,15 @@ func backupJSON(b *archive.Summary) backupOut {
 	return backupOut{b.Name, b.Began, b.Ended, b.Topics, b.Segments, b.Records, b.Bytes, b.Access.KeyID(), missingAccess(b.Coverage())}
 }
 
-func (a *app) backupCreate(ctx context.Context, dir *backup.Dir, cfg archive.Config) error {
+func (a *app) backupCreate(ctx context.Context, dir *backup.Dir, cfg archive.Config, pause bool) error {
 	c, err := a.dial(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+	if pause {
+		cfg.PauseTransactions = c.Admin().PauseTransactions
+	}
 	meter := a.newByteMeter("backup", &cfg.Progress)
 	done, err := dir.Create(ctx, c.Admin(), cfg)
 	meter.End()

@@ -39,6 +39,8 @@ type Config struct {
 	Without []string
 	// Reread verifies the segment files that are already stored, and copies damaged ones again.
 	Reread bool
+	// PauseTransactions, if not nil, is used to stop transactions during the second pass.
+	PauseTransactions PauseFunc
 	// Clock returns the current time. Default time.Now.
 	Clock func() time.Time
 	// Progress, if not nil, is called with the bytes stored so far and the total.
@@ -134,19 +136,24 @@ func (c *backupJob) run(ctx context.Context) (Created, error) {
 			return Created{}, err
 		}
 	}
-	c.began, c.cfg.Progress, c.topics = c.cfg.Clock(), nil, nil
-	if err := c.copyLedgers(ctx); err != nil {
-		return Created{}, err
-	}
-	// Fetch the catalog after copying the state of groups and queues, so that no stored cursor is ahead of its
-	// topic.
-	if state, _, err = c.from.Catalog(ctx, ""); err != nil {
-		return Created{}, err
-	}
-	if err := c.copyTopics(ctx, state, slices.Concat(ledgers, c.cfg.Without)); err != nil {
+	if err := c.cfg.PauseTransactions.around(ctx, c.secondPass); err != nil {
 		return Created{}, err
 	}
 	return c.finish(ctx)
+}
+
+func (c *backupJob) secondPass(ctx context.Context) error {
+	c.began, c.cfg.Progress, c.topics = c.cfg.Clock(), nil, nil
+	if err := c.copyLedgers(ctx); err != nil {
+		return err
+	}
+	// Fetch the catalog after copying the state of groups and queues, so that no stored cursor is ahead of its
+	// topic.
+	state, _, err := c.from.Catalog(ctx, "")
+	if err != nil {
+		return err
+	}
+	return c.copyTopics(ctx, state, slices.Concat(ledgers, c.cfg.Without))
 }
 
 // copyLedgers copies the ledgers in order, each as it is after the previous one was copied.
