@@ -167,6 +167,13 @@ groups:
         annotations:
           summary: "Queue {{ $labels.queue }} of {{ $labels.topic }} has an unacknowledged record that is {{ $value | humanizeDuration }} old"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirequeueisstalled
+      - alert: QuireTransactionsAreStuck
+        expr: quire_transaction_oldest_seconds > 60
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A transaction on {{ $labels.instance }} has been unfinished for {{ $value | humanizeDuration }}"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quiretransactionsarestuck
       - alert: QuireGroupFallsBehind
         expr: quire_group_lag_records > 10000 and delta(quire_group_lag_records[15m]) > 0 unless quire_group_paused == 1
         for: 15m

@@ -67,6 +67,7 @@ var ruleCases = []ruleCase{
 	}, "QuireHasNoBackup QuireIsOpen QuireReaderIsPaused"},
 	{"stopped readers", 20, stoppedReaders("0"), "QuireGroupIsStalled QuireQueueIsStalled QuireGroupFallsBehind QuireQueueFallsBehind"},
 	{"paused readers", 20, stoppedReaders("1"), ""},
+	{"stuck transaction", 2, map[string]string{`quire_transaction_oldest_seconds{}`: "90+60"}, "QuireTransactionsAreStuck"},
 	{"dead letters", 1, map[string]string{`quire_queue_dead_letters{queue="q"}`: "1"}, "QuireHasDeadLetters"},
 	{"expiring certificate", 1, map[string]string{`quire_certificate_expiry_timestamp_seconds{}`: "86400"}, "QuireCertificateEnds"},
 	{"limits", 20, map[string]string{
