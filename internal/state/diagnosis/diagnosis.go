@@ -107,6 +107,9 @@ func diagnose(ctx context.Context, topic string, src Source, specific func(*Heal
 		return rejection(topic, err)
 	}
 	r.Topic, r.Also = topic, hotKeys(ctx, src)
+	if note := bucketNote(ctx, src, &health); note != "" && r.Cause != BucketUnavailable {
+		r.Also = strings.TrimSuffix(note+"; "+r.Also, "; ")
+	}
 	return r, nil
 }
 
