@@ -59,10 +59,13 @@ type replicationSummary struct {
 	mu         sync.Mutex
 	version    controlplane.Version
 	conditions *conditions
-	topics     map[ident.TopicID]*catalog.Topic
-	unhealthy  map[ident.TopicID]TopicHealth
-	totals     replicationTotals
-	loads      nodeLoads // index of totals.loads
+	// topics is a slice with an index by ID, because visiting them in the random order of a map misses the CPU's
+	// caches and takes several times as long.
+	topics    []*catalog.Topic
+	index     map[ident.TopicID]int32
+	unhealthy map[ident.TopicID]TopicHealth
+	totals    replicationTotals
+	loads     nodeLoads // index of totals.loads
 }
 
 // changes returns the delta for the next call of update. They are separate so that the caller can ask the nodes
@@ -98,7 +101,7 @@ func (s *replicationSummary) update(d controlplane.Delta, now *conditions) repli
 // rebuild computes the totals from all topics.
 func (s *replicationSummary) rebuild(d controlplane.Delta, now *conditions) {
 	if d.All {
-		s.topics = make(map[ident.TopicID]*catalog.Topic, len(d.Topics))
+		s.topics, s.index = make([]*catalog.Topic, 0, len(d.Topics)), make(map[ident.TopicID]int32, len(d.Topics))
 	}
 	s.apply(d)
 	s.conditions, s.unhealthy = now, map[ident.TopicID]TopicHealth{}
@@ -122,16 +125,16 @@ func (s *replicationSummary) adjust(d controlplane.Delta, now *conditions) {
 		affected[id] = true
 	}
 	if segments := now.inventory.Differences(s.conditions.inventory); len(segments) > 0 {
-		for id, t := range s.topics {
+		for _, t := range s.topics {
 			if hasAnySegment(t, segments) {
-				affected[id] = true
+				affected[t.ID] = true
 			}
 		}
 	}
 	countAffected := func(sign int) {
 		for id := range affected {
-			if t := s.topics[id]; t != nil {
-				s.count(t, sign)
+			if i, ok := s.index[id]; ok {
+				s.count(s.topics[i], sign)
 			}
 		}
 	}
@@ -143,10 +146,19 @@ func (s *replicationSummary) adjust(d controlplane.Delta, now *conditions) {
 
 func (s *replicationSummary) apply(d controlplane.Delta) {
 	for _, t := range d.Topics {
-		s.topics[t.ID] = t
+		if i, ok := s.index[t.ID]; ok {
+			s.topics[i] = t
+		} else {
+			s.index[t.ID], s.topics = int32(len(s.topics)), append(s.topics, t)
+		}
 	}
 	for _, id := range d.Deleted {
-		delete(s.topics, id)
+		if i, ok := s.index[id]; ok {
+			last := len(s.topics) - 1
+			s.topics[i], s.index[s.topics[last].ID] = s.topics[last], i
+			s.topics = slices.Delete(s.topics, last, last+1)
+			delete(s.index, id)
+		}
 	}
 }
 

@@ -39,7 +39,8 @@ func (c randomCluster) topic(n int) *catalog.Topic {
 	}
 	open := segment()
 	return &catalog.Topic{
-		ID: ident.TopicID{byte(n), byte(n >> 8), byte(n >> 16)}, Name: catalog.Name{Topic: fmt.Sprint(n)},
+		ID:   ident.TopicID{byte(n), byte(n >> 8), byte(n >> 16)},
+		Name: catalog.Name{Tenant: catalog.DefaultTenant, Namespace: catalog.DefaultNamespace, Topic: fmt.Sprint(n)},
 		Ranges: []*catalog.Range{{
 			Open: &open, Owner: catalog.Owner{Store: open.Replicas[0]},
 			Segments: []catalog.SealedSegment{{OpenSegment: segment(), Seal: catalog.Seal{Bytes: c.Uint64N(1000)}}},
