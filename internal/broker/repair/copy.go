@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -145,12 +144,13 @@ func (r *Repairer) verifyOthers(x *copyJob) error {
 	return nil
 }
 
-// wants reports whether the segment is still in the catalog.
+// wants reports whether the catalog still assigns the segment to this store.
 func (r *Repairer) wants(x *copyJob) (wanted bool) {
 	r.cfg.Control.View(func(s *catalog.Catalog) {
 		if t, ok := s.Topic(x.topic.ID); ok {
 			if cr, ok := t.Range(x.in.ID); ok {
-				wanted = slices.ContainsFunc(cr.Segments, func(g catalog.SealedSegment) bool { return g.ID == x.seg.ID })
+				g := cr.Segment(x.seg.ID)
+				wanted = g != nil && g.On(r.cfg.Self)
 			}
 		}
 	})
