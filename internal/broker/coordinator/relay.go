@@ -55,6 +55,8 @@ func newRelay(c *Coordinator, store *statestore.Store) *relay {
 		c: c, store: store, began: time.Now(), started: make(chan struct{}), core: outbox.NewRelay(store.ID()),
 		messages: map[string]messageTx{}, collecting: map[*ownedState][]outbox.Stored{},
 	}
+	// Unfinished entries may use as much memory as prefetched records, which have a share of the memory budget.
+	r.core.MaxBytes = int(min(max(c.cfg.ReadAheadBytes, outbox.MaxReaderBytes), outbox.MaxStoreBytes))
 	r.ctx, r.cancel = context.WithCancel(c.ctx)
 	return r
 }

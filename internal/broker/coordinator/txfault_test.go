@@ -1,0 +1,123 @@
+package coordinator_test
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/status"
+)
+
+// This file has scripted tests of the faults that the simulation meets too rarely.
+
+func (b *stallingBroker) StateStore(ctx context.Context, name string) (*statestore.Store, error) {
+	keys, err := b.Keys.OpenInternalCache(ctx, name)
+	return statestore.New(stallingKeys{keys, b, name}), err
+}
+
+type stallingKeys struct {
+	*kv.InternalCache
+	b    *stallingBroker
+	name string
+}
+
+// ChangeInOrder fails with an unknown outcome once if holdEntries is set, and sends the write there to be applied later.
+func (k stallingKeys) ChangeInOrder(ops []leader.KeyWrite, done func([]leader.KeyOutcome)) {
+	held := k.b.holdEntries.Swap(nil)
+	if held == nil {
+		k.InternalCache.ChangeInOrder(ops, done)
+		return
+	}
+	*held <- func() { statestore.New(k.InternalCache).WriteInOrder(ops) }
+	done(slices.Repeat([]leader.KeyOutcome{{Err: errLost}}, len(ops)))
+}
+
+// ChangeAll deletes nothing from the store of delayed records while keepScheduled is set.
+func (k stallingKeys) ChangeAll(changes []kv.Change, done func(error)) {
+	if k.name == statestore.Schedule && k.b.keepScheduled.Load() {
+		done(status.New(status.DiskFull, "the disk is full"))
+		return
+	}
+	k.InternalCache.ChangeAll(changes, done)
+}
+
+// hold sends a transaction whose write gets no response, and returns a function that applies the write.
+func (d *txSession) hold(m *quirev1.CommitRequest) (apply func()) {
+	d.t.Helper()
+	held := make(chan func(), 1)
+	d.broker.holdEntries.Store(&held)
+	d.wantOutcome(m, "unknown_outcome")
+	return <-held
+}
+
+func TestEntryWithUnknownOutcomeIsNotPassed(t *testing.T) {
+	withTxSession(t, func(_ *testing.T, d *txSession) {
+		d.hold(withMessageID("a", adding(1)))()
+		d.wantOutcome(withMessageID("b", adding(2)), "committed")
+		d = d.crash()
+		d.drain()
+		d.wantSum(3)
+	})
+}
+
+func TestLateEntryOfReplacedRelayIsRejected(t *testing.T) {
+	withTxSession(t, func(_ *testing.T, d *txSession) {
+		tx := withMessageID("a", adding(1))
+		late := d.hold(tx)
+		d.stall(tx)
+		late()
+		d = d.crash()
+		d.drain()
+		d.wantSum(1)
+	})
+}
+
+// rivalBroker lets a second coordinator register its metrics.
+type rivalBroker struct{ *stallingBroker }
+
+func (rivalBroker) Registry() prometheus.Registerer { return prometheus.NewRegistry() }
+
+// A second coordinator on the same broker takes the queue over unnoticed, as one on another broker would.
+func TestDeposedCoordinatorCannotStoreEntry(t *testing.T) {
+	withTxSession(t, func(t *testing.T, d *txSession) {
+		d.produce("t", "a1")
+		d.wantOutcome(withMessageID("starts the relay", adding(1)), "committed")
+		d.drain()
+		job := d.await(1)[0]
+		pass(time.Second) // the attempt is stored, so the coordinator has no reason to write again
+		other := coordinator.New(rivalBroker{d.broker}, coordinator.Config{})
+		defer other.Close()
+		if _, err := other.Handle(t.Context(), wire.TypeClaimRequest, &quirev1.ClaimRequest{Topic: "t", Queue: "q"}); err != nil {
+			t.Fatal(err)
+		}
+		d.wantOutcome(adding(100, job), "stale_receipt")
+		d.drain()
+		d.wantSum(1)
+	})
+}
+
+func TestEntryOutlivesScheduledCopy(t *testing.T) {
+	withTxSession(t, func(_ *testing.T, d *txSession) {
+		d.set("order", "key")
+		d.produceDelayed(time.Second, "a1")
+		job := d.await(1)[0]
+		d.broker.keepScheduled.Store(true)
+		d.wantOutcome(adding(1, job), "committed")
+		pass(time.Second)
+		d.broker.stalled.Store(true)
+		d = d.crash()
+		d.want(d.claim(10, 0))
+		d.drain()
+		d.want(d.claim(10, 0))
+		d.awaitEmpty(statestore.Schedule)
+	})
+}
