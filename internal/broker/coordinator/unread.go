@@ -6,6 +6,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/status"
 )
 
 // maxCountReads and maxCountBytes limit the number and the size of the fetches that count a sharded queue's
@@ -30,6 +31,10 @@ func (c *Coordinator) unread(ctx context.Context, topic string, from cursors.Cur
 			return rest, err
 		}
 		if at, err = c.countFrom(ctx, topic, at, &read); err != nil {
+			if status.CodeOf(err) == status.Unavailable { // the records may be in a bucket that is down
+				rest.Records, rest.Oldest = rest.Records+read.Records, earlier(rest.Oldest, read.Oldest)
+				return rest, nil
+			}
 			return read, err
 		}
 	}

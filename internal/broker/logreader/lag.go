@@ -14,7 +14,8 @@ import (
 type Lag struct {
 	// Records is the number of unread user records.
 	Records uint64
-	// Oldest is the append time of the oldest unread record, or 0 if there is none.
+	// Oldest is the append time of the oldest unread record, or 0 if there is none. If that record is in a bucket
+	// that cannot be read, it is the time of the last record of its segment.
 	Oldest ident.Timestamp
 	// Estimated is set if Records is not exact, for example if the reader covers only some of a range's keys.
 	Estimated bool
@@ -34,7 +35,7 @@ func (l *Log) Lag(ctx context.Context, c cursors.Cursor) (lag Lag, err error) {
 		at, e := l.firstAppendTime(a.cr, a.from, a.to)
 		if open, _ := a.cr.Find(a.from); e != nil && open.ID != 0 && open.Released() {
 			// The lag matters most when the bucket is down, so estimate the time from the catalog.
-			at, e, lag.Estimated = a.cr.Segment(open.ID).LastTime, nil, true
+			at, e = a.cr.Segment(open.ID).LastTime, nil
 		}
 		if err = errors.Join(err, e); at > 0 && (lag.Oldest == 0 || at < lag.Oldest) {
 			lag.Oldest = at

@@ -86,15 +86,31 @@ func (l *Log) countUnreadUser(c cursors.Cursor) (n uint64, exact bool) {
 	exact = true
 	l.eachUnread(c, func(a unreadSpan) {
 		users := uint64(a.to - a.from)
-		before, ok := l.usersBefore(a.cr, a.from)
-		end, ok2 := l.usersBefore(a.cr, a.to)
-		if ok && ok2 {
+		before, ok := l.usersBeforeCursor(c, a.cr, a.from)
+		end, ok2 := l.usersBeforeCursor(c, a.cr, a.to)
+		if ok = ok && before <= end; ok && ok2 {
 			users = end - before
 		}
 		exact = exact && ok && ok2 && a.width == keyRangeWidth(a.cr.KeyRange)
 		n += a.readerShare(users)
 	})
 	return n, exact
+}
+
+// usersBeforeCursor is like usersBefore. In a released segment it takes the count from the cursor or the catalog if they
+// have it, so that a lag can be counted without the bucket.
+func (l *Log) usersBeforeCursor(c cursors.Cursor, cr *catalog.Range, at ident.Offset) (uint64, bool) {
+	if open, ok := cr.Find(at); ok && open.Released() {
+		if first := cr.First(); at == first.Offset {
+			return first.UserBefore, true
+		}
+		for _, e := range c.Entries {
+			if e.Place.Range == cr.ID && e.Place.Offset == at {
+				return e.Place.Users(), true
+			}
+		}
+	}
+	return l.usersBefore(cr, at)
 }
 
 // usersBefore returns the number of user records in a range before an offset, and whether it could be

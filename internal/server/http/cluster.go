@@ -23,10 +23,11 @@ type clusterInfo struct {
 	Vnodes          []jsonl.Vnode       `json:"vnodes"`
 	Warnings        []string            `json:"warnings,omitempty"`
 	// Node is the node that has responded, and Time is when it took the figures.
-	Node     string            `json:"node"`
-	Time     string            `json:"time"`
-	Problems []jsonl.Problem   `json:"problems"`
-	Usage    []jsonl.NodeUsage `json:"usage"`
+	Node     string              `json:"node"`
+	Time     string              `json:"time"`
+	Problems []jsonl.Problem     `json:"problems"`
+	Usage    []jsonl.NodeUsage   `json:"usage"`
+	Bucket   *jsonl.BucketStatus `json:"bucket,omitempty"`
 }
 
 func (q *request) describeCluster() error {
@@ -38,6 +39,13 @@ func (q *request) describeCluster() error {
 		Cluster: s.Cluster, Led: s.Led, VotersWanted: s.VotersWanted, Topics: s.Topics, UnhealthyTopics: s.UnhealthyTopics,
 		Nodes: []jsonl.Node{}, Rebalancing: s.Rebalancing, Unhealthy: []jsonl.TopicHealth{}, Exposed: s.Exposed, Warnings: s.Warnings,
 		Node: s.Node, Time: jsonl.Time(s.Time), Problems: []jsonl.Problem{}, Usage: []jsonl.NodeUsage{},
+	}
+	if b := s.Bucket; b != nil {
+		out.Bucket = &jsonl.BucketStatus{
+			Location: b.Location, Healthy: b.Healthy, Topics: int(b.Topics), LocalBytes: b.LocalBytes, BucketBytes: b.BucketBytes,
+			ReleasedBytes: b.ReleasedBytes, BacklogSegments: b.BacklogSegments, BacklogBytes: b.BacklogBytes,
+			BacklogSince: jsonl.Micros(b.BacklogSinceUs), RetiredObjects: b.RetiredObjects,
+		}
 	}
 	for _, p := range s.Problems() {
 		out.Problems = append(out.Problems, jsonl.Problem{

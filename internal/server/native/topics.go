@@ -100,7 +100,7 @@ func clusterStatus(s *api.ClusterStatus) *quirev1.ClusterStatusResponse {
 	m := &quirev1.ClusterStatusResponse{
 		Cluster: s.Cluster, Led: s.Led, VotersWanted: uint32(s.VotersWanted),
 		Topics: uint32(s.Topics), AilingTopics: uint32(s.UnhealthyTopics), Rebalancing: s.Rebalancing, Exposed: s.Exposed,
-		Warnings: s.Warnings, Problems: s.Problems(), Usage: s.Usage,
+		Warnings: s.Warnings, Problems: s.Problems(), Usage: s.Usage, Bucket: s.Bucket,
 	}
 	for _, n := range s.Nodes {
 		m.Nodes = append(m.Nodes, &quirev1.Node{
@@ -140,7 +140,7 @@ func description(d *api.TopicDescription) *quirev1.DescribeTopicResponse {
 		for j, s := range r.Segments {
 			segments[j] = &quirev1.Segment{
 				Id: uint64(s.ID), Epoch: uint64(s.Epoch), StartOffset: uint64(s.Start), EndOffset: uint64(s.End),
-				Sealed: s.Sealed, Bytes: s.Bytes, Nodes: s.Nodes,
+				Sealed: s.Sealed, Bytes: s.Bytes, Nodes: s.Nodes, InBucket: s.InBucket, Released: s.Released,
 			}
 		}
 		m.Ranges[i] = &quirev1.Range{
