@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -91,7 +92,9 @@ func TestAckOfLargeQueueWritesDifference(t *testing.T) {
 	if depth := d.describe().Depth; depth != records-acks {
 		t.Errorf("depth after a restart is %d, want %d", depth, records-acks)
 	}
-	d.settle(ack, d.await(1)...)
+	for range 2 {
+		d.settle(ack, d.await(1)...)
+	}
 	if d.storedBases() == 0 {
 		t.Fatal("the state has no base")
 	}
@@ -150,16 +153,21 @@ func BenchmarkCommitOfLargeGroup(b *testing.B) {
 			for i := range members {
 				sync(i, &quirev1.SyncGroupRequest{Join: true, Name: fmt.Sprint("worker-", i), SessionMs: 3_600_000})
 			}
-			for i := range 4 * members {
-				sync(i%members, &quirev1.SyncGroupRequest{})
+			// Rebalancing is rate-limited, so send heartbeats until the assignments have stopped changing.
+			for changed := time.Now(); time.Since(changed) < 2*time.Second; {
+				for i, before := range slices.Clone(turns) {
+					if sync(i, &quirev1.SyncGroupRequest{}); turns[i] != before {
+						changed = time.Now()
+					}
+				}
 			}
 			return func(i int) {
 				i %= members
 				got, err := d.Fetch(b.Context(), logreader.FetchRequest{
 					Topic: "t", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: at[i]}, MaxRecords: 1,
 				})
-				if err != nil {
-					b.Fatal(err)
+				if err != nil || len(got.Slices) == 0 {
+					b.Fatalf("member %d read no record: %v", i, err)
 				}
 				at[i] = got.Cursor
 				got.Release()

@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A group or queue moves to another state store in up to three conditional writes (Q8):
+// A group or queue moves to another state store in up to three conditional writes (Q9):
 //
 //  1. Its coordinator's last write stores the final state, with the leases, and names the destination. This write
 //     commits the move, and fences all earlier coordinators like any other write.

@@ -223,8 +223,8 @@ func (h *ownedState) load(ctx context.Context) (state []byte, pointer storedValu
 		return nil, pointer, err
 	}
 	h.storeKey, h.version, h.term, h.arrived = h.key, l.entry.version, l.entry.Term, !l.entry.found()
-	// The first write stores the whole state, so that a takeover needs only one.
-	h.delta = deltaWriter{stored: l.entry.Base, skip: 1}
+	// The writes of the takeover store the whole state, so that it does not wait for a base.
+	h.delta = deltaWriter{stored: l.entry.Base, skip: 2}
 	if l.entry.Role == statestore.Pointer {
 		pointer, h.arrived = l.entry, !l.arrived()
 		h.storeKey, h.version = statestore.HostedKey(h.key), l.hosted.version
