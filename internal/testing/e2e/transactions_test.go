@@ -42,11 +42,12 @@ func TestOrdersTakeEffectOnceAmongUpgradesAndFaults(t *testing.T) {
 	if err != nil || orders < 100 {
 		t.Fatalf("QUIRE_ORDERS must be a number of at least 100, got %q", os.Getenv("QUIRE_ORDERS"))
 	}
+	started := time.Now()
 	s := openShop(t, os.Getenv("QUIRE_RELEASED"), orders/20)
 	faults := s.faults()
 	rounds := len(faults) * max(orders/12_000, 1)
 	for round := range rounds {
-		began, billed := time.Now(), s.revenue()
+		billed := s.revenue()
 		placing := make(chan error, 1)
 		go func() { placing <- s.place(s.placed + (orders-s.placed)/(rounds-round)) }()
 		s.await("some orders are billed", func() bool { return s.revenue() > billed })
@@ -55,9 +56,10 @@ func TestOrdersTakeEffectOnceAmongUpgradesAndFaults(t *testing.T) {
 		if err := <-placing; err != nil {
 			t.Fatal(err)
 		}
-		t.Logf("round %d took %v; %d orders are placed", round, time.Since(began).Round(time.Millisecond), s.placed)
+		t.Logf("%v: round %d is over, and %d orders are placed", time.Since(started).Round(time.Second), round, s.placed)
 	}
 	s.awaitBacklog()
+	t.Logf("%v: all orders are processed", time.Since(started).Round(time.Second))
 	for _, w := range s.workers {
 		w.Kill()
 	}
@@ -88,10 +90,11 @@ func openShop(t *testing.T, released string, backlog int) *shop {
 	}
 	_, err := s.cl.Queue("orders", "billing").Alter(t.Context(), map[string]string{"max-attempts": "0"})
 	s.must(err)
+	producer := s.cl.NewProducer("orders")
 	for ; s.placed < backlog; s.placed++ {
-		_, err := s.cl.Produce(t.Context(), "orders", orderRecord(s.placed))
-		s.must(err)
+		s.must(producer.Send(t.Context(), orderRecord(s.placed), nil))
 	}
+	s.must(producer.Close(t.Context()))
 	for _, m := range s.nodes {
 		if m.released != "" {
 			s.must(m.Stop(waitTimeout))
