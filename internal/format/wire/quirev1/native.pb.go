@@ -2596,7 +2596,7 @@ type AccessResponse struct {
 	Asked   bool      `protobuf:"varint,6,opt,name=asked,proto3" json:"asked,omitempty"`
 	Tenants []*Tenant `protobuf:"bytes,7,rep,name=tenants,proto3" json:"tenants,omitempty"`
 	Shares  []*Share  `protobuf:"bytes,8,rep,name=shares,proto3" json:"shares,omitempty"`
-	// One page of an export, as described in internal/cli/backup/FORMAT.md.
+	// One page of an export, as described in internal/broker/archive/FORMAT.md.
 	Export []byte `protobuf:"bytes,20,opt,name=export,proto3" json:"export,omitempty"`
 	// The `name` that requests the next page; empty after the last page.
 	Next          string `protobuf:"bytes,21,opt,name=next,proto3" json:"next,omitempty"`
