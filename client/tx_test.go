@@ -4,27 +4,44 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/server/embedded"
+	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
 
 // txFixture is a groupFixture with the targets "state", "sums" and "out".
-type txFixture struct{ *groupFixture }
+type txFixture struct {
+	*groupFixture
+	c *client.Client
+}
 
 func testTx(t *testing.T, records int, test func(*testing.T, txFixture)) {
 	testGroup(t, records, func(t *testing.T, f *groupFixture) {
-		for name, typ := range map[string]string{"state": "cache", "sums": "counter", "out": "log"} {
-			f.CreateTopic(name, client.TopicConfig{Type: typ})
-		}
-		test(t, txFixture{f})
+		tx := txFixture{f, f.Client()}
+		tx.createTargets()
+		test(t, tx)
 	})
+}
+
+func (f txFixture) createTargets() {
+	for name, typ := range map[string]string{"state": "cache", "sums": "counter", "out": "log"} {
+		_, err := f.c.Admin().CreateTopic(f.t.Context(), name, client.TopicConfig{Type: typ})
+		f.expectCode(err, "")
+	}
 }
 
 var txKey = []byte("k")
@@ -38,10 +55,10 @@ func copyRecord(tx *client.Tx, rec record.Record) {
 // expectCopies checks that exactly the first n records were copied, each once.
 func (f txFixture) expectCopies(n int) {
 	f.t.Helper()
-	if sum, err := f.Client().Counter("sums").Get(f.t.Context(), txKey); err != nil || sum != int64(n) {
+	if sum, err := f.c.Counter("sums").Get(f.t.Context(), txKey); err != nil || sum != int64(n) {
 		f.t.Errorf("sum is %d, %v; want %d", sum, err, n)
 	}
-	reading, err := f.Client().Read(f.t.Context(), "out", client.FromStart())
+	reading, err := f.c.Read(f.t.Context(), "out", client.FromStart())
 	f.expectCode(err, "")
 	seen := map[int]bool{}
 	for rec, err := range reading.All() {
@@ -87,7 +104,7 @@ func (f txFixture) poll(m *client.Member, n int) []record.Record {
 
 // increment adds one to a number in the cache, with a condition if conditional is set.
 func (f txFixture) increment(ctx context.Context, tx *client.Tx, conditional bool) error {
-	item, found, err := tx.Get(ctx, f.Client().Cache("state"), txKey)
+	item, found, err := tx.Get(ctx, f.c.Cache("state"), txKey)
 	n, _ := strconv.Atoi(string(item.Value))
 	var opts []client.WriteOption
 	if conditional && found {
@@ -101,7 +118,7 @@ func (f txFixture) increment(ctx context.Context, tx *client.Tx, conditional boo
 
 func (f txFixture) expectIncrements(n int) {
 	f.t.Helper()
-	if item, _, err := f.Client().Cache("state").Get(f.t.Context(), txKey); err != nil || string(item.Value) != strconv.Itoa(n) {
+	if item, _, err := f.c.Cache("state").Get(f.t.Context(), txKey); err != nil || string(item.Value) != strconv.Itoa(n) {
 		f.t.Errorf("value is %q, %v; want %d", item.Value, err, n)
 	}
 }
@@ -109,7 +126,7 @@ func (f txFixture) expectIncrements(n int) {
 func TestQueueProcessAppliesEffectsOnceDespiteFailuresAndRestart(t *testing.T) {
 	testTx(t, 20, func(_ *testing.T, f txFixture) {
 		var calls atomic.Int64
-		err := f.Client().Queue("orders", "q").Process(f.forMinute(), func(_ context.Context, job client.Job) error {
+		err := f.c.Queue("orders", "q").Process(f.forMinute(), func(_ context.Context, job client.Job) error {
 			copyRecord(job.Tx, job.Record)
 			switch calls.Add(1) {
 			case 3:
@@ -128,7 +145,7 @@ func TestQueueProcessAppliesEffectsOnceDespiteFailuresAndRestart(t *testing.T) {
 
 func TestQueueProcessRetriesFailedConditions(t *testing.T) {
 	testTx(t, 12, func(_ *testing.T, f txFixture) {
-		f.expectCode(f.Client().Queue("orders", "q").Process(f.forMinute(), func(ctx context.Context, job client.Job) error {
+		f.expectCode(f.c.Queue("orders", "q").Process(f.forMinute(), func(ctx context.Context, job client.Job) error {
 			copyRecord(job.Tx, job.Record)
 			return f.increment(ctx, job.Tx, true)
 		}, client.ProcessWorkers(4)), "")
@@ -144,7 +161,7 @@ func TestProcessStopsWhenTargetIsMissing(t *testing.T) {
 			tx.Append("missing", rec)
 			return nil
 		}
-		q := f.Client().Queue("orders", "q")
+		q := f.c.Queue("orders", "q")
 		err := q.Process(f.forMinute(), func(_ context.Context, job client.Job) error { return write(job.Tx, job.Record) })
 		if f.expectCode(err, status.TopicNotFound); !strings.Contains(err.Error(), "effect 3 (append)") {
 			t.Errorf("error does not name the effect: %v", err)
@@ -163,7 +180,7 @@ func TestProcessStopsWhenTargetIsMissing(t *testing.T) {
 
 func TestQueueCommitWithExpiredLeaseHasNoEffect(t *testing.T) {
 	testTx(t, 1, func(t *testing.T, f txFixture) {
-		q := f.Client().Queue("orders", "q")
+		q := f.c.Queue("orders", "q")
 		first, err := q.Claim(t.Context(), 1, client.ClaimLease(time.Second))
 		f.expectCode(err, "")
 		second, err := q.Claim(t.Context(), 1, client.ClaimMaxWait(time.Minute))
@@ -250,7 +267,7 @@ func TestMemberNeverCommitsRecordsWithoutTheirEffects(t *testing.T) {
 	for code, spoil := range map[status.Code]func(txFixture, *client.Tx){
 		status.WrongTopicType: func(_ txFixture, tx *client.Tx) { tx.Add("out", txKey, 1) },
 		status.ConditionFailed: func(f txFixture, tx *client.Tx) {
-			_, err := f.Client().Cache("state").Put(f.t.Context(), txKey, nil)
+			_, err := f.c.Cache("state").Put(f.t.Context(), txKey, nil)
 			f.expectCode(err, "")
 			tx.Put("state", txKey, nil, client.IfAbsent())
 		},
@@ -274,6 +291,67 @@ func TestMemberNeverCommitsRecordsWithoutTheirEffects(t *testing.T) {
 				f.expectCode(m.Commit(t.Context()), "")
 				f.expectCopies(4)
 			})
+		})
+	}
+}
+
+// deafConn closes itself in place of delivering a response while down is set.
+type deafConn struct {
+	net.Conn
+	down *atomic.Bool
+}
+
+func (c deafConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if c.down.Load() {
+		return 0, errors.Join(io.ErrUnexpectedEOF, c.Close())
+	}
+	return n, err
+}
+
+// A member that never learns that its transaction committed reads the records again. Whatever it commits for them
+// next must not apply their effects a second time.
+func TestMemberWithUnknownOutcomeAppliesEffectsOnce(t *testing.T) {
+	for _, next := range []int{1, 2, 3} {
+		synctest.Test(t, func(t *testing.T) {
+			store := storage.Config{JournalFileBytes: 1 << 20, BallastReserve: -1}
+			broker, err := embedded.Open(node.Config{Dir: "data", FS: vfs.NewMem(), Store: store})
+			f := txFixture{groupFixture: &groupFixture{t: t}}
+			f.expectCode(err, "")
+			t.Cleanup(func() { _ = broker.Close() })
+			var down atomic.Bool
+			f.c, err = client.Dial(t.Context(), embedded.Addr, client.WithDialer(func(ctx context.Context, _, _ string) (net.Conn, error) {
+				nc, err := broker.Dial(ctx)
+				return deafConn{nc, &down}, err
+			}))
+			f.expectCode(err, "")
+			t.Cleanup(func() { _ = f.c.Close() })
+			f.createTargets()
+			_, err = f.c.Admin().CreateTopic(t.Context(), "orders", client.TopicConfig{})
+			f.expectCode(err, "")
+			_, err = f.c.Produce(t.Context(), "orders", order("k", "0"), order("k", "1"), order("k", "2"), order("k", "3"))
+			f.expectCode(err, "")
+			f.group = f.c.Group("orders", "billing")
+
+			m := f.join()
+			for _, rec := range f.poll(m, 2) {
+				copyRecord(m.Tx(), rec)
+			}
+			down.Store(true)
+			short, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			if err := m.Commit(short); status.Lookup(status.CodeOf(err)).Outcome != status.MaybeApplied {
+				t.Fatalf("Commit returned %v, want an error that leaves the outcome open", err)
+			}
+			down.Store(false)
+			f.expectCopies(2)
+			for ctx := f.forMinute(); ctx.Err() == nil; {
+				recs, _ := m.PollMax(ctx, next) // fails only when ctx ends; expectCopies checks the rest
+				for _, rec := range recs {
+					copyRecord(m.Tx(), rec)
+				}
+			}
+			f.expectCopies(4)
 		})
 	}
 }
@@ -326,7 +404,7 @@ func TestInvalidTransactionHasNoEffect(t *testing.T) {
 			var tx client.Tx
 			copyRecord(&tx, record.Record{Value: []byte("0")})
 			c.add(&tx)
-			if _, err := f.Client().Commit(t.Context(), &tx, "id"); status.CodeOf(err) != c.want {
+			if _, err := f.c.Commit(t.Context(), &tx, "id"); status.CodeOf(err) != c.want {
 				t.Errorf("case %d: got %v, want %s", i, err, c.want)
 			}
 		}
