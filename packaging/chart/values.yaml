@@ -79,8 +79,22 @@ monitoring:
   # The label job of the metrics. Each Quire cluster needs its own.
   job: quire
 
+# An object store for tiered topics, recovery manifests and backups (docs/object-storage.md).
+bucket:
+  # The brokers' bucket, as s3://BUCKET/PREFIX. The other values also apply to backup.url and restore.url.
+  url: ""
+  # The default is Amazon S3.
+  endpoint: ""
+  region: ""
+  # A Secret with a file in the format of ~/.aws/credentials under credentials. Changed keys need no restart.
+  credentialsSecret: ""
+  # Use the AWS role of serviceAccountName or of the node instead.
+  useRole: false
+
 backup:
   enabled: false
+  # Where to store the backups, as s3://BUCKET/PREFIX. If it is set, claim and directory are not used.
+  url: ""
   # An existing PersistentVolumeClaim. It is not part of the release, so that it outlives it.
   claim: ""
   # The directory on that volume. Each cluster needs its own, and a restored cluster is a new one.
@@ -97,11 +111,17 @@ backup:
     limits:
       memory: 1Gi
 
-# While this is enabled, no broker runs, and a job restores the first broker's volume from backup.claim.
+# While this is enabled, no broker runs, and a job restores the first broker's volume.
 restore:
   enabled: false
+  # The source is the recovery manifests in bucket.url if fromBucket is set, else the backups at url, else
+  # the backups in directory on backup.claim.
+  fromBucket: false
+  url: ""
   directory: quire
-  # The name of a backup. The default is the newest.
+  # With fromBucket: the cluster to recover, if several have written to the bucket.
+  owner: ""
+  # The name of a backup or recovery manifest. The default is the newest.
   backup: ""
   # A Secret with the backup key under backup-key, to restore the applications' tokens too.
   keySecret: ""
@@ -116,6 +136,7 @@ podSecurityContext:
     type: RuntimeDefault
 
 # These apply to the brokers and the jobs.
+serviceAccountName: ""
 nodeSelector: {}
 tolerations: []
 

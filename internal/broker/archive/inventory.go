@@ -228,7 +228,8 @@ func (v *inventory) checkUnshared(record catalog.Bucket, owner ident.Incarnation
 	case len(heirs) > 0:
 		return status.New(status.ConditionFailed, "no orphan was deleted, because a recovered cluster reads the objects of owner %v: "+
 			"if that cluster no longer exists, delete %s/%s", owner, record.Location, heirs[0])
-	case owner != record.Owner && beating && v.heartbeats[record.Owner].Sub(beat) < ActiveWithin:
+	// The cluster's own heartbeat shows the store's clock, but is up to a minute old.
+	case owner != record.Owner && beating && v.heartbeats[record.Owner].Sub(beat) < ActiveWithin-time.Minute:
 		return status.New(status.ConditionFailed, "no orphan was deleted, because the cluster of owner %v was running less than %v ago: "+
 			"stop it, and try again later", owner, ActiveWithin)
 	}

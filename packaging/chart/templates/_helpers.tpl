@@ -50,6 +50,9 @@ labels:
 # Service links are variables named after services, which could be mistaken for QUIRE_ settings.
 enableServiceLinks: false
 securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- with .Values.serviceAccountName }}
+serviceAccountName: {{ . | quote }}
+{{- end }}
 {{- with .Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}
@@ -87,7 +90,40 @@ resources:
 {{- end }}
 
 {{- define "quire.backupClaim" -}}
-{{ required "backup.claim must name the PersistentVolumeClaim for backups" .Values.backup.claim | quote }}
+{{ required "backup.claim must name the PersistentVolumeClaim for backups, unless they are in a bucket" .Values.backup.claim | quote }}
+{{- end }}
+
+{{/* The variables, the mount and the volume with which a container reaches a bucket. */}}
+{{- define "quire.bucketEnv" -}}
+{{- $bucket := .Values.bucket | default dict -}}
+{{- if $bucket.credentialsSecret -}}
+- {name: QUIRE_BUCKET_CREDENTIALS_FILE, value: /etc/quire/bucket/credentials}
+{{- else if $bucket.useRole -}}
+- {name: QUIRE_BUCKET_USE_ROLE, value: "true"}
+{{- else -}}
+{{- fail "a bucket needs bucket.credentialsSecret or bucket.useRole" -}}
+{{- end }}
+{{- with $bucket.endpoint }}
+- {name: QUIRE_BUCKET_ENDPOINT, value: {{ . | quote }}}
+{{- end }}
+{{- with $bucket.region }}
+- {name: QUIRE_BUCKET_REGION, value: {{ . | quote }}}
+{{- end }}
+{{- end }}
+
+{{- define "quire.bucketMount" -}}
+{{- if (.Values.bucket).credentialsSecret -}}
+- {name: bucket, mountPath: /etc/quire/bucket, readOnly: true}
+{{- end }}
+{{- end }}
+
+{{- define "quire.bucketVolume" -}}
+{{- with (.Values.bucket).credentialsSecret -}}
+- name: bucket
+  secret:
+    secretName: {{ . | quote }}
+    defaultMode: 288 # 0440
+{{- end }}
 {{- end }}
 
 {{/* Converts a Kubernetes quantity, such as 500m or 2Gi, to a plain number. */}}

@@ -26,7 +26,7 @@ spec:
               args:
                 - backup
                 - create
-                - /backup/{{ .Values.backup.directory }}
+                - {{ .Values.backup.url | default (printf "/backup/%s" .Values.backup.directory) | quote }}
                 - --keep={{ int .Values.backup.keep }}
                 - --rate={{ .Values.backup.rate }}
               env:
@@ -37,13 +37,24 @@ spec:
                   value: quire://{{ include "quire.host" . }}:4600?pin=$(CA_PIN)
                 - name: QUIRE_TOKEN
                   value: "@/etc/quire/secrets/backup-token"
+                {{- if .Values.backup.url }}
+                {{- include "quire.bucketEnv" . | nindent 16 }}
+                {{- end }}
               resources: {{- toYaml .Values.backup.resources | nindent 16 }}
               volumeMounts:
+                {{- if .Values.backup.url }}
+                {{- include "quire.bucketMount" . | nindent 16 }}
+                {{- else }}
                 - {name: backup, mountPath: /backup}
+                {{- end }}
                 - {name: token, mountPath: /etc/quire/secrets, readOnly: true}
           volumes:
+            {{- if .Values.backup.url }}
+            {{- include "quire.bucketVolume" . | nindent 12 }}
+            {{- else }}
             - name: backup
               persistentVolumeClaim: {claimName: {{ include "quire.backupClaim" . }}}
+            {{- end }}
             - name: token
               secret:
                 secretName: {{ include "quire.secret" . | quote }}

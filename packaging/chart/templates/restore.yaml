@@ -1,5 +1,6 @@
 {{- if .Values.restore.enabled }}
 {{- $name := include "quire.name" . }}
+{{- $inBucket := or .Values.restore.fromBucket .Values.restore.url }}
 # The StatefulSet uses this claim for its first pod, because it has the name that the StatefulSet would give it.
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -33,26 +34,49 @@ spec:
         - name: restore
           {{- include "quire.container" . | nindent 10 }}
           args:
+            {{- if .Values.restore.fromBucket }}
+            - bucket
+            - recover
+            - --no-start
+            - {{ required "restore.fromBucket needs bucket.url" (.Values.bucket).url | printf "--bucket=%s" | quote }}
+            {{- with .Values.restore.owner }}
+            - --owner={{ . }}
+            {{- end }}
+            {{- else }}
             - backup
             - restore
-            - /backup/{{ .Values.restore.directory }}
+            - {{ .Values.restore.url | default (printf "/backup/%s" .Values.restore.directory) | quote }}
+            {{- end }}
             - --data=/data/quire
             {{- with .Values.restore.backup }}
-            - {{ printf "--backup=%s" . | quote }}
+            - {{ printf "--%s=%s" (empty $.Values.restore.fromBucket | ternary "backup" "manifest") . | quote }}
             {{- end }}
-          {{- with .Values.restore.keySecret }}
+          {{- if or .Values.restore.keySecret $inBucket }}
           env:
+            {{- with .Values.restore.keySecret }}
             - name: QUIRE_BACKUP_KEY
               valueFrom:
                 secretKeyRef: {name: {{ . | quote }}, key: backup-key}
+            {{- end }}
+            {{- if $inBucket }}
+            {{- include "quire.bucketEnv" . | nindent 12 }}
+            {{- end }}
           {{- end }}
           resources: {{- toYaml .Values.backup.resources | nindent 12 }}
           volumeMounts:
+            {{- if $inBucket }}
+            {{- include "quire.bucketMount" . | nindent 12 }}
+            {{- else }}
             - {name: backup, mountPath: /backup}
+            {{- end }}
             - {name: data, mountPath: /data}
       volumes:
+        {{- if $inBucket }}
+        {{- include "quire.bucketVolume" . | nindent 8 }}
+        {{- else }}
         - name: backup
           persistentVolumeClaim: {claimName: {{ include "quire.backupClaim" . }}}
+        {{- end }}
         - name: data
           persistentVolumeClaim: {claimName: data-{{ $name }}-0}
 {{- end }}

@@ -87,10 +87,17 @@ spec:
             {{- if or (hasKey $managed $key) (eq $key "node") }}
             {{- fail (printf "settings.%s is set by the chart: remove it" $key) }}
             {{- end }}
+            {{- if has $key (list "bucket" "bucket-endpoint" "bucket-region" "bucket-credentials-file" "bucket-use-role") }}
+            {{- fail (printf "settings.%s is set by the chart: use the values under bucket" $key) }}
+            {{- end }}
             {{- end }}
             {{- range $key, $value := $managed }}
             - name: QUIRE_{{ $key | upper | replace "-" "_" }}
               value: {{ $value | quote }}
+            {{- end }}
+            {{- with (.Values.bucket).url }}
+            - {name: QUIRE_BUCKET, value: {{ . | quote }}}
+            {{- include "quire.bucketEnv" $ | nindent 12 }}
             {{- end }}
           ports:
             - {name: native, containerPort: 4600}
@@ -123,6 +130,9 @@ spec:
             {{- if .Values.certManager.enabled }}
             - {name: tls, mountPath: /etc/quire/tls, readOnly: true}
             {{- end }}
+            {{- if (.Values.bucket).url }}
+            {{- include "quire.bucketMount" . | nindent 12 }}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -138,6 +148,9 @@ spec:
           secret:
             secretName: {{ $name }}-tls
             defaultMode: 288
+        {{- end }}
+        {{- if (.Values.bucket).url }}
+        {{- include "quire.bucketVolume" . | nindent 8 }}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
