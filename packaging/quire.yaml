@@ -80,6 +80,16 @@ http: 127.0.0.1:4680
 # oidc-token-file: /etc/quire/oidc-token
 # oidc-ca-file: /etc/quire/oidc-ca.pem
 
+# A bucket for tiered topics and for recovery after the loss of all nodes, the same on every node. The
+# credentials file has the format of ~/.aws/credentials. bucket-use-role takes the instance's role instead.
+# bucket: s3://logs/quire
+# bucket-endpoint: https://store.example.com
+# bucket-region: us-east-1
+# bucket-credentials-file: /etc/quire/bucket-credentials
+# bucket-use-role: false
+# bucket-grace: 24h
+# bucket-recovery-interval: 1m
+
 # The log format is text or json. The level is debug, info, warn or error; SIGHUP applies a new one.
 log-format: json
 log-level: info
