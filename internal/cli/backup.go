@@ -400,6 +400,8 @@ func (a *app) printDeferredSettings(list []archive.Setting) {
 		when := "once the cluster has enough nodes"
 		if s.Name == "retention-age" {
 			when = "to re-enable retention by age"
+		} else if s.Name == "local-age" || s.Name == "local-bytes" {
+			when = "once the cluster has a bucket"
 		}
 		fmt.Fprintf(a.stderr, "%s: quire topic set %s %s=%s\n", when, s.Topic, s.Name, s.Value)
 	}

@@ -22,7 +22,7 @@ const (
 	pieceBytes = 8 << 20
 	// uploadBytes limits the memory of the uploads in flight. Each counts as at least minUploadBytes, which limits
 	// their number to 16.
-	uploadBytes    = 32 << 20
+	uploadBytes    = 24 << 20
 	minUploadBytes = uploadBytes / 16
 	// Frequent backups of a quiet segment would give it thousands of pieces. So once it ends in maxSmallPieces pieces of
 	// less than smallPieceBytes, their data is copied again as one.
@@ -104,7 +104,8 @@ func (d *bucketDestination) complete(_ context.Context, g *catalog.SealedSegment
 func (d *bucketDestination) resume(ctx context.Context, open *catalog.OpenSegment, q Span) (walker, segmentWriter, error) {
 	pieces := findPieces(open, d.stored[open.ID], func(p position) bool { return p.offset <= q.End })
 	w := walkPieces(open, pieces)
-	if len(pieces) > 0 {
+	// A recovery manifest visits every range each minute, so it must not read the idle ones.
+	if idle := d.job.cfg.recovery && w.end == q.End; len(pieces) > 0 && !idle {
 		switch err := d.job.compareLastBatch(ctx, q, w.position()); {
 		case errors.Is(err, errChain) && d.job.have[open.ID].End == 0:
 			// The pieces are from another history of the cluster, and the last backup does not need them.

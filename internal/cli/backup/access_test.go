@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/cli/backup"
+	"github.com/quirelog/quire/internal/server/daemon"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
@@ -26,9 +27,9 @@ type securedCluster struct {
 	shopURL     string
 }
 
-func newSecuredCluster(t *testing.T) *securedCluster {
+func newSecuredCluster(t *testing.T, changes ...func(*daemon.Config)) *securedCluster {
 	t.Helper()
-	c := &securedCluster{server: serve(t, newDisk(), true, 0)}
+	c := &securedCluster{server: serve(t, newDisk(), true, 0, changes...)}
 	c.admin = dial(t, c.adminURL)
 	_, err := c.admin.Admin().CreateTenant(t.Context(), "acme", client.Quota{"topics": 3})
 	must(t, err)

@@ -348,3 +348,29 @@ func TestCopiedBackupsRestoreFromEitherMedium(t *testing.T) {
 		checkRestore(t, backup.InBucket(bucket), "", 6)
 	})
 }
+
+func TestInterruptedRestoreDoesNotDownloadSegmentsAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, bucket := newInMemory(t, nil), faultbucket.New()
+		c.produce(12)
+		dir, target := backup.InBucket(bucket), archive.Target{FS: newDisk(), Path: "/data"}
+		create(t, dir, c, archive.Config{})
+		pieces := bucket.Keys("segments/")
+		bucket.Inject(func(_ objstore.Op, key string) faultbucket.Fault {
+			if key == pieces[len(pieces)-1] {
+				return faultbucket.Fault{Delay: time.Minute, Kind: objstore.ErrUnavailable}
+			}
+			return faultbucket.Fault{}
+		})
+		if _, err := dir.Restore(t.Context(), target); status.CodeOf(err) != status.Unavailable {
+			t.Fatalf("during an outage: %v", err)
+		}
+		bucket.Inject(nil)
+		before := bucket.Calls(objstore.OpRead)
+		_, err := dir.Restore(t.Context(), target)
+		if n := bucket.Calls(objstore.OpRead) - before; err != nil || n != 2 {
+			t.Errorf("read %d objects, want the manifest and one of %d pieces: %v", n, len(pieces), err)
+		}
+		openInMemory(t, target.FS, nil).checkOrders("orders", client.FromStart(), 0, 12)
+	})
+}

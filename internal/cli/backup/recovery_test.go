@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/cli/backup"
+	"github.com/quirelog/quire/internal/server/daemon"
 	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
 	"github.com/quirelog/quire/status"
@@ -109,9 +111,15 @@ func TestRecoveryServesTieredHistoryWithoutDownloadingIt(t *testing.T) {
 func TestOriginalAndRecoveredClusterKeepEachOthersObjects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		original, bucket := newTiered(t)
-		heir, _ := recoverFrom(t, bucket, false)
+		clusters, err := archive.ListRecoverable(t.Context(), bucket)
+		must(t, err)
+		disk := newDisk()
+		_, err = archive.RecoveryOf(bucket, clusters[0].Owner).Restore(t.Context(), archive.Target{FS: disk, Path: "/data"})
+		must(t, err)
 		must(t, original.Admin().DeleteTopic(t.Context(), "orders"))
 		<-time.After(testGrace + 3*time.Minute)
+		heir := openInMemory(t, disk, bucket)
+		<-time.After(2 * time.Second)
 		heir.checkOrders("orders", client.FromStart(), 0, 20)
 		if _, err := heir.Admin().AdoptBucket(t.Context(), client.BucketAdoption{}); status.CodeOf(err) != status.ConditionFailed {
 			t.Fatalf("adopting the objects of a running cluster: %v", err)
@@ -155,6 +163,12 @@ func TestBackupAndDownloadDoNotDependOnTieredObjects(t *testing.T) {
 		bucket.Fail(objstore.ErrUnavailable)
 		there.checkOrders("orders", client.FromStart(), 0, 20)
 		checkRestore(t, dir, "", 20)
+		plain := openInMemory(t, newDisk(), nil)
+		done, err := dir.RestoreTopics(t.Context(), backup.TopicTarget{Client: plain.Client})
+		if want := (archive.Setting{Topic: "orders", Name: "local-bytes", Value: "1"}); err != nil || !slices.Equal(done.Topics[0].Later, []archive.Setting{want}) {
+			t.Errorf("into a cluster without a bucket: %+v, %v", done, err)
+		}
+		plain.checkOrders("orders", client.FromStart(), 0, 20)
 	})
 }
 
@@ -258,4 +272,52 @@ func TestAdoptResolvesContestedOwner(t *testing.T) {
 			t.Errorf("after the adoption: %+v", report)
 		}
 	})
+}
+
+func TestRecoveryGoesOnWithoutDamagedLastSegment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, bucket := newTiered(t)
+		c.close()
+		for _, key := range tieredKeys(bucket) {
+			bucket.Remove(key)
+		}
+		there, done := recoverFrom(t, bucket, false)
+		if report := there.checkBucket(false); len(done.Damaged) != 1 || report.Missing == 0 {
+			t.Errorf("the recovery reported %v, and the check %d missing objects", done.Damaged, report.Missing)
+		}
+		if page, err := there.Fetch(t.Context(), "orders", client.FromStart()); status.CodeOf(err) != status.DataCorrupt {
+			t.Errorf("reading missing objects returned %d records and %v, want data_corrupt", len(page.Records), err)
+		}
+	})
+}
+
+func TestRecoveryWithKeyKeepsCredentials(t *testing.T) {
+	t.Parallel()
+	bucket := faultbucket.New()
+	c := newSecuredCluster(t, func(cfg *daemon.Config) {
+		cfg.Node.Bucket, cfg.Node.MaintenanceInterval, cfg.RecoveryInterval = bucket, 50*time.Millisecond, 100*time.Millisecond
+	})
+	_, err := c.admin.Admin().SetBackupKey(t.Context(), testSecret)
+	must(t, err)
+	written := make(chan string)
+	bucket.Inject(func(op objstore.Op, key string) faultbucket.Fault {
+		if op == objstore.OpPut && strings.HasPrefix(key, "recovery/") {
+			select {
+			case written <- key:
+			default:
+			}
+		}
+		return faultbucket.Fault{}
+	})
+	for range 3 { // the second manifest began after the key was set, and is stored before the third
+		<-written
+	}
+	key, err := acl.DeriveBackupKey(testSecret)
+	must(t, err)
+	frozen, disk := copyBucket(bucket), newDisk()
+	clusters, err := archive.ListRecoverable(t.Context(), frozen)
+	must(t, err)
+	_, err = archive.RecoveryOf(frozen, clusters[0].Owner).Restore(t.Context(), archive.Target{FS: disk, Path: "/data", Key: &key})
+	must(t, err)
+	compareAccess(t, c.admin, dial(t, c.at(serve(t, disk, true, 0), c.adminURL)))
 }

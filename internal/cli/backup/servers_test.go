@@ -29,12 +29,12 @@ type server struct {
 func newDisk() *faultfs.FS { return faultfs.New(faultfs.Config{}) }
 
 // serve runs a broker on the directory /data of a disk until the test ends. Its clock is ahead by skew.
-func serve(t *testing.T, disk *faultfs.FS, secure bool, skew time.Duration) *server {
+func serve(t *testing.T, disk *faultfs.FS, secure bool, skew time.Duration, changes ...func(*daemon.Config)) *server {
 	t.Helper()
 	s, ready, ended := &server{t: t}, make(chan bool, 1), make(chan error, 1)
 	ctx, stop := context.WithCancel(context.Background())
 	go func() {
-		ended <- daemon.Run(ctx, daemon.Config{
+		cfg := daemon.Config{
 			Node: node.Config{
 				Dir: "/data", FS: disk, Store: storage.Config{JournalFileBytes: 1 << 20}, Clock: func() time.Time { return time.Now().Add(skew) },
 			},
@@ -44,7 +44,11 @@ func serve(t *testing.T, disk *faultfs.FS, secure bool, skew time.Duration) *ser
 				s.nativeAddr, s.httpAddr, s.redisAddr = native.String(), http.String(), redis.String()
 				ready <- true
 			},
-		})
+		}
+		for _, change := range changes {
+			change(&cfg)
+		}
+		ended <- daemon.Run(ctx, cfg)
 		close(ready)
 	}()
 	t.Cleanup(func() {

@@ -134,6 +134,9 @@ func (r *topicRestore) restoreTopic(ctx context.Context, t *catalog.Topic) (c Co
 		return c, err
 	}
 	if err = r.pending.Begin(ctx, made.ID); err == nil {
+		err = r.applyTiering(ctx, t, &c)
+	}
+	if err == nil {
 		err = r.fill(ctx, t, &c)
 	}
 	if err == nil {
@@ -178,6 +181,26 @@ func (r *topicRestore) discard(ctx context.Context, made client.Topic) error {
 // one. Retention is off because Durable Streams are read back afterwards.
 var temporarySettings = map[string]string{"duplicate-window": "0", "retention-bytes": "0", "retention-age": "0", "max-value-bytes": fmt.Sprint(record.MaxValueBound)}
 
+// tieringSettings need a cluster with a bucket.
+var tieringSettings = []string{"local-age", "local-bytes"}
+
+// applyTiering gives a new topic the local limits of t, so that the restore does not need the disk space for all of it.
+// If the cluster has no bucket, they are added to c.Later.
+func (r *topicRestore) applyTiering(ctx context.Context, t *catalog.Topic, c *Copy) error {
+	limits := nonDefaultSettings(t.Settings)
+	if maps.DeleteFunc(limits, func(name, _ string) bool { return !slices.Contains(tieringSettings, name) }); len(limits) == 0 {
+		return nil
+	}
+	_, err := r.to.Client.Admin().AlterTopic(ctx, c.As, limits)
+	if status.CodeOf(err) != status.NotSupported {
+		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(limits)) {
+		c.Later = append(c.Later, archive.Setting{Topic: c.As, Name: name, Value: limits[name]})
+	}
+	return nil
+}
+
 // create creates the target topic. Settings that the cluster cannot satisfy are relaxed and added to c.Later.
 func (r *topicRestore) create(ctx context.Context, t *catalog.Topic, c *Copy) (client.Topic, error) {
 	settings := nonDefaultSettings(t.Settings)
@@ -185,6 +208,9 @@ func (r *topicRestore) create(ctx context.Context, t *catalog.Topic, c *Copy) (c
 		if name != "duplicate-window" || t.Type == catalog.Log {
 			settings[name] = value
 		}
+	}
+	for _, name := range tieringSettings { // see applyTiering
+		delete(settings, name)
 	}
 	for {
 		made, err := r.to.Client.Admin().CreateTopic(ctx, c.As, client.TopicConfig{Type: t.Type.String(), Settings: settings})
