@@ -17,7 +17,9 @@ const (
 	// maxRequestBytes is the size of the requests that read ahead of a sequential reader, and maxAheadRequests is
 	// how many of them a reader gets.
 	maxRequestBytes  = 8 << 20
-	maxAheadRequests = 4
+	maxAheadRequests = 6
+	// aheadFactor is how many bytes are read ahead for each byte that was read sequentially, up to that limit.
+	aheadFactor = 16
 	// maxAheadObjects limits how many of the following segments are read ahead.
 	maxAheadObjects = 8
 	// smallObjectBytes is the size up to which an object is fetched whole, together with its index.
@@ -218,7 +220,10 @@ func (c *cache) readAhead(o *object, i int, following []source) {
 	if c.streams[o.ObjectID] = time.Now(); i == o.index.Len()-1 {
 		delete(c.streams, o.ObjectID)
 	}
-	ahead := readAhead{bytes: min(4*run, maxAheadRequests*c.requestBytes()), run: run}
+	ahead := readAhead{bytes: min(aheadFactor*run, maxAheadRequests*c.requestBytes()), run: run}
+	if i > 0 && run <= o.index.Bytes(i-1, i) {
+		ahead.bytes = 1 // one block is too little evidence for more than one request
+	}
 	c.fetchAhead(o, i, ahead)
 	passed := o.index.Bytes(i, o.index.Len())
 	for _, s := range following {

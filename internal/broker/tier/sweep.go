@@ -70,10 +70,11 @@ func (s *sweeper) round(ctx context.Context) error {
 	return errors.Join(marking, err)
 }
 
-func (s *sweeper) barrier(ctx context.Context) error {
+// await calls a barrier of the control plane with a timeout.
+func await(ctx context.Context, barrier func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
 	defer cancel()
-	return s.control.Barrier(ctx)
+	return barrier(ctx)
 }
 
 // claim gives the cluster an owner ID in this node's bucket, if it needs one.
@@ -81,7 +82,7 @@ func (s *sweeper) claim(ctx context.Context) error {
 	if s.env().Usable() {
 		return nil
 	}
-	if err := s.barrier(ctx); err != nil {
+	if err := await(ctx, s.control.Barrier); err != nil {
 		return err
 	}
 	inUse := s.retiredObjects() > 0 || slices.ContainsFunc(s.control.Topics(), func(t *catalog.Topic) bool { return tiering.UsageOf(t).Topics > 0 })
@@ -108,7 +109,7 @@ func (s *sweeper) heartbeat(ctx context.Context) (string, error) {
 	if err != nil && !errors.Is(err, objstore.ErrNotFound) {
 		return "", err
 	}
-	if err := s.barrier(ctx); err != nil {
+	if err := await(ctx, s.control.Root().Barrier); err != nil {
 		return "", err
 	}
 	e, found := s.env(), string(buffer[:n])

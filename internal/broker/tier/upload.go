@@ -50,17 +50,17 @@ func (t *Tier) transfer(ctx context.Context, j *job, info *catalog.Topic, step t
 	g := in.Segment(j.Segment)
 	s := sourceOf(info.ID, in.ID, g)
 	s.Object = step.Object
+	pace := t.cfg.Pacer()
+	if step.Overdue {
+		pace = func(context.Context) {}
+	}
 	if step.Action == tiering.Put {
-		pace := t.cfg.Pacer()
-		if step.Overdue {
-			pace = func(context.Context) {}
-		}
 		if s.Object, err = t.put(ctx, s, in, g, pace); err == nil {
 			j.Written(s.Object)
 		}
 		return err
 	}
-	switch err = verify(ctx, t.bucket, s); {
+	switch err = verify(ctx, t.bucket, s, pace); {
 	case err == nil:
 		j.Verified(s.ObjectID)
 	case errors.Is(err, objstore.ErrNotFound), errors.Is(err, segobject.ErrCorrupt):
@@ -112,7 +112,7 @@ func (t *Tier) put(ctx context.Context, s source, in *catalog.Range, g *catalog.
 
 // verify reads a whole object from the bucket and checks every batch. It bypasses the cache, whose contents say
 // nothing about what the bucket holds now.
-func verify(ctx context.Context, bucket objstore.Bucket, s source) error {
+func verify(ctx context.Context, bucket objstore.Bucket, s source, pace func(context.Context)) error {
 	trailer := make([]byte, s.Size-s.IndexAt)
 	n, err := bucket.ReadAt(ctx, s.Key(), trailer, int64(s.IndexAt))
 	if err != nil {
@@ -127,6 +127,7 @@ func verify(ctx context.Context, bucket objstore.Bucket, s source) error {
 	for next := 0; next < index.Len(); {
 		from, to := next, index.Extend(next, maxRequestBytes)
 		next = to
+		pace(ctx)
 		reading.Go(func() error {
 			if err := ctx.Err(); err != nil {
 				return err
