@@ -2,12 +2,15 @@ package node
 
 import (
 	"context"
+	"slices"
 
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/internal/state/redisstream"
 	"github.com/quirelog/quire/status"
 )
@@ -95,6 +98,12 @@ func (b *Broker) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRequ
 	}
 	if t.ID() != id { // the topic was deleted and recreated under the same name
 		return &quirev1.BackupRecordsResponse{Gone: true}, nil
+	}
+	// Older clients know only as many state stores as a queue has shards. They would copy the others among the
+	// ordinary topics, and a restored group or queue could then be ahead of its topic.
+	if !q.FollowsRewrites && slices.Index(statestore.StateTopics(), info.Name.Short()) >= queue.MaxParts {
+		return nil, status.New(status.NotSupported, "this version of `quire backup` cannot copy the groups and queues of a cluster "+
+			"with more than %d nodes: upgrade it to the version of the brokers", queue.MaxParts)
 	}
 	if q.End == 0 {
 		if err := t.SyncRange(ctx, ident.RangeID(q.Log)); err != nil {
