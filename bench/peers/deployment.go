@@ -187,7 +187,7 @@ func (d deployment) prepare(ctx context.Context, w workload, keys int) error {
 		return nil
 	}
 	fill := workload{protocolRedis, opSet, pipelineDepth}
-	if w.op == opIncr {
+	if w.op == opIncr || w.op == opScript || w.op == opHotScript {
 		fill.op = opResetCounter
 	}
 	if w.topic() == counterTopic {

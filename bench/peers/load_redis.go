@@ -25,6 +25,8 @@ func appendRedisCommand(b []byte, op operation, keys []int) []byte {
 		return appendArray(b, []byte("GET"), key)
 	case opIncr:
 		return appendArray(b, []byte("INCR"), key)
+	case opScript, opHotScript:
+		return appendScript(b, op, keys[0])
 	case opXAdd:
 		return appendXAdd(b, "stream", valueOf(keys[0]))
 	case opMGet:
@@ -62,7 +64,7 @@ func readRedisReply(in *bufio.Reader, op operation, keys []int) error {
 	switch op {
 	case opSet, opResetCounter:
 		return expectLine(in, "+OK")
-	case opIncr:
+	case opIncr, opScript, opHotScript:
 		_, err := readPositive(in, ':')
 		return err
 	case opXAdd:

@@ -61,7 +61,7 @@ func shapes() (all []shape) {
 			measure: (*targetRun).rateBesideRedis,
 		})
 	}
-	return append(all,
+	return append(append(all, scriptShapes()...),
 		shape{
 			name: "memory", workload: workload{protocolRedis, opSet, pipelineDepth}, target: target{3, true},
 			unit: " MiB", needsRedis: true, measure: (*targetRun).memoryBesideRedis,

@@ -1,0 +1,34 @@
+package main
+
+import "strconv"
+
+// The operations that run a Lua script, on a random key or on the same key for all connections.
+const (
+	opScript    operation = "script"
+	opHotScript operation = "script-one-key"
+)
+
+// limiterScript is a fixed-window rate limiter.
+const limiterScript = `local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call('EXPIRE', KEYS[1], ARGV[1]) end return n`
+
+// scriptShapes returns the benchmarks that compare scripts with those of Redis.
+func scriptShapes() (all []shape) {
+	for _, op := range []operation{opScript, opHotScript} {
+		all = append(all, shape{
+			name: "single/" + string(op), workload: workload{protocolRedis, op, 1}, target: target{ratio: 0.5}, unit: "/s",
+			needsRedis: true, measure: (*targetRun).rateBesideRedis,
+		})
+	}
+	return all
+}
+
+// appendScript appends a call of limiterScript. It uses EVAL, so that no script must be loaded first.
+func appendScript(b []byte, op operation, key int) []byte {
+	if op == opHotScript {
+		key = 0
+	}
+	var name [keyBytes]byte
+	var digits [20]byte
+	return appendArray(b, []byte("EVAL"), []byte(limiterScript), []byte("1"), appendKey(name[:0], key),
+		strconv.AppendInt(digits[:0], int64(keyTTL.Seconds()), 10))
+}
