@@ -128,8 +128,9 @@ func (k *Store) readMemory(b *ReadBatch) bool {
 	return b.finished()
 }
 
-// maxLockedLookups limits the keys that are looked up under one acquisition of a range's lock.
-const maxLockedLookups = 256
+// maxLockedLookups limits the keys that are looked up under one acquisition of a range's lock. It covers a whole
+// request from another broker, so that its keys are normally read at one instant.
+const maxLockedLookups = maxRequestKeys
 
 // lookUp reads the batch's next keys from the memory of a range that this broker leads. It stops at a key whose
 // value is on disk, or whose TTL has passed although no record in the log has a late enough timestamp to expire

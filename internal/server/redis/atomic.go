@@ -3,6 +3,7 @@ package redis
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/server/api"
@@ -76,6 +77,8 @@ type txnRun struct {
 	out      *reply
 	maxBytes int
 	memory   reservation
+	// began is when the first script of this run started.
+	began time.Time
 	// storedBytes is the total size of the values that the commands have computed.
 	storedBytes int
 }
@@ -165,7 +168,7 @@ func (k *call) runAtomically(commands []invocation, watches []api.RedisWatch, as
 		inner.declare(t)
 	}
 	t.Run = func(v *api.RedisView) error {
-		run.view, run.err, k.reply.buf = v, nil, k.reply.buf[:0]
+		run.view, run.err, run.began, k.reply.buf = v, nil, time.Time{}, k.reply.buf[:0]
 		if asArray {
 			k.reply.array(len(commands))
 		}

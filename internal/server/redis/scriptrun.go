@@ -16,7 +16,7 @@ const (
 	maxScriptSteps = 100_000_000
 	// maxScriptAllocation limits the memory that a script allocates, including its garbage.
 	maxScriptAllocation = 64 << 20
-	// scriptTimeout limits the real time, which includes reading keys and waiting for a core.
+	// scriptTimeout limits the real time of all scripts of a transaction, including reading keys and waiting for a core.
 	scriptTimeout = 10 * time.Second
 	// commandSteps is the cost of a Redis command, apart from the bytes that it handles.
 	commandSteps = 200
@@ -38,7 +38,6 @@ type scriptRun struct {
 	resp3 bool
 
 	checks  int
-	began   time.Time
 	hasSlot bool
 }
 
@@ -102,14 +101,14 @@ func stringTable(th *lua.Thread, list [][]byte) *lua.Table {
 // starve other requests.
 func (r *scriptRun) check(bytes int64) error {
 	s := r.txn.conn.s
-	if r.checks++; r.checks == 1 {
-		r.began = time.Now()
+	if r.checks++; r.txn.began.IsZero() {
+		r.txn.began = time.Now()
 	}
 	if err := r.txn.checkMemory(int(bytes)); err != nil {
 		return err
 	}
 	if r.checks == slowScriptChecks {
-		timeout := time.NewTimer(scriptTimeout - time.Since(r.began))
+		timeout := time.NewTimer(scriptTimeout - time.Since(r.txn.began))
 		defer timeout.Stop()
 		select {
 		case s.slowScripts <- struct{}{}:
@@ -118,7 +117,7 @@ func (r *scriptRun) check(bytes int64) error {
 		case <-s.running.Done():
 		}
 	}
-	if r.checks > 1 && time.Since(r.began) >= scriptTimeout || s.running.Err() != nil {
+	if time.Since(r.txn.began) >= scriptTimeout || s.running.Err() != nil {
 		return errScriptTimeout
 	}
 	return nil

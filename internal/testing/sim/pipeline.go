@@ -93,6 +93,10 @@ func (u *user) onBatchResponse(current *keyhistory.Op, records []*trackedRecord,
 // submits the append again.
 func (p *rangeDriver) loadValues(a leader.Append) {
 	n := p.n
+	if len(a.Loads) == 0 { // the append was deferred by a claim on its keys
+		n.InputAfter(10*leader.ClaimPollInterval, func() { n.append(a) })
+		return
+	}
 	n.s.counts.ValueLoads++
 	for i := range a.Loads {
 		if n.Clock() >= a.Began.Add(leader.AppendTimeout) {

@@ -16,6 +16,8 @@ type user struct {
 	op     *keyhistory.Op
 	// known is the last version received for each key, for use in conditional writes.
 	known map[string]keyindex.Version
+	// groups lists the atomic groups that the user has sent.
+	groups []*keyhistory.Group
 }
 
 // userKeys is the number of keys that simulated cache and counter clients use. It is small so that they
@@ -49,6 +51,10 @@ func (u *user) act() {
 	}
 	if s.Chance(3) {
 		u.sendBatch(n, op)
+		return
+	}
+	if s.cfg.Type == catalog.Cache && s.Chance(4) {
+		u.sendGroups(n, op)
 		return
 	}
 	f := u.change(op.Key)
