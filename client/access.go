@@ -17,7 +17,8 @@ type Access struct {
 	Name string
 	Role bool
 	// Allow lists permission rules. A rule is a list of permissions, a colon, and a topic name or a prefix
-	// ending in *, for example "read,write:orders.*". The permissions are read, write, share and manage.
+	// ending in *, for example "read,write:orders.*". The permissions are read, write, share, manage and
+	// script.
 	Allow []string
 	// Roles lists the assigned roles: the built-in "admin" and "monitor", or user-defined ones.
 	Roles []string

@@ -30,7 +30,7 @@ func (a *app) accessCommand() *cobra.Command {
 }
 
 const ruleHelp = "grant a rule RIGHTS:TOPIC, such as read,write:orders.* (repeatable); the permissions are read, " +
-	"write, share (consumer groups and queues) and manage"
+	"write, share (consumer groups and queues), manage and script (Redis scripts)"
 
 func (a *app) accessCreateCommand() *cobra.Command {
 	who := client.Access{}
