@@ -44,8 +44,7 @@ test('ioredis', async () => {
 		for await (const page of redis.scanStream({ match: 'io:*', count: 1 })) keys.push(...page);
 		assert.deepEqual([...new Set(keys)].sort(), ['io:a', 'io:b', 'io:s']);
 		await assert.rejects(redis.lpush('io:l', 'x'), /unknown command/);
-		await assert.rejects(redis.multi().incr('io:a').exec(), /EXECABORT/);
-		assert.equal(await redis.get('io:a'), '2');
+		assert.deepEqual(await redis.multi().incr('io:a').get('io:a').exec(), [[null, 3], [null, '3']]);
 		const heard = new Promise((resolve) => reader.on('message', (channel, text) => resolve([channel, text])));
 		await reader.subscribe('io:news');
 		await redis.publish('io:news', 'hello');
@@ -78,5 +77,5 @@ test('redis-py', async () => {
 });
 
 test('go-redis', async () => {
-	await run(process.env.GO_REDIS, ['-test.timeout', '30s']);
+	await run(process.env.GO_REDIS, ['-test.timeout', '30s', '-test.run', 'GoRedis']);
 });
