@@ -219,6 +219,7 @@ func (o *oracle) history() {
 	expired, err := h.values.CheckLinearizable(o.ops)
 	o.s.check(err)
 	o.s.counts.Expired += expired
+	o.checkGroups(h.values)
 	o.checkCompacted(h.values)
 	o.checkCatalogsAgree()
 }
