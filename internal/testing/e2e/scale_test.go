@@ -28,7 +28,7 @@ var (
 	scaleReaders = flag.Int("readers", 1000, "number of readers in TestLargeCluster, half groups and half queues")
 	idleNodes    = flag.Int("idle-nodes", 1, "number of processes in each cluster of TestIdleCPUDoesNotGrowWithTopics")
 	idleTopics   = flag.Int("idle-topics", 100_000, "number of topics in its larger cluster")
-	idleWindow   = flag.Duration("idle-window", 130*time.Second,
+	idleWindow   = flag.Duration("idle-window", 125*time.Second,
 		"how long it measures; over two minutes includes the runtime's periodic garbage collection")
 )
 
@@ -141,6 +141,7 @@ func TestIdleCPUDoesNotGrowWithTopics(t *testing.T) {
 		_ = cl.Close()
 		nodes = append(nodes, c.nodes...)
 	}
+	tasks.Pause(t.Context(), 30*time.Second) // the brokers measure their changed vnodes once more within that time
 	all := measureIdle(t, *idleWindow, nodes...)
 	few, many := mean(all[:*idleNodes]), mean(all[*idleNodes:])
 	ratio := float64(many.cpu) / float64(few.cpu)
