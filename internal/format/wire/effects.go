@@ -68,8 +68,10 @@ func CheckTxSize(bytes, effects, topics int) error {
 
 // DecodeEffects appends the targets and effects in a payload to those of req. It checks the limits before it
 // decodes anything, because an empty effect takes two bytes in the payload and a hundred times that in memory.
-func DecodeEffects(req *quirev1.CommitRequest, payload []byte) error {
-	var bytes, effects, topics int
+// For the same reason it first calls reserve with the approximate size of the decoded structs, and stops if that fails.
+func DecodeEffects(req *quirev1.CommitRequest, payload []byte, reserve func(bytes int) error) error {
+	const effectStructBytes, headerStructBytes = 256, 96
+	var bytes, effects, topics, structs int
 	for rest := payload; len(rest) > 0; {
 		number, value, n := consumeMessageField(rest)
 		switch {
@@ -78,10 +80,11 @@ func DecodeEffects(req *quirev1.CommitRequest, payload []byte) error {
 		case n > 0 && number == targetsField:
 			return status.New(status.InvalidName, "target %d has %d bytes, which is too long for a topic name", topics, len(value))
 		case n > 0 && number == effectsField:
-			if headers := countFields(value, headersField); headers > record.MaxHeaders {
+			headers := countFields(value, headersField)
+			if headers > record.MaxHeaders {
 				return status.New(status.RecordTooLarge, "effect %d has %d headers, maximum is %d", effects+1, headers, record.MaxHeaders)
 			}
-			bytes, effects = bytes+n, effects+1
+			bytes, effects, structs = bytes+n, effects+1, structs+effectStructBytes+headers*headerStructBytes
 		default:
 			return status.New(status.InvalidArgument,
 				"byte %d of the transaction's payload is not the start of a target or an effect", len(payload)-len(rest))
@@ -89,6 +92,9 @@ func DecodeEffects(req *quirev1.CommitRequest, payload []byte) error {
 		rest = rest[n:]
 	}
 	if err := CheckTxSize(bytes, effects, topics); err != nil {
+		return err
+	}
+	if err := reserve(structs); err != nil {
 		return err
 	}
 	if err := req.UnmarshalVT(payload); err != nil {

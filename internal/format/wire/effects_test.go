@@ -11,6 +11,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
+func unlimited(int) error { return nil }
+
 func TestEffectsPayloadRoundTrips(t *testing.T) {
 	want := &quirev1.CommitRequest{
 		Targets: []*quirev1.Target{{Topic: "a"}, {Topic: "b"}},
@@ -21,7 +23,7 @@ func TestEffectsPayloadRoundTrips(t *testing.T) {
 		payload = AppendEffect(AppendTarget(payload, want.Targets[i].Topic), e)
 	}
 	got := &quirev1.CommitRequest{}
-	if err := DecodeEffects(got, payload); err != nil || !proto.Equal(got, want) {
+	if err := DecodeEffects(got, payload, unlimited); err != nil || !proto.Equal(got, want) {
 		t.Errorf("got %v, %v; want %v", got, err, want)
 	}
 }
@@ -42,7 +44,7 @@ func TestDecodeEffectsChecksLimitsBeforeDecoding(t *testing.T) {
 		"truncated":   {AppendTarget(nil, "orders")[:4], status.InvalidArgument},
 	} {
 		var req quirev1.CommitRequest
-		if err := DecodeEffects(&req, c.payload); status.CodeOf(err) != c.want || req.SizeVT() > 0 {
+		if err := DecodeEffects(&req, c.payload, unlimited); status.CodeOf(err) != c.want || req.SizeVT() > 0 {
 			t.Errorf("%s: got %v and %d decoded bytes, want %s and none", name, err, req.SizeVT(), c.want)
 		}
 	}
@@ -55,7 +57,7 @@ func FuzzDecodeEffects(f *testing.F) {
 	f.Add(AppendEffect(AppendTarget(nil, "orders"), e))
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		var req quirev1.CommitRequest
-		if DecodeEffects(&req, payload) != nil {
+		if DecodeEffects(&req, payload, unlimited) != nil {
 			return
 		}
 		for _, e := range req.Effects {

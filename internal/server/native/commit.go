@@ -5,6 +5,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/status"
 )
 
 // commitTransaction starts a transaction, whose payload holds its effects. It takes over the memory reserved for
@@ -17,12 +18,34 @@ func (c *conn) commitTransaction(f wire.Frame, held int64) error {
 	}
 	req, payload := a.request.(*quirev1.CommitRequest), f.Payload
 	c.await(a, func(ctx context.Context) (wire.Message, int64, error) {
-		defer c.produces.release(held)
-		if err := wire.DecodeEffects(req, payload); err != nil {
+		defer func() { c.produces.release(held) }()
+		err := wire.DecodeEffects(req, payload, func(structBytes int) error {
+			extra, err := c.reserveDecoded(int64(structBytes), held)
+			held += extra
+			return err
+		})
+		if err != nil {
 			return nil, 0, err
 		}
 		res, err := c.session.Transactions().Commit(ctx, req)
 		return res, 0, err
 	})
 	return nil
+}
+
+// unreservedStructBytes is the size of decoded effects that needs no reservation, like a request's message.
+const unreservedStructBytes = maxMessage
+
+// reserveDecoded reserves memory for the decoded effects of a request that holds the given number of bytes already,
+// and returns the additional amount. It does not wait: requests that each hold a payload would wait for each other.
+func (c *conn) reserveDecoded(structBytes, held int64) (int64, error) {
+	extra := min(structBytes, min(c.produces.own.size, c.produces.shared.size)-held)
+	switch {
+	case structBytes <= unreservedStructBytes || extra <= 0:
+		return 0, nil
+	case c.produces.try(extra):
+		return extra, nil
+	}
+	c.srv.metrics.limit(limitProduceBytes)
+	return 0, status.New(status.Overloaded, "the broker has no memory for the transaction's effects, which need %d bytes", structBytes)
 }
