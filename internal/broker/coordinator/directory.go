@@ -151,6 +151,8 @@ func (c *Coordinator) settledLocation(ctx context.Context, key []byte) (location
 		case err != nil && !errors.Is(err, statestore.ErrDeposed):
 			// The caller's own request has had no effect, whatever became of this write.
 			return l, status.New(status.Unavailable, "the group or queue is being moved or deleted: %w", err)
+		case ctx.Err() != nil:
+			return l, errNotCoordinator
 		}
 	}
 }
