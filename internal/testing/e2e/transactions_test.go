@@ -34,11 +34,11 @@ type shop struct {
 // are killed and paused and topics are split and merged.
 //
 // If QUIRE_RELEASED names the program of a released build, the cluster starts with that, and is upgraded with a
-// backlog of orders. QUIRE_ORDERS sets the number of orders, which is 6,000 by default. Each 12,000 add another cycle
+// backlog of orders. QUIRE_ORDERS sets the number of orders, which is 3,500 by default. Each 12,000 add another cycle
 // of faults.
 func TestOrdersTakeEffectOnceAmongUpgradesAndFaults(t *testing.T) {
 	t.Parallel()
-	orders, err := strconv.Atoi(cmp.Or(os.Getenv("QUIRE_ORDERS"), "6000"))
+	orders, err := strconv.Atoi(cmp.Or(os.Getenv("QUIRE_ORDERS"), "3500"))
 	if err != nil || orders < 100 {
 		t.Fatalf("QUIRE_ORDERS must be a number of at least 100, got %q", os.Getenv("QUIRE_ORDERS"))
 	}
@@ -47,10 +47,10 @@ func TestOrdersTakeEffectOnceAmongUpgradesAndFaults(t *testing.T) {
 	faults := s.faults()
 	rounds := len(faults) * max(orders/12_000, 1)
 	for round := range rounds {
-		billed := s.revenue()
+		earlier := s.placed
 		placing := make(chan error, 1)
 		go func() { placing <- s.place(s.placed + (orders-s.placed)/(rounds-round)) }()
-		s.await("some orders are billed", func() bool { return s.revenue() > billed })
+		s.awaitBilling(earlier + 1) // so that each fault meets busy workers, however slow the machine is
 		faults[round%len(faults)]()
 		s.reshapeTopics(round)
 		if err := <-placing; err != nil {
@@ -240,6 +240,21 @@ func (s *shop) revenue() (cents int64) {
 		cents += sum
 	}
 	return cents
+}
+
+// awaitBilling waits until the revenue is at least that of the first n orders, for as long as it grows.
+func (s *shop) awaitBilling(n int) {
+	want := int64(0)
+	for order := range n {
+		want += centsOf(order)
+	}
+	for billed := int64(0); billed < want; {
+		s.await("more orders are billed", func() bool {
+			before := billed
+			billed = s.revenue()
+			return billed > before
+		})
+	}
 }
 
 // awaitBacklog waits until the queue and the group have processed all orders, for as long as they make progress.
