@@ -58,7 +58,11 @@ func (a *app) bucketCheckCommand() *cobra.Command {
 
 // explainBucketRequest replaces the default hints, which are about conditional writes and unreachable brokers.
 func explainBucketRequest(err error) error {
-	if code := status.CodeOf(err); code == status.ConditionFailed || code == status.Unavailable {
+	code := status.CodeOf(err)
+	if code == status.NotPermitted {
+		return withHint(err, "you need the role admin, and the broker's keys need access to the bucket")
+	}
+	if code == status.ConditionFailed || code == status.Unavailable {
 		return withHint(err, "`quire cluster status` shows the state of the bucket, and `quire bucket check` its owners")
 	}
 	return err

@@ -41,7 +41,8 @@ func wrapBucketError(err error) error {
 	case errors.Is(err, objstore.ErrDenied):
 		return status.New(status.NotPermitted, "%w", err)
 	}
-	return status.New(status.Unavailable, "%w", err)
+	// The bucket's client has retried already. A broker's client must report the cause instead of retrying silently.
+	return status.NewPermanent(status.Unavailable, "%w", err)
 }
 
 // key returns the key of a file. With an empty name, it returns the prefix of the directory's files.

@@ -43,7 +43,7 @@ func (b *Broker) bucketReferences(ctx context.Context) (*archive.References, err
 	})
 	switch {
 	case record.Owner.IsZero():
-		return nil, status.New(status.Unavailable, "the cluster has not written to %v yet; `quire cluster status` shows why", b.cfg.Bucket)
+		return nil, status.NewPermanent(status.Unavailable, "the cluster has not written to %v yet; `quire cluster status` shows why", b.cfg.Bucket)
 	case record.Location != b.cfg.Bucket.String():
 		return nil, status.New(status.InvalidArgument, "this broker has the bucket %v, but the cluster uses %s", b.cfg.Bucket, record.Location)
 	}

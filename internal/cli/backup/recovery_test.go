@@ -177,6 +177,10 @@ func TestRecoveryManifestsResumeAfterOutage(t *testing.T) {
 		c, bucket := newTiered(t)
 		bucket.Fail(objstore.ErrUnavailable)
 		c.produce(5)
+		began := time.Now()
+		if _, err := c.Admin().CheckBucket(t.Context(), client.BucketCheck{}); status.CodeOf(err) != status.Unavailable || time.Since(began) > 0 {
+			t.Errorf("a check during the outage returned %v after %v, want unavailable at once", err, time.Since(began))
+		}
 		<-time.After(3 * time.Minute)
 		during, _ := recoverFrom(t, copyBucket(bucket), false)
 		during.checkOrders("orders", client.FromStart(), 0, 20)
