@@ -6,6 +6,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/status"
 )
 
 // bucketLevel is the feature level that a broker needs to check a bucket and to adopt its objects.
@@ -63,7 +64,7 @@ type BucketCheck struct {
 // bucket for every 1,000 objects. It requires the admin role.
 func (a *Admin) CheckBucket(ctx context.Context, options BucketCheck) (BucketReport, error) {
 	var m quirev1.CheckBucketResponse
-	_, err := a.c.do(ctx, call{
+	err := a.callBucket(ctx, &call{
 		typ: wire.TypeCheckBucketRequest, req: &quirev1.CheckBucketRequest{DeleteOrphans: options.DeleteOrphans},
 		want: wire.TypeCheckBucketResponse, resp: &m, level: bucketLevel, op: "checking the bucket",
 	})
@@ -98,9 +99,21 @@ type BucketAdoption struct {
 // original must never run again. AdoptBucket returns the newly adopted owners, and requires the admin role.
 func (a *Admin) AdoptBucket(ctx context.Context, options BucketAdoption) ([]string, error) {
 	var m quirev1.AdoptBucketResponse
-	_, err := a.c.do(ctx, call{
+	err := a.callBucket(ctx, &call{
 		typ: wire.TypeAdoptBucketRequest, req: &quirev1.AdoptBucketRequest{Owners: options.Owners, Force: options.Force},
 		want: wire.TypeAdoptBucketResponse, resp: &m, level: bucketLevel, op: "adopting the bucket's objects",
 	})
 	return m.Adopted, err
+}
+
+// callBucket retries while the cluster is unavailable, but returns the failure of its bucket at once.
+func (a *Admin) callBucket(ctx context.Context, q *call) error {
+	q.unavailable = func(time.Duration) error {
+		if status.IsPermanent(q.lastRejection) {
+			return q.lastRejection
+		}
+		return nil
+	}
+	_, err := a.c.doWithRetries(ctx, q)
+	return err
 }

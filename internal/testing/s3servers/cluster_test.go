@@ -264,7 +264,7 @@ func (c *cluster) surviveOutages() {
 		must(c.t, err)
 		c.produce(3)
 		c.checkRecords("orders", client.FromCursor(end.Cursor), c.records-3)
-		_, err = c.Admin().CheckBucket(c.t.Context(), client.BucketCheck{})
+		_, err = output(c.t.Context(), c.env, os.Getenv("QUIRE"), "bucket", "check")
 		if err == nil || !strings.Contains(err.Error(), code) || strings.Contains(err.Error(), c.store.secret) {
 			c.t.Errorf("the check during %s: %v", code, err)
 		}
