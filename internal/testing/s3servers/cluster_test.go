@@ -273,6 +273,13 @@ func (c *cluster) surviveOutages() {
 }
 
 func (c *cluster) backUp() {
+	// This topic's first segment needs an upload in parts, and has several pieces in a backup.
+	c.quire("topic", "create", "large", "--segment-bytes", "18MiB", "--local-bytes", "1")
+	for range 22 {
+		_, err := c.Produce(c.t.Context(), "large", record.Record{Value: randomBytes(1_000_000)})
+		must(c.t, err)
+	}
+	c.awaitBucket("the large upload", client.BucketCheck{}, func(r *client.BucketReport) bool { return r.Bytes > 18<<20 })
 	c.quire("backup", "create", backupsURL)
 	c.produce(5)
 	c.quire("backup", "create", backupsURL, "--keep", "1")
@@ -295,6 +302,7 @@ func (c *cluster) recoverFromBucket() {
 	for node := range c.nodes {
 		must(c.t, os.RemoveAll(c.data(node)))
 	}
+	c.quire("bucket", "recover", "--bucket", logsURL, "--data", c.dir+"/downloaded", "--download", "--no-start")
 	c.start(0, "bucket", "recover")
 	c.connect(0)
 	c.start(1)
