@@ -52,7 +52,7 @@ func TestGuaranteesHaveTestsAndMutants(t *testing.T) {
 
 // ruleID matches the ID of a rule or guarantee. ruleRow matches a table row in docs/rules.md that defines IDs.
 var (
-	ruleID  = regexp.MustCompile(`\b[BCDIKLPQRS][0-9]{1,2}\b`)
+	ruleID  = regexp.MustCompile(`\b[BCDIKLPQRST][0-9]{1,2}\b`)
 	ruleRow = regexp.MustCompile(`(?m)^\| ([A-Z][0-9]+(?:, [A-Z][0-9]+)*) \|`)
 )
 
