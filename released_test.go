@@ -49,6 +49,7 @@ func TestDirectoriesOfReleasedBuildsOpenWhole(t *testing.T) {
 					t.Errorf("after another start there are %d orders, want 81", n)
 				}
 			})
+			checkTiered(t, dir)
 		})
 	}
 }
