@@ -86,9 +86,17 @@ func (c *Coordinator) follow(ctx context.Context, key []byte, entry storedValue)
 		if l.hosted, err = c.readValue(ctx, l.entry.Store, statestore.HostedKey(key)); err != nil || l.arrived() || len(l.entry.State) > 0 {
 			return l, err
 		}
-		// Neither value has the state. Either the entry is out of date, or a backup was taken during a deletion.
-		if entry, err = c.readValue(ctx, 0, key); err != nil || entry.version == l.entry.version {
+		// The values do not belong together. Either the entry is out of date, or they come from a backup.
+		if entry, err = c.readValue(ctx, 0, key); err != nil {
 			return l, err
+		}
+		if entry.version == l.entry.version {
+			// While the backup was taken, the state was deleted, or it came back to the same store through the
+			// directory and so got a new lineage. In the latter case the hosted value is the newer state.
+			if l.hosted.found() {
+				l.entry.Lineage, l.entry.Generation = l.hosted.Lineage, l.hosted.Generation
+			}
+			return l, nil
 		}
 	}
 	return l, nil

@@ -39,7 +39,8 @@ func (c *Coordinator) removeLeftovers(earlier map[sessionID]string) (found map[s
 				return err
 			}
 			entry, err := c.readValue(c.ctx, 0, key)
-			if err != nil || entry.Store == number && hosted.Continues(entry.Placement) {
+			// A pointer without a state has no other copy to fall back on; see follow.
+			if err != nil || entry.Role == statestore.Pointer && entry.Store == number && (len(entry.State) == 0 || hosted.Continues(entry.Placement)) {
 				return err
 			}
 			if id := (sessionID{string(key), number}); earlier[id] != v.Version {

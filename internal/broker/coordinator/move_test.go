@@ -171,7 +171,7 @@ func TestBackupDuringMovesKeepsQueue(t *testing.T) {
 	withMovingQueue(t, func(t *testing.T, q *movingQueue) {
 		var history [][]map[string]kv.KeyValue
 		q.onWrite(func() { history = append(history, q.snapshot()) })
-		q.mustMove(1, 2, 1, 0)
+		q.mustMove(1, 2, 1, 0, 1)
 		q.onWrite(func() {})
 		for first := range history {
 			for _, later := range []int{first, (first + len(history)) / 2, len(history) - 1} {

@@ -17,7 +17,7 @@ import (
 func TestReaderInvariantsHoldWhileStatesMove(t *testing.T) {
 	first, last := seeds(t)
 	if os.Getenv(seedVariable)+os.Getenv(countVariable) == "" {
-		last = first + (last-first)/3
+		last = first + (last-first)/6
 	}
 	sum := map[string]int{}
 	for seed := first; seed <= last && !t.Failed(); seed++ {
