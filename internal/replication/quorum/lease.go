@@ -3,6 +3,7 @@ package quorum
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -16,8 +17,8 @@ const (
 	// its holder leads, except those in which the holder has been fenced. A store that would have to exclude
 	// more stops renewing that lease.
 	maxExceptions = 1024
-	// maxHolders limits the number of processes to which a store grants read leases. A process counts towards
-	// the limit until Gone reports that it has exited.
+	// maxHolders limits the number of processes to which a store grants read leases. Those that have exited
+	// are dropped when the limit is reached.
 	maxHolders = 4096
 )
 
@@ -143,7 +144,7 @@ func (l *Leases) Renewal(now Instant, to ident.StoreID) Renewal {
 func (l *Leases) Grant(now Instant, r Renewal) (a LeaseGrant, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	g := l.grantOf(r.Holder)
+	g := l.grantOf(now, r.Holder)
 	if g == nil {
 		return a, false
 	}
@@ -163,8 +164,11 @@ func (l *Leases) Grant(now Instant, r Renewal) (a LeaseGrant, ok bool) {
 
 // grantOf returns the state of the lease granted to a process, creating it if necessary. It returns nil if too
 // many processes hold leases. The caller must hold l.mu.
-func (l *Leases) grantOf(holder catalog.Owner) *grant {
+func (l *Leases) grantOf(now Instant, holder catalog.Owner) *grant {
 	g := l.granted[holder]
+	if g == nil && len(l.granted) >= maxHolders {
+		l.dropExited(now)
+	}
 	if g == nil && len(l.granted) < maxHolders {
 		g = &grant{}
 		l.granted[holder] = g
@@ -172,11 +176,16 @@ func (l *Leases) grantOf(holder catalog.Owner) *grant {
 	return g
 }
 
-// Gone removes the lease granted to a process that has exited.
-func (l *Leases) Gone(holder catalog.Owner) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.granted, holder)
+// dropExited removes the expired leases of processes that have exited. A store runs one process at a time, so
+// a process has exited if another one on its store holds a current lease. The caller must hold l.mu.
+func (l *Leases) dropExited(now Instant) {
+	latest := map[ident.StoreID]Instant{}
+	for holder, g := range l.granted {
+		latest[holder.Store] = max(latest[holder.Store], g.until)
+	}
+	maps.DeleteFunc(l.granted, func(holder catalog.Owner, g *grant) bool {
+		return g.until < now && now < latest[holder.Store]
+	})
 }
 
 // Granted records a lease received from a store.
@@ -239,7 +248,7 @@ func (l *Leases) fence(now Instant, x Exception, claimant, holder catalog.Owner)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	g := l.grantOf(holder)
+	g := l.grantOf(now, holder)
 	if g == nil {
 		return until // the holder limit is reached, so the old leader has no lease from this process
 	}
