@@ -12,13 +12,13 @@ import (
 func TestVetIsSilent(t *testing.T) {
 	t.Parallel()
 	repository(t)
-	run(t, nil, "go", "vet", "-tags=ci", "./...")
+	run(t, nil, "go", "vet", "-tags=ci,scale", "./...")
 }
 
 func TestStaticcheckIsSilent(t *testing.T) {
 	t.Parallel()
 	repository(t)
-	tool(t, "staticcheck", "-tags=ci", "-checks", strings.Join(staticChecks, ","), "./...")
+	tool(t, "staticcheck", "-tags=ci,scale", "-checks", strings.Join(staticChecks, ","), "./...")
 }
 
 // staticChecks enables all staticcheck checks except quick fixes and those that conflict with this repository's
