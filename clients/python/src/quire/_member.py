@@ -150,7 +150,8 @@ class Member(Source[GroupRecord]):
             due = max(due + interval, clock())
             await asyncio.sleep(due - clock())
             # Other errors need no handling: if the session expires because of them, the next commit reports it.
-            self._fenced = await self._is_fenced_by("heartbeat", interval, done=self._token)
+            if await self._is_fenced_by("heartbeat", interval, done=self._token):
+                self._fenced = True  # never cleared here, because a failed transaction may have set it meanwhile
 
     async def _stop_heartbeats(self) -> None:
         if self._heartbeats is not None:
