@@ -5,11 +5,12 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	mathrand "math/rand/v2"
 	"path"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/zeebo/xxh3"
 
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/storage/objstore"
@@ -65,7 +66,8 @@ func (b *bucketFiles) acquire(ctx context.Context, dir string, waiting func()) (
 			}
 			seen[o.Key] = o.Modified
 		}
-		tasks.Pause(ctx, time.Second+mathrand.N(2*time.Second))
+		// The key is random, so two waiting processes do not keep colliding.
+		tasks.Pause(ctx, time.Second+time.Duration(xxh3.HashString(l.key)%uint64(2*time.Second)))
 	}
 	ctx, l.stop = context.WithCancel(ctx)
 	l.refresher.Go(func() {

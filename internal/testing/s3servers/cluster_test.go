@@ -176,11 +176,11 @@ func (c *cluster) awaitManifest() {
 }
 
 // flaky fails a tenth of all requests in various ways.
-func flaky(*http.Request) faults3.Fault {
+func (c *cluster) flaky(*http.Request) faults3.Fault {
 	faults := []faults3.Fault{
 		{Status: 503, Code: "SlowDown"}, {Status: 500, Code: "InternalError"}, {Status: 502, Applied: true}, {CutAfter: 5000}, {Delay: time.Second}, 49: {},
 	}
-	return faults[rand.IntN(len(faults))]
+	return faults[rand.New(rand.NewPCG(1, uint64(c.proxy.Requests()))).IntN(len(faults))]
 }
 
 // testCluster takes one cluster through its life, because starting a cluster for each step would take too long.
@@ -227,7 +227,7 @@ func (c *cluster) killDuringUploads() {
 		var once atomic.Bool
 		c.proxy.Inject(func(r *http.Request) faults3.Fault {
 			if r.Method != method || !isTiered(r) {
-				return flaky(r)
+				return c.flaky(r)
 			}
 			if once.CompareAndSwap(false, true) {
 				close(reached)
@@ -242,7 +242,7 @@ func (c *cluster) killDuringUploads() {
 			c.t.Fatalf("no %s request for a segment", method)
 		}
 		c.killAll()
-		c.proxy.Inject(flaky)
+		c.proxy.Inject(c.flaky)
 		for node := range c.nodes {
 			c.start(node)
 		}
@@ -269,7 +269,7 @@ func (c *cluster) surviveOutages() {
 			c.t.Errorf("the check during %s: %v", code, err)
 		}
 	}
-	c.proxy.Inject(flaky)
+	c.proxy.Inject(c.flaky)
 }
 
 func (c *cluster) backUp() {

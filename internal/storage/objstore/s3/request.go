@@ -78,7 +78,8 @@ func (b *Bucket) retry(ctx context.Context, op objstore.Op, key string, send fun
 			return b.failure(op, key, kind, err)
 		}
 		backoff := min(firstBackoff<<min(failures-1, 16), maxBackoff)
-		tasks.Pause(ctx, backoff/2+rand.N(backoff/2))
+		jitter := rand.New(rand.NewPCG(uint64(time.Now().UnixNano()), 0)).Int64N(int64(backoff / 2))
+		tasks.Pause(ctx, backoff/2+time.Duration(jitter))
 	}
 }
 
