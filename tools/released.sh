@@ -5,7 +5,8 @@
 #   tools/released.sh COMMIT formats  writes testdata/formats/COMMIT.tar.gz, for a format between releases
 #
 # A release with a Redis server also gets Redis data, Durable Streams, tenants, identities and idempotent writes, and
-# writes a backup to internal/cli/backup/testdata/released/COMMIT. No token is kept.
+# writes a backup to internal/cli/backup/testdata/released/COMMIT. No token is kept. A build that can use a bucket gets
+# a tiered topic, whose objects are saved beside the data.
 #
 # The broker is killed after it has acknowledged every write, so the directory needs crash recovery.
 set -euo pipefail
@@ -13,8 +14,9 @@ cd "$(dirname "$0")/.."
 commit=$(git rev-parse --short "$1")
 out=testdata/${2:-released}
 dir=$(mktemp -d)
-broker=
+broker= store=
 finish() {
+	[[ -z $store ]] || kill "$store" 2>/dev/null || true
 	[[ -z $broker ]] || kill -9 "$broker" 2>/dev/null || true
 	rm -rf "$dir"
 }
@@ -30,6 +32,16 @@ files=(data kept)
 if [[ $out == testdata/released && $("$dir/quire" serve --help) == *--redis* ]]; then
 	servers=(--http "127.0.0.1:$((port + 1))" --redis "127.0.0.1:$((port + 2))")
 	files+=(servers)
+fi
+if [[ $("$dir/quire" serve --help) == *--bucket* ]]; then
+	go build -o "$dir/s3" ./internal/testing/faults3/cmd
+	"$dir/s3" >"$dir/endpoint" &
+	store=$!
+	until [[ -s $dir/endpoint ]]; do kill -0 "$store" && sleep 0.1; done
+	unset "${!AWS_@}"
+	AWS_ENDPOINT_URL=$(<"$dir/endpoint")
+	export AWS_ENDPOINT_URL AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=secret
+	servers+=(--bucket s3://test/fixture)
 fi
 "$dir/quire" serve --data "$dir/data" --listen "$QUIRE_ADDR" --node released "${servers[@]}" 2>"$dir/log" &
 broker=$!
@@ -143,6 +155,19 @@ if [[ $(q topic --help) == *trim* ]]; then
 		q queue pause events archiver
 		records 6 6 | q produce events --format jsonl
 	} >>"$dir/answers"
+fi
+if [[ -n $store ]]; then
+	# Release the first segments of a topic, and leave a retired object from a deleted one.
+	for topic in history deleted; do
+		q topic create $topic --segment-bytes 64KiB --local-bytes 1
+		for n in $(seq 1 6); do q produce $topic --key k --value "$n $(printf '%040000d' 0)"; done
+		until q topic describe $topic --json | grep -q '"released":true.*"backlog_bytes":0\|"backlog_bytes":0.*"released":true'; do sleep 0.1; done
+	done >>"$dir/answers"
+	q topic delete deleted >>"$dir/answers"
+	for key in $(curl -sSf --noproxy '*' "$AWS_ENDPOINT_URL/test" | grep -o '<Key>[^<]*/segments/[^<]*' | cut -c6- | grep -v pieces); do
+		curl -sSf --noproxy '*' --create-dirs -o "$dir/bucket/${key#fixture/}" "$AWS_ENDPOINT_URL/test/$key"
+	done
+	files=(bucket "${files[@]}")
 fi
 if [[ ${files[*]} == *servers ]]; then
 	write_servers >"$dir/servers"
