@@ -274,6 +274,11 @@ func (g *group) awaitAssignment(ctx context.Context, m *quirev1.SyncGroupRequest
 	for {
 		g.mu.Lock()
 		member, _, err := g.state.Heartbeat(g.now(), m.Member, m.Turn)
+		if err == nil && member.Generation != m.HeardTurn && member.Reserved() {
+			// The assignment's cursor lacks the transaction, which an earlier coordinator may already have reported
+			// as committed. The member would process those records again.
+			err = rg.ErrReserved
+		}
 		if g.closedErr != nil {
 			err = g.closedErr
 		}

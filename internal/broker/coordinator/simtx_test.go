@@ -136,6 +136,8 @@ func (c *txChecker) newAttempt(u *user, req *quirev1.CommitRequest, inputs, seri
 	defer c.w.mu.Unlock()
 	a := &attempt{id: len(c.attempts), inputs: inputs, request: proto.CloneOf(req), serial: map[string]int{}, applied: map[string]int{}}
 	c.attempts = append(c.attempts, a)
+	at, _ := cursors.Decode(req.Member.GetCursor())
+	c.w.note("attempt %d for %v starts, by member %x at %v", a.id, inputs, req.Member.GetMember(), at.Entries)
 	tag, versions := []byte(strconv.Itoa(a.id)), c.w.targets.versions
 	a.request.Topic, a.request.Effects = "t", []*quirev1.Effect{
 		{Kind: quirev1.Effect_KIND_APPEND, Target: 2, Key: tag, Value: tag},
@@ -305,7 +307,13 @@ type txMember struct {
 
 func (m *txMember) sync(req *quirev1.SyncGroupRequest) (*quirev1.SyncGroupResponse, error) {
 	req.Topic, req.Group, req.Member, req.Transactions = "t", "g", m.id, m.transactions
-	return request[*quirev1.SyncGroupResponse](context.Background(), m.user, wire.TypeSyncGroupRequest, req)
+	res, err := request[*quirev1.SyncGroupResponse](context.Background(), m.user, wire.TypeSyncGroupRequest, req)
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	at, _ := cursors.Decode(res.GetCursor())
+	m.w.note("member %x, turn %d, joins %v, commits %v, leaves %v: turn %d at %v, %v",
+		m.id, req.Turn, req.Join, req.Cursor != "", req.Leave, res.GetTurn(), at.Entries, err)
+	return res, err
 }
 
 // share joins the group again and again until done returns true.

@@ -354,7 +354,8 @@ func (d *txSession) wantGroup(members int, lag uint64) {
 func TestReservedMemberKeepsItsKeys(t *testing.T) {
 	withTxSession(t, func(t *testing.T, d *txSession) {
 		d.produce("t", "a1", "a2", "a3")
-		d.stall(byMember(memberAt(d.joins(1), 1, 2, 1), adding(5)))
+		joined := d.joins(1)
+		d.stall(byMember(memberAt(joined, 1, 2, 1), adding(5)))
 		wantNoKeys := func() {
 			t.Helper()
 			if at, _ := cursors.Decode(d.joins(2).Cursor); len(at.KeyRanges()) > 0 {
@@ -362,8 +363,7 @@ func TestReservedMemberKeepsItsKeys(t *testing.T) {
 			}
 		}
 		wantNoKeys()
-		revoked, _ := d.say(&quirev1.SyncGroupRequest{Member: 1})
-		_, _ = d.say(&quirev1.SyncGroupRequest{Member: 1, Turn: revoked.Turn})
+		_, _ = d.say(&quirev1.SyncGroupRequest{Member: 1, Turn: joined.Turn + 1, HeardTurn: joined.Turn + 1})
 		wantNoKeys()
 		d.wantError(wire.TypeResetGroupRequest, &quirev1.ResetGroupRequest{Topic: "t", Group: "g"}, status.Overloaded)
 		d = d.crash()
@@ -375,6 +375,21 @@ func TestReservedMemberKeepsItsKeys(t *testing.T) {
 		d.drain()
 		d.wantGroup(1, 1)
 		d.wantSum(5)
+	})
+}
+
+// The new coordinator has yet to commit the cursor of a transaction that the old one has reported as committed.
+func TestAssignmentIncludesCommittedTransaction(t *testing.T) {
+	withTxSession(t, func(t *testing.T, d *txSession) {
+		d.produce("t", "a1", "a2")
+		member := memberAt(d.joins(1), 1, 1, 1)
+		d.wantOutcome(byMember(member, adding(1)), "committed")
+		d.broker.stalled.Store(true)
+		d = d.crash()
+		time.AfterFunc(time.Second, func() { d.broker.stalled.Store(false) })
+		if res, err := d.say(&quirev1.SyncGroupRequest{Member: 1, Turn: member.Turn}); err != nil || res.Cursor != member.Cursor {
+			t.Errorf("assignment is %v, %v; want the committed cursor %s", res, err, member.Cursor)
+		}
 	})
 }
 

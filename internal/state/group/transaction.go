@@ -28,6 +28,9 @@ type Transaction struct {
 // LastTransaction returns the member's last committed transaction, or the zero value.
 func (m *Member) LastTransaction() Transaction { return m.last }
 
+// Reserved reports whether the outcome of the member's next transaction is open.
+func (m *Member) Reserved() bool { return m.reserved }
+
 // Errors of Reserve and CheckCommit, besides ErrFenced.
 var (
 	// ErrReserved means that an earlier transaction of the member is still in progress.
