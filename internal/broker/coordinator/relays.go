@@ -17,6 +17,7 @@ type transactor interface {
 	BindEffects(effects []outbox.Effect) error
 	Deliver(d *outbox.Delivery, done func(outbox.Receipt, error))
 	BatchWrites(f func())
+	SyncCatalog(ctx context.Context) error
 	DuplicateWindow(topic string) (ident.TopicID, time.Duration, error)
 }
 

@@ -1,6 +1,7 @@
 package coordinator_test
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -67,6 +68,8 @@ func (b *simBroker) BindEffects(effects []outbox.Effect) error {
 }
 
 func (b *simBroker) BatchWrites(f func()) { f() }
+
+func (b *simBroker) SyncCatalog(context.Context) error { return nil }
 
 func (b *simBroker) DuplicateWindow(string) (ident.TopicID, time.Duration, error) {
 	return simTopicID, time.Hour, nil

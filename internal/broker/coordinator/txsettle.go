@@ -109,11 +109,15 @@ func outcomeOf(e *outbox.Entry) error {
 func (c *Coordinator) readerOf(ctx context.Context, store *statestore.Store, e *outbox.Entry) (session, error) {
 	key := []byte(e.Reader)
 	s, known := c.targetOfKey(key)
-	if !known && c.b.Deleted(ident.TopicID(key[1:])) {
-		return nil, nil
+	if !known && !c.b.Deleted(ident.TopicID(key[1:])) {
+		// Either the local catalog is behind, or the topic has no tombstone, as when a restored backup left it out.
+		if err := c.b.SyncCatalog(ctx); err != nil {
+			return nil, err
+		}
+		s, known = c.targetOfKey(key)
 	}
 	if !known {
-		return nil, status.New(status.Unavailable, "this broker does not know the topic of a transaction's input yet")
+		return nil, nil
 	}
 	if _, input := splitInput(e); s.kind == queueKind {
 		s.part = decodeQueueInput(input).part
