@@ -18,10 +18,10 @@ type BucketStatus struct {
 	// LocalBytes is the size of the segments on the nodes, and BucketBytes of those in the bucket. A segment can count
 	// towards both. ReleasedBytes is the size of those that are only in the bucket.
 	LocalBytes, BucketBytes, ReleasedBytes uint64
-	// BacklogSegments and BacklogBytes measure the segments that wait for their upload. BacklogSince is the time of the
+	// BacklogBytes is the size of the segments that wait for their upload. BacklogSince is the time of the
 	// last append to the oldest one, or zero.
-	BacklogSegments, BacklogBytes uint64
-	BacklogSince                  time.Time
+	BacklogBytes uint64
+	BacklogSince time.Time
 	// RetiredObjects is the number of objects that await deletion.
 	RetiredObjects uint64
 }
@@ -33,7 +33,7 @@ func bucketStatusOf(m *quirev1.BucketStatus) *BucketStatus {
 	s := &BucketStatus{
 		Location: m.Location, Healthy: m.Healthy, Topics: int(m.Topics),
 		LocalBytes: m.LocalBytes, BucketBytes: m.BucketBytes, ReleasedBytes: m.ReleasedBytes,
-		BacklogSegments: m.BacklogSegments, BacklogBytes: m.BacklogBytes, RetiredObjects: m.RetiredObjects,
+		BacklogBytes: m.BacklogBytes, RetiredObjects: m.RetiredObjects,
 	}
 	if m.BacklogSinceUs != 0 {
 		s.BacklogSince = time.UnixMicro(m.BacklogSinceUs)

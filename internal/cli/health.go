@@ -216,7 +216,7 @@ func summary(s *client.ClusterStatus) summaryOut {
 	if b := s.Bucket; b != nil {
 		out.Bucket = &jsonl.BucketStatus{
 			Location: b.Location, Healthy: b.Healthy, Topics: b.Topics, LocalBytes: b.LocalBytes, BucketBytes: b.BucketBytes,
-			ReleasedBytes: b.ReleasedBytes, BacklogSegments: b.BacklogSegments, BacklogBytes: b.BacklogBytes, RetiredObjects: b.RetiredObjects,
+			ReleasedBytes: b.ReleasedBytes, BacklogBytes: b.BacklogBytes, RetiredObjects: b.RetiredObjects,
 		}
 		if !b.BacklogSince.IsZero() {
 			out.Bucket.BacklogSince = jsonTime(b.BacklogSince)

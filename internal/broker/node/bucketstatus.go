@@ -65,7 +65,7 @@ func (b *Broker) bucketStatus(nodes []*quirev1.NodeUsage) (s BucketStatus) {
 	s.Bucket = &quirev1.BucketStatus{
 		Location: location, Healthy: len(s.bucketProblems) == 0, Topics: uint32(sum.Topics),
 		LocalBytes: sum.LocalBytes, BucketBytes: sum.BucketBytes, ReleasedBytes: sum.ReleasedBytes,
-		BacklogSegments: sum.BacklogSegments, BacklogBytes: sum.BacklogBytes, BacklogSinceUs: int64(sum.BacklogSince),
+		BacklogBytes: sum.BacklogBytes, BacklogSinceUs: int64(sum.BacklogSince),
 		RetiredObjects: uint64(retired),
 	}
 	for _, n := range nodes {

@@ -2,16 +2,15 @@ package jsonl
 
 // BucketStatus is the JSON form of the state of the cluster's bucket and of its tiered topics.
 type BucketStatus struct {
-	Location        string `json:"location"`
-	Healthy         bool   `json:"healthy"`
-	Topics          int    `json:"topics"`
-	LocalBytes      uint64 `json:"local_bytes"`
-	BucketBytes     uint64 `json:"bucket_bytes"`
-	ReleasedBytes   uint64 `json:"released_bytes"`
-	BacklogSegments uint64 `json:"backlog_segments"`
-	BacklogBytes    uint64 `json:"backlog_bytes"`
-	BacklogSince    string `json:"backlog_since,omitempty"`
-	RetiredObjects  uint64 `json:"retired_objects"`
+	Location       string `json:"location"`
+	Healthy        bool   `json:"healthy"`
+	Topics         int    `json:"topics"`
+	LocalBytes     uint64 `json:"local_bytes"`
+	BucketBytes    uint64 `json:"bucket_bytes"`
+	ReleasedBytes  uint64 `json:"released_bytes"`
+	BacklogBytes   uint64 `json:"backlog_bytes"`
+	BacklogSince   string `json:"backlog_since,omitempty"`
+	RetiredObjects uint64 `json:"retired_objects"`
 }
 
 // Tiering is the JSON form of where a topic's data is stored. A segment can be both local and in the bucket.

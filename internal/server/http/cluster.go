@@ -43,7 +43,7 @@ func (q *request) describeCluster() error {
 	if b := s.Bucket; b != nil {
 		out.Bucket = &jsonl.BucketStatus{
 			Location: b.Location, Healthy: b.Healthy, Topics: int(b.Topics), LocalBytes: b.LocalBytes, BucketBytes: b.BucketBytes,
-			ReleasedBytes: b.ReleasedBytes, BacklogSegments: b.BacklogSegments, BacklogBytes: b.BacklogBytes,
+			ReleasedBytes: b.ReleasedBytes, BacklogBytes: b.BacklogBytes,
 			BacklogSince: jsonl.Micros(b.BacklogSinceUs), RetiredObjects: b.RetiredObjects,
 		}
 	}

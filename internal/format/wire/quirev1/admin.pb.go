@@ -1087,12 +1087,11 @@ type BucketStatus struct {
 	LocalBytes    uint64 `protobuf:"varint,4,opt,name=local_bytes,json=localBytes,proto3" json:"local_bytes,omitempty"`
 	BucketBytes   uint64 `protobuf:"varint,5,opt,name=bucket_bytes,json=bucketBytes,proto3" json:"bucket_bytes,omitempty"`
 	ReleasedBytes uint64 `protobuf:"varint,6,opt,name=released_bytes,json=releasedBytes,proto3" json:"released_bytes,omitempty"`
-	// The segments that wait for their upload, and the last append time of the oldest one.
-	BacklogSegments uint64 `protobuf:"varint,7,opt,name=backlog_segments,json=backlogSegments,proto3" json:"backlog_segments,omitempty"`
-	BacklogBytes    uint64 `protobuf:"varint,8,opt,name=backlog_bytes,json=backlogBytes,proto3" json:"backlog_bytes,omitempty"`
-	BacklogSinceUs  int64  `protobuf:"varint,9,opt,name=backlog_since_us,json=backlogSinceUs,proto3" json:"backlog_since_us,omitempty"`
+	// The size of the segments that wait for their upload, and the last append time of the oldest one.
+	BacklogBytes   uint64 `protobuf:"varint,7,opt,name=backlog_bytes,json=backlogBytes,proto3" json:"backlog_bytes,omitempty"`
+	BacklogSinceUs int64  `protobuf:"varint,8,opt,name=backlog_since_us,json=backlogSinceUs,proto3" json:"backlog_since_us,omitempty"`
 	// The objects that await deletion.
-	RetiredObjects uint64 `protobuf:"varint,10,opt,name=retired_objects,json=retiredObjects,proto3" json:"retired_objects,omitempty"`
+	RetiredObjects uint64 `protobuf:"varint,9,opt,name=retired_objects,json=retiredObjects,proto3" json:"retired_objects,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1165,13 +1164,6 @@ func (x *BucketStatus) GetBucketBytes() uint64 {
 func (x *BucketStatus) GetReleasedBytes() uint64 {
 	if x != nil {
 		return x.ReleasedBytes
-	}
-	return 0
-}
-
-func (x *BucketStatus) GetBacklogSegments() uint64 {
-	if x != nil {
-		return x.BacklogSegments
 	}
 	return 0
 }
@@ -1293,7 +1285,7 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"permission\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x18\n" +
 	"\aallowed\x18\x03 \x01(\bR\aallowed\x12\x14\n" +
-	"\x05needs\x18\x04 \x01(\tR\x05needs\"\xea\x02\n" +
+	"\x05needs\x18\x04 \x01(\tR\x05needs\"\xbf\x02\n" +
 	"\fBucketStatus\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x18\n" +
 	"\ahealthy\x18\x02 \x01(\bR\ahealthy\x12\x16\n" +
@@ -1301,12 +1293,10 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\vlocal_bytes\x18\x04 \x01(\x04R\n" +
 	"localBytes\x12!\n" +
 	"\fbucket_bytes\x18\x05 \x01(\x04R\vbucketBytes\x12%\n" +
-	"\x0ereleased_bytes\x18\x06 \x01(\x04R\rreleasedBytes\x12)\n" +
-	"\x10backlog_segments\x18\a \x01(\x04R\x0fbacklogSegments\x12#\n" +
-	"\rbacklog_bytes\x18\b \x01(\x04R\fbacklogBytes\x12(\n" +
-	"\x10backlog_since_us\x18\t \x01(\x03R\x0ebacklogSinceUs\x12'\n" +
-	"\x0fretired_objects\x18\n" +
-	" \x01(\x04R\x0eretiredObjectsB@Z>github.com/quirelog/quire/internal/format/wire/quirev1;quirev1b\x06proto3"
+	"\x0ereleased_bytes\x18\x06 \x01(\x04R\rreleasedBytes\x12#\n" +
+	"\rbacklog_bytes\x18\a \x01(\x04R\fbacklogBytes\x12(\n" +
+	"\x10backlog_since_us\x18\b \x01(\x03R\x0ebacklogSinceUs\x12'\n" +
+	"\x0fretired_objects\x18\t \x01(\x04R\x0eretiredObjectsB@Z>github.com/quirelog/quire/internal/format/wire/quirev1;quirev1b\x06proto3"
 
 var (
 	file_quire_v1_admin_proto_rawDescOnce sync.Once

@@ -989,20 +989,15 @@ func (m *BucketStatus) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.RetiredObjects != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RetiredObjects))
 		i--
-		dAtA[i] = 0x50
+		dAtA[i] = 0x48
 	}
 	if m.BacklogSinceUs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.BacklogSinceUs))
 		i--
-		dAtA[i] = 0x48
+		dAtA[i] = 0x40
 	}
 	if m.BacklogBytes != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.BacklogBytes))
-		i--
-		dAtA[i] = 0x40
-	}
-	if m.BacklogSegments != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.BacklogSegments))
 		i--
 		dAtA[i] = 0x38
 	}
@@ -1475,9 +1470,6 @@ func (m *BucketStatus) SizeVT() (n int) {
 	}
 	if m.ReleasedBytes != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.ReleasedBytes))
-	}
-	if m.BacklogSegments != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.BacklogSegments))
 	}
 	if m.BacklogBytes != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.BacklogBytes))
@@ -4348,25 +4340,6 @@ func (m *BucketStatus) UnmarshalVT(dAtA []byte) error {
 			}
 		case 7:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field BacklogSegments", wireType)
-			}
-			m.BacklogSegments = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.BacklogSegments |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
-			}
-		case 8:
-			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field BacklogBytes", wireType)
 			}
 			m.BacklogBytes = 0
@@ -4384,7 +4357,7 @@ func (m *BucketStatus) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
-		case 9:
+		case 8:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field BacklogSinceUs", wireType)
 			}
@@ -4403,7 +4376,7 @@ func (m *BucketStatus) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
-		case 10:
+		case 9:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field RetiredObjects", wireType)
 			}

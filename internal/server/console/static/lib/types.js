@@ -27,7 +27,7 @@
  *   problems: Problem[], usage: Usage[], bucket?: Bucket,
  * }} Cluster
  * @typedef {{local_bytes: Int, bucket_bytes: Int, backlog_bytes: Int}} Tiering
- * @typedef {Tiering & {location: string, healthy: boolean, topics: number, backlog_segments: Int}} Bucket
+ * @typedef {Tiering & {location: string, healthy: boolean, topics: number}} Bucket
  *
  * @typedef {{
  *   id: Int, first_position: string, last_position: string, epoch: Int, records: Int, bytes: Int,

@@ -69,7 +69,7 @@ const bucketFacts = (bucket) => html`
 		['Tiered topics', count(bucket.topics)],
 		['In the bucket', size(bucket.bucket_bytes)],
 		['Sealed on the nodes', size(bucket.local_bytes)],
-		['Waiting for upload', `${size(bucket.backlog_bytes)} in ${plural(bucket.backlog_segments, 'segment')}`],
+		['Waiting for upload', size(bucket.backlog_bytes)],
 	]} />`;
 
 /**
