@@ -258,6 +258,9 @@ func (c *txChecker) work(u *user, q *simQueue) int {
 		Topic: "t", Queue: q.name, Max: uint32(1 + u.rng.IntN(3)), LeaseMs: 1500, WaitMs: 500,
 	})
 	if err != nil || len(res.Records) == 0 {
+		c.w.mu.Lock()
+		defer c.w.mu.Unlock()
+		c.w.note("a claim of %s gets nothing: %v", q.name, err)
 		return 0
 	}
 	req := &quirev1.CommitRequest{Queue: q.name}
