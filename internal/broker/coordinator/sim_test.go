@@ -412,7 +412,7 @@ func (w *world) restart(at int, crash bool) {
 	b.dead = true
 	after := draw(b.rng, 5*time.Second)
 	w.mu.Unlock()
-	time.Sleep(after)
+	<-time.After(after) // see world.travel
 	next := w.start(at)
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -136,7 +136,7 @@ func (q *simQueue) fate(name ident.Timestamp) *recordHistory {
 // consume performs random consumer operations, including invalid ones.
 func (u *user) consume(queues []*simQueue) {
 	for !u.w.isCalm() {
-		time.Sleep(u.draw(500 * time.Millisecond))
+		<-time.After(u.draw(500 * time.Millisecond)) // see world.travel
 		q, what := queues[u.rng.IntN(len(queues))], u.rng.IntN(10)
 		switch {
 		case what < 4:
