@@ -80,9 +80,3 @@ func (p *recordIterator) originalInBounds() bool {
 	key := p.walker.reader.Record().Key
 	return kind == batch.Checkpoint || p.end.Has(keyspace.PositionOf(key), version.Epoch, version.Offset)
 }
-
-// next is like step, but also returns the record.
-func (p *recordIterator) next() (record.Record, bool, error) {
-	ok, err := p.step()
-	return p.walker.rec, ok, err
-}

@@ -105,14 +105,14 @@ func TestAckOfLargeQueueWritesDifference(t *testing.T) {
 }
 
 // eachStorageMode runs a benchmark with states that are always stored whole, and with the default.
-func eachStorageMode(b *testing.B, name string, run func(*testing.B, *session) (operation func(i int))) {
+func eachStorageMode(b *testing.B, name string, prepare func(*testing.B, *session) (operation func(i int))) {
 	for _, mode := range []struct {
 		name         string
 		minBaseBytes int
 	}{{"whole", math.MaxInt}, {"default", 0}} {
 		b.Run(name+","+mode.name, func(b *testing.B) {
 			d, written := openMetered(b, vfs.NewMem(), mode.minBaseBytes)
-			operation := run(b, d)
+			operation := prepare(b, d)
 			written.Store(0)
 			for i := 0; b.Loop(); i++ {
 				operation(i)
