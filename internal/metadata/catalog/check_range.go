@@ -62,7 +62,7 @@ func (r *Range) check() error {
 	if err := r.Open.checkReplicas(); err != nil {
 		return err
 	}
-	if r.Open.Epoch != r.Epoch || !r.Open.On(r.Owner.Store) {
+	if r.Open.Epoch != r.Epoch && !r.hasSkippedEpochs() || !r.Open.On(r.Owner.Store) {
 		return fmt.Errorf("open segment %v has epoch %d and stores %v, but the range has epoch %d and owner %v",
 			r.Open.ID, r.Open.Epoch, r.Open.Replicas, r.Epoch, r.Owner.Store)
 	}

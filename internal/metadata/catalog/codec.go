@@ -117,7 +117,7 @@ func minCommandVersion(c Command) uint32 {
 		return 9
 	case RaiseFloors:
 		return 8
-	case ForgetNode, PinLevel:
+	case ForgetNode, PinLevel, SkipEpochs:
 		return 9
 	case NoteLoss:
 		if c.Before >= MaxNodes {
@@ -242,6 +242,8 @@ func commandToPB(c Command) (*pb.Command, error) {
 		m.Command = &pb.Command_AddVnodes{AddVnodes: &pb.AddVnodes{Vnodes: numbers[uint32](c.Vnodes)}}
 	case SplitVnode:
 		m.Command = &pb.Command_SplitVnode{SplitVnode: &pb.SplitVnode{Child: uint32(c.Child)}}
+	case SkipEpochs:
+		m.Command = &pb.Command_SkipEpochs{SkipEpochs: &pb.SkipEpochs{Topic: idBytes(c.Topic), Token: idBytes(c.Token)}}
 	case PinLevel:
 		m.Command = &pb.Command_PinLevel{PinLevel: &pb.PinLevel{Level: c.Level}}
 	case ForgetNode:
@@ -363,6 +365,8 @@ func commandFromPB(m *pb.Command) (Command, error) {
 		c = AddVnodes{Vnodes: numbers[Vnode](m.AddVnodes.Vnodes)}
 	case *pb.Command_SplitVnode:
 		c = SplitVnode{Child: Vnode(m.SplitVnode.Child)}
+	case *pb.Command_SkipEpochs:
+		c = SkipEpochs{Topic: d.id(m.SkipEpochs.Topic), Token: d.id(m.SkipEpochs.Token)}
 	case *pb.Command_PinLevel:
 		c = PinLevel{Level: m.PinLevel.Level}
 	case *pb.Command_ForgetNode:

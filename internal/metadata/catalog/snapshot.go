@@ -30,6 +30,9 @@ func (s *State) minVersion() uint32 {
 		version = 7
 	}
 	for _, t := range s.ordered {
+		if slices.ContainsFunc(t.Ranges, (*Range).hasSkippedEpochs) {
+			return 9
+		}
 		if slices.ContainsFunc(t.Ranges, func(r *Range) bool { return r.Floor != Floor{} }) {
 			version = max(version, 8)
 		}

@@ -215,6 +215,7 @@ type Command struct {
 	//	*Command_ForgetObjects
 	//	*Command_ForgetNode
 	//	*Command_PinLevel
+	//	*Command_SkipEpochs
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -534,6 +535,15 @@ func (x *Command) GetPinLevel() *PinLevel {
 	return nil
 }
 
+func (x *Command) GetSkipEpochs() *SkipEpochs {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SkipEpochs); ok {
+			return x.SkipEpochs
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -665,6 +675,10 @@ type Command_PinLevel struct {
 	PinLevel *PinLevel `protobuf:"bytes,31,opt,name=pin_level,json=pinLevel,proto3,oneof"`
 }
 
+type Command_SkipEpochs struct {
+	SkipEpochs *SkipEpochs `protobuf:"bytes,32,opt,name=skip_epochs,json=skipEpochs,proto3,oneof"`
+}
+
 func (*Command_CreateTopic) isCommand_Command() {}
 
 func (*Command_AlterTopic) isCommand_Command() {}
@@ -724,6 +738,8 @@ func (*Command_ForgetObjects) isCommand_Command() {}
 func (*Command_ForgetNode) isCommand_Command() {}
 
 func (*Command_PinLevel) isCommand_Command() {}
+
+func (*Command_SkipEpochs) isCommand_Command() {}
 
 // SnapshotChunk is one part of a snapshot: its zero-based index and a run of consecutive items.
 type SnapshotChunk struct {
@@ -2669,6 +2685,59 @@ func (x *PinLevel) GetLevel() uint32 {
 	return 0
 }
 
+// SkipEpochs makes the next leaders of a topic's ranges use epochs that no earlier leader can have used.
+type SkipEpochs struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Token         []byte                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SkipEpochs) Reset() {
+	*x = SkipEpochs{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SkipEpochs) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SkipEpochs) ProtoMessage() {}
+
+func (x *SkipEpochs) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SkipEpochs.ProtoReflect.Descriptor instead.
+func (*SkipEpochs) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *SkipEpochs) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *SkipEpochs) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
 type Loss struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Store   []byte                 `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
@@ -2683,7 +2752,7 @@ type Loss struct {
 
 func (x *Loss) Reset() {
 	*x = Loss{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[28]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2695,7 +2764,7 @@ func (x *Loss) String() string {
 func (*Loss) ProtoMessage() {}
 
 func (x *Loss) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[28]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2708,7 +2777,7 @@ func (x *Loss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Loss.ProtoReflect.Descriptor instead.
 func (*Loss) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{28}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Loss) GetStore() []byte {
@@ -2752,7 +2821,7 @@ type AssignReplicas struct {
 
 func (x *AssignReplicas) Reset() {
 	*x = AssignReplicas{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2764,7 +2833,7 @@ func (x *AssignReplicas) String() string {
 func (*AssignReplicas) ProtoMessage() {}
 
 func (x *AssignReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2777,7 +2846,7 @@ func (x *AssignReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignReplicas.ProtoReflect.Descriptor instead.
 func (*AssignReplicas) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{29}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AssignReplicas) GetTopic() []byte {
@@ -2827,7 +2896,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2839,7 +2908,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2852,7 +2921,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{30}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Trim) GetTopic() []byte {
@@ -2894,7 +2963,7 @@ type RaiseFloors struct {
 
 func (x *RaiseFloors) Reset() {
 	*x = RaiseFloors{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2906,7 +2975,7 @@ func (x *RaiseFloors) String() string {
 func (*RaiseFloors) ProtoMessage() {}
 
 func (x *RaiseFloors) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2919,7 +2988,7 @@ func (x *RaiseFloors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFloors.ProtoReflect.Descriptor instead.
 func (*RaiseFloors) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{31}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RaiseFloors) GetTopic() []byte {
@@ -2947,7 +3016,7 @@ type RangeFloor struct {
 
 func (x *RangeFloor) Reset() {
 	*x = RangeFloor{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2959,7 +3028,7 @@ func (x *RangeFloor) String() string {
 func (*RangeFloor) ProtoMessage() {}
 
 func (x *RangeFloor) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2972,7 +3041,7 @@ func (x *RangeFloor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeFloor.ProtoReflect.Descriptor instead.
 func (*RangeFloor) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{32}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RangeFloor) GetRange() uint64 {
@@ -3005,7 +3074,7 @@ type ConfirmRetired struct {
 
 func (x *ConfirmRetired) Reset() {
 	*x = ConfirmRetired{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3017,7 +3086,7 @@ func (x *ConfirmRetired) String() string {
 func (*ConfirmRetired) ProtoMessage() {}
 
 func (x *ConfirmRetired) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3030,7 +3099,7 @@ func (x *ConfirmRetired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRetired.ProtoReflect.Descriptor instead.
 func (*ConfirmRetired) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{33}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ConfirmRetired) GetRetired() []*Retired {
@@ -3051,7 +3120,7 @@ type Namespace struct {
 
 func (x *Namespace) Reset() {
 	*x = Namespace{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3063,7 +3132,7 @@ func (x *Namespace) String() string {
 func (*Namespace) ProtoMessage() {}
 
 func (x *Namespace) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3076,7 +3145,7 @@ func (x *Namespace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Namespace.ProtoReflect.Descriptor instead.
 func (*Namespace) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{34}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Namespace) GetTenant() string {
@@ -3116,7 +3185,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3128,7 +3197,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3141,7 +3210,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{35}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Node) GetStore() []byte {
@@ -3231,7 +3300,7 @@ type Attribute struct {
 
 func (x *Attribute) Reset() {
 	*x = Attribute{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3243,7 +3312,7 @@ func (x *Attribute) String() string {
 func (*Attribute) ProtoMessage() {}
 
 func (x *Attribute) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3256,7 +3325,7 @@ func (x *Attribute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attribute.ProtoReflect.Descriptor instead.
 func (*Attribute) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{36}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Attribute) GetName() string {
@@ -3284,7 +3353,7 @@ type Name struct {
 
 func (x *Name) Reset() {
 	*x = Name{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3296,7 +3365,7 @@ func (x *Name) String() string {
 func (*Name) ProtoMessage() {}
 
 func (x *Name) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3309,7 +3378,7 @@ func (x *Name) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Name.ProtoReflect.Descriptor instead.
 func (*Name) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{37}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Name) GetTenant() string {
@@ -3368,7 +3437,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3380,7 +3449,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3393,7 +3462,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{38}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Settings) GetAck() Ack {
@@ -3546,7 +3615,7 @@ type Owner struct {
 
 func (x *Owner) Reset() {
 	*x = Owner{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3558,7 +3627,7 @@ func (x *Owner) String() string {
 func (*Owner) ProtoMessage() {}
 
 func (x *Owner) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3571,7 +3640,7 @@ func (x *Owner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Owner.ProtoReflect.Descriptor instead.
 func (*Owner) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{39}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Owner) GetStore() []byte {
@@ -3606,7 +3675,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3618,7 +3687,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3631,7 +3700,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{40}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Topic) GetId() []byte {
@@ -3719,7 +3788,7 @@ type Range struct {
 
 func (x *Range) Reset() {
 	*x = Range{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3731,7 +3800,7 @@ func (x *Range) String() string {
 func (*Range) ProtoMessage() {}
 
 func (x *Range) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3744,7 +3813,7 @@ func (x *Range) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Range.ProtoReflect.Descriptor instead.
 func (*Range) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{41}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Range) GetId() uint64 {
@@ -3869,7 +3938,7 @@ type OpenSegment struct {
 
 func (x *OpenSegment) Reset() {
 	*x = OpenSegment{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3881,7 +3950,7 @@ func (x *OpenSegment) String() string {
 func (*OpenSegment) ProtoMessage() {}
 
 func (x *OpenSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3894,7 +3963,7 @@ func (x *OpenSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSegment.ProtoReflect.Descriptor instead.
 func (*OpenSegment) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{42}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *OpenSegment) GetId() uint64 {
@@ -3958,7 +4027,7 @@ type SealedSegment struct {
 
 func (x *SealedSegment) Reset() {
 	*x = SealedSegment{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3970,7 +4039,7 @@ func (x *SealedSegment) String() string {
 func (*SealedSegment) ProtoMessage() {}
 
 func (x *SealedSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3983,7 +4052,7 @@ func (x *SealedSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedSegment.ProtoReflect.Descriptor instead.
 func (*SealedSegment) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{43}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SealedSegment) GetOpened() *OpenSegment {
@@ -4020,7 +4089,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4032,7 +4101,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4045,7 +4114,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{44}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Seal) GetEnd() uint64 {
@@ -4095,7 +4164,7 @@ type Retired struct {
 
 func (x *Retired) Reset() {
 	*x = Retired{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4107,7 +4176,7 @@ func (x *Retired) String() string {
 func (*Retired) ProtoMessage() {}
 
 func (x *Retired) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4120,7 +4189,7 @@ func (x *Retired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retired.ProtoReflect.Descriptor instead.
 func (*Retired) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{45}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Retired) GetSegment() uint64 {
@@ -4156,7 +4225,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4168,7 +4237,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4181,7 +4250,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{46}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Tombstone) GetId() []byte {
@@ -4220,7 +4289,7 @@ type Bucket struct {
 
 func (x *Bucket) Reset() {
 	*x = Bucket{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4232,7 +4301,7 @@ func (x *Bucket) String() string {
 func (*Bucket) ProtoMessage() {}
 
 func (x *Bucket) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4245,7 +4314,7 @@ func (x *Bucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bucket.ProtoReflect.Descriptor instead.
 func (*Bucket) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{47}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Bucket) GetLocation() string {
@@ -4300,7 +4369,7 @@ type PutBucket struct {
 
 func (x *PutBucket) Reset() {
 	*x = PutBucket{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4312,7 +4381,7 @@ func (x *PutBucket) String() string {
 func (*PutBucket) ProtoMessage() {}
 
 func (x *PutBucket) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4325,7 +4394,7 @@ func (x *PutBucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBucket.ProtoReflect.Descriptor instead.
 func (*PutBucket) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{48}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *PutBucket) GetBucket() *Bucket {
@@ -4354,7 +4423,7 @@ type ObjectId struct {
 
 func (x *ObjectId) Reset() {
 	*x = ObjectId{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4366,7 +4435,7 @@ func (x *ObjectId) String() string {
 func (*ObjectId) ProtoMessage() {}
 
 func (x *ObjectId) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4379,7 +4448,7 @@ func (x *ObjectId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectId.ProtoReflect.Descriptor instead.
 func (*ObjectId) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{49}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ObjectId) GetOwner() []byte {
@@ -4415,7 +4484,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4427,7 +4496,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4440,7 +4509,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{50}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Object) GetId() *ObjectId {
@@ -4477,7 +4546,7 @@ type RetiredObject struct {
 
 func (x *RetiredObject) Reset() {
 	*x = RetiredObject{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4489,7 +4558,7 @@ func (x *RetiredObject) String() string {
 func (*RetiredObject) ProtoMessage() {}
 
 func (x *RetiredObject) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4502,7 +4571,7 @@ func (x *RetiredObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetiredObject.ProtoReflect.Descriptor instead.
 func (*RetiredObject) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{51}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RetiredObject) GetId() *ObjectId {
@@ -4539,7 +4608,7 @@ type BeginUpload struct {
 
 func (x *BeginUpload) Reset() {
 	*x = BeginUpload{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4551,7 +4620,7 @@ func (x *BeginUpload) String() string {
 func (*BeginUpload) ProtoMessage() {}
 
 func (x *BeginUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4564,7 +4633,7 @@ func (x *BeginUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginUpload.ProtoReflect.Descriptor instead.
 func (*BeginUpload) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{52}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *BeginUpload) GetTopic() []byte {
@@ -4606,7 +4675,7 @@ type CommitUpload struct {
 
 func (x *CommitUpload) Reset() {
 	*x = CommitUpload{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4618,7 +4687,7 @@ func (x *CommitUpload) String() string {
 func (*CommitUpload) ProtoMessage() {}
 
 func (x *CommitUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4631,7 +4700,7 @@ func (x *CommitUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitUpload.ProtoReflect.Descriptor instead.
 func (*CommitUpload) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{53}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CommitUpload) GetTopic() []byte {
@@ -4667,7 +4736,7 @@ type ReleaseReplicas struct {
 
 func (x *ReleaseReplicas) Reset() {
 	*x = ReleaseReplicas{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4679,7 +4748,7 @@ func (x *ReleaseReplicas) String() string {
 func (*ReleaseReplicas) ProtoMessage() {}
 
 func (x *ReleaseReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4692,7 +4761,7 @@ func (x *ReleaseReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseReplicas.ProtoReflect.Descriptor instead.
 func (*ReleaseReplicas) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{54}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ReleaseReplicas) GetTopic() []byte {
@@ -4735,7 +4804,7 @@ type DateObjects struct {
 
 func (x *DateObjects) Reset() {
 	*x = DateObjects{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[55]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4747,7 +4816,7 @@ func (x *DateObjects) String() string {
 func (*DateObjects) ProtoMessage() {}
 
 func (x *DateObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[55]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4760,7 +4829,7 @@ func (x *DateObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DateObjects.ProtoReflect.Descriptor instead.
 func (*DateObjects) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{55}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *DateObjects) GetVnode() uint32 {
@@ -4795,7 +4864,7 @@ type ForgetObjects struct {
 
 func (x *ForgetObjects) Reset() {
 	*x = ForgetObjects{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[56]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4807,7 +4876,7 @@ func (x *ForgetObjects) String() string {
 func (*ForgetObjects) ProtoMessage() {}
 
 func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[56]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4820,7 +4889,7 @@ func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetObjects.ProtoReflect.Descriptor instead.
 func (*ForgetObjects) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{56}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ForgetObjects) GetVnode() uint32 {
@@ -4841,7 +4910,7 @@ var File_quire_catalog_v1_catalog_proto protoreflect.FileDescriptor
 
 const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\n" +
-	"\x1equire/catalog/v1/catalog.proto\x12\x10quire.catalog.v1\"\xa2\x0f\n" +
+	"\x1equire/catalog/v1/catalog.proto\x12\x10quire.catalog.v1\"\xe3\x0f\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12B\n" +
 	"\fcreate_topic\x18\x02 \x01(\v2\x1d.quire.catalog.v1.CreateTopicH\x00R\vcreateTopic\x12?\n" +
@@ -4882,7 +4951,9 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x0eforget_objects\x18\x1d \x01(\v2\x1f.quire.catalog.v1.ForgetObjectsH\x00R\rforgetObjects\x12?\n" +
 	"\vforget_node\x18\x1e \x01(\v2\x1c.quire.catalog.v1.ForgetNodeH\x00R\n" +
 	"forgetNode\x129\n" +
-	"\tpin_level\x18\x1f \x01(\v2\x1a.quire.catalog.v1.PinLevelH\x00R\bpinLevelB\t\n" +
+	"\tpin_level\x18\x1f \x01(\v2\x1a.quire.catalog.v1.PinLevelH\x00R\bpinLevel\x12?\n" +
+	"\vskip_epochs\x18  \x01(\v2\x1c.quire.catalog.v1.SkipEpochsH\x00R\n" +
+	"skipEpochsB\t\n" +
 	"\acommand\"[\n" +
 	"\rSnapshotChunk\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x124\n" +
@@ -5025,7 +5096,11 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"ForgetNode\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\fR\x05store\" \n" +
 	"\bPinLevel\x12\x14\n" +
-	"\x05level\x18\x01 \x01(\rR\x05level\"f\n" +
+	"\x05level\x18\x01 \x01(\rR\x05level\"8\n" +
+	"\n" +
+	"SkipEpochs\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\fR\x05token\"f\n" +
 	"\x04Loss\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\fR\x05store\x12\x18\n" +
 	"\aprocess\x18\x02 \x01(\fR\aprocess\x12\x1a\n" +
@@ -5242,7 +5317,7 @@ func file_quire_catalog_v1_catalog_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_catalog_v1_catalog_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
+var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
 var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(TopicType)(0),          // 0: quire.catalog.v1.TopicType
 	(Ack)(0),                // 1: quire.catalog.v1.Ack
@@ -5275,35 +5350,36 @@ var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(*NoteLoss)(nil),        // 28: quire.catalog.v1.NoteLoss
 	(*ForgetNode)(nil),      // 29: quire.catalog.v1.ForgetNode
 	(*PinLevel)(nil),        // 30: quire.catalog.v1.PinLevel
-	(*Loss)(nil),            // 31: quire.catalog.v1.Loss
-	(*AssignReplicas)(nil),  // 32: quire.catalog.v1.AssignReplicas
-	(*Trim)(nil),            // 33: quire.catalog.v1.Trim
-	(*RaiseFloors)(nil),     // 34: quire.catalog.v1.RaiseFloors
-	(*RangeFloor)(nil),      // 35: quire.catalog.v1.RangeFloor
-	(*ConfirmRetired)(nil),  // 36: quire.catalog.v1.ConfirmRetired
-	(*Namespace)(nil),       // 37: quire.catalog.v1.Namespace
-	(*Node)(nil),            // 38: quire.catalog.v1.Node
-	(*Attribute)(nil),       // 39: quire.catalog.v1.Attribute
-	(*Name)(nil),            // 40: quire.catalog.v1.Name
-	(*Settings)(nil),        // 41: quire.catalog.v1.Settings
-	(*Owner)(nil),           // 42: quire.catalog.v1.Owner
-	(*Topic)(nil),           // 43: quire.catalog.v1.Topic
-	(*Range)(nil),           // 44: quire.catalog.v1.Range
-	(*OpenSegment)(nil),     // 45: quire.catalog.v1.OpenSegment
-	(*SealedSegment)(nil),   // 46: quire.catalog.v1.SealedSegment
-	(*Seal)(nil),            // 47: quire.catalog.v1.Seal
-	(*Retired)(nil),         // 48: quire.catalog.v1.Retired
-	(*Tombstone)(nil),       // 49: quire.catalog.v1.Tombstone
-	(*Bucket)(nil),          // 50: quire.catalog.v1.Bucket
-	(*PutBucket)(nil),       // 51: quire.catalog.v1.PutBucket
-	(*ObjectId)(nil),        // 52: quire.catalog.v1.ObjectId
-	(*Object)(nil),          // 53: quire.catalog.v1.Object
-	(*RetiredObject)(nil),   // 54: quire.catalog.v1.RetiredObject
-	(*BeginUpload)(nil),     // 55: quire.catalog.v1.BeginUpload
-	(*CommitUpload)(nil),    // 56: quire.catalog.v1.CommitUpload
-	(*ReleaseReplicas)(nil), // 57: quire.catalog.v1.ReleaseReplicas
-	(*DateObjects)(nil),     // 58: quire.catalog.v1.DateObjects
-	(*ForgetObjects)(nil),   // 59: quire.catalog.v1.ForgetObjects
+	(*SkipEpochs)(nil),      // 31: quire.catalog.v1.SkipEpochs
+	(*Loss)(nil),            // 32: quire.catalog.v1.Loss
+	(*AssignReplicas)(nil),  // 33: quire.catalog.v1.AssignReplicas
+	(*Trim)(nil),            // 34: quire.catalog.v1.Trim
+	(*RaiseFloors)(nil),     // 35: quire.catalog.v1.RaiseFloors
+	(*RangeFloor)(nil),      // 36: quire.catalog.v1.RangeFloor
+	(*ConfirmRetired)(nil),  // 37: quire.catalog.v1.ConfirmRetired
+	(*Namespace)(nil),       // 38: quire.catalog.v1.Namespace
+	(*Node)(nil),            // 39: quire.catalog.v1.Node
+	(*Attribute)(nil),       // 40: quire.catalog.v1.Attribute
+	(*Name)(nil),            // 41: quire.catalog.v1.Name
+	(*Settings)(nil),        // 42: quire.catalog.v1.Settings
+	(*Owner)(nil),           // 43: quire.catalog.v1.Owner
+	(*Topic)(nil),           // 44: quire.catalog.v1.Topic
+	(*Range)(nil),           // 45: quire.catalog.v1.Range
+	(*OpenSegment)(nil),     // 46: quire.catalog.v1.OpenSegment
+	(*SealedSegment)(nil),   // 47: quire.catalog.v1.SealedSegment
+	(*Seal)(nil),            // 48: quire.catalog.v1.Seal
+	(*Retired)(nil),         // 49: quire.catalog.v1.Retired
+	(*Tombstone)(nil),       // 50: quire.catalog.v1.Tombstone
+	(*Bucket)(nil),          // 51: quire.catalog.v1.Bucket
+	(*PutBucket)(nil),       // 52: quire.catalog.v1.PutBucket
+	(*ObjectId)(nil),        // 53: quire.catalog.v1.ObjectId
+	(*Object)(nil),          // 54: quire.catalog.v1.Object
+	(*RetiredObject)(nil),   // 55: quire.catalog.v1.RetiredObject
+	(*BeginUpload)(nil),     // 56: quire.catalog.v1.BeginUpload
+	(*CommitUpload)(nil),    // 57: quire.catalog.v1.CommitUpload
+	(*ReleaseReplicas)(nil), // 58: quire.catalog.v1.ReleaseReplicas
+	(*DateObjects)(nil),     // 59: quire.catalog.v1.DateObjects
+	(*ForgetObjects)(nil),   // 60: quire.catalog.v1.ForgetObjects
 }
 var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	8,  // 0: quire.catalog.v1.Command.create_topic:type_name -> quire.catalog.v1.CreateTopic
@@ -5311,14 +5387,14 @@ var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	10, // 2: quire.catalog.v1.Command.delete_topic:type_name -> quire.catalog.v1.DeleteTopic
 	11, // 3: quire.catalog.v1.Command.grant:type_name -> quire.catalog.v1.Grant
 	12, // 4: quire.catalog.v1.Command.roll:type_name -> quire.catalog.v1.Roll
-	33, // 5: quire.catalog.v1.Command.trim:type_name -> quire.catalog.v1.Trim
-	36, // 6: quire.catalog.v1.Command.confirm_retired:type_name -> quire.catalog.v1.ConfirmRetired
+	34, // 5: quire.catalog.v1.Command.trim:type_name -> quire.catalog.v1.Trim
+	37, // 6: quire.catalog.v1.Command.confirm_retired:type_name -> quire.catalog.v1.ConfirmRetired
 	14, // 7: quire.catalog.v1.Command.split:type_name -> quire.catalog.v1.Split
 	15, // 8: quire.catalog.v1.Command.merge:type_name -> quire.catalog.v1.Merge
 	16, // 9: quire.catalog.v1.Command.open_session:type_name -> quire.catalog.v1.OpenSession
 	17, // 10: quire.catalog.v1.Command.found_cluster:type_name -> quire.catalog.v1.FoundCluster
 	18, // 11: quire.catalog.v1.Command.put_node:type_name -> quire.catalog.v1.PutNode
-	32, // 12: quire.catalog.v1.Command.assign_replicas:type_name -> quire.catalog.v1.AssignReplicas
+	33, // 12: quire.catalog.v1.Command.assign_replicas:type_name -> quire.catalog.v1.AssignReplicas
 	19, // 13: quire.catalog.v1.Command.remove_node:type_name -> quire.catalog.v1.RemoveNode
 	20, // 14: quire.catalog.v1.Command.drain_node:type_name -> quire.catalog.v1.DrainNode
 	21, // 15: quire.catalog.v1.Command.rebalance:type_name -> quire.catalog.v1.Rebalance
@@ -5327,73 +5403,74 @@ var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	26, // 18: quire.catalog.v1.Command.add_vnodes:type_name -> quire.catalog.v1.AddVnodes
 	27, // 19: quire.catalog.v1.Command.split_vnode:type_name -> quire.catalog.v1.SplitVnode
 	28, // 20: quire.catalog.v1.Command.note_loss:type_name -> quire.catalog.v1.NoteLoss
-	34, // 21: quire.catalog.v1.Command.raise_floors:type_name -> quire.catalog.v1.RaiseFloors
-	51, // 22: quire.catalog.v1.Command.put_bucket:type_name -> quire.catalog.v1.PutBucket
-	55, // 23: quire.catalog.v1.Command.begin_upload:type_name -> quire.catalog.v1.BeginUpload
-	56, // 24: quire.catalog.v1.Command.commit_upload:type_name -> quire.catalog.v1.CommitUpload
-	57, // 25: quire.catalog.v1.Command.release_replicas:type_name -> quire.catalog.v1.ReleaseReplicas
-	58, // 26: quire.catalog.v1.Command.date_objects:type_name -> quire.catalog.v1.DateObjects
-	59, // 27: quire.catalog.v1.Command.forget_objects:type_name -> quire.catalog.v1.ForgetObjects
+	35, // 21: quire.catalog.v1.Command.raise_floors:type_name -> quire.catalog.v1.RaiseFloors
+	52, // 22: quire.catalog.v1.Command.put_bucket:type_name -> quire.catalog.v1.PutBucket
+	56, // 23: quire.catalog.v1.Command.begin_upload:type_name -> quire.catalog.v1.BeginUpload
+	57, // 24: quire.catalog.v1.Command.commit_upload:type_name -> quire.catalog.v1.CommitUpload
+	58, // 25: quire.catalog.v1.Command.release_replicas:type_name -> quire.catalog.v1.ReleaseReplicas
+	59, // 26: quire.catalog.v1.Command.date_objects:type_name -> quire.catalog.v1.DateObjects
+	60, // 27: quire.catalog.v1.Command.forget_objects:type_name -> quire.catalog.v1.ForgetObjects
 	29, // 28: quire.catalog.v1.Command.forget_node:type_name -> quire.catalog.v1.ForgetNode
 	30, // 29: quire.catalog.v1.Command.pin_level:type_name -> quire.catalog.v1.PinLevel
-	5,  // 30: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
-	6,  // 31: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
-	37, // 32: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
-	43, // 33: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
-	44, // 34: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
-	46, // 35: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
-	48, // 36: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
-	49, // 37: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
-	7,  // 38: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
-	38, // 39: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
-	25, // 40: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
-	54, // 41: quire.catalog.v1.SnapshotItem.retired_object:type_name -> quire.catalog.v1.RetiredObject
-	31, // 42: quire.catalog.v1.SnapshotItem.loss:type_name -> quire.catalog.v1.Loss
-	31, // 43: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
-	50, // 44: quire.catalog.v1.SnapshotHeader.bucket:type_name -> quire.catalog.v1.Bucket
-	40, // 45: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
-	0,  // 46: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
-	41, // 47: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
-	42, // 48: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
-	41, // 49: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
-	47, // 50: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
-	42, // 51: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
-	47, // 52: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
-	47, // 53: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
-	13, // 54: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
-	13, // 55: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
-	13, // 56: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
-	38, // 57: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
-	23, // 58: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
-	25, // 59: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
-	31, // 60: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
-	35, // 61: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
-	48, // 62: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
-	39, // 63: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
-	1,  // 64: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
-	2,  // 65: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
-	40, // 66: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
-	0,  // 67: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
-	41, // 68: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
-	42, // 69: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
-	45, // 70: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
-	45, // 71: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
-	47, // 72: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
-	53, // 73: quire.catalog.v1.SealedSegment.object:type_name -> quire.catalog.v1.Object
-	40, // 74: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
-	50, // 75: quire.catalog.v1.PutBucket.bucket:type_name -> quire.catalog.v1.Bucket
-	52, // 76: quire.catalog.v1.Object.id:type_name -> quire.catalog.v1.ObjectId
-	52, // 77: quire.catalog.v1.RetiredObject.id:type_name -> quire.catalog.v1.ObjectId
-	52, // 78: quire.catalog.v1.BeginUpload.object:type_name -> quire.catalog.v1.ObjectId
-	53, // 79: quire.catalog.v1.CommitUpload.object:type_name -> quire.catalog.v1.Object
-	52, // 80: quire.catalog.v1.ReleaseReplicas.object:type_name -> quire.catalog.v1.ObjectId
-	52, // 81: quire.catalog.v1.DateObjects.objects:type_name -> quire.catalog.v1.ObjectId
-	52, // 82: quire.catalog.v1.ForgetObjects.objects:type_name -> quire.catalog.v1.ObjectId
-	83, // [83:83] is the sub-list for method output_type
-	83, // [83:83] is the sub-list for method input_type
-	83, // [83:83] is the sub-list for extension type_name
-	83, // [83:83] is the sub-list for extension extendee
-	0,  // [0:83] is the sub-list for field type_name
+	31, // 30: quire.catalog.v1.Command.skip_epochs:type_name -> quire.catalog.v1.SkipEpochs
+	5,  // 31: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
+	6,  // 32: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
+	38, // 33: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
+	44, // 34: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
+	45, // 35: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
+	47, // 36: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
+	49, // 37: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
+	50, // 38: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
+	7,  // 39: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
+	39, // 40: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
+	25, // 41: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
+	55, // 42: quire.catalog.v1.SnapshotItem.retired_object:type_name -> quire.catalog.v1.RetiredObject
+	32, // 43: quire.catalog.v1.SnapshotItem.loss:type_name -> quire.catalog.v1.Loss
+	32, // 44: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
+	51, // 45: quire.catalog.v1.SnapshotHeader.bucket:type_name -> quire.catalog.v1.Bucket
+	41, // 46: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
+	0,  // 47: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
+	42, // 48: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
+	43, // 49: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
+	42, // 50: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
+	48, // 51: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
+	43, // 52: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
+	48, // 53: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
+	48, // 54: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
+	13, // 55: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
+	13, // 56: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
+	13, // 57: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
+	39, // 58: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
+	23, // 59: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
+	25, // 60: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
+	32, // 61: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
+	36, // 62: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
+	49, // 63: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
+	40, // 64: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
+	1,  // 65: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
+	2,  // 66: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
+	41, // 67: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
+	0,  // 68: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
+	42, // 69: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
+	43, // 70: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
+	46, // 71: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
+	46, // 72: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
+	48, // 73: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
+	54, // 74: quire.catalog.v1.SealedSegment.object:type_name -> quire.catalog.v1.Object
+	41, // 75: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
+	51, // 76: quire.catalog.v1.PutBucket.bucket:type_name -> quire.catalog.v1.Bucket
+	53, // 77: quire.catalog.v1.Object.id:type_name -> quire.catalog.v1.ObjectId
+	53, // 78: quire.catalog.v1.RetiredObject.id:type_name -> quire.catalog.v1.ObjectId
+	53, // 79: quire.catalog.v1.BeginUpload.object:type_name -> quire.catalog.v1.ObjectId
+	54, // 80: quire.catalog.v1.CommitUpload.object:type_name -> quire.catalog.v1.Object
+	53, // 81: quire.catalog.v1.ReleaseReplicas.object:type_name -> quire.catalog.v1.ObjectId
+	53, // 82: quire.catalog.v1.DateObjects.objects:type_name -> quire.catalog.v1.ObjectId
+	53, // 83: quire.catalog.v1.ForgetObjects.objects:type_name -> quire.catalog.v1.ObjectId
+	84, // [84:84] is the sub-list for method output_type
+	84, // [84:84] is the sub-list for method input_type
+	84, // [84:84] is the sub-list for extension type_name
+	84, // [84:84] is the sub-list for extension extendee
+	0,  // [0:84] is the sub-list for field type_name
 }
 
 func init() { file_quire_catalog_v1_catalog_proto_init() }
@@ -5432,6 +5509,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 		(*Command_ForgetObjects)(nil),
 		(*Command_ForgetNode)(nil),
 		(*Command_PinLevel)(nil),
+		(*Command_SkipEpochs)(nil),
 	}
 	file_quire_catalog_v1_catalog_proto_msgTypes[2].OneofWrappers = []any{
 		(*SnapshotItem_Header)(nil),
@@ -5453,7 +5531,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_catalog_v1_catalog_proto_rawDesc), len(file_quire_catalog_v1_catalog_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   57,
+			NumMessages:   58,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
