@@ -105,21 +105,10 @@ const (
 	readAheadExtents = 3
 )
 
-// extent is the part of an object that one request reads.
+// extent is a part of an object.
 type extent struct {
 	key          string
 	offset, size uint64
-}
-
-func appendExtents(list []extent, key string, size uint64) []extent {
-	for offset := uint64(0); offset < size; {
-		n := size - offset
-		if n >= 2*extentBytes { // a piece is a little larger than extentBytes, and should take one request
-			n = extentBytes
-		}
-		list, offset = append(list, extent{key, offset, n}), offset+n
-	}
-	return list
 }
 
 // openSegment also reads a whole segment file, which a bucket has if a directory was copied to it.
@@ -131,12 +120,13 @@ func (b *bucketFiles) openSegment(ctx context.Context, g storedSegment, readAhea
 	location := b.locate(segmentDir, pieceDir(g.ID))
 	switch {
 	case g.tiered:
-		r.extents, location = appendExtents(nil, g.Object.Key(), g.Object.IndexAt), b.locate()+"/"+g.Object.Key()
+		r.extents, location = []extent{{key: g.Object.Key(), size: g.Object.IndexAt}}, b.locate()+"/"+g.Object.Key()
 	case len(g.pieces) == 0:
-		r.extents, location = appendExtents(nil, b.key(segmentDir, segmentName(g.ID)), g.Bytes), b.locate(segmentDir, segmentName(g.ID))
+		name := segmentName(g.ID)
+		r.extents, location = []extent{{key: b.key(segmentDir, name), size: g.Bytes}}, b.locate(segmentDir, name)
 	default:
 		for _, p := range g.pieces {
-			r.extents = appendExtents(r.extents, b.key(segmentDir, p.name(g.ID)), p.size)
+			r.extents = append(r.extents, extent{key: b.key(segmentDir, p.name(g.ID)), size: p.size})
 		}
 	}
 	return r, location, nil
@@ -166,8 +156,8 @@ func (r *extentReader) Read(p []byte) (int, error) {
 			return 0, r.current.err
 		}
 		for len(r.pending) < r.window && len(r.extents) > 0 {
-			e, result := r.extents[0], make(chan fetched, 1)
-			r.extents, r.pending = r.extents[1:], append(r.pending, result)
+			e, result := r.nextRequest(), make(chan fetched, 1)
+			r.pending = append(r.pending, result)
 			r.workers.Go(func() { result <- r.fetch(e) })
 		}
 		if len(r.pending) == 0 {
@@ -180,7 +170,22 @@ func (r *extentReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
+// nextRequest removes the part that one request reads from the remaining extents. They are not divided in advance,
+// because their sizes come from a manifest and may be absurd.
+func (r *extentReader) nextRequest() extent {
+	e := r.extents[0]
+	if e.size < 2*extentBytes { // a piece is a little larger than extentBytes, and should take one request
+		r.extents = r.extents[1:]
+		return e
+	}
+	r.extents[0] = extent{e.key, e.offset + extentBytes, e.size - extentBytes}
+	return extent{e.key, e.offset, extentBytes}
+}
+
 func (r *extentReader) fetch(e extent) fetched {
+	if e.size == 0 {
+		return fetched{}
+	}
 	data := make([]byte, e.size)
 	n, err := r.bucket.ReadAt(r.ctx, e.key, data, int64(e.offset))
 	if err == nil && n < len(data) {
