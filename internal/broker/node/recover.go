@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
 	"github.com/quirelog/quire/internal/metadata/planner"
@@ -54,6 +55,9 @@ func Recover(fs vfs.FS, dir string, lost []string) (out RecoveryReport, err erro
 			out.Topics = append(out.Topics, t.Name.Short())
 		}
 	}
+	if err := skipStateStoreEpochs(ctx, plane); err != nil {
+		return out, err
+	}
 	for _, n := range plane.Nodes() {
 		switch {
 		case n.Lost:
@@ -75,6 +79,25 @@ func Recover(fs vfs.FS, dir string, lost []string) (out RecoveryReport, err erro
 	slices.Sort(out.Lost)
 	slices.Sort(out.Topics)
 	return out, plane.Follow(ctx)
+}
+
+// skipStateStoreEpochs keeps the state stores from reusing an epoch that the recovered catalog does not know of. The
+// effects of transactions are numbered by their store's epoch, and a range skips numbers below the last that it has
+// applied (T7).
+func skipStateStoreEpochs(ctx context.Context, plane *controlplane.Control) error {
+	level := 0
+	if plane.ViewRoot(func(s *catalog.State) { level = s.Level() }); level < catalog.SkipEpochsLevel {
+		return nil // the cluster cannot have run transactions
+	}
+	for _, t := range plane.Topics() {
+		if !slices.Contains(statestore.StateTopics(), t.Name.Short()) {
+			continue
+		}
+		if _, err := plane.Propose(ctx, catalog.SkipEpochs{Topic: t.ID, Token: ident.NewIncarnation()}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // renewOwner makes the cluster draw a new owner ID for its bucket, and returns the old one. The recovered catalog may be
