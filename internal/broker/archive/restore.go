@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -193,13 +194,16 @@ func (r *restoreJob) run(ctx context.Context) error {
 	return r.publish()
 }
 
-// planDownloads decides which tiered segments stay in the bucket. The last segment of an active range does not, because
-// a new leader reads its producer snapshot and must not depend on the bucket.
+// planDownloads decides which tiered segments stay in the bucket. Those from which a new leader recovers the producer
+// state do not, because writes must not depend on the bucket.
 func (r *restoreJob) planDownloads() {
 	r.inBucket = map[ident.SegmentID]bool{}
+	needed := map[ident.SegmentID]bool{}
+	for t := range r.state.After(catalog.Name{}) {
+		maps.Copy(needed, tiering.RecoverySegments(t))
+	}
 	for g := range allSegments(r.state) {
-		last := g.in.Open != nil && g.ID == g.in.Segments[len(g.in.Segments)-1].ID
-		if r.about.stored(g.SealedSegment).tiered && !last && r.to.inherit != nil {
+		if r.about.stored(g.SealedSegment).tiered && !needed[g.ID] && r.to.inherit != nil {
 			r.inBucket[g.ID] = true
 			r.tieredBytes += g.Bytes
 		} else {

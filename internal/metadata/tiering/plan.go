@@ -62,7 +62,7 @@ type localSegment struct {
 
 // localSegments returns the topic's sealed segments that have replicas, oldest first.
 func (e *Env) localSegments(t *catalog.Topic) (list []localSegment) {
-	pinned := recoverySegments(t)
+	pinned := RecoverySegments(t)
 	for _, r := range t.Ranges {
 		for i := range r.Segments {
 			if g := &r.Segments[i]; !g.Released() {
@@ -84,11 +84,11 @@ func (e *Env) localSegments(t *catalog.Topic) (list []localSegment) {
 	return list
 }
 
-// recoverySegments returns the sealed segments that a new leader may read to recover the producer state; see
+// RecoverySegments returns the sealed segments that a new leader may read to recover the producer state; see
 // leader.Recovery.Producers. It reads backwards until it finds a complete snapshot, and continues in the parent
 // ranges if its own range has none. User records are only appended after a complete snapshot, so the search ends
 // at the newest segment that has any. The open segment does not count, since it may be empty or lose its tail.
-func recoverySegments(t *catalog.Topic) map[ident.SegmentID]bool {
+func RecoverySegments(t *catalog.Topic) map[ident.SegmentID]bool {
 	pinned, seen := map[ident.SegmentID]bool{}, map[ident.RangeID]bool{}
 	var search func(*catalog.Range)
 	search = func(r *catalog.Range) {
