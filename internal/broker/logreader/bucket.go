@@ -39,6 +39,15 @@ func (h *Cache) SetBucket(b Bucket) { h.bucket = b }
 // HasBucket reports whether SetBucket was called.
 func (h *Cache) HasBucket() bool { return h.bucket != nil }
 
+// hasObject reports whether a segment of the range has a committed object.
+func hasObject(cr *catalog.Range, id ident.SegmentID) bool {
+	if cr.Open != nil && cr.Open.ID == id {
+		return false
+	}
+	g := cr.Segment(id)
+	return g != nil && g.Object.Committed()
+}
+
 // object returns the reader of a segment's object. It returns nil if the segment has no committed object, and an error
 // if this broker has no bucket to read it from.
 func (l *Log) object(cr *catalog.Range, id ident.SegmentID) (Object, error) {

@@ -16,10 +16,11 @@ type lostGap struct {
 }
 
 // lostAt returns the lost tail of a segment if offset lies in it, and nil otherwise. A tail is lost when a
-// repair truncates the only replica, or when a power failure drops unsynced writes from all replicas (R11).
+// repair truncates the only replica, or when a power failure drops unsynced writes from all replicas (R11). A segment
+// that has an object is complete there.
 func (l *Log) lostAt(cr *catalog.Range, offset ident.Offset) *lostGap {
 	open, ok := cr.Find(offset)
-	if !ok {
+	if !ok || hasObject(cr, open.ID) {
 		return nil
 	}
 	if !open.OnlyOn(l.host.Self()) {

@@ -273,7 +273,7 @@ func (l *Log) ReadRange(cr *catalog.Range, offset ident.Offset, limit storage.Li
 }
 
 func (l *Log) readOpen(cr *catalog.Range, open *catalog.OpenSegment, offset ident.Offset, limit storage.Limit) (storage.Batches, error) {
-	if !open.OnlyOn(l.host.Self()) {
+	if !open.OnlyOn(l.host.Self()) || hasObject(cr, open.ID) {
 		return l.Segment(cr, open).Read(offset, limit)
 	}
 	list, err := storage.Batches{}, storage.ErrOutOfRange
