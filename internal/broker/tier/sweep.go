@@ -85,8 +85,9 @@ func (s *sweeper) claim(ctx context.Context) error {
 	if err := await(ctx, s.control.Barrier); err != nil {
 		return err
 	}
-	inUse := s.retiredObjects() > 0 || slices.ContainsFunc(s.control.Topics(), func(t *catalog.Topic) bool { return tiering.UsageOf(t).Topics > 0 })
-	cmd, ok := s.env().Claim(inUse, ident.NewIncarnation(), ident.NewIncarnation(), ident.NewIncarnation())
+	e := s.env()
+	moves := e.Bucket.Location != "" && e.Bucket.Location != e.Location
+	cmd, ok := e.Claim(moves && s.bucketInUse(), ident.NewIncarnation(), ident.NewIncarnation(), ident.NewIncarnation())
 	if !ok {
 		return nil
 	}
@@ -95,6 +96,16 @@ func (s *sweeper) claim(ctx context.Context) error {
 	}
 	s.cfg.Log.Info("claiming the bucket", "bucket", cmd.Bucket.Location, "owner", cmd.Bucket.Owner)
 	return s.propose(ctx, cmd)
+}
+
+// bucketInUse reports whether any topic is tiered or any object is in the catalog. A node with the wrong bucket asks
+// at every round, so the catalog is searched only to confirm that the scheduler, which may lag, knows of none.
+func (s *sweeper) bucketInUse() bool {
+	s.mu.Lock()
+	known := len(s.topics)
+	s.mu.Unlock()
+	return known > 0 || s.retiredObjects() > 0 ||
+		slices.ContainsFunc(s.control.Topics(), func(t *catalog.Topic) bool { return tiering.UsageOf(t).Topics > 0 })
 }
 
 func (s *sweeper) writeHeartbeat(ctx context.Context, owner, value ident.Incarnation) error {

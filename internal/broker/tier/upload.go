@@ -77,10 +77,17 @@ func (t *Tier) put(ctx context.Context, s source, in *catalog.Range, g *catalog.
 	if log == nil {
 		return s.Object, errNotServed
 	}
+	// A segment that has lost its tail fails every attempt, so find that out before uploading the rest of it.
+	segment := log.Segment(in, &g.OpenSegment)
+	for _, err := range segment.Windows(g.End-1, g.End) {
+		if err != nil {
+			return s.Object, fmt.Errorf("read the end of the segment: %w", err)
+		}
+	}
 	builder := segobject.NewBuilder(s.segment)
 	write := func(w io.Writer) error {
 		var window []byte
-		for list, err := range log.Segment(in, &g.OpenSegment).Windows(g.Base, g.End) {
+		for list, err := range segment.Windows(g.Base, g.End) {
 			window = window[:0]
 			for i := 0; err == nil && i < len(list); i++ {
 				err, window = builder.Add(list[i]), append(window, list[i]...)
