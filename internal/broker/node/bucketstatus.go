@@ -8,7 +8,6 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/metadata/tiering"
 )
 
 // maxBacklogAge is how long a sealed segment may wait for its upload before that is a problem. The wait is measured
@@ -24,7 +23,7 @@ type BucketStatus struct {
 }
 
 // bucketStatus combines the catalog with the nodes' own reports about the bucket.
-func (b *Broker) bucketStatus(nodes []*quirev1.NodeUsage) (s BucketStatus) {
+func (b *Broker) bucketStatus(totals bucketTotals, nodes []*quirev1.NodeUsage) (s BucketStatus) {
 	var record catalog.Bucket
 	retired := 0
 	b.control.View(func(c *catalog.Catalog) {
@@ -33,20 +32,7 @@ func (b *Broker) bucketStatus(nodes []*quirev1.NodeUsage) (s BucketStatus) {
 			retired += v.CountRetiredObjects()
 		}
 	})
-	var topics []*catalog.Topic
-	if b.tier != nil {
-		topics = b.tier.Topics()
-	} else if record.Location != "" {
-		topics = b.control.Topics()
-	}
-	var sum tiering.Usage
-	var late *catalog.Topic
-	for _, t := range topics {
-		u := tiering.UsageOf(t)
-		if sum.Add(u); late == nil && u.BacklogSince != 0 && b.Now().Sub(u.BacklogSince) > t.Settings.SegmentAge+maxBacklogAge {
-			late = t
-		}
-	}
+	sum := totals.Usage
 	location, inUse, configured := record.Location, sum.Topics+retired > 0, false
 	for _, n := range nodes {
 		location, configured = cmp.Or(location, n.Bucket), configured || n.Bucket != ""
@@ -77,7 +63,7 @@ func (b *Broker) bucketStatus(nodes []*quirev1.NodeUsage) (s BucketStatus) {
 			})
 		}
 	}
-	if late != nil {
+	if late := totals.slowest; late != nil && b.Now() > totals.deadline {
 		s.bucketProblems = append(s.bucketProblems, &problem{
 			Kind: "upload_backlog", Topic: late.Name.Short(),
 			Summary: fmt.Sprintf("%d sealed segments (%d MiB) wait for their upload", sum.BacklogSegments, sum.BacklogBytes>>20),

@@ -156,7 +156,7 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	defer stop()
 	totals := b.summaries.status.update(changes, b.conditionsOf(nodes, alive, b.repairer.Survey(listing, nodes, alive)))
 	s.Usage, s.stuck = <-usage, <-stuck
-	s.BucketStatus = b.bucketStatus(s.Usage)
+	s.BucketStatus = b.bucketStatus(totals.bucket, s.Usage)
 	s.Topics, s.UnhealthyTopics, s.Unhealthy = totals.topics, totals.unhealthy, totals.worst
 	statuses := loadsOf(s.Nodes)
 	for _, l := range totals.loads {

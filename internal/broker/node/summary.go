@@ -50,6 +50,8 @@ type replicationTotals struct {
 	loads []NodeStatus
 	// worst lists up to maxList unhealthy topics, worst first.
 	worst []TopicHealth
+	// bucket describes the topics that are tiered or have objects.
+	bucket bucketTotals
 }
 
 // replicationSummary maintains replicationTotals incrementally, because the cluster status and the metrics are polled
@@ -66,6 +68,7 @@ type replicationSummary struct {
 	unhealthy map[ident.TopicID]TopicHealth
 	totals    replicationTotals
 	loads     nodeLoads // index of totals.loads
+	bucket    bucketSummary
 }
 
 // changes returns the delta for the next call of update. They are separate so that the caller can ask the nodes
@@ -93,7 +96,7 @@ func (s *replicationSummary) update(d controlplane.Delta, now *conditions) repli
 		s.totals.worst = worstTopics(s.unhealthy)
 	}
 	totals := s.totals
-	totals.topics, totals.unhealthy = len(s.topics), len(s.unhealthy)
+	totals.topics, totals.unhealthy, totals.bucket = len(s.topics), len(s.unhealthy), s.bucket.totals()
 	totals.loads, totals.worst = slices.Clone(totals.loads), slices.Clone(totals.worst)
 	return totals
 }
@@ -104,7 +107,7 @@ func (s *replicationSummary) rebuild(d controlplane.Delta, now *conditions) {
 		s.topics, s.index = make([]*catalog.Topic, 0, len(d.Topics)), make(map[ident.TopicID]int32, len(d.Topics))
 	}
 	s.apply(d)
-	s.conditions, s.unhealthy = now, map[ident.TopicID]TopicHealth{}
+	s.conditions, s.unhealthy, s.bucket = now, map[ident.TopicID]TopicHealth{}, bucketSummary{}
 	s.totals = replicationTotals{loads: make([]NodeStatus, len(now.nodes))}
 	for i, n := range now.nodes {
 		s.totals.loads[i].Store = n.Store
@@ -167,6 +170,7 @@ func (s *replicationSummary) count(t *catalog.Topic, sign int) {
 	c, sum := s.conditions, &s.totals
 	h := health(t, c.nodes, c.isAlive, c.isFull, c.inventory.Holds)
 	s.loads.add(t, c.inventory.Holds, sign)
+	s.bucket.count(t, sign)
 	sum.ranges.Ranges += sign * h.Ranges
 	sum.ranges.Blocked += sign * h.Blocked
 	sum.ranges.UnderReplicated += sign * h.UnderReplicated

@@ -8,8 +8,6 @@ package tier
 import (
 	"context"
 	"log/slog"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -101,20 +99,6 @@ func (t *Tier) Start(control *controlplane.Control) {
 
 // CacheBytes returns the memory that reads from the bucket use.
 func (t *Tier) CacheBytes() int64 { return t.cache.size() }
-
-// Topics returns the topics that are tiered or have objects, sorted by name. A new one may be missing for an interval.
-func (t *Tier) Topics() (list []*catalog.Topic) {
-	t.mu.Lock()
-	ids := slices.Collect(maps.Keys(t.topics))
-	t.mu.Unlock()
-	for _, id := range ids {
-		if info := t.lookup(id); info != nil {
-			list = append(list, info)
-		}
-	}
-	slices.SortFunc(list, func(a, b *catalog.Topic) int { return a.Name.Compare(b.Name) })
-	return list
-}
 
 // Health describes one node's view of the bucket.
 type Health struct {
