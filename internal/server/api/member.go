@@ -12,6 +12,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
@@ -32,6 +33,9 @@ type Member struct {
 	uncommitted bool
 	// transactions counts the transactions that the member has committed.
 	transactions uint64
+	// transactional is set if the member commits its batches only with CommitTransaction. delivered is set if its
+	// uncommitted position follows a batch, and is not just progress that Read made without finding records.
+	transactional, delivered bool
 
 	lastContact time.Time
 }
@@ -39,15 +43,29 @@ type Member struct {
 // generationCheckInterval is how often a member that is waiting for records checks for a new assignment.
 const generationCheckInterval = 2 * time.Second
 
+// The flags of a token.
+const (
+	tokenUncommitted = 1 << iota
+	tokenTransactional
+	tokenDelivered
+)
+
 // Token encodes the member's state for the client.
 func (m *Member) Token() string {
 	b := binary.LittleEndian.AppendUint64(nil, m.id)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, m.generation), Millis(m.session))
-	switch {
-	case m.uncommitted:
-		b = append(b, 1)
-	case m.transactions > 0:
-		b = append(b, 0)
+	var flags byte
+	if m.uncommitted {
+		flags |= tokenUncommitted
+	}
+	if m.transactional {
+		flags |= tokenTransactional
+	}
+	if m.awaitsTransaction() {
+		flags |= tokenDelivered
+	}
+	if flags != 0 || m.transactions > 0 {
+		b = append(b, flags)
 	}
 	if m.transactions > 0 {
 		b = binary.AppendUvarint(b, m.transactions)
@@ -73,7 +91,8 @@ func (g Groups) Member(topic, group, token string) (*Member, error) {
 	}
 	m.generation, m.session = generation, time.Duration(session)*time.Millisecond
 	if rest := b[8+n+k:]; len(rest) > 0 {
-		m.uncommitted = rest[0] != 0
+		m.uncommitted = rest[0]&tokenUncommitted != 0
+		m.transactional, m.delivered = rest[0]&tokenTransactional != 0, rest[0]&tokenDelivered != 0
 		if m.transactions, n = binary.Uvarint(rest[1:]); n != len(rest)-1 {
 			return nil, ErrMemberToken
 		}
@@ -122,6 +141,9 @@ type JoinRequest struct {
 	SessionTimeout time.Duration
 	// From is the start position if the group does not exist yet, or nil for the default.
 	From *quirev1.Start
+	// Transactional makes Commit fail for a batch of records and Leave give it up, so that only CommitTransaction
+	// commits it.
+	Transactional bool
 }
 
 // Join adds a member to a consumer group and fetches its assignment. If the request is a delayed duplicate,
@@ -130,6 +152,11 @@ func (g Groups) Join(ctx context.Context, req JoinRequest) (*Member, error) {
 	var drawn [8]byte
 	_, _ = rand.Read(drawn[:]) // rand.Read never fails
 	m := &Member{groups: g, topic: req.Topic, group: req.Group, session: req.SessionTimeout, id: binary.LittleEndian.Uint64(drawn[:]) | 1}
+	if m.transactional = req.Transactional; m.transactional {
+		if err := g.s.backend.RequireFeatureLevel(wire.TxLevel, "joining a group as a transactional member"); err != nil {
+			return m, err
+		}
+	}
 	if req.IdempotencyKey != "" {
 		m.id = xxh3.HashString(req.IdempotencyKey) | 1
 	}
@@ -149,9 +176,16 @@ func (m *Member) Heartbeat(ctx context.Context) error {
 	return err
 }
 
+// awaitsTransaction reports whether the member has a batch that only CommitTransaction may commit.
+func (m *Member) awaitsTransaction() bool { return m.transactional && m.delivered && m.uncommitted }
+
 // Commit commits all records delivered to the member, and adopts its new assignment if the group has
 // rebalanced.
 func (m *Member) Commit(ctx context.Context) error {
+	if m.awaitsTransaction() {
+		return invalid(`the batch of a transactional member is not committed yet: send its cursor to "commit", ` +
+			`and continue with the cursor from that response`)
+	}
 	changed, err := m.commit(ctx, false)
 	if err == nil && changed {
 		err = m.adoptUnlessLate(ctx)
@@ -162,8 +196,13 @@ func (m *Member) Commit(ctx context.Context) error {
 // CommitTransaction is like Commit, and also applies the effects in req, all or nothing. It sets the input of req,
 // and reports whether an earlier request has committed the same transaction.
 //
-// It does not adopt a new assignment. The member's next Commit does, so no error can follow a successful commit.
+// With effects, it does not adopt a new assignment. The member's next Commit does, so no error can follow a
+// successful commit.
 func (m *Member) CommitTransaction(ctx context.Context, req *quirev1.CommitRequest) (repeated bool, err error) {
+	if len(req.Effects) == 0 {
+		m.delivered = false
+		return false, m.Commit(ctx)
+	}
 	if !m.uncommitted {
 		return false, invalid(`field "done" must be the cursor of a response with records: this one has nothing to commit`)
 	}
@@ -182,10 +221,19 @@ func (m *Member) CommitTransaction(ctx context.Context, req *quirev1.CommitReque
 	return res.Repeated, m.checkLate(res.Member)
 }
 
+// AbandonBatch handles a transaction that was rejected for good. It removes the member from the group, so that a
+// client that ignores the error cannot commit the batch without its effects. A transactional member cannot do that
+// anyway, and stays.
+func (m *Member) AbandonBatch(ctx context.Context) {
+	if m.uncommitted && !m.transactional {
+		_ = m.Leave(ctx, false) // the client needs the transaction's error, not this one
+	}
+}
+
 // Leave removes the member from the group, so that its keys are reassigned immediately. If commit is set, it first
-// commits the records delivered to the member.
+// commits the records delivered to the member, unless they await a transaction.
 func (m *Member) Leave(ctx context.Context, commit bool) error {
-	m.uncommitted = m.uncommitted && commit
+	m.uncommitted = m.uncommitted && commit && !m.awaitsTransaction()
 	_, err := m.commit(ctx, true)
 	return err
 }
@@ -270,7 +318,7 @@ func (m *Member) Read(ctx context.Context, fetch FetchFunc, most int, until time
 				return d, nil, err
 			}
 			if found := len(d.Slices) > 0 || d.Gap != nil; found && time.Since(m.lastContact) < m.session {
-				m.cursor, m.uncommitted = d.Cursor, true
+				m.cursor, m.uncommitted, m.delivered = d.Cursor, true, len(d.Slices) > 0
 				return d, release, nil
 			}
 			release()

@@ -1,6 +1,7 @@
 package httpfront
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -101,17 +102,23 @@ func (q *request) commitBatch() error {
 		if err != nil {
 			return res, err
 		}
-		if len(req.Effects) == 0 {
-			err = m.Commit(q.Context())
-		} else {
-			res.Repeated, err = m.CommitTransaction(q.Context(), req)
-		}
+		res.Repeated, err = m.CommitTransaction(q.Context(), req)
 		if errors.Is(err, api.ErrLate) {
 			res.Repeated, err = true, nil
 		}
 		res.Cursor = m.Token()
 		return res, fenced(err)
 	})
+}
+
+// abandonBatch gives up the batch with the token done if err has rejected its transaction for good.
+func (q *request) abandonBatch(done string, err error) {
+	if row := status.Lookup(status.CodeOf(err)); row.Retryable || row.Outcome != status.NotApplied {
+		return
+	}
+	if m, err := q.member(done); err == nil {
+		m.AbandonBatch(q.Context())
+	}
 }
 
 // commitEffects commits a transaction without an input.
@@ -145,12 +152,13 @@ func (q *request) commit(input string, send func(req *quirev1.CommitRequest, don
 		return err
 	}
 	defer release()
+	var res commitResponse
 	req, done, err := parseCommit(body, input)
-	if err != nil {
-		return err
+	if err == nil {
+		res, err = send(req, done)
 	}
-	res, err := send(req, done)
 	if err != nil {
+		q.abandonBatch(done, err)
 		return err
 	}
 	q.reportDeduplication(res.Repeated, 0)
@@ -158,13 +166,15 @@ func (q *request) commit(input string, send func(req *quirev1.CommitRequest, don
 }
 
 // parseCommit decodes the body of a transaction. input is the field that it may have besides "effects": "ack",
-// "done" or none. The request points into body.
+// "done" or none. The request points into body. done is also returned if an effect is invalid.
 func parseCommit(body []byte, input string) (req *quirev1.CommitRequest, done string, err error) {
 	req = &quirev1.CommitRequest{}
+	var effectErr error
 	err = jsonl.Members(body, func(name string, raw []byte) (err error) {
 		switch {
 		case name == "effects":
-			return jsonl.Elements(raw, func(object []byte) error { return addEffect(req, object) })
+			effectErr = cmp.Or(effectErr, jsonl.Elements(raw, func(object []byte) error { return addEffect(req, object) }))
+			return nil
 		case name == "ack" && input == "ack":
 			return jsonl.Elements(raw, func(receipt []byte) error { return addReceipt(req, receipt) })
 		case name == "done" && input == "done":
@@ -173,6 +183,7 @@ func parseCommit(body []byte, input string) (req *quirev1.CommitRequest, done st
 		}
 		return fmt.Errorf("unknown field %.40q", name)
 	})
+	err = cmp.Or(effectErr, err)
 	switch code := status.CodeOf(err); code {
 	case "":
 	case status.Internal: // the error has no code

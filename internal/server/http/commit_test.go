@@ -83,6 +83,69 @@ func TestGroupCommitIsAppliedOncePerBatch(t *testing.T) {
 	s.expectSum("2")
 }
 
+const ordersGroup = "/v1/topics/orders/groups/g/"
+
+// openOrders returns a site with the counter "sums" and the log "orders", which has the records a and b.
+func openOrders(t *testing.T) *site {
+	s := open(t)
+	s.create("sums", catalog.Counter, nil)
+	s.create("orders", catalog.Log, nil)
+	s.must("POST", "/v1/topics/orders/records", "a")
+	s.must("POST", "/v1/topics/orders/records", "b")
+	return s
+}
+
+// expectBatch sends a "next" request for one record with the given fields, checks its value and returns the cursor.
+func (s *site) expectBatch(t *testing.T, fields, want string) string {
+	t.Helper()
+	values, cursor := s.must("POST", ordersGroup+"next", `{"max":1,`+fields+"}").values(t)
+	if strings.Join(values, "") != want {
+		t.Fatalf("got %q, want %q", values, want)
+	}
+	return cursor
+}
+
+func TestRejectedGroupCommitFencesTheMember(t *testing.T) {
+	s := openOrders(t)
+	for _, c := range []struct {
+		effect, code string
+		status       int
+	}{
+		{`{"add":"missing","key":"n"}`, "topic_not_found", http.StatusNotFound},
+		{`{"add":"orders","key":"n"}`, "wrong_topic_type", http.StatusConflict},
+		{`{"add":"sums"}`, "invalid_argument", http.StatusBadRequest},
+	} {
+		done := fmt.Sprintf(`"done":%q`, s.expectBatch(t, `"member":"w"`, "a"))
+		s.expectProblem(c.status, c.code, "POST", ordersGroup+"commit", `{"effects":[`+c.effect+"],"+done+"}")
+		s.expectProblem(http.StatusConflict, "member_fenced", "POST", ordersGroup+"next", "{"+done+"}")
+	}
+}
+
+func TestTransactionalMemberCommitsOnlyWithCommit(t *testing.T) {
+	s := openOrders(t)
+	const join = `"transactional":true`
+	field := func(cursor string) string { return fmt.Sprintf(`"done":%q`, cursor) }
+	commit := func(done, effects string) string {
+		var res commitResponse
+		body := s.must("POST", ordersGroup+"commit", "{"+done+`,"effects":[`+effects+"]}").text
+		if err := json.Unmarshal([]byte(body), &res); err != nil {
+			t.Fatal(err)
+		}
+		return field(res.Cursor)
+	}
+	s.must("POST", ordersGroup+"leave", "{"+field(s.expectBatch(t, join, "a"))+"}")
+
+	done := field(s.expectBatch(t, join, "a"))
+	s.expectProblem(http.StatusNotFound, "topic_not_found", "POST", ordersGroup+"commit", "{"+done+`,"effects":[{"add":"x","key":"n"}]}`)
+	s.expectProblem(http.StatusBadRequest, "invalid_argument", "POST", ordersGroup+"next", "{"+done+"}")
+	done = field(s.expectBatch(t, commit(done, addOne), "b"))
+	s.expectProblem(http.StatusBadRequest, "invalid_argument", "POST", ordersGroup+"next", "{"+done+"}")
+	// A batch may have no effects, and a response without records needs no commit.
+	done = field(s.expectBatch(t, commit(done, ""), ""))
+	s.expectBatch(t, done, "")
+	s.expectSum("1")
+}
+
 // FuzzParseCommit checks that accepted effects are complete, and that every rejection blames the request.
 func FuzzParseCommit(f *testing.F) {
 	f.Add(`{"ack":["r"],"effects":[{"put":"a","key":"k","value":{"base64":"AA=="},"ttl":"1m","if_absent":true},` + addOne + `]}`)

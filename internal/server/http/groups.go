@@ -23,6 +23,8 @@ type nextRequest struct {
 	// how long the client may take to process a batch.
 	From    string `json:"from,omitempty"`
 	Session string `json:"session,omitempty"`
+	// Transactional, when joining, makes "commit" the only request that commits the member's batches.
+	Transactional bool `json:"transactional,omitempty"`
 }
 
 const (
@@ -70,7 +72,7 @@ func (q *request) joinOrCommit(t *nextRequest) (m *api.Member, err error) {
 	}
 	join := api.JoinRequest{
 		Topic: q.topic, Group: q.pathValue("group"), Name: t.Member,
-		IdempotencyKey: q.Header.Get("Idempotency-Key"), SessionTimeout: defaultSessionTimeout,
+		IdempotencyKey: q.Header.Get("Idempotency-Key"), SessionTimeout: defaultSessionTimeout, Transactional: t.Transactional,
 	}
 	if t.Session != "" {
 		if join.SessionTimeout, err = durationOf("session", t.Session); err != nil {
