@@ -1,3 +1,4 @@
+import { BatchLimit } from './batchlimit.js';
 import type { Connection } from './connection.js';
 import { hasCode } from './errors.js';
 import { Member } from './member.js';
@@ -40,7 +41,7 @@ export interface GroupOptions {
 	/**
 	 * Called when the group has reassigned this member's keys, with the records that the loop received but could not
 	 * commit. They may be delivered again, to any member. The loop rejoins after the callback returns, and ends if it
-	 * throws. Default: a warning on the console if there are such records.
+	 * throws. It is also called when a batch is delivered again because its transaction failed. Default: a warning on the console if there are such records.
 	 */
 	onFenced?: (uncommitted: QuireRecord[]) => unknown;
 }
@@ -75,7 +76,7 @@ export class Group implements AsyncIterable<GroupRecord> {
 	async *[Symbol.asyncIterator](): AsyncGenerator<GroupRecord> {
 		const { member: name, from, max = 100, session = '30s', signal } = this.#options;
 		const start = from === undefined ? () => undefined : anchorStart(from);
-		const config = { name, start, max, session: milliseconds('session', session), signal };
+		const config = { name, start, limit: new BatchLimit(max), session: milliseconds('session', session), signal };
 		for (;;) {
 			yield* this.#consume(new Member(this.#connection, this.#path, config));
 		}
@@ -121,7 +122,7 @@ export class Group implements AsyncIterable<GroupRecord> {
 				}
 				tx.end();
 				if (tx.size > 0) {
-					await member.commit(tx);
+					await member.commit(tx, uncommitted.length);
 					if (member.fenced) {
 						return;
 					}
@@ -147,6 +148,6 @@ export class Group implements AsyncIterable<GroupRecord> {
 
 function warnFenced(uncommitted: QuireRecord[]): void {
 	if (uncommitted.length > 0) {
-		console.warn(`quire: the group reassigned this member's keys; ${uncommitted.length} uncommitted records may be delivered again`);
+		console.warn(`quire: the group reassigned this member's keys, or its transaction failed; ${uncommitted.length} uncommitted records may be delivered again`);
 	}
 }

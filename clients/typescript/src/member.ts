@@ -1,3 +1,4 @@
+import type { BatchLimit } from './batchlimit.js';
 import type { Connection } from './connection.js';
 import { hasCode, QuireError } from './errors.js';
 import { type Line, parseRecordPage, required } from './ndjson.js';
@@ -11,7 +12,8 @@ export interface MemberConfig {
 	name: string | undefined;
 	/** Returns where the group starts if it does not exist yet. */
 	start: () => string | undefined;
-	max: number;
+	/** Outlives the membership, so that the next one asks for a batch that fits. */
+	limit: BatchLimit;
 	/** In milliseconds. */
 	session: number;
 	signal: AbortSignal | undefined;
@@ -48,15 +50,18 @@ export class Member {
 	}
 
 	/**
-	 * Commits the current batch with a transaction's effects. If the batch can succeed when it is delivered again, a failure
-	 * only sets `fenced`. After any failure, the caller must leave without committing.
+	 * Commits the current batch of `records` records with a transaction's effects. If they can succeed when they are delivered
+	 * again, a failure only sets `fenced`. After any failure, the caller must leave without committing.
 	 */
-	async commit(tx: Transaction): Promise<void> {
+	async commit(tx: Transaction, records: number): Promise<void> {
+		const { limit } = this.#config;
 		try {
 			const { cursor } = await sendCommit(this.#connection, { path: `${this.#path}/commit` }, { done: this.#token, effects: tx });
 			this.#token = required(cursor);
+			limit.grow();
 		} catch (error) {
-			if (!(error instanceof QuireError && (error.again || error.unknown)) && !hasCode(error, 'member_fenced', 'condition_failed')) {
+			const transient = error instanceof QuireError && (error.again || error.unknown);
+			if (!transient && !hasCode(error, 'member_fenced', 'condition_failed') && !limit.shrink(error, records)) {
 				throw error;
 			}
 			this.fenced = true;
@@ -101,13 +106,15 @@ export class Member {
 
 	/** A join does not wait for records, because the member cannot leave until it has received its first token. */
 	#joinRequest(): () => Request {
-		const { name, start, max, session, signal } = this.#config;
+		const { name, start, limit, session, signal } = this.#config;
+		const max = limit.records;
 		const headers = { 'Idempotency-Key': randomId() };
 		return () => ({ ...this.#post('next', { member: name, from: start(), session: `${session}ms`, max }), headers, signal, longRunning: true });
 	}
 
 	#pollRequest(): Request {
-		const { max, signal } = this.#config;
+		const { limit, signal } = this.#config;
+		const max = limit.records;
 		return { ...this.#post('next', { done: this.#token, max, wait: `${pollWait}ms` }), signal, wait: pollWait, longRunning: true };
 	}
 

@@ -108,10 +108,18 @@ interface Committed {
 	cursor?: string;
 }
 
+/** The broker closes the connection on a longer body, which can hide its error and look like an outage. */
+const maxBodyBytes = 8 << 20;
+
 /** Sends a transaction. The broker answers a retry with the first result. */
 export async function sendCommit(connection: Connection, request: Pick<Request, 'path' | 'headers' | 'signal'>, body: object): Promise<Committed> {
+	const json = JSON.stringify(body);
+	// A UTF-16 code unit takes at most three bytes, so most bodies need no encoding to be measured.
+	if (json.length * 3 > maxBodyBytes && toArray(json).length > maxBodyBytes) {
+		throw new QuireError('batch_too_large', `the transaction's request exceeds the limit of ${maxBodyBytes} bytes`, 'split the transaction', false, false);
+	}
 	try {
-		return await connection.call({ ...request, method: 'POST', body: JSON.stringify(body), write: 'idempotent' }, (reply) => {
+		return await connection.call({ ...request, method: 'POST', body: json, write: 'idempotent' }, (reply) => {
 			const { repeated, ...rest } = JSON.parse(reply.text) as Partial<Committed>;
 			return { ...rest, repeated: required(repeated) };
 		});

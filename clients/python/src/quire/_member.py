@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
+from ._batchlimit import BatchLimit
 from ._connection import Connection
 from ._errors import QuireError, log
 from ._loops import Source, cancel_and_wait
@@ -49,6 +50,7 @@ class Member(Source[GroupRecord]):
         super().__init__(connection)
         self._path, self._start, self._config = path, start, config
         self._token: str | None = None  # identifies the current batch; sending it as `done` commits the batch
+        self._limit = BatchLimit(config.max_records)
         self._lines: deque[Line] = deque()
         self._uncommitted: list[Record] = []
         self._tx = Transaction(connection.tracing)  # the effects of the current batch
@@ -75,7 +77,8 @@ class Member(Source[GroupRecord]):
         if records is not None and self._config.on_fenced is not None:
             self._config.on_fenced(records)
         elif records:
-            log.warning("the group reassigned this member's keys; %d records may be delivered again", len(records))
+            cause = "the group reassigned this member's keys, or its transaction failed"
+            log.warning("%s; %d records may be delivered again", cause, len(records))
 
     async def _commit_effects(self, timeout: float) -> None:
         """Commit a finished batch that has effects. If it is canceled, another call repeats the same transaction.
@@ -90,10 +93,12 @@ class Member(Source[GroupRecord]):
             response = await send_commit(self.connection, f"{self._path}/commit", tx, timeout=timeout, done=self._token)
         except QuireError as error:
             self._batch_finished = False
-            if not (error.again or error.unknown or error.code in ("member_fenced", "condition_failed")):
+            transient = error.again or error.unknown or error.code in ("member_fenced", "condition_failed")
+            if not transient and not self._limit.shrink(error, len(self._uncommitted)):
                 raise
             self._fenced = True
         else:
+            self._limit.grow()
             self._token, self._uncommitted, self._tx = response["cursor"], [], Transaction(self.connection.tracing)
 
     async def _fill(self) -> bool:
@@ -116,16 +121,16 @@ class Member(Source[GroupRecord]):
         return True
 
     async def _next(self) -> Page:
-        config = self._config
+        config, limit = self._config, self._limit.records
         if self._token is not None:
-            request = self._post("next", done=self._token, max=config.max_records, wait=f"{POLL_WAIT}s")
+            request = self._post("next", done=self._token, max=limit, wait=f"{POLL_WAIT}s")
             return await self.connection.call(replace(request, wait=POLL_WAIT, long_running=True), parse_record_page)
         # A join does not wait for records, because the member cannot leave until it has its first token.
         headers = write_headers()
 
         def join() -> Request:
             session = duration_text("session", config.session)
-            fields = {"member": config.name, "from": self._start(), "session": session, "max": config.max_records}
+            fields = {"member": config.name, "from": self._start(), "session": session, "max": limit}
             return replace(self._post("next", **fields), headers=headers, long_running=True)
 
         self._joining = asyncio.create_task(self.connection.call(join, parse_record_page))

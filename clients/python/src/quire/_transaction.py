@@ -17,6 +17,9 @@ from ._values import Bytes, Duration, duration_text, encode_value, to_bytes
 SETUP_ERRORS = ("not_supported", "not_permitted", "topic_not_found", "wrong_topic_type", "no_key_index")
 """These depend on the broker's topics, permissions or version, so every other transaction would fail too."""
 
+# The broker closes the connection on a longer body, which would hide its error and look like an outage.
+_MAX_BODY_BYTES = 8 << 20
+
 
 class Transaction:
     """Collects effects on any topics, and sends nothing until it is committed with its input.
@@ -112,6 +115,9 @@ async def send_commit(
 ) -> Line:
     """Send a transaction. The broker answers a retry with the first result."""
     body = json_body({**input_fields, "effects": tx._effects})
+    if len(body) > _MAX_BODY_BYTES:
+        detail = f"the transaction's request has {len(body)} bytes, but the limit is {_MAX_BODY_BYTES}"
+        raise QuireError("batch_too_large", detail, "split the transaction")
     request = Request("POST", path, body, headers or {}, write="idempotent", timeout=timeout)
     try:
         return await connection.call(request, _parse_commit)
