@@ -108,3 +108,74 @@ func ExampleClient_Commit() {
 	// true <nil>
 	// condition_failed
 }
+
+func ExampleTx_Add() {
+	ctx, stop := context.WithCancel(context.Background())
+	c, end := openShop(context.Background(), order("17", "1250"))
+	defer end()
+	price := func(job client.Job) int64 {
+		stop() // this example handles one job
+		cents, _ := strconv.ParseInt(string(job.Value), 10, 64)
+		return cents
+	}
+	err := c.Queue("orders", "billing").Process(ctx, func(ctx context.Context, job client.Job) error {
+		job.Tx.Put("status", job.Key, []byte("paid"))
+		job.Tx.Add("revenue", []byte("total"), price(job))
+		job.Tx.Append("events", record.Record{Key: job.Key, Value: job.Value})
+		return nil // commits all three with the acknowledgement
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(c.Counter("revenue").Get(context.Background(), []byte("total")))
+	// Output: 1250 <nil>
+}
+
+func ExampleTx_Append() {
+	ctx := context.Background()
+	c, end := openShop(ctx)
+	defer end()
+	order, price, requestID := []byte("17"), []byte("1250"), "request-1"
+	var tx client.Tx
+	tx.Put("status", order, []byte("placed"))
+	tx.Append("orders", record.Record{Key: order, Value: price})
+	repeated, err := c.Commit(ctx, &tx, requestID)
+	fmt.Println(repeated, err)
+	// Output: false <nil>
+}
+
+func ExampleTx_Put() {
+	ctx := context.Background()
+	c, end := openShop(ctx, order("17", "tea"))
+	defer end()
+	for name, typ := range map[string]string{"stock": "cache", "shipments": "log"} {
+		if _, err := c.Admin().CreateTopic(ctx, name, client.TopicConfig{Type: typ}); err != nil {
+			log.Fatal(err)
+		}
+	}
+	if _, err := c.Cache("stock").Put(ctx, []byte("tea"), []byte("5")); err != nil {
+		log.Fatal(err)
+	}
+	minusOne := func(count []byte) []byte {
+		n, _ := strconv.Atoi(string(count))
+		return []byte(strconv.Itoa(n - 1))
+	}
+	working, stop := context.WithCancel(ctx)
+	err := c.Queue("orders", "shipping").Process(working, func(ctx context.Context, job client.Job) error {
+		defer stop() // this example handles one job
+		item := job.Value
+		stock, _, err := c.Cache("stock").Get(ctx, item)
+		if err != nil {
+			return err
+		}
+		job.Tx.Put("stock", item, minusOne(stock.Value), client.IfVersion(stock.Version))
+		job.Tx.Append("shipments", record.Record{Key: job.Key, Value: item})
+		return nil
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	stock, _, err := c.Cache("stock").Get(ctx, []byte("tea"))
+	fmt.Println(string(stock.Value), err)
+	// Output: 4 <nil>
+}
