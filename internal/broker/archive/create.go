@@ -164,7 +164,8 @@ func (c *backupJob) copyLedgers(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if existing != nil && slices.Contains(statestore.StateTopics(), text) {
+		hostsStates := existing != nil && slices.Contains(statestore.StateTopics(), text)
+		if hostsStates {
 			if _, ok := existing.Lookup(name); !ok {
 				continue
 			}
@@ -179,6 +180,11 @@ func (c *backupJob) copyLedgers(ctx context.Context) error {
 		}
 		if err != nil {
 			return err
+		}
+		// The copy of the directory may point to a state that has since left this store, and been deleted from it.
+		if hostsStates && c.cfg.Clock().Sub(c.began) >= statestore.LeftoverLifetime {
+			return status.New(status.Overloaded, "copying the groups and queues took more than %.0f minutes, so the backup "+
+				"could lack some that moved between nodes: run it again, or raise --rate", statestore.LeftoverLifetime.Minutes())
 		}
 	}
 	return nil

@@ -2,13 +2,15 @@ package coordinator
 
 import (
 	"errors"
+	"time"
 
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
 )
 
-// leftoverSweeps is the number of Config.SweepEvery intervals between two searches for leftovers.
-const leftoverSweeps = 60
+// leftoverSweeps is the number of Config.SweepEvery intervals between two searches for leftovers. The default
+// interval is a minute.
+const leftoverSweeps = int(statestore.LeftoverLifetime / time.Minute)
 
 // removeLeftovers deletes, from the stores that this broker leads, the unused bases and the hosted values that the
 // directory does not point to. Moves leave them behind, as do late writes and restores.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 )
@@ -15,6 +16,10 @@ const Readers = "_quire.readers"
 
 // MaxStores is the maximum number of state stores for groups and queues, and so of the brokers that coordinate them.
 const MaxStores = 64
+
+// LeftoverLifetime is how long a store at least keeps the last value of a group or queue that has moved away. A backup
+// must copy all stores within that time.
+const LeftoverLifetime = time.Hour
 
 // StateTopics returns the names of the state stores, indexed by their numbers. Each is created when it is first
 // needed. Store n also holds shard n of every sharded queue. The caller must not modify the result.
