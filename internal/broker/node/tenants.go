@@ -67,8 +67,8 @@ const (
 )
 
 // StoredBytes extends topics.Manager.StoredBytes to include the states, dead letters and scheduled records of
-// the topics' groups and queues. These are kept in internal topics called state stores. The data in a state
-// store that does not respond is left out; such a store accepts no writes either.
+// the topics' groups and queues. These are kept in internal topics called state stores. If one of those does
+// not respond, the measurement of all of them stops there, so the result is too low.
 func (b *Broker) StoredBytes(ctx context.Context, list []*catalog.Topic) uint64 {
 	var sum atomic.Uint64
 	sum.Store(b.Topics.StoredBytes(ctx, list))
