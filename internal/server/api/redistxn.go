@@ -142,7 +142,7 @@ func (r *Redis) WatchKeys(ctx context.Context, keys []RedisKey) ([]RedisWatch, e
 
 var errWatchStream = status.New(status.InvalidArgument, "WATCH is not supported for streams")
 
-// AdmitTxn waits for the client's rate quotas, or rejects the transaction. Its commands are charged when it commits.
+// AdmitTxn waits for the client's rate quotas, or rejects the transaction. Its commands are charged when it ends.
 func (r *Redis) AdmitTxn(ctx context.Context, t *RedisTransaction) error {
 	err := r.CheckTxnLevel()
 	if err == nil && t.Reads {
@@ -166,15 +166,16 @@ func (r *Redis) RunTxn(ctx context.Context, t *RedisTransaction) error {
 	} else {
 		runRound(ctx, []*RedisTransaction{t})
 	}
+	// The commands that have run are charged even without a commit, like a conditional write whose condition fails.
+	r.s.meter.CountRead(t.view.used.readBytes)
+	r.s.meter.CountWrite(t.view.used.records, t.view.used.writtenBytes)
 	t.published.Wait()
 	return t.err
 }
 
-// finish charges a committed transaction to its client's quota and starts publishing its messages.
+// finish starts publishing the messages of a committed transaction.
 func (t *RedisTransaction) finish() {
 	v := &t.view
-	v.r.s.meter.CountRead(v.used.readBytes)
-	v.r.s.meter.CountWrite(v.used.records, v.used.writtenBytes)
 	for _, m := range v.messages {
 		t.published.Add(1)
 		v.r.Publish(m.channel, m.text, func(_ AppendResult, err error) {

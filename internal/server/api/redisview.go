@@ -25,6 +25,9 @@ type RedisView struct {
 	messages []redisMessage
 	used     txnUsage
 	mayStore bool
+	// expected lists the keys that the transaction will probably use next, and readAhead those of its last read.
+	expected  []RedisTxnKey
+	readAhead []*roundEntry
 }
 
 type undoEntry struct {
@@ -143,15 +146,9 @@ func (v *RedisView) use(at *RedisKey, read bool) (*roundEntry, error) {
 		return nil, err
 	}
 	e := rd.entry(at.Key)
-	if read = read && !e.dirty; read && !e.loaded {
-		if err := rd.load([]*roundEntry{e}); err != nil {
-			return nil, err
-		}
-	}
-	if !e.searched && !v.txn.IgnoresStreams {
-		if err := rd.findStreams([]*roundEntry{e}); err != nil {
-			return nil, err
-		}
+	read = read && !e.dirty
+	if err := v.fetch(e, read); err != nil {
+		return nil, err
 	}
 	if e.user != v {
 		e.user, v.undo = v, append(v.undo, undoEntry{e, e.keyChanges})
@@ -192,6 +189,7 @@ func (v *RedisView) Publish(channel, text []byte) (rejected, err error) {
 // run runs the transaction on the state of a round. If it fails, the round is left as it was.
 func (v *RedisView) run(rd *round) error {
 	v.round, v.now, v.undo, v.messages, v.used, v.mayStore = rd, v.r.store.Now(), v.undo[:0], nil, txnUsage{}, false
+	v.expected, v.readAhead = v.txn.Keys, nil
 	err := v.txn.Run(v)
 	for i := 0; err != nil && i < len(v.undo); i++ {
 		rd.change(v.undo[i].e, v.undo[i].before)

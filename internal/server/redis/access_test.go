@@ -15,8 +15,8 @@ import (
 )
 
 // secureService returns a service that requires a login, with the name of an identity as the password. "default" may
-// do everything, and so may "acme" in its own tenant and "limited" at 100,000 bytes a second. The other identities are
-// named after their permissions.
+// do everything, and so may "acme" in its own tenant, "limited" at 100,000 bytes a second and "small" with 1 MiB of
+// storage. The other identities are named after their permissions.
 func secureService(t *testing.T, b *testBroker) *api.Service {
 	guard := authz.New(authz.Config{
 		Catalog: b.node, Clock: time.Now, Log: slog.New(slog.DiscardHandler), Certificates: tlsconf.NewCertificates(time.Now), AuthRequired: true,
@@ -29,6 +29,7 @@ func secureService(t *testing.T, b *testBroker) *api.Service {
 		{Action: create, Name: "acme", Tenant: "acme", Allow: all},
 		{Action: create, Name: "default", Allow: all},
 		{Action: create, Name: "acme-admin", Tenant: "acme", TenantAdmin: true},
+		{Action: create, Name: "small", Allow: all, Quota: map[string]uint64{"storage": 1 << 20}},
 		{Action: create, Name: "limited", Allow: all, Quota: map[string]uint64{"read-bytes": 100_000, "write-bytes": 100_000}},
 	}
 	for _, name := range []string{"read", "write", "share", "manage", "read-write", "read-script"} {

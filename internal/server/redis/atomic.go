@@ -25,6 +25,7 @@ func (f txnFault) Error() string { return string(f) }
 const (
 	errChangesStream = txnFault("ERR a stream cannot be replaced, renamed or deleted atomically; nothing was changed")
 	errTxnMemory     = txnFault("TRYAGAIN memory limit for transactions and scripts reached across all clients")
+	errTxnTimeout    = txnFault("ERR the transaction did not finish within 10 seconds; nothing was changed")
 	errCrossSlot     = "CROSSSLOT Keys in request don't hash to the same slot: " +
 		"transactions and scripts with several keys need them in one topic that has max-ranges=1 and one range"
 )
@@ -77,15 +78,22 @@ type txnRun struct {
 	out      *reply
 	maxBytes int
 	memory   reservation
-	// began is when the first script of this run started.
+	// began is when this run started.
 	began time.Time
 	// storedBytes is the total size of the values that the commands have computed.
 	storedBytes int
+	// scripts is nil except in EXEC.
+	scripts *scriptChanges
+	// inScript is set while the commands come from a script, and so their keys may not have been declared.
+	inScript bool
 }
 
 // checkMemory returns an error if the transaction, with this many further bytes, exceeds a limit on memory.
 func (t *txnRun) checkMemory(more int) error {
 	total := len(t.out.buf) + t.view.HeldBytes() + more
+	if t.scripts != nil {
+		total += compiledFactor * t.scripts.added.bytes
+	}
 	if total > t.maxBytes {
 		return txnFault(fmt.Sprintf("ERR the transaction or script needs more than %d MiB of memory; nothing was changed", t.maxBytes>>20))
 	}
@@ -168,11 +176,15 @@ func (k *call) runAtomically(commands []invocation, watches []api.RedisWatch, as
 		inner.declare(t)
 	}
 	t.Run = func(v *api.RedisView) error {
-		run.view, run.err, run.began, k.reply.buf = v, nil, time.Time{}, k.reply.buf[:0]
+		run.view, run.err, run.began, k.reply.buf = v, nil, time.Now(), k.reply.buf[:0]
 		if asArray {
+			run.scripts = &scriptChanges{}
 			k.reply.array(len(commands))
 		}
 		for i := 0; i < len(commands) && run.err == nil; i++ {
+			if i > 0 && time.Since(run.began) >= scriptTimeout {
+				return errTxnTimeout
+			}
 			run.execute(inner, commands[i], k.reply.resp3)
 			if k.reply.buf = append(k.reply.buf, inner.reply.buf...); run.err == nil {
 				run.err = run.checkMemory(0)
@@ -187,6 +199,8 @@ func (k *call) runAtomically(commands []invocation, watches []api.RedisWatch, as
 	}
 	if err != nil {
 		k.reply.buf = k.reply.buf[:0]
+	} else if run.scripts != nil {
+		run.scripts.applyTo(&c.db.scripts)
 	}
 	return err
 }
@@ -205,6 +219,11 @@ func (k *call) declare(t *api.RedisTransaction) {
 func (t *txnRun) execute(k *call, one invocation, resp3 bool) {
 	k.command, k.args, k.txn, k.reply = one.command, one.args, t, reply{k.reply.buf[:0], resp3}
 	k.sum, k.outcome = 0, outcome{}
+	if t.inScript && k.command.first != k.command.last {
+		var declared api.RedisTransaction
+		k.declare(&declared)
+		t.view.Expect(declared.Keys)
+	}
 	switch cmd := k.command; {
 	case cmd.step > 0 && !k.hasWholePairs():
 		k.reply.fail(arityError(cmd.name))

@@ -78,7 +78,10 @@ func (c *conn) identify(claim tlsconf.Credentials) error {
 		return err
 	}
 	tlsconf.MarkAuthenticated(c.nc)
-	c.logout()
+	if c.session != nil && session.Tenant() != c.db.tenant {
+		c.loseWatches()
+	}
+	c.closeSession()
 	c.session, c.redis, c.user = session, session.Redis(c.s.store, c.finishEarlier), session.Name()
 	if c.sub != nil && (session.Tenant() != c.db.tenant || session.Authorize(api.MayRead, c.redis.Topics.Messages) != nil) {
 		c.unsubscribeAll()
@@ -94,6 +97,12 @@ func (c *conn) identify(claim tlsconf.Credentials) error {
 
 // logout ends the client's session and drops its permissions.
 func (c *conn) logout() {
+	c.endTransaction()
+	c.closeSession()
+}
+
+// closeSession is like logout, but keeps the watched keys, because a client may renew its token at any time.
+func (c *conn) closeSession() {
 	if c.loginTimer != nil && (c.authenticated.Load() || c.open.Err() != nil) {
 		c.loginTimer.Stop() // the client has authenticated or disconnected
 	}
@@ -101,7 +110,6 @@ func (c *conn) logout() {
 		c.stopWatching()
 		c.session.Close()
 	}
-	c.endTransaction()
 	c.session, c.redis, c.in.unauthenticated = nil, nil, true
 }
 

@@ -114,8 +114,8 @@ func sha1Hex(text []byte) []byte {
 // compileScript returns the script with the given text from the cache, or compiles and adds it. On failure it writes the
 // error reply and returns nil.
 func (k *call) compileScript(text []byte, loaded bool) *script {
-	cache, sha := &k.conn.db.scripts, sha1Hex(text)
-	if s := cache.find(sha); s != nil {
+	sha := sha1Hex(text)
+	if s := k.findScript(sha); s != nil {
 		return s
 	}
 	s := &script{sha: string(sha), size: len(text) + scriptOverhead}
@@ -133,7 +133,7 @@ func (k *call) compileScript(text []byte, loaded bool) *script {
 		return nil
 	}
 	s.main = main
-	cache.add(s, loaded)
+	k.addScript(s, loaded)
 	return s
 }
 
@@ -177,7 +177,7 @@ func scriptLoad(k *call) {
 func scriptExists(k *call) {
 	k.reply.array(len(k.args) - 2)
 	for _, sha := range k.args[2:] {
-		k.reply.bool(k.conn.db.scripts.find(sha) != nil)
+		k.reply.bool(k.findScript(sha) != nil)
 	}
 }
 
@@ -186,7 +186,7 @@ func scriptFlush(k *call) {
 		k.reply.fail("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 		return
 	}
-	k.conn.db.scripts.flush()
+	k.flushScripts()
 	k.reply.ok()
 }
 
@@ -214,10 +214,12 @@ func eval(k *call) {
 	var s *script
 	if !strings.HasPrefix(k.command.name, "evalsha") {
 		s = k.compileScript(k.args[1], false)
-	} else if s = k.conn.db.scripts.find(k.args[1]); s == nil {
+	} else if s = k.findScript(k.args[1]); s == nil {
 		k.reply.fail("NOSCRIPT No matching script. Please use EVAL.")
 	}
 	if s != nil {
+		k.txn.inScript = true
 		k.runScript(s, keys, rest)
+		k.txn.inScript = false
 	}
 }

@@ -3,7 +3,6 @@ package redis
 import (
 	"bytes"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/quirelog/quire/internal/server/api"
@@ -34,14 +33,23 @@ type transaction struct {
 	watches []api.RedisWatch
 	// rejected is set if a command could not be queued, so that EXEC must fail.
 	rejected bool
-	bytes    int
-	memory   reservation
+	// lostWatches is set if the client has logged in to another tenant since WATCH, so that EXEC must return nil.
+	lostWatches bool
+	bytes       int
+	memory      reservation
 }
 
 // endTransaction forgets the queued commands and the watched keys.
 func (c *conn) endTransaction() {
 	c.txn.memory.release(c)
 	c.txn, c.inTransaction = transaction{}, false
+}
+
+// loseWatches forgets the watched keys, and makes the transaction that they guard fail.
+func (c *conn) loseWatches() {
+	lost := c.txn.lostWatches || len(c.txn.watches) > 0
+	c.endTransaction()
+	c.txn.lostWatches = lost
 }
 
 // keep copies a command's arguments out of the read buffer. If there is no memory for them, it writes the error reply
@@ -114,6 +122,10 @@ func exec(k *call) {
 		k.reply.fail("EXECABORT Transaction discarded because of previous errors.")
 		return
 	}
+	if c.txn.lostWatches {
+		k.reply.nullArray()
+		return
+	}
 	err := k.runAtomically(c.txn.queued, c.txn.watches, true)
 	if err == api.ErrWatchFailed {
 		k.reply.nullArray()
@@ -163,7 +175,7 @@ func watch(k *call) {
 		k.reply.txnError(err)
 		return
 	}
-	c.txn.watches = slices.Concat(c.txn.watches, watches)
+	c.txn.watches = append(c.txn.watches, watches...)
 	k.reply.ok()
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/status"
 )
 
 // transact runs commands between MULTI and EXEC, and returns the reply to EXEC.
@@ -314,4 +315,166 @@ func TestScriptCacheEvictsEvaluatedScriptsFirst(t *testing.T) {
 			t.Errorf("script %s is cached: got %v, want %v", sha, got, want)
 		}
 	}
+}
+
+func TestWatchSurvivesLogin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newServer(t, Config{Service: secureService(t, openBroker(t))})
+		for _, x := range []struct{ login, command, want string }{
+			{"default", "get k", "[OK]"},
+			{"default", "incr k", "nil"},
+			{"read-write", "incr k", "nil"},
+			{"acme", "get k", "nil"},
+		} {
+			c.expect("auth default", "OK")
+			c.expect("watch k", "OK")
+			c.expect("auth "+x.login, "OK")
+			c.do(x.command)
+			c.expectTransaction(x.want, "set result 1")
+			c.expectTransaction("[OK]", "set result 1")
+		}
+	})
+}
+
+func TestScriptCacheChangesOnlyOnCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
+		old, added := c.do("script load return(1)"), string(sha1Hex([]byte("return(2)")))
+		exists := "script exists " + old + " " + added
+		commands := []string{"evalsha " + old + " 0", "script flush", "script load return(2)", "evalsha " + added + " 0", exists}
+		c.expect("watch k", "OK")
+		c.expect("set k 1", "OK")
+		c.expectTransaction("nil", commands...)
+		c.expect(exists, "[1 0]")
+		c.expectTransaction("[1 OK "+added+" 2 [0 1]]", commands...)
+		c.expect(exists, "[0 1]")
+	})
+}
+
+// readHookBroker calls before at the start of each read.
+type readHookBroker struct {
+	*testBroker
+	before func()
+}
+
+func (b *readHookBroker) ReadKeys(r *kv.ReadBatch) bool {
+	b.before()
+	return b.testBroker.ReadKeys(r)
+}
+
+func TestTransactionsReadKeysInBatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var reads atomic.Int64
+		c := newServer(t, Config{Service: serviceOf(&readHookBroker{openBroker(t), func() { reads.Add(1) }})})
+		check := func(what string) {
+			if got := reads.Swap(0); got > 20 {
+				t.Errorf("%s took %d reads, want at most 20", what, got)
+			}
+		}
+		const n = 300
+		keys := fmt.Sprintf("local keys = {} for i = 1, %d do keys[i] = 'k' .. i end ", n)
+		if got := c.eval(keys + `local pairs = {}
+			for i, key in ipairs(keys) do pairs[2*i-1], pairs[2*i] = key, string.rep('v', 20000 + i) end
+			return redis.call('mset', unpack(pairs))`); got != "OK" {
+			t.Fatalf("MSET returned %s", got)
+		}
+		check("MSET in a script")
+
+		var commands, lengths []string
+		for i := 1; i <= n; i++ {
+			commands, lengths = append(commands, fmt.Sprint("strlen k", i)), append(lengths, strconv.Itoa(20000+i))
+		}
+		c.expectTransaction(fmt.Sprint(lengths), commands...)
+		check("a transaction that reads 6 MB")
+
+		// Reading ahead must not replace a value that the script has written.
+		if got := c.eval(keys + `redis.call('set', 'k9', 'new')
+			local values = redis.call('mget', unpack(keys))
+			return {values[9], #values[300]}`); got != "[new 20300]" {
+			t.Errorf("MGET returned %.100s", got)
+		}
+		check("MGET in a script")
+	})
+}
+
+func TestSlowTransactionTimesOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newServer(t, Config{Service: serviceOf(&readHookBroker{openBroker(t), func() { tasks.Pause(t.Context(), 3*time.Second) }})})
+		c.expectTransaction("-ERR the transaction did not finish", "eval redis.call('get','a')redis.call('get','b') 0", "set k 1")
+		c.expect("get k", "nil")
+	})
+}
+
+func TestAbortedTransactionCountsAgainstQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newServer(t, Config{Service: secureService(t, openBroker(t))})
+		c.expect("auth limited", "OK")
+		c.expect("watch k", "OK")
+		c.expect("set k 1", "OK")
+		c.expectTransaction("nil", "setrange large 1000000 x")
+		c.expectTransaction("-TRYAGAIN", "setrange large 1000000 x")
+	})
+}
+
+func TestScriptsObeyStorageQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newServer(t, Config{Service: secureService(t, openBroker(t))})
+		c.expect("auth small", "OK")
+		c.expect("mset lock 1 other 1", "OK")
+		c.expect("eval return(redis.call('setrange','large',2000000,'x')) 0", "2000001")
+		tasks.Pause(t.Context(), time.Minute)
+
+		// The script cannot catch the error, and its earlier deletion is undone.
+		c.expect("eval redis.call('del','lock')redis.pcall('set','k',1) 0", "-OOM")
+		c.expectTransaction("-OOM", "del lock", "incr k")
+		c.expect("rename lock k", "-OOM")
+		c.expect("mget lock k", "[1 nil]")
+
+		// Reading and deleting still work, so a lock can be released.
+		c.expect("eval return(redis.call('get','lock')and(redis.call('del','lock'))) 0", "1")
+		c.expectTransaction("[1 1]", "get other", "del other")
+	})
+}
+
+// upgradingBroker reports feature level 6 until upgraded is set, and fails the test if it gets an atomic group before.
+type upgradingBroker struct {
+	*testBroker
+	t        *testing.T
+	upgraded atomic.Bool
+}
+
+func (b *upgradingBroker) RequireFeatureLevel(level int, what string) error {
+	if level > 6 && !b.upgraded.Load() {
+		return status.New(status.NotSupported, "%s requires a newer version", what)
+	}
+	return nil
+}
+
+func (b *upgradingBroker) WriteKeys(batches ...*kv.WriteBatch) {
+	for _, batch := range batches {
+		for _, w := range batch.Ops {
+			if (w.WithNext || w.Change == api.KeyExists) && !b.upgraded.Load() {
+				b.t.Errorf("key %s was sent in an atomic group at feature level 6", w.Key)
+			}
+		}
+	}
+	b.testBroker.WriteKeys(batches...)
+}
+
+func TestTransactionsNeedFeatureLevel7(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		broker := &upgradingBroker{testBroker: openBroker(t), t: t}
+		c := newServer(t, Config{Service: serviceOf(broker)})
+		const tooOld = "-ERR a Redis transaction or script requires a newer version"
+		c.expect("mset a 1 b 2", "OK")
+		for _, command := range []string{"watch a", "eval redis.call('incr','a') 1 a", "rename a c", "msetnx c 1 d 2"} {
+			c.expect(command, tooOld)
+		}
+		c.expectTransaction(tooOld, "incr a")
+		c.expect("mget a b c", "[1 2 nil]")
+
+		broker.upgraded.Store(true)
+		c.expect("watch a", "OK")
+		c.expectTransaction("[2 3]", "incr a", "eval return(redis.call('incr','b')) 1 b")
+	})
 }

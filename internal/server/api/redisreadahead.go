@@ -1,0 +1,51 @@
+package api
+
+import "github.com/quirelog/quire/record"
+
+// Each read of a transaction may be a round trip to another broker. So when a transaction needs a key that has not been
+// read in advance, the view also reads the keys that the transaction is expected to use next.
+
+// Expect announces the keys that the transaction is about to use, in that order. It affects only speed.
+func (v *RedisView) Expect(keys []RedisTxnKey) { v.expected = keys }
+
+// fetch reads what is not yet known about a key: whether it holds a stream, and its value if needsValue is set.
+func (v *RedisView) fetch(e *roundEntry, needsValue bool) error {
+	rd := v.round
+	if needsValue && !e.loaded {
+		// Values count as held from their first use. Those that were read in vain must count too.
+		for _, earlier := range v.readAhead {
+			if earlier.loaded && earlier.user != v {
+				v.used.heldBytes += len(earlier.value.Bytes)
+			}
+		}
+		v.readAhead = v.withExpected(e, func(e *roundEntry, blind bool) bool { return !blind && !e.loaded && !e.dirty })
+		if err := rd.load(v.readAhead); err != nil {
+			return err
+		}
+	}
+	if e.searched || v.txn.IgnoresStreams || rd.topics.Streams == "" {
+		return nil
+	}
+	return rd.findStreams(v.withExpected(e, func(e *roundEntry, _ bool) bool { return !e.searched }))
+}
+
+// withExpected returns first, followed by the wanted entries among the next expected keys.
+func (v *RedisView) withExpected(first *roundEntry, wanted func(e *roundEntry, blind bool) bool) []*roundEntry {
+	rd := v.round
+	for len(v.expected) > 0 {
+		if e := rd.byKey[string(v.expected[0].Key)]; e == nil || e.user != v {
+			break
+		}
+		v.expected = v.expected[1:]
+	}
+	entries, seen := []*roundEntry{first}, map[*roundEntry]bool{first: true}
+	for _, key := range v.expected[:min(len(v.expected), MaxKeyOps)] {
+		if key.Strings != rd.topics.Strings || len(key.Key) > record.MaxKey || len(rd.entries) > MaxAtomicOps {
+			break
+		}
+		if e := rd.entry(key.Key); !seen[e] && wanted(e, key.Blind) {
+			entries, seen[e] = append(entries, e), true
+		}
+	}
+	return entries
+}
