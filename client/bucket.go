@@ -6,7 +6,6 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
-	"github.com/quirelog/quire/status"
 )
 
 // bucketLevel is the feature level that a broker needs to check a bucket and to adopt its objects.
@@ -106,14 +105,8 @@ func (a *Admin) AdoptBucket(ctx context.Context, options BucketAdoption) ([]stri
 	return m.Adopted, err
 }
 
-// callBucket retries while the cluster is unavailable, but returns the failure of its bucket at once.
+// callBucket performs a call on the cluster's bucket. A timeout is returned as it is, because the bucket may be its cause.
 func (a *Admin) callBucket(ctx context.Context, q *call) error {
-	q.unavailable = func(time.Duration) error {
-		if status.IsPermanent(q.lastRejection) {
-			return q.lastRejection
-		}
-		return nil
-	}
 	_, err := a.c.doWithRetries(ctx, q)
 	return err
 }

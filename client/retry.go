@@ -63,6 +63,9 @@ const maxRejectedTries = 5
 
 // isTransient reports whether a rejection is likely to clear shortly.
 func isTransient(err error) bool {
+	if status.IsPermanent(err) {
+		return false
+	}
 	return status.CodeOf(err) == status.Overloaded || isUnavailable(err) || canRetryNow(err) || status.RetryAfterOf(err) > 0
 }
 
@@ -87,7 +90,9 @@ func canRetryNow(err error) bool {
 // that would fail a single call. Such errors may clear eventually, and a failed operation would stay stopped.
 func (p *retryState) keepsRetrying(ctx context.Context, err error) bool {
 	switch code := status.CodeOf(err); {
-	case p.tries > 0, ctx.Err() != nil, code == status.SlowConsumer, code == status.MemberFenced, code == status.Quota:
+	case p.tries > 0, ctx.Err() != nil, status.IsPermanent(err):
+		return false
+	case code == status.SlowConsumer, code == status.MemberFenced, code == status.Quota:
 		return false
 	default:
 		return code == status.StoreFailed || status.Lookup(code).Retryable

@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
 
@@ -54,6 +56,37 @@ func TestTimeoutIncludesLastRejection(t *testing.T) {
 		wantCode(t, err, status.NoQuorum)
 		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "there is no leader") {
 			t.Errorf("%v", err)
+		}
+	})
+}
+
+func TestPermanentErrorIsNotRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t)
+		c := n.client()
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		rejection := &quirev1.Error{Code: string(status.Unavailable), Message: "the bucket is down", Permanent: true}
+		read := background(func() error {
+			_, err := c.Fetch(ctx, "orders", FromStart())
+			return err
+		})
+		b := n.accept()
+		id, _ := b.fetch()
+		b.send(wire.TypeError, id, rejection)
+		if err := <-read; !status.IsPermanent(err) || ctx.Err() != nil {
+			t.Fatalf("the fetch returned %v, want the rejection at once", err)
+		}
+
+		p := c.NewProducer("orders")
+		defer closeNow(t, p)
+		var o outcomes
+		o.send(t, p, "1")
+		id, _ = b.produce()
+		b.send(wire.TypeError, id, rejection)
+		wantCode(t, p.Flush(ctx), status.Unavailable)
+		if ctx.Err() != nil {
+			t.Error("the producer retried until its deadline")
 		}
 	})
 }
