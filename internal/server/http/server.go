@@ -14,6 +14,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"net"
@@ -217,7 +218,8 @@ func (s *Server) Serve(l net.Listener) error {
 	return err
 }
 
-var errDraining = status.New(status.Unavailable, "the broker is stopping")
+// errDraining is wrapped so that errors.Is compares it by identity. A bare status.Error would match every error with its code.
+var errDraining = fmt.Errorf("%w", status.New(status.Unavailable, "the broker is stopping"))
 
 // PrepareShutdown directs clients to other nodes while it keeps serving them: it fails the readiness probe, and closes
 // each connection after its next response.
