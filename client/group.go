@@ -47,6 +47,8 @@ type Member struct {
 	fenceErr error
 	// uncommitted is the number of records that were polled and are not committed yet.
 	uncommitted int
+	// pollFailure is the outage that made the last poll return nothing, or nil.
+	pollFailure error
 	polled      polledRecords
 	sizer       pollSizer
 	// tx has the effects of the uncommitted records, and transactions counts the committed transactions of this
@@ -104,8 +106,8 @@ func MemberSessionTimeout(d time.Duration) MemberOption {
 func StartAt(from From) MemberOption { return func(cfg *memberConfig) { cfg.from = from } }
 
 // PollMaxWait makes [Member.Poll] return an empty result if no records arrive within d, even if the reason is that
-// no broker is reachable. By default, Poll waits indefinitely. A poll that has records to commit waits for the
-// commit for as long as its context allows. [Group.Process] ignores this option.
+// no broker is reachable; [Member.PollFailure] tells the cases apart. By default, Poll waits indefinitely. A poll that
+// has records to commit waits for the commit for as long as its context allows. [Group.Process] ignores this option.
 func PollMaxWait(d time.Duration) MemberOption {
 	return func(cfg *memberConfig) { cfg.blocking, cfg.wait = false, max(d, 0) }
 }

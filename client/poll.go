@@ -62,6 +62,7 @@ func (m *Member) PollMax(ctx context.Context, n int) ([]record.Record, error) {
 		return nil, err
 	}
 	defer end()
+	m.pollFailure = nil
 	if n == 0 {
 		n = m.sizer.next(time.Now())
 	}
@@ -76,7 +77,8 @@ func (m *Member) PollMax(ctx context.Context, n int) ([]record.Record, error) {
 		case status.CodeOf(err) == status.ReaderNotFound:
 			return nil, status.New(status.ReaderNotFound,
 				"group %q of topic %q was deleted: join again to create a new group", m.group, m.topic)
-		case late && ctx.Err() == nil && status.Lookup(status.CodeOf(err)).Retryable:
+		case late && ctx.Err() == nil && status.Lookup(status.CodeOf(err)).Retryable && !status.IsPermanent(err):
+			m.pollFailure = err
 			return nil, nil
 		case len(recs) > 0 || err != nil || late:
 			m.sizer.observe(len(recs), time.Now())
@@ -84,6 +86,11 @@ func (m *Member) PollMax(ctx context.Context, n int) ([]record.Record, error) {
 		}
 	}
 }
+
+// PollFailure returns the error that made the last poll return no records, such as an unreachable broker or bucket. It
+// returns nil if the member had no records to read. Only a member with [PollMaxWait] has such polls. PollFailure must
+// not be called concurrently with a poll.
+func (m *Member) PollFailure() error { return m.pollFailure }
 
 // poll commits the processed records, applies any new assignment, and fetches.
 func (m *Member) poll(ctx context.Context, n int, until time.Time) ([]record.Record, error) {

@@ -39,7 +39,7 @@ func (a *app) consumeGroup(ctx context.Context, topic string, f consumeFlags) er
 	if !f.follow {
 		p.reader.idleTimeout = readerIdleTimeout
 	}
-	err = p.printMember(reading, c, m, &f, func() (uint64, error) {
+	err = p.printMember(reading, c, m, &f, a.timeout, func() (uint64, error) {
 		info, err := c.Group(topic, f.group).Describe(reading)
 		if err == nil && info.Paused { // no record can be read, so do not wait for any
 			_, err = fmt.Fprintf(a.stderr, "the group is paused with %d records remaining: see `quire group resume`\n", info.Lag.Records)
@@ -62,8 +62,10 @@ const otherMembersTimeout = 11 * time.Second
 
 // printMember polls, prints and commits records until --max is reached. Without --follow it also stops when the
 // group has caught up, or when it has printed as many records as the group's initial lag. lag returns the
-// current lag.
-func (p *printer) printMember(ctx context.Context, c *client.Client, m *client.Member, f *consumeFlags, lag func() (uint64, error)) error {
+// current lag. Without --follow, an outage that lasts longer than timeout is an error.
+func (p *printer) printMember(
+	ctx context.Context, c *client.Client, m *client.Member, f *consumeFlags, timeout time.Duration, lag func() (uint64, error),
+) error {
 	most := f.max
 	if !f.follow {
 		left, err := lag()
@@ -86,7 +88,12 @@ func (p *printer) printMember(ctx context.Context, c *client.Client, m *client.M
 			if err != nil || left == 0 {
 				return err
 			}
-			if min(time.Since(last), time.Since(c.ThrottledUntil())) > otherMembersTimeout {
+			idle := min(time.Since(last), time.Since(c.ThrottledUntil()))
+			if err := m.PollFailure(); err != nil {
+				if idle > timeout {
+					return err
+				}
+			} else if idle > otherMembersTimeout {
 				_, err = fmt.Fprintf(p.stderr, "%d remaining records are assigned to other members of the group\n", left)
 				return err
 			}
