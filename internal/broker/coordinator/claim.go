@@ -83,6 +83,21 @@ func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.Cl
 	}
 }
 
+// readFailurePrefix starts the message of an error from readFailure. Only the code and the message of an error reach the
+// broker that forwarded the claim.
+const readFailurePrefix = "the queue cannot read its topic: "
+
+// readFailure marks an unavailable topic, so that it is not reported as an unavailable coordinator. It returns other
+// errors unchanged.
+func readFailure(err error) error {
+	if status.CodeOf(err) != status.Unavailable {
+		return err
+	}
+	return status.New(status.Unavailable, readFailurePrefix+"%w", err)
+}
+
+func isReadFailure(err error) bool { return strings.HasPrefix(err.Error(), readFailurePrefix) }
+
 // seeConsumer notes that the consumer named in a claim request is active, and returns its ID. The caller must
 // hold q.mu.
 func (q *queue) seeConsumer(m *quirev1.ClaimRequest) rq.ConsumerID {
@@ -142,7 +157,7 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 		left := time.Until(until)
 		if look > 0 && q.scanDone(look) && !q.scanning && (left <= 0 || isPermanent(q.reader.err)) || left < -maxScanOvertime {
 			defer q.mu.Unlock()
-			return false, q.reader.err
+			return false, readFailure(q.reader.err)
 		}
 		wait := max(left, pollInterval)
 		if due, any := q.state.NextDeadline(); any {
@@ -206,6 +221,7 @@ func (q *queue) deliver(ctx context.Context, leases []rq.Lease, out []*quirev1.Q
 			places[i] = l.Place
 		}
 		out, err = q.fillMissing(ctx, places, out, maxClaimBytes)
+		err = readFailure(err)
 	}
 	unreadable := status.CodeOf(err) == status.DataCorrupt
 	if unreadable {

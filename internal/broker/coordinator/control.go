@@ -81,8 +81,12 @@ func (c *Coordinator) checkKind(ctx context.Context, s *requestTarget) error {
 	return status.New(status.ReaderNotFound, "%q of topic %q is a %s, not a %s: use `quire %[3]s`", s.name, s.topic, is, isNot)
 }
 
-// timeoutError returns the error for a request that found no coordinator within coordinatorTimeout.
-func timeoutError(m wire.Message) error {
+// timeoutError returns the error for a request that was not served within coordinatorTimeout. last is the error of its
+// last attempt.
+func timeoutError(m wire.Message, last error) error {
+	if isReadFailure(last) {
+		return last
+	}
 	switch m.(type) {
 	case *quirev1.PauseRequest, *quirev1.ResetQueueRequest:
 		// The first shard of the queue may have stored the change before the others received it.

@@ -342,7 +342,7 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 		case status.CodeOf(err) != status.Unavailable && status.CodeOf(err) != status.Canceled:
 			return nil, err
 		case time.Since(since) > coordinatorTimeout:
-			return nil, timeoutError(m)
+			return nil, timeoutError(m, err)
 		default:
 			if r := c.reroute(ctx, &s); isRoutable(m) && r != via || c.hintedStore(s.key) != s.storeNumber {
 				continue

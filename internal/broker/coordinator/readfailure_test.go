@@ -1,0 +1,49 @@
+package coordinator_test
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/status"
+)
+
+// failingFetch is a broker whose fetches fail while down is set.
+type failingFetch struct {
+	*node.Broker
+	down atomic.Bool
+}
+
+func (b *failingFetch) Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error) {
+	if b.down.Load() {
+		return logreader.Delivery{}, status.New(status.Unavailable, "the bucket is down")
+	}
+	return b.Broker.Fetch(ctx, req)
+}
+
+func TestClaimReportsWhyTopicIsUnreadable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := new(failingFetch)
+		d := openAs(t, vfs.NewMem(), 0, coordinator.Config{}, func(inner *node.Broker) coordinator.Broker {
+			b.Broker = inner
+			return b
+		})
+		d.create("t")
+		d.produce("t", "a")
+		d.want(d.claim(1, 0), "a")
+		b.down.Store(true)
+		_, err := d.Handle(t.Context(), wire.TypeClaimRequest, &quirev1.ClaimRequest{Topic: "t", Queue: "q"})
+		if status.CodeOf(err) != status.Unavailable || !strings.Contains(err.Error(), "the bucket is down") {
+			t.Errorf("the claim returned %v, want the error of the fetch", err)
+		}
+	})
+}
