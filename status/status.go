@@ -158,7 +158,7 @@ var table = []Row{
 	{RangeMoved, true, NotApplied, 1, "the key range has moved", "refresh the topic's metadata and retry"},
 	{DiskFull, true, NotApplied, 5, "the disk is full; reads are still served", "free disk space or lower retention; writes resume automatically"},
 	{StoreFailed, false, MaybeApplied, 5, "the store stopped after a disk write or sync failed", "check the disk, then restart the broker to recover all acknowledged data"},
-	{DataCorrupt, false, NotApplied, 1, "stored data is corrupt", "stop the broker and run `quire doctor` on its data directory"},
+	{DataCorrupt, false, NotApplied, 1, "stored data is corrupt", "for an object in a bucket, run `quire bucket check`; otherwise stop the broker and run `quire doctor` on its data directory"},
 	{DataLocked, false, NotApplied, 5, "the data directory is in use by another broker or by quire doctor", "stop the other process, or use another directory"},
 	{DataOutdated, false, NotApplied, 5, "the data directory is an outdated copy that lacks acknowledged writes", "use the node's latest data directory, or start it with an empty one so that the other nodes restore its replicas"},
 	{DataNewer, false, NotApplied, 1, "the data was written by a newer version of Quire", "upgrade to that version or a later one; the data was not modified"},

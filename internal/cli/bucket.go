@@ -49,7 +49,7 @@ func (a *app) bucketCheckCommand() *cobra.Command {
 			if err := a.printBucketReport(&report); err != nil || report.Missing == 0 {
 				return err
 			}
-			return failed(withHint(status.New(status.DataCorrupt, "%d objects are missing from %s or have the wrong size", report.Missing, report.Location),
+			return failed(withHint(status.New(status.DataCorrupt, "%s has missing or wrongly sized objects: %d", report.Location, report.Missing),
 				"put them back from a version or a replica of the bucket, or remove their records with `quire topic trim`"))
 		})
 	})

@@ -315,7 +315,7 @@ func (a *app) printBucketStatus(b *client.BucketStatus) {
 	if !b.Healthy {
 		health = "NEEDS ATTENTION"
 	}
-	fmt.Fprintf(a.stdout, "bucket: %s %s; %d tiered topics have %s in it, %s sealed on the nodes and %s waiting for upload\n",
+	fmt.Fprintf(a.stdout, "bucket: %s %s; tiered topics (%d) have %s in it, %s sealed on the nodes and %s waiting for upload\n",
 		printable(cmp.Or(b.Location, "none")), health, b.Topics,
 		sizeText(int64(b.BucketBytes)), sizeText(int64(b.LocalBytes)), sizeText(int64(b.BacklogBytes)))
 }

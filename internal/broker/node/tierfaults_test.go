@@ -141,8 +141,11 @@ func TestDamagedObjectIsReplacedOrReportedButNeverSkipped(t *testing.T) {
 				damage(b, b.key(0))
 				b.restart()
 				b.expectReadError(status.DataCorrupt, b.key(0))
+				b.expectProblems("bucket_object_damaged")
 				b.bucket.Set(b.key(0), intact)
 				b.expectRecords()
+				time.Sleep(2 * time.Minute)
+				b.expectProblems()
 			})
 		})
 	}

@@ -20,6 +20,7 @@ func (b *Broker) usage() *quirev1.NodeUsage {
 		u.DiskFreeBytes, u.DiskSizeBytes = disk.AvailBytes, disk.TotalBytes
 	}
 	b.addBucketUsage(u)
+	b.addBucketDamage(u)
 	return u
 }
 

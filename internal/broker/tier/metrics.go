@@ -30,6 +30,7 @@ type observedBucket struct {
 
 	mu       sync.Mutex
 	failures map[objstore.Op]failure
+	damage   damage
 }
 
 type failure struct {

@@ -2,6 +2,7 @@ package tier
 
 import (
 	"errors"
+	"fmt"
 	"sort"
 	"sync"
 
@@ -133,7 +134,6 @@ func (r *objectReader) NextUserRecord(from ident.Offset) (logreader.TimedOffset,
 // explain turns the failure of a request into the error that a client gets. Only the bucket's own statement that an
 // object is missing, or wrong contents, count as damage.
 func (r *objectReader) explain(err error) error {
-	const remedy = "restore the object, or give up its records with `quire topic trim`"
 	id, url := r.segment.ID, r.t.cfg.Bucket.String()+"/"+r.Key()
 	missing := errors.Is(err, objstore.ErrNotFound)
 	switch location := r.t.record().Location; {
@@ -141,11 +141,9 @@ func (r *objectReader) explain(err error) error {
 		return status.New(status.Unavailable, "segment %v is stored in %s, but this node is configured with the bucket %s",
 			id, location, r.t.cfg.Bucket)
 	case missing:
-		r.t.bucket.damaged.Inc()
-		return status.New(status.DataCorrupt, "segment %v: object %s is missing: %s", id, url, remedy)
+		return r.reportDamage(fmt.Sprintf("segment %v: object %s is missing", id, url))
 	case errors.Is(err, segobject.ErrCorrupt):
-		r.t.bucket.damaged.Inc()
-		return status.New(status.DataCorrupt, "segment %v: %s: %v: %s", id, url, err, remedy)
+		return r.reportDamage(fmt.Sprintf("segment %v: %s: %v", id, url, err))
 	case errors.Is(err, segobject.ErrVersion):
 		return status.New(status.DataNewer, "segment %v: %s: %v", id, url, err)
 	}

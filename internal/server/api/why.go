@@ -91,7 +91,7 @@ func (f topicFacts) Health(ctx context.Context) (h diagnosis.Health, err error) 
 		}
 	}
 	for _, p := range s.Problems() {
-		h.NoteProblem(p.Kind, p.Cause, p.Remedy)
+		h.NoteProblem(p.Kind, p.Cause, p.Remedy, p.Topic == f.topic)
 	}
 	for i := range s.Nodes {
 		if s.Nodes[i].DiskFull {

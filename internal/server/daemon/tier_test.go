@@ -62,18 +62,28 @@ func TestClientsReadAndInspectTieredTopic(t *testing.T) {
 	expectBody("/v1/cluster", `"bucket":{"location":"s3://memory/test","healthy":true,"topics":1`)
 
 	bucket.Fail(objstore.ErrDenied)
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+r.http+"/v1/topics/t/records", nil)
-	must(t, err)
-	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
-	must(t, err)
-	if must(t, resp.Body.Close()); resp.StatusCode != http.StatusServiceUnavailable {
-		t.Errorf("a read of released records returned status %d while the bucket fails", resp.StatusCode)
+	// The first diagnosis finds the failure, although no request has failed before it.
+	expectBody("/v1/topics/t/why", `"cause":"bucket_unavailable"`, "access denied")
+	for _, read := range []struct{ method, path, body string }{
+		{http.MethodGet, "records", ""},
+		{http.MethodGet, "records?wait=1s", ""},
+		{http.MethodPost, "groups/audit/next", `{"wait":"1s"}`},
+	} {
+		req, err := http.NewRequestWithContext(ctx, read.method, "http://"+r.http+"/v1/topics/t/"+read.path, strings.NewReader(read.body))
+		must(t, err)
+		resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+		must(t, err)
+		if must(t, resp.Body.Close()); resp.StatusCode != http.StatusServiceUnavailable {
+			t.Errorf("%s %s returned status %d while the bucket fails", read.method, read.path, resp.StatusCode)
+		}
 	}
 	expectBody("/v1/cluster", `"healthy":false`, `"kind":"bucket_failing","severity":"critical"`)
-	expectBody("/v1/topics/t/why", `"cause":"bucket_unavailable"`, "access denied")
-	member, err := c.Group("t", "billing").Join(ctx)
+	member, err := c.Group("t", "billing").Join(ctx, client.PollMaxWait(50*time.Millisecond))
 	must(t, err)
 	defer member.Close()
+	if records, err := member.Poll(ctx); len(records) > 0 || err != nil || !strings.Contains(fmt.Sprint(member.PollFailure()), "access denied") {
+		t.Errorf("the poll returned %d records and %v, and its failure is %v; want the bucket's error", len(records), err, member.PollFailure())
+	}
 	if why, err := c.Group("t", "billing").Why(ctx); err != nil || !strings.Contains(why.Also, "access denied") {
 		t.Errorf("the group's diagnosis is %+v, %v; want the bucket's error", why, err)
 	}
@@ -87,6 +97,7 @@ func TestClientsReadAndInspectTieredTopic(t *testing.T) {
 			polled = append(polled, string(rec.Key))
 		}
 	}
+	must(t, member.PollFailure())
 	for queue := c.Queue("t", "mail"); len(claimed) < len(want); {
 		jobs, err := queue.Claim(ctx, 7)
 		must(t, err)

@@ -136,11 +136,14 @@ type NodeUsage struct {
 	FetchedBytes    uint64 `protobuf:"varint,8,opt,name=fetched_bytes,json=fetchedBytes,proto3" json:"fetched_bytes,omitempty"`
 	// Level 7: the node's bucket, the error with which requests to it currently fail, and the marker
 	// of another cluster that postpones deletions. Each may be empty.
-	Bucket        string `protobuf:"bytes,9,opt,name=bucket,proto3" json:"bucket,omitempty"`
-	BucketError   string `protobuf:"bytes,10,opt,name=bucket_error,json=bucketError,proto3" json:"bucket_error,omitempty"`
-	BucketHeir    string `protobuf:"bytes,11,opt,name=bucket_heir,json=bucketHeir,proto3" json:"bucket_heir,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Bucket      string `protobuf:"bytes,9,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	BucketError string `protobuf:"bytes,10,opt,name=bucket_error,json=bucketError,proto3" json:"bucket_error,omitempty"`
+	BucketHeir  string `protobuf:"bytes,11,opt,name=bucket_heir,json=bucketHeir,proto3" json:"bucket_heir,omitempty"`
+	// Level 7: the missing or altered object that a recent read has found, and its topic.
+	BucketDamage      string `protobuf:"bytes,12,opt,name=bucket_damage,json=bucketDamage,proto3" json:"bucket_damage,omitempty"`
+	BucketDamageTopic string `protobuf:"bytes,13,opt,name=bucket_damage_topic,json=bucketDamageTopic,proto3" json:"bucket_damage_topic,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *NodeUsage) Reset() {
@@ -246,6 +249,20 @@ func (x *NodeUsage) GetBucketError() string {
 func (x *NodeUsage) GetBucketHeir() string {
 	if x != nil {
 		return x.BucketHeir
+	}
+	return ""
+}
+
+func (x *NodeUsage) GetBucketDamage() string {
+	if x != nil {
+		return x.BucketDamage
+	}
+	return ""
+}
+
+func (x *NodeUsage) GetBucketDamageTopic() string {
+	if x != nil {
+		return x.BucketDamageTopic
 	}
 	return ""
 }
@@ -1201,7 +1218,7 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06remedy\x18\x05 \x01(\tR\x06remedy\x12\x12\n" +
 	"\x04node\x18\x06 \x01(\tR\x04node\x12\x14\n" +
-	"\x05topic\x18\a \x01(\tR\x05topic\"\x8a\x03\n" +
+	"\x05topic\x18\a \x01(\tR\x05topic\"\xdf\x03\n" +
 	"\tNodeUsage\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1d\n" +
 	"\n" +
@@ -1216,7 +1233,9 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\fbucket_error\x18\n" +
 	" \x01(\tR\vbucketError\x12\x1f\n" +
 	"\vbucket_heir\x18\v \x01(\tR\n" +
-	"bucketHeir\"\x8e\x01\n" +
+	"bucketHeir\x12#\n" +
+	"\rbucket_damage\x18\f \x01(\tR\fbucketDamage\x12.\n" +
+	"\x13bucket_damage_topic\x18\r \x01(\tR\x11bucketDamageTopic\"\x8e\x01\n" +
 	"\x12ListClientsRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x1a\n" +
