@@ -394,6 +394,11 @@ func (c *Coordinator) serve(ctx context.Context, s *requestTarget, m wire.Messag
 		return nil, errNotCoordinator
 	}
 	defer h.endRequest()
+	// The session may date from an earlier time at which this broker was the coordinator. Requests that it rejects, or
+	// has no records for, write nothing and so would never reveal that its state is out of date.
+	if err := h.confirmOwnership(ctx); err != nil {
+		return nil, unavailable(err)
+	}
 	if _, ok := m.(*quirev1.DeleteReaderRequest); ok {
 		return &quirev1.DeleteReaderResponse{}, h.withoutTransactions(ctx, d.delete)
 	}
