@@ -101,10 +101,15 @@ func (p *Producer) setProducerFields(k *producerBatch) {
 	k.fields.Floor, k.fields.Prev = p.floorAndPrev(k)
 }
 
-// floorAndPrev computes two sequence numbers for batch k from the earlier batches that overlap its key range.
-// The first, "floor", is the sequence number up to which every record has a final outcome. The second, "prev",
-// is the last earlier record that may still reach the broker. A failed batch may still arrive, so it counts
-// towards prev until floor passes it.
+// floorAndPrev computes two sequence numbers for the header of batch k. Only earlier batches whose key range
+// overlaps k's are considered.
+//
+// floor is the producer's low watermark: every record up to it has succeeded or failed and will not be sent
+// again, so the broker can drop its deduplication state for those records.
+//
+// prev is the highest sequence number before k that may still reach the broker, or floor if there is none. The
+// broker rejects k until it has appended prev, which keeps the records in order. A batch that was reported as
+// failed may still be in transit, so it counts towards prev until floor passes it.
 func (p *Producer) floorAndPrev(k *producerBatch) (floor, prev uint64) {
 	floor = k.first - 1
 	for _, o := range p.pending {

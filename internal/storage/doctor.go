@@ -305,8 +305,10 @@ func (g *recoveredSegment) overlay(read pieceReader) pieceReader {
 	}
 }
 
-// checkTail reports unreadable blocks after the durable end of an open segment. They may have held the newest
-// records, if those were synced directly to the file and the journal had not recorded that yet.
+// checkTail reports a finding if an open segment's file cannot be read beyond the last position that is known to
+// be durable. Such damage can mean data loss: records can be synced directly to the segment file before the
+// journal records the new end, so the unreadable blocks may have held the newest records. In repair mode,
+// checkTail also drops the segment.
 func (d *doctor) checkTail(g *recoveredSegment) error {
 	if g.sealed {
 		return nil

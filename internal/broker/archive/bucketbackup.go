@@ -178,7 +178,7 @@ func (d *bucketDestination) flush(a *Summary, state *catalog.State) error {
 		}
 		pieces, ok := d.piecesUpTo(&g.OpenSegment, position{g.End, g.Digest})
 		if !ok {
-			return fmt.Errorf("topic %s: the pieces of segment %v do not reach offset %d", ref.topic.Name.Short(), g.ID, g.End)
+			return fmt.Errorf("topic %s: the uploaded objects do not cover segment %v up to its end at offset %d", ref.topic.Name.Short(), g.ID, g.End)
 		}
 		if len(pieces) > 0 {
 			a.Pieces[g.ID] = pieces

@@ -48,7 +48,7 @@ func (p piece) MarshalText() ([]byte, error) { return []byte(p.String()), nil }
 func (p *piece) UnmarshalText(text []byte) error {
 	_, err := fmt.Sscanf(string(text), pieceFormat, &p.from.offset, &p.end.offset, &p.from.digest, &p.end.digest, &p.users, &p.last, &p.size)
 	if err != nil || p.String() != string(text) || p.from.offset >= p.end.offset || p.size == 0 || p.size > maxPieceBytes {
-		return fmt.Errorf("invalid name of a piece: %.200q", text)
+		return fmt.Errorf("%.200q is not a valid name for a backup object that holds part of a segment", text)
 	}
 	return nil
 }

@@ -212,7 +212,8 @@ func (r *restoreJob) planDownloads() {
 	}
 }
 
-// markInherited tells the owners of the segments that stay in the bucket not to delete them, in case they still run.
+// markInherited protects the segments that the restored cluster keeps reading from the bucket. It writes a marker for
+// each cluster that owns such segments, so that an owner that is still running does not delete them.
 func (r *restoreJob) markInherited(ctx context.Context, heir ident.Incarnation) error {
 	marked := map[ident.Incarnation]bool{}
 	for g := range allSegments(r.state) {

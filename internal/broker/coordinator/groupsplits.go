@@ -10,11 +10,13 @@ import (
 	rg "github.com/quirelog/quire/internal/state/group"
 )
 
-// groupSplitKind is the key prefix of the entries that count how often a topic was split for its groups. The
-// value is the count followed by the topic's name.
+// groupSplitKind is the key prefix of the state store entries that count a topic's automatic splits for consumer
+// groups. The rest of the key is the topic's ID. The value is the count followed by the topic's name.
 //
-// Members now share ranges, so only older brokers make such splits. The ranges are merged again once no group
-// has needed them for Config.SparseFor. The count ensures that splits made for other reasons are not undone.
+// Older brokers assign each range to a single group member, so they split a topic when a group needs more
+// ranges. Current brokers let members share a range, and only undo those splits: once a topic has had more ranges
+// than its groups need for Config.SparseFor, they merge two ranges and decrement the count. Merging stops at
+// zero, so splits made for other reasons remain.
 const groupSplitKind kind = 's'
 
 // rangesFor returns how many ranges a topic's consumer groups need. One is enough if members can share a range.

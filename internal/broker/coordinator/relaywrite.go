@@ -14,7 +14,7 @@ import (
 // The writes that arrive in the meantime share the next request, each as an atomic group of its own.
 
 // errRelayStopped means that nothing was written because the relay has been replaced.
-var errRelayStopped = status.New(status.Unavailable, "the relay of the state store has changed")
+var errRelayStopped = status.New(status.Unavailable, "the transaction coordinator changed before the request was written")
 
 // entryWrite is an atomic write of entries, which is conditional on the relay's fence.
 type entryWrite struct {

@@ -31,7 +31,7 @@ func (g *group) commitMember(ctx context.Context, req *quirev1.CommitRequest) (*
 	m := req.Member
 	if m.Cursor == "" || m.Join || m.WaitMs > 0 || m.Transactions == 0 {
 		return nil, status.New(status.InvalidArgument,
-			"the member of a transaction must have a cursor and a positive transaction count, and must not join or wait")
+			"a group member's transaction must have a cursor and a positive transaction count, and cannot join the group or wait")
 	}
 	share, err := g.c.b.Resolve(ctx, g.topic, logreader.Start{Kind: logreader.StartCursor, Cursor: m.Cursor})
 	if err != nil {

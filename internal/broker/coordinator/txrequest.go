@@ -36,7 +36,7 @@ func (c *Coordinator) newDraft(m *quirev1.CommitRequest, identity []byte) (*draf
 	d := &draft{entry: outbox.Entry{Input: identity, Effects: make([]outbox.Effect, len(m.Effects))}}
 	for i, e := range m.Effects {
 		if int(e.GetTarget()) >= len(m.Targets) {
-			return nil, status.New(status.InvalidArgument, "effect %d refers to target %d of %d", i+1, e.GetTarget()+1, len(m.Targets))
+			return nil, status.New(status.InvalidArgument, "effect %d refers to target number %d, but the transaction lists only %d target topics", i+1, e.GetTarget()+1, len(m.Targets))
 		}
 		d.entry.Effects[i] = effectOf(e, m.Targets[e.Target].GetTopic())
 		if err := checkTimes(e); err != nil {

@@ -71,7 +71,7 @@ func (b *Broker) AdoptBucket(ctx context.Context, q *quirev1.AdoptBucketRequest)
 			return answer, nil
 		}
 		if len(next.Adopted) > catalog.MaxAdopted {
-			return nil, status.New(status.LimitReached, "a cluster can adopt at most %d owners", catalog.MaxAdopted)
+			return nil, status.New(status.LimitReached, "a cluster can adopt the bucket objects of at most %d earlier owners", catalog.MaxAdopted)
 		}
 		for _, owner := range owners {
 			answer.Adopted = append(answer.Adopted, owner.String())
@@ -80,7 +80,7 @@ func (b *Broker) AdoptBucket(ctx context.Context, q *quirev1.AdoptBucketRequest)
 			return answer, err
 		}
 	}
-	return nil, status.New(status.Overloaded, "cannot adopt: too many concurrent changes to the record of the bucket")
+	return nil, status.New(status.Overloaded, "cannot adopt the bucket's objects: too many concurrent changes to its catalog entry")
 }
 
 // ownersToAdopt returns the requested owners that are not adopted yet. Unless the request is forced, it fails if one of

@@ -113,7 +113,7 @@ func (p *Producer) check() error {
 		return fmt.Errorf("%w: invalid producer key range %s", ErrCorrupt, p.KeyRange)
 	}
 	if p.Floor > p.Prev || p.Prev >= p.First {
-		return fmt.Errorf("%w: producer sequences must satisfy floor <= prev < first, got %d, %d, %d", ErrCorrupt, p.Floor, p.Prev, p.First)
+		return fmt.Errorf("%w: producer sequences must satisfy floor <= prev < first, got floor (low watermark) %d, prev (previous record) %d and first %d", ErrCorrupt, p.Floor, p.Prev, p.First)
 	}
 	return nil
 }

@@ -211,7 +211,7 @@ func ParseTrailer(trailer []byte, s Segment, indexAt int64) (*Index, error) {
 	}
 	x.blocks = append(x.blocks, Block{At: indexAt, Point: s.To, LastTime: x.blocks[len(x.blocks)-1].LastTime})
 	if first := x.blocks[0]; first.At != 0 || first.Point != s.From {
-		return nil, fmt.Errorf("%w: its index does not start with the segment", ErrCorrupt)
+		return nil, fmt.Errorf("%w: the first entry of its index is not the start of the segment", ErrCorrupt)
 	}
 	for i, e := range x.blocks[1:] {
 		if p := x.blocks[i]; e.At <= p.At || e.At-p.At > batch.MaxSize || e.Offset <= p.Offset || e.LastTime < p.LastTime {

@@ -98,7 +98,7 @@ func (s *State) checkAccess() error {
 			return err
 		}
 		if len(a.Value) == 0 || i > 0 && s.access[i-1].Name >= a.Name {
-			return fmt.Errorf("ACL entry %s is empty or out of order", quote(a.Name))
+			return fmt.Errorf("ACL entry %s has no value, or breaks the order of the entries, which must be sorted by name without duplicates", quote(a.Name))
 		}
 	}
 	return nil

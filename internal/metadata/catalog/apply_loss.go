@@ -23,7 +23,7 @@ type Loss struct {
 func (c NoteLoss) apply(s *State) (Result, error) {
 	switch {
 	case c.Vnode != s.vnode || c.Vnode == Root || c.Before >= MaxLosses || c.Loss.Store.IsZero() || c.Loss.Process.IsZero():
-		return Result{}, fmt.Errorf("%w: invalid node loss command for vnode %d: %+v", ErrMalformed, s.vnode, c)
+		return Result{}, fmt.Errorf("%w: the command that marks a node as lost in vnode %d is for the wrong vnode, lacks an ID or exceeds the limit on lost nodes: %+v", ErrMalformed, s.vnode, c)
 	case int(c.Before) < len(s.losses):
 		return Result{Repeated: true}, nil
 	case int(c.Before) > len(s.losses):

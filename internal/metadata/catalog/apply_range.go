@@ -206,9 +206,9 @@ func (r *Range) checkSeal(seal Seal) error {
 	case seal.End < r.Open.Base:
 		return malformed("end offset %d is before base offset %d", seal.End, r.Open.Base)
 	case seal.End > counterBound:
-		return malformed("end offset %d is out of range", seal.End)
+		return malformed("end offset %d exceeds the largest supported offset", seal.End)
 	case seal.End == r.Open.Base && seal != EmptySeal(*r.Open):
-		return malformed("the segment is empty, but its seal is not: %+v", seal)
+		return malformed("the segment has no records, but the request to seal it does not describe an empty segment: %+v", seal)
 	case seal.Users > uint64(seal.End-r.Open.Base):
 		return malformed("user record count %d exceeds total record count %d", seal.Users, seal.End-r.Open.Base)
 	case seal.End != r.Open.Base && seal.LastTime < r.LastTime:

@@ -31,7 +31,7 @@ func (c CreateTopic) apply(s *State) (Result, error) {
 		return Result{}, fmt.Errorf("%w: topic %s %v was already created and deleted", ErrConflict, d.Name, c.ID)
 	}
 	if forgotten := s.deletions - uint64(len(s.tombstones)); c.Deletions < forgotten || c.Deletions > s.deletions {
-		return Result{}, fmt.Errorf("%w: cannot create topic %s: the request was prepared after %d topic deletions, but the catalog can only check requests prepared after %d to %d",
+		return Result{}, fmt.Errorf("%w: cannot create topic %s: cannot rule out that this is a late retry for a topic that has since been deleted: the request saw %d topic deletions, but must have seen between %d and %d",
 			ErrConflict, c.Name, c.Deletions, forgotten, s.deletions)
 	}
 	if _, ok := s.byName[c.Name]; ok {

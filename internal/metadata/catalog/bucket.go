@@ -63,11 +63,11 @@ func (c PutBucket) apply(s *State) (Result, error) {
 	}
 	switch token := s.Bucket().Token; {
 	case s.vnode != Root || c.Bucket.Token.IsZero() || c.Bucket.Token == c.Before:
-		return Result{}, fmt.Errorf("%w: a change of the bucket needs a new token and must go to the root vnode", ErrMalformed)
+		return Result{}, fmt.Errorf("%w: a command that changes the bucket's catalog entry must have a new idempotency token and be sent to the root vnode", ErrMalformed)
 	case token == c.Bucket.Token:
 		return Result{Repeated: true}, nil
 	case token != c.Before:
-		return Result{}, fmt.Errorf("%w: the bucket's latest change has ID %v, expected %v", ErrConflict, token, c.Before)
+		return Result{}, fmt.Errorf("%w: cannot update the bucket's catalog entry: its latest change has ID %v, but the request expected %v", ErrConflict, token, c.Before)
 	}
 	c.Bucket.Adopted, c.Bucket.Heartbeats = slices.Clone(c.Bucket.Adopted), slices.Clone(c.Bucket.Heartbeats)
 	s.bucket = &c.Bucket
@@ -79,10 +79,10 @@ func (b *Bucket) check() error {
 	case b.Location == "" || len(b.Location) > MaxBucketLocation:
 		return fmt.Errorf("the bucket's location must have 1 to %d bytes, got %d", MaxBucketLocation, len(b.Location))
 	case len(b.Adopted) > MaxAdopted || len(b.Heartbeats) > MaxHeartbeats:
-		return fmt.Errorf("the bucket has %d adopted owners and %d heartbeats, maximum is %d and %d",
+		return fmt.Errorf("the bucket's catalog entry lists %d adopted owner IDs and %d heartbeat IDs, but the limits are %d and %d",
 			len(b.Adopted), len(b.Heartbeats), MaxAdopted, MaxHeartbeats)
 	case slices.ContainsFunc(slices.Concat(b.Adopted, b.Heartbeats), ident.Incarnation.IsZero):
-		return fmt.Errorf("bucket %s has an adopted owner or a heartbeat that is zero", quote(b.Location))
+		return fmt.Errorf("the catalog entry of bucket %s lists an adopted owner ID or a heartbeat ID that is zero", quote(b.Location))
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ func (s *State) checkBucket() error {
 	case s.bucket == nil:
 		return nil
 	case s.vnode != Root:
-		return fmt.Errorf("vnode %d has a bucket, which only the root may have", s.vnode)
+		return fmt.Errorf("vnode %d stores the bucket's catalog entry, which belongs only in the root vnode", s.vnode)
 	}
 	return s.bucket.check()
 }

@@ -54,7 +54,7 @@ func (s *State) checkNamespaces() error {
 			return err
 		}
 		if i > 0 && s.namespaces[i-1].compare(n) >= 0 {
-			return fmt.Errorf("namespace %v is out of order", n)
+			return fmt.Errorf("namespace %v is a duplicate or out of order in the catalog's sorted list of namespaces", n)
 		}
 	}
 	if _, ok := s.namespace(Name{Tenant: DefaultTenant, Namespace: DefaultNamespace}); !ok {
@@ -142,20 +142,20 @@ func (t *Topic) checkLineage() error {
 			child, ok := t.Range(id)
 			switch {
 			case !ok || id <= r.ID:
-				return fmt.Errorf("range %v has no child %v", r.ID, id)
+				return fmt.Errorf("range %v lists the child range %v, which does not exist or is not newer than it", r.ID, id)
 			case child.Epoch <= r.Epoch || child.LastTime < r.LastTime:
-				return fmt.Errorf("range %v (epoch %d) has an epoch or append time that does not follow its parent %v (epoch %d)", id, child.Epoch, r.ID, r.Epoch)
+				return fmt.Errorf("range %v (epoch %d) must have a higher epoch than its parent range %v (epoch %d), and no earlier append time", id, child.Epoch, r.ID, r.Epoch)
 			case !slices.Contains(child.Parents, r.ID):
 				return fmt.Errorf("range %v does not list its parent %v", id, r.ID)
 			case len(r.Children) > 1 && child.KeyRange.First != next:
-				return fmt.Errorf("the children of range %v are not contiguous at %v", r.ID, id)
+				return fmt.Errorf("the key ranges of the children of range %v have a gap or an overlap before child %v", r.ID, id)
 			case len(r.Children) == 1 && (child.KeyRange.First > r.KeyRange.First || child.KeyRange.Last < r.KeyRange.Last):
-				return fmt.Errorf("range %v %v does not cover %v %v", id, child.KeyRange, r.ID, r.KeyRange)
+				return fmt.Errorf("merged range %v with key range %v does not cover its parent %v with key range %v", id, child.KeyRange, r.ID, r.KeyRange)
 			}
 			next = child.KeyRange.Last + 1
 		}
 		if len(r.Children) > 2 || len(r.Children) > 1 && next != r.KeyRange.Last+1 {
-			return fmt.Errorf("the %d children of range %v do not partition it: they end before %016x", len(r.Children), r.ID, uint64(next))
+			return fmt.Errorf("the %d children of range %v must be two ranges that together cover its keys, but they end before key position %016x", len(r.Children), r.ID, uint64(next))
 		}
 		for _, id := range r.Parents {
 			if parent, ok := t.Range(id); !ok || !slices.Contains(parent.Children, r.ID) {
@@ -225,13 +225,13 @@ func (s *State) checkIDs(t *Topic, used *usedIDs) error {
 
 func (s *State) checkRetired(used *usedIDs) error {
 	if len(s.retired) > MaxRetired {
-		return fmt.Errorf("%d retired replicas exceed the limit of %d", len(s.retired), MaxRetired)
+		return fmt.Errorf("%d segment replicas are pending deletion, which exceeds the limit of %d", len(s.retired), MaxRetired)
 	}
 	var last Retired
 	for _, r := range s.retiredInOrder() {
 		t, live := s.byID[r.Topic]
 		if live && t.holds(r.Segment, r.Store) {
-			return fmt.Errorf("segment %v of topic %v is both retired from and assigned to store %v", r.Segment, r.Topic, r.Store)
+			return fmt.Errorf("segment %v of topic %v is pending deletion on store %v, which is still listed as one of its replicas", r.Segment, r.Topic, r.Store)
 		}
 		if same := r.Segment == last.Segment && r.Topic == last.Topic; !same && !(live && t.has(r.Segment)) {
 			if err := used.segment(r.Segment, s.nextSegment); err != nil {
@@ -247,7 +247,7 @@ func (s *State) checkRetired(used *usedIDs) error {
 		// tombstones have been dropped.
 		forgotten := s.deletions > uint64(len(s.tombstones))
 		if r.Topic.IsZero() || r.Store.IsZero() || !live && !gone && !forgotten {
-			return fmt.Errorf("invalid retired segment %v of topic %v on store %v", r.Segment, r.Topic, r.Store)
+			return fmt.Errorf("segment %v of topic %v is pending deletion on store %v, but the topic is unknown or the store ID is zero", r.Segment, r.Topic, r.Store)
 		}
 	}
 	return nil
@@ -264,7 +264,7 @@ func (s *State) checkTombstones() error {
 			return fmt.Errorf("tombstone of a deleted topic: %w", err)
 		}
 		if _, live := s.byID[t.ID]; live || t.ID.IsZero() || s.tombstonesByID[t.ID] != t {
-			return fmt.Errorf("tombstone of topic %s has a zero, duplicate or live ID %v", t.Name, t.ID)
+			return fmt.Errorf("the tombstone of deleted topic %s has ID %v, which is zero or also belongs to another tombstone or an existing topic", t.Name, t.ID)
 		}
 	}
 	return nil

@@ -12,11 +12,11 @@ func (r *Range) check() error {
 	case !r.KeyRange.Valid():
 		return fmt.Errorf("invalid key range %v", r.KeyRange)
 	case r.Epoch < 1 || r.Epoch > counterBound:
-		return fmt.Errorf("epoch %d is out of range", r.Epoch)
+		return fmt.Errorf("leader epoch %d is zero or too large", r.Epoch)
 	case r.Version < 1 || r.Version > counterBound:
-		return fmt.Errorf("version %d is out of range", r.Version)
+		return fmt.Errorf("range version %d is zero or too large", r.Version)
 	case r.Owner.Store.IsZero() || r.Owner.Process.IsZero():
-		return errors.New("missing owner")
+		return errors.New("the range's leader has no store ID or process ID")
 	case r.Start > counterBound || r.UserBefore > uint64(r.Start):
 		return fmt.Errorf("invalid start of the range's log: %d user records are counted before start offset %d", r.UserBefore, r.Start)
 	case r.Floor.Offset > r.End() || r.Floor.UserBefore > uint64(r.Floor.Offset):
@@ -37,7 +37,7 @@ func (r *Range) check() error {
 			return err
 		}
 		if i > 0 && g.LastTime < r.Segments[i-1].LastTime {
-			return fmt.Errorf("append time goes backwards in segment %v", g.ID)
+			return fmt.Errorf("the last append time of segment %v is earlier than that of the previous segment", g.ID)
 		}
 		due = OpenSegment{
 			ID: g.ID + 1, Epoch: g.Epoch, Base: g.End, UserBefore: g.UserBefore + g.Users, Chain: g.Digest,
@@ -48,7 +48,7 @@ func (r *Range) check() error {
 		return fmt.Errorf("append time %s does not match the last sealed segment", formatTime(r.LastTime))
 	}
 	if (r.Open == nil) != (len(r.Children) > 0) {
-		return fmt.Errorf("the range has sealed=%v and %d child ranges, but exactly the sealed ranges must have children", r.Open == nil, len(r.Children))
+		return fmt.Errorf("the range has sealed=%v and %d child ranges, but a sealed range must have children and an open range must have none", r.Open == nil, len(r.Children))
 	}
 	if r.Open == nil {
 		if due.Epoch > r.Epoch {
@@ -80,7 +80,7 @@ func (s *OpenSegment) follows(due OpenSegment, anyChain bool) error {
 		return fmt.Errorf("segment %v has base offset %d and preceding record count %d, expected %d and %d",
 			s.ID, s.Base, s.UserBefore, due.Base, due.UserBefore)
 	case s.Chain != due.Chain && !anyChain:
-		return fmt.Errorf("segment %v has chain hash %016x, expected %016x", s.ID, s.Chain, due.Chain)
+		return fmt.Errorf("segment %v starts with the running checksum %016x, but the previous segment ends with %016x", s.ID, s.Chain, due.Chain)
 	}
 	return nil
 }

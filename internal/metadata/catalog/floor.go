@@ -68,7 +68,7 @@ func (c RaiseFloors) apply(s *State) (Result, error) {
 			continue
 		}
 		if f.Offset > r.End() {
-			return Result{}, fmt.Errorf("%w: range %v is sealed up to offset %d, not %d", ErrConflict, r.ID, r.End(), f.Offset)
+			return Result{}, fmt.Errorf("%w: cannot trim range %v: its sealed segments end at offset %d, before the requested offset %d", ErrConflict, r.ID, r.End(), f.Offset)
 		}
 		next := *r
 		next.Floor = f.Floor

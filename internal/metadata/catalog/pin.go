@@ -16,7 +16,7 @@ type PinLevel struct {
 func (c PinLevel) apply(s *State) (Result, error) {
 	switch {
 	case s.vnode != Root || c.Level == 0:
-		return Result{}, fmt.Errorf("%w: cannot pin feature level %d in vnode %d", ErrMalformed, c.Level, s.vnode)
+		return Result{}, fmt.Errorf("%w: cannot record %d as the cluster's minimum feature level in vnode %d: the level must be positive and the vnode must be the root", ErrMalformed, c.Level, s.vnode)
 	case c.Level <= s.pinnedLevel:
 		return Result{Repeated: true}, nil
 	}

@@ -25,7 +25,7 @@ type SkipEpochs struct {
 
 func (c SkipEpochs) apply(s *State) (Result, error) {
 	if c.Token.IsZero() {
-		return Result{}, fmt.Errorf("%w: the command that skips epochs of topic %v has no token", ErrMalformed, c.Topic)
+		return Result{}, fmt.Errorf("%w: the command that advances the leader epochs of topic %v has no idempotency token", ErrMalformed, c.Topic)
 	}
 	t, err := s.find(c.Topic)
 	if err != nil {

@@ -128,7 +128,7 @@ func (s *State) checkVnode() error {
 	case s.vnode != Root && len(s.table)+len(s.nodes)+len(s.access) > 0:
 		return fmt.Errorf("vnode %d has a vnode table, nodes or ACL entries, which only the root may have", s.vnode)
 	case len(s.losses) > MaxLosses || !s.sharded() && slices.ContainsFunc(s.losses, registered):
-		return fmt.Errorf("invalid lost node count %d", len(s.losses))
+		return fmt.Errorf("the list of %d lost nodes is too long, or includes a node that is still registered", len(s.losses))
 	}
 	for _, t := range s.ordered {
 		if !s.owns(t.Name.hash()) {

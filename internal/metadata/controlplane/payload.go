@@ -84,13 +84,13 @@ func openPayload(b []byte, m Machine) (tokens, error) {
 	s := varint.Scanner{Rest: b[1:]}
 	n := s.Uvarint()
 	if n > maxTokens {
-		return t, status.New(status.DataCorrupt, "snapshot has %d tokens, maximum is %d", n, maxTokens)
+		return t, status.New(status.DataCorrupt, "raft snapshot has %d idempotency tokens, maximum is %d", n, maxTokens)
 	}
 	for range n {
 		var k multiraft.Token
 		copy(k[:], s.Take(uint64(len(k))))
 		if s.Bad || t.seen[k] {
-			return t, status.New(status.DataCorrupt, "snapshot tokens are truncated or duplicated")
+			return t, status.New(status.DataCorrupt, "the raft snapshot's list of idempotency tokens is truncated or has a duplicate")
 		}
 		t.add(k)
 	}

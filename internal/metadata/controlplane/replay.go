@@ -112,7 +112,7 @@ func (h *history) apply(p *part) error {
 	g := h.groups[p.group]
 	if g == nil && p.tag != tagHeadComplete && p.tag != tagForget {
 		if p.tag != tagSelf {
-			return status.New(status.DataCorrupt, "%s: log starts with unexpected part type %d", p.group, p.tag)
+			return status.New(status.DataCorrupt, "%s: the group's raft log must start with this node's peer ID, but starts with a record part of type %d", p.group, p.tag)
 		}
 		g = &groupHistory{}
 		h.groups[p.group] = g

@@ -65,7 +65,7 @@ func (w *deliveryWriter) writeAll() error {
 		it := &d.Items[i]
 		position := d.Position(it)
 		if !r.cfg.KeyRange.Contains(position) || (it.Kind == outbox.Append) != (r.cfg.Env.Topic().Type == catalog.Log) {
-			return status.New(status.ProtocolViolation, "effect %v (%v) does not belong to range %v", it.ID, it.Kind, r.cfg.Range)
+			return status.New(status.ProtocolViolation, "transaction effect %v (%v) has a key outside range %v, or does not suit the topic's type", it.ID, it.Kind, r.cfg.Range)
 		}
 		if r.producers.Effects.Has(source, position, it.ID) {
 			if it.Conditional() && r.producers.Effects.Held(source, it.ID) {

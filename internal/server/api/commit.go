@@ -67,9 +67,9 @@ func drainCommit[T any](g *groupCommit, list *[]T) (all []T) {
 	return all
 }
 
-// addToCommit adds an item to the given list, which is a field of g, so that it is submitted with the current
-// group commit. It returns false if no event loop is in Service.Commit, in which case the caller must submit
-// the item itself.
+// addToCommit queues a write for the current group commit. The list must be &g.writes or &g.streams. If no
+// event loop is running Service.Commit, there is no group commit to join: addToCommit then queues nothing and
+// returns false, and the caller must submit the write itself.
 func addToCommit[T any](g *groupCommit, list *[]T, one T) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -136,7 +136,8 @@ func (c keyChanges) after(w *KeyWrite, next cache.Value, now ident.Timestamp) ke
 	return c
 }
 
-// use returns the entry of a key, after reading what is needed of it.
+// use returns a key's entry in the current round, and saves its state for a rollback. If read is set, it first
+// loads the stored value, unless the round has already loaded or overwritten it.
 func (v *RedisView) use(at *RedisKey, read bool) (*roundEntry, error) {
 	rd := v.round
 	if err := v.admitKey(at); err != nil {

@@ -237,8 +237,8 @@ func (p *filePlan) putIdentity(b *aclSnapshot, e *accessfile.Entry) (catalog.Acc
 	if same {
 		return catalog.Access{}, nil
 	}
-	// Express the permissions that the identity gains as a create request, so that they are validated in the
-	// same way as for `quire access create`.
+	// Build the request that `quire access create` would send to grant only the permissions that the file adds.
+	// This lets the same checks decide whether the caller may grant them.
 	gain := &quirev1.AccessRequest{
 		Name: e.Name, Tenant: cmp.Or(e.Tenant, acl.DefaultTenant), External: e.External,
 		Roles: added(old.Roles, e.Roles), TenantAdmin: e.TenantAdmin && !old.TenantAdmin, Quota: e.Quota.Values(),

@@ -127,7 +127,7 @@ func Load(b []byte, now time.Duration) (*State, error) {
 		s.parts = int(min(in.Uvarint(), cursors.MaxEntries))
 	}
 	if in.Bad || len(in.Rest) > 0 || s.parts&(s.parts-1) != 0 {
-		return nil, fmt.Errorf("%w: invalid member list", ErrCorrupt)
+		return nil, fmt.Errorf("%w: the member list or the number of shares per range is truncated, invalid or followed by extra bytes", ErrCorrupt)
 	}
 	return s, nil
 }

@@ -6,11 +6,12 @@ import (
 	"github.com/quirelog/quire/internal/base/keyspace"
 )
 
-// tenure tells whether a member has owned keys without interruption. It is not stored.
+// tenure tracks whether a member has owned key ranges without interruption. It is kept only in memory.
 //
-// A plain commit is harmless for keys whose position it does not move, whoever owns them. A transaction is not: if
-// it arrives after its member has released the keys, another member may have committed the same records with effects
-// of its own, and may even have returned the keys since.
+// Ordinary commits do not need this: a commit that does not advance a key's position is harmless, even from a former
+// owner. A late transaction is not harmless, because it also has effects. After its member released the keys, another
+// member may have committed the same records with effects of its own. The keys may even have been assigned back to
+// the first member since, so checking the current owner is not enough.
 type tenure struct {
 	// confirmed is the latest generation that the member has applied. It may have released any key of earlier ones.
 	confirmed uint64

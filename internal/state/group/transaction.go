@@ -51,9 +51,9 @@ func (s *State) Reserve(m *Member, tx Transaction, turn uint64, share cursors.Cu
 	case m.reserved:
 		return ErrReserved
 	case tx.Number != m.last.Number+1:
-		return fmt.Errorf("%w: expected its transaction %d, got %d", ErrFenced, m.last.Number+1, tx.Number)
+		return fmt.Errorf("%w: its next transaction must have number %d, got %d", ErrFenced, m.last.Number+1, tx.Number)
 	case !m.hasOwnedSince(turn, share.KeyRanges()):
-		return fmt.Errorf("%w: it has released keys of the transaction", ErrFenced)
+		return fmt.Errorf("%w: it has given up some of the transaction's keys since it read their records", ErrFenced)
 	case s.IsStale(m, share):
 		return fmt.Errorf("%w: it has already committed a later position", ErrFenced)
 	}
@@ -104,7 +104,7 @@ func (s *State) CheckCommit(m *Member, transactions uint64, share cursors.Cursor
 	if _, ahead := compare(share, s.cursor); transactions < m.last.Number && len(ahead) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: it has sent %d transactions, but %d have committed", ErrFenced, transactions, m.last.Number)
+	return fmt.Errorf("%w: it reports %d committed transactions, but the coordinator counts %d", ErrFenced, transactions, m.last.Number)
 }
 
 // appendTransactions appends the header that holds each member's last transaction. It appends nothing if no member

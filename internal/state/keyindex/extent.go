@@ -42,7 +42,7 @@ func (x *Index) BeginExtent(e Extent) error {
 		n--
 	}
 	if len(x.tail.batches) > 0 || n > 0 && x.extents[n-1].compare(&e) >= 0 {
-		return fmt.Errorf("%w: unexpected segment at offset %d of range %v", ErrLog, e.Base, e.Range)
+		return fmt.Errorf("%w: the segment at offset %d of range %v does not follow the last indexed segment, or the index has uncommitted batches", ErrLog, e.Base, e.Range)
 	}
 	x.extents = x.extents[:n]
 	x.extents = append(x.extents, Extent{Range: e.Range, KeyRange: e.KeyRange, Epoch: e.Epoch, Base: e.Base, End: e.Base})

@@ -6,9 +6,12 @@ import (
 	"slices"
 )
 
-// separators holds the sorted lower bounds of the children of a tree node. For each bound, heads has the 8
-// bytes after the common prefix as an integer, so a search reads a few adjacent words and rarely compares a
-// full key.
+// separators holds the separator keys of a tree node, in sorted order: lows[i] is the lower bound of the keys in
+// child i.
+//
+// To speed up searches, heads[i] is an abbreviation of lows[i]: the 8 bytes that follow the separators' common
+// prefix, as a big-endian integer. A search compares these integers, which are adjacent in memory, and compares
+// full keys only to break a tie.
 type separators struct {
 	lows      []string
 	heads     []uint64

@@ -46,7 +46,7 @@ func (p progress) append(b []byte, source Source) []byte {
 // record lists.
 func (a *Applied) Load(value []byte) error {
 	if len(value) == 0 || value[0] != appliedVersion {
-		return fmt.Errorf("%w: unsupported version of the record of applied effects", ErrCorrupt)
+		return fmt.Errorf("%w: the control record that tracks which transaction writes were applied is empty or has an unsupported version", ErrCorrupt)
 	}
 	for in := (varint.Scanner{Rest: value[1:]}); len(in.Rest) > 0; {
 		var source Source
@@ -60,7 +60,7 @@ func (a *Applied) Load(value []byte) error {
 		}
 		p.held = takeIDs(&in)
 		if n := len(p.spans); in.Bad || n == 0 || p.spans[n-1].last != math.MaxUint64 || !slices.IsSortedFunc(p.held, ID.Compare) {
-			return fmt.Errorf("%w: malformed record of applied effects", ErrCorrupt)
+			return fmt.Errorf("%w: the control record that tracks which transaction writes were applied is malformed", ErrCorrupt)
 		}
 		a.set(source, p)
 	}

@@ -96,7 +96,7 @@ func checksum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.
 func DecodeDelivery(b []byte, topic Target) (*Delivery, error) {
 	end := len(b) - crc32.Size
 	if end < 1 || b[0] != deliveryVersion || binary.LittleEndian.Uint32(b[end:]) != checksum(b[:end]) {
-		return nil, fmt.Errorf("%w: delivery has an unsupported version or a wrong checksum", ErrCorrupt)
+		return nil, fmt.Errorf("%w: a batch of transaction writes has an unsupported version or a wrong checksum", ErrCorrupt)
 	}
 	in, d := varint.Scanner{Rest: b[1:end]}, &Delivery{Topic: topic}
 	copy(d.Store[:], in.Take(uint64(len(d.Store))))
@@ -110,12 +110,12 @@ func DecodeDelivery(b []byte, topic Target) (*Delivery, error) {
 		it.ID = takeID(&in, previous)
 		effects[i], it.Effect = takeEffect(&in, topic), &effects[i]
 		if it.check() != nil || it.Size() > MaxBytes || it.ID.Compare(previous) <= 0 || !d.KeyRange.Contains(d.Position(it)) {
-			return nil, fmt.Errorf("%w: effect %d of a delivery is invalid, out of order or outside its key range", ErrCorrupt, i+1)
+			return nil, fmt.Errorf("%w: write %d in a batch of transaction writes is invalid, out of order or outside the batch's key range", ErrCorrupt, i+1)
 		}
 		previous = it.ID
 	}
 	if in.Bad || len(in.Rest) > 0 || len(effects) == 0 {
-		return nil, fmt.Errorf("%w: malformed delivery of %d bytes", ErrCorrupt, len(b))
+		return nil, fmt.Errorf("%w: a batch of transaction writes (%d bytes) is empty, truncated or followed by extra bytes", ErrCorrupt, len(b))
 	}
 	return d, nil
 }
@@ -128,12 +128,12 @@ func (r *Receipt) Encode() []byte {
 // DecodeReceipt decodes the result of Encode.
 func DecodeReceipt(b []byte) (*Receipt, error) {
 	if len(b) == 0 || b[0] != deliveryVersion {
-		return nil, fmt.Errorf("%w: unsupported receipt version", ErrCorrupt)
+		return nil, fmt.Errorf("%w: the response to a batch of transaction writes is empty or has an unsupported version", ErrCorrupt)
 	}
 	in := varint.Scanner{Rest: b[1:]}
 	r := &Receipt{Held: takeIDs(&in), Overflowed: takeIDs(&in)}
 	if in.Bad || len(in.Rest) > 0 {
-		return nil, fmt.Errorf("%w: malformed receipt of %d bytes", ErrCorrupt, len(b))
+		return nil, fmt.Errorf("%w: the response to a batch of transaction writes (%d bytes) is malformed", ErrCorrupt, len(b))
 	}
 	return r, nil
 }

@@ -90,7 +90,7 @@ func (e *Entry) Encode() []byte {
 // DecodeEntry decodes and validates the result of Encode. The entry refers to the memory of b.
 func DecodeEntry(b []byte) (*Entry, error) {
 	if len(b) < 3 || b[0] != entryMagic || b[1] != entryVersion || b[2] > 1 {
-		return nil, fmt.Errorf("%w: unsupported entry header %x", ErrCorrupt, b[:min(len(b), 3)])
+		return nil, fmt.Errorf("%w: the stored transaction has the unsupported header %x", ErrCorrupt, b[:min(len(b), 3)])
 	}
 	in := varint.Scanner{Rest: b[3:]}
 	e := &Entry{Rejected: b[2] == 1, Reader: string(takeBytes(&in)), Input: takeBytes(&in)}
@@ -105,12 +105,12 @@ func DecodeEntry(b []byte) (*Entry, error) {
 	for i := range e.Effects {
 		target := in.Uvarint()
 		if target >= uint64(len(targets)) {
-			return nil, fmt.Errorf("%w: effect %d refers to topic %d of %d", ErrCorrupt, i+1, target+1, len(targets))
+			return nil, fmt.Errorf("%w: effect %d refers to topic number %d, but the stored transaction lists only %d topics", ErrCorrupt, i+1, target+1, len(targets))
 		}
 		e.Effects[i] = takeEffect(&in, targets[target])
 	}
 	if in.Bad || len(in.Rest) > 0 || e.Rejected && len(e.Effects) > 0 {
-		return nil, fmt.Errorf("%w: malformed entry of %d bytes", ErrCorrupt, len(b))
+		return nil, fmt.Errorf("%w: the stored transaction (%d bytes) is malformed", ErrCorrupt, len(b))
 	}
 	if err := Check(e.Effects); err != nil {
 		return nil, fmt.Errorf("%w: %s", ErrCorrupt, err.Error())

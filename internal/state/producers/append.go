@@ -18,7 +18,7 @@ func (s *State) Accept(h *batch.Producer, records []Record, epoch ident.Epoch, b
 	}
 	p := s.live(h.ID, now)
 	if p != nil && h.Session < p.session {
-		return fmt.Errorf("%w: stale session %d of producer %x follows session %d", ErrLog, h.Session, h.ID, p.session)
+		return fmt.Errorf("%w: a batch from session %d of producer %x comes after the newer session %d, which fenced it", ErrLog, h.Session, h.ID, p.session)
 	}
 	place := Place{Range: s.id, Epoch: epoch, Offset: base, AppendTime: now}
 	if p.continuedBy(h, records) {

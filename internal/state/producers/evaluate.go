@@ -93,7 +93,7 @@ func (s *State) Evaluate(h *batch.Producer, records []Record, now ident.Timestam
 		return reject(status.WindowFull, "the producer's deduplication state would track %d key ranges, maximum is %d", n, MaxEntries)
 	}
 	if size := j.window(records); size > MaxWindow {
-		return reject(status.WindowFull, "the deduplication window above sequence %d would need %d bytes, maximum is %d", h.Floor, size, MaxWindow)
+		return reject(status.WindowFull, "tracking the producer's sequence numbers above %d for deduplication would need %d bytes, maximum is %d", h.Floor, size, MaxWindow)
 	}
 	if !j.continues(h) {
 		return reject(status.OutOfOrder, "sequence %d is missing from the log and must be appended before %d", h.Prev, h.First)

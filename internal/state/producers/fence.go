@@ -28,7 +28,7 @@ func (s *State) CheckSession(id batch.ProducerID, session uint64, now ident.Time
 func (s *State) checkSession(p *producer, session uint64, now ident.Timestamp) *status.Error {
 	switch {
 	case session == keyWriteSession, session == outbox.Session:
-		return status.New(status.InvalidArgument, "producer session %d is reserved", session)
+		return status.New(status.InvalidArgument, "producer session number %d is reserved for the broker's internal use", session)
 	case p != nil && session < p.session:
 		return status.New(status.ProducerFenced, "the producer was fenced by a later session or epoch of the same name")
 	case p == nil && session != UploadSession && !s.hasCapacity(now):
@@ -78,10 +78,10 @@ func (s *State) parseSession(what string, value []byte) (id batch.ProducerID, se
 	copy(id[:], in.Take(uint64(len(id))))
 	session = in.Uvarint()
 	if in.Bad || len(in.Rest) > 0 || v[0] == 0 || v[0] > version {
-		return id, 0, fmt.Errorf("%w: invalid %s of %d bytes", ErrCorrupt, what, len(value))
+		return id, 0, fmt.Errorf("%w: the session %s record of %d bytes is malformed or has an unsupported version", ErrCorrupt, what, len(value))
 	}
 	if s.pending != nil {
-		return id, 0, fmt.Errorf("%w: %s interrupts a snapshot after %d parts", ErrLog, what, s.pending.parts)
+		return id, 0, fmt.Errorf("%w: a session %s record appears in the middle of a producer snapshot, after %d of its parts", ErrLog, what, s.pending.parts)
 	}
 	s.loading = nil
 	return id, session, nil

@@ -299,14 +299,14 @@ func (s *State) check(h *batch.Producer, records []Record) error {
 		return fmt.Errorf("the first record of a producer's batch must have sequence %d, as declared in the batch", h.First)
 	}
 	if h.Floor > h.Prev || h.Prev >= h.First {
-		return fmt.Errorf("producer sequences must satisfy floor <= prev < first, got %d, %d, %d", h.Floor, h.Prev, h.First)
+		return fmt.Errorf("producer sequences must satisfy floor <= prev < first, got floor (low watermark) %d, prev (previous record) %d and first %d", h.Floor, h.Prev, h.First)
 	}
 	for i, r := range records {
 		if i > 0 && r.Sequence <= records[i-1].Sequence {
 			return fmt.Errorf("sequence %d must be greater than the previous sequence %d", r.Sequence, records[i-1].Sequence)
 		}
 		if !s.keyRange.Contains(r.Position) || !h.KeyRange.Contains(r.Position) {
-			return fmt.Errorf("record with sequence %d has key position %016x, which must be within both producer key range %s and range %s",
+			return fmt.Errorf("the key of the record with sequence %d hashes to %016x, which must be within both the batch's key range %s and the log's key range %s",
 				r.Sequence, uint64(r.Position), h.KeyRange, s.keyRange)
 		}
 	}

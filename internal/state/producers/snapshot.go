@@ -164,7 +164,7 @@ func (s *State) replayPart(value []byte) error {
 		return nil
 	}
 	if c.left > 0 {
-		return fmt.Errorf("%w: snapshot ends in the middle of a producer", ErrCorrupt)
+		return fmt.Errorf("%w: the snapshot ends before the state of its last producer is complete", ErrCorrupt)
 	}
 	*s = *c.state
 	return nil
@@ -182,7 +182,7 @@ func (c *snapshotParts) part(b []byte) error {
 		}
 		size := len(b) - len(in.Rest)
 		if items == 1 && c.parts > 0 && c.size+size <= partSize {
-			return fmt.Errorf("%w: snapshot part %d is not full, but is not the last", ErrCorrupt, c.parts-1)
+			return fmt.Errorf("%w: snapshot part %d has room for the first entry of the next part, but only the last part may be partly filled", ErrCorrupt, c.parts-1)
 		}
 		if items > 1 && size > partSize {
 			return fmt.Errorf("%w: snapshot part of %d bytes is too large", ErrCorrupt, len(b))
@@ -219,7 +219,7 @@ func (c *snapshotParts) item(in *varint.Scanner) error {
 		e.setRuns(runs)
 	}
 	if in.Bad || !ok || !e.keyRange.Valid() || c.left > 0 && e.keyRange.Last >= c.state.keyRange.Last {
-		return fmt.Errorf("%w: invalid entry for producer %x", ErrCorrupt, c.id)
+		return fmt.Errorf("%w: the snapshot has a truncated or invalid key range or set of sequence numbers for producer %x", ErrCorrupt, c.id)
 	}
 	c.open.entries = append(c.open.entries, e)
 	if c.left == 0 {
@@ -237,7 +237,7 @@ func (c *snapshotParts) producer(in *varint.Scanner) error {
 	last := ident.Timestamp(in.Difference(uint64(c.last)))
 	more := in.Uvarint()
 	if in.Bad || more == ^uint64(0) || c.some && bytes.Compare(id, c.id[:]) <= 0 {
-		return fmt.Errorf("%w: malformed or out-of-order producer after %x", ErrCorrupt, c.id)
+		return fmt.Errorf("%w: the snapshot entry after producer %x is malformed or not sorted by producer ID", ErrCorrupt, c.id)
 	}
 	c.id, c.last, c.some, c.left = batch.ProducerID(id), last, true, more+1
 	c.open = producer{session: session, last: last}

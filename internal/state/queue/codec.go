@@ -167,7 +167,7 @@ func load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 	token := in.Take(in.Uvarint())
 	n := in.Uvarint()
 	if in.Bad || head[0] < version1 || head[0] > version2 || head[1]&^(isOrdered|hasLeases) != 0 || attempts > 1<<32-1 || n > maxLoadedRecords {
-		return nil, fmt.Errorf("%w: invalid header", ErrCorrupt)
+		return nil, fmt.Errorf("%w: the header is truncated, or has an unsupported version, unknown flags or a count that is too large", ErrCorrupt)
 	}
 	at, err := cursors.Decode(string(token))
 	if err != nil {
@@ -219,7 +219,7 @@ func load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 		s.add(r, now, late[i])
 	}
 	if in.Bad || uint64(len(s.records)) != n {
-		return nil, fmt.Errorf("%w: invalid record list", ErrCorrupt)
+		return nil, fmt.Errorf("%w: the list of unacknowledged records is truncated or has a duplicate", ErrCorrupt)
 	}
 	if head[0] >= version2 {
 		s.loadV2(&in, now)
@@ -228,7 +228,7 @@ func load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 		s.loadLeases(&in, now)
 	}
 	if in.Bad {
-		return nil, fmt.Errorf("%w: invalid version 2 fields", ErrCorrupt)
+		return nil, fmt.Errorf("%w: the fields after the list of records, which format version 2 added, are truncated or invalid", ErrCorrupt)
 	}
 	if len(in.Rest) > 0 {
 		return nil, fmt.Errorf("%w: %d trailing bytes", ErrCorrupt, len(in.Rest))
