@@ -39,7 +39,7 @@ func TestClaimReportsWhyTopicIsUnreadable(t *testing.T) {
 		})
 		d.create("t")
 		d.produce("t", "a")
-		d.want(d.claim(1, 0), "a")
+		d.want(d.claim(1, 0), "a/1")
 		b.down.Store(true)
 		_, err := d.Handle(t.Context(), wire.TypeClaimRequest, &quirev1.ClaimRequest{Topic: "t", Queue: "q"})
 		if status.CodeOf(err) != status.Unavailable || !strings.Contains(err.Error(), "the bucket is down") {
