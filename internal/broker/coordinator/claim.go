@@ -157,7 +157,7 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 		left := time.Until(until)
 		if look > 0 && q.scanDone(look) && !q.scanning && (left <= 0 || isPermanent(q.reader.err)) || left < -maxScanOvertime {
 			defer q.mu.Unlock()
-			return false, readFailure(q.reader.err)
+			return false, readFailure(q.reader.failure())
 		}
 		wait := max(left, pollInterval)
 		if due, any := q.state.NextDeadline(); any {

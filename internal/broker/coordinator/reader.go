@@ -62,7 +62,9 @@ type reader struct {
 	reserved int
 	// wake cancels the current long poll. It is nil if there is none.
 	wake context.CancelFunc
-	err  error
+	// fetchDue is when the fetch in flight should return. It is zero if there is none.
+	fetchDue time.Time
+	err      error
 }
 
 // recordClaim updates the read-ahead target after a claim, given the numbers of records that it received and
@@ -75,6 +77,15 @@ func (r *reader) recordClaim(n, most int) {
 
 // hasWaiters reports whether a claim is waiting for the next fetch.
 func (r *reader) hasWaiters() bool { return r.done < r.needed || time.Until(r.waitUntil) > 0 }
+
+// failure returns the error of the last fetch. A fetch that hangs counts as failed, so that a claim does not mistake it
+// for an empty queue.
+func (r *reader) failure() error {
+	if late := time.Since(r.fetchDue); r.err == nil && !r.fetchDue.IsZero() && late > maxScanOvertime/2 {
+		return status.New(status.Unavailable, "a read has got no response for %v", late.Round(time.Second))
+	}
+	return r.err
+}
 
 // needsRead reports whether the reader should fetch more records. The caller must hold q.mu.
 func (q *queue) needsRead() bool {
@@ -239,12 +250,12 @@ func (q *queue) fetchOnce(wait time.Duration) (more bool, err error) {
 	if wait > 0 { // leave capacity for scheduled records that become due during the poll
 		request.MaxRecords = min(request.MaxRecords, (q.state.FreeSlots()+1)/2)
 	}
-	r.reserved = request.MaxRecords
+	r.reserved, r.fetchDue = request.MaxRecords, time.Now().Add(wait)
 	claims := r.claims
 	q.mu.Unlock()
 	d, err := q.c.b.Fetch(ctx, request)
 	q.mu.Lock()
-	r.wake, r.reserved = nil, 0
+	r.wake, r.reserved, r.fetchDue = nil, 0, time.Time{}
 	if err == nil {
 		defer d.Release()
 		err = q.closedErr

@@ -17,13 +17,16 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// failingFetch is a broker whose fetches fail while down is set.
+// failingFetch is a broker whose fetches fail while down is set, or block while hangs is set.
 type failingFetch struct {
 	*node.Broker
-	down atomic.Bool
+	down, hangs atomic.Bool
 }
 
 func (b *failingFetch) Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error) {
+	if b.hangs.Load() {
+		<-ctx.Done()
+	}
 	if b.down.Load() {
 		return logreader.Delivery{}, status.New(status.Unavailable, "the bucket is down")
 	}
@@ -44,6 +47,11 @@ func TestClaimReportsWhyTopicIsUnreadable(t *testing.T) {
 		_, err := d.Handle(t.Context(), wire.TypeClaimRequest, &quirev1.ClaimRequest{Topic: "t", Queue: "q"})
 		if status.CodeOf(err) != status.Unavailable || !strings.Contains(err.Error(), "the bucket is down") {
 			t.Errorf("the claim returned %v, want the error of the fetch", err)
+		}
+		b.hangs.Store(true)
+		_, err = d.Handle(t.Context(), wire.TypeClaimRequest, &quirev1.ClaimRequest{Topic: "t", Queue: "q"})
+		if status.CodeOf(err) != status.Unavailable || !strings.Contains(err.Error(), "no response") {
+			t.Errorf("the claim returned %v while the fetch hangs, want an error", err)
 		}
 	})
 }
