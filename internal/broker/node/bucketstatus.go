@@ -40,7 +40,7 @@ func (b *Broker) bucketStatus(totals bucketTotals, nodes []*quirev1.NodeUsage) (
 	if !inUse && !configured {
 		return s
 	}
-	s.bucketProblems = nodeBucketProblems(nodes, location, sum.ReleasedBytes > 0)
+	s.bucketProblems = append(nodeBucketProblems(nodes, location, sum.ReleasedBytes > 0), bucketDamageProblems(nodes)...)
 	if record.Contested {
 		s.bucketProblems = append(s.bucketProblems, &problem{
 			Kind: "bucket_contested", Summary: "another cluster uses this cluster's objects in " + location,
