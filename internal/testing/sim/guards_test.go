@@ -30,8 +30,9 @@ var elsewhere = map[string]string{
 
 // scenarioFor names a scenario for each rule that the default mix of faults rarely exercises.
 var scenarioFor = map[string]string{
-	"K6 an expiry is told when the log has it": "clocks",
-	"R4 an unknown outcome does not unfreeze":  "rolls",
+	"K6 an expiry is told when the log has it":    "clocks",
+	"P only who ended a range hands its state on": "rolls",
+	"R4 an unknown outcome does not unfreeze":     "rolls",
 }
 
 // The simulation must fail when any one rule is disabled. The seeds in testdata/hints.txt only shorten the search.
