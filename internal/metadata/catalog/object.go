@@ -18,6 +18,10 @@ const TierLevel = 7
 // replicas, so that an unreachable bucket does not block the retention of other topics.
 const MaxRetiredObjects = 1 << 20
 
+// maxObjectIndexBytes limits an object's index, which a reader loads whole. The index of a segment of the largest
+// segment-bytes has less than 6 MiB.
+const maxObjectIndexBytes = 16 << 20
+
 // ObjectID identifies an object in the bucket. Objects are immutable: each attempt to upload a segment has an
 // ID of its own, and the catalog decides which attempt counts.
 type ObjectID struct {
@@ -51,6 +55,11 @@ type Object struct {
 
 // Committed reports whether the object was uploaded and verified. It returns false for a nil object.
 func (o *Object) Committed() bool { return o != nil && o.Size > 0 }
+
+// validSizes reports whether Size and IndexAt are possible for a committed object.
+func (o *Object) validSizes() bool {
+	return o.IndexAt > 0 && o.IndexAt < o.Size && o.Size <= counterBound && o.Size-o.IndexAt <= maxObjectIndexBytes
+}
 
 // Released reports whether the segment has no replicas any more, and is stored only in the bucket.
 func (s *OpenSegment) Released() bool { return len(s.Replicas) == 0 }
@@ -177,7 +186,7 @@ func (c BeginUpload) apply(s *State) (Result, error) {
 }
 
 func (c CommitUpload) apply(s *State) (Result, error) {
-	if c.Object.IndexAt == 0 || c.Object.IndexAt >= c.Object.Size || c.Object.Size > counterBound {
+	if !c.Object.validSizes() {
 		return Result{}, fmt.Errorf("%w: object of %d bytes has its index at %d", ErrMalformed, c.Object.Size, c.Object.IndexAt)
 	}
 	t, r, g, err := s.findUploaded(c.Topic, c.Range, c.Object.ObjectID)
@@ -296,7 +305,7 @@ func (s *State) checkRetiredObjectLimit(n int) error {
 func (g *SealedSegment) checkStorage() error {
 	if o := g.Object; o != nil {
 		pending := o.Size == 0 && o.IndexAt == 0
-		if !o.valid() || o.Segment != g.ID || !pending && (o.IndexAt == 0 || o.IndexAt >= o.Size || o.Size > counterBound) {
+		if !o.valid() || o.Segment != g.ID || !pending && !o.validSizes() {
 			return fmt.Errorf("segment %v has the invalid object %s of %d bytes with its index at %d", g.ID, o.Key(), o.Size, o.IndexAt)
 		}
 	}
