@@ -62,6 +62,9 @@ func (s *sweeper) round(ctx context.Context) error {
 	if err := s.claim(ctx); err != nil || !s.env().Usable() {
 		return err
 	}
+	if err := s.establishBucket(ctx); err != nil {
+		return err
+	}
 	marking := s.markInherited(ctx)
 	found, err := s.heartbeat(ctx)
 	if err == nil {
@@ -140,11 +143,11 @@ func (s *sweeper) heartbeat(ctx context.Context) (string, error) {
 }
 
 // markInherited writes a marker for each other owner whose objects the catalog refers to, and deletes the markers
-// that are no longer needed.
+// that are no longer needed. An adopted owner gets one too, because its cluster may only have been paused.
 func (s *sweeper) markInherited(ctx context.Context) error {
 	b, needed := s.record(), map[ident.Incarnation]string{}
 	need := func(owner ident.Incarnation) {
-		if _, ok := needed[owner]; !ok && !b.Owns(owner) {
+		if _, ok := needed[owner]; !ok && owner != b.Owner {
 			needed[owner] = tiering.HeirKey(owner, b.Owner)
 		}
 	}

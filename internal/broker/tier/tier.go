@@ -6,6 +6,7 @@
 package tier
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -66,9 +67,10 @@ type Topics interface {
 
 // Tier is a broker's use of its bucket. It is safe for concurrent use.
 type Tier struct {
-	cfg     Config
-	control *controlplane.Control
-	bucket  *observedBucket
+	cfg      Config
+	control  *controlplane.Control
+	bucket   *observedBucket
+	identity identity
 
 	cache       *cache
 	users       memo[uint64]
@@ -103,7 +105,8 @@ func (t *Tier) CacheBytes() int64 { return t.cache.size() }
 // Health describes one node's view of the bucket.
 type Health struct {
 	Location string
-	// Failure is the error of a kind of request that is currently failing, or nil.
+	// Failure is the error of a kind of request that is currently failing, or says that the bucket is not the
+	// cluster's. Otherwise it is nil.
 	Failure error
 	// Heirs names the markers of restored clusters that keep this node from deleting objects.
 	Heirs []string
@@ -113,7 +116,7 @@ type Health struct {
 func (t *Tier) Health() Health {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return Health{Location: t.cfg.Bucket.String(), Failure: t.bucket.failure(), Heirs: t.heirs}
+	return Health{Location: t.cfg.Bucket.String(), Failure: cmp.Or(t.bucket.failure(), t.identity.failure()), Heirs: t.heirs}
 }
 
 // record returns the catalog's record of the bucket.

@@ -27,12 +27,16 @@ var errNotServed = errors.New("this node is not currently serving the topic")
 // runJob performs the steps of a job until it is done or a step fails.
 func (t *Tier) runJob(ctx context.Context, j *job) error {
 	for {
-		info := t.lookup(j.topic)
-		step := j.Next(t.env(), info, ident.NewIncarnation())
-		var err error
-		switch step.Action {
-		case tiering.Done:
+		info, e := t.lookup(j.topic), t.env()
+		step := j.Next(e, info, ident.NewIncarnation())
+		if step.Action == tiering.Done {
 			return nil
+		}
+		err := t.confirmBucket(ctx, e.Bucket.Owner)
+		if err != nil {
+			return err
+		}
+		switch step.Action {
 		case tiering.Propose:
 			err = t.propose(ctx, step.Command)
 		case tiering.Put, tiering.Verify:

@@ -139,8 +139,16 @@ func TestOriginalAndRecoveredClusterKeepEachOthersObjects(t *testing.T) {
 			t.Errorf("the original's recovery manifests were not deleted: %+v", report)
 		}
 		heir.checkOrders("orders", client.FromStart(), 0, 20)
+		// The original may only be paused, so the marker stays as long as the objects are needed.
+		<-time.After(2 * time.Minute)
+		if markers := bucket.Keys(adopted[0] + "/heirs/"); len(markers) != 1 {
+			t.Errorf("markers after the adoption: %q, want one", markers)
+		}
 		must(t, heir.Admin().DeleteTopic(t.Context(), "orders"))
 		<-time.After(testGrace + 12*time.Minute) // and until the manifests that have the topic are pruned
+		if markers := bucket.Keys(adopted[0] + "/heirs/"); len(markers) > 0 {
+			t.Errorf("markers remain after their objects were deleted: %q", markers)
+		}
 		if keys := tieredKeys(bucket); len(keys) > 0 {
 			t.Errorf("objects remain after the grace period: %q", keys)
 		}

@@ -323,13 +323,13 @@ func (s *sim) markInherited(c *simCluster) {
 		needed[o.Owner] = true
 	}
 	for owner := range needed {
-		if !b.Owns(owner) {
+		if owner != b.Owner {
 			c.markers[owner] = simLocation + "/" + HeirKey(owner, b.Owner)
 			s.objects[c.markers[owner]] = "marker"
 		}
 	}
 	for owner, marker := range c.markers {
-		if !needed[owner] || b.Owns(owner) {
+		if !needed[owner] || owner == b.Owner {
 			delete(s.objects, marker)
 		}
 	}
