@@ -156,7 +156,7 @@ type ForgetObjects struct {
 
 func (c BeginUpload) apply(s *State) (Result, error) {
 	if c.Object.Attempt == c.Before {
-		return Result{}, fmt.Errorf("%w: upload attempt %v cannot replace itself", ErrMalformed, c.Before)
+		return Result{}, fmt.Errorf("%w: a new upload must have a different ID than the upload that it replaces, got %v for both", ErrMalformed, c.Before)
 	}
 	t, r, g, err := s.findUploaded(c.Topic, c.Range, c.Object)
 	if err != nil {
@@ -172,7 +172,7 @@ func (c BeginUpload) apply(s *State) (Result, error) {
 	case current == c.Object.Attempt:
 		return Result{Repeated: true, Topic: t}, nil
 	case current != c.Before || retired:
-		return Result{}, fmt.Errorf("%w: segment %v has upload attempt %v, expected %v", ErrConflict, g.ID, current, c.Before)
+		return Result{}, fmt.Errorf("%w: cannot start an upload of segment %v: its latest upload has ID %v and the request expected %v, or the new object is already pending deletion", ErrConflict, g.ID, current, c.Before)
 	case g.Released():
 		return Result{}, fmt.Errorf("%w: segment %v has no replicas to upload from", ErrConflict, g.ID)
 	}
@@ -187,7 +187,7 @@ func (c BeginUpload) apply(s *State) (Result, error) {
 
 func (c CommitUpload) apply(s *State) (Result, error) {
 	if !c.Object.validSizes() {
-		return Result{}, fmt.Errorf("%w: object of %d bytes has its index at %d", ErrMalformed, c.Object.Size, c.Object.IndexAt)
+		return Result{}, fmt.Errorf("%w: the uploaded object of %d bytes is too large, or its index position %d is not inside it", ErrMalformed, c.Object.Size, c.Object.IndexAt)
 	}
 	t, r, g, err := s.findUploaded(c.Topic, c.Range, c.Object.ObjectID)
 	switch {
@@ -196,7 +196,7 @@ func (c CommitUpload) apply(s *State) (Result, error) {
 	case g.Object != nil && *g.Object == c.Object:
 		return Result{Repeated: true, Topic: t}, nil
 	case g.Object == nil || g.Object.ObjectID != c.Object.ObjectID || g.Object.Committed():
-		return Result{}, fmt.Errorf("%w: %v is not the pending upload of segment %v", ErrConflict, c.Object.Attempt, g.ID)
+		return Result{}, fmt.Errorf("%w: cannot commit upload %v: it is not the upload in progress for segment %v", ErrConflict, c.Object.Attempt, g.ID)
 	}
 	g.Object = &c.Object
 	return Result{Topic: s.replaceSegment(t, r, g)}, nil
@@ -208,7 +208,7 @@ func (c ReleaseReplicas) apply(s *State) (Result, error) {
 	case err != nil:
 		return Result{}, err
 	case !g.Object.Committed() || g.Object.ObjectID != c.Object:
-		return Result{}, fmt.Errorf("%w: %v is not the committed object of segment %v", ErrConflict, c.Object.Attempt, g.ID)
+		return Result{}, fmt.Errorf("%w: cannot delete the local replicas: upload %v is not the committed upload of segment %v", ErrConflict, c.Object.Attempt, g.ID)
 	case g.Released():
 		return Result{Repeated: true, Topic: t}, nil
 	case t.Version != c.TopicVersion:
@@ -225,7 +225,7 @@ func (c ReleaseReplicas) apply(s *State) (Result, error) {
 
 func (c DateObjects) apply(s *State) (Result, error) {
 	if c.Vnode != s.vnode || c.Now <= 0 || len(c.Objects) > MaxConfirm {
-		return Result{}, fmt.Errorf("%w: cannot date %d objects of vnode %d at %d in vnode %d",
+		return Result{}, fmt.Errorf("%w: the command that starts the deletion grace period of %d objects of vnode %d at time %d has too many objects or no valid time, or is not for this vnode (%d)",
 			ErrMalformed, len(c.Objects), c.Vnode, c.Now, s.vnode)
 	}
 	repeated := true
@@ -240,7 +240,7 @@ func (c DateObjects) apply(s *State) (Result, error) {
 
 func (c ForgetObjects) apply(s *State) (Result, error) {
 	if c.Vnode != s.vnode || len(c.Objects) > MaxConfirm {
-		return Result{}, fmt.Errorf("%w: cannot forget %d objects of vnode %d in vnode %d",
+		return Result{}, fmt.Errorf("%w: the command that forgets %d deleted objects of vnode %d has too many objects, or is not for this vnode (%d)",
 			ErrMalformed, len(c.Objects), c.Vnode, s.vnode)
 	}
 	before := len(s.retiredObjects)
@@ -306,7 +306,7 @@ func (g *SealedSegment) checkStorage() error {
 	if o := g.Object; o != nil {
 		pending := o.Size == 0 && o.IndexAt == 0
 		if !o.valid() || o.Segment != g.ID || !pending && !o.validSizes() {
-			return fmt.Errorf("segment %v has the invalid object %s of %d bytes with its index at %d", g.ID, o.Key(), o.Size, o.IndexAt)
+			return fmt.Errorf("segment %v refers to bucket object %s, whose ID, size (%d bytes) or index position (%d) is invalid", g.ID, o.Key(), o.Size, o.IndexAt)
 		}
 	}
 	if g.Released() && g.Object.Committed() {
@@ -318,17 +318,17 @@ func (g *SealedSegment) checkStorage() error {
 // checkObjects verifies that no object is both in use and retired, and that only plain logs have objects.
 func (s *State) checkObjects() error {
 	if len(s.retiredObjects) > MaxRetiredObjects {
-		return fmt.Errorf("%d retired objects exceed the limit of %d", len(s.retiredObjects), MaxRetiredObjects)
+		return fmt.Errorf("%d objects are pending deletion from the bucket, which exceeds the limit of %d", len(s.retiredObjects), MaxRetiredObjects)
 	}
 	for _, o := range s.RetiredObjects() {
 		if !o.valid() || o.Since < 0 || o.Size > counterBound {
-			return fmt.Errorf("invalid retired object %s of %d bytes, dated %d", o.Key(), o.Size, o.Since)
+			return fmt.Errorf("bucket object %s is pending deletion, but its ID, size (%d bytes) or grace period start (%d) is invalid", o.Key(), o.Size, o.Since)
 		}
 	}
 	for _, t := range s.ordered {
 		for o := range t.Objects() {
 			if _, retired := s.retiredObjects[o.ObjectID]; retired || t.ReadByKey() {
-				return fmt.Errorf("topic %s uses object %s, but that is retired or the topic is indexed by key", t.Name, o.Key())
+				return fmt.Errorf("topic %s refers to bucket object %s, but the object is pending deletion, or the topic is indexed by key and cannot use a bucket", t.Name, o.Key())
 			}
 		}
 	}
