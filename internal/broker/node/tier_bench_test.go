@@ -96,6 +96,9 @@ func BenchmarkTiering(b *testing.B) {
 		busy := producerP99(b, broker, func() { awaitUploads(b, broker, "backlog", "1TiB") })
 		b.ReportMetric(float64(quiet.Microseconds()), "quiet-p99-µs")
 		b.ReportMetric(float64(busy)/float64(quiet), "p99/quiet")
+		// The bucket's server and any client of it compete with the broker if they share its cores.
+		bare := producerP99(b, broker, func() { measureBareClient(b, bucket) })
+		b.ReportMetric(float64(bare)/float64(quiet), "bare-p99/quiet")
 		_ = broker.Close()
 	}
 }
