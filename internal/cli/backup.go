@@ -35,7 +35,8 @@ func (a *app) backupCommand() *cobra.Command {
 	return cmd
 }
 
-// runOnBackups makes cmd call f with the directory or bucket in its first argument, and adds the flags for a bucket.
+// runOnBackups sets cmd to open the backup directory or bucket that its first argument names, and to call f with it. It
+// also adds the flags for accessing a bucket.
 func (a *app) runOnBackups(cmd *cobra.Command, f func(context.Context, *backup.Dir) error) {
 	addBucketAccessFlags(cmd.Flags())
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {

@@ -24,7 +24,7 @@ func (a *app) bucketCommand() *cobra.Command {
 	return cmd
 }
 
-// bucketCheckWait extends --timeout for a check. It is enough to list several million objects.
+// bucketCheckWait is added to --timeout for `bucket check`. It is long enough to list several million objects.
 const bucketCheckWait = 30 * time.Minute
 
 func (a *app) bucketCheckCommand() *cobra.Command {
@@ -56,7 +56,8 @@ func (a *app) bucketCheckCommand() *cobra.Command {
 	return cmd
 }
 
-// explainBucketRequest replaces the default hints, which are about conditional writes and unreachable brokers.
+// explainBucketRequest adds a hint suited to `bucket check` and `bucket adopt` to err. The default hints are about
+// conditional writes and unreachable brokers.
 func explainBucketRequest(err error) error {
 	code := status.CodeOf(err)
 	if code == status.NotPermitted {

@@ -14,7 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/storage/objstore/s3"
 )
 
-// bucketAccessSettings are the settings of serve that the backup commands need too.
+// bucketAccessSettings lists the settings of `quire serve` that the backup commands also need to access a bucket.
 var bucketAccessSettings = []string{"bucket-endpoint", "bucket-region", "bucket-credentials-file", "bucket-use-role"}
 
 func addBucketAccessFlags(flags *pflag.FlagSet) {
@@ -53,7 +53,7 @@ func parseBucket(text func(string) string) (cfg bucketConfig, err error) {
 	return cfg, nil
 }
 
-// openBrokerBucket returns nil if the broker has no bucket. It makes no request.
+// openBrokerBucket returns a client for the broker's bucket, or nil if none is configured. It sends no request.
 func (a *app) openBrokerBucket(cfg *serveConfig) (objstore.Bucket, error) {
 	if cfg.bucket.access.URL == "" {
 		return nil, nil
@@ -61,7 +61,7 @@ func (a *app) openBrokerBucket(cfg *serveConfig) (objstore.Bucket, error) {
 	return a.openBucket(cfg.bucket.access)
 }
 
-// parseBucketAccess parses the settings that say how to reach the bucket at url.
+// parseBucketAccess parses the endpoint, region and credential settings for the bucket at url.
 func parseBucketAccess(url string, text func(string) string) (cfg s3.Config, err error) {
 	cfg = s3.Config{
 		URL: url, Endpoint: text("bucket-endpoint"), Region: text("bucket-region"), CredentialsFile: text("bucket-credentials-file"),

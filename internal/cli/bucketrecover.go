@@ -110,8 +110,8 @@ func (a *app) bucketRecover(ctx context.Context, flags *pflag.FlagSet, o *recove
 	return a.printRestored(&done, cfg.data)
 }
 
-// chooseRecoverable does not guess between clusters: the most recent one may be an empty cluster that was started by
-// mistake after the loss.
+// chooseRecoverable returns the cluster to recover. If several clusters have written to the bucket, it requires
+// --owner, because the most recent one may be an empty cluster that was started by mistake after the loss.
 func chooseRecoverable(bucket objstore.Bucket, clusters []archive.Recoverable, o *recoverOptions) (archive.Recoverable, error) {
 	if o.owner != "" {
 		clusters = slices.DeleteFunc(clusters, func(c archive.Recoverable) bool { return c.Owner.String() != strings.ToLower(o.owner) })

@@ -20,9 +20,9 @@ var errNoHeartbeat = errors.New("the cluster's heartbeat object is missing")
 // endpoint, and equal endpoints cannot be required, because one store may have several addresses.
 type identity struct {
 	mu sync.Mutex
-	// confirmed is the owner whose heartbeat object this process has seen.
+	// confirmed is the owner ID whose heartbeat object this process has found in its bucket.
 	confirmed ident.Incarnation
-	// missing is the last failure to find that object.
+	// missing is the error of the last check that did not find the heartbeat object.
 	missing failure
 }
 
@@ -52,8 +52,9 @@ func (t *Tier) confirmBucket(ctx context.Context, owner ident.Incarnation) error
 	return err
 }
 
-// establishBucket is confirmBucket for the leader of the control plane. A recovered cluster starts with an owner ID
-// that has no heartbeat yet, so the object is created empty before the catalog records the first value.
+// establishBucket is like confirmBucket, but runs on the leader of the control plane and may create the heartbeat
+// object. A recovered cluster starts with an owner ID that has no heartbeat yet, so the object is created empty before
+// the catalog records the first heartbeat value.
 func (s *sweeper) establishBucket(ctx context.Context) error {
 	b := s.record()
 	err := s.confirmBucket(ctx, b.Owner)

@@ -17,7 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/storage/objstore"
 )
 
-// failureLifetime is how long a failure counts if the operation is not tried again.
+// failureLifetime is how long a failed bucket operation is reported in the node's health if it is not retried.
 const failureLifetime = 2 * time.Minute
 
 // observedBucket counts the operations on a bucket, and remembers which kinds are failing. It tracks each kind on its
@@ -59,8 +59,8 @@ func observe(b objstore.Bucket) *observedBucket {
 	}
 }
 
-// record notes the outcome of an operation. A missing object is a valid response, and an error that does not come from
-// the bucket says nothing about it.
+// record counts an operation, updates the failure state of its kind, and returns err. A missing object counts as a
+// success. An error that does not come from the bucket leaves the failure state unchanged.
 func (b *observedBucket) record(op objstore.Op, err error) error {
 	b.operations.WithLabelValues(string(op)).Inc()
 	b.mu.Lock()
@@ -123,7 +123,7 @@ func (b *observedBucket) AbortUploads(ctx context.Context, key string) error {
 	return b.record(objstore.OpAbort, b.Bucket.AbortUploads(ctx, key))
 }
 
-// usage returns the totals of all topics, as of the scheduler's last tick.
+// usage returns the local, bucket and backlog sizes summed over all topics, as of the scheduler's last tick.
 func (t *Tier) usage() (u tiering.Usage) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -131,8 +131,8 @@ func (r *objectReader) NextUserRecord(from ident.Offset) (logreader.TimedOffset,
 	})
 }
 
-// explain turns the failure of a request into the error that a client gets. Only the bucket's own statement that an
-// object is missing, or wrong contents, count as damage.
+// explain converts the error of a bucket read into the status error for the client. It reports the object as damaged
+// only if the bucket responded that the object is missing, or if the contents failed verification.
 func (r *objectReader) explain(err error) error {
 	id, url := r.segment.ID, r.t.cfg.Bucket.String()+"/"+r.Key()
 	missing := errors.Is(err, objstore.ErrNotFound)
@@ -159,14 +159,14 @@ type position struct {
 // maxMemoized limits the entries of a memo.
 const maxMemoized = 10_000
 
-// memo remembers a fact about positions in objects. Without it, measuring the lag of an idle reader would fetch a
-// block at every metrics scrape. The zero value is ready to use.
+// memo caches values that are computed for an offset in an object. Without it, measuring the lag of an idle reader
+// would fetch a block at every metrics scrape. The zero value is ready to use.
 type memo[V any] struct {
 	mu     sync.Mutex
 	values map[position]V
 }
 
-// get returns the value for p, and calls compute if it is not known. At its limit, the memo forgets everything.
+// get returns the cached value for p, or else calls compute and caches the result. A full memo is cleared first.
 func (m *memo[V]) get(p position, compute func() (V, error)) (V, error) {
 	m.mu.Lock()
 	v, ok := m.values[p]

@@ -17,16 +17,17 @@ import (
 // maxBackoffIntervals limits the pause after failures, in units of Config.Interval.
 const maxBackoffIntervals = 32
 
-// topic is what the scheduler knows about a topic that is tiered or has objects. It is immutable.
+// topic is the scheduler's summary of a topic that is tiered or has objects in the bucket. It is immutable.
 type topic struct {
 	usage tiering.Usage
-	// owners lists the owners of its objects.
+	// owners lists the owner IDs under which the topic's objects were written.
 	owners []ident.Incarnation
-	// until is when its plan must be made again, or 0.
+	// until is when the topic's plan expires and must be recomputed, or 0 if it does not expire.
 	until ident.Timestamp
 }
 
-// job is a tiering.Job with its retry state. The goroutine that runs it owns it until it is returned.
+// job is a tiering.Job with its retry state. A running job belongs to its goroutine until that goroutine sends it to
+// scheduler.finished.
 type job struct {
 	tiering.Job
 	topic   ident.TopicID
@@ -48,13 +49,14 @@ func (b *backoff) fail(interval time.Duration) {
 
 func (b *backoff) waiting() bool { return time.Now().Before(b.until) }
 
-// scheduler keeps a plan for each tiered topic and runs its jobs, the oldest segments first. It examines only the
-// topics that have changed. One goroutine owns it.
+// scheduler keeps a plan (the segments to upload or release) for each tiered topic, and runs a job for each such
+// segment, oldest first. It examines only the topics that have changed. One goroutine owns it.
 type scheduler struct {
 	*Tier
 	// tasks holds the remaining tasks of the topics that have any.
 	tasks map[ident.TopicID][]tiering.Task
-	// version is the catalog version that the plans reflect, and stale lists the topics to plan again regardless.
+	// version is the catalog version that the plans reflect. stale holds the topics whose plans must be recomputed even
+	// if their catalog entries have not changed.
 	version controlplane.Version
 	stale   map[ident.TopicID]bool
 	// jobs holds the jobs that are running or wait for a retry.
@@ -63,7 +65,8 @@ type scheduler struct {
 	finished chan *job
 	// retry pauses all jobs after the bucket has failed.
 	retry backoff
-	// basis is what all plans depend on, and until is the earliest time at which one of them expires, or 0.
+	// basis holds the cluster-wide inputs of the plans; when it changes, all plans are recomputed. until is the
+	// earliest time at which a plan expires, or 0.
 	basis basis
 	until ident.Timestamp
 }

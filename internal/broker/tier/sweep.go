@@ -20,7 +20,7 @@ const (
 	sweepIntervals = 60
 	// deleteConcurrency is the number of objects that are deleted at a time.
 	deleteConcurrency = 8
-	// maxHeirs limits the markers that are listed for one owner.
+	// maxHeirs limits the number of heir markers that are listed for one owner ID; see tiering.HeirKey.
 	maxHeirs = 2 * catalog.MaxAdopted
 )
 
@@ -28,7 +28,8 @@ const (
 // markers for inherited objects, and deletes retired objects. One goroutine owns it.
 type sweeper struct {
 	*Tier
-	// markers maps the owners of inherited objects to the marker that this process has written for them.
+	// markers maps the owner ID of inherited objects to the key of the heir marker that this process has written to
+	// keep that owner from deleting them.
 	markers map[ident.Incarnation]string
 }
 
@@ -80,7 +81,8 @@ func await(ctx context.Context, barrier func(context.Context) error) error {
 	return barrier(ctx)
 }
 
-// claim gives the cluster an owner ID in this node's bucket, if it needs one.
+// claim records this node's bucket and a new owner ID in the catalog, unless the cluster already has an owner ID in
+// that bucket or must keep using another bucket.
 func (s *sweeper) claim(ctx context.Context) error {
 	if s.env().Usable() {
 		return nil
@@ -101,8 +103,9 @@ func (s *sweeper) claim(ctx context.Context) error {
 	return s.propose(ctx, cmd)
 }
 
-// bucketInUse reports whether any topic is tiered or any object is in the catalog. A node with the wrong bucket asks
-// at every round, so the catalog is searched only to confirm that the scheduler, which may lag, knows of none.
+// bucketInUse reports whether any topic is tiered or any object is in the catalog. A node that is configured with the
+// wrong bucket calls it in every round, so it checks the scheduler's topics first. The scheduler may lag, so if it has
+// no topics, the whole catalog is scanned to confirm that.
 func (s *sweeper) bucketInUse() bool {
 	s.mu.Lock()
 	known := len(s.topics)
@@ -142,8 +145,9 @@ func (s *sweeper) heartbeat(ctx context.Context) (string, error) {
 	return found, s.writeHeartbeat(ctx, owner, value)
 }
 
-// markInherited writes a marker for each other owner whose objects the catalog refers to, and deletes the markers
-// that are no longer needed. An adopted owner gets one too, because its cluster may only have been paused.
+// markInherited writes an heir marker for each other owner ID whose objects the catalog refers to, which keeps that
+// owner from deleting them. It also deletes the markers that are no longer needed. An adopted owner gets a marker too,
+// because its cluster may only have been paused.
 func (s *sweeper) markInherited(ctx context.Context) error {
 	b, needed := s.record(), map[ident.Incarnation]string{}
 	need := func(owner ident.Incarnation) {
@@ -182,7 +186,8 @@ func (s *sweeper) markInherited(ctx context.Context) error {
 	return nil
 }
 
-// sweep dates, deletes and forgets retired objects.
+// sweep starts the grace period of newly retired objects. Once that period has passed, it deletes the objects that this
+// cluster may delete, and removes both the deleted and the inherited objects from the catalog.
 func (s *sweeper) sweep(ctx context.Context, heartbeat string) error {
 	seen := tiering.Evidence{Heartbeat: heartbeat, Heirs: map[ident.Incarnation][]string{}}
 	var heirs []string
@@ -225,7 +230,8 @@ func (s *sweeper) apply(ctx context.Context, v catalog.Vnode, now ident.Timestam
 	return err
 }
 
-// delete deletes objects and their unfinished uploads until one fails, and returns those that are gone.
+// delete deletes objects and aborts their unfinished uploads. It stops at the first error, and returns the objects that
+// it has deleted.
 func (s *sweeper) delete(ctx context.Context, list []catalog.ObjectID) (deleted []catalog.ObjectID, err error) {
 	gone := make([]bool, len(list))
 	deleting, ctx := errgroup.WithContext(ctx)

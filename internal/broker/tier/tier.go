@@ -33,7 +33,8 @@ type Config struct {
 	// CacheBytes limits the memory for reading objects, and Uploads the number of concurrent uploads.
 	CacheBytes int64
 	Uploads    int
-	// Interval is how often ages are checked. The other periods of this package are multiples of it.
+	// Interval is how often the scheduler checks for segments to upload or release. The heartbeat period and the retry
+	// pauses are multiples of it.
 	Interval time.Duration
 
 	Self    ident.StoreID
@@ -60,12 +61,12 @@ type Topics interface {
 	Propose(context.Context, catalog.Command) (catalog.Result, error)
 	// Stream returns the log of a topic, or nil if the topic is not served on this node.
 	Stream(ident.TopicID) *logreader.Log
-	// Spawn runs a goroutine that the broker waits for when it closes, which cancels Context.
+	// Spawn starts a goroutine. When the broker closes, it cancels Context and waits for the goroutine.
 	Spawn(func()) bool
 	Context() context.Context
 }
 
-// Tier is a broker's use of its bucket. It is safe for concurrent use.
+// Tier uploads, reads and deletes the objects in a broker's bucket. It is safe for concurrent use.
 type Tier struct {
 	cfg      Config
 	control  *controlplane.Control
@@ -79,7 +80,7 @@ type Tier struct {
 	mu sync.Mutex
 	// topics holds the topics that are tiered or have objects. Only the scheduler modifies it.
 	topics map[ident.TopicID]*topic
-	// heirs names the markers of other clusters that postponed deletions in the last sweep.
+	// heirs holds the keys of other clusters' heir markers that postponed deletions in the last sweep.
 	heirs []string
 }
 
@@ -105,10 +106,10 @@ func (t *Tier) CacheBytes() int64 { return t.cache.size() }
 // Health describes one node's view of the bucket.
 type Health struct {
 	Location string
-	// Failure is the error of a kind of request that is currently failing, or says that the bucket is not the
-	// cluster's. Otherwise it is nil.
+	// Failure is the error of a bucket operation that is currently failing, or an error that reports that the bucket
+	// lacks the cluster's heartbeat object. It is nil if the bucket is healthy.
 	Failure error
-	// Heirs names the markers of restored clusters that keep this node from deleting objects.
+	// Heirs holds the keys of the marker objects with which restored clusters keep this node from deleting objects.
 	Heirs []string
 }
 

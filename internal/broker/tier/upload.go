@@ -19,7 +19,7 @@ import (
 // verifyRequests is the number of concurrent requests with which an object is read back.
 const verifyRequests = 4
 
-// verifyBuffers holds the buffers of those requests.
+// verifyBuffers pools the read buffers that verify uses.
 var verifyBuffers = sync.Pool{New: func() any { return new([maxRequestBytes]byte) }}
 
 var errNotServed = errors.New("this node is not currently serving the topic")
@@ -81,7 +81,7 @@ func (t *Tier) put(ctx context.Context, s source, in *catalog.Range, g *catalog.
 	if log == nil {
 		return s.Object, errNotServed
 	}
-	// A segment that has lost its tail fails every attempt, so find that out before uploading the rest of it.
+	// The upload of a segment that has lost its tail always fails, so read the tail before uploading anything.
 	segment := log.Segment(in, &g.OpenSegment)
 	for _, err := range segment.Windows(g.End-1, g.End) {
 		if err != nil {
@@ -121,8 +121,8 @@ func (t *Tier) put(ctx context.Context, s source, in *catalog.Range, g *catalog.
 	return s.Object, err
 }
 
-// verify reads a whole object from the bucket and checks every batch. It bypasses the cache, whose contents say
-// nothing about what the bucket holds now.
+// verify reads a whole object from the bucket and checks every batch. It bypasses the cache, because a cached block
+// does not prove that the bucket still holds it.
 func verify(ctx context.Context, bucket objstore.Bucket, s source, pace func(context.Context)) error {
 	trailer := make([]byte, s.Size-s.IndexAt)
 	n, err := bucket.ReadAt(ctx, s.Key(), trailer, int64(s.IndexAt))

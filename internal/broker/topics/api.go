@@ -107,7 +107,8 @@ type SegmentDescription struct {
 	// Nodes names the nodes known to have a complete replica. For an open segment, it names the assigned
 	// replicas that are alive.
 	Nodes []string
-	// InBucket is set if the bucket has a verified copy, and Released if that is the only one.
+	// InBucket is set if the bucket has a verified copy of the segment. Released is set if the replicas on the nodes
+	// have been given up, so that the segment is stored only in the bucket.
 	InBucket, Released bool
 }
 

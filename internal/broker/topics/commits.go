@@ -18,8 +18,9 @@ const (
 	// cutOffSaveInterval is how often the commit offsets of open segments are saved to disk while this broker
 	// is partitioned from the cluster.
 	cutOffSaveInterval = time.Second
-	// Collecting the offsets visits every segment, so it stops after quietSaves intervals without a write to the store
-	// or a change of the nodes. One is not enough, because records are committed a little after they are written.
+	// quietSaves is the number of intervals without a write to the store or a membership change after which saving
+	// pauses, because collecting the commit offsets visits every segment. One interval is not enough, because records
+	// are committed shortly after they are written.
 	quietSaves = 2
 )
 

@@ -13,7 +13,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// This file validates the effects of transactions, and delivers those of committed ones to their ranges.
+// This file validates the effects (the writes) of transactions, and delivers the effects of committed transactions to
+// their target ranges.
 
 // BindEffects validates the effects of a transaction and sets their topic IDs. It checks everything that could make
 // a range reject them, because nothing can be rejected once the transaction is committed (T2). It does not check
@@ -25,7 +26,7 @@ func (b *Manager) BindEffects(effects []outbox.Effect) error {
 	if err := outbox.Check(effects); err != nil {
 		return err
 	}
-	// Each name is looked up once, so all effects for it go to the same topic even if that is being recreated.
+	// Look up each topic name once, so that all its effects get the same topic ID even if the topic is being recreated.
 	bound := make(map[string]*catalog.Topic, 4)
 	for i := range effects {
 		e := &effects[i]
@@ -44,7 +45,8 @@ func (b *Manager) BindEffects(effects []outbox.Effect) error {
 		e.Topic = outbox.Target{Name: info.Name.Short(), ID: info.ID}
 	}
 	if len(bound) > 1 && slices.ContainsFunc(effects, func(e outbox.Effect) bool { return e.Conditional() }) {
-		// Two spellings of a name may have hidden an earlier write to the key of the condition.
+		// Two spellings of one topic name may have hidden from the first check that an earlier effect writes the key of
+		// the conditional effect. The names are canonical now, so check again.
 		if err := outbox.Check(effects); err != nil {
 			return err
 		}
@@ -52,8 +54,8 @@ func (b *Manager) BindEffects(effects []outbox.Effect) error {
 	return b.pinTransactionLevel()
 }
 
-// pinTransactionLevel locks older nodes out of the cluster before its first transaction (T15). They would ignore
-// unfinished entries, and leave the applied effects out of their snapshots.
+// pinTransactionLevel locks older nodes out of the cluster before its first transaction (T15). Such nodes would ignore
+// unfinished outbox entries, and omit the record of applied effects from their snapshots.
 func (b *Manager) pinTransactionLevel() error {
 	pinned := 0
 	if b.control.View(func(c *catalog.Catalog) { pinned = c.Root().PinnedLevel() }); pinned >= outbox.Level {
@@ -63,7 +65,7 @@ func (b *Manager) pinTransactionLevel() error {
 	defer cancel()
 	_, err := b.Propose(ctx, catalog.PinLevel{Level: outbox.Level})
 	if err != nil && status.Lookup(status.CodeOf(err)).Outcome != status.NotApplied {
-		// Whatever became of the command, the transaction has had no effect.
+		// The outcome of PinLevel is unknown, but the transaction itself has certainly had no effect.
 		return status.New(status.Unavailable, "cannot enable transactions in the catalog: %s", err.Error())
 	}
 	return err
@@ -112,7 +114,8 @@ func (b *Manager) findTarget(target outbox.Target) (*Topic, error) {
 func (t *Topic) deliver(d *outbox.Delivery, done func(outbox.Receipt, error)) {
 	t.Append(leader.Deliver(d, t.b.replicas.Now(), func(res leader.Result, err error) {
 		if status.CodeOf(err) == status.TopicNotFound {
-			// Only findTarget concludes that effects may be dropped. The retry will get there.
+			// Only findTarget, which syncs the catalog, may decide that effects are dropped because their topic was
+			// deleted. Return a transient error, so that a retry of the delivery reaches findTarget.
 			err = status.New(status.Unavailable, "topic %q is being deleted", d.Topic.Name)
 		}
 		if err != nil {
@@ -124,7 +127,8 @@ func (t *Topic) deliver(d *outbox.Delivery, done func(outbox.Receipt, error)) {
 	}))
 }
 
-// logOverflows reports the adds that a delivery has skipped, with the first of them as an example.
+// logOverflows logs the counter additions that a delivery skipped because their sums would overflow. The message
+// includes the key and delta of the first one.
 func (t *Topic) logOverflows(d *outbox.Delivery, skipped []outbox.ID) {
 	if len(skipped) == 0 {
 		return

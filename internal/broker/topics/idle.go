@@ -26,8 +26,8 @@ func (r *Range) isIdle(topic *catalog.Topic, now ident.Timestamp) bool {
 	return l != nil && l.topic == topic && l.nodesGeneration == r.b.members.Generation() && now < l.until
 }
 
-// maintenanceDeadline returns when the range needs maintenance if nothing changes. It ignores a range that is in use,
-// because Release has already asked for its maintenance.
+// maintenanceDeadline returns the time at which the range next needs maintenance if nothing changes. It need not
+// account for a range that is in use, because Release has already scheduled maintenance for such a range.
 func (r *Range) maintenanceDeadline(s catalog.Settings) ident.Timestamp {
 	if l := r.idleState.Load(); l != nil {
 		return l.until
@@ -47,7 +47,7 @@ func (r *Range) markIdle(part *replica.Driver, topic *catalog.Topic, nodes uint6
 	case !serving && part.State() != quorum.Idle:
 		return // the leader is changing
 	case !serving:
-		l.until = r.openSegmentExpiry(s) // of the records that a previous process wrote
+		l.until = r.openSegmentExpiry(s) // the open segment may hold records from a previous process
 	case r.FirstAppendTime() != 0:
 		l.until = r.FirstAppendTime() + ident.Timestamp(leader.RollAge(&s).Microseconds())
 	}

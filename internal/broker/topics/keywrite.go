@@ -55,9 +55,9 @@ func (v topicValues) Get(key []byte, into *cache.Value) bool {
 
 func (v topicValues) Put(key []byte, value *cache.Value) { v.t.b.values.PutCached(v.t, key, value) }
 
-// loadValues reads from the log the current values that an append's key operations depend on, and then
-// resubmits the append. It rejects the append if the read fails or times out. An append that needs no value was
-// deferred by a claim on its keys, and is resubmitted after a pause.
+// loadValues reads from the log the current values that an append's key operations depend on, and then resubmits the
+// append. It rejects the append if the read fails or times out. An append without Loads was deferred because a failed
+// atomic group has reserved one of its keys, and is resubmitted after a pause.
 func (r *Range) loadValues(a leader.Append) {
 	left := time.Duration(a.Began.Add(leader.AppendTimeout) - r.b.replicas.Now())
 	ctx, cancel := context.WithTimeoutCause(r.b.ctx, left, leader.ErrNoLeader)

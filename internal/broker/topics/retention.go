@@ -33,7 +33,8 @@ func (t *Topic) maintain(now ident.Timestamp, clockOK bool) (next ident.Timestam
 			r.maintain(state.Info, now, clockOK)
 		}
 		next = min(next, r.maintenanceDeadline(s))
-		// This comes after the range was marked idle, so that records that arrive meanwhile cause another visit.
+		// Catch up the follower index after the range was marked idle, so that records that arrive meanwhile trigger
+		// maintenance again.
 		if t.b.cluster != nil && state.Info.Type.Compacts() && !r.catchUpFollowerIndex() {
 			next = now
 		}
@@ -65,7 +66,8 @@ func (t *Topic) retentionDeadline(state *topicState, now ident.Timestamp) ident.
 			next = min(next, expiry(cr.Segments[0].LastTime, s.RetentionAge))
 		}
 		if s.RetentionBytes > 0 && t.b.cluster != nil && len(state.activeRanges) > 1 {
-			// This broker can learn that a range with a remote leader has grown without locking that range.
+			// Poll the size, because this broker can learn that a range with a remote leader has grown without locking
+			// that range, and so without triggering maintenance.
 			next = min(next, expiry(now, minScanTicks*t.b.cfg.MaintenanceInterval))
 		}
 	}
@@ -139,8 +141,9 @@ func (r *Range) isUnderReplicated(t *catalog.Topic) bool {
 	return planner.UnderReplicated(nodes, t.Settings, cr.Open.Replicas) && r.b.members.PlacementWouldImprove(nodes, t, r.id, cr)
 }
 
-// openSegmentExpiry returns when all records of the open segment are past the retention age, if this store should
-// lead the range, and never otherwise. It detects segments left open by a previous process.
+// openSegmentExpiry returns the time at which all records of the open segment are past the retention age. It returns
+// the constant never if this store should not lead the range or no record can expire. It detects segments left open by
+// a previous process.
 func (r *Range) openSegmentExpiry(s catalog.Settings) ident.Timestamp {
 	if s.RetentionAge == 0 {
 		return never

@@ -93,7 +93,7 @@ func (m *maintenance) tick(now ident.Timestamp, clockOK bool) int {
 	return len(topics)
 }
 
-// schedule replaces the time at which t is maintained next if nothing changes.
+// schedule sets the time of t's next maintenance, replacing any earlier deadline.
 func (m *maintenance) schedule(t *Topic, deadline, now ident.Timestamp) {
 	if t.deadline == deadline {
 		return

@@ -145,7 +145,8 @@ func (r *topicRestore) restoreTopic(ctx context.Context, t *catalog.Topic) (c Co
 	if err != nil {
 		return c, errors.Join(err, r.discard(ctx, made))
 	}
-	// A marker that outlived its restore would make the next one delete a complete topic.
+	// Remove the topic's pending marker even if ctx is canceled. Otherwise the next restore would delete the complete
+	// topic as incomplete.
 	return c, r.pending.End(context.WithoutCancel(ctx), made.ID)
 }
 
@@ -181,11 +182,11 @@ func (r *topicRestore) discard(ctx context.Context, made client.Topic) error {
 // one. Retention is off because Durable Streams are read back afterwards.
 var temporarySettings = map[string]string{"duplicate-window": "0", "retention-bytes": "0", "retention-age": "0", "max-value-bytes": fmt.Sprint(record.MaxValueBound)}
 
-// tieringSettings need a cluster with a bucket.
+// tieringSettings lists the topic settings that require a cluster with a bucket.
 var tieringSettings = []string{"local-age", "local-bytes"}
 
-// applyTiering gives a new topic the local limits of t, so that the restore does not need the disk space for all of it.
-// If the cluster has no bucket, they are added to c.Later.
+// applyTiering copies the local-age and local-bytes settings of t to the restored topic, so that the restore does not
+// need disk space for the whole topic. If the cluster has no bucket, it adds the settings to c.Later instead.
 func (r *topicRestore) applyTiering(ctx context.Context, t *catalog.Topic, c *Copy) error {
 	limits := nonDefaultSettings(t.Settings)
 	if maps.DeleteFunc(limits, func(name, _ string) bool { return !slices.Contains(tieringSettings, name) }); len(limits) == 0 {

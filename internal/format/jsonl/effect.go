@@ -25,9 +25,9 @@ const (
 // Effect is one write of a transaction, such as {"put": "stock", "key": "tea", "value": "6"}.
 type Effect struct {
 	Kind, Topic string
-	// Record has the key and value of every kind, and the other fields of an append.
+	// Record holds the effect's key and value. Only an append uses the other fields of the record.
 	Record record.Record
-	// Delta is the amount of an add, which is 1 by default.
+	// Delta is the number that an "add" effect adds to the counter. It is 1 if the JSON object omits "delta".
 	Delta     int64
 	TTL       time.Duration
 	KeepTTL   bool
@@ -43,7 +43,7 @@ var effectFields = map[string][]string{
 	EffectAdd:    {"key", "delta", "ttl", "keep_ttl"},
 }
 
-// ParseEffect decodes a JSON object as an effect, which may point into object. A field that is null counts as absent.
+// ParseEffect decodes a JSON object as an effect. The result may alias object. A null field is treated as absent.
 func ParseEffect(object []byte, parseDuration func(string) (time.Duration, error)) (e Effect, err error) {
 	var present []string
 	err = Members(object, func(name string, raw []byte) error {
@@ -127,11 +127,11 @@ func String(name string, raw []byte) (string, error) {
 	return string(text), err
 }
 
-// maxMembers is more than the number of fields of any object that Members parses.
+// maxMembers limits the number of fields in an object that Members parses. No valid object has that many.
 const maxMembers = 32
 
-// Members calls each with the name and raw value of every member of a JSON object that is not null. It rejects
-// duplicate names. each must validate the value.
+// Members passes the name and raw value of every non-null member of a JSON object to the callback, which must validate
+// the value. It rejects duplicate names.
 func Members(object []byte, each func(name string, raw []byte) error) error {
 	if !utf8.Valid(object) {
 		return ErrUTF8
@@ -155,7 +155,7 @@ func Members(object []byte, each func(name string, raw []byte) error) error {
 	})
 }
 
-// Elements calls each with the raw value of every element of a JSON array. each must validate the value.
+// Elements passes the raw value of every element of a JSON array to the callback, which must validate the value.
 func Elements(array []byte, each func(raw []byte) error) error {
 	return parseList(array, '[', ']', func(s *scanner) error {
 		raw, err := s.value()

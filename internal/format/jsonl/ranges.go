@@ -58,7 +58,8 @@ type Segment struct {
 	Bytes  uint64 `json:"bytes"`
 	// Nodes lists the nodes that hold a complete replica. It is empty on a single-node broker.
 	Nodes []string `json:"nodes"`
-	// InBucket is set if the bucket has a verified copy, and Released if that is the only one.
+	// InBucket is set if the bucket has a verified copy of the segment. Released is set if the replicas on the nodes
+	// have been given up, so that the segment is stored only in the bucket.
 	InBucket bool `json:"in_bucket,omitempty"`
 	Released bool `json:"released,omitempty"`
 }

@@ -41,7 +41,7 @@ var (
 // Point is a boundary between two batches of a range's log.
 type Point struct {
 	Offset ident.Offset
-	// UserBefore is the number of user records, and Chain the running hash of all batches, before Offset.
+	// UserBefore is the number of user records before Offset, and Chain is the running hash of all batches before it.
 	UserBefore, Chain uint64
 }
 

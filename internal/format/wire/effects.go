@@ -28,10 +28,10 @@ const (
 	effectsField protowire.Number = 7
 )
 
-// headersField is the number of Effect.headers.
+// headersField is the protobuf field number of Effect.headers.
 const headersField protowire.Number = 10
 
-// maxTargetBytes is more than a Target with the longest valid topic name needs.
+// maxTargetBytes limits the size of an encoded Target. It is large enough for the longest valid topic name.
 const maxTargetBytes = 1 << 10
 
 // EffectSize returns the number of bytes that AppendEffect appends.
@@ -115,8 +115,9 @@ func consumeMessageField(b []byte) (number protowire.Number, value []byte, n int
 	return number, value, tag + n
 }
 
-// countFields returns how often a field occurs in an encoded message. From a malformed field on, it counts the
-// most that the remaining bytes could hold, since the generated decoder accepts some input that protowire does not.
+// countFields returns how often a field occurs in an encoded message. If it reaches a malformed field, it adds the
+// maximum number of fields that the remaining bytes could hold, because the generated decoder accepts some input that
+// protowire rejects.
 func countFields(message []byte, field protowire.Number) (count int) {
 	for len(message) > 0 {
 		number, _, n := protowire.ConsumeField(message)
@@ -131,7 +132,7 @@ func countFields(message []byte, field protowire.Number) (count int) {
 	return count
 }
 
-// SetRecord makes e an append of rec, whose slices it shares.
+// SetRecord makes e an effect that appends rec. The effect aliases the slices of rec.
 func SetRecord(e *quirev1.Effect, rec *record.Record) {
 	e.Kind, e.Key, e.Value, e.Deleted = quirev1.Effect_KIND_APPEND, rec.Key, rec.Value, rec.Deleted && len(rec.Value) == 0
 	e.TimeUs, e.NotBeforeUs, e.ExpiresUs = optionalMicros(rec.Time), optionalMicros(rec.NotBefore), optionalMicros(rec.Expires)
@@ -140,8 +141,8 @@ func SetRecord(e *quirev1.Effect, rec *record.Record) {
 	}
 }
 
-// optionalMicros converts t to microseconds, or nil if it is zero. A time that is too far away to be represented
-// is clamped to one that every check still rejects.
+// optionalMicros converts t to Unix microseconds, or returns nil if t is zero. A time that would overflow is clamped to
+// a value that is still out of range, so that validation rejects it.
 func optionalMicros(t time.Time) *int64 {
 	if t.IsZero() {
 		return nil

@@ -13,7 +13,7 @@ const (
 	MaxBucketLocation = 1024
 	// MaxAdopted limits the number of earlier owners whose objects a cluster has adopted.
 	MaxAdopted = 256
-	// MaxHeartbeats is the number of its own heartbeats that a cluster remembers.
+	// MaxHeartbeats limits the number of recent heartbeat values in Bucket.Heartbeats.
 	MaxHeartbeats = 8
 )
 
@@ -22,8 +22,8 @@ const (
 type Bucket struct {
 	// Location is the bucket and prefix, as in s3://BUCKET/PREFIX.
 	Location string
-	// Owner is the random ID under which the cluster writes objects. A restored cluster has none at first, and
-	// then chooses a new one, because it reuses the segment IDs of its original.
+	// Owner is the random ID under which the cluster writes objects. A restored cluster starts without an owner ID and
+	// then chooses a new one, because it reuses the segment IDs of the cluster that it was restored from.
 	Owner ident.Incarnation
 	// Adopted lists the earlier owners whose objects this cluster may delete too.
 	Adopted []ident.Incarnation

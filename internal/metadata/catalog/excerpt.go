@@ -28,7 +28,7 @@ func (c *Catalog) Excerpt(topics []*Topic) *State {
 // known to be deleted. The topics may be from a different point in time; the ID counters are raised above all
 // IDs that they use.
 //
-// The copy omits retired segments and objects, and access entries. Excerpts leave the cluster, and the access
+// The copy omits retired segments, retired objects and access entries. Excerpts leave the cluster, and the access
 // entries contain the private key of its certificate authority.
 func (s *State) Excerpt(topics []*Topic) *State {
 	e := *s

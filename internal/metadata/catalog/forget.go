@@ -17,8 +17,8 @@ const MaxLosses = 100_000
 // ForgetNode deletes the entry of a lost node, so that it no longer counts towards MaxNodes. Its store ID stays in
 // the list of losses and is rejected for ever. Store is the idempotency token.
 //
-// The root vnode cannot see the segments of other vnodes, so the proposer checks that none of them names the store.
-// A command that races with that check does no harm: State.Lost still reports the store as lost.
+// The root vnode cannot see the segments of other vnodes, so the proposer checks that no segment has a replica on the
+// store. A command that races with that check does no harm: State.Lost still reports the store as lost.
 type ForgetNode struct {
 	Store ident.StoreID
 }
@@ -31,7 +31,7 @@ func (c ForgetNode) apply(s *State) (Result, error) {
 	case !known:
 		return Result{Repeated: true}, nil
 	case len(s.losses) >= MaxLosses-MaxNodes:
-		// Each of the remaining entries may still become a loss.
+		// Leave space in the list of losses for every node that is still registered, since each may yet be lost.
 		return Result{}, status.New(status.LimitReached, "cannot forget node %s: the cluster has already lost %d nodes",
 			s.nodes[i].Name, len(s.losses))
 	}
@@ -66,8 +66,8 @@ func (s *State) hasForgottenNodes() bool {
 	})
 }
 
-// splitLosses returns the losses that a snapshot stores in its header, and those that follow as separate items
-// because the header must fit in one chunk.
+// splitLosses divides the list of lost nodes into the part that a snapshot stores in its header and the part that
+// follows as separate items, because the header must fit in one chunk.
 func (s *State) splitLosses() (header, items []Loss) {
 	n := min(len(s.losses), MaxNodes)
 	return s.losses[:n], s.losses[n:]

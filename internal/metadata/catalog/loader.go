@@ -219,7 +219,7 @@ func (l *Loader) addHeader(h *pb.SnapshotHeader) error {
 	return nil
 }
 
-// addLoss appends a loss for which the header has no room.
+// addLoss appends a lost node that did not fit in the snapshot's header.
 func (l *Loader) addLoss(loss Loss) error {
 	if l.version < 9 || len(l.state.losses) < MaxNodes {
 		return errUnknownFields

@@ -18,12 +18,12 @@ const TierLevel = 7
 // replicas, so that an unreachable bucket does not block the retention of other topics.
 const MaxRetiredObjects = 1 << 20
 
-// maxObjectIndexBytes limits an object's index, which a reader loads whole. The index of a segment of the largest
-// segment-bytes has less than 6 MiB.
+// maxObjectIndexBytes limits the size of an object's index, which a reader loads whole. Even with the maximum
+// segment-bytes setting, an index is smaller than 6 MiB.
 const maxObjectIndexBytes = 16 << 20
 
-// ObjectID identifies an object in the bucket. Objects are immutable: each attempt to upload a segment has an
-// ID of its own, and the catalog decides which attempt counts.
+// ObjectID identifies an object in the bucket. Objects are immutable: each attempt to upload a segment has its own ID,
+// and the catalog records which attempt is the segment's current object.
 type ObjectID struct {
 	// Owner is the Bucket.Owner of the cluster that began the upload.
 	Owner   ident.Incarnation
@@ -109,10 +109,12 @@ func (s *State) RetiredObjects() []RetiredObject {
 // CountRetiredObjects returns the number of the vnode's objects that await deletion.
 func (s *State) CountRetiredObjects() int { return len(s.retiredObjects) }
 
-// BeginUpload names a new object for a sealed segment before that object exists, if the segment's current
-// attempt still equals Before. It retires the earlier object. Object.Attempt is the idempotency token.
+// BeginUpload records the ID of a new object for a sealed segment before the object is written, provided that the
+// segment's current upload attempt still equals Before. It retires the object of that earlier attempt. Object.Attempt
+// is the idempotency token.
 //
-// A segment never returns to having no attempt, so a delayed duplicate cannot revive a retired object.
+// A segment's upload attempt is never reset to zero, so a delayed duplicate of the command cannot revive a retired
+// object.
 type BeginUpload struct {
 	Topic  ident.TopicID
 	Range  ident.RangeID
@@ -137,8 +139,9 @@ type ReleaseReplicas struct {
 	Object       ObjectID
 }
 
-// DateObjects starts the grace period of retired objects that have none yet. The commands that retire objects
-// carry no time, so the node that deletes objects dates them when it first sees them. The command is idempotent.
+// DateObjects starts the grace period of retired objects for which it has not started yet. The commands that retire
+// objects carry no timestamp, so the node that deletes objects proposes DateObjects when it first sees them. The
+// command is idempotent.
 type DateObjects struct {
 	Vnode Vnode
 	Now   ident.Timestamp
@@ -335,7 +338,7 @@ func (s *State) checkObjects() error {
 	return s.checkBucket()
 }
 
-// usesBucket reports whether the state has any of the data that describes a bucket and its objects.
+// usesBucket reports whether the state contains a bucket record, a retired object or a segment with an object.
 func (s *State) usesBucket() bool {
 	return s.bucket != nil || len(s.retiredObjects) > 0 || slices.ContainsFunc(s.ordered, (*Topic).HasObjects)
 }

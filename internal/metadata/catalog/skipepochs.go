@@ -9,8 +9,8 @@ import (
 // SkipEpochsLevel is the cluster feature level that SkipEpochs requires.
 const SkipEpochsLevel = 7
 
-// skippedEpochs is more than the number of failovers that a catalog can have missed, and far less than the number of
-// epochs that a restore skips.
+// skippedEpochs is the amount by which SkipEpochs raises a range's epoch. It is more than the number of failovers that
+// a catalog can have missed, and far less than the number of epochs that a restore skips.
 const skippedEpochs = 1 << 32
 
 // SkipEpochs makes the next leader of each active range of a topic use an epoch that no earlier leader can have used,

@@ -8,7 +8,7 @@ import (
 )
 
 // maxRecentChanges limits the number of topic changes that a Control remembers. A caller of ChangesSince that is
-// further behind gets all topics, which costs about as much as looking that many up.
+// further behind gets all topics, which costs about as much as looking up that many changed topics one by one.
 const maxRecentChanges = 1 << 15
 
 // Version identifies a state of the topics in the local catalog. It increases with each change, and has no meaning

@@ -14,13 +14,14 @@ import (
 // timeout are enough for that, and keep the learner marked as active. Dropping the others is safe, because Raft
 // tolerates the loss of any message.
 type learnerBeat struct {
-	// ticks is the number of ticks since the last round of these heartbeats.
+	// ticks is the number of ticks since heartbeats were last sent to the up-to-date learners.
 	ticks int
-	// sending is set while the heartbeats of a round are being passed on.
+	// sending is set from the first heartbeat that is sent to an up-to-date learner until drained is called.
 	sending bool
 }
 
-// drained must be called after raft's pending messages have been sent.
+// drained restarts the interval if heartbeats have just been sent to the up-to-date learners. It must be called after
+// raft's pending messages have been sent.
 func (b *learnerBeat) drained() {
 	if b.sending {
 		*b = learnerBeat{}

@@ -16,10 +16,10 @@ type Reader struct {
 
 // SpreadReaders returns the state store that each reader should be in, given the number of stores to use.
 //
-// Each reader prefers one store, chosen by rendezvous hashing. That spreads any subset of the readers, such as
-// those of one topic, and moves few when the number of stores changes. Hashing alone is uneven for a few hundred
-// readers, so no store gets more than a tenth above the average. A reader that has a store to itself stays there.
-// Applying the result and calling the function again changes nothing.
+// Each reader prefers one store, chosen by rendezvous hashing. That spreads any subset of the readers, such as the
+// readers of one topic, and moves few readers when the number of stores changes. Hashing alone is uneven for a few
+// hundred readers, so each store is limited to 10% more readers than the average. A reader that is alone in its store
+// stays there. Applying the result and calling the function again changes nothing.
 func SpreadReaders(readers []Reader, stores int) []int {
 	capacity := (len(readers)*11 + stores*10 - 1) / (stores * 10)
 	load, next, preferred := make([]int, stores), make([]int, len(readers)), make([]int, len(readers))

@@ -6,13 +6,13 @@ import "github.com/quirelog/quire/internal/metadata/catalog"
 type Protection struct {
 	// Replicas is 0 for the automatic replication factor.
 	Replicas uint8
-	// Zones is the number of distinct values of the node attribute Spread that the replicas must span, or 0.
+	// Spread names a node attribute, and Zones is the number of its distinct values that the replicas must span, or 0.
 	Spread string
 	Zones  uint8
 }
 
-// Cover raises p to the protection of a topic with the given settings. Of several zone requirements, it keeps the
-// one with the most zones.
+// Cover raises the replica and zone counts of p to at least those that the topic settings s require. Of several zone
+// requirements, it keeps the one with the most zones.
 func (p *Protection) Cover(s *catalog.Settings) {
 	p.Replicas = max(p.Replicas, s.Replicas)
 	if !s.SpreadSoft && (s.SpreadMin > p.Zones || s.SpreadMin > 0 && s.SpreadMin == p.Zones && s.Spread < p.Spread) {
@@ -20,9 +20,9 @@ func (p *Protection) Cover(s *catalog.Settings) {
 	}
 }
 
-// Apply returns the settings of an internal topic with as much of the protection as the nodes can provide. It
-// never asks for more replicas or zones than exist, because the internal topic is shared: one demanding topic
-// would then make the groups and queues of all others less available.
+// Apply returns the settings s of an internal topic with the replica and zone counts of p. It limits both counts to the
+// nodes and zones that exist, because the internal topic is shared: otherwise one topic with high requirements would
+// make the groups and queues of all other topics less available.
 func (p Protection) Apply(s catalog.Settings, nodes []*catalog.Node) catalog.Settings {
 	if s.Replicas = uint8(min(int(p.Replicas), Remaining(nodes))); s.Replicas <= catalog.AutoReplicas {
 		s.Replicas = 0

@@ -32,20 +32,20 @@ type Step struct {
 	Overdue bool
 }
 
-// Job uploads and releases one segment. It derives each step from the catalog, and remembers only what it has
-// learned from the bucket. It may therefore be dropped at any point, and a proposal with an unknown outcome needs
-// no special handling.
+// Job uploads one segment and releases its replicas. It derives each step from the catalog, and keeps only its current
+// upload attempt and the results of its uploads and verifications. It may therefore be dropped at any point, and a
+// proposal with an unknown outcome needs no special handling.
 type Job struct {
 	Task
-	// attempt is the object that this job last asked the catalog to name. It is reused after a failed Put, which
-	// would write the same bytes again, so that an outage does not fill the catalog with retired attempts.
+	// attempt is the object ID in this job's last BeginUpload. It is reused after a failed Put, because the retry
+	// writes the same bytes, so that an outage does not fill the catalog with retired attempts.
 	attempt           catalog.ObjectID
 	written           catalog.Object
 	verified, damaged catalog.ObjectID
 }
 
-// Next returns the next step, given the topic's current catalog entry, or nil if it was deleted. The job uses
-// random as the ID of an attempt if it needs a new one.
+// Next returns the job's next step. t is the topic's current catalog entry, or nil if the topic was deleted. If the job
+// starts a new upload attempt, it uses random as the attempt's ID.
 func (j *Job) Next(e *Env, t *catalog.Topic, random ident.Incarnation) Step {
 	if t == nil || !t.Settings.Tiered() || !e.Usable() {
 		return Step{}
@@ -84,8 +84,9 @@ func (j *Job) upload(e *Env, t *catalog.Topic, l localSegment) Step {
 	return Step{Action: Propose, Command: catalog.CommitUpload{Topic: t.ID, Range: l.in, Object: j.written}}
 }
 
-// release verifies the object again, unless this job has just done so. The upload may be days old, and this is the
-// last moment at which a damaged object can be replaced.
+// release returns the next step towards releasing the segment's replicas. The object is verified again first, unless
+// this job has just verified it: the upload may be days old, and a damaged object can be replaced only while the
+// replicas exist.
 func (j *Job) release(e *Env, t *catalog.Topic, l localSegment) Step {
 	switch {
 	case !l.due || e.Bucket.Contested:
@@ -107,5 +108,6 @@ func (j *Job) Verified(id catalog.ObjectID) { j.verified = id }
 // Damaged reports that an object is missing or has the wrong contents. The job then uploads a new one.
 func (j *Job) Damaged(id catalog.ObjectID) { j.damaged = id }
 
-// Failed reports that a step failed. A verification from before the pause that follows no longer counts.
+// Failed reports that a step failed. The job discards its last verification, which will be outdated after the pause
+// before the retry.
 func (j *Job) Failed() { j.verified = catalog.ObjectID{} }

@@ -24,13 +24,14 @@ func HeartbeatKey(owner ident.Incarnation) string { return owner.String() + "/he
 // HeirsPrefix returns the prefix of the markers of the clusters that have inherited objects from an owner.
 func HeirsPrefix(owner ident.Incarnation) string { return owner.String() + "/heirs/" }
 
-// HeirKey returns the name of the marker with which heir keeps owner from deleting objects.
+// HeirKey returns the name of the marker object that the cluster heir writes to keep the cluster owner from deleting
+// the objects that heir has inherited.
 func HeirKey(owner, heir ident.Incarnation) string { return HeirsPrefix(owner) + heir.String() }
 
-// Claim returns the record with which the cluster starts to use this node's bucket, or false if it has an owner ID
-// there already or must keep another bucket. inUse reports whether any topic is tiered or any object is in the
-// catalog. The caller must write the record's heartbeat before it proposes the command, so that a bucket that does
-// not work is never recorded.
+// Claim returns the command that records this node's bucket and a new owner ID in the catalog. It returns false if the
+// cluster already has an owner ID in that bucket, or must keep using another bucket. inUse is true if any topic is
+// tiered or any object is in the catalog. The caller must write the heartbeat object before it proposes the command, so
+// that a bucket that does not work is never recorded.
 func (e *Env) Claim(inUse bool, owner, heartbeat, token ident.Incarnation) (catalog.PutBucket, bool) {
 	b := e.Bucket
 	moved := b.Location != e.Location
@@ -44,14 +45,14 @@ func (e *Env) Claim(inUse bool, owner, heartbeat, token ident.Incarnation) (cata
 	return catalog.PutBucket{Bucket: next, Before: b.Token}, true
 }
 
-// Heartbeat takes the contents of the heartbeat object, which are empty if it does not exist, and returns the value
-// to write next. If the command is not nil, it must be applied first. The catalog must have been synced after the
-// object was read, or another node's newer heartbeat would look foreign.
+// Heartbeat returns the value to write to the heartbeat object next. found is the object's current contents, or empty
+// if it does not exist. If cmd is not nil, it must be applied before the write. The catalog must have been synced after
+// the object was read, or a newer heartbeat from another node would seem to come from another cluster.
 func (e *Env) Heartbeat(found string, random, token ident.Incarnation) (write ident.Incarnation, cmd catalog.Command) {
 	next, n := e.Bucket, len(e.Bucket.Heartbeats)
 	foreign := found != "" && !e.knows(found)
-	// Keep the latest value until it has been seen in the bucket. Failed writes would otherwise push the value that
-	// is still there out of the list.
+	// Rewrite the latest value until it has been read back from the bucket. Otherwise repeated write failures would
+	// push the value that is still in the bucket out of Bucket.Heartbeats.
 	if n > 0 && found != next.Heartbeats[n-1].String() && (!foreign || next.Contested) && e.broken != ruleKeepHeartbeat {
 		return next.Heartbeats[n-1], nil
 	}
@@ -64,7 +65,7 @@ func (e *Env) knows(heartbeat string) bool {
 	return slices.ContainsFunc(e.Bucket.Heartbeats, func(h ident.Incarnation) bool { return h.String() == heartbeat })
 }
 
-// ForeignHeirs takes the keys below HeirsPrefix(owner), and returns those that belong to other clusters.
+// ForeignHeirs returns the heir markers among keys that other clusters wrote. keys is a listing of HeirsPrefix(owner).
 func (e *Env) ForeignHeirs(owner ident.Incarnation, keys []string) []string {
 	return slices.DeleteFunc(slices.Clone(keys), func(key string) bool {
 		mine := func(id ident.Incarnation) bool { return key == HeirKey(owner, id) }
@@ -72,7 +73,7 @@ func (e *Env) ForeignHeirs(owner ident.Incarnation, keys []string) []string {
 	})
 }
 
-// Evidence is what the bucket has just shown about other clusters.
+// Evidence holds fresh reads of the bucket that show whether another cluster uses this cluster's objects.
 type Evidence struct {
 	// Heartbeat is the contents of the heartbeat object.
 	Heartbeat string
@@ -80,15 +81,15 @@ type Evidence struct {
 	Heirs map[ident.Incarnation][]string
 }
 
-// Sweep divides retired objects by what to do with them. Each list has at most catalog.MaxConfirm entries.
+// Sweep groups retired objects by the action that they need. Each list has at most catalog.MaxConfirm entries.
 type Sweep struct {
 	// Date lists the objects whose grace period must be started.
 	Date []catalog.ObjectID
-	// Delete lists the objects to delete from the bucket and then to forget.
+	// Delete lists the objects to delete from the bucket and then to remove from the catalog.
 	Delete []catalog.ObjectID
-	// Forget lists the inherited objects, which are forgotten without being deleted.
+	// Forget lists the inherited objects, which are removed from the catalog but stay in the bucket.
 	Forget []catalog.ObjectID
-	// List names the owners whose markers must be added to the evidence before their objects can be deleted.
+	// List names the owners whose heir markers must be listed in Evidence.Heirs before their objects can be deleted.
 	List []ident.Incarnation
 }
 

@@ -34,8 +34,8 @@ func (e *Env) Plan(t *catalog.Topic) (tasks []Task, until ident.Timestamp) {
 	return tasks, until
 }
 
-// uploads reports whether this node is responsible for a segment. That is the first live replica, counted from a
-// slot that depends on the segment, so that the replicas of a range share the work.
+// uploads reports whether this node is responsible for uploading and releasing a segment. The responsible node is the
+// first live replica, starting at a slot that depends on the segment, so that the replicas of a range share the work.
 func (e *Env) uploads(g *catalog.SealedSegment) bool {
 	for i := range g.Replicas {
 		s := g.Replicas[(uint64(g.End)+uint64(g.ID)+uint64(i))%uint64(len(g.Replicas))]
@@ -46,8 +46,8 @@ func (e *Env) uploads(g *catalog.SealedSegment) bool {
 	return false
 }
 
-// stored reports whether a segment's replicas can be given up for an object. An inherited object does not qualify,
-// because its owner may delete it.
+// stored reports whether o is committed and owned by this cluster, so that the segment's replicas may be released. An
+// inherited object does not qualify, because its owner may delete it.
 func (e *Env) stored(o *catalog.Object) bool {
 	return o.Committed() && (e.Bucket.Owns(o.Owner) || e.broken == ruleReleaseOwned)
 }
@@ -56,7 +56,8 @@ func (e *Env) stored(o *catalog.Object) bool {
 type localSegment struct {
 	*catalog.SealedSegment
 	in ident.RangeID
-	// pinned is set if a failover may read the segment. Otherwise due is set if it exceeds a local limit.
+	// pinned is set if a failover may read the segment, so that its replicas must be kept. due is set if the segment is
+	// not pinned and exceeds the topic's local-age or local-bytes.
 	pinned, due bool
 }
 
@@ -85,9 +86,9 @@ func (e *Env) localSegments(t *catalog.Topic) (list []localSegment) {
 }
 
 // RecoverySegments returns the sealed segments that a new leader may read to recover the producer state; see
-// leader.Recovery.Producers. It reads backwards until it finds a complete snapshot, and continues in the parent
-// ranges if its own range has none. User records are only appended after a complete snapshot, so the search ends
-// at the newest segment that has any. The open segment does not count, since it may be empty or lose its tail.
+// leader.Recovery.Producers. The leader reads backwards until it finds a complete snapshot, and continues in the parent
+// ranges if its own range has none. User records are only appended after a complete snapshot, so the search ends at the
+// newest segment that has user records. The open segment does not count, since it may be empty or lose its tail.
 func RecoverySegments(t *catalog.Topic) map[ident.SegmentID]bool {
 	pinned, seen := map[ident.SegmentID]bool{}, map[ident.RangeID]bool{}
 	var search func(*catalog.Range)

@@ -1,8 +1,8 @@
 // Package tiering decides when sealed segments are uploaded to the bucket, when they leave the nodes, and when
 // objects are deleted. It is pure: package broker/tier performs the steps that it returns.
 //
-// Objects are immutable and the catalog decides which of them count, so no rule needs a conditional write, which
-// some stores ignore. These rules hold whichever step a node is killed at:
+// Objects are immutable and the catalog records which object is current for each segment, so no rule needs a
+// conditional write, which some object stores ignore. These rules hold even if a node is killed at any step:
 //
 //   - The catalog names an object before it exists, so an interrupted upload is found and deleted later.
 //   - An upload is committed only after it has been read back and verified.
@@ -20,7 +20,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
-// Env is what a node knows when it makes a decision.
+// Env holds the inputs of a node's tiering decisions: its identity, its view of the cluster and bucket, and the time.
 type Env struct {
 	// Self is the node's store, and Alive reports whether it considers a store's node alive.
 	Self  ident.StoreID

@@ -23,14 +23,15 @@ func Deliver(d *outbox.Delivery, began quorum.Instant, done func(Result, error))
 	return Append{Delivery: d, Records: len(d.Items), Span: d.KeyRange, Located: true, Began: began, Done: done}
 }
 
-// deliveryWriter turns the effects of a delivery into log batches. Each batch carries the mark of the effects that it
-// completes, so the delivery may stop after any batch.
+// deliveryWriter turns the effects of a delivery into log batches. Each batch carries a mark that records up to which
+// effect the delivery has been applied, so the delivery may stop after any batch and be retried.
 type deliveryWriter struct {
 	r  *Leader
 	a  *Append
 	at ident.Timestamp
 	draft
-	// last is the ID of the latest effect that was evaluated, and unmarked is set until a mark covers it.
+	// last is the ID of the latest effect that was evaluated. unmarked is set until a mark that covers this effect has
+	// been appended to the log.
 	last     outbox.ID
 	unmarked bool
 	// These fields count the records and batches that were appended.
@@ -38,10 +39,10 @@ type deliveryWriter struct {
 	receipt           outbox.Receipt
 }
 
-// tryDelivery applies a delivery. Like a duplicate, its result may rest on uncommitted records, so the response
-// waits until everything appended so far is committed (I13).
+// tryDelivery applies the effects of a delivery to the range. As with a duplicate write, the result may depend on
+// uncommitted records, so the response waits until everything appended so far is committed (I13).
 func (r *Leader) tryDelivery(a *Append, at ident.Timestamp) bool {
-	// The writer gets a copy, so that the appends of the ordinary write path do not escape to the heap.
+	// Copy the append for the writer. Storing the pointer would make every ordinary append escape to the heap.
 	w := &deliveryWriter{r: r, a: new(*a), at: at}
 	w.fields.First = outbox.FirstSequence
 	w.builder = batch.Acquire(batch.Options{Producer: &w.fields})
@@ -82,7 +83,7 @@ func (w *deliveryWriter) writeAll() error {
 
 // write evaluates one effect, and adds its record to the current batch unless it writes nothing.
 func (w *deliveryWriter) write(it *outbox.Item, position ident.Position) error {
-	// The condition of an append is evaluated against the key index, which must first get the earlier records.
+	// The condition of an append is evaluated against the key index, so flush first to add the earlier records to it.
 	if w.isFullFor(it) || it.Kind == outbox.Append && it.Conditional() {
 		if err := w.flush(false); err != nil {
 			return err
@@ -94,7 +95,7 @@ func (w *deliveryWriter) write(it *outbox.Item, position ident.Position) error {
 	}
 	written, err := add(it, position)
 	if err != nil {
-		// Keep the progress so far. It may contain the deletes that free memory for this key.
+		// Append the effects evaluated so far. They may include the deletes that free memory for this key.
 		return cmp.Or(w.flush(false), err)
 	}
 	w.last, w.unmarked = it.ID, true
@@ -142,8 +143,8 @@ func (w *deliveryWriter) addRecord(it *outbox.Item, _ ident.Position) (written b
 	return true, w.builder.Add(&rec)
 }
 
-// addKeyWrite adds the record of a put, delete or add to the batch. It writes nothing if the condition does not hold
-// or the sum would overflow.
+// addKeyWrite adds the record of a put, delete or counter addition to the batch. It writes nothing if the effect's
+// condition does not hold or the counter would overflow.
 func (w *deliveryWriter) addKeyWrite(it *outbox.Item, position ident.Position) (written bool, err error) {
 	r, op := w.r, KeyWriteOf(it.Effect)
 	isCounter := r.keys.Counter.Index != nil
@@ -180,9 +181,9 @@ func (w *deliveryWriter) checkKeyMemory(key []byte) error {
 	return nil
 }
 
-// flush appends the current batch with the mark of the effects evaluated so far. If they wrote no record, it appends
-// the mark as a control record: otherwise a delayed copy of a failed condition would be evaluated again, and might
-// hold after the client was told that it did not (T9).
+// flush appends the current batch, with a mark that records the effects evaluated so far as applied. If those effects
+// wrote no record, it appends the mark as a control record. Otherwise a delayed duplicate of an effect whose condition
+// failed would be evaluated again, and might succeed after the client was notified of the failure (T9).
 func (w *deliveryWriter) flush(held bool) (err error) {
 	if !w.unmarked {
 		return nil

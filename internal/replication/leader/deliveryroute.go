@@ -7,8 +7,8 @@ import (
 	"github.com/quirelog/quire/internal/state/outbox"
 )
 
-// splitDelivery splits a delivery into one for each range that owns some of its effects. Each part covers only the
-// keys of its range, so it has no gaps either.
+// splitDelivery splits a delivery into one part for each range that owns some of its effects. Each part covers only the
+// keys of its range, so like the whole delivery it omits no effect for the keys that it covers.
 func (s *Routes) splitDelivery(a *Append) []Part {
 	d := a.Delivery
 	deliveries := make([]*outbox.Delivery, len(s.ranges))

@@ -6,8 +6,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// CheckEffect returns an error if a topic cannot take an effect that has passed outbox.Check. A transaction is
-// forgotten once its effects are acknowledged, so the topic must not be one that can lose acknowledged writes.
+// CheckEffect returns an error if an effect that has passed outbox.Check is not valid for topic t. It rejects topics
+// that can lose acknowledged writes, because a transaction's outbox entry is deleted once its effects are acknowledged.
 func CheckEffect(t *catalog.Topic, e *outbox.Effect) error {
 	name, s := t.Name.Short(), &t.Settings
 	switch {

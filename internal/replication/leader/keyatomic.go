@@ -17,7 +17,8 @@ import (
 // appends either all of its records, in one log batch, or none. A log batch commits as a whole, so no reader and no
 // later leader sees a part of a group.
 //
-// Groups travel in a KeyBatch like other operations, and so share its forwarding, deduplication and commits.
+// Atomic groups are submitted in a KeyBatch like other key operations, and so are forwarded, deduplicated and committed
+// in the same way.
 
 // AtomicLevel is the feature level from which leaders understand atomic groups.
 const AtomicLevel = 7
@@ -31,18 +32,19 @@ const (
 // AtomicSize returns how much an operation with this key and value counts against MaxAtomicBytes.
 func AtomicSize(key, value []byte) int { return len(key) + len(value) + 64 }
 
-// The errors of an atomic group, none of whose operations had an effect.
-// Compare them with ==, because errors.Is compares only the codes.
+// These errors mean that no operation of an atomic group had an effect. Compare them with ==, because errors.Is
+// compares only the codes.
 var (
-	// ErrKeyChanged is the outcome of the first operation whose condition failed, and ErrGroupFailed that of the others.
+	// ErrKeyChanged is the outcome of the first operation whose condition failed. The group's other operations get
+	// ErrGroupFailed.
 	ErrKeyChanged  = status.New(status.ConditionFailed, "the key has changed")
 	ErrGroupFailed = status.New(status.ConditionFailed, "another key of the atomic write has changed")
 	// ErrSeveralRanges rejects a group whose keys belong to more than one range.
 	ErrSeveralRanges = status.New(status.NotAtomic, "the keys of an atomic write belong to several ranges")
 )
 
-// startsGroup reports whether an operation that does not follow a linked one is the first of an atomic group. A
-// single check is a group too.
+// startsGroup reports whether w is the first operation of an atomic group, given that the previous operation does not
+// have WithNext set. A single KeyCheck is a group too.
 func (w *KeyWrite) startsGroup() bool { return w.WithNext || w.Change == KeyCheck }
 
 // GroupLen returns the number of operations in the atomic group that starts at ops[0], or 1 if none starts there.
@@ -118,7 +120,8 @@ func failAll(outcomes []KeyOutcome, err error) {
 	}
 }
 
-// admitGroup returns the error that a write of the group would fail with regardless of its conditions, if any.
+// admitGroup returns an error if an atomic group must be rejected regardless of its conditions, for example because it
+// spans several ranges or has a value that is too large.
 func (r *Leader) admitGroup(ops []KeyWrite) error {
 	if r.keys.Cache.Index == nil {
 		return status.New(status.WrongTopicType, "only cache topics support atomic writes")
@@ -177,8 +180,9 @@ func (r *Leader) draftGroupWrite(d *draft, w KeyWrite, sequence uint64, at ident
 	}
 }
 
-// completeGroups corrects the outcomes of a retry so that each atomic group has a single result, and extends them to
-// the end of the last group. A group was applied if any of its records is in the log; its checks leave none.
+// completeGroups corrects the outcomes of a retried append so that all operations of an atomic group agree on whether
+// it was applied, and extends the outcomes to the end of the last group. A group was applied if any of its records is
+// in the log. A KeyCheck writes no record, so its outcome is inferred from the rest of its group.
 func completeGroups(ops []KeyWrite, outcomes []KeyOutcome) []KeyOutcome {
 	for i, n := 0, 0; i < len(outcomes); i += n {
 		if n = GroupLen(ops[i:]); n == 1 {
@@ -202,8 +206,9 @@ func completeGroups(ops []KeyWrite, outcomes []KeyOutcome) []KeyOutcome {
 	return outcomes
 }
 
-// unconditionalGroup returns the operations with which to repeat an atomic group that was acknowledged and then rolled
-// back, or nil if the group wrote nothing. Its argument is a part of the result of appliedOps.
+// unconditionalGroup returns the operations of an atomic group without their conditions, to retry the group after it
+// was acknowledged and then rolled back. It returns nil if the group wrote nothing. applied is the group's part of the
+// result of appliedOps.
 func unconditionalGroup(applied []KeyWrite) []KeyWrite {
 	if !slices.ContainsFunc(applied, func(w KeyWrite) bool { return w.Change != KeyGet }) {
 		return nil

@@ -80,6 +80,6 @@ func (b *KeyBatch) onResult(res Result, err error) {
 	b.Run()
 }
 
-// mayHoldClaim reports whether an operation has failed and may have claimed its keys. The following operations could
-// then be waiting for its retry, so its outcome must not wait for them.
+// mayHoldClaim reports whether out belongs to a failed atomic group that may have reserved its keys for a retry. Later
+// operations of the batch could be waiting for that retry, so the outcome must be returned without waiting for them.
 func mayHoldClaim(out KeyOutcome) bool { return out.Err == ErrKeyChanged }

@@ -10,14 +10,15 @@ import (
 )
 
 // A caller that reads keys and then submits an atomic group with their versions can starve: a writer that is closer to
-// the leader, or that does not read first, changes a busy key before each attempt arrives. So a group that fails may
-// claim its keys. The leader then defers other callers' operations on these keys until the claimant's next group
-// arrives. Claims affect only the order of concurrent operations. They are not logged, and no guarantee depends on them.
+// the leader, or that does not read first, changes a busy key before each attempt arrives. A group that fails may
+// therefore claim (reserve) its keys. The leader then defers other callers' operations on these keys until the
+// claimant's next group arrives. Claims affect only the order of concurrent operations. They are not logged, and no
+// guarantee depends on them.
 
 const (
 	// claimTimeout is how long a claim lasts if the claimant does not retry.
 	claimTimeout = 100 * time.Millisecond
-	// maxClaims limits the claims of a range. A group that fails beyond it gets no claim.
+	// maxClaims limits the number of claims in a range. At the limit, a failed group does not reserve its keys.
 	maxClaims = 64
 	// ClaimPollInterval is how long the driver waits before it resubmits an append that a claim has deferred. Such an
 	// append appears in Work.Load with no Loads.
@@ -46,13 +47,15 @@ func (r *Leader) claim(group []KeyWrite) {
 	r.keys.claims = append(r.keys.claims, c)
 }
 
-// releaseClaim drops the claim of a group's caller. A caller therefore holds no claim while it waits for another.
+// releaseClaim drops the claim of the caller that submitted group. A caller therefore never holds a claim while it
+// waits for another caller's claim.
 func (r *Leader) releaseClaim(group []KeyWrite) {
 	r.keys.claims = slices.DeleteFunc(r.keys.claims, func(c keyClaim) bool { return c.owner == claimantOf(group) })
 }
 
-// isClaimed reports whether the operations, which belong to a, must wait for a claim. Single writes and retries of
-// acknowledged writes never wait, because later writes of their client could overtake them.
+// isClaimed reports whether ops, which are operations of the append a, must wait because a failed atomic group has
+// reserved one of their keys. Single writes and retries of acknowledged writes never wait, because later writes of
+// their client could overtake them.
 func (r *Leader) isClaimed(a *Append, ops []KeyWrite) bool {
 	if len(r.keys.claims) == 0 || a.Single || a.acked {
 		return false

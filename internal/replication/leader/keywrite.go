@@ -35,9 +35,9 @@ const (
 	// KeyAppend appends Value to the key's value, and KeySetRange writes it at the offset Delta.
 	KeyAppend
 	KeySetRange
-	// KeyCheck changes nothing, and makes its atomic group depend on a key; see WithNext. With both IfAbsent and
-	// IfVersion, it requires that the key has no value and has not been written at or after that version. If the key
-	// has no value, the outcome has the version to use in such a later check.
+	// KeyCheck writes nothing, and only adds a condition on a key to its atomic group; see WithNext. With both IfAbsent
+	// and IfVersion, it requires that the key has no value and has not been written at or after that version. If the
+	// key has no value, the outcome holds the version to pass as IfVersion in a later check.
 	KeyCheck
 )
 
@@ -87,9 +87,9 @@ type KeyWrite struct {
 	// A group consists of checks, puts and deletes, whose only conditions are IfAbsent and IfVersion. It needs
 	// AtomicLevel.
 	WithNext bool
-	// Delta is the amount to add. In an atomic group it is instead zero or a random ID of the caller, which must then
-	// be set in the last operation too. If the condition of an operation with an ID fails, the leader reserves the
-	// group's keys briefly for the caller's next attempt.
+	// Delta is the amount to add. In an atomic group it is instead zero or a random ID that identifies the caller. A
+	// group that uses an ID must also set it in its last operation. If the condition of an operation with an ID fails,
+	// the leader reserves the group's keys briefly for the caller's next attempt.
 	Delta int64
 	// Number, if not nil, holds the producer ID, session and sequence number by which retries are deduplicated.
 	// Key writes may be applied in any order, so Number must not name an earlier write that has to be in the

@@ -115,7 +115,7 @@ func (r *Leader) ackLocallyDurable() {
 		if p.token != 0 && p.end > own {
 			return
 		}
-		// A delivery always waits for a quorum, because its transaction is forgotten afterwards.
+		// A delivery always waits for a quorum, because the outbox entry is deleted once the delivery is acknowledged.
 		if p.a.Done != nil && !p.a.acked && !p.load && p.a.Delivery == nil {
 			early := *p
 			// The append may still be retried after this early acknowledgement. The pending entry therefore

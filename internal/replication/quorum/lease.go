@@ -17,8 +17,8 @@ const (
 	// its holder leads, except those in which the holder has been fenced. A store that would have to exclude
 	// more stops renewing that lease.
 	maxExceptions = 1024
-	// maxHolders limits the number of processes to which a store grants read leases. Those that have exited
-	// are dropped when the limit is reached.
+	// maxHolders limits the number of processes to which a store grants read leases. When the limit is reached, the
+	// expired leases of processes that have exited are dropped.
 	maxHolders = 4096
 )
 

@@ -178,9 +178,9 @@ func (r *Range) handleAppend(m *Message) {
 			if c.written.End == had && len(m.Batches) > 0 && r.cfg.breaks(ruleRepetition) {
 				return
 			}
-			// New batches are acknowledged once they are durable, since an earlier response would report no
-			// progress. The exceptions are a leadership check, which must not wait for the disk, and a slow
-			// disk, which must not look like a lost node.
+			// New batches are acknowledged once they are durable, since an earlier response would report no progress.
+			// Respond at once to a leadership check, which must not wait for the disk, and when the disk is so slow
+			// that the leader would otherwise consider this node lost.
 			c.needsAck = c.needsAck || c.written.End == had || urgent || r.cfg.breaks(ruleDurableAck)
 			return
 		}

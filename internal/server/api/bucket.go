@@ -20,7 +20,7 @@ type bucketBackend interface {
 	AdoptBucket(ctx context.Context, q *quirev1.AdoptBucketRequest) (*quirev1.AdoptBucketResponse, error)
 }
 
-// CheckBucket compares the bucket with the catalog, and deletes orphaned objects if the request says so.
+// CheckBucket compares the bucket with the catalog, and deletes orphaned objects if q.DeleteOrphans is set.
 func (a Admin) CheckBucket(ctx context.Context, q *quirev1.CheckBucketRequest) (report *quirev1.CheckBucketResponse, err error) {
 	op := CheckBucket
 	if q.DeleteOrphans {

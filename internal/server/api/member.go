@@ -33,8 +33,9 @@ type Member struct {
 	uncommitted bool
 	// transactions counts the transactions that the member has committed.
 	transactions uint64
-	// transactional is set if the member commits its batches only with CommitTransaction. delivered is set if its
-	// uncommitted position follows a batch, and is not just progress that Read made without finding records.
+	// transactional is set if the member commits its batches only with CommitTransaction. delivered is set if the
+	// uncommitted cursor covers records that were delivered to the client, and not just offsets that Read skipped
+	// without finding records.
 	transactional, delivered bool
 
 	lastContact time.Time
@@ -43,7 +44,7 @@ type Member struct {
 // generationCheckInterval is how often a member that is waiting for records checks for a new assignment.
 const generationCheckInterval = 2 * time.Second
 
-// The flags of a token.
+// Bits of the flags byte in a member token.
 const (
 	tokenUncommitted = 1 << iota
 	tokenTransactional
@@ -141,8 +142,8 @@ type JoinRequest struct {
 	SessionTimeout time.Duration
 	// From is the start position if the group does not exist yet, or nil for the default.
 	From *quirev1.Start
-	// Transactional makes Commit fail for a batch of records and Leave give it up, so that only CommitTransaction
-	// commits it.
+	// Transactional ensures that only CommitTransaction commits a delivered batch of records. Commit then fails for
+	// such a batch, and Leave does not commit it.
 	Transactional bool
 }
 
@@ -193,11 +194,11 @@ func (m *Member) Commit(ctx context.Context) error {
 	return err
 }
 
-// CommitTransaction is like Commit, and also applies the effects in req, all or nothing. It sets the input of req,
-// and reports whether an earlier request has committed the same transaction.
+// CommitTransaction is like Commit, but atomically also applies the effects in req. It sets req.Topic and req.Member
+// from the member's state, and reports whether an earlier request has committed the same transaction.
 //
-// With effects, it does not adopt a new assignment. The member's next Commit does, so no error can follow a
-// successful commit.
+// If req has effects, CommitTransaction leaves adopting a new assignment to the member's next Commit, so that a failure
+// to adopt it cannot follow a successful commit.
 func (m *Member) CommitTransaction(ctx context.Context, req *quirev1.CommitRequest) (repeated bool, err error) {
 	if len(req.Effects) == 0 {
 		m.delivered = false
@@ -221,9 +222,9 @@ func (m *Member) CommitTransaction(ctx context.Context, req *quirev1.CommitReque
 	return res.Repeated, m.checkLate(res.Member)
 }
 
-// AbandonBatch handles a transaction that was rejected for good. It removes the member from the group, so that a
-// client that ignores the error cannot commit the batch without its effects. A transactional member cannot do that
-// anyway, and stays.
+// AbandonBatch is called after a transaction was rejected permanently. It removes the member from the group, so that a
+// client that ignores the error cannot commit the batch without its effects. A transactional member stays in the group,
+// because it cannot commit a batch that way.
 func (m *Member) AbandonBatch(ctx context.Context) {
 	if m.uncommitted && !m.transactional {
 		_ = m.Leave(ctx, false) // the client needs the transaction's error, not this one

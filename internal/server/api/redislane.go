@@ -10,15 +10,15 @@ import (
 )
 
 const (
-	// maxLaneKeys is how many of a transaction's keys are used to find the queue that it joins.
+	// maxLaneKeys limits the number of a transaction's keys that are used to choose its queue.
 	maxLaneKeys = 16
 	// maxRoundTxns limits the transactions that share a commit.
 	maxRoundTxns = 1024
 )
 
-// lanes queues the transactions of this broker that name the same key, which would otherwise make each other fail. One
-// round of a queue is in flight at a time, and the transactions that arrive meanwhile form the next round. A busy key
-// therefore costs one write for each commit. Correctness does not depend on the queues.
+// lanes queues this broker's Redis transactions that use the same key, which would otherwise conflict. Each queue runs
+// its transactions in batches called rounds. One round is in flight at a time, and the transactions that arrive
+// meanwhile form the next round, so a busy key costs one write per commit. Correctness does not depend on the queues.
 //
 // A queue has no goroutine: the goroutine of its first transaction runs the round.
 type lanes struct {
@@ -31,16 +31,17 @@ type laneKey struct {
 	position ident.Position
 }
 
-// laneRef is the queue of a key, and the number of its transactions that name the key.
+// laneRef holds the queue of a key, and the number of transactions in that queue that use the key.
 type laneRef struct {
 	lane  *lane
 	users int
 }
 
-// lane holds the running transactions followed by the waiting ones.
+// lane is a queue of transactions. Those of the running round come first, followed by the waiting ones.
 type lane struct{ txns []*RedisTransaction }
 
-// run returns when the transaction has finished.
+// run queues t and blocks until it has finished. If t reaches the front of its queue, the calling goroutine runs the
+// round.
 func (ls *lanes) run(ctx context.Context, t *RedisTransaction) {
 	l, first := ls.join(t)
 	if !first && !<-t.wake {

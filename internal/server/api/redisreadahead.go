@@ -5,14 +5,17 @@ import "github.com/quirelog/quire/record"
 // Each read of a transaction may be a round trip to another broker. So when a transaction needs a key that has not been
 // read in advance, the view also reads the keys that the transaction is expected to use next.
 
-// Expect announces the keys that the transaction is about to use, in that order. It affects only speed.
+// Expect lists the keys that the transaction will use next, in order, so that the view can read them ahead. It affects
+// only performance.
 func (v *RedisView) Expect(keys []RedisTxnKey) { v.expected = keys }
 
-// fetch reads what is not yet known about a key: whether it holds a stream, and its value if needsValue is set.
+// fetch finds out whether e's key holds a stream, and reads its value if needsValue is set, unless the round has that
+// information already. It reads ahead for the expected keys in the same requests.
 func (v *RedisView) fetch(e *roundEntry, needsValue bool) error {
 	rd := v.round
 	if needsValue && !e.loaded {
-		// Values count as held from their first use. Those that were read in vain must count too.
+		// A value is added to heldBytes when the transaction first uses it. Also add the values of the previous
+		// read-ahead that it has not used, because they occupy memory too.
 		for _, earlier := range v.readAhead {
 			if earlier.loaded && earlier.user != v {
 				v.used.heldBytes += len(earlier.value.Bytes)
@@ -29,7 +32,7 @@ func (v *RedisView) fetch(e *roundEntry, needsValue bool) error {
 	return rd.findStreams(v.withExpected(e, func(e *roundEntry, _ bool) bool { return !e.searched }))
 }
 
-// withExpected returns first, followed by the wanted entries among the next expected keys.
+// withExpected returns first, followed by the entries of the next expected keys for which wanted returns true.
 func (v *RedisView) withExpected(first *roundEntry, wanted func(e *roundEntry, blind bool) bool) []*roundEntry {
 	rd := v.round
 	for len(v.expected) > 0 {
