@@ -15,7 +15,7 @@ const bucketLevel = 7
 type BucketReport struct {
 	// Location is the bucket and prefix, and Owner the ID under which the cluster writes objects there.
 	Location, Owner string
-	// Contested is set if a copy of the cluster uses the same owner ID. Nothing is deleted then.
+	// Contested is set if a copy of the cluster uses the same owner ID. No objects are deleted while it is set.
 	Contested bool
 	// Objects and Bytes count the objects that hold the cluster's segments and have the right size.
 	Objects, Bytes uint64
@@ -27,7 +27,8 @@ type BucketReport struct {
 	Deleted uint64
 	// Findings names the first 1,000 missing objects and the first 1,000 orphans.
 	Findings []BucketFinding
-	// Others lists the other clusters that have objects under the prefix, unless they were adopted.
+	// Others lists the other clusters that have objects under the prefix, except those that [Admin.AdoptBucket] has
+	// adopted.
 	Others []BucketOwner
 	// Manifest is when the cluster's newest recovery manifest was stored. It is zero if there is none.
 	Manifest time.Time
@@ -49,7 +50,7 @@ type BucketFinding struct {
 type BucketOwner struct {
 	Owner          string
 	Objects, Bytes uint64
-	// Inherited is how many of the objects this cluster reads.
+	// Inherited is the number of these objects that this cluster's segments refer to.
 	Inherited uint64
 }
 
@@ -88,14 +89,16 @@ func (a *Admin) CheckBucket(ctx context.Context, options BucketCheck) (BucketRep
 
 // BucketAdoption holds the options of [Admin.AdoptBucket].
 type BucketAdoption struct {
-	// Owners lists the owners to adopt. By default, they are the owners of all objects that the cluster has inherited.
+	// Owners lists the owner IDs whose objects to adopt. The default is every other owner whose objects this cluster
+	// refers to.
 	Owners []string
 	// Force adopts an owner even if its cluster was running in the last three minutes.
 	Force bool
 }
 
-// AdoptBucket lets a recovered cluster delete the objects of its original when retention removes their records. The
-// original must never run again. AdoptBucket returns the newly adopted owners, and requires the admin role.
+// AdoptBucket takes over the objects of the cluster from which this cluster was recovered, so that retention can delete
+// them. The original cluster must never run again. AdoptBucket returns the newly adopted owner IDs, and requires the
+// admin role.
 func (a *Admin) AdoptBucket(ctx context.Context, options BucketAdoption) ([]string, error) {
 	var m quirev1.AdoptBucketResponse
 	err := a.callBucket(ctx, &call{
@@ -105,7 +108,8 @@ func (a *Admin) AdoptBucket(ctx context.Context, options BucketAdoption) ([]stri
 	return m.Adopted, err
 }
 
-// callBucket performs a call on the cluster's bucket. A timeout is returned as it is, because the bucket may be its cause.
+// callBucket sends a request that makes the broker access the cluster's bucket. It returns a timeout error unchanged,
+// because the cause may be the bucket and not the broker.
 func (a *Admin) callBucket(ctx context.Context, q *call) error {
 	_, err := a.c.doWithRetries(ctx, q)
 	return err

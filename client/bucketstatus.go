@@ -10,16 +10,16 @@ import (
 type BucketStatus struct {
 	// Location is the bucket and prefix, as in s3://BUCKET/PREFIX.
 	Location string
-	// Healthy indicates that the bucket works on every node that has responded. Otherwise [ClusterStatus.Problems] has
-	// the cause.
+	// Healthy indicates that every node that responded can use the bucket. If it is false, [ClusterStatus.Problems]
+	// lists the cause.
 	Healthy bool
-	// Topics is the number of topics that have a local limit or data in the bucket.
+	// Topics is the number of topics that have a local-bytes or local-age setting, or segments in the bucket.
 	Topics int
-	// LocalBytes is the size of the segments on the nodes, and BucketBytes of those in the bucket. A segment can count
-	// towards both. ReleasedBytes is the size of those that are only in the bucket.
+	// LocalBytes is the size of the segments on the nodes, and BucketBytes is the size of the segments in the bucket. A
+	// segment can count towards both. ReleasedBytes is the size of the segments that are only in the bucket.
 	LocalBytes, BucketBytes, ReleasedBytes uint64
-	// BacklogBytes is the size of the segments that wait for their upload. BacklogSince is the time of the
-	// last append to the oldest one, or zero.
+	// BacklogBytes is the size of the segments that are waiting to be uploaded. BacklogSince is the time of the last
+	// append to the oldest of these segments, or zero if there are none.
 	BacklogBytes uint64
 	BacklogSince time.Time
 	// RetiredObjects is the number of objects that await deletion.

@@ -28,7 +28,7 @@ type call struct {
 	// conditionFinal indicates that once the condition of this conditional write has failed, it can never hold
 	// again. An earlier attempt that is still in transit therefore cannot succeed later.
 	conditionFinal bool
-	// transaction indicates a commit, which has a retry policy of its own. See canRetryCommit.
+	// transaction indicates that the call commits a transaction, so canRetryCommit decides whether it is retried.
 	transaction bool
 	// longPoll indicates that the broker may hold the request until an event occurs.
 	longPoll bool
@@ -36,7 +36,7 @@ type call struct {
 	cancel bool
 	// level is the feature level that the broker must support. See HelloResponse.
 	level uint32
-	// feature, if not empty, names what needs that level, for the error about an older broker.
+	// feature, if not empty, names the feature that requires level. It appears in the error if the broker is too old.
 	feature string
 	// op describes the call in error messages, for example "opening a producer". Any %s in it is replaced by
 	// topic when an error is built, so that successful calls do not pay for formatting.

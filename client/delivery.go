@@ -50,7 +50,7 @@ type delivery struct {
 	// records is the number of records in the delivery, and bytes is the size of its payload.
 	records int
 	bytes   int
-	// payload is the memory that the slices point into.
+	// payload is the received buffer that the batches in slices point into.
 	payload []byte
 }
 

@@ -47,12 +47,13 @@ type Member struct {
 	fenceErr error
 	// uncommitted is the number of records that were polled and are not committed yet.
 	uncommitted int
-	// pollFailure is the outage that made the last poll return nothing, or nil.
+	// pollFailure is the transient error that made the last poll return no records, or nil.
 	pollFailure error
 	polled      polledRecords
 	sizer       pollSizer
-	// tx has the effects of the uncommitted records, and transactions counts the committed transactions of this
-	// membership. txRecords, unless it is 0, limits a poll so that its effects are likely to fit in a transaction.
+	// tx holds the effects of the uncommitted records. transactions counts the transactions committed since the member
+	// last joined. txRecords, unless it is 0, limits the records per poll so that their effects are likely to fit in
+	// one transaction.
 	tx           Tx
 	transactions uint64
 	txRecords    int
@@ -105,9 +106,10 @@ func MemberSessionTimeout(d time.Duration) MemberOption {
 // StartAt sets the starting position of the group if Join creates it. The default is the start of the topic.
 func StartAt(from From) MemberOption { return func(cfg *memberConfig) { cfg.from = from } }
 
-// PollMaxWait makes [Member.Poll] return an empty result if no records arrive within d, even if the reason is that
-// no broker is reachable; [Member.PollFailure] tells the cases apart. By default, Poll waits indefinitely. A poll that
-// has records to commit waits for the commit for as long as its context allows. [Group.Process] ignores this option.
+// PollMaxWait makes [Member.Poll] return an empty result if no records arrive within d, even if the reason is that no
+// broker is reachable. Use [Member.PollFailure] to distinguish an outage from an idle topic. By default, Poll waits
+// indefinitely. A poll that has records to commit waits for the commit for as long as its context allows.
+// [Group.Process] ignores this option.
 func PollMaxWait(d time.Duration) MemberOption {
 	return func(cfg *memberConfig) { cfg.blocking, cfg.wait = false, max(d, 0) }
 }

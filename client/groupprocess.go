@@ -15,8 +15,8 @@ type GroupRecord struct {
 	record.Record
 	// ID identifies the record. It is the same for every delivery. See [Member.RecordID].
 	ID string
-	// Tx collects effects that are committed together with the record. It also has those of the batch's earlier
-	// records, and must not be used after the handler has returned.
+	// Tx collects effects that are committed together with the record. All records of a batch share it, so it also
+	// holds the effects of the earlier records. It must not be used after the handler has returned.
 	Tx *Tx `json:"-"`
 }
 
@@ -135,7 +135,8 @@ func (m *Member) handleBatch(
 		}
 		before := m.tx.mark()
 		if err := handle(held, GroupRecord{recs[i], m.RecordID(i), &m.tx}); err != nil {
-			// Tx.Get fails once the transaction is full, and then the record only has to wait for the next batch.
+			// Tx.Get fails once the transaction is full. That is not a failure of the handler: the record is handled
+			// again in the next batch.
 			full := i > 0 && m.tx.Err() != nil && errors.Is(err, m.tx.Err())
 			if m.tx.rollBack(before); full {
 				err = nil

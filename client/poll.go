@@ -88,8 +88,8 @@ func (m *Member) PollMax(ctx context.Context, n int) ([]record.Record, error) {
 }
 
 // PollFailure returns the error that made the last poll return no records, such as an unreachable broker or bucket. It
-// returns nil if the member had no records to read. Only a member with [PollMaxWait] has such polls. PollFailure must
-// not be called concurrently with a poll.
+// returns nil if there were simply no records to read. Polls return an empty result only with [PollMaxWait].
+// PollFailure must not be called concurrently with a poll.
 func (m *Member) PollFailure() error { return m.pollFailure }
 
 // poll commits the processed records, applies any new assignment, and fetches.
@@ -263,7 +263,8 @@ func (m *Member) commit(ctx context.Context) error {
 		return m.fenceErr
 	}
 	if !m.tx.empty() {
-		// The records stay busy until their effects are committed, so that releaseKeys does not commit them.
+		// Leave m.polled.busy set until the effects are committed, so that releaseKeys does not commit the position of
+		// these records without their effects.
 		return m.commitTx(ctx)
 	}
 	m.polled.busy = keyspaceBitmap{}

@@ -78,7 +78,8 @@ type processor struct {
 	handlers sync.WaitGroup
 	mu       sync.Mutex
 	running  map[string]context.CancelFunc // keyed by receipt
-	// setupErr is the error of a transaction that no job can commit. abort stops the claims when it is set.
+	// setupErr is the first commit error that every other job would also get (see isSetupError). abort is then called
+	// to stop claiming jobs.
 	setupErr error
 	abort    context.CancelFunc
 }
@@ -101,7 +102,8 @@ func (p *processor) claim(ctx context.Context, handle func(context.Context, Job)
 			<-p.free
 		}
 		for i := range jobs {
-			// One allocation holds both, so a handler without effects pays nothing for its Tx.
+			// Allocate the job and its Tx together, so that the Tx costs no extra allocation if the handler adds no
+			// effects.
 			w := &struct {
 				job Job
 				tx  Tx
@@ -154,8 +156,9 @@ func (p *processor) settle(ctx context.Context, job Job, err error) error {
 	return p.q.NackWithReason(ctx, err.Error(), min(firstBackoff<<min(job.Attempt-1, 10), lastBackoff), job.Receipt)
 }
 
-// commit commits the job's transaction. If that fails and the job still has its lease, it nacks the job with the
-// error as the reason. A nack cannot undo a transaction whose outcome is unknown: the queue rejects it if it committed.
+// commit commits the job's transaction. If that fails and the job still has its lease, it nacks the job with the error
+// as the reason. The nack is safe even if the transaction's outcome is unknown: if the transaction did commit, the
+// queue rejects the nack.
 func (p *processor) commit(ctx context.Context, job Job) error {
 	err := p.q.Commit(ctx, job.Tx, job.Receipt)
 	if code := status.CodeOf(err); err == nil || code == status.ConditionFailed || code == status.StaleReceipt {

@@ -128,8 +128,8 @@ func (r *Reader) open(d *delivery) (err error) {
 	return err
 }
 
-// next advances to the next record. It returns a [*GapError] for a gap, and errEnd at the end. Any other error is final and is stored in
-// r.failed.
+// next advances to the next record. It returns a [*GapError] for a gap, and errEnd at the end. Any other error is final
+// and is stored in r.failed.
 func (r *Reader) next() error {
 	for r.failed == nil {
 		if r.over {

@@ -140,8 +140,8 @@ func (s *Subscription) shutdown() {
 	})
 }
 
-// next advances to the next record. It returns a [*GapError] for a gap, and errEnd after Close. Any other error is final and is stored in
-// s.failed.
+// next advances to the next record. It returns a [*GapError] for a gap, and errEnd after Close. Any other error is
+// final and is stored in s.failed.
 func (s *Subscription) next() error {
 	for s.failed == nil {
 		if s.ended() {

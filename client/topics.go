@@ -98,7 +98,8 @@ type SegmentInfo struct {
 	Bytes      uint64
 	// Nodes lists the nodes known to hold a complete replica.
 	Nodes []string
-	// InBucket indicates that the bucket has a verified copy, and Released that this is the only one.
+	// InBucket indicates that the bucket has a verified copy of the segment. Released indicates that the segment is
+	// stored only in the bucket.
 	InBucket, Released bool
 }
 

@@ -28,18 +28,18 @@ import (
 // fail; see [Tx.Err]. A Tx is not safe for concurrent use, and must not be copied after its first use.
 type Tx struct{ buf *txBuffer }
 
-// txBuffer is the content of a Tx, which allocates it with the first effect.
+// txBuffer holds the contents of a Tx. It is allocated when the first effect is added.
 type txBuffer struct {
 	txMark
-	// payload has the encoded targets and effects, as in a CommitRequest frame.
+	// payload holds the target topics and the effects, encoded as in a CommitRequest frame.
 	payload []byte
 	topics  []string
-	// writes has the last effect on each key, among those in payload[:indexed]. Only Get fills it.
+	// writes maps each key to its last put, delete or append in payload[:indexed]. It is built lazily, by Get.
 	writes  map[txKey]*quirev1.Effect
 	indexed int
 }
 
-// txMark is a state of a Tx to which it can be rolled back.
+// txMark is a savepoint: the sizes and the error of a Tx at one moment, which rollBack can restore.
 type txMark struct {
 	payloadBytes, effectBytes, effects, targets, conditions int
 	err                                                     error
@@ -112,7 +112,7 @@ func (tx *Tx) add(topic string, e *quirev1.Effect, opts []WriteOption) {
 	b.err = wire.CheckTxSize(b.effectBytes, b.effects, b.targets)
 }
 
-// setEffectOptions sets the fields of e that the options stand for.
+// setEffectOptions copies the TTL and the condition from opts to e. It rejects MessageID and Sequence.
 func setEffectOptions(e *quirev1.Effect, opts []WriteOption) error {
 	if len(opts) == 0 {
 		return nil
@@ -128,9 +128,10 @@ func setEffectOptions(e *quirev1.Effect, opts []WriteOption) error {
 	return p.err
 }
 
-// Get is like [Cache.Get], but observes the transaction's own writes, which the broker does not have yet. Such an
-// item has only a key and a value. Use Get when one transaction may update a key several times, as that of a
-// group's batch does. The cache must be named as in the writes.
+// Get is like [Cache.Get], but also sees the transaction's own uncommitted writes. An item that comes from such a write
+// has only a key and a value. Use Get when one transaction may update a key several times, for example when the records
+// of a [Group.Process] batch share a transaction. The cache must have been opened with the same topic name that the
+// writes use.
 //
 // Get takes no lock. To detect a concurrent change, write the key with [IfVersion].
 func (tx *Tx) Get(ctx context.Context, cache *Cache, key []byte, opts ...GetOption) (item Item, found bool, err error) {
@@ -177,14 +178,15 @@ func (tx *Tx) lastWrite(topic string, key []byte) (*quirev1.Effect, error) {
 // Len returns the number of effects.
 func (tx *Tx) Len() int { return tx.mark().effects }
 
-// Err returns the error with which the commit will fail without being sent: an effect had an invalid option, or
-// the transaction exceeds a limit ([status.BatchTooLarge]). Effects after the first error are dropped.
+// Err returns an error if the transaction cannot be committed, because an effect had an invalid option or a limit is
+// exceeded ([status.BatchTooLarge]). A commit then returns this error without contacting the broker. Effects added
+// after the first error are dropped.
 func (tx *Tx) Err() error { return tx.mark().err }
 
 // Reset discards the effects and the error, so that the Tx can be used for another transaction.
 func (tx *Tx) Reset() { tx.rollBack(txMark{}) }
 
-// empty reports whether committing tx is the same as a plain acknowledgement.
+// empty reports whether tx has no effects and no error, so that a plain acknowledgement can replace its commit.
 func (tx *Tx) empty() bool { return tx.mark() == txMark{} }
 
 func (tx *Tx) mark() txMark {

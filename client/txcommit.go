@@ -54,7 +54,8 @@ func (c *Client) Commit(ctx context.Context, tx *Tx, messageID string) (repeated
 	return res.GetRepeated(), err
 }
 
-// commit sends a transaction whose input is in req, and repeats it until it has a result.
+// commit sends the effects of tx with req, which identifies the input: job receipts, a group position or a message ID.
+// It retries after lost responses and timeouts.
 func (c *Client) commit(ctx context.Context, tx *Tx, req *quirev1.CommitRequest) (*quirev1.CommitResponse, error) {
 	if err := tx.Err(); err != nil {
 		return nil, err
@@ -68,7 +69,8 @@ func (c *Client) commit(ctx context.Context, tx *Tx, req *quirev1.CommitRequest)
 		call.payload = tx.buf.payload
 	}
 	_, err := c.doWithRetries(ctx, &call)
-	// A broker responds with a timeout if a target is slow. The transaction is then in progress.
+	// The broker responds with a timeout if a target topic is slow. The transaction is still in progress, so retry to
+	// get its result.
 	for began := time.Now(); status.CodeOf(err) == status.Timeout && ctx.Err() == nil && time.Since(began) < retryTime; {
 		_, err = c.doWithRetries(ctx, &call)
 	}
@@ -76,7 +78,8 @@ func (c *Client) commit(ctx context.Context, tx *Tx, req *quirev1.CommitRequest)
 	case "":
 		return &res, nil
 	case status.ConditionFailed, status.StaleReceipt, status.MemberFenced:
-		// The first two prove that no attempt committed. A fenced member learns the outcome from the group's cursor.
+		// ConditionFailed and StaleReceipt prove that no attempt committed. After MemberFenced, the member rejoins and
+		// the group's cursor reflects the outcome.
 		return nil, err
 	}
 	if call.ambiguous && ctx.Err() == nil {
@@ -85,8 +88,8 @@ func (c *Client) commit(ctx context.Context, tx *Tx, req *quirev1.CommitRequest)
 	return nil, err
 }
 
-// canRetryCommit is canRetry for a transaction. The coordinator recognizes a repeated transaction, so it may be sent
-// again until the coordinator reports that it has forgotten the outcome.
+// canRetryCommit reports whether a commit may be retried after err. The coordinator deduplicates transactions, so a
+// retry is safe until the coordinator reports that it no longer knows the outcome.
 func (call *call) canRetryCommit(err error) bool {
 	if isAmbiguous(err) || status.CodeOf(err) == status.Timeout {
 		call.ambiguous = true
@@ -100,8 +103,8 @@ func (call *call) canRetryCommit(err error) bool {
 	return !status.IsPermanent(err)
 }
 
-// isSetupError reports whether a transaction was rejected because of the broker's topics, permissions or version.
-// The transactions of all other inputs would fail in the same way.
+// isSetupError reports whether a transaction was rejected because a topic is missing or unsuitable, a permission is
+// missing, or the broker is too old. The transactions of all other jobs would fail in the same way.
 func isSetupError(err error) bool {
 	switch status.CodeOf(err) {
 	case status.NotSupported, status.NotPermitted, status.TopicNotFound, status.WrongTopicType, status.NoKeyIndex:

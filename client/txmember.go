@@ -17,9 +17,9 @@ func (m *Member) Tx() *Tx { return &m.tx }
 
 // commitTx commits the position m.done with the effects of m.tx.
 //
-// A member must never commit that position without the effects, so any failure moves it back to its last committed
-// position. That is safe even if the transaction did commit: the group has then counted it, and fences a member whose
-// next commit does not.
+// The member must never commit that position without the effects, so a failure moves it back to its last committed
+// position. That is safe even if the transaction did commit: the group counts each member's transactions, so the
+// member's next commit then carries an outdated count and the group fences the member.
 func (m *Member) commitTx(ctx context.Context) error {
 	if m.uncommitted == 0 {
 		m.tx.Reset()
@@ -74,7 +74,8 @@ func (m *Member) sendTx(ctx context.Context) error {
 	return nil
 }
 
-// rewind discards the member's transaction, and makes it read the uncommitted records again.
+// rewind discards the member's transaction and returns to the last committed position, so that the uncommitted records
+// are read again.
 func (m *Member) rewind() {
 	at, err := decodeCursor(m.committed)
 	if err != nil {
@@ -85,12 +86,14 @@ func (m *Member) rewind() {
 	m.at, m.done, m.uncommitted, m.polled.busy = at, m.committed, 0, keyspaceBitmap{}
 }
 
-// admitRecord decides what becomes of the effects that a handler of Group.Process has just added to the batch's
-// transaction, which was at the given mark before. first is set for the first record of the batch.
+// admitRecord decides whether the effects that a Group.Process handler has just added for one record stay in the
+// batch's transaction. before is the transaction's savepoint from before the handler ran, and first is set for the
+// first record of the batch.
 //
-// If keep is false, the effects were removed and the record must be handled again in the next batch. That happens
-// if they do not fit, or have a condition: it was checked against the stored key, and must not depend on uncommitted
-// effects or fail the records before it. If more is false, the batch ends here.
+// If keep is false, the effects were rolled back and the record must be handled again in the next batch. That happens
+// if the effects do not fit, or if one has a condition and the record is not the first. A condition is checked against
+// the stored key, so it must not depend on uncommitted effects, and its failure must not abort the earlier records. If
+// more is false, the batch ends here.
 func (m *Member) admitRecord(before txMark, first bool) (keep, more bool, err error) {
 	now := m.tx.mark()
 	switch {

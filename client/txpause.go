@@ -10,12 +10,12 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// PauseTransactions makes the cluster reject new transactions with overloaded for the given time, at most a minute.
-// Call it again to extend the pause, or with 0 to end it. It is intended for `quire backup`, and requires the backup or
-// admin role.
+// PauseTransactions makes the cluster reject new transactions with [status.Overloaded] for the duration d, at most a
+// minute. Call it again to extend the pause, or with 0 to end it. It is intended for `quire backup`, and requires the
+// backup or admin role.
 //
-// It returns the number of transactions that are still being applied, and an opaque value. A failover can end a pause
-// early, but no transaction has started between two calls that return the same value.
+// It returns the number of transactions that are still being applied, and an opaque activity token. A failover can end
+// a pause early. If two calls return the same token, no transaction has started between them.
 func (a *Admin) PauseTransactions(ctx context.Context, d time.Duration) (unfinished uint64, activity string, err error) {
 	if d < 0 {
 		return 0, "", status.New(status.InvalidArgument, "the pause must not be negative, got %v", d)

@@ -11,7 +11,7 @@ const (
 // limiterScript is a fixed-window rate limiter.
 const limiterScript = `local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call('EXPIRE', KEYS[1], ARGV[1]) end return n`
 
-// scriptShapes returns the benchmarks that compare scripts with those of Redis.
+// scriptShapes returns the benchmarks that compare the rate of Lua script calls in Quire and in Redis.
 func scriptShapes() (all []shape) {
 	for _, op := range []operation{opScript, opHotScript} {
 		all = append(all, shape{
@@ -22,7 +22,7 @@ func scriptShapes() (all []shape) {
 	return all
 }
 
-// appendScript appends a call of limiterScript. It uses EVAL, so that no script must be loaded first.
+// appendScript appends a command that runs limiterScript. It uses EVAL, so the script need not be loaded first.
 func appendScript(b []byte, op operation, key int) []byte {
 	if op == opHotScript {
 		key = 0

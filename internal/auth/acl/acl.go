@@ -27,11 +27,11 @@ const (
 	Share
 	// Manage allows creating, altering and deleting the topic, its groups and its queues.
 	Manage
-	// Script, on the topic that stores a tenant's Redis strings, allows running Redis scripts. Scripts use processor time
-	// that no quota limits, so a tenant's administrator does not have this right implicitly.
+	// Script allows running Redis scripts. It is granted on the topic that stores the tenant's Redis strings. No quota
+	// limits the CPU time of scripts, so a tenant's administrator does not have this right implicitly.
 	Script
 
-	// Any is the set of the rights on a topic's data. A tenant's administrator has them all.
+	// Any is the set of all rights except Script. A tenant's administrator has these rights implicitly.
 	Any = Read | Write | Share | Manage
 )
 

@@ -2,7 +2,7 @@ package lua
 
 import "math"
 
-// This file has the checks of the arguments of native functions. Indexes count from 0.
+// The functions in this file validate the arguments of native functions. Argument indexes start at 0.
 
 func (th *Thread) failArgument(i int, problem string) {
 	th.Fail("bad argument #%d to '%s' (%s)", i+1, th.native.name, problem)
@@ -47,7 +47,7 @@ func (th *Thread) numberArg(args []Value, i int) float64 {
 	return n
 }
 
-// intArg returns an argument as an integer, clamped to 32 bits so that callers can calculate with it.
+// intArg returns an argument as an integer, clamped to 32 bits so that the caller's arithmetic cannot overflow.
 func (th *Thread) intArg(args []Value, i int) int {
 	n := th.numberArg(args, i)
 	if math.IsNaN(n) {

@@ -13,7 +13,7 @@ import (
 // ChunkName is the name of the script in error messages.
 const ChunkName = "user_script"
 
-// The limits of a script's text. The last three are close to those of the reference implementation.
+// Limits on a script's source. The limits on nesting, locals and upvalues are close to those of the reference Lua.
 const (
 	MaxSourceBytes = 256 << 10
 	maxNesting     = 1000
@@ -21,7 +21,7 @@ const (
 	maxUpvalues    = 60
 )
 
-// Compile returns a script as a function without upvalues, which threads can share.
+// Compile compiles a script into a function. The function has no upvalues, so threads can share it.
 func Compile(source string) (fn *Function, err error) {
 	if len(source) > MaxSourceBytes {
 		return nil, fmt.Errorf("a script must have at most %d bytes, got %d", MaxSourceBytes, len(source))
@@ -95,15 +95,16 @@ type prototype struct {
 	body     statement
 }
 
-// local is a local variable. If a closure captures it, its slot holds a *Value instead of the value. That is known
-// only once the whole function is compiled, so the compiled code checks the flag when it runs.
+// local is a local variable. If a closure captures it, its slot holds a *Value instead of the value. Captures are known
+// only after the whole function is compiled, so the compiled code checks the captured field at run time.
 type local struct {
 	name     string
 	slot     int
 	captured bool
 }
 
-// capture refers to a slot of the enclosing function if local is not nil, and otherwise to one of its upvalues.
+// capture is the source of a closure's upvalue: a local variable of the enclosing function if local is not nil, and
+// otherwise one of that function's upvalues.
 type capture struct {
 	name    string
 	local   *local
@@ -151,15 +152,16 @@ type compiler struct {
 	loops  int
 	// nesting is the depth in the syntax tree, and stackBytes the estimated stack memory at that depth.
 	nesting, stackBytes int
-	// steps counts the expressions of the current statement, which are charged together when it starts.
+	// steps counts the expressions of the current statement. They are charged against Limits.Steps together, when the
+	// statement starts.
 	steps int
 	line  int
 }
 
 func (c *compiler) fail(message string) { panic(syntaxError{c.line, message}) }
 
-// descend accounts for one level of the syntax tree that holds the given number of temporary values, and returns the
-// function that leaves it.
+// descend enters one level of the syntax tree. It checks the nesting limit, counts a step, and adds the level and its
+// temporary values to the stack estimate. Call the returned function to leave the level.
 func (c *compiler) descend(node ast.PositionHolder, temporaries int) (leave func()) {
 	const levelBytes = 160
 	bytes := levelBytes + slotBytes*temporaries
@@ -197,7 +199,8 @@ func (c *compiler) declare(name string) *local {
 	return l
 }
 
-// resolve returns the local variable with the given name, or else the index of the upvalue, which is -1 for a global.
+// resolve looks up a variable by name. It returns the local variable if there is one, and otherwise the index of the
+// upvalue. For a global, it returns nil and -1.
 func (c *compiler) resolve(name string) (l *local, upvalue int) {
 	for _, l := range slices.Backward(c.locals) {
 		if l.name == name {

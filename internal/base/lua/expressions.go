@@ -163,7 +163,8 @@ func (c *compiler) checkVariadic() {
 	}
 }
 
-// expansion compiles an expression that yields all of its values at the end of a list. It returns nil for others.
+// expansion compiles a function call or "...", which expands to all of its values when it is last in a list. It returns
+// nil for any other expression, and for one in parentheses.
 func (c *compiler) expansion(e ast.Expr) expressionList {
 	if call, ok := e.(*ast.FuncCallExpr); ok && !call.AdjustRet {
 		defer c.descend(e, 0)()

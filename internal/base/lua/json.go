@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// This file implements the library cjson with its default settings. Package encoding/json does not fit: strings are
-// bytes here, and memory must be charged while decoding.
+// This file implements the cjson library with its default settings. It cannot use encoding/json, because Lua strings
+// are arbitrary bytes and allocations must count against the memory limit during decoding.
 
 const (
 	maxJSONDepth = 1000
@@ -173,7 +173,7 @@ func (d *jsonDecoder) value(depth int) Value {
 	return n
 }
 
-// table decodes the rest of an array or object.
+// table decodes a JSON array or object whose opening bracket has been consumed.
 func (d *jsonDecoder) table(depth int, closing string) *Table {
 	if depth > maxJSONDepth {
 		d.th.Fail("Found too many nested data structures (%d) at character %d", depth, d.at)
@@ -194,7 +194,7 @@ func (d *jsonDecoder) table(depth int, closing string) *Table {
 	return t
 }
 
-// string decodes the rest of a string.
+// string decodes a JSON string whose opening quote has been consumed.
 func (d *jsonDecoder) string() string {
 	out := buffer{th: d.th}
 	for {

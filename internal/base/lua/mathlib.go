@@ -79,7 +79,7 @@ func (th *Thread) bitsArg(args []Value, i int) uint32 {
 	return uint32(ToInteger(math.RoundToEven(th.numberArg(args, i))))
 }
 
-// bitLibrary returns the library bit, whose results are signed 32-bit integers.
+// bitLibrary returns the "bit" library of bitwise operations, whose results are signed 32-bit integers.
 func bitLibrary() *Table {
 	signed := func(n uint32) []Value { return one(float64(int32(n))) }
 	functions := map[string]Native{

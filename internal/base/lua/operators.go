@@ -15,7 +15,7 @@ func metamethod(v Value, event string) Value {
 	return nil
 }
 
-// either returns the metamethod of the first operand or else that of the second.
+// either returns a's metamethod for event, or b's if a has none.
 func either(a, b Value, event string) Value {
 	return cmp.Or(metamethod(a, event), metamethod(b, event))
 }
@@ -134,7 +134,7 @@ func (th *Thread) concat(a, b Value, nameA, nameB string) Value {
 	return first(th.Call(handler, a, b))
 }
 
-// shared returns the metamethod for a comparison, which both operands must have.
+// shared returns the comparison metamethod for event if a and b have the same one, and otherwise nil.
 func shared(a, b Value, event string) Value {
 	if handler := metamethod(a, event); handler != nil && handler == metamethod(b, event) {
 		return handler

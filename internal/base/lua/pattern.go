@@ -2,7 +2,8 @@ package lua
 
 import "strings"
 
-// matcher matches a Lua pattern by backtracking. That can take exponential time, so each attempt is charged.
+// matcher matches a Lua pattern by backtracking. That can take exponential time, so each attempt counts against the
+// script's step limit.
 type matcher struct {
 	th               *Thread
 	subject, pattern string
@@ -11,7 +12,7 @@ type matcher struct {
 	depth            int
 }
 
-// span is a capture. Its end is a position in the subject, or one of the two constants below.
+// span is the part of the subject that a capture matched. end is a position, or unclosed or positionOnly.
 type span struct{ start, end int }
 
 const (
@@ -69,8 +70,8 @@ func (m *matcher) match(at int, p string) int {
 	return at
 }
 
-// step matches the first item of p, and returns the position and the pattern after it. An item that may need to
-// backtrack matches the whole rest of the pattern.
+// step matches the first item of p, and returns the next position, or -1, and the rest of the pattern. For an item that
+// may need to backtrack, step matches the whole remaining pattern recursively and returns an empty rest.
 func (m *matcher) step(at int, p string) (next int, rest string) {
 	m.th.Charge(1)
 	switch {
@@ -145,7 +146,8 @@ func (m *matcher) closeCapture(at int, p string) int {
 	return -1
 }
 
-// special matches a balanced pair (%b), a frontier (%f) or an earlier capture (%1). p follows the kind.
+// special matches a balanced pair (%b), a frontier (%f) or an earlier capture (%1). kind is the byte after the percent
+// sign, and p is the pattern after that byte.
 func (m *matcher) special(at int, kind byte, p string) (next int, rest string) {
 	s := m.subject
 	switch kind {

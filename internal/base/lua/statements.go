@@ -13,7 +13,8 @@ const (
 
 type statement func(*frame) flow
 
-// afterLoop returns how a loop ends whose body did not proceed.
+// afterLoop converts the flow of a loop's body to the flow of the loop: a break ends only the loop, and a return
+// propagates.
 func (f flow) afterLoop() flow {
 	if f == breakLoop {
 		return proceed
@@ -21,7 +22,7 @@ func (f flow) afterLoop() flow {
 	return f
 }
 
-// scope returns the function that ends the scope of the variables that are declared from now on.
+// scope opens a lexical scope for local variables, and returns the function that closes it.
 func (c *compiler) scope() (leave func()) {
 	n := len(c.locals)
 	return func() { c.locals = c.locals[:n] }

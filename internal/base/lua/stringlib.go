@@ -40,7 +40,7 @@ func shiftLetters(b []byte, from, to byte) {
 	}
 }
 
-// position converts an index that may count from the end of s to one that counts from 1.
+// position converts a Lua string index, which counts from the end of s if it is negative, to a 1-based index.
 func position(s string, i int) int {
 	if i < 0 {
 		return max(len(s)+i+1, 0)

@@ -5,16 +5,19 @@ import "math"
 // Table is a Lua table. The zero value is empty. Iteration visits the array part and then the other keys in the order
 // of their insertion.
 type Table struct {
-	// array holds the values of the keys from 1. It grows one element at a time, and its last element is not nil.
+	// array holds the values of the keys 1 to len(array). It grows one element at a time, and its last element is not
+	// nil.
 	array []Value
-	// entries holds all other keys. A removed key keeps its entry, so that it can be removed during an iteration.
+	// entries holds all other keys. A removed key keeps its entry, with a nil value, so that a script can remove keys
+	// while it iterates.
 	entries []entry
 	// index maps keys to entries once there are more than maxLinearEntries.
 	index  map[Value]int
 	meta   *Table
 	frozen bool
-	// lastEntry is the number, from 1, of the entry that Next returned last, or 0 if that was an array element. An integer
-	// key that was moved to the array part and then removed leaves an entry too, which Next must not continue from.
+	// lastEntry is the 1-based index in entries of the key that Next returned last, or 0 if Next returned an array
+	// element. An integer key that moved to the array part leaves a stale entry. If that key is then removed, Next uses
+	// lastEntry to avoid continuing from the stale entry.
 	lastEntry int
 	id        int
 }
@@ -142,7 +145,8 @@ func (t *Table) set(key, value Value) (bytes int) {
 	return entryBytes
 }
 
-// push appends to the array part, and moves the keys that now continue it there. It returns the added bytes.
+// push appends value to the array part, and then moves any consecutive integer keys that follow it from entries to the
+// array part. It returns the bytes by which the table has grown.
 func (t *Table) push(value Value) (bytes int) {
 	for value != nil {
 		t.array, value, bytes = append(t.array, value), nil, bytes+elementBytes

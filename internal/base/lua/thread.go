@@ -1,8 +1,8 @@
 // Package lua runs untrusted Lua 5.1 scripts with limits on their work and memory.
 //
-// The parser is that of gopher-lua. Its virtual machine is not used, because it cannot account for memory: a
-// concatenation or one assignment to a table can allocate a gigabyte. This package compiles the syntax tree into Go
-// closures instead (compile.go), and every operation whose cost depends on its operands is charged before it runs.
+// It uses gopher-lua's parser but not its virtual machine, which cannot account for memory: a concatenation or one
+// assignment to a table can allocate a gigabyte. This package compiles the syntax tree into Go closures instead
+// (compile.go), and every operation whose cost depends on its operands is charged against the limits before it runs.
 //
 // A script has no access to files, the network, the process or the clock, and cannot load code. The libraries and
 // globals are read-only, so all threads share them, and nothing that one script does is visible to another. Given the
@@ -45,7 +45,7 @@ const (
 
 // Error is an error that a script has raised and not caught.
 type Error struct {
-	// Value is the argument of the function error, or a message.
+	// Value is the value that the script passed to error(), or the interpreter's error message.
 	Value Value
 	Line  int
 }
@@ -64,7 +64,8 @@ type abort struct{ err error }
 type Thread struct {
 	// Host is for use by the caller's native functions.
 	Host any
-	// Globals holds the global variables, and must be frozen. Inputs holds further ones for this run only.
+	// Globals holds the shared global variables, and must be read-only. Inputs holds additional global variables for
+	// this run only.
 	Globals *Table
 	Inputs  Table
 	Limits  Limits
@@ -117,14 +118,15 @@ const raiseSteps = 200
 
 func (th *Thread) where() string { return fmt.Sprintf("%s:%d: ", ChunkName, th.line) }
 
-// Charge counts steps against the limit.
+// Charge counts steps against Limits.Steps, and aborts the script if the limit is exceeded.
 func (th *Thread) Charge(steps int) {
 	if th.steps += int64(steps); th.steps > th.nextStepCheck {
 		th.check()
 	}
 }
 
-// Allocate counts bytes against the limit. Call it before allocating them.
+// Allocate counts bytes against Limits.Bytes, and aborts the script if the limit is exceeded. Call it before allocating
+// the memory.
 func (th *Thread) Allocate(bytes int) {
 	th.steps += int64(bytes / bytesPerStep)
 	if th.bytes += int64(bytes); th.bytes > th.nextByteCheck {
@@ -153,7 +155,8 @@ func (th *Thread) chargeString(v Value) {
 	}
 }
 
-// enter accounts for a stack frame of about the given size. The caller must subtract it again when it returns.
+// enter adds a frame of the given size to th.stackBytes, and raises an error on stack overflow. The caller must
+// subtract the size when the call returns.
 func (th *Thread) enter(bytes int) {
 	if th.stackBytes += bytes; th.stackBytes > maxStackBytes {
 		th.Fail("stack overflow")
@@ -191,14 +194,16 @@ const (
 	nativeFrameBytes = 512
 )
 
-// protect calls f and returns the Lua error that it raises, if any.
+// protect calls f and returns the Lua error that it raises, if any. Any other panic is returned as an Error whose value
+// is an escaped, so that Try can panic again.
 func (th *Thread) protect(f func()) (err *Error) {
 	stackBytes := th.stackBytes
 	defer func() {
 		if e := recover(); e != nil {
 			var ok bool
 			if err, ok = e.(*Error); !ok {
-				// Panic again outside this deferred call. Nested panics take quadratic time in a deep stack.
+				// Try panics again after this deferred call has returned, because nested panics take quadratic time in
+				// a deep stack.
 				err = &Error{Value: escaped{e}}
 			}
 			th.stackBytes = stackBytes
@@ -208,7 +213,7 @@ func (th *Thread) protect(f func()) (err *Error) {
 	return nil
 }
 
-// escaped wraps a panic value that protect must not catch.
+// escaped wraps a panic value that is not a Lua error, such as an abort. A script must not be able to catch it.
 type escaped struct{ value any }
 
 // Try calls f and returns the Lua error that it raises, if any.

@@ -25,7 +25,7 @@ type Function struct {
 // Native is a function that is implemented in Go.
 type Native func(th *Thread, args []Value) []Value
 
-// TypeName returns the result of the Lua function type.
+// TypeName returns the name of v's type, as Lua's type() does.
 func TypeName(v Value) string {
 	switch v.(type) {
 	case nil:

@@ -138,11 +138,11 @@ func Default(available int64, servers Servers) Shares {
 	return s
 }
 
-// uploadBytes is the memory of one upload to the bucket, or of its verification.
+// uploadBytes is the memory needed to upload one object to the bucket or to verify it.
 const uploadBytes = 32 * mib
 
-// WithBucket returns the shares of a broker that has a bucket. Reads and uploads get their memory from the share of
-// the key indexes, as far as half of that share goes.
+// WithBucket returns the shares of a broker that has a bucket. It sets BucketReads and BucketUploads and subtracts them
+// from KeyIndex, but never reduces KeyIndex by more than half.
 func (s Shares) WithBucket() Shares {
 	s.BucketReads, s.BucketUploads = 256*mib, 2*uploadBytes
 	if s.Total > 0 {

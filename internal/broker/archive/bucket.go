@@ -15,10 +15,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// bucketFiles is the medium of a repository in a bucket.
+// bucketFiles implements medium by storing a repository's files as objects in a bucket.
 type bucketFiles struct {
 	bucket objstore.Bucket
-	// prefixes gives some directories of the repository another place in the bucket.
+	// prefixes maps a directory of the repository to the key prefix of its files. The default is the directory's name.
 	prefixes map[string]string
 }
 
@@ -27,10 +27,10 @@ func InBucket(bucket objstore.Bucket) *Repository {
 	return &Repository{files: &bucketFiles{bucket: bucket}}
 }
 
-// IsBucketError reports whether err means that a bucket could not be used. It says nothing about the data in it.
+// IsBucketError reports whether err is a failed request to a bucket. Such an error does not imply damaged data.
 func IsBucketError(err error) bool { return errors.As(err, new(*objstore.Error)) }
 
-// wrapBucketError gives a bucket's error a status code, or converts it to fs.ErrNotExist for a missing object.
+// wrapBucketError adds a status code to an objstore error, or converts it to fs.ErrNotExist for a missing object.
 func wrapBucketError(err error) error {
 	var failure *objstore.Error
 	switch {
@@ -41,7 +41,8 @@ func wrapBucketError(err error) error {
 	case errors.Is(err, objstore.ErrDenied):
 		return status.New(status.NotPermitted, "%w", err)
 	}
-	// The bucket's client has retried already. A broker's client must report the cause instead of retrying silently.
+	// The objstore client has already retried. Mark the error as permanent, so that a Quire client reports the cause
+	// instead of retrying silently.
 	return status.NewPermanent(status.Unavailable, "%w", err)
 }
 
@@ -111,7 +112,8 @@ type extent struct {
 	offset, size uint64
 }
 
-// openSegment also reads a whole segment file, which a bucket has if a directory was copied to it.
+// openSegment implements medium. Besides pieces and tiered objects, it reads whole segment files, which exist if a
+// backup directory was copied to the bucket.
 func (b *bucketFiles) openSegment(ctx context.Context, g storedSegment, readAhead bool) (io.ReadCloser, string, error) {
 	r := &extentReader{bucket: b.bucket, window: 1}
 	if r.ctx, r.cancel = context.WithCancel(ctx); readAhead {
@@ -144,7 +146,8 @@ type extentReader struct {
 	current fetched
 }
 
-// fetched is the data of an extent, and the error that follows it.
+// fetched is the result of reading one extent. If the read failed, data holds the bytes that arrived, and Read returns
+// err after they have been consumed.
 type fetched struct {
 	data []byte
 	err  error
@@ -170,8 +173,8 @@ func (r *extentReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// nextRequest removes the part that one request reads from the remaining extents. They are not divided in advance,
-// because their sizes come from a manifest and may be absurd.
+// nextRequest removes the byte range for the next request from r.extents and returns it. Large extents are split
+// lazily, because their sizes come from a manifest and may be huge if it is corrupt.
 func (r *extentReader) nextRequest() extent {
 	e := r.extents[0]
 	if e.size < 2*extentBytes { // a piece is a little larger than extentBytes, and should take one request

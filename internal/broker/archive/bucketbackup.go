@@ -17,15 +17,15 @@ import (
 )
 
 const (
-	// pieceBytes is the size at which a piece is uploaded. With the response that fills it, it stays below the size
-	// from which an upload takes several requests.
+	// pieceBytes is the buffered size at which a piece is uploaded. A piece can exceed it by one response from the
+	// broker, and is then still too small to need a multipart upload.
 	pieceBytes = 8 << 20
 	// uploadBytes limits the memory of the uploads in flight. Each counts as at least minUploadBytes, which limits
 	// their number to 16.
 	uploadBytes    = 24 << 20
 	minUploadBytes = uploadBytes / 16
-	// Frequent backups of a quiet segment would give it thousands of pieces. So once it ends in maxSmallPieces pieces of
-	// less than smallPieceBytes, their data is copied again as one.
+	// Frequent backups of a slowly growing segment would create thousands of pieces. Once a segment ends in
+	// maxSmallPieces pieces of less than smallPieceBytes each, their data is copied again as one piece.
 	maxSmallPieces  = 32
 	smallPieceBytes = 1 << 20
 )
@@ -36,13 +36,13 @@ type bucketDestination struct {
 	lock
 	job *backupJob
 
-	// stored holds the pieces that the bucket has or that are being uploaded, and listed the names of all files in
-	// segmentDir at the start.
+	// stored holds the pieces that are in the bucket or are being uploaded. listed holds the names of the pieces and
+	// segment files that were in segmentDir when the backup started.
 	stored map[ident.SegmentID][]piece
 	listed []string
 
 	uploads *errgroup.Group
-	// uploading ends when an upload fails or the destination is closed.
+	// uploading is canceled when an upload fails or the destination is closed.
 	uploading context.Context
 	cancel    context.CancelFunc
 	memory    *semaphore.Weighted
@@ -69,7 +69,7 @@ func (d *bucketDestination) Close() error {
 	return d.lock.Close()
 }
 
-// prepare lists the pieces. One whose size differs from its name counts as missing.
+// prepare lists the pieces in the bucket. A piece counts as missing if its size differs from the size in its name.
 func (d *bucketDestination) prepare(ctx context.Context, state *catalog.State) error {
 	prefix := d.key(segmentDir, "")
 	for o, err := range d.bucket.List(ctx, prefix) {
@@ -104,11 +104,11 @@ func (d *bucketDestination) complete(_ context.Context, g *catalog.SealedSegment
 func (d *bucketDestination) resume(ctx context.Context, open *catalog.OpenSegment, q Span) (walker, segmentWriter, error) {
 	pieces := findPieces(open, d.stored[open.ID], func(p position) bool { return p.offset <= q.End })
 	w := walkPieces(open, pieces)
-	// A recovery manifest visits every range each minute, so it must not read the idle ones.
+	// A recovery manifest is written every minute and covers every range, so skip the comparison for idle ranges.
 	if idle := d.job.cfg.recovery && w.end == q.End; len(pieces) > 0 && !idle {
 		switch err := d.job.compareLastBatch(ctx, q, w.position()); {
 		case errors.Is(err, errChain) && d.job.have[open.ID].End == 0:
-			// The pieces are from another history of the cluster, and the last backup does not need them.
+			// The pieces were written before the cluster was rolled back, and the last backup does not need them.
 			pieces, d.stored[open.ID] = nil, nil
 		case err != nil:
 			return w, nil, err
@@ -125,7 +125,7 @@ func (d *bucketDestination) resume(ctx context.Context, open *catalog.OpenSegmen
 	return w, &pieceWriter{d: d, id: open.ID, next: piece{from: w.position()}}, nil
 }
 
-// pieceWriter is the segmentWriter of a bucket.
+// pieceWriter implements segmentWriter by buffering batches and uploading them as pieces.
 type pieceWriter struct {
 	d    *bucketDestination
 	id   ident.SegmentID
@@ -153,7 +153,8 @@ func (w *pieceWriter) finish() error {
 
 func (w *pieceWriter) Close() error { return nil }
 
-// upload starts to store a file in segmentDir. It returns the error of an earlier upload.
+// upload stores a file in segmentDir in the background, after waiting for upload memory. It returns an error if an
+// earlier upload has failed.
 func (d *bucketDestination) upload(name string, data []byte) error {
 	weight := int64(min(max(len(data), minUploadBytes), uploadBytes))
 	if err := d.memory.Acquire(d.uploading, weight); err != nil {
@@ -187,7 +188,8 @@ func (d *bucketDestination) flush(a *Summary, state *catalog.State) error {
 	return nil
 }
 
-// unneeded leaves the pieces that this job uploaded to the next one.
+// unneeded considers only the files that existed when the job started. If a piece that this job uploaded is not needed,
+// the next backup prunes it.
 func (d *bucketDestination) unneeded(_ context.Context, needed map[string]bool) ([]string, error) {
 	return slices.DeleteFunc(d.listed, func(name string) bool { return needed[name] }), nil
 }
@@ -228,7 +230,8 @@ func (d *bucketDestination) repair(ctx context.Context, state *catalog.State) er
 	return nil
 }
 
-// repairPiece reports whether a piece is intact or could be copied again from the cluster.
+// repairPiece verifies a piece, and copies it again from the cluster if it is damaged or missing. It reports whether
+// the piece was intact or is being replaced.
 func (d *bucketDestination) repairPiece(ctx context.Context, q Span, epoch ident.Epoch, p piece) (bool, error) {
 	start := walker{epoch: epoch, end: p.from.offset, chain: p.from.digest}
 	data, err := d.readFile(ctx, segmentDir, p.name(q.Segment))

@@ -20,10 +20,10 @@ import (
 const (
 	// lockRefreshInterval is how often the holder of a lock rewrites it.
 	lockRefreshInterval = 5 * time.Second
-	// lockStaleAge is the age, by the store's clock, at which another process removes a lock.
+	// lockStaleAge is the age, by the object store's clock, at which another process may remove a lock.
 	lockStaleAge = 30 * time.Second
-	// lockLease is how long after a refresh the holder relies on its lock. The rest of lockStaleAge is the time for a
-	// request that it sends at the last moment.
+	// lockLease is how long after a refresh the holder assumes that it still has the lock. The margin up to
+	// lockStaleAge lets a request that is sent at the end of the lease finish before the lock can be removed.
 	lockLease = 15 * time.Second
 	// unlockTimeout limits the attempt to remove a lock, which expires anyway.
 	unlockTimeout = 5 * time.Second
@@ -32,7 +32,8 @@ const (
 )
 
 // bucketLock is a lock that needs no conditional write. A process writes an object with a random name and then lists
-// the directory. It has the lock if it sees no other object: of two processes, at least the later one sees both.
+// the lock directory. It holds the lock if the listing shows no other object. If two processes race, at least the later
+// writer sees both objects and backs off.
 type bucketLock struct {
 	bucket      objstore.Bucket
 	prefix, key string
@@ -44,7 +45,8 @@ type bucketLock struct {
 	lost    bool
 }
 
-// acquire waits until it can tell whether the holder of an existing lock is alive, which takes up to lockStaleAge.
+// acquire implements medium. If another lock object exists, acquire waits up to lockStaleAge: it returns a lockedError
+// if the holder refreshes the object, and takes the lock if the object is removed or becomes stale.
 func (b *bucketFiles) acquire(ctx context.Context, dir string, waiting func()) (lock, error) {
 	l := &bucketLock{bucket: b.bucket, prefix: path.Join(dir, "locks") + "/"}
 	seen := map[string]time.Time{}
@@ -66,7 +68,7 @@ func (b *bucketFiles) acquire(ctx context.Context, dir string, waiting func()) (
 			}
 			seen[o.Key] = o.Modified
 		}
-		// The key is random, so two waiting processes do not keep colliding.
+		// The random key adds jitter to the delay, so that two waiting processes do not keep colliding.
 		tasks.Pause(ctx, time.Second+time.Duration(xxh3.HashString(l.key)%uint64(2*time.Second)))
 	}
 	ctx, l.stop = context.WithCancel(ctx)
@@ -111,8 +113,8 @@ func (l *bucketLock) announce(ctx context.Context) (others []objstore.Object, er
 
 func (l *bucketLock) check(ctx context.Context) error { return l.refresh(ctx, lockLease) }
 
-// refresh rewrites the lock unless it is younger than maxAge. After an outage or a pause of the process, the lock
-// counts only if no other process has removed it or is announcing its own.
+// refresh rewrites the lock object unless it is younger than maxAge. If the lease has expired, after an outage or a
+// suspension of the process, the lock is lost if another process has removed the object or written its own.
 func (l *bucketLock) refresh(ctx context.Context, maxAge time.Duration) (err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -121,7 +123,7 @@ func (l *bucketLock) refresh(ctx context.Context, maxAge time.Duration) (err err
 	switch age := max(started.Sub(l.renewed), started.Round(0).Sub(l.renewed)); {
 	case l.lost, age < maxAge:
 	case age < lockLease:
-		// A later write could recreate a lock that another process has removed.
+		// Set a deadline, because a delayed write could recreate a lock that another process has removed as stale.
 		ctx, cancel := context.WithDeadline(ctx, l.renewed.Add(lockStaleAge-lockRefreshInterval))
 		defer cancel()
 		if err = l.bucket.Put(ctx, l.key, strings.NewReader(lockText)); err == nil {

@@ -142,7 +142,8 @@ func (c *backupJob) copySegment(
 	return seal, nil
 }
 
-// refersTo reports whether the manifest refers to a segment's object in the cluster's bucket, instead of to a copy.
+// refersTo reports whether segment g need not be copied, because the job writes a recovery manifest, which can refer to
+// the segment's tiered object in the cluster's bucket.
 func (c *backupJob) refersTo(g *catalog.SealedSegment) bool {
 	return c.cfg.recovery && g.Object.Committed()
 }
@@ -180,7 +181,8 @@ func (c *backupJob) progress(bytes uint64) {
 // errLost means that the tail of a segment was abandoned by a repair or lost in a power failure.
 var errLost = errors.New("the end of the segment is missing on all brokers")
 
-// fetch stores the missing part of a segment. If it returns errLost, everything that still exists is stored.
+// fetch copies the part of a segment that the repository lacks. If it returns errLost, it has stored all batches before
+// the lost tail.
 func (c *backupJob) fetch(ctx context.Context, open *catalog.OpenSegment, q Span) (w walker, err error) {
 	w, out, err := c.to.resume(ctx, open, q)
 	if err != nil {

@@ -46,7 +46,8 @@ type Config struct {
 	// Progress, if not nil, is called with the bytes stored so far and the total.
 	Progress func(done, all uint64)
 
-	// recovery makes the backup a recovery manifest; see Recovery.Write. held then takes the place of the lock.
+	// recovery makes Create write a recovery manifest; see Recovery.Write. held, if not nil, is used instead of
+	// acquiring the bucket's lock.
 	recovery bool
 	held     lock
 }
@@ -129,8 +130,9 @@ func (c *backupJob) run(ctx context.Context) (Created, error) {
 	if err := c.to.prepare(ctx, state); err != nil {
 		return Created{}, err
 	}
-	// The first pass copies the bulk of the data and may take hours. The second pass copies only the changes
-	// since, and defines the backup's contents. For a recovery manifest, the previous one was the first pass.
+	// The first pass copies the bulk of the data and may take hours. The second pass copies only the changes since, and
+	// defines the backup's contents. A recovery manifest skips the first pass, because the bulk was copied for the
+	// previous manifest.
 	if !c.cfg.recovery {
 		if err := c.copyTopics(ctx, state, c.cfg.Without); err != nil {
 			return Created{}, err
@@ -156,7 +158,8 @@ func (c *backupJob) secondPass(ctx context.Context) error {
 	return c.copyTopics(ctx, state, slices.Concat(ledgers, c.cfg.Without))
 }
 
-// copyLedgers copies the ledgers in order, each as it is after the previous one was copied.
+// copyLedgers copies the internal topics in ledgers, in order. It fetches each topic's catalog entry only after the
+// previous topic has been copied.
 func (c *backupJob) copyLedgers(ctx context.Context) error {
 	var existing *catalog.State
 	for _, text := range ledgers {
@@ -174,14 +177,16 @@ func (c *backupJob) copyLedgers(ctx context.Context) error {
 		if err == nil {
 			err = c.copyTopics(ctx, state, nil)
 		}
-		// Most state stores do not exist. Those that the first one points to existed before it was copied.
+		// Most state stores do not exist, so fetch the full catalog once to skip them. Every store that the copy of
+		// store 0 (the directory) points to was created before that copy, and so is in this catalog.
 		if err == nil && existing == nil {
 			existing, _, err = c.from.Catalog(ctx, "")
 		}
 		if err != nil {
 			return err
 		}
-		// The copy of the directory may point to a state that has since left this store, and been deleted from it.
+		// The copy of store 0 (the directory) may point to this store for a group or queue that has since moved. The
+		// store keeps the old state only for LeftoverLifetime, so a later copy could miss it.
 		if hostsStates && c.cfg.Clock().Sub(c.began) >= statestore.LeftoverLifetime {
 			return status.New(status.Overloaded, "copying the groups and queues took more than %.0f minutes, so the backup "+
 				"could lack some that moved between nodes: run it again, or raise --rate", statestore.LeftoverLifetime.Minutes())

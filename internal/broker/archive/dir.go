@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// directory is the medium of a repository in a file system.
+// directory implements medium by storing a repository's files in a file system.
 type directory struct {
 	fs   vfs.FS
 	path string
@@ -54,7 +54,7 @@ func (d *directory) readFile(_ context.Context, dir, name string) ([]byte, error
 	return b, err
 }
 
-// writeFile fills a temporary file, which is synced and then renamed.
+// writeFile writes and syncs a temporary file, and then renames it.
 func (d *directory) writeFile(_ context.Context, dir, name string, data []byte) error {
 	temp := d.locate(dir, name+tempSuffix)
 	file, err := d.fs.Create(temp, vfs.WriteCategoryUnspecified)
@@ -81,7 +81,8 @@ func (d *directory) sync(dir string) error { return syncDir(d.fs, d.locate(dir))
 
 func (d *directory) parallelism() int { return 1 }
 
-// openSegment also reads pieces, which a directory has if it was copied from a bucket.
+// openSegment implements medium. Besides whole segment files, it reads pieces, which exist if the directory was copied
+// from a bucket.
 func (d *directory) openSegment(_ context.Context, g storedSegment, _ bool) (io.ReadCloser, string, error) {
 	path := d.locate(segmentDir, segmentName(g.ID))
 	switch {
@@ -137,7 +138,7 @@ func (d *directory) acquire(_ context.Context, dir string, _ func()) (lock, erro
 	return fileLock{held}, nil
 }
 
-// fileLock is a lock of the operating system, which a running process cannot lose.
+// fileLock is an operating system file lock. A running process cannot lose it, so check always succeeds.
 type fileLock struct{ io.Closer }
 
 func (fileLock) check(context.Context) error { return nil }

@@ -111,7 +111,7 @@ func (d *dirDestination) resumePoint(ctx context.Context, open *catalog.OpenSegm
 	return w, d.job.compareLastBatch(ctx, q, w.position())
 }
 
-// segmentFile is the segmentWriter of a directory.
+// segmentFile implements segmentWriter by extending the segment's file in a backup directory.
 type segmentFile struct{ vfs.File }
 
 func (f segmentFile) write(batches []byte, after walker) error {

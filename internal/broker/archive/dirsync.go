@@ -7,8 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// optionalDirSync is a file system on which syncing a directory succeeds where the operation does not exist, as on some
-// SMB and FUSE mounts. All other errors, and all errors from syncing a file, are still returned. It is only for backup
+// optionalDirSync wraps a file system and ignores the error if syncing a directory is unsupported, as on some SMB and
+// FUSE mounts. All other errors, and all errors from syncing a file, are still returned. It is only for backup
 // directories: a broker's data directory needs the sync.
 type optionalDirSync struct{ vfs.FS }
 

@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	// maxFindings limits the missing objects, and separately the orphans, that a check names. It counts all.
+	// maxFindings limits how many missing objects, and how many orphans, Check lists by key. The totals include all.
 	maxFindings = 1000
 	// ActiveWithin is how recent a heartbeat must be for its cluster to count as running.
 	ActiveWithin = 3 * time.Minute
 )
 
-// References is what a cluster's catalog says about its bucket at one moment.
+// References is a snapshot of the bucket objects that a cluster's catalog refers to.
 type References struct {
 	bucket catalog.Bucket
 	// objects has the keys of all objects that exist or may exist, including unfinished uploads and retired objects.
@@ -34,13 +34,13 @@ type References struct {
 
 type reference struct {
 	owner ident.Incarnation
-	// size is 0 unless a segment relies on the object.
+	// size is the object's size if it is the committed copy of a segment, and 0 if it is retired or still uploading.
 	size  uint64
 	topic *catalog.Topic
 	local bool
 }
 
-// NewReferences indexes the objects of a catalog, given its parts.
+// NewReferences indexes the objects that a catalog's topics and its list of retired objects refer to.
 func NewReferences(bucket catalog.Bucket, topics []*catalog.Topic, retired []catalog.RetiredObject) *References {
 	refs := &References{bucket, map[string]reference{}}
 	for _, o := range retired {
@@ -74,12 +74,13 @@ func (r *References) Inherited() (owners []ident.Incarnation) {
 
 // inventory is the result of listing a bucket.
 type inventory struct {
-	// sizes has the listed objects that the catalog referred to at the start.
+	// sizes holds the size, by key, of each listed object that the catalog referred to before the listing.
 	sizes map[string]uint64
-	// unknown has the other objects of the owners that the cluster is responsible for.
+	// unknown holds the candidate orphans: the unreferenced objects of this cluster and of the owners it has adopted.
 	unknown []ownedObject
 	others  map[ident.Incarnation]*quirev1.BucketOwner
-	// heartbeats has the time of each owner's heartbeat, and heirs the keys of its markers.
+	// heartbeats holds the time of each owner's last heartbeat. heirs holds, for each owner, the keys of the markers
+	// written by recovered clusters that read the owner's objects.
 	heartbeats map[ident.Incarnation]time.Time
 	heirs      map[ident.Incarnation][]string
 	manifest   time.Time
@@ -92,9 +93,10 @@ type ownedObject struct {
 
 // Check compares the objects in a bucket with the catalog, and deletes the orphans if asked to. It reads no object.
 //
-// The cluster keeps working meanwhile, so Check calls current before and after it lists the bucket, and current must
-// return an up-to-date catalog each time. An object is missing only if both catalogs rely on it. It is an orphan only if
-// neither names it, and because the catalog names an object before it exists, an orphan is never needed later.
+// The cluster keeps running during the check, so Check calls current before and after it lists the bucket, and current
+// must return an up-to-date catalog each time. An object is missing only if a segment needs it in both catalogs. It is
+// an orphan only if neither catalog refers to it. An object is recorded in the catalog before it is uploaded, so an
+// orphan is never needed later.
 func Check(
 	ctx context.Context, bucket objstore.Bucket, current func(context.Context) (*References, error), deleteOrphans bool,
 ) (*quirev1.CheckBucketResponse, error) {
@@ -206,8 +208,9 @@ func (v *inventory) reportMissing(report *quirev1.CheckBucketResponse, before, a
 	}
 }
 
-// orphans returns the objects that nothing needs. An adopted owner's recovery manifests are needed until the cluster has
-// written one of its own. They come first, so that an interrupted deletion leaves no manifest without its data.
+// orphans returns the objects that are no longer needed. An adopted owner's recovery manifests and their pieces are
+// needed until this cluster has written a recovery manifest of its own. Manifests come first in the result, so that an
+// interrupted deletion leaves no manifest without its data.
 func (v *inventory) orphans(refs *References) []ownedObject {
 	list := slices.DeleteFunc(v.unknown, func(o ownedObject) bool {
 		_, named := refs.objects[o.Key]
@@ -228,7 +231,7 @@ func (v *inventory) checkUnshared(record catalog.Bucket, owner ident.Incarnation
 	case len(heirs) > 0:
 		return status.New(status.ConditionFailed, "no orphan was deleted, because a recovered cluster reads the objects of owner %v: "+
 			"if that cluster no longer exists, delete %s/%s", owner, record.Location, heirs[0])
-	// The cluster's own heartbeat shows the store's clock, but is up to a minute old.
+	// This cluster's heartbeat stands in for the object store's current time, but can be up to a minute old.
 	case owner != record.Owner && beating && v.heartbeats[record.Owner].Sub(beat) < ActiveWithin-time.Minute:
 		return status.New(status.ConditionFailed, "no orphan was deleted, because the cluster of owner %v was running less than %v ago: "+
 			"stop it, and try again later", owner, ActiveWithin)
@@ -245,8 +248,8 @@ func deleteObjects(ctx context.Context, bucket objstore.Bucket, list []ownedObje
 	return cmp.Or(group.Wait(), ctx.Err())
 }
 
-// LastActive returns when the cluster of an owner last wrote its heartbeat, by the store's clock. It returns the zero
-// time if the bucket has no heartbeat of that owner.
+// LastActive returns when the cluster with the given owner ID last wrote its heartbeat, by the object store's clock. It
+// returns the zero time if the bucket has no heartbeat for that owner.
 func LastActive(ctx context.Context, bucket objstore.Bucket, owner ident.Incarnation) (time.Time, error) {
 	o, err := bucket.Stat(ctx, tiering.HeartbeatKey(owner))
 	return o.Modified, ignoreMissing(wrapBucketError(err))

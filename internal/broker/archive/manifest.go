@@ -20,7 +20,8 @@ import (
 
 const (
 	manifestMagic = "QBAK"
-	// A manifest has the lowest version that can describe its backup, so that older programs can read a directory.
+	// A manifest is written with the lowest format version that can describe its backup, so that older releases can
+	// still read backups in a directory.
 	versionFiles   = 1
 	versionPieces  = 2
 	manifestSuffix = ".manifest"
@@ -52,8 +53,8 @@ type Summary struct {
 	// Access holds the tenants, roles and identities, and the encrypted secrets. It is nil if the broker could not
 	// export them.
 	Access *acl.Export `json:"access,omitempty"`
-	// Bucket is set only in a recovery manifest. It is the location of the objects that the catalog refers to, whose
-	// segments were not copied.
+	// Bucket is set only in a recovery manifest. It is the location of the tiered segments, which the manifest refers
+	// to instead of copying them.
 	Bucket string `json:"bucket,omitempty"`
 	// Pieces lists the objects that hold each copied segment. It is nil for a backup that was written to a directory.
 	Pieces map[ident.SegmentID][]piece `json:"pieces,omitzero"`

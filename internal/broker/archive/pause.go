@@ -9,24 +9,25 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A backup copies the state of groups and queues before the topics, so it may hold effects of a transaction whose input
-// is delivered again after a restore. That cannot happen if no transaction runs during the second pass (T16).
+// A backup copies the state of groups and queues before the topics. If a transaction commits in between, the backup has
+// its effects but not the acknowledgement of its input, which is then delivered again after a restore. Pausing
+// transactions during the backup's second pass prevents that (T16).
 
-// PauseFunc pauses a cluster's transactions for a time, or resumes them if that is 0. It returns the number of
-// unfinished transactions, and a value that changes whenever one may have started.
+// PauseFunc pauses a cluster's transactions for the duration d, or resumes them if d is 0. It returns the number of
+// unfinished transactions, and an activity token that changes whenever a transaction may have started.
 type PauseFunc func(ctx context.Context, d time.Duration) (unfinished uint64, activity string, err error)
 
 const (
 	// pauseLease is how long transactions stay paused if the backup dies. It is renewed every pauseRenewal.
 	pauseLease   = 15 * time.Second
 	pauseRenewal = 2 * time.Second
-	// drainTimeout limits the wait for the transactions that had started, which are polled every drainInterval.
+	// drainTimeout limits the wait for transactions in flight to finish. Their number is polled every drainInterval.
 	drainTimeout  = 30 * time.Second
 	drainInterval = 50 * time.Millisecond
 )
 
-// around calls pass while transactions are paused and none is unfinished. It fails if one may have started meanwhile. If
-// pause is nil, it only calls pass.
+// around pauses transactions, waits for those in flight to finish, calls pass, and resumes transactions. It fails if a
+// transaction may have started while pass ran. If pause is nil, it only calls pass.
 func (pause PauseFunc) around(ctx context.Context, pass func(context.Context) error) error {
 	if pause == nil {
 		return pass(ctx)

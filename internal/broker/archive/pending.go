@@ -18,7 +18,8 @@ type PendingTopics struct {
 	lock  lock
 }
 
-// LockPendingTopics excludes other restores of topics. If the repository is read-only, no markers are kept.
+// LockPendingTopics takes the lock that keeps other processes from restoring topics from this repository. If the
+// repository is read-only, it takes no lock and the result records no markers.
 func (d *Repository) LockPendingTopics(ctx context.Context) (*PendingTopics, error) {
 	held, err := d.files.acquire(ctx, pendingDir, d.Waiting)
 	switch {

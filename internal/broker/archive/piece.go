@@ -17,11 +17,12 @@ const maxPieceBytes = 256 << 20
 // piece describes an object that holds consecutive batches of a segment. An object cannot grow, so a segment that is
 // copied in several steps has several pieces.
 //
-// The description is also the object's name. The name therefore fixes the contents, which makes a repeated or late
-// upload harmless, and a listing tells an interrupted backup where to resume without reading any data.
+// The object's name encodes all fields of the piece. The name therefore determines the contents, which makes a repeated
+// or late upload harmless, and an interrupted backup can find where to resume from a listing, without reading any data.
 type piece struct {
 	from, end position
-	// users and last are the user records from the segment's start to the piece's end, and the last append time.
+	// users is the number of user records from the segment's start to the piece's end. last is the append time of the
+	// piece's last batch.
 	users uint64
 	last  ident.Timestamp
 	size  uint64
@@ -66,8 +67,8 @@ func parsePieceName(name string) (id ident.SegmentID, p piece, ok bool) {
 	return id, p, err == nil && p.UnmarshalText([]byte(base)) == nil && p.name(id) == name
 }
 
-// findPieces returns the fewest of the stored pieces that continue each other from the start of segment g to the
-// highest position that accept permits. Pieces may overlap, after small ones were merged or a copy was repeated.
+// findPieces returns the shortest contiguous chain of stored pieces from the start of segment g to the highest position
+// for which accept returns true. Stored pieces may overlap, after small ones were merged or a copy was repeated.
 func findPieces(g *catalog.OpenSegment, stored []piece, accept func(position) bool) []piece {
 	type route struct {
 		last  piece

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// recoveryPrefix holds the manifests of all clusters, so that one short listing finds them.
+	// recoveryPrefix is the key prefix of the recovery manifests of all clusters, so that one short listing finds them.
 	recoveryPrefix = "recovery/"
-	// keptManifests is the least number of recovery manifests that a cluster keeps. It keeps up to twice as many.
+	// keptManifests is the number of recovery manifests left after pruning, which runs once there are twice as many.
 	keptManifests = 10
 	// recoveryRate limits how fast a broker copies data for a recovery manifest, in bytes per second.
 	recoveryRate = 128 << 20
@@ -38,14 +38,15 @@ func manifestPrefix(owner ident.Incarnation) string { return recoveryPrefix + ow
 
 func piecePrefix(owner ident.Incarnation) string { return owner.String() + "/pieces/" }
 
-// Write stores a recovery manifest and the data that it needs, and prunes old ones. It takes no lock in the bucket,
-// because the lock of a crashed broker would delay the next manifest. Instead it calls stillWriter before it writes the
-// manifest and before each deletion. That must return an error if another broker may have taken over.
+// Write stores a recovery manifest and the data that it needs, and prunes old manifests. It takes no lock in the
+// bucket, because the lock of a crashed broker would delay the next manifest. Instead it calls stillWriter before it
+// writes the manifest and before each deletion. stillWriter must return an error if another broker may have taken over
+// writing the manifests.
 func (r *Recovery) Write(ctx context.Context, from Source, clock func() time.Time, stillWriter func(context.Context) error) (Created, error) {
 	return r.Create(ctx, from, Config{Rate: recoveryRate, Keep: keptManifests, Clock: clock, recovery: true, held: checkFunc(stillWriter)})
 }
 
-// checkFunc is a lock that the caller manages.
+// checkFunc implements lock with a function that returns an error if the caller has lost exclusive access.
 type checkFunc func(context.Context) error
 
 func (f checkFunc) check(ctx context.Context) error { return f(ctx) }
@@ -53,7 +54,8 @@ func (f checkFunc) check(ctx context.Context) error { return f(ctx) }
 func (checkFunc) Close() error { return nil }
 
 // Restore creates the data directory of a new cluster from a recovery manifest. Unless to.Download is set, the new
-// cluster reads the original's objects, and leaves a marker that keeps the original from deleting them.
+// cluster reads the original cluster's objects, and Restore writes a marker to the bucket that keeps the original
+// cluster from deleting them.
 func (r *Recovery) Restore(ctx context.Context, to Target) (Restored, error) {
 	if !to.Download {
 		to.inherit = r.bucket
@@ -64,7 +66,8 @@ func (r *Recovery) Restore(ctx context.Context, to Target) (Restored, error) {
 // Recoverable describes the recovery manifests of one cluster.
 type Recoverable struct {
 	Owner ident.Incarnation
-	// Manifests lists their names, oldest first. Stored is when the newest was written, by the store's clock.
+	// Manifests lists the manifests' names, oldest first. Stored is when the newest was written, by the object store's
+	// clock.
 	Manifests []string
 	Stored    time.Time
 }

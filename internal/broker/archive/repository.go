@@ -60,9 +60,9 @@ type medium interface {
 	beginBackup(ctx context.Context, job *backupJob) (destination, error)
 }
 
-// lock is held by one process at a time.
+// lock grants one process exclusive access to a repository or to one of its directories.
 type lock interface {
-	// check returns an error unless the lock is still held. It must precede every deletion and every manifest.
+	// check returns an error unless the lock is still held. Call it before deleting a file or writing a manifest.
 	check(ctx context.Context) error
 	io.Closer
 }
@@ -95,11 +95,11 @@ type segmentWriter interface {
 // storedSegment is the part of a sealed segment that a backup has, and its location.
 type storedSegment struct {
 	*catalog.SealedSegment
-	// lost is the number of records that no broker had.
+	// lost is the number of records at the end of the segment that no broker had when the backup was taken.
 	lost uint64
 	// pieces hold the batches if the manifest has version 2. Otherwise they are in one file.
 	pieces []piece
-	// tiered is set if the batches are in the segment's Object.
+	// tiered is set if the batches were not copied and must be read from the segment's object in the cluster's bucket.
 	tiered bool
 }
 

@@ -46,7 +46,7 @@ type Target struct {
 	// omit it.
 	Only func(*catalog.Topic) *catalog.Topic
 
-	// inherit is the bucket in which tiered segments stay. If it is nil, they are downloaded.
+	// inherit is the bucket from which the new cluster will read tiered segments. If it is nil, they are downloaded.
 	inherit objstore.Bucket
 }
 
@@ -180,7 +180,8 @@ func (r *restoreJob) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The store's identity is random and survives an interruption, so a resumed restore leaves no stale markers.
+	// The store's identity becomes the new cluster's owner ID. It is random and survives an interruption, so a resumed
+	// restore rewrites the same markers in the bucket and leaves no stale ones.
 	heir := ident.Incarnation(store.Identity())
 	if err = r.markInherited(ctx, heir); err == nil {
 		err = r.fill(ctx, store)
@@ -194,8 +195,8 @@ func (r *restoreJob) run(ctx context.Context) error {
 	return r.publish()
 }
 
-// planDownloads decides which tiered segments stay in the bucket. Those from which a new leader recovers the producer
-// state do not, because writes must not depend on the bucket.
+// planDownloads decides which tiered segments stay in the bucket. The segments that a new leader reads to recover the
+// producer state are always downloaded, because writes must not depend on the bucket.
 func (r *restoreJob) planDownloads() {
 	r.inBucket = map[ident.SegmentID]bool{}
 	needed := map[ident.SegmentID]bool{}
