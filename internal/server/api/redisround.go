@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	// txnTimeout limits how long a transaction is repeated while other writers change its keys.
+	// txnTimeout limits how long a transaction is retried while other writers keep changing its keys.
 	txnTimeout = 10 * time.Second
-	// maxPrefetchBytes limits the values that are read in advance. Further ones are read when they are used.
+	// maxPrefetchBytes limits the total size of the values that a round prefetches. It reads the others on first use.
 	maxPrefetchBytes = 2 << 20
-	// maxSharedBytes is the size of a round's effects at which it accepts no further transactions.
+	// maxSharedBytes is the size of a round's atomic group beyond which no further transaction joins the round.
 	maxSharedBytes = 256 << 10
 )
 
@@ -36,7 +36,8 @@ type round struct {
 	// ops and bytes are the size of the atomic group that would commit the round.
 	ops, bytes    int
 	maxValueBytes int
-	// snapshots counts the instants at which keys were read. A torn read counts as two.
+	// snapshots counts the distinct instants at which the round read keys. A read request whose keys were not all read
+	// at one instant counts as two.
 	snapshots int
 	done      chan struct{}
 }
@@ -45,10 +46,12 @@ type round struct {
 type roundEntry struct {
 	key []byte
 	keyChanges
-	// loaded is set once the key has been read. version is then its stored version, or zero if it has no value.
+	// loaded is set once the key has been read from the topic. version is then the version of the stored value, or zero
+	// if the key has no value.
 	loaded  bool
 	version keyindex.Version
-	// searched is set once the stream topic has been searched for the key. See Redis.Inspect for the results.
+	// searched is set once the key has been looked up in the stream topic. stream is then set if the key holds a
+	// stream, and hidesStream if it holds a string that takes precedence over a stream with the same key.
 	searched, stream, hidesStream bool
 	// user is the last transaction that used the key.
 	user *RedisView
@@ -57,7 +60,8 @@ type roundEntry struct {
 // keyChanges is the part of a key's state that transactions change.
 type keyChanges struct {
 	value cache.Value
-	// read is set if a result depends on the stored value, and dirty if the key must be written.
+	// read is set if a transaction depends on the stored value, so that the commit must check its version. dirty is set
+	// if the commit must write or delete the key.
 	read, dirty bool
 	// ttlMicros is set if the value's expiry was given as a duration, which is then measured by the leader's clock.
 	ttlMicros int64
@@ -67,8 +71,9 @@ func newRound(ctx context.Context, r *Redis) *round {
 	return &round{ctx: ctx, redis: r, byKey: map[string]*roundEntry{}, done: make(chan struct{}, 1)}
 }
 
-// runRound runs and commits a prefix of the transactions, sets their errors, and returns the length of the prefix. Only a
-// single transaction may have watches.
+// runRound runs as many of txns as fit into one round, in order, and commits them together. It retries the round if
+// another writer has changed a key that the round read. It stores each outcome in the transaction's err field, and
+// returns the number of transactions that it handled. A transaction with watched keys must be alone in txns.
 func runRound(ctx context.Context, txns []*RedisTransaction) int {
 	began, claimant := time.Now(), rand.Int64()|1
 	for attempt := 0; ; attempt++ {
@@ -97,7 +102,8 @@ func runRound(ctx context.Context, txns []*RedisTransaction) int {
 	}
 }
 
-// run runs the transactions that have not failed, until the round is full. It returns how many it has covered.
+// run runs the transactions in order until the round is full, and skips those that have already failed. It returns the
+// number of transactions that it ran or skipped.
 func (rd *round) run(txns []*RedisTransaction) int {
 	for i, t := range txns {
 		if rd.bytes > maxSharedBytes && i > 0 {
@@ -114,7 +120,7 @@ func (rd *round) run(txns []*RedisTransaction) int {
 	return len(txns)
 }
 
-// bind sets the round's topic to that of its first key.
+// bind sets the round's string and stream topics to the topics of the given key, unless they are already set.
 func (rd *round) bind(at *RedisKey) error {
 	if rd.topics.Strings != "" {
 		return nil
@@ -205,7 +211,8 @@ func (rd *round) read(topic string, entries []*roundEntry, noValue bool) []KeyLo
 
 func (rd *round) signal() { rd.done <- struct{}{} }
 
-// load reads the values of at least one of the entries, if there are any.
+// load reads the entries' stored values in order, and stops early once it has read maxPrefetchBytes. The first entry is
+// always loaded.
 func (rd *round) load(entries []*roundEntry) error {
 	for size := 0; len(entries) > 0 && size < maxPrefetchBytes; {
 		found := rd.read(rd.topics.Strings, entries, false)
@@ -247,8 +254,8 @@ func (rd *round) findStreams(entries []*roundEntry) error {
 	return nil
 }
 
-// group returns the operations that commit the round: the checks of watched keys and of keys that were read, and then
-// the writes. The result reports whether there are writes.
+// group returns the atomic group that commits the round: version checks for the watched keys and for the keys that were
+// read, followed by the writes. writes reports whether the group contains any write.
 func (rd *round) group(watches []RedisWatch, claimant int64) (ops []KeyWrite, writes bool) {
 	ops = make([]KeyWrite, 0, rd.ops)
 	for i := range watches {
@@ -280,8 +287,9 @@ func (rd *round) group(watches []RedisWatch, claimant int64) (ops []KeyWrite, wr
 	return ops, writes
 }
 
-// commit sends the round's effects to the range's leader. It returns leader.ErrKeyChanged if the round must be repeated.
-// claimed is set if an earlier attempt may have reserved the keys.
+// commit sends the round's atomic group to the range's leader. It returns leader.ErrKeyChanged if a key that the round
+// read has changed, in which case the round must be retried. After such a conflict the leader reserves the keys for
+// claimant, an ID that all attempts share. claimed is set if an earlier attempt may have left such a reservation.
 func (rd *round) commit(watches []RedisWatch, claimant int64, claimed bool) error {
 	ops, writes := rd.group(watches, claimant)
 	if len(ops) == 0 || !writes && !claimed && len(watches) == 0 && rd.snapshots == 1 {

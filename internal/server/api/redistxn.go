@@ -12,9 +12,9 @@ import (
 )
 
 // A Redis transaction or script runs on the broker that the client is connected to, against a RedisView of the keys.
-// Its effects are then sent to the range's leader as one atomic group, together with the versions of the keys that it
-// has read. If one of those has changed, it runs again (redisround.go). Transactions that name the same key queue up
-// and share one such group (redislane.go). Decision 051 gives the reasons.
+// Its writes are then sent to the range's leader as one atomic group, together with the versions of the keys that it
+// has read. If one of those keys has changed, the transaction runs again (redisround.go). Transactions that use the
+// same key wait in a queue, called a lane, and share one atomic group (redislane.go). Decision 051 gives the reasons.
 
 // The limits of a transaction. Each key that it reads or watches is one operation, and so is each key that it changes.
 const (
@@ -30,12 +30,12 @@ var (
 		"a transaction or script can read and change at most %d keys in total, and write %d bytes", MaxAtomicOps, MaxAtomicBytes)
 )
 
-// RedisTransaction is a transaction or a script.
+// RedisTransaction is a unit of Redis commands that commits atomically, such as a MULTI/EXEC block or a script.
 type RedisTransaction struct {
 	// Keys lists the keys that are known in advance. Run may use others too.
 	Keys    []RedisTxnKey
 	Watches []RedisWatch
-	// Reads and Writes are set if Run may return stored data, or may change keys or publish messages.
+	// Reads is set if Run may return stored data. Writes is set if Run may change keys or publish messages.
 	Reads, Writes bool
 	// IgnoresStreams is set if Run only reads, and treats a stream like a missing key.
 	IgnoresStreams bool
@@ -45,7 +45,8 @@ type RedisTransaction struct {
 
 	view RedisView
 	err  error
-	// wake receives true if the transaction must run the next round of its lane, and false once it has finished.
+	// wake is used while the transaction waits in a lane. It receives true if the transaction's goroutine must run the
+	// lane's next round, and false once another goroutine has finished the transaction.
 	wake      chan bool
 	laneKeys  []laneKey
 	published sync.WaitGroup
@@ -63,13 +64,13 @@ type RedisWatch struct {
 	check KeyWrite
 }
 
-// AtomicSize returns how much a write counts against MaxAtomicBytes.
+// AtomicSize returns the number of bytes that a write of key and value counts against MaxAtomicBytes.
 func AtomicSize(key, value []byte) int { return leader.AtomicSize(key, value) }
 
 // IsSnapshot reports whether consecutive keys of a ReadBatch were all read at the same instant.
 func IsSnapshot(keys []KeyLookup) bool { return kv.IsSnapshot(keys) }
 
-// CheckTxnLevel returns not_supported while some node is too old for transactions.
+// CheckTxnLevel returns a not_supported error if the cluster's feature level is too low for Redis transactions.
 func (r *Redis) CheckTxnLevel() error {
 	return r.s.backend.RequireFeatureLevel(leader.AtomicLevel, "a Redis transaction or script")
 }
@@ -81,7 +82,7 @@ func (r *Redis) IsAtomic(topic string) bool {
 	return err == nil && t.Settings.MaxRanges == 1 && t.ActiveRanges() == 1 && r.CheckTxnLevel() == nil
 }
 
-// AuthorizeScripts returns nil if the client may run and manage scripts, and otherwise audits the refusal.
+// AuthorizeScripts returns nil if the client may run and manage scripts. It records a rejection in the audit log.
 func (r *Redis) AuthorizeScripts(ctx context.Context) error {
 	if s, topic := r.s, r.Topics.Strings; !s.isUnrestricted() && (s.login.Scope != nil || !s.who.Allows(acl.Script, topic)) {
 		return s.login.Audit(acl.Script.String(), topic, status.New(status.NotPermitted,
@@ -98,7 +99,8 @@ func (r *Redis) AuthorizePublish(ctx context.Context) error {
 	return r.prepare(ctx, r.Topics.Messages)
 }
 
-// WatchKeys records the current state of string keys for a later transaction. It keeps their memory.
+// WatchKeys implements WATCH. It returns the current versions of string keys, which a later transaction checks when it
+// commits. The result refers to the keys' bytes, so the caller must not reuse them.
 func (r *Redis) WatchKeys(ctx context.Context, keys []RedisKey) ([]RedisWatch, error) {
 	watches := make([]RedisWatch, len(keys))
 	for i := range keys {
@@ -142,7 +144,8 @@ func (r *Redis) WatchKeys(ctx context.Context, keys []RedisKey) ([]RedisWatch, e
 
 var errWatchStream = status.New(status.InvalidArgument, "WATCH is not supported for streams")
 
-// AdmitTxn waits for the client's rate quotas, or rejects the transaction. Its commands are charged when it ends.
+// AdmitTxn waits until the client's rate quotas allow the transaction, or returns an error. RunTxn charges the commands
+// to the quotas after they have run.
 func (r *Redis) AdmitTxn(ctx context.Context, t *RedisTransaction) error {
 	err := r.CheckTxnLevel()
 	if err == nil && t.Reads {
@@ -154,8 +157,8 @@ func (r *Redis) AdmitTxn(ctx context.Context, t *RedisTransaction) error {
 	return err
 }
 
-// RunTxn runs an admitted transaction, and blocks until it is committed and its messages are published. After an
-// error it had no effect, unless the error's code leaves the outcome unknown.
+// RunTxn runs a transaction that has passed AdmitTxn, and blocks until it is committed and its messages are published.
+// If RunTxn fails, the transaction had no effect, unless the error code means that the outcome is unknown.
 func (r *Redis) RunTxn(ctx context.Context, t *RedisTransaction) error {
 	t.view = RedisView{r: r, txn: t}
 	if err := t.view.declare(); err != nil {

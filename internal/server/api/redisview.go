@@ -10,14 +10,15 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// RedisView is the access of one run of a transaction to the database. It shows the transaction's own changes. An error
-// from one of its methods is fatal, and the transaction must return it.
+// RedisView is the database as one run of a transaction sees it: the stored keys, overlaid with uncommitted changes. If
+// one of its methods returns an error, the transaction's Run function must stop and return that error.
 type RedisView struct {
 	r     *Redis
 	txn   *RedisTransaction
 	round *round
 	now   ident.Timestamp
-	// first is the first key that the transaction has used. atomic caches whether it may use others.
+	// first is the first key that the transaction has used. atomic is set once the topic of that key is known to
+	// support transactions on several keys.
 	first  *RedisKey
 	atomic bool
 	// undo holds the state of each key before the transaction first used it.
@@ -25,7 +26,8 @@ type RedisView struct {
 	messages []redisMessage
 	used     txnUsage
 	mayStore bool
-	// expected lists the keys that the transaction will probably use next, and readAhead those of its last read.
+	// expected lists the keys that the transaction will probably use next, which are prefetched. readAhead holds the
+	// entries that the latest prefetch requested.
 	expected  []RedisTxnKey
 	readAhead []*roundEntry
 }
@@ -37,13 +39,14 @@ type undoEntry struct {
 
 type redisMessage struct{ channel, text []byte }
 
-// txnUsage is what the commands of a transaction would have been charged one by one, and the memory that they hold.
+// txnUsage counts the records and bytes that a transaction charges to the client's quotas, which are the same as if its
+// commands had run separately. heldBytes is the memory that the commands hold.
 type txnUsage struct{ records, writtenBytes, readBytes, heldBytes int }
 
-// Now returns the time of this run, which does not advance.
+// Now returns the time at which this run of the transaction started. It does not advance during the run.
 func (v *RedisView) Now() ident.Timestamp { return v.now }
 
-// HeldBytes returns the memory of the values that the transaction has read and of its messages.
+// HeldBytes returns the total size of the keys and values that the transaction has read and of its queued messages.
 func (v *RedisView) HeldBytes() int { return v.used.heldBytes }
 
 // declare checks that the keys which are known in advance can be used together.
@@ -83,8 +86,9 @@ func (v *RedisView) admitKey(at *RedisKey) error {
 	return nil
 }
 
-// Apply executes an operation as the range's leader would, and sets out. The view keeps the memory of w. anyType is as
-// in AddKey. If the key holds a stream, Apply changes nothing and returns true.
+// Apply executes the operation w on the view as the range's leader would, and stores the outcome in out. The view
+// retains the key and value of w. anyType is set if w also applies to a stream, which affects the permission check. If
+// the key holds a stream, Apply changes nothing and returns true.
 func (v *RedisView) Apply(at *RedisKey, w *KeyWrite, anyType bool, out *KeyOutcome) (stream bool, err error) {
 	if *out = (KeyOutcome{Err: v.r.authorizeOp(at, w, anyType)}); out.Err != nil {
 		return false, nil
@@ -121,11 +125,11 @@ func (v *RedisView) Apply(at *RedisKey, w *KeyWrite, anyType bool, out *KeyOutco
 	return false, v.round.checkSize()
 }
 
-// KeyExists is a KeyChange for RedisView.Apply that only sets Existed in the outcome. It is a part of a conditional
-// write, and needs the permission to write.
+// KeyExists is a KeyChange for RedisView.Apply that only sets Existed in the outcome. Conditional writes such as MSETNX
+// use it to test their condition, so it requires write permission.
 const KeyExists = leader.KeyCheck
 
-// after returns the state of a key after w has given it the next value.
+// after returns the state of a key after the write w has changed its value to next.
 func (c keyChanges) after(w *KeyWrite, next cache.Value, now ident.Timestamp) keyChanges {
 	if w.TTLMicros > 0 && next.Expiry == now+ident.Timestamp(w.TTLMicros) {
 		c.ttlMicros = w.TTLMicros
@@ -163,7 +167,7 @@ func (v *RedisView) use(at *RedisKey, read bool) (*roundEntry, error) {
 	return e, rd.checkSize()
 }
 
-// admitWrite checks the storage quota once for each run.
+// admitWrite checks the storage quota at the first write that stores data in each run of the transaction.
 func (v *RedisView) admitWrite(use Use) error {
 	if use != Write || v.mayStore {
 		return nil
@@ -172,8 +176,8 @@ func (v *RedisView) admitWrite(use Use) error {
 	return v.r.s.meter.CheckStorage(v.round.ctx)
 }
 
-// Publish queues a message, which is sent once the transaction has committed. The view keeps the arguments. The first
-// result is an error that fails only this command.
+// Publish queues a Pub/Sub message, which is sent once the transaction has committed. The view retains channel and
+// text. The error rejected fails only this command, whereas err fails the whole transaction.
 func (v *RedisView) Publish(channel, text []byte) (rejected, err error) {
 	if err := v.r.authorize(RedisWrite, v.r.Topics.Messages); err != nil {
 		return err, nil
@@ -187,7 +191,7 @@ func (v *RedisView) Publish(channel, text []byte) (rejected, err error) {
 	return nil, v.admitWrite(Write)
 }
 
-// run runs the transaction on the state of a round. If it fails, the round is left as it was.
+// run runs the transaction against the round's keys. If the transaction fails, run rolls back its changes.
 func (v *RedisView) run(rd *round) error {
 	v.round, v.now, v.undo, v.messages, v.used, v.mayStore = rd, v.r.store.Now(), v.undo[:0], nil, txnUsage{}, false
 	v.expected, v.readAhead = v.txn.Keys, nil

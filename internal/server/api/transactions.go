@@ -13,7 +13,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Transactions commits an input together with its effects.
+// Transactions commits transactions for a session. A transaction atomically acknowledges an input, such as claimed
+// queue records or a group member's batch, and writes to other topics. Those writes are called its effects.
 //
 // A committed transaction cannot be undone, so everything that could reject an effect is checked before the commit
 // and never again (T2). This package checks what depends on the client: permissions, tenants and quotas. It also
@@ -25,7 +26,7 @@ type Transactions struct{ s *Session }
 // Transactions returns the session's operations on transactions.
 func (s *Session) Transactions() Transactions { return Transactions{s} }
 
-// Commit checks a transaction and passes it to its coordinator. It modifies req.
+// Commit validates and authorizes a transaction, and forwards it to its coordinator. It modifies req.
 func (t Transactions) Commit(ctx context.Context, req *quirev1.CommitRequest) (*quirev1.CommitResponse, error) {
 	s := t.s
 	if err := checkInput(req); err != nil {
@@ -76,8 +77,9 @@ func checkInput(req *quirev1.CommitRequest) error {
 	return nil
 }
 
-// bindEffects authorizes the effects of req. It replaces the targets with the resolved names and IDs of the topics that
-// are written, each once and in order of first use. It returns the kind of quota that applies and the effects' size.
+// bindEffects authorizes the effects of req. It replaces req.Targets with the resolved names and IDs of the topics that
+// the effects write to, without duplicates and in order of first use. It returns the kind of quota that applies and the
+// total size of the effects.
 func (t Transactions) bindEffects(req *quirev1.CommitRequest) (use Use, size int, err error) {
 	for _, e := range req.Effects {
 		size += wire.EffectSize(e)
@@ -103,16 +105,16 @@ func (t Transactions) bindEffects(req *quirev1.CommitRequest) (use Use, size int
 	return use, size, nil
 }
 
-// targetSet resolves the targets of one transaction. Several of the client's names may be the same topic.
+// targetSet resolves the topic names in one transaction. Several names may refer to the same topic.
 type targetSet struct {
 	s     *Session
 	named []*quirev1.Target
-	// index maps a position in named to one plus the position in bound, or to 0 if it is not resolved yet.
+	// index[i] is one plus the index in bound of the topic named[i], or 0 if that name is not resolved yet.
 	index []int
 	bound []*quirev1.Target
 }
 
-// bind checks that the client may write to the topic of e, and makes e.Target a position in t.bound.
+// bind checks that the client may write to the topic of e, and changes e.Target to that topic's index in t.bound.
 func (t *targetSet) bind(e *quirev1.Effect) error {
 	index := &t.index[e.Target]
 	if *index == 0 {

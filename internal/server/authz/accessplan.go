@@ -172,8 +172,8 @@ func (p *filePlan) store(stored catalog.Access) error {
 	return nil
 }
 
-// compare returns the stored definition of an entry, which is empty if it is missing, and reports whether it matches the
-// file. An entry that matches is not validated, so an exported file can always be applied.
+// compare returns the stored definition of an entry, which is empty if it is missing, and reports whether it matches
+// the file. An entry that matches is not validated, so an exported file can always be applied.
 func compare(stored *entry, e *accessfile.Entry) (old acl.Identity, same bool) {
 	if stored == nil {
 		return old, false
@@ -309,8 +309,8 @@ func (p *filePlan) checkKeepsAdmins(b *aclSnapshot, key string, next *acl.Identi
 	return b.checkKeepsAdmin(key, next)
 }
 
-// checkStillAdmin returns an error if the administrator has been demoted since it sent the file, or its credentials have been
-// revoked or have expired.
+// checkStillAdmin returns an error if the administrator has been demoted since it sent the file, or its credentials
+// have been revoked or have expired.
 func (p *filePlan) checkStillAdmin(b *aclSnapshot) error {
 	if p.who == nil {
 		return nil

@@ -50,7 +50,7 @@ type Config struct {
 	Redis string
 	// RedisPrefixes maps Redis key prefixes to topics other than the default ones.
 	RedisPrefixes []redis.Prefix
-	// RecoveryInterval is how often the cluster writes a recovery manifest to Node.Bucket. If it is 0, it writes none.
+	// RecoveryInterval is how often the cluster writes a recovery manifest to Node.Bucket. Zero disables the manifests.
 	RecoveryInterval time.Duration
 	// Cluster configures membership in a cluster. It is nil for a single-node broker.
 	Cluster *ClusterConfig

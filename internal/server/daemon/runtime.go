@@ -24,7 +24,7 @@ const (
 	minReleaseBytes = 32 << 20
 	// programBytes is the allowance for the resident part of the executable, which the runtime does not count.
 	programBytes = 24 << 20
-	// minPausedHeap is the live heap from which an idle process avoids the runtime's periodic collections.
+	// minPausedHeap is the minimum size of the live heap at which an idle process pauses periodic garbage collection.
 	minPausedHeap = 32 << 20
 )
 
@@ -64,15 +64,16 @@ func ManageRuntime(ctx context.Context, budget int64) {
 
 // collector controls the runtime's garbage collector.
 //
-// The runtime forces a collection every two minutes, whose cost grows with the catalog and would be most of an idle
-// broker's CPU time. Only turning GOGC off prevents that. An idle process does so, and lowers the memory limit to
-// where GOGC would have started the next collection, so a sudden burst uses no more memory than otherwise.
+// The runtime forces a collection every two minutes. Its cost grows with the catalog and would be most of an idle
+// broker's CPU time. Only GOGC=off prevents these collections, so the collector turns GOGC off while the process is
+// idle. It also lowers the memory limit to the heap size at which GOGC would have started the next collection, so that
+// a sudden burst of allocation uses no more memory than it would with GOGC on.
 type collector struct {
 	// budget is the memory budget, or 0 if initialLimit applies instead.
 	budget, initialLimit int64
 
 	mu sync.Mutex
-	// paused is set while GOGC is off because the process is idle. percent is then its previous value.
+	// paused is set while GOGC is off because the process is idle. percent is then the GOGC value to restore.
 	paused  bool
 	percent int
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// commitPath is the route of a transaction without an input.
+// commitPath is the route for transactions that only write, and acknowledge no queue records or group batch.
 const commitPath = "/v1/commit"
 
-// maxCommitBytes limits the body of a transaction. It leaves space for the base64 form of the largest one.
+// maxCommitBytes limits the request body of a transaction. The largest transaction fits even in base64.
 const maxCommitBytes = 2 * wire.MaxTxBytes
 
 func transactionRoutes() []route {
@@ -79,11 +79,11 @@ type (
 type commitResponse struct {
 	// Repeated is set if an earlier request committed the transaction.
 	Repeated bool `json:"repeated"`
-	// Cursor is the "done" of a group member's next request.
+	// Cursor is the token that a group member must send as "done" in its next request.
 	Cursor string `json:"cursor,omitempty"`
 }
 
-// commitJobs commits a transaction whose input is claimed records.
+// commitJobs commits a transaction that acknowledges records claimed from a queue.
 func (q *request) commitJobs() error {
 	return q.commit("ack", func(req *quirev1.CommitRequest, _ string) (commitResponse, error) {
 		if len(req.Receipts) == 0 {
@@ -95,7 +95,7 @@ func (q *request) commitJobs() error {
 	})
 }
 
-// commitBatch commits a transaction whose input is the batch of a group member.
+// commitBatch commits a transaction that advances a group member's cursor past its current batch.
 func (q *request) commitBatch() error {
 	return q.commit("done", func(req *quirev1.CommitRequest, done string) (res commitResponse, err error) {
 		m, err := q.member(done)
@@ -111,7 +111,8 @@ func (q *request) commitBatch() error {
 	})
 }
 
-// abandonBatch gives up the batch with the token done if err has rejected its transaction for good.
+// abandonBatch calls AbandonBatch for the group member that the token done identifies, if err means that its
+// transaction was permanently rejected. The client then cannot commit the batch without the transaction's effects.
 func (q *request) abandonBatch(done string, err error) {
 	if row := status.Lookup(status.CodeOf(err)); row.Retryable || row.Outcome != status.NotApplied {
 		return
@@ -121,7 +122,7 @@ func (q *request) abandonBatch(done string, err error) {
 	}
 }
 
-// commitEffects commits a transaction without an input.
+// commitEffects commits a transaction that only writes. Its Idempotency-Key header deduplicates retries.
 func (q *request) commitEffects() error {
 	id, err := q.idempotency()
 	if err != nil {
@@ -137,7 +138,8 @@ func (q *request) commitEffects() error {
 	})
 }
 
-// commit reads a transaction whose input is in the named field, passes it to send, and responds with the result.
+// commit parses the transaction in the request body, passes it to send, and responds with the result. input names the
+// JSON field that holds the transaction's input, as in parseCommit.
 func (q *request) commit(input string, send func(req *quirev1.CommitRequest, done string) (commitResponse, error)) (err error) {
 	// Wait for the rate limits before the body takes shared memory. The storage quota depends on the effects, so
 	// the request API applies it later.
@@ -165,8 +167,9 @@ func (q *request) commit(input string, send func(req *quirev1.CommitRequest, don
 	return q.writeJSON(res)
 }
 
-// parseCommit decodes the body of a transaction. input is the field that it may have besides "effects": "ack",
-// "done" or none. The request points into body. done is also returned if an effect is invalid.
+// parseCommit decodes the request body of a transaction. input names the one field that is allowed besides "effects":
+// "ack", "done", or "" for none. req refers to the memory of body. The value of the "done" field is returned even if an
+// effect is invalid, so that the caller can abandon the batch.
 func parseCommit(body []byte, input string) (req *quirev1.CommitRequest, done string, err error) {
 	req = &quirev1.CommitRequest{}
 	var effectErr error
@@ -208,7 +211,8 @@ var effectKinds = map[string]quirev1.Effect_Kind{
 	jsonl.EffectDelete: quirev1.Effect_KIND_DELETE, jsonl.EffectAdd: quirev1.Effect_KIND_ADD,
 }
 
-// addEffect decodes an effect and adds it to req. It stops at the limits, so that the effects' memory is bounded.
+// addEffect decodes an effect and adds it to req. It fails as soon as req has too many effects or topics, which bounds
+// the memory of the decoded request.
 func addEffect(req *quirev1.CommitRequest, object []byte) error {
 	parsed, err := jsonl.ParseEffect(object, api.ParseDuration)
 	if err != nil {

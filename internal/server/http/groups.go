@@ -23,7 +23,8 @@ type nextRequest struct {
 	// how long the client may take to process a batch.
 	From    string `json:"from,omitempty"`
 	Session string `json:"session,omitempty"`
-	// Transactional, when joining, makes "commit" the only request that commits the member's batches.
+	// Transactional applies when joining. If it is set, the member can commit its batches only with transactions,
+	// through the group's /commit route.
 	Transactional bool `json:"transactional,omitempty"`
 }
 

@@ -218,7 +218,8 @@ func (s *Server) Serve(l net.Listener) error {
 	return err
 }
 
-// errDraining is wrapped so that errors.Is compares it by identity. A bare status.Error would match every error with its code.
+// errDraining is wrapped so that errors.Is compares it by identity. A bare status.Error would match every error with
+// the same code.
 var errDraining = fmt.Errorf("%w", status.New(status.Unavailable, "the broker is stopping"))
 
 // PrepareShutdown directs clients to other nodes while it keeps serving them: it fails the readiness probe, and closes

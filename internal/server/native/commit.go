@@ -8,8 +8,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// commitTransaction starts a transaction, whose payload holds its effects. It takes over the memory reserved for
-// the payload, and keeps it until the response, because the decoded effects live that long.
+// commitTransaction starts handling a commit request, whose payload holds the transaction's effects. It takes over the
+// held bytes that were reserved for the payload, and releases them only when the commit returns, because the decoded
+// effects are in use until then.
 func (c *conn) commitTransaction(f wire.Frame, held int64) error {
 	a, ok, err := c.registerCoordinatorRequest(f)
 	if !ok {
@@ -33,11 +34,13 @@ func (c *conn) commitTransaction(f wire.Frame, held int64) error {
 	return nil
 }
 
-// unreservedStructBytes is the size of decoded effects that needs no reservation, like a request's message.
+// unreservedStructBytes is how much memory the decoded effects may take without a reservation. It equals the limit on a
+// request's message, which is not reserved either.
 const unreservedStructBytes = maxMessage
 
-// reserveDecoded reserves memory for the decoded effects of a request that holds the given number of bytes already,
-// and returns the additional amount. It does not wait: requests that each hold a payload would wait for each other.
+// reserveDecoded reserves memory for the decoded effects of a request that has already reserved held bytes, and returns
+// the additional amount. It fails instead of waiting for memory, because requests that each hold a payload could
+// otherwise deadlock.
 func (c *conn) reserveDecoded(structBytes, held int64) (int64, error) {
 	extra := min(structBytes, min(c.produces.own.size, c.produces.shared.size)-held)
 	switch {

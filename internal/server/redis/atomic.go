@@ -10,9 +10,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// This file runs commands against the view of an api.RedisTransaction: those of a transaction or a script, and the commands that
-// are a small transaction by themselves. A command on strings is parsed and answered by the same functions as in the key
-// pipeline.
+// This file runs commands against an api.RedisView: the commands of a MULTI/EXEC block or a script, and commands such
+// as RENAME that are a small transaction by themselves. Commands on string keys use the same functions to parse
+// arguments and write replies as in the key pipeline.
 
 // maxTxnBytes limits the memory of one run of a transaction: the values that it reads, its reply and its scripts.
 const maxTxnBytes = 128 << 20
@@ -41,8 +41,8 @@ func (r *reply) txnError(err error) {
 	}
 }
 
-// reservation is growing memory that is counted against Config.CommandMemory. A small amount is not counted, so that an
-// exhausted budget does not affect ordinary clients.
+// reservation is a growing share of the Config.CommandMemory budget. Its first unreservedBytes are not counted, so that
+// an exhausted budget does not affect clients with small transactions.
 type reservation struct{ bytes int }
 
 const unreservedBytes = 128 << 10
@@ -62,7 +62,7 @@ func (r *reservation) release(c *conn) {
 	r.bytes = 0
 }
 
-// invocation is a command with its arguments, whose number is valid.
+// invocation is a command with its arguments. The number of arguments has already been checked.
 type invocation struct {
 	command *command
 	args    [][]byte
@@ -80,15 +80,16 @@ type txnRun struct {
 	memory   reservation
 	// began is when this run started.
 	began time.Time
-	// storedBytes is the total size of the values that the commands have computed.
+	// storedBytes is the total size of the values that the commands have stored. Scripts are charged steps for it.
 	storedBytes int
-	// scripts is nil except in EXEC.
+	// scripts holds the uncommitted changes to the script cache during EXEC. It is nil otherwise.
 	scripts *scriptChanges
 	// inScript is set while the commands come from a script, and so their keys may not have been declared.
 	inScript bool
 }
 
-// checkMemory returns an error if the transaction, with this many further bytes, exceeds a limit on memory.
+// checkMemory reserves the memory that the transaction uses, plus more bytes. It returns an error if that exceeds the
+// transaction's own limit or the server's budget.
 func (t *txnRun) checkMemory(more int) error {
 	total := len(t.out.buf) + t.view.HeldBytes() + more
 	if t.scripts != nil {
@@ -102,7 +103,7 @@ func (t *txnRun) checkMemory(more int) error {
 
 func (c *command) runsInTxn() bool { return c.respond != nil || c.inTxn != nil }
 
-// now returns the time for expiry, which stands still during a transaction.
+// now returns the current time for computing expiry. It does not advance during a transaction.
 func (k *call) now() ident.Timestamp {
 	if k.txn != nil {
 		return k.txn.view.Now()
@@ -164,8 +165,9 @@ func runAlone(k *call) {
 	}
 }
 
-// runAtomically runs commands as one transaction, and waits until that is committed. It writes their replies, as an
-// array if asArray is set, or else returns an error. All earlier commands of the connection must be complete.
+// runAtomically runs commands as one transaction and waits for the commit. On success it writes their replies, as an
+// array if asArray is set. On failure it writes nothing and returns the error. All earlier commands of the connection
+// must be complete.
 func (k *call) runAtomically(commands []invocation, watches []api.RedisWatch, asArray bool) error {
 	c := k.conn
 	run := &txnRun{conn: c, out: &k.reply, maxBytes: maxTxnBytes}
@@ -205,7 +207,7 @@ func (k *call) runAtomically(commands []invocation, watches []api.RedisWatch, as
 	return err
 }
 
-// declare adds the keys of a command to a transaction.
+// declare adds the command's keys to t, and records in t whether the command reads or writes.
 func (k *call) declare(t *api.RedisTransaction) {
 	t.Writes = t.Writes || k.command.access == writes
 	t.Reads = t.Reads || k.command.access == reads || k.command.isScripting()

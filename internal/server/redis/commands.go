@@ -46,8 +46,8 @@ type command struct {
 	stream func(*streamTxn)
 	// run handles a command that has no keys or that locates its keys itself.
 	run func(*call)
-	// inTxn runs the command inside a transaction or, unless noScript is set, a script. Commands on string keys do not
-	// need it. Other commands without it are rejected there.
+	// inTxn runs the command inside a transaction, and also inside a script unless noScript is set. Commands on string
+	// keys do not need inTxn. Any other command that lacks it is rejected in transactions and scripts.
 	inTxn    func(*call)
 	noScript bool
 

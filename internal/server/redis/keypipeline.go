@@ -58,7 +58,8 @@ type keyPipeline struct {
 	paused bool
 	// checking is set while an asynchronous lookup is finding out whether keys hold streams.
 	checking bool
-	// torn is set if the next operation starts an MGET that must be repeated as a transaction.
+	// torn is set if the next operation starts an MGET whose keys were not read at one instant, and which must
+	// therefore be retried as a transaction.
 	torn bool
 	// resume, if not nil, handles the result of the asynchronous read or write that is in flight.
 	resume func(*keyPipeline)
@@ -170,7 +171,8 @@ func (p *keyPipeline) step() (waiting bool) {
 		if x.Strings != o.Strings || x.Streams != o.Streams || x.missing != o.missing || x.finished || x.suspect || x.err != nil || x.hidden && x != o {
 			break
 		}
-		// The leader may divide a batch of writes between any two reads, so an atomic MGET is never part of one.
+		// The leader may split a batch that contains writes between any two of its reads, so an atomic MGET must not
+		// share a batch with writes.
 		isWrite := p.writes[end].Change != api.KeyGet
 		if snapshots = snapshots || x.call.atomic && !isWrite; snapshots && (writes || isWrite) {
 			break
@@ -412,8 +414,8 @@ func (p *keyPipeline) sendFinished() {
 	}
 }
 
-// abandon skips the remaining keys of an MGET that was read as a snapshot, or has failed before any of its reply was
-// sent.
+// abandon skips the remaining keys of an MGET, either because readSnapshot has already read them or because the command
+// failed before any of its reply was sent.
 func (p *keyPipeline) abandon(k *call) {
 	for i := p.next; i < len(p.ops) && p.ops[i].call == k; i++ {
 		p.ops[i].finished = true

@@ -11,8 +11,8 @@ import (
 
 // This file has the commands that are atomic over several keys.
 //
-// MSETNX and RENAME run as transactions. MSET and MGET stay in the key pipeline, where they share commits and reads with
-// other commands: MSET is sent as an atomic group, and MGET is repeated as a transaction only if its keys were not
+// MSETNX and RENAME run as transactions. MSET and MGET stay in the key pipeline, where they share commits and reads
+// with other commands: MSET is sent as an atomic group, and MGET is repeated as a transaction only if its keys were not
 // read at one instant. Both fall back to handling each key separately where they cannot be atomic.
 
 func multiKeyCommands() []command {
@@ -26,8 +26,9 @@ func multiKeyCommands() []command {
 // movesValue reports whether the command copies a value to another key, and so needs the permission to read.
 func (c *command) movesValue() bool { return c.name == "rename" || c.name == "renamenx" }
 
-// applyTo executes an operation on the key in the command's i-th argument. If that fails, it writes the error reply and
-// returns false. It treats a stream like an existing value that cannot be changed.
+// applyTo executes w, within the command's transaction, on the key in the i-th argument. If the operation fails,
+// applyTo writes the error reply and returns false. A key that holds a stream counts as existing, and any operation on
+// it other than api.KeyExists aborts the transaction.
 func (k *call) applyTo(i int, w api.KeyWrite) (out api.KeyOutcome, ok bool) {
 	at := k.conn.redis.Locate(k.args[i])
 	w.Key = at.Key
@@ -103,8 +104,9 @@ func (k *call) canBeAtomic() bool {
 	return size <= api.MaxAtomicBytes && c.redis.IsAtomic(topic)
 }
 
-// prepareGroup deals with the keys of the atomic MSET at the head of the pipeline that may hold streams. It returns
-// false if there are none. Otherwise step must return the first result.
+// prepareGroup resolves the keys that may hold streams before the atomic MSET at the head of the pipeline is sent. It
+// fails the MSET if a key has an error, looks up the type of a key that may hold a stream, or makes the MSET non-atomic
+// if a key has a stream. In these cases handled is true, and step must return waiting as its result.
 func (p *keyPipeline) prepareGroup() (waiting, handled bool) {
 	ops := p.ops[p.next:][:p.ops[p.next].call.keys]
 	if i := slices.IndexFunc(ops, func(o op) bool { return o.err != nil }); i >= 0 {
@@ -127,7 +129,8 @@ func (p *keyPipeline) prepareGroup() (waiting, handled bool) {
 	return false, true
 }
 
-// isTorn reports whether the n-th key of the finished read starts an atomic MGET whose keys were not read at one instant.
+// isTorn reports whether the n-th key of the completed read is the first key of an atomic MGET whose keys were not all
+// read at the same instant.
 func (p *keyPipeline) isTorn(n int) bool {
 	o, keys := &p.ops[p.readOps[n]], p.read.Keys[n:p.read.Read]
 	if !o.call.atomic || !o.first {
@@ -137,8 +140,8 @@ func (p *keyPipeline) isTorn(n int) bool {
 	return (len(keys) < o.call.keys || !api.IsSnapshot(keys)) && !slices.ContainsFunc(keys, func(l api.KeyLookup) bool { return l.Err != nil })
 }
 
-// maxSnapshotBytes is the size of the values beyond which MGET is not a snapshot. Its reply is then sent in pieces
-// instead of being held in memory.
+// maxSnapshotBytes limits the total size of the values that MGET reads atomically. A larger MGET is not atomic, so that
+// its reply can be sent in pieces instead of being held in memory.
 const maxSnapshotBytes = 8 << 20
 
 // readSnapshot starts a goroutine that runs the MGET at the head of the pipeline as a transaction.

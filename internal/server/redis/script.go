@@ -46,7 +46,7 @@ type script struct {
 	sha      string
 	main     *lua.Function
 	readOnly bool
-	// size is what the script counts against maxScriptBytes.
+	// size is the number of bytes that the script counts against maxScriptBytes.
 	size int
 }
 
@@ -56,12 +56,12 @@ const (
 	scriptOverhead = 128
 )
 
-// scriptCache holds a tenant's scripts on this broker. When it is full, it evicts the oldest script that came with EVAL,
-// or else the oldest that came with SCRIPT LOAD. Clients load a script again when they get NOSCRIPT.
+// scriptCache holds a tenant's compiled scripts on this broker. When it is full, it evicts the oldest script added by
+// EVAL or, if there is none, the oldest added by SCRIPT LOAD. Clients load a script again when they get NOSCRIPT.
 type scriptCache struct {
 	mu    sync.RWMutex
 	bySHA map[string]*script
-	// evaluated and loaded list the scripts, oldest first.
+	// evaluated lists the scripts added by EVAL, and loaded the scripts added by SCRIPT LOAD, both oldest first.
 	evaluated, loaded []*script
 	bytes             int
 }
@@ -111,8 +111,8 @@ func sha1Hex(text []byte) []byte {
 	return hex.AppendEncode(make([]byte, 0, 2*sha1.Size), sum[:])
 }
 
-// compileScript returns the script with the given text from the cache, or compiles and adds it. On failure it writes the
-// error reply and returns nil.
+// compileScript returns the script with the given text from the cache, or compiles and adds it. On failure it writes
+// the error reply and returns nil.
 func (k *call) compileScript(text []byte, loaded bool) *script {
 	sha := sha1Hex(text)
 	if s := k.findScript(sha); s != nil {

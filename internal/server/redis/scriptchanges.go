@@ -1,10 +1,10 @@
 package redis
 
-// compiledFactor is about how many times more memory a compiled script takes than its text.
+// compiledFactor is the approximate ratio of a compiled script's memory to the length of its source.
 const compiledFactor = 32
 
-// scriptChanges holds what the commands between MULTI and EXEC have done to the script cache. The transaction sees
-// these changes at once, and other clients when it has committed.
+// scriptChanges holds the uncommitted changes that a MULTI/EXEC block has made to the script cache. The transaction
+// sees them at once, and other clients see them only after the commit.
 type scriptChanges struct {
 	flushed bool
 	added   scriptCache
@@ -22,7 +22,8 @@ func (c *scriptChanges) applyTo(cache *scriptCache) {
 	}
 }
 
-// scriptChanges returns nil if the command changes the tenant's cache directly.
+// scriptChanges returns the uncommitted script changes of the command's MULTI/EXEC block. It returns nil outside such a
+// block, where commands change the tenant's script cache directly.
 func (k *call) scriptChanges() *scriptChanges {
 	if k.txn == nil {
 		return nil

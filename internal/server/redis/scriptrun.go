@@ -12,16 +12,17 @@ import (
 
 // The limits of one run of a script. A script that exceeds one fails and has no effect.
 const (
-	// maxScriptSteps takes about a second of one core.
+	// maxScriptSteps limits the interpreter steps of a script. That many steps take about one second of CPU time.
 	maxScriptSteps = 100_000_000
 	// maxScriptAllocation limits the memory that a script allocates, including its garbage.
 	maxScriptAllocation = 64 << 20
-	// scriptTimeout limits the real time of all scripts of a transaction, including reading keys and waiting for a core.
+	// scriptTimeout limits the total wall-clock time of a transaction's scripts, including the time spent reading keys
+	// and waiting for a slot in Server.slowScripts.
 	scriptTimeout = 10 * time.Second
-	// commandSteps is the cost of a Redis command, apart from the bytes that it handles.
+	// commandSteps is the number of steps charged for each Redis command, in addition to the charge for its data.
 	commandSteps = 200
-	// slowScriptChecks is the number of calls of lua.Limits.Check, a few milliseconds of work, after which a script
-	// needs one of the Server.slowScripts slots.
+	// slowScriptChecks is the number of lua.Limits.Check calls after which a script counts as slow and must acquire a
+	// slot in Server.slowScripts. It corresponds to a few milliseconds of work.
 	slowScriptChecks = 16
 )
 
@@ -97,8 +98,8 @@ func stringTable(th *lua.Thread, list [][]byte) *lua.Table {
 	return th.NewTable(values...)
 }
 
-// check is called regularly while the script runs. Slow scripts take turns on half of the cores, so that they cannot
-// starve other requests.
+// check implements lua.Limits.Check: it enforces the memory and time limits while the script runs. It also makes a slow
+// script wait for a slot. There are half as many slots as cores, so slow scripts cannot starve other requests.
 func (r *scriptRun) check(bytes int64) error {
 	s := r.txn.conn.s
 	if r.checks++; r.txn.began.IsZero() {
@@ -143,7 +144,7 @@ func newScriptGlobals() *lua.Table {
 		"setresp":      luaSetResp,
 		// A script may run several times and belongs to a tenant, so its messages are not written to the broker's log.
 		"log": func(*lua.Thread, []lua.Value) []lua.Value { return nil },
-		// Only effects are replicated, and always.
+		// A script's writes are always replicated, never the script itself, so there is nothing to enable.
 		"replicate_commands": func(*lua.Thread, []lua.Value) []lua.Value { return []lua.Value{true} },
 	}, map[string]lua.Value{
 		"LOG_DEBUG": 0.0, "LOG_VERBOSE": 1.0, "LOG_NOTICE": 2.0, "LOG_WARNING": 3.0,

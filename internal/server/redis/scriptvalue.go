@@ -11,7 +11,8 @@ import (
 
 // This file converts between replies and Lua values, by the rules of Redis.
 
-// readValue converts the first reply in b, which this server has written, and returns the rest of b.
+// readValue converts the first RESP reply in b to a Lua value, and returns the rest of b. It does not validate the
+// reply, which must have been written by this server.
 func readValue(th *lua.Thread, b []byte) (v lua.Value, rest []byte) {
 	line, rest, _ := bytes.Cut(b[1:], []byte("\r\n"))
 	if b[0] == '+' || b[0] == '-' {
@@ -85,7 +86,8 @@ func (r *scriptRun) writeValue(out *reply, v lua.Value, depth int) {
 	}
 }
 
-// writeScalar writes a table that stands for an error, a status or a scalar type of RESP3. It returns false for others.
+// writeScalar writes a Lua table that represents an error, a status, or a RESP3 double or big number. For any other
+// table it writes nothing and returns false.
 func (r *scriptRun) writeScalar(out *reply, t *lua.Table) bool {
 	line := func(v lua.Value) (string, bool) {
 		text, ok := v.(string)

@@ -86,8 +86,8 @@ type Server struct {
 	ids      atomic.Int64
 	rejected atomic.Int64 // connections over the limit
 	reserved atomic.Int64 // bytes counted against Config.CommandMemory
-	// scriptGlobals is shared by all scripts. compiling is held while one is compiled, and slowScripts has an element
-	// for each running script that has taken more than a few milliseconds.
+	// scriptGlobals holds the Lua globals that all scripts share. compiling is held while a script is compiled.
+	// slowScripts is a semaphore that limits how many scripts run at once beyond their first few milliseconds.
 	scriptGlobals *lua.Table
 	compiling     sync.Mutex
 	slowScripts   chan struct{}

@@ -52,8 +52,8 @@ func (c *conn) loseWatches() {
 	c.txn.lostWatches = lost
 }
 
-// keep copies a command's arguments out of the read buffer. If there is no memory for them, it writes the error reply
-// and returns nil.
+// keep copies a command's arguments out of the read buffer, and counts them against the memory limits of the
+// connection's transaction. If they exceed a limit, keep writes the error reply and returns nil.
 func (k *call) keep(args [][]byte) [][]byte {
 	t, size := &k.conn.txn, 0
 	for _, arg := range args {

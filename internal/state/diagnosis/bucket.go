@@ -9,14 +9,16 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// BucketUnavailable is the cause if a reader's next records are only in the bucket, and that is failing.
+// BucketUnavailable is the cause reported when a reader's next records are stored only in the object store bucket, and
+// requests to the bucket are failing.
 const BucketUnavailable = "bucket_unavailable"
 
-// bucketReadTimeout limits a read that may need the bucket. A client would otherwise retry it indefinitely.
+// bucketReadTimeout limits a diagnostic read that may need the bucket. Without it, the client would retry the read for
+// as long as the bucket fails.
 const bucketReadTimeout = 3 * time.Second
 
-// NoteProblem records a problem of the cluster, if it keeps nodes from reading the topic from the bucket. ofTopic is
-// whether the problem names the topic that is diagnosed.
+// NoteProblem sets BucketCause and BucketRemedy from the first cluster problem that prevents nodes from reading the
+// topic from the bucket. It ignores other problems. ofTopic is set if the problem names the topic being diagnosed.
 func (h *Health) NoteProblem(kind, cause, remedy string, ofTopic bool) {
 	affects := kind == "bucket_failing" || kind == "bucket_misconfigured" || kind == "bucket_object_damaged" && ofTopic
 	if h.BucketCause == "" && affects {

@@ -53,7 +53,8 @@ func groupResult(topic, group string, g *quirev1.DescribeGroupResponse) (r Resul
 	return r
 }
 
-// stuckResult explains stuck transactions. inputs names what they hold until they finish.
+// stuckResult returns the diagnosis for transactions that are waiting for a topic to accept their writes. inputs is the
+// word for what they block in the meantime: "members" or "jobs".
 func stuckResult(inputs string, s *quirev1.StuckTransactions) Result {
 	return Result{
 		Cause: StuckTransactions,

@@ -26,7 +26,8 @@ const (
 	version2 = 2
 	// pausedVersion is a byte that precedes the state of a paused group.
 	pausedVersion = 3
-	// transactionsVersion starts a header with the members' last transactions, which precedes all of the above.
+	// transactionsVersion is the first byte of an optional header that lists each member's last transaction. The header
+	// comes first in the encoding, before any other version byte.
 	transactionsVersion = 4
 	// binaryCursorVersion is a byte that precedes a state whose cursor is stored as bytes instead of base64.
 	binaryCursorVersion = 5
@@ -36,8 +37,9 @@ const (
 // session timeout after Load.
 func (s *State) Append(b []byte) []byte { return s.append(b, false) }
 
-// AppendCompact is like Append, but needs feature level 7. Successive results differ only where the state has changed,
-// whereas a position that grows by a byte changes all later characters of the cursor's token.
+// AppendCompact is like Append, but stores the cursor as raw bytes instead of base64, which requires feature level 7.
+// Successive encodings then differ only where the state has changed. In base64, a position that grows by one byte
+// changes all later characters of the cursor.
 func (s *State) AppendCompact(b []byte) []byte { return s.append(b, true) }
 
 func (s *State) append(b []byte, binaryCursor bool) []byte {

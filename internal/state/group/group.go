@@ -69,8 +69,8 @@ type Member struct {
 	lastSeen time.Duration
 	// committed is set by the member's first commit. It is not stored.
 	committed bool
-	// last is the member's last committed transaction. reserved is true while the outcome of its next one is open,
-	// and leaving if it has asked to leave in the meantime. Only last is stored.
+	// last is the member's last committed transaction. reserved is set while its next transaction is in progress, and
+	// leaving is set if the member has asked to leave the group during that time. Of these, only last is stored.
 	last              Transaction
 	reserved, leaving bool
 	tenure            tenure
@@ -210,8 +210,8 @@ func (s *State) Commit(m *Member, share cursors.Cursor) error {
 	return nil
 }
 
-// checkOwner returns ErrFenced unless m owns all key ranges in which its cursor is ahead of the group's. It also
-// returns the results of compare.
+// checkOwner returns the key ranges in which the member's cursor is behind and ahead of the group's cursor. It returns
+// ErrFenced if the cursor is ahead in a key range that m does not own.
 func (s *State) checkOwner(m *Member, share cursors.Cursor) (behind, ahead []keyspace.KeyRange, err error) {
 	if share.Topic != s.cursor.Topic {
 		return nil, nil, fmt.Errorf("%w: the cursor belongs to a different topic", ErrFenced)

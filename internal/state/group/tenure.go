@@ -13,15 +13,16 @@ import (
 // member may have committed the same records with effects of its own. The keys may even have been assigned back to
 // the first member since, so checking the current owner is not enough.
 type tenure struct {
-	// confirmed is the latest generation that the member has applied. It may have released any key of earlier ones.
+	// confirmed is the latest assignment generation that the member has applied. The member may have released any key
+	// that it owned in an earlier generation.
 	confirmed uint64
-	// released holds the key ranges that it has given up without applying the generation releasedIn.
+	// released holds the key ranges that the member has released early, before applying generation releasedIn.
 	released   []keyspace.KeyRange
 	releasedIn uint64
 }
 
-// loadedTenure returns what follows from a member's stored state. Losing a key and regaining it takes two
-// generations, so the member has never lost the keys of the previous generation that it owns now.
+// loadedTenure reconstructs a member's tenure from its stored state. Losing a key and regaining it takes two
+// generations, so a key that the member owned in the previous generation and still owns was never lost in between.
 func loadedTenure(m *Member) tenure {
 	return tenure{max(m.Generation, 1) - 1, keyspace.Full().Outside(m.owned), m.Generation}
 }

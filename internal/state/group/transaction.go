@@ -28,22 +28,24 @@ type Transaction struct {
 // LastTransaction returns the member's last committed transaction, or the zero value.
 func (m *Member) LastTransaction() Transaction { return m.last }
 
-// Reserved reports whether the outcome of the member's next transaction is open.
+// Reserved reports whether the member has a transaction in progress, whose outcome is not known yet.
 func (m *Member) Reserved() bool { return m.reserved }
 
 // Errors of Reserve and CheckCommit, besides ErrFenced.
 var (
 	// ErrReserved means that an earlier transaction of the member is still in progress.
 	ErrReserved = errors.New("a transaction of the member is still in progress")
-	// ErrSuperseded means that a transaction with this number has committed, which may have been another one.
+	// ErrSuperseded means that the member has since committed later transactions. Some transaction with this number has
+	// committed, but the group no longer knows whether it was the one in the request.
 	ErrSuperseded = errors.New("the member has committed later transactions, and the result of this one is no longer known")
-	// ErrNoProgress rejects a first transaction that covers no record. It may be a late copy, from before the member
-	// was removed and a late copy of its join added it again.
+	// ErrNoProgress rejects a member's first transaction if it does not advance the cursor. Such a request may be a
+	// delayed duplicate: the member may have been removed, and then added again by a delayed duplicate of its join.
 	ErrNoProgress = errors.New("the first transaction of a member must commit at least one record")
 )
 
 // Reserve checks that a member may commit the cursor with its next transaction, and reserves the member. turn is the
-// generation in which the member read the records. The caller must first check that tx is not a retry of LastTransaction.
+// generation in which the member read the records. The caller must first check that tx is not a retry of
+// LastTransaction.
 func (s *State) Reserve(m *Member, tx Transaction, turn uint64, share cursors.Cursor) error {
 	switch {
 	case tx.Number < m.last.Number:
@@ -65,8 +67,8 @@ func (s *State) Reserve(m *Member, tx Transaction, turn uint64, share cursors.Cu
 	return err
 }
 
-// ReserveStored reserves the member that a stored transaction names, and reports whether it did. It does not if an
-// earlier coordinator has already stored the commit.
+// ReserveStored restores the reservation of the member with the given ID for a transaction found in the state store. It
+// returns false if the member is gone or an earlier coordinator has already stored the transaction's commit.
 func (s *State) ReserveStored(id uint64, tx Transaction) bool {
 	m := s.Find(id)
 	if m == nil || m.last.Number >= tx.Number {
@@ -76,7 +78,8 @@ func (s *State) ReserveStored(id uint64, tx Transaction) bool {
 	return true
 }
 
-// CommitReserved commits the cursor of a reserved member's transaction, whose effects are applied.
+// CommitReserved commits a reserved member's cursor and ends the reservation. Call it once all effects of the member's
+// transaction are applied.
 func (s *State) CommitReserved(now time.Duration, m *Member, tx Transaction, share cursors.Cursor) error {
 	m.reserved, m.last, m.lastSeen = false, tx, now
 	err := s.Commit(m, share)
@@ -86,14 +89,16 @@ func (s *State) CommitReserved(now time.Duration, m *Member, tx Transaction, sha
 	return err
 }
 
-// RefuseReserved removes a reserved member whose transaction has failed its condition. Its records are read again.
+// RefuseReserved removes a reserved member from the group because the condition of its transaction failed. The cursor
+// does not advance, so the transaction's records are delivered again.
 func (s *State) RefuseReserved(m *Member) {
 	m.reserved = false
 	s.Leave(m.ID)
 }
 
-// CheckCommit returns an error unless a member that has sent the given number of transactions may commit the cursor
-// without one. A late copy of an earlier commit has a lower number, and is harmless unless it moves the cursor.
+// CheckCommit returns an error unless the member may make a plain commit, without a transaction, of the given cursor.
+// transactions is the member's own count of its transactions, and must match the group's count. A lower count marks a
+// delayed duplicate of an earlier commit, which is accepted only if it does not advance the cursor.
 func (s *State) CheckCommit(m *Member, transactions uint64, share cursors.Cursor) error {
 	if m.reserved {
 		return ErrReserved

@@ -7,7 +7,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// The limits on unfinished entries.
+// The limits on unfinished outbox entries.
 const (
 	// MaxReaderBytes limits the total size of the entries of one group or queue.
 	MaxReaderBytes = 16 << 20
@@ -41,7 +41,7 @@ func (r *Relay) Admit(key string, e *Entry, now time.Duration) error {
 	return nil
 }
 
-// track creates or updates the record of an entry, and counts its size against the limits.
+// track creates or updates the tracked state of the entry under key, and counts the entry's size against the limits.
 func (r *Relay) track(key string, entry *Entry, now time.Duration) *tracked {
 	e := r.entries[key]
 	if e == nil {

@@ -19,13 +19,16 @@ type Applied struct {
 	undo []undo
 }
 
-// progress is what a range has applied for one state store. Its slices are never modified, so copies share them.
+// progress records which effects of one state store a range has applied. Its slices are never modified, so copies of a
+// progress can share them.
 type progress struct {
-	// spans divides the keyspace by last applied ID. After a merge, the two halves of a range have different ones
-	// until the next delivery. Positions outside the range have the zero ID. It is nil if nothing was applied.
+	// spans holds the ID of the last applied effect for each part of the keyspace. After a merge, the two halves of the
+	// range have different IDs until the next delivery. Positions outside the range have the zero ID. spans is nil if
+	// no effect was applied.
 	spans []span
-	// held lists, in order, the applied conditional effects whose conditions held and whose outcomes the relay
-	// may still ask for. Remembering these, rather than the failed ones, makes a forgotten outcome a failure (T9).
+	// held lists, in order, the IDs of the applied conditional effects whose conditions were true and whose outcomes
+	// the relay may still request. Listing successes instead of failures means that a forgotten outcome is reported as
+	// a failure (T9).
 	held []ID
 }
 
@@ -44,7 +47,7 @@ type undo struct {
 // Empty reports whether no effect was ever applied.
 func (a *Applied) Empty() bool { return len(a.sources) == 0 }
 
-// Has reports whether the effect with an ID and a position is applied.
+// Has reports whether the range has applied the given state store's effect with this ID and keyspace position.
 func (a *Applied) Has(source Source, at ident.Position, id ID) bool {
 	for _, s := range a.sources[source].spans {
 		if at <= s.last {
@@ -54,14 +57,14 @@ func (a *Applied) Has(source Source, at ident.Position, id ID) bool {
 	return false
 }
 
-// Held reports whether the condition of an applied effect held, as far as the range remembers.
+// Held reports whether the condition of an applied effect was true. It returns false once the outcome is forgotten.
 func (a *Applied) Held(source Source, id ID) bool {
 	_, found := slices.BinarySearchFunc(a.sources[source].held, id, ID.Compare)
 	return found
 }
 
-// Advance records the mark of a batch that was appended at an offset. The log is committed up to the other offset,
-// so Discard will not be called for anything before it.
+// Advance records the mark of a batch that was appended at offset, and keeps the previous state for Discard. It drops
+// the undo records before committed, the log's commit offset, because those batches can no longer be truncated.
 func (a *Applied) Advance(m *Mark, offset, committed ident.Offset) {
 	a.undo = slices.DeleteFunc(a.undo, func(u undo) bool { return u.offset < committed })
 	a.undo = append(a.undo, undo{offset, m.Source, a.sources[m.Source]})
@@ -88,7 +91,7 @@ func (a *Applied) set(source Source, p progress) {
 	}
 }
 
-// Child returns the state of one child of a split.
+// Child returns the state for the child range that covers keyRange after a split.
 func (a *Applied) Child(keyRange keyspace.KeyRange) (child Applied) {
 	inside := spansOf(keyRange, ID{Version: keyindex.Version{Epoch: math.MaxUint64, Offset: math.MaxUint64}, Index: math.MaxUint32})
 	for source, p := range a.sources {
@@ -97,8 +100,8 @@ func (a *Applied) Child(keyRange keyspace.KeyRange) (child Applied) {
 	return child
 }
 
-// Merge returns the state of the range that results from merging two ranges. Each half keeps its own last IDs: the
-// higher one would lose effects, and the lower one would repeat them.
+// Merge returns the state of the range that results from merging two ranges. Each half keeps its own last applied IDs:
+// using the higher ID for both halves would skip effects, and using the lower one would apply effects twice.
 func Merge(lower, upper *Applied) Applied {
 	merged := Applied{sources: maps.Clone(lower.sources)}
 	for source, p := range upper.sources {
@@ -109,7 +112,7 @@ func Merge(lower, upper *Applied) Applied {
 	return merged
 }
 
-// with returns the progress after a mark.
+// with returns a copy of p that includes the mark m, without the condition outcomes that m allows it to forget.
 func (p progress) with(m *Mark) progress {
 	p.spans = combine(p.spans, spansOf(m.KeyRange, m.ID), later)
 	if m.Decided > 0 {
@@ -135,8 +138,8 @@ func spansOf(keyRange keyspace.KeyRange, id ID) []span {
 	return spans
 }
 
-// combine returns the spans that have, at each position, the ID that pick chooses from those of a and b. Only a may
-// be nil.
+// combine merges two lists of spans. At each position, the result has the ID that pick selects from the IDs of a and b
+// at that position. a may be nil, but b must not be.
 func combine(a, b []span, pick func(ID, ID) ID) (spans []span) {
 	if a == nil {
 		a = []span{{last: math.MaxUint64}}

@@ -28,8 +28,8 @@ func (a *Applied) Snapshot() batch.Record {
 	return batch.Record{Key: []byte(AppliedKey), Value: b}
 }
 
-// Record returns a control record that stores a mark, for effects that wrote no record. The caller appends it and
-// then calls Advance.
+// Record returns a control record that stores a mark. It is needed when the effects wrote no records, so that there is
+// no batch to carry the mark. The caller appends the record and then calls Advance.
 func (a *Applied) Record(m *Mark) batch.Record {
 	return batch.Record{Key: []byte(AppliedKey), Value: a.sources[m.Source].with(m).append([]byte{appliedVersion}, m.Source)}
 }

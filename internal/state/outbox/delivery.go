@@ -24,8 +24,8 @@ type Delivery struct {
 	KeyRange keyspace.KeyRange
 	// Items has at least one element, and is sorted by ID.
 	Items []Item
-	// Decided is an ID before which the outcome of every condition on this topic is stored in the state store.
-	// The ranges may forget those outcomes.
+	// Decided is a low watermark: for every conditional effect on this topic with a lower ID, the outcome is already in
+	// the state store. The topic's ranges may forget those outcomes.
 	Decided ID
 }
 
@@ -44,9 +44,9 @@ type Receipt struct {
 	Overflowed []ID
 }
 
-// Position returns the position of an item in the keyspace. Records without a key are placed by their entry, so
-// those of one transaction stay in order, and every attempt goes to the range that can detect a duplicate. Stored
-// progress depends on this function, so it must never change.
+// Position returns the position of an item in the keyspace. A record without a key gets a hash of its state store and
+// entry version. Such records of one transaction therefore stay in order, and every retry goes to the range that can
+// detect the duplicate. Stored progress depends on this function, so it must never change.
 func (d *Delivery) Position(it *Item) ident.Position {
 	if it.Key != nil {
 		return keyspace.PositionOf(it.Key)
@@ -58,8 +58,8 @@ func (d *Delivery) Position(it *Item) ident.Position {
 	return ident.Position(xxh3.Hash(b[:]))
 }
 
-// Within returns a delivery without items for the part of d that lies in a key range. The caller must add all the
-// items of that part.
+// Within returns a copy of d that is restricted to keyRange and has no items. The caller must add every item of d whose
+// position lies in keyRange, because a delivery must have no gaps.
 func (d *Delivery) Within(keyRange keyspace.KeyRange) *Delivery {
 	part := *d
 	part.Items = nil

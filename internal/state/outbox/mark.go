@@ -35,10 +35,11 @@ type Mark struct {
 	Source   Source
 	KeyRange keyspace.KeyRange
 	ID       ID
-	// Held is set if the effect with that ID is conditional and its condition held. Such an effect always ends its
-	// batch.
+	// Held is set if the effect that ID identifies is conditional and its condition was true. Such an effect is always
+	// the last in its batch.
 	Held bool
-	// Decided, if not zero, is an offset in the epoch of ID. The outcomes of earlier conditions may be forgotten.
+	// Decided, if not zero, is an offset in the state store's log, in the same epoch as ID. The range may forget the
+	// outcomes of the conditions in entries before that offset.
 	Decided ident.Offset
 }
 
@@ -52,7 +53,7 @@ func (d *Delivery) Mark(keyRange keyspace.KeyRange, id ID, held bool) Mark {
 	return m
 }
 
-// heldBit marks a held condition in the two bytes that hold an effect's index.
+// heldBit stores Mark.Held in the top bit of the two bytes that hold the effect's index.
 const heldBit = 1 << 15
 
 // Fields returns the producer fields that store the mark.
@@ -66,7 +67,7 @@ func (m *Mark) Fields() batch.Producer {
 	return p
 }
 
-// MarkOf returns the mark in the producer fields of a batch, or false if the batch is not one of effects.
+// MarkOf returns the mark in the producer fields of a batch, or false if the batch does not hold transaction effects.
 func MarkOf(p *batch.Producer) (Mark, bool) {
 	index := binary.LittleEndian.Uint16(p.ID[6:])
 	if p.Session != Session || p.First != FirstSequence || index&^heldBit >= MaxEffects {

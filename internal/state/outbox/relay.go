@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// deliveryBytes is the size at which a delivery is closed. Its last effect may exceed it.
+	// deliveryBytes is the size at which the relay stops adding effects to a delivery. The last effect may exceed it.
 	deliveryBytes = 1 << 20
-	// maxDeliveryItems follows from deliveryBytes.
+	// maxDeliveryItems is the largest number of effects that fit into deliveryBytes.
 	maxDeliveryItems = deliveryBytes / effectOverhead
 	// DeliveryTimeout is how long the relay waits for the result of a delivery before it sends another.
 	DeliveryTimeout = 15 * time.Second
@@ -50,22 +50,24 @@ type Relay struct {
 	// bytes is the total size of the entries, and readerBytes the total for each reader.
 	bytes       int
 	readerBytes map[string]int
-	// targets has the topics with unapplied effects or unstored outcomes, in a deterministic order. byTopic
-	// indexes it.
+	// targets lists, in a deterministic order, the topics that have unapplied effects or conditions whose outcomes are
+	// not stored yet. byTopic indexes the same targets by topic ID.
 	targets []*target
 	byTopic map[ident.TopicID]*target
 	work    Work
 	dropped uint64
 }
 
-// tracked is an entry from its admission to its removal. Its version is zero until it is committed.
+// tracked is the relay's state for one outbox entry, from Admit or Add until Remove. Its Version is zero until the
+// entry is committed in the state store.
 type tracked struct {
 	Stored
 	size  int
 	since time.Duration
 	// unapplied counts the entry's queued effects, and unappliedKeys those of them that are not appends.
 	unapplied, unappliedKeys int
-	// decidedBy is the topic of the entry's condition, until the outcome is stored.
+	// decidedBy is the topic that evaluates the entry's condition. It is nil if the entry has no condition, or once the
+	// outcome is stored.
 	decidedBy *target
 }
 
@@ -75,7 +77,8 @@ type target struct {
 	queue []queued
 	// undecided holds, in ID order, the conditional effects whose outcomes are not stored yet.
 	undecided []ID
-	// inFlight, if not nil, holds a prefix of the queue. The next delivery is due at nextAttempt even so.
+	// inFlight, if not nil, is the delivery that awaits its result, and covers a prefix of queue. nextAttempt is when
+	// the next delivery is sent, even if that result has not arrived by then.
 	inFlight    *Delivery
 	nextAttempt time.Duration
 	// attempts counts the deliveries since the last success. The first of them was sent at firstAttempt, and err
@@ -98,9 +101,10 @@ func (q *queued) ready() bool { return q.Kind != Append || q.entry.unappliedKeys
 type Work struct {
 	// Deliveries must be sent to their topics, and their results passed to Delivered.
 	Deliveries []*Delivery
-	// Verdicts holds replacements for entries whose condition has been evaluated. Version is that of the entry to
-	// replace. The driver stores each one and then passes it to Add with its new version. Until then, nothing
-	// else may depend on the outcome, because a relay that has been fenced can receive an outdated one (T9).
+	// Verdicts holds replacements for entries whose condition has been evaluated. Each has the Version of the entry
+	// that it replaces. The driver writes the replacement to the state store and then passes it to Add with its new
+	// version. Nothing may act on the outcome before that write, because a fenced relay can receive an outdated outcome
+	// (T9).
 	Verdicts []Stored
 	// Finished lists the entries that are rejected or whose effects are all applied. The driver acknowledges
 	// their inputs, deletes them from the store and calls Remove.
@@ -182,8 +186,8 @@ func (r *Relay) Next(now time.Duration) Work {
 	return w
 }
 
-// send returns a delivery of the longest prefix of a topic's queue that is ready and fits. It never passes over an
-// effect that is not ready, since the range would take that effect for a duplicate later (T6).
+// send returns a delivery of the longest prefix of a topic's queue that is ready and fits into deliveryBytes. It never
+// skips an effect that is not ready, because the range would later discard that effect as a duplicate (T6).
 func (r *Relay) send(t *target, now time.Duration) *Delivery {
 	n := 0
 	for size := 0; n < len(t.queue) && size < deliveryBytes && t.queue[n].ready(); n++ {

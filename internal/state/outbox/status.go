@@ -15,7 +15,7 @@ const StuckAfter = 5 * time.Second
 // Status describes the unfinished entries of a Relay.
 type Status struct {
 	Entries, Bytes int
-	// Oldest is how long the relay has had its oldest entry.
+	// Oldest is the age of the oldest unfinished entry, measured from when this relay first saw it.
 	Oldest time.Duration
 	Stuck  []Stuck
 	// Dropped counts the effects that the relay has dropped because their topics were deleted.
@@ -28,8 +28,8 @@ type Stuck struct {
 	For   time.Duration
 	// Err is the latest failure. It is never nil.
 	Err error
-	// Entries counts the entries that wait for the topic, directly or behind another entry's append. Readers lists
-	// their readers, sorted.
+	// Entries counts the outbox entries that wait for the topic, either directly or because they are queued after a
+	// blocked append of another entry. Readers lists the groups and queues of those entries, sorted.
 	Entries int
 	Readers []string
 }
@@ -68,7 +68,8 @@ func (r *Relay) Status(now time.Duration) Status {
 	return s
 }
 
-// waitingFor returns the entries with an effect for a topic, and those queued behind an append that waits for it.
+// waitingFor returns the entries that a stuck topic blocks: the entries with an effect for that topic, and the entries
+// that are queued for any topic after an append that one of the former cannot deliver yet.
 func (r *Relay) waitingFor(stuck *target) map[*tracked]bool {
 	direct := map[*tracked]bool{}
 	for _, q := range stuck.queue {

@@ -79,8 +79,8 @@ type State struct {
 	// uploads counts the producers that represent bulk uploads. When that count reaches trimAt, expired and
 	// excess uploads are removed.
 	uploads, trimAt int
-	// Effects records which effects of transactions the range has applied. The leader advances it; snapshots,
-	// truncation, splits and merges treat it like the rest of the state.
+	// Effects records which transaction effects the range has applied. The range's leader updates it directly. It is
+	// snapshotted, truncated, split and merged together with the producer state.
 	Effects outbox.Applied
 }
 

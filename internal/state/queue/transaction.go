@@ -19,9 +19,9 @@ type TxResult uint8
 const (
 	// TxReserved means that the records are now reserved.
 	TxReserved TxResult = iota
-	// TxCommitted means that the same transaction has already committed.
+	// TxCommitted means that the request is a retry of a transaction that has committed.
 	TxCommitted
-	// TxRefused means that the condition of the same transaction has already failed.
+	// TxRefused means that the request is a retry of a transaction whose condition failed.
 	TxRefused
 	// TxStale means that a lease has ended, and that the transaction has not committed.
 	TxStale
@@ -30,10 +30,12 @@ const (
 )
 
 const (
-	// MaxConflicts is the attempt from which a failed condition dead-letters a record. A conflict with another
-	// writer is not the record's fault, so the usual limit would be too strict.
+	// MaxConflicts is the number of delivery attempts after which a failed transaction condition dead-letters a record,
+	// unless MaxAttempts is higher or unlimited. A conflict with another writer is not the record's fault, so the usual
+	// limit would be too strict.
 	MaxConflicts = 100
-	// conflictPause is the longest pause after a record's first failed condition. It grows with each attempt.
+	// conflictPause is the maximum delay before a record is redelivered after its transaction's condition first fails.
+	// The maximum grows linearly with the number of attempts.
 	conflictPause = 5 * time.Millisecond
 )
 
@@ -67,8 +69,8 @@ func (s *State) Reserve(now time.Duration, leases []Lease) TxResult {
 	return TxReserved
 }
 
-// ReserveStored reserves a record that a stored transaction names, and reports whether it did. The record is
-// missing if an earlier coordinator has already stored its acknowledgement.
+// ReserveStored reserves the record at p for a transaction found in the state store, and reports whether it succeeded.
+// The record is missing if an earlier coordinator has already stored its acknowledgement.
 func (s *State) ReserveStored(p keyindex.Place) bool {
 	r := s.records[p]
 	switch {
@@ -97,8 +99,8 @@ func (s *State) CommitReserved(now time.Duration, digest uint64, places []keyind
 	}
 }
 
-// RefuseReserved returns the records of a transaction whose condition has failed to the queue. They are delivered
-// again after a pseudo-random pause, so that conflicting consumers drift apart.
+// RefuseReserved requeues the records of a transaction whose condition has failed. They are delivered again after a
+// pseudo-random delay, so that conflicting consumers do not keep retrying at the same time.
 func (s *State) RefuseReserved(now time.Duration, digest uint64, places []keyindex.Place) {
 	s.acks.remember(now, Lease{Receipt: digest}, nacked)
 	for _, p := range places {

@@ -49,7 +49,8 @@ func (b *Bucket) Inject(f func(op objstore.Op, key string) Fault) {
 	b.inject = f
 }
 
-// Fail makes the given operations, or all if none are given, fail with an error of this kind. It replaces earlier faults.
+// Fail makes the given operations, or all if none are given, fail with an error of this kind. It replaces earlier
+// faults.
 func (b *Bucket) Fail(kind error, ops ...objstore.Op) {
 	b.Inject(func(op objstore.Op, _ string) Fault {
 		if len(ops) > 0 && !slices.Contains(ops, op) {
@@ -193,7 +194,8 @@ func (b *Bucket) Delete(ctx context.Context, key string) error {
 	return err
 }
 
-// AbortUploads implements [objstore.Bucket]. An interrupted Put leaves nothing in this bucket, so it only counts the call.
+// AbortUploads implements [objstore.Bucket]. An interrupted Put leaves nothing in this bucket, so it only counts the
+// call.
 func (b *Bucket) AbortUploads(ctx context.Context, key string) error {
 	_, err := b.begin(ctx, objstore.OpAbort, key)
 	return err

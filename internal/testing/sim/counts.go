@@ -31,7 +31,7 @@ func (c *Counts) Add(d Counts) { world.Add(c, &d) }
 func (c *Counts) Missing() []string {
 	wanted := *c
 	wanted.Blocked = 1 // do not report Blocked as missing: runs are not expected to lose a majority
-	// The transaction test checks the events of its scenario.
+	// These events occur only in the scenario "transactions", whose own test checks for them.
 	wanted.Transactions, wanted.RejectedTransactions, wanted.HeldConditions, wanted.LateDeliveries = 1, 1, 1, 1
 	return world.Missing(&wanted)
 }

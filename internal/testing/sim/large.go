@@ -8,8 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
-// largeCluster is the number of nodes from which a node chosen at random would rarely have anything to do with the
-// topic, so that faults and reads need to be aimed.
+// largeCluster is the cluster size from which a random node rarely holds a replica of the topic. In such a cluster,
+// faults and reads are directed at the nodes that do.
 const largeCluster = 20
 
 // nodeName returns the name of the i-th node. The first letter determines its zone.
@@ -37,7 +37,7 @@ func (s *sim) involvedNode() *node {
 	return s.nodeAmong(stores)
 }
 
-// nodeAmong returns a random node. In a large cluster it has one of the given stores, if there are any.
+// nodeAmong returns a random node. In a large cluster, it chooses among the nodes of the given stores, if any.
 func (s *sim) nodeAmong(stores []ident.StoreID) *node {
 	if len(s.nodes) >= largeCluster {
 		if stores = slices.DeleteFunc(slices.Clone(stores), ident.StoreID.IsZero); len(stores) > 0 {

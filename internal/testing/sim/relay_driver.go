@@ -21,8 +21,8 @@ type relayDriver struct {
 	wake   time.Duration
 }
 
-// takeOver starts a new relay if the current one has crashed, and sometimes if it has not. The new one fences the
-// store and scans it.
+// takeOver starts a new relay if the current relay has stopped, and occasionally while it is still running. The new
+// relay fences its predecessors and loads the state store's entries.
 func (st *stateStore) takeOver() {
 	s, n := st.s, st.s.randomMember()
 	if r := st.relay; n == nil || s.oracle.topic() == nil || r != nil && r.running() && (s.Calm || !s.Chance(5)) {
@@ -110,8 +110,8 @@ func (r *relayDriver) work() {
 	}
 }
 
-// send submits a delivery. During the faults, a copy may reach some node many seconds later, and the original or its
-// response may be lost.
+// send submits a delivery. While faults are being injected, a duplicate may reach a random node many seconds later, and
+// the original or its response may be lost.
 func (r *relayDriver) send(d *outbox.Delivery) {
 	s := r.n.s
 	done := func(res leader.Result, err error) {

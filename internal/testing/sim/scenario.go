@@ -66,7 +66,7 @@ var scenarios = map[string]scenario{
 		},
 		maxFaultInterval: 2 * time.Second, maxChangeInterval: 600 * time.Millisecond, transactions: true,
 	},
-	// A hundred nodes, of which most faults hit the few that hold a replica or a vote.
+	// A cluster of 100 nodes. Most faults target the few nodes that hold a replica or are voters.
 	"large": {
 		sizes: []int{100},
 		faults: []faultKind{

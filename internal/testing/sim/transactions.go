@@ -23,16 +23,19 @@ import (
 // maxOpenTransactions limits the entries of a state store, so that a delivery fits into the small buffers of a run.
 const maxOpenTransactions = 30
 
-// stateStore models a state store as a durable, linearizable map. Its replication is that of any cache.
+// stateStore models a state store as a durable, linearizable map. It does not simulate replication, because a real
+// state store is replicated like any other cache topic.
 type stateStore struct {
 	s      *sim
 	number int
 	id     ident.TopicID
-	// relay is the only relay whose writes succeed. Earlier ones keep delivering until a write of theirs fails.
+	// relay is the current relay, the only one that can write to the store. Earlier relays keep delivering effects
+	// until one of their writes fails.
 	relay   *relayDriver
 	newest  keyindex.Version
 	entries map[string]storedEntry
-	// effects holds the effects of every transaction by entry key, and released counts those that have an ID.
+	// effects holds the effects of every transaction by entry key. released counts the effects that have been assigned
+	// an outbox.ID and so can be delivered.
 	effects  map[string][]*trackedRecord
 	released uint64
 }
@@ -121,7 +124,8 @@ func effectID(v *batch.View) uint64 {
 	return binary.BigEndian.Uint64(v.Value)
 }
 
-// put stores an entry. It numbers the effects that thereby get their IDs, so that the oracle can check their order.
+// put stores an outbox entry under a new version. It assigns sequence numbers to the effects that become deliverable
+// with this version, so that the oracle can check their order in the log.
 func (st *stateStore) put(key string, entry *outbox.Entry) outbox.Stored {
 	st.newest.Offset += ident.Offset(1 + st.s.Rand.IntN(3))
 	st.entries[key] = storedEntry{st.newest, entry.Encode()}
@@ -134,7 +138,8 @@ func (st *stateStore) put(key string, entry *outbox.Entry) outbox.Stored {
 	return outbox.Stored{Key: key, Version: st.newest, Entry: entry}
 }
 
-// answer records the response to a transaction. Several relays may finish one entry, and all must agree.
+// answer records the outcome of a finished transaction. Several relays may finish the same entry, and the run fails if
+// they disagree.
 func (st *stateStore) answer(e *outbox.Stored) {
 	s := st.s
 	for _, f := range st.effects[e.Key] {

@@ -22,9 +22,11 @@ import (
 type Config struct {
 	// URL is the location, as s3://BUCKET or s3://BUCKET/PREFIX.
 	URL string
-	// Endpoint is the store's URL. Default: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, the profile's endpoint_url, Amazon S3.
+	// Endpoint is the store's URL. It defaults to the first of AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL and the profile's
+	// endpoint_url that is set, and otherwise to Amazon S3.
 	Endpoint string
-	// Region defaults to AWS_REGION, AWS_DEFAULT_REGION, the profile's region, us-east-1.
+	// Region defaults to the first of AWS_REGION, AWS_DEFAULT_REGION and the profile's region that is set, and
+	// otherwise to us-east-1.
 	Region string
 	// CredentialsFile is a file in the format of ~/.aws/credentials. If it is set, no other credentials are used.
 	CredentialsFile string
@@ -51,7 +53,7 @@ func IsURL(text string) bool {
 }
 
 // parseLocation splits s3://BUCKET/PREFIX. The prefix is empty or ends with a slash. Errors do not quote the URL,
-// because users put keys into it.
+// because a user may have put access keys into it.
 func parseLocation(text string) (bucket, prefix string, err error) {
 	if !IsURL(text) {
 		return "", "", invalid("a bucket must be given as s3://BUCKET/PREFIX; for stores other than Amazon S3, also set AWS_ENDPOINT_URL")
@@ -112,8 +114,8 @@ const defaultProfile = "default"
 
 func (c *Config) profile() string { return cmp.Or(c.Getenv("AWS_PROFILE"), defaultProfile) }
 
-// sharedFile returns the path in the given variable, or else that of the named file in ~/.aws. It returns "" if there
-// is no home directory.
+// sharedFile returns the path in the given environment variable or, if that is not set, the path of the named file in
+// ~/.aws. It returns "" if there is no home directory either.
 func (c *Config) sharedFile(variable, name string) string {
 	if path := c.Getenv(variable); path != "" {
 		return path
@@ -174,8 +176,8 @@ func newTransport(caFile string) (*http.Transport, error) {
 	return t, nil
 }
 
-// proxyFor follows HTTPS_PROXY and its relatives, except for link-local addresses. Those serve a role's credentials,
-// which a proxy must not see.
+// proxyFor is like http.ProxyFromEnvironment, but never uses a proxy for a link-local address. Metadata services at
+// such addresses return a role's credentials, which a proxy must not see.
 func proxyFor(r *http.Request) (*url.URL, error) {
 	if addr, err := netip.ParseAddr(r.URL.Hostname()); err == nil && addr.IsLinkLocalUnicast() {
 		return nil, nil

@@ -62,7 +62,8 @@ func newKeyProvider(cfg *Config) (*keyProvider, error) {
 	return nil, invalid("read the bucket's credentials: %w", err)
 }
 
-// newKeys trims the values, because a secret that was created from a file often ends with a newline.
+// newKeys returns Signature V4 credentials. It trims the values, because a secret that was created from a file often
+// ends with a newline.
 func newKeys(id, secret, token string) credentials.Value {
 	return credentials.Value{
 		AccessKeyID: strings.TrimSpace(id), SecretAccessKey: strings.TrimSpace(secret), SessionToken: strings.TrimSpace(token),

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// minAttempts is how often a request is sent before a transient failure is returned; see also Config.RetryFor.
+	// minAttempts is the minimum number of attempts before a transient failure is returned. See also Config.RetryFor.
 	minAttempts = 4
 	// firstBackoff is the pause before the first retry. It doubles with each one, up to maxBackoff.
 	firstBackoff = 100 * time.Millisecond
@@ -29,12 +29,12 @@ const (
 	maxCauseBytes = 300
 )
 
-// request is one attempt. Its context ends if no data moves for the configured timeout.
+// request is one attempt at an S3 request. Its context is canceled if no data is transferred for Config.Timeout.
 type request struct {
 	ctx     context.Context
 	stalled *time.Timer
 	timeout time.Duration
-	// advanced is set by an attempt that did part of the work. It restarts the count of attempts.
+	// advanced is set if the attempt made progress, such as reading some bytes. That resets the retry limits.
 	advanced bool
 }
 

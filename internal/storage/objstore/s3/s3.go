@@ -106,8 +106,9 @@ func (b *Bucket) Stat(ctx context.Context, key string) (o objstore.Object, err e
 	return o, b.confirmMissing(ctx, objstore.OpStat, key, err)
 }
 
-// confirmMissing returns err, but lets ErrNotFound stand only if a listing agrees. Callers treat a missing object as
-// lost data, and a missing bucket or a misconfigured proxy also responds with status 404.
+// confirmMissing returns err, but first verifies an ErrNotFound by listing the key. If the listing fails or shows the
+// object, it returns a different error. Callers treat a missing object as lost data, and status 404 alone does not
+// prove that: a missing bucket or a misconfigured proxy causes it too.
 func (b *Bucket) confirmMissing(ctx context.Context, op objstore.Op, key string, err error) error {
 	if !errors.Is(err, objstore.ErrNotFound) {
 		return err

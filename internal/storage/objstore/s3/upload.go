@@ -155,7 +155,8 @@ func (b *Bucket) putPart(ctx context.Context, key, id string, part *minio.Comple
 	})
 }
 
-// complete joins the parts. If a response is lost, the retry finds no upload, and the object shows the outcome.
+// complete finishes a multipart upload. If the response to a successful attempt is lost, the retry fails because the
+// upload no longer exists. After a failed retry, complete therefore succeeds if the object has the expected size.
 func (b *Bucket) complete(ctx context.Context, key, id string, parts []minio.CompletePart, size int64) error {
 	attempts := 0
 	err := b.retry(ctx, objstore.OpPut, key, func(q *request) error {
@@ -172,7 +173,8 @@ func (b *Bucket) complete(ctx context.Context, key, id string, parts []minio.Com
 	return err
 }
 
-// AbortUploads implements [objstore.Bucket]. It lists by the exact key, because MinIO finds nothing for a shorter prefix.
+// AbortUploads implements [objstore.Bucket]. It lists by the exact key, because MinIO finds nothing for a shorter
+// prefix.
 func (b *Bucket) AbortUploads(ctx context.Context, key string) error {
 	var found minio.ListMultipartUploadsResult
 	err := b.retry(ctx, objstore.OpAbort, key, func(q *request) (err error) {
@@ -200,8 +202,8 @@ func ignoreMissingUpload(err error) error {
 	return err
 }
 
-// revocableReader reads from a buffer that will be reused. net/http may go on reading a request's body after the
-// request has returned.
+// revocableReader reads from a buffer until revoke is called, after which the buffer can safely be reused. It is needed
+// because net/http may keep reading a request's body after the request has returned.
 type revocableReader struct {
 	mu   sync.Mutex
 	data []byte

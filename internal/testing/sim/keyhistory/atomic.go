@@ -8,7 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
-// Group is a list of writes that must take effect together. If Version is not zero, they depend on Key having it.
+// Group is a list of writes that must take effect together. If Version is not zero, the writes are conditional on Key
+// having that version.
 type Group struct {
 	Writes  []*Change
 	Key     string
