@@ -86,8 +86,9 @@ func (d *Repository) Verify(ctx context.Context, name string, progress func(done
 
 func compareEnds(a, b segmentUse) int { return cmp.Compare(a.segment.End, b.segment.End) }
 
-// splitShared separates the uses whose files the last use needs too from the rest. Backups in a bucket may have
-// different pieces of the same segment.
+// splitShared returns as shared the uses whose list of files is a prefix of the last use's list, so that one read
+// verifies them all. The others need a separate read: backups in a bucket may store the same segment in different
+// pieces.
 func splitShared(uses []segmentUse) (shared, rest []segmentUse) {
 	all := uses[len(uses)-1].segment.names()
 	for _, u := range uses {
@@ -100,8 +101,9 @@ func splitShared(uses []segmentUse) (shared, rest []segmentUse) {
 	return shared, rest
 }
 
-// check verifies a segment's files for all backups that reference them, in a single pass. uses must be sorted by
-// end offset. An error means that nothing is known about the files.
+// check verifies a segment's files for all backups that reference them, in a single pass. uses must be sorted by end
+// offset. Damage is returned in bad. An error means that the bucket failed or ctx ended, so the files could not be
+// verified.
 func (d *Repository) check(ctx context.Context, uses []segmentUse) (bad []Problem, err error) {
 	err = d.read(ctx, uses[len(uses)-1].segment, true, func(b []byte) error {
 		h, err := batch.ParseHeader(b)

@@ -83,12 +83,12 @@ func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.Cl
 	}
 }
 
-// readFailurePrefix starts the message of an error from readFailure. Only the code and the message of an error reach the
-// broker that forwarded the claim.
+// readFailurePrefix starts the message of every error that readFailure wraps. Such errors are recognized by their text,
+// because a broker that forwarded a claim receives only an error's code and message.
 const readFailurePrefix = "the queue cannot read its topic: "
 
-// readFailure marks an unavailable topic, so that it is not reported as an unavailable coordinator. It returns other
-// errors unchanged.
+// readFailure wraps an Unavailable error from reading the queue's topic, so that the client sees that cause when its
+// claim times out, and not errNoCoordinator. It returns other errors unchanged.
 func readFailure(err error) error {
 	if status.CodeOf(err) != status.Unavailable {
 		return err

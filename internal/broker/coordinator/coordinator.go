@@ -59,7 +59,8 @@ type Config struct {
 	// MaxStored is the size above which a dead letter or delayed record is stored as two entries, with the
 	// record's value under a separate key. The default and maximum is record.MaxValueBound.
 	MaxStored int
-	// MinBaseBytes is the size from which a state is stored as its difference from an earlier one. Default 8 KiB.
+	// MinBaseBytes is the size from which the state of a group or queue is stored as a delta from an earlier snapshot,
+	// called its base. Default 8 KiB.
 	MinBaseBytes int
 	// BusyFor is how long a queue must be busy before it is sharded. Default 10 s.
 	BusyFor time.Duration
@@ -89,8 +90,8 @@ type Coordinator struct {
 	mu       sync.Mutex
 	sessions map[sessionID]session
 	routes   map[string]*route
-	// hints holds the stores of the groups and queues outside the directory that this broker has requests for, by
-	// their keys. hintsPruned is when unused hints were last dropped.
+	// hints caches, by state key, which state store hosts each recently requested group or queue. Those in store 0 have
+	// no hint. hintsPruned is when unused hints were last dropped.
 	hints       map[string]*storeHint
 	hintsPruned time.Time
 	// readerCounts caches the number of groups or queues of each topic, by the prefix of their state keys.
@@ -182,8 +183,9 @@ type requestTarget struct {
 	start   logreader.Start
 	// missing is true if a reset, or its preview, found that the group or queue does not exist yet.
 	missing bool
-	// key identifies the group or queue. store is the state store that has its state, and storeNumber is that
-	// store's number. Coordinator.locate sets them from a hint, which a session corrects when it loads the state.
+	// key identifies the group or queue. store is the state store that holds its state, and storeNumber is that store's
+	// number. Coordinator.locate sets both from a cached storeHint, which may be stale. A session corrects them when it
+	// loads the state.
 	key         []byte
 	store       *statestore.Store
 	storeNumber int
@@ -394,8 +396,8 @@ func (c *Coordinator) serve(ctx context.Context, s *requestTarget, m wire.Messag
 		return nil, errNotCoordinator
 	}
 	defer h.endRequest()
-	// The session may date from an earlier time at which this broker was the coordinator. Requests that it rejects, or
-	// has no records for, write nothing and so would never reveal that its state is out of date.
+	// The session may be left over from an earlier time when this broker was the coordinator. A request that is
+	// rejected or finds no records writes nothing, so no failed write would reveal that the state is stale.
 	if err := h.confirmOwnership(ctx); err != nil {
 		return nil, unavailable(err)
 	}

@@ -10,34 +10,38 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// An ack or a commit changes a few bytes of a state that may have a megabyte. A large state is therefore stored as a
-// base, which has a key of its own and never changes, and its difference from that base, which replaces the state
-// under the usual key. Each write is still one compare-and-set, and needs no earlier write except the base.
+// An ack or a commit changes only a few bytes of a group's or queue's state, which can be a megabyte in size. A large
+// state is therefore stored in two parts: an immutable snapshot under a key of its own (the base), and a delta from
+// that base under the state's usual key. Each write is still one compare-and-set, and depends on no earlier write
+// except that of the base.
 //
-// The differences grow with each write, so a new base is stored once they add up to the state's size. For a state of
-// S bytes of which each write changes c, a write then costs about sqrt(2*S*c) bytes on average.
+// The deltas grow with each write, so a new base is stored once their sizes add up to the size of the state. If the
+// state has S bytes and each write changes c of them, a write then costs about sqrt(2*S*c) bytes on average.
 
 const (
 	defaultMinBaseBytes = 8 << 10
-	// A base costs an additional sync. If it is outdated after fewer than minBaseWrites writes, the state changes too
-	// fast to gain from one, and the next wholeWrites writes store it whole.
+	// Storing a base costs an additional sync. If a base must be replaced after fewer than minBaseWrites writes, the
+	// state changes too fast for deltas to pay off, and the next wholeWrites writes store it in full.
 	minBaseWrites = 8
 	wholeWrites   = 256
 )
 
-// deltaWriter is the state of a session's current base. Only the goroutine that writes the state uses it.
+// deltaWriter tracks the base, the stored snapshot against which a session encodes its state as deltas. Only the
+// goroutine that writes the state uses it.
 type deltaWriter struct {
 	base *statestore.Base
-	// id identifies the base, and stored the one that the last durable value refers to. Either is 0 for none.
+	// id is the ID of the current base. stored is the ID of the base that the last durable value refers to. Zero means
+	// no base.
 	id, stored uint64
-	// writes and bytes count the differences from the base that were written, and their sizes.
+	// writes and bytes are the number and total size of the deltas written against the current base.
 	writes, bytes int
 	// skip is the number of further writes that store the whole state.
 	skip int
 }
 
-// shrink turns v into a difference from a base if that is worthwhile, and stores a new base first if necessary.
-// version is the version that the write of v will replace. The caller must not hold h.mu.
+// shrink replaces the state in v with a delta from a base if that is worthwhile, and stores a new base first if
+// necessary. version is the version of the state's key that v will overwrite. The session's last write always stores
+// the full state. The caller must not hold h.mu.
 func (h *ownedState) shrink(v *statestore.Value, version string, last bool) {
 	d, state := &h.delta, v.State
 	if d.skip--; d.skip >= 0 || last || len(state) < h.c.cfg.MinBaseBytes || h.c.b.Level() < spreadLevel {
@@ -64,8 +68,8 @@ func (h *ownedState) shrink(v *statestore.Value, version string, last bool) {
 	v.Base, v.State = id, d.base.AppendDelta(nil, state)
 }
 
-// releaseBase is called when a value that refers to the given base, or to none, is durable. It deletes the base of
-// the previous value in the background.
+// releaseBase deletes the previous base in the background once it is no longer referenced. It is called after each
+// durable write of the state, with the ID of the base that the new value refers to, or 0.
 func (h *ownedState) releaseBase(current uint64) {
 	if previous := h.delta.stored; previous != 0 && previous != current {
 		gone := kv.Change{Key: statestore.BaseKey(h.storeKey, previous)}
@@ -82,8 +86,8 @@ func parseBase(stored []byte) (state []byte, version string) {
 	return in.Rest, version
 }
 
-// resolveValue decodes a value that was read from a key of the store, and rebuilds the whole state if the value holds
-// a difference. If its base has been replaced in the meantime, it reads the key again.
+// resolveValue decodes a value that was read from a state store. If the value holds a delta, resolveValue fetches the
+// base and rebuilds the full state. If a concurrent writer has deleted that base, it reads the key again.
 func resolveValue(ctx context.Context, store *statestore.Store, key []byte, raw kv.KeyValue) (storedValue, error) {
 	for {
 		v, err := parseStored(&raw)
@@ -108,9 +112,9 @@ func resolveValue(ctx context.Context, store *statestore.Store, key []byte, raw 
 	}
 }
 
-// removeUnusedBases deletes the bases of the states whose keys have the given prefix, unless the state refers to them
-// or still can. A writer that has stored a base can refer to it only while the state's key has the version that the
-// base names.
+// removeUnusedBases deletes the unreferenced bases of the states whose keys have the given prefix. It keeps a base
+// whose first delta may still be in flight: that write can succeed as long as the state's key has the version recorded
+// in the base.
 func removeUnusedBases(ctx context.Context, store *statestore.Store, prefix []byte) error {
 	return scanStore(ctx, store, statestore.BasePrefix(prefix), func(base *kv.KeyValue) error {
 		key, id := statestore.SplitBaseKey(base.Key)

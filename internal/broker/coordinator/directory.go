@@ -49,10 +49,11 @@ func (c *Coordinator) readValue(ctx context.Context, number int, key []byte) (st
 	return resolveValue(ctx, store, key, v)
 }
 
-// location is what the state stores hold for one group or queue.
+// location holds the stored values of one group or queue: its directory entry and, if the state is in another state
+// store, its value there.
 type location struct {
-	// entry is its value in the directory. If that is a pointer, hosted is its value in the store that the pointer
-	// names, which may be absent or a leftover.
+	// entry is the value in the directory. If entry is a pointer, hosted is the value in the store that it points to.
+	// hosted may be absent, or left over from an earlier move.
 	entry, hosted storedValue
 }
 
@@ -86,7 +87,8 @@ func (c *Coordinator) follow(ctx context.Context, key []byte, entry storedValue)
 		if l.hosted, err = c.readValue(ctx, l.entry.Store, statestore.HostedKey(key)); err != nil || l.arrived() || len(l.entry.State) > 0 {
 			return l, err
 		}
-		// The values do not belong together. Either the entry is out of date, or they come from a backup.
+		// The hosted value does not match the pointer. Either the pointer has changed since it was read, or the two
+		// were restored from a backup that copied them at different times.
 		if entry, err = c.readValue(ctx, 0, key); err != nil {
 			return l, err
 		}
@@ -102,8 +104,9 @@ func (c *Coordinator) follow(ctx context.Context, key []byte, entry storedValue)
 	return l, nil
 }
 
-// finishTransition completes a move or deletion that a hosted value records, if there is one, and reports whether
-// there was. Any broker may call it, also concurrently or late, because each step is conditional.
+// finishTransition completes an interrupted move or deletion of a group or queue that is hosted outside the directory,
+// and reports whether one was pending. Any broker may call it, even concurrently or with a stale location, because each
+// write is conditional on a version.
 func (c *Coordinator) finishTransition(ctx context.Context, key []byte, l *location) (bool, error) {
 	switch {
 	case l.entry.Role != statestore.Pointer:
@@ -120,8 +123,8 @@ func (c *Coordinator) finishTransition(ctx context.Context, key []byte, l *locat
 	return false, nil
 }
 
-// finishDeletion removes a pointer and then the value that it pointed to. In the other order, a late first write of
-// an earlier coordinator could bring the state back.
+// finishDeletion deletes the directory's pointer to a group or queue, and then the hosted value. In the opposite order,
+// a delayed takeover write of an earlier coordinator could recreate the state.
 func (c *Coordinator) finishDeletion(ctx context.Context, key []byte, l *location) error {
 	directory, err := c.mainStore(ctx)
 	if err != nil {
@@ -157,7 +160,7 @@ func (c *Coordinator) settledLocation(ctx context.Context, key []byte) (location
 			c.rememberStore(key, l.entry.Store)
 			return l, nil
 		case err != nil && !errors.Is(err, statestore.ErrDeposed):
-			// The caller's own request has had no effect, whatever became of this write.
+			// The caller's request has had no effect and can be retried, even if this write's outcome is unknown.
 			return l, status.New(status.Unavailable, "the group or queue is being moved or deleted: %w", err)
 		case ctx.Err() != nil:
 			return l, errNotCoordinator
@@ -168,7 +171,8 @@ func (c *Coordinator) settledLocation(ctx context.Context, key []byte) (location
 // deleteState deletes the state of a group or queue, wherever it is stored. It calls onConflict before it retries a
 // deletion that a concurrent write has prevented.
 //
-// The deletion is conditional. Otherwise a late one could remove a pointer, and leave the hosted state in service.
+// The deletion is conditional on the version. Otherwise a delayed deletion could remove a newer directory pointer while
+// a coordinator keeps serving the hosted state.
 func (c *Coordinator) deleteState(ctx context.Context, key []byte, onConflict func()) error {
 	for {
 		l, err := c.settledLocation(ctx, key)

@@ -199,7 +199,7 @@ func (g *group) join(m *quirev1.SyncGroupRequest) error {
 	return nil
 }
 
-// memberError adds the status code to an error of package group.
+// memberError wraps an error from package group with the status code that the client receives.
 func memberError(err error) error {
 	switch {
 	case errors.Is(err, rg.ErrFenced):
@@ -246,7 +246,8 @@ func (g *group) commitCursor(m *rg.Member, share cursors.Cursor, letsGo bool) er
 	return g.normalize()
 }
 
-// normalize follows the topic's splits and merges after a commit. The caller must hold g.mu.
+// normalize advances the group's cursor from fully read ranges to their child ranges. It is called after a commit. The
+// caller must hold g.mu.
 func (g *group) normalize() error {
 	g.balance.moved = true
 	normal, err := g.c.b.Normalize(g.topic, g.state.Cursor())
@@ -275,8 +276,9 @@ func (g *group) awaitAssignment(ctx context.Context, m *quirev1.SyncGroupRequest
 		g.mu.Lock()
 		member, _, err := g.state.Heartbeat(g.now(), m.Member, m.Turn)
 		if err == nil && member.Generation != m.HeardTurn && member.Reserved() {
-			// The assignment's cursor lacks the transaction, which an earlier coordinator may already have reported
-			// as committed. The member would process those records again.
+			// The member has an unfinished transaction, which an earlier coordinator may already have reported as
+			// committed. The cursor of a new assignment would not include that commit, so the member would process the
+			// same records again.
 			err = rg.ErrReserved
 		}
 		if g.closedErr != nil {
@@ -385,8 +387,8 @@ func (c *Coordinator) lag(ctx context.Context, topic string, at cursors.Cursor) 
 	return &quirev1.Lag{Records: lag.Records, OldestUs: int64(lag.Oldest), Estimated: lag.Estimated}, err
 }
 
-// reset moves the group's cursor and fences all members. It waits for their transactions, so that no record is
-// read again while its effects are still being applied.
+// reset moves the group's cursor and fences all members. It first waits for their transactions to finish, so that no
+// record is read again while the writes of its transaction are still being applied.
 func (g *group) reset(ctx context.Context, m *quirev1.ResetGroupRequest) (*quirev1.ResetGroupResponse, error) {
 	at, err := g.c.b.Resolve(ctx, g.topic, logreader.StartOf(m.Start))
 	if err != nil {

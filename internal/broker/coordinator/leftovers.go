@@ -8,16 +8,16 @@ import (
 	"github.com/quirelog/quire/internal/broker/statestore"
 )
 
-// leftoverSweeps is the number of Config.SweepEvery intervals between two searches for leftovers. The default
-// interval is a minute.
+// leftoverSweeps is the number of Config.SweepEvery intervals between two runs of removeLeftovers. With the default
+// interval of a minute, the runs are statestore.LeftoverLifetime apart.
 const leftoverSweeps = int(statestore.LeftoverLifetime / time.Minute)
 
-// removeLeftovers deletes, from the stores that this broker leads, the unused bases and the hosted values that the
-// directory does not point to. Moves leave them behind, as do late writes and restores.
+// removeLeftovers deletes garbage from the state stores that this broker leads: bases that no delta refers to, and
+// hosted states that the directory does not point to. Moves, delayed writes and restores leave these behind.
 //
-// A hosted value is deleted only by the second search that finds it, an hour after the first. A backup that has copied the
-// directory before a move needs the value that the move left behind. The argument holds the versions that the last
-// search found, by store and key, and the result holds those that this one found.
+// A hosted value is deleted only if two consecutive runs, an hour apart, find it unchanged, because a backup that
+// copied the directory before a move still needs the value in the old store. The result holds the versions that this
+// run found, by store and key. The caller passes it to the next run as earlier.
 func (c *Coordinator) removeLeftovers(earlier map[sessionID]string) (found map[sessionID]string, err error) {
 	found = map[sessionID]string{}
 	for number, name := range statestore.StateTopics() {
@@ -41,7 +41,7 @@ func (c *Coordinator) removeLeftovers(earlier map[sessionID]string) (found map[s
 				return err
 			}
 			entry, err := c.readValue(c.ctx, 0, key)
-			// A pointer without a state has no other copy to fall back on; see follow.
+			// If the pointer holds no state, the hosted value is the only copy and must be kept; see follow.
 			if err != nil || entry.Role == statestore.Pointer && entry.Store == number && (len(entry.State) == 0 || hosted.Continues(entry.Placement)) {
 				return err
 			}

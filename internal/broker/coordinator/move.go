@@ -28,9 +28,9 @@ const (
 
 var errMoveRefused = status.New(status.Overloaded, "the group or queue is too busy to be moved now")
 
-// moveTo moves the group or queue to the state store with the given number, and returns nil if it is there or
-// cannot move because it is sharded. After a move it returns errNotCoordinator, so that the request is retried at
-// the destination, which then loads the state.
+// moveTo moves the group or queue to the state store with the given number. It returns nil if the state is already in
+// that store, or if the queue is sharded and so cannot move. After a move it returns errNotCoordinator, so that the
+// request is retried at the destination, which then loads the state.
 func (h *ownedState) moveTo(ctx context.Context, number int) error {
 	if number >= statestore.MaxStores || h.c.b.Level() < spreadLevel {
 		return errUnexpectedRequest
@@ -51,8 +51,8 @@ func (h *ownedState) moveTo(ctx context.Context, number int) error {
 	return errNotCoordinator
 }
 
-// checkStores returns an error unless the given state stores respond, so that a group or queue that works is not
-// moved into an outage.
+// checkStores returns an error unless the given state stores respond, so that a healthy group or queue is not moved to
+// an unavailable store.
 func (h *ownedState) checkStores(ctx context.Context, numbers ...int) error {
 	ctx, cancel := context.WithTimeout(ctx, moveCheckTimeout)
 	defer cancel()
@@ -64,8 +64,9 @@ func (h *ownedState) checkStores(ctx context.Context, numbers ...int) error {
 	return nil
 }
 
-// drain stops accepting requests, and waits until the stored state can describe the group or queue completely. If
-// that takes too long, it accepts requests again and returns an error.
+// drain stops accepting requests, waits for in-flight requests and unfinished transactions, and flushes the session, so
+// that one last write can capture the whole state. If that fails or takes too long, it accepts requests again and
+// returns an error.
 func (h *ownedState) drain(ctx context.Context) error {
 	if !h.quiesce(ctx) {
 		return errNotCoordinator
@@ -76,7 +77,7 @@ func (h *ownedState) drain(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
 	err := error(errMoveRefused)
-	// Another store, or another shard, would not know the inputs of an unfinished transaction.
+	// Outbox entries stay in this store, so after a move or sharding nothing would reserve their inputs.
 	if !busy && h.awaitNoEntries(limited) == nil {
 		err = h.session.flush(ctx)
 	}
@@ -105,9 +106,9 @@ func (h *ownedState) saveLastTo(number int) <-chan error {
 	return h.saveLast()
 }
 
-// confirmArrival runs after the first write of a state that the directory's pointer still holds. That write may have
-// been delayed until after the state moved on or was deleted, so the pointer must be checked again. confirmArrival
-// then removes the state from the pointer.
+// confirmArrival completes a move by removing the copy of the state from the directory's pointer. It runs after the
+// first write of the state to the destination store. That write may have been delayed until after the state moved again
+// or was deleted, so confirmArrival returns errNotCoordinator if the pointer's placement has changed.
 func (h *ownedState) confirmArrival(ctx context.Context, entry storedValue) error {
 	for len(entry.State) > 0 {
 		pointer := entry.Value

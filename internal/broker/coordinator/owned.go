@@ -54,8 +54,8 @@ type ownedState struct {
 	// role and placement are the other fields of the stored value's header.
 	role      statestore.Role
 	placement statestore.Placement
-	// handedOver, if not nil, is the loaded state with the leases of a handover. It is written back unchanged until
-	// the takeover is complete, so that a takeover that fails does not end the leases.
+	// handedOver, if not nil, is the loaded state, including the leases that the previous coordinator handed over. It
+	// is written back unchanged until the takeover is complete, so that a failed takeover does not end those leases.
 	handedOver []byte
 	// leaderEpoch is this broker's leader epoch for the key's range at the last successful write.
 	leaderEpoch ident.Epoch
@@ -185,8 +185,9 @@ func (h *ownedState) open() {
 	}
 }
 
-// consumeHandover removes the leases of a handover from the stored state. That must happen before this broker grants
-// a lease. Otherwise the next coordinator would continue with the same receipt nonce without knowing of that lease.
+// consumeHandover rewrites the stored state without the leases that the previous coordinator handed over. That must
+// happen before this broker grants a lease. Otherwise the next coordinator would continue with the same receipt nonce
+// without knowing of the new lease.
 func (h *ownedState) consumeHandover(ctx context.Context) error {
 	h.mu.Lock()
 	if h.handedOver == nil {
@@ -223,7 +224,7 @@ func (h *ownedState) load(ctx context.Context) (state []byte, pointer storedValu
 		return nil, pointer, err
 	}
 	h.storeKey, h.version, h.term, h.arrived = h.key, l.entry.version, l.entry.Term, !l.entry.found()
-	// The writes of the takeover store the whole state, so that it does not wait for a base.
+	// The takeover's two writes store the full state, so that it does not wait for a new base to be stored.
 	h.delta = deltaWriter{stored: l.entry.Base, skip: 2}
 	if l.entry.Role == statestore.Pointer {
 		pointer, h.arrived = l.entry, !l.arrived()

@@ -50,8 +50,8 @@ func (c *Coordinator) planStoreMove() (number int, move func(context.Context)) {
 	return 0, nil
 }
 
-// planMoveOf returns a function that transfers a state store to a broker that leads fewer, or nil. After a cluster
-// has shrunk, the surplus stores are mostly empty and must not count against the others.
+// planMoveOf returns a function that transfers a state store to a broker that leads fewer stores, or nil if there is
+// none. It counts only one store per node, because the surplus stores of a cluster that has shrunk are mostly empty.
 func (c *Coordinator) planMoveOf(number int) func(context.Context) {
 	inUse := min(max(c.b.NodeCount(), number+1), statestore.MaxStores)
 	return c.b.PlanMove(statestore.StateTopics()[:inUse], number)

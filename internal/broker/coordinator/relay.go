@@ -11,13 +11,13 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// relay drives the outbox.Relay of one state store: it stores entries, delivers their effects and passes finished
-// entries to their readers.
+// relay drives the outbox.Relay of one state store. It stores transactions as outbox entries, delivers their effects
+// (the writes to other topics), and passes each finished entry to the group or queue whose input it consumed.
 //
-// A range skips every effect whose ID precedes one that it has applied, so a relay must never pass an entry that it
-// has not seen (T5). It starts by rewriting the store's fence key and then reads all entries. Every write of an entry
-// is conditional on that key's version, so from then on no earlier relay can add one. A relay that does not learn
-// the outcome of one of its own writes stops, and is replaced in the same way.
+// A target range skips every effect whose ID precedes one that it has applied, so a relay must know all earlier entries
+// before it delivers a later one (T5). It therefore starts by rewriting the store's fence key, and then reads all
+// entries. Every write of an entry is conditional on that key's version, so from then on no earlier relay can add one.
+// If the outcome of one of its own writes is unknown, the relay stops, and a new one starts in the same way.
 type relay struct {
 	c     *Coordinator
 	store *statestore.Store
@@ -34,16 +34,16 @@ type relay struct {
 	mu      sync.Mutex
 	core    *outbox.Relay
 	stopped bool
-	// timer calls the core again when it has a delivery to retry.
+	// timer calls update when a delivery is due for a retry.
 	timer *time.Timer
-	// queued holds the writes that wait for the one in flight, if writing is set.
+	// queued holds the entry writes for the next request to the store. writing is set while a request is in flight.
 	queued  []*entryWrite
 	writing bool
-	// messages holds the transactions that have a message ID, by the key of their mark.
+	// messages holds the unfinished transactions that have a message ID, by the key of their deduplication mark.
 	messages map[string]messageTx
-	// collecting holds each session's finished entries during cleanUpDelay.
+	// collecting batches each session's finished entries for cleanUpDelay, so that they are deleted together.
 	collecting map[*ownedState][]outbox.Stored
-	// admitted counts the transactions that the relay has admitted. It admits none before pausedUntil.
+	// admitted counts the transactions that admit has accepted. admit rejects all of them until pausedUntil.
 	admitted    uint64
 	pausedUntil time.Time
 	// dropped is the core's count of dropped effects when the metrics were last updated.
@@ -63,7 +63,7 @@ func newRelay(c *Coordinator, store *statestore.Store) *relay {
 
 func (r *relay) now() time.Duration { return time.Since(r.began) + 1 }
 
-// start fences all earlier relays of the store, and takes over their entries.
+// start fences all earlier relays of the state store, and loads the outbox entries that they left unfinished.
 func (r *relay) start() {
 	defer close(r.started)
 	entries, err := r.takeOver()
@@ -105,8 +105,8 @@ func (r *relay) takeOver() ([]outbox.Stored, error) {
 	return r.store.Entries(r.ctx, []byte{statestore.EntryKind})
 }
 
-// unavailable converts the error of a step that precedes a transaction's write, so that a request does not report an
-// unknown outcome and is retried instead.
+// unavailable converts an error with an unknown outcome to Unavailable, so that the request is retried. Use it only for
+// steps that precede the write of a transaction, when the request cannot have had an effect yet.
 func unavailable(err error) error {
 	if isAmbiguous(err) {
 		return status.New(status.Unavailable, "the state store is unavailable: %s", err.Error())
@@ -114,7 +114,7 @@ func unavailable(err error) error {
 	return err
 }
 
-// stop ends the relay. Its entries stay in the store for the next one.
+// stop shuts the relay down. Its unfinished outbox entries stay in the state store for the next relay.
 func (r *relay) stop() {
 	r.c.forgetRelay(r)
 	r.cancel()
@@ -133,7 +133,8 @@ func (r *relay) stop() {
 
 var errPaused = status.New(status.Overloaded, "transactions are paused for a backup: try again")
 
-// admit reserves space for a new entry, or returns the reason why it must wait. Call remove if it is not stored.
+// admit reserves memory for a new outbox entry, or returns an error if the relay cannot accept it now. The caller must
+// call remove if the entry is then not stored.
 func (r *relay) admit(d *draft) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -154,7 +155,8 @@ func (r *relay) remove(key string) {
 	r.core.Remove(key)
 }
 
-// update calls f with the lock held, and then starts the work that the core asks for. It does not block.
+// update calls f with r.mu held, and then starts the work that outbox.Relay has ready: delivering effects, storing the
+// results of conditions, and settling finished entries. It does not block, and does nothing once the relay has stopped.
 func (r *relay) update(f func()) {
 	r.mu.Lock()
 	if r.stopped || r.ctx.Err() != nil {
@@ -183,7 +185,8 @@ func (r *relay) update(f func()) {
 	}
 }
 
-// deliver starts deliveries together, so that they share a group commit. It may run that commit.
+// deliver submits deliveries to their target ranges together, so that they share a group commit. The commit may run on
+// the calling goroutine.
 func (r *relay) deliver(deliveries []*outbox.Delivery) {
 	r.c.b.BatchWrites(func() {
 		for _, d := range deliveries {

@@ -84,7 +84,7 @@ func (c *Coordinator) forgetRelay(r *relay) {
 	}
 }
 
-// wakeRelays makes maintainRelays look for entries that have no relay.
+// wakeRelays makes maintainRelays check now for state stores that have outbox entries but no relay.
 func (c *Coordinator) wakeRelays() {
 	select {
 	case c.relays.wake <- struct{}{}:
@@ -92,7 +92,7 @@ func (c *Coordinator) wakeRelays() {
 	}
 }
 
-// storeCheck is what maintainRelays knows about one state store.
+// storeCheck records the last call of checkRelay for one state store.
 type storeCheck struct {
 	// busy is true while a check is running. A store without a quorum must not delay the others.
 	busy bool
@@ -102,8 +102,8 @@ type storeCheck struct {
 	at    time.Time
 }
 
-// maintainRelays ensures that each state store that has entries has a relay on its leader, even if no client sends
-// a request. It checks a store when this broker has become responsible for it, after wakeRelays, and otherwise every
+// maintainRelays ensures that each state store with outbox entries has a relay on its leader, even if no client sends a
+// request. It checks a store when this broker becomes its leader, after wakeRelays, and otherwise every
 // Config.SweepEvery.
 func (c *Coordinator) maintainRelays() {
 	names, fence := statestore.StateTopics(), []byte(statestore.FenceKey)
@@ -154,7 +154,8 @@ func (c *Coordinator) maintainRelays() {
 	}
 }
 
-// checkRelay stops a store's relay if another has fenced it, and starts one if the store has entries.
+// checkRelay stops a state store's relay if a newer relay has fenced it, and starts one if the store has outbox entries
+// but no relay.
 func (c *Coordinator) checkRelay(store *statestore.Store) error {
 	ctx, cancel := context.WithTimeout(c.ctx, coordinatorTimeout)
 	defer cancel()

@@ -16,9 +16,9 @@ import (
 // errRelayStopped means that nothing was written because the relay has been replaced.
 var errRelayStopped = status.New(status.Unavailable, "the transaction coordinator changed before the request was written")
 
-// entryWrite is an atomic write of entries, which is conditional on the relay's fence.
+// entryWrite is an atomic write of outbox entries. It succeeds only if no newer relay has rewritten the fence key.
 type entryWrite struct {
-	// guard, if not nil, is a further conditional write or check.
+	// guard, if not nil, is a conditional write or check of another key. The entries are stored only if it succeeds.
 	guard   *leader.KeyWrite
 	entries []*draft
 	// done is closed when the results are set. version is the new version of the guard's key.
@@ -27,8 +27,8 @@ type entryWrite struct {
 	err     error
 }
 
-// write stores entries and passes them to the core. It returns the new version of the guard's key, or condition_failed
-// if the guard does not hold.
+// write stores outbox entries atomically with the optional guard, and queues them for delivery. It returns the new
+// version of the guard's key, or a ConditionFailed error if the guard's condition does not hold.
 func (r *relay) write(guard *leader.KeyWrite, entries ...*draft) (version string, err error) {
 	w := &entryWrite{guard: guard, entries: entries, done: make(chan struct{})}
 	r.mu.Lock()
@@ -132,8 +132,9 @@ func (w *entryWrite) complete(outcomes []leader.KeyOutcome, stored []outbox.Stor
 	return stored
 }
 
-// storeVerdict replaces an undecided entry with the outcome of its condition. Nothing acts on the outcome before it
-// is stored, because a relay that has been replaced may have received an outdated one (T9).
+// storeVerdict overwrites the outbox entry of a conditional transaction with one that records whether the condition
+// held. It retries until it succeeds or the relay stops. Nothing acts on that result before it is stored, because a
+// relay that has been replaced may have received an outdated one (T9).
 func (r *relay) storeVerdict(v outbox.Stored) {
 	d := &draft{key: v.Key, entry: *v.Entry, value: v.Entry.Encode()}
 	for {
@@ -143,8 +144,9 @@ func (r *relay) storeVerdict(v outbox.Stored) {
 	}
 }
 
-// writeEntries stores admitted entries through the store's current relay. If that has changed since their admission,
-// it admits them again, so that the session and its leases survive. After an error they are no longer admitted.
+// writeEntries stores outbox entries atomically with a session's state, through the state store's current relay. If the
+// relay that admitted an entry has been replaced, the new relay admits the entry again, so that the session and its
+// leases survive. On an error, writeEntries releases the memory that was reserved for the entries.
 func (c *Coordinator) writeEntries(store *statestore.Store, state leader.KeyWrite, entries []admitted) (version string, err error) {
 	ctx, cancel := context.WithTimeout(c.ctx, coordinatorTimeout)
 	defer cancel()

@@ -72,8 +72,9 @@ func (c *Coordinator) routeOf(key []byte) *route {
 // rerouteTimeout limits the time spent looking up how many shards a queue has.
 const rerouteTimeout = time.Second
 
-// reroute reads from the directory which store has a group or queue, and how many shards a queue has. It updates
-// the cached routing state, and returns that of a sharded queue. If the lookup fails, the cache is kept.
+// reroute reads from the directory which state store holds a group or queue, and how many shards a queue has, and
+// updates the cached routing state. It returns the queue's route if the queue is sharded. If the lookup fails, the
+// cache is left unchanged.
 func (c *Coordinator) reroute(ctx context.Context, s *requestTarget) *route {
 	ctx, cancel := context.WithTimeout(ctx, rerouteTimeout)
 	defer cancel()

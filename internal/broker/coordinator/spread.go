@@ -22,22 +22,23 @@ import (
 const (
 	// moveConcurrency is the number of groups and queues that move at a time.
 	moveConcurrency = 16
-	// scanPauseFactor is the least ratio of the pause after a scan of the directory to the scan's duration. It
-	// bounds the cost of a large directory that keeps changing.
+	// scanPauseFactor is how many times longer than a scan of the directory the pause after it lasts, up to
+	// Config.SweepEvery. It limits the cost of a large directory that keeps changing.
 	scanPauseFactor = 10
 	// topicsPerTick is the average number of topics whose settings are compared with those of the state stores in
 	// one maintenance interval.
 	topicsPerTick = 1000
 )
 
-// spreader spreads the groups and queues over one state store per node, and keeps the stores as well protected as
-// the topics that they read. It acts only while this broker leads the directory.
+// spreader spreads the groups and queues over one state store per node. It also gives the stores as many replicas and
+// zones as the topics that those groups and queues read. It acts only while this broker leads the directory.
 type spreader struct {
 	c *Coordinator
 	// stores is the number of stores in the last plan, or 0 if this broker has not planned since it last became
 	// the directory's leader.
 	stores int
-	// due is when the next plan is made if nothing changes, and earliest is when it may be made otherwise.
+	// due is the time of the next periodic plan. A new group or queue, or a change in the number of nodes, triggers a
+	// plan sooner, but not before earliest.
 	due, earliest time.Time
 	// backoff is the pause after a plan that could not be carried out.
 	backoff time.Duration
@@ -63,7 +64,7 @@ func (s *spreader) tick() {
 	if stores == 1 && s.stores == 1 && s.backoff == 0 {
 		return // everything is in the directory, and stays there
 	}
-	// Protect the stores first, because a store that needs more nodes than remain cannot be scanned.
+	// Adjust the stores' replication first, because a store that needs more nodes than remain cannot be scanned.
 	if s.ticks++; s.ticks > len(s.topics)/topicsPerTick {
 		s.ticks = 0
 		c.b.ProtectStateStores(c.ctx, s.topics)
@@ -88,7 +89,8 @@ func (s *spreader) tick() {
 	}
 }
 
-// active reports whether this broker leads the directory of a cluster that can have states outside it.
+// active reports whether this broker leads the directory, and the cluster's feature level allows groups and queues to
+// move to other state stores.
 func (s *spreader) active() bool {
 	c := s.c
 	if c.b.Level() < spreadLevel || !c.b.KnowsStateStore(stateTopic) {
@@ -172,7 +174,8 @@ func (s *spreader) execute(moves []plannedMove) error {
 	return cmp.Or(errs...)
 }
 
-// createStore creates a state store, and gives it to a broker that leads fewer than this one while it is still empty.
+// createStore creates a state store. If another broker leads fewer stores than this one, it transfers the new store
+// there while it is still empty.
 func (c *Coordinator) createStore(number int) error {
 	ctx, cancel := context.WithTimeout(c.ctx, coordinatorTimeout)
 	defer cancel()

@@ -11,19 +11,19 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A transaction acknowledges an input and writes to other topics, all or nothing (decision 050). It takes these
-// steps:
+// A transaction atomically acknowledges an input (a queue's jobs, or a group member's cursor) and writes to other
+// topics (decision 050). Those writes are its effects, and the group or queue is its reader. It takes these steps:
 //
 //  1. The session checks the input and reserves it, so that no other consumer gets it (T3).
-//  2. The next write of the session's state also stores the transaction as an entry, on the same condition (T4).
+//  2. The next conditional write of the session's state also stores the transaction as an outbox entry (T4).
 //     Unless the transaction has a condition of its own, that write commits it.
 //  3. The store's relay delivers the effects.
 //  4. The relay passes the finished entry to the reader's current session, which acknowledges the input and
 //     responds. Once that is durable, the relay deletes the entry (T11).
 //
-// A session and a relay know each other only through stored entries, so either can be replaced at any time. A new
-// session reserves the inputs of its entries before it serves any request (T12), and a new relay delivers all entries
-// again.
+// A session and a relay share state only through the stored outbox entries, so either can be replaced at any time. A
+// new session reserves the inputs of its entries before it serves any request (T12), and a new relay delivers all
+// entries again.
 //
 //	txrequest.go    converting a request to an entry
 //	transaction.go  what queues and groups have in common
@@ -47,17 +47,18 @@ var (
 		"the coordinator changed during the transaction, which may still commit: send the same request again")
 )
 
-// transactionInputs is the part of a session that knows what a transaction's input is. Its methods receive the
-// description of the input that the session stored in the entry.
+// transactionInputs is the part of a session that handles the input of a transaction: jobs for a queue, and a member's
+// cursor for a group. Its methods receive the input as the session encoded it in the outbox entry.
 type transactionInputs interface {
-	// reserveStored reserves the input of an entry that an earlier session stored, and reports whether any of it
-	// was still open. It is called with the lock held.
+	// reserveStored reserves the input of an outbox entry that an earlier session stored. It reports whether it
+	// reserved anything, which it does not if the input is already acknowledged. It is called with the lock held.
 	reserveStored(digest uint64, input []byte, rejected bool) bool
-	// finish acknowledges the input, or releases it if the transaction was rejected. Unless this session has
-	// reserved the input, it must leave it alone. It is called with the lock held, possibly more than once.
+	// finish acknowledges the input, or releases it if the transaction was rejected. If reserved is false, this session
+	// holds no reservation for the entry and must not change the input. finish is called with the lock held, possibly
+	// more than once for the same entry.
 	finish(digest uint64, input []byte, reserved, rejected bool)
-	// cleanUp is called without the lock when the results of finish are durable. The entries are deleted
-	// once it has succeeded.
+	// cleanUp is called without the lock once the changes made by finish are durable. The outbox entries are deleted
+	// only after it has succeeded.
 	cleanUp(ctx context.Context, finished []outbox.Stored) error
 }
 
@@ -65,16 +66,16 @@ type transactionInputs interface {
 type transactions struct {
 	// open holds the transactions whose inputs are reserved, by digest.
 	open map[uint64]*reservation
-	// unwritten lists those that the next write of the state will store.
+	// unwritten lists the transactions whose outbox entries will be stored with the next write of the state.
 	unwritten []*reservation
-	// blocked counts the operations that are waiting for all transactions to finish, and admit no new ones.
+	// blocked counts the resets and deletions in progress. No transaction can start while it is positive.
 	blocked int
 }
 
-// reservation is a transaction whose outcome is open.
+// reservation is an unfinished transaction. Requests wait on it for the outcome.
 type reservation struct {
 	key string
-	// draft is the entry and relay is the relay that admitted it. Both are nil once a write has taken the entry.
+	// draft is the outbox entry, and relay is the relay that admitted it. takeEntries sets both to nil.
 	draft *draft
 	relay *relay
 	// done is closed when err is set.
@@ -119,9 +120,9 @@ func (c *Coordinator) awaitOutcome(ctx context.Context, r *reservation) error {
 	return errCommitTimeout
 }
 
-// commit runs a transaction, and reports whether an earlier request had started it. Both callbacks run with the
-// lock held. lookUp reports whether the transaction has already finished, and with which error. reserve checks and
-// reserves the input.
+// commit runs a transaction and waits for its outcome. repeated is true if the request is a retry of an earlier one.
+// Both callbacks run with h.mu held: lookUp reports whether the transaction has already finished, and with which error,
+// and reserve validates and reserves the input.
 func (h *ownedState) commit(ctx context.Context, d *draft, lookUp func() (bool, error), reserve func() error) (repeated bool, err error) {
 	relay, err := h.c.relayOf(ctx, h.store)
 	if err != nil {
@@ -146,7 +147,7 @@ func (h *ownedState) commit(ctx context.Context, d *draft, lookUp func() (bool, 
 	if r != nil {
 		return repeated, h.c.awaitOutcome(ctx, r)
 	}
-	// A deposed coordinator does not know what has become of the input.
+	// The result came from memory, and is stale if another broker has become the coordinator.
 	if lost := h.confirmOwnership(ctx); lost != nil {
 		return false, unavailable(lost)
 	}
@@ -177,16 +178,19 @@ func (h *ownedState) begin(relay *relay, d *draft, reserve func() error) (*reser
 	return r, nil
 }
 
-// admitted is an entry that a relay has admitted and that is about to be written.
+// admitted pairs an outbox entry that is about to be written with the relay that has reserved memory for it (see
+// relay.admit). The reservation must be released on that relay if the write fails.
 type admitted struct {
 	*draft
 	relay *relay
 }
 
-// maxEntryBytesPerWrite limits the entries of one write, unless there is only one. It leaves space for the state.
+// maxEntryBytesPerWrite limits the total size of the outbox entries in one write, to leave space for the session's
+// state. A single entry may exceed it.
 const maxEntryBytesPerWrite = 4 << 20
 
-// takeEntries returns the entries to store with the state that has just been encoded. The caller must hold h.mu.
+// takeEntries dequeues the outbox entries to store with the state that has just been encoded. If they do not all fit,
+// it schedules another write. The caller must hold h.mu.
 func (h *ownedState) takeEntries() (entries []admitted) {
 	size := 0
 	for _, r := range h.tx.unwritten {
@@ -201,9 +205,10 @@ func (h *ownedState) takeEntries() (entries []admitted) {
 	return entries
 }
 
-// putState is like statestore.Store.Put, but also stores entries on the same condition. The condition keeps a
-// deposed coordinator from committing. The state itself is needed too: a claim is not stored, so the next
-// coordinator might otherwise not find the input open, and could not reserve it.
+// putState is like statestore.Store.Put, but also stores outbox entries in the same atomic write. The version check
+// keeps a deposed coordinator from committing a transaction. The state must be written with the entries because claims
+// are not persisted: the next coordinator might otherwise not find the claimed jobs in the state, and could not reserve
+// them.
 func (h *ownedState) putState(key, value []byte, version string, entries []admitted) (string, error) {
 	if len(entries) == 0 {
 		return h.store.Put(h.c.ctx, key, value, version)
@@ -237,8 +242,8 @@ func (h *ownedState) endTransaction(digest uint64, err error) {
 	}
 }
 
-// abandonTransactions fails the requests of a session that has closed. Its stored entries are finished by the
-// next session. The caller must hold h.mu.
+// abandonTransactions fails the requests that wait for the transactions of a closed session. The outbox entries that
+// are already stored are finished by the next session. The caller must hold h.mu.
 func (h *ownedState) abandonTransactions() {
 	for _, r := range h.tx.unwritten {
 		r.relay.remove(r.key)
@@ -250,8 +255,8 @@ func (h *ownedState) abandonTransactions() {
 	}
 }
 
-// reserveEntries reserves the inputs of the reader's stored entries. It must run after the session's first write,
-// which ensures that earlier sessions add no further entry.
+// reserveEntries reserves the inputs of the outbox entries that earlier sessions of this group or queue have stored. It
+// must run after this session's first write, which fences those sessions so that they cannot add more entries.
 func (h *ownedState) reserveEntries(ctx context.Context) error {
 	entries, err := h.store.Entries(ctx, statestore.EntryPrefix(h.key))
 	if err != nil || len(entries) == 0 {
@@ -268,8 +273,8 @@ func (h *ownedState) reserveEntries(ctx context.Context) error {
 	return nil
 }
 
-// awaitNoEntries waits until the reader has no entry, either stored or in flight. The caller must prevent new
-// transactions, and must not hold h.mu.
+// awaitNoEntries waits until the group or queue has no outbox entry, either stored or in flight. The caller must
+// prevent new transactions, and must not hold h.mu.
 func (h *ownedState) awaitNoEntries(ctx context.Context) error {
 	for {
 		h.mu.Lock()
@@ -292,7 +297,8 @@ func (h *ownedState) awaitNoEntries(ctx context.Context) error {
 // drainTransactionsTimeout is how long a reset or a deletion waits for unfinished transactions.
 const drainTransactionsTimeout = 5 * time.Second
 
-// withoutTransactions finishes the reader's transactions, and calls f while no new one can start.
+// withoutTransactions blocks new transactions of the group or queue, waits for the unfinished ones, and then calls f.
+// It fails without calling f if they do not finish within drainTransactionsTimeout.
 func (h *ownedState) withoutTransactions(ctx context.Context, f func(context.Context) error) error {
 	block := func(n int) {
 		h.mu.Lock()

@@ -15,7 +15,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// encodeGroupInput returns the input of a group's transaction, as FORMAT.md describes it.
+// encodeGroupInput encodes the input of a group's transaction for its outbox entry: the member's ID, the transaction's
+// sequence number, and the cursor to commit. See FORMAT.md.
 func encodeGroupInput(member, number uint64, cursor string) []byte {
 	return append(binary.AppendUvarint(binary.AppendUvarint(nil, member), number), cursor...)
 }
@@ -50,8 +51,8 @@ func (g *group) commitMember(ctx context.Context, req *quirev1.CommitRequest) (*
 		return member != nil && member.LastTransaction() == tx, nil
 	}, func() error { return g.reserve(m.Member, tx, m.Turn, share) })
 	if status.CodeOf(err) == status.ConditionFailed {
-		// The member's removal must be durable first. Otherwise the next coordinator could accept a commit of the
-		// same records without their effects from a client that has lost count.
+		// A failed condition removes the member, which must be durable before the response. Otherwise a client that has
+		// lost count of its transactions could commit the same records at the next coordinator, without their effects.
 		return nil, g.saveThenFail(ctx, err)
 	}
 	if err != nil {
@@ -60,7 +61,8 @@ func (g *group) commitMember(ctx context.Context, req *quirev1.CommitRequest) (*
 	return &quirev1.CommitResponse{Member: g.syncAfterCommit(ctx, m, &share), Repeated: repeated}, nil
 }
 
-// reserve reserves a member for a transaction, or fences it. The caller must hold g.mu.
+// reserve marks a member as having a transaction in progress. If the member turns out to be fenced, reserve removes it
+// from the group and returns an error. The caller must hold g.mu.
 func (g *group) reserve(id uint64, tx rg.Transaction, turn uint64, share cursors.Cursor) error {
 	g.used = time.Now()
 	if g.state.Expire(g.now()) {

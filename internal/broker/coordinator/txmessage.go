@@ -15,24 +15,26 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A transaction without an input has a message ID instead, and is stored in the first state store. While it has an
-// entry, the store's relay recognizes retries. Before the entry is deleted, its outcome is stored as a mark, which
-// expires with the topic's duplicate window.
+// A transaction that acknowledges no jobs and commits no cursor is identified by a message ID, and is stored in state
+// store 0. While its outbox entry exists, the store's relay deduplicates retries. Before the entry is deleted, the
+// outcome is stored as a mark: a key that expires after the topic's duplicate window.
 //
-// The mark of a commit is keyed by the ID alone, and its absence is the condition for storing an entry. The mark of a
-// failed condition also includes the digest: a late copy of that request must fail too, but the ID remains usable.
+// The mark of a committed transaction is keyed by the message ID alone, and a new entry is stored only if that mark is
+// absent. If the transaction's condition failed, the mark's key also includes the transaction's digest: a delayed
+// duplicate of that request must fail too, but a different transaction may still use the ID.
 
 // minMessageWindow is the shortest time for which a transaction's message ID is remembered. It exceeds the time for
 // which clients retry.
 const minMessageWindow = 2 * time.Minute
 
-// messageTx is a transaction with a message ID that has an entry, or is about to.
+// messageTx is an unfinished transaction with a message ID. Its outbox entry is stored or about to be stored.
 type messageTx struct {
 	*reservation
 	digest uint64
 }
 
-// messageInput decodes the input of a transaction with a message ID. id is the key of the mark for its commit.
+// messageInput decodes the outbox entry of a transaction with a message ID. id is the key of the mark that records its
+// commit, and window is the mark's TTL.
 func messageInput(e *outbox.Entry) (id []byte, digest uint64, window time.Duration) {
 	digest, input := splitInput(e)
 	in := varint.Scanner{Rest: input}
@@ -40,7 +42,8 @@ func messageInput(e *outbox.Entry) (id []byte, digest uint64, window time.Durati
 	return append([]byte(e.Reader), in.Rest...), digest, window
 }
 
-// refusalKey returns the key of the mark for a failed condition. No message ID is that long.
+// refusalKey returns the key of the mark that records a transaction's failed condition. It is longer than the key of
+// any commit's mark, so the two cannot collide.
 func refusalKey(id []byte, digest uint64) []byte {
 	return binary.LittleEndian.AppendUint64(slices.Clip(id), digest)
 }
@@ -72,7 +75,8 @@ func (c *Coordinator) commitMessage(ctx context.Context, store *statestore.Store
 	}
 }
 
-// draftMessage returns the entry for a request, and the key of the mark for its commit.
+// draftMessage builds the outbox entry for a request with a message ID. id is the key of the mark that will record its
+// commit.
 func (c *Coordinator) draftMessage(m *quirev1.CommitRequest) (d *draft, id []byte, err error) {
 	if n := len(m.MessageId); n > producers.MaxMessageIDBytes {
 		return nil, nil, status.New(status.InvalidArgument, "a message ID must have at most %d bytes, got %d", producers.MaxMessageIDBytes, n)
@@ -89,8 +93,8 @@ func (c *Coordinator) draftMessage(m *quirev1.CommitRequest) (d *draft, id []byt
 	return d, slices.Concat(scope, hash[:]), d.seal(scope, input)
 }
 
-// trackMessage returns the transaction in progress that has the ID. If there is none, it registers the entry with the
-// given key as that transaction.
+// trackMessage returns the unfinished transaction with the given message ID. If there is none, it registers a new one
+// with the given entry key and digest, and returns found as false.
 func (r *relay) trackMessage(id []byte, key string, digest uint64) (m messageTx, found bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -103,7 +107,8 @@ func (r *relay) trackMessage(id []byte, key string, digest uint64) (m messageTx,
 	return m, found
 }
 
-// storeMessage stores the entry of a transaction, unless a mark shows that it has already finished.
+// storeMessage stores the outbox entry of a transaction with a message ID. If a mark shows that an earlier attempt has
+// finished, it stores nothing and returns that attempt's outcome, with repeated set.
 func (r *relay) storeMessage(ctx context.Context, id []byte, d *draft) (repeated bool, err error) {
 	if d.entry.Undecided() {
 		if mark, err := r.store.Get(ctx, refusalKey(id, d.digest)); err != nil {
@@ -122,7 +127,7 @@ func (r *relay) storeMessage(ctx context.Context, id []byte, d *draft) (repeated
 		}
 		return mark.Found, err
 	}
-	// Only this relay may store the entry. The next one would not know that it is in flight.
+	// Do not retry through a new relay: it would not have the message ID registered, and could accept a duplicate.
 	_, err = r.write(&leader.KeyWrite{Key: id, Change: leader.KeyCheck, IfAbsent: true}, d)
 	switch {
 	case err == nil:
@@ -151,7 +156,8 @@ func (r *relay) endMessage(id []byte, key string, err error, forget bool) {
 	}
 }
 
-// finishMessages responds to finished transactions and stores their marks. It returns the entries to delete.
+// finishMessages responds to the requests of finished transactions with message IDs, and stores their outcomes as marks
+// for deduplication. Its results are as for finishInputs.
 func (r *relay) finishMessages(finished []outbox.Stored) ([]outbox.Stored, error) {
 	for _, e := range finished {
 		if id, _, _ := messageInput(e.Entry); !e.Entry.Rejected {

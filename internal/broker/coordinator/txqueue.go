@@ -16,14 +16,15 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// queueInput is the input of a queue's transaction, as FORMAT.md describes it.
+// queueInput identifies the jobs that a transaction acknowledges. It is stored in the outbox entry; see FORMAT.md.
 type queueInput struct {
 	part rq.Part
-	// layout and generation tie the jobs to one life of the queue. After a reset, or once a sharded queue has been
-	// created again, the same locations are different jobs.
+	// layout and generation identify the incarnation of the queue. After a reset, or once a sharded queue has been
+	// recreated, the same log locations are different jobs.
 	layout, generation uint64
 	places             []keyindex.Place
-	// due holds, for each job, its time in the store of delayed records, or 0.
+	// due holds each job's due time, which is part of its key in the store of delayed records. It is 0 for a job that
+	// is not in that store.
 	due []ident.Timestamp
 }
 
@@ -52,7 +53,8 @@ func decodeQueueInput(b []byte) queueInput {
 	return in
 }
 
-// ownInput decodes a stored input. The result names no job if the input belongs to an earlier life of the queue.
+// ownInput decodes the jobs of an outbox entry. It returns no jobs if the queue has been reset or recreated since the
+// entry was written.
 func (q *queue) ownInput(b []byte) queueInput {
 	if in := decodeQueueInput(b); in.layout == q.state.LayoutID && in.generation == q.state.Generation {
 		return in
@@ -177,9 +179,9 @@ func (q *queue) finish(digest uint64, input []byte, reserved, rejected bool) {
 	q.refillLagging()
 }
 
-// hideScheduled keeps a scan of the store of delayed records from delivering acknowledged jobs again before their
-// copies are deleted. If an earlier session loaded the jobs, their values may be stored under separate keys. The
-// caller must hold q.mu.
+// hideScheduled keeps a scan of the store of delayed records from redelivering acknowledged jobs before they are
+// deleted from that store. inherited means that an earlier session loaded the jobs, so their values must be assumed to
+// be stored under separate keys. The caller must hold q.mu.
 func (q *queue) hideScheduled(in *queueInput, inherited bool) {
 	for i, p := range in.places {
 		if in.due[i] == 0 {
@@ -194,8 +196,8 @@ func (q *queue) hideScheduled(in *queueInput, inherited bool) {
 	}
 }
 
-// cleanUp deletes the acknowledged jobs from the store of delayed records. Until then, only their entries keep them
-// from being delivered again.
+// cleanUp deletes the acknowledged jobs from the store of delayed records. Until then, only the transactions' outbox
+// entries keep the jobs from being delivered again.
 func (q *queue) cleanUp(ctx context.Context, finished []outbox.Stored) error {
 	var keys [][]byte
 	for _, e := range finished {

@@ -17,7 +17,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// draft is a transaction that has not been stored yet.
+// draft is the outbox entry of a transaction that has not been stored yet.
 type draft struct {
 	// digest is a hash of the effects and the input, by which a retry is recognized (T13).
 	digest uint64
@@ -30,8 +30,8 @@ type draft struct {
 	value []byte
 }
 
-// newDraft converts a request's effects and binds them to their topics. identity is what distinguishes the input
-// from all others.
+// newDraft builds an outbox entry from a request's effects, and resolves their target topics. identity uniquely
+// identifies the transaction's input, such as its receipts, and is included in the digest.
 func (c *Coordinator) newDraft(m *quirev1.CommitRequest, identity []byte) (*draft, error) {
 	d := &draft{entry: outbox.Entry{Input: identity, Effects: make([]outbox.Effect, len(m.Effects))}}
 	for i, e := range m.Effects {
@@ -51,7 +51,7 @@ func (c *Coordinator) newDraft(m *quirev1.CommitRequest, identity []byte) (*draf
 		return d, nil
 	}
 	for i, e := range m.Effects {
-		// Effects on a deleted topic are dropped, so an outdated catalog must not bind them to one.
+		// Effects on a deleted topic are dropped, so a stale catalog must not resolve the name to the old topic's ID.
 		if seen, bound := m.Targets[e.Target].Id, &d.entry.Effects[i].Topic; len(seen) > 0 && !bytes.Equal(seen, bound.ID[:]) {
 			d.invalid = status.New(status.Unavailable, "topic %q was deleted and created again while the request was in progress", bound.Name)
 		}
@@ -93,8 +93,9 @@ var effectKinds = map[quirev1.Effect_Kind]outbox.Kind{
 	quirev1.Effect_KIND_DELETE: outbox.Delete, quirev1.Effect_KIND_ADD: outbox.Add,
 }
 
-// seal completes the entry and encodes it. The entry's input is the digest followed by the given bytes; see
-// splitInput. Its key is random, so that a late deletion of one entry cannot remove another.
+// seal sets the outbox entry's reader (the state key of its group or queue) and input, and computes d.key and d.value.
+// The stored input is the digest followed by the given bytes; see splitInput. The key has a random suffix, so that a
+// delayed deletion of one entry cannot remove another.
 func (d *draft) seal(reader, input []byte) error {
 	if d.invalid != nil {
 		return nil // the entry is never stored

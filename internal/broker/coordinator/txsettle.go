@@ -11,12 +11,14 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// cleanUpDelay is how long finished entries are collected before they are deleted. No client waits for the deletion,
-// or for the write of the reader's state that precedes it, so one of each serves many transactions.
+// cleanUpDelay is how long finished outbox entries are batched before they are deleted. No client waits for the
+// deletion, or for the write of the group's or queue's state that precedes it, so many transactions can share both
+// writes.
 const cleanUpDelay = 50 * time.Millisecond
 
-// settle acknowledges the inputs of one reader's finished entries, and then deletes the entries. It retries until it
-// succeeds or the relay stops.
+// settle acknowledges the inputs of finished outbox entries, which all belong to one group or queue, and then deletes
+// the entries. For transactions with a message ID it stores their outcomes instead of acknowledging. It retries until
+// it succeeds or the relay stops.
 func (r *relay) settle(finished []outbox.Stored) {
 	finish := r.finishInputs
 	if finished[0].Entry.Reader[0] == statestore.MessageKind {
@@ -38,8 +40,12 @@ func (r *relay) settle(finished []outbox.Stored) {
 	}
 }
 
-// finishInputs passes finished entries to their reader. It returns the entries that the caller is now responsible
-// for, which may be deleted if the error is nil.
+// finishInputs acknowledges the jobs or commits the cursors of finished transactions in their group or queue, or
+// releases them if the transaction was rejected. It then waits until that change is durable.
+//
+// Concurrent calls for one session are batched by collect: the first call returns the outbox entries of all of them,
+// and the others return none. The caller must delete the returned entries if the error is nil, and otherwise retry with
+// them. If the group or queue no longer exists, the entries are returned for deletion at once.
 func (r *relay) finishInputs(finished []outbox.Stored) ([]outbox.Stored, error) {
 	ctx, cancel := context.WithTimeout(r.ctx, coordinatorTimeout)
 	defer cancel()
@@ -61,8 +67,8 @@ func (r *relay) finishInputs(finished []outbox.Stored) ([]outbox.Stored, error) 
 	return finished, d.cleanUp(ctx, finished)
 }
 
-// collect combines the entries that a session finishes within cleanUpDelay. The first caller waits and gets all of
-// them, and the others get none. h is nil for transactions that have a message ID.
+// collect batches the outbox entries that a session finishes within cleanUpDelay. The first caller waits for that long
+// and receives the whole batch, and later callers return nil at once. h is nil for transactions with a message ID.
 func (r *relay) collect(h *ownedState, finished []outbox.Stored) []outbox.Stored {
 	r.mu.Lock()
 	earlier := r.collecting[h]
@@ -96,7 +102,7 @@ func (h *ownedState) finishEntries(finished []outbox.Stored) {
 	}
 }
 
-// outcomeOf returns the response to a finished transaction.
+// outcomeOf returns the error that the client receives for a finished transaction, or nil if it committed.
 func outcomeOf(e *outbox.Entry) error {
 	if e.Rejected {
 		return errConditionFailed
@@ -104,8 +110,8 @@ func outcomeOf(e *outbox.Entry) error {
 	return nil
 }
 
-// readerOf returns the session of an entry's reader, which it loads if necessary. It returns neither a session nor
-// an error if the reader no longer exists.
+// readerOf returns the session of the group or queue that stored an outbox entry, and loads it if necessary. It returns
+// nil and no error if that group or queue no longer exists.
 func (c *Coordinator) readerOf(ctx context.Context, store *statestore.Store, e *outbox.Entry) (session, error) {
 	key := []byte(e.Reader)
 	s, known := c.targetOfKey(key)
@@ -133,7 +139,8 @@ func (c *Coordinator) readerOf(ctx context.Context, store *statestore.Store, e *
 	case err == nil:
 		_ = d.base().confirmOwnership(ctx) // closes the session if it is outdated
 	}
-	// A reader moves only while it has no entries, so one that is in another store now was deleted in between.
+	// A group or queue moves only while it has no outbox entries. If it is in another store now, the one that wrote
+	// this entry was deleted and its name reused.
 	current, lookupErr := c.readValue(ctx, 0, key)
 	if lookupErr == nil && (!current.found() || c.stores[current.Store].Load() != store) {
 		return nil, nil
@@ -141,7 +148,8 @@ func (c *Coordinator) readerOf(ctx context.Context, store *statestore.Store, e *
 	return nil, cmp.Or(lookupErr, err, error(errNotCoordinator))
 }
 
-// deleteEntries deletes entries whose inputs are durably settled.
+// deleteEntries deletes finished outbox entries from the state store and from the relay's memory. The acknowledgement
+// or release of their inputs must already be durable.
 func (r *relay) deleteEntries(finished []outbox.Stored) error {
 	if len(finished) == 0 {
 		return nil

@@ -109,7 +109,7 @@ func (c *Coordinator) askRelays(ctx context.Context, pauseMs *uint32) ([]*peerpb
 	responses := make([]*peerpb.RelayResponse, len(names))
 	var asking errgroup.Group
 	for number, name := range names {
-		// The first store is created for a pause, or the first transaction of a cluster could slip through.
+		// A pause creates store 0 if necessary. Otherwise the cluster's first transaction could start during the pause.
 		if !c.b.KnowsStateStore(name) && (number > 0 || pauseMs == nil) {
 			continue
 		}
@@ -133,7 +133,8 @@ func (r *relay) status() outbox.Status {
 	return s
 }
 
-// stuckTransactions describes the topic that the reader's transactions have waited for the longest, or returns nil.
+// stuckTransactions describes the target topic that has blocked the transactions of this group or queue for the longest
+// time. It returns nil if none is stuck.
 func (h *ownedState) stuckTransactions() (worst *quirev1.StuckTransactions) {
 	r := h.c.runningRelay(h.store)
 	if r == nil {

@@ -16,8 +16,8 @@ type WriteBatch struct {
 	// Ops must not set Number or ID, the client's deduplication fields; use WriteKey for such writes. The Store
 	// makes its own retries idempotent. Operations that are linked by WithNext take effect together or not at all.
 	Ops []leader.KeyWrite
-	// Claimant is set if Ops is the retry of an atomic group that has claimed its keys. It then bypasses the range's
-	// queued writes, which may be waiting for it.
+	// Claimant is set if Ops retries an atomic group whose keys the leader has reserved for it after a conflict. The
+	// batch then bypasses the range's queued writes, which may be blocked by that reservation.
 	Claimant bool
 	// Outcomes receives the outcome of each operation that was executed. Once the returned values total
 	// leader.MaxReturnedBytes, the remaining operations may be skipped, and the caller must submit them again.

@@ -22,7 +22,7 @@ import (
 type rangeQueues struct {
 	store *Store
 	r     *topics.Range
-	// claimants is a second write queue for the range; see WriteBatch.Claimant.
+	// claimants is the range's separate write queue for the batches that have WriteBatch.Claimant set.
 	claimants *rangeQueues
 
 	mu     sync.Mutex

@@ -12,13 +12,13 @@ import (
 
 // Bucket reads the segments that are stored as objects.
 type Bucket interface {
-	// Object returns a reader for the first of a range's sealed segments, whose object must be committed. It may read
-	// ahead into the others.
+	// Object returns a reader for segments[0], whose object must be committed. The remaining elements are the range's
+	// next sealed segments, which the reader may prefetch.
 	Object(topic ident.TopicID, in ident.RangeID, segments []catalog.SealedSegment) Object
 }
 
-// Object is a segment's copy in the bucket. Its errors are unavailable, data_corrupt and data_newer, so the records
-// of a segment that has an object are never reported as lost.
+// Object is a segment's copy in the bucket. Its errors have the codes unavailable, data_corrupt or data_newer, so the
+// records of a segment that has an object are never reported as lost.
 type Object interface {
 	Replica
 	// Ready reports whether Read would return without waiting for the bucket. If not, it starts the request.
@@ -64,9 +64,9 @@ func (l *Log) object(cr *catalog.Range, id ident.SegmentID) (Object, error) {
 // tryObject calls f for the segment's object, after the replicas have failed with the given error. It returns that
 // error if there is no object.
 //
-// The caller's catalog entry may predate the release of the replicas, and even the upload. So may this node's whole
-// catalog, since the other nodes delete their replicas as soon as they learn of the release. Before an error is
-// returned that could be taken for a loss, the catalog is therefore synced.
+// The caller's catalog entry may predate the segment's upload, or its release, which drops the replicas. This node's
+// whole catalog may be just as stale, because other nodes delete their replicas as soon as they learn of the release.
+// tryObject therefore syncs the catalog before it returns an error that could be mistaken for data loss.
 func (r *Segment) tryObject(f func(Replica) error, failure error) error {
 	l := r.l
 	if l.info().ReadByKey() || r.in.Segment(r.open.ID) == nil && l.maps.bucket == nil {
@@ -120,7 +120,8 @@ func (l *Log) wouldWait(cr *catalog.Range, at ident.Offset) bool {
 	return err != nil || !o.Ready(at)
 }
 
-// nextReleasedRecord returns the first user record of a released segment at or after an offset.
+// nextReleasedRecord returns the first user record at or after an offset, in a segment that is stored only in the
+// bucket.
 func (l *Log) nextReleasedRecord(cr *catalog.Range, open *catalog.OpenSegment, from ident.Offset) (TimedOffset, error) {
 	o, err := l.object(cr, open.ID)
 	if err != nil {
@@ -129,7 +130,8 @@ func (l *Log) nextReleasedRecord(cr *catalog.Range, open *catalog.OpenSegment, f
 	return o.NextUserRecord(from)
 }
 
-// firstLocal returns the offset after a range's last released segment, or its start.
+// firstLocal returns the end offset of a range's last segment that is stored only in the bucket, or the range's start
+// offset if there is no such segment.
 func firstLocal(cr *catalog.Range) ident.Offset {
 	for i := len(cr.Segments) - 1; i >= 0; i-- {
 		if cr.Segments[i].Released() {

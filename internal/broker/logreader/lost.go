@@ -15,9 +15,9 @@ type lostGap struct {
 	hidden uint64
 }
 
-// lostAt returns the lost tail of a segment if offset lies in it, and nil otherwise. A tail is lost when a
-// repair truncates the only replica, or when a power failure drops unsynced writes from all replicas (R11). A segment
-// that has an object is complete there.
+// lostAt returns the lost tail of a segment if offset lies in it, and nil otherwise. A tail is lost when a repair
+// truncates the only replica, or when a power failure drops unsynced writes from all replicas (R11). A segment with a
+// committed object has no lost tail, because the copy in the bucket is complete.
 func (l *Log) lostAt(cr *catalog.Range, offset ident.Offset) *lostGap {
 	open, ok := cr.Find(offset)
 	if !ok || hasObject(cr, open.ID) {

@@ -97,8 +97,8 @@ func (l *Log) countUnreadUser(c cursors.Cursor) (n uint64, exact bool) {
 	return n, exact
 }
 
-// usersBeforeCursor is like usersBefore. In a released segment it takes the count from the cursor or the catalog if they
-// have it, so that a lag can be counted without the bucket.
+// usersBeforeCursor is like usersBefore. For a segment that is stored only in the bucket, it takes the count from the
+// cursor or the catalog if possible, so that computing the lag needs no request to the bucket.
 func (l *Log) usersBeforeCursor(c cursors.Cursor, cr *catalog.Range, at ident.Offset) (uint64, bool) {
 	if open, ok := cr.Find(at); ok && open.Released() {
 		if first := cr.First(); at == first.Offset {

@@ -12,12 +12,12 @@ import (
 	"github.com/quirelog/quire/internal/metadata/controlplane"
 )
 
-// defaultForgetAfter is the default of Config.ForgetAfter. Until a node is forgotten, a repeated request to remove it
-// succeeds, and the node's rejection mentions its name.
+// defaultForgetAfter is the default of Config.ForgetAfter. While the catalog keeps a lost node's entry, a repeated
+// request to remove the node succeeds, and the error that rejects its connections includes its name.
 const defaultForgetAfter = 10 * time.Minute
 
-// forgetLoop deletes the catalog entries of lost nodes, so that they do not count towards the limit of nodes for
-// ever. It acts on the root vnode's leader, and only on nodes that were already lost one interval earlier.
+// forgetLoop deletes the catalog entries of lost nodes, so that they stop counting towards the maximum number of nodes.
+// It acts only while this node leads the root vnode, and only on nodes that were already lost one interval earlier.
 func (c *Cluster) forgetLoop() {
 	ctx, interval := c.Context, cmp.Or(c.cfg.ForgetAfter, defaultForgetAfter)
 	var before []*catalog.Node
@@ -34,7 +34,8 @@ func (c *Cluster) forgetLoop() {
 	}
 }
 
-// forget forgets those of the lost nodes that are no longer a member of a Raft group or a replica of a segment.
+// forget deletes the catalog entries of the given lost nodes. It skips a node that is still a member of a Raft group or
+// is listed as a replica of a segment.
 func (c *Cluster) forget(ctx context.Context, lost []*catalog.Node) error {
 	if err := c.control.Barrier(ctx); err != nil {
 		return err
@@ -77,7 +78,8 @@ func storesInUse(topics []*catalog.Topic) map[ident.StoreID]bool {
 	return stores
 }
 
-// dropForgotten frees the state that this node keeps about the nodes that were in the catalog before and are not now.
+// dropForgotten frees the write progress, disk state and load that this node tracks for nodes that have been removed
+// from the catalog, given the old and new node lists.
 func (c *Cluster) dropForgotten(before, now []*catalog.Node) {
 	remaining := make(map[ident.StoreID]bool, len(now))
 	for _, n := range now {

@@ -16,12 +16,13 @@ import (
 // putBucketAttempts limits the attempts to change the catalog's record of the bucket, which the heartbeat changes too.
 const putBucketAttempts = 10
 
-// CheckBucket finds the objects that are missing from the bucket and those that nothing refers to.
+// CheckBucket finds the objects that are missing from the bucket, and the orphans that nothing refers to.
 func (b *Broker) CheckBucket(ctx context.Context, q *quirev1.CheckBucketRequest) (*quirev1.CheckBucketResponse, error) {
 	return archive.Check(ctx, b.cfg.Bucket, b.bucketReferences, q.DeleteOrphans)
 }
 
-// bucketReferences returns the objects of an up-to-date catalog. It fails unless this broker has the cluster's bucket.
+// bucketReferences syncs the catalog and returns the bucket objects that it refers to. It fails unless this broker is
+// configured with the cluster's bucket.
 func (b *Broker) bucketReferences(ctx context.Context) (*archive.References, error) {
 	if b.cfg.Bucket == nil {
 		return nil, status.New(status.InvalidArgument, "this broker has no bucket: start it with --bucket s3://BUCKET/PREFIX")
@@ -50,8 +51,8 @@ func (b *Broker) bucketReferences(ctx context.Context) (*archive.References, err
 	return archive.NewReferences(record, topics, retired), nil
 }
 
-// AdoptBucket makes the cluster responsible for deleting the objects of earlier owners. If a copy of the cluster was
-// using its owner ID, the cluster adopts that ID too and continues under a new one.
+// AdoptBucket makes the cluster responsible for deleting the objects that were written under earlier owner IDs. If a
+// copy of the cluster was using the current owner ID, the cluster adopts that ID too and continues under a new one.
 func (b *Broker) AdoptBucket(ctx context.Context, q *quirev1.AdoptBucketRequest) (*quirev1.AdoptBucketResponse, error) {
 	for range putBucketAttempts {
 		refs, err := b.bucketReferences(ctx)

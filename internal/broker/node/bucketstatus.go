@@ -10,15 +10,15 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
-// maxBacklogAge is how long a sealed segment may wait for its upload before that is a problem. The wait is measured
-// from the segment's last append, so the topic's segment-age is added.
+// maxBacklogAge is how long a sealed segment may wait for its upload before the cluster status reports a problem. The
+// wait is measured from the segment's last append, so the topic's segment-age setting is added to this limit.
 const maxBacklogAge = 30 * time.Minute
 
 // BucketStatus is the part of the cluster's status that concerns the bucket.
 type BucketStatus struct {
 	// Bucket is nil if the cluster has no bucket and no tiered topics.
 	Bucket *quirev1.BucketStatus
-	// bucketProblems lists what is wrong with it.
+	// bucketProblems lists the problems with the bucket and with uploads to it.
 	bucketProblems []*problem
 }
 
@@ -74,8 +74,8 @@ func (b *Broker) bucketStatus(totals bucketTotals, nodes []*quirev1.NodeUsage) (
 	return s
 }
 
-// nodeBucketProblems returns one problem for the nodes that do not have the cluster's bucket, and one for those on which
-// it is failing. They are critical if some records are only in the bucket.
+// nodeBucketProblems returns one problem for the nodes that are not configured with the cluster's bucket, and one for
+// the nodes whose requests to it fail. The caller sets critical if some records are stored only in the bucket.
 func nodeBucketProblems(nodes []*quirev1.NodeUsage, location string, critical bool) (all []*problem) {
 	var misconfigured, failing []string
 	var wrong, failed *quirev1.NodeUsage

@@ -9,7 +9,8 @@ import (
 // bucketTotals describes where the segments of all tiered topics are stored.
 type bucketTotals struct {
 	tiering.Usage
-	// slowest is the topic whose upload backlog becomes a problem first, at the deadline. It is nil without a backlog.
+	// slowest is the topic whose upload backlog exceeds its maximum age first, and deadline is when it does. slowest is
+	// nil if no topic has a backlog.
 	slowest  *catalog.Topic
 	deadline ident.Timestamp
 }
@@ -17,7 +18,8 @@ type bucketTotals struct {
 // bucketSummary maintains bucketTotals as a part of a replicationSummary. The zero value is empty.
 type bucketSummary struct {
 	sum tiering.Usage
-	// backlog has the tiering.Usage.BacklogSince of each topic with a backlog, because a minimum cannot be subtracted.
+	// backlog holds tiering.Usage.BacklogSince for each topic with a backlog. Unlike the sums, the minimum of these
+	// times cannot be updated by subtraction when a topic changes.
 	backlog map[*catalog.Topic]ident.Timestamp
 }
 
@@ -39,7 +41,7 @@ func (s *bucketSummary) count(t *catalog.Topic, sign int) {
 	}
 }
 
-// totals visits only the topics that have a backlog.
+// totals returns the current totals. Its cost is proportional to the number of topics with an upload backlog.
 func (s *bucketSummary) totals() bucketTotals {
 	b := bucketTotals{Usage: s.sum}
 	for t, since := range s.backlog {

@@ -100,8 +100,9 @@ func skipStateStoreEpochs(ctx context.Context, plane *controlplane.Control) erro
 	return nil
 }
 
-// renewOwner makes the cluster draw a new owner ID for its bucket, and returns the old one. The recovered catalog may be
-// older than the bucket, and the "lost" nodes may still run, so the cluster must not delete any existing object.
+// renewOwner clears the owner ID under which the cluster writes to its bucket, so that it generates a new one, and
+// returns the old ID. The recovered catalog may be older than the bucket, and the "lost" nodes may still be running, so
+// the cluster must not delete any existing object.
 func renewOwner(ctx context.Context, plane *controlplane.Control) (old string, err error) {
 	var record catalog.Bucket
 	if plane.ViewRoot(func(s *catalog.State) { record = s.Bucket() }); record.Owner.IsZero() {

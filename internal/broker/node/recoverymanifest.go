@@ -20,11 +20,13 @@ import (
 const (
 	// writerPollInterval is how often a broker checks whether it must write recovery manifests.
 	writerPollInterval = time.Second
-	// sourceTimeout limits each request of a recovery manifest to the cluster. Reading from the bucket may be part of it.
+	// sourceTimeout limits each read of the catalog or of records while a recovery manifest is written. Such a read may
+	// have to fetch records from the bucket.
 	sourceTimeout = 2 * time.Minute
 )
 
-// RecoveryManifests keeps a recent recovery manifest in the bucket. It is the archive.Source of the broker's own cluster.
+// RecoveryManifests keeps a recent recovery manifest in the bucket. It implements archive.Source for the broker's own
+// cluster.
 type RecoveryManifests struct {
 	b                *Broker
 	failures         int
@@ -66,8 +68,8 @@ func (w *RecoveryManifests) Run(ctx context.Context, interval time.Duration) {
 	}
 }
 
-// owner returns the cluster's owner ID, and reports whether this broker must write the manifests. Nobody writes while a
-// copy of the cluster uses the same ID, because each would prune the other's data.
+// owner returns the cluster's owner ID, and reports whether this broker must write the manifests. No broker writes them
+// while a copy of the cluster uses the same ID, because each cluster would prune the other's data.
 func (w *RecoveryManifests) owner() (ident.Incarnation, bool) {
 	var record catalog.Bucket
 	w.b.control.ViewRoot(func(s *catalog.State) { record = s.Bucket() })

@@ -75,9 +75,9 @@ func (b *Broker) PlanMove(stores []string, which int) func(context.Context) {
 	}
 }
 
-// ProtectStateStores gives the state stores as many replicas, in as many zones, as the most demanding of the given
-// topics, which are those with groups or queues. If the list is nil because it is not known yet, it only lowers
-// what the remaining nodes cannot provide. Failures are left to the next call.
+// ProtectStateStores gives the state stores as many replicas, in as many zones, as the most replicated of readTopics,
+// the topics that have groups or queues. If readTopics is nil because it is not known yet, it only lowers the settings
+// that the remaining nodes cannot satisfy. After a failure, the next call tries again.
 func (b *Broker) ProtectStateStores(ctx context.Context, readTopics []ident.TopicID) {
 	var need planner.Protection
 	var stores []*catalog.Topic
@@ -110,7 +110,8 @@ func (b *Broker) ProtectStateStores(ctx context.Context, readTopics []ident.Topi
 		}
 		b.log.Info("changed the replicas of a state store", "topic", t.Name.Short(),
 			"replicas", planner.Replicas(settings.Replicas, b.NodeCount()), "zones", settings.SpreadMin)
-		// Only a range that has a leader rolls its open segment, so make an idle one acquire it.
+		// The new settings apply when the leader rolls the open segment. This read makes an idle range acquire a
+		// leader.
 		if store, err := b.StateStore(ctx, t.Name.Short()); err == nil {
 			_, _ = store.Get(ctx, []byte{0})
 		}

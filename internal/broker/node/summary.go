@@ -71,8 +71,8 @@ type replicationSummary struct {
 	bucket    bucketSummary
 }
 
-// changes returns the delta for the next call of update. They are separate so that the caller can ask the nodes
-// for their inventory in between, which then covers every segment of the delta.
+// changes returns the catalog changes to pass to update. It is a separate step so that the caller can survey the nodes'
+// segments in between. The survey is then recent enough to cover every segment in the changes.
 func (s *replicationSummary) changes(control *controlplane.Control) controlplane.Delta {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -66,9 +66,9 @@ const (
 	stateBytesConcurrency = 16
 )
 
-// StoredBytes extends topics.Manager.StoredBytes to include the states, dead letters and scheduled records of
-// the topics' groups and queues. These are kept in internal topics called state stores. If one of those does
-// not respond, the measurement of all of them stops there, so the result is too low.
+// StoredBytes extends topics.Manager.StoredBytes to include the states, dead letters and scheduled records of the
+// topics' groups and queues. These are kept in internal topics called state stores. If a state store does not respond,
+// the remaining ones are not measured either, so the result is too low.
 func (b *Broker) StoredBytes(ctx context.Context, list []*catalog.Topic) uint64 {
 	var sum atomic.Uint64
 	sum.Store(b.Topics.StoredBytes(ctx, list))

@@ -45,7 +45,8 @@ func (b *Broker) DuplicateWindow(topic string) (ident.TopicID, time.Duration, er
 // maxTransactionPause limits one pause, so that transactions resume by themselves if the backup dies.
 const maxTransactionPause = time.Minute
 
-// pauseTransactions rejects new transactions for the given time, and reports on those that have started (T16).
+// pauseTransactions rejects new transactions for ms milliseconds, and reports how many are still unfinished, so that a
+// backup can wait for them (T16).
 func (b *Broker) pauseTransactions(ctx context.Context, ms uint32) (*quirev1.BackupCatalogResponse, error) {
 	if err := b.RequireFeatureLevel(outbox.Level, "pausing transactions"); err != nil {
 		return nil, err

@@ -33,7 +33,8 @@ func newPace(store *storage.Store) *pace {
 	return &pace{store: store, since: time.Now(), awaited: store.SyncedAppendRounds(), shared: true}
 }
 
-// Pacer returns a function that throttles another background copy in the same way as a repair.
+// Pacer returns a function that throttles other background work, such as uploads, in the same way as a repair. Call it
+// before copying each chunk.
 func Pacer(store *storage.Store) func(context.Context) { return newPace(store).throttle }
 
 // throttle blocks until repair may copy the next chunk of a segment.

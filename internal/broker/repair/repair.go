@@ -63,13 +63,13 @@ type Repairer struct {
 	// missing holds, for each segment that this store lacks, when to try copying it next.
 	missing map[ident.SegmentID]missingSegment
 	bytes   uint64 // total size of the missing segments
-	// incomplete holds the ranges of which this store may lack a segment. damages is the store's corruption count at
-	// the last check. When that count changes, all ranges are checked.
+	// incomplete holds the ranges that may have a segment missing from this store. damages is the store's corruption
+	// count at the last check. When that count changes, all ranges are checked.
 	incomplete worklist
 	damages    uint64
 
-	// unassigned holds the ranges whose replica sets may need a change, and placement the inputs with which all other
-	// ranges were found to need none. Only Run uses these fields.
+	// unassigned holds the ranges whose replica sets may need a change. placement is the membership and rebalance for
+	// which the other ranges were checked. When it changes, all ranges are checked again. Only Run uses these fields.
 	unassigned worklist
 	placement  placement
 }

@@ -19,8 +19,8 @@ const fullPassIntervals = 3600
 // the next update.
 type worklist struct {
 	version controlplane.Version
-	// seen holds the last known entries of the topics that have sealed segments. They tell which ranges of a changed
-	// topic are unchanged.
+	// seen holds the last known catalog entries of the topics that have sealed segments. When a topic changes, its old
+	// entry is used to skip the unchanged ranges.
 	seen    map[ident.TopicID]*catalog.Topic
 	pending map[ident.RangeID]workItem
 }

@@ -16,17 +16,18 @@ import (
 
 // The first byte of the keys that transactions store. FORMAT.md in package outbox describes an entry's value.
 const (
-	// EntryKind marks an unfinished transaction.
+	// EntryKind starts the key of an outbox entry, which stores an unfinished transaction.
 	EntryKind = 'x'
-	// MessageKind marks the remembered outcome of a transaction that has a message ID.
+	// MessageKind starts the key that records the outcome of a transaction with a message ID, to deduplicate retries.
 	MessageKind = 'i'
 )
 
-// EntryPrefix returns the common prefix of the keys of a reader's entries. reader is its state key.
+// EntryPrefix returns the common key prefix of the outbox entries of a group or queue, given its state key.
 func EntryPrefix(reader []byte) []byte { return append([]byte{EntryKind}, QueuePrefix(reader)...) }
 
-// FenceKey is the key whose version identifies a store's current relay. Every write of an entry is conditional on it.
-// Like all keys of a state store, it is long enough for code that expects a kind and a topic ID.
+// FenceKey is the key whose version identifies a store's current transaction relay. Every write of an outbox entry is
+// conditional on that version, which fences earlier relays. Like all keys of a state store, it is long enough for code
+// that expects a kind byte and a topic ID.
 const FenceKey = "X fence of the relay"
 
 // BatchWriter is the part of Keys that transactions need; see kv.InternalCache.
@@ -55,7 +56,7 @@ func (s *Store) HasEntries(ctx context.Context, prefix []byte) (bool, error) {
 	}
 }
 
-// Entries returns the entries whose keys have the prefix, in the order in which they were written.
+// Entries returns the outbox entries whose keys have the prefix, in the order in which they were written.
 func (s *Store) Entries(ctx context.Context, prefix []byte) (list []outbox.Stored, err error) {
 	for q := (kv.KeyScan{Prefix: prefix}); ; {
 		page, err := s.keys.Page(ctx, q)
@@ -78,7 +79,7 @@ func (s *Store) Entries(ctx context.Context, prefix []byte) (list []outbox.Store
 	}
 }
 
-// A Mark is a key whose existence is its only information, and which expires.
+// A Mark is an expiring key whose presence records the outcome of a transaction. Its value has no meaning.
 type Mark struct {
 	Key []byte
 	TTL time.Duration

@@ -17,8 +17,8 @@ const Readers = "_quire.readers"
 // MaxStores is the maximum number of state stores for groups and queues, and so of the brokers that coordinate them.
 const MaxStores = 64
 
-// LeftoverLifetime is how long a store at least keeps the last value of a group or queue that has moved away. A backup
-// must copy all stores within that time.
+// LeftoverLifetime is the minimum time for which a state store keeps the last value of a group or queue that has moved
+// to another store. A backup must copy all stores within that time.
 const LeftoverLifetime = time.Hour
 
 // StateTopics returns the names of the state stores, indexed by their numbers. Each is created when it is first
@@ -49,8 +49,8 @@ const (
 // StatePrefix returns the common prefix of the state keys of a topic's groups or queues. The name follows it.
 func StatePrefix(kind byte, topic ident.TopicID) []byte { return append([]byte{kind}, topic[:]...) }
 
-// HostedKey returns the key of a state in a store other than the directory, given its key in the directory. The two
-// differ because the shards of a queue use the latter in every store.
+// HostedKey returns the key of a state in a store other than the directory, given its key in the directory. It adds a
+// prefix because the shards of a sharded queue use the unprefixed key in every store.
 func HostedKey(key []byte) []byte { return append([]byte{'h'}, key...) }
 
 // BasePrefix returns the common prefix of the keys of the bases of all states whose keys start with the given bytes.

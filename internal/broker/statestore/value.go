@@ -8,7 +8,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Role says what a stored value means for its group or queue. FORMAT.md describes the encodings.
+// Role is the kind of value that is stored for a group or queue: its state, a pointer to the state, or a step of a move
+// or deletion. FORMAT.md describes the encodings.
 type Role byte
 
 // Each role except Resident is stored as the byte after the header. No encoded group or queue starts with one of
@@ -27,10 +28,11 @@ const (
 	Deleting Role = 0xf3
 )
 
-// deltaMarker precedes the ID of a base.
+// deltaMarker precedes the ID of the base in an encoded Value whose state is a delta.
 const deltaMarker = 0xf4
 
-// Placement identifies one stay of a group or queue in a store other than the directory.
+// Placement identifies the state store, other than the directory, that hosts a group or queue, and the move that
+// brought it there.
 type Placement struct {
 	// Store is the number of the store. In a Leaving value it is the destination.
 	Store int
@@ -48,7 +50,7 @@ type Value struct {
 	Role         Role
 	// Placement is zero for a resident state.
 	Placement
-	// Base, if not 0, identifies the stored base from which State is a difference; see ApplyDelta.
+	// Base, if not 0, is the ID of a stored snapshot, and State is a delta from that snapshot; see ApplyDelta.
 	Base uint64
 	// State is the encoded group or queue. It is empty in a Deleting value, and may be empty in a Pointer.
 	State []byte
@@ -91,9 +93,9 @@ func ParseValue(b []byte) (v Value, err error) {
 	return v, nil
 }
 
-// Continues reports whether v, a value in the store that a pointer names, belongs to that pointer and is not a
-// leftover of an earlier stay. Its generation is greater than the pointer's if it is leaving, or if a backup
-// copied it after the pointer.
+// Continues reports whether v, a value in the store that a directory pointer names, is the state that the pointer
+// refers to and not a leftover of an earlier move. v's generation is greater than the pointer's if the state is moving
+// again, or if a backup copied v later than the pointer.
 func (v *Value) Continues(pointer Placement) bool {
 	return v.Role > Pointer && v.Lineage == pointer.Lineage && v.Generation >= pointer.Generation
 }

@@ -14,11 +14,12 @@ import (
 )
 
 const (
-	// maxRequestBytes is the size of the requests that read ahead of a sequential reader, and maxAheadRequests is
-	// how many of them a reader gets.
+	// maxRequestBytes is the maximum size of a read-ahead request. maxAheadRequests limits how far the cache reads
+	// ahead of a sequential reader, counted in such requests.
 	maxRequestBytes  = 8 << 20
 	maxAheadRequests = 6
-	// aheadFactor is how many bytes are read ahead for each byte that was read sequentially, up to that limit.
+	// aheadFactor is how many bytes are read ahead for each byte that was read sequentially, up to maxAheadRequests
+	// requests.
 	aheadFactor = 16
 	// maxAheadObjects limits how many of the following segments are read ahead.
 	maxAheadObjects = 8
@@ -56,13 +57,13 @@ type cache struct {
 	streams map[catalog.ObjectID]time.Time
 }
 
-// source names an object and the segment that it must contain.
+// source identifies an object in the bucket and the segment that it must contain.
 type source struct {
 	catalog.Object
 	segment segobject.Segment
 }
 
-// object is the cached part of an object.
+// object holds the cached index and blocks of one object in the bucket.
 type object struct {
 	source
 	// trailer is the fetch of the index. Evicting it evicts all blocks.
@@ -74,7 +75,8 @@ type object struct {
 	ahead readAhead
 }
 
-// fetch is one request, which is in flight until done is closed. The fields below done are immutable afterwards.
+// fetch is one ranged read from the bucket, which is in flight until done is closed. The fields below done are
+// immutable afterwards.
 type fetch struct {
 	object *object
 	size   int64
@@ -157,8 +159,8 @@ func (c *cache) open(s source) (*object, error) {
 	return f.object, nil
 }
 
-// block returns the batches of block i. If following is not nil, the caller reads forwards, and those objects come
-// next.
+// block returns the batches of block i. A non-nil following enables read-ahead, and lists the objects that the caller
+// will read after o.
 func (c *cache) block(o *object, i int, following []source) ([][]byte, error) {
 	f, err := c.await(func() *fetch {
 		if following != nil {
