@@ -38,7 +38,6 @@ var guards = []struct {
 	{ruleLeaseStart, "R9 a starting node answers no fence for a while"},
 	{ruleLeaseFrozen, "R9 frozen, there is no read under the lease"},
 	{ruleConfirm, "R9 a read without lease asks a quorum"},
-	{ruleSealed, "I4 a sealed segment takes nothing"},
 }
 
 // maxSearchSeeds limits the search for one rule. The rarest rules are detected by one seed in a few hundred.

@@ -24,7 +24,7 @@ var elsewhere = map[string]string{
 	"C5 a context of a read is used once":               "multiraft.TestReadContextsAreUnique",
 	"R4 how the segment ended is read from the catalog": "the simulation of internal/replication/quorum",
 	"R6 the promise is durable before the answer":       "the simulation of internal/replication/quorum",
-	"I4 a sealed segment takes nothing":                 "the simulation of internal/replication/quorum",
+	"I4 a sealed segment takes nothing":                 "quorum.TestSealedSegmentRejectsAppendPastItsEnd",
 	"K7 what leaves the log leaves the index":           "leader.TestDiskFullRollsBackKeyIndex",
 	"R9 a refusal is current":                           "leader.TestRejectionWithoutLeaseWaitsForCommit",
 }
