@@ -256,9 +256,3 @@ func (c *Coordinator) forgetHints() {
 		return unused
 	})
 }
-
-// storeNumberOf reads from the directory which store has the state of a group or queue.
-func (c *Coordinator) storeNumberOf(ctx context.Context, key []byte) (int, error) {
-	entry, err := c.readValue(ctx, 0, key)
-	return entry.Store, err
-}

@@ -92,12 +92,12 @@ func (s *OpenSegment) checkReplicas() error {
 	return nil
 }
 
-func (s *SealedSegment) checkEnd() error {
+func (g *SealedSegment) checkEnd() error {
 	switch {
-	case s.End <= s.Base || s.End > counterBound:
-		return fmt.Errorf("segment %v has an invalid offset range %d to %d", s.ID, s.Base, s.End)
-	case s.Users > uint64(s.End-s.Base):
-		return fmt.Errorf("segment %v has %d user records, but only %d records in total", s.ID, s.Users, s.End-s.Base)
+	case g.End <= g.Base || g.End > counterBound:
+		return fmt.Errorf("segment %v has an invalid offset range %d to %d", g.ID, g.Base, g.End)
+	case g.Users > uint64(g.End-g.Base):
+		return fmt.Errorf("segment %v has %d user records, but only %d records in total", g.ID, g.Users, g.End-g.Base)
 	}
 	return nil
 }
