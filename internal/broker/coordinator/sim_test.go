@@ -138,7 +138,7 @@ func seeds(t *testing.T) (first, last uint64) {
 		return env(seedVariable, 0), env(seedVariable, 0)
 	}
 	first = env(firstVariable, 1)
-	return first, first + env(countVariable, testscale.Pick[uint64](45, 300)) - 1
+	return first, first + env(countVariable, testscale.Pick[uint64](45, 450)) - 1
 }
 
 // world is the state shared by the brokers and clients of a simulation.
