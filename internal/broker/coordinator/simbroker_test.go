@@ -258,7 +258,10 @@ func (k simKeys) Value(_ context.Context, key []byte) (kv.KeyValue, error) {
 }
 
 func (k simKeys) Page(_ context.Context, q kv.KeyScan) (page kv.KeyPage, err error) {
-	if k.b.w.targets == nil && bytes.HasPrefix(q.Prefix, []byte{statestore.EntryKind}) {
+	k.b.w.mu.Lock()
+	transactions := k.b.w.targets != nil
+	k.b.w.mu.Unlock()
+	if !transactions && bytes.HasPrefix(q.Prefix, []byte{statestore.EntryKind}) {
 		return page, nil // runs without transactions have no entries
 	}
 	if err := k.b.travel(); err != nil {
