@@ -374,13 +374,13 @@ func TestOrderedQueueDeliversKeyInOrder(t *testing.T) {
 
 func eventually(t testing.TB, what string, f func() bool) {
 	t.Helper()
-	deadline := time.After(20 * time.Second)
+	deadline := time.After(time.Minute) // some tests need 13 s of CPU under the race detector
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for !f() {
 		select {
 		case <-deadline:
-			t.Fatalf("%s: timed out after 20s", what)
+			t.Fatalf("%s: timed out after a minute", what)
 		case <-tick.C:
 		}
 	}
