@@ -4,7 +4,7 @@ import "strconv"
 
 // The operations that run a Lua script, on a random key or on the same key for all connections.
 const (
-	opScript    operation = "script"
+	opScript    operation = "script-many-keys"
 	opHotScript operation = "script-one-key"
 )
 
