@@ -3,7 +3,8 @@
 //
 // A broker has one [Service], which logs clients in and returns a [Session]. A broker without authentication runs the
 // same code with an unrestricted identity. A session groups its operations into [Log], [Keys], [Groups], [Queues],
-// [Streams], [Redis] and [Admin]. Requests and results are plain data, except for the handler of a [RedisOp].
+// [Transactions], [Streams], [Redis] and [Admin]. Requests and results are plain data, except for the handlers of
+// a [RedisOp] and a [RedisTransaction].
 //
 // # What every operation does
 //
