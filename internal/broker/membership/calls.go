@@ -43,6 +43,7 @@ const (
 	TypeListClients // requires feature level 6
 	TypeCloseClient // requires feature level 6
 	TypeDeliver     // requires feature level 7
+	TypeWritten     // requires feature level 7
 )
 
 // Request types for nodes that are not in a cluster.

@@ -124,6 +124,8 @@ type Manager struct {
 	// written holds the topics with new writes, and needsMaintenance the topics to visit on the next
 	// maintenance tick.
 	written, needsMaintenance topicSet
+	// writeReports is the state of takeWritten.
+	writeReports writeReports
 	// maps caches, for logs with a key index, the per-segment filters that tell which batches may contain a
 	// key.
 	maps *logreader.Cache

@@ -65,6 +65,8 @@ func (b *Manager) handleBlockingRequest(ctx context.Context, m *peer.Message) (w
 		return decodeAndHandle(m, &peerpb.ReachRequest{}, func(q *peerpb.ReachRequest) (wire.Message, error) { return b.handleHighWatermark(ctx, q) })
 	case membership.TypeRefresh:
 		return decodeAndHandle(m, &peerpb.ReachRequest{}, func(q *peerpb.ReachRequest) (wire.Message, error) { return b.handleRefresh(ctx, q) })
+	case membership.TypeWritten:
+		return b.takeWritten(), nil, nil
 	case membership.TypeRead:
 		return b.handleRead(m)
 	case membership.TypeSeek:

@@ -32,6 +32,8 @@ type Topic struct {
 	// written is set while the topic is in the Manager's set of recently written topics, and needsMaintenance
 	// while it is in the set of topics to visit on the next maintenance tick.
 	written, needsMaintenance atomic.Bool
+	// unreported is set if the topic has commits that takeWritten has not returned yet.
+	unreported atomic.Bool
 	// deadline is when the topic is maintained next if nothing changes, and deadlineIndex is its position in the heap
 	// of deadlines. A zero deadline means that it is not in the heap. Only maintenanceLoop uses them.
 	deadline      ident.Timestamp

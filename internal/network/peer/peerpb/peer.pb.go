@@ -2869,6 +2869,61 @@ func (x *QueuePartResponse) GetDead() uint64 {
 	return 0
 }
 
+// WrittenTopics lists the topics in which a node has committed records since its previous response
+// of this type. The request is a Done. It requires feature level 7.
+type WrittenTopics struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The list is complete only for a caller that has received the response with the preceding number.
+	Sequence      uint64   `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	Topics        [][]byte `protobuf:"bytes,2,rep,name=topics,proto3" json:"topics,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WrittenTopics) Reset() {
+	*x = WrittenTopics{}
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WrittenTopics) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WrittenTopics) ProtoMessage() {}
+
+func (x *WrittenTopics) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WrittenTopics.ProtoReflect.Descriptor instead.
+func (*WrittenTopics) Descriptor() ([]byte, []int) {
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *WrittenTopics) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+func (x *WrittenTopics) GetTopics() [][]byte {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
 var File_quire_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_quire_peer_v1_peer_proto_rawDesc = "" +
@@ -3115,7 +3170,10 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x11QueuePartResponse\x12 \n" +
 	"\vdescription\x18\x01 \x01(\fR\vdescription\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x12\n" +
-	"\x04dead\x18\x03 \x01(\x04R\x04deadB?Z=github.com/quirelog/quire/internal/network/peer/peerpb;peerpbb\x06proto3"
+	"\x04dead\x18\x03 \x01(\x04R\x04dead\"C\n" +
+	"\rWrittenTopics\x12\x1a\n" +
+	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x16\n" +
+	"\x06topics\x18\x02 \x03(\fR\x06topicsB?Z=github.com/quirelog/quire/internal/network/peer/peerpb;peerpbb\x06proto3"
 
 var (
 	file_quire_peer_v1_peer_proto_rawDescOnce sync.Once
@@ -3130,7 +3188,7 @@ func file_quire_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_quire_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_quire_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_quire_peer_v1_peer_proto_goTypes = []any{
 	(ReshapeRequest_Change)(0),   // 0: quire.peer.v1.ReshapeRequest.Change
 	(QueuePartRequest_Kind)(0),   // 1: quire.peer.v1.QueuePartRequest.Kind
@@ -3171,14 +3229,15 @@ var file_quire_peer_v1_peer_proto_goTypes = []any{
 	(*CoordinateRequest)(nil),    // 36: quire.peer.v1.CoordinateRequest
 	(*QueuePartRequest)(nil),     // 37: quire.peer.v1.QueuePartRequest
 	(*QueuePartResponse)(nil),    // 38: quire.peer.v1.QueuePartResponse
-	nil,                          // 39: quire.peer.v1.Node.AttributesEntry
+	(*WrittenTopics)(nil),        // 39: quire.peer.v1.WrittenTopics
+	nil,                          // 40: quire.peer.v1.Node.AttributesEntry
 }
 var file_quire_peer_v1_peer_proto_depIdxs = []int32{
 	4,  // 0: quire.peer.v1.WriteKeysRequest.operations:type_name -> quire.peer.v1.WriteKeyRequest
 	9,  // 1: quire.peer.v1.WriteKeysResponse.outcomes:type_name -> quire.peer.v1.WriteKeyResponse
 	11, // 2: quire.peer.v1.ScanKeysResponse.items:type_name -> quire.peer.v1.KeyValue
 	0,  // 3: quire.peer.v1.ReshapeRequest.change:type_name -> quire.peer.v1.ReshapeRequest.Change
-	39, // 4: quire.peer.v1.Node.attributes:type_name -> quire.peer.v1.Node.AttributesEntry
+	40, // 4: quire.peer.v1.Node.attributes:type_name -> quire.peer.v1.Node.AttributesEntry
 	28, // 5: quire.peer.v1.JoinRequest.node:type_name -> quire.peer.v1.Node
 	28, // 6: quire.peer.v1.JoinResponse.nodes:type_name -> quire.peer.v1.Node
 	28, // 7: quire.peer.v1.FoundingResponse.node:type_name -> quire.peer.v1.Node
@@ -3206,7 +3265,7 @@ func file_quire_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_peer_v1_peer_proto_rawDesc), len(file_quire_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   38,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
