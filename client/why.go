@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -27,21 +28,12 @@ type Diagnosis struct {
 // Why diagnoses a reader of a topic at the given position, which may have one filter. An error means that the diagnosis
 // itself failed. Only a client with the monitor or admin role learns of dead nodes and full disks.
 func (c *Client) Why(ctx context.Context, topic string, from From, filter ...FilterOption) (Diagnosis, error) {
-	next := func(ctx context.Context) (diagnosis.Next, error) {
-		res, err := c.Fetch(ctx, topic, from, FetchMaxRecords(1), FetchMaxBytes(1))
-		switch {
-		case err == nil && res.Gap != nil:
-			return nextGap(res.Gap), nil
-		case err == nil && len(res.Records) > 0:
-			return diagnosis.Next{AppendTime: res.Records[0].AppendTime}, nil
-		}
-		return diagnosis.Next{}, err
-	}
+	facts := topicFacts{c, topic}
 	var nextMatch diagnosis.Read
 	if len(filter) > 0 {
 		nextMatch = func(ctx context.Context) (diagnosis.Next, error) { return c.nextMatch(ctx, topic, from, filter) }
 	}
-	r, err := diagnosis.Reader(ctx, topic, topicFacts{c, topic}, next, nextMatch)
+	r, err := diagnosis.Reader(ctx, topic, facts, facts.read(from), nextMatch)
 	return Diagnosis(r), err
 }
 
@@ -98,7 +90,7 @@ func (q *Queue) Why(ctx context.Context) (Diagnosis, error) {
 	return Diagnosis(r), err
 }
 
-// topicFacts implements diagnosis.Source.
+// topicFacts implements diagnosis.Source and diagnosis.Prober.
 type topicFacts struct {
 	c     *Client
 	topic string
@@ -134,4 +126,21 @@ func (f topicFacts) Contents(ctx context.Context) (diagnosis.Contents, error) {
 		}
 	}
 	return c, err
+}
+
+func (f topicFacts) AtCursor(cursor string) diagnosis.Read { return f.read(FromCursor(cursor)) }
+
+func (f topicFacts) AtTime(t time.Time) diagnosis.Read { return f.read(FromTime(t)) }
+
+func (f topicFacts) read(from From) diagnosis.Read {
+	return func(ctx context.Context) (diagnosis.Next, error) {
+		res, err := f.c.Fetch(ctx, f.topic, from, FetchMaxRecords(1), FetchMaxBytes(1))
+		switch {
+		case err == nil && res.Gap != nil:
+			return nextGap(res.Gap), nil
+		case err == nil && len(res.Records) > 0:
+			return diagnosis.Next{AppendTime: res.Records[0].AppendTime}, nil
+		}
+		return diagnosis.Next{}, err
+	}
 }

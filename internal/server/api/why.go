@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -74,7 +75,7 @@ func (q Queues) Why(ctx context.Context, topic, queue string) (Diagnosis, error)
 	})
 }
 
-// topicFacts implements diagnosis.Source.
+// topicFacts implements diagnosis.Source and diagnosis.Prober.
 type topicFacts struct {
 	s     *Session
 	topic string
@@ -110,4 +111,18 @@ func (f topicFacts) Contents(ctx context.Context) (diagnosis.Contents, error) {
 		}
 	}
 	return c, err
+}
+
+func (f topicFacts) AtCursor(cursor string) diagnosis.Read {
+	return f.read(Start{Kind: StartCursor, Cursor: cursor})
+}
+
+func (f topicFacts) AtTime(t time.Time) diagnosis.Read {
+	return f.read(Start{Kind: StartTime, Time: ident.TimestampOf(t)})
+}
+
+func (f topicFacts) read(from Start) diagnosis.Read {
+	return func(ctx context.Context) (diagnosis.Next, error) {
+		return f.s.Log().next(ctx, FetchRequest{Topic: f.topic, Start: from, MaxRecords: 1, MaxBytes: 1})
+	}
 }

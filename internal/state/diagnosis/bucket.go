@@ -38,26 +38,67 @@ func bucketNote(ctx context.Context, src Source, h *Health) string {
 	return fmt.Sprintf("the topic's oldest %d bytes are only in the bucket, and reading them may fail: %s", contents.ReleasedBytes, h.BucketCause)
 }
 
+// Prober is a Source that can also read the topic. The diagnosis of a group or queue uses it to find out whether a
+// failing bucket has the next records.
+type Prober interface {
+	AtCursor(cursor string) Read
+	AtTime(t time.Time) Read
+}
+
+// unlessBucketFails returns r, the diagnosis of a group or queue, unless r only blames the consumers and the next records
+// cannot be read from the bucket. Consumers that exit on such errors are missing because of the bucket too.
+func unlessBucketFails(ctx context.Context, src Source, h *Health, r Result, next func(Prober) Read) Result {
+	p, ok := src.(Prober)
+	blamesConsumers := r.Cause == NothingWrong || r.Cause == NoMembers || r.Cause == TooManyMembers || r.Cause == NoWorkers
+	if !ok || !blamesConsumers || !hasReleasedRecords(ctx, src) {
+		return r
+	}
+	if _, failed, _ := readBriefly(ctx, next(p)); failed {
+		if failure := bucketFailure(ctx, src, h); failure != nil {
+			return *failure
+		}
+	}
+	return r
+}
+
 // readUnlessBucketFails calls read. If that fails because of the bucket, it returns a diagnosis instead of the error.
 func readUnlessBucketFails(ctx context.Context, src Source, h *Health, read Read) (Next, *Result, error) {
-	if contents, err := src.Contents(ctx); err != nil || contents.ReleasedBytes == 0 {
-		found, err := read(ctx)
-		return found, nil, err
+	if hasReleasedRecords(ctx, src) {
+		found, failed, err := readBriefly(ctx, read)
+		if !failed {
+			return found, nil, err
+		}
+		if failure := bucketFailure(ctx, src, h); failure != nil {
+			return found, failure, nil
+		}
 	}
-	limited, cancel := context.WithTimeout(ctx, bucketReadTimeout)
+	found, err := read(ctx)
+	return found, nil, err
+}
+
+func hasReleasedRecords(ctx context.Context, src Source) bool {
+	contents, err := src.Contents(ctx)
+	return err == nil && contents.ReleasedBytes > 0
+}
+
+// readBriefly calls read with bucketReadTimeout, and reports whether it failed in a way that a bucket can cause.
+func readBriefly(ctx context.Context, read Read) (found Next, unavailable bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, bucketReadTimeout)
 	defer cancel()
-	found, err := read(limited)
-	if err == nil || status.CodeOf(err) != status.Unavailable && !errors.Is(limited.Err(), context.DeadlineExceeded) {
-		return found, nil, err
-	}
-	if h.BucketCause == "" { // this read may have been the first request that failed
+	found, err = read(ctx)
+	return found, err != nil && (status.CodeOf(err) == status.Unavailable || errors.Is(ctx.Err(), context.DeadlineExceeded)), err
+}
+
+// bucketFailure returns the diagnosis for a read that has failed, or nil if the cluster reports no problem with the
+// bucket.
+func bucketFailure(ctx context.Context, src Source, h *Health) *Result {
+	if h.BucketCause == "" { // the read may have been the first request that failed
 		if now, err := src.Health(ctx); err == nil {
 			h.BucketCause, h.BucketRemedy = now.BucketCause, now.BucketRemedy
 		}
 	}
 	if h.BucketCause == "" {
-		found, err := read(ctx)
-		return found, nil, err
+		return nil
 	}
-	return found, &Result{Cause: BucketUnavailable, What: "the next records are only in the bucket: " + h.BucketCause, Do: h.BucketRemedy}, nil
+	return &Result{Cause: BucketUnavailable, What: "the next records are only in the bucket: " + h.BucketCause, Do: h.BucketRemedy}
 }
