@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"runtime"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -67,6 +68,8 @@ type Balancer struct {
 	// cooldown holds, for each range, the number of sampling intervals that must pass before its leader may
 	// move again.
 	cooldown map[ident.RangeID]int
+	// busiest is the result of Busiest. It is the only field that other goroutines read.
+	busiest atomic.Pointer[[]TopicLoad]
 
 	changes *prometheus.CounterVec
 	hot     prometheus.Gauge
@@ -134,6 +137,7 @@ func (b *Balancer) tick(ctx context.Context) {
 		}
 	}
 	b.hot.Set(float64(hot))
+	b.recordBusiest(list)
 	if !changed {
 		b.relieve(ctx, list)
 	}

@@ -116,10 +116,20 @@ func TestHotKeyIsReportedNotSplit(t *testing.T) {
 		ranges := active(t, c.nodes[1].Broker, "t")
 		return len(ranges) == 1 && string(ranges[0].HotKey) == "k0" && ranges[0].HotPercent == 100 && ranges[0].Rate > 0
 	})
+	for _, n := range c.nodes {
+		eventually(t, "the cluster status ranks the topic", func() bool {
+			s, err := n.ClusterStatus(t.Context())
+			return err == nil && len(s.Busiest) == 1 && s.Busiest[0].Topic == "t" && s.Busiest[0].HotKey && s.Busiest[0].Rate > 0
+		})
+	}
 	stop()
 	eventually(t, "it is over", func() bool {
 		ranges := active(t, b, "t")
 		return len(ranges) == 1 && ranges[0].HotKey == nil && ranges[0].Rate == 0
+	})
+	eventually(t, "the cluster status omits the idle topic", func() bool {
+		s, err := b.ClusterStatus(t.Context())
+		return err == nil && s.Busiest != nil && len(s.Busiest) == 0
 	})
 }
 

@@ -169,6 +169,7 @@ type Broker struct {
 	owner    catalog.Owner
 	replicas *replica.Host
 	members  *membership.Members
+	balancer *balancer.Balancer
 	clock    *membership.Clock
 	metrics  *metrics.Metrics
 
@@ -253,10 +254,10 @@ func Open(cfg Config) (*Broker, error) {
 	b.Topics.Spawn(b.watchStoreFailure)
 	b.sizes.register(cfg.Registry, cfg.VnodeSnapshotBytes)
 	b.Topics.Spawn(b.maintainVnodes)
-	balancer := balancer.New(balancer.Config{
+	b.balancer = balancer.New(balancer.Config{
 		Topics: b.Topics, Members: b.members, Self: b.owner.Store, Interval: cfg.BalanceInterval, Log: b.log, Registry: cfg.Registry,
 	})
-	b.Topics.Spawn(func() { balancer.Run(b.Topics.Context()) })
+	b.Topics.Spawn(func() { b.balancer.Run(b.Topics.Context()) })
 	if b.cluster != nil {
 		b.cluster.Run()
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/balancer"
 	"github.com/quirelog/quire/internal/broker/repair"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -43,6 +44,9 @@ type ClusterStatus struct {
 	// Usage holds the disk space and traffic counters of each node that responded. On a single-node broker it
 	// has one element, with an empty node name.
 	Usage []*quirev1.NodeUsage
+	// Busiest ranks the topics that are being written, according to the nodes in Usage; see balancer.Rank. It is nil
+	// if the cluster's feature level is too low, and empty if all topics are idle.
+	Busiest []balancer.TopicLoad
 	BucketStatus
 	// diskFull is set if this node has no disk space for appends.
 	diskFull bool
@@ -156,6 +160,7 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	defer stop()
 	totals := b.summaries.status.update(changes, b.conditionsOf(nodes, alive, b.repairer.Survey(listing, nodes, alive)))
 	s.Usage, s.stuck = <-usage, <-stuck
+	s.Busiest = b.busiestTopics(s.Usage)
 	s.BucketStatus = b.bucketStatus(totals.bucket, s.Usage)
 	s.Topics, s.UnhealthyTopics, s.Unhealthy = totals.topics, totals.unhealthy, totals.worst
 	statuses := loadsOf(s.Nodes)

@@ -21,6 +21,7 @@ func (b *Broker) usage() *quirev1.NodeUsage {
 	}
 	b.addBucketUsage(u)
 	b.addBucketDamage(u)
+	b.addBusiestTopics(u)
 	return u
 }
 

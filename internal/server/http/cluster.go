@@ -28,6 +28,14 @@ type clusterInfo struct {
 	Problems []jsonl.Problem     `json:"problems"`
 	Usage    []jsonl.NodeUsage   `json:"usage"`
 	Bucket   *jsonl.BucketStatus `json:"bucket,omitempty"`
+	// Busiest is omitted if the cluster's feature level is too low, and empty if all topics are idle.
+	Busiest []topicLoad `json:"busiest_topics,omitzero"`
+}
+
+type topicLoad struct {
+	Topic  string `json:"topic"`
+	Rate   uint64 `json:"bytes_per_second"`
+	HotKey bool   `json:"hot_key,omitempty"`
 }
 
 func (q *request) describeCluster() error {
@@ -45,6 +53,12 @@ func (q *request) describeCluster() error {
 			Location: b.Location, Healthy: b.Healthy, Topics: int(b.Topics), LocalBytes: b.LocalBytes, BucketBytes: b.BucketBytes,
 			ReleasedBytes: b.ReleasedBytes, BacklogBytes: b.BacklogBytes,
 			BacklogSince: jsonl.Micros(b.BacklogSinceUs), RetiredObjects: b.RetiredObjects,
+		}
+	}
+	if s.Busiest != nil {
+		out.Busiest = make([]topicLoad, len(s.Busiest))
+		for i, l := range s.Busiest {
+			out.Busiest[i] = topicLoad(l)
 		}
 	}
 	for _, p := range s.Problems() {

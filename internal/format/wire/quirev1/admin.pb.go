@@ -142,8 +142,11 @@ type NodeUsage struct {
 	// Level 7: the missing or altered object that a recent read has found, and its topic.
 	BucketDamage      string `protobuf:"bytes,12,opt,name=bucket_damage,json=bucketDamage,proto3" json:"bucket_damage,omitempty"`
 	BucketDamageTopic string `protobuf:"bytes,13,opt,name=bucket_damage_topic,json=bucketDamageTopic,proto3" json:"bucket_damage_topic,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Level 7: up to 32 topics with writes to ranges that the node leads. Those with a hot key come first, and
+	// then the busiest.
+	BusiestTopics []*TopicLoad `protobuf:"bytes,14,rep,name=busiest_topics,json=busiestTopics,proto3" json:"busiest_topics,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeUsage) Reset() {
@@ -267,6 +270,75 @@ func (x *NodeUsage) GetBucketDamageTopic() string {
 	return ""
 }
 
+func (x *NodeUsage) GetBusiestTopics() []*TopicLoad {
+	if x != nil {
+		return x.BusiestTopics
+	}
+	return nil
+}
+
+// TopicLoad is the recent write load of a topic.
+type TopicLoad struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Topic          string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	BytesPerSecond uint64                 `protobuf:"varint,2,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
+	// True if one key receives so many of a range's writes that a split would not help.
+	HotKey        bool `protobuf:"varint,3,opt,name=hot_key,json=hotKey,proto3" json:"hot_key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicLoad) Reset() {
+	*x = TopicLoad{}
+	mi := &file_quire_v1_admin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicLoad) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicLoad) ProtoMessage() {}
+
+func (x *TopicLoad) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_admin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicLoad.ProtoReflect.Descriptor instead.
+func (*TopicLoad) Descriptor() ([]byte, []int) {
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *TopicLoad) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *TopicLoad) GetBytesPerSecond() uint64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
+func (x *TopicLoad) GetHotKey() bool {
+	if x != nil {
+		return x.HotKey
+	}
+	return false
+}
+
 // ListClientsRequest lists the client connections of all nodes, ordered by node and age.
 type ListClientsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -284,7 +356,7 @@ type ListClientsRequest struct {
 
 func (x *ListClientsRequest) Reset() {
 	*x = ListClientsRequest{}
-	mi := &file_quire_v1_admin_proto_msgTypes[2]
+	mi := &file_quire_v1_admin_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -296,7 +368,7 @@ func (x *ListClientsRequest) String() string {
 func (*ListClientsRequest) ProtoMessage() {}
 
 func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[2]
+	mi := &file_quire_v1_admin_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -309,7 +381,7 @@ func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClientsRequest.ProtoReflect.Descriptor instead.
 func (*ListClientsRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{2}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ListClientsRequest) GetAfter() string {
@@ -360,7 +432,7 @@ type ListClientsResponse struct {
 
 func (x *ListClientsResponse) Reset() {
 	*x = ListClientsResponse{}
-	mi := &file_quire_v1_admin_proto_msgTypes[3]
+	mi := &file_quire_v1_admin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -372,7 +444,7 @@ func (x *ListClientsResponse) String() string {
 func (*ListClientsResponse) ProtoMessage() {}
 
 func (x *ListClientsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[3]
+	mi := &file_quire_v1_admin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -385,7 +457,7 @@ func (x *ListClientsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClientsResponse.ProtoReflect.Descriptor instead.
 func (*ListClientsResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ListClientsResponse) GetClients() []*ClientConnection {
@@ -436,7 +508,7 @@ type ClientConnection struct {
 
 func (x *ClientConnection) Reset() {
 	*x = ClientConnection{}
-	mi := &file_quire_v1_admin_proto_msgTypes[4]
+	mi := &file_quire_v1_admin_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -448,7 +520,7 @@ func (x *ClientConnection) String() string {
 func (*ClientConnection) ProtoMessage() {}
 
 func (x *ClientConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[4]
+	mi := &file_quire_v1_admin_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -461,7 +533,7 @@ func (x *ClientConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientConnection.ProtoReflect.Descriptor instead.
 func (*ClientConnection) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ClientConnection) GetId() string {
@@ -565,7 +637,7 @@ type CloseClientRequest struct {
 
 func (x *CloseClientRequest) Reset() {
 	*x = CloseClientRequest{}
-	mi := &file_quire_v1_admin_proto_msgTypes[5]
+	mi := &file_quire_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -577,7 +649,7 @@ func (x *CloseClientRequest) String() string {
 func (*CloseClientRequest) ProtoMessage() {}
 
 func (x *CloseClientRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[5]
+	mi := &file_quire_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -590,7 +662,7 @@ func (x *CloseClientRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseClientRequest.ProtoReflect.Descriptor instead.
 func (*CloseClientRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *CloseClientRequest) GetId() string {
@@ -608,7 +680,7 @@ type CloseClientResponse struct {
 
 func (x *CloseClientResponse) Reset() {
 	*x = CloseClientResponse{}
-	mi := &file_quire_v1_admin_proto_msgTypes[6]
+	mi := &file_quire_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -620,7 +692,7 @@ func (x *CloseClientResponse) String() string {
 func (*CloseClientResponse) ProtoMessage() {}
 
 func (x *CloseClientResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[6]
+	mi := &file_quire_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -633,7 +705,7 @@ func (x *CloseClientResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseClientResponse.ProtoReflect.Descriptor instead.
 func (*CloseClientResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 // AccessFileRequest exports the tenants, shares, roles and identities as YAML, or applies such a
@@ -653,7 +725,7 @@ type AccessFileRequest struct {
 
 func (x *AccessFileRequest) Reset() {
 	*x = AccessFileRequest{}
-	mi := &file_quire_v1_admin_proto_msgTypes[7]
+	mi := &file_quire_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -665,7 +737,7 @@ func (x *AccessFileRequest) String() string {
 func (*AccessFileRequest) ProtoMessage() {}
 
 func (x *AccessFileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[7]
+	mi := &file_quire_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -678,7 +750,7 @@ func (x *AccessFileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessFileRequest.ProtoReflect.Descriptor instead.
 func (*AccessFileRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AccessFileRequest) GetApply() bool {
@@ -724,7 +796,7 @@ type AccessFileResponse struct {
 
 func (x *AccessFileResponse) Reset() {
 	*x = AccessFileResponse{}
-	mi := &file_quire_v1_admin_proto_msgTypes[8]
+	mi := &file_quire_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -736,7 +808,7 @@ func (x *AccessFileResponse) String() string {
 func (*AccessFileResponse) ProtoMessage() {}
 
 func (x *AccessFileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[8]
+	mi := &file_quire_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -749,7 +821,7 @@ func (x *AccessFileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessFileResponse.ProtoReflect.Descriptor instead.
 func (*AccessFileResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AccessFileResponse) GetFile() []byte {
@@ -796,7 +868,7 @@ type AccessChange struct {
 
 func (x *AccessChange) Reset() {
 	*x = AccessChange{}
-	mi := &file_quire_v1_admin_proto_msgTypes[9]
+	mi := &file_quire_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -808,7 +880,7 @@ func (x *AccessChange) String() string {
 func (*AccessChange) ProtoMessage() {}
 
 func (x *AccessChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[9]
+	mi := &file_quire_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -821,7 +893,7 @@ func (x *AccessChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessChange.ProtoReflect.Descriptor instead.
 func (*AccessChange) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AccessChange) GetAction() string {
@@ -863,7 +935,7 @@ type WhoamiRequest struct {
 
 func (x *WhoamiRequest) Reset() {
 	*x = WhoamiRequest{}
-	mi := &file_quire_v1_admin_proto_msgTypes[10]
+	mi := &file_quire_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -875,7 +947,7 @@ func (x *WhoamiRequest) String() string {
 func (*WhoamiRequest) ProtoMessage() {}
 
 func (x *WhoamiRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[10]
+	mi := &file_quire_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -888,7 +960,7 @@ func (x *WhoamiRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoamiRequest.ProtoReflect.Descriptor instead.
 func (*WhoamiRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *WhoamiRequest) GetTopics() []string {
@@ -922,7 +994,7 @@ type WhoamiResponse struct {
 
 func (x *WhoamiResponse) Reset() {
 	*x = WhoamiResponse{}
-	mi := &file_quire_v1_admin_proto_msgTypes[11]
+	mi := &file_quire_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -934,7 +1006,7 @@ func (x *WhoamiResponse) String() string {
 func (*WhoamiResponse) ProtoMessage() {}
 
 func (x *WhoamiResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[11]
+	mi := &file_quire_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -947,7 +1019,7 @@ func (x *WhoamiResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoamiResponse.ProtoReflect.Descriptor instead.
 func (*WhoamiResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WhoamiResponse) GetName() string {
@@ -1035,7 +1107,7 @@ type PermissionCheck struct {
 
 func (x *PermissionCheck) Reset() {
 	*x = PermissionCheck{}
-	mi := &file_quire_v1_admin_proto_msgTypes[12]
+	mi := &file_quire_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1047,7 +1119,7 @@ func (x *PermissionCheck) String() string {
 func (*PermissionCheck) ProtoMessage() {}
 
 func (x *PermissionCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[12]
+	mi := &file_quire_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1060,7 +1132,7 @@ func (x *PermissionCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionCheck.ProtoReflect.Descriptor instead.
 func (*PermissionCheck) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PermissionCheck) GetPermission() string {
@@ -1115,7 +1187,7 @@ type BucketStatus struct {
 
 func (x *BucketStatus) Reset() {
 	*x = BucketStatus{}
-	mi := &file_quire_v1_admin_proto_msgTypes[13]
+	mi := &file_quire_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1127,7 +1199,7 @@ func (x *BucketStatus) String() string {
 func (*BucketStatus) ProtoMessage() {}
 
 func (x *BucketStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[13]
+	mi := &file_quire_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1140,7 +1212,7 @@ func (x *BucketStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketStatus.ProtoReflect.Descriptor instead.
 func (*BucketStatus) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *BucketStatus) GetLocation() string {
@@ -1218,7 +1290,7 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06remedy\x18\x05 \x01(\tR\x06remedy\x12\x12\n" +
 	"\x04node\x18\x06 \x01(\tR\x04node\x12\x14\n" +
-	"\x05topic\x18\a \x01(\tR\x05topic\"\xdf\x03\n" +
+	"\x05topic\x18\a \x01(\tR\x05topic\"\x9b\x04\n" +
 	"\tNodeUsage\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1d\n" +
 	"\n" +
@@ -1235,7 +1307,12 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\vbucket_heir\x18\v \x01(\tR\n" +
 	"bucketHeir\x12#\n" +
 	"\rbucket_damage\x18\f \x01(\tR\fbucketDamage\x12.\n" +
-	"\x13bucket_damage_topic\x18\r \x01(\tR\x11bucketDamageTopic\"\x8e\x01\n" +
+	"\x13bucket_damage_topic\x18\r \x01(\tR\x11bucketDamageTopic\x12:\n" +
+	"\x0ebusiest_topics\x18\x0e \x03(\v2\x13.quire.v1.TopicLoadR\rbusiestTopics\"d\n" +
+	"\tTopicLoad\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12(\n" +
+	"\x10bytes_per_second\x18\x02 \x01(\x04R\x0ebytesPerSecond\x12\x17\n" +
+	"\ahot_key\x18\x03 \x01(\bR\x06hotKey\"\x8e\x01\n" +
 	"\x12ListClientsRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x1a\n" +
@@ -1329,35 +1406,37 @@ func file_quire_v1_admin_proto_rawDescGZIP() []byte {
 	return file_quire_v1_admin_proto_rawDescData
 }
 
-var file_quire_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_quire_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_quire_v1_admin_proto_goTypes = []any{
 	(*Problem)(nil),             // 0: quire.v1.Problem
 	(*NodeUsage)(nil),           // 1: quire.v1.NodeUsage
-	(*ListClientsRequest)(nil),  // 2: quire.v1.ListClientsRequest
-	(*ListClientsResponse)(nil), // 3: quire.v1.ListClientsResponse
-	(*ClientConnection)(nil),    // 4: quire.v1.ClientConnection
-	(*CloseClientRequest)(nil),  // 5: quire.v1.CloseClientRequest
-	(*CloseClientResponse)(nil), // 6: quire.v1.CloseClientResponse
-	(*AccessFileRequest)(nil),   // 7: quire.v1.AccessFileRequest
-	(*AccessFileResponse)(nil),  // 8: quire.v1.AccessFileResponse
-	(*AccessChange)(nil),        // 9: quire.v1.AccessChange
-	(*WhoamiRequest)(nil),       // 10: quire.v1.WhoamiRequest
-	(*WhoamiResponse)(nil),      // 11: quire.v1.WhoamiResponse
-	(*PermissionCheck)(nil),     // 12: quire.v1.PermissionCheck
-	(*BucketStatus)(nil),        // 13: quire.v1.BucketStatus
-	nil,                         // 14: quire.v1.ListClientsResponse.UnreachableEntry
+	(*TopicLoad)(nil),           // 2: quire.v1.TopicLoad
+	(*ListClientsRequest)(nil),  // 3: quire.v1.ListClientsRequest
+	(*ListClientsResponse)(nil), // 4: quire.v1.ListClientsResponse
+	(*ClientConnection)(nil),    // 5: quire.v1.ClientConnection
+	(*CloseClientRequest)(nil),  // 6: quire.v1.CloseClientRequest
+	(*CloseClientResponse)(nil), // 7: quire.v1.CloseClientResponse
+	(*AccessFileRequest)(nil),   // 8: quire.v1.AccessFileRequest
+	(*AccessFileResponse)(nil),  // 9: quire.v1.AccessFileResponse
+	(*AccessChange)(nil),        // 10: quire.v1.AccessChange
+	(*WhoamiRequest)(nil),       // 11: quire.v1.WhoamiRequest
+	(*WhoamiResponse)(nil),      // 12: quire.v1.WhoamiResponse
+	(*PermissionCheck)(nil),     // 13: quire.v1.PermissionCheck
+	(*BucketStatus)(nil),        // 14: quire.v1.BucketStatus
+	nil,                         // 15: quire.v1.ListClientsResponse.UnreachableEntry
 }
 var file_quire_v1_admin_proto_depIdxs = []int32{
-	4,  // 0: quire.v1.ListClientsResponse.clients:type_name -> quire.v1.ClientConnection
-	14, // 1: quire.v1.ListClientsResponse.unreachable:type_name -> quire.v1.ListClientsResponse.UnreachableEntry
-	9,  // 2: quire.v1.AccessFileResponse.changes:type_name -> quire.v1.AccessChange
-	9,  // 3: quire.v1.AccessFileResponse.unlisted:type_name -> quire.v1.AccessChange
-	12, // 4: quire.v1.WhoamiResponse.permissions:type_name -> quire.v1.PermissionCheck
-	5,  // [5:5] is the sub-list for method output_type
-	5,  // [5:5] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	2,  // 0: quire.v1.NodeUsage.busiest_topics:type_name -> quire.v1.TopicLoad
+	5,  // 1: quire.v1.ListClientsResponse.clients:type_name -> quire.v1.ClientConnection
+	15, // 2: quire.v1.ListClientsResponse.unreachable:type_name -> quire.v1.ListClientsResponse.UnreachableEntry
+	10, // 3: quire.v1.AccessFileResponse.changes:type_name -> quire.v1.AccessChange
+	10, // 4: quire.v1.AccessFileResponse.unlisted:type_name -> quire.v1.AccessChange
+	13, // 5: quire.v1.WhoamiResponse.permissions:type_name -> quire.v1.PermissionCheck
+	6,  // [6:6] is the sub-list for method output_type
+	6,  // [6:6] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_admin_proto_init() }
@@ -1371,7 +1450,7 @@ func file_quire_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_admin_proto_rawDesc), len(file_quire_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
