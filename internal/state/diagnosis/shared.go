@@ -35,10 +35,10 @@ func groupResult(topic, group string, g *quirev1.DescribeGroupResponse) (r Resul
 	case g.Stuck != nil:
 		return stuckResult("members", g.Stuck)
 	case g.Paused:
-		r.Cause, r.What = Paused, fmt.Sprintf("the group is paused, with a lag of %d records", lag)
+		r.Cause, r.What = Paused, fmt.Sprintf("the group is paused, with a lag of %s", plural(lag, "record"))
 		r.Do = "resume it with `quire group resume " + topic + " " + group + "`"
 	case len(g.Members) == 0:
-		r.Cause, r.What = NoMembers, fmt.Sprintf("the group has no members and a lag of %d records", lag)
+		r.Cause, r.What = NoMembers, fmt.Sprintf("the group has no members and a lag of %s", plural(lag, "record"))
 		r.Do = "start a member with `quire consume " + topic + " --group " + group + " --follow`"
 	case lag == 0:
 		r.Cause, r.What, r.Do = AtEnd, "the group has read all records", waitForRecords
@@ -47,7 +47,7 @@ func groupResult(topic, group string, g *quirev1.DescribeGroupResponse) (r Resul
 		r.Do = "wait for the other members to finish their current records; while any node runs the first release, " +
 			"each range has only one consumer"
 	default:
-		r.Cause, r.What = NothingWrong, fmt.Sprintf("%d records are ready to be read by %d members", lag, len(g.Members))
+		r.Cause, r.What = NothingWrong, fmt.Sprintf("%s ready to be read by %s", recordsAre(lag), plural(uint64(len(g.Members)), "member"))
 		r.Do = "run `quire group describe " + topic + " " + group + "` to find the lagging member, and check it"
 	}
 	return r
@@ -92,7 +92,7 @@ func queueResult(args string, q QueueState) (r Result) {
 	case q.Stuck != nil:
 		return stuckResult("jobs", q.Stuck)
 	case q.Paused:
-		r.Cause, r.What = Paused, fmt.Sprintf("the queue is paused, with %d pending records", q.Depth)
+		r.Cause, r.What = Paused, fmt.Sprintf("the queue is paused, with %s", plural(q.Depth, "pending record"))
 		r.Do = "resume it with `quire queue resume " + args + "`"
 	case q.OverQuota > 0:
 		r.Cause = StorageQuota
@@ -108,10 +108,10 @@ func queueResult(args string, q QueueState) (r Result) {
 		r.Cause, r.What = Held, fmt.Sprintf("all %d pending records are claimed by consumers", q.Depth)
 		r.Do = "wait: unacknowledged records are redelivered when their leases expire"
 	case ready == 0:
-		r.Cause, r.What = Delayed, fmt.Sprintf("%d records are delayed and %d are claimed by consumers", q.Delayed, q.InFlight)
+		r.Cause, r.What = Delayed, fmt.Sprintf("%s delayed and %d are claimed by consumers", recordsAre(q.Delayed), q.InFlight)
 		r.Do = "wait for the delays to expire"
 	case q.ListsConsumers && len(q.Consumers) == 0 && q.InFlight == 0:
-		r.Cause, r.What = NoWorkers, fmt.Sprintf("%d records are waiting, and no worker has asked for any recently", ready)
+		r.Cause, r.What = NoWorkers, fmt.Sprintf("%s waiting, and no worker has asked for any recently", recordsAre(ready))
 		r.Do = "start a worker, or check that the workers use this topic and queue; `quire queue claim " + args + "` claims a record"
 	case q.Full:
 		r.Cause = TooManyOpen
@@ -122,8 +122,24 @@ func queueResult(args string, q QueueState) (r Result) {
 		r.What = fmt.Sprintf("%d records are claimed, and with order=key they block later records with the same keys", q.InFlight)
 		r.Do = "ack or reject the claimed records; records with other keys can still be claimed"
 	default:
-		r.Cause, r.What = NothingWrong, fmt.Sprintf("%d records are ready to be claimed", ready)
+		r.Cause, r.What = NothingWrong, recordsAre(ready)+" ready to be claimed"
 		r.Do = "claim them, or check the consumers"
 	}
 	return r
+}
+
+// plural returns a count with its noun, such as "1 member" or "2 members".
+func plural(n uint64, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// recordsAre returns "1 record is" or "n records are".
+func recordsAre(n uint64) string {
+	if n == 1 {
+		return "1 record is"
+	}
+	return fmt.Sprintf("%d records are", n)
 }
