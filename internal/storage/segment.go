@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/status"
 )
@@ -183,10 +184,10 @@ type checkpointed struct {
 }
 
 // ErrNotAtTail is returned for an append that does not start at the end of the segment.
-var ErrNotAtTail = status.New(status.RangeMoved, "the batch does not start at the end of the segment")
+var ErrNotAtTail = sentinel.New(status.RangeMoved, "the batch does not start at the end of the segment")
 
 // ErrSealed is returned for an append to a sealed or deleted segment.
-var ErrSealed = status.New(status.RangeMoved, "the segment is sealed")
+var ErrSealed = sentinel.New(status.RangeMoved, "the segment is sealed")
 
 // Info returns a snapshot of the segment's state.
 func (g *Segment) Info() Info {

@@ -114,7 +114,7 @@ func TestTokenIsValidUntilExpiry(t *testing.T) {
 func TestDamagedTokenIsReportedAsDamaged(t *testing.T) {
 	whole := Credential("shop", NewToken([32]byte{7}))
 	for cut := range len(whole) {
-		if _, _, err := ParseCredential(whole[:cut]); status.CodeOf(err) != status.LoginNeeded || err == error(ErrLogin) {
+		if _, _, err := ParseCredential(whole[:cut]); status.CodeOf(err) != status.LoginNeeded || err == ErrLogin {
 			t.Fatalf("truncated to %d bytes: got %v, want login_needed", cut, err)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/status"
 )
 
@@ -55,7 +56,7 @@ func Credential(name, token string) string { return name + "." + token }
 
 // ErrLogin is returned for both an unknown name and an invalid token, so that it does not reveal which names
 // exist.
-var ErrLogin = status.New(status.LoginNeeded, "the name or token is unknown, or the token has expired or been revoked")
+var ErrLogin = sentinel.New(status.LoginNeeded, "the name or token is unknown, or the token has expired or been revoked")
 
 // ParseCredential splits NAME.TOKEN and verifies the token's checksum. Its errors describe only the input's
 // format, so they reveal nothing about stored identities. A slash in the name may be escaped as %2F, because

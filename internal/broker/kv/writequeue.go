@@ -183,7 +183,8 @@ func isOldLeader(out leader.KeyOutcome) bool {
 	return out.Err != nil && errors.Is(out.Err, topics.ErrOldLeader)
 }
 
-// isTimeout reports whether an operation timed out while waiting for a leader or a quorum.
+// isTimeout reports whether an operation timed out while waiting for a leader or a quorum. Appends retry unavailable
+// errors until their deadline, so any such error counts, also as the cause of an unknown outcome.
 func isTimeout(err error) bool {
-	return err != nil && (errors.Is(err, leader.ErrNoLeader) || status.CodeOf(err) == status.NoQuorum)
+	return err != nil && (errors.Is(err, &status.Error{Code: status.Unavailable}) || status.CodeOf(err) == status.NoQuorum)
 }

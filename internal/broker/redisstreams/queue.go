@@ -2,7 +2,6 @@ package redisstreams
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -175,7 +174,7 @@ const (
 )
 
 // apply runs operations against the stream's cached state until their events fill a log batch. It returns
-// outdated as true if that state refers to records that have been trimmed from the log.
+// outdated as true if that state refers to records that have been trimmed from the log or are unavailable.
 func (q *Queue) apply(ctx context.Context, ops []Op) (results []result, events []redisstream.Event, outdated bool) {
 	n := min(len(ops), maxEvents)
 	t := &Txn{Stream: &q.state, Now: int64(q.store.broker.Now()) / 1_000, ctx: ctx, queue: q, events: make([]redisstream.Event, 0, n)}
@@ -189,7 +188,7 @@ func (q *Queue) apply(ctx context.Context, ops []Op) (results []result, events [
 		before := len(t.events)
 		t.Fault = nil
 		ops[len(results)].Run(t)
-		if errors.Is(t.Fault, errOutdated) {
+		if status.CodeOf(t.Fault) == status.Unavailable { // errOutdated, or a read that may succeed after a failover
 			return append(results, result{}), nil, true
 		}
 		if t.Fault != nil && len(t.events) > before {

@@ -14,6 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/state/redisstream"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/status"
 )
 
 const topic = catalog.RedisStreamTopic
@@ -142,6 +143,18 @@ func TestFailedOperationHasNoEffect(t *testing.T) {
 			t.Errorf("got %d entries, want 3", txn.Len())
 		}
 	})
+}
+
+func TestOperationIsRetriedAfterUnavailableRead(t *testing.T) {
+	s, runs := openStore(t, Limits{}), 0
+	mustDo(t, s, "s", func(txn *Txn) {
+		if runs++; runs == 1 {
+			txn.Fault = status.New(status.Unavailable, "no replica is reachable")
+		}
+	})
+	if runs != 2 {
+		t.Errorf("the operation ran %d times, want 2", runs)
+	}
 }
 
 // nodeBroker implements Broker. The node's own methods take precedence over those of its parts.

@@ -42,11 +42,12 @@ func (r *Range) WaitForChange(ctx context.Context, moved <-chan struct{}) error 
 // returned instead of leader.ErrNoLeader, because such a broker has no other replicas to wait for.
 var errLoading = status.New(status.Unavailable, "the range is not ready yet: the broker is still loading it, or its disk is slow")
 
-// WaitError returns the error for a wait that ctx ended. It is leader.ErrNoLeader if that was the cause of the
-// cancellation, and a canceled error otherwise.
+// WaitError returns the error for a wait that ctx ended. If the cause of the cancellation is an unavailable error, such
+// as leader.ErrNoLeader or a server's shutdown, it returns that cause, so that the client retries. Otherwise it returns
+// a canceled error.
 func WaitError(ctx context.Context) error {
-	if cause := context.Cause(ctx); errors.Is(cause, leader.ErrNoLeader) {
-		return leader.ErrNoLeader
+	if cause := context.Cause(ctx); status.CodeOf(cause) == status.Unavailable {
+		return cause
 	}
 	return status.New(status.Canceled, "waiting for the leader of a range was canceled: %w", ctx.Err())
 }

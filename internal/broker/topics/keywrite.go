@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -28,7 +29,7 @@ const KeyBatchLevel = 5
 
 // ErrOldLeader is the error for key operations that cannot be forwarded to a remote leader because the
 // cluster's feature level is below KeyBatchLevel.
-var ErrOldLeader = status.New(status.NotSupported, "the range's leader may run an older version that does not support this operation")
+var ErrOldLeader = sentinel.New(status.NotSupported, "the range's leader may run an older version that does not support this operation")
 
 // ValueStore supplies the current values of keys to operations that must read a value before they write.
 type ValueStore interface {

@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/metadata/multiraft"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/status"
@@ -118,7 +119,7 @@ func (d *Driver) storedAfterPending(batch uint64) {
 	d.must(d.host.Stored(batch))
 }
 
-var errDropped = status.New(status.DiskFull, "cannot append to the control plane log: the disk is full")
+var errDropped = sentinel.New(status.DiskFull, "cannot append to the control plane log: the disk is full")
 
 // write encodes one group's part of a Ready.
 func (d *Driver) write(w *recordWriter, p *multiraft.Persist) {

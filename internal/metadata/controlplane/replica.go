@@ -4,13 +4,14 @@ import (
 	"iter"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/metadata/multiraft"
 	"github.com/quirelog/quire/status"
 )
 
 // ErrRepeated is returned for a command whose token has already been applied. The state reflects the first
 // application.
-var ErrRepeated = status.New(status.ConditionFailed, "a catalog command with the same idempotency token was already applied")
+var ErrRepeated = sentinel.New(status.ConditionFailed, "a catalog command with the same idempotency token was already applied")
 
 // replica is this store's member of one Raft group: its state machine and the callers waiting on it.
 type replica struct {

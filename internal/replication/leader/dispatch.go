@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/status"
 )
 
 // ErrNoLeader is the error for an append that found no leader in time. The append had no effect.
-var ErrNoLeader = status.New(status.Unavailable, "the range has no leader: too few replicas are reachable")
+var ErrNoLeader = sentinel.New(status.Unavailable, "the range has no leader: too few replicas are reachable")
 
 // errNoQuorum is the error for an append that was not committed in time. It may still commit.
 var errNoQuorum = status.New(status.NoQuorum, "timed out waiting for a quorum of the range's replicas")

@@ -62,7 +62,7 @@ func (d *disk) write(w quorum.Write) {
 
 func (d *disk) append(w *quorum.Write) {
 	serial, end := w.Serial, w.Tail.End
-	err := error(storage.ErrSealed)
+	err := storage.ErrSealed
 	if d.seg = d.segment(w.Segment.ID); d.seg != nil {
 		seg := d.seg
 		err = seg.Append(w.Batch, func(err error) { d.onAppendDone(serial, err, err == nil && seg.DurableEnd() > end) })

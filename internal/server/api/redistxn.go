@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/status"
@@ -25,7 +26,7 @@ const (
 // The errors of a transaction that had no effect.
 var (
 	ErrWatchFailed = status.New(status.ConditionFailed, "a watched key has changed")
-	ErrCrossSlot   = status.New(status.NotAtomic, "the keys are in different topics, or in a topic that may have several ranges")
+	ErrCrossSlot   = sentinel.New(status.NotAtomic, "the keys are in different topics, or in a topic that may have several ranges")
 	ErrTxnTooLarge = status.New(status.BatchTooLarge,
 		"a transaction or script can read and change at most %d keys in total, and write %d bytes", MaxAtomicOps, MaxAtomicBytes)
 )

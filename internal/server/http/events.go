@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/jsonl"
@@ -171,7 +172,7 @@ func (q *request) streamEvents(
 // broker is stopping and the client should simply reconnect.
 func (q *request) endEvents(ctx context.Context, send sender, err error) error {
 	switch {
-	case errors.Is(context.Cause(ctx), api.ErrSessionOver): // the client reconnects and logs in again
+	case status.CodeOf(context.Cause(ctx)) == status.Unavailable: // such as api.ErrSessionOver; the client reconnects
 		return nil
 	case errors.Is(err, errGone):
 		return err
@@ -181,7 +182,7 @@ func (q *request) endEvents(ctx context.Context, send sender, err error) error {
 	return nil
 }
 
-var errGone = status.New(status.Canceled, "the client is no longer reading the response")
+var errGone = sentinel.New(status.Canceled, "the client is no longer reading the response")
 
 // forwardDeliveries sends the subscription's records to the client until the context is done or an error
 // occurs.

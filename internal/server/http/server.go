@@ -14,7 +14,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"io/fs"
 	"log/slog"
 	"net"
@@ -26,6 +25,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
@@ -218,9 +218,8 @@ func (s *Server) Serve(l net.Listener) error {
 	return err
 }
 
-// errDraining is wrapped so that errors.Is compares it by identity. A bare status.Error would match every error with
-// the same code.
-var errDraining = fmt.Errorf("%w", status.New(status.Unavailable, "the broker is stopping"))
+// errDraining ends the requests that are waiting when the server begins to shut down.
+var errDraining = sentinel.New(status.Unavailable, "the broker is stopping")
 
 // PrepareShutdown directs clients to other nodes while it keeps serving them: it fails the readiness probe, and closes
 // each connection after its next response.

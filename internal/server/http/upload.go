@@ -181,7 +181,7 @@ func (u *upload) canceled() error {
 	switch cause := context.Cause(u.q.Context()); {
 	case cause == nil:
 		return nil
-	case errors.Is(cause, api.ErrSessionOver):
+	case status.CodeOf(cause) == status.Unavailable: // such as api.ErrSessionOver
 		return cause
 	}
 	return u.q.clientGoneError()

@@ -95,7 +95,7 @@ func (c *conn) run() {
 	}
 	c.tasks.Wait()
 	// This final frame promises the client that requests without a response had no effect.
-	if cause := context.Cause(c.stopping); polite && answered && (errors.Is(cause, errShutdown) || errors.Is(cause, api.ErrSessionOver)) {
+	if cause := context.Cause(c.stopping); polite && answered && status.CodeOf(cause) == status.Unavailable {
 		c.sendError(0, cause)
 	}
 	c.out.close()
