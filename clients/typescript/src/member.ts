@@ -56,7 +56,9 @@ export class Member {
 	async commit(tx: Transaction, records: number): Promise<void> {
 		const { limit } = this.#config;
 		try {
-			const { cursor } = await sendCommit(this.#connection, { path: `${this.#path}/commit` }, { done: this.#token, effects: tx });
+			// A mixed member commits batches without effects through `next`, which saves a request and works with older brokers.
+			const body = { done: this.#token, mixed: true, effects: tx };
+			const { cursor } = await sendCommit(this.#connection, { path: `${this.#path}/commit` }, body);
 			this.#token = required(cursor);
 			limit.grow();
 		} catch (error) {

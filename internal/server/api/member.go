@@ -177,6 +177,9 @@ func (m *Member) Heartbeat(ctx context.Context) error {
 	return err
 }
 
+// Transactional reports whether the member joined with JoinRequest.Transactional.
+func (m *Member) Transactional() bool { return m.transactional }
+
 // awaitsTransaction reports whether the member has a batch that only CommitTransaction may commit.
 func (m *Member) awaitsTransaction() bool { return m.transactional && m.delivered && m.uncommitted }
 

@@ -2,6 +2,7 @@ package httpfront
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -53,6 +54,7 @@ type (
 	}
 	commitBatchRequest struct {
 		Done    string         `json:"done"`
+		Mixed   bool           `json:"mixed,omitempty"`
 		Effects []effectObject `json:"effects,omitempty"`
 	}
 	effectObject struct {
@@ -85,7 +87,7 @@ type commitResponse struct {
 
 // commitJobs commits a transaction that acknowledges records claimed from a queue.
 func (q *request) commitJobs() error {
-	return q.commit("ack", func(req *quirev1.CommitRequest, _ string) (commitResponse, error) {
+	return q.commit("ack", func(req *quirev1.CommitRequest, _ batchInput) (commitResponse, error) {
 		if len(req.Receipts) == 0 {
 			return commitResponse{}, invalid(`request body has no receipts: list them in "ack"`)
 		}
@@ -95,12 +97,31 @@ func (q *request) commitJobs() error {
 	})
 }
 
+// batchInput holds the fields with which a transaction names a group member's batch.
+type batchInput struct {
+	// done is the member's token.
+	done string
+	// mixed allows the transaction although the member is not transactional.
+	mixed bool
+}
+
+// errNotTransactional rejects the transaction of a member that "next" can commit too. The broker cannot tell a "next"
+// after a lost transaction from an ordinary one, so a client must choose that risk explicitly.
+var errNotTransactional = &httpError{
+	err: status.New(status.InvalidArgument,
+		`the member did not join as transactional, so a "next" after a lost "commit" would commit its batch without the effects`),
+	hint: `join again: send "next" with "transactional": true and without "done"`,
+}
+
 // commitBatch commits a transaction that advances a group member's cursor past its current batch.
 func (q *request) commitBatch() error {
-	return q.commit("done", func(req *quirev1.CommitRequest, done string) (res commitResponse, err error) {
-		m, err := q.member(done)
+	return q.commit("done", func(req *quirev1.CommitRequest, in batchInput) (res commitResponse, err error) {
+		m, err := q.member(in.done)
 		if err != nil {
 			return res, err
+		}
+		if !m.Transactional() && !in.mixed {
+			return res, errNotTransactional
 		}
 		res.Repeated, err = m.CommitTransaction(q.Context(), req)
 		if errors.Is(err, api.ErrLate) {
@@ -131,7 +152,7 @@ func (q *request) commitEffects() error {
 	if id.MessageID == "" {
 		return invalid("a transaction without an input needs an Idempotency-Key header, so that a retry is applied only once")
 	}
-	return q.commit("", func(req *quirev1.CommitRequest, _ string) (commitResponse, error) {
+	return q.commit("", func(req *quirev1.CommitRequest, _ batchInput) (commitResponse, error) {
 		req.MessageId = []byte(id.MessageID)
 		res, err := q.session.Transactions().Commit(q.Context(), req)
 		return commitResponse{Repeated: res.GetRepeated()}, err
@@ -140,7 +161,7 @@ func (q *request) commitEffects() error {
 
 // commit parses the transaction in the request body, passes it to send, and responds with the result. input names the
 // JSON field that holds the transaction's input, as in parseCommit.
-func (q *request) commit(input string, send func(req *quirev1.CommitRequest, done string) (commitResponse, error)) (err error) {
+func (q *request) commit(input string, send func(*quirev1.CommitRequest, batchInput) (commitResponse, error)) (err error) {
 	// Wait for the rate limits before the body takes shared memory. The storage quota depends on the effects, so
 	// the request API applies it later.
 	if q.session, err = q.session.Admit(q.Context(), api.Free); err != nil {
@@ -155,22 +176,22 @@ func (q *request) commit(input string, send func(req *quirev1.CommitRequest, don
 	}
 	defer release()
 	var res commitResponse
-	req, done, err := parseCommit(body, input)
+	req, in, err := parseCommit(body, input)
 	if err == nil {
-		res, err = send(req, done)
+		res, err = send(req, in)
 	}
 	if err != nil {
-		q.abandonBatch(done, err)
+		q.abandonBatch(in.done, err)
 		return err
 	}
 	q.reportDeduplication(res.Repeated, 0)
 	return q.writeJSON(res)
 }
 
-// parseCommit decodes the request body of a transaction. input names the one field that is allowed besides "effects":
-// "ack", "done", or "" for none. req refers to the memory of body. The value of the "done" field is returned even if an
+// parseCommit decodes the request body of a transaction. input names the field that is allowed besides "effects":
+// "ack", "done" (which also allows "mixed"), or "" for none. req refers to the memory of body. in is returned even if an
 // effect is invalid, so that the caller can abandon the batch.
-func parseCommit(body []byte, input string) (req *quirev1.CommitRequest, done string, err error) {
+func parseCommit(body []byte, input string) (req *quirev1.CommitRequest, in batchInput, err error) {
 	req = &quirev1.CommitRequest{}
 	var effectErr error
 	err = jsonl.Members(body, func(name string, raw []byte) (err error) {
@@ -181,8 +202,13 @@ func parseCommit(body []byte, input string) (req *quirev1.CommitRequest, done st
 		case name == "ack" && input == "ack":
 			return jsonl.Elements(raw, func(receipt []byte) error { return addReceipt(req, receipt) })
 		case name == "done" && input == "done":
-			done, err = jsonl.String(name, raw)
+			in.done, err = jsonl.String(name, raw)
 			return err
+		case name == "mixed" && input == "done":
+			if json.Unmarshal(raw, &in.mixed) != nil {
+				return fmt.Errorf(`"mixed" must be true or false, got %.40s`, raw)
+			}
+			return nil
 		}
 		return fmt.Errorf("unknown field %.40q", name)
 	})
@@ -194,7 +220,7 @@ func parseCommit(body []byte, input string) (req *quirev1.CommitRequest, done st
 	default:
 		err = status.New(code, "%w", err)
 	}
-	return req, done, err
+	return req, in, err
 }
 
 func addReceipt(req *quirev1.CommitRequest, raw []byte) error {

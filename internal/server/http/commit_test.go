@@ -67,7 +67,7 @@ func TestGroupCommitIsAppliedOncePerBatch(t *testing.T) {
 	}
 	commit := func(done string, repeated bool) string {
 		var res commitResponse
-		body := s.must("POST", group+"commit", fmt.Sprintf(`{"done":%q,"effects":[%s]}`, done, addOne)).text
+		body := s.must("POST", group+"commit", fmt.Sprintf(`{"done":%q,"mixed":true,"effects":[%s]}`, done, addOne)).text
 		if err := json.Unmarshal([]byte(body), &res); err != nil || res.Repeated != repeated {
 			t.Fatalf("got %s, %v; want repeated=%v", body, err, repeated)
 		}
@@ -78,7 +78,7 @@ func TestGroupCommitIsAppliedOncePerBatch(t *testing.T) {
 	second := next(commit(first, true), "b")
 	third := next(commit(second, false), "c")
 	// A delayed duplicate neither has an effect nor fences the member.
-	s.expectProblem(http.StatusGatewayTimeout, "unknown_outcome", "POST", group+"commit", fmt.Sprintf(`{"done":%q,"effects":[%s]}`, first, addOne))
+	s.expectProblem(http.StatusGatewayTimeout, "unknown_outcome", "POST", group+"commit", fmt.Sprintf(`{"done":%q,"mixed":true,"effects":[%s]}`, first, addOne))
 	next(third, "")
 	s.expectSum("2")
 }
@@ -116,9 +116,25 @@ func TestRejectedGroupCommitFencesTheMember(t *testing.T) {
 		{`{"add":"sums"}`, "invalid_argument", http.StatusBadRequest},
 	} {
 		done := fmt.Sprintf(`"done":%q`, s.expectBatch(t, `"member":"w"`, "a"))
-		s.expectProblem(c.status, c.code, "POST", ordersGroup+"commit", `{"effects":[`+c.effect+"],"+done+"}")
+		s.expectProblem(c.status, c.code, "POST", ordersGroup+"commit", `{"mixed":true,"effects":[`+c.effect+"],"+done+"}")
 		s.expectProblem(http.StatusConflict, "member_fenced", "POST", ordersGroup+"next", "{"+done+"}")
 	}
+}
+
+func TestOrdinaryMemberCannotCommitTransaction(t *testing.T) {
+	s := openOrders(t)
+	for fields, want := range map[string]string{
+		"": `"transactional": true`, `"mixed":false,`: `"transactional": true`, `"mixed":"yes",`: "must be true or false",
+	} {
+		done := fmt.Sprintf(`"done":%q,`, s.expectBatch(t, `"member":"w"`, "a"))
+		problem := s.expectProblem(http.StatusBadRequest, "invalid_argument", "POST", ordersGroup+"commit",
+			"{"+done+fields+`"effects":[`+addOne+"]}")
+		if got := fmt.Sprint(problem); !strings.Contains(got, want) {
+			t.Errorf("with the fields %q, got %s, want it to contain %s", fields, got, want)
+		}
+		s.expectProblem(http.StatusConflict, "member_fenced", "POST", ordersGroup+"next", "{"+done+`"max":1}`)
+	}
+	s.expectSum("0")
 }
 
 func TestTransactionalMemberCommitsOnlyWithCommit(t *testing.T) {

@@ -90,7 +90,9 @@ class Member(Source[GroupRecord]):
         if tx.size == 0 or not self._batch_finished or self._fenced:
             return
         try:
-            response = await send_commit(self.connection, f"{self._path}/commit", tx, timeout=timeout, done=self._token)
+            # A mixed member commits batches without effects through `next`, which also works with older brokers.
+            path = f"{self._path}/commit"
+            response = await send_commit(self.connection, path, tx, timeout=timeout, done=self._token, mixed=True)
         except QuireError as error:
             self._batch_finished = False
             transient = error.again or error.unknown or error.code in ("member_fenced", "condition_failed")
