@@ -2,6 +2,7 @@ package redis
 
 import (
 	"maps"
+	"sync"
 	"sync/atomic"
 
 	"github.com/quirelog/quire/internal/server/api"
@@ -17,6 +18,8 @@ type database struct {
 	stats            stats
 	keyCount         keyCountCache
 	scripts          scriptCache
+	// compiling is held while one of the tenant's scripts is compiled.
+	compiling sync.Mutex
 	// lastScanned holds the key at which the most recently issued SCAN cursor resumes, separately for strings
 	// and for streams.
 	lastScanned [2]atomic.Pointer[[]byte]

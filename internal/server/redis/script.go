@@ -124,10 +124,7 @@ func (k *call) compileScript(text []byte, loaded bool) *script {
 		k.reply.fail(fault)
 		return nil
 	}
-	// Parsing takes many times the memory of the text, so only one script is compiled at a time.
-	k.conn.s.compiling.Lock()
-	main, err := lua.Compile(source)
-	k.conn.s.compiling.Unlock()
+	main, err := k.conn.db.compile(source)
 	if err != nil {
 		k.reply.fail("ERR Error compiling script (new function): " + err.Error())
 		return nil
@@ -135,6 +132,22 @@ func (k *call) compileScript(text []byte, loaded bool) *script {
 	s.main = main
 	k.addScript(s, loaded)
 	return s
+}
+
+// largeScriptBytes is the size above which the scripts of all tenants are compiled one at a time.
+const largeScriptBytes = 16 << 10
+
+// compile compiles a script for the tenant. Parsing takes many times the memory of the text, so a tenant compiles one
+// script at a time, and the broker one large script at a time. A small script never waits for another tenant, and a
+// tenant has at most one large script waiting for its turn.
+func (db *database) compile(source string) (*lua.Function, error) {
+	db.compiling.Lock()
+	defer db.compiling.Unlock()
+	if len(source) > largeScriptBytes {
+		db.compilingLarge.Lock()
+		defer db.compilingLarge.Unlock()
+	}
+	return lua.Compile(source)
 }
 
 // parseShebang applies a first line such as "#!lua flags=no-writes", and returns the text without it.

@@ -86,11 +86,11 @@ type Server struct {
 	ids      atomic.Int64
 	rejected atomic.Int64 // connections over the limit
 	reserved atomic.Int64 // bytes counted against Config.CommandMemory
-	// scriptGlobals holds the Lua globals that all scripts share. compiling is held while a script is compiled.
+	// scriptGlobals holds the Lua globals that all scripts share. compilingLarge is described at database.compile.
 	// slowScripts is a semaphore that limits how many scripts run at once beyond their first few milliseconds.
-	scriptGlobals *lua.Table
-	compiling     sync.Mutex
-	slowScripts   chan struct{}
+	scriptGlobals  *lua.Table
+	compilingLarge sync.Mutex
+	slowScripts    chan struct{}
 	// lastLimitLog is the Unix time, in seconds, of the last warning about a client that reached a limit.
 	lastLimitLog atomic.Int64
 	// The serving context is canceled when the server begins to shut down, which ends blocked commands. The
