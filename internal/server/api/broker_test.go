@@ -43,6 +43,7 @@ type testBroker struct {
 	t                   *testing.T
 	admin               *api.Session
 	service             *api.Service
+	backend             api.Backend
 	guard               *authz.Guard
 	native, http, redis *pipeListener
 	auditFile           *os.File
@@ -85,7 +86,7 @@ func startBroker(t *testing.T) *testBroker {
 		return s, err
 	}
 	service := api.New(cfg)
-	b.service = service
+	b.service, b.backend = service, cfg.Backend
 	nativeServer, err := native.New(service, native.Config{})
 	check(t, err)
 	httpServer, err := httpfront.New(httpfront.Config{Service: service, Metrics: prometheus.NewRegistry()})

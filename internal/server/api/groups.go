@@ -28,7 +28,9 @@ func (g Groups) List(ctx context.Context, topic, after string) (*quirev1.ListRea
 
 // Describe returns the members and the lag of a group.
 func (g Groups) Describe(ctx context.Context, req *quirev1.DescribeGroupRequest) (*quirev1.DescribeGroupResponse, error) {
-	return share[*quirev1.DescribeGroupResponse](ctx, g.s, wire.TypeDescribeGroupRequest, req, &req.Topic)
+	res, err := share[*quirev1.DescribeGroupResponse](ctx, g.s, wire.TypeDescribeGroupRequest, req, &req.Topic)
+	g.s.redactStuck(res.GetStuck())
+	return res, err
 }
 
 // Reset moves a group to another position.

@@ -114,7 +114,9 @@ func (q Queues) List(ctx context.Context, topic, after string) (*quirev1.ListRea
 
 // Describe returns the counts and settings of a queue.
 func (q Queues) Describe(ctx context.Context, req *quirev1.DescribeQueueRequest) (*quirev1.DescribeQueueResponse, error) {
-	return share[*quirev1.DescribeQueueResponse](ctx, q.s, wire.TypeDescribeQueueRequest, req, &req.Topic)
+	res, err := share[*quirev1.DescribeQueueResponse](ctx, q.s, wire.TypeDescribeQueueRequest, req, &req.Topic)
+	q.s.redactStuck(res.GetStuck())
+	return res, err
 }
 
 // Alter changes the settings of a queue.

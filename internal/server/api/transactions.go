@@ -10,6 +10,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
 )
 
@@ -88,7 +89,9 @@ func (t Transactions) bindEffects(req *quirev1.CommitRequest) (use Use, size int
 		return use, 0, err
 	}
 	targets := targetSet{s: t.s, named: req.Targets, index: make([]int, len(req.Targets))}
-	use = Free
+	if use = Free; len(req.MessageId) > 0 {
+		use = Write // the message ID takes storage even if all effects are deletes
+	}
 	for i, e := range req.Effects {
 		if int(e.Target) >= len(req.Targets) {
 			return use, 0, invalid("effect %d: target %d does not exist: the transaction has %d", i+1, e.Target, len(req.Targets))
@@ -146,4 +149,17 @@ func effectError(i int, e *quirev1.Effect, err error) error {
 	wrapped := *cause
 	wrapped.Message = fmt.Sprintf("effect %d (%s): %s", i+1, kind, cause.Message)
 	return &wrapped
+}
+
+// redactStuck removes the topic that stuck transactions wait for, and its error, unless the client may see that topic.
+// It may be a target of another consumer's transaction, or of another tenant's that is ahead in a shared topic. stuck
+// may be nil.
+func (s *Session) redactStuck(stuck *quirev1.StuckTransactions) {
+	if stuck == nil || s.who.Admin {
+		return
+	}
+	// The coordinator omits the default tenant from a name, whereas CanSee takes a short name to be the client's own.
+	if name, err := catalog.ParseName(stuck.Topic); err != nil || !s.who.CanSee(name.String()) {
+		stuck.Topic, stuck.Error = "", ""
+	}
 }
