@@ -136,6 +136,11 @@ var errPaused = status.New(status.Overloaded, "transactions are paused for a bac
 // admit reserves memory for a new outbox entry, or returns an error if the relay cannot accept it now. The caller must
 // call remove if the entry is then not stored.
 func (r *relay) admit(d *draft) error {
+	// An entry is a new key. The store accepts it even beyond the memory limit, because a failed write would close the
+	// reader's session and end all its leases.
+	if err := r.c.b.CheckKeyMemory(); err != nil {
+		return err
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if time.Now().Before(r.pausedUntil) {

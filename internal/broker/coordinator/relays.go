@@ -15,6 +15,7 @@ import (
 // transactor is the part of the broker that transactions need.
 type transactor interface {
 	BindEffects(effects []outbox.Effect) error
+	CheckKeyMemory() error
 	Deliver(d *outbox.Delivery, done func(outbox.Receipt, error))
 	BatchWrites(f func())
 	SyncCatalog(ctx context.Context) error

@@ -102,8 +102,8 @@ func (c *Coordinator) clear(ctx context.Context, name string, prefix []byte) err
 	return nil
 }
 
-// sweep removes the groups and queues of deleted topics, if this broker leads the directory. It does nothing
-// unless a topic has been deleted since the last sweep.
+// sweep removes the groups, queues and message IDs of deleted topics, if this broker leads the directory. It does
+// nothing unless a topic has been deleted since the last sweep.
 func (c *Coordinator) sweep() error {
 	deletions := c.b.Deletions()
 	if deletions == c.swept || !c.b.HasStateStore(stateTopic) {
@@ -127,6 +127,9 @@ func (c *Coordinator) sweep() error {
 		if err != nil {
 			return err
 		}
+	}
+	if err := c.sweepMarks(store); err != nil {
+		return err
 	}
 	c.swept = deletions
 	return nil

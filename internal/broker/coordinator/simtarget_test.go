@@ -67,6 +67,8 @@ func (b *simBroker) BindEffects(effects []outbox.Effect) error {
 	return nil
 }
 
+func (b *simBroker) CheckKeyMemory() error { return nil }
+
 func (b *simBroker) BatchWrites(f func()) { f() }
 
 func (b *simBroker) SyncCatalog(context.Context) error { return nil }

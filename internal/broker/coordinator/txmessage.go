@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/varint"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -22,6 +23,8 @@ import (
 // The mark of a committed transaction is keyed by the message ID alone, and a new entry is stored only if that mark is
 // absent. If the transaction's condition failed, the mark's key also includes the transaction's digest: a delayed
 // duplicate of that request must fail too, but a different transaction may still use the ID.
+//
+// A mark's key starts with the ID of the transaction's first topic, and counts towards that topic's storage quota.
 
 // minMessageWindow is the shortest time for which a transaction's message ID is remembered. It exceeds the time for
 // which clients retry.
@@ -182,4 +185,19 @@ func (r *relay) finishMessages(finished []outbox.Stored) ([]outbox.Stored, error
 		r.endMessage(id, e.Key, outcomeOf(e.Entry), true)
 	}
 	return finished, nil
+}
+
+// sweepMarks deletes the marks of deleted topics. No quota counts them any more, and they could stay for days.
+func (c *Coordinator) sweepMarks(store *statestore.Store) error {
+	for after := []byte(nil); ; {
+		keys, next, err := store.ScanKeys(c.ctx, []byte{statestore.MessageKind}, after)
+		if err != nil {
+			return err
+		}
+		keys = slices.DeleteFunc(keys, func(key []byte) bool { return !c.b.Deleted(ident.TopicID(key[1:])) })
+		if err := store.Delete(c.ctx, keys...); err != nil || next == nil {
+			return err
+		}
+		after = next
+	}
 }

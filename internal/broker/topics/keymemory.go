@@ -1,6 +1,9 @@
 package topics
 
-import "github.com/quirelog/quire/internal/broker/logreader"
+import (
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/status"
+)
 
 // The key indexes of caches, counters and indexed logs are held in memory. Their total size is tracked
 // incrementally and recomputed after ranges are dropped. Once it reaches Config.KeyIndexBytes, new keys
@@ -25,6 +28,16 @@ func (b *Manager) ReadCache() *logreader.Cache { return b.maps }
 
 // keyMemoryFull reports whether the key indexes have reached Config.KeyIndexBytes.
 func (b *Manager) keyMemoryFull() bool { return b.keyMemory.Load() >= b.cfg.KeyIndexBytes }
+
+// CheckKeyMemory returns limit_reached once the key indexes have reached their memory limit.
+func (b *Manager) CheckKeyMemory() error {
+	if !b.keyMemoryFull() {
+		return nil
+	}
+	b.metrics.Limit("key_index_bytes")
+	return status.New(status.LimitReached,
+		"key indexes use %d bytes and have reached this broker's memory limit: delete keys before adding new ones", b.keyMemory.Load())
+}
 
 // measureKeys records the current size of the range's key index. The caller must hold the range lock.
 func (r *Range) measureKeys() {

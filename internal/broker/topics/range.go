@@ -13,7 +13,6 @@ import (
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/replication/replica"
-	"github.com/quirelog/quire/status"
 )
 
 // Range is this broker's handle for a range that accepts appends. The embedded state machine tracks who the
@@ -137,15 +136,7 @@ func (s leaderEnv) Room(bytes int) error {
 }
 
 // RoomForKeys returns limit_reached once the key indexes have reached their memory limit.
-func (s leaderEnv) RoomForKeys() error {
-	b := s.r.b
-	if !b.keyMemoryFull() {
-		return nil
-	}
-	b.metrics.Limit("key_index_bytes")
-	return status.New(status.LimitReached,
-		"key indexes use %d bytes and have reached this broker's memory limit: delete keys before adding new ones", b.keyMemory.Load())
-}
+func (s leaderEnv) RoomForKeys() error { return s.r.b.CheckKeyMemory() }
 
 // Outdated reports whether a local segment's fsync policy differs from the topic's current setting.
 func (s leaderEnv) Outdated(id ident.SegmentID) bool {

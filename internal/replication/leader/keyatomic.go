@@ -127,6 +127,9 @@ func (r *Leader) admitGroup(ops []KeyWrite) error {
 		return status.New(status.WrongTopicType, "only cache topics support atomic writes")
 	}
 	maxBytes, full := r.cfg.Env.Topic().Settings.MaxValueBytes, r.cfg.Env.RoomForKeys()
+	if full != nil && r.cfg.Env.Topic().Name.IsInternal() {
+		full = nil // the group stores transactions, whose coordinator checked the limit before it reserved their inputs
+	}
 	for i := range ops {
 		switch w := &ops[i]; {
 		case !r.cfg.KeyRange.Contains(keyspace.PositionOf(w.Key)):
