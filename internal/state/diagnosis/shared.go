@@ -56,10 +56,19 @@ func groupResult(topic, group string, g *quirev1.DescribeGroupResponse) (r Resul
 // stuckResult returns the diagnosis for transactions that are waiting for a topic to accept their writes. inputs is the
 // word for what they block in the meantime: "members" or "jobs".
 func stuckResult(inputs string, s *quirev1.StuckTransactions) Result {
+	waited := (time.Duration(s.WaitedMs) * time.Millisecond).Round(time.Second)
+	if s.Topic == "" {
+		return Result{
+			Cause: StuckTransactions,
+			What: fmt.Sprintf("transactions have waited %v for a topic on which you have no permission, "+
+				"and their %s are held until they finish", waited, inputs),
+			Do: "ask an administrator to run `quire cluster status`; the transactions finish automatically once the topic is writable",
+		}
+	}
 	return Result{
 		Cause: StuckTransactions,
 		What: fmt.Sprintf("transactions have waited %v for topic %q, and their %s are held until they finish: %s",
-			(time.Duration(s.WaitedMs) * time.Millisecond).Round(time.Second), s.Topic, inputs, s.Error),
+			waited, s.Topic, inputs, s.Error),
 		Do: "make that topic writable, see `quire cluster status`, and the transactions finish automatically; " +
 			"deleting it drops their writes to it",
 	}
