@@ -187,6 +187,7 @@ func (r *Range) Release() func() {
 	if len(answers) == 0 && !news {
 		return nil
 	}
+	r.t.noteWrite()
 	return func() {
 		now := r.b.replicas.Now()
 		for i := range answers {
