@@ -15,12 +15,13 @@ const ConsumersLevel = 6
 func Group(
 	ctx context.Context, topic, group string, src Source, describe func() (*quirev1.DescribeGroupResponse, error),
 ) (Result, error) {
-	return diagnose(ctx, topic, src, func(*Health) (Result, error) {
+	return diagnose(ctx, topic, src, func(h *Health) (Result, error) {
 		g, err := describe()
 		if err != nil {
 			return Result{}, err
 		}
-		return groupResult(topic, group, g), nil
+		r := groupResult(topic, group, g)
+		return unlessBucketFails(ctx, src, h, r, func(p Prober) Read { return p.AtCursor(g.Cursor) }), nil
 	})
 }
 
@@ -84,12 +85,16 @@ type QueueState struct {
 
 // Queue diagnoses the consumers of a queue.
 func Queue(ctx context.Context, topic, queue string, src Source, describe func() (QueueState, error)) (Result, error) {
-	return diagnose(ctx, topic, src, func(*Health) (Result, error) {
+	return diagnose(ctx, topic, src, func(h *Health) (Result, error) {
 		q, err := describe()
 		if err != nil {
 			return Result{}, err
 		}
-		return queueResult(topic+" "+queue, q), nil
+		r := queueResult(topic+" "+queue, q)
+		if q.InFlight+q.Delayed > 0 { // the oldest pending record may not be the next one
+			return r, nil
+		}
+		return unlessBucketFails(ctx, src, h, r, func(p Prober) Read { return p.AtTime(time.UnixMicro(q.OldestUs)) }), nil
 	})
 }
 
