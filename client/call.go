@@ -61,7 +61,12 @@ const maxBrokerWait = 5 * time.Second
 func (c *Client) do(ctx context.Context, call call) ([]byte, error) {
 	payload, err := c.doWithRetries(ctx, &call)
 	if call.lastRejection != nil && errors.Is(err, context.DeadlineExceeded) {
-		err = explainTimeout(err, call.lastRejection)
+		switch call.typ {
+		case wire.TypeFetchRequest, wire.TypeReadBackwardRequest, wire.TypeClaimRequest:
+			err = explainReadTimeout(err, call.lastRejection)
+		default:
+			err = explainTimeout(err, call.lastRejection)
+		}
 	}
 	if call.ambiguous {
 		err = afterUnknown(err)

@@ -94,6 +94,16 @@ func explainTimeout(err, refusal error) error {
 	return &status.Error{Code: status.NoQuorum, Message: late.Message + ": " + last.Message, Err: late.Err}
 }
 
+// explainReadTimeout is like explainTimeout for a request that only reads or claims records. It keeps the code
+// status.Unavailable of the rejection, whose cause may be a bucket rather than missing replicas.
+func explainReadTimeout(err, refusal error) error {
+	err = explainTimeout(err, refusal)
+	if e, ok := errors.AsType[*status.Error](err); ok && status.CodeOf(refusal) == status.Unavailable {
+		return &status.Error{Code: status.Unavailable, Message: e.Message, Err: e.Err}
+	}
+	return err
+}
+
 // contextError returns the error for an operation interrupted by ctx. It wraps context.Canceled or
 // context.DeadlineExceeded.
 func contextError(ctx context.Context, doing string) error {

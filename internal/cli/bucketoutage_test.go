@@ -3,9 +3,9 @@ package cli_test
 import (
 	"bytes"
 	"context"
-	"io"
 	"net"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -16,7 +16,7 @@ import (
 	"github.com/quirelog/quire/internal/testing/faultbucket"
 )
 
-func TestGroupMemberFailsWhileBucketIsDown(t *testing.T) {
+func TestCommandsReportFailingBucket(t *testing.T) {
 	t.Parallel()
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	bucket, ready, ended := faultbucket.New(), make(chan string, 1), make(chan error, 1)
@@ -51,9 +51,18 @@ func TestGroupMemberFailsWhileBucketIsDown(t *testing.T) {
 	}
 	bucket.Fail(objstore.ErrDenied)
 
-	var stderr bytes.Buffer
-	exit := cli.Main(ctx, []string{"consume", "t", "--group", "g", "--timeout", "2s"}, nil, io.Discard, &stderr, environ)
-	if exit == 0 || !strings.Contains(stderr.String(), "access denied") {
-		t.Errorf("exit status %d, stderr %q; want the bucket's error", exit, &stderr)
+	expect := func(command string, wantExit int, want ...string) {
+		var out bytes.Buffer
+		exit := cli.Main(ctx, strings.Fields(command), nil, &out, &out, environ)
+		for _, text := range append(want, "access denied") {
+			if exit != wantExit || !strings.Contains(out.String(), text) {
+				t.Errorf("%s: exit status %d, output %q; want %d and %q", command, exit, &out, wantExit, text)
+			}
+		}
 	}
+	var commands sync.WaitGroup
+	commands.Go(func() { expect("consume t --timeout 2s", 5, "(unavailable)") })
+	commands.Go(func() { expect("consume t --group g --timeout 2s", 5, "(unavailable)") })
+	commands.Wait()
+	expect("topic describe t", 0, "the bucket is failing")
 }

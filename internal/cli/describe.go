@@ -6,11 +6,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/state/diagnosis"
 )
 
 // topicOut is the JSON form of a topic. The keys are stable.
@@ -99,13 +101,36 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if a.json {
-					return a.printJSON(descriptionJSON(d))
+				out := descriptionJSON(d)
+				if out.Tiering != nil {
+					out.Tiering.BucketError = bucketError(ctx, c, d.Name)
 				}
-				return a.printDescription(descriptionJSON(d), &d)
+				if a.json {
+					return a.printJSON(out)
+				}
+				return a.printDescription(out, &d)
 			})
 		}),
 	}
+}
+
+// bucketErrorTimeout limits the request for the cluster's status, which only adds a line to a topic's description.
+const bucketErrorTimeout = 5 * time.Second
+
+// bucketError returns the cause of a bucket problem that affects the topic. It returns "" if there is none, or if the
+// cluster's status is not available, for example because the user lacks the role monitor.
+func bucketError(ctx context.Context, c *client.Client, topic string) string {
+	ctx, cancel := context.WithTimeout(ctx, bucketErrorTimeout)
+	defer cancel()
+	s, err := c.Admin().ClusterStatus(ctx)
+	if err != nil {
+		return ""
+	}
+	var h diagnosis.Health
+	for _, p := range s.Problems {
+		h.NoteProblem(p.Kind, p.Cause, p.Remedy, p.Topic == topic)
+	}
+	return h.BucketCause
 }
 
 // printDescription prints a heading, the settings, and a line for each range
@@ -127,6 +152,9 @@ func (a *app) printDescription(d descriptionOut, from *client.TopicDescription) 
 	}
 	if t := d.Tiering; t != nil {
 		fmt.Fprintf(a.stdout, "%d bytes on the nodes, %d in the bucket, %d waiting for upload\n", t.LocalBytes, t.BucketBytes, t.BacklogBytes)
+		if t.BucketError != "" {
+			fmt.Fprintf(a.stdout, "the bucket is failing: %s; see `quire cluster status`\n", t.BucketError)
+		}
 	}
 	fmt.Fprintln(a.stdout)
 	var rows [][]string

@@ -19,6 +19,9 @@ type Tiering struct {
 	BucketBytes uint64 `json:"bucket_bytes"`
 	// BacklogBytes is the size of the sealed segments that wait for their upload.
 	BacklogBytes uint64 `json:"backlog_bytes"`
+	// BucketError is the cause if nodes cannot use the bucket, or have found one of the topic's objects damaged. Only
+	// `quire topic describe` sets it.
+	BucketError string `json:"bucket_error,omitempty"`
 }
 
 // TieringOf sums up the segments of a topic with the given settings. It returns nil if the topic has no local limit
