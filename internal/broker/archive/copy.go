@@ -95,6 +95,9 @@ func (c *backupJob) copySegment(
 	q := Span{Topic: t.ID, Range: r.ID, Segment: open.ID, From: open.Base}
 	if sealed != nil {
 		if c.refersTo(sealed) {
+			if end, _, digest := sealed.ObjectEnd(sealed.Object); end < sealed.End {
+				c.lost[open.ID] = Lost{t.Name.Short(), open.ID, end, digest, uint64(sealed.End - end)}
+			}
 			return sealed.Seal, nil
 		}
 		if there, err := c.to.complete(ctx, sealed); err != nil || there {
@@ -141,6 +144,9 @@ func (c *backupJob) copySegment(
 	}
 	return seal, nil
 }
+
+// AsksOnlyForEnd reports whether the span is a request for the commit offset of an open segment, without data.
+func (q Span) AsksOnlyForEnd() bool { return q.From == math.MaxUint64 }
 
 // refersTo reports whether segment g need not be copied, because the job writes a recovery manifest, which can refer to
 // the segment's tiered object in the cluster's bucket.

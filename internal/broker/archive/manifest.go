@@ -75,7 +75,7 @@ type Lost struct {
 func (a *Summary) stored(g *catalog.SealedSegment) storedSegment {
 	s := storedSegment{SealedSegment: g, pieces: a.Pieces[g.ID], tiered: a.Bucket != "" && g.Object.Committed()}
 	for _, l := range a.Lost {
-		if l.Segment == g.ID && !s.tiered {
+		if l.Segment == g.ID && (!s.tiered || g.Object.Lost.Records > 0) {
 			short := *g
 			short.End, short.Digest = l.End, l.Digest
 			s.SealedSegment, s.lost = &short, l.Records

@@ -18,7 +18,7 @@ type Bucket interface {
 }
 
 // Object is a segment's copy in the bucket. Its errors have the codes unavailable, data_corrupt or data_newer, so the
-// records of a segment that has an object are never reported as lost.
+// records that an object holds are never reported as lost.
 type Object interface {
 	Replica
 	// Ready reports whether Read would return without waiting for the bucket. If not, it starts the request.

@@ -1,6 +1,7 @@
 package logreader
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -16,12 +17,19 @@ type lostGap struct {
 }
 
 // lostAt returns the lost tail of a segment if offset lies in it, and nil otherwise. A tail is lost when a repair
-// truncates the only replica, or when a power failure drops unsynced writes from all replicas (R11). A segment with a
-// committed object has no lost tail, because the copy in the bucket is complete.
+// truncates the only replica, or when a power failure drops unsynced writes from all replicas (R11). Once a segment has a
+// committed object, only the records that the object lacks are lost.
 func (l *Log) lostAt(cr *catalog.Range, offset ident.Offset) *lostGap {
 	open, ok := cr.Find(offset)
-	if !ok || hasObject(cr, open.ID) {
+	if !ok {
 		return nil
+	}
+	if hasObject(cr, open.ID) {
+		g := cr.Segment(open.ID)
+		if end, _, _ := g.ObjectEnd(g.Object); offset < end {
+			return nil
+		}
+		return gapToEnd(g, offset)
 	}
 	if !open.OnlyOn(l.host.Self()) {
 		return l.lostReplicatedTail(cr, open.ID, offset)
@@ -44,11 +52,26 @@ func (l *Log) lostAt(cr *catalog.Range, offset ident.Offset) *lostGap {
 // lostAt and returns true.
 func (l *Log) markLost(cr *catalog.Range, offset ident.Offset) bool {
 	open, ok := cr.Find(offset)
-	if !ok || !l.info().Settings.Weak() && !l.allReplicasLost(&open) {
+	if !ok || !l.mayHaveLost(&open) {
 		return false
 	}
 	l.lost.Store(open.ID, offset)
 	return true
+}
+
+// mayHaveLost reports whether records that are missing from all replicas of a segment are an accepted loss, rather
+// than corruption.
+func (l *Log) mayHaveLost(g *catalog.OpenSegment) bool {
+	return l.info().Settings.Weak() || l.allReplicasLost(g)
+}
+
+// LostAt reports whether a read at an offset failed with err because the rest of the segment is permanently lost, so
+// that readers get a gap there.
+func (r *Segment) LostAt(offset ident.Offset, err error) bool {
+	if r.open.OnlyOn(r.l.host.Self()) {
+		return r.l.lostAt(r.in, offset) != nil
+	}
+	return errors.Is(err, errLost) && r.l.mayHaveLost(r.open)
 }
 
 // allReplicasLost reports whether every node that had a replica of the segment is marked as permanently lost.
@@ -68,7 +91,11 @@ func (l *Log) lostReplicatedTail(cr *catalog.Range, id ident.SegmentID, offset i
 	if !lost || i < 0 || offset < from.(ident.Offset) {
 		return nil
 	}
-	g := &cr.Segments[i]
+	return gapToEnd(&cr.Segments[i], offset)
+}
+
+// gapToEnd returns the gap from an offset to the end of a sealed segment.
+func gapToEnd(g *catalog.SealedSegment, offset ident.Offset) *lostGap {
 	return &lostGap{
 		Gap:   Gap{Reason: GapLost, Records: uint64(g.End - offset), Known: true},
 		epoch: g.Epoch, offset: g.End, hidden: uint64(g.End) - g.UserBefore - g.Users,

@@ -184,8 +184,12 @@ func (r *Segment) Windows(from, to ident.Offset) iter.Seq2[[][]byte, error] {
 }
 
 // SurvivingWindows is like Windows, but ends without an error if all nodes that had the segment are permanently
-// lost.
+// lost, or at a tail that was lost before the segment was uploaded.
 func (r *Segment) SurvivingWindows(from, to ident.Offset) iter.Seq2[[][]byte, error] {
+	if g := r.in.Segment(r.open.ID); g != nil && g.Object.Committed() {
+		end, _, _ := g.ObjectEnd(g.Object)
+		to = min(to, end)
+	}
 	return func(yield func([][]byte, error) bool) {
 		for list, err := range r.Windows(from, to) {
 			if errors.Is(err, errLost) && r.l.allReplicasLost(r.open) || !yield(list, err) {

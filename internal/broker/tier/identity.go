@@ -44,12 +44,21 @@ func (t *Tier) confirmBucket(ctx context.Context, owner ident.Incarnation) error
 	case err == nil:
 		id.confirmed, id.missing = owner, failure{}
 	case errors.Is(err, objstore.ErrNotFound):
-		err = fmt.Errorf("%w at %s/%s, so this node uploads, releases and deletes nothing: "+
+		err = fmt.Errorf("%w at %s/%s, so this node does not use the bucket: "+
 			"give it the same bucket endpoint as the other nodes, or, if the object was deleted, create it as an empty object",
 			errNoHeartbeat, t.cfg.Bucket, key)
 		id.missing = failure{err, time.Now()}
 	}
 	return err
+}
+
+// ConfirmBucket returns an error if this node's bucket is not the cluster's, or if that cannot be checked. It sends a
+// request only until it has succeeded once. A recovered cluster has nothing to check before its first heartbeat.
+func (t *Tier) ConfirmBucket(ctx context.Context) error {
+	if b := t.record(); len(b.Heartbeats) > 0 {
+		return t.confirmBucket(ctx, b.Owner)
+	}
+	return nil
 }
 
 // establishBucket is like confirmBucket, but runs on the leader of the control plane and may create the heartbeat

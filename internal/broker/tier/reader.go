@@ -1,6 +1,7 @@
 package tier
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sort"
@@ -16,20 +17,22 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// sourceOf describes the object of a sealed segment, which must have one.
-func sourceOf(topic ident.TopicID, in ident.RangeID, g *catalog.SealedSegment) source {
-	return source{Object: *g.Object, segment: segobject.Segment{
+// sourceOf describes an object of a sealed segment.
+func sourceOf(topic ident.TopicID, in ident.RangeID, g *catalog.SealedSegment, o *catalog.Object) source {
+	end, users, digest := g.ObjectEnd(o)
+	return source{Object: *o, segment: segobject.Segment{
 		Topic: topic, Range: in, ID: g.ID,
 		From: segobject.Point{Offset: g.Base, UserBefore: g.UserBefore, Chain: g.Chain},
-		To:   segobject.Point{Offset: g.End, UserBefore: g.UserBefore + g.Users, Chain: g.Digest},
+		To:   segobject.Point{Offset: end, UserBefore: g.UserBefore + users, Chain: digest},
 	}}
 }
 
 // Object implements logreader.Bucket.
 func (t *Tier) Object(topic ident.TopicID, in ident.RangeID, segments []catalog.SealedSegment) logreader.Object {
-	r := &objectReader{t: t, source: sourceOf(topic, in, &segments[0]), following: []source{}}
+	g := &segments[0]
+	r := &objectReader{t: t, source: sourceOf(topic, in, g, g.Object), sealed: g, following: []source{}}
 	for i := 1; i < len(segments) && i <= maxAheadObjects && segments[i].Released(); i++ {
-		r.following = append(r.following, sourceOf(topic, in, &segments[i]))
+		r.following = append(r.following, sourceOf(topic, in, &segments[i], segments[i].Object))
 	}
 	return r
 }
@@ -38,6 +41,7 @@ func (t *Tier) Object(topic ident.TopicID, in ident.RangeID, segments []catalog.
 type objectReader struct {
 	t *Tier
 	source
+	sealed    *catalog.SealedSegment
 	following []source
 }
 
@@ -46,6 +50,9 @@ func (r *objectReader) Ready(at ident.Offset) bool { return r.t.cache.ready(r.so
 
 // Read implements logreader.Replica. It returns batches of one block.
 func (r *objectReader) Read(from ident.Offset, limit storage.Limit) (storage.Batches, error) {
+	if from >= r.segment.To.Offset && from < r.sealed.End {
+		return storage.Batches{}, storage.ErrOutOfRange // the lost tail, which the caller finds in the current catalog
+	}
 	following := r.following
 	if limit.Records == 1 {
 		following = nil // a lookup of one record
@@ -103,6 +110,9 @@ func (r *objectReader) SeekTime(t ident.Timestamp, _ ident.Offset) (ident.Offset
 
 // UserBefore implements logreader.Replica.
 func (r *objectReader) UserBefore(at ident.Offset) (uint64, error) {
+	if at >= r.sealed.End {
+		return r.sealed.UserBefore + r.sealed.Users, nil
+	}
 	return r.t.users.get(position{r.ObjectID, at}, func() (uint64, error) {
 		list, err := r.batchesFrom(at, nil)
 		if len(list) == 0 {
@@ -132,7 +142,7 @@ func (r *objectReader) NextUserRecord(from ident.Offset) (logreader.TimedOffset,
 }
 
 // explain converts the error of a bucket read into the status error for the client. It reports the object as damaged
-// only if the bucket responded that the object is missing, or if the contents failed verification.
+// only if the cluster's own bucket responded that the object is missing, or if the contents failed verification.
 func (r *objectReader) explain(err error) error {
 	id, url := r.segment.ID, r.t.cfg.Bucket.String()+"/"+r.Key()
 	missing := errors.Is(err, objstore.ErrNotFound)
@@ -141,6 +151,11 @@ func (r *objectReader) explain(err error) error {
 		return status.New(status.Unavailable, "segment %v is stored in %s, but this node is configured with the bucket %s",
 			id, location, r.t.cfg.Bucket)
 	case missing:
+		ctx, cancel := context.WithTimeout(r.t.cfg.Topics.Context(), readTimeout)
+		defer cancel()
+		if err := r.t.ConfirmBucket(ctx); err != nil {
+			return status.New(status.Unavailable, "cannot read segment %v from the bucket: %v", id, err)
+		}
 		return r.reportDamage(fmt.Sprintf("segment %v: object %s is missing", id, url))
 	case errors.Is(err, segobject.ErrCorrupt):
 		return r.reportDamage(fmt.Sprintf("segment %v: %s: %v", id, url, err))

@@ -32,6 +32,9 @@ func (t *Tier) runJob(ctx context.Context, j *job) error {
 		if step.Action == tiering.Done {
 			return nil
 		}
+		if len(e.Bucket.Heartbeats) == 0 {
+			return catalog.ErrConflict // a recovered cluster has yet to write its first heartbeat, so retry silently
+		}
 		err := t.confirmBucket(ctx, e.Bucket.Owner)
 		if err != nil {
 			return err
@@ -52,8 +55,7 @@ func (t *Tier) runJob(ctx context.Context, j *job) error {
 func (t *Tier) transfer(ctx context.Context, j *job, info *catalog.Topic, step tiering.Step) (err error) {
 	in, _ := info.Range(j.Range)
 	g := in.Segment(j.Segment)
-	s := sourceOf(info.ID, in.ID, g)
-	s.Object = step.Object
+	s := sourceOf(info.ID, in.ID, g, &step.Object)
 	pace := t.cfg.Pacer()
 	if step.Overdue {
 		pace = func(context.Context) {}
@@ -75,16 +77,16 @@ func (t *Tier) transfer(ctx context.Context, j *job, info *catalog.Topic, step t
 }
 
 // put uploads a segment from any of its replicas, and returns the object with its size. The upload fails, and stores
-// nothing, unless the batches match the catalog's seal.
+// nothing, unless the batches match the catalog's seal, or all those before a permanently lost tail were read.
 func (t *Tier) put(ctx context.Context, s source, in *catalog.Range, g *catalog.SealedSegment, pace func(context.Context)) (catalog.Object, error) {
 	log := t.cfg.Topics.Stream(s.segment.Topic)
 	if log == nil {
 		return s.Object, errNotServed
 	}
-	// The upload of a segment that has lost its tail always fails, so read the tail before uploading anything.
+	// The upload fails if the segment's end is unreadable, so read that before uploading anything.
 	segment := log.Segment(in, &g.OpenSegment)
 	for _, err := range segment.Windows(g.End-1, g.End) {
-		if err != nil {
+		if err != nil && !segment.LostAt(g.End-1, err) {
 			return s.Object, fmt.Errorf("read the end of the segment: %w", err)
 		}
 	}
@@ -92,6 +94,11 @@ func (t *Tier) put(ctx context.Context, s source, in *catalog.Range, g *catalog.
 	write := func(w io.Writer) error {
 		var window []byte
 		for list, err := range segment.Windows(g.Base, g.End) {
+			if end := builder.End(); err != nil && segment.LostAt(end.Offset, err) {
+				builder.Truncate()
+				s.Lost = catalog.LostTail{Records: uint64(g.End - end.Offset), KeptUsers: end.UserBefore - g.UserBefore, KeptDigest: end.Chain}
+				break
+			}
 			window = window[:0]
 			for i := 0; err == nil && i < len(list); i++ {
 				err, window = builder.Add(list[i]), append(window, list[i]...)

@@ -140,6 +140,8 @@ type Builder struct {
 	blocks  []Block
 	at      Point
 	size    int64
+	// truncated allows an object without batches.
+	truncated bool
 }
 
 // NewBuilder returns a Builder that expects the segment's first batch.
@@ -160,10 +162,16 @@ func (b *Builder) Add(raw []byte) error {
 	return nil
 }
 
+// End returns the end of the batches that were added.
+func (b *Builder) End() Point { return b.at }
+
+// Truncate makes the object end after the batches that were added, for a segment whose other batches are lost.
+func (b *Builder) Truncate() { b.segment.To, b.truncated = b.at, true }
+
 // Trailer returns the bytes that follow the batches, and their position. It fails unless the batches end exactly
 // where the segment does.
 func (b *Builder) Trailer() (trailer []byte, at int64, err error) {
-	if b.at != b.segment.To || len(b.blocks) == 0 {
+	if b.at != b.segment.To || len(b.blocks) == 0 && !b.truncated {
 		return nil, 0, fmt.Errorf("the batches of segment %v end at %+v, expected %+v", b.segment.ID, b.at, b.segment.To)
 	}
 	le := binary.LittleEndian
@@ -192,7 +200,7 @@ func appendIdentity(b []byte, s Segment, indexAt int64) []byte {
 func ParseTrailer(trailer []byte, s Segment, indexAt int64) (*Index, error) {
 	le, n := binary.LittleEndian, len(trailer)
 	switch {
-	case n < entrySize+footerSize || le.Uint32(trailer[n-12:]) != magic:
+	case n < footerSize || le.Uint32(trailer[n-12:]) != magic:
 		return nil, fmt.Errorf("%w: no footer in its last %d bytes", ErrCorrupt, n)
 	case le.Uint32(trailer[n-4:]) != crc32.Checksum(trailer[:n-4], castagnoli):
 		return nil, fmt.Errorf("%w: the checksum of its index does not match", ErrCorrupt)
@@ -209,7 +217,11 @@ func ParseTrailer(trailer []byte, s Segment, indexAt int64) (*Index, error) {
 			LastTime: ident.Timestamp(le.Uint64(e[32:])),
 		})
 	}
-	x.blocks = append(x.blocks, Block{At: indexAt, Point: s.To, LastTime: x.blocks[len(x.blocks)-1].LastTime})
+	end := Block{At: indexAt, Point: s.To}
+	if len(x.blocks) > 0 {
+		end.LastTime = x.blocks[len(x.blocks)-1].LastTime
+	}
+	x.blocks = append(x.blocks, end)
 	if first := x.blocks[0]; first.At != 0 || first.Point != s.From {
 		return nil, fmt.Errorf("%w: the first entry of its index is not the start of the segment", ErrCorrupt)
 	}

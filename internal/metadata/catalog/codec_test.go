@@ -63,7 +63,7 @@ func commands() []Command {
 		AlterTopic{Topic: identity(1), Version: 7, Token: identity(0xef), Settings: tieredSettings()},
 		PutBucket{Bucket: exampleBucket(), Before: identity(7)},
 		BeginUpload{Topic: identity(1), Range: 2, Object: attempt(3, 0xa1), Before: identity(0xa0)},
-		CommitUpload{Topic: identity(1), Range: 2, Object: Object{attempt(3, 0xa1), 5000, 4000}},
+		CommitUpload{Topic: identity(1), Range: 2, Object: Object{ObjectID: attempt(3, 0xa1), Size: 5000, IndexAt: 4000}},
 		ReleaseReplicas{Topic: identity(1), TopicVersion: 4, Range: 2, Object: attempt(3, 0xa1)},
 		DateObjects{Vnode: 3, Now: 1_700_000_000_000_003, Objects: []ObjectID{attempt(3, 0xa0), attempt(4, 0xa2)}},
 		ForgetObjects{Vnode: 3, Objects: []ObjectID{attempt(3, 0xa0)}},

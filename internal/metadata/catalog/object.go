@@ -51,6 +51,34 @@ type Object struct {
 	// Size is the length of the object, and IndexAt the position of its index. Both are zero until the upload
 	// is committed.
 	Size, IndexAt uint64
+	// Lost is zero if the object has the whole segment.
+	Lost LostTail
+}
+
+// LostTail describes the end of a segment that was permanently lost before the upload, and that the object therefore
+// lacks.
+type LostTail struct {
+	// Records is the number of missing records, including internal ones.
+	Records uint64
+	// KeptUsers is the number of user records in the object, and KeptDigest the running hash after its last batch.
+	KeptUsers, KeptDigest uint64
+}
+
+// ObjectEnd returns the offset, the number of user records and the digest at the end of the object o of this segment.
+func (g *SealedSegment) ObjectEnd(o *Object) (end ident.Offset, users, digest uint64) {
+	if l := o.Lost; l.Records > 0 {
+		return g.End - ident.Offset(l.Records), l.KeptUsers, l.KeptDigest
+	}
+	return g.End, g.Users, g.Digest
+}
+
+// fits reports whether the committed object o can hold the segment, apart from its lost tail.
+func (o *Object) fits(g *SealedSegment) bool {
+	records, l := uint64(g.End-g.Base), o.Lost
+	if l.Records == 0 {
+		return l == LostTail{} && o.IndexAt > 0
+	}
+	return l.Records <= records && l.KeptUsers <= min(g.Users, records-l.Records) && (o.IndexAt == 0) == (l.Records == records)
 }
 
 // Committed reports whether the object was uploaded and verified. It returns false for a nil object.
@@ -58,7 +86,7 @@ func (o *Object) Committed() bool { return o != nil && o.Size > 0 }
 
 // validSizes reports whether Size and IndexAt are possible for a committed object.
 func (o *Object) validSizes() bool {
-	return o.IndexAt > 0 && o.IndexAt < o.Size && o.Size <= counterBound && o.Size-o.IndexAt <= maxObjectIndexBytes
+	return (o.IndexAt > 0 || o.Lost.Records > 0) && o.IndexAt < o.Size && o.Size <= counterBound && o.Size-o.IndexAt <= maxObjectIndexBytes
 }
 
 // Released reports whether the segment has no replicas any more, and is stored only in the bucket.
@@ -200,6 +228,8 @@ func (c CommitUpload) apply(s *State) (Result, error) {
 		return Result{Repeated: true, Topic: t}, nil
 	case g.Object == nil || g.Object.ObjectID != c.Object.ObjectID || g.Object.Committed():
 		return Result{}, fmt.Errorf("%w: cannot commit upload %v: it is not the upload in progress for segment %v", ErrConflict, c.Object.Attempt, g.ID)
+	case !c.Object.fits(&g):
+		return Result{}, fmt.Errorf("%w: the lost tail %+v of the uploaded object does not fit segment %v", ErrMalformed, c.Object.Lost, g.ID)
 	}
 	g.Object = &c.Object
 	return Result{Topic: s.replaceSegment(t, r, g)}, nil
@@ -307,9 +337,9 @@ func (s *State) checkRetiredObjectLimit(n int) error {
 // checkStorage verifies that a sealed segment has replicas or a committed object.
 func (g *SealedSegment) checkStorage() error {
 	if o := g.Object; o != nil {
-		pending := o.Size == 0 && o.IndexAt == 0
-		if !o.valid() || o.Segment != g.ID || !pending && !o.validSizes() {
-			return fmt.Errorf("segment %v refers to bucket object %s, whose ID, size (%d bytes) or index position (%d) is invalid", g.ID, o.Key(), o.Size, o.IndexAt)
+		pending := *o == Object{ObjectID: o.ObjectID}
+		if !o.valid() || o.Segment != g.ID || !pending && (!o.validSizes() || !o.fits(g)) {
+			return fmt.Errorf("segment %v refers to bucket object %s, whose ID, size (%d bytes), index position (%d) or lost tail is invalid", g.ID, o.Key(), o.Size, o.IndexAt)
 		}
 	}
 	if g.Released() && g.Object.Committed() {

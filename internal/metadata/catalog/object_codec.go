@@ -50,11 +50,17 @@ func objectToPB(o *Object) *pb.Object {
 	if o == nil {
 		return nil
 	}
-	return &pb.Object{Id: objectIDToPB(o.ObjectID), Size: o.Size, IndexAt: o.IndexAt}
+	return &pb.Object{
+		Id: objectIDToPB(o.ObjectID), Size: o.Size, IndexAt: o.IndexAt,
+		LostRecords: o.Lost.Records, KeptUsers: o.Lost.KeptUsers, KeptDigest: o.Lost.KeptDigest,
+	}
 }
 
 func (d *decoder) object(m *pb.Object) Object {
-	return Object{ObjectID: d.objectID(m.GetId()), Size: m.GetSize(), IndexAt: m.GetIndexAt()}
+	return Object{
+		ObjectID: d.objectID(m.GetId()), Size: m.GetSize(), IndexAt: m.GetIndexAt(),
+		Lost: LostTail{Records: m.GetLostRecords(), KeptUsers: m.GetKeptUsers(), KeptDigest: m.GetKeptDigest()},
+	}
 }
 
 func retiredObjectItem(o RetiredObject) *pb.SnapshotItem {

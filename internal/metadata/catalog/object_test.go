@@ -36,7 +36,7 @@ func addObjects(t *testing.T, s *State) (first, second ObjectID) {
 		PutBucket{Bucket: exampleBucket()},
 		BeginUpload{Topic: topic.ID, Range: r.ID, Object: first},
 		BeginUpload{Topic: topic.ID, Range: r.ID, Object: second, Before: first.Attempt},
-		CommitUpload{Topic: topic.ID, Range: r.ID, Object: Object{second, 5000, 4000}},
+		CommitUpload{Topic: topic.ID, Range: r.ID, Object: Object{ObjectID: second, Size: 5000, IndexAt: 4000}},
 		ReleaseReplicas{Topic: topic.ID, TopicVersion: topic.Version, Range: r.ID, Object: second},
 		DateObjects{Now: 7, Objects: []ObjectID{first}},
 	} {
@@ -68,14 +68,14 @@ func TestOnlyCurrentAttemptCommitsAndReleases(t *testing.T) {
 			}
 		}
 	}
-	conflicts(CommitUpload{topic, 1, Object{first, 50, 40}}, ReleaseReplicas{topic, 1, 1, first},
+	conflicts(CommitUpload{topic, 1, Object{ObjectID: first, Size: 50, IndexAt: 40}}, ReleaseReplicas{topic, 1, 1, first},
 		BeginUpload{Topic: topic, Range: 1, Object: attempt(2, 0xa2)})
 	apply(t, s, BeginUpload{Topic: topic, Range: 1, Object: first})
 	apply(t, s, BeginUpload{topic, 1, second, first.Attempt})
-	conflicts(BeginUpload{Topic: topic, Range: 1, Object: first}, CommitUpload{topic, 1, Object{first, 50, 40}},
+	conflicts(BeginUpload{Topic: topic, Range: 1, Object: first}, CommitUpload{topic, 1, Object{ObjectID: first, Size: 50, IndexAt: 40}},
 		ReleaseReplicas{topic, 1, 1, second})
-	apply(t, s, CommitUpload{topic, 1, Object{second, 50, 40}})
-	conflicts(ReleaseReplicas{topic, 1, 1, first}, ReleaseReplicas{topic, 2, 1, second}, CommitUpload{topic, 1, Object{second, 51, 40}})
+	apply(t, s, CommitUpload{topic, 1, Object{ObjectID: second, Size: 50, IndexAt: 40}})
+	conflicts(ReleaseReplicas{topic, 1, 1, first}, ReleaseReplicas{topic, 2, 1, second}, CommitUpload{topic, 1, Object{ObjectID: second, Size: 51, IndexAt: 40}})
 	if res := apply(t, s, ReleaseReplicas{topic, 1, 1, second}); len(res.Retired) != 1 || !res.Topic.Ranges[0].Segments[0].Released() {
 		t.Errorf("release returned %+v, want one retired replica", res)
 	}
@@ -133,5 +133,31 @@ func TestTopicsIndexedByKeyCannotBeTiered(t *testing.T) {
 	}
 	if level := tieredSettings().Level(); level != TierLevel {
 		t.Errorf("tiered settings need level %d, want %d", level, TierLevel)
+	}
+}
+
+func TestLostTailMustFitSegment(t *testing.T) {
+	id := attempt(1, 0xa0)
+	for _, c := range []struct {
+		indexAt uint64
+		lost    LostTail
+		valid   bool
+	}{
+		{40, LostTail{Records: 3, KeptDigest: 7}, true},
+		{0, LostTail{Records: 9}, true},
+		{40, LostTail{Records: 9}, false},
+		{0, LostTail{Records: 3}, false},
+		{40, LostTail{Records: 10}, false},
+		{40, LostTail{Records: 3, KeptUsers: 1}, false},
+		{40, LostTail{KeptDigest: 7}, false},
+	} {
+		s, o := oneSealed(t), Object{ObjectID: id, Size: 150, IndexAt: c.indexAt, Lost: c.lost}
+		apply(t, s, BeginUpload{Topic: identity(1), Range: 1, Object: id})
+		if _, err := s.Apply(CommitUpload{identity(1), 1, o}); (err == nil) != c.valid || err != nil && !errors.Is(err, ErrMalformed) {
+			t.Errorf("%+v: %v", c, err)
+		}
+		if got := new(decoder).object(objectToPB(&o)); got != o {
+			t.Errorf("%+v was decoded as %+v", o, got)
+		}
 	}
 }

@@ -4476,8 +4476,13 @@ type Object struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    *ObjectId              `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Both are 0 until the upload is committed.
-	Size          uint64 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
-	IndexAt       uint64 `protobuf:"varint,3,opt,name=index_at,json=indexAt,proto3" json:"index_at,omitempty"`
+	Size    uint64 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
+	IndexAt uint64 `protobuf:"varint,3,opt,name=index_at,json=indexAt,proto3" json:"index_at,omitempty"`
+	// If no replica had the segment's last records, the object ends lost_records before the segment
+	// does. kept_users and kept_digest are then the user records and the digest of the stored part.
+	LostRecords   uint64 `protobuf:"varint,4,opt,name=lost_records,json=lostRecords,proto3" json:"lost_records,omitempty"`
+	KeptUsers     uint64 `protobuf:"varint,5,opt,name=kept_users,json=keptUsers,proto3" json:"kept_users,omitempty"`
+	KeptDigest    uint64 `protobuf:"varint,6,opt,name=kept_digest,json=keptDigest,proto3" json:"kept_digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4529,6 +4534,27 @@ func (x *Object) GetSize() uint64 {
 func (x *Object) GetIndexAt() uint64 {
 	if x != nil {
 		return x.IndexAt
+	}
+	return 0
+}
+
+func (x *Object) GetLostRecords() uint64 {
+	if x != nil {
+		return x.LostRecords
+	}
+	return 0
+}
+
+func (x *Object) GetKeptUsers() uint64 {
+	if x != nil {
+		return x.KeptUsers
+	}
+	return 0
+}
+
+func (x *Object) GetKeptDigest() uint64 {
+	if x != nil {
+		return x.KeptDigest
 	}
 	return 0
 }
@@ -5258,11 +5284,16 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\bObjectId\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\fR\x05owner\x12\x18\n" +
 	"\asegment\x18\x02 \x01(\x04R\asegment\x12\x18\n" +
-	"\aattempt\x18\x03 \x01(\fR\aattempt\"c\n" +
+	"\aattempt\x18\x03 \x01(\fR\aattempt\"\xc6\x01\n" +
 	"\x06Object\x12*\n" +
 	"\x02id\x18\x01 \x01(\v2\x1a.quire.catalog.v1.ObjectIdR\x02id\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x19\n" +
-	"\bindex_at\x18\x03 \x01(\x04R\aindexAt\"j\n" +
+	"\bindex_at\x18\x03 \x01(\x04R\aindexAt\x12!\n" +
+	"\flost_records\x18\x04 \x01(\x04R\vlostRecords\x12\x1d\n" +
+	"\n" +
+	"kept_users\x18\x05 \x01(\x04R\tkeptUsers\x12\x1f\n" +
+	"\vkept_digest\x18\x06 \x01(\x04R\n" +
+	"keptDigest\"j\n" +
 	"\rRetiredObject\x12*\n" +
 	"\x02id\x18\x01 \x01(\v2\x1a.quire.catalog.v1.ObjectIdR\x02id\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x19\n" +

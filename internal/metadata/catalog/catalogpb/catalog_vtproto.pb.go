@@ -4096,6 +4096,21 @@ func (m *Object) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.KeptDigest != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.KeptDigest))
+		i--
+		dAtA[i] = 0x30
+	}
+	if m.KeptUsers != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.KeptUsers))
+		i--
+		dAtA[i] = 0x28
+	}
+	if m.LostRecords != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LostRecords))
+		i--
+		dAtA[i] = 0x20
+	}
 	if m.IndexAt != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.IndexAt))
 		i--
@@ -6272,6 +6287,15 @@ func (m *Object) SizeVT() (n int) {
 	}
 	if m.IndexAt != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.IndexAt))
+	}
+	if m.LostRecords != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.LostRecords))
+	}
+	if m.KeptUsers != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.KeptUsers))
+	}
+	if m.KeptDigest != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.KeptDigest))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -16488,6 +16512,63 @@ func (m *Object) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.IndexAt |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LostRecords", wireType)
+			}
+			m.LostRecords = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.LostRecords |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KeptUsers", wireType)
+			}
+			m.KeptUsers = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.KeptUsers |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 6:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KeptDigest", wireType)
+			}
+			m.KeptDigest = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.KeptDigest |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
