@@ -48,6 +48,9 @@ func (b *Broker) bucketReferences(ctx context.Context) (*archive.References, err
 	case record.Location != b.cfg.Bucket.String():
 		return nil, status.New(status.InvalidArgument, "this broker has the bucket %v, but the cluster uses %s", b.cfg.Bucket, record.Location)
 	}
+	if err := b.tier.ConfirmBucket(ctx); err != nil {
+		return nil, status.NewPermanent(status.Unavailable, "%v", err)
+	}
 	return archive.NewReferences(record, topics, retired), nil
 }
 

@@ -5,8 +5,10 @@ import (
 	"testing/synctest"
 
 	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/tiering"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
+	"github.com/quirelog/quire/status"
 )
 
 func TestBucketWithSameURLOnAnotherServerIsUnused(t *testing.T) {
@@ -16,9 +18,15 @@ func TestBucketWithSameURLOnAnotherServerIsUnused(t *testing.T) {
 		b.expectStates("ru")
 		other := faultbucket.New()
 		b.restart(func(c *node.Config) { c.Bucket = other })
+		stop := runManifests(t, b.NewRecoveryManifests(), tierSettle/2)
+		b.expectReadError(status.Unavailable, "the same bucket endpoint")
+		if _, err := b.CheckBucket(t.Context(), &quirev1.CheckBucketRequest{}); status.CodeOf(err) != status.Unavailable {
+			t.Errorf("the check returned %v, want unavailable", err)
+		}
 		b.write(2)
 		b.expectStates("rull")
 		b.expectProblems("bucket_failing")
+		stop()
 		if keys := other.Keys(""); len(keys) > 0 {
 			t.Errorf("the other server has %v", keys)
 		}

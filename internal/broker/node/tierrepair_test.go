@@ -1,23 +1,28 @@
 package node_test
 
 import (
-	"context"
 	"fmt"
-	"io"
-	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/quirelog/quire/internal/broker/archive"
+	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/storage/objstore"
+	"github.com/quirelog/quire/internal/testing/faultbucket"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 )
 
 // loseTail stops the broker, damages the middle of its first segment, and lets a repair discard the rest.
 func (b *tieredBroker) loseTail(fs *faultfs.FS) {
+	b.t.Helper()
+	b.loseFrom(fs, int64(topicT(b.t, b.Broker).Info().Ranges[0].Segments[0].Bytes/2))
+}
+
+// loseFrom is like loseTail, but damages the given byte of the segment's file.
+func (b *tieredBroker) loseFrom(fs *faultfs.FS, at int64) {
 	b.t.Helper()
 	g := topicT(b.t, b.Broker).Info().Ranges[0].Segments[0]
 	file := fmt.Sprintf("d/segments/%016x-2.seg", uint64(g.ID))
@@ -25,7 +30,7 @@ func (b *tieredBroker) loseTail(fs *faultfs.FS) {
 		b.t.Fatal(err)
 	}
 	for bit := range 2 {
-		if err := fs.FlipBit(file, int64(g.Bytes/2), uint(bit)); err != nil {
+		if err := fs.FlipBit(file, at, uint(bit)); err != nil {
 			b.t.Fatal(err)
 		}
 	}
@@ -55,31 +60,66 @@ func TestRecordsThatRepairDiscardedAreReadFromObject(t *testing.T) {
 	})
 }
 
-// uploadCounter counts the uploads of segments that were started.
-type uploadCounter struct {
-	objstore.Bucket
-	started atomic.Int64
-}
-
-func (c *uploadCounter) Put(ctx context.Context, key string, body io.Reader) error {
-	if strings.Contains(key, "/segments/") {
-		c.started.Add(1)
-	}
-	return c.Bucket.Put(ctx, key, body)
-}
-
-func TestSegmentWithLostTailIsNotUploadedOverAndOver(t *testing.T) {
+func TestSegmentWithLostTailIsTiered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, fs := newRepairableBroker(t, "0")
 		b.expectStates("l")
 		b.loseTail(fs)
-		uploads := &uploadCounter{Bucket: b.bucket}
-		b.restart(func(c *node.Config) { c.FS, c.Bucket = fs, uploads })
+		onDisk := func(c *node.Config) { c.FS = fs }
+		b.restart(onDisk)
+		b.write(2)
+		want, wantGap := readForward(t, b.Broker, logreader.FetchRequest{})
+		if len(want) <= 10 || wantGap.Reason != logreader.GapLost {
+			t.Fatalf("the repair left %d records and the gap %+v, want a part of the first segment", len(want), wantGap)
+		}
+		backward := itemValues(readBackward(t, b.Broker, logreader.BackwardRequest{Before: topicEnd}))
+		expectSameRecords := func(b *node.Broker) {
+			t.Helper()
+			got, gap := readForward(t, b, logreader.FetchRequest{})
+			if same(t, got, want); gap != wantGap {
+				t.Errorf("got the gap %+v, want %+v", gap, wantGap)
+			}
+			same(t, itemValues(readBackward(t, b, logreader.BackwardRequest{Before: topicEnd})), backward)
+		}
 		alterT(t, b.Broker, "local-bytes", "1GiB")
+		b.expectStates("uuu")
+		expectSameRecords(b.Broker)
+		alterT(t, b.Broker, "local-bytes", "1")
+		b.expectStates("rru")
+		b.restart(onDisk)
+		expectSameRecords(b.Broker)
+		b.expectProblems()
+
+		// A backup copies the surviving part, and a recovery reads or downloads it.
+		manifests, backups := b.NewRecoveryManifests(), archive.InBucket(faultbucket.New())
+		if done, err := backups.Create(t.Context(), manifests, archive.Config{}); err != nil || len(done.Lost) != 1 {
+			t.Errorf("the backup reports the lost tails %+v and %v, want one", done.Lost, err)
+		}
+		defer runManifests(t, manifests, time.Minute)()
+		time.Sleep(tierSettle)
+		for _, download := range []bool{false, true} {
+			expectSameRecords(recoverBroker(t, b.bucket, b.BucketRecord().Owner, download))
+		}
+	})
+}
+
+func TestSegmentWithoutSurvivingRecordsIsTiered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, fs := newRepairableBroker(t, "0")
+		b.loseFrom(fs, 102) // in the first batch, after the header of 101 bytes
+		onDisk := func(c *node.Config) { c.FS = fs }
+		b.restart(onDisk)
+		lost := len(b.want)
 		b.write(1)
-		b.expectStates("lu")
-		if n := uploads.started.Load(); n != 1 {
-			t.Errorf("%d uploads were started, want only that of the intact segment", n)
+		alterT(t, b.Broker, "local-bytes", "1")
+		b.expectStates("ru")
+		if o := topicT(t, b.Broker).Info().Ranges[0].Segments[0].Object; o.IndexAt != 0 {
+			t.Fatalf("the object has %d bytes of batches, want none", o.IndexAt)
+		}
+		b.restart(onDisk)
+		got, gap := readForward(t, b.Broker, logreader.FetchRequest{})
+		if same(t, got, b.want[lost:]); gap.Reason != logreader.GapLost {
+			t.Errorf("got the gap %+v, want lost records", gap)
 		}
 	})
 }

@@ -145,15 +145,12 @@ func TestOriginalAndRecoveredClusterKeepEachOthersObjects(t *testing.T) {
 			t.Errorf("markers after the adoption: %q, want one", markers)
 		}
 		must(t, heir.Admin().DeleteTopic(t.Context(), "orders"))
-		<-time.After(testGrace + 12*time.Minute) // and until the manifests that have the topic are pruned
+		<-time.After(testGrace + 5*time.Minute)
 		if markers := bucket.Keys(adopted[0] + "/heirs/"); len(markers) > 0 {
 			t.Errorf("markers remain after their objects were deleted: %q", markers)
 		}
 		if keys := tieredKeys(bucket); len(keys) > 0 {
 			t.Errorf("objects remain after the grace period: %q", keys)
-		}
-		if n := len(bucket.Keys("recovery/")); n < 10 || n >= 20 {
-			t.Errorf("%d recovery manifests remain, want 10 to 19", n)
 		}
 	})
 }
@@ -270,6 +267,7 @@ func TestAdoptResolvesContestedOwner(t *testing.T) {
 		bucket.Set(old+"/heartbeat", []byte("written by a copy of the disks"))
 		<-time.After(2 * time.Minute)
 		manifests := len(bucket.Keys("recovery/"))
+		c.produce(1)
 		<-time.After(2 * time.Minute)
 		if !c.checkBucket(false).Contested || len(bucket.Keys("recovery/")) != manifests {
 			t.Fatal("the cluster is not contested, or still writes recovery manifests")
@@ -311,25 +309,21 @@ func TestRecoveryWithKeyKeepsCredentials(t *testing.T) {
 	})
 	_, err := c.admin.Admin().SetBackupKey(t.Context(), testSecret)
 	must(t, err)
-	written := make(chan string)
-	bucket.Inject(func(op objstore.Op, key string) faultbucket.Fault {
-		if op == objstore.OpPut && strings.HasPrefix(key, "recovery/") {
-			select {
-			case written <- key:
-			default:
-			}
-		}
-		return faultbucket.Fault{}
-	})
-	for range 3 { // the second manifest began after the key was set, and is stored before the third
-		<-written
-	}
 	key, err := acl.DeriveBackupKey(testSecret)
 	must(t, err)
-	frozen, disk := copyBucket(bucket), newDisk()
-	clusters, err := archive.ListRecoverable(t.Context(), frozen)
-	must(t, err)
-	_, err = archive.RecoveryOf(frozen, clusters[0].Owner).Restore(t.Context(), archive.Target{FS: disk, Path: "/data", Key: &key})
-	must(t, err)
-	compareAccess(t, c.admin, dial(t, c.at(serve(t, disk, true, 0), c.adminURL)))
+	// Setting the key is the last change, so it must cause a manifest of its own.
+	deadline := time.Now().Add(time.Minute)
+	for ticks := time.Tick(50 * time.Millisecond); time.Now().Before(deadline); <-ticks {
+		frozen, disk := copyBucket(bucket), newDisk()
+		clusters, err := archive.ListRecoverable(t.Context(), frozen)
+		if must(t, err); len(clusters) == 0 {
+			continue
+		}
+		done, err := archive.RecoveryOf(frozen, clusters[0].Owner).Restore(t.Context(), archive.Target{FS: disk, Path: "/data", Key: &key})
+		if err == nil && done.AccessRestored == archive.FullAccess {
+			compareAccess(t, c.admin, dial(t, c.at(serve(t, disk, true, 0), c.adminURL)))
+			return
+		}
+	}
+	t.Fatal("no recovery manifest has the credentials")
 }

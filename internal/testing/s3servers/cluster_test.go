@@ -171,6 +171,8 @@ func (c *cluster) awaitManifest() {
 	c.t.Helper()
 	var last time.Time
 	for range 3 { // the current one, one that may be under way, and the next
+		_, err := c.Cache("prices").Put(c.t.Context(), []byte("pear"), []byte("4")) // an idle cluster writes no manifests
+		must(c.t, err)
 		last = c.awaitBucket("a recovery manifest", client.BucketCheck{}, func(r *client.BucketReport) bool { return r.Manifest.After(last) }).Manifest
 	}
 }
