@@ -30,7 +30,7 @@ func (a *Admin) BackupCatalog(ctx context.Context, topic, after string) (BackupC
 	var resp quirev1.BackupCatalogResponse
 	_, err := a.c.do(ctx, call{
 		typ:     wire.TypeBackupCatalogRequest,
-		req:     &quirev1.BackupCatalogRequest{Topic: topic, After: after},
+		req:     &quirev1.BackupCatalogRequest{Topic: topic, After: after, AllStateStores: true},
 		want:    wire.TypeBackupCatalogResponse,
 		resp:    &resp,
 		level:   2,

@@ -10,7 +10,6 @@ import (
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/internal/state/redisstream"
 	"github.com/quirelog/quire/status"
 )
@@ -45,12 +44,17 @@ func (b *Broker) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequ
 	b.control.View(func(s *catalog.Catalog) {
 		var topics []*catalog.Topic
 		if q.Topic != "" {
-			if t, ok := s.Lookup(name); ok {
-				topics = append(topics, t)
+			for _, name := range requestedTopics(q, name) {
+				if t, ok := s.Lookup(name); ok {
+					topics = append(topics, t)
+				}
 			}
 		} else {
 			size := 0
 			for t := range s.After(name) {
+				if !q.AllStateStores && t.Name.IsInternal() && slices.Contains(laterStateStores(), t.Name.Short()) {
+					continue
+				}
 				if size >= backupBytes {
 					answer.More = topics[len(topics)-1].Name.Short()
 					break
@@ -72,6 +76,26 @@ func (b *Broker) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequ
 		answer.Chunks = append(answer.Chunks, packer.EncodeAll(chunk, nil))
 	}
 	return answer, nil
+}
+
+// A backup must copy the state stores after the directory, and before the delayed records, the dead letters and the
+// ordinary topics. Otherwise a restored group or queue could skip records. The client of release 7867cce requests the
+// first knownStateStores stores by name, copies every topic of each response, and finally copies the remaining topics
+// in the order of their names. It therefore gets the later stores with the last one that it knows, and not in the list.
+const knownStateStores = 8
+
+// laterStateStores returns the names of the state stores that older clients do not request.
+func laterStateStores() []string { return statestore.StateTopics()[knownStateStores:] }
+
+// requestedTopics returns the topics with which to respond to a request for the named topic.
+func requestedTopics(q *quirev1.BackupCatalogRequest, name catalog.Name) []catalog.Name {
+	names := []catalog.Name{name}
+	if !q.AllStateStores && name == internalName(statestore.StateTopics()[knownStateStores-1]) {
+		for _, store := range laterStateStores() {
+			names = append(names, internalName(store))
+		}
+	}
+	return names
 }
 
 // BackupRecords reads part of a segment in its stored format, from a local or remote replica.
@@ -98,12 +122,6 @@ func (b *Broker) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRequ
 	}
 	if t.ID() != id { // the topic was deleted and recreated under the same name
 		return &quirev1.BackupRecordsResponse{Gone: true}, nil
-	}
-	// Older clients know only as many state stores as a queue has shards. They would copy the others among the
-	// ordinary topics, and a restored group or queue could then be ahead of its topic.
-	if !q.FollowsRewrites && slices.Index(statestore.StateTopics(), info.Name.Short()) >= queue.MaxParts {
-		return nil, status.New(status.NotSupported, "this version of `quire backup` cannot copy the groups and queues of a cluster "+
-			"with more than %d nodes: upgrade it to the version of the brokers", queue.MaxParts)
 	}
 	if q.End == 0 {
 		if err := t.SyncRange(ctx, ident.RangeID(q.Log)); err != nil {

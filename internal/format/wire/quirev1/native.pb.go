@@ -3019,6 +3019,10 @@ type BackupCatalogRequest struct {
 	After string `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`
 	// Read nothing, and record that a backup has just been completed, for monitoring. Requires level 6.
 	Completed bool `protobuf:"varint,3,opt,name=completed,proto3" json:"completed,omitempty"`
+	// The client copies all 64 state stores of groups and queues before the other topics. Without this
+	// flag, the client is assumed to know only the first eight: the others are left out of the list of
+	// all topics, and are returned together with the eighth, "_quire.readers-7".
+	AllStateStores bool `protobuf:"varint,4,opt,name=all_state_stores,json=allStateStores,proto3" json:"all_state_stores,omitempty"`
 	// If set, read nothing, and reject new transactions for this long, at most a minute; 0 ends the
 	// pause. Requires level 7.
 	PauseTransactionsMs *uint32 `protobuf:"varint,14,opt,name=pause_transactions_ms,json=pauseTransactionsMs,proto3,oneof" json:"pause_transactions_ms,omitempty"`
@@ -3073,6 +3077,13 @@ func (x *BackupCatalogRequest) GetAfter() string {
 func (x *BackupCatalogRequest) GetCompleted() bool {
 	if x != nil {
 		return x.Completed
+	}
+	return false
+}
+
+func (x *BackupCatalogRequest) GetAllStateStores() bool {
+	if x != nil {
+		return x.AllStateStores
 	}
 	return false
 }
@@ -7892,11 +7903,12 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"created_us\x18\x02 \x01(\x03R\tcreatedUs\x12\x1d\n" +
 	"\n" +
 	"expires_us\x18\x03 \x01(\x03R\texpiresUs\x12\x17\n" +
-	"\aused_us\x18\x04 \x01(\x03R\x06usedUs\"\xb3\x01\n" +
+	"\aused_us\x18\x04 \x01(\x03R\x06usedUs\"\xdd\x01\n" +
 	"\x14BackupCatalogRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x1c\n" +
-	"\tcompleted\x18\x03 \x01(\bR\tcompleted\x127\n" +
+	"\tcompleted\x18\x03 \x01(\bR\tcompleted\x12(\n" +
+	"\x10all_state_stores\x18\x04 \x01(\bR\x0eallStateStores\x127\n" +
 	"\x15pause_transactions_ms\x18\x0e \x01(\rH\x00R\x13pauseTransactionsMs\x88\x01\x01B\x18\n" +
 	"\x16_pause_transactions_ms\"\xc5\x01\n" +
 	"\x15BackupCatalogResponse\x12\x16\n" +

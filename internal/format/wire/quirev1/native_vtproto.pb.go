@@ -2415,6 +2415,16 @@ func (m *BackupCatalogRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 		i--
 		dAtA[i] = 0x70
 	}
+	if m.AllStateStores {
+		i--
+		if m.AllStateStores {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x20
+	}
 	if m.Completed {
 		i--
 		if m.Completed {
@@ -7390,6 +7400,9 @@ func (m *BackupCatalogRequest) SizeVT() (n int) {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	if m.Completed {
+		n += 2
+	}
+	if m.AllStateStores {
 		n += 2
 	}
 	if m.PauseTransactionsMs != nil {
@@ -15159,6 +15172,26 @@ func (m *BackupCatalogRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Completed = bool(v != 0)
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field AllStateStores", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.AllStateStores = bool(v != 0)
 		case 14:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field PauseTransactionsMs", wireType)
