@@ -90,10 +90,8 @@ type Coordinator struct {
 	mu       sync.Mutex
 	sessions map[sessionID]session
 	routes   map[string]*route
-	// hints caches, by state key, which state store hosts each recently requested group or queue. Those in store 0 have
-	// no hint. hintsPruned is when unused hints were last dropped.
-	hints       map[string]*storeHint
-	hintsPruned time.Time
+	// hints caches, by state key, which state store holds each recently requested group or queue.
+	hints map[string]*storeHint
 	// readerCounts caches the number of groups or queues of each topic, by the prefix of their state keys.
 	// waiting counts the long polls in progress for each group or queue.
 	readerCounts map[string]readerCount
@@ -189,6 +187,8 @@ type requestTarget struct {
 	key         []byte
 	store       *statestore.Store
 	storeNumber int
+	// hinted is false if there was no storeHint, so that store is the directory by default.
+	hinted bool
 	// part is the queue shard that the request is for. It is zero if the sender believes that the queue is not
 	// sharded.
 	part rq.Part
@@ -256,7 +256,7 @@ func (c *Coordinator) locate(ctx context.Context, s *requestTarget) error {
 	}
 	s.key = append(prefixOf(s.kind, id), s.name...)
 	if s.storeNumber = s.part.Number; !s.part.IsSharded() {
-		s.storeNumber = c.hintedStore(s.key)
+		s.storeNumber, s.hinted = c.hintedStore(s.key)
 	}
 	s.store, err = c.partStore(ctx, s.storeNumber)
 	return err
@@ -308,7 +308,7 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 	if waits {
 		until = until.Add(time.Duration(claim.WaitMs) * time.Millisecond)
 	}
-	for since := time.Now(); ; {
+	for since, first := time.Now(), true; ; first = false {
 		if err := c.locate(ctx, &s); err != nil {
 			return nil, err
 		}
@@ -320,6 +320,10 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 		var via *route
 		if isRoutable(m) {
 			via = c.routeOf(s.key)
+		}
+		if first && via == nil && c.needsLookup(&s) {
+			c.reroute(ctx, &s)
+			continue
 		}
 		if via != nil {
 			answer, err = via.serve(ctx, m)
@@ -346,7 +350,8 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 		case time.Since(since) > coordinatorTimeout:
 			return nil, timeoutError(m, err)
 		default:
-			if r := c.reroute(ctx, &s); isRoutable(m) && r != via || c.hintedStore(s.key) != s.storeNumber {
+			r := c.reroute(ctx, &s)
+			if number, _ := c.hintedStore(s.key); isRoutable(m) && r != via || number != s.storeNumber {
 				continue
 			}
 		}

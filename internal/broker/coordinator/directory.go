@@ -3,8 +3,6 @@ package coordinator
 import (
 	"context"
 	"errors"
-	"maps"
-	"time"
 
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
@@ -15,6 +13,7 @@ import (
 // a pointer to the store that hosts the state (decision 054). Listing and counting therefore scan one store.
 //
 //	directory.go  finding a state, and the steps that change the directory
+//	hint.go       caching where states are, and finding one while the directory does not respond
 //	move.go       moving a group or queue to another store
 //	spread.go     deciding which ones to move
 //	placement.go  spreading the leadership of the stores over the brokers
@@ -157,7 +156,7 @@ func (c *Coordinator) settledLocation(ctx context.Context, key []byte) (location
 		}
 		switch pending, err := c.finishTransition(ctx, key, &l); {
 		case !pending:
-			c.rememberStore(key, l.entry.Store)
+			c.rememberEntry(key, &l.entry)
 			return l, nil
 		case err != nil && !errors.Is(err, statestore.ErrDeposed):
 			// The caller's request has had no effect and can be retried, even if this write's outcome is unknown.
@@ -210,49 +209,4 @@ func (c *Coordinator) deleteAt(ctx context.Context, key []byte, l *location) err
 		return err
 	}
 	return c.finishDeletion(ctx, key, l)
-}
-
-// storeHint is the store in which this broker last found a group or queue. It is only a cache: a broker that
-// receives a request for a state that it has not loaded reads the directory.
-type storeHint struct {
-	number int
-	// used is set by each request, and cleared every idleTimeout.
-	used bool
-}
-
-// hintedStore returns the number of the store to whose leader requests for a group or queue are sent.
-func (c *Coordinator) hintedStore(key []byte) int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	hint := c.hints[string(key)]
-	if hint == nil {
-		return 0
-	}
-	hint.used = true
-	return hint.number
-}
-
-func (c *Coordinator) rememberStore(key []byte, number int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if number == 0 {
-		delete(c.hints, string(key))
-	} else {
-		c.hints[string(key)] = &storeHint{number: number, used: true}
-	}
-}
-
-// forgetHints drops the hints that have been unused for at least idleTimeout.
-func (c *Coordinator) forgetHints() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if time.Since(c.hintsPruned) < idleTimeout {
-		return
-	}
-	c.hintsPruned = time.Now()
-	maps.DeleteFunc(c.hints, func(_ string, hint *storeHint) bool {
-		unused := !hint.used
-		hint.used = false
-		return unused
-	})
 }

@@ -73,18 +73,21 @@ func (c *Coordinator) routeOf(key []byte) *route {
 const rerouteTimeout = time.Second
 
 // reroute reads from the directory which state store holds a group or queue, and how many shards a queue has, and
-// updates the cached routing state. It returns the queue's route if the queue is sharded. If the lookup fails, the
-// cache is left unchanged.
+// updates the cached routing state. It returns the queue's route if the queue is sharded. If the directory does not
+// respond, the other stores are searched. If that fails too, the cache is left unchanged.
 func (c *Coordinator) reroute(ctx context.Context, s *requestTarget) *route {
 	ctx, cancel := context.WithTimeout(ctx, rerouteTimeout)
 	defer cancel()
+	stateKey, tried := s.key, s.storeNumber
+	search := time.AfterFunc(searchDelay, func() { c.searchStores(ctx, stateKey, tried, cancel) })
 	entry, err := c.readValue(ctx, 0, s.key)
+	search.Stop()
 	if err == nil {
 		_, err = c.partStore(ctx, entry.Store) // opened here, because Begin must not block
 	}
 	key, parts := string(s.key), 0
 	if err == nil {
-		if c.rememberStore(s.key, entry.Store); s.kind == queueKind {
+		if c.rememberEntry(s.key, &entry); s.kind == queueKind {
 			parts = rq.LayoutOf(entry.State).Of
 		}
 	}

@@ -249,3 +249,30 @@ func TestLeasesSurviveJoiningAndLeavingNodes(t *testing.T) {
 		}
 	})
 }
+
+// While the directory has no leader, a node finds the coordinator of a queue that it has never routed to.
+func TestQueuesAreFoundDuringDirectoryFailover(t *testing.T) {
+	t.Parallel()
+	inReaderSite(t, func(t *testing.T, s *readerSite) {
+		s.add("n1", "n2", "n3")
+		s.openQueues(1, 9)
+		s.pause(5 * time.Second)
+		coordinators := s.expectSpread(4)
+		s.kill("n1")
+		var extending sync.WaitGroup
+		for via := range s.live() {
+			for q, at := range coordinators {
+				if at == "n1" {
+					continue
+				}
+				extending.Go(func() {
+					began := time.Now()
+					if kept, took := s.hasLease(via, q), time.Since(began); !kept || took > 200*time.Millisecond {
+						t.Errorf("queue %s of %s through %s: lease is valid = %v after %v", q.name, at, s.live()[via], kept, took)
+					}
+				})
+			}
+		}
+		extending.Wait()
+	})
+}
