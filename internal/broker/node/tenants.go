@@ -3,12 +3,10 @@ package node
 import (
 	"context"
 	"slices"
-	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -59,42 +57,29 @@ func (b *Broker) TopicsOf(tenant string) (list []*catalog.Topic) {
 	return list
 }
 
-const (
-	// stateBytesTimeout limits the time spent measuring how much storage groups and queues use, and
-	// stateBytesConcurrency is the number of topics measured at once.
-	stateBytesTimeout     = 30 * time.Second
-	stateBytesConcurrency = 16
-)
+// stateBytesTimeout limits the time spent measuring how much storage groups and queues use.
+const stateBytesTimeout = 30 * time.Second
 
 // StoredBytes extends topics.Manager.StoredBytes to include the states, dead letters and scheduled records of the
 // topics' groups and queues. These are kept in internal topics called state stores. If a state store does not respond,
-// the remaining ones are not measured either, so the result is too low.
+// the others are still measured.
 func (b *Broker) StoredBytes(ctx context.Context, list []*catalog.Topic) uint64 {
-	var sum atomic.Uint64
-	sum.Store(b.Topics.StoredBytes(ctx, list))
+	sum := b.Topics.StoredBytes(ctx, list)
 	ctx, cancel := context.WithTimeout(ctx, stateBytesTimeout)
 	defer cancel()
 	stores := statestore.Stores{}
 	for _, name := range append(statestore.StateTopics(), statestore.Dead, statestore.Schedule) {
 		if b.KnowsStateStore(name) {
-			// A state store that fails to open stays nil and is not measured.
-			stores[name], _ = b.StateStore(ctx, name)
+			stores[name], _ = b.StateStore(ctx, name) // nil after an error, which Measure reports
 		}
 	}
-	var measuring errgroup.Group
-	measuring.SetLimit(stateBytesConcurrency)
-	for _, t := range list {
-		measuring.Go(func() error {
-			n, err := stores.TopicBytes(ctx, t.ID)
-			if sum.Add(n); err != nil {
-				// Give up on the other topics too, since they would wait for the same failing state store.
-				cancel()
-			}
-			return err
-		})
+	ids := make([]ident.TopicID, len(list))
+	for i, t := range list {
+		ids[i] = t.ID
 	}
-	if err := measuring.Wait(); err != nil {
-		b.Log().Debug("failed to measure the storage of groups and queues", "err", err)
+	n, err := new(statestore.Meter).Measure(ctx, stores, ids)
+	if err != nil {
+		b.Log().Debug("failed to measure the storage of some groups and queues", "err", err)
 	}
-	return sum.Load()
+	return sum + n
 }
