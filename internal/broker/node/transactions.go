@@ -114,8 +114,9 @@ func (s *ClusterStatus) transactionProblems() []*problem {
 	}
 	return []*problem{{
 		Kind: "transactions_stuck", Critical: true, Topic: worst.Topic, Summary: subject + " waiting for topic " + worst.Topic,
-		Cause: fmt.Sprintf("it has not accepted their writes for %v: %s",
+		Cause: fmt.Sprintf("the topic has not accepted writes for %v: %s",
 			(time.Duration(worst.ForMs) * time.Millisecond).Round(time.Second), strings.TrimSuffix(worst.Error, ".")),
-		Remedy: "make the topic writable, and the transactions finish automatically; deleting it drops their writes to it",
+		Remedy: "make the topic writable, and the transactions finish automatically; " +
+			"if you delete the topic instead, they finish without their writes to it",
 	}}
 }
