@@ -1,0 +1,102 @@
+package coordinator_test
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/storage"
+)
+
+func TestMessageIDsCountAsStorageUntilTheirTopicIsDeleted(t *testing.T) {
+	withTxSession(t, func(t *testing.T, d *txSession) {
+		store, err := d.StateStore(t.Context(), statestore.Readers)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ofState := withMessageID("kept", ifFirst(adding(1)))
+		ofState.Topic = "state"
+		d.wantOutcome(ofState, "committed")
+		const marks = 5
+		for i := range marks {
+			d.wantOutcome(withMessageID(fmt.Sprint(i), adding(1)), "committed")
+		}
+		d.drain()
+		id, _ := d.TopicID("t")
+		stores := statestore.Stores{statestore.Readers: store}
+		if n, err := new(statestore.Meter).Measure(t.Context(), stores, []ident.TopicID{id}); n < marks*32 || err != nil {
+			t.Errorf("%d message IDs count as %d bytes, %v; want at least 32 bytes each", marks, n, err)
+		}
+		if err := d.Topics.DeleteTopic(t.Context(), "t"); err != nil {
+			t.Fatal(err)
+		}
+		pass(time.Minute) // until the sweep, which is before the marks expire
+		if n, err := store.Count(t.Context(), []byte{statestore.MessageKind}); n != 1 || err != nil {
+			t.Errorf("%d marks are left, %v; want only the one of the other topic", n, err)
+		}
+		d.wantOutcome(ofState, "repeated")
+	})
+}
+
+// lateMemoryBroker passes one check of the key memory if late is set, as if the memory became full just afterwards.
+type lateMemoryBroker struct {
+	*node.Broker
+	late bool
+}
+
+func (b *lateMemoryBroker) CheckKeyMemory() error {
+	if b.late {
+		b.late = false
+		return nil
+	}
+	return b.Broker.CheckKeyMemory()
+}
+
+func TestFullKeyMemoryRejectsTransactionAndKeepsLeases(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, err := node.Open(node.Config{
+			Dir: "d", FS: vfs.NewMem(), MaintenanceInterval: 20 * time.Millisecond, KeyIndexBytes: 2000,
+			Store: storage.Config{JournalFileBytes: 256 << 10, BallastReserve: -1, MinFreeBytes: -1},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		b := &lateMemoryBroker{Broker: n}
+		d := &txSession{session: &session{t, n, coordinator.New(b, coordinator.Config{})}}
+		defer d.close()
+		d.create("t")
+		for name, typ := range map[string]catalog.TopicType{"sums": catalog.Counter, "filler": catalog.Cache} {
+			if _, err := d.CreateTopic(t.Context(), name, typ, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		d.produce("t", "a1", "b1", "c1")
+		jobs := d.all()
+		d.wantOutcome(adding(1, jobs[0]), "committed")
+		d.Keys.WriteKey(leader.KeyWrite{Topic: "filler", Key: make([]byte, 4000)}, func(kv.KeyResult, error) {})
+		pass(time.Second)
+
+		d.wantOutcome(adding(2, jobs[1]), "limit_reached")
+		d.wantOutcome(withMessageID("a", adding(100)), "limit_reached")
+		d.wantOutcome(adding(1, jobs[0]), "repeated")
+		b.late = true
+		d.wantOutcome(adding(2, jobs[1]), "committed")
+
+		if err := d.Topics.DeleteTopic(t.Context(), "filler"); err != nil {
+			t.Fatal(err)
+		}
+		pass(time.Second)
+		d.wantOutcome(adding(4, jobs[2]), "committed")
+		d.wantSum(7)
+	})
+}
