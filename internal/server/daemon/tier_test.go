@@ -84,9 +84,10 @@ func TestClientsReadAndInspectTieredTopic(t *testing.T) {
 	if records, err := member.Poll(ctx); len(records) > 0 || err != nil || !strings.Contains(fmt.Sprint(member.PollFailure()), "access denied") {
 		t.Errorf("the poll returned %d records and %v, and its failure is %v; want the bucket's error", len(records), err, member.PollFailure())
 	}
-	if why, err := c.Group("t", "billing").Why(ctx); err != nil || !strings.Contains(why.Also, "access denied") {
+	if why, err := c.Group("t", "billing").Why(ctx); err != nil || why.Cause != "bucket_unavailable" || !strings.Contains(why.What, "access denied") {
 		t.Errorf("the group's diagnosis is %+v, %v; want the bucket's error", why, err)
 	}
+	expectBody("/v1/topics/t/why?group=billing", `"cause":"bucket_unavailable"`)
 
 	bucket.Inject(nil)
 	var polled, claimed []string
