@@ -17,6 +17,8 @@ const (
 	statsTimeout = time.Second
 	// statsConcurrency is the number of topics whose statistics are fetched concurrently.
 	statsConcurrency = 32
+	// afterAll sorts after every character of a name.
+	afterAll = "\xff"
 )
 
 // TopicQuery selects a page of the topics that a client can see, without the internal ones.
@@ -51,10 +53,12 @@ func (a Admin) FindTopics(ctx context.Context, q TopicQuery) (page []ListedTopic
 	if who.Admin {
 		tenant = ""
 	}
-	// Filter outside the catalog's lock, in chunks, because a search can pass over all topics.
-	for left := true; left && !more; {
+	visible := who.VisiblePrefixes()
+	// Filter outside the catalog's lock, in chunks, because a search can pass over all topics. The first chunk has
+	// just enough for a page and a filter that rejects nothing. Later ones have the maximum size.
+	for left, size := true, q.Limit+1; left && !more; size = 0 {
 		var chunk []TopicInfo
-		if chunk, left, err = a.s.backend.ListTopicsOf(ctx, tenant, from, 0, func(catalog.Name) bool { return true }); err != nil {
+		if chunk, left, err = a.s.backend.ListTopicsOf(ctx, tenant, from, size, func(catalog.Name) bool { return true }); err != nil {
 			return nil, false, err
 		}
 		for i := 0; i < len(chunk) && !more; i++ {
@@ -68,7 +72,7 @@ func (a Admin) FindTopics(ctx context.Context, q TopicQuery) (page []ListedTopic
 				page = append(page, ListedTopic{TopicInfo: chunk[i]})
 			}
 		}
-		from = q.skipAhead(from)
+		from = q.skipAhead(skipToAny(from, visible))
 	}
 	if q.Stats {
 		a.addStats(ctx, page)
@@ -84,7 +88,6 @@ func (q *TopicQuery) matches(n catalog.Name) bool {
 // skipAhead speeds up a prefix search over the sorted topic names. Given the last name examined, it returns the
 // name after which to continue, skipping names in the same namespace that cannot match the prefix.
 func (q *TopicQuery) skipAhead(last catalog.Name) catalog.Name {
-	const afterAll = "\xff" // sorts after every character of a name
 	namespace := last.Tenant + "/" + last.Namespace + "/"
 	prefix, inNamespace := strings.CutPrefix(q.Prefix, namespace)
 	switch {
@@ -101,6 +104,17 @@ func (q *TopicQuery) skipAhead(last catalog.Name) catalog.Name {
 		last.Topic = max(last.Topic, prefix[:n]+string([]byte{max(prefix[n], 1) - 1})+afterAll)
 	}
 	return last
+}
+
+// skipToAny is like TopicQuery.skipAhead, but skips only the names that have none of the prefixes.
+func skipToAny(last catalog.Name, prefixes []string) catalog.Name {
+	next := last
+	next.Topic = afterAll
+	for _, prefix := range prefixes {
+		q := TopicQuery{Prefix: prefix}
+		next.Topic = min(next.Topic, q.skipAhead(last).Topic)
+	}
+	return next
 }
 
 func (a Admin) addStats(ctx context.Context, page []ListedTopic) {

@@ -29,3 +29,14 @@ func TestTopicSearchSkipsOnlyTopicsWithoutPrefix(t *testing.T) {
 		}
 	}
 }
+
+func TestTopicListSkipsTopicsOutsideAllPrefixes(t *testing.T) {
+	prefixes := []string{"t/a/m", "t/a/d", "t/b/"}
+	for _, c := range []struct{ namespace, last, want string }{
+		{"a", "a", "c" + afterAll}, {"a", "d1", "d1"}, {"a", "e", "l" + afterAll}, {"a", "n", afterAll}, {"b", "a", "a"}, {"c", "a", afterAll},
+	} {
+		if got := skipToAny(catalog.Name{Tenant: "t", Namespace: c.namespace, Topic: c.last}, prefixes); got.Topic != c.want {
+			t.Errorf("after %s/%s, the list continues after %q, want %q", c.namespace, c.last, got.Topic, c.want)
+		}
+	}
+}
