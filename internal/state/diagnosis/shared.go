@@ -70,8 +70,8 @@ func stuckResult(inputs string, s *quirev1.StuckTransactions) Result {
 		Cause: StuckTransactions,
 		What: fmt.Sprintf("transactions have waited %v for topic %q, and their %s are held until they finish: %s",
 			waited, s.Topic, inputs, s.Error),
-		Do: "make that topic writable, see `quire cluster status`, and the transactions finish automatically; " +
-			"deleting it drops their writes to it",
+		Do: fmt.Sprintf("make topic %q writable (see `quire cluster status`), and the transactions finish automatically; "+
+			"if you delete that topic instead, they finish without their writes to it", s.Topic),
 	}
 }
 
@@ -120,6 +120,9 @@ func queueResult(args string, q QueueState) (r Result) {
 		r.Cause, r.What, r.Do = AtEnd, "no records are pending", waitForRecords
 	case q.InFlight == q.Depth:
 		r.Cause, r.What = Held, fmt.Sprintf("all %d pending records are claimed by consumers", q.Depth)
+		if q.Depth == 1 {
+			r.What = "the only pending record is claimed by a consumer"
+		}
 		r.Do = "wait: unacknowledged records are redelivered when their leases expire"
 	case ready == 0:
 		r.Cause, r.What = Delayed, fmt.Sprintf("%s delayed and %d are claimed by consumers", recordsAre(q.Delayed), q.InFlight)
