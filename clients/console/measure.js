@@ -2,23 +2,28 @@
 // on a quiet machine:
 //
 //	QUIRE=/path/to/quire npm run measure -- [--topics 100000] [--rate 100000] [--seconds 20]
+//
+// --only tail, view or failures takes one measurement. Creating the topics takes minutes: --data DIR keeps them for the next
+// run, and uses nine ports from --port.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 
 import { launchBrowser, Tab } from './support/browser.js';
-import { Cluster, environment, quirePath } from './support/cluster.js';
+import { Cluster, environment, eventually, parseLines, quirePath } from './support/cluster.js';
 
 const option = (value) => ({ type: 'string', default: value });
-const { values } = parseArgs({ options: { topics: option('100000'), rate: option('100000'), seconds: option('20') } });
-const [topics, rate, seconds] = [values.topics, values.rate, values.seconds].map(Number);
+const { values } = parseArgs({
+	options: { topics: option('100000'), rate: option('100000'), seconds: option('20'), only: option(''), data: option(''), port: option('24000') },
+});
+const [topics, rate, seconds, port] = [values.topics, values.rate, values.seconds, values.port].map(Number);
+const measurements = { tail: measureTail, view: measureFirstView, failures: measureFailures };
+if (values.only && !Object.hasOwn(measurements, values.only)) throw new Error(`--only must be tail, view or failures, got ${values.only}`);
 
-const [browser, cluster] = await Promise.all([launchBrowser(), Cluster.start()]);
+const [browser, cluster] = await Promise.all([launchBrowser(), Cluster.start({ kept: values.data ? { dir: values.data, port } : undefined })]);
 try {
-	await measureTail();
-	await measureFirstView();
-	await measureFailures();
+	for (const name of values.only ? [values.only] : Object.keys(measurements)) await measurements[name]();
 } finally {
 	await browser.close();
 	await cluster.remove();
@@ -68,12 +73,19 @@ async function measureTail() {
 	await tab.page.close();
 }
 
-async function measureFirstView() {
-	let next = 0;
+/** Creates the topics that a kept directory does not have yet. */
+async function createTopics() {
+	if ((await cluster.get('cluster')).topics >= topics) return;
+	const existing = new Set(parseLines(await cluster.send('GET', 'topics')).map((topic) => topic.name));
+	const missing = Array.from({ length: topics }, (_, i) => `topic-${i}`).filter((name) => !existing.has(name));
 	const create = async () => {
-		while (next < topics) await cluster.send('PUT', `topics/topic-${next++}`);
+		for (let name; (name = missing.pop()); ) await eventually(name, () => cluster.send('PUT', `topics/${name}`));
 	};
-	await Promise.all(Array.from({ length: 64 }, create));
+	await Promise.all(Array.from({ length: 128 }, create));
+}
+
+async function measureFirstView() {
+	await createTopics();
 	for (const route of ['/', '/topics']) {
 		const times = [];
 		for (let i = 0; i < 5; i++) {

@@ -1,7 +1,8 @@
 import { execFile, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -49,23 +50,39 @@ export async function startQuire(args, ready, env = {}) {
 	return { match, stop, log: () => output, signal: (name) => child.kill(name) };
 }
 
-/** Cluster is three `quire serve` processes on loopback, with temporary data. */
+/** Cluster is three `quire serve` processes on loopback. */
 export class Cluster {
 	nodes = [];
 	/** The address for the command line. With logins, it is the administrator's credential URL. */
 	address;
 	#dir;
 	#secure;
+	#kept;
+	#flags;
 
-	static async start({ secure = false } = {}) {
+	/**
+	 * Starts a cluster with temporary data, on free ports. With `kept`, it uses the directory `kept.dir`, which may hold an
+	 * earlier run's data, and nine ports from `kept.port`, so that the nodes find each other again. `flags` are passed
+	 * to every node.
+	 */
+	static async start({ secure = false, kept = undefined, flags = [] } = {}) {
 		const cluster = new Cluster();
-		cluster.#secure = secure;
-		cluster.#dir = await mkdtemp(join(tmpdir(), 'quire-console-'));
-		await writeFile(join(cluster.#dir, 'secret'), randomBytes(32).toString('hex'), { mode: 0o600 });
-		const first = await cluster.#startNode('n1', []);
-		cluster.address = secure ? (await readFile(join(cluster.#dir, 'n1', 'admin-url'), 'utf8')).trim() : first.listen;
-		const [{ peer }] = await cluster.json('cluster', 'nodes');
-		cluster.nodes = [first, ...(await Promise.all(['n2', 'n3'].map((name) => cluster.#startNode(name, ['--join', peer]))))];
+		[cluster.#secure, cluster.#kept, cluster.#flags] = [secure, kept, flags];
+		cluster.#dir = kept?.dir ?? (await mkdtemp(join(tmpdir(), 'quire-console-')));
+		const secret = join(cluster.#dir, 'secret');
+		const restarted = existsSync(secret);
+		if (restarted) {
+			cluster.nodes = await Promise.all([1, 2, 3].map((number) => cluster.#startNode(number, [])));
+		} else {
+			await mkdir(cluster.#dir, { recursive: true });
+			await writeFile(secret, randomBytes(32).toString('hex'), { mode: 0o600 });
+			cluster.nodes = [await cluster.#startNode(1, [])];
+		}
+		cluster.address = secure ? (await readFile(join(cluster.#dir, 'n1', 'admin-url'), 'utf8')).trim() : cluster.nodes[0].listen;
+		if (!restarted) {
+			const [{ peer }] = await cluster.json('cluster', 'nodes');
+			cluster.nodes.push(...(await Promise.all([2, 3].map((number) => cluster.#startNode(number, ['--join', peer])))));
+		}
 		await eventually('three voters', async () => {
 			const nodes = await cluster.json('cluster', 'nodes');
 			return nodes.filter((n) => n.alive && ['leader', 'voter'].includes(n.role)).length === 3;
@@ -73,10 +90,12 @@ export class Cluster {
 		return cluster;
 	}
 
-	async #startNode(name, flags) {
-		const ports = ['listen', 'peer', 'http'].flatMap((port) => [`--${port}`, '127.0.0.1:0']);
+	async #startNode(number, flags) {
+		const name = `n${number}`;
+		const port = (i) => (this.#kept ? this.#kept.port + 3 * (number - 1) + i : 0);
+		const ports = ['listen', 'peer', 'http'].flatMap((flag, i) => [`--${flag}`, `127.0.0.1:${port(i)}`]);
 		const paths = ['--data', join(this.#dir, name), '--secret-file', join(this.#dir, 'secret')];
-		const args = ['serve', '--node', name, ...paths, ...ports, ...flags, ...(this.#secure ? ['--secure'] : [])];
+		const args = ['serve', '--node', name, ...paths, ...ports, ...flags, ...this.#flags, ...(this.#secure ? ['--secure'] : [])];
 		const { match, ...control } = await startQuire(args, /^quire ready listen=(\S+) http=(\S+).*\n/m);
 		return { name, listen: match[1], url: `${this.#secure ? 'https' : 'http'}://${match[2]}`, ...control };
 	}
@@ -110,9 +129,10 @@ export class Cluster {
 		return this.send('POST', `topics/${topic}/records`, lines, { 'Content-Type': 'application/x-ndjson' });
 	}
 
+	/** Stops the nodes, and deletes their data unless it is kept. */
 	async remove() {
-		await Promise.all(this.nodes.map((node) => node.stop()));
-		await rm(this.#dir, { recursive: true, force: true });
+		await Promise.all(this.nodes.map((node) => node.stop(this.#kept ? 'SIGTERM' : 'SIGKILL')));
+		if (!this.#kept) await rm(this.#dir, { recursive: true, force: true });
 	}
 }
 

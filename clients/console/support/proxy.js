@@ -18,3 +18,12 @@ export async function startProxy(target, prefix) {
 		close: () => server.close().closeAllConnections(),
 	};
 }
+
+/** Returns a loopback port on which nothing listens. */
+export async function closedPort() {
+	const server = createServer();
+	await once(server.listen(0, '127.0.0.1'), 'listening');
+	const { port } = server.address();
+	await once(server.close(), 'close');
+	return port;
+}

@@ -169,6 +169,7 @@ scenario('a group shows its lag, and is paused and reset', async () => {
 	await tab.row('audit').click();
 	await tab.seesStat('Lag', '20');
 	await tab.row('<b>w1</b>').waitFor();
+	await tab.sees('20 records are ready to be read by 1 member.');
 	await tab.begin('Pause');
 	await tab.submit('Paused audit');
 	await tab.sees(/paused/, tab.page.getByRole('region', { name: 'Why' }));
@@ -308,7 +309,7 @@ scenario('a queue is configured, paused, purged, reset and deleted', async () =>
 	await tab.begin('Resume');
 	await tab.submit('Resumed mail');
 	await tab.begin('Purge');
-	await tab.sees('drops 7 records without processing them');
+	await tab.sees('drops 7 records without processing them, and ends 1 lease');
 	await tab.submit('Purged 7 records');
 	await tab.seesStat('Depth', '0');
 	await tab.begin('Reset', { 'Time or cursor': '2h' });

@@ -24,10 +24,11 @@
  * }} Usage
  * @typedef {{
  *   led: boolean, time: string, node: string, topics: number, rebalancing: boolean, nodes: Node[],
- *   problems: Problem[], usage: Usage[], bucket?: Bucket,
+ *   problems: Problem[], usage: Usage[], bucket?: Bucket, busiest_topics?: TopicLoad[],
  * }} Cluster
+ * @typedef {{topic: string, bytes_per_second: Int, hot_key?: boolean, stale?: boolean}} TopicLoad
  * @typedef {{local_bytes: Int, bucket_bytes: Int, backlog_bytes: Int}} Tiering
- * @typedef {Tiering & {location: string, healthy: boolean, topics: number}} Bucket
+ * @typedef {Tiering & {location: string, healthy: boolean, topics: number, backlog_since?: string}} Bucket
  *
  * @typedef {{
  *   id: Int, first_position: string, last_position: string, epoch: Int, records: Int, bytes: Int,

@@ -32,7 +32,7 @@ export function GroupPage({ topic, name }) {
 		</div>
 		<div class="columns">
 			<${Card} title="Lag over time"><${LineChart} samples=${samples} names=${['Records']} format=${rate} /><//>
-			<${Diagnosis} ...${reader} />
+			<${Diagnosis} ...${reader} seconds=${g.lag_seconds} />
 		</div>
 		<${Card} title="Members">
 			${table(g.members.map((member, i) => ({ ...member, i })), [

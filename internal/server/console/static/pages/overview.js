@@ -1,11 +1,12 @@
-import { clock, count, plural, rate, size } from '../lib/format.js';
+import { clock, plural, rate, relative, size } from '../lib/format.js';
 import { usePoll } from '../lib/poll.js';
-import { surveyReaders, surveySize, surveyTopics } from '../lib/problems.js';
+import { firstTopics, surveyHotKeys, surveyReaders, surveySize } from '../lib/problems.js';
+import { useRoute, withParams } from '../lib/router.js';
 import { useSession } from '../lib/session.js';
 import { html } from '../lib/view.js';
 import { LineChart } from '../ui/chart.js';
 import { Command } from '../ui/command.js';
-import { Card, Facts, Header } from '../ui/page.js';
+import { Card, Header, Stat } from '../ui/page.js';
 import { ProblemNotice } from '../ui/problem.js';
 import { Failure, Forbidden, Loaded, Loading, Notice } from '../ui/states.js';
 import { nodeTable } from './nodes.js';
@@ -14,18 +15,37 @@ import { topicSummary } from './topics.js';
 
 /**
  * @import {Bucket, Cluster, Problem} from '../lib/types.js'
- * @typedef {import('../lib/poll.js').Polled<{problems: Problem[], more?: boolean} | null>} Source
+ * @typedef {import('../lib/poll.js').Polled<{problems: Problem[]} | null>} Source
  */
 
 const summaryRows = 5;
 
+/**
+ * Polls the busiest topics and their hot keys. The cluster's status ranks all topics. If the user may not read it, or the
+ * nodes are too old to rank them, only the first topics by name are checked, and `partial` is set if there are more.
+ */
+function useBusiestTopics() {
+	const { me, cluster } = useSession();
+	const ranking = cluster.data?.busiest_topics;
+	const ranked = me.permissions.monitor.allowed && (!cluster.data || ranking !== undefined);
+	// The ranking omits idle topics, so the first topics fill the remaining rows.
+	const first = usePoll((signal) => firstTopics(ranked ? summaryRows : surveySize, signal), [ranked], 3000);
+	const others = first.data?.loads.filter(({ topic }) => !ranking?.some((l) => l.topic === topic)) ?? [];
+	const loads = [...(ranking ?? []), ...others].sort((a, b) => Number(b.bytes_per_second) - Number(a.bytes_per_second));
+	const suspects = (ranking ?? others).filter((l) => l.hot_key).map((l) => l.topic).sort();
+	const hotKeys = usePoll((signal) => surveyHotKeys(suspects, signal), suspects, 3000);
+	const data = first.data && (cluster.data || !ranked) ? { rows: loads.slice(0, summaryRows), problems: [] } : undefined;
+	return { topics: { ...first, data, error: first.error ?? (data ? undefined : cluster.error) }, hotKeys, partial: !ranked && Boolean(first.data?.more) };
+}
+
 export function OverviewPage() {
 	const { me, cluster, throughput } = useSession();
-	const topics = usePoll(surveyTopics, [], 3000);
-	const readers = usePoll(surveyReaders, [], 3000);
+	const { from } = useRoute().params;
+	const { topics, hotKeys, partial: someTopics } = useBusiestTopics();
+	const readers = usePoll((signal) => surveyReaders(from, signal), [from], 3000);
+	const someReaders = Boolean(from || readers.data?.next);
 	const { monitor } = me.permissions;
 	const status = cluster.data;
-	const sampled = (/** @type {Source} */ source) => source.data?.more && `among the first ${surveySize}`;
 	const bytes = throughput.map(({ time, values }) => ({ time, values: values.slice(2) }));
 	const silent = status ? Math.max(status.nodes.length - status.usage.length, 0) : 0;
 	const partial = silent > 0 && `without ${plural(silent, 'node')} that did not respond`;
@@ -33,7 +53,19 @@ export function OverviewPage() {
 	const current = (/** @type {Source} */ source) => ({ ...source, stale: source.stale || cluster.stale || status?.led === false });
 	return html`
 		<${Header} title="Overview" lead=${status && `${status.nodes.length > 0 ? plural(status.nodes.length, 'node') : 'One broker'}, as of ${clock(cluster.at ?? 0)}`} />
-		<${Problems} cluster=${cluster} others=${[readers, topics]} monitor=${monitor.allowed} />
+		<${Problems} cluster=${cluster} others=${[readers, topics, hotKeys]} monitor=${monitor.allowed} complete=${!someTopics && !someReaders} />
+		${someReaders && html`
+			<${Notice} tone="info" title="Not all groups and queues were checked">
+				<p>The overview checks ${surveySize} at a time. <code>quire readers</code> lists all of them with their lag.</p>
+				<p class="links">
+					${from && html`<a href=${withParams({ from: undefined })}>Check the first ${surveySize}</a>`}
+					${readers.data?.next && html`<a href=${withParams({ from: readers.data.next })}>Check the next ${surveySize}</a>`}
+				</p>
+			<//>`}
+		${someTopics && html`
+			<${Notice} tone="info" title="Only the first ${surveySize} topics were checked for load and hot keys">
+				<p>Checking all topics needs ${monitor.allowed ? 'every node to run the current release' : monitor.needs}.</p>
+			<//>`}
 		${!monitor.allowed && html`<${Card} title="Throughput and nodes"><${Forbidden} permission=${monitor} /><//>`}
 		${monitor.allowed && html`
 			<${Loaded} from=${cluster}>
@@ -44,54 +76,54 @@ export function OverviewPage() {
 					</div>`}
 			<//>`}
 		<div class="columns">
-			<${Card} title="Busiest topics" note=${sampled(topics)} actions=${html`<a href="#/topics">All topics</a>`}>
-				<${Loaded} from=${current(topics)}>${() => topicSummary(topics.data?.rows.slice(0, summaryRows) ?? [])}<//>
+			<${Card} title="Busiest topics" note=${someTopics ? `among the first ${surveySize}` : partial} actions=${html`<a href="#/topics">All topics</a>`}>
+				<${Loaded} from=${current(topics)}>${() => topicSummary(topics.data?.rows ?? [])}<//>
 			<//>
-			<${Card} title="Furthest behind" note=${sampled(readers)} actions=${html`<a href="#/groups">Groups</a><a href="#/queues">Queues</a>`}>
+			<${Card} title="Furthest behind" note=${someReaders && 'among those checked'} actions=${html`<a href="#/groups">Groups</a><a href="#/queues">Queues</a>`}>
 				<${Loaded} from=${current(readers)}>${() => readerSummary(readers.data?.rows.slice(0, summaryRows) ?? [])}<//>
 			<//>
 		</div>
-		${status && html`
-			<${Card} title="Nodes" actions=${html`<a href="#/nodes">Manage</a>`}>
-				<${Loaded} from=${cluster}>${(/** @type {Cluster} */ data) => nodeTable(data)}<//>
-			<//>`}
 		${status?.bucket && html`
 			<${Card} title="Bucket" note=${status.bucket.location}>
 				<${Loaded} from=${cluster}>${(/** @type {Cluster} */ data) => data.bucket && bucketFacts(data.bucket)}<//>
+			<//>`}
+		${status && html`
+			<${Card} title="Nodes" actions=${html`<a href="#/nodes">Manage</a>`}>
+				<${Loaded} from=${cluster}>${(/** @type {Cluster} */ data) => nodeTable(data)}<//>
 			<//>`}
 		<${Command} line="quire cluster status" />`;
 }
 
 /** @param {Bucket} bucket */
 const bucketFacts = (bucket) => html`
-	<${Facts} of=${[
-		['State', bucket.healthy ? 'Healthy' : 'Needs attention'],
-		['Tiered topics', count(bucket.topics)],
-		['In the bucket', size(bucket.bucket_bytes)],
-		['Sealed on the nodes', size(bucket.local_bytes)],
-		['Waiting for upload', size(bucket.backlog_bytes)],
-	]} />`;
+	<div class="stats inset last">
+		<${Stat} label="State" value=${bucket.healthy ? 'Healthy' : 'Needs attention'} tone=${bucket.healthy ? '' : 'warning'}
+			note=${bucket.healthy ? plural(bucket.topics, 'tiered topic') : 'see the problems above'} />
+		<${Stat} label="In the bucket" value=${size(bucket.bucket_bytes)} note="uploaded segments" />
+		<${Stat} label="On the nodes" value=${size(bucket.local_bytes)} note="sealed segments" />
+		<${Stat} label="Waiting for upload" value=${size(bucket.backlog_bytes)}
+			note=${bucket.backlog_since ? `the oldest is from ${relative(bucket.backlog_since)}` : 'nothing is waiting'} />
+	</div>`;
 
 /**
  * Lists the problems that are known to be current. It reports health only if every source has just confirmed it.
- * @param {{cluster: Source, others: Source[], monitor: boolean}} props
+ * @param {{cluster: Source, others: Source[], monitor: boolean, complete: boolean}} props
  */
-function Problems({ cluster, others, monitor }) {
+function Problems({ cluster, others, monitor, complete }) {
 	if (cluster.error?.status === 0) return null; // the notice above every page reports it
 	if (cluster.error) return html`<${Failure} error=${cluster.error} />`;
 	if (cluster.stale) return html`<${Notice} tone="warning" title="Waiting for the broker"><p>The figures below are stale.</p><//>`;
 	const sources = [cluster, ...others];
 	const problems = sources.flatMap((source) => (source.stale ? [] : (source.data?.problems ?? [])));
+	const unchecked = others.some((source) => source.stale) &&
+		html`<${Notice} tone="warning" title="Topics, groups and queues could not be checked"><p>The console keeps trying.</p><//>`;
 	if (problems.length > 0) {
-		return html`<section class="problems" aria-label="Problems">${problems.map((p) => html`<${ProblemNotice} of=${p} />`)}</section>`;
+		return html`<section class="problems" aria-label="Problems">${problems.map((p) => html`<${ProblemNotice} of=${p} />`)}${unchecked}</section>`;
 	}
-	if (others.some((source) => source.stale)) {
-		return html`<${Notice} tone="warning" title="Topics, groups and queues could not be checked"><p>The console keeps trying.</p><//>`;
-	}
+	if (unchecked) return unchecked;
 	if (sources.some((source) => source.data === undefined)) return html`<${Loading} />`;
-	const scope = others.some((source) => source.data?.more) ? ` The first ${count(surveySize)} topics and readers were checked.` : '';
 	return html`
-		<${Notice} tone="ok" title="No problems">
-			<p>${monitor && 'All nodes are up and all replicas are in place. '}No reader is behind, and there are no dead letters.${scope}</p>
+		<${Notice} tone="ok" title=${complete ? 'No problems' : 'No problems among those checked'}>
+			<p>${monitor && 'All nodes are up and all replicas are in place. '}${complete && 'No reader is behind, and there are no dead letters.'}</p>
 		<//>`;
 }

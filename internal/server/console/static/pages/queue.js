@@ -43,7 +43,7 @@ export function QueuePage({ topic, name }) {
 		</div>
 		<div class="columns">
 			<${Card} title="Depth over time"><${LineChart} samples=${samples} names=${['Depth', 'In flight']} format=${rate} /><//>
-			<${Diagnosis} ...${reader} />
+			<${Diagnosis} ...${reader} seconds=${q.oldest_seconds} />
 		</div>
 		<${Tabs} tabs=${tabs.map(([id, label]) => [id, label, `${readerLink(reader)}?tab=${id}`])} current=${tab} />
 		${may && renderTab(tab, reader, q, may)}`;

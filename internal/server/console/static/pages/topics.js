@@ -12,7 +12,7 @@ import { Badge, Bar, Card, Header } from '../ui/page.js';
 import { Empty, Loaded, Notice } from '../ui/states.js';
 import { Pager, table } from '../ui/table.js';
 
-/** @import {TopicRow} from '../lib/types.js' */
+/** @import {TopicLoad, TopicRow} from '../lib/types.js' */
 
 export function TopicsPage() {
 	const { prefix, from } = useRoute().params;
@@ -42,24 +42,23 @@ export function TopicsPage() {
 
 const noTopics = () => html`<${Empty} title="No topics yet">Create a topic, or run <code>quire demo --console</code> to explore live data.<//>`;
 
-/** @param {TopicRow} topic */
+/** @param {{name: string, stale?: boolean}} topic */
 const nameCell = ({ name, stale }) => html`
 	<a class="row-link" href=${topicLink(name)}>${name}</a>
 	${stale && html`<span class="badge warning" title="A leader did not respond, so these figures may be out of date.">stale</span>`}`;
 
-/** @param {TopicRow[]} topics */
+/** @param {(TopicRow | TopicLoad)[]} topics */
 function writesCell(topics) {
 	const max = Math.max(...topics.map((t) => Number(t.bytes_per_second)));
-	return (/** @type {TopicRow} */ t) => html`${size(t.bytes_per_second)}/s<${Bar} value=${Number(t.bytes_per_second)} max=${max} />`;
+	return (/** @type {TopicRow | TopicLoad} */ t) => html`${size(t.bytes_per_second)}/s<${Bar} value=${Number(t.bytes_per_second)} max=${max} />`;
 }
 
-/** Renders topics for the overview. @param {TopicRow[]} topics */
-export const topicSummary = (topics) =>
-	table(topics, [
-		['Name', nameCell, 'fill'],
-		['Records', (t) => count(t.records), 'number wide'],
-		['Writes', writesCell(topics), 'number'],
-	], { id: (t) => t.name, empty: noTopics() });
+/** Renders topics for the overview. @param {TopicLoad[]} loads */
+export const topicSummary = (loads) =>
+	table(loads, [
+		['Name', (t) => nameCell({ name: t.topic, stale: t.stale }), 'fill'],
+		['Writes', writesCell(loads), 'number'],
+	], { id: (t) => t.topic, empty: noTopics() });
 
 function CreateForm() {
 	const [name, setName] = useState('');

@@ -1,8 +1,8 @@
 // Displays what is wrong, its cause and its remedy.
 import { get, path } from '../lib/api.js';
-import { sentence } from '../lib/format.js';
+import { duration, sentence } from '../lib/format.js';
 import { usePoll } from '../lib/poll.js';
-import { isHealthy } from '../lib/problems.js';
+import { isHealthy, lagThreshold } from '../lib/problems.js';
 import { topicLink } from '../lib/router.js';
 import { command } from '../lib/shell.js';
 import { html } from '../lib/view.js';
@@ -13,24 +13,36 @@ import { Loaded, Notice, prose } from './states.js';
 /** @import {Problem, Why} from '../lib/types.js' */
 
 /** @param {{of: Problem}} props */
-export function ProblemNotice({ of: { severity, summary, cause, remedy, node, topic, href } }) {
-	const link = href ?? (topic ? topicLink(topic, 'ranges') : node && '#/nodes');
+export function ProblemNotice({ of: { kind, severity, summary, cause, remedy, node, topic, href } }) {
+	// The page of nodes shows nothing about the bucket.
+	const link = href ?? (topic ? topicLink(topic, 'ranges') : node && !kind?.startsWith('bucket_') && '#/nodes');
 	return html`
 		<${Notice} tone=${severity} title=${html`${link && html`<a href=${link}>Inspect</a>`}${sentence(summary).replace(/\.$/, '')}`}>
 			<${Facts} of=${[['Cause', cause && prose(cause)], ['Remedy', remedy && prose(remedy)]]} />
 		<//>`;
 }
 
-/** Shows the broker's diagnosis of a group or queue. @param {{topic: string, kind: string, name: string}} props */
-export function Diagnosis({ topic, kind, name }) {
+/** @param {Why} why @param {boolean} behind */
+function toneOf(why, behind) {
+	if (['blocked', 'transactions_stuck', 'bucket_unavailable'].includes(why.cause)) return 'critical';
+	return isHealthy(why) && !behind ? 'ok' : 'warning';
+}
+
+/**
+ * Shows the broker's diagnosis of a group or queue. The broker only looks for what blocks a reader, so the age of the
+ * oldest unread record, in `seconds`, tells a slow reader from a healthy one.
+ * @param {{topic: string, kind: string, name: string, seconds: number}} props
+ */
+export function Diagnosis({ topic, kind, name, seconds }) {
+	const isBehind = (/** @type {Why} */ w) => w.cause === 'nothing_wrong' && seconds >= lagThreshold;
 	const why = usePoll((signal) => get(path`topics/${topic}/why`, { query: { [kind]: name }, signal }), [topic, kind, name], 3000);
 	return html`
 		<${Card} title="Why" note="the broker's diagnosis">
 			<${Loaded} from=${why}>
 				${(/** @type {Why} */ w) => html`
 					<div class="inset">
-						<${Notice} tone=${isHealthy(w) ? 'ok' : 'warning'} title=${prose(w.what)}>
-							${[w.do, w.also].map((text) => text && html`<p>${prose(text)}</p>`)}
+						<${Notice} tone=${toneOf(w, isBehind(w))} title=${prose(isBehind(w) ? `nothing blocks the ${kind}, but it is ${duration(seconds)} behind` : w.what)}>
+							${[isBehind(w) && w.what, w.do, w.also].map((text) => text && html`<p>${prose(text)}</p>`)}
 						<//>
 					</div>`}
 			<//>

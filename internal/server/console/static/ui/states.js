@@ -11,7 +11,7 @@ import { Icon } from './icon.js';
 /** Formats a message of the broker, in which backticks mark commands. @param {string} text */
 export const prose = (text) => sentence(text).split(/`([^`]*)`/).map((part, i) => (i % 2 ? html`<code>${part}</code>` : part));
 
-/** @param {{tone: 'ok' | 'warning' | 'critical', title: Content, children?: Content}} props */
+/** @param {{tone: 'ok' | 'info' | 'warning' | 'critical', title: Content, children?: Content}} props */
 export const Notice = ({ tone, title, children }) => html`
 	<div class="notice ${tone}" role=${tone === 'critical' ? 'alert' : undefined}>
 		<${Icon} name=${tone} />
