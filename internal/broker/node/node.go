@@ -25,6 +25,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/metrics"
 	"github.com/quirelog/quire/internal/broker/repair"
+	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/broker/tier"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -191,6 +192,7 @@ type Broker struct {
 	sizes       vnodeSizes
 	summaries   struct{ status, metrics replicationSummary }
 	memoryUse   memoryUse
+	stateUsage  statestore.Meter
 
 	closeOnce sync.Once
 	closeErr  error
