@@ -62,7 +62,7 @@ const stateBytesTimeout = 30 * time.Second
 
 // StoredBytes extends topics.Manager.StoredBytes to include the states, dead letters and scheduled records of the
 // topics' groups and queues. These are kept in internal topics called state stores. If a state store does not respond,
-// the others are still measured.
+// its last known sizes are used.
 func (b *Broker) StoredBytes(ctx context.Context, list []*catalog.Topic) uint64 {
 	sum := b.Topics.StoredBytes(ctx, list)
 	ctx, cancel := context.WithTimeout(ctx, stateBytesTimeout)
@@ -77,7 +77,11 @@ func (b *Broker) StoredBytes(ctx context.Context, list []*catalog.Topic) uint64 
 	for i, t := range list {
 		ids[i] = t.ID
 	}
-	n, err := new(statestore.Meter).Measure(ctx, stores, ids)
+	b.stateUsage.Forget(func(id ident.TopicID) bool {
+		_, exists := b.TopicName(id)
+		return !exists
+	})
+	n, err := b.stateUsage.Measure(ctx, stores, ids)
 	if err != nil {
 		b.Log().Debug("failed to measure the storage of some groups and queues", "err", err)
 	}
