@@ -2,7 +2,7 @@ package topics
 
 import (
 	"context"
-	"math/rand/v2"
+	"encoding/binary"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -60,7 +60,8 @@ func (b *Manager) takeWritten() *peerpb.WrittenTopics {
 		b.mu.RUnlock()
 	}
 	if w.sequence == 0 || len(res.Topics) > maxWrittenTopics {
-		w.sequence, res.Topics = rand.Uint64(), nil
+		random := ident.NewIncarnation()
+		w.sequence, res.Topics = binary.LittleEndian.Uint64(random[:]), nil
 	}
 	w.sequence++
 	res.Sequence = w.sequence
