@@ -140,12 +140,12 @@ const largeScriptBytes = 16 << 10
 // compile compiles a script for the tenant. Parsing takes many times the memory of the text, so a tenant compiles one
 // script at a time, and the broker one large script at a time. A small script never waits for another tenant, and a
 // tenant has at most one large script waiting for its turn.
-func (db *database) compile(source string) (*lua.Function, error) {
-	db.compiling.Lock()
-	defer db.compiling.Unlock()
+func (s *database) compile(source string) (*lua.Function, error) {
+	s.compiling.Lock()
+	defer s.compiling.Unlock()
 	if len(source) > largeScriptBytes {
-		db.compilingLarge.Lock()
-		defer db.compilingLarge.Unlock()
+		s.compilingLarge.Lock()
+		defer s.compilingLarge.Unlock()
 	}
 	return lua.Compile(source)
 }
