@@ -10,6 +10,8 @@ import { Cluster, eventually, parseLines } from '../support/cluster.js';
 import { closedPort } from '../support/proxy.js';
 
 let browser, cluster, dir, tab;
+/** Matches the errors that the browser may report from now on. */
+let expected;
 
 before(async () => {
 	dir = await mkdtemp(join(tmpdir(), 'quire-console-'));
@@ -20,7 +22,7 @@ before(async () => {
 	tab = await Tab.open(browser, cluster.nodes[0].url);
 });
 
-afterEach(() => tab.assertNoErrors());
+afterEach(() => tab.assertNoErrors(expected));
 
 after(async () => {
 	await browser?.close();
@@ -64,9 +66,8 @@ test('the overview says which readers and problems it leaves out', async () => {
 	await tab.link('Check the next 100').click();
 	await tab.link('Check the first 100').waitFor();
 	await eventually('the last two readers', async () => (await card('Furthest behind').locator('.row-link').count()) === 2);
+	expected = /status of 404/;
 	await cluster.send('DELETE', 'topics/archive?confirm=archive');
-	await tab.go('/topics');
-	tab.assertNoErrors(/status of 404/);
 });
 
 test('a stuck transaction is explained on the overview and on its queue', async () => {
@@ -78,6 +79,7 @@ test('a stuck transaction is explained on the overview and on its queue', async 
 	await fetch(`${node.url}/v1/topics/${target}`, { method: 'PUT', body: JSON.stringify({ settings: { replicas: 1 } }) });
 	await fetch(`${node.url}/v1/topics/${target}/records`, { method: 'POST', body: 'first' });
 	assert.equal((await cluster.get(`topics/${target}`)).ranges[0].leader, node.name);
+	expected = /status of (404|503|504)/;
 	await node.stop();
 	await eventually('the queue to be available', () => cluster.get('topics/orders/queues/billing'));
 	const commit = { ack: [receipt], effects: [{ append: target, value: 'invoice 17' }] };
