@@ -32,7 +32,7 @@ type Store struct {
 	recovery           Recovery
 	written            atomic.Uint64 // sequence number of the next journal write; see Written
 	syncedAppendRounds atomic.Uint64
-	commits            savedCommits
+	commits    savedCommits
 
 	queue   queue
 	handles *handleCache
@@ -298,12 +298,15 @@ func (s *Store) Identity() ident.StoreID { return s.id }
 // Recovery returns a summary of the recovery that Open performed.
 func (s *Store) Recovery() Recovery { return s.recovery }
 
-// Create creates a segment and returns once the creation is durable. It fails if the ID is in use.
+// ErrExists means that the store already has a segment with the given ID.
+var ErrExists = errors.New("already exists")
+
+// Create creates a segment and returns once the creation is durable. It returns ErrExists if the ID is in use.
 func (s *Store) Create(m Meta) (*Segment, error) {
 	s.mu.Lock()
 	if _, ok := s.segments[m.ID]; ok {
 		s.mu.Unlock()
-		return nil, fmt.Errorf("create segment %v: already exists", m.ID)
+		return nil, fmt.Errorf("create segment %v: %w", m.ID, ErrExists)
 	}
 	instance := s.nextInstance
 	s.nextInstance++

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/replication/quorum"
@@ -90,6 +91,9 @@ func (d *disk) runBlocking(w *quorum.Write) {
 	damaged, err := d.applyWrite(w)
 	d.r.Lock()
 	defer d.r.FlushAndUnlock()
+	if errors.Is(err, storage.ErrExists) {
+		d.closeExisting(w.Segment.ID)
+	}
 	done := d.outcome(err)
 	if damaged {
 		done = quorum.Damaged
@@ -108,6 +112,22 @@ func (d *disk) runBlocking(w *quorum.Write) {
 		}
 		d.write(next)
 	}
+}
+
+// closeExisting handles a request for a segment that is in the store but unknown to the replication state machine.
+// Such a segment is sealed in the catalog, so the request is outdated. It happens if the range was loaded while the
+// local catalog was behind the store, as after a crash, or if a repair has copied the segment since then.
+//
+// The state machine is told to reject further requests for the segment, and its queued appends fail.
+func (d *disk) closeExisting(id ident.SegmentID) {
+	d.r.core.Forget(id)
+	d.queued = slices.DeleteFunc(d.queued, func(w quorum.Write) bool {
+		if w.Kind != quorum.WriteAppend || w.Segment.ID != id {
+			return false
+		}
+		d.complete(w.Serial, quorum.DiskFull)
+		return true
+	})
 }
 
 // applyWrite executes any write other than an append. damaged is set if a replica was truncated to its final
@@ -138,13 +158,16 @@ func (d *disk) outcome(err error) quorum.WriteOutcome {
 	switch {
 	case err == nil:
 		return quorum.Durable
-	case errors.Is(err, storage.ErrNotAtTail), errors.Is(err, storage.ErrSealed):
+	case errors.Is(err, storage.ErrNotAtTail), errors.Is(err, storage.ErrSealed), errors.Is(err, storage.ErrExists):
 		return quorum.DiskFull
 	}
 	switch status.CodeOf(err) {
 	case status.DiskFull, status.LimitReached: // out of disk space or file descriptors
 		d.rejection = err
 		return quorum.DiskFull
+	case status.StoreFailed, status.Unavailable: // the store has reported its failure, or is closed
+	default:
+		d.r.h.cfg.Log.Error("range stopped on this node after an unexpected write error; restart the node", "range", d.r.id, "err", err)
 	}
 	d.failure = err
 	return quorum.Failed
