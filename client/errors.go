@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/quirelog/quire/status"
 )
@@ -94,11 +95,12 @@ func explainTimeout(err, refusal error) error {
 	return &status.Error{Code: status.NoQuorum, Message: late.Message + ": " + last.Message, Err: late.Err}
 }
 
-// explainReadTimeout is like explainTimeout for a request that only reads or claims records. It keeps the code
-// status.Unavailable of the rejection, whose cause may be a bucket rather than missing replicas.
+// explainReadTimeout is like explainTimeout for a request that only reads or claims records. If the broker's rejection
+// names a bucket, no replica is missing, so the code stays status.Unavailable.
 func explainReadTimeout(err, refusal error) error {
 	err = explainTimeout(err, refusal)
-	if e, ok := errors.AsType[*status.Error](err); ok && status.CodeOf(refusal) == status.Unavailable {
+	fromBucket := status.CodeOf(refusal) == status.Unavailable && strings.Contains(refusal.Error(), " bucket")
+	if e, ok := errors.AsType[*status.Error](err); ok && fromBucket {
 		return &status.Error{Code: status.Unavailable, Message: e.Message, Err: e.Err}
 	}
 	return err

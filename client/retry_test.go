@@ -53,7 +53,7 @@ func TestTimeoutIncludesLastRejection(t *testing.T) {
 		b.refuse(id, status.Unavailable, "there is no leader")
 		b.fetch()
 		err := <-read
-		wantCode(t, err, status.Unavailable)
+		wantCode(t, err, status.NoQuorum)
 		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "there is no leader") {
 			t.Errorf("%v", err)
 		}
