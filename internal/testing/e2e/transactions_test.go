@@ -44,12 +44,19 @@ func TestOrdersTakeEffectOnceAmongUpgradesAndFaults(t *testing.T) {
 	}
 	started := time.Now()
 	s := openShop(t, os.Getenv("QUIRE_RELEASED"), orders/20)
+	defer s.logDiagnosis()
 	faults := s.faults()
 	rounds := len(faults) * max(orders/12_000, 1)
 	for round := range rounds {
 		earlier := s.placed
 		placing := make(chan error, 1)
-		go func() { placing <- s.place(s.placed + (orders-s.placed)/(rounds-round)) }()
+		go func() {
+			err := s.place(s.placed + (orders-s.placed)/(rounds-round))
+			if err != nil {
+				t.Log(err) // now, because the test may time out while it waits for the orders to be billed
+			}
+			placing <- err
+		}()
 		s.awaitBilling(earlier + 1) // so that each fault meets busy workers, however slow the machine is
 		faults[round%len(faults)]()
 		s.reshapeTopics(round)
@@ -116,6 +123,20 @@ func openShop(t *testing.T, released string, backlog int) *shop {
 		s.startWorker(i)
 	}
 	return s
+}
+
+// logDiagnosis logs the state of the queue and the group if the test has failed.
+func (s *shop) logDiagnosis() {
+	if !s.t.Failed() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	defer cancel()
+	report := func(v any, err error) { s.t.Logf("%T: %+v, error: %v", v, v, err) }
+	report(s.cl.Queue("orders", "billing").Why(ctx))
+	report(s.cl.Queue("orders", "billing").Describe(ctx))
+	report(s.cl.Group("orders", "invoicing").Why(ctx))
+	report(s.cl.Group("orders", "invoicing").Describe(ctx))
 }
 
 func (s *shop) must(err error) {
