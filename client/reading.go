@@ -11,9 +11,14 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// readStep is the number of bytes that a [Reader] fetches at a time. At this size the current and the
-// prefetched delivery fit in the CPU cache. Larger deliveries are a third slower.
-const readStep = 1 << 20
+const (
+	// readStep is the number of bytes that a [Reader] fetches at a time. At this size the current and the
+	// prefetched deliveries fit in the CPU cache. Larger deliveries are a third slower.
+	readStep = 1 << 20
+	// prefetchDepth is the number of deliveries that a Reader fetches in advance. Each fetch needs the cursor of the
+	// previous one, so they are serial. With two, the next fetch starts without waiting for the caller.
+	prefetchDepth = 2
+)
 
 // Reader reads a topic up to the end that it had when the Reader was created. Create one with [Client.Read]
 // and iterate over [Reader.All].
@@ -26,16 +31,19 @@ type Reader struct {
 	busy atomic.Bool
 	// The fields below belong to the iterating goroutine, except for the position, which has its own lock.
 	recordIterator
-	last   bool         // the current delivery reaches the end of the read
-	ahead  chan fetched // the prefetch in flight, or nil
+	last   bool        // the current delivery reaches the end of the read
+	ahead  []*prefetch // the next deliveries, oldest first
 	failed error
 	over   bool
 }
 
-// fetched is the result of a prefetch.
-type fetched struct {
-	d   delivery
-	err error
+// prefetch is a fetch that runs in the background. Its other fields are valid once done is closed.
+type prefetch struct {
+	done chan struct{}
+	d    delivery
+	err  error
+	// final is set if no fetch should follow this one, because it failed or reached the end of the read.
+	final bool
 }
 
 // Read returns a [Reader] of the topic's records from the given position to the current end. Records written
@@ -159,8 +167,9 @@ func (r *Reader) advance() error {
 		return nil
 	}
 	r.fetchAhead()
-	f := <-r.ahead
-	r.ahead = nil
+	f := r.ahead[0]
+	<-f.done
+	r.ahead = r.ahead[1:]
 	if f.err != nil {
 		return f.err
 	}
@@ -178,19 +187,34 @@ func (r *Reader) advance() error {
 	return nil
 }
 
-// fetchAhead starts prefetching the next delivery, unless there is none or a prefetch is running. The goroutine
-// does not leak if the result is never received: it exits when the context is done or the client is closed.
+// fetchAhead starts prefetching the next deliveries, up to prefetchDepth. The goroutines do not leak if their results
+// are never used: they exit when the context is done or the client is closed.
 func (r *Reader) fetchAhead() {
-	if r.over || r.last || r.ahead != nil {
-		return
+	for !r.over && !r.last && len(r.ahead) < prefetchDepth {
+		p, cursor := &prefetch{done: make(chan struct{}), final: true}, r.d.cursor
+		var previous *prefetch
+		if n := len(r.ahead); n > 0 {
+			previous = r.ahead[n-1]
+		}
+		if !r.c.tasks.Go(func() { r.runPrefetch(p, previous, cursor) }) {
+			p.err = closedError("client")
+			close(p.done)
+		}
+		r.ahead = append(r.ahead, p)
 	}
-	ahead, from := make(chan fetched, 1), FromCursor(r.d.cursor)
-	fetch := func() {
-		d, err := r.c.fetch(withQuotaWait(r.ctx), r.topic, from, fetchConfig{filter: r.cfg.filter, maxBytes: readStep})
-		ahead <- fetched{d, err}
+}
+
+// runPrefetch fetches the delivery that follows previous or, if that is nil, the one at cursor.
+func (r *Reader) runPrefetch(p, previous *prefetch, cursor string) {
+	defer close(p.done)
+	if previous != nil {
+		if <-previous.done; previous.final {
+			return // the Reader stops at the previous delivery
+		}
+		cursor = previous.d.cursor
 	}
-	if !r.c.tasks.Go(fetch) {
-		ahead <- fetched{err: closedError("client")}
+	p.d, p.err = r.c.fetch(withQuotaWait(r.ctx), r.topic, FromCursor(cursor), fetchConfig{filter: r.cfg.filter, maxBytes: readStep})
+	if p.err == nil && !p.d.atEnd {
+		p.final, p.err = r.pos.reachesEnd(p.d.cursor)
 	}
-	r.ahead = ahead
 }
