@@ -228,6 +228,35 @@ func TestLeadCommitsInline(t *testing.T) {
 	})
 }
 
+func TestSlowCommitIsRememberedForSeveralCommits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := Open(vfs.NewMem(), "d", Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		g, err := s.Create(Meta{ID: 1, Range: 1, Epoch: 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		commit := func(took time.Duration, wantQuick bool) {
+			t.Helper()
+			synctest.Wait()
+			s.Lead(func() { err = g.Append(stamped(t, g, 1, 10), func(error) { <-time.After(took) }) })
+			if err != nil || s.SyncsQuickly() != wantQuick {
+				t.Fatalf("after a commit of %v: SyncsQuickly is %v, error %v", took, s.SyncsQuickly(), err)
+			}
+		}
+		commit(slowRoundTime/2, true)
+		commit(slowRoundTime, false)
+		for i := range slowRoundMemory {
+			commit(0, i == slowRoundMemory-1)
+		}
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
 // A parent directory, such as another user's home or a mount point, may be traversable but not readable.
 func TestOpenToleratesUnreadableParentDirectory(t *testing.T) {
 	disk := faultfs.New(faultfs.Config{})

@@ -198,6 +198,7 @@ func (w *writer) commit() error {
 		return err
 	}
 	stats.Took = time.Since(began)
+	w.s.recordRoundTime(stats.Took)
 	w.s.cfg.Observer.Round(stats)
 	return nil
 }

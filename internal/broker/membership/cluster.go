@@ -23,6 +23,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/controlplane"
 	"github.com/quirelog/quire/internal/metadata/multiraft"
 	"github.com/quirelog/quire/internal/metadata/planner"
+	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/replica"
@@ -80,6 +81,8 @@ type Broker struct {
 	Propose func(context.Context, catalog.Command) (catalog.Result, error)
 	// Requests handles the messages from other brokers that this package does not handle itself.
 	Requests Requests
+	// Loops serves the connections from other brokers that carry many small writes.
+	Loops *eventloop.Loops
 }
 
 // Requests handles messages and requests from other brokers. Its methods must not block.
@@ -151,7 +154,7 @@ func (c *Cluster) peerConfig() peer.Config {
 		Written: c.Store.Written, Admit: c.progress.admit, Refused: c.onConnectError,
 		Vacant: c.empty, Sought: c.sightings.dialed, FoundVacant: c.invite, BulkBytes: c.cfg.SendQueueBytes,
 		Secret: c.cfg.Secret, Secure: c.cfg.Secure, Handler: handler{c}, Dial: c.cfg.Dial, Log: c.Log, Registerer: c.Registry,
-		Coalesce: func(dispatch func()) { c.Requests.Coalesce(dispatch) },
+		Coalesce: func(dispatch func()) { c.Requests.Coalesce(dispatch) }, Loops: c.Loops,
 	}
 }
 

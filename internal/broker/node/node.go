@@ -32,6 +32,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/controlplane"
 	"github.com/quirelog/quire/internal/metadata/multiraft"
 	"github.com/quirelog/quire/internal/metadata/planner"
+	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/internal/replication/replica"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/storage/objstore"
@@ -173,6 +174,8 @@ type Broker struct {
 	balancer *balancer.Balancer
 	clock    *membership.Clock
 	metrics  *metrics.Metrics
+	// writeLoops is returned by WriteLoops.
+	writeLoops eventloop.Loops
 
 	// cluster is nil on a single-node broker. brokersChanged fires when the list returned by Brokers changes.
 	cluster        *membership.Cluster
@@ -219,6 +222,7 @@ func Open(cfg Config) (*Broker, error) {
 		MaxTopics: cfg.MaxTopics, WaitingBytes: cfg.Memory.Waiting, SnapshotBytes: cfg.SnapshotBytes,
 		HistoryBytes: cfg.Memory.Positions, KeyIndexBytes: cfg.Memory.KeyIndex, CompactRate: cfg.CompactRate, MaintenanceInterval: cfg.MaintenanceInterval,
 	})
+	b.writeLoops.Commit = b.Topics.CommitInLoop
 	b.Topics.ReadCache().LimitShared(cfg.Memory.SharedReads)
 	b.tier = b.newTier()
 	b.Keys = kv.New(b.Topics, cfg.Memory.Values)
@@ -280,11 +284,16 @@ func (b *Broker) newCluster(cfg ClusterConfig) (*membership.Cluster, error) {
 	return membership.New(membership.Broker{
 		Owner: b.owner, Store: b.store, Members: b.members, Clock: b.clock, Log: b.log, Registry: b.cfg.Registry,
 		Context: b.Topics.Context(), Go: func(f func()) { b.Topics.Spawn(f) }, Propose: b.Topics.Propose, Requests: peerHandler{b},
+		Loops: &b.writeLoops,
 	}, cfg, b.brokersChanged.Notify)
 }
 
 // ClusterConfig configures a broker's membership in a cluster.
 type ClusterConfig = membership.Config
+
+// WriteLoops returns the event loops for connections that carry many small writes. Clients and other brokers share
+// them, so that one thread receives a write, syncs it and collects the acknowledgements of its replicas.
+func (b *Broker) WriteLoops() *eventloop.Loops { return &b.writeLoops }
 
 // Log returns the broker's logger.
 func (b *Broker) Log() *slog.Logger { return b.log }

@@ -62,6 +62,17 @@ func (b *Manager) BatchWrites(f func()) {
 	b.store.Lead(func() { b.replicas.Coalesce(f) })
 }
 
+// CommitInLoop is like BatchWrites, but for an event loop, whose connections return to their own goroutines if it
+// blocks. It therefore runs the group commit on the calling goroutine in a cluster too, unless the disk is slow.
+func (b *Manager) CommitInLoop(f func()) (more bool) {
+	if b.store.SyncsQuickly() {
+		b.store.Lead(func() { b.replicas.Coalesce(f) })
+	} else {
+		b.BatchWrites(f)
+	}
+	return false
+}
+
 // Accept validates an encoded batch and returns an append for it, ready for routing.
 func (t *Topic) Accept(raw []byte, done func(leader.Result, error)) (leader.Append, error) {
 	state := t.state.Load()

@@ -51,10 +51,14 @@ const (
 type Loops struct {
 	// Commit must call work, which runs the functions that members passed to Member.Commit in this iteration,
 	// and may then wait for the disk. If it returns true, it is called again soon, possibly with no new work.
-	//
-	// If Commit is nil, the loops are for reads. Their connections share no work, so they are spread over as
-	// many loops as allowed.
 	Commit func(work func()) (more bool)
+	// ReadOnly is set for loops whose connections only read. Commit must then not wait for the disk, and the
+	// connections are spread over as many loops as allowed.
+	//
+	// Such a loop has no sync to share, but still reads all sockets before it responds on any. If it alternated, a
+	// client with many connections would fall asleep between responses, and waking it is the most expensive part of
+	// sending one.
+	ReadOnly bool
 	// Linger is how long an event loop may delay a group commit so that more of its connections can add writes
 	// to it.
 	Linger time.Duration
@@ -98,10 +102,10 @@ func (ls *Loops) Run(nc net.Conn, serve func(*Member)) {
 func (ls *Loops) join(m *Member, socket uintptr) bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if ls.reads() {
+	if ls.ReadOnly {
 		slices.SortFunc(ls.loops, func(a, b *loop) int { return a.count() - b.count() })
 	}
-	if (!ls.reads() || ls.full()) && slices.ContainsFunc(ls.loops, func(l *loop) bool { return l.add(m, socket) }) {
+	if (!ls.ReadOnly || ls.full()) && slices.ContainsFunc(ls.loops, func(l *loop) bool { return l.add(m, socket) }) {
 		return true
 	}
 	if ls.full() { // check the limit on loops again, because one may have exited
@@ -111,14 +115,14 @@ func (ls *Loops) join(m *Member, socket uintptr) bool {
 	if err != nil {
 		return false
 	}
-	l := &loop{poller: p, commit: ls.Commit, lingerFor: ls.Linger, stall: cmp.Or(ls.Stall, 20*time.Millisecond)}
+	l := &loop{
+		poller: p, commit: ls.Commit, readOnly: ls.ReadOnly, lingerFor: ls.Linger, stall: cmp.Or(ls.Stall, 20*time.Millisecond),
+	}
 	ls.loops = append(ls.loops, l)
 	joined := l.add(m, socket)
 	go l.run()
 	return joined
 }
-
-func (ls *Loops) reads() bool { return ls.Commit == nil }
 
 // full drops the loops that have exited, and reports whether the pool is at its limit, which leaves half the
 // processors for other work. The caller must hold ls.mu.
@@ -132,6 +136,7 @@ type loop struct {
 	poller           *poller
 	stall, lingerFor time.Duration
 	commit           func(work func()) bool
+	readOnly         bool
 	// done is set when run has returned.
 	done atomic.Bool
 	// committing lists the connections that have writes for the next group commit. Only the loop's goroutine
@@ -154,8 +159,6 @@ type loop struct {
 	sleeping   bool
 	ended      bool
 }
-
-func (l *loop) reads() bool { return l.commit == nil }
 
 // count returns the number of connections in the event loop.
 func (l *loop) count() int {
@@ -244,14 +247,14 @@ func (l *loop) yieldSometimes() {
 	}
 }
 
-// work runs the callbacks with which the loop's connections submit their writes to the current group commit. It
-// also picks up requests that arrive in the meantime, which join the commit without any waiting.
+// work runs the callbacks with which the loop's connections submit their writes to the current group commit. Unless
+// the loop is read-only, it also picks up requests that arrive in the meantime, which then share the commit's sync.
 func (l *loop) work() {
 	for done := 0; done < len(l.committing); {
 		for ; done < len(l.committing); done++ {
 			l.runMember(l.committing[done], (*Member).doWork)
 		}
-		if !l.allCommitting() {
+		if !l.readOnly && !l.allCommitting() {
 			l.poll(true)
 			l.resumeDue()
 		}
@@ -303,7 +306,7 @@ func (l *loop) poll(busy bool) bool {
 	defer l.mu.Unlock()
 	wait := !busy && !l.ended && len(l.due)+len(l.committing) == 0
 	// Busy-poll only if the loop serves a single reading connection, or is configured to linger before commits.
-	spins := wait && (l.reads() && l.size == 1 || l.lingerFor > 0)
+	spins := wait && (l.readOnly && l.size == 1 || l.lingerFor > 0)
 	l.sleeping = wait
 	l.mu.Unlock()
 	n := 0
@@ -379,7 +382,7 @@ func (l *loop) watchdog(seen, tick int) {
 			}
 		}
 		l.mu.Unlock()
-		for more := stalled && !l.reads(); more; {
+		for more := stalled && !l.readOnly; more; {
 			// The loop has stalled, so finish its pending commits on this goroutine.
 			more = l.commit(func() {})
 		}

@@ -200,7 +200,7 @@ func TestOfferKeepsReadingBeforeCommit(t *testing.T) {
 func TestReadersAreSpreadOverLoops(t *testing.T) {
 	eachKind(t, func(t *testing.T, pair func() (client, server net.Conn)) {
 		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(6))
-		ls := &eventloop.Loops{Stall: time.Hour}
+		ls := &eventloop.Loops{Stall: time.Hour, Commit: atOnce, ReadOnly: true}
 		for range 6 {
 			client, server := pair()
 			echo(ls, server, func([]byte) {})

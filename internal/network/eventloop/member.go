@@ -11,7 +11,7 @@ import (
 
 // Member is a connection's handle on its event loop. Except for Wake, its methods may be called only by the
 // function that serves the connection. They keep working after the connection has left the loop, and all but
-// Drain accept a nil Member.
+// Drain and OnResume accept a nil Member.
 type Member struct {
 	socket *Socket
 	loop   *loop
@@ -32,6 +32,7 @@ type Member struct {
 	work             func()
 	// draining is set while socket reads must return at once instead of waiting for data.
 	draining bool
+	onResume func()
 
 	// These flags are guarded by loop.mu. parked is set while the event loop is not running this connection,
 	// due while the connection is queued to be resumed, active if it has been scheduled since the last check
@@ -52,8 +53,8 @@ func (m *Member) Leave() {
 }
 
 // Commit runs the work callback, which submits the connection's writes, as part of the event loop's next group
-// commit, and returns after that commit. The callback must not block. If the connection is not in a loop that
-// performs commits, Commit just calls it.
+// commit, and returns after that commit. The callback must not block. If the connection is not in a loop,
+// Commit just calls it.
 func (m *Member) Commit(work func()) { m.commit(work, false, false) }
 
 // Offer is like Commit, but lets the connection keep reading while the event loop delays its group commit to
@@ -62,7 +63,7 @@ func (m *Member) Commit(work func()) { m.commit(work, false, false) }
 func (m *Member) Offer(work func(), expects bool) bool { return m.commit(work, true, expects) }
 
 func (m *Member) commit(work func(), readsOn, expects bool) bool {
-	if m.InLoop() && !m.loop.reads() {
+	if m.InLoop() {
 		l := m.loop
 		m.work, m.commits, m.expects, l.committing = work, true, expects, append(l.committing, m)
 		for m.InLoop() && m.commits {
@@ -116,8 +117,17 @@ func (m *Member) Wake() {
 	m.loop.schedule(m)
 }
 
+// OnResume registers a function that runs whenever the connection continues after waiting in a read, Commit, Await or
+// Leave. That includes every Wake, and the moment at which the connection's own goroutine takes over from the loop. f
+// must not block or use the Member, except for InLoop.
+func (m *Member) OnResume(f func()) { m.onResume = f }
+
 // park yields to the loop. It may return spuriously, so callers must recheck their condition.
-func (m *Member) park() { m.yield(struct{}{}) }
+func (m *Member) park() {
+	if m.yield(struct{}{}); m.onResume != nil {
+		m.onResume()
+	}
+}
 
 func (m *Member) remove() {
 	m.loop.mu.Lock()

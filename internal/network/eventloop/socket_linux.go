@@ -1,5 +1,3 @@
-//go:build !race
-
 package eventloop
 
 import (
@@ -12,9 +10,13 @@ const hasSockets = true
 
 // sysRead and sysWrite use recvfrom and sendto, which skip the generic file checks of read and write.
 
-func sysRead(fd uintptr, b []byte) (int, error) { return rawIO(unix.SYS_RECVFROM, fd, b, 0) }
+func sysRead(fd uintptr, b []byte) (int, error) {
+	defer raceAfterRead(fd)
+	return rawIO(unix.SYS_RECVFROM, fd, b, 0)
+}
 
 func sysWrite(fd uintptr, b []byte) (int, error) {
+	raceBeforeWrite()
 	return rawIO(unix.SYS_SENDTO, fd, b, unix.MSG_NOSIGNAL)
 }
 

@@ -1,11 +1,10 @@
-//go:build unix && (!linux || race)
+//go:build unix && !linux
 
 package eventloop
 
 import "syscall"
 
-// This variant uses syscall.Read and syscall.Write. Only Linux supports raw system calls, and the race detector
-// needs these wrappers to see that a read happens after a write.
+// This variant uses syscall.Read and syscall.Write. Only Linux supports raw system calls.
 
 const hasSockets = true
 

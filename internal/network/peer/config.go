@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/status"
 )
 
@@ -76,6 +77,9 @@ type Config struct {
 	// Coalesce must call dispatch, which passes the Handler several bulk requests that have arrived together and does
 	// not block. The Handler can then defer work that they share until dispatch returns. Default: only calls dispatch.
 	Coalesce func(dispatch func())
+	// Loops serves the inbound connections that carry many small writes. The Handler is then called from those loops.
+	// Default: every connection has its own goroutine.
+	Loops *eventloop.Loops
 	// Dial opens connections. Default: TCP.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	// Log receives messages for operators. Default: nothing is logged.

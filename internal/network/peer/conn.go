@@ -2,6 +2,7 @@ package peer
 
 import (
 	"bufio"
+	"io"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -25,6 +26,7 @@ type conn struct {
 	cluster ident.Incarnation // the cluster ID that the other side presented
 	dialed  bool
 	nc      net.Conn
+	in      io.Reader // reads nc
 	out     outbox
 	ended   chan struct{} // closed when run has returned
 
@@ -43,9 +45,9 @@ type conn struct {
 func (m *Mesh) newConn(n *node, nc net.Conn, lane Lane, theirs *hello, dialed bool) *conn {
 	c := &conn{
 		mesh: m, node: n, lane: lane, remote: theirs.Remote, cluster: theirs.cluster, dialed: dialed, nc: nc,
-		ended: make(chan struct{}), calls: map[uint64]*call{},
+		in: eventloop.ReaderOf(nc), ended: make(chan struct{}), calls: map[uint64]*call{},
 	}
-	c.out.nc, c.out.socket = nc, eventloop.SocketOf(nc)
+	c.out.nc, c.out.socket = nc, eventloop.TryWriterOf(nc)
 	c.out.limit = uint64([lanes]int{m.cfg.SmallBytes, m.cfg.BulkBytes}[lane])
 	c.out.heard, c.out.count, c.out.onError = &n.heard, &m.metrics.lanes[lane], c.abort
 	c.out.idle.L = &c.out.mu
@@ -55,7 +57,7 @@ func (m *Mesh) newConn(n *node, nc net.Conn, lane Lane, theirs *hello, dialed bo
 
 // Read implements io.Reader and records the time of the last receive.
 func (c *conn) Read(b []byte) (int, error) {
-	n, err := c.nc.Read(b)
+	n, err := c.in.Read(b)
 	if n > 0 {
 		c.markReceived()
 		c.out.count.receivedBytes.Add(float64(n))
@@ -74,21 +76,7 @@ func (c *conn) run() {
 	defer close(c.ended)
 	c.mesh.begin(c)
 	defer c.mesh.finish(c)
-	r := bufio.NewReaderSize(c, readBuffer)
-	for {
-		f, err := readFrame(r)
-		switch {
-		case err != nil:
-		case f.kind == request && c.lane == Bulk && hasRequest(r):
-			err = c.dispatchRequests(f, r)
-		default:
-			err = c.dispatch(&f)
-		}
-		if err != nil {
-			c.abort(err)
-			break
-		}
-	}
+	c.abort(c.readFrames())
 	written := c.out.waitIdle()
 	c.mu.Lock()
 	left := c.calls
@@ -127,16 +115,43 @@ func (c *conn) lost(sent bool) error {
 	return status.New(status.Unavailable, "lost the connection to node %s: %v", c.remote.Name, c.closeCause())
 }
 
-// dispatchRequests passes the handler a request and the already buffered requests that follow it. It does so
-// inside one call of Config.Coalesce, so that they can share work such as a disk sync.
-func (c *conn) dispatchRequests(f frame, r *bufio.Reader) (err error) {
-	c.mesh.cfg.Coalesce(func() {
-		for err = c.dispatch(&f); err == nil && hasRequest(r); {
-			if f, err = readFrame(r); err == nil {
-				err = c.dispatch(&f)
-			}
+// readFrames reads and dispatches frames until that fails.
+func (c *conn) readFrames() error {
+	r := bufio.NewReaderSize(c, readBuffer)
+	for rate := (frameRate{}); ; {
+		f, err := readFrame(r)
+		if err != nil {
+			return err
 		}
-	})
+		busy := c.suitsLoop(&f) && rate.add(f.size()+r.Buffered(), time.Duration(c.heard.Load()))
+		if f.kind == request && c.lane == Bulk && hasFrame(r) {
+			err = c.dispatchCoalesced(f, r)
+		} else {
+			err = c.dispatch(&f)
+		}
+		if err == nil && busy {
+			err, rate = c.runInLoop(r), frameRate{}
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// dispatchCoalesced is like dispatchBuffered, but runs inside one call of Config.Coalesce, so that the frames can share
+// work such as a disk sync.
+func (c *conn) dispatchCoalesced(f frame, r *bufio.Reader) (err error) {
+	c.mesh.cfg.Coalesce(func() { err = c.dispatchBuffered(f, r) })
+	return err
+}
+
+// dispatchBuffered dispatches f and the already buffered frames that follow it.
+func (c *conn) dispatchBuffered(f frame, r *bufio.Reader) (err error) {
+	for err = c.dispatch(&f); err == nil && hasFrame(r); {
+		if f, err = readFrame(r); err == nil {
+			err = c.dispatch(&f)
+		}
+	}
 	return err
 }
 

@@ -65,6 +65,9 @@ type frame struct {
 
 const headSize = 28
 
+// size returns the frame's size on the wire.
+func (f *frame) size() int { return headSize + len(f.Body) + len(f.Payload) }
+
 // appendHead appends the frame's header and body to b. payload is the size of the payload that will follow.
 func (f *frame) appendHead(b []byte, payload int) []byte {
 	le := binary.LittleEndian
@@ -106,14 +109,14 @@ func readFrame(r *bufio.Reader) (frame, error) {
 	return f, err
 }
 
-// hasRequest reports whether the next frame is a request that readFrame can read without blocking.
-func hasRequest(r *bufio.Reader) bool {
+// hasFrame reports whether readFrame can read the next frame without blocking.
+func hasFrame(r *bufio.Reader) bool {
 	if r.Buffered() < headSize {
 		return false
 	}
 	b, _ := r.Peek(headSize) // cannot fail: the header is buffered
 	le := binary.LittleEndian
-	return kind(b[16]) == request && headSize+uint64(le.Uint32(b))+uint64(le.Uint32(b[4:])) <= uint64(r.Buffered())
+	return headSize+uint64(le.Uint32(b))+uint64(le.Uint32(b[4:])) <= uint64(r.Buffered())
 }
 
 func readBytes(r io.Reader, n uint32) ([]byte, error) {

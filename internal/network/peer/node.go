@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/status"
 )
 
@@ -154,6 +155,7 @@ func (n *node) connect(ctx context.Context, addr string, l Lane) (*conn, error) 
 	if err != nil {
 		return nil, status.New(status.Unavailable, "dial %s: %w", addr, noResponse{err})
 	}
+	nc = eventloop.WrapTCP(nc)
 	// A net.Conn has no context, so cancel the handshake by closing the connection.
 	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
 	secured, theirs, err := n.mesh.dialerHandshake(nc, l, n.store)

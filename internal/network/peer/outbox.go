@@ -36,7 +36,7 @@ var (
 // after a write that coalesced several frames.
 type outbox struct {
 	nc      net.Conn
-	socket  *eventloop.Socket
+	socket  eventloop.TryWriter
 	limit   uint64
 	heard   *atomic.Int64 // time of the last receive from the node
 	count   *laneMetrics
@@ -105,7 +105,7 @@ func (o *outbox) add(f *frame, more [][]byte, c *call) error {
 	}
 	o.writing = true
 	heard := o.heard.Load()
-	if o.socket == nil || !o.queue[0].Plain() || heard == o.inlineAt || o.coalesced {
+	if !o.queue[0].Plain() || heard == o.inlineAt || o.coalesced {
 		o.mu.Unlock()
 		go o.write()
 		return nil

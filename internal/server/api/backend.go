@@ -13,6 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/internal/server/authz"
 )
 
@@ -26,6 +27,7 @@ type Backend interface {
 	adminBackend
 	bucketBackend
 	redisstreams.Broker
+	WriteLoops() *eventloop.Loops
 	Ready() error
 	RequireFeatureLevel(level int, what string) error
 	Brokers() (Brokers, <-chan struct{})

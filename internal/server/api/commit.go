@@ -35,6 +35,13 @@ func (s *Service) Commit(begin func()) (more bool) {
 	return g.close()
 }
 
+// CombineReads runs one iteration of a read-only event loop. The reads that begin starts share their requests to other
+// brokers. The result is always false, because no request waits for another.
+func (s *Service) CombineReads(begin func()) (more bool) {
+	s.cfg.Backend.CombineReads(begin)
+	return false
+}
+
 // groupCommit collects the writes that become ready during Service.Commit, so that they can be submitted
 // together and share a disk sync.
 type groupCommit struct {

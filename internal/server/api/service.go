@@ -5,6 +5,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/internal/server/authz"
 	"github.com/quirelog/quire/status"
@@ -72,9 +73,9 @@ func (s *Service) Ready() error { return s.cfg.Backend.Ready() }
 // single node.
 func (s *Service) Brokers() (Brokers, <-chan struct{}) { return s.cfg.Backend.Brokers() }
 
-// BatchWrites calls f and commits all writes that f submits together. The writes may come from different
-// sessions, but none of those may have a quota. On a single node, BatchWrites returns once they are on disk.
-func (s *Service) BatchWrites(f func()) { s.cfg.Backend.BatchWrites(f) }
+// WriteLoops returns the broker's event loops for connections that send many small writes. The writes of one iteration
+// are committed together. They may come from different sessions, but none of those may have a quota.
+func (s *Service) WriteLoops() *eventloop.Loops { return s.cfg.Backend.WriteLoops() }
 
 // lockKey acquires the lock stripe of a key.
 func (s *Service) lockKey(ctx context.Context, key string) (unlock func(), err error) {

@@ -39,10 +39,10 @@ type conn struct {
 	notices   bool           // the client accepts unsolicited frames
 
 	// streak counts consecutive requests of one kind, to decide when the connection joins an event loop that it
-	// shares with other connections. coalescing is set while that loop is responsible for flushing the
-	// responses to writes.
+	// shares with other connections. coalescing is its membership in that loop while the loop is
+	// responsible for flushing the responses to writes, and nil otherwise.
 	streak     eventloop.Streak
-	coalescing atomic.Bool
+	coalescing atomic.Pointer[eventloop.Member]
 
 	// A connection stops in two stages. stopping is canceled first, when no more requests are read: long polls
 	// and subscriptions end, and other requests finish. aborted is canceled when the connection is torn down,
@@ -210,10 +210,13 @@ func (c *conn) finishRequest(t wire.Type, id uint64, err error) {
 // on the server. The response is then sent from the calling goroutine, because there is nothing to coalesce it
 // with and waking the writer goroutine would cost more than the system call.
 func (c *conn) acknowledge(t wire.Type, id uint64, m wire.Message, alone bool) {
-	if c.coalescing.Load() {
+	if !alone && c.coalescing.Load() != nil {
 		c.requests.end(id)
-		if c.finishRequest(t, id, c.out.stage(t+1, id, m, nil, 0, nil)); !c.coalescing.Load() {
-			c.flushStaged()
+		c.finishRequest(t, id, c.out.stage(t+1, id, m, nil, 0, nil))
+		if member := c.coalescing.Load(); member != nil {
+			member.Wake()
+		} else {
+			c.flushStaged() // the connection has left the loop in the meantime
 		}
 		return
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
@@ -59,7 +60,11 @@ func (b *fakeBroker) ScanKeys(context.Context, kv.KeyScan) (kv.KeyPage, error) {
 	return kv.KeyPage{}, nil
 }
 
-func (b *fakeBroker) BatchWrites(f func()) { f() }
+func (b *fakeBroker) CombineReads(f func()) { f() }
+
+func (b *fakeBroker) WriteLoops() *eventloop.Loops {
+	return &eventloop.Loops{Commit: func(f func()) bool { f(); return false }}
+}
 
 func (b *fakeBroker) Begin(wire.Message) *wire.PendingResponse { return nil }
 

@@ -13,7 +13,7 @@ func (s *Server) loopsFor(t wire.Type, payload int) *eventloop.Loops {
 	case t == wire.TypeClaimRequest || t == wire.TypeSettleRequest:
 		return &s.workers
 	case (t == wire.TypeProduceRequest || t == wire.TypeWriteKeyRequest) && payload <= loopBytes:
-		return &s.writers
+		return s.writers
 	}
 	return nil
 }
@@ -34,6 +34,9 @@ func (c *conn) joinLoop(f *wire.Frame) (err error) {
 	c.streak.Run(c.nc, func(m *eventloop.Member) {
 		begin := func() { err = c.beginBuffered(loops, c.begin) }
 		worker := workerBatch{c: c}
+		if loops == c.srv.writers {
+			c.coalesceResponses(m)
+		}
 		for err == nil && m.InLoop() && c.reader.Buffered() == 0 && !c.out.full(c.srv.cfg.MaxInFlight) {
 			if err = c.reader.Wait(); err != nil {
 				return
@@ -41,14 +44,25 @@ func (c *conn) joinLoop(f *wire.Frame) (err error) {
 			if loops == &c.srv.workers {
 				err = worker.run(m)
 			} else {
-				c.coalescing.Store(true)
 				m.Commit(begin)
-				c.coalescing.Store(false)
 			}
 			c.flushStaged()
 		}
 	})
+	c.coalescing.Store(nil)
 	return err
+}
+
+// coalesceResponses makes an event loop flush the responses to the connection's writes, for as long as the connection
+// is in it. Writes that complete together then share a system call, without waking the writer goroutine.
+func (c *conn) coalesceResponses(m *eventloop.Member) {
+	c.coalescing.Store(m)
+	m.OnResume(func() {
+		if !m.InLoop() {
+			c.coalescing.Store(nil)
+		}
+		c.flushStaged()
+	})
 }
 
 // beginBuffered starts the requests that are completely in the read buffer. It stops at the first one that the
@@ -65,10 +79,4 @@ func (c *conn) beginBuffered(loops *eventloop.Loops, begin func(wire.Frame, int6
 			return &violation{f.ID, err}
 		}
 	}
-}
-
-// commit submits the writes of one loop iteration as a single group commit.
-func (s *Server) commit(begin func()) (more bool) {
-	s.service.BatchWrites(begin)
-	return false
 }

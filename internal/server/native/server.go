@@ -34,8 +34,9 @@ type Server struct {
 	warnTLS       sync.Once
 	// readers, writers and workers are the event loops for connections that are busy with key reads, small
 	// writes and queue requests, respectively.
-	readers, writers, workers eventloop.Loops
-	saves                     saves
+	readers, workers eventloop.Loops
+	writers          *eventloop.Loops
+	saves            saves
 	// announcing starts the announce goroutine on the first call to Serve.
 	announcing sync.Once
 
@@ -66,7 +67,8 @@ func New(service *api.Service, cfg Config) (*Server, error) {
 		listeners: map[net.Listener]struct{}{},
 		conns:     map[*conn]struct{}{},
 	}
-	s.writers.Commit, s.workers.Commit = s.commit, s.saves.commit
+	s.writers, s.workers.Commit = service.WriteLoops(), s.saves.commit
+	s.readers.Commit, s.readers.ReadOnly = service.CombineReads, true
 	s.workers.Linger = workersLinger
 	s.running, s.abort = context.WithCancel(context.Background())
 	s.accepting, s.stopAccepting = context.WithCancel(s.running)

@@ -136,6 +136,7 @@ func New(cfg Config) (*Server, error) {
 	s.serving, s.stop = context.WithCancel(s.running)
 	s.runID = fmt.Sprintf("%x", rand.Text()[:20])
 	s.writers.Commit = cfg.Service.Commit
+	s.readers.Commit, s.readers.ReadOnly = cfg.Service.CombineReads, true
 	s.main = s.newDatabase(api.DefaultTenant)
 	s.store = cfg.Service.NewRedisStore(s.running, api.RedisConfig{Log: cfg.Log, Prefixes: cfg.Prefixes, StreamLimits: cfg.StreamLimits})
 	return s, nil

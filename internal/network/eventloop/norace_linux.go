@@ -1,0 +1,7 @@
+//go:build !race
+
+package eventloop
+
+func raceBeforeWrite() {}
+
+func raceAfterRead(uintptr) {}
