@@ -315,7 +315,8 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 		var answer wire.Message
 		var err error
 		if waits {
-			claim.WaitMs = uint32(min(max(time.Until(until), 0), maxLongPoll).Milliseconds())
+			// Round up, or the last fraction of a millisecond would be spent in a busy loop.
+			claim.WaitMs = uint32((min(max(time.Until(until), 0), maxLongPoll) + time.Millisecond - 1).Milliseconds())
 		}
 		var via *route
 		if isRoutable(m) {
