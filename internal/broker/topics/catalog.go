@@ -173,6 +173,7 @@ func (b *Manager) retryLoop() {
 		}
 		for _, r := range b.retrySet.drain() {
 			part := r.lock()
+			r.SubmitQueued()
 			r.OnRetryTimer(b.appendTimeout())
 			part.FlushAndUnlock()
 		}

@@ -68,6 +68,22 @@ func (r *Leader) resume() {
 		return
 	}
 	r.open = true
+	r.SubmitQueued()
+	if r.open && !r.snapshot.written {
+		// Write a snapshot of the producer state, so that recovery no longer needs the earlier segments. If
+		// that fails, the next append tries again.
+		_ = r.writeSnapshot(r.now())
+	}
+	r.CheckDurability()
+}
+
+// SubmitQueued appends the queued appends in order, if the range is open. The queue of an open range holds only
+// retries: a forwarded append can come back after this process has itself become the leader. The driver therefore
+// calls SubmitQueued before OnRetryTimer.
+func (r *Leader) SubmitQueued() {
+	if !r.open {
+		return
+	}
 	for _, a := range r.drainQueue() {
 		if r.open && r.tryAppend(&a) {
 			continue
@@ -76,12 +92,6 @@ func (r *Leader) resume() {
 		r.cfg.QueueBudget.add(a.Size())
 		r.queue = append(r.queue, a)
 	}
-	if r.open && !r.snapshot.written {
-		// Write a snapshot of the producer state, so that recovery no longer needs the earlier segments. If
-		// that fails, the next append tries again.
-		_ = r.writeSnapshot(r.now())
-	}
-	r.CheckDurability()
 }
 
 // reloadState discards the in-memory state and recovers it from the log once no append is pending. A key index
