@@ -118,7 +118,7 @@ func (d *disk) runBlocking(w *quorum.Write) {
 // Such a segment is sealed in the catalog, so the request is outdated. It happens if the range was loaded while the
 // local catalog was behind the store, as after a crash, or if a repair has copied the segment since then.
 //
-// The state machine is told to reject further requests for the segment, and its queued appends fail.
+// closeExisting marks the segment as closed in the state machine, and fails its queued appends.
 func (d *disk) closeExisting(id ident.SegmentID) {
 	d.r.core.Forget(id)
 	d.queued = slices.DeleteFunc(d.queued, func(w quorum.Write) bool {
