@@ -1,9 +1,12 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/record"
@@ -24,7 +27,7 @@ func (r *run) queue(ctx context.Context) error {
 	}
 	q := QueueLoad{Settings: r.Settings, Content: r.content, Ledger: r.ledger}
 	for i := range r.Workers {
-		q.Queues = append(q.Queues, &quireQueue{q: r.clients[i%len(r.clients)].Queue(r.names[0], readerName)})
+		q.Queues = append(q.Queues, &quireQueue{q: r.clients[i%len(r.clients)].Queue(r.names[0], readerName), prefetch: r.Prefetch})
 	}
 	if _, err := r.clients[0].Queue(r.names[0], readerName).Alter(ctx, nil); err != nil { // creates the queue
 		return err
@@ -69,14 +72,22 @@ type WorkQueue interface {
 
 // quireQueue implements WorkQueue for Quire.
 type quireQueue struct {
-	q        *client.Queue
-	wait     time.Duration
-	receipts []string
+	q    *client.Queue
+	wait time.Duration
+	// prefetch makes Ack claim the next jobs while it waits for the acknowledgement.
+	prefetch bool
+
+	size       int // of the last claim
+	receipts   []string
+	prefetched []client.Job
 }
 
-func (q *quireQueue) Claim(ctx context.Context, n int) ([]record.Record, error) {
-	jobs, err := q.q.Claim(ctx, n, client.ClaimMaxWait(q.wait))
-	q.receipts = q.receipts[:0]
+func (q *quireQueue) Claim(ctx context.Context, n int) (_ []record.Record, err error) {
+	jobs := q.prefetched
+	if len(jobs) == 0 {
+		jobs, err = q.q.Claim(ctx, n, client.ClaimMaxWait(q.wait))
+	}
+	q.size, q.receipts, q.prefetched = n, q.receipts[:0], nil
 	recs := make([]record.Record, len(jobs))
 	for i, job := range jobs {
 		recs[i] = job.Record
@@ -85,7 +96,16 @@ func (q *quireQueue) Claim(ctx context.Context, n int) ([]record.Record, error) 
 	return recs, err
 }
 
-func (q *quireQueue) Ack(ctx context.Context) error { return q.q.Ack(ctx, q.receipts...) }
+func (q *quireQueue) Ack(ctx context.Context) error {
+	var claiming errgroup.Group
+	if q.prefetch {
+		claiming.Go(func() (err error) {
+			q.prefetched, err = q.q.Claim(ctx, q.size)
+			return err
+		})
+	}
+	return cmp.Or(q.q.Ack(ctx, q.receipts...), claiming.Wait())
+}
 
 func (q *quireQueue) Depth(ctx context.Context) (uint64, error) {
 	info, err := q.q.Describe(ctx)

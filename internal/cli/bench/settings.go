@@ -75,6 +75,8 @@ type Settings struct {
 	// Workers is the number of queue consumers, and Batch the records per claim.
 	Workers int `json:"workers,omitempty"`
 	Batch   int `json:"batch,omitempty"`
+	// Prefetch makes each worker claim its next records while it acknowledges the previous ones.
+	Prefetch bool `json:"prefetch,omitempty"`
 	// Members is the size of the consumer group, and Joins is how many times an extra member joins it.
 	Members int `json:"members,omitempty"`
 	Joins   int `json:"joins,omitempty"`
