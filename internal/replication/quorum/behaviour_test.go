@@ -42,6 +42,39 @@ func TestDeadStoreDoesNotBlockAppends(t *testing.T) {
 	}
 }
 
+func TestRangeBacksOffWhileOnlyDeadStoreLags(t *testing.T) {
+	tr := newTrio(t, nil)
+	tr.serve()
+	r := tr.ranges[0]
+	check := func(when string, backedOff bool) {
+		t.Helper()
+		if r.BackedOff() != backedOff || r.Quiescent() {
+			t.Errorf("%s: BackedOff = %v, Quiescent = %v; want %v, false", when, r.BackedOff(), r.Quiescent(), backedOff)
+		}
+	}
+	tr.partitioned[2] = true
+	tr.must(tr.append(1))
+	tr.advance(time.Second)
+	check("shortly after the store died", false)
+	tr.advance(8 * time.Second)
+	check("after a long silence", true)
+
+	tr.must(tr.append(2))
+	check("before the live follower knows the commit offset", false)
+	tr.advance(time.Second)
+	tr.must(r.Roll(tr.now))
+	tr.settle()
+	p := r.proposal.Proposal
+	r.Outcome(tr.now, Outcome{p.Serial, ProposalApplied, tr.applied(p, tr.owner(0))})
+	tr.advance(9 * time.Second)
+	check("with a sealed segment that the store lacks", true)
+
+	tr.partitioned[1] = true
+	tr.must(tr.append(3))
+	tr.advance(9 * time.Second)
+	check("with an uncommitted append", false)
+}
+
 func TestCommitRequiresDurableMajority(t *testing.T) {
 	tr := newTrio(t, nil)
 	tr.serve()

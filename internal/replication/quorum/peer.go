@@ -8,8 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
-// maxRetryInterval caps the backoff between retries to an unresponsive store.
-const maxRetryInterval = 2 * time.Second
+// MaxRetryInterval caps the backoff between retries to an unresponsive store.
+const MaxRetryInterval = 2 * time.Second
 
 // peer tracks how far one store has replicated a segment, like Progress in etcd's raft.
 type peer struct {
@@ -108,7 +108,7 @@ func (r *Range) retryDue(p *peer) bool {
 // retryInterval returns how long to wait for a response. It grows with the time for which the store has been
 // silent.
 func (r *Range) retryInterval(p *peer) time.Duration {
-	return min(max(r.cfg.Retry, time.Duration(r.now-p.respondedAt)/4), maxRetryInterval)
+	return min(max(r.cfg.Retry, time.Duration(r.now-p.respondedAt)/4), MaxRetryInterval)
 }
 
 // rewind makes the leader resend to a store from an earlier offset, with one message in flight until the store

@@ -100,7 +100,7 @@ func (r *Range) advanceClock(now Instant) {
 }
 
 // Tick advances the clock and handles timeouts. The driver must call it at least once per heartbeat interval
-// unless the range is Quiescent.
+// unless the range is Quiescent or BackedOff.
 func (r *Range) Tick(now Instant) {
 	r.advanceClock(now)
 	if r.state == Stopped {
@@ -116,19 +116,32 @@ func (r *Range) Tick(now Instant) {
 
 // Quiescent reports whether the range needs no Tick: nothing is pending, and all stores have every batch and
 // know that it is committed. An idle range therefore costs no timer.
-func (r *Range) Quiescent() bool {
+func (r *Range) Quiescent() bool { return r.waitsOnlyFor(func(*peer) bool { return false }) }
+
+// BackedOff reports whether the range's only pending work is to retry stores that have long been silent. It then needs
+// a Tick only every MaxRetryInterval. While a node is down, this is the state of every idle range that it lags in.
+func (r *Range) BackedOff() bool {
+	return r.waitsOnlyFor(func(p *peer) bool { return r.retryInterval(p) == MaxRetryInterval })
+}
+
+// waitsOnlyFor reports whether nothing is pending except the replication of committed batches to peers that match.
+func (r *Range) waitsOnlyFor(match func(*peer) bool) bool {
 	if r.state != Idle && r.state != Serving && r.state != Ended && r.state != Stopped {
 		return false
 	}
-	if len(r.fences)+len(r.finishing)+len(r.reads)+len(r.orphans.entries) > 0 {
+	if len(r.fences)+len(r.reads)+len(r.orphans.entries) > 0 {
 		return false
+	}
+	for _, s := range r.finishing {
+		if s.finished(false) || s.anyPeer(func(p *peer) bool { return !p.sealed && !match(p) }) {
+			return false
+		}
 	}
 	if r.state != Serving {
 		return true
 	}
-	return !slices.ContainsFunc(r.active.peers, func(p peer) bool {
-		return !p.store.IsZero() && !p.excluded && (p.commit < r.active.tail.End || !p.known)
-	})
+	s := r.active
+	return s.uncommitted() == 0 && !s.anyPeer(func(p *peer) bool { return (p.commit < s.tail.End || !p.known) && !match(p) })
 }
 
 // Shrink releases memory that an idle range does not need. The caller must be done with the last Ready.

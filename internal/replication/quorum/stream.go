@@ -64,6 +64,16 @@ func (s *stream) peer(id ident.StoreID) *peer {
 	return nil
 }
 
+// anyPeer reports whether f is true for a store that can still replicate the segment.
+func (s *stream) anyPeer(f func(*peer) bool) bool {
+	for i := range s.peers {
+		if p := &s.peers[i]; !p.store.IsZero() && !p.excluded && f(p) {
+			return true
+		}
+	}
+	return false
+}
+
 // reconnect schedules an immediate probe of a store.
 func (s *stream) reconnect(now Instant, id ident.StoreID) {
 	if p := s.peer(id); p != nil {

@@ -42,7 +42,7 @@ type Driver struct {
 	core    *quorum.Range
 	disk    disk
 	primary Primary
-	busy    bool
+	ticks   *tickSet // the set that the range is in, or nil
 	// flushDeferred is set if the range's pending writes and messages will be sent when a running Host.Coalesce
 	// call ends.
 	flushDeferred bool
@@ -56,10 +56,7 @@ func (r *Driver) Lock() { r.mu.Lock() }
 // not wait for any I/O. Use it after every call that may have changed the range.
 func (r *Driver) FlushAndUnlock() {
 	r.processReady()
-	if busy := !r.core.Quiescent(); busy != r.busy {
-		r.busy = busy
-		r.h.setTicking(r, busy)
-	}
+	r.scheduleTicks()
 	var after func()
 	if r.primary != nil {
 		after = r.primary.Release()

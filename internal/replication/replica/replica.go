@@ -12,8 +12,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -68,10 +66,8 @@ type Host struct {
 	ranges   map[ident.RangeID]*Driver
 	unsealed map[ident.RangeID][]storage.Info
 
-	// busyMu guards busy, the set of ranges that need ticks.
-	busyMu sync.Mutex
-	busy   map[*Driver]struct{}
-	wake   chan struct{}
+	// busy and backedOff hold the ranges that need ticks. A quiescent range is in neither.
+	busy, backedOff *tickSet
 
 	flushBatch flushBatch
 
@@ -87,7 +83,7 @@ func Open(cfg Config) (*Host, error) {
 	}
 	h := &Host{
 		cfg: cfg, stopwatch: NewStopwatch(), ranges: map[ident.RangeID]*Driver{}, unsealed: map[ident.RangeID][]storage.Info{},
-		busy: map[*Driver]struct{}{}, wake: make(chan struct{}, 1),
+		busy: newTickSet(tickInterval), backedOff: newTickSet(quorum.MaxRetryInterval),
 	}
 	var err error
 	if h.leases, err = quorum.NewLeases(h.now(), quorum.LeaseConfig{Self: cfg.Self}); err != nil {
@@ -102,7 +98,8 @@ func Open(cfg Config) (*Host, error) {
 		}
 	}
 	h.ctx, h.stop = context.WithCancel(context.Background())
-	h.tasks.Go(h.tick)
+	h.tasks.Go(func() { h.busy.run(h.ctx) })
+	h.tasks.Go(func() { h.backedOff.run(h.ctx) })
 	return h, nil
 }
 
@@ -159,7 +156,8 @@ func (h *Host) Drop(id ident.RangeID) {
 	delete(h.unsealed, id)
 	h.mu.Unlock()
 	if r != nil {
-		h.setTicking(r, false)
+		h.busy.remove(r)
+		h.backedOff.remove(r)
 	}
 	h.promises.forget(id)
 }
@@ -172,56 +170,4 @@ func (h *Host) all() []*Driver {
 		list = append(list, r)
 	}
 	return list
-}
-
-// tickInterval is the time between ticks of a range that has pending work.
-const tickInterval = 25 * time.Millisecond
-
-// tick periodically ticks the busy ranges until the Host closes. It sleeps while there are none.
-func (h *Host) tick() {
-	timer := time.NewTimer(tickInterval)
-	defer timer.Stop()
-	for {
-		select {
-		case <-h.ctx.Done():
-			return
-		case <-h.wake:
-		}
-		for h.tickBusy() {
-			timer.Reset(tickInterval)
-			select {
-			case <-h.ctx.Done():
-				return
-			case <-timer.C:
-			}
-		}
-	}
-}
-
-// tickBusy ticks every busy range once and reports whether there were any.
-func (h *Host) tickBusy() bool {
-	h.busyMu.Lock()
-	due := slices.Collect(maps.Keys(h.busy))
-	h.busyMu.Unlock()
-	for _, r := range due {
-		r.Lock()
-		r.core.Tick(h.now())
-		r.FlushAndUnlock()
-	}
-	return len(due) > 0
-}
-
-// setTicking adds a range to, or removes it from, the set of ranges that receive periodic ticks.
-func (h *Host) setTicking(r *Driver, busy bool) {
-	h.busyMu.Lock()
-	defer h.busyMu.Unlock()
-	if !busy {
-		delete(h.busy, r)
-		return
-	}
-	h.busy[r] = struct{}{}
-	select {
-	case h.wake <- struct{}{}:
-	default:
-	}
 }

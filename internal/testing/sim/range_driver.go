@@ -27,6 +27,7 @@ type rangeDriver struct {
 	follower   leader.Follower
 	compaction *leader.Compaction
 	retrying   bool
+	tickedAt   quorum.Instant
 }
 
 func (n *node) driver(id ident.RangeID) *rangeDriver {

@@ -1,0 +1,97 @@
+package replica
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+)
+
+// tickInterval is the time between ticks of a range that has pending work.
+const tickInterval = 25 * time.Millisecond
+
+// tickSet is a set of ranges that are ticked at the same interval. A nil tickSet ignores add and remove.
+type tickSet struct {
+	interval time.Duration
+	wake     chan struct{}
+
+	mu     sync.Mutex
+	ranges map[*Driver]struct{}
+}
+
+func newTickSet(interval time.Duration) *tickSet {
+	return &tickSet{interval: interval, wake: make(chan struct{}, 1), ranges: map[*Driver]struct{}{}}
+}
+
+// run ticks the ranges periodically until ctx is done. It sleeps while there are none.
+func (s *tickSet) run(ctx context.Context) {
+	timer := time.NewTimer(s.interval)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.wake:
+		}
+		for s.tick() {
+			timer.Reset(s.interval)
+			select {
+			case <-ctx.Done():
+				return
+			case <-timer.C:
+			}
+		}
+	}
+}
+
+// tick ticks every range once and reports whether there were any.
+func (s *tickSet) tick() bool {
+	s.mu.Lock()
+	due := slices.Collect(maps.Keys(s.ranges))
+	s.mu.Unlock()
+	for _, r := range due {
+		r.Lock()
+		r.core.Tick(r.h.now())
+		r.FlushAndUnlock()
+	}
+	return len(due) > 0
+}
+
+func (s *tickSet) add(r *Driver) {
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ranges[r] = struct{}{}
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (s *tickSet) remove(r *Driver) {
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.ranges, r)
+}
+
+// scheduleTicks moves the range to the tick set that its state requires. The caller must hold the range's lock.
+func (r *Driver) scheduleTicks() {
+	var next *tickSet
+	switch {
+	case !r.core.BackedOff():
+		next = r.h.busy
+	case !r.core.Quiescent():
+		next = r.h.backedOff
+	}
+	if next != r.ticks {
+		r.ticks.remove(r)
+		next.add(r)
+		r.ticks = next
+	}
+}
