@@ -3,7 +3,6 @@ package topics
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -124,37 +123,7 @@ func (r *Range) onSettingsChanged() {
 	r.CheckDurability()
 }
 
-// retrySet holds the ranges that need a retry timer, because they are waiting for a leader or for unresponsive
-// replicas.
-type retrySet struct {
-	mu     sync.Mutex
-	ranges map[*Range]struct{}
-	wake   chan struct{}
-}
-
-// scheduleRetry makes retryLoop visit the range within one retry interval.
-func (b *Manager) scheduleRetry(r *Range) {
-	b.retrySet.mu.Lock()
-	defer b.retrySet.mu.Unlock()
-	b.retrySet.ranges[r] = struct{}{}
-	select {
-	case b.retrySet.wake <- struct{}{}:
-	default:
-	}
-}
-
-// drain empties the set of ranges that are waiting for a retry, and returns them.
-func (s *retrySet) drain() (list []*Range) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for r := range s.ranges {
-		list = append(list, r)
-	}
-	clear(s.ranges)
-	return list
-}
-
-// retryLoop delivers a timer event to the ranges in the retry set. All ranges share this one timer, which runs
+// retryLoop delivers a timer event to the ranges in b.retrying. All ranges share this one timer, which runs
 // only when a retry has been scheduled.
 func (b *Manager) retryLoop() {
 	timer := time.NewTimer(leader.RetryInterval)
@@ -163,7 +132,7 @@ func (b *Manager) retryLoop() {
 		select {
 		case <-b.ctx.Done():
 			return
-		case <-b.retrySet.wake:
+		case <-b.retrying.wake:
 		}
 		timer.Reset(leader.RetryInterval)
 		select {
@@ -171,9 +140,8 @@ func (b *Manager) retryLoop() {
 			return
 		case <-timer.C:
 		}
-		for _, r := range b.retrySet.drain() {
+		for _, r := range b.retrying.drain() {
 			part := r.lock()
-			r.SubmitQueued()
 			r.OnRetryTimer(b.appendTimeout())
 			part.FlushAndUnlock()
 		}

@@ -132,11 +132,13 @@ type Manager struct {
 	// compactionSem allows one compaction job at a time on this broker.
 	compactionSem *semaphore.Weighted
 	changes       pendingChanges
-	retrySet      retrySet
-	retired       chan struct{}
-	ctx           context.Context
-	stop          context.CancelFunc
-	tasks         tasks.Group
+	// retrying holds the ranges that need a retry timer, because they are waiting for a leader or for unresponsive
+	// replicas. misplaced holds those whose next segment would get a better replica set.
+	retrying, misplaced *rangeSet
+	retired             chan struct{}
+	ctx                 context.Context
+	stop                context.CancelFunc
+	tasks               tasks.Group
 }
 
 // New returns a Manager. Call SetControlPlane and then Serve to start it.
@@ -145,7 +147,8 @@ func New(cfg Config) *Manager {
 		cfg: cfg, owner: cfg.Owner, store: cfg.Store, members: cfg.Members, clock: cfg.Clock, log: cfg.Log, metrics: cfg.Metrics,
 		queueBudget: leader.NewBudget(cfg.WaitingBytes), maps: logreader.NewCache(cfg.HistoryBytes),
 		topics: map[ident.TopicID]*Topic{}, names: map[string]*Topic{}, retired: make(chan struct{}, 1),
-		retrySet:         retrySet{ranges: map[*Range]struct{}{}, wake: make(chan struct{}, 1)},
+		retrying:         newRangeSet(),
+		misplaced:        newRangeSet(),
 		changes:          pendingChanges{topics: map[ident.TopicID]struct{}{}, wake: make(chan struct{}, 1)},
 		compactionSem:    semaphore.NewWeighted(1),
 		written:          topicSet{flag: func(t *Topic) *atomic.Bool { return &t.written }},
@@ -175,7 +178,7 @@ func (b *Manager) Serve(replicas *replica.Host, cluster *membership.Cluster) int
 		defer b.mu.RUnlock()
 		return len(b.topics)
 	})
-	for _, task := range []func(){b.maintenanceLoop, b.retryLoop, b.catalogLoop, b.deleteRetired, b.saveCommits} {
+	for _, task := range []func(){b.maintenanceLoop, b.retryLoop, b.placementLoop, b.catalogLoop, b.deleteRetired, b.saveCommits} {
 		b.tasks.Go(task)
 	}
 	return topics

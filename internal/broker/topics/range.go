@@ -29,8 +29,8 @@ type Range struct {
 	// which protects the embedded state machine and the fields below that have no synchronization of their own.
 	localReplica atomic.Pointer[replica.Driver]
 
-	lastHealRoll time.Time // when a segment was last rolled to get a better replica set
-	compaction   compaction
+	lastPlacementRoll time.Time // when a segment was last rolled to get a better replica set
+	compaction        compaction
 	// stateChanged is closed at the next change of leadership state. It is nil if no goroutine is waiting.
 	stateChanged chan struct{}
 
@@ -217,7 +217,7 @@ func (r *Range) dispatchWork(w *leader.Work) {
 		r.b.refreshLater(r.t)
 	}
 	if w.Retry {
-		r.b.scheduleRetry(r)
+		r.b.retrying.add(r)
 	}
 	if w.Yield {
 		r.b.abdicate(r)

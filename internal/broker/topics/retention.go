@@ -13,7 +13,6 @@ import (
 	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
-	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/replication/replica"
 )
 
@@ -79,8 +78,8 @@ func expiry(written ident.Timestamp, age time.Duration) ident.Timestamp {
 	return written + ident.Timestamp(age.Microseconds()) + 1
 }
 
-// maintain times out queued appends and starts compaction if needed. It rolls the open segment if it is too old
-// or a better replica set is available (R5). If there is nothing to do, it marks the range as idle.
+// maintain times out queued appends and starts compaction if needed. It rolls the open segment if it is too old,
+// and schedules a roll if a better replica set is available (R5). If there is nothing to do, it marks the range as idle.
 func (r *Range) maintain(t *catalog.Topic, now ident.Timestamp, clockOK bool) {
 	nodes := r.b.members.Generation()
 	part := r.lock()
@@ -89,28 +88,17 @@ func (r *Range) maintain(t *catalog.Topic, now ident.Timestamp, clockOK bool) {
 	r.measureKeys()
 	busy := clockOK && r.rollByAge(part, t.Settings, now)
 	busy = t.Type.Compacts() && r.maintainKeys(t) || busy
-	if r.b.cluster != nil && part.State() == quorum.Serving {
-		if time.Since(r.lastHealRoll) < minHealInterval {
-			return
-		}
-		if r.b.members.PlacementWouldImprove(r.b.Nodes(), t, r.id, r.catalogRange()) {
-			r.lastHealRoll = time.Now()
-			r.RollSegment(leader.Full)
-			return
-		}
+	if r.rolledRecently(part) {
+		return // not idle, so that its placement is checked again later
 	}
-	if part.State() == quorum.Idle && r.isUnderReplicated(t) {
-		// Acquire leadership of the idle range, which opens a new segment on a better replica set.
-		r.DispatchQueued()
+	if r.isMisplaced(part, t) {
+		r.b.misplaced.add(r)
 		return
 	}
 	if clockOK && !busy {
 		r.markIdle(part, t, nodes)
 	}
 }
-
-// minHealInterval is the minimum time between two rolls of a range to a better replica set.
-const minHealInterval = 10 * time.Second
 
 // rollByAge rolls the open segment if it is too old, or if all its records have expired, since retention only
 // deletes sealed segments. It acts only on the range's leader, and reports whether a roll was needed. The
@@ -128,17 +116,6 @@ func (r *Range) rollByAge(part *replica.Driver, s catalog.Settings, now ident.Ti
 	// Acquire leadership of the idle range, which seals the expired segment.
 	r.DispatchQueued()
 	return true
-}
-
-// isUnderReplicated reports whether this store should lead the range, its open segment has too few replicas,
-// and a better replica set is available. It also works for idle ranges whose leadership has not been acquired.
-func (r *Range) isUnderReplicated(t *catalog.Topic) bool {
-	cr := r.catalogRange()
-	if r.b.cluster == nil || cr.Open == nil || leader.StoreFor(cr, r.b.members.Alive) != r.b.owner.Store {
-		return false
-	}
-	nodes := r.b.Nodes()
-	return planner.UnderReplicated(nodes, t.Settings, cr.Open.Replicas) && r.b.members.PlacementWouldImprove(nodes, t, r.id, cr)
 }
 
 // openSegmentExpiry returns the time at which all records of the open segment are past the retention age. It returns

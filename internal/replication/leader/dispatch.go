@@ -100,6 +100,9 @@ func (r *Leader) AcquireLeadership() {
 // OnRetryTimer fails the appends that are older than limit and dispatches the rest again. The driver calls it
 // shortly after Work.Retry was set.
 func (r *Leader) OnRetryTimer(limit time.Duration) {
+	// An open range can have queued appends too: a forwarded append may be rejected after this process has itself
+	// become the leader.
+	r.submitQueued()
 	r.ExpireAppends(limit)
 	r.work.Retry = r.work.Retry || r.Busy()
 	if len(r.queue) > 0 {

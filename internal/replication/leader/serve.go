@@ -68,7 +68,7 @@ func (r *Leader) resume() {
 		return
 	}
 	r.open = true
-	r.SubmitQueued()
+	r.submitQueued()
 	if r.open && !r.snapshot.written {
 		// Write a snapshot of the producer state, so that recovery no longer needs the earlier segments. If
 		// that fails, the next append tries again.
@@ -77,10 +77,8 @@ func (r *Leader) resume() {
 	r.CheckDurability()
 }
 
-// SubmitQueued appends the queued appends in order, if the range is open. The queue of an open range holds only
-// retries: a forwarded append can come back after this process has itself become the leader. The driver therefore
-// calls SubmitQueued before OnRetryTimer.
-func (r *Leader) SubmitQueued() {
+// submitQueued appends the queued appends in order, if the range is open.
+func (r *Leader) submitQueued() {
 	if !r.open {
 		return
 	}
