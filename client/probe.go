@@ -64,7 +64,7 @@ func (cn *conn) reportsDead(ctx context.Context, suspect *conn) bool {
 	for !suspect.broken() {
 		var m quirev1.ClusterStatusResponse
 		ask := call{
-			typ: wire.TypeClusterStatusRequest, req: &quirev1.ClusterStatusRequest{},
+			typ: wire.TypeClusterStatusRequest, req: &quirev1.ClusterStatusRequest{LivenessOnly: true},
 			want: wire.TypeClusterStatusResponse, resp: &m, cancel: true, op: "checking the health of another broker",
 		}
 		if _, err := ask.roundTrip(ctx, cn); err != nil {

@@ -12,8 +12,11 @@ import (
 // serveProbe responds to a client's probe about the broker at a:1.
 func (p *peer) serveProbe(led, alive bool) {
 	p.t.Helper()
-	id := p.next(wire.TypeClusterStatusRequest).ID
-	p.send(wire.TypeClusterStatusResponse, id, &quirev1.ClusterStatusResponse{
+	f, m := p.next(wire.TypeClusterStatusRequest), new(quirev1.ClusterStatusRequest)
+	if err := f.Unmarshal(m); err != nil || !m.LivenessOnly {
+		p.t.Errorf("the probe requests the full cluster status: %v", err)
+	}
+	p.send(wire.TypeClusterStatusResponse, f.ID, &quirev1.ClusterStatusResponse{
 		Led: led, Nodes: []*quirev1.Node{{Listen: "b:2", Alive: true}, {Listen: "a:1", Alive: alive}},
 	})
 }

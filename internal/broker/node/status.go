@@ -172,6 +172,20 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	return s, nil
 }
 
+// Liveness reports whether the control plane has a leader, and which nodes that leader considers alive. Clients request
+// it whenever a response is late, so unlike ClusterStatus it visits no topics and sends no request to every node.
+func (b *Broker) Liveness(ctx context.Context) *quirev1.ClusterStatusResponse {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	m := &quirev1.ClusterStatusResponse{Led: b.control.Root().Barrier(ctx) == nil}
+	for _, n := range b.Topics.Nodes() {
+		if !n.Lost {
+			m.Nodes = append(m.Nodes, &quirev1.Node{Listen: n.Listen, Alive: b.members.Alive(n.Store)})
+		}
+	}
+	return m
+}
+
 // DescribeTopic extends topics.Manager.DescribeTopic with the nodes that hold each segment.
 func (b *Broker) DescribeTopic(ctx context.Context, name string) (topics.TopicDescription, error) {
 	d, err := b.Topics.DescribeTopic(ctx, name)

@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"maps"
 	"testing"
 
 	"github.com/quirelog/quire/internal/broker/node"
@@ -50,6 +51,27 @@ func TestStatusReportsUnderReplication(t *testing.T) {
 		s := status(0)
 		return !s.Led && s.Nodes[0].Alive && !s.Nodes[1].Alive && s.UnhealthyTopics == 2 && s.Unhealthy[0].Blocked == 1
 	})
+}
+
+func TestLivenessReportsPartitionedNode(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3)
+	eventually(t, "three voters", func() bool {
+		s, err := c.nodes[0].ClusterStatus(t.Context())
+		return err == nil && len(s.Vnodes[0].Voters) == 3
+	})
+	c.partition(c.nodes[2])
+	want := map[string]bool{"127.0.0.1:1": true, "127.0.0.1:2": true, "127.0.0.1:3": false}
+	eventually(t, "one dead node", func() bool {
+		m, alive := c.nodes[1].Liveness(t.Context()), map[string]bool{}
+		for _, n := range m.Nodes {
+			alive[n.Listen] = n.Alive
+		}
+		return m.Led && maps.Equal(alive, want)
+	})
+	if c.nodes[2].Liveness(t.Context()).Led {
+		t.Error("the partitioned node reports a control plane leader")
+	}
 }
 
 // add starts n more brokers.

@@ -75,6 +75,7 @@ type adminBackend interface {
 	CompactTopic(ctx context.Context, name string) error
 
 	ClusterStatus(ctx context.Context) (ClusterStatus, error)
+	Liveness(ctx context.Context) *quirev1.ClusterStatusResponse
 	RemoveNode(ctx context.Context, name string) error
 	ForceRemoveNode(ctx context.Context, name string) error
 	DrainNode(ctx context.Context, name string, drain bool) error

@@ -194,6 +194,20 @@ func TestOperationsFollowSameRulesOnEveryServer(t *testing.T) {
 	}
 }
 
+// Every client must be able to find out that its broker is partitioned, without filling the audit log.
+func TestLivenessNeedsNoPermission(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startBroker(t)
+		op := operation{frame: wire.TypeClusterStatusRequest, message: &quirev1.ClusterStatusRequest{LivenessOnly: true}}
+		login := b.createIdentity(identity{right: "read"}, "orders")
+		b.sendNative(login, "", &op)
+		b.outcome("") // discard the audit events of the setup
+		if code, _ := b.sendNative(login, "", &op); code != "" || len(b.outcome(code).Audit) > 0 {
+			t.Errorf("the request was audited or failed with the code %q", code)
+		}
+	})
+}
+
 func topicName(operation int) string { return fmt.Sprint("topic-", operation) }
 
 // allowRedisDifferences returns got without the differences from the native outcome that follow from the protocol.

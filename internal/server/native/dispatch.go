@@ -96,6 +96,9 @@ func dispatchAdmin(ctx context.Context, s *api.Session, t wire.Type, m wire.Mess
 	case *quirev1.ResetGroupRequest:
 		return s.Groups().Reset(ctx, m)
 	case *quirev1.ClusterStatusRequest:
+		if m.LivenessOnly {
+			return s.Liveness(ctx), nil
+		}
 		cluster, err := admin.ClusterStatus(ctx)
 		return clusterStatus(&cluster), err
 	case *quirev1.ListClientsRequest:

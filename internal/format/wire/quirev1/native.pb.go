@@ -3341,7 +3341,10 @@ func (x *BackupRecordsResponse) GetLost() bool {
 
 // ClusterStatusRequest requests the state of the nodes and of all topic replicas.
 type ClusterStatusRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Requests only led, and listen and alive of each node. This needs no permission, and its cost does not depend on the
+	// number of topics. A broker that does not know this field responds as if it were unset.
+	LivenessOnly  bool `protobuf:"varint,1,opt,name=liveness_only,json=livenessOnly,proto3" json:"liveness_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3374,6 +3377,13 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
 	return file_quire_v1_native_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *ClusterStatusRequest) GetLivenessOnly() bool {
+	if x != nil {
+		return x.LivenessOnly
+	}
+	return false
 }
 
 type ClusterStatusResponse struct {
@@ -7928,8 +7938,9 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x04gone\x18\x01 \x01(\bR\x04gone\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\x04R\x03end\x12\x18\n" +
 	"\abatches\x18\x03 \x01(\fR\abatches\x12\x12\n" +
-	"\x04lost\x18\x04 \x01(\bR\x04lost\"\x16\n" +
-	"\x14ClusterStatusRequest\"\x85\x04\n" +
+	"\x04lost\x18\x04 \x01(\bR\x04lost\";\n" +
+	"\x14ClusterStatusRequest\x12#\n" +
+	"\rliveness_only\x18\x01 \x01(\bR\flivenessOnly\"\x85\x04\n" +
 	"\x15ClusterStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12$\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x0e.quire.v1.NodeR\x05nodes\x12\x10\n" +

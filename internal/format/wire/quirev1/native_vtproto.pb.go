@@ -2685,6 +2685,16 @@ func (m *ClusterStatusRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.LivenessOnly {
+		i--
+		if m.LivenessOnly {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x8
+	}
 	return len(dAtA) - i, nil
 }
 
@@ -7501,6 +7511,9 @@ func (m *ClusterStatusRequest) SizeVT() (n int) {
 	}
 	var l int
 	_ = l
+	if m.LivenessOnly {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -15790,6 +15803,26 @@ func (m *ClusterStatusRequest) UnmarshalVT(dAtA []byte) error {
 			return fmt.Errorf("proto: ClusterStatusRequest: illegal tag %d (wire type %d)", fieldNum, wire)
 		}
 		switch fieldNum {
+		case 1:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LivenessOnly", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.LivenessOnly = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
