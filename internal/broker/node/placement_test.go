@@ -49,7 +49,7 @@ func TestDeadNodeFreezesFewRangesAtOnce(t *testing.T) {
 	}
 	c.partition(c.nodes[3])
 	eventually(t, "more rolls after the first ones timed out", func() bool { return frozen() > rollsPerNode })
-	if n := frozen(); n > topics/2 {
+	if n := frozen(); n > topics/3 {
 		t.Errorf("%d of %d ranges are frozen at once", n, topics)
 	}
 

@@ -173,7 +173,7 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 }
 
 // Liveness reports whether the control plane has a leader, and which nodes that leader considers alive. Clients request
-// it whenever a response is late, so unlike ClusterStatus it visits no topics and sends no request to every node.
+// it whenever a response is late, so unlike ClusterStatus it does not visit the topics or query all nodes.
 func (b *Broker) Liveness(ctx context.Context) *quirev1.ClusterStatusResponse {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()

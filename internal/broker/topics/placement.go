@@ -44,7 +44,7 @@ func (b *Manager) placementLoop() {
 				rolls.Go(r.improvePlacement)
 			}
 		}
-		_ = rolls.Wait() // the next maintenance of a range finds it still misplaced
+		_ = rolls.Wait() // if a roll failed, maintenance adds the range again
 	}
 }
 

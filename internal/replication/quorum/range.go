@@ -118,10 +118,10 @@ func (r *Range) Tick(now Instant) {
 // know that it is committed. An idle range therefore costs no timer.
 func (r *Range) Quiescent() bool { return r.waitsOnlyFor(func(*peer) bool { return false }) }
 
-// BackedOff reports whether the range's only pending work is to retry stores that have long been silent. It then needs
-// a Tick only every MaxRetryInterval. While a node is down, this is the state of every idle range that it lags in.
+// BackedOff reports whether the range has pending work, and all of it is for followers whose retry interval has reached
+// MaxRetryInterval. One Tick per MaxRetryInterval is then enough, which keeps idle ranges cheap while a node is down.
 func (r *Range) BackedOff() bool {
-	return r.waitsOnlyFor(func(p *peer) bool { return r.retryInterval(p) == MaxRetryInterval })
+	return r.waitsOnlyFor(func(p *peer) bool { return r.retryInterval(p) == MaxRetryInterval }) && !r.Quiescent()
 }
 
 // waitsOnlyFor reports whether nothing is pending except the replication of committed batches to peers that match.

@@ -82,11 +82,11 @@ func (s *tickSet) remove(r *Driver) {
 
 // scheduleTicks moves the range to the tick set that its state requires. The caller must hold the range's lock.
 func (r *Driver) scheduleTicks() {
-	var next *tickSet
+	next := r.h.busy
 	switch {
-	case !r.core.BackedOff():
-		next = r.h.busy
-	case !r.core.Quiescent():
+	case r.core.Quiescent():
+		next = nil
+	case r.core.BackedOff():
 		next = r.h.backedOff
 	}
 	if next != r.ticks {

@@ -111,12 +111,6 @@ func (a Admin) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	return a.s.backend.ClusterStatus(ctx)
 }
 
-// Liveness reports which brokers the cluster can reach, so that a client can leave a partitioned one. It needs no
-// permission, because every client learns the brokers' addresses when it connects.
-func (s *Session) Liveness(ctx context.Context) *quirev1.ClusterStatusResponse {
-	return s.backend.Liveness(ctx)
-}
-
 // BackupCatalog returns a page of topic metadata. Only the first page is audited.
 func (a Admin) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequest) (*quirev1.BackupCatalogResponse, error) {
 	if err := a.s.Authorize(BackUpCatalog.Permission, ""); err != nil {

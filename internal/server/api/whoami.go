@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"context"
 	"sync"
 	"time"
 
@@ -78,4 +79,10 @@ func (s *Service) directory() (d Directory) {
 	}
 	d.Level = cmp.Or(d.Level, FeatureLevel)
 	return d
+}
+
+// Liveness reports which brokers the cluster can reach, so that a client can leave a partitioned one. It needs no
+// permission, because every client learns the brokers' addresses when it connects.
+func (s *Session) Liveness(ctx context.Context) *quirev1.ClusterStatusResponse {
+	return s.backend.Liveness(ctx)
 }

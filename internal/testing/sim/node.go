@@ -124,7 +124,8 @@ func (n *node) process() {
 // tick advances time for the ranges that are not idle.
 func (n *node) tick() {
 	for _, p := range n.order {
-		if !p.core.BackedOff() || !p.core.Quiescent() && n.Clock() >= p.tickedAt.Add(quorum.MaxRetryInterval) {
+		early := p.core.BackedOff() && n.Clock() < p.tickedAt.Add(quorum.MaxRetryInterval)
+		if !p.core.Quiescent() && !early {
 			p.tickedAt = n.Clock()
 			p.step().Tick(n.Clock())
 		}

@@ -3342,8 +3342,8 @@ func (x *BackupRecordsResponse) GetLost() bool {
 // ClusterStatusRequest requests the state of the nodes and of all topic replicas.
 type ClusterStatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Requests only led, and listen and alive of each node. This needs no permission, and its cost does not depend on the
-	// number of topics. A broker that does not know this field responds as if it were unset.
+	// Limits the response to the field led, and to the fields listen and alive of each node. Such a request needs no
+	// permission, and its cost does not depend on the number of topics. Older brokers ignore this field.
 	LivenessOnly  bool `protobuf:"varint,1,opt,name=liveness_only,json=livenessOnly,proto3" json:"liveness_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
