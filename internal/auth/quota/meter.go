@@ -122,10 +122,17 @@ func (m Meter) debt(use Use) (longest time.Duration, in *Account, of acl.Limit) 
 
 // CountWrite charges a write to all accounts.
 func (m Meter) CountWrite(records, bytes int) {
+	m.CountRates(records, bytes)
+	for _, a := range m {
+		a.storage.written.Add(uint64(bytes))
+	}
+}
+
+// CountRates charges a write to the rate limits of all accounts, but not to their storage.
+func (m Meter) CountRates(records, bytes int) {
 	for _, a := range m {
 		a.rates[acl.WriteRecords].take(records)
 		a.rates[acl.WriteBytes].take(bytes)
-		a.storage.written.Add(uint64(bytes))
 	}
 }
 

@@ -2,6 +2,7 @@ package quota
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -40,32 +41,71 @@ func (a *Account) checkStorage(ctx context.Context, factor, bytes uint64) error 
 	if most == 0 {
 		return nil
 	}
+	a.awaitMeasurement(ctx, most, 1)
+	if a.storage.reserve(most, bytes) {
+		return nil
+	}
+	return a.reject(acl.Storage, 0, storageAdvice)
+}
+
+const storageAdvice = "delete a topic, lower its retention, discard dead letters, or delete keys and compact their topic"
+
+// awaitMeasurement starts a storage measurement if one is due. It waits for the running measurement only if the
+// estimate is stale, or leaves fewer than the needed bytes below the limit.
+func (a *Account) awaitMeasurement(ctx context.Context, limit, needed uint64) {
 	s := &a.storage
-	// Wait for the running storage measurement only if the current usage estimate is stale or has reached the
-	// quota.
-	if done, stale := s.refresh(a.cfg.Measure); done != nil && (stale || s.estimate() >= most) {
+	if done, stale := s.refresh(a.cfg.Measure); done != nil && (stale || s.estimate()+needed > limit) {
 		select {
 		case <-done:
 		case <-time.After(MaxDelay):
 		case <-ctx.Done():
 		}
 	}
-	if s.reserve(most, bytes) {
-		return nil
+}
+
+// ReserveTransaction charges the accounts for the bytes that a transaction is about to store. Unlike a single write, a
+// transaction must fit entirely: if it would exceed a storage quota, no account is charged and an error is returned.
+// The caller charges the rate limits with CountRates.
+func (m Meter) ReserveTransaction(ctx context.Context, bytes int) error {
+	for _, a := range m {
+		if limit := a.cfg.Quota[acl.Storage]; limit > 0 {
+			a.awaitMeasurement(ctx, limit, uint64(bytes))
+		}
 	}
-	return a.reject(acl.Storage, 0, "delete a topic, lower its retention, discard dead letters, or delete keys and compact their topic")
+	if full := m.reserveAll(uint64(bytes)); full != nil {
+		return full.reject(acl.Storage, 0, fmt.Sprintf("a transaction of %d bytes does not fit; %s", bytes, storageAdvice))
+	}
+	return nil
+}
+
+// reserveAll atomically adds bytes to the usage of all accounts, or returns the first account that lacks the space.
+// A client's Meter lists its identity before its tenant, so the locks are always taken in the same order.
+func (m Meter) reserveAll(bytes uint64) (full *Account) {
+	for _, a := range m {
+		a.storage.mu.Lock()
+		defer a.storage.mu.Unlock()
+		if limit := a.cfg.Quota[acl.Storage]; limit > 0 && a.storage.estimateLocked()+bytes > limit {
+			return a
+		}
+	}
+	for _, a := range m {
+		a.storage.written.Add(bytes)
+	}
+	return nil
 }
 
 func (s *storage) estimate() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.measured + s.written.Load() - s.before
+	return s.estimateLocked()
 }
+
+func (s *storage) estimateLocked() uint64 { return s.measured + s.written.Load() - s.before }
 
 func (s *storage) reserve(most, bytes uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.measured+s.written.Load()-s.before >= most {
+	if s.estimateLocked() >= most {
 		return false
 	}
 	s.written.Add(bytes)

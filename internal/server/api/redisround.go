@@ -53,8 +53,8 @@ type roundEntry struct {
 	// searched is set once the key has been looked up in the stream topic. stream is then set if the key holds a
 	// stream, and hidesStream if it holds a string that takes precedence over a stream with the same key.
 	searched, stream, hidesStream bool
-	// user is the last transaction that used the key.
-	user *RedisView
+	// user is the last transaction that used the key, and writer the last one that changed it.
+	user, writer *RedisView
 }
 
 // keyChanges is the part of a key's state that transactions change.

@@ -153,7 +153,7 @@ func (r *Redis) AdmitTxn(ctx context.Context, t *RedisTransaction) error {
 		err = r.admit(ctx, Read)
 	}
 	if err == nil && t.Writes {
-		err = r.admit(ctx, Free) // the storage quota is checked by the first command that stores something
+		err = r.admit(ctx, Free) // the storage quota is checked before the commit, when the size is known
 	}
 	return err
 }
@@ -172,7 +172,7 @@ func (r *Redis) RunTxn(ctx context.Context, t *RedisTransaction) error {
 	}
 	// The commands that have run are charged even without a commit, like a conditional write whose condition fails.
 	r.s.meter.CountRead(t.view.used.readBytes)
-	r.s.meter.CountWrite(t.view.used.records, t.view.used.writtenBytes)
+	r.s.meter.CountRates(t.view.used.records, t.view.used.writtenBytes)
 	t.published.Wait()
 	return t.err
 }

@@ -25,7 +25,8 @@ type RedisView struct {
 	undo     []undoEntry
 	messages []redisMessage
 	used     txnUsage
-	mayStore bool
+	// reserved is the number of bytes that the transaction's runs have charged to the storage quota.
+	reserved int
 	// expected lists the keys that the transaction will probably use next, which are prefetched. readAhead holds the
 	// entries that the latest prefetch requested.
 	expected  []RedisTxnKey
@@ -39,8 +40,8 @@ type undoEntry struct {
 
 type redisMessage struct{ channel, text []byte }
 
-// txnUsage counts the records and bytes that a transaction charges to the client's quotas, which are the same as if its
-// commands had run separately. heldBytes is the memory that the commands hold.
+// txnUsage counts the records and bytes that a transaction charges to the client's rate limits, which are the same as if
+// its commands had run separately. heldBytes is the memory that the commands hold.
 type txnUsage struct{ records, writtenBytes, readBytes, heldBytes int }
 
 // Now returns the time at which this run of the transaction started. It does not advance during the run.
@@ -104,11 +105,6 @@ func (v *RedisView) Apply(at *RedisKey, w *KeyWrite, anyType bool, out *KeyOutco
 		out.Existed = e.value.Found
 		return false, nil
 	}
-	if w.Change != KeyGet {
-		if err := v.admitWrite(useOf(w)); err != nil {
-			return false, err
-		}
-	}
 	next, write := w.Apply(&e.value, false, v.now, v.round.maxValueBytes, out)
 	if len(w.Value) > v.round.maxValueBytes {
 		return false, out.Err
@@ -121,6 +117,7 @@ func (v *RedisView) Apply(at *RedisKey, w *KeyWrite, anyType bool, out *KeyOutco
 	}
 	if write {
 		v.round.change(e, e.after(w, next, v.now))
+		e.writer = v
 	}
 	return false, v.round.checkSize()
 }
@@ -167,13 +164,29 @@ func (v *RedisView) use(at *RedisKey, read bool) (*roundEntry, error) {
 	return e, rd.checkSize()
 }
 
-// admitWrite checks the storage quota at the first write that stores data in each run of the transaction.
-func (v *RedisView) admitWrite(use Use) error {
-	if use != Write || v.mayStore {
+// reserveStorage charges the storage quota for the messages of a finished run, and for the last value of each key that
+// it wrote. Deletions are free. A repeated run is charged only for the bytes by which it exceeds the earlier ones.
+func (v *RedisView) reserveStorage() error {
+	if !v.r.s.HasQuota() {
 		return nil
 	}
-	v.mayStore = true
-	return v.r.s.meter.CheckStorage(v.round.ctx)
+	size := 0
+	for _, m := range v.messages {
+		size += len(m.channel) + len(m.text)
+	}
+	for i := range v.undo {
+		if e := v.undo[i].e; e.writer == v && e.value.Found {
+			size += len(e.key) + len(e.value.Bytes)
+		}
+	}
+	if size <= v.reserved {
+		return nil
+	}
+	err := v.r.s.meter.ReserveTransaction(v.round.ctx, size-v.reserved)
+	if err == nil {
+		v.reserved = size
+	}
+	return err
 }
 
 // Publish queues a Pub/Sub message, which is sent once the transaction has committed. The view retains channel and
@@ -188,14 +201,17 @@ func (v *RedisView) Publish(channel, text []byte) (rejected, err error) {
 	size := len(channel) + len(text)
 	v.messages = append(v.messages, redisMessage{channel, text})
 	v.used.records, v.used.writtenBytes, v.used.heldBytes = v.used.records+1, v.used.writtenBytes+size, v.used.heldBytes+size
-	return nil, v.admitWrite(Write)
+	return nil, nil
 }
 
 // run runs the transaction against the round's keys. If the transaction fails, run rolls back its changes.
 func (v *RedisView) run(rd *round) error {
-	v.round, v.now, v.undo, v.messages, v.used, v.mayStore = rd, v.r.store.Now(), v.undo[:0], nil, txnUsage{}, false
+	v.round, v.now, v.undo, v.messages, v.used = rd, v.r.store.Now(), v.undo[:0], nil, txnUsage{}
 	v.expected, v.readAhead = v.txn.Keys, nil
 	err := v.txn.Run(v)
+	if err == nil {
+		err = v.reserveStorage()
+	}
 	for i := 0; err != nil && i < len(v.undo); i++ {
 		rd.change(v.undo[i].e, v.undo[i].before)
 	}

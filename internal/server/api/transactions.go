@@ -45,10 +45,13 @@ func (t Transactions) Commit(ctx context.Context, req *quirev1.CommitRequest) (*
 	if err == nil {
 		err = s.admit(ctx, use)
 	}
+	if err == nil && use == Write {
+		err = s.meter.ReserveTransaction(ctx, size)
+	}
 	if err != nil {
 		return nil, err
 	}
-	s.meter.CountWrite(len(req.Effects), size)
+	s.meter.CountRates(len(req.Effects), size)
 	switch {
 	case req.Member != nil:
 		req.Member.Topic = req.Topic

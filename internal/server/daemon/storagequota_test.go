@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
 
@@ -45,4 +46,22 @@ func TestDeadLettersCountTowardsStorageQuota(t *testing.T) {
 			return err == nil && d.Dead == 1
 		})
 	}
+}
+
+func TestCommitMustFitStorageQuota(t *testing.T) {
+	t.Parallel()
+	acme := administrator(t).tenant("acme", client.Quota{"storage": 100_000})
+	create(t, acme.Client, "t", "log")
+	commit := func(id string, records int) error {
+		var tx client.Tx
+		for range records {
+			tx.Append("t", record.Record{Value: make([]byte, 40_000)})
+		}
+		_, err := acme.Commit(t.Context(), &tx, id)
+		return err
+	}
+	if err := commit("large", 3); status.CodeOf(err) != status.Quota {
+		t.Errorf("a transaction larger than the quota: got %v", err)
+	}
+	must(t, commit("small", 2))
 }

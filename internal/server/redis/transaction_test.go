@@ -421,7 +421,7 @@ func TestScriptsObeyStorageQuota(t *testing.T) {
 		c := newServer(t, Config{Service: secureService(t, openBroker(t))})
 		c.expect("auth small", "OK")
 		c.expect("mset lock 1 other 1", "OK")
-		c.expect("eval return(redis.call('setrange','large',2000000,'x')) 0", "2000001")
+		c.expect("setrange large 2000000 x", "2000001")
 		tasks.Pause(t.Context(), time.Minute)
 
 		// The script cannot catch the error, and its earlier deletion is undone.
@@ -433,6 +433,24 @@ func TestScriptsObeyStorageQuota(t *testing.T) {
 		// Reading and deleting still work, so a lock can be released.
 		c.expect("eval return(redis.call('get','lock')and(redis.call('del','lock'))) 0", "1")
 		c.expectTransaction("[1 1]", "get other", "del other")
+	})
+}
+
+func TestTransactionMustFitStorageQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newServer(t, Config{Service: secureService(t, openBroker(t))})
+		c.expect("auth small", "OK")
+		c.expectTransaction("-OOM", "setrange a 400000 x", "setrange b 400000 x", "setrange c 400000 x")
+		if got := c.eval("for _, k in ipairs{'a', 'b', 'c'} do redis.call('setrange', k, 400000, 'x') end"); !strings.HasPrefix(got, "-OOM") {
+			t.Errorf("the script returned %q, want OOM", got)
+		}
+		c.expect("exists a b c", "0")
+
+		// The rejected bytes are not counted, and only the last value of a key is stored.
+		c.expectTransaction("[400001 400001 400001]", "setrange a 400000 x", "setrange a 0 y", "setrange a 1 z")
+		c.expectTransaction("[400001 400001]", "strlen a", "setrange b 400000 x")
+		c.expectTransaction("-OOM", "setrange c 400000 x")
+		c.expect("set d 1", "OK")
 	})
 }
 
