@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
@@ -64,7 +65,7 @@ func (b *Broker) Rebalance(ctx context.Context, begin bool) error {
 var errNoNodes = status.New(status.NotSupported, "this broker is not part of a cluster")
 
 func noNode(name string) error {
-	return status.New(status.InvalidArgument, "node %q not found: see `quire cluster nodes`", name)
+	return status.New(status.InvalidArgument, "node %q %w: see `quire cluster nodes`", name, sentinel.ErrNotFound)
 }
 
 // drainLoop keeps transferring this node's ranges to other nodes while the node is marked as draining.

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/planner"
@@ -84,7 +85,7 @@ func (b *Broker) GrowVnodes(ctx context.Context, to int) error {
 func (b *Broker) SplitVnode(ctx context.Context, number int) error {
 	return b.addVnodes(ctx, func(t catalog.Table) ([]catalog.Vnode, error) {
 		if number < 0 || number >= catalog.MaxVnodes || !t.Has(catalog.Vnode(number)) {
-			return nil, status.New(status.InvalidArgument, "vnode %d not found: see `quire cluster vnodes list`", number)
+			return nil, status.New(status.InvalidArgument, "vnode %d %w: see `quire cluster vnodes list`", number, sentinel.ErrNotFound)
 		}
 		child, ok := t.Child(catalog.Vnode(number))
 		if !ok {

@@ -65,6 +65,7 @@ var refinements = []struct {
 }{
 	{api.ErrReadScope, 0, "create a token that names this topic or stream, or use the Authorization header with your own token"},
 	{api.ErrMemberToken, 0, "send the cursor unchanged, or omit it to join the group"},
+	{api.ErrNotFound, http.StatusNotFound, "check the name or ID in the path"},
 	{api.ErrStreamNotFound, 0, "create it with PUT"},
 	{api.ErrStreamHasForks, http.StatusGone, "the name can be reused after the last fork is deleted"},
 	{api.ErrNotAStream, http.StatusConflict, "choose another name for the stream"},
