@@ -214,8 +214,34 @@ func (a Admin) CloseClient(ctx context.Context, m *quirev1.CloseClientRequest) e
 		if err != nil && ctx.Err() != nil {
 			return status.New(status.Timeout, "node %s did not respond within %v", id.node, clientsTimeout)
 		}
+		if status.CodeOf(err) == status.InvalidArgument { // the ID is well-formed, and a remote error has lost its cause
+			return errNoClient(m.Id)
+		}
 		return err
 	})
+}
+
+// AuthorizeClose returns nil if the client may close all the given connections of this broker, which the caller must
+// then do. A client may close the connections of its own identity. Any other connection needs the permission of
+// CloseClient, and is audited in the same way.
+func (a Admin) AuthorizeClose(conns []*Connection) error {
+	self := a.s.service.directory().Self
+	for _, c := range conns {
+		c.mu.Lock()
+		own := c.identity == a.s.Name()
+		c.mu.Unlock()
+		if own {
+			continue
+		}
+		if err := a.s.perform(CloseClient, new(clientID{self, c.number}.String()), func() error { return nil }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func errNoClient(id string) error {
+	return invalid("client connection %q %w: it may have ended; see `quire cluster clients`", id, ErrNotFound)
 }
 
 // CloseLocalClient implements node.ClientHandler. It checks no permission.
@@ -228,7 +254,7 @@ func (s *Service) CloseLocalClient(m *quirev1.CloseClientRequest) error {
 	c := s.connections.open[id.number]
 	s.connections.mu.Unlock()
 	if c == nil || id.node != s.directory().Self {
-		return invalid("client connection %q not found: it may have ended; see `quire cluster clients`", m.Id)
+		return errNoClient(m.Id)
 	}
 	c.info.Close()
 	return nil

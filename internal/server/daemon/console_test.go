@@ -141,6 +141,12 @@ func TestAccessAndTenantsOverHTTP(t *testing.T) {
 	id := decode[struct{ Tokens []struct{ ID string } }](t, b.expect(200, boss, "GET", "/v1/access/identities?prefix=acme/s", "")).Tokens[0].ID
 	b.expect(204, boss, "DELETE", "/v1/access/identities/acme%2Fshop/tokens/"+id, "")
 	b.expect(401, shop, "GET", "/v1/whoami", "")
+	for _, missing := range []string{
+		"access/identities/acme%2Fshop/tokens/" + id, "access/identities/ann", "access/roles/writers", "cluster/clients/1",
+	} {
+		b.expect(404, admin, "DELETE", "/v1/"+missing, "")
+	}
+	b.expect(404, boss, "DELETE", "/v1/access/identities/admin", "")
 	b.expect(409, admin, "DELETE", "/v1/tenants/acme", "")
 	b.expect(204, admin, "DELETE", "/v1/tenants/beta", "")
 }

@@ -29,6 +29,7 @@ func secureService(t *testing.T, b *testBroker) *api.Service {
 		{Action: create, Name: "acme", Tenant: "acme", Allow: all},
 		{Action: create, Name: "default", Allow: all},
 		{Action: create, Name: "acme-admin", Tenant: "acme", TenantAdmin: true},
+		{Action: create, Name: "admin", Roles: []string{"admin"}},
 		{Action: create, Name: "small", Allow: all, Quota: map[string]uint64{"storage": 1 << 20}},
 		{Action: create, Name: "limited", Allow: all, Quota: map[string]uint64{"read-bytes": 100_000, "write-bytes": 100_000}},
 	}

@@ -261,8 +261,7 @@ func parseClientKill(options [][]byte) (filter clientFilter, skipMe bool, fault 
 	return filter, skipMe, fault
 }
 
-// clientKill implements CLIENT KILL. It can disrupt any client of the tenant, so it needs the write permission on
-// all of the tenant's Redis topics.
+// clientKill implements CLIENT KILL. It closes either all matching connections or, without permission, none.
 func clientKill(k *call) {
 	c := k.conn
 	filter, skipMe, fault := parseClientKill(k.args[2:])
@@ -270,24 +269,23 @@ func clientKill(k *call) {
 		k.reply.fail(fault)
 		return
 	}
-	if t := c.redis.Topics; slices.ContainsFunc([]string{t.Strings, t.Streams, t.Messages}, func(topic string) bool {
-		return c.session.Authorize(api.MayWrite, topic) != nil
-	}) {
-		k.reply.fail("NOPERM CLIENT KILL needs the write permission on the topics redis*")
+	targets := slices.DeleteFunc(c.selectClients(filter), func(s clientSnapshot) bool { return skipMe && s.conn == c })
+	clients := make([]*api.Connection, len(targets))
+	for i := range targets {
+		clients[i] = targets[i].conn.client
+	}
+	if err := c.session.Admin().AuthorizeClose(clients); err != nil {
+		k.reply.brokerError(err)
 		return
 	}
-	killed := int64(0)
-	for _, s := range c.selectClients(filter) {
-		switch {
-		case s.conn != c:
-			s.conn.kill()
-		case skipMe:
-			continue
-		default:
+	for i := range targets {
+		if other := targets[i].conn; other != c {
+			other.kill()
+		} else {
 			c.closing = true
 		}
-		killed++
 	}
+	killed := int64(len(targets))
 	switch {
 	case len(k.args) > 3:
 		k.reply.int(killed)

@@ -81,6 +81,8 @@ func TestTenantSeesOnlyItsOwnClients(t *testing.T) {
 		other.expect("client kill id 2", "0")
 		home.expectParts("client list", "id=1 ", "flags=b", "cmd=xread user=read", "!id=3 ", "!id=4 ")
 		home.expectParts("info clients", "connected_clients:2\r", "blocked_clients:1\r")
+		home.expect("client kill type normal", "-NOPERM")
+		home.expect("auth admin", "OK")
 		home.expect("client kill type normal", "1")
 		reader.expectClosed()
 		other.expect("ping", "PONG")
