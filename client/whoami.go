@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/quirelog/quire/internal/format/wire"
@@ -24,6 +25,14 @@ type Login struct {
 	// HTTP lists the addresses of the nodes' HTTP servers as host:port, that of the responding node first.
 	HTTP        []string
 	Permissions []PermissionCheck
+}
+
+// Lacks reports whether the broker has checked the permission and found that the client does not have it. topic is
+// empty for a permission on the cluster. Use it to skip an optional request whose denial would be audited.
+func (l *Login) Lacks(permission, topic string) bool {
+	return slices.ContainsFunc(l.Permissions, func(p PermissionCheck) bool {
+		return p.Permission == permission && p.Topic == topic && !p.Allowed
+	})
 }
 
 // PermissionCheck reports whether a client has a permission.

@@ -97,6 +97,10 @@ type topicFacts struct {
 }
 
 func (f topicFacts) Health(ctx context.Context) (h diagnosis.Health, err error) {
+	// Ignore the error: a broker that is too old for Whoami denies the request for the status instead.
+	if login, _ := f.c.Admin().Whoami(ctx); login.Lacks("monitor", "") {
+		return h, nil
+	}
 	s, err := f.c.Admin().ClusterStatus(ctx)
 	if status.CodeOf(err) == status.NotPermitted {
 		return h, nil

@@ -122,6 +122,9 @@ const bucketErrorTimeout = 5 * time.Second
 func bucketError(ctx context.Context, c *client.Client, topic string) string {
 	ctx, cancel := context.WithTimeout(ctx, bucketErrorTimeout)
 	defer cancel()
+	if login, err := c.Admin().Whoami(ctx); err != nil || login.Lacks("monitor", "") {
+		return ""
+	}
 	s, err := c.Admin().ClusterStatus(ctx)
 	if err != nil {
 		return ""

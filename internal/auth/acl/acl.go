@@ -51,6 +51,14 @@ func (r Rights) String() string {
 	return strings.Join(names, ",")
 }
 
+// Action describes the use of r on an object, to complete the sentence "X does not have permission to".
+func (r Rights) Action(object string) string {
+	if r == Share { // "share topic" would suggest sharing it with another tenant
+		return "use the groups and queues of " + object + ", which needs the permission share"
+	}
+	return r.String() + " " + object
+}
+
 // ParseRights parses a comma-separated list of rights.
 func ParseRights(text string) (Rights, error) {
 	var all Rights

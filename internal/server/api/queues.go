@@ -133,16 +133,3 @@ func (q Queues) DeadLetters(ctx context.Context, req *quirev1.ListDeadLettersReq
 func (q Queues) SettleDeadLetters(ctx context.Context, req *quirev1.SettleDeadLettersRequest) (*quirev1.SettleDeadLettersResponse, error) {
 	return settleDead[*quirev1.SettleDeadLettersResponse](ctx, q.s, wire.TypeSettleDeadLettersRequest, req, &req.Topic, req.Redrive)
 }
-
-// settleDead authorizes, forwards and audits a request that redrives or discards dead letters.
-func settleDead[R wire.Message](ctx context.Context, s *Session, t wire.Type, req wire.Message, topic *string, redrive bool) (res R, err error) {
-	if err := s.begin(ctx, MayShare, Free, topic); err != nil {
-		return res, err
-	}
-	action := "discard dead letters"
-	if redrive {
-		action = "redrive dead letters"
-	}
-	res, err = coordinate[R](ctx, s, t, req)
-	return res, s.login.Audit(action, *topic, err)
-}

@@ -64,7 +64,7 @@ func (r *Redis) require(p Permission, topic string) error {
 	err := r.s.resolve(p, &topic)
 	// The client has no permission at all on the topic, so the check reported it as missing.
 	if err != nil && status.CodeOf(err) == status.TopicNotFound {
-		return status.New(status.NotPermitted, "no permission to %s this key", topicRights[p])
+		return status.New(status.NotPermitted, "no permission to %s", topicRights[p].Action("this key"))
 	}
 	return err
 }

@@ -158,25 +158,27 @@ func (g *Guard) reload() <-chan struct{} {
 	return changed
 }
 
-// Login authenticates a client and returns its session, which the caller must close. A failure is audited, and
-// delayed if the host has failed repeatedly.
+// Login authenticates a client and returns its session, which the caller must close. Invalid credentials are audited,
+// and the failure is delayed if the host has failed repeatedly. A rejection by the connections quota is only counted
+// in the quota metrics, so that a busy client cannot crowd denials out of the audit log.
 func (g *Guard) Login(claim tlsconf.Credentials) (*Session, error) {
 	s := &Session{guard: g, from: claim.From}
 	err := g.login(s, claim)
-	if err != nil {
-		if g.provider != nil && oidc.IsToken(claim.Login) {
-			g.loginLog.failed(g.clock(), claim.From, s.name, err)
-		}
-		if !g.throttle.IsThrottled(claim.From, g.clock()) || g.audit.sampleThrottled() {
-			name, _, _ := acl.ParseCredential(claim.Login)
-			g.audit.logEvent(Event{Who: cmp.Or(name, s.name), From: claim.From, Action: "log in"}, err)
-		}
-		if status.CodeOf(err) != status.Quota {
-			tasks.Pause(g.running, g.throttle.RecordFailure(claim.From, g.clock()))
-		}
+	if err == nil {
+		return s, nil
+	}
+	if status.CodeOf(err) == status.Quota {
 		return nil, err
 	}
-	return s, nil
+	if g.provider != nil && oidc.IsToken(claim.Login) {
+		g.loginLog.failed(g.clock(), claim.From, s.name, err)
+	}
+	if !g.throttle.IsThrottled(claim.From, g.clock()) || g.audit.sampleThrottled() {
+		name, _, _ := acl.ParseCredential(claim.Login)
+		g.audit.logEvent(Event{Who: cmp.Or(name, s.name), From: claim.From, Action: "log in"}, err)
+	}
+	tasks.Pause(g.running, g.throttle.RecordFailure(claim.From, g.clock()))
+	return nil, err
 }
 
 // login checks the client's credentials and, if they are valid, activates the session s. After a failure,

@@ -3,6 +3,7 @@ package authz
 import (
 	"context"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/quirelog/quire/internal/auth/acl"
@@ -92,7 +93,7 @@ func (s *Session) Authorize(right acl.Rights, topic string) error {
 	switch {
 	case err != nil:
 	case who.CanSee(topic):
-		err = status.New(status.NotPermitted, "%s does not have permission to %s topic %q", who.Name, right, topic)
+		err = status.New(status.NotPermitted, "%s does not have permission to %s", who.Name, right.Action("topic "+strconv.Quote(topic)))
 	default:
 		err = status.New(status.TopicNotFound, "there is no topic %q", name.Short())
 	}
