@@ -81,9 +81,19 @@ func (k *call) joinStreams(r *xreadArgs) {
 	defer clear(k.parts) // the call is reused and must not keep large buffers
 	n := 0
 	var all outcome
+	found := false
+	for i := range k.streamOps {
+		found = found || k.streamOps[i].err == nil && !k.streamOps[i].none
+	}
 	var rejection []byte // a Redis error reply, such as NOGROUP
 	for i := range r.keys {
 		o := &k.streamOps[i]
+		if found && errors.Is(o.err, errReplyMemory) && (!r.grouped || r.from[i] == nil) {
+			// An error would lose the entries of the other streams, so this stream's new entries wait for the next
+			// read. A read of pending entries must fail instead: the client would conclude that there are none.
+			o.err, o.none = nil, true
+			continue
+		}
 		if b := o.out.buf; o.err == nil && len(b) > 0 && b[0] == '-' && rejection == nil {
 			rejection = b
 		}

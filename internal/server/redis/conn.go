@@ -393,12 +393,21 @@ func (c *conn) write(calls []*call) {
 	}
 }
 
+// unreservedReplyBytes is the size of the largest reply that is not counted against Config.CommandMemory.
+const unreservedReplyBytes = 64 << 10
+
 // reserveReply counts a large reply against Config.CommandMemory. If it does not fit, a read-only command fails
 // instead. Other commands have already taken effect, so their replies are allowed to exceed the limit.
 func (c *conn) reserveReply(k *call) {
-	n := len(k.reply.buf)
+	n, reserved := len(k.reply.buf), 0
+	for i := range k.streamOps {
+		reserved += k.streamOps[i].reserved
+		k.streamOps[i].reserved = 0
+	}
 	switch {
-	case n <= 4*maxIdleBytes:
+	case reserved > 0: // a stream command has reserved memory while it built its reply
+		n = reserved
+	case n <= unreservedReplyBytes:
 		return
 	case c.reserve(n):
 	case k.command != nil && k.command.access == reads && !k.partlySent && k.command.name != "xreadgroup":

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/quirelog/quire/internal/server/api"
-	"github.com/quirelog/quire/status"
 )
 
 // This file has the commands that are atomic over several keys.
@@ -164,7 +163,7 @@ func (p *keyPipeline) readSnapshot() (waiting bool) {
 			return
 		}
 		if errors.Is(err, errTxnMemory) {
-			err = status.New(status.Overloaded, "reply memory limit reached across all clients")
+			err = errReplyMemory
 		}
 		// If the values are too large for a snapshot, the pipeline reads them one after the other.
 		for i := 0; i < k.keys && !errors.As(err, new(txnFault)); i++ {

@@ -30,6 +30,8 @@ type streamOp struct {
 	err     error
 	// changed reports whether the command changed the stream. It is meaningful only if err is nil.
 	changed bool
+	// reserved is the part of the reply that is counted against Config.CommandMemory.
+	reserved int
 	// none is set if a read found no entries, so that the command may block.
 	none bool
 	// at locates the stream's topic and key. It is set only if the operation is ordered through its
@@ -46,11 +48,14 @@ func (o *streamOp) reset(k *call, run func(*streamTxn), out *reply) {
 
 // Run implements api.RedisHandler.
 func (o *streamOp) Run(t *api.RedisTxn) (replyBytes int) {
-	o.out.buf, o.none = o.out.buf[:0], false
+	o.discardReply()
 	o.view = streamTxn{RedisStream: t.Stream, streamOp: o, txn: t, now: t.Now}
 	o.run(&o.view)
 	if t.Fault == nil {
 		t.Fault = o.view.fault
+	}
+	if t.Fault != nil {
+		o.discardReply() // the operations that run next may need the memory
 	}
 	o.view = streamTxn{} // an idle connection must not keep an evicted stream in memory
 	return len(o.out.buf)
@@ -59,7 +64,7 @@ func (o *streamOp) Run(t *api.RedisTxn) (replyBytes int) {
 // Done implements api.RedisHandler.
 func (o *streamOp) Done(changed bool, err error) {
 	if o.changed, o.err = changed, err; err != nil {
-		o.out.buf, o.none = o.out.buf[:0], false
+		o.discardReply()
 		o.out.brokerError(err)
 	}
 	o.Accepted()

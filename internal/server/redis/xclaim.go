@@ -189,7 +189,8 @@ func parseXAutoClaim(args [][]byte) (c claimArgs, fault string) {
 }
 
 // xautoclaim implements XAUTOCLAIM. It examines up to ten times COUNT pending entries. It stops early, and
-// returns the cursor from which to continue, once the reply reaches replyPageBytes or maxDelivered entries.
+// returns the cursor from which to continue, once the reply reaches replyPageBytes or maxDelivered entries, or the
+// server has no memory for more.
 func xautoclaim(t *streamTxn, a claimArgs) {
 	c := claimer{t: t, claimArgs: a, g: t.requireGroup(a.group)}
 	if c.delivered = t.now; c.g == nil {
@@ -198,7 +199,8 @@ func xautoclaim(t *streamTxn, a claimArgs) {
 	var next api.RedisID
 	attempts, count := 10*c.count, int(min(c.count, maxDelivered))
 	c.g.EachPending(c.from, api.MaxRedisID, func(id api.RedisID, _ *api.RedisPending) bool {
-		if attempts == 0 || len(c.claims)+len(c.gone) == count || len(t.out.buf) >= replyPageBytes || t.fault != nil {
+		full := len(t.out.buf) >= replyPageBytes || len(c.claims)+len(c.gone) == count
+		if attempts == 0 || full || t.fault != nil || len(c.claims) > 0 && !c.justID && !t.hasMemoryFor(t.Entry(id)) {
 			next = id
 			return false
 		}

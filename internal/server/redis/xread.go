@@ -9,64 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/quirelog/quire/internal/server/api"
-	"github.com/quirelog/quire/status"
 )
-
-// Limits of a stream command's reply. A command that the client can continue, such as XREAD, stops adding
-// entries at replyPageBytes. Any other command fails above maxStreamReplyBytes.
-const (
-	replyPageBytes      = 16 << 20
-	maxStreamReplyBytes = 64 << 20
-)
-
-var errStreamReplyTooLarge = status.New(status.InvalidArgument,
-	"reply exceeds the limit of %d MiB: request fewer entries with COUNT", maxStreamReplyBytes>>20)
-
-// fits reports whether the command may add to its reply. It fails the command if the reply is too large.
-func (t *streamTxn) fits() bool {
-	if t.fault == nil && len(t.out.buf) > maxStreamReplyBytes {
-		t.fault = errStreamReplyTooLarge
-	}
-	return t.fault == nil
-}
-
-// insertArray inserts the header of an array of n elements that were written from the offset start onwards.
-func (r *reply) insertArray(start, n int) {
-	var header reply
-	header.array(n)
-	r.buf = slices.Insert(r.buf, start, header.buf...)
-}
-
-// entry writes an entry with its fields, or with null if e is nil.
-func (t *streamTxn) entry(id api.RedisID, e *api.RedisEntry) {
-	if t.fault != nil {
-		// The command has already failed. Skip reading more entries, since each read could block until it times
-		// out.
-		return
-	}
-	t.out.array(2)
-	t.out.id(id)
-	if e == nil {
-		t.out.nullArray()
-		return
-	}
-	t.out.buf = append(t.out.buf, t.fields(e)...)
-}
-
-// entries writes up to count entries of an inclusive ID range. A count that is not positive means no limit.
-func (t *streamTxn) entries(from, to api.RedisID, count int64, back bool) {
-	each := t.Each
-	if back {
-		each = t.EachReverse
-	}
-	start, n := len(t.out.buf), 0
-	each(from, to, func(id api.RedisID, e *api.RedisEntry) bool {
-		t.entry(id, e)
-		n++
-		return t.fits() && int64(n) != count
-	})
-	t.out.insertArray(start, n)
-}
 
 func xlen(t *streamTxn) { t.out.int(int64(t.Len())) }
 
@@ -271,6 +214,9 @@ func (r *xreadArgs) setSize(i, size int) int64 {
 func (r *xreadArgs) readAfter(t *streamTxn, i int, after api.RedisID, count int64) (list []api.RedisID) {
 	if from, more := after.Next(); r.setSize(i, 0) <= maxStreamReplyBytes && more {
 		t.Each(from, api.MaxRedisID, func(id api.RedisID, e *api.RedisEntry) bool {
+			if len(list) > 0 && !t.hasMemoryFor(e) {
+				return false
+			}
 			t.entry(id, e)
 			list = append(list, id)
 			return r.setSize(i, len(t.out.buf)) < replyPageBytes && int64(len(list)) != count && t.fault == nil
@@ -363,6 +309,9 @@ func (r *xreadArgs) readPending(t *streamTxn, i int, g *api.RedisGroup) {
 				t.fault = errStreamReplyTooLarge
 			}
 			e := t.Entry(id)
+			if n > 0 && !t.hasMemoryFor(e) {
+				return false
+			}
 			if t.entry(id, e); e != nil {
 				claims = append(claims, api.RedisClaim{ID: id, Count: p.Count + 1})
 			}
